@@ -1,4 +1,4 @@
-//! Makes each `:authority` one that the HTTP/2 library accepts. It resets a call over a bad one, although nothing here looks at it.
+//! Replaces each `:authority` with a valid one: the HTTP/2 library resets a call over a bad value, although the server never reads it.
 //!
 //! Clients send `#initially=[127.0.0.1:2379]`, the path of a unix socket, or nothing. Their value is replaced while its frame is read. The new value has
 //! the same length, encoded and decoded. So frames keep their lengths, and both sides keep the same table of headers (RFC 7541).
@@ -9,7 +9,7 @@ use std::task::{Context, Poll, ready};
 
 use tokio::io::{AsyncRead, ReadBuf};
 
-/// What an HTTP/2 connection begins with.
+/// The first bytes of an HTTP/2 connection.
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 const FRAME_HEAD: usize = 9;
 /// The largest frame that the library accepts. It refuses longer ones itself.
@@ -24,11 +24,11 @@ const PRIORITY: u8 = 0x20;
 const AUTHORITY: usize = 1;
 const LAST_PSEUDO: usize = 7;
 
-/// Reads a connection so that no bad `:authority` is seen.
+/// Reads a connection and replaces each `:authority`.
 #[derive(Debug, Default)]
 pub(super) struct TolerantReader {
     frames: Frames,
-    /// A frame of headers that has not come as a whole.
+    /// An incomplete HEADERS frame.
     partial: Vec<u8>,
     /// Bytes for the reader, from `taken` on.
     ready: Vec<u8>,
@@ -78,19 +78,19 @@ impl TolerantReader {
     }
 }
 
-/// The place in a connection's bytes.
+/// The parser's position in a connection's bytes.
 #[derive(Debug, Default)]
 struct Frames {
-    /// Bytes of the preface that have come.
+    /// Bytes of the preface received so far.
     greeted: usize,
-    /// Not HTTP/2: nothing is looked at.
+    /// True if the connection is not HTTP/2: all bytes pass unchanged.
     other: bool,
-    /// Bytes left of a frame that is not looked at.
+    /// Remaining bytes of a frame that passes unchanged.
     skip: usize,
 }
 
 impl Frames {
-    /// Passes the next bytes on, with each `:authority` replaced. Answers how many may be read now: a frame of headers waits until it is whole.
+    /// Replaces each `:authority` in the next bytes. Returns how many bytes may be read now; an incomplete HEADERS frame is held back.
     fn pass(&mut self, bytes: &mut [u8]) -> usize {
         let mut at = 0;
         while !self.other && self.greeted < PREFACE.len() {
@@ -164,7 +164,7 @@ fn replace_authority(payload: &mut [u8], flags: u8) -> Option<()> {
     Some(())
 }
 
-/// Reads an integer whose first byte has `prefix` bits for it.
+/// Reads an HPACK integer that starts in the low `prefix` bits of a byte.
 fn integer(bytes: &[u8], at: &mut usize, prefix: u32) -> Option<usize> {
     let most = (1_usize << prefix) - 1;
     let mut number = usize::from(*bytes.get(*at)?) & most;
@@ -183,8 +183,8 @@ fn integer(bytes: &[u8], at: &mut usize, prefix: u32) -> Option<usize> {
     None
 }
 
-/// Makes an empty authority a header that is ignored. In the table an empty `user-agent` takes as much as an empty `:authority`. A header may
-/// not stand before `:path` and its like.
+/// Turns an empty authority into an ignored header: an empty `user-agent` has the same size in the table. Fails if a pseudo-header such as
+/// `:path` follows, because regular headers must come last.
 fn hide_empty(header: &mut [u8], next: Option<u8>) -> Option<()> {
     let name = match next {
         Some(byte @ 0x80..) => usize::from(byte & 0x7f),
@@ -236,7 +236,7 @@ fn refill(value: &mut [u8]) -> Option<()> {
     let count = symbols(value)?;
     let room = value.len() * 8;
     if count * 8 + 7 < room {
-        // Only rare symbols take so much.
+        // Only rare symbols have such long codes.
         return None;
     }
     let mut spare = room.checked_sub(count * 5)?;

@@ -28,20 +28,20 @@ use super::listen::ReachedAddress;
 use super::places::ConnectionPlace;
 use super::tls::ClientName;
 
-/// HTTP/2's preface and the head of the SETTINGS frame that must follow it: a client that sent as much has greeted.
-/// Clients connect ahead of their first request, so to demand a request as well would close good connections.
+/// The greeting: HTTP/2's preface and the head of the SETTINGS frame after it. Clients connect ahead of their first request, so demanding a
+/// request too would close good connections.
 const GREETING_BYTES: usize = 24 + 9;
 
-/// How long a client that is asked to leave may take to hear of it: then it knows which of its requests were not begun.
+/// Time for an evicted client to receive GOAWAY, which tells it which requests were not started.
 const GOODBYE: Duration = Duration::from_millis(100);
 
-/// What every connection of an address shares.
+/// The state that all connections of an address share.
 #[derive(Clone)]
 pub(super) struct Protocol {
     pub(super) front: Front,
     pub(super) limits: Arc<Limits>,
     pub(super) stop: watch::Receiver<bool>,
-    /// Where the client of a connection over TCP came to.
+    /// The local address of a TCP connection.
     pub(super) reached: Option<ReachedAddress>,
 }
 
@@ -70,8 +70,7 @@ fn builder(limits: &Limits, begun: Begun) -> Builder<Begun> {
     builder
 }
 
-/// Serves one connection to its end, or until its place is needed and it has nothing to say. Its requests carry the name of the client, if
-/// that was proved.
+/// Serves one connection until it ends, or until it is idle and its place is needed. Requests carry the client's verified name, if any.
 pub(super) async fn serve<S>(stream: S, client: Option<ClientName>, place: &ConnectionPlace, protocol: Protocol)
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
@@ -88,7 +87,7 @@ where
         if let Some(client) = &client {
             request.extensions_mut().insert(client.clone());
         }
-        // Nobody else asks for it, and an extension costs a request an allocation.
+        // Only this method needs the address, and an extension costs an allocation.
         if let Some(reached) = reached.filter(|_| request.uri().path().ends_with("/MemberList")) {
             request.extensions_mut().insert(reached);
         }
@@ -126,7 +125,7 @@ where
                 if !place.is_in_use() {
                     return;
                 }
-                // A request was on its way. It is the last one.
+                // A request was in flight; the connection closes after answering it.
                 goodbye = false;
             }
             _ = stop.wait_for(|stop| *stop), if !stopping => {

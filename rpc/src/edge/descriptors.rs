@@ -1,16 +1,16 @@
-//! File descriptors: as many as the system gives, most of them for connections.
+//! File descriptors: raises the limit and divides it between data files and connections.
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 /// Descriptors kept for data files, listeners and the runtime.
 const KEPT: u64 = 150;
-/// A server that takes fewer connections looks alive and is of no use.
+/// With fewer connections the server would look alive but be useless.
 const CONNECTIONS_MIN: usize = 16;
-/// More would cost memory before anyone noticed.
+/// Bounds the memory of connections when descriptors are unlimited.
 const CONNECTIONS_MAX: usize = 1_000_000;
 
-/// Raises this process's limit as far as it may and answers how many connections that leaves room for; the reason if it is too few.
-/// They must not take the descriptors of data files: a segment that cannot be opened ends the server.
+/// Raises the soft limit to the hard limit and returns the number of connections allowed; fails if that is too few. Connections must not
+/// use the descriptors of data files: failing to open a segment ends the server.
 pub(crate) fn connections_max() -> Result<usize, String> {
     let limit = getrlimit(Resource::Nofile);
     let raised = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, maximum: limit.maximum }).is_ok();

@@ -1,4 +1,4 @@
-//! One URL to listen on: an address, TLS or not, and what is served there.
+//! One URL to listen on: its address, TLS or not, and the requests it serves.
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -9,9 +9,9 @@ use std::path::PathBuf;
 pub(crate) struct Endpoint {
     /// Where connections arrive.
     pub(crate) address: Address,
-    /// True if they begin with a TLS handshake.
+    /// True if connections begin with a TLS handshake.
     pub(crate) tls: bool,
-    /// What is answered on them.
+    /// The requests served here.
     pub(crate) serves: Serves,
 }
 
@@ -24,7 +24,7 @@ pub(crate) enum Address {
     Unix(PathBuf),
 }
 
-/// What is answered at an endpoint.
+/// The kinds of request that an endpoint serves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Serves {
     /// gRPC and the pages.
@@ -33,12 +33,12 @@ pub(crate) enum Serves {
     Grpc,
     /// The pages alone.
     Pages,
-    /// The pages that say how the server is.
+    /// The health and metrics pages alone.
     Probes,
 }
 
 impl Endpoint {
-    /// True if other machines can read and write keys here, and nothing says who they are.
+    /// True if other machines can reach the keys here without TLS.
     pub(crate) fn is_open_to_others(&self) -> bool {
         let for_others = matches!(self.address, Address::Tcp(address) if !address.ip().is_loopback());
         for_others && !self.tls && matches!(self.serves, Serves::Everything | Serves::Grpc)

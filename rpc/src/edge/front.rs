@@ -1,4 +1,4 @@
-//! What decides who answers a request: a gRPC service, a plain page, or a refusal.
+//! Routes a request to a gRPC service or a plain page, or refuses it.
 
 use std::sync::Arc;
 
@@ -19,7 +19,7 @@ use crate::memory::MemoryBudget;
 use crate::metrics::Calls;
 use crate::wire::raw_reply;
 
-/// What answers every request of every connection; clones share it.
+/// The router of one endpoint; clones share it.
 #[derive(Clone, Debug)]
 pub(super) struct Front {
     grpc: Option<Grpc>,
@@ -31,18 +31,18 @@ pub(super) struct Front {
 pub(crate) struct Grpc {
     /// Answers calls.
     pub(crate) routes: Router,
-    /// Names what the services offer.
+    /// The known services and methods.
     pub(crate) methods: &'static Methods,
     /// The largest message; a request with a larger one is refused.
     pub(crate) message_bytes_max: usize,
     /// Counts calls.
     pub(crate) calls: Arc<Calls>,
-    /// For messages of which a part has come.
+    /// The budget for partly received messages.
     pub(crate) memory: Arc<MemoryBudget>,
 }
 
 impl Front {
-    /// `plain` answers everything that is not gRPC; without `grpc` everything.
+    /// `plain` answers every request that is not gRPC, or all requests if `grpc` is `None`.
     pub(super) fn new(grpc: Option<Grpc>, plain: Router) -> Front {
         Front { grpc, plain }
     }
@@ -53,12 +53,12 @@ impl Front {
         match &self.grpc {
             Some(grpc) if is_grpc(&request) => {
                 if from.is_guest() {
-                    // Boxed, as what is rare makes every request larger that has to be moved.
+                    // Boxed, so that this rare case does not enlarge the future of every request.
                     Box::pin(from.settled()).await;
                 }
                 grpc.answer(request).await
             }
-            // HAProxy asks so whether a server is there.
+            // HAProxy's default health check.
             _ if *request.method() == Method::OPTIONS => Response::new(Body::empty()),
             _ => {
                 let _answering = from.begin_page();
@@ -90,7 +90,7 @@ async fn oneshot(router: &Router, request: Request<Body>) -> Response {
     router.clone().oneshot(request).await.unwrap_or_else(|never| match never {})
 }
 
-/// gRPC needs trailers, which HTTP/1 clients do not ask for: there it is a page that does not exist.
+/// gRPC needs trailers and so HTTP/2. Over HTTP/1 a call gets 404.
 fn is_grpc(request: &Request<Body>) -> bool {
     let kind = request.headers().get(CONTENT_TYPE).and_then(|kind| kind.to_str().ok());
     let suffix = kind.and_then(|kind| kind.strip_prefix("application/grpc"));
@@ -98,7 +98,7 @@ fn is_grpc(request: &Request<Body>) -> bool {
         && suffix.is_some_and(|suffix| suffix.is_empty() || suffix.starts_with(['+', ';']))
 }
 
-/// Everything that can be answered; an endpoint gets its part.
+/// All routers of the server; each endpoint uses some of them.
 #[derive(Debug)]
 pub(crate) struct Doors {
     grpc: Grpc,
@@ -107,12 +107,12 @@ pub(crate) struct Doors {
 }
 
 impl Doors {
-    /// `grpc` answers calls, `pages` everything else; `probes` are those of the pages that say how the server is.
+    /// `grpc` answers calls and `pages` everything else; `probes` has only the health and metrics pages.
     pub(crate) fn new(grpc: Grpc, pages: Router, probes: Router) -> Doors {
         Doors { grpc, pages, probes }
     }
 
-    /// What answers at an endpoint that serves this.
+    /// The router for an endpoint of this kind.
     pub(super) fn front(&self, serves: Serves) -> Front {
         match serves {
             Serves::Everything => Front::new(Some(self.grpc.clone()), self.pages.clone()),

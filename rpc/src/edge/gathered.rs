@@ -1,7 +1,7 @@
-//! Writes of one connection, gathered until it has nothing more to say.
+//! Buffers the writes of one connection until the end of its task's turn.
 //!
-//! HTTP/2 hands each answer that is not short to the socket by itself. With many streams on a connection the system calls cost more than
-//! what they carry, so the writes of one turn of the connection's task wait and leave together at its end.
+//! The HTTP/2 library writes all but the shortest replies to the socket one by one. With many streams on a connection the system calls
+//! dominate the cost, so the writes of one turn are sent together.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
@@ -10,26 +10,26 @@ use std::task::{Context, Poll, ready};
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-/// Writes from this size on go to the socket at once, in bytes: to copy them would cost more than it saves.
+/// Writes of at least this many bytes bypass the buffer: copying them would cost more than it saves.
 const DIRECT_MIN: usize = 8 << 10;
 
-/// What may wait, in bytes; before more is accepted the socket has to take it.
+/// The buffer's limit in bytes. A write beyond it waits until the socket has taken the buffer.
 const WAITING_MAX: usize = 64 << 10;
 
-/// The room that a connection keeps while nothing waits, in bytes.
+/// The largest capacity that an empty buffer keeps, in bytes.
 const KEPT_MAX: usize = 16 << 10;
 
-/// A stream that gathers what is written until `send`; clones share it.
+/// A stream that buffers writes until `send`; clones share it.
 pub(super) struct Gathered<S>(Arc<Mutex<Gathering<S>>>);
 
 struct Gathering<S> {
     stream: S,
-    /// From `sent` on still to be written.
+    /// The buffer; bytes from `sent` on are unwritten.
     waiting: Vec<u8>,
     sent: usize,
     /// True if the stream itself is to be flushed.
     unflushed: bool,
-    /// An error of `send`, for whoever writes next.
+    /// An error of `send`, returned by the next write.
     failure: Option<io::Error>,
 }
 
@@ -50,8 +50,8 @@ impl<S: AsyncWrite + Unpin> Gathered<S> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Writes what waits, as far as the socket takes it; the task is woken when it takes more. False if that failed now: the next write
-    /// says why.
+    /// Writes as much of the buffer as the socket accepts; the task is woken when it accepts more. Returns false on a new error, which the
+    /// next write returns.
     #[must_use]
     pub(super) fn send(&self, context: &mut Context<'_>) -> bool {
         let mut gathering = self.lock();
@@ -78,7 +78,7 @@ impl<S: AsyncWrite + Unpin> Gathering<S> {
         Poll::Ready(Ok(()))
     }
 
-    /// Writes until nothing waits.
+    /// Writes until the buffer is empty.
     fn poll_empty(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         while let Some(rest) = self.waiting.get(self.sent..).filter(|rest| !rest.is_empty()) {
             let written = ready!(Pin::new(&mut self.stream).poll_write(context, rest))?;
@@ -136,7 +136,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Gathered<S> {
         self.lock().stream.is_write_vectored()
     }
 
-    /// Nothing is sent: that comes at the end of the turn.
+    /// Sends nothing: `send` does that at the end of the turn.
     fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
         Poll::Ready(self.lock().failure.take().map_or(Ok(()), Err))
     }

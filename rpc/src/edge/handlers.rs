@@ -1,8 +1,8 @@
-//! The requests of one connection, carried out by the task of the connection.
+//! Runs the requests of one connection inside the connection's task.
 //!
-//! HTTP/2 would give each request a task of its own. Requests that wait for the same sync are answered at the same moment, and each answer
-//! would then be written to the socket by itself: the task that wakes last runs first. In one task whatever is ready becomes one
-//! write (`gathered.rs`), and many wake-ups become one. A call that may block for long goes elsewhere (`Context::blocking`).
+//! The HTTP/2 library would spawn a task per request. Requests that wait for the same sync finish together, but each reply would be a
+//! separate write, because the task woken last runs first. In one task all ready replies become one write (`gathered.rs`) and one wake-up.
+//! A call that may block for long runs on another thread (`Context::blocking`).
 
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -16,12 +16,12 @@ use tokio::io::AsyncWrite;
 use super::gathered::Gathered;
 use super::turn::Turn;
 
-/// How often a turn goes on because something was woken during it, before others have theirs.
+/// How many times wake-ups may extend a turn before the task yields.
 const ROUNDS_MAX: usize = 16;
 
 type Handler = Pin<Box<dyn Future<Output = ()> + Send>>;
 
-/// Takes the requests that a connection begins; clones share them.
+/// Collects the new requests of a connection; clones share them.
 #[derive(Clone, Default)]
 pub(super) struct Begun(Arc<Mutex<Vec<Handler>>>);
 
@@ -40,18 +40,18 @@ pub(super) struct Handlers {
 }
 
 impl Handlers {
-    /// Those that `begun` takes.
+    /// Runs the requests that `begun` collects.
     pub(super) fn new(begun: Begun) -> Handlers {
         let turn = Arc::new(Turn::default());
         Handlers { begun, running: FuturesUnordered::new(), waker: Waker::from(Arc::clone(&turn)), turn }
     }
 
-    /// How many there are.
+    /// The number of unanswered requests.
     pub(super) fn count(&self) -> usize {
         self.running.len()
     }
 
-    /// Polls the connection, and before and after it the requests, so that their answers leave with it; then sends what it wrote.
+    /// Polls the requests and the connection in turn, so that ready replies are written together; then sends the buffer.
     pub(super) fn poll_with<C: Future, S: AsyncWrite + Unpin>(
         &mut self,
         task: &mut Context<'_>,
@@ -64,7 +64,7 @@ impl Handlers {
             self.turn.go_on();
             while let Poll::Ready(Some(())) = self.running.poll_next_unpin(context) {}
             if let Poll::Ready(ended) = connection.as_mut().poll(context) {
-                // The last words, if there is room: whoever fails to read them learns of the end all the same.
+                // Best effort: a client that misses the last bytes still sees the connection close.
                 let _ = written.send(context);
                 return Poll::Ready(ended);
             }
@@ -73,12 +73,12 @@ impl Handlers {
                 self.running.extend(begun);
                 continue;
             }
-            // A connection learns of a failure by being asked once more.
+            // After a failed send, one more poll reports the error to the connection.
             if self.turn.rest() && written.send(context) {
                 return Poll::Pending;
             }
         }
-        // What is written leaves, and others have their turn.
+        // Send the buffer and yield to other tasks.
         let _ = written.send(context);
         self.turn.pause();
         Poll::Pending

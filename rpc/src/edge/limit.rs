@@ -1,4 +1,4 @@
-//! The receive limit: a message is refused by the length that announces it, before any of it is kept.
+//! The receive limit: refuses a message by its length prefix, before buffering any of it.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -29,7 +29,7 @@ pub(super) fn check_encoding(headers: &HeaderMap) -> Result<(), Status> {
     }
 }
 
-/// Refuses a client whose version is no text: etcd counts requests by it.
+/// Refuses a client version that is not UTF-8, as etcd does: the version becomes a metric label.
 pub(super) fn check_client_version(headers: &HeaderMap) -> Result<(), Status> {
     match headers.get("client-api-version").map(|version| std::str::from_utf8(version.as_bytes())) {
         Some(Err(_)) => Err(Status::invalid_argument("etcdserver: invalid client api version")),
@@ -37,7 +37,7 @@ pub(super) fn check_client_version(headers: &HeaderMap) -> Result<(), Status> {
     }
 }
 
-/// A request's body whose messages are all within the limit; at the first that is not, it ends with a status.
+/// A request body that ends with an error status at the first message above the limit.
 #[derive(Debug)]
 pub(super) struct Checked {
     body: Body,
@@ -45,7 +45,7 @@ pub(super) struct Checked {
     refusal: Option<Status>,
     method: Arc<Method>,
     memory: Arc<MemoryBudget>,
-    /// Has a message that has not come as a whole.
+    /// The memory reserved for a partly received message.
     half: Option<MemoryAccount>,
 }
 
@@ -55,7 +55,7 @@ impl Checked {
         Checked { body, messages: Messages::new(bytes_max), refusal: None, method, memory, half: None }
     }
 
-    /// Keeps room for a message of which no more than `bytes` have come.
+    /// Reserves memory for an incomplete message, of which at most `bytes` have arrived.
     fn make_room(&mut self, bytes: usize) -> Result<(), Status> {
         if self.messages.message_left == 0 || self.half.is_some() {
             return Ok(());
@@ -97,7 +97,7 @@ impl HttpBody for Checked {
             Ok(()) => Poll::Ready(Some(Ok(Frame::data(data)))),
             Err((0, status)) => Poll::Ready(Some(Err(status.into()))),
             Err((good, status)) => {
-                // The messages before it were sent first and are answered first.
+                // Earlier messages are delivered and answered before the refusal.
                 data.truncate(good);
                 self.refusal = Some(status);
                 Poll::Ready(Some(Ok(Frame::data(data))))
@@ -114,14 +114,14 @@ impl HttpBody for Checked {
     }
 }
 
-/// Where in the sequence of prefixes and messages a body is.
+/// A position in a body's sequence of prefixes and messages.
 #[derive(Debug)]
 pub(super) struct Messages {
     bytes_max: usize,
     prefix: [u8; PREFIX_BYTES],
     prefix_filled: usize,
     message_left: usize,
-    /// Messages that began since they were last asked for, and the bytes that they announced.
+    /// The number and announced bytes of the messages since the last `take_counted`.
     counted: (u64, u64),
 }
 
@@ -135,7 +135,7 @@ impl Messages {
         std::mem::take(&mut self.counted)
     }
 
-    /// Follows `data`; an error says how many bytes come before the prefix at fault, as far as they are in `data`.
+    /// Advances over `data`. An error carries the number of bytes in `data` before the refused prefix.
     pub(super) fn scan(&mut self, data: &[u8]) -> Result<(), (usize, Status)> {
         let mut at = 0;
         let mut prefix_at = 0;

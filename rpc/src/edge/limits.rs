@@ -1,13 +1,13 @@
-//! The limits of connections, all of them, and what happens at each.
+//! All limits of connections, each with its effect.
 
 use std::time::Duration;
 
 /// The limits of connections.
 #[derive(Clone, Debug)]
 pub(crate) struct Limits {
-    /// Connections open on all addresses together; for a further one a silent one is closed, or else it waits.
+    /// Open connections on all addresses together. A further connection evicts an idle one, or waits.
     pub(crate) connections_max: usize,
-    /// A connection that has not shaken hands by then, or not greeted as long after it, is closed.
+    /// Time for the TLS handshake, and again for the greeting; a slower connection is closed.
     pub(crate) handshake_timeout: Duration,
     /// An HTTP/1 connection that takes longer between or within request heads is closed.
     pub(crate) head_timeout: Duration,
@@ -15,15 +15,15 @@ pub(crate) struct Limits {
     pub(crate) header_bytes_max: u32,
     /// Streams open on one connection; a further one is refused.
     pub(crate) streams_max: u32,
-    /// Streams that the client reset before they were looked at; one more ends the connection.
+    /// Streams that the client reset before they were accepted; one more ends the connection.
     pub(crate) pending_resets_max: usize,
     /// Streams reset here for the client's mistakes; one more ends the connection.
     pub(crate) local_resets_max: usize,
-    /// What a client may send on one stream before it must wait.
+    /// Bytes that a client may send on one stream before it must wait.
     pub(crate) stream_window_bytes: u32,
-    /// What a client may send on one connection before it must wait.
+    /// Bytes that a client may send on one connection before it must wait.
     pub(crate) connection_window_bytes: u32,
-    /// What one stream may hold here for a client that reads slowly; then the sender waits.
+    /// Bytes buffered per stream for a slow reader; then the sender waits.
     pub(crate) send_buffer_bytes: usize,
     /// Silence after which a client is pinged.
     pub(crate) keepalive_interval: Duration,

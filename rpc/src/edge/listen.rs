@@ -12,8 +12,8 @@ use super::unix::UnixSocket;
 
 /// Connections that the kernel holds until they are accepted.
 const BACKLOG: u32 = 1024;
-/// Silence after which the kernel probes a client, and the pause between probes: a machine that vanished holds watches
-/// for minutes, not for the hours that pass between pings.
+/// Idle time before a TCP keep-alive probe, and between probes. The watches of a vanished machine end in minutes; HTTP/2 pings would need
+/// hours.
 const PROBE_AFTER: Duration = Duration::from_secs(30);
 
 /// A socket that listens at an endpoint.
@@ -58,7 +58,7 @@ async fn bind_one(mut endpoint: Endpoint) -> io::Result<Listener> {
     let socket = match &mut endpoint.address {
         Address::Tcp(address) => {
             let listener = bind_tcp(*address)?;
-            // With the port that the system chose if none was asked for.
+            // Port 0 becomes the port that the system chose.
             *address = listener.local_addr()?;
             Socket::Tcp(listener)
         }
@@ -68,7 +68,7 @@ async fn bind_one(mut endpoint: Endpoint) -> io::Result<Listener> {
 }
 
 fn bind_tcp(address: SocketAddr) -> io::Result<TcpListener> {
-    // Every address of IPv4 means every address, as in Go: one socket for both kinds, if the machine has IPv6.
+    // As in Go, 0.0.0.0 includes IPv6: one socket for both families, if the machine has IPv6.
     if address.ip() == IpAddr::V4(Ipv4Addr::UNSPECIFIED)
         && let Ok(listener) = bind_exactly((Ipv6Addr::UNSPECIFIED, address.port()).into())
     {
@@ -82,7 +82,7 @@ fn bind_exactly(address: SocketAddr) -> io::Result<TcpListener> {
     // A restart must not wait for connections of the last run that the kernel still remembers.
     socket.set_reuseaddr(true)?;
     if address.ip() == IpAddr::V6(Ipv6Addr::UNSPECIFIED) {
-        // Whatever the system's default is.
+        // Overrides the system's default.
         sockopt::set_ipv6_v6only(&socket, false)?;
     }
     socket.bind(address)?;
@@ -90,7 +90,7 @@ fn bind_exactly(address: SocketAddr) -> io::Result<TcpListener> {
 }
 
 fn prepare_tcp(stream: &TcpStream) -> io::Result<()> {
-    // Replies are small and awaited: none may wait for the one before it to be acknowledged.
+    // Replies are small and awaited: Nagle's algorithm would delay them.
     stream.set_nodelay(true)?;
     sockopt::set_socket_keepalive(stream, true)?;
     sockopt::set_tcp_keepidle(stream, PROBE_AFTER)?;

@@ -1,4 +1,4 @@
-//! A reply that is counted on its way to the client: its messages, its bytes, and the code that it ends with.
+//! Counts a reply's messages, bytes and final code while it is sent.
 
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
@@ -20,7 +20,7 @@ struct Metered {
     call: Call,
 }
 
-/// Counts what a call is answered with. A call that failed at once has its code in the head and no body.
+/// Counts the reply of a call. A call that failed at once has its code in the head and no body.
 pub(super) fn count(mut call: Call, response: Response) -> Response {
     if let Some(code) = code(response.headers()) {
         call.end(code);
@@ -29,7 +29,7 @@ pub(super) fn count(mut call: Call, response: Response) -> Response {
     response.map(|body| Body::new(Metered { body, messages: Messages::new(usize::MAX), call }))
 }
 
-/// The code in these headers, if they carry one; `None` within for one that is no number.
+/// The gRPC code in these headers; `Some(None)` if it is not a number.
 fn code(headers: &HeaderMap) -> Option<Option<usize>> {
     headers.get("grpc-status").map(|code| code.to_str().ok().and_then(|code| code.parse().ok()))
 }

@@ -1,4 +1,4 @@
-//! The edge: sockets, connections, and what is answered before a service is reached.
+//! The edge: sockets, connections, and the checks before a request reaches a service.
 
 mod authority;
 mod connection;

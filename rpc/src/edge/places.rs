@@ -1,10 +1,9 @@
-//! Places for connections: how many each address may have, and who leaves when one more is needed.
+//! Places for connections: how many each address may have, and which connection is evicted for a new one.
 //!
-//! All addresses share the connections that this process may have. A client that only holds some open must not keep others out, so a
-//! connection without a request leaves when its place is needed: first those that never asked anything, then the one that has been silent for
-//! the longest. One that is being answered, a watch included, never does. Those could still fill everything, so a part of the places is kept for each address that clients
-//! use, and each address has a guest's place beyond all others: a connection there is given pages at once, for it may be a probe, and its calls
-//! wait until it has a place like any other.
+//! All addresses share the process's connection limit. Idle connections must not lock other clients out, so one is evicted when its place
+//! is needed: first those that never sent a request, then the longest idle. A connection with an open request or watch is never evicted.
+//! Busy connections could still fill every place, so each client address has a reserved share. Each address also has one guest place beyond
+//! the limit. A guest may be a probe and gets pages at once; its gRPC calls wait for a regular place.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
@@ -18,11 +17,11 @@ use tracing::warn;
 use super::endpoint::{Endpoint, Serves};
 use super::rare_line::RareLine;
 
-/// Of all places, this part is kept for the addresses that clients use, in equal shares.
+/// One place in this many is reserved for the client addresses, in equal shares.
 const KEPT_PART: usize = 4;
-/// A connection is silent from then on: before, it may be greeting, or between two requests.
+/// Idle time before a connection may be evicted; until then it may be greeting, or between two requests.
 const SILENT: Duration = Duration::from_secs(1);
-/// How long somebody who needs a place waits before looking again.
+/// The pause between two attempts to find a place.
 const LOOK: Duration = Duration::from_millis(200);
 
 static CLOSED: RareLine = RareLine::new();
@@ -40,7 +39,7 @@ struct ConnectionPlaces {
 #[derive(Debug)]
 struct TakenPlaces {
     addresses: Vec<AddressShare>,
-    /// In the order in which they came.
+    /// In order of arrival.
     occupants: BTreeMap<u64, Arc<Occupant>>,
     came: u64,
 }
@@ -54,7 +53,7 @@ struct AddressShare {
     has_guest: bool,
 }
 
-/// A connection, as those see it who need its place.
+/// The state of a connection that eviction depends on.
 #[derive(Debug)]
 pub(super) struct Occupant {
     places: Arc<ConnectionPlaces>,
@@ -66,7 +65,7 @@ pub(super) struct Occupant {
     /// The same for pages.
     pages: AtomicUsize,
     has_asked: AtomicBool,
-    /// When it came, or was last answered, in milliseconds.
+    /// The time of its arrival or last reply, in milliseconds.
     silent_since: AtomicU64,
     is_leaving: AtomicBool,
     leave: Notify,
@@ -87,7 +86,7 @@ pub(super) struct ConnectionPlace(Arc<Occupant>);
 #[derive(Debug)]
 pub(super) struct PageAnswer(Arc<Occupant>);
 
-/// So many places for connections to these endpoints: what each of them has.
+/// Divides `most` places among the endpoints.
 pub(super) fn share<'a>(most: usize, endpoints: impl Iterator<Item = &'a Endpoint>) -> Vec<AddressPlaces> {
     let all = Arc::new(ConnectionPlaces::new(most, endpoints));
     let count = all.lock().addresses.len();
@@ -152,7 +151,7 @@ impl ConnectionPlaces {
         Some(ConnectionPlace(occupant))
     }
 
-    /// Asks whoever has been silent for the longest to leave, so that there is a place at an address; false if nobody is silent.
+    /// Evicts the longest idle connection that frees a place for `address`; false if none is idle.
     fn make_room(&self, taken: &TakenPlaces, address: usize) -> bool {
         let above_share = |other: usize| taken.addresses.get(other).is_some_and(|share| share.taken > share.kept);
         let may_leave =
@@ -169,7 +168,7 @@ impl ConnectionPlaces {
         true
     }
 
-    /// Asks the guest of an address to leave for the next, unless it is being answered.
+    /// Evicts the guest of an address, unless it is being answered.
     fn dismiss_guest(&self, taken: &TakenPlaces, address: usize) {
         let guest = taken.occupants.values().find(|other| other.is_guest() && other.address == address);
         guest.filter(|guest| guest.silent_for().is_some()).into_iter().for_each(|guest| guest.ask_to_leave());
@@ -179,7 +178,7 @@ impl ConnectionPlaces {
         }
     }
 
-    /// Gives a guest a place like any other, if there is one by now.
+    /// Gives a guest a regular place, if one is free now.
     fn settle(&self, guest: &Occupant) {
         let mut taken = self.lock();
         if guest.is_guest() && taken.take(self.most, guest.address) {
@@ -237,12 +236,12 @@ impl Occupant {
         self.has_asked.load(Ordering::Relaxed)
     }
 
-    /// True while something is being answered. The calls of a guest are not: they wait.
+    /// True while a request is being answered. A guest's waiting calls do not count.
     fn is_in_use(&self) -> bool {
         self.pages.load(Ordering::Relaxed) > 0 || self.calls.load(Ordering::Relaxed) > 0 && !self.is_guest()
     }
 
-    /// How long it has been silent, if that is long enough to ask it to leave, and nobody did.
+    /// The idle time, if the connection may be evicted and is not leaving yet.
     fn silent_for(&self) -> Option<Duration> {
         let since = self.silent_since.load(Ordering::Relaxed);
         let silent_for = Duration::from_millis(self.places.now().saturating_sub(since));
@@ -259,14 +258,14 @@ impl Occupant {
         self.silent_since.store(self.places.now(), Ordering::Relaxed);
     }
 
-    /// A page is answered until the value is dropped.
+    /// Marks the connection busy with a page until the result is dropped.
     pub(super) fn begin_page(self: &Arc<Self>) -> PageAnswer {
         self.has_asked.store(true, Ordering::Relaxed);
         self.pages.fetch_add(1, Ordering::Relaxed);
         PageAnswer(Arc::clone(self))
     }
 
-    /// Returns once this is no guest any more.
+    /// Waits until the connection has a regular place.
     pub(super) async fn settled(&self) {
         while self.is_guest() {
             let freed = self.places.freed.notified();
@@ -279,12 +278,12 @@ impl Occupant {
 }
 
 impl ConnectionPlace {
-    /// Who has it.
+    /// The connection in this place.
     pub(super) fn occupant(&self) -> &Arc<Occupant> {
         &self.0
     }
 
-    /// So many calls are not answered yet.
+    /// Records the number of unanswered calls.
     pub(super) fn count_calls(&self, calls: usize) {
         let before = self.0.calls.load(Ordering::Relaxed);
         if calls == before {
@@ -309,7 +308,7 @@ impl ConnectionPlace {
         }
     }
 
-    /// True if there is nobody to say goodbye to: it never asked anything.
+    /// True if the client never sent a request, and so needs no GOAWAY.
     pub(super) fn is_unused(&self) -> bool {
         !self.0.has_asked()
     }

@@ -1,12 +1,12 @@
-//! A line of the log about something that clients can cause as often as they like.
+//! Limits the rate of a log line that clients can cause at will.
 
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-/// One line in this time.
+/// The shortest time between two lines.
 const PAUSE: Duration = Duration::from_secs(10);
 
-/// Says when such a line is due.
+/// The rate limit of one log line.
 #[derive(Debug)]
 pub(super) struct RareLine(Mutex<Told>);
 
@@ -17,12 +17,12 @@ struct Told {
 }
 
 impl RareLine {
-    /// The first is due at once.
+    /// The first line is due at once.
     pub(super) const fn new() -> RareLine {
         RareLine(Mutex::new(Told { last: None, unsaid: 0 }))
     }
 
-    /// If it is time for a line, how many were left out before it.
+    /// If a line is due, returns how many were suppressed since the last one.
     pub(super) fn is_due(&self) -> Option<u64> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).is_due(Instant::now())
     }

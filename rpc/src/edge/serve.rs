@@ -21,8 +21,8 @@ use super::tls::{self, Tls};
 const PAUSE_MIN: Duration = Duration::from_millis(10);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 
-/// Serves until `stop` turns true, then lets every connection finish what it has begun; returns when the last one has.
-/// Dropping the future closes whatever is left. Endpoints with TLS need `tls`.
+/// Serves until `stop` turns true, then waits for every connection to finish its requests. Dropping the future closes the remaining
+/// connections. Endpoints with TLS need `tls`.
 pub(crate) async fn serve(
     listeners: Vec<Listener>,
     doors: Doors,
@@ -60,7 +60,7 @@ async fn serve_address(
     while connections.join_next().await.is_some() {}
 }
 
-/// Each address may hold one connection that it has accepted and does not serve yet: nobody waits for one that never comes.
+/// Accepts first and then waits for a place, so that a quiet address reserves none. Each address may thus hold one unserved connection.
 async fn accept_all<F>(
     listener: &Listener,
     serve: impl Fn(Accepted, ConnectionPlace) -> F,
@@ -71,7 +71,7 @@ async fn accept_all<F>(
 {
     let mut pause = PAUSE_MIN;
     loop {
-        // Ended connections leave their result behind until it is taken.
+        // The set keeps the result of each ended connection until it is joined.
         while connections.try_join_next().is_some() {}
         match listener.accept().await {
             Ok(accepted) => {
@@ -111,7 +111,7 @@ async fn serve_stream<S>(
     let Some(tls) = tls else { return connection::serve(stream, None, place, protocol).await };
     let accepted = tokio::select! {
         accepted = tls.accept(stream, protocol.limits.handshake_timeout) => accepted,
-        // Nothing was asked yet that could be finished.
+        // There is no request to finish yet.
         _ = protocol.stop.wait_for(|stop| *stop) => return,
         () = place.is_needed() => return,
     };
@@ -121,7 +121,7 @@ async fn serve_stream<S>(
     }
 }
 
-/// True if the client was gone before it was accepted: the next attempt is another connection's.
+/// True if the client left before it was accepted; the next attempt needs no pause.
 fn concerns_one_connection(error: &io::Error) -> bool {
     matches!(
         error.kind(),

@@ -1,17 +1,17 @@
-//! One turn of a connection's task: what is woken during it still belongs to it.
+//! One turn of a connection's task: a wake-up during the turn extends it.
 //!
-//! A request that has sent something is often woken at once to send more, and those of other requests come meanwhile. To return for each
-//! to the runtime would send what is written so far by itself.
+//! A request that has sent data is often woken at once to send more, and other requests wake meanwhile. Returning to the runtime each time
+//! would split their output into many writes.
 
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Wake, Waker};
 
-/// Nothing is to be done: whoever wakes tells the runtime.
+/// No turn is running: a wake-up goes to the runtime.
 const RESTING: u8 = 0;
-/// The turn goes on, and looks at the end whether it was woken.
+/// A turn is running, and checks for wake-ups at its end.
 const RUNNING: u8 = 1;
-/// There is something to be done, and it will be.
+/// Work is pending, and another round or turn is certain.
 const WOKEN: u8 = 2;
 
 /// Wakes the task of a connection, unless its turn has not ended yet.
@@ -22,7 +22,7 @@ pub(super) struct Turn {
 }
 
 impl Turn {
-    /// A turn begins, of the task that `waker` wakes.
+    /// Starts a turn of the task that `waker` wakes.
     pub(super) fn begin(&self, waker: &Waker) {
         let mut task = self.task.lock().unwrap_or_else(PoisonError::into_inner);
         if !task.as_ref().is_some_and(|task| task.will_wake(waker)) {
@@ -30,7 +30,7 @@ impl Turn {
         }
     }
 
-    /// Everything is looked at from here on: what woke before is dealt with.
+    /// Starts a round that polls everything, which covers all earlier wake-ups.
     pub(super) fn go_on(&self) {
         self.state.store(RUNNING, Ordering::SeqCst);
     }
@@ -91,7 +91,7 @@ mod tests {
         inner.wake_by_ref();
         inner.wake_by_ref();
         assert_eq!(woken(), 1);
-        // What comes during a turn prolongs it.
+        // A wake-up during a turn extends it.
         turn.begin(&outer);
         turn.go_on();
         inner.wake_by_ref();

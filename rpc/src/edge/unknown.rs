@@ -1,4 +1,4 @@
-//! Calls of methods that do not exist, answered as clients of etcd expect: they find out what a server can do this way.
+//! Refuses unknown methods with etcd's texts: clients detect a server's features from them.
 
 use tonic::Status;
 

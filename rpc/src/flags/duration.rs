@@ -43,7 +43,7 @@ fn wrong(text: &str) -> String {
     }
 }
 
-/// One number with its unit, in nanoseconds, and what follows it.
+/// Reads one number with its unit; returns its nanoseconds and the remaining text.
 fn component(text: &str) -> Option<(u128, &str)> {
     let number_end = text.find(|c: char| !c.is_ascii_digit() && c != '.')?;
     let (number, rest) = text.split_at_checked(number_end)?;

@@ -1,4 +1,4 @@
-//! `ETCD_` variables: each flag's twin, never set together with it.
+//! `ETCD_` variables: one for each flag. Setting both is an error.
 
 use super::grammar::{Given, lookup};
 use crate::commands::Stop;
@@ -6,8 +6,8 @@ use crate::commands::Stop;
 const PREFIX: &str = "ETCD_";
 const CONFIG_FILE: &str = "config-file";
 
-/// Adds what the environment sets to what the command line gave; answers with a line about `ETCD_` variables that name no flag.
-/// An empty variable counts as unset.
+/// Adds the variables to the command line's flags. Returns a warning about `ETCD_` variables that name no flag. An empty variable counts as
+/// unset.
 pub(super) fn merge(given: &mut Given, variables: &[(String, String)]) -> Result<Option<String>, Stop> {
     let mut unknown = Vec::new();
     let mut found = Given::new();
@@ -31,7 +31,7 @@ pub(super) fn configuration_file(given: &Given, variables: &[(String, String)]) 
     named.filter(|path| !path.is_empty()).cloned()
 }
 
-/// A line about the flags and variables that do not count beside a configuration file.
+/// A warning about the flags and variables that a configuration file overrides.
 pub(super) fn ignored(given: &Given, variables: &[(String, String)], file: &str) -> Option<String> {
     let flags = given.keys().filter(|name| *name != CONFIG_FILE).map(|name| format!("--{name}"));
     let set = variables.iter().filter(|(name, value)| name != "ETCD_CONFIG_FILE" && !value.is_empty());

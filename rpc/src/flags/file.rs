@@ -1,4 +1,4 @@
-//! `--config-file`: YAML, or JSON, whose keys are the names of flags. It counts alone.
+//! `--config-file`: YAML or JSON with flag names as keys. Other flags and variables are then ignored.
 
 use std::collections::BTreeMap;
 
@@ -55,7 +55,7 @@ const BLOCKS: &[(&str, &[(&str, &str)])] = &[
     ("socket-options", &[("reuse-port", "socket-reuse-port"), ("reuse-address", "socket-reuse-address")]),
 ];
 
-/// Reads a file. The error is one line without the file's name, with everything that is wrong.
+/// Parses a file. The error lists every fault in one line, without the file's name.
 pub(super) fn parse(text: &str) -> Result<Given, String> {
     let options = serde_saphyr::options! { with_snippet: false };
     let top: Option<BTreeMap<String, Value>> =
@@ -102,7 +102,7 @@ fn set(shown: &str, flag: &str, value: Value, given: &mut Given) -> Result<(), S
     Ok(())
 }
 
-/// The value as a command line would have it; `None` if none could.
+/// The value in command-line notation; `None` for a block.
 fn written(value: Value, kind: Kind) -> Option<String> {
     match value {
         Value::Nothing => Some(String::new()),

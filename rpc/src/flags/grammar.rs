@@ -64,7 +64,7 @@ fn name_and_value(argument: &str) -> Result<(&str, Option<&str>), Stop> {
     if name.is_empty() || name.starts_with('-') { Err(not_a_flag(argument)) } else { Ok((name, value)) }
 }
 
-/// Names what was perhaps meant.
+/// The error for an unknown flag, with a suggestion.
 fn unknown(name: &str) -> Stop {
     if ["port", "host", "listen", "bind", "addr", "address"].contains(&name) {
         return Stop::usage(format!("--{name} is not a flag; write --listen-client-urls=http://IP:PORT"));
@@ -86,7 +86,7 @@ fn parse_one(argument: &str) -> Result<ArgMatches, clap::Error> {
     command().try_get_matches_from([argument])
 }
 
-/// The flag that an unknown name was perhaps meant to be, with its dashes.
+/// The flag most similar to an unknown name, with its dashes.
 pub(super) fn nearest(name: &str) -> Option<String> {
     let unknown = parse_one(&format!("--{name}")).err()?;
     match unknown.get(ContextKind::SuggestedArg)? {

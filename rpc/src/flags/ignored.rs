@@ -113,14 +113,14 @@ pub(super) const INERT_SWITCHES: &[&str] = &[
     "vv",
 ];
 
-/// A flag that is accepted only where it asks for nothing.
+/// A flag that is accepted only with a value that requests no missing feature.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Refusal {
     /// The flag's name, without dashes.
     pub(super) name: &'static str,
-    /// Whether a value asks for nothing; `None` for a switch, which asks for nothing when it is off.
+    /// Whether a value is accepted; `None` for a switch, which is accepted when off.
     pub(super) harmless: Option<fn(&str) -> bool>,
-    /// What is missing.
+    /// The reason for the refusal.
     pub(super) why: &'static str,
 }
 
@@ -128,7 +128,7 @@ const ALONE: &str = "this server is a cluster of one member and joins no others"
 
 const API_V2: &str = "version 2 of the API is not served";
 
-/// Flags whose effect somebody may count on, with what happens instead. A value in the list asks for nothing.
+/// Ignored flags that an operator may rely on: the name, values that need no warning, and the actual behaviour.
 const MISSED: &[(&str, &[&str], &str)] = &[
     ("wal-dir", &[], "the log stays in the data directory"),
     ("host-whitelist", &["*"], "requests for every host are answered"),

@@ -1,4 +1,4 @@
-//! What the log flags say: level, format, outputs.
+//! The log flags: level, format, outputs.
 
 use tracing::level_filters::LevelFilter;
 
@@ -31,7 +31,7 @@ pub(super) fn build(level: &str, format: &str, outputs: &str) -> Result<LogSetti
     settings.level = match level.to_ascii_lowercase().as_str() {
         "debug" => LevelFilter::DEBUG,
         "warn" => LevelFilter::WARN,
-        // What etcd calls panic and fatal is one line before the end here, at ERROR.
+        // etcd's panic and fatal correspond to the last ERROR line before the exit.
         "error" | "dpanic" | "panic" | "fatal" => LevelFilter::ERROR,
         _ => LevelFilter::INFO,
     };

@@ -44,8 +44,8 @@ pub(crate) fn from_process(arguments: &[String]) -> Result<Settings, Stop> {
     parse(arguments, &variables, crate::edge::connections_max, &own)
 }
 
-/// Reads settings from a command line without the program's name, and from variables. What no flag says of the keyspace in a data directory
-/// follows from `own`.
+/// Reads settings from a command line without the program's name, and from variables. `own` gives the storage defaults for a data
+/// directory.
 fn parse(
     arguments: &[String],
     variables: &[(String, String)],
@@ -61,7 +61,7 @@ fn parse(
     let file = environment::configuration_file(&given, variables);
     let mut notes = Vec::new();
     if let Some(file) = &file {
-        // What is ignored must make sense all the same.
+        // Ignored flags must still be valid.
         grammar::check(&given)?;
         notes.extend(environment::ignored(&given, variables, file));
         given = read_file(file)?;

@@ -1,6 +1,6 @@
 //! Whole numbers as Go writes them: `1000`, `1_000`, `0x3e8`.
 
-/// Reads a number. The error names what to write instead of a unit.
+/// Reads a number. For a size with a unit, the error gives the number of bytes to write.
 pub(super) fn parse<N: TryFrom<i128>>(text: &str) -> Result<N, String> {
     let number = read(text).ok_or_else(|| match in_bytes(text) {
         Some(bytes) => format!("{text:?} is not a whole number; write {bytes}"),

@@ -10,7 +10,7 @@ use super::log::{self, LogSettings};
 use super::{tls, url};
 use crate::edge::{Endpoint, Limits, Serves, TlsSettings};
 
-/// What a receive limit adds to `--max-request-bytes`: room for the envelope of a message.
+/// The receive limit exceeds `--max-request-bytes` by this much, for the envelope of a message.
 const ENVELOPE_BYTES: u64 = 512 << 10;
 /// A request goes into one frame of the log, where it may take a little more than on the wire.
 const REQUEST_BYTES_MAX: u64 = (storage::COMMAND_BYTES_MAX / 4 * 3) as u64;
@@ -28,9 +28,9 @@ pub(crate) struct Settings {
     pub(crate) data_dir: PathBuf,
     /// True if a keyspace must be there already: an empty directory may be a volume that is not mounted.
     pub(crate) must_exist: bool,
-    /// What to listen on, and what to serve there.
+    /// The endpoints to listen on.
     pub(crate) listen: Vec<Endpoint>,
-    /// What endpoints with TLS need; none if there are none.
+    /// `None` if no endpoint uses TLS.
     pub(crate) tls: Option<TlsSettings>,
     /// The client URLs that MemberList shows.
     pub(crate) advertise_client_urls: Vec<String>,
@@ -48,17 +48,17 @@ pub(crate) struct Settings {
     pub(crate) min_lease_ttl_seconds: i64,
     /// How often an idle watch is told its progress.
     pub(crate) progress_interval: Duration,
-    /// What history is kept.
+    /// The policy of automatic compaction.
     pub(crate) retention: Policy,
     /// How often to see whether rewriting the database file is worth it; none: only when asked.
     pub(crate) shrink_interval: Option<Duration>,
-    /// How often what lies on the disk is read again; none: never.
+    /// How often stored data is scrubbed; `None`: never.
     pub(crate) scrub_interval: Option<Duration>,
     /// How and where to log.
     pub(crate) logging: LogSettings,
     /// Flags given that mean nothing here.
     pub(crate) without_effect: Vec<String>,
-    /// What an operator should know about the values chosen.
+    /// Warnings about the chosen values, logged at the start.
     pub(crate) warnings: Vec<String>,
 }
 
@@ -71,7 +71,7 @@ pub(super) fn build(
     own: &dyn Fn(&Path) -> storage::Options,
 ) -> Result<Settings, String> {
     let name = text(matches, "name").to_owned();
-    // Whoever says only where to listen means to be found there.
+    // The listen URLs are advertised by default.
     let advertise = matches.get_one::<String>("advertise-client-urls").map(String::as_str);
     let advertise_client_urls = url::advertised(advertise.unwrap_or_else(|| text(matches, "listen-client-urls")))?;
     let (data_dir, listen) = (data_dir(matches, &name), endpoints(matches)?);
@@ -122,7 +122,7 @@ fn data_dir(matches: &ArgMatches, name: &str) -> PathBuf {
     matches.get_one::<String>("data-dir").map_or_else(|| format!("{name}.sternpost"), String::clone).into()
 }
 
-/// With URLs of their own for HTTP, the client URLs serve gRPC alone.
+/// With `--listen-client-http-urls`, the client URLs serve only gRPC.
 fn endpoints(matches: &ArgMatches) -> Result<Vec<Endpoint>, String> {
     let list = |name: &str| matches.get_one::<String>(name).map_or("", String::as_str);
     let pages = url::listen(list("listen-client-http-urls"), Serves::Pages)?;
@@ -203,7 +203,7 @@ fn max_request_bytes(matches: &ArgMatches) -> Result<usize, String> {
     narrow("max-request-bytes", bytes)
 }
 
-/// A lease must outlive an election, so etcd takes the shortest TTL from its timeout: half as much again, in whole seconds.
+/// A lease must outlive an election, so etcd's shortest TTL is 1.5 election timeouts, rounded up to seconds.
 fn min_lease_ttl_seconds(matches: &ArgMatches) -> Result<i64, String> {
     let (heartbeat_ms, election_ms) = (count(matches, "heartbeat-interval"), count(matches, "election-timeout"));
     if heartbeat_ms == 0 {
@@ -267,7 +267,7 @@ impl Settings {
         )
     }
 
-    /// What was accepted and has no effect, as one line; `None` if there is nothing.
+    /// One line that names the ignored flags; `None` if there are none.
     pub(crate) fn without_effect_line(&self) -> Option<String> {
         (!self.without_effect.is_empty())
             .then(|| format!("accepted, without effect: {}", self.without_effect.join(", ")))

@@ -1,6 +1,6 @@
-//! The flags that have an effect: name, kind, default and what to read in `--help`.
+//! The flags that have an effect: name, kind, default and help text.
 
-/// What a flag's value looks like.
+/// The type of a flag's value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
     /// Anything.
@@ -22,11 +22,11 @@ pub(super) enum Kind {
 pub(super) struct Flag {
     /// The name, without dashes.
     pub(super) name: &'static str,
-    /// What its value looks like.
+    /// The type of its value.
     pub(super) kind: Kind,
-    /// What counts when neither the flag nor its variable is set; empty if it depends on other flags.
+    /// The default; empty if it depends on other flags.
     pub(super) default: &'static str,
-    /// What stands for the value in `--help`.
+    /// The value's placeholder in `--help`.
     pub(super) value: &'static str,
     /// One sentence.
     pub(super) help: &'static str,

@@ -68,7 +68,7 @@ fn without_flags_every_option_has_its_default() {
     assert_eq!((settings.without_effect_line(), settings.warnings.len()), (None, 0));
 }
 
-/// One line per flag that has an effect: what is given, and what must be found in the settings as they print.
+/// One row per flag with an effect: the arguments, and a text expected in the printed settings.
 const EFFECTS: &[(&str, &str)] = &[
     ("--name=a", "name: \"a\", data_dir: \"a.sternpost\""),
     ("--data-dir=/d", "data_dir: \"/d\""),

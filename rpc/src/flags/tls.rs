@@ -1,4 +1,4 @@
-//! What the TLS flags say, as far as that can be judged without the files that they name.
+//! Reads and checks the TLS flags, without opening their files.
 
 use std::path::Path;
 
@@ -7,10 +7,10 @@ use clap::ArgMatches;
 use super::url;
 use crate::edge::{Address, Allowed, ClientCertificates, Endpoint, SelfSigned, Serves, TlsSettings, Versions, suites};
 
-/// Where a certificate of our own making is kept, within the data directory.
+/// The folder of the self-signed certificate, within the data directory.
 const SELF_SIGNED_DIR: &str = "fixtures/client";
 const VALIDITY_YEARS_MAX: u32 = 100;
-/// Flags that promise something about connections, which would be broken where none is encrypted.
+/// Flags that promise protection, and so are refused if no endpoint uses TLS.
 const PROMISES: &[&str] = &[
     "cert-file",
     "key-file",

@@ -1,4 +1,4 @@
-//! The TLS flags: what takes effect, and one line for everything that cannot be carried out.
+//! The TLS flags: their effects, and their one-line refusals.
 
 use std::path::Path;
 
@@ -6,7 +6,7 @@ use super::Stop;
 use super::tests::{accepted, read};
 use crate::edge::pki::Authority;
 
-/// What is given, and what must be found in the settings as they print.
+/// The arguments, and a text expected in the printed settings.
 pub(super) const EFFECTS: &[(&str, &str)] = &[
     ("--listen-client-http-urls=http://127.0.0.1:1", "127.0.0.1:1), tls: false, serves: Pages"),
     ("--listen-client-http-urls=http://127.0.0.1:1", "127.0.0.1:2379), tls: false, serves: Grpc"),
@@ -32,7 +32,7 @@ pub(super) const EFFECTS: &[(&str, &str)] = &[
     ("SECURE --cipher-suites=TLS_AES_128_GCM_SHA256", "tls12: false, tls13: true"),
 ];
 
-/// Writes out what rows abbreviate.
+/// Expands the abbreviations in a row.
 pub(super) fn in_full(line: &str) -> String {
     line.replace("SECURE", "--listen-client-urls=https://127.0.0.1:1 --cert-file=/k --key-file=/k")
 }
@@ -40,8 +40,8 @@ pub(super) fn in_full(line: &str) -> String {
 /// A pair that is right, at an address with TLS.
 const PAIR: &str = "--listen-client-urls=https://127.0.0.1:1 --cert-file=PKI/cert --key-file=PKI/key";
 
-/// What is given, and what the one line must say. Rows that begin with a blank begin with a right pair; `AUTO` stands for
-/// a certificate of our own making.
+/// The arguments, and a text expected in the refusal. A leading blank stands for a valid certificate and key, `AUTO` for a self-signed
+/// certificate.
 const REFUSALS: &[(&str, &str)] = &[
     ("--listen-client-urls=https://127.0.0.1:1", "https://127.0.0.1:1 needs --cert-file and --key-file, or --auto-tls"),
     ("--listen-client-urls=unixs:///s", "unixs:///s needs --cert-file"),
@@ -131,7 +131,7 @@ fn write_files(dir: &Path) {
     }
 }
 
-/// The one line with which a start ends that these flags ask for; none if it would go on.
+/// The line that refuses a start with these flags; `None` if the start would continue.
 fn refusal(line: &str) -> Option<String> {
     match read(line, &[]) {
         Err(Stop::Refused(text)) => Some(text),

@@ -1,4 +1,4 @@
-//! URL lists: what to listen on, and what to tell clients.
+//! Lists of URLs to listen on and to advertise.
 
 use std::net::SocketAddr;
 
@@ -29,7 +29,7 @@ pub(super) fn check_apart(endpoints: &[Endpoint]) -> Result<(), String> {
     Ok(())
 }
 
-/// The host of a URL that is only shown, without the brackets of an IPv6 address.
+/// The host of an advertised URL, without the brackets of an IPv6 address.
 pub(super) fn host(url: &str) -> Option<String> {
     let (scheme, rest) = url.split_once("://")?;
     let authority = rest.split('/').next()?;
@@ -40,7 +40,7 @@ pub(super) fn host(url: &str) -> Option<String> {
     (scheme.starts_with("http") && !host.is_empty()).then(|| host.to_owned())
 }
 
-/// Reads a comma-separated list of URLs that are only shown.
+/// Reads a comma-separated list of advertised URLs.
 pub(super) fn advertised(list: &str) -> Result<Vec<String>, String> {
     parts(list)
         .map(|url| advertised_one(url).ok_or_else(|| format!("{url:?} is not a URL such as http://10.0.0.1:2379")))
@@ -68,7 +68,7 @@ fn listen_one(url: &str) -> Result<(Address, bool), String> {
     }
 }
 
-/// Only literal addresses and `localhost`, so that what is bound does not depend on a name server.
+/// Accepts only literal addresses and `localhost`, so that binding does not depend on a name server.
 fn tcp(authority: &str) -> Result<SocketAddr, String> {
     if authority.contains('/') {
         return Err("a path is not allowed".to_owned());

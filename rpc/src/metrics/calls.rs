@@ -39,9 +39,9 @@ pub(crate) struct Method {
     bytes_sent: IntCounter,
 }
 
-/// What a call that nobody waits for any more ends with.
+/// The code counted for an abandoned call.
 const CANCELLED: usize = 1;
-/// What a code that nobody knows counts as.
+/// The code counted in place of an unknown one.
 const UNKNOWN: usize = 2;
 
 impl Calls {
@@ -86,7 +86,7 @@ impl Calls {
         Calls { methods, versions: ClientVersions::new(registry) }
     }
 
-    /// A call begins; `None` if nobody knows the method. `version` is what the client says about itself.
+    /// Counts the start of a call; `None` for an unknown method. `version` is the client's declared API version.
     pub(crate) fn begin(&self, path: &str, version: Option<&str>) -> Option<Call> {
         let method = self.methods.get(path)?;
         method.started.inc();
@@ -96,13 +96,13 @@ impl Calls {
 }
 
 impl Method {
-    /// So many messages of so many bytes came from the client.
+    /// Counts messages received from the client.
     pub(crate) fn received(&self, messages: u64, bytes: u64) {
         self.received.inc_by(messages);
         self.bytes_received.inc_by(bytes);
     }
 
-    /// So many messages of so many bytes go to the client.
+    /// Counts messages sent to the client.
     pub(crate) fn sent(&self, messages: u64, bytes: u64) {
         self.sent.inc_by(messages);
         self.bytes_sent.inc_by(bytes);

@@ -33,12 +33,12 @@ impl Checks {
         }
     }
 
-    /// `/health` was asked for.
+    /// Counts a request for `/health`.
     pub(crate) fn health(&self, well: bool) {
         if well { self.success.inc() } else { self.failures.inc() }
     }
 
-    /// A check of a page, named without its slash, ended.
+    /// Counts the result of a check; `page` has no leading slash.
     pub(crate) fn check(&self, page: &str, name: &str, well: bool) {
         self.last.with_label_values(&[name, page]).set(i64::from(well));
         self.all.with_label_values(&[name, if well { "success" } else { "error" }, page]).inc();

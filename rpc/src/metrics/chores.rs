@@ -1,4 +1,4 @@
-//! What is done now and then, rewriting the database file and scrubbing: how often, and how it went the last time.
+//! Metrics of rewrites and scrubs: their counts and the results of the last run.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -7,7 +7,7 @@ use prometheus::core::Collector;
 use prometheus::{Gauge, Histogram, HistogramOpts, IntCounter, IntCounterVec, Opts, Registry, exponential_buckets};
 use storage::{Error, ScrubStep, Shrunk};
 
-/// The numbers.
+/// The metrics of rewrites and scrubs.
 #[derive(Debug)]
 pub(crate) struct Chores {
     rewriting: AtomicUsize,
@@ -25,7 +25,7 @@ pub(crate) struct Chores {
 }
 
 impl Chores {
-    /// Registers the numbers; a result appears at once, the last of anything when there is one.
+    /// Registers the metrics. Every result label appears at once; gauges of the last run are 0 until there is one.
     pub(super) fn new(registry: &Registry) -> Chores {
         fn register<C: Collector + Clone + 'static>(registry: &Registry, collector: C) -> C {
             registry.register(Box::new(collector.clone())).expect("a new name");
@@ -68,12 +68,12 @@ impl Chores {
         self.rewriting.load(Ordering::Relaxed) > 0
     }
 
-    /// Somebody has the file rewritten.
+    /// Records the start of a rewrite.
     pub(crate) fn rewrite_begins(&self) {
         self.rewriting.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// That ended, after so much time.
+    /// Records the result and duration of a rewrite.
     pub(crate) fn rewrite_ended(&self, result: &Result<Shrunk, Error>, took: Duration) {
         self.rewriting.fetch_sub(1, Ordering::Relaxed);
         let word = match result {
@@ -91,13 +91,13 @@ impl Chores {
         }
     }
 
-    /// A step of a scrub was made.
+    /// Records a step of a scrub.
     pub(crate) fn scrub_step(&self, step: &ScrubStep) {
         self.scrubbed_bytes.inc_by(step.bytes_read);
         self.scrub_damage.inc_by(step.damage.len() as u64);
     }
 
-    /// A scrub reached its end, after so much time.
+    /// Records a complete scrub.
     pub(crate) fn scrubbed(&self, took: Duration) {
         self.scrubs.inc();
         self.scrubbed_at.set(now());

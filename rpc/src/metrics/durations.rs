@@ -62,7 +62,7 @@ impl Durations {
         }
     }
 
-    /// Carries out a request and keeps how long it took.
+    /// Runs a request and records its duration.
     pub(crate) async fn request<T, E>(&self, kind: Timed, work: impl Future<Output = Result<T, E>>) -> Result<T, E> {
         let begun = Instant::now();
         let outcome = work.await;
@@ -77,7 +77,7 @@ impl Durations {
         slot.map(|slot| slot.get_or_init(histogram).observe(took.as_secs_f64())).unwrap_or_default();
     }
 
-    /// Reads a range and keeps how long it took.
+    /// Reads a range and records the duration.
     pub(crate) fn range<T, E>(&self, read: impl FnOnce() -> Result<T, E>) -> Result<T, E> {
         let begun = Instant::now();
         let outcome = read();
@@ -88,12 +88,12 @@ impl Durations {
         outcome
     }
 
-    /// Hashing at a revision took so long.
+    /// Records the duration of a hash.
     pub(crate) fn hashed(&self, took: Duration) {
         self.hash.observe(took.as_secs_f64());
     }
 
-    /// A client got a whole snapshot in so much time.
+    /// Records the time to send a whole snapshot.
     pub(crate) fn snapshot_sent(&self, took: Duration) {
         self.snapshot.observe(took.as_secs_f64());
     }

@@ -1,4 +1,4 @@
-//! Families of samples, made of numbers that somebody else keeps.
+//! Builds metric families from numbers kept outside the registry.
 
 use prometheus::proto::{Bucket, Counter, Gauge, Histogram, LabelPair, Metric, MetricFamily, MetricType};
 use storage::Distribution;
@@ -87,7 +87,7 @@ fn family(name: &str, help: &str, kind: MetricType, samples: Vec<Metric>) -> Met
     family
 }
 
-/// What a sample can be made of. Samples are doubles: beyond 2^53 they lose their last digits.
+/// A number that converts to a sample. Samples are doubles: beyond 2^53 they lose their last digits.
 pub(super) trait Number {
     /// The number as a sample.
     fn as_f64(&self) -> f64;

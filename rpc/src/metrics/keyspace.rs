@@ -1,4 +1,4 @@
-//! What the keyspace tells of itself, under etcd's names where etcd has the thing.
+//! The keyspace's metrics that etcd has too, under etcd's names.
 
 use prometheus::proto::MetricFamily;
 use storage::{AlarmKind, Metrics, Status};

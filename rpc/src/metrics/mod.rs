@@ -1,4 +1,4 @@
-//! The page for Prometheus: what the server counts, what the keyspace tells, what the system knows.
+//! The page for Prometheus: metrics of the server, the keyspace and the process.
 
 mod calls;
 mod checks;
@@ -28,16 +28,16 @@ use family::gauges;
 use crate::memory::Memory;
 use crate::wire::API_VERSION;
 
-/// What the page is sent as.
+/// The page's content type.
 pub(crate) const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
 /// The cluster's version, as labels give it.
 const CLUSTER_VERSION: &str = "3.7";
 
-/// Lines of the log that no output took. The log is the process's, and older than any other number.
+/// Log lines that could not be written. Static, because logging starts before `Metrics` exists.
 pub(crate) static LOG_LINES_LOST: AtomicU64 = AtomicU64::new(0);
 
-/// Everything that the server itself counts, each number found once and kept at hand where it is counted.
+/// The server's own metrics. Each is looked up once, so counting needs no search by label.
 #[derive(Debug)]
 pub(crate) struct Metrics {
     registry: Registry,
@@ -49,12 +49,12 @@ pub(crate) struct Metrics {
     pub(crate) chores: Chores,
     /// How long requests take.
     pub(crate) durations: Durations,
-    /// The memory that they take.
+    /// The memory budgets of requests.
     pub(crate) memory: Memory,
 }
 
 impl Metrics {
-    /// All at zero, for a server whose requests have this memory.
+    /// All metrics at zero, with these memory budgets.
     pub(crate) fn new(memory: Memory) -> Metrics {
         let registry = Registry::new();
         Metrics {
@@ -67,7 +67,7 @@ impl Metrics {
         }
     }
 
-    /// The page. `quota_bytes` as `Status` shows it, `retention` is how compaction goes. Takes a few milliseconds.
+    /// Renders the page, in a few milliseconds. A negative `quota_bytes` means no quota; `retention` is the state of automatic compaction.
     pub(crate) fn page(&self, keyspace: &Keyspace, quota_bytes: i64, retention: &Progress) -> String {
         let (status, told) = (keyspace.status(), keyspace.metrics());
         let mut families = self.registry.gather();
@@ -95,7 +95,7 @@ impl Metrics {
     }
 }
 
-/// What does not change while the server runs: it is its own leader from the first moment on.
+/// Metrics that are constant while the server runs: it is its own leader from the start.
 fn server(member: u64, quota_bytes: i64) -> Vec<MetricFamily> {
     let one = |name: &str, help: &str, label: &'static str, value: &str| {
         gauges(name, help, [(&[(label, value)] as family::Labels<'_>, 1_u64)])

@@ -1,4 +1,4 @@
-//! What the system knows about this process.
+//! Metrics of this process, from `/proc`.
 
 use procfs::process::{LimitValue, Process};
 use procfs::{CurrentSI, ProcResult};
@@ -6,7 +6,7 @@ use prometheus::proto::MetricFamily;
 
 use super::family::{counter, gauge};
 
-/// The families; what the system does not tell is left out.
+/// The families; unavailable ones are left out.
 pub(super) fn families() -> Vec<MetricFamily> {
     let Ok(process) = Process::myself() else { return Vec::new() };
     let found = [usage(&process), descriptors(&process)];

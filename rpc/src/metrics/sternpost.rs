@@ -1,4 +1,4 @@
-//! What etcd has no name for: flushes, the sweep, the changes in memory, and who writes.
+//! Metrics that etcd lacks: flushes, the sweep, changes in memory, writes by prefix.
 
 use compaction::Progress;
 use prometheus::proto::MetricFamily;
@@ -16,7 +16,7 @@ pub(super) fn families(status: &Status, told: &Metrics) -> Vec<MetricFamily> {
     families
 }
 
-/// The limit that holds, and who sets it.
+/// The effective limit for data, labelled with its source.
 pub(super) fn data_limit(limit: DataLimit) -> MetricFamily {
     let by = if limit.by_volume { "volume" } else { "quota" };
     let help = "Puts are refused when etcd_mvcc_db_total_size_in_use_in_bytes reaches this.";
@@ -109,7 +109,7 @@ pub(super) fn requests(memory: &Memory) -> Vec<MetricFamily> {
     ]
 }
 
-/// How automatic compaction goes.
+/// The progress of automatic compaction.
 pub(super) fn retention(progress: &Progress) -> Vec<MetricFamily> {
     let of = |revision: Option<Revision>| revision.map_or(0, |revision| revision.0);
     vec![
@@ -134,7 +134,7 @@ pub(super) fn retention(progress: &Progress) -> Vec<MetricFamily> {
     ]
 }
 
-/// Prefixes end with a slash, so `other` is none.
+/// Prefixes end with a slash, so this label cannot collide with one.
 const OTHER: &str = "other";
 
 fn written(told: &Metrics) -> Vec<MetricFamily> {

@@ -1,4 +1,4 @@
-//! The page as a whole: well formed, and with the numbers of what was done.
+//! The whole page: its format, and its values after known requests.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,10 +1,10 @@
-//! Requests by the version that clients say they are of: a few are told apart, without a lock.
+//! Counts requests by the client's declared version, for a bounded number of versions and without a lock.
 
 use std::sync::OnceLock;
 
 use prometheus::{IntCounter, IntCounterVec, Opts, Registry};
 
-/// Versions that are told apart; what comes later counts as other.
+/// Versions with a label of their own; further ones count as `other`.
 const VERSIONS_MAX: usize = 16;
 /// A longer one counts as other.
 const VERSION_BYTES_MAX: usize = 16;

@@ -7,7 +7,7 @@ use http::{HeaderValue, StatusCode};
 
 const PLAIN: &str = "text/plain; charset=utf-8";
 
-/// Text that no browser is to take for anything else.
+/// Plain text that browsers must not sniff.
 pub(super) fn plain(status: StatusCode, body: String) -> Response {
     let mut response = text(status, PLAIN, body);
     response.headers_mut().insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
@@ -27,7 +27,7 @@ pub(super) fn json(body: String) -> Response {
     text(StatusCode::OK, "application/json", body)
 }
 
-/// The page is only to be looked at.
+/// The reply to a method other than GET.
 pub(super) fn method_not_allowed() -> Response {
     let mut response = plain(StatusCode::METHOD_NOT_ALLOWED, "Method Not Allowed\n".to_owned());
     response.headers_mut().insert(ALLOW, HeaderValue::from_static("GET"));

@@ -16,7 +16,7 @@ use crate::edge::on_own_thread;
 /// How long a check may take: as long as etcd gives a request.
 const PATIENCE: Duration = Duration::from_secs(7);
 
-/// Checks that are carried out at the same time. One that hangs, as its disk does, keeps its place, and then the next are late too.
+/// Limits concurrent checks. A check that hangs on the disk keeps its permit, so later checks time out too.
 static CHECKS: Semaphore = Semaphore::const_new(4);
 
 /// A page of checks.
@@ -24,7 +24,7 @@ static CHECKS: Semaphore = Semaphore::const_new(4);
 pub(super) struct CheckPage {
     /// The path, without the slash.
     pub(super) name: &'static str,
-    /// In the order in which they are carried out and told of.
+    /// In the order in which they run and are reported.
     pub(super) checks: &'static [Check],
 }
 
@@ -60,7 +60,7 @@ fn no_corruption(subject: &dyn ServerView) -> Result<(), String> {
     }
 }
 
-/// Carries out all checks of a page but those that are excluded; unknown names are not minded.
+/// Runs all checks of a page except the excluded ones; unknown names are ignored.
 pub(super) async fn all(page: &'static CheckPage, subject: Arc<dyn ServerView>, query: Query) -> Response {
     let excluded: BTreeSet<&str> = query.values("exclude").collect();
     let checks: Vec<&Check> = page.checks.iter().filter(|check| !excluded.contains(check.name)).collect();
@@ -99,7 +99,7 @@ async fn run(page: &CheckPage, checks: &[&'static Check], subject: Arc<dyn Serve
     }
 }
 
-/// Asks where blocking is allowed, and not for ever: a disk that hangs must not look like one that is well.
+/// Runs a blocking check with a timeout: a hanging disk must not look healthy.
 pub(super) async fn timed<T: Send + 'static>(
     ask: impl FnOnce() -> Result<T, String> + Send + 'static,
 ) -> Result<T, String> {

@@ -25,7 +25,7 @@ pub(super) async fn answer(subject: Arc<dyn ServerView>, query: Query) -> Respon
     }
 }
 
-/// What is wrong, in a few words; `None` if nothing is.
+/// The reason why the server is unhealthy, if it is.
 fn wrong(subject: &dyn ServerView, query: &Query) -> Option<String> {
     let excluded: BTreeSet<&str> = query.values("exclude").collect();
     let raised = subject.alarms().into_iter().map(word).find(|word| !excluded.contains(word));

@@ -19,12 +19,11 @@ use storage::AlarmKind;
 use crate::metrics;
 use crate::wire::{API_VERSION, STORAGE_VERSION};
 
-/// What the pages tell of.
+/// The state of the server that the pages report.
 pub(crate) trait ServerView: Debug + Send + Sync + 'static {
     /// The alarms that are raised.
     fn alarms(&self) -> Vec<AlarmKind>;
-    /// Reads a key; after everything that was acknowledged before, unless it is to be `serializable`. The error is a text that
-    /// clients know. May block on the disk.
+    /// Reads a key, after all acknowledged writes unless `serializable`. The error is etcd's text. May block on the disk.
     fn read(&self, serializable: bool) -> Result<(), String>;
     /// The page for Prometheus.
     fn metrics(&self) -> String;
@@ -38,7 +37,7 @@ pub(crate) fn routes(subject: Arc<dyn ServerView>) -> Router {
     probes(subject).route("/version", get(move |_| std::future::ready(answer::json(version.clone()))))
 }
 
-/// The pages that say how the server is, without the rest.
+/// Only the health and metrics pages.
 pub(crate) fn probes(subject: Arc<dyn ServerView>) -> Router {
     let mut router = Router::new().route("/health", {
         let subject = Arc::clone(&subject);
@@ -53,7 +52,7 @@ pub(crate) fn probes(subject: Arc<dyn ServerView>) -> Router {
             router = router.route(&path, get(move |query| checks::one(page, check, Arc::clone(&one), query)));
         }
     }
-    // Like etcd's, this page does not mind what it is asked with. It needs no disk, so it is there while readers wait for one.
+    // Like etcd's, this page accepts any method. It needs no disk, so it answers while reads are blocked.
     let metrics = any(move || {
         let page = answer::text(StatusCode::OK, metrics::CONTENT_TYPE, subject.metrics());
         std::future::ready(page)

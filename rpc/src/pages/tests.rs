@@ -15,7 +15,7 @@ use crate::metrics::Metrics;
 #[derive(Debug)]
 struct Fake {
     alarms: Vec<AlarmKind>,
-    /// What a serializable read and any other read meet.
+    /// The results of a serializable and of a linearizable read.
     reads: [Result<(), String>; 2],
     metrics: Metrics,
 }
@@ -47,7 +47,7 @@ fn well() -> Arc<dyn ServerView> {
     subject(&[], [Ok(()), Ok(())])
 }
 
-/// A disk that is gone: what is in memory can be read, but nothing more is acknowledged.
+/// A lost disk: data in memory can be read, but no more writes are acknowledged.
 fn stopped() -> Arc<dyn ServerView> {
     subject(&[], [Ok(()), Err("etcdserver: server stopped".to_owned())])
 }

@@ -1,7 +1,7 @@
-//! Lines on their way to one output, which may take them slowly or not at all.
+//! Queues log lines for one output, which may be slow or blocked.
 //!
-//! A write to a pipe that nobody reads never returns. Here a thread of its own does the writing, so that a request never waits for it. What
-//! it cannot write in time is lost, the oldest lines first: the newest say what happened last.
+//! A write to an unread pipe never returns. A separate thread writes the lines, so that a request never waits for the output. A full queue
+//! drops its oldest lines, because the newest describe the current state.
 
 use std::io::{self, ErrorKind, Write};
 use std::sync::atomic::Ordering;
@@ -13,26 +13,26 @@ use tracing::warn;
 
 use crate::metrics::LOG_LINES_LOST;
 
-/// What may wait, in bytes; before more does, the older half is lost.
+/// The queue's limit in bytes; beyond it the older half is dropped.
 const WAITING_MAX: usize = 1 << 20;
-/// The room that is kept while little is logged, in bytes.
+/// The buffer capacity kept between writes, in bytes.
 const KEPT_MAX: usize = 64 << 10;
-/// How long the end of the process may take for lines that are not written yet. An output that has taken nothing for so long is not waited for.
+/// How long the exit waits for unwritten lines. It does not wait for an output that has already been blocked this long.
 pub(super) const PATIENCE: Duration = Duration::from_secs(2);
-/// The pause before another attempt, where a write answers at once that there is no room.
+/// The pause before retrying a write to a full non-blocking output.
 const PAUSE: Duration = Duration::from_millis(5);
 
 /// The lines of one output; clones share them.
 #[derive(Clone, Debug)]
 pub(super) struct LineQueue {
     queue: Arc<Queue>,
-    /// False if there was no thread to be had: then lines go to stderr at once, and whoever has one waits.
+    /// False if the thread could not be started: callers then write to stderr themselves, and may block.
     has_thread: bool,
 }
 
 #[derive(Debug)]
 struct Queue {
-    /// What operators call the output.
+    /// The output's name in the log.
     name: &'static str,
     waiting: Mutex<Waiting>,
     /// Something was added, or written.
@@ -42,9 +42,9 @@ struct Queue {
 #[derive(Debug)]
 struct Waiting {
     text: Vec<u8>,
-    /// True while the thread writes what it took from `text`.
+    /// True while the thread writes lines taken from `text`.
     writing: bool,
-    /// When the output last took something, or had nothing to take.
+    /// When the output last accepted lines, or was idle.
     taken_at: Instant,
     /// Lines lost since the last notice.
     unsaid: u64,
@@ -70,7 +70,7 @@ impl LineQueue {
         }
     }
 
-    /// Waits until everything is written or `end` has come, and no longer for an output that takes nothing.
+    /// Waits until all lines are written, `end` has come, or the output counts as blocked.
     pub(super) fn finish(&self, end: Instant) {
         self.queue.finish(end);
     }
@@ -112,12 +112,12 @@ impl Queue {
         }
     }
 
-    /// Waits for lines and takes them all, once the fate of those taken before is noted: how many of them were lost.
+    /// Counts the `lost` lines of the previous batch, then waits for new lines and takes them all.
     fn take(&self, text: &mut Vec<u8>, lost: u64) {
         let mut waiting = self.lock();
         waiting.lose(lost);
         if lost == 0 && waiting.unsaid > 0 && waiting.text.is_empty() {
-            // The output takes lines again, and has all that were left.
+            // The output works again and has caught up.
             let lines = std::mem::take(&mut waiting.unsaid);
             drop(waiting);
             warn!(output = self.name, lines, "lines of the log were lost, as nobody took them");
@@ -176,7 +176,7 @@ fn write(output: &mut impl Write, mut text: &[u8]) -> u64 {
             _ => return text.iter().filter(|byte| **byte == b'\n').count() as u64,
         }
     }
-    // What a buffer holds back was counted as written.
+    // Lines in the output's own buffer already count as written.
     let _ = output.flush();
     0
 }

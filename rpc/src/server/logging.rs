@@ -24,12 +24,12 @@ fn stdout() -> &'static LineQueue {
     STDOUT.get_or_init(|| LineQueue::start("stdout", std::io::stdout()))
 }
 
-/// Says something on stderr that is no line of the log: why the process does not start, or why it ends.
+/// Prints a plain line on stderr: why the process does not start, or why it ends.
 pub(crate) fn say(text: &str) {
     stderr().add(format!("{text}\n").as_bytes());
 }
 
-/// Lets what was logged and said get out, as the process ends. Does not wait for an output that takes nothing.
+/// Writes the queued lines before the exit. Does not wait for a blocked output.
 pub(crate) fn finish() {
     let end = Instant::now() + PATIENCE;
     [&STDERR, &STDOUT].into_iter().filter_map(OnceLock::get).for_each(|lines| lines.finish(end));
@@ -42,11 +42,11 @@ pub(crate) fn start(settings: &LogSettings) {
         LogFormat::Console => lines.with_ansi(false).with_target(false).boxed(),
         LogFormat::Json => lines.json().boxed(),
     };
-    // A second start means that something else in the process logs already, which is as good.
+    // This fails only if the process already has a subscriber, which serves as well.
     let _ = registry().with(lines.with_filter(targets(settings.level))).try_init();
 }
 
-/// Libraries speak up only when something is wrong: h2 alone writes several lines per frame at DEBUG.
+/// Libraries log only warnings and errors: h2 alone writes several lines per frame at DEBUG.
 fn targets(level: LevelFilter) -> Targets {
     Targets::new().with_target("rpc", level).with_target("compaction", level).with_default(level.min(LevelFilter::WARN))
 }

@@ -28,18 +28,18 @@ mod ready;
 mod signals;
 mod wiring;
 
-/// How long requests may take to finish once the end was asked for.
+/// How long requests may take to finish after a stop signal.
 const DRAIN: Duration = Duration::from_secs(3);
-/// When a stop in order ends, whatever is left: what was not flushed by then is in the log.
+/// The deadline of an orderly stop. Changes not flushed by then are safe in the log.
 const STOP: Duration = Duration::from_millis(4_500);
 /// How long clients may take to hear that the keyspace failed.
 const DRAIN_AFTER_FAILURE: Duration = Duration::from_millis(500);
 
-/// Reads that are carried out at the same time; further ones wait. Each may hold a page of a list, and each thread keeps some of the memory that
-/// it has used: with as many as tokio allows, 64 clients that list 500 keys now and then made 310 MiB resident.
+/// Concurrent reads; further ones wait. Each may hold a page of a list, and each thread retains some memory: with tokio's default, 64
+/// clients that list 500 keys now and then made 310 MiB resident.
 const READERS_MAX: usize = 16;
 
-/// For the end of the keyspace.
+/// The permit for the thread that closes the keyspace.
 static CLOSING: Semaphore = Semaphore::const_new(1);
 
 /// Why `--initial-cluster-state=existing` does not start.
@@ -81,8 +81,8 @@ fn serve_until_the_end(settings: Settings) -> ExitCode {
     code
 }
 
-/// A panic is a mistake of ours or damage within the database file, and leaves a thread less: one line, and the process ends. What was
-/// acknowledged is in the log.
+/// Ends the process with one line at any panic. A panic means a bug or a damaged database file, and kills a thread that the server needs.
+/// Acknowledged changes are safe in the log.
 fn end_at_a_panic() {
     std::panic::set_hook(Box::new(|panic| {
         let what = panic.to_string().replace('\n', " ");
@@ -114,14 +114,14 @@ async fn start(settings: Settings) -> ExitCode {
     };
     let opened = tokio::select! {
         opened = open(&settings) => opened,
-        // Opening is no different from a crash to the files, so it need not be waited for.
+        // Interrupting the open is as safe as a crash, so the exit does not wait for it.
         signal = signals.next() => return signal.exit_code(),
     };
     let keyspace = match opened {
         Ok(keyspace) => keyspace,
         Err(why) => return refuse(format_args!("cannot open {}: {why}", settings.data_dir.display())),
     };
-    // A certificate of our own making is kept in the data directory, which is ours from here on.
+    // A self-signed certificate is kept in the data directory, which is locked from here on.
     let tls = match settings.tls.clone().map(Tls::load).transpose() {
         Ok(tls) => tls.map(Arc::new),
         Err(why) => return refuse(why),
@@ -212,9 +212,9 @@ async fn serve(
     }
 }
 
-/// What has to end, in this order: requests, the keyspace, the process.
+/// The shutdown, in this order: requests, the keyspace, the process.
 struct Ending {
-    /// When this is gone the process ends: a destructor that waits for a disk must not delay that.
+    /// Never dropped: a destructor that waits for the disk must not delay the exit.
     keyspace: ManuallyDrop<Keyspace>,
     api: Api,
     stop: watch::Sender<bool>,
@@ -222,10 +222,10 @@ struct Ending {
 }
 
 impl Ending {
-    /// Finishes what was begun, flushes, and ends with 0; a second signal ends it at once.
+    /// Finishes open requests, flushes, and returns 0; a second signal returns at once.
     async fn in_order(&mut self, signal: Signal, signals: &mut Signals) -> ExitCode {
         info!(%signal, "stopping");
-        // A supervisor that does not hear it waits all the same.
+        // A supervisor that misses this message still waits for the exit.
         let _ = ready::tell("STOPPING=1");
         let keyspace = Keyspace::clone(&self.keyspace);
         tokio::select! {
@@ -246,7 +246,7 @@ impl Ending {
             self.server.abort();
         }
         let keyspace = Keyspace::clone(&self.keyspace);
-        // Reads that nobody waits for any more may still hold all threads of the runtime.
+        // Abandoned reads may still hold all blocking threads of the runtime.
         match timeout_at(end, on_own_thread(&CLOSING, move || keyspace.close())).await {
             Ok(Ok(Ok(()))) => info!("stopped"),
             Ok(Ok(Err(error))) => {
@@ -272,7 +272,7 @@ impl Ending {
         ExitCode::FAILURE
     }
 
-    /// Health says no first, so that no client is sent here while connections end.
+    /// Health checks fail first, so that no client is sent here while connections end.
     async fn refuse_new_work(&mut self) {
         self.api.health.set_serving(false);
         self.stop.send_replace(true);

@@ -11,7 +11,7 @@ use tokio::signal::unix::{self, SignalKind};
 pub(crate) enum Signal {
     /// Ctrl-C.
     Interrupt,
-    /// What supervisors send.
+    /// The stop signal of supervisors.
     Terminate,
 }
 

@@ -36,7 +36,7 @@ pub(crate) struct Api {
     pub(crate) grpc: Router,
     /// Names the known methods.
     pub(crate) methods: &'static Methods,
-    /// What health checks are told.
+    /// Sets the answer of gRPC health checks.
     pub(crate) health: HealthHandle,
 }
 
@@ -70,7 +70,7 @@ fn quota_bytes(settings: &Settings) -> i64 {
     settings.storage.quota_bytes.map_or(-1, |quota| i64::try_from(quota).unwrap_or(i64::MAX))
 }
 
-/// The server that the pages tell of.
+/// The view of the server that the pages report.
 pub(crate) fn subject(
     keyspace: &Keyspace,
     settings: &Settings,

@@ -1,4 +1,4 @@
-//! What the server does by itself, now and then.
+//! The server's periodic background tasks.
 
 pub(crate) mod retention;
 pub(crate) mod rewrite;

@@ -1,4 +1,4 @@
-//! Automatic compaction: the retention policy's proposals, carried out one after the other, and followed until they are swept.
+//! Automatic compaction: runs the retention policy's proposals in turn and tracks each until it is swept.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior, sleep_until};
 use tracing::{info, warn};
 
-/// How soon the sweep is looked at first; then half as often each time, but not less often than the policy samples.
+/// The first pause between checks of the sweep. It doubles each time, up to the policy's sampling interval.
 const LOOK: Duration = Duration::from_secs(1);
 
 /// Compacts as the policy says, until `stop` turns true. `progress` always has the last results.
@@ -46,7 +46,7 @@ pub(crate) async fn run(
     }
 }
 
-/// Has a proposal carried out; false if it was not.
+/// Compacts to a proposed revision; false on failure.
 async fn compact(keyspace: &Keyspace, revision: Revision, progress: &watch::Sender<Progress>, begun: Instant) -> bool {
     match keyspace.compact(revision.0).await {
         Ok(_) | Err(Error::Compacted { .. }) => {
@@ -64,7 +64,7 @@ async fn compact(keyspace: &Keyspace, revision: Revision, progress: &watch::Send
     }
 }
 
-/// Says so once nothing is left of what the last proposal made unreadable.
+/// Logs when the sweep has reached the last proposal.
 fn follow(swept: Revision, progress: &watch::Sender<Progress>, begun: Instant) {
     let complete = progress.send_if_modified(|progress| progress.sweep(swept, begun.elapsed()));
     if complete {

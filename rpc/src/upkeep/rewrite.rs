@@ -1,4 +1,4 @@
-//! Rewriting the database file and releasing the log: on request, and on its own when the policy says that it is worth it.
+//! Rewrites the database file and releases the log, on request or when the policy proposes it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use tracing::{debug, info, warn};
 
 use crate::metrics::Metrics;
 
-/// Has the file rewritten and logs what that did. Dropping the future gives up the answer, not the rewrite.
+/// Rewrites the file and logs the result. Dropping the future does not cancel the rewrite.
 pub(crate) async fn rewrite(
     keyspace: &Keyspace,
     metrics: &Arc<Metrics>,
@@ -33,11 +33,11 @@ pub(crate) async fn rewrite(
         }
         result
     });
-    // It is lost only if the runtime is being torn down.
+    // The task is lost only while the runtime shuts down.
     task.await.unwrap_or(Err(Error::Stopped))
 }
 
-/// Does what the policy proposes, looking every `interval`, until `stop` turns true.
+/// Asks the policy every `interval` and runs its proposal, until `stop` turns true.
 pub(crate) async fn run(
     keyspace: Keyspace,
     interval: Duration,
@@ -83,7 +83,7 @@ async fn flush(keyspace: &Keyspace) {
     }
 }
 
-/// None if the disk does not say what is free: the next look may know more.
+/// `None` if the free space is unknown; the next tick tries again.
 fn sizes(keyspace: &Keyspace, segment_bytes: u64) -> Option<Sizes> {
     let status = keyspace.status();
     let free = keyspace.free_bytes().ok()?;

@@ -1,4 +1,4 @@
-//! The scrub: what lies on the disk is read again once per interval, slowly, and the log says what was found.
+//! The scrub: slowly reads all stored data once per interval and logs any damage.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,7 +28,7 @@ pub(crate) async fn run(
         match scrub(&keyspace, &metrics, &mut stop).await {
             Ok(true) => {}
             Ok(false) | Err(Error::Stopped) => return,
-            // It ended the keyspace: a read could have been answered wrongly.
+            // This damage ended the keyspace, because a read could have returned wrong data.
             Err(error) => return error!(%error, "the scrub met damage"),
         }
     }

@@ -27,7 +27,7 @@ pub(super) struct Client {
     pub(super) connection: JoinHandle<Result<(), h2::Error>>,
 }
 
-/// What a call came to: code and message of its status, and the bytes of its reply.
+/// The outcome of a call: code and message of its status, and the bytes of its reply.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Outcome {
     pub(super) code: String,
@@ -35,7 +35,7 @@ pub(super) struct Outcome {
     pub(super) reply: Vec<u8>,
 }
 
-/// One gRPC message: flag, length as announced, and what follows.
+/// One gRPC message: flag, announced length, payload.
 pub(super) fn message(flag: u8, announced: usize, payload: &[u8]) -> Bytes {
     let mut bytes = BytesMut::new();
     bytes.put_u8(flag);
@@ -106,7 +106,7 @@ impl Client {
         let (response, _sending) = self.send(path, encoding, body, end).await?;
         let (parts, mut body) = response.await?.into_parts();
         let mut reply = Vec::new();
-        // A server may reset the stream once it has said all: what matters came before.
+        // A server may reset the stream after its complete reply.
         while let Some(Ok(data)) = body.data().await {
             body.flow_control().release_capacity(data.len()).expect("capacity in use");
             reply.extend_from_slice(&data);
@@ -136,7 +136,7 @@ fn text(headers: &HeaderMap, name: &str) -> String {
     value.replace("%20", " ").replace("%22", "\"").replace("%27", "'")
 }
 
-/// Sends bytes and reads whatever comes back until the server closes.
+/// Sends bytes and reads the reply until the server closes.
 pub(super) async fn exchange(address: &Address, bytes: &[u8]) -> Vec<u8> {
     let mut stream = connect(address).await;
     stream.write_all(bytes).await.expect("an open connection");

@@ -53,7 +53,7 @@ async fn start(address: Address, limits: Limits) -> Server {
     start_at(plain(address), routes(), None, limits).await
 }
 
-/// What a server without a keyspace answers: its health.
+/// The routers of a server without a keyspace: only the health service.
 fn routes() -> Router {
     let (_, service) = health_reporter();
     Routes::new(service).into_axum_router()

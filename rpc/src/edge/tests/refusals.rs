@@ -1,4 +1,4 @@
-//! What is refused before a service sees it, and how clients are told.
+//! Requests that the edge refuses, and the errors that clients get.
 
 use bytes::Bytes;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};

@@ -1,4 +1,4 @@
-//! Handshakes over real sockets, and what requests carry after them.
+//! Handshakes over real sockets, and the client name that requests carry.
 
 use std::fs;
 use std::path::Path;
@@ -110,7 +110,7 @@ async fn a_client_that_does_not_shake_hands_in_time_is_cut_off() {
     let server = start_tls(loopback(), dir.path(), None, limits).await;
     assert_eq!(exchange(&server.address, b"").await, b"", "nothing was sent");
     assert_eq!(exchange(&server.address, &[22, 3, 1, 2, 0]).await, b"", "the head of a record was sent");
-    // Hands were shaken, and nothing was asked.
+    // The handshake is complete, and no request was sent.
     let mut idle = shake(&server.address, authority.client_config(None)).await.expect("a handshake");
     let mut rest = Vec::new();
     let _ = idle.read_to_end(&mut rest).await;
@@ -129,7 +129,7 @@ async fn no_session_is_resumed() {
         for _ in 0..3 {
             let stream = shake(&server.address, Arc::clone(&config)).await.expect("a handshake");
             assert_eq!(stream.get_ref().1.handshake_kind(), Some(HandshakeKind::Full), "{version:?}");
-            // A call makes the client read what the server has sent after the handshake.
+            // A call makes the client read the server's messages after the handshake.
             let mut client = Client::over(Box::new(stream)).await.expect("HTTP/2");
             assert_eq!(client.check_health().await.reply, b"nobody");
         }

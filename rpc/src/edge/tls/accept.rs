@@ -14,11 +14,11 @@ use super::name::{ClientName, common_name};
 use super::reload::Tls;
 use crate::edge::on_own_thread;
 
-/// For handshakes that look at the files.
+/// Limits the handshakes that check the files at the same time.
 static LOOKS: Semaphore = Semaphore::const_new(2);
 
 impl Tls {
-    /// Shakes hands within a time; tells who the client is, if certificates say that.
+    /// Performs the handshake within `patience`. Returns the client's name too, if certificates identify users.
     pub(in crate::edge) async fn accept<S>(
         self: Arc<Self>,
         stream: S,
@@ -29,7 +29,7 @@ impl Tls {
     {
         let tls = Arc::clone(&self);
         let handshake = async {
-            // Files that cannot be looked at in time keep nobody out.
+            // A slow file system must not lock clients out: fall back to the loaded configuration.
             let config = match timeout(patience / 2, on_own_thread(&LOOKS, move || tls.current())).await {
                 Ok(Ok(config)) => config,
                 _ => self.in_use(),

@@ -1,4 +1,4 @@
-//! Settings and the files that they name become what rustls needs for a handshake.
+//! Builds the rustls configuration from the settings and their files.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use super::files::Named;
 use super::settings::{ClientCertificates, TlsSettings};
 use super::verifier::Verifier;
 
-/// What a client may ask to speak after the handshake.
+/// The protocols offered through ALPN.
 const PROTOCOLS: [&[u8]; 2] = [b"h2", b"http/1.1"];
 
 impl TlsSettings {
@@ -27,7 +27,7 @@ impl TlsSettings {
         [Some(&self.cert_file), Some(&self.key_file)].into_iter().chain(clients).flatten().map(|path| &**path).collect()
     }
 
-    /// Reads what must be there before the start; the error is one line.
+    /// Checks the files that must exist before the start; the error is one line.
     pub(crate) fn check(&self) -> Result<(), String> {
         if self.self_signed.is_none() {
             return self.build().map(drop);
@@ -54,7 +54,7 @@ impl TlsSettings {
         let own = SingleCertAndKey::from(self.certified_key(&provider)?);
         let mut config = builder.with_cert_resolver(Arc::new(own));
         config.alpn_protocols = PROTOCOLS.map(<[u8]>::to_vec).into();
-        // A session that is resumed would pass a certificate that was revoked meanwhile; connections are few and long.
+        // A resumed session would accept a certificate revoked meanwhile. Connections are few and long, so resumption gains little.
         config.send_tls13_tickets = 0;
         config.session_storage = Arc::new(NoServerSessionStorage {});
         Ok(config)

@@ -1,4 +1,4 @@
-//! The files that flags name: read whole, and read right or refused with the flag, the path and the reason.
+//! Reads the files of the TLS flags. An error names the flag, the path and the reason.
 
 use std::fs::{self, File};
 use std::io::{self, Read};
@@ -9,7 +9,7 @@ use rustls::pki_types::pem::{Error, PemObject};
 use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKeyDer};
 use webpki::{CertRevocationList, OwnedCertRevocationList};
 
-/// A larger file is not what it is taken for.
+/// A larger file is taken for a wrong path and refused.
 const BYTES_MAX: u64 = 16 << 20;
 
 /// One file as a flag names it.
@@ -21,13 +21,13 @@ pub(crate) struct Named<'a> {
     pub(crate) path: &'a Path,
 }
 
-/// What changes whenever a file does.
+/// Metadata that changes whenever the file does.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Stamp(Result<[i64; 5], io::ErrorKind>);
 
 /// The stamp of a file, which need not be there.
 pub(super) fn stamp(path: &Path) -> Stamp {
-    // The time of the last change of the inode cannot be set: a copy that keeps the old times is noticed.
+    // The ctime cannot be set, so a copy that preserves the mtime is noticed too.
     Stamp(fs::metadata(path).map_err(|error| error.kind()).map(|found| {
         let inode = found.ino().cast_signed();
         [inode, found.size().cast_signed(), found.mtime(), found.ctime(), found.ctime_nsec()]
@@ -35,7 +35,7 @@ pub(super) fn stamp(path: &Path) -> Stamp {
 }
 
 impl Named<'_> {
-    /// The refusal of this file.
+    /// An error text that names this file.
     pub(crate) fn refuse(&self, why: impl std::fmt::Display) -> String {
         format!("--{}={}: {why}", self.flag, self.path.display())
     }

@@ -1,4 +1,4 @@
-//! The common name in a certificate: whom it is for.
+//! The common name of a certificate's subject.
 
 use std::sync::Arc;
 
@@ -7,7 +7,7 @@ use webpki::EndEntityCert;
 use yasna::models::ObjectIdentifier;
 use yasna::tags::{TAG_IA5STRING, TAG_PRINTABLESTRING, TAG_UTF8STRING};
 
-/// Who a client is by its certificate, which was verified; an extension of every request of its connection.
+/// The common name of a client's verified certificate; an extension of every request of its connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ClientName(pub(crate) Arc<str>);
 

@@ -1,4 +1,4 @@
-//! Handshakes that failed, as an operator hears of them.
+//! Logs failed handshakes.
 
 use std::fmt::Display;
 use std::io;
@@ -7,10 +7,10 @@ use tracing::{debug, warn};
 
 use crate::edge::rare_line::RareLine;
 
-/// A client that is refused comes again at once.
+/// A refused client retries at once.
 static REFUSED: RareLine = RareLine::new();
 
-/// Logs why a handshake failed: what two sides disagree on needs somebody to look, a client that went away does not.
+/// Logs why a handshake failed: a TLS error as a warning, a client that left only at DEBUG.
 pub(in crate::edge) fn tell(error: &io::Error, from: impl Display) {
     let disagreement = error.get_ref().is_some_and(|inner| inner.is::<rustls::Error>());
     match disagreement.then(|| REFUSED.is_due()).flatten() {

@@ -9,11 +9,11 @@ use super::files::{Stamp, stamp};
 use super::self_signed;
 use super::settings::TlsSettings;
 
-/// What handshakes need, kept as new as the files.
+/// The TLS configuration, reloaded when its files change.
 #[derive(Debug)]
 pub(crate) struct Tls {
     pub(super) settings: TlsSettings,
-    /// The files as they were before they were last read, whatever came of it. Locked while somebody looks at them.
+    /// The files' stamps before the last attempt to load them. Locked during a check.
     stamps: Mutex<Vec<Stamp>>,
     config: Mutex<Arc<ServerConfig>>,
 }
@@ -29,8 +29,8 @@ impl Tls {
         Ok(Tls { settings, stamps: Mutex::new(stamps), config: Mutex::new(config) })
     }
 
-    /// What the next handshake goes by. Blocks while it looks at the files, and reads them if one has changed. If that
-    /// fails, what was loaded before stays in use, and one line is logged until a file changes again.
+    /// The configuration for the next handshake. Blocks to check the files, and reloads them if one has changed. A failed reload keeps the
+    /// old configuration and is logged once per change.
     pub(super) fn current(&self) -> Arc<ServerConfig> {
         let mut seen = self.stamps.lock().unwrap_or_else(PoisonError::into_inner);
         let stamps = stamps(&self.settings);
@@ -47,7 +47,7 @@ impl Tls {
         self.in_use()
     }
 
-    /// What was loaded last.
+    /// The configuration loaded last.
     pub(super) fn in_use(&self) -> Arc<ServerConfig> {
         Arc::clone(&self.config.lock().unwrap_or_else(PoisonError::into_inner))
     }

@@ -1,4 +1,4 @@
-//! A certificate of our own making, kept in two files.
+//! A self-signed certificate and its key, kept in two files.
 
 use std::fs::{self, OpenOptions};
 use std::io::{self, Write};
@@ -23,7 +23,7 @@ pub(super) fn prepare(cert_file: &Path, key_file: &Path, wanted: &SelfSigned) ->
         return Ok(());
     }
     let (cert, key) = make(wanted).map_err(|error| format!("cannot make a certificate: {error}"))?;
-    // The key comes first: a certificate that is there has one.
+    // The key is written first, so that an existing certificate always has one.
     for (path, text) in [(key_file, key), (cert_file, cert)] {
         write(path, &text).map_err(|error| format!("cannot write {}: {error}", path.display()))?;
     }
@@ -38,7 +38,7 @@ fn has_expired(cert_file: &Path) -> Result<bool, String> {
         .is_some_and(|certificate| matches!(verify(certificate), Err(webpki::Error::CertExpired { .. }))))
 }
 
-/// What a client that trusts this certificate would find.
+/// Verifies the certificate like a client that trusts it.
 fn verify(certificate: &CertificateDer<'_>) -> Result<(), webpki::Error> {
     let parsed = EndEntityCert::try_from(certificate)?;
     let anchors = [anchor_from_trusted_cert(certificate)?];
@@ -60,7 +60,7 @@ fn make(wanted: &SelfSigned) -> Result<(String, String), rcgen::Error> {
     Ok((params.self_signed(&key)?.pem(), key.serialize_pem()))
 }
 
-/// A file that is either as it was or complete, for our eyes only.
+/// Replaces a file atomically; only its owner can read it.
 fn write(path: &Path, text: &str) -> io::Result<()> {
     if let Some(directory) = path.parent() {
         fs::DirBuilder::new().recursive(true).mode(0o700).create(directory)?;

@@ -1,14 +1,14 @@
-//! What is asked for: files, whom to let in, versions and cipher suites.
+//! TLS settings: files, accepted clients, versions and cipher suites.
 
 use std::path::PathBuf;
 
 use rustls::SupportedCipherSuite;
 use rustls::pki_types::ServerName;
 
-/// What the TLS flags ask for.
+/// The values of the TLS flags.
 #[derive(Clone, Debug)]
 pub(crate) struct TlsSettings {
-    /// The server's certificate, and what links it to an authority.
+    /// The server's certificate and its intermediate certificates.
     pub(crate) cert_file: PathBuf,
     /// Its private key.
     pub(crate) key_file: PathBuf,
@@ -16,35 +16,35 @@ pub(crate) struct TlsSettings {
     pub(crate) self_signed: Option<SelfSigned>,
     /// Which clients are let in; none: no certificate is asked for.
     pub(crate) clients: Option<ClientCertificates>,
-    /// What is spoken.
+    /// The versions offered.
     pub(crate) versions: Versions,
-    /// What may encrypt a connection.
+    /// The cipher suites offered.
     pub(crate) suites: Vec<SupportedCipherSuite>,
 }
 
-/// A certificate of our own making.
+/// The settings of a self-signed certificate.
 #[derive(Clone, Debug)]
 pub(crate) struct SelfSigned {
     /// The names and addresses that it is for.
     pub(crate) hosts: Vec<String>,
-    /// How long it is good.
+    /// Its lifetime.
     pub(crate) validity_days: u32,
 }
 
-/// Which clients are let in: those with a certificate that passes all of this.
+/// The conditions that a client's certificate must meet.
 #[derive(Clone, Debug)]
 pub(crate) struct ClientCertificates {
     /// Certificates of the authorities that may have issued it.
     pub(crate) trusted_ca_file: PathBuf,
-    /// A list of those that were revoked.
+    /// The list of revoked certificates.
     pub(crate) crl_file: Option<PathBuf>,
-    /// Whom it must be for.
+    /// The accepted subjects.
     pub(crate) allowed: Allowed,
     /// True if its common name says who the client is.
     pub(crate) names_the_user: bool,
 }
 
-/// Whom a client's certificate must be for.
+/// The accepted subjects of client certificates.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Allowed {
     /// Anyone.

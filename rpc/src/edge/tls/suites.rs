@@ -3,7 +3,7 @@
 use rustls::SupportedCipherSuite;
 use rustls::crypto::ring::ALL_CIPHER_SUITES;
 
-/// What etcd knows and this server does not offer: no forward secrecy, or no authenticated encryption.
+/// Suites that etcd knows and this server does not offer: they lack forward secrecy or authenticated encryption.
 const NOT_OFFERED: &[&str] = &[
     "TLS_RSA_WITH_RC4_128_SHA",
     "TLS_RSA_WITH_3DES_EDE_CBC_SHA",
@@ -23,12 +23,12 @@ const NOT_OFFERED: &[&str] = &[
     "TLS_ECDHE_RSA_WITH_AES_128_CBC_SHA256",
 ];
 
-/// What a list of names comes to.
+/// The suites that a list of names selects.
 #[derive(Debug)]
 pub(crate) struct Chosen {
-    /// What is offered. The suites of TLS 1.3 cannot be chosen from: all of them are in it.
+    /// The suites offered. Those of TLS 1.3 are not configurable and always included.
     pub(crate) suites: Vec<SupportedCipherSuite>,
-    /// Names of the list that stand for nothing offered.
+    /// Listed names that this server does not offer.
     pub(crate) left_out: Vec<String>,
 }
 
@@ -39,12 +39,12 @@ impl Chosen {
     }
 }
 
-/// Everything there is.
+/// All supported suites.
 pub(crate) fn all() -> Chosen {
     Chosen { suites: ALL_CIPHER_SUITES.to_vec(), left_out: Vec::new() }
 }
 
-/// The suites with these names; the error names the first that nobody knows.
+/// The suites with these names; the error gives the first unknown name.
 pub(crate) fn choose(names: &[&str]) -> Result<Chosen, String> {
     let mut chosen = Chosen { suites: Vec::new(), left_out: Vec::new() };
     chosen.suites.extend(ALL_CIPHER_SUITES.iter().filter(|suite| suite.tls13().is_some()));
@@ -61,7 +61,7 @@ pub(crate) fn choose(names: &[&str]) -> Result<Chosen, String> {
 
 fn goes_by(suite: &SupportedCipherSuite, name: &str) -> bool {
     let own = suite.suite().as_str().unwrap_or_default();
-    // etcd has no number in the names of TLS 1.3's, and knows two by a shorter name as well.
+    // etcd writes `TLS_` for `TLS13_`, and accepts a shorter name for the two ChaCha20 suites.
     own.replacen("TLS13_", "TLS_", 1) == name
         || own.strip_suffix("_SHA256").is_some_and(|short| short == name && short.ends_with("CHACHA20_POLY1305"))
 }

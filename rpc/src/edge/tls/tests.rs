@@ -1,4 +1,4 @@
-//! Certificates made on the spot, and what comes of them.
+//! Tests of loading and reloading, with generated certificates.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;

@@ -11,12 +11,12 @@ use webpki::{CertRevocationList, EndEntityCert};
 use super::name::common_name;
 use super::settings::Allowed;
 
-/// Asks of a client's certificate that an authority issued it, that no list names it, that it is for somebody allowed.
+/// Accepts a client certificate that a trusted authority issued, that is not revoked, and that has an allowed subject.
 #[derive(Debug)]
 pub(super) struct Verifier {
     /// Chain, signatures, times and purpose.
     pub(super) chain: Arc<dyn ClientCertVerifier>,
-    /// Serial numbers in it are refused, whoever issued the certificate, as etcd does.
+    /// Listed serial numbers are refused regardless of the issuer, as in etcd.
     pub(super) revoked: Vec<CertRevocationList<'static>>,
     pub(super) allowed: Allowed,
 }
