@@ -1,11 +1,11 @@
-//! Which branch each transaction takes: decided once, before it is logged, and read back by every replay.
+//! The branch that each transaction takes. It is decided once, logged, and reused by every replay.
 
 use serde::{Deserialize, Serialize};
 
 use crate::api::error::Error;
 use crate::api::request::{Op, Txn};
 
-/// For each transaction that is carried out whether its conditions held: the outermost first, then those within its branch, in order.
+/// Whether the conditions held, for each executed transaction: the outermost first, then the nested ones in order.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Branches(Vec<bool>);
 
@@ -13,13 +13,13 @@ pub(crate) struct Branches(Vec<bool>);
 pub(crate) struct Taken<'a>(std::slice::Iter<'a, bool>);
 
 impl Branches {
-    /// Notes that the next transaction takes this branch; answers its operations.
+    /// Records the branch of the next transaction and returns its operations.
     pub(super) fn take<'t>(&mut self, txn: &'t Txn, succeeded: bool) -> &'t [Op] {
         self.0.push(succeeded);
         branch(txn, succeeded)
     }
 
-    /// All of them, from the outermost transaction on.
+    /// Iterates over the branches, starting with the outermost transaction.
     pub(crate) fn taken(&self) -> Taken<'_> {
         Taken(self.0.iter())
     }
@@ -31,7 +31,8 @@ impl Branches {
 }
 
 impl Taken<'_> {
-    /// Whether the next transaction's conditions held, and the operations that it carries out. Errors: `Corrupt` if nothing is said of it.
+    /// Returns whether the next transaction's conditions held, and the operations of that branch. Errors: `Corrupt` if
+    /// no branch is recorded for it.
     pub(crate) fn branch<'t>(&mut self, txn: &'t Txn) -> Result<(bool, &'t [Op]), Error> {
         let succeeded = *self.0.next().ok_or_else(|| Error::corrupt("log", "a transaction without its branch"))?;
         Ok((succeeded, branch(txn, succeeded)))

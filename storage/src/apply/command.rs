@@ -1,4 +1,4 @@
-//! Commands: what the log records, and the one place that turns them into bytes and back.
+//! The commands that the log records, and their only encoder and decoder.
 
 use std::io::{self, Write};
 
@@ -12,7 +12,7 @@ use crate::api::types::{LeaseId, MemberId, Position};
 use crate::apply::branches::Branches;
 use crate::log::frame::MAX_FRAME_LEN;
 
-/// A change of the state, settled: nothing in it depends on a clock, on chance or on the machine.
+/// A deterministic state change: it does not depend on a clock, on randomness or on the machine.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Command {
     Put(Put),
@@ -26,11 +26,11 @@ pub(crate) enum Command {
     LeaseRevoke(LeaseId),
     /// The first renewal after a grant or a start.
     LeaseRenew(LeaseId),
-    /// A lease that ran out, with the frame of the grant or renewal that it is judged by.
+    /// Expires a lease, but only if its last grant or logged renewal is still the one at this position.
     LeaseExpire(LeaseId, Position),
     /// An alarm, raised or cleared by an operator.
     SetAlarm(MemberId, AlarmKind, bool),
-    /// NOSPACE, raised or cleared by the store itself: what an operator raised it leaves alone.
+    /// NOSPACE, raised or cleared by the store itself. Does not affect an alarm that an operator raised.
     OutOfRoom(MemberId, bool),
 }
 
@@ -77,7 +77,7 @@ impl Command {
         }
     }
 
-    /// Writes it as the log has it. `out` is memory: it does not fail.
+    /// Encodes the command in the log's format. `out` must be an in-memory writer that cannot fail.
     pub(crate) fn write(&self, out: &mut impl Write) {
         match self {
             Command::Put(put) => encode(put, out),
@@ -116,7 +116,7 @@ impl Command {
         })
     }
 
-    /// True if the command takes no memory for changes worth speaking of, and may be what makes room: it is never refused for want of it.
+    /// True if the command is accepted even when `recent` is full: it uses almost no memory and may free space.
     pub(crate) fn needs_no_memory(&self) -> bool {
         matches!(self, Command::Compact(_) | Command::SetAlarm(..) | Command::OutOfRoom(..))
     }
@@ -134,11 +134,12 @@ impl Command {
 /// The largest command, in bytes: it fits a frame of its own. A request takes about its own size in the log.
 pub const COMMAND_BYTES_MAX: usize = MAX_FRAME_LEN - 1024;
 
-/// What decoding may ask for, in bytes. bincode counts a number as wide as its type is, eight bytes at most, although one byte may hold it:
-/// with a limit nearer to the payload's, a transaction of many small operations would be logged and never be read again.
+/// The limit for decoding, in bytes. bincode counts each number at the width of its type, up to eight bytes, even if it
+/// is encoded in one. With a limit near the payload size, a transaction of many small operations could be logged but
+/// never decoded.
 const DECODE_LIMIT: usize = 16 * MAX_FRAME_LEN;
 
-/// Fixed-size lengths would cost bytes per record; the limit keeps a damaged length from asking for memory.
+/// Variable-length integers keep records small. The limit stops a damaged length from causing a huge allocation.
 fn config() -> impl bincode::config::Config {
     bincode::config::standard().with_limit::<DECODE_LIMIT>()
 }

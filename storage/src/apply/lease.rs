@@ -1,4 +1,4 @@
-//! Leases in apply: grant, renew, revoke, expire; time is what the frames say.
+//! Applies lease commands: grant, renew, revoke, expire. The time comes from the frame headers.
 
 use crate::api::error::Error;
 use crate::api::reply::LeaseGrantReply;
@@ -17,7 +17,7 @@ impl State {
         ttl: i64,
         news: &mut Vec<LeaseEvent>,
     ) -> Outcome {
-        // Here and not before, so that an alarm goes first.
+        // Checked here, not earlier, so that an alarm error takes precedence.
         if ttl > LEASE_TTL_MAX_SECONDS {
             return Err(Error::LeaseTtlTooLarge { ttl, limit: LEASE_TTL_MAX_SECONDS });
         }
@@ -49,7 +49,7 @@ impl State {
         Ok(Reply::Done(self.applied.revision, true))
     }
 
-    /// A lease that is gone is no error: the one who keeps it alive learns it from the reply.
+    /// Renews a lease. A missing lease is not an error; the reply says whether it was found.
     pub(super) fn lease_renew(&mut self, sources: &Sources, id: LeaseId, news: &mut Vec<LeaseEvent>) -> Reply {
         let now = self.applied.time_ms;
         let Some(row) = self.leases.get(&id).copied() else {
@@ -79,8 +79,8 @@ impl State {
         }
     }
 
-    /// A new process takes over: what a lease has left is settled as of the last frame of the process before, so that the time in
-    /// between does not count.
+    /// Restarts all leases for a new process. Each keeps the time it had left at the previous process's last frame, so
+    /// downtime does not count.
     pub(super) fn restart_leases(&mut self, sources: &Sources, now_ms: u64) {
         let last_ms = self.applied.time_ms;
         let now_ms = now_ms.max(last_ms);
@@ -91,8 +91,9 @@ impl State {
         }
     }
 
-    /// What tells a grant or renewal in the frame that is being applied from all others. An expiry is proposed only after the frame it is judged by
-    /// was applied, so two of them in one frame need not be told apart; times would not do, because two frames may have the same.
+    /// The position of the frame being applied, which identifies a grant or renewal. Two of them in one frame may share
+    /// it, because an expiry is proposed only after that frame was applied. A timestamp would not work: two frames can
+    /// have the same one.
     fn mark_of_frame(&self) -> Position {
         self.applied.position.next()
     }
@@ -104,8 +105,8 @@ impl State {
 }
 
 impl LeaseRow {
-    /// The milliseconds left for a process that starts after frame time `last_ms`: all of the TTL if the lease was renewed, because later renewals
-    /// are not logged; else what was left, less the time that the log saw it live.
+    /// The milliseconds left for a process that starts after frame time `last_ms`. A renewed lease gets its full TTL,
+    /// because only the first renewal is logged. Any other gets `remaining_ms` minus the time since `since_ms`.
     pub(crate) fn left_ms(&self, last_ms: u64) -> i64 {
         if self.renewed {
             return self.ttl.saturating_mul(1000);

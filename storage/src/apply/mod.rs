@@ -1,7 +1,7 @@
 //! Apply: a deterministic, total function of (state, position, frame).
 //!
-//! No clock, no randomness: time is the frame's. A bad request is an outcome, not an error; an error is only what a disk can cause, and it
-//! ends the keyspace.
+//! Apply uses no clock and no randomness; the time comes from the frame. A bad request yields an outcome, not an error.
+//! Only the disk can cause an error, and an error ends the keyspace.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -28,21 +28,21 @@ pub(crate) mod txn;
 pub(crate) mod unread;
 mod write;
 
-/// What a command answered, if it was not refused.
+/// The reply of a command that was not refused.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Reply {
     Put(PutReply),
     DeleteRange(DeleteRangeReply),
     Txn(TxnReply),
     LeaseGrant(LeaseGrantReply),
-    /// The store's revision, and whether an alarm is concerned, a lease was found.
+    /// The store's revision, and a flag: the alarm was or is raised, or the lease was found.
     Done(Revision, bool),
 }
 
-/// A command's outcome: both sides are facts that every replica agrees on.
+/// A command's reply or refusal. Both are deterministic, so every replica agrees on them.
 pub(crate) type Outcome = Result<Reply, Error>;
 
-/// What happened to a lease, for the one who keeps the time.
+/// A change to a lease, reported to the lease clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum LeaseEvent {
     /// Granted, with its TTL in seconds and its mark.
@@ -55,7 +55,7 @@ pub(crate) enum LeaseEvent {
     ExpiryIgnored(LeaseId),
 }
 
-/// The state that apply needs at hand; keys are in the sources.
+/// The in-memory state of apply. Keys are stored in `Sources` instead.
 #[derive(Debug)]
 pub(crate) struct State {
     pub(crate) applied: Applied,
@@ -65,22 +65,22 @@ pub(crate) struct State {
     last_mark_ms: u64,
 }
 
-/// What a frame did.
+/// The results of applying a frame.
 #[derive(Debug, Default)]
 pub(crate) struct Effects {
     /// One outcome per command; none if the frame had been applied before.
     pub(crate) outcomes: Vec<Outcome>,
-    /// What happened to leases, in order.
+    /// The changes to leases, in order.
     pub(crate) leases: Vec<LeaseEvent>,
-    /// What some of the outcomes still have to read, each with the number of its command, in order.
+    /// The deferred reads of the outcomes, each with the index of its command, in order.
     pub(crate) unread: Vec<(usize, Box<Unread>)>,
 }
 
-/// A frame as apply takes it.
+/// A decoded frame, ready to apply.
 pub(crate) struct Incoming<'a> {
     pub(crate) header: &'a FrameHeader,
     pub(crate) position: Position,
-    /// The chain's value with this frame.
+    /// The chained digest up to and including this frame.
     pub(crate) digest: Digest,
     pub(crate) commands: &'a [Command],
     /// The bytes that the frame takes in the log.
@@ -112,7 +112,7 @@ impl State {
         alarms.into_iter().collect()
     }
 
-    /// Those of them that somebody asked for.
+    /// The alarms that an operator raised.
     pub(crate) fn alarms_asked_for(&self) -> Vec<Alarm> {
         let asked = |(member, alarm): &(MemberId, AlarmRow)| match alarm {
             AlarmRow::Asked(kind) => Some(Alarm { member: *member, kind: *kind }),
@@ -133,7 +133,7 @@ impl State {
         let mut effects = Effects::default();
         if self.admit(sources, frame)? {
             self.applied.time_ms = self.applied.time_ms.max(frame.header.time_ms);
-            // What conditions look at is as the writer saw it when it decided them.
+            // Logged branches are valid only if no other frame was applied since the writer decided them.
             let as_decided = frame.header.applied.next() == frame.position;
             for (number, command) in frame.commands.iter().enumerate() {
                 failpoint!(ApplyCommand, Err);
@@ -252,7 +252,7 @@ impl State {
         Ok(Reply::Done(current, true))
     }
 
-    /// An operator's word: one that clears it clears what the store raised as well.
+    /// Raises or clears an alarm for an operator. Clearing NOSPACE also clears the store's own NOSPACE alarm.
     fn set_alarm(&mut self, sources: &Sources, member: MemberId, kind: AlarmKind, raised: bool) -> Reply {
         let mut was_raised = self.set_alarm_row(sources, (member, AlarmRow::Asked(kind)), raised);
         if !raised && kind == AlarmKind::NoSpace {
@@ -261,7 +261,7 @@ impl State {
         Reply::Done(self.applied.revision, raised || was_raised)
     }
 
-    /// True if it was raised before.
+    /// Returns true if the alarm was raised before.
     fn set_alarm_row(&mut self, sources: &Sources, alarm: (MemberId, AlarmRow), raised: bool) -> bool {
         let was_raised = if raised { !self.alarms.insert(alarm) } else { self.alarms.remove(&alarm) };
         if was_raised != raised {
@@ -270,7 +270,7 @@ impl State {
         was_raised
     }
 
-    /// One mark a second at most ties the wall clock to a revision.
+    /// Records a mark, which maps the wall-clock time to the revision, at most once a second.
     fn mark(&mut self, sources: &Sources) {
         let now = self.applied.time_ms;
         if now >= self.last_mark_ms.saturating_add(MARK_INTERVAL_MS) {
@@ -279,7 +279,7 @@ impl State {
         }
     }
 
-    /// The part that is being filled, once the state moves on to the next one: its last word.
+    /// Stores the applied state in the active part, just before that part is frozen.
     pub(crate) fn seal(&self, part: &Arc<crate::recent::Part>) {
         part.write().applied = self.applied;
     }

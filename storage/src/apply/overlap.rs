@@ -1,9 +1,10 @@
 //! Refuses transactions whose outcome would depend on the order of writes to one key.
 //!
-//! Within one branch a key may be put once, and a key that is put may not be in a range that is deleted. A nested transaction brings the
-//! puts of both its branches, whichever runs; its two branches may put the same key. They are held against the puts beside them, the
-//! deletions beside them and those of nested transactions before them; what a nested transaction deletes counts for later ones and for
-//! puts of the level above. Deletions may overlap each other. As in etcd, a deletion without an end is not looked at.
+//! - A branch may put a key only once, and may not put a key in a range that it deletes.
+//! - A nested transaction contributes the puts of both branches, whichever runs. Its two branches may put the same key.
+//! - Nested puts are checked against sibling puts, sibling deletions, and the deletions of earlier nested transactions.
+//! - Nested deletions count against later nested transactions and against puts of the enclosing level.
+//! - Deletions may overlap each other. As in etcd, an open-ended deletion is ignored.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,7 +19,7 @@ pub(crate) fn check(txn: &Txn) -> Result<(), Error> {
     Ok(())
 }
 
-/// What a list of operations writes. The lists are walked three times, because a deletion counts for everything beside it, wherever it stands.
+/// The keys that `ops` write. Takes three passes, because a deletion conflicts with siblings before and after it.
 fn written_by(ops: &[Op]) -> Result<OverlapKeys, Error> {
     let mut written = OverlapKeys::default();
     for op in ops {
@@ -120,7 +121,7 @@ impl Intervals {
         self.last_from(key).is_some_and(|(_, end)| *key < end)
     }
 
-    /// True if one of the keys is in an interval; goes through whatever is fewer.
+    /// True if any key is in an interval. Iterates over the smaller collection.
     fn contain_one_of(&self, keys: &BTreeSet<Bytes>) -> bool {
         if keys.len() <= self.0.len() {
             return keys.iter().any(|key| self.contains(key));

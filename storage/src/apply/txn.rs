@@ -1,4 +1,5 @@
-//! Transactions: conditions on the state before, then checks, then changes that nothing but a disk can stop.
+//! Applies transactions: evaluates the conditions, validates the operations, then executes them. Only a disk error can
+//! interrupt execution.
 
 use std::cmp::Ordering;
 
@@ -52,8 +53,8 @@ impl State {
     }
 }
 
-/// Reads alone, at one revision: no state is needed beyond what the reader sees. `read` gets each of them, with a reader for it. Answers
-/// whether the compares held.
+/// Runs a read-only transaction at the reader's revision. Calls `read` for each range of the chosen branch, with a
+/// reader for that range. Returns whether the compares held.
 pub(crate) fn read_only(
     reader: &RangeReader<'_>,
     compacted: Revision,
@@ -72,7 +73,8 @@ pub(crate) fn read_only(
     Ok(succeeded)
 }
 
-/// A revision must be readable: compared as it is, so that a negative one is compacted once anything was.
+/// Checks that a revision is readable. It is compared unchanged, so after any compaction a negative revision counts as
+/// compacted.
 pub(crate) fn check_at(at: At, compacted: Revision, current: Revision) -> Result<(), Error> {
     match at {
         At::Latest => Ok(()),
@@ -82,7 +84,7 @@ pub(crate) fn check_at(at: At, compacted: Revision, current: Revision) -> Result
     }
 }
 
-/// Where a read looks: 0 and below mean the newest.
+/// The revision to read at; 0 and below mean the newest.
 pub(crate) fn place(at: At, newest: RevisionPair) -> RevisionPair {
     match at {
         At::Revision(revision) if revision > 0 => RevisionPair::last_of(Revision(revision)),
@@ -90,7 +92,7 @@ pub(crate) fn place(at: At, newest: RevisionPair) -> RevisionPair {
     }
 }
 
-/// How much conditions look at: each key counts one, and a value that is compared one for each 4096 bytes beside.
+/// The cost of evaluating conditions: one unit per key, plus one per 4096 bytes of a compared value.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Effort {
     pub(crate) spent: usize,
@@ -115,10 +117,10 @@ impl Effort {
     }
 }
 
-/// Keys that a condition over a range looks at in one step: most are decided by the first.
+/// Keys per scan step of a range condition. Small, because the first key decides most conditions.
 const STEP: usize = 32;
 
-/// Decides which branches a transaction takes, by the state before it. Errors: `TooManyOps` if the conditions look at too much.
+/// Chooses a transaction's branches from the state before it. Errors: `TooManyOps` if `effort` exceeds its limit.
 pub(crate) fn choose(reader: &RangeReader<'_>, txn: &Txn, effort: &mut Effort) -> Result<Branches, Error> {
     let mut branches = Branches::default();
     choose_into(reader, txn, effort, &mut branches)?;
@@ -144,8 +146,8 @@ fn choose_into(reader: &RangeReader<'_>, txn: &Txn, effort: &mut Effort, branche
     Ok(())
 }
 
-/// True if every key of the range fulfils the condition; a range without keys counts as one missing key. Of keys for which that is not
-/// known, and which count as if they did, the first is put into `open`.
+/// True if every key of the range meets the condition. An empty range counts as one missing key. During a salvage, a
+/// key that cannot be evaluated counts as meeting it, and the first such key is stored in `open`.
 fn holds(
     reader: &RangeReader<'_>,
     compare: &Compare,

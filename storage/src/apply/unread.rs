@@ -1,5 +1,5 @@
-//! What an answer still has to read: ranges, and keys as they were before. Apply reads none of it, so neither the writers behind it nor a
-//! replay wait for an answer that only one caller needs, or nobody.
+//! Deferred reads of a reply: ranges and previous versions of keys. The caller performs them after apply, so they delay
+//! neither other writers nor a replay.
 
 use std::fmt;
 
@@ -12,7 +12,7 @@ use crate::apply::{Outcome, Reply};
 use crate::read::range::RangeReader;
 use crate::read::{FoundVersion, Sources, fetched_in_steps};
 
-/// The outcome of a command for the one who waits for it.
+/// A command's outcome and deferred reads, as sent to its caller.
 #[derive(Debug)]
 pub(crate) struct Settled {
     pub(crate) outcome: Outcome,
@@ -25,7 +25,7 @@ pub(crate) struct Unread {
     reads: Vec<OwedRead>,
 }
 
-/// A read, and how many operations the request carried out before the one that it belongs to.
+/// A deferred read, with the index of its operation in execution order.
 #[derive(Debug)]
 pub(crate) struct OwedRead {
     pub(super) op: usize,
@@ -35,7 +35,7 @@ pub(crate) struct OwedRead {
 /// A read that waits until its request is published.
 #[derive(Debug)]
 pub(crate) enum LateRead {
-    /// A range, as the request had made it up to there.
+    /// A range, including the changes that the request made before this operation.
     Range { request: RangeRequest, at: RevisionPair, current: Revision },
     /// Keys as they were before the request wrote them.
     Before(Vec<FoundVersion>),
@@ -48,16 +48,16 @@ enum ReplyPlace<'a> {
     DeleteRange(&'a mut Vec<KeyValue>),
 }
 
-/// Reads of one key that are done as fast as one.
+/// Up to this many single-key reads count as a short read.
 const FEW: usize = 4;
 
 impl Unread {
-    /// `None` if a request lacks nothing.
+    /// Returns `None` if `reads` is empty.
     pub(super) fn new(sources: &Sources, reads: Vec<OwedRead>) -> Option<Box<Unread>> {
         (!reads.is_empty()).then(|| Box::new(Unread { sources: sources.clone(), reads }))
     }
 
-    /// True if it is no more than a few keys.
+    /// True if only a few single keys must be read.
     pub(crate) fn is_short(&self) -> bool {
         self.reads.len() <= FEW
             && self.reads.iter().all(|owed| match &owed.read {
@@ -66,7 +66,7 @@ impl Unread {
             })
     }
 
-    /// Reads what the reply lacks. Blocks on the disk. Errors: the permit's, `Io`, `Corrupt`.
+    /// Performs the reads and completes `reply`. Blocks on the disk. Errors: the permit's, `Io`, `Corrupt`.
     pub(crate) fn read_into(self, reply: &mut Reply, permit: &dyn ReadPermit) -> Result<(), Error> {
         let mut places = Vec::new();
         match reply {

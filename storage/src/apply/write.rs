@@ -23,7 +23,7 @@ pub(super) struct RequestWriter<'a> {
     subs: i64,
     /// The operations carried out so far.
     ops: usize,
-    /// What their answers lack.
+    /// The deferred reads of those operations.
     owed: &'a mut Vec<OwedRead>,
 }
 
@@ -48,7 +48,8 @@ impl<'a> RequestWriter<'a> {
         self.sources.get_live(key, RevisionPair::MAX)
     }
 
-    /// Writes a key. The checks have established what the put needs, except within a transaction that deletes the key first.
+    /// Writes a key. `check_put` has verified the preconditions, but the same transaction may have deleted the key
+    /// since.
     pub(super) fn put(&mut self, put: &Put) -> Result<PutReply, Error> {
         let before = self.current(put.key.bytes())?;
         let old = before.as_ref().map(FoundVersion::without_value).unwrap_or_default();
@@ -87,7 +88,7 @@ impl<'a> RequestWriter<'a> {
         Ok(DeleteRangeReply { revision: self.revision(), deleted, prev_kvs: Vec::new() })
     }
 
-    /// Leaves a read to the one who waits for the answer: it sees what the request has done so far, and nothing that follows.
+    /// Defers a range read to the caller. The read sees the request's earlier changes, but no later ones.
     pub(super) fn range(&mut self, request: &RangeRequest) -> RangeReply {
         let newest = match self.subs {
             0 => RevisionPair::last_of(self.base),
@@ -98,7 +99,7 @@ impl<'a> RequestWriter<'a> {
         RangeReply::default()
     }
 
-    /// Ends an operation, whose answer lacks this.
+    /// Finishes an operation and records its deferred read, if any.
     fn answer_later(&mut self, read: Option<LateRead>) {
         self.owed.extend(read.map(|read| OwedRead { op: self.ops, read }));
         self.ops += 1;
@@ -121,7 +122,7 @@ impl<'a> RequestWriter<'a> {
         Ok(living)
     }
 
-    /// A reader of the state as the request has made it so far.
+    /// A reader that can see the request's changes so far.
     pub(super) fn reader(&self, at: RevisionPair) -> RangeReader<'a> {
         RangeReader {
             sources: self.sources,
@@ -156,7 +157,7 @@ impl State {
         Ok(Reply::Put(reply))
     }
 
-    /// What a put needs of the state before the request: its lease, then its key.
+    /// Checks a put against the state before the request: first its lease, then its key.
     pub(super) fn check_put(&self, run: &RequestWriter<'_>, put: &Put) -> Result<(), Error> {
         if let PutLease::Attach(id) = put.lease
             && !self.leases.contains_key(&id)

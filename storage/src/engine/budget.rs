@@ -1,58 +1,58 @@
 //! The budget: how much data base may still take, so that it can always be written and always be rewritten.
 //!
-//! What a copy of base needs is twice there: for the one in use, and for the one that a rewrite makes, each with an eighth and a little
-//! more around it. On top of that come one flush at its worst and the log. So whatever is deleted and compacted gives room back, whatever
-//! others put on the volume meanwhile, and nothing has to be believed about where redb finds free pages.
+//! The budget reserves space for base twice: for the current file and for the copy that a rewrite makes. Each gets a
+//! margin of a little over 12.5 %. It also reserves one worst-case flush and the log. So deleting and compacting always
+//! frees space, even if other programs fill the volume, and wherever redb allocates its pages.
 
 use crate::base::COMMIT_BYTES;
 
-/// What has to be free for puts before an alarm clears itself: a share of the volume, and no more than this.
+/// The space for puts at which the alarm clears itself: a fraction of the volume, up to a maximum.
 const USEFUL_SHARE: u64 = 32;
 const USEFUL_BYTES_MAX: u64 = 64 << 20;
-/// The same as a share of what data may take in all, by the quota and by the volume.
+/// Further caps on that space: fractions of the quota and of the volume's capacity for data.
 const USEFUL_SHARE_OF_QUOTA: u64 = 16;
 const USEFUL_SHARE_OF_CAPACITY: u64 = 2;
 
-/// What the limits say, in bytes.
+/// The configured limits, in bytes.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Limits {
     /// The pages in use at which puts are refused; none: only the volume counts.
     pub(crate) quota: Option<u64>,
-    /// What a flush takes at most.
+    /// The worst-case size of a flush.
     pub(crate) flush: u64,
-    /// What the log takes at most.
+    /// The maximum size of the log.
     pub(crate) log: u64,
 }
 
-/// What was measured, in bytes.
+/// The measured disk usage, in bytes.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Measured {
-    /// The volume.
+    /// The size of the volume.
     pub(crate) total: u64,
-    /// What is free on it, with the ballast.
+    /// The free space, including the ballast.
     pub(crate) free: u64,
-    /// What base takes of it.
+    /// The size of base on disk.
     pub(crate) base: u64,
-    /// What the log takes of it.
+    /// The size of the log on disk.
     pub(crate) log: u64,
     /// The pages that base has in use.
     pub(crate) in_use: u64,
-    /// What deleting every key would add to these.
+    /// The growth of `in_use` if every key were deleted.
     pub(crate) deletions: u64,
 }
 
-/// What puts are judged by, in bytes.
+/// The figures that decide whether a put is accepted, in bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Budget {
-    /// What may be added by the quota, with nothing in memory.
+    /// The growth that the quota allows, not counting changes in memory.
     by_quota: u64,
-    /// What may be added by the volume.
+    /// The growth that the volume allows.
     by_volume: u64,
-    /// With less than this an alarm is raised; it clears itself with as much.
+    /// With less space remaining, a refused write raises the alarm. With at least this much, the alarm clears itself.
     pub(crate) useful: u64,
-    /// What is free, with the ballast.
+    /// The free space, including the ballast.
     pub(crate) free: u64,
-    /// What must stay free for a rewrite and a flush beside it.
+    /// The free space needed for a rewrite and a concurrent flush.
     pub(crate) rewrite: u64,
 }
 
@@ -73,7 +73,7 @@ impl Budget {
         }
     }
 
-    /// What may still be added, with so many bytes of pages in memory or on the way there.
+    /// The bytes that may still be added, given `recent` page bytes in memory or in the queue.
     pub(crate) fn remaining(&self, recent: u64) -> u64 {
         self.by_quota.min(self.by_volume).saturating_sub(recent)
     }
@@ -83,8 +83,8 @@ impl Budget {
         self.by_volume < self.by_quota
     }
 
-    /// True if a rewrite, which would leave base with a copy of what is in use, comes to the rescue of the next one: there is just room for it, and
-    /// it gains something.
+    /// True if base should be rewritten now because a later rewrite might not fit: the copy only just fits, and it
+    /// frees a useful amount of space.
     pub(crate) fn wants_rewrite(&self, base: u64, in_use: u64) -> bool {
         let copy = copy_bytes(in_use);
         self.free < self.rewrite
@@ -93,12 +93,12 @@ impl Budget {
     }
 }
 
-/// The pages that may be in use if everything has to be there twice, with what surrounds a copy.
+/// The page bytes that may be in use if `all` must hold two copies with their margins.
 fn capacity(all: u64) -> u64 {
     all / 18 * 8
 }
 
-/// What a copy of so many bytes in use takes: blocks are obtained ahead of them.
+/// The disk space for a copy of `in_use` bytes, including preallocated blocks.
 fn copy_bytes(in_use: u64) -> u64 {
     in_use.saturating_add(in_use / 8)
 }
@@ -114,7 +114,7 @@ mod tests {
 
     const MIB: u64 = 1 << 20;
 
-    /// A volume of 64 MiB as the server divides it, in MiB: free, what base takes, what of it is in use.
+    /// The budget of a 64 MiB volume, from its free space, the size of base and the pages in use, in MiB.
     fn small(free: u64, base: u64, in_use: u64) -> Budget {
         let limits = Limits { quota: None, flush: 8 * MIB, log: 7 * MIB };
         let [free, base, in_use] = [free, base, in_use].map(|mib| mib * MIB);
@@ -150,7 +150,7 @@ mod tests {
         assert_eq!(budget.remaining(0), small(57, 0, 6).remaining(0));
         assert_eq!(budget.remaining(3 * MIB), small(57, 0, 9).remaining(0));
         assert_eq!(budget.remaining(u64::MAX), 0);
-        // A quota asks for what is in use alone.
+        // The quota counts only pages in use.
         let limits = Limits { quota: Some(10 * MIB), ..limits };
         assert_eq!(Budget::new(&limits, &measured).remaining(0), 6 * MIB);
     }

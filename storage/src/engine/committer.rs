@@ -1,7 +1,8 @@
-//! The committer: one frame, one sync for everything that queued while the last one ran; then apply, publish, wake.
+//! The committer thread. It writes all commands queued during the last sync as one frame and syncs once. Then it
+//! applies the frame, publishes it and wakes the callers.
 //!
-//! One thread does all of it. A put of 1000 clients takes 5.7 µs here and 25 µs in the whole server, so this thread is never the limit; a second one for
-//! applying would cost a lone client a wake-up per put.
+//! One thread is enough: with 1000 clients a put takes 5.7 µs here and 25 µs in the whole server. A second thread for
+//! apply would cost a lone client one more wake-up per put.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -22,7 +23,7 @@ use crate::log::{AppendError, Log, READ_BYTES, StoredFrame};
 use crate::read::tally::Turnover;
 use crate::recent::Bounds;
 
-/// Who writes.
+/// Identifies this process in frame headers.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Writer {
     pub(crate) member: MemberId,
@@ -39,23 +40,23 @@ pub(crate) struct Committer {
     pub(crate) state: State,
     pub(crate) bounds: Bounds,
     pub(crate) writer: Writer,
-    /// Everything below is in base: the log may forget it.
+    /// The log is trimmed up to this position. All earlier frames are in base.
     pub(crate) trimmed: Position,
     /// Expiries could not be logged for lack of room: they are tried again after a while.
     pub(crate) held_back: bool,
     /// When the last frame was applied, or the keyspace opened, on the monotonic clock.
     pub(crate) time_kept: Duration,
-    /// Nothing happens: the log need not keep disk to go on faster.
+    /// The store is idle, so the log may release the disk space that it keeps for speed.
     pub(crate) at_rest: bool,
 }
 
-/// Attempts to append a frame whose fate a log did not tell, before the keyspace gives up.
+/// The most attempts to append a frame while the log reports an unknown outcome. Then the keyspace fails.
 const ATTEMPTS: usize = 20;
 /// How long to wait for room in the log for a frame that may be in it already.
 const AGAIN: Duration = Duration::from_millis(10);
-/// The shortest time between two frames that only say what time it is.
+/// The shortest interval between two frames that only record the time.
 const TIME_KEPT_MIN: Duration = Duration::from_secs(1);
-/// How long expiries wait that could not be logged.
+/// The delay before retrying expiries that could not be logged.
 const HELD_BACK: Duration = Duration::from_millis(100);
 
 /// A command of more bytes than this shares its frame with no expiry.
@@ -72,7 +73,7 @@ impl Committer {
     fn serve(&mut self) -> Result<(), Error> {
         loop {
             self.keep_time(false)?;
-            // Before commands are taken: if it fails, they were not begun.
+            // Trim before taking commands, so that a failure leaves them unstarted.
             let patience = if self.trim()? { Some(Duration::ZERO) } else { self.patience() };
             match self.shared.queue.take(self.bounds.batch_bytes, patience) {
                 Wake::End(QueueEnd::Abrupt) => return Ok(()),
@@ -98,19 +99,20 @@ impl Committer {
         }
     }
 
-    /// Until the next lease runs out; while parts are on their way a poke comes when they have arrived.
+    /// How long to wait for commands: until a lease expires or the time must be logged. A finished flush wakes the
+    /// committer by a poke.
     fn patience(&self) -> Option<Duration> {
         let deadline = self.shared.lessor.next_deadline()?;
-        // Rounded up: a wait that ends a little early would spin. While many leases run out, the millisecond between two frames lets clients in: without
-        // it puts took half as long again, and the leases were gone a tenth of a second sooner.
+        // Add a millisecond, because a wait that ends early would spin. During a mass expiry the pause also lets
+        // clients in: without it, puts take 50 % longer and the leases expire only 0.1 s sooner.
         let now = self.shared.clock.monotonic();
         let wait = deadline.saturating_sub(now).min(self.time_kept_until(deadline).saturating_sub(now))
             + Duration::from_millis(1);
         Some(if self.held_back { wait.max(HELD_BACK) } else { wait })
     }
 
-    /// When the log is to say what time it is, if nothing else is written: a start takes the last frame's time for the end of the process before. So
-    /// a crash gives no lease more than an eighth of the time that the next one has left, or a second.
+    /// When an idle committer must next log the time. A restart treats the last frame's time as the end of the previous
+    /// process. So a crash extends a lease by at most 12.5 % of the time to the next expiry, or one second.
     fn time_kept_until(&self, deadline: Duration) -> Duration {
         self.time_kept + (deadline.saturating_sub(self.time_kept) / 8).max(TIME_KEPT_MIN)
     }
@@ -120,7 +122,7 @@ impl Committer {
         let Some(deadline) = self.shared.lessor.next_deadline() else { return Ok(()) };
         let now = self.shared.clock.monotonic();
         let due = if ending { now > self.time_kept } else { now >= self.time_kept_until(deadline) };
-        // Where tests decide what happens next, nothing is written by itself.
+        // Tests that schedule by turns expect no spontaneous writes.
         if !due || self.shared.pace.is_by_turns() {
             return Ok(());
         }
@@ -131,7 +133,7 @@ impl Committer {
         self.batch(vec![Queued { command, bytes, effort_max: 0, reply: None }], &[]).map(drop)
     }
 
-    /// Carries out the commands of one frame; answers those that belong to the next.
+    /// Commits one frame. Returns the commands that must wait for the next frame.
     fn batch(&mut self, mut commands: Vec<Queued>, mut due: &[Due]) -> Result<Vec<Queued>, Error> {
         if !self.make_room()? {
             self.hold_back(due);
@@ -174,7 +176,7 @@ impl Committer {
         Ok(rest)
     }
 
-    /// Decides which branches transactions take, and answers those that are refused; answers the commands that belong to the next frame.
+    /// Decides the branches of transactions and replies to refused ones. Returns the commands for the next frame.
     fn decide(&self, commands: &mut Vec<Queued>) -> Result<Vec<Queued>, Error> {
         let sources = self.shared.head().sources.clone();
         let verdicts = deciding::decide(&sources, self.state.applied.revision, commands)?;
@@ -214,8 +216,8 @@ impl Committer {
         }
     }
 
-    /// Appends the frame and applies it, together with whatever the log holds before it. A crash before the append returns loses
-    /// the frame or not, and nobody was told; after it, the frame is applied again at the next start.
+    /// Appends the frame and applies it, after any earlier unapplied frames in the log. A crash during the append may
+    /// lose the frame, but no caller has a reply yet. After the append, the next start replays the frame.
     fn append(&mut self, header: &FrameHeader, frame: &mut FrameBuffer, batch: &mut Batch) -> Result<(), Refused> {
         let mut begun = false;
         failpoint!(Append, |_| Err(Refused::Full));
@@ -236,7 +238,8 @@ impl Committer {
                     begun = true;
                     self.catch_up(batch)?;
                 }
-                // What may have reached the log is not refused: it could come back under the number of the frame after it.
+                // Never refuse a frame that may be in the log: it could reappear with the same number as the next
+                // frame.
                 Err(AppendError::Full) if begun => {
                     self.shared.queue.pause(AGAIN);
                     self.catch_up(batch)?;
@@ -255,7 +258,7 @@ impl Committer {
         Err(Refused::Final(Error::OutcomeUnknown))
     }
 
-    /// Applies what the log holds beyond the state.
+    /// Applies the log's frames after the applied position.
     fn catch_up(&mut self, batch: &mut Batch) -> Result<(), Error> {
         loop {
             let frames = self.log.read(self.state.applied.position.next(), small!(READ_BYTES, 1))?;
@@ -275,7 +278,7 @@ impl Committer {
         self.apply(&Incoming { header, position, digest, commands: &commands, len }, batch)
     }
 
-    /// Apply, then publish; whoever waits is answered after that.
+    /// Applies a frame and publishes it. Callers get their replies afterwards.
     fn apply(&mut self, incoming: &Incoming<'_>, batch: &mut Batch) -> Result<(), Error> {
         failpoint!(Apply, Err);
         let sources = self.shared.head().sources.clone();
@@ -321,7 +324,7 @@ impl Committer {
     }
 }
 
-/// After the committer's last word, or none if it panicked: no caller is left waiting, what was not begun is refused.
+/// Runs when the committer exits or panics. Refuses all queued commands, so that no caller is left waiting.
 pub(crate) fn leave(shared: &Shared) {
     shared.queue.end(QueueEnd::Orderly);
     shared.queue.drain().into_iter().for_each(|queued| answer(queued, Err(Error::Stopped)));
@@ -348,17 +351,17 @@ impl From<Error> for Refused {
     }
 }
 
-/// The commands of one frame and what became of them.
+/// The commands of one frame and their outcomes.
 pub(super) struct Batch {
     pub(super) commands: Vec<Queued>,
     pub(super) expiries: Vec<Command>,
     pub(super) outcomes: Option<Vec<Outcome>>,
-    /// What some of the outcomes still have to read, each with the number of its command, in order.
+    /// The deferred reads of the outcomes, each with the index of its command, in order.
     pub(super) unread: Vec<(usize, Box<Unread>)>,
 }
 
 impl Batch {
-    /// The commands as apply takes them; they are not needed again.
+    /// Moves the commands out for apply, leaving placeholders.
     pub(super) fn take_commands(&mut self) -> Vec<Command> {
         let mut commands = Vec::with_capacity(self.commands.len() + self.expiries.len());
         for queued in &mut self.commands {
@@ -368,7 +371,7 @@ impl Batch {
         commands
     }
 
-    /// The frame is in the log and was applied. If it had no effect, the state knows a later process of the same member.
+    /// Checks that the logged and applied frame took effect. If not, a later process writes as the same member.
     pub(super) fn settled(&self, position: Position) -> Result<(), Refused> {
         if self.outcomes.is_some() {
             return Ok(());
@@ -397,7 +400,7 @@ pub(super) fn answer(queued: Queued, outcome: Outcome) {
 
 fn settle(queued: Queued, settled: Settled) {
     if let Some(reply) = queued.reply {
-        // Nobody may be waiting any more; the command counts all the same.
+        // The caller may have gone. The command takes effect regardless.
         drop(reply.send(settled));
     }
 }

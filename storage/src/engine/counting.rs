@@ -1,4 +1,4 @@
-//! What a frame, a flush and a sweep mean for the meters.
+//! Updates the meters after a frame, a flush or a sweep.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,7 +17,7 @@ use crate::meters::Meters;
 const SLOW_APPLY: Duration = Duration::from_millis(100);
 
 impl Meters {
-    /// A frame was applied in so much time: its commands with what came of them, and its changes.
+    /// Records an applied frame: its duration, commands, outcomes and changes.
     pub(crate) fn applied(&self, commands: &[Command], effects: &Effects, changes: &[Arc<Change>], took: Duration) {
         self.apply.observe_duration(took);
         self.slow_applies.add(u64::from(took > SLOW_APPLY));
@@ -50,7 +50,7 @@ impl Meters {
         }
     }
 
-    /// A transaction ran. Its puts are counted as changes, if it may write.
+    /// Records a transaction. Its puts are counted separately, from the frame's changes.
     pub(crate) fn ran(&self, txn: &TxnReply) {
         let mut counted = [0, 0, 0];
         count(txn, &mut counted);
@@ -60,7 +60,7 @@ impl Meters {
         self.txns.add(u64::from(ranges + puts + deletes > 1));
     }
 
-    /// A part was brought to base.
+    /// Records a flush.
     pub(crate) fn flushed(&self, changes: usize, report: FlushReport, took: Duration) {
         self.commit.observe_duration(took);
         self.flush.observe_duration(took);
@@ -68,7 +68,7 @@ impl Meters {
         self.dropped_by_flush.add(report.versions_dropped);
     }
 
-    /// A step of the sweep took from `begun` to `now`, which is `wall_ms`; it goes on up to the revision.
+    /// Records a sweep step from `begun` to `now` (`wall_ms` on the wall clock). `upto` is the sweep's target.
     pub(crate) fn swept(&self, upto: Revision, report: SweepReport, begun: Duration, now: Duration, wall_ms: u64) {
         self.commit.observe_duration(now.saturating_sub(begun));
         self.sweep_step.observe_duration(now.saturating_sub(begun));

@@ -1,5 +1,5 @@
-//! Conditions are decided before a frame is written: the log says which branch each transaction takes, so that no replay looks at what the
-//! conditions looked at, and one that looks at too much is refused without a trace.
+//! Evaluates conditions before a frame is written. The log records the chosen branches, so a replay need not read the
+//! compared keys. A transaction with too costly conditions is refused before it is logged.
 
 use std::collections::HashSet;
 
@@ -14,24 +14,26 @@ use crate::engine::queue::Queued;
 use crate::read::Sources;
 use crate::read::range::RangeReader;
 
-/// What becomes of a command of the next frame.
+/// The decision on one command of the next frame.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Verdict {
-    /// There is nothing to decide, or little, which apply does: a command before it in the frame may change what it looks at.
+    /// Log the command unchanged. It has no conditions, or apply evaluates them: an earlier command in the frame may
+    /// change the compared keys, or there are too many branches to log.
     AsItIs,
     Decided(Branches),
     Refused(Error),
 }
 
-/// What the conditions of one frame may look at before the rest waits for the next one, in the units of `Effort`: those behind it would wait for all.
+/// The `Effort` limit for the conditions of one frame, since every caller waits for the whole frame. Further commands
+/// move to the next frame.
 const EFFORT_OF_FRAME: usize = 10_000;
-/// The same for conditions that are left to apply, and so to a replay.
+/// The `Effort` limit per frame for conditions left to apply, which a replay evaluates again.
 const EFFORT_LEFT: usize = 1000;
-/// More branches than these are not logged: a frame has room for so many beside the largest command.
+/// The most branches logged for a command. This many fit in a frame beside the largest command.
 const BRANCHES_MAX: usize = 512;
 
-/// Decides the commands that make up the next frame: not all, if one looks at much that another one before it may change. Answers nothing if
-/// none has conditions. Errors: `Io`.
+/// Returns a verdict for each command of the next frame, which ends early when an effort limit is passed. Returns no
+/// verdicts if no command has conditions. Errors: `Io`.
 pub(super) fn decide(sources: &Sources, current: Revision, commands: &[Queued]) -> Result<Vec<Verdict>, Error> {
     if !commands.iter().any(|queued| conditional(&queued.command).is_some()) {
         return Ok(Vec::new());
@@ -101,7 +103,7 @@ fn conditions(txn: &Txn) -> impl Iterator<Item = &Compare> {
 struct WrittenKeys<'a> {
     keys: HashSet<&'a [u8]>,
     ranges: Vec<&'a KeyRange>,
-    /// The keys of leases, whichever these are.
+    /// A lease is revoked or expires, which may delete any key.
     of_leases: bool,
 }
 
@@ -151,7 +153,7 @@ impl<'a> WrittenKeys<'a> {
         }
     }
 
-    /// True if a condition looks at what may be changed.
+    /// True if a condition of `txn` reads a key that may change.
     fn concerns(&self, txn: &Txn) -> bool {
         let nothing = self.keys.is_empty() && self.ranges.is_empty();
         self.of_leases || (!nothing && conditions(txn).any(|compare| self.meets(&compare.range)))
@@ -199,7 +201,7 @@ mod tests {
         Queued { command: Command::Txn(txn, None), bytes: 1, effort_max: 100, reply: None }
     }
 
-    /// What is decided over an empty keyspace: `d` decided, `-` as it is, `x` refused.
+    /// The verdicts on an empty keyspace: `d` decided, `-` unchanged, `x` refused.
     fn decided(txns: Vec<Txn>) -> String {
         let fs: Arc<dyn FileSystem> = Arc::new(SimFs::new());
         let base = Base::create(&fs, Path::new("/base.redb"), 1 << 20).unwrap();

@@ -1,4 +1,4 @@
-//! The lessor: when leases run out. It proposes expiries; apply decides.
+//! The lease clock tracks deadlines and proposes expiries. Apply decides whether an expiry takes effect.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Mutex, MutexGuard};
@@ -12,28 +12,29 @@ use crate::apply::LeaseEvent;
 use crate::locks::lock;
 use crate::recent::rows::{Lease, LeaseRow};
 
-/// Expiries in one frame at most, so that a mass expiry does not hold up clients: with 500 the 99th of 100 puts took 42 ms instead of 11.
+/// The most expiries per frame, so that a mass expiry does not delay clients. With 500, the p99 latency of puts is 42
+/// ms instead of 11 ms.
 pub(crate) const EXPIRIES_PER_FRAME: usize = 50;
 
-/// What a keep-alive meets.
+/// The result of a keep-alive.
 #[derive(Debug)]
 pub(crate) enum KeepAlive {
     /// No such lease.
     Unknown,
     /// Renewed in memory; the TTL in seconds.
     Renewed(i64),
-    /// Renewed, but the log must learn of it first.
+    /// The renewal must be logged first; the TTL in seconds.
     MustLog(i64),
-    /// It has run out; the outcome of the expiry comes here. If the keyspace ends before, the sender is dropped.
+    /// The deadline has passed. Receives the expiry's outcome; the sender is dropped if the keyspace ends first.
     Expiring(oneshot::Receiver<ExpiryOutcome>),
     /// The keyspace has ended: nothing expires any more, and nothing is renewed.
     Ended,
 }
 
-/// What became of an expiry: `true` if the lease lives on, an error if it could not be proposed.
+/// The outcome of an expiry: `true` if the lease survives, an error if the expiry could not be proposed.
 pub(crate) type ExpiryOutcome = Result<bool, Error>;
 
-/// A lease that ran out, and the grant or renewal it is judged by.
+/// A lease past its deadline, with the position of its grant or last logged renewal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Due {
     pub(crate) id: LeaseId,
@@ -60,7 +61,7 @@ struct Timer {
     mark: Position,
     /// A renewal since the grant or the start is in the log, so that a start gives the full TTL.
     logged: bool,
-    /// Set while an expiry is on its way; whoever wants to renew waits here.
+    /// Set while an expiry is pending. Holds the keep-alives that wait for its outcome.
     expiring: Option<Vec<oneshot::Sender<ExpiryOutcome>>>,
 }
 
@@ -70,12 +71,12 @@ impl LeaseClock {
         let mut inner = self.lock();
         for (id, row) in leases {
             let left = Duration::from_millis(u64::try_from(row.left_ms(last_ms)).unwrap_or(0));
-            // The first frame of this process starts the leases anew in the state: no renewal is logged then.
+            // This process's first frame restarts all leases in the state, so no renewal counts as logged.
             inner.insert(*id, Timer::new(row.ttl, now + left, row.mark));
         }
     }
 
-    /// Takes in what a frame did.
+    /// Updates the timers from a frame's lease events.
     pub(crate) fn learn(&self, news: &[LeaseEvent], now: Duration) {
         if news.is_empty() {
             return;
@@ -91,7 +92,7 @@ impl LeaseClock {
         }
     }
 
-    /// Renews a lease, as far as memory can.
+    /// Renews a lease in memory, if that needs no log write.
     pub(crate) fn keep_alive(&self, id: LeaseId, now: Duration) -> KeepAlive {
         let mut inner = self.lock();
         if inner.ended {
@@ -99,7 +100,7 @@ impl LeaseClock {
         }
         let Some(timer) = inner.leases.get_mut(&id) else { return KeepAlive::Unknown };
         if timer.expiring.is_none() && timer.deadline <= now {
-            // It has run out: what has not been proposed yet is proposed by the next frame, and decides.
+            // The deadline has passed. The next frame proposes the expiry, and its outcome decides.
             timer.expiring = Some(Vec::new());
             inner.overdue(id);
         }
@@ -133,7 +134,8 @@ impl LeaseClock {
         due
     }
 
-    /// Expiries could not be proposed: the leases are due again. Who waits for one is told why, and may ask again.
+    /// Makes leases due again after their expiries could not be proposed. Waiting keep-alives get `error` and may
+    /// retry.
     pub(crate) fn put_back(&self, due: &[Due], error: &Error) {
         let mut inner = self.lock();
         for due in due {
@@ -144,7 +146,7 @@ impl LeaseClock {
         }
     }
 
-    /// Nothing will expire any more: nobody is left waiting for it.
+    /// Stops the clock and releases all waiting keep-alives.
     pub(crate) fn end(&self) {
         let mut inner = self.lock();
         inner.ended = true;
@@ -177,7 +179,7 @@ impl LeaseClock {
         leases
     }
 
-    /// Every lease, the one that runs out first before the others.
+    /// The ids of all leases, earliest deadline first.
     pub(crate) fn ids(&self) -> Vec<LeaseId> {
         let inner = self.lock();
         let mut ids: Vec<_> = inner.leases.iter().map(|(id, timer)| (timer.deadline, *id)).collect();
@@ -211,8 +213,8 @@ impl LeaseClockInner {
         }
     }
 
-    /// A renewal reached the log first. Who found the lease run out meanwhile may renew it again: an expiry that is on its way will be ignored, and
-    /// one that was not proposed yet never will be.
+    /// Handles a logged renewal. Keep-alives that found the lease overdue meanwhile may retry: apply ignores a pending
+    /// expiry, and no new one is proposed.
     fn renewed(&mut self, id: LeaseId, mark: Position, now: Duration) {
         if let Some(timer) = self.leases.get_mut(&id) {
             timer.logged = true;
@@ -230,7 +232,7 @@ impl LeaseClockInner {
         }
     }
 
-    /// The renewal that an expiry met has set the deadline; those who wait may renew again.
+    /// Cancels an expiry that a renewal overtook. The renewal has set the deadline; waiting keep-alives may retry.
     fn settle(&mut self, id: LeaseId, now: Duration) {
         let Some(timer) = self.leases.get_mut(&id) else { return };
         tell(&mut timer.expiring.take().unwrap_or_default(), &Ok(true));
@@ -247,7 +249,7 @@ impl Timer {
 
 fn tell(waiting: &mut Vec<oneshot::Sender<ExpiryOutcome>>, outcome: &ExpiryOutcome) {
     for sender in waiting.drain(..) {
-        // Nobody may be waiting any more.
+        // The caller may have gone.
         drop(sender.send(outcome.clone()));
     }
 }

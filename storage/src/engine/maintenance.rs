@@ -1,5 +1,4 @@
-//! The maintenance thread: it brings frozen parts to base, and between them sweeps what compaction made unreadable, rewrites base and reads it again
-//! when asked to.
+//! The maintenance thread flushes frozen parts to base. Between flushes it sweeps, rewrites and scrubs.
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -15,28 +14,28 @@ use crate::engine::shared::{Published, Shared};
 use crate::engine::space;
 use crate::recent::Part;
 
-/// What the maintenance thread is to do next; a part comes before a step of anything else.
+/// The next task of the maintenance thread. A flush normally has priority.
 enum Next {
     Flush(Arc<Part>),
     /// Up to this compacted revision.
     Sweep(Revision),
     /// Begin to rewrite base.
     Begin,
-    /// A step of that.
+    /// A step of the running rewrite.
     Rewrite,
     /// A step of a scrub.
     Scrub,
-    /// See who still reads from the base before.
+    /// Check whether the replaced base still has readers.
     LookAgain,
     End,
 }
 
-/// How long to wait before room is looked for again, also if nothing happens here: others use the disk as well.
+/// The interval between checks of free space. They also run while idle, because other programs use the disk too.
 const RETRY: Duration = Duration::from_millis(500);
-/// The same while the alarm is on and may clear itself.
+/// The shorter interval while the alarm is raised and may clear itself.
 const RETRY_SOON: Duration = Duration::from_millis(50);
 
-/// Runs until the keyspace ends. A step of the sweep visits so many rows, at least and at most.
+/// Runs until the keyspace ends. `sweep_rows` bounds the rows that one sweep step visits.
 pub(crate) fn run(shared: &Shared, ended: &dyn Fn() -> bool, scrub: ScrubRun, sweep_rows: &RangeInclusive<usize>) {
     Pacer::enter_background();
     let (rewrite, rows) = (RewriteRun::default(), *sweep_rows.start());
@@ -52,11 +51,11 @@ struct Maintenance<'a> {
     rewrite: RewriteRun,
     scrub: ScrubRun,
     sweep_rows: &'a RangeInclusive<usize>,
-    /// What the next step of the sweep visits.
+    /// The number of rows for the next sweep step.
     rows: usize,
-    /// There was no room for the part that waits, and nothing was done about it since.
+    /// The last flush failed for lack of space, and no space has been freed since.
     stuck: bool,
-    /// Parts that are in base, while somebody else still reads from them.
+    /// Flushed parts that still have readers.
     flushed_parts: Vec<Arc<Part>>,
 }
 
@@ -70,7 +69,7 @@ impl Maintenance<'_> {
             self.free_parts();
             let let_go = self.rewrite.let_go(self.shared);
             if let_go && self.shared.head().beside_bytes > self.rewrite.bytes() {
-                // What the old base took is free: others must not be faster than the ballast.
+                // The old base's space is free now. Refill the ballast before other programs take it.
                 self.update_space()?;
             }
             let patience = if self.shared.head().out_of_room_alarm { RETRY_SOON } else { RETRY };
@@ -132,14 +131,14 @@ impl Maintenance<'_> {
         self.update_space()
     }
 
-    /// Frees the parts that nobody reads from any more. Each takes some ten milliseconds: too long for the committer, which is often the last to
-    /// let go.
+    /// Frees the flushed parts that have no readers left. Each takes tens of milliseconds, too long for the committer,
+    /// which would often drop the last reference.
     fn free_parts(&mut self) {
         let free = self.flushed_parts.extract_if(.., |part| Arc::strong_count(part) == 1);
         free.filter_map(Arc::into_inner).for_each(|part| part.free(Pacer::yield_to_others));
     }
 
-    /// Nothing happened for a while, here at least. What is told when to work does not look at the clock.
+    /// Rechecks free space after an idle period. Skipped when running by turns, which must not depend on time.
     fn look_around(&mut self) -> Result<(), Error> {
         if self.shared.pace.is_by_turns() {
             return Ok(());
@@ -152,8 +151,8 @@ impl Maintenance<'_> {
         space::update(self.shared, self.rewrite.bytes())
     }
 
-    /// What the copy takes may be what is missing; what the sweep or a rewrite gives back may be too. If there is nothing of that, others
-    /// may make room.
+    /// Handles a full disk. Abandons a running rewrite, since its copy may hold the missing space. A sweep, a later
+    /// rewrite or another program may then free more.
     fn wait_for_room(&mut self) -> Result<(), Error> {
         let shared = self.shared;
         self.rewrite.abandon_for_room(shared);
@@ -168,7 +167,7 @@ impl Maintenance<'_> {
 }
 
 impl Next {
-    /// What the work is called, if it is any.
+    /// The task's name for `Pace`; `None` if the task needs no turn.
     fn piece(&self) -> Option<&'static str> {
         match self {
             Next::Flush(_) => Some("flush"),
@@ -179,8 +178,9 @@ impl Next {
     }
 }
 
-/// One durable commit, then readers get the new base and the part is forgotten: both under the lock that views are taken under. A
-/// crash before the commit replays the part from the log; after it, the log below is no longer needed.
+/// Flushes a part in one durable commit. Then publishes the new base and removes the part, both under the views' lock.
+/// After a crash before the commit, the part is replayed from the log. After the commit, its frames are no longer
+/// needed.
 pub(crate) fn flush_part(shared: &Shared, part: &Part, garbage: Garbage) -> Result<(), Error> {
     failpoint!(Reserve, |_| Err(Error::NoSpace));
     let (base, data) = (shared.base(), part.read());
@@ -197,8 +197,9 @@ pub(crate) fn flush_part(shared: &Shared, part: &Part, garbage: Garbage) -> Resu
     Ok(())
 }
 
-/// One bounded step, then a rest as long as the step took. A crash leaves the cursor of the step before or of this one; what a replayed
-/// log says about compaction is the same or less, and the state never depends on what the sweep drops.
+/// Sweeps one bounded step, then pauses as long as the step took. A crash leaves the cursor of this step or the
+/// previous one. Either is safe, even while a replay is at a lower compacted revision: the state never depends on swept
+/// versions.
 fn sweep(shared: &Shared, compacted: Revision, within: &RangeInclusive<usize>, rows: &mut usize) -> Result<(), Error> {
     let (base, begun) = (shared.base(), shared.clock.monotonic());
     failpoint!(Sweep, Err);
@@ -212,7 +213,7 @@ fn sweep(shared: &Shared, compacted: Revision, within: &RangeInclusive<usize>, r
     Ok(())
 }
 
-/// A step that a part had to wait for is followed by one half as large, any other by one twice as large.
+/// The size of the next sweep step: half if a part had to wait for this step, otherwise double.
 fn next_rows(rows: usize, within: &RangeInclusive<usize>, a_part_waits: bool) -> usize {
     let next = if a_part_waits { rows / 2 } else { rows * 2 };
     next.clamp(*within.start(), *within.end())

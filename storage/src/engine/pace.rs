@@ -1,10 +1,10 @@
-//! Turns: in tests the maintenance thread does its next piece of work when it is told to, so that a run follows from its seed.
+//! Lets tests run the maintenance thread one task (a turn) at a time, so that the seed determines the whole run.
 
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 
 use crate::locks::lock;
 
-/// Who decides when the maintenance thread works: itself, or whoever gives it turns.
+/// Decides whether the maintenance thread runs freely or waits for turns.
 #[derive(Debug, Default)]
 pub(crate) struct Pace {
     by_turns: bool,
@@ -17,7 +17,7 @@ enum Turn {
     #[default]
     None,
     Given,
-    /// What was done with it.
+    /// The turn is over; holds the name of the task, if one ran.
     Done(Option<&'static str>),
     Ended,
 }
@@ -32,7 +32,7 @@ impl Pace {
         self.by_turns
     }
 
-    /// What may be done now of what could be.
+    /// Returns `next` if the thread may run it now.
     pub(crate) fn admit<T>(&self, next: Option<T>) -> Option<T> {
         if !self.by_turns {
             return next;
@@ -44,7 +44,7 @@ impl Pace {
         next.filter(|_| given)
     }
 
-    /// The piece of work is done, or there was none.
+    /// Ends the turn, with the name of the task if one ran.
     pub(crate) fn done(&self, what: Option<&'static str>) {
         self.change(Turn::Done(what));
     }
@@ -54,7 +54,7 @@ impl Pace {
         self.change(Turn::Ended);
     }
 
-    /// Gives a turn and waits until it is over. What was done with it, if anything.
+    /// Gives a turn and waits until it is over. Returns the name of the task, if one ran.
     pub(crate) fn give(&self, nudge: impl FnOnce()) -> Option<&'static str> {
         self.change(Turn::Given);
         nudge();

@@ -13,13 +13,13 @@ use crate::base::pacer::Pacer;
 use crate::locks::lock;
 use crate::log::frame::RECORD_HEAD_LEN;
 
-/// A command with whoever waits for it.
+/// A command with its reply channel.
 #[derive(Debug)]
 pub(crate) struct Queued {
     pub(crate) command: Command,
-    /// What it takes in the log.
+    /// The command's encoded size.
     pub(crate) bytes: usize,
-    /// How much its conditions may look at, in the units of `Effort`.
+    /// The `Effort` limit for its conditions.
     pub(crate) effort_max: usize,
     pub(crate) reply: Option<oneshot::Sender<Settled>>,
 }
@@ -27,16 +27,16 @@ pub(crate) struct Queued {
 /// How the keyspace ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum QueueEnd {
-    /// Finish what waits, flush, release.
+    /// Finish the queued commands, flush, and release the directory.
     Orderly,
-    /// Stop at once, as if the power went.
+    /// Stop at once, as in a power failure.
     Abrupt,
 }
 
 /// Why the committer was woken.
 #[derive(Debug)]
 pub(crate) enum Wake {
-    /// Work, or a reason to look for some: commands that wait (maybe none) and whether a flush is asked for.
+    /// Commands, a flush request, a poke or a timeout. `commands` may be empty.
     Work {
         /// The commands, in order.
         commands: Vec<Queued>,
@@ -65,7 +65,7 @@ struct QueueInner {
     flush: bool,
     poked: bool,
     held: bool,
-    /// The committer waits here.
+    /// The committer is blocked in `take`.
     idle: bool,
     end: Option<QueueEnd>,
 }
@@ -112,7 +112,7 @@ impl Queue {
         self.wake.notify_all();
     }
 
-    /// Wakes the committer to look at its deadlines and at what the maintenance thread did.
+    /// Wakes the committer to check its deadlines and the maintenance thread's progress.
     pub(crate) fn poke(&self) {
         self.lock().poked = true;
         self.wake.notify_all();
@@ -139,7 +139,7 @@ impl Queue {
         if inner.end != Some(QueueEnd::Abrupt) {
             inner.end = Some(end);
         }
-        // Whoever is told to end has nothing to hold back any more.
+        // Release held commands, so that the queue can drain.
         inner.held = false;
         self.idle.notify_all();
         self.wake.notify_all();
@@ -150,7 +150,8 @@ impl Queue {
         self.lock().end.is_some()
     }
 
-    /// Waits until there is work, or until `patience` is over (not at all, and without being idle, if it is zero), and takes at most about `bytes` of commands.
+    /// Waits for work, at most for `patience`, and takes up to about `bytes` of commands. With zero `patience` the
+    /// committer neither waits nor counts as idle.
     pub(crate) fn take(&self, bytes: usize, patience: Option<Duration>) -> Wake {
         self.gather(bytes, std::thread::yield_now);
         let mut inner = self.lock();
@@ -183,10 +184,11 @@ impl Queue {
         Wake::Work { commands, flush: std::mem::take(&mut inner.flush) }
     }
 
-    /// Lets ready threads run first where many commands wait, as long as half as many again are added.
+    /// Yields to other threads if many commands are queued, and repeats while each yield grows the queue by 50 %.
     ///
-    /// With a core to spare this takes no time. Without, those threads are about to add commands, and a frame takes about the same time
-    /// for few and for many. Pauses of 0.25 to 2 ms instead make larger frames, and no more puts.
+    /// With a spare core, yielding costs nothing. Without one, the other threads are about to add commands, and a large
+    /// frame takes about as long as a small one. Sleeping 0.25 to 2 ms instead gives larger frames but no more
+    /// throughput.
     fn gather(&self, bytes: usize, let_others_run: impl Fn()) {
         let mut before = None;
         loop {
@@ -224,7 +226,7 @@ impl Queue {
 }
 
 impl QueueInner {
-    /// How many commands wait, unless there is something else to do, or enough for a frame.
+    /// The number of queued commands, or 0 if the queue is held, is ending, or already fills a frame.
     fn worth_waiting(&self, bytes: usize) -> usize {
         let at_once = self.held || self.end.is_some() || self.bytes >= bytes;
         if at_once { 0 } else { self.waiting.len() }
@@ -253,7 +255,7 @@ mod tests {
         }
     }
 
-    /// How often others were let run, if each time so many commands come.
+    /// Counts the yields, given the number of commands that arrive during each.
     fn rounds(queue: &Queue, come: &[usize]) -> usize {
         let rounds = Cell::new(0);
         queue.gather(FRAME, || {

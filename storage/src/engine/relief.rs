@@ -1,4 +1,4 @@
-//! What the committer does so that memory and the log stay within bounds: parts go to base, and the log forgets what arrived there.
+//! Keeps memory and the log within their limits: the committer freezes parts for flushing and trims flushed frames.
 
 use std::time::Duration;
 
@@ -9,11 +9,11 @@ use crate::engine::committer::Committer;
 use crate::engine::shared::Published;
 use crate::read::Sources;
 
-/// A part should need no more than this share of what is free.
+/// Flushing a part should need at most `1 / FREE_SHARE` of the free space.
 const FREE_SHARE: u64 = 2;
 
 impl Committer {
-    /// Slows down near the bound of `recent`, waits at it. False if there is no room and none is coming.
+    /// Slows down near the limit of `recent` and waits at the limit. Returns false if memory and disk are both full.
     pub(super) fn make_room(&mut self) -> Result<bool, Error> {
         loop {
             let (flushing, out_of_room, fill) = {
@@ -31,7 +31,7 @@ impl Committer {
                 }
                 return Ok(true);
             }
-            // The flush may need what the log gives back.
+            // The flush may need the space that trimming frees.
             if self.trim()? {
                 continue;
             }
@@ -44,7 +44,8 @@ impl Committer {
         }
     }
 
-    /// Hands the active part to the maintenance thread if it is large enough, or asked for, and the one before has arrived.
+    /// Hands the active part to the maintenance thread if the part is full or a flush was requested. The previous part
+    /// must be flushed first.
     pub(super) fn freeze_if(&mut self, asked: bool) {
         let sources = self.shared.head().sources.clone();
         if sources.frozen.is_some() {
@@ -65,8 +66,8 @@ impl Committer {
         }
     }
 
-    /// True if a flush of the active part may need a good share of what is free: parts get smaller as the disk gets fuller, so that the next
-    /// one fits too.
+    /// True if flushing the active part may need a large share of the free space. Parts thus shrink as the disk fills,
+    /// so that the next one also fits.
     fn is_tight(&self, sources: &Sources) -> bool {
         let head = self.shared.head();
         let part = sources.active.read();
@@ -74,7 +75,7 @@ impl Committer {
         !part.changes.is_empty() && worst > head.budget.free / FREE_SHARE
     }
 
-    /// Lets the log forget a segment that base has, or give back disk that it only keeps. True if there is more of that.
+    /// Trims one flushed segment from the log, or releases the log's spare disk space. Returns true if more remains.
     pub(super) fn trim(&mut self) -> Result<bool, Error> {
         let (flushed, scarce) = {
             let head = self.shared.head();
@@ -94,7 +95,7 @@ impl Committer {
         Ok(more)
     }
 
-    /// The end in order: what is in memory goes to base.
+    /// Flushes all changes in memory during an orderly shutdown.
     pub(super) fn finish(&mut self) -> Result<(), Error> {
         failpoint!(Finish, Err);
         if self.flushed() {
@@ -105,7 +106,7 @@ impl Committer {
         Ok(())
     }
 
-    /// Waits until no part is on its way; false if none will arrive.
+    /// Waits until the frozen part, if any, is flushed. Returns false if it cannot be.
     fn flushed(&self) -> bool {
         self.shared.wait_for_base(|head| {
             let given_up = head.out_of_room || self.shared.failure().is_some();

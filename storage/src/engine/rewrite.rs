@@ -1,17 +1,17 @@
-//! Rewriting base: its live data is copied to a new, smaller file while everything goes on.
+//! Rewrites base: copies its live data to a new, smaller file while reads and writes continue.
 //!
-//! The maintenance thread does it, a step at a time between flushes, so nothing else ever changes base meanwhile. A part that waits is
-//! flushed first, but each part owes the copy twice its changes in rows before the next one: so the copy ends under any load, and a
-//! flush never waits for more than that. While the last step runs, parts wait as they do behind a flush.
+//! The maintenance thread copies in steps between flushes, so nothing else changes base meanwhile. A waiting part is
+//! flushed first. Before the next flush, the copy advances by two rows per flushed change. So the copy finishes under
+//! any load, and the delay of a flush is bounded. During the last step, parts wait as they do behind a flush.
 //!
-//! The log is trimmed as ever: the old base goes on being the one that a start would find, until the copy is at the same position and
-//! takes over its name. What a crash leaves:
+//! The log is trimmed as usual. A restart opens the old base until the copy reaches the same position and is renamed
+//! over it. A crash leaves:
 //!
 //! - before the rename: the old base, and a file that the next start removes;
 //! - after it: either base under the name, both at the same position, with the log above it.
 //!
-//! An error of the copy gives up the copy. Nobody was told anything that only the copy holds, so base and the keyspace go on, also after an
-//! input/output error. From the rename on, errors are final: which of the two a start would find is not known.
+//! An error in the copy, even an I/O error, only abandons the copy: no acknowledged data exists in the copy alone. From
+//! the rename on, errors end the keyspace, because it is unknown which file a restart would open.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,20 +21,20 @@ use crate::api::reply::Shrunk;
 use crate::base::{Base, Garbage, Rewrite, RewriteStep};
 use crate::engine::shared::{Published, Shared};
 
-/// Rows of the copy that are owed for a change that a flush brought. More than one, so that the copy catches up.
+/// The rows to copy per flushed change. More than one, so that the copy catches up.
 const ROWS_OWED: u64 = 2;
 
 /// How often to look whether the last reader of the old base has gone.
 const LOOK_AGAIN: Duration = Duration::from_millis(20);
 
-/// The maintenance thread's part of it.
+/// The maintenance thread's rewrite state.
 #[derive(Debug, Default)]
 pub(crate) struct RewriteRun {
     running: Option<Running>,
-    /// The base before the last rewrite, until its readers have gone: so it is let go here, where nobody waits for a large file to be
-    /// released.
+    /// The replaced base, kept until its last reader is gone. Releasing a large file is slow, and on this thread it
+    /// delays no request.
     old: Option<Arc<Base>>,
-    /// The last one that was begun failed. From then on only who asks has base rewritten, until one succeeds.
+    /// The last rewrite failed. Until one succeeds, rewrites start only on request.
     gave_up: bool,
 }
 
@@ -46,7 +46,7 @@ struct Running {
 }
 
 impl RewriteRun {
-    /// True if a rewrite is asked for and may begin: what was published is in base, and swept.
+    /// True if a requested rewrite may begin: the changes published before the request are flushed and swept.
     pub(crate) fn is_due(&self, shared: &Shared, head: &Published) -> bool {
         let flushed = head.sources.base.applied().position;
         self.running.is_none()
@@ -55,12 +55,12 @@ impl RewriteRun {
             && shared.rewrites.any(|target| *target <= flushed)
     }
 
-    /// True if base is to be rewritten although nobody asked, so that it can be the next time: before a rewrite ever fails for want of room.
+    /// True if base should be rewritten without a request, because a later rewrite might lack the space.
     pub(crate) fn saves_room(&self, head: &Published) -> bool {
         self.running.is_none() && !self.gave_up && head.wants_rewrite()
     }
 
-    /// The bytes that the copy takes, and the base before.
+    /// The disk bytes of the copy and of the replaced base.
     pub(crate) fn bytes(&self) -> u64 {
         let copy = self.running.as_ref().map_or(0, |running| running.rewrite.size_bytes());
         copy + self.old.as_ref().map_or(0, |old| old.size_bytes())
@@ -70,24 +70,24 @@ impl RewriteRun {
         self.running.is_some()
     }
 
-    /// True if a step comes before the part that waits.
+    /// True if a rewrite step must run before the next flush.
     pub(crate) fn comes_first(&self) -> bool {
         self.running.as_ref().is_some_and(|running| running.owed > 0)
     }
 
-    /// What a flush does with versions that nobody can read: while a copy is made they stay.
+    /// Whether a flush drops unreadable versions. They are kept during a rewrite.
     pub(crate) fn garbage(&self) -> Garbage {
         if self.is_running() { Garbage::Keep } else { Garbage::Drop }
     }
 
-    /// A flush brought so many changes.
+    /// Adds the rows that the copy owes for a flush of `changes` changes.
     pub(crate) fn flushed(&mut self, changes: usize) {
         if let Some(running) = &mut self.running {
             running.owed += ROWS_OWED * changes as u64;
         }
     }
 
-    /// Begins a copy, or tells those who asked for it why not.
+    /// Begins a copy. On failure, replies to all rewrite requests with the error.
     pub(crate) fn begin(&mut self, shared: &Shared) {
         let base = shared.base();
         match Rewrite::begin(&base) {
@@ -99,7 +99,7 @@ impl RewriteRun {
         }
     }
 
-    /// Does a step, then rests as long as it took unless a part waits. Errors, final: `Io` while the names are changed.
+    /// Copies one step, then pauses as long as the step took unless a part waits. Errors, final: `Io` from the rename.
     pub(crate) fn step(&mut self, shared: &Shared) -> Result<(), Error> {
         let begun = shared.clock.monotonic();
         let Some(running) = &mut self.running else { return Ok(()) };
@@ -114,7 +114,7 @@ impl RewriteRun {
         Ok(())
     }
 
-    /// Gives up a copy if one is being made, and answers those who wait for it.
+    /// Abandons the running copy, if any, and replies to its requests with `error`.
     pub(crate) fn abandon(&mut self, shared: &Shared, error: Error) {
         if let Some(running) = self.running.take() {
             running.rewrite.abandon();
@@ -123,7 +123,8 @@ impl RewriteRun {
         }
     }
 
-    /// The copy becomes base: first on the disk, then for readers. Between the two nothing is flushed, so a start finds the same in either.
+    /// Replaces base with the copy, first on disk, then for readers. No flush runs in between, so both files hold the
+    /// same data.
     fn take_over(&mut self, shared: &Shared) -> Result<(), Error> {
         let Some(Running { rewrite, bytes_before, .. }) = self.running.take() else { return Ok(()) };
         let old = shared.base();
@@ -151,8 +152,8 @@ impl RewriteRun {
         }
     }
 
-    /// Lets go of the old base if nobody reads from it any more; if somebody does, it waits for a moment, or for a part. True if there is
-    /// nothing left to let go.
+    /// Drops the old base if it has no readers. Otherwise waits briefly, or until a part needs flushing. Returns true
+    /// if no old base remains.
     pub(crate) fn let_go(&mut self, shared: &Shared) -> bool {
         if self.old.as_ref().is_some_and(|old| !old.is_unused()) {
             shared.rest(LOOK_AGAIN);
@@ -162,7 +163,7 @@ impl RewriteRun {
         true
     }
 
-    /// The disk has no room for a part or a step of the sweep, which come first: a copy is given up, and none is begun for those who asked.
+    /// Abandons the running copy and refuses all rewrite requests, because a flush or sweep needs the disk space.
     pub(crate) fn abandon_for_room(&mut self, shared: &Shared) {
         let base = shared.base();
         let (needed, free) = (base.room_to_rewrite(), base.free_bytes().unwrap_or_default());

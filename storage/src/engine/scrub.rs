@@ -1,10 +1,13 @@
-//! The scrub: what base and the log hold on the disk is read again, a step whenever somebody asks for one.
+//! The scrub rereads base and the log from disk to find damage, one step per request.
 //!
-//! The maintenance thread does it between flushes, so no commit runs meanwhile. Who asks decides how fast it goes.
+//! The maintenance thread scrubs between flushes, so no commit runs meanwhile. The caller sets the pace.
 //!
-//! Damage that a reader of base would not notice ends the keyspace, like any error of base. A row that is altered but in its place is refused to
-//! whoever reads it, and a frame of the log that is in base already is never read again: both are only reported. A frame
-//! that is not in base yet is still in memory, so base is asked to take it, and then it is the same.
+//! Damage that a reader of base would not notice ends the keyspace, like any error of base. Other damage is only
+//! reported:
+//!
+//! - A row that is altered but in its place: every read of the row fails.
+//! - A flushed frame of the log: it is never read again.
+//! - An unflushed frame: its changes are still in memory, so the scrub requests a flush.
 
 use crate::api::error::Error;
 use crate::api::reply::ScrubStep;
@@ -12,12 +15,12 @@ use crate::api::types::Position;
 use crate::engine::shared::Shared;
 use crate::log::{LogDamage, LogScrub};
 
-/// The maintenance thread's part of it.
+/// The maintenance thread's scrub state.
 #[derive(Debug, Default)]
 pub(crate) struct ScrubRun {
     /// None if the log is not on this disk.
     log: Option<LogScrub>,
-    /// Base is done with, the log's turn has come.
+    /// Base is finished; the next step reads the log.
     at_log: bool,
 }
 
@@ -26,7 +29,7 @@ impl ScrubRun {
         ScrubRun { log, at_log: false }
     }
 
-    /// Does the step that was asked for first. Errors, final: `Corrupt` and `Io` of base.
+    /// Serves the oldest request. Errors, final: `Corrupt` and `Io` of base.
     pub(crate) fn step(&mut self, shared: &Shared) -> Result<(), Error> {
         let Some(request) = shared.scrubs.take_first() else { return Ok(()) };
         let bytes_max = request.wanted;
@@ -48,7 +51,7 @@ impl ScrubRun {
         })
     }
 
-    /// What is wrong with the log on the disk is no error of this process: it has what it needs of it.
+    /// Scrubs one step of the log. Damage is not fatal, because this process has already applied those frames.
     fn log_step(&mut self, shared: &Shared, bytes_max: usize) -> ScrubStep {
         let (published, flushed) = {
             let head = shared.head();
@@ -65,7 +68,7 @@ impl ScrubRun {
     }
 }
 
-/// Says what it means.
+/// Adds the damaged positions to the error, and whether base already holds them.
 fn explained(damage: LogDamage, flushed: Position) -> Error {
     let LogDamage { from, upto, error } = damage;
     let means = if upto <= flushed { "base has all of that" } else { "it is brought to base from memory" };

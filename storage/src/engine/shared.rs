@@ -1,4 +1,4 @@
-//! What the threads of a keyspace share: the published state, the queue, the lessor, the end.
+//! The state that a keyspace's threads share: published data, the queue, the lease clock and the failure status.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
@@ -27,7 +27,7 @@ use crate::read::range::bounds;
 use crate::read::tally::{Answer, Question, RangeCounts, Tallies};
 use crate::recent::Part;
 
-/// What is published: everything a view needs, changed in one step under one lock.
+/// The published state: all data that a view needs, updated atomically under one lock.
 #[derive(Debug)]
 pub(crate) struct Published {
     /// The current revision.
@@ -38,21 +38,21 @@ pub(crate) struct Published {
     pub(crate) position: Position,
     /// The chain of digests up to there.
     pub(crate) digest: Digest,
-    /// Where keys are.
+    /// The parts and the snapshot of base to read from.
     pub(crate) sources: Sources,
     /// Counts at the current revision.
     pub(crate) tallies: Tallies,
     /// The alarms raised.
     pub(crate) alarms: Vec<Alarm>,
-    /// Those that somebody asked for.
+    /// The alarms that an operator raised.
     pub(crate) alarms_asked_for: Vec<Alarm>,
     /// The store itself raised NOSPACE.
     pub(crate) out_of_room_alarm: bool,
     /// No room for the part that waits to be flushed.
     pub(crate) out_of_room: bool,
-    /// What puts are judged by.
+    /// Decides whether a put is accepted.
     pub(crate) budget: Budget,
-    /// The bytes of disk that files take which will be gone soon: a copy of base, the base before.
+    /// The disk bytes of temporary files: a rewrite's copy and the replaced base.
     pub(crate) beside_bytes: u64,
     /// The bytes of pages that base has in use, at most.
     pub(crate) in_use: u64,
@@ -62,11 +62,11 @@ pub(crate) struct Published {
     pub(crate) log_bytes: u64,
     /// The bytes of disk that base takes.
     pub(crate) base_bytes: u64,
-    /// About the bytes that it would take if it were rewritten.
+    /// The estimated size of base after a rewrite, in bytes.
     pub(crate) base_bytes_if_rewritten: u64,
     /// The bytes of data in base.
     pub(crate) totals: Totals,
-    /// What was written up to here was visited by the sweep.
+    /// The sweep has visited all changes up to this revision.
     pub(crate) swept: Revision,
 }
 
@@ -77,7 +77,7 @@ pub(crate) struct View {
     pub(crate) current: Revision,
     /// The compacted revision then.
     pub(crate) compacted: Revision,
-    /// Where keys are.
+    /// The parts and the snapshot of base to read from.
     pub(crate) sources: Sources,
 }
 
@@ -137,12 +137,12 @@ impl Shared {
         }
     }
 
-    /// Base as it is named now.
+    /// The current base. A rewrite replaces it.
     pub(crate) fn base(&self) -> Arc<Base> {
         lock(&self.base).clone()
     }
 
-    /// Puts a copy of base, at the same position, in its place: views taken from now on read from it. What reads from the old one can go on.
+    /// Replaces base with a copy at the same position. New views read the copy; existing views keep the old base.
     pub(crate) fn replace_base(&self, copy: Base, snapshot: Arc<Snapshot>) {
         let copy = Arc::new(copy);
         let old = {
@@ -157,12 +157,12 @@ impl Shared {
         self.base_changed.notify_all();
     }
 
-    /// The published state, for a moment.
+    /// Locks the published state. Hold the guard only briefly.
     pub(crate) fn head(&self) -> MutexGuard<'_, Published> {
         lock(&self.head)
     }
 
-    /// Publishes what a frame did.
+    /// Publishes the effects of a frame.
     pub(crate) fn publish_frame(&self, change: impl FnOnce(&mut Published)) {
         let mut head = self.head();
         let compacted = head.compacted;
@@ -175,23 +175,23 @@ impl Shared {
         }
     }
 
-    /// Publishes what happened to parts and base.
+    /// Publishes a change to the parts or to base.
     pub(crate) fn publish_base(&self, change: impl FnOnce(&mut Published)) {
         change(&mut self.head());
         self.base_changed.notify_all();
     }
 
-    /// Waits with every frame until `done` answers something.
+    /// Waits until `done` returns `Some`, checking after every frame.
     pub(crate) fn wait_for_frame<T>(&self, done: impl FnMut(&Published) -> Option<T>) -> T {
         self.wait(&self.published, done)
     }
 
-    /// Waits with every change of parts and base until `done` answers something.
+    /// Waits until `done` returns `Some`, checking after every change to the parts or to base.
     pub(crate) fn wait_for_base<T>(&self, done: impl FnMut(&Published) -> Option<T>) -> T {
         self.wait(&self.base_changed, done)
     }
 
-    /// The same, but at most for so long.
+    /// Like `wait_for_base`, but waits for one change only, and at most for `patience`.
     pub(crate) fn wait_for_base_at_most<T>(
         &self,
         patience: Duration,
@@ -222,7 +222,7 @@ impl Shared {
         drop(self.base_changed.wait_timeout_while(head, patience, busy));
     }
 
-    /// Makes those who wait look again.
+    /// Wakes all waiting threads to recheck their conditions.
     pub(crate) fn nudge(&self) {
         // Taking the lock orders this after a waiter's look at its condition.
         drop(self.head());
@@ -230,7 +230,7 @@ impl Shared {
         self.base_changed.notify_all();
     }
 
-    /// The newest view. Errors: what ended the keyspace does not hinder reading what was published.
+    /// The newest view. Published data stays readable after the keyspace has failed.
     pub(crate) fn view(&self) -> View {
         let head = self.head();
         View { current: head.revision, compacted: head.compacted, sources: head.sources.clone() }
@@ -243,7 +243,8 @@ impl Shared {
         Ok(view)
     }
 
-    /// A view for a request, and what is known of the count that it needs, if it needs one at the current revision. Errors: `Compacted`, `Future`.
+    /// A view for a request, with a count lookup if the request needs a count at the current revision. Errors:
+    /// `Compacted`, `Future`.
     pub(crate) fn view_for(&self, request: &RangeRequest) -> Result<(View, Option<Question>), Error> {
         let span = request.counts_unread_keys().then(|| bounds(&request.range)).flatten();
         let mut head = self.head();
@@ -257,14 +258,14 @@ impl Shared {
         Ok((View { current, compacted, sources: head.sources.clone() }, question))
     }
 
-    /// Keeps what a view was found to hold.
+    /// Caches the count that a reader found, if the reader holds a ticket.
     pub(crate) fn settle(&self, question: &Question, counted: Option<i64>) {
         if let Answer::Count(ticket) = question.answer {
             self.head().tallies.settle(&question.start, question.end.as_ref(), ticket, counted);
         }
     }
 
-    /// Ends the keyspace: the first error counts. Writes are refused from now on, what was published stays readable.
+    /// Ends the keyspace and keeps the first error. Further writes are refused; published data stays readable.
     pub(crate) fn fail(&self, error: Error) {
         if self.failure.set(error).is_ok() {
             self.base().refuse_changes();
@@ -275,25 +276,25 @@ impl Shared {
         self.failed.notify_waiters();
     }
 
-    /// A thread panicked: it has broken a promise, and whatever it was doing is left as it is.
+    /// Fails the keyspace after a thread panicked. An invariant is broken, so unfinished work is left untouched.
     pub(crate) fn panicked(&self, thread: &str) {
         self.base().keep_for_good();
         self.fail(Error::Io { doing: "run".into(), reason: format!("the {thread} thread panicked") });
     }
 
-    /// The committer is gone: nothing changes any more but what the maintenance thread still brings to base.
+    /// Records that the committer has exited. Only the maintenance thread may still write to base.
     pub(crate) fn stop(&self) {
         self.stopped.store(true, Ordering::Release);
         self.lessor.end();
         self.nudge();
     }
 
-    /// Why nothing more will happen, if so.
+    /// The reason why the keyspace has ended, if it has: its failure or `Stopped`.
     pub(crate) fn over(&self) -> Option<Error> {
         self.failure().or_else(|| self.stopped.load(Ordering::Acquire).then_some(Error::Stopped))
     }
 
-    /// What ended the keyspace, if something did.
+    /// The error that ended the keyspace, if any.
     pub(crate) fn failure(&self) -> Option<Error> {
         self.failure.get().cloned()
     }
@@ -311,7 +312,7 @@ impl Shared {
 }
 
 impl Published {
-    /// What is published when a keyspace opens, before anything is replayed.
+    /// The published state at open, before the replay.
     pub(crate) fn new(state: &State, member: MemberId, sources: Sources, log_bytes: u64, base: &Base) -> Published {
         let mut head = Published {
             revision: Revision::FIRST,
@@ -338,7 +339,7 @@ impl Published {
         head
     }
 
-    /// Publishes the numbers of a state.
+    /// Publishes the revisions, position, digest and alarms of `state`.
     pub(crate) fn take_over(&mut self, state: &State, member: MemberId) {
         self.revision = state.applied.revision;
         self.compacted = state.applied.compacted;
@@ -360,25 +361,25 @@ impl Published {
         self.uncounted = true;
     }
 
-    /// Publishes what was learnt of the pages in use.
+    /// Publishes a fresh count of the pages in use.
     pub(crate) fn learn(&mut self, base: &Base) {
         self.in_use = base.in_use_bytes();
         self.uncounted = false;
     }
 
-    /// True if the sweep has something to visit: it never passes what is in base.
+    /// True if the sweep has work. It never goes beyond the revision of base.
     pub(crate) fn sweep_is_due(&self) -> bool {
         self.swept < self.compacted.min(self.sources.base.applied().revision)
     }
 
-    /// The bytes of keys and values, in base and on the way there.
+    /// The bytes of keys and values in base and in memory.
     pub(crate) fn data_bytes(&self) -> u64 {
         let parts = std::iter::once(&self.sources.active).chain(&self.sources.frozen);
         let recent: u64 = parts.map(|part| part.read().weight as u64).sum();
         self.totals.live_bytes + self.totals.dead_bytes + recent
     }
 
-    /// Starts a new part; the one so far is on its way to base. The part must have been sealed.
+    /// Freezes the active part for flushing and starts a new one. The active part must be sealed.
     pub(crate) fn freeze(&mut self) {
         let next = Arc::new(Part::default());
         self.sources.frozen = Some(std::mem::replace(&mut self.sources.active, next));

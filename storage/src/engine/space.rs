@@ -1,9 +1,11 @@
-//! Room: what the maintenance thread measures of the disk, and when NOSPACE clears itself.
+//! Measures disk space and clears the NOSPACE alarm.
 //!
-//! Puts are refused by the budget long before the disk is full, so everything that makes room has some: deletions, expiries and
-//! compaction reach the log and base, and rewriting base, which gives back what it no longer uses, has the blocks for a copy. The ballast
-//! holds them against whatever else fills the volume. The alarm is cleared by the numbers that it was raised by, once a useful amount can
-//! be put and nothing that was compacted is left to be swept; it is raised and cleared through the log, as all that counts.
+//! The budget refuses puts long before the disk is full. This leaves space for the operations that free space:
+//! deletions, expiries, compaction, and the copy that a rewrite makes. The ballast protects that space from other
+//! programs on the volume.
+//!
+//! The same budget raises and clears the alarm. The alarm clears once a useful amount can be put and the sweep has
+//! finished. Raising and clearing are logged, like every state change.
 
 use std::io;
 use std::path::PathBuf;
@@ -21,13 +23,13 @@ use crate::engine::shared::{Published, Shared};
 use crate::fs::{Ballast, FileSystem, Volume};
 use crate::log::LONG;
 
-/// What is measured, and by what.
+/// The volume to measure and the limits that apply to it.
 #[derive(Debug)]
 pub(crate) struct Room {
-    /// With the ballast.
+    /// Reports the ballast as free space.
     pub(crate) fs: Arc<dyn FileSystem>,
     pub(crate) ballast: Arc<Ballast>,
-    /// Something on the volume.
+    /// Any path on the volume.
     pub(crate) path: PathBuf,
     pub(crate) limits: Limits,
     /// Only an operator clears the alarm.
@@ -48,7 +50,7 @@ impl Room {
     }
 }
 
-/// Segments of the log that are there besides what frames take: the one written to, the oldest, one being made.
+/// Log segments in addition to the space for frames: the current one, the oldest, and one being created.
 const SEGMENTS_BESIDE: u64 = 3;
 
 impl Limits {
@@ -61,7 +63,7 @@ impl Limits {
     }
 }
 
-/// Measures, and publishes what puts are judged by. Errors: those of the file system, to which nothing was done.
+/// Measures the volume and publishes the budget. Changes nothing on disk. Errors: those of the file system.
 pub(crate) fn measure(shared: &Shared) -> io::Result<()> {
     let room = &shared.room;
     let volume = room.fs.volume(&room.path)?;
@@ -77,19 +79,19 @@ fn publish(shared: &Shared, volume: Volume) {
     head.budget = Budget::new(&shared.room.limits, &measured);
 }
 
-/// What there is to do for want of room, now that something has changed, or has had time to: fills up the ballast, measures, asks for what is in
-/// memory to be written while the alarm is on, and clears it. `beside` is what files that will be gone soon take: a copy of base, or the one
-/// before. Errors: `Io`, `Corrupt`.
+/// Refills the ballast and measures the volume. While the alarm is raised, also requests a flush and clears the alarm
+/// if there is space. Runs after maintenance tasks and periodically. `beside` is the size of temporary files: a
+/// rewrite's copy or the replaced base. Errors: `Io`, `Corrupt`.
 pub(crate) fn update(shared: &Shared, beside: u64) -> Result<(), Error> {
     let room = &shared.room;
     shared.head().beside_bytes = beside;
-    // If the file system does not say, what it said before counts.
+    // If the measurement fails, the previous one stays valid.
     let Ok(volume) = room.fs.volume(&room.path) else { return Ok(()) };
     let free = volume.free.saturating_sub(room.ballast.bytes());
     room.ballast.restore(free);
     publish(shared, volume);
     if shared.head().wants_count() {
-        // The bound on what is in use has come near a limit: a closer look.
+        // The upper bound of the pages in use is near a limit, so get a better figure.
         let (base, snapshot) = (shared.base(), shared.head().sources.base.clone());
         base.learn_usage(&snapshot)?;
         shared.head().learn(&base);
@@ -109,25 +111,25 @@ fn clear_if_there_is_room(shared: &Shared) -> Result<(), Error> {
         (unwritten, !room.sticky && head.has_useful_room())
     };
     if flush {
-        // What was deleted is swept only once it is in base.
+        // Deletions are swept only after they are flushed.
         shared.queue.request_flush();
     }
     if clear {
         let command = Command::OutOfRoom(room.member, false);
         let bytes = command.bytes()?;
-        // A full queue takes it another time.
+        // If the queue is full, a later update retries.
         drop(shared.queue.push(Queued { command, bytes, effort_max: 0, reply: None }));
     }
     Ok(())
 }
 
 impl Published {
-    /// The bytes of pages in use, or to be once what is in memory is written.
+    /// The page bytes in use, including the estimate for unflushed changes.
     pub(crate) fn used_bytes(&self) -> u64 {
         self.in_use + self.recent_bytes()
     }
 
-    /// What may still be put, with so many bytes waiting in the queue.
+    /// The bytes that may still be put, given `queued` bytes in the queue.
     pub(crate) fn remaining(&self, queued: u64) -> u64 {
         self.budget.remaining(self.recent_bytes().saturating_add(queued))
     }
@@ -143,13 +145,13 @@ impl Published {
         parts.map(|part| part.read().page_bytes).sum()
     }
 
-    /// True if the alarm may go: a useful amount can be put, and all that can be told of the room is told.
+    /// True if the alarm may clear: a useful amount can be put, and no flush or sweep is pending.
     fn has_useful_room(&self) -> bool {
         let settled = self.sources.frozen.is_none() && !self.out_of_room && !self.sweep_is_due();
         settled && self.remaining(0) >= self.budget.useful
     }
 
-    /// True if it matters how much is really in use, and more may be thought to be than is.
+    /// True if space is tight and `in_use` may be an overestimate.
     fn wants_count(&self) -> bool {
         self.uncounted
             && (self.out_of_room_alarm
@@ -157,7 +159,7 @@ impl Published {
                 || self.budget.free < self.budget.rewrite)
     }
 
-    /// True if base is to be rewritten so that it can be.
+    /// True if base should be rewritten now, while there is still space for the copy.
     pub(crate) fn wants_rewrite(&self) -> bool {
         !self.uncounted && self.budget.wants_rewrite(self.base_bytes, self.in_use)
     }

@@ -1,4 +1,4 @@
-//! How large the answer of a transaction would be, found before it is sent: once it is carried out, nothing can be refused any more.
+//! Estimates the size of a transaction's reply in advance, because an executed transaction cannot be refused.
 
 use crate::api::error::Error;
 use crate::api::permit::ReadPermit;
@@ -11,8 +11,8 @@ use crate::read::KEY_VALUE_BYTES;
 use crate::read::range::{RangeReader, limit_comes_first};
 
 impl Keyspace {
-    /// About the bytes that a transaction's answer would take now, at most, whichever branches it takes; stops soon after `limit` is passed. Blocks on
-    /// the disk. Errors: the permit's, `Io`, `Corrupt`.
+    /// Estimates an upper bound for the bytes of a transaction's reply, over all branches, at the current revision.
+    /// Stops soon after passing `limit`. Blocks on the disk. Errors: the permit's, `Io`, `Corrupt`.
     pub fn answer_bytes(&self, txn: &Txn, limit: usize, permit: &dyn ReadPermit) -> Result<usize, Error> {
         let mut size = AnswerSize { view: self.inner.shared.view(), permit, limit, bytes: 0 };
         let mut open = vec![txn];
@@ -53,7 +53,7 @@ impl AnswerSize<'_> {
         }
     }
 
-    /// What a range holds is answered before it is written.
+    /// Adds the previous versions that a write to `range` returns.
     fn before(&mut self, range: &KeyRange) -> Result<(), Error> {
         self.add(range, At::Latest, true, usize::MAX)
     }

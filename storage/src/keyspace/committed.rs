@@ -39,7 +39,7 @@ impl<T> Committed<T> {
         self.unread.is_none()
     }
 
-    /// True if it lacks a few keys at most.
+    /// True if the answer lacks at most a few keys.
     pub fn is_short(&self) -> bool {
         self.unread.as_ref().is_none_or(|unread| unread.is_short())
     }
@@ -60,18 +60,19 @@ impl<T> fmt::Debug for Committed<T> {
 }
 
 impl Keyspace {
-    /// As `put`, with the key before left to be read.
+    /// Like `put`, but leaves reading the previous version to the caller.
     pub fn commit_put(&self, put: Put) -> Pending<Committed<PutReply>> {
         self.commit(Command::Put(put), usize::MAX, pick_put)
     }
 
-    /// As `delete_range`, with the keys before left to be read.
+    /// Like `delete_range`, but leaves reading the previous versions to the caller.
     pub fn commit_delete_range(&self, delete: DeleteRange) -> Pending<Committed<DeleteRangeReply>> {
         self.commit(Command::DeleteRange(delete), usize::MAX, pick_deleted)
     }
 
-    /// As `txn`, with ranges and keys before left to be read. Its conditions may look at `effort_max` keys, where a value that is compared counts as
-    /// one more for each 4096 bytes. Errors: as `txn`; `TooManyOps` if they look at more, and nothing is applied then.
+    /// Like `txn`, but leaves reading ranges and previous versions to the caller. The conditions may read `effort_max`
+    /// keys; each 4096 bytes of a compared value count as one more key. Errors: those of `txn`; `TooManyOps` above that
+    /// limit, with nothing applied.
     pub fn commit_txn(&self, txn: Txn, effort_max: usize) -> Pending<Committed<TxnReply>> {
         match check(&txn) {
             Ok(()) => self.commit(Command::Txn(txn, None), effort_max, pick_txn),
@@ -92,7 +93,7 @@ impl Keyspace {
     }
 }
 
-/// What can be said of a transaction without the state. Errors: `TooManyOps` if it is nested too deep, `DuplicateKey`.
+/// The checks of a transaction that need no state. Errors: `TooManyOps` if it is nested too deep, `DuplicateKey`.
 pub(super) fn check(txn: &Txn) -> Result<(), Error> {
     txn.check_nesting()?;
     overlap::check(txn)

@@ -1,4 +1,4 @@
-//! The data directory: its lock, its identity, and what may be opened.
+//! The data directory: its lock, its identity file, and the checks before opening it.
 //!
 //! ```text
 //! lock        held while a keyspace is open, or looked at; names the process that opened it last
@@ -38,7 +38,7 @@ const CREATING: u32 = 1;
 const COMPLETE: u32 = 2;
 const FILLING: u32 = 3;
 
-/// Who a data directory belongs to.
+/// The cluster, member and log that a data directory belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Identity {
     pub(crate) cluster: u64,
@@ -52,20 +52,20 @@ pub(crate) struct Directory {
     fs: Arc<dyn FileSystem>,
     path: PathBuf,
     pub(crate) identity: Identity,
-    /// It has yet to be filled and completed.
+    /// The directory still has to be filled and completed.
     pub(crate) fresh: bool,
     lock: Option<Box<dyn HeldLock>>,
 }
 
 impl Directory {
-    /// Takes hold of a directory, starting it if it is missing or empty. Nothing is touched if it is held, foreign, damaged, too new, or was
-    /// not filled to the end.
+    /// Locks a directory, and initialises it if it is missing or empty. Changes nothing if the directory is locked,
+    /// foreign, damaged, too new, or an unfinished import.
     pub(crate) fn open(fs: &Arc<dyn FileSystem>, path: &Path, entropy: &dyn Entropy) -> Result<Directory, Error> {
         Directory::open_as(fs, path, entropy, CREATING)
     }
 
-    /// Takes hold of a directory that is to be filled from elsewhere: missing, empty, or left by a filling that did not end, of which nothing
-    /// stays. Until it is completed a start refuses it. Nothing is touched if it is held or holds anything else.
+    /// Locks a directory for an import or restore. It must be missing, empty, or an unfinished import, which is erased.
+    /// `open` refuses it until it is completed. Changes nothing if it is locked or holds anything else.
     pub(crate) fn open_for_import(
         fs: &Arc<dyn FileSystem>,
         path: &Path,
@@ -74,7 +74,7 @@ impl Directory {
         Directory::open_as(fs, path, entropy, FILLING)
     }
 
-    /// True if `open` would start a keyspace here. Looks, and changes nothing.
+    /// True if `open` would create a keyspace here. Changes nothing.
     pub(crate) fn is_new(fs: &Arc<dyn FileSystem>, path: &Path) -> Result<bool, Error> {
         let names = names(fs, path)?;
         Ok(match read_identity(fs, path, &names)? {
@@ -103,7 +103,7 @@ impl Directory {
         fs.create_dir(path).map_err(|error| Error::io(format!("create {}", path.display()), &error))?;
         let note = format!("{} was last opened by process {}\n", path.display(), std::process::id());
         let lock = take_lock(fs, path, &note)?;
-        // What was read before the lock was held may have changed since.
+        // Read the identity again: it may have changed before the lock was taken.
         let known = read_identity(fs, path, &list_names(fs, path)?)?;
         check_state(path, known, unfinished)?;
         let (identity, fresh) = match known {
@@ -118,8 +118,8 @@ impl Directory {
         Ok(directory)
     }
 
-    /// Takes hold of a complete directory to look at it, which changes nothing; one that has no lock no process has opened. Errors: `Io`,
-    /// also if it is held or not complete; `Corrupt`.
+    /// Locks a complete directory for reading, and changes nothing. If the lock file is missing, no process has the
+    /// directory open. Errors: `Io`, also if it is locked or incomplete; `Corrupt`.
     pub(crate) fn open_read_only(fs: &Arc<dyn FileSystem>, path: &Path) -> Result<Directory, Error> {
         let complete = || match read_identity(fs, path, &names(fs, path)?)? {
             Some((identity, COMPLETE)) => Ok(identity),
@@ -131,7 +131,7 @@ impl Directory {
         Ok(Directory { fs: fs.clone(), path: path.to_owned(), identity: complete()?, fresh: false, lock })
     }
 
-    /// Ties the directory to a log that is elsewhere; from then on it goes with no other. Errors: `LogMismatch` if it is tied to another.
+    /// Binds the directory permanently to an external log. Errors: `LogMismatch` if it is bound to another log.
     pub(crate) fn bind_log(&mut self, log: &dyn Log) -> Result<(), Error> {
         if self.fresh {
             self.identity.log = log.id();
@@ -143,7 +143,7 @@ impl Directory {
         Err(Error::LogMismatch { position: log.first(), reason })
     }
 
-    /// Says that base and log exist: from now on they must be there.
+    /// Marks the directory complete. From now on, a missing base or log is an error.
     pub(crate) fn complete(&mut self) -> Result<(), Error> {
         self.sync()?;
         self.write_identity(COMPLETE)?;
@@ -151,7 +151,7 @@ impl Directory {
         Ok(())
     }
 
-    /// Where it is.
+    /// The path of the directory.
     pub(crate) fn path(&self) -> &Path {
         &self.path
     }
@@ -171,8 +171,8 @@ impl Directory {
         self.path.join(BALLAST)
     }
 
-    /// Removes what a rewrite of base left behind, and makes the names durable that were found: the process before may have been killed between
-    /// a rename and its sync, and the log is trimmed by what is under the new name.
+    /// Removes the copy of an unfinished rewrite and syncs the directory. The previous process may have died between a
+    /// rename and its sync, and trimming the log relies on the renamed file.
     pub(crate) fn remove_leftovers(&self) -> Result<(), Error> {
         let path = base::unfinished(&self.base());
         let fail = |error| Error::io(format!("remove {}", path.display()), &error);
@@ -182,12 +182,12 @@ impl Directory {
         self.sync()
     }
 
-    /// Lets go of the directory.
+    /// Releases the lock.
     pub(crate) fn release(&mut self) {
         self.lock = None;
     }
 
-    /// Removes what an unfinished creation or filling left behind.
+    /// Removes the files of an unfinished creation or import.
     pub(crate) fn clear(&self) -> Result<(), Error> {
         let fail = |error| Error::io(format!("clear {}", self.path.display()), &error);
         let log = self.log();
@@ -244,7 +244,7 @@ fn names(fs: &Arc<dyn FileSystem>, path: &Path) -> Result<Vec<String>, Error> {
     }
 }
 
-/// A start goes on with what a start began, a filling with what a filling began.
+/// Only a normal start may redo an unfinished creation, and only an import may redo an unfinished import.
 fn check_state(path: &Path, known: Option<(Identity, u32)>, unfinished: u32) -> Result<(), Error> {
     match known {
         Some((_, FILLING)) if unfinished != FILLING => {
@@ -257,7 +257,7 @@ fn check_state(path: &Path, known: Option<(Identity, u32)>, unfinished: u32) -> 
 
 fn list_names(fs: &Arc<dyn FileSystem>, path: &Path) -> Result<Vec<String>, Error> {
     let mut names = fs.list(path).map_err(|error| Error::io(format!("read {}", path.display()), &error))?;
-    // A half-written identity means nothing, and what file systems put into an empty volume is nobody's data.
+    // Neither a half-written identity nor the `lost+found` of an empty volume counts as data.
     names.retain(|name| name != IDENTITY_NEW && name != "lost+found");
     // The server may already listen on a socket in its data directory.
     names.retain(|name| !fs.is_socket(&path.join(name)));

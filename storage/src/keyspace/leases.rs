@@ -1,4 +1,4 @@
-//! Leases, as callers see them: grant, keep alive, revoke, look at.
+//! The lease API: grant, keep alive, revoke, inspect.
 
 use crate::api::error::Error;
 use crate::api::reply::{LeaseGrantReply, LeaseTimeToLive};
@@ -10,7 +10,8 @@ use crate::keyspace::Keyspace;
 use crate::keyspace::pending::Pending;
 
 impl Keyspace {
-    /// Grants a lease of one second at least; `None` lets the keyspace choose the id, and so does 0, which means no lease everywhere. Errors: `LeaseExists`, `LeaseTtlTooLarge`, `NoSpace`.
+    /// Grants a lease of at least one second. The keyspace chooses the id if `id` is `None` or 0, since 0 means "no
+    /// lease". Errors: `LeaseExists`, `LeaseTtlTooLarge`, `NoSpace`.
     pub fn lease_grant(&self, id: Option<LeaseId>, ttl_seconds: i64) -> Pending<LeaseGrantReply> {
         let id = id.filter(|id| id.0 != 0);
         let ttl = ttl_seconds.max(1);
@@ -56,7 +57,7 @@ impl Keyspace {
                     }
                     KeepAlive::Expiring(outcome) => {
                         keyspace.poke();
-                        // If it lives on, a renewal came first, and this one may try again.
+                        // If the lease survives, another renewal overtook the expiry, so retry.
                         if !outcome.await.map_err(|_| Error::Stopped)?? {
                             return Ok(None);
                         }
@@ -77,7 +78,7 @@ impl Keyspace {
         Ok(Some(LeaseTimeToLive { revision: view.current, ttl: left_ms / 1000, granted_ttl, keys }))
     }
 
-    /// Every lease, the one that runs out first before the others.
+    /// The ids of all leases, earliest deadline first.
     pub fn leases(&self) -> Vec<LeaseId> {
         self.inner.shared.lessor.ids()
     }

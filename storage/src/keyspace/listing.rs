@@ -1,4 +1,4 @@
-//! A range whose values are read one after the other.
+//! A range result that reads its values on demand.
 
 use std::fmt;
 use std::sync::Arc;
@@ -28,7 +28,7 @@ pub struct Listing {
     leases: bool,
     /// The revision that it was read at.
     at: Revision,
-    /// Base then, until that is let go.
+    /// The snapshot of base at that time, until `release`.
     base: Option<Arc<Snapshot>>,
 }
 
@@ -60,8 +60,9 @@ impl Listing {
         self.found.as_slice().iter().map(|found| self.entry(found))
     }
 
-    /// Takes the next entries that have about `max_bytes` of keys and values, one at least if there is one: `each` gets them in order, with their
-    /// values, in as many pieces as these are stored in. Blocks on the disk. Errors, with nothing taken: `Io`, `Corrupt`; after `release` `Compacted`.
+    /// Takes the next entries, about `max_bytes` of keys and values, and at least one if any remain. Calls `each` for
+    /// every entry in order, with the stored pieces of its value. Blocks on the disk. Errors, with nothing taken: `Io`,
+    /// `Corrupt`; `Compacted` after `release`.
     pub fn take(
         &mut self,
         keyspace: &Keyspace,

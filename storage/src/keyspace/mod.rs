@@ -146,7 +146,7 @@ impl Keyspace {
     /// Waits until the versions below `revision` are deleted from the disk. `revision` must be compacted already. Blocks. Errors: `NoSpace`; the error
     /// that ended the keyspace.
     pub fn wait_swept(&self, revision: Revision) -> Result<(), Error> {
-        // The sweep stays behind what is in base.
+        // The sweep only visits flushed changes.
         self.flush()?;
         let shared = &self.inner.shared;
         shared.wait_for_base(|head| {
@@ -312,7 +312,7 @@ impl Keyspace {
         if ask().0 {
             return Ok(());
         }
-        // Others may have made room since the last look; if the file system does not say, that one counts.
+        // Other programs may have freed space. If measuring fails, the previous measurement stays valid.
         drop(space::measure(shared));
         let (fits, full) = ask();
         if fits {
@@ -324,7 +324,7 @@ impl Keyspace {
         Err(Error::NoSpace)
     }
 
-    /// Proposes the NOSPACE alarm unless it is raised or on its way. A queue that is full takes it another time.
+    /// Proposes the NOSPACE alarm unless it is raised or pending. If the queue is full, a later call retries.
     fn propose_alarm(&self) -> Result<(), Error> {
         let shared = &self.inner.shared;
         let mut on_its_way = lock(&self.inner.alarm_on_its_way);
@@ -332,7 +332,7 @@ impl Keyspace {
         if on_its_way.as_mut().is_some_and(waiting) {
             return Ok(());
         }
-        // Looked at after its outcome: what is answered was published before.
+        // Check this after the outcome: a command is published before its reply is sent.
         if shared.head().alarms.iter().any(|alarm| alarm.kind == AlarmKind::NoSpace) {
             return Ok(());
         }
@@ -358,7 +358,8 @@ impl KeyspaceInner {
         let mut held = lock(&self.held);
         held.threads.join(&self.shared);
         self.hub.end();
-        // Nothing may be written once the lock is gone, not even what redb writes when it is dropped: every commit is complete in itself.
+        // Nothing may be written after the lock is released, not even by redb on drop. Every commit is already
+        // complete.
         self.shared.base().halt();
         held.directory.release();
     }

@@ -1,4 +1,4 @@
-//! Opening: the directory, the log, base, and what the log holds beyond base.
+//! Opens a keyspace: locks the directory, opens the log and base, and replays unflushed frames.
 
 use std::ops::RangeInclusive;
 use std::path::Path;
@@ -50,7 +50,7 @@ pub(crate) struct Threads {
 /// The committer's stack: transactions may be nested a few hundred deep.
 pub(crate) const COMMITTER_STACK: usize = 16 << 20;
 
-/// A frame of a batch must not exceed what a log takes, whatever the options say.
+/// Caps `Options::batch_bytes`, so that a frame always fits the log.
 const BATCH_BYTES_MAX: usize = MAX_FRAME_LEN / 4;
 
 /// Opens a data directory with its own log.
@@ -83,7 +83,7 @@ pub(crate) fn open(path: &Path, options: &Options, environment: &Environment) ->
     Ok(opened)
 }
 
-/// Opens the directory's own log. Damage in frames that base holds already does not matter; what base holds is asked for only then.
+/// Opens the directory's own log. Tolerates damage in flushed frames; reads the position of base only in that case.
 fn open_log(directory: &Directory, fs: &Arc<dyn FileSystem>, segment_bytes: u64) -> Result<LocalLog, Error> {
     let (dir, id) = (directory.log(), directory.identity.log);
     let damage = match LocalLog::open(fs.clone(), &dir, id, segment_bytes) {
@@ -117,7 +117,7 @@ pub(crate) fn open_with_log(
     start(directory, base, log, Meters::default(), (ScrubRun::default(), ballast), options, environment)
 }
 
-/// The ballast, and the same environment on top of it.
+/// Opens the ballast, and returns it with an environment that uses it.
 fn ballast(
     directory: &Directory,
     options: &Options,
@@ -142,7 +142,7 @@ fn start(
     let (mut state, snapshot) = match check(&base, log.as_mut()) {
         Ok(checked) => checked,
         Err(error) => {
-            // What is refused is not touched, not even by the commit that redb makes when it is dropped.
+            // A refused base must stay unchanged, so prevent the commit that redb makes on drop.
             base.halt();
             return Err(error);
         }
@@ -184,14 +184,14 @@ fn start(
     Ok(Opened { shared, hub, directory, threads, report })
 }
 
-/// What base holds, if the log continues it.
+/// Loads the state of base and checks that the log continues it.
 fn check(base: &Base, log: &mut dyn Log) -> Result<(State, Arc<Snapshot>), Error> {
     let state = State::new(base.small_tables()?);
     check_log(log, state.applied.position, state.applied.digest)?;
     Ok((state, base.snapshot()?))
 }
 
-/// The log must reach from what base holds, without a gap and with the same history.
+/// Checks that the log continues from the position of base, without a gap and with the same digest.
 pub(crate) fn check_log(log: &mut dyn Log, flushed: Position, digest: Digest) -> Result<(), Error> {
     let mismatch = |position, reason: String| Err(Error::LogMismatch { position, reason });
     if log.first() > flushed.next() {
@@ -215,7 +215,7 @@ pub(crate) fn check_log(log: &mut dyn Log, flushed: Position, digest: Digest) ->
     Ok(())
 }
 
-/// Does work with the committer's stack: what it committed is nested too deep for an ordinary one.
+/// Runs `work` on a stack as large as the committer's. Logged transactions may nest too deep for a default stack.
 pub(crate) fn on_a_large_stack<T: Send>(work: impl FnOnce() -> T + Send) -> Result<T, Error> {
     std::thread::scope(|scope| {
         let thread = std::thread::Builder::new().name("replay".to_owned()).stack_size(COMMITTER_STACK);
@@ -296,7 +296,7 @@ impl Threads {
     }
 }
 
-/// Starts a thread. If it panics it has broken a promise: the keyspace has failed. Whatever happens, `last` is done, so that nobody is left waiting.
+/// Starts a thread. A panic in `work` fails the keyspace. `last` always runs, so that no caller is left waiting.
 fn spawn(
     name: &'static str,
     shared: &Arc<Shared>,
@@ -305,7 +305,7 @@ fn spawn(
 ) -> Result<JoinHandle<()>, Error> {
     let shared = shared.clone();
     let guarded = move || {
-        // What a panic leaves half-done is above every reader's revision, and the keyspace takes nothing more.
+        // Unwind safe: unfinished changes are above every reader's revision, and no further write is accepted.
         if std::panic::catch_unwind(std::panic::AssertUnwindSafe(work)).is_err() {
             shared.panicked(name);
         }

@@ -1,4 +1,4 @@
-//! A command on its way, for callers with a runtime and for callers without.
+//! The pending outcome of a command, for async and blocking callers.
 
 use std::fmt;
 use std::future::Future;

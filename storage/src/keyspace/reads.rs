@@ -1,4 +1,4 @@
-//! Reads, as callers see them: ranges, at once or by and by, and transactions of reads.
+//! The read API: whole ranges, incremental listings and read-only transactions.
 
 use crate::api::error::Error;
 use crate::api::permit::{ReadPermit, ToTheEnd};
@@ -13,7 +13,8 @@ use crate::read::range::{RangeReader, Selected};
 use crate::read::tally::Question;
 
 impl Keyspace {
-    /// Runs a transaction of reads alone (`Txn::is_read_only`), without the log; blocks on the disk. Errors: `Compacted`, `Future`.
+    /// Runs a read-only transaction (`Txn::is_read_only`) without logging it. Blocks on the disk. Errors: `Compacted`,
+    /// `Future`.
     ///
     /// # Panics
     ///
@@ -27,8 +28,9 @@ impl Keyspace {
         Ok(TxnReply { revision, succeeded, responses })
     }
 
-    /// Runs a transaction of reads alone like `read_txn`, as long as `permit` lets it go on: `each` gets a listing for each of them, in order, and may
-    /// end it with an error. Answers the store's revision, and whether the compares held. Errors: those of `read_txn`, of `permit` and of `each`.
+    /// Like `read_txn`, but calls `each` with a listing for every range, in order. `permit` and `each` can abort it
+    /// with an error. Returns the store's revision and whether the compares held. Errors: those of `read_txn`, of
+    /// `permit` and of `each`.
     ///
     /// # Panics
     ///
@@ -72,7 +74,8 @@ impl Keyspace {
         self.select(request, permit)?.into_reply(permit)
     }
 
-    /// Reads a range but for its values, which the listing fetches as they are taken; blocks on the disk. Errors: `Compacted`, `Future`.
+    /// Reads the keys of a range; the listing fetches the values on demand. Blocks on the disk. Errors: `Compacted`,
+    /// `Future`.
     pub fn list(&self, request: &RangeRequest) -> Result<Listing, Error> {
         self.list_with(request, &ToTheEnd)
     }

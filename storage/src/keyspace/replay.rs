@@ -1,8 +1,8 @@
-//! Replay: what the log holds beyond base, applied when a keyspace opens.
+//! Replay applies the log's unflushed frames when a keyspace opens.
 //!
-//! Each put asks for what its key was. Asked one by one in the order of the log, that reads pages of base all over the place; so the
-//! keys of many frames are looked up first, in key order, where each page is read once. Where there is much to replay, that is done for the next
-//! frames while the last ones are applied.
+//! Each put needs the previous version of its key. Lookups in log order would read pages of base at random. So replay
+//! first looks up the keys of many frames in key order, which reads each page once. A long replay prepares the next
+//! frames while it applies the current ones.
 
 use std::sync::Arc;
 use std::sync::mpsc::{SyncSender, sync_channel};
@@ -24,13 +24,13 @@ use crate::log::{Log, READ_BYTES, StoredFrame};
 use crate::read::{Known, Sources};
 use crate::recent::Bounds;
 
-/// With less in the first step nothing worth a thread follows.
+/// If the first step is smaller, the replay is too short to need a read-ahead thread.
 const AHEAD_BYTES_MIN: usize = 1 << 20;
-/// Threads that look keys up, and how many keys are worth one.
+/// The most lookup threads, and the number of keys that justifies one.
 const LOOKERS: usize = 4;
 const LOOK_UPS_MIN: usize = 1000;
 
-/// Applies what the log holds beyond base. What does not fit into `recent` goes to base on the way. Answers the number of frames.
+/// Applies all unflushed frames, and flushes when `recent` is full. Returns the number of frames.
 pub(crate) fn all(shared: &Shared, state: &mut State, log: &mut dyn Log, bounds: Bounds) -> Result<u64, Error> {
     let mut replayed = 0;
     while let Some(step) = ReplayStep::next(shared, log, state.applied.position.next())? {
@@ -44,7 +44,7 @@ pub(crate) fn all(shared: &Shared, state: &mut State, log: &mut dyn Log, bounds:
     Ok(replayed)
 }
 
-/// Applies a step and all that follow, each of which is made ready by another thread while the one before is applied.
+/// Applies `first` and all later steps. Another thread prepares each step while the previous one is applied.
 fn with_steps_ahead(
     shared: &Shared,
     state: &mut State,
@@ -59,7 +59,7 @@ fn with_steps_ahead(
         let thread = thread.spawn_scoped(scope, inherit!(move || go_ahead(shared, log, from, &sender)));
         thread.map_err(|error| Error::io("start a thread that reads the log ahead", &error))?;
         let mut replayed = first.apply(shared, state, bounds)?;
-        // It ends with the thread, whose panic goes on here.
+        // The loop ends when the thread does. The scope propagates the thread's panic.
         for step in coming {
             replayed += step?.apply(shared, state, bounds)?;
         }
@@ -67,7 +67,7 @@ fn with_steps_ahead(
     })
 }
 
-/// Makes steps ready until there are no more, or nobody wants them.
+/// Prepares steps until the log ends, a step fails or the receiver is dropped.
 fn go_ahead(shared: &Shared, log: &mut dyn Log, mut from: Position, steps: &SyncSender<Result<ReplayStep, Error>>) {
     while let Some(step) = ReplayStep::next(shared, log, from).transpose() {
         from = step.as_ref().map_or(from, |step| step.end);
@@ -81,11 +81,11 @@ fn go_ahead(shared: &Shared, log: &mut dyn Log, mut from: Position, steps: &Sync
 /// Frames that are ready to be applied.
 struct ReplayStep {
     frames: Vec<Decoded>,
-    /// What base held of the keys that they put.
+    /// The versions in base of the keys that the frames put.
     known: Arc<Known>,
-    /// Base as it was then.
+    /// The snapshot that `known` was read from.
     base: Arc<Snapshot>,
-    /// The position after the last one.
+    /// The position after the last frame.
     end: Position,
     bytes: usize,
 }
@@ -106,7 +106,7 @@ impl ReplayStep {
     fn apply(self, shared: &Shared, state: &mut State, bounds: Bounds) -> Result<u64, Error> {
         for frame in &self.frames {
             let now = shared.head().sources.clone();
-            // Once base has changed, what was looked up in it no longer counts.
+            // A flush invalidates the prefetched versions.
             let counts = Arc::ptr_eq(&now.base, &self.base);
             let sources = Sources { known: counts.then(|| self.known.clone()), ..now };
             failpoint!(ReplayFrame, Err);
@@ -119,9 +119,9 @@ impl ReplayStep {
     }
 }
 
-/// Another part begins behind a full one: memory holds two, as while requests are served, so what a crash leaves is as a rule not written before
-/// the keyspace is open. A third one makes the first go to base; on a full disk it stays in memory, which has room for what the log
-/// holds: a start must not need more.
+/// Freezes the full part and starts a new one. Memory holds two parts, as in normal operation, so a replay rarely
+/// flushes. A third part requires flushing the first. On a full disk all changes stay in memory, which has room for the
+/// whole log: a start must not need more disk space.
 fn make_way(shared: &Shared, state: &State) -> Result<(), Error> {
     let sources = shared.head().sources.clone();
     let full = sources.frozen.as_ref().map(|part| maintenance::flush_part(shared, part, Garbage::Drop));
@@ -138,7 +138,7 @@ fn make_way(shared: &Shared, state: &State) -> Result<(), Error> {
     Ok(())
 }
 
-/// Brings everything that was replayed to base. Errors: `NoSpace`; `Io`, `Corrupt`.
+/// Flushes all replayed changes. Errors: `NoSpace`; `Io`, `Corrupt`.
 pub(crate) fn settle(shared: &Shared, state: &State) -> Result<(), Error> {
     loop {
         let sources = shared.head().sources.clone();
@@ -160,7 +160,7 @@ struct Decoded {
     stored: StoredFrame,
     frame: Frame,
     commands: Vec<Command>,
-    /// What it takes in the log.
+    /// The frame's size in the log, in bytes.
     len: usize,
 }
 
@@ -178,7 +178,7 @@ fn apply(state: &mut State, sources: &Sources, decoded: &Decoded) -> Result<(), 
     Ok(())
 }
 
-/// What base holds of the keys that the frames put.
+/// Looks up in base the keys that the frames put.
 fn look_up(base: &Snapshot, frames: &[Decoded]) -> Result<Known, Error> {
     let mut keys = Vec::new();
     for command in frames.iter().flat_map(|frame| &frame.commands) {

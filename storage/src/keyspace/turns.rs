@@ -1,10 +1,10 @@
-//! What tests need to decide the order of everything that happens on the disk; of no use to anybody else.
+//! Test hooks that control the order of all disk operations.
 
 use crate::keyspace::Keyspace;
 
 impl Keyspace {
-    /// With `Tuning::by_turns`: lets the maintenance thread do one piece of work, if there is one, and waits until it is done and the
-    /// committer rests. What it was.
+    /// With `Tuning::by_turns`, lets the maintenance thread run one task. Waits until the task is done and the
+    /// committer is idle. Returns the name of the task, if one ran.
     #[doc(hidden)]
     pub fn give_turn(&self) -> Option<&'static str> {
         let shared = &self.inner.shared;
@@ -19,7 +19,7 @@ impl Keyspace {
         self.inner.shared.queue.wait_until_idle();
     }
 
-    /// Makes what is in memory a part for the maintenance thread to flush, unless one waits already.
+    /// Freezes the active part for flushing, unless a frozen part exists.
     #[doc(hidden)]
     pub fn freeze(&self) {
         if !self.part_waits() {
@@ -34,7 +34,7 @@ impl Keyspace {
         self.inner.shared.head().sources.frozen.is_some()
     }
 
-    /// While it is held, commands wait; those that come meanwhile make one frame.
+    /// Holds or releases the queue. Commands that arrive while it is held form one frame.
     #[doc(hidden)]
     pub fn hold(&self, held: bool) {
         self.inner.shared.queue.hold(held);

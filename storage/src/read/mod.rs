@@ -20,7 +20,8 @@ pub(crate) mod tally;
 #[allow(clippy::unwrap_used, reason = "tests")]
 mod tests;
 
-/// Where keys are read from: the newest part, the one being flushed, and base. A version in an earlier one is newer than any in a later one.
+/// The sources of a read, newest first: the active part, the part being flushed, and base. Every version in one source
+/// is newer than all versions in the next.
 #[derive(Clone, Debug)]
 pub(crate) struct Sources {
     pub(crate) active: Arc<Part>,
@@ -28,18 +29,18 @@ pub(crate) struct Sources {
     pub(crate) base: Arc<Snapshot>,
     /// The newest versions of some keys in base, looked up ahead.
     pub(crate) known: Option<Arc<Known>>,
-    /// Versions of which something is not known, if it is a salvage that reads.
+    /// The versions with missing data. Set only during a salvage.
     pub(crate) hollow: Option<Arc<Hollow>>,
 }
 
-/// What base holds of some keys: where the newest version is, and what; `None` for a key that it does not hold.
+/// Prefetched keys, each with its newest version in base and that version's place; `None` if base lacks the key.
 pub(crate) type Known = HashMap<Bytes, Option<(RevisionPair, Version)>>;
 
 /// The newest version of a key at some revision, its value not yet fetched if it lies in base.
 #[derive(Clone, Debug)]
 pub(crate) enum FoundVersion {
     Recent(Arc<Change>),
-    /// In a box: long lists of what was found are moved about.
+    /// Boxed, so that long result lists are cheap to move.
     Base(Box<StoredVersion>),
 }
 
@@ -101,7 +102,7 @@ impl Sources {
             recent = if recent.is_empty() { found } else { merged(recent, found) };
             next = earlier(next, horizon);
         }
-        // Base is read up to where the parts reach: beyond, a part may hold something newer.
+        // Scan base only as far as the parts were scanned: beyond that, a part may hold a newer version.
         let end = match (&next, end) {
             (Some(next), _) => Some(next.as_ref()),
             (None, end) => end,
@@ -163,7 +164,7 @@ impl Sources {
         }
     }
 
-    /// Marks behind a time, oldest first, so many at most.
+    /// At most `max` marks later than the time `behind`, oldest first.
     pub(crate) fn marks(&self, behind: Option<u64>, max: usize) -> Result<Vec<(u64, Revision)>, Error> {
         let mut marks = self.base.marks(behind, max)?;
         for part in self.frozen.iter().chain(std::iter::once(&self.active)) {
@@ -232,7 +233,7 @@ impl FoundVersion {
         }
     }
 
-    /// About the memory that it takes in a list of what was found, in bytes. A recent change is in memory anyway.
+    /// The estimated memory of this entry in a result list, in bytes. Excludes a recent change, which is shared.
     fn weight(&self) -> usize {
         // The list grows by doubling.
         let place = 2 * std::mem::size_of::<FoundVersion>();
@@ -265,7 +266,7 @@ impl FoundVersion {
         }
     }
 
-    /// What a put left behind; nothing of a deletion.
+    /// The metadata of a put; all zero for a deletion.
     pub(crate) fn numbers(&self) -> VersionNumbers {
         match self {
             FoundVersion::Recent(change) => match &change.kind {
@@ -312,7 +313,7 @@ impl FoundVersion {
     }
 }
 
-/// What an allocator gives for so many bytes.
+/// The size of an allocation of `bytes`, after the allocator's rounding.
 fn allocated(bytes: usize) -> usize {
     bytes.next_multiple_of(16)
 }
@@ -326,15 +327,14 @@ pub(crate) struct VersionNumbers {
     pub(crate) value_len: usize,
 }
 
-/// What is fetched before a read asks whether it may go on, in bytes of values and in keys: many, because they are fetched in the order in which
-/// they lie on disk.
+/// The value bytes and keys fetched between two permit checks. Large, because each batch is read in disk order.
 const FETCH_BYTES: usize = 4 << 20;
 const FETCH_KEYS: usize = 16 << 10;
 
-/// What a key takes in an answer beside its bytes, in bytes: its numbers, and what shares the key.
+/// The memory overhead of a key in a reply, in bytes: the struct and the key's reference count.
 pub(crate) const KEY_VALUE_BYTES: usize = std::mem::size_of::<KeyValue>() + 32;
 
-/// The values of what was found, in the order given. `permit` is asked between steps.
+/// Fetches the values of `found` and keeps their order. Checks `permit` between steps.
 pub(crate) fn fetched_in_steps(
     base: &Snapshot,
     found: &[FoundVersion],
@@ -358,7 +358,7 @@ pub(crate) fn fetched_in_steps(
     Ok(kvs)
 }
 
-/// The values of what was found, fetched from `history` in revision order, answered in the order given.
+/// Fetches values from `history` in revision order, and returns them in the order of `found`.
 fn fetched(base: &Snapshot, found: &[FoundVersion]) -> Result<Vec<KeyValue>, Error> {
     let far: Vec<RevisionPair> = found.iter().filter_map(FoundVersion::value_in_history).collect();
     let mut fetched = base.values(&far)?.into_iter();
@@ -372,7 +372,7 @@ fn fetched(base: &Snapshot, found: &[FoundVersion]) -> Result<Vec<KeyValue>, Err
     Ok(filled.collect())
 }
 
-/// The changes of both in key order; of a key that both have that of `newer`.
+/// Merges two lists in key order. If both have a key, `newer` wins.
 fn merged(newer: Vec<Arc<Change>>, older: Vec<Arc<Change>>) -> Vec<Arc<Change>> {
     let mut all = Vec::with_capacity(newer.len() + older.len());
     let mut older = older.into_iter().peekable();

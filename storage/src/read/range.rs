@@ -17,29 +17,29 @@ use crate::read::{FoundVersion, KEY_VALUE_BYTES, Sources, fetched_in_steps};
 /// Keys looked at in one step of a scan: enough to amortise the seek, few enough to bound memory and lock time.
 const STEP: usize = 1000;
 
-/// The most keys that room is made for before they are found.
+/// The most keys that a result list preallocates.
 const ROOM_MAX: usize = 1 << 16;
 
-/// What a scan finds before it asks whether it may go on, in bytes.
+/// The bytes that a scan collects between two permit checks.
 const ASK_BYTES: usize = 64 << 10;
 
-/// A range evaluated against what one reader sees.
+/// Evaluates ranges at one revision.
 pub(crate) struct RangeReader<'a> {
-    /// Where from.
+    /// The data to read.
     pub(crate) sources: &'a Sources,
-    /// What is above does not exist.
+    /// Changes above this place are invisible.
     pub(crate) at: RevisionPair,
     /// The store's revision, for the reply.
     pub(crate) current: Revision,
-    /// Remembered counts; none where the state between two revisions is read.
+    /// Cached counts; `None` when reading the state between two revisions.
     pub(crate) counts: Option<&'a RangeCounts>,
-    /// The keys in the range of the request, if that is known.
+    /// The number of keys in the requested range, if known.
     pub(crate) known: Option<i64>,
     /// Asked between two steps.
     pub(crate) permit: &'a dyn ReadPermit,
 }
 
-/// What a request selects: its keys, the values still where they are stored.
+/// The keys that a request selects. Their values are not fetched yet.
 pub(crate) struct Selected {
     pub(crate) revision: Revision,
     pub(crate) more: bool,
@@ -53,7 +53,7 @@ pub(crate) struct Selected {
 }
 
 impl Selected {
-    /// All of it at once. `permit` is asked between the steps in which the values are fetched.
+    /// Builds the whole reply. Fetches the values in steps and checks `permit` between them.
     pub(crate) fn into_reply(self, permit: &dyn ReadPermit) -> Result<RangeReply, Error> {
         let Selected { revision, more, count, values, leases, base, found, .. } = self;
         let kvs = match base {
@@ -74,7 +74,7 @@ impl RangeReader<'_> {
         self.select(request)?.into_reply(self.permit)
     }
 
-    /// Evaluates the request but for the values, unless it sorts by them.
+    /// Selects the keys of the request. Fetches values only if the request sorts by value.
     pub(crate) fn select(&self, request: &RangeRequest) -> Result<Selected, Error> {
         let mut selected = Selected {
             revision: self.current,
@@ -82,7 +82,7 @@ impl RangeReader<'_> {
             count: 0,
             found: Vec::new().into_iter(),
             values: request.content == Content::Full,
-            // The index holds no lease for a reader of keys alone: etcd 3.7 answers 0 there, unless it needs the values to sort by them.
+            // etcd 3.7 reports lease 0 for keys-only reads, as its index has no leases, unless it sorts by value.
             leases: request.content == Content::Full || by_value(request),
             at: self.at.main,
             base: Some(self.sources.base.clone()),
@@ -106,7 +106,7 @@ impl RangeReader<'_> {
         Ok(selected)
     }
 
-    /// Every key in the range, without values: for conditions and deletions. `visit` answers false to stop.
+    /// Visits every key in the range, without values, for conditions and deletions. `visit` returns false to stop.
     pub(crate) fn visit(
         &self,
         range: &KeyRange,
@@ -115,7 +115,7 @@ impl RangeReader<'_> {
         self.visit_in_steps(range, small!(STEP, 2), visit)
     }
 
-    /// The same, so many keys a step.
+    /// Like `visit`, scanning `step` keys at a time.
     pub(crate) fn visit_in_steps(
         &self,
         range: &KeyRange,
@@ -143,10 +143,10 @@ impl RangeReader<'_> {
         }
     }
 
-    /// At most `wanted` keys, those that the filters let through, and how many there are in all.
+    /// Returns at most `wanted` keys that pass the filters, and the total number of keys in the range.
     fn collect(&self, request: &RangeRequest, wanted: usize) -> Result<(Vec<FoundVersion>, i64), Error> {
         let range = &request.range;
-        // Room at once where it is known: a long list that grows is copied again and again.
+        // Preallocate if the count is known: a growing list is copied repeatedly.
         let known = self.known.and_then(|known| usize::try_from(known).ok()).unwrap_or(0);
         let mut found = Vec::with_capacity(wanted.min(known).min(ROOM_MAX));
         let step = wanted.saturating_add(1).min(small!(STEP, 2));
@@ -171,7 +171,7 @@ impl RangeReader<'_> {
         Ok((found, total))
     }
 
-    /// The keys in a range of which the first ones were found; the rest after the last but one is remembered for the next page.
+    /// Counts the keys of a range that begins with `found`. Caches the count of the remainder for the next page.
     fn total(&self, range: &KeyRange, found: &[FoundVersion], taken: i64) -> Result<i64, Error> {
         let Some((start, end)) = bounds(range) else { return Ok(taken) };
         let Some(last) = found.last() else { return Ok(taken) };
@@ -246,7 +246,8 @@ fn following(key: &Bytes) -> Bytes {
     next.into()
 }
 
-/// etcd applies the limit before it sorts if no order is asked for, whatever the target; and natural order needs no sorting.
+/// True if the limit can be applied before sorting. etcd does so for any sort target if no order is given. Ascending
+/// key order needs no sorting.
 pub(crate) fn limit_comes_first(request: &RangeRequest) -> bool {
     request.filters == Filters::default() && (request.order == SortOrder::None || natural(request))
 }
@@ -279,8 +280,8 @@ fn sort(found: &mut [FoundVersion], request: &RangeRequest) {
     });
 }
 
-/// Sorts by what `sort` sorts ascending and stable. Turned round before and after it, what compares equal stays in the
-/// order of the keys whatever the order, as in etcd.
+/// Sorts in `order`, using the stable ascending `sort`. A descending sort reverses before and after, so ties stay in
+/// key order, as in etcd.
 fn ordered<T>(items: &mut [T], order: SortOrder, sort: impl FnOnce(&mut [T])) {
     let descending = order == SortOrder::Descend;
     if descending {
@@ -301,7 +302,7 @@ fn cut<T>(items: &mut Vec<T>, limit: usize) -> bool {
     more
 }
 
-/// What was found, with its value: for what is in base as if it had been changed just now.
+/// Attaches the fetched value to a version by converting the version to an in-memory change.
 fn loaded(found: &FoundVersion, kv: KeyValue) -> FoundVersion {
     let KeyValue { key, create_revision, version, value, lease, .. } = kv;
     let kind = ChangeKind::Put { create: Revision(create_revision), version, lease, value };

@@ -1,8 +1,8 @@
-//! Counts of ranges that are asked for again and again, kept exact at the newest revision by whoever publishes.
+//! Key counts of frequently requested ranges. Each published frame updates them, so they stay exact.
 //!
-//! A list that starts over, as every client's does after its watch broke, needs the count of everything beside its first page: counting a
-//! million keys took a second where the page itself took ten milliseconds. The table is read and changed under the lock under which views
-//! are taken, so that a count and a view always belong together.
+//! Every client restarts its list after its watch breaks, and the first page needs the count of the whole range.
+//! Counting a million keys takes a second; the page itself takes 10 ms. The counts share a lock with the views, so a
+//! count always matches its view.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::{Arc, Mutex};
@@ -21,44 +21,44 @@ pub(crate) type Span = (Bytes, Option<Bytes>);
 pub(crate) struct Tallies {
     spans: BTreeMap<Span, Tally>,
     counting: usize,
-    /// Rises with every question; orders uses, and tells the questions apart.
+    /// Incremented by every `ask`. Orders the uses and makes tickets unique.
     clock: u64,
 }
 
 #[derive(Debug)]
 struct Tally {
-    /// The keys in the span; before it was counted, what has been added since the question.
+    /// The number of keys in the span. Until counting finishes, the net change since the ticket was issued.
     keys: i64,
-    /// Who counts, if that is not done.
+    /// The ticket of the reader that is still counting, if any.
     counting: Option<Ticket>,
     used: u64,
 }
 
-/// Whoever got it counts the span at the revision of the view that it got with it, and says what came out.
+/// Held by the reader that must count the span, in the view taken with the ticket, and report the result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Ticket(u64);
 
-/// The answer to a question.
+/// The result of looking up a count.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Answer {
-    /// So many keys.
+    /// The number of keys.
     Known(i64),
-    /// Not known; to be settled by whoever asked.
+    /// Unknown. The caller must count the span and settle the ticket.
     Count(Ticket),
-    /// Not known, and not to be kept.
+    /// Unknown, and the caller's count will not be cached.
     Unknown,
 }
 
-/// Counts that are kept; the one used least recently makes room.
+/// The most counts cached. The least recently used is evicted.
 const KEPT_MAX: usize = 256;
 
-/// Spans that are being counted for keeping at the same time.
+/// The most tickets outstanding at once.
 const COUNTING_MAX: usize = 64;
 
 /// Spans with fewer keys are counted as quickly as they are looked up.
 const KEPT_KEYS_MIN: i64 = 256;
 
-/// Bounds of more bytes are not kept: keys may be as large as a request.
+/// Spans with longer bounds are not cached: a key can be as large as a request.
 const SPAN_BYTES_MAX: usize = 4 << 10;
 
 impl Tallies {
@@ -81,7 +81,7 @@ impl Tallies {
         Answer::Count(ticket)
     }
 
-    /// Ends what a ticket began: `counted` is what the span held in the view that came with the ticket, `None` if that was not found out.
+    /// Settles a ticket. `counted` is the span's count in the ticket's view, or `None` if counting failed.
     pub(crate) fn settle(&mut self, start: &Bytes, end: Option<&Bytes>, ticket: Ticket, counted: Option<i64>) {
         let span = (start.clone(), end.cloned());
         let Some(tally) = self.spans.get_mut(&span).filter(|tally| tally.counting == Some(ticket)) else { return };
@@ -98,7 +98,7 @@ impl Tallies {
         }
     }
 
-    /// Takes over what the frame that is being published did, also for spans that are still being counted: their view is older.
+    /// Updates the counts for the frame being published. Includes spans still being counted, as their view is older.
     pub(crate) fn learn(&mut self, turnover: &Turnover) {
         if turnover.is_empty() {
             return;
@@ -109,7 +109,7 @@ impl Tallies {
     }
 }
 
-/// The keys that came and went in one frame, each list in order.
+/// The keys that one frame created and deleted, each list sorted.
 #[derive(Debug, Default)]
 pub(crate) struct Turnover {
     came: Vec<Bytes>,
@@ -117,7 +117,7 @@ pub(crate) struct Turnover {
 }
 
 impl Turnover {
-    /// What these changes did: a key comes with its first version and goes with a tombstone.
+    /// Collects the created keys (version 1) and the deleted keys (tombstones) of `changes`.
     pub(crate) fn of(changes: &[Arc<Change>]) -> Turnover {
         let mut turnover = Turnover::default();
         for change in changes {
@@ -146,7 +146,7 @@ impl Turnover {
     }
 }
 
-/// A question that is to be settled once the range has been read.
+/// A count lookup, to be settled after the range is read.
 #[derive(Debug)]
 pub(crate) struct Question {
     pub(crate) start: Bytes,
@@ -164,7 +164,7 @@ impl Question {
 /// A range at a revision: from a key to an end (`None`: open).
 type CountPlace = (Bytes, Option<Bytes>, Revision);
 
-/// Remembered counts; the oldest goes when the limit is reached.
+/// Cached counts of ranges at fixed revisions. At the limit the oldest is evicted.
 #[derive(Debug, Default)]
 pub(crate) struct RangeCounts {
     inner: Mutex<RangeCountsInner>,
@@ -176,10 +176,10 @@ struct RangeCountsInner {
     order: VecDeque<CountPlace>,
 }
 
-/// Lists that are paged through at the same time; one more counts its rest again.
+/// The most counts cached, and so the most lists that can page at once without recounting.
 const LIMIT: usize = 1024;
 
-/// Places of more bytes are not remembered: keys may be as large as a request.
+/// Ranges with longer bounds are not cached: a key can be as large as a request.
 const PLACE_BYTES_MAX: usize = 4 << 10;
 
 impl RangeCounts {

@@ -1,10 +1,10 @@
-//! What changes will take in the database file: arithmetic alone, for whoever judges whether there is room.
+//! Estimates the space that changes will use in the database file, for the free-space checks.
 
 use crate::api::change::{Change, ChangeKind};
 
 /// A page of redb.
 pub(crate) const PAGE_BYTES: usize = 4096;
-/// Values below this length are never cut.
+/// Values below this length are never split across pages.
 pub(crate) const CUT_MIN_BYTES: usize = 512;
 /// Values up to this size lie in `index`, larger ones in `history`. Not part of the format: each row says where its value is.
 ///
@@ -23,19 +23,19 @@ pub(crate) const CUT_MIN_BYTES: usize = 512;
 /// Writes and counts gain more than lists lose, so the limit stays low.
 pub(crate) const INLINE_MAX_BYTES: usize = 64;
 
-/// What of a page rows can take.
+/// The bytes of a page that are available for rows.
 const PAGE_ROOM: u64 = PAGE_BYTES as u64 - 64;
-/// What redb keeps per row besides key and value.
+/// redb's overhead per row.
 const ROW_BYTES: u64 = 8;
-/// What we keep besides the user's key and value in a row of `history`, and in one of `index`: places, numbers, checksums.
+/// Our overhead per row of `history` and of `index`: revisions, metadata and checksums.
 const HISTORY_ROW_BYTES: u64 = 24;
 const INDEX_ROW_BYTES: u64 = 40;
-/// Values that are cut take such a part more: a row for each page, and the ends of pages that are not worth a piece.
+/// Split values grow by `1 / PIECE_SHARE`: each page needs a row, and very short page ends stay unused.
 const PIECE_SHARE: u64 = 64;
-/// What any other row takes.
+/// The size of a row in any other table.
 pub(crate) const SMALL_ROW_BYTES: u64 = 64;
 
-/// The bytes of pages that a change will take, about: what fills pages of `history` among values of its size, and a row of `index`.
+/// The estimated page bytes of a change: a `history` row packed among rows of its size, plus an `index` row.
 pub(crate) fn change_bytes(change: &Change) -> u64 {
     let value = match &change.kind {
         ChangeKind::Put { value, .. } => value.len() as u64,
@@ -44,12 +44,12 @@ pub(crate) fn change_bytes(change: &Change) -> u64 {
     put_bytes(change.key.len() as u64, value)
 }
 
-/// The same for a command of so many bytes: one change of which nearly all is the value.
+/// The estimated page bytes of a command of `len` bytes, treated as one put with a value of that size.
 pub(crate) fn command_bytes(len: u64) -> u64 {
     put_bytes(0, len)
 }
 
-/// The same for a row of a small table with a name of this length.
+/// The estimated page bytes of a row in a small table, with a name of `name` bytes.
 pub(crate) fn small_row_bytes(name: usize) -> u64 {
     scattered_bytes(SMALL_ROW_BYTES + name as u64)
 }
@@ -59,12 +59,12 @@ fn put_bytes(key: u64, value: u64) -> u64 {
     packed_bytes(key + value - inline + HISTORY_ROW_BYTES) + scattered_bytes(key + inline + INDEX_ROW_BYTES)
 }
 
-/// What a row takes that comes between others: pages that split are half full, and fill up again.
+/// The page bytes of a row inserted between others. Pages are half full after a split and then fill up again.
 fn scattered_bytes(row: u64) -> u64 {
     (row + ROW_BYTES) * 3 / 2
 }
 
-/// What a row takes among rows of its size: one that can be cut fills up what is left of a page.
+/// The page bytes of a row packed among rows of its size. A row that can be split fills the rest of a page.
 fn packed_bytes(row: u64) -> u64 {
     let row = row + ROW_BYTES;
     match PAGE_ROOM / row {

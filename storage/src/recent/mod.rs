@@ -13,7 +13,7 @@ use crate::api::change::Change;
 use crate::api::types::{LeaseId, MemberId, Revision, RevisionPair};
 use crate::recent::rows::{AlarmRow, Applied, LeaseRow, WriterRow};
 
-/// What one part of `recent` holds: changes since the part before it, of every table.
+/// The contents of one part of `recent`: the changes to every table since the previous part.
 #[derive(Debug, Default)]
 pub(crate) struct PartData {
     /// Per key its changes, oldest first. A hash table beside this tree makes puts no faster.
@@ -34,9 +34,9 @@ pub(crate) struct PartData {
     pub(crate) applied: Applied,
     /// The memory that the part takes, in bytes.
     pub(crate) weight: usize,
-    /// The bytes of pages that it will take in base, about.
+    /// The estimated page bytes that the part will use in base.
     pub(crate) page_bytes: u64,
-    /// What the part's frames take in a log on a disk, in bytes, about; also those that changed nothing.
+    /// The estimated disk bytes of the part's log frames, including frames that changed nothing.
     pub(crate) log_bytes: usize,
 }
 
@@ -69,8 +69,8 @@ impl PartData {
 /// The memory that a row of a small table takes, in bytes, rounded up.
 const SMALL_ROW: usize = 96;
 
-/// A part that one thread writes and any number read. What is above a reader's revision does not exist for it, so an
-/// insert needs no coordination beyond the lock, which nobody holds for longer than a bounded copy.
+/// A part with one writer and any number of readers. Readers ignore changes above their revision, so an insert needs
+/// only the lock. The lock is held no longer than a bounded copy takes.
 #[derive(Debug, Default)]
 pub(crate) struct Part {
     data: RwLock<PartData>,
@@ -88,7 +88,7 @@ impl Part {
         self.data.write().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Frees it row by row, so that others may run `between`.
+    /// Frees the part row by row. Calls `between` after each row, so that the caller can yield.
     pub(crate) fn free(self, between: fn()) {
         let data = self.data.into_inner().unwrap_or_else(PoisonError::into_inner);
         data.changes.into_iter().map(drop).for_each(|()| between());
@@ -102,8 +102,8 @@ impl Part {
         data.keys.get(key).and_then(|versions| newest(versions, at)).cloned()
     }
 
-    /// For each key in [start, end) that has a change at or below `at`, the newest, in key order; at most `limit` keys are looked at.
-    /// Answers also whether keys are left.
+    /// The newest change at or below `at` of each key in [start, end), in key order. Visits at most `limit` keys and
+    /// reports where it stopped.
     pub(crate) fn scan(&self, start: &[u8], end: Option<&[u8]>, at: RevisionPair, limit: usize) -> Scanned {
         let data = self.read();
         let mut scanned = Scanned::default();
@@ -156,7 +156,7 @@ impl Part {
         taken
     }
 
-    /// What this part says about the keys of a lease, in key order: attached or detached.
+    /// The keys that this part attaches to (`true`) or detaches from (`false`) a lease, in key order.
     pub(crate) fn lease_keys(&self, lease: LeaseId) -> Vec<(Bytes, bool)> {
         let data = self.read();
         let bounds = (lease, Bytes::new())..;
@@ -178,7 +178,7 @@ fn newest(versions: &[Arc<Change>], at: RevisionPair) -> Option<&Arc<Change>> {
     above.checked_sub(1).and_then(|index| versions.get(index))
 }
 
-/// What bounds `recent`: at half of either a part is flushed, at all of it no frame is taken.
+/// The limits of `recent`. At half of `bytes` or `changes` a part is flushed; at the full limit frames wait.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Bounds {
     pub(crate) bytes: usize,
@@ -192,11 +192,11 @@ impl Bounds {
         self.fill(part) >= 1.0
     }
 
-    /// How full a part is: 1 is half of the bound, the other half being for the part before, on its way to base.
+    /// How full a part is. 1.0 means half the limit; the other half is reserved for the part being flushed.
     pub(crate) fn fill(&self, part: &Part) -> f64 {
         let part = part.read();
         let share = |value: usize, bound: usize| value as f64 / (bound.max(2) / 2) as f64;
-        // Frames that change nothing fill the log all the same; a part of ordinary puts is full before its frames are.
+        // Frames that change nothing still fill the log. Ordinary puts reach the other limits first.
         let log = share(part.log_bytes, self.bytes.saturating_mul(2));
         share(part.weight, self.bytes).max(share(part.changes.len(), self.changes)).max(log)
     }

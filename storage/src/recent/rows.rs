@@ -12,13 +12,14 @@ pub(crate) struct LeaseRow {
     pub(crate) remaining_ms: i64,
     /// Frame time of the grant, of the last logged renewal, or of the last start.
     pub(crate) since_ms: u64,
-    /// The frame of the grant or of the last logged renewal: what an expiry is judged by. No other lease under the same id ever has it.
+    /// The frame of the grant or last logged renewal. An expiry applies only if it names this position. A later lease
+    /// with the same id never has the same mark.
     pub(crate) mark: Position,
     /// A renewal was logged since the last start.
     pub(crate) renewed: bool,
 }
 
-/// A lease and what is left of it, for a snapshot.
+/// A lease with its remaining time, for a snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Lease {
     pub(crate) id: LeaseId,
@@ -27,17 +28,17 @@ pub(crate) struct Lease {
     pub(crate) left_ms: i64,
 }
 
-/// An alarm, and who raised it. The same alarm may be raised by both.
+/// An alarm and its origin. An operator and the store can raise the same alarm independently.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum AlarmRow {
-    /// An operator did, and only an operator clears it.
+    /// Raised by an operator. Only an operator clears it.
     Asked(AlarmKind),
     /// The store itself raised NOSPACE; it clears it as well once there is room.
     NoSpace,
 }
 
 impl AlarmRow {
-    /// What it is called outside.
+    /// The alarm's kind in the public API.
     pub(crate) fn kind(self) -> AlarmKind {
         match self {
             AlarmRow::Asked(kind) => kind,
@@ -51,7 +52,7 @@ impl AlarmRow {
 pub(crate) struct WriterRow {
     /// The process, counted per member.
     pub(crate) generation: u64,
-    /// Its random name.
+    /// The random id of that process.
     pub(crate) writer: WriterId,
     /// The number of its last frame.
     pub(crate) number: u64,
