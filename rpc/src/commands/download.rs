@@ -14,12 +14,12 @@ use crate::wire::pb::etcdserverpb as pb;
 
 const METHOD: &str = "/etcdserverpb.Maintenance/Snapshot";
 
-/// Writes the snapshot beside `file`, makes it durable, checks all of it, and only then gives it the name.
+/// Downloads the snapshot to a temporary file, syncs and verifies it, and then renames it to `file`.
 pub(crate) fn snapshot(endpoint: &str, trust: &Trust, file: &Path) -> Result<SnapshotInfo, String> {
     let part = beside(file);
     let done = fetch(endpoint, trust, &part).and_then(|()| settle(&part, file));
     if done.is_err() {
-        // Perhaps it was never begun.
+        // The file may not exist.
         drop(RealFs.remove(&part));
     }
     done

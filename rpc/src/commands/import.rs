@@ -29,7 +29,7 @@ pub(super) fn arguments() -> Command {
         .subcommand(etcd)
 }
 
-/// Imports, warns on stderr, and answers the line with the numbers.
+/// Imports, prints warnings to stderr, and returns the summary line.
 pub(super) fn run(matches: &ArgMatches) -> Result<String, String> {
     let (_, matches) = matches.subcommand().expect("clap requires one");
     let path = |name: &str| matches.get_one::<PathBuf>(name).expect("clap requires it").clone();

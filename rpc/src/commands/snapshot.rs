@@ -1,4 +1,4 @@
-//! `sternpost snapshot save|status|restore`: a running server's data in a file, and the way back.
+//! `sternpost snapshot save|status|restore`: saves a running server's data to a file, checks the file, or restores it.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use storage::{Environment, Options, SnapshotFile, SnapshotInfo, SystemClock, Sys
 use crate::commands::dial::Trust;
 use crate::commands::download;
 
-/// What a restore adds to the revision: more than any cluster gets through between a snapshot and its loss.
+/// The default revision bump of a restore. No cluster writes this many revisions between a snapshot and its loss.
 const BUMP: &str = "1000000000";
 
 const RESTORE_HELP: &str =
@@ -79,7 +79,7 @@ fn path(name: &'static str) -> Arg {
     Arg::new(name).required(true).value_parser(value_parser!(PathBuf))
 }
 
-/// Carries out one of the three, and answers the line with the numbers.
+/// Runs the subcommand and returns its summary line.
 pub(super) fn run(matches: &ArgMatches) -> Result<String, String> {
     let (name, matches) = matches.subcommand().expect("clap requires one");
     let path = |name: &str| matches.get_one::<PathBuf>(name).expect("clap requires it");

@@ -6,7 +6,7 @@ use std::process::ExitCode;
 /// Why the process ends at once.
 #[derive(Debug)]
 pub(crate) enum Stop {
-    /// Something was asked for that is printed: help or the version.
+    /// The user asked for help or the version.
     Print(String),
     /// The command line cannot be understood; exit code 2.
     Usage(String),
@@ -25,7 +25,7 @@ impl Stop {
         Stop::Refused(format!("sternpost: {line}"))
     }
 
-    /// The same, when what cannot be understood is a value in this file.
+    /// Turns a usage error into a refusal that names the configuration file, if the value came from one.
     pub(crate) fn within(self, file: Option<&str>) -> Stop {
         match (self, file) {
             (Stop::Usage(text), Some(file)) => {
@@ -36,7 +36,7 @@ impl Stop {
         }
     }
 
-    /// What clap says to an argument that cannot pass.
+    /// Converts clap's result for an argument that must be rejected.
     pub(crate) fn clap(outcome: Result<clap::ArgMatches, clap::Error>) -> Stop {
         outcome.map_or_else(Stop::from, |_| Stop::usage("unexpected flag".to_owned()))
     }
@@ -46,11 +46,11 @@ impl Stop {
         self.report_to(|complaint| eprintln!("{complaint}"))
     }
 
-    /// The same with another way to complain.
+    /// Like `report`, but passes error messages to `complain`.
     pub(crate) fn report_to(self, complain: impl FnOnce(&str)) -> ExitCode {
         match self {
             Stop::Print(text) => {
-                // Whoever reads may have enough, like `head`.
+                // Ignore a closed pipe, as with `head`.
                 let _ = writeln!(std::io::stdout(), "{}", text.trim_end());
                 ExitCode::SUCCESS
             }

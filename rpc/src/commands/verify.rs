@@ -1,4 +1,4 @@
-//! `sternpost verify`: says what is wrong with a data directory that no server has open, and takes what is intact out of it.
+//! `sternpost verify`: checks a closed data directory for damage, and can salvage the intact data.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -8,7 +8,7 @@ use clap::{Arg, ArgMatches, Command, value_parser};
 use storage::fs::{FileSystem, RealFs};
 use storage::{Environment, Options, SystemClock, SystemEntropy};
 
-/// Losses that are named one by one.
+/// The most losses that are listed individually.
 const NAMED_MAX: usize = 10_000;
 
 const AFTER_HELP: &str =
@@ -27,7 +27,7 @@ pub(super) fn arguments() -> Command {
         .arg(path("DIR").required(true).help("Data directory, no server running"))
 }
 
-/// Answers the counts, or the first thing that is wrong with each of log and database file.
+/// Returns the summary line. Errors: the first damage in the log and the first in the database file.
 pub(super) fn run(matches: &ArgMatches) -> Result<String, String> {
     let dir = matches.get_one::<PathBuf>("DIR").expect("clap requires it");
     match matches.get_one::<PathBuf>("salvage") {

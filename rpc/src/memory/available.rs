@@ -4,10 +4,10 @@ use std::path::Path;
 
 use rustix::process::{Resource, getrlimit};
 
-/// What a process has where nobody says anything, in bytes.
+/// The memory assumed if no limit can be found, in bytes.
 const UNKNOWN: u64 = 1 << 30;
 
-/// The least of what the machine has, its control groups allow, and its limits say, in bytes.
+/// The minimum of physical memory, cgroup limits and resource limits, in bytes.
 pub(super) fn bytes() -> usize {
     let limits = [Resource::As, Resource::Data].map(|resource| getrlimit(resource).current);
     let machine = procfs::Current::current().ok().map(|machine: procfs::Meminfo| machine.mem_total);
@@ -15,7 +15,7 @@ pub(super) fn bytes() -> usize {
     usize::try_from(least.unwrap_or(UNKNOWN)).unwrap_or(usize::MAX)
 }
 
-/// The least that the groups of this process allow, one within the other.
+/// The lowest limit of this process's cgroups and their ancestors.
 fn of_groups() -> Option<u64> {
     let groups = std::fs::read_to_string("/proc/self/cgroup").ok()?;
     least(&groups, |path| std::fs::read_to_string(path).ok())
@@ -34,7 +34,7 @@ fn least(groups: &str, read: impl Fn(&Path) -> Option<String>) -> Option<u64> {
             }
             _ => continue,
         };
-        // In a container the path may be that of the host, and what is mounted the group itself: then only the root is there.
+        // A container may show the host's path but mount its own group as the root. Then only the root file exists.
         let group = Path::new(group.trim_start_matches('/'));
         let limits = group.ancestors().filter_map(|group| read(&Path::new(root).join(group).join(file)));
         found.extend(limits.filter_map(|limit| limit.trim().parse::<u64>().ok()));

@@ -1,4 +1,4 @@
-//! A budget, and the accounts of those who take from it.
+//! A memory budget and the accounts that draw on it.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -7,21 +7,21 @@ use std::task::{Context, Poll};
 
 use futures_util::task::AtomicWaker;
 
-/// Bytes that accounts take together.
+/// A limit on the total bytes of all accounts.
 #[derive(Debug)]
 pub(crate) struct MemoryBudget {
     bytes_max: usize,
     takers: Mutex<Takers>,
-    /// How often somebody was refused, or had to give back what it had.
+    /// How often an account was refused memory or told to release its memory.
     refusals: AtomicU64,
 }
 
 #[derive(Debug, Default)]
 struct Takers {
     bytes: usize,
-    /// The part of those that were told to give it back.
+    /// The share of `bytes` held by accounts that were told to release it.
     leaving: usize,
-    /// In the order in which they came.
+    /// The open accounts, oldest first.
     open: BTreeMap<u64, Taker>,
     came: u64,
 }
@@ -29,19 +29,19 @@ struct Takers {
 #[derive(Debug)]
 struct Taker {
     bytes: usize,
-    /// It cannot be told to give anything back.
+    /// The account's memory cannot be reclaimed.
     pinned: bool,
     call: Arc<GiveBackCall>,
 }
 
-/// How an account is told to give back what it has.
+/// The signal that tells an account to release its memory.
 #[derive(Debug, Default)]
 struct GiveBackCall {
     came: AtomicBool,
     waker: AtomicWaker,
 }
 
-/// What one request has of a budget; dropping it gives that back.
+/// One request's share of a budget. Dropping the account releases it.
 #[derive(Debug)]
 pub(crate) struct MemoryAccount {
     budget: Arc<MemoryBudget>,
@@ -49,7 +49,7 @@ pub(crate) struct MemoryAccount {
     call: Arc<GiveBackCall>,
 }
 
-/// There is no memory for it.
+/// The budget refused the memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct NoMemory;
 
@@ -58,17 +58,17 @@ impl MemoryBudget {
         MemoryBudget { bytes_max, takers: Mutex::default(), refusals: AtomicU64::new(0) }
     }
 
-    /// The bytes that may be taken, and those that are.
+    /// The limit and the bytes in use.
     pub(crate) fn bytes(&self) -> (usize, usize) {
         (self.bytes_max, self.lock().bytes)
     }
 
-    /// How often somebody was refused, or had to give back what it had.
+    /// How often an account was refused memory or told to release its memory.
     pub(crate) fn refusals(&self) -> u64 {
         self.refusals.load(Ordering::Relaxed)
     }
 
-    /// An account with nothing on it.
+    /// Opens an empty account.
     pub(crate) fn open(self: &Arc<Self>) -> MemoryAccount {
         let (mut takers, call) = (self.lock(), Arc::<GiveBackCall>::default());
         takers.came += 1;
@@ -83,8 +83,9 @@ impl MemoryBudget {
 }
 
 impl MemoryAccount {
-    /// Takes so many bytes more. If there are not as many, whoever has no less than this account would have then must give back what it has. Errors: there
-    /// is nobody, or this one must.
+    /// Reserves `bytes` more. If the budget is exhausted, reclaims the largest account, provided it is at least as
+    /// large as this one would become. Errors: there is no such account, too much reclaimed memory is still held, or
+    /// this account is being reclaimed.
     pub(crate) fn take(&self, bytes: usize) -> Result<(), NoMemory> {
         let (mut takers, bytes_max) = (self.budget.lock(), self.budget.bytes_max);
         if self.must_give_back() {
@@ -96,7 +97,7 @@ impl MemoryAccount {
             let largest = takers.largest().filter(|(number, largest)| *number != self.number && *largest >= wanted);
             takers.call(largest.ok_or(NoMemory)?.0);
         }
-        // Those that were called may not have left yet.
+        // Reclaimed accounts may still hold their memory. Allow at most 25 % above the limit.
         if takers.bytes + bytes > bytes_max + bytes_max / 4 {
             return Err(NoMemory);
         }
@@ -107,7 +108,7 @@ impl MemoryAccount {
         Ok(())
     }
 
-    /// Gives back so many of its bytes.
+    /// Releases `bytes` of the account's memory.
     pub(crate) fn give_back(&self, bytes: usize) {
         let mut takers = self.budget.lock();
         let Some(own) = takers.open.get_mut(&self.number) else { return };
@@ -119,7 +120,7 @@ impl MemoryAccount {
         }
     }
 
-    /// Nobody can make it give back what it has from now on, or again. Errors: it must already.
+    /// Protects the account from being reclaimed, or lifts the protection. Errors: it is already being reclaimed.
     pub(crate) fn pin(&self, pinned: bool) -> Result<(), NoMemory> {
         let mut takers = self.budget.lock();
         if self.must_give_back() {
@@ -131,12 +132,12 @@ impl MemoryAccount {
         Ok(())
     }
 
-    /// True once it has to give back what it has.
+    /// True once the account must release its memory.
     pub(crate) fn must_give_back(&self) -> bool {
         self.call.came.load(Ordering::Relaxed)
     }
 
-    /// Ready then; wakes the task that asked last.
+    /// Ready once the account must release its memory. Wakes only the task that polled last.
     pub(crate) fn poll_call(&self, context: &mut Context<'_>) -> Poll<()> {
         self.call.waker.register(context.waker());
         if self.must_give_back() { Poll::Ready(()) } else { Poll::Pending }
@@ -155,7 +156,7 @@ impl Drop for MemoryAccount {
 }
 
 impl Takers {
-    /// Whoever has most, and how much; of equals the one that came first.
+    /// The number and size of the largest reclaimable account; the oldest in a tie.
     fn largest(&self) -> Option<(u64, usize)> {
         let callable = |taker: &Taker| !taker.pinned && !taker.call.came.load(Ordering::Relaxed);
         let callable = self.open.iter().rev().filter(|(_, taker)| callable(taker));

@@ -1,4 +1,5 @@
-//! The memory that requests may take. What each takes is on an account; when all of it is taken, the largest has to give.
+//! Limits the memory of requests. Each request has an account. When the budget is exhausted, the largest account must
+//! release its memory.
 
 mod available;
 mod budget;
@@ -9,28 +10,29 @@ use storage::Options;
 
 pub(crate) use budget::{MemoryAccount, MemoryBudget};
 
-/// What stays free beside the keyspace and the requests, in bytes: the program, its threads, and what a flush takes.
+/// The memory reserved for the program, its threads and a flush, in bytes.
 const REST_BYTES: usize = 96 << 20;
-/// What requests have at least, in bytes.
+/// The smallest total budget, in bytes.
 const LEAST_BYTES: usize = 32 << 20;
 
-/// The budgets of a server. Watches have one of their own, for they stay: others come and go, and must neither end them nor wait for them.
+/// The budgets of a server. Watches are long-lived and have their own, so that short requests neither evict them nor
+/// wait for them.
 #[derive(Clone, Debug)]
 pub(crate) struct Memory {
-    /// For what is received, found and answered.
+    /// For incoming requests, read results and replies.
     pub(crate) requests: Arc<MemoryBudget>,
-    /// For what watches ask for.
+    /// For open watches and their keys.
     pub(crate) watches: Arc<MemoryBudget>,
 }
 
 impl Memory {
-    /// Half of what the machine, or whoever limits this process, leaves beside the keyspace: what is accounted for is not all that a request takes.
+    /// Budgets half of the available memory that the keyspace leaves. The other half covers untracked allocations.
     pub(crate) fn beside(keyspace: &Options) -> Memory {
         let taken = keyspace.cache_bytes + keyspace.recent_bytes + keyspace.queue_bytes + REST_BYTES;
         Memory::of((available::bytes().saturating_sub(taken) / 2).max(LEAST_BYTES))
     }
 
-    /// So many bytes for both.
+    /// Splits `bytes`: 25 % for watches, the rest for requests.
     pub(crate) fn of(bytes: usize) -> Memory {
         let watches = bytes / 4;
         Memory { requests: Arc::new(MemoryBudget::new(bytes - watches)), watches: Arc::new(MemoryBudget::new(watches)) }

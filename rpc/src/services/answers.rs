@@ -1,4 +1,4 @@
-//! Answers of requests that write: what has to be read for them is read once they are carried out, so what it takes is settled before.
+//! Builds the replies of write requests. A reply's data is read after the commit, so its memory is reserved before.
 
 use std::sync::Arc;
 
@@ -12,16 +12,17 @@ use super::reading::{Reading, WhileAwaited};
 use crate::memory::MemoryAccount;
 use crate::wire::{raw_reply, status};
 
-/// What the answer of a request that writes may take, in bytes.
+/// The largest reply to a write request, in bytes.
 const ANSWER_BYTES_MAX: usize = 64 << 20;
-/// Keys that are read one by one for an answer without a look at their sizes.
+/// Up to this many single-key reads need no size estimate.
 const KEYS_UNSEEN: usize = 16;
 
 /// Memory for an answer that may be large.
 type Room = Option<Arc<MemoryAccount>>;
 
 impl Context {
-    /// Finds room for the answer of a transaction that writes. Errors: there is none, and nothing was written.
+    /// Reserves memory for the reply of a writing transaction. Errors, with nothing written: the reply is too large, or
+    /// memory is short.
     pub(super) async fn make_room(self: &Arc<Self>, txn: Txn) -> Result<(Txn, Room), Status> {
         let (mut keys, mut is_long) = (0, false);
         count_reads(&txn, &mut keys, &mut is_long);
@@ -36,14 +37,14 @@ impl Context {
             // Once as it is read, once as it is sent.
             permit.go_on(2 * bytes)?;
             let room = Arc::clone(permit.memory());
-            // From here on it cannot be refused any more.
+            // Pin the memory: a committed write cannot be refused.
             room.pin(true).map_err(|_| permit.refuse())?;
             Ok(Ok((txn, Some(room))))
         };
         Box::pin(self.reading(find)).await?
     }
 
-    /// The same for a deletion that answers what it deletes.
+    /// Like `make_room`, for a deletion that returns the deleted keys.
     pub(super) async fn make_room_for_deleted(
         self: &Arc<Self>,
         delete: DeleteRange,
@@ -59,7 +60,7 @@ impl Context {
         }
     }
 
-    /// Carries out a request and answers it.
+    /// Waits for a request to commit and builds its reply.
     pub(super) async fn carried_out<T, M>(
         self: &Arc<Self>,
         request: Pending<Committed<T>>,
@@ -79,11 +80,11 @@ impl Context {
             let reply = Box::pin(self.short(move |_| committed.read(&ToTheEnd))).await?;
             return Ok(Response::new(message(self, reply)));
         }
-        // Boxed, as what is rare makes every request larger that has to be moved.
+        // Boxed, so that this rare path does not enlarge the future of every request.
         Box::pin(self.read_answer(committed, room, message)).await
     }
 
-    /// Reads what an answer lacks where that may take long, and sends it in pieces.
+    /// Performs the reply's deferred reads on a blocking thread, and sends the reply in pieces.
     async fn read_answer<T, M>(
         self: &Arc<Self>,
         committed: Committed<T>,
@@ -98,7 +99,7 @@ impl Context {
         let read = move |permit: &WhileAwaited| {
             let reply = committed.read(permit)?;
             let first = range_reply::message(&context.keyspace, &message(&context, reply), permit);
-            // A client that does not read on must not keep it from others.
+            // Unpin, so that a stalled client cannot keep the memory from others.
             permit.memory().pin(false).map_err(|_| permit.refuse())?;
             first
         };
@@ -111,7 +112,7 @@ impl Context {
     }
 }
 
-/// Adds the keys that a transaction reads one by one, whichever branches it takes; `is_long` turns true if it may read more.
+/// Adds the reads in all branches of `txn` to `keys`. Sets `is_long` if any read may return more than one key.
 fn count_reads(txn: &Txn, keys: &mut usize, is_long: &mut bool) {
     for op in txn.success.iter().chain(&txn.failure) {
         let end = match op {

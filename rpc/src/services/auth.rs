@@ -1,4 +1,4 @@
-//! Users, roles and permissions: off, and not to be turned on yet.
+//! The Auth service. Authentication is disabled, and enabling it is not supported.
 
 use std::sync::Arc;
 
@@ -33,7 +33,7 @@ service! {
             Ok(Response::new(pb::AuthStatusResponse { header, enabled: false, auth_revision: AUTH_REVISION }))
         }
 
-        /// Clients with a user in their configuration go on without one after this answer.
+        /// On this error, clients that are configured with a user continue without authentication.
         async fn authenticate(&self, _: Request<pb::AuthenticateRequest>) -> Result<Response<pb::AuthenticateResponse>, Status> {
             Err(status::auth_not_enabled())
         }

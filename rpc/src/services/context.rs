@@ -1,4 +1,4 @@
-//! What every service shares: the keyspace, the settings, the identity for headers, and the way to blocking calls.
+//! The context of all services: the keyspace, the settings, the ids for headers, and helpers for blocking calls.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -16,14 +16,13 @@ use crate::wire::convert::Envelope;
 use crate::wire::pb::etcdserverpb::ResponseHeader;
 use crate::wire::status;
 
-/// The pieces that may be in memory before their client can take them, of all answers together. Further answers read each piece when
-/// it is asked for.
+/// The most pieces read ahead, across all replies. Further replies read each piece on demand.
 const AHEAD: usize = 8;
 
-/// One process is its own only leader, for ever: the term never changes.
+/// The Raft term in headers. It never changes, because the single process is always the leader.
 pub(super) const TERM: u64 = 2;
 
-/// What the services share.
+/// The state that the services share.
 #[derive(Debug)]
 pub(crate) struct Context {
     pub(super) keyspace: Keyspace,
@@ -31,12 +30,12 @@ pub(crate) struct Context {
     pub(super) member: MemberId,
     cluster: u64,
     patience: InlineReads,
-    /// For pieces that are read before they are asked for.
+    /// Limits the pieces that are read ahead.
     pub(super) ahead: Arc<Semaphore>,
 }
 
 impl Context {
-    /// Reads who this is, once.
+    /// Creates the context and caches the member and cluster ids.
     pub(crate) fn new(keyspace: Keyspace, config: ServiceConfig) -> Arc<Context> {
         let status = keyspace.status();
         Arc::new(Context {
@@ -64,22 +63,22 @@ impl Context {
         self.header(self.keyspace.revision())
     }
 
-    /// Refuses a change that is larger than changes may be.
+    /// Refuses a write request above the size limit.
     pub(super) fn check_size(&self, envelope: Envelope, message: &impl Message) -> Result<(), Status> {
         self.check_sized(envelope.size(message))
     }
 
-    /// The same for a size that was taken before the message was converted.
+    /// Like `check_size`, for a size measured before the message was converted.
     pub(super) fn check_sized(&self, size: usize) -> Result<(), Status> {
         Envelope::check(size, self.config.max_request_bytes).map_err(|error| status::of(&error))
     }
 
-    /// Carries out a request and keeps how long it took.
+    /// Runs a request and records its duration.
     pub(super) async fn timed<T, E>(&self, kind: Timed, work: impl Future<Output = Result<T, E>>) -> Result<T, E> {
         self.config.metrics.durations.request(kind, work).await
     }
 
-    /// Runs a call that may block on the disk where blocking is allowed.
+    /// Runs a call that may wait for the disk on a blocking thread.
     pub(super) async fn blocking<T, F>(self: &Arc<Self>, call: F) -> Result<T, Status>
     where
         T: Send + 'static,
@@ -88,7 +87,7 @@ impl Context {
         self.reading(move |context, _| call(context)).await
     }
 
-    /// The same for a read that may be long: it is to ask its permit between its steps, and ends early if nobody waits for it any more.
+    /// Like `blocking`, for a long read. `call` must check its permit between steps, so that a cancelled read stops.
     pub(super) async fn reading<T, F>(self: &Arc<Self>, call: F) -> Result<T, Status>
     where
         T: Send + 'static,
@@ -97,7 +96,7 @@ impl Context {
         self.begin(call).await
     }
 
-    /// Begins such a read before anybody waits for it; it ends early if what this returns is dropped.
+    /// Like `reading`, but starts at once. Dropping the result cancels the read.
     pub(super) fn begin<T, F>(self: &Arc<Self>, call: F) -> Reading<T>
     where
         T: Send + 'static,
@@ -107,7 +106,7 @@ impl Context {
         Reading::begin(&self.config.metrics.memory.requests, move |permit| call(&context, permit))
     }
 
-    /// Runs a call that reads one key: here, if such calls have not waited for the disk lately.
+    /// Runs a single-key read. It runs inline unless such reads recently waited for the disk.
     pub(super) async fn short<T, F>(self: &Arc<Self>, call: F) -> Result<T, Status>
     where
         T: Send + 'static,
@@ -124,7 +123,7 @@ impl Context {
         let mut shutdown: watch::Receiver<bool> = self.config.shutdown.clone();
         async move {
             if shutdown.wait_for(|stop| *stop).await.is_err() {
-                // Whoever could stop the server is gone, so nobody will.
+                // The sender is gone, so no stop signal can arrive.
                 std::future::pending::<()>().await;
             }
         }

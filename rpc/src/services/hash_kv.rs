@@ -1,7 +1,7 @@
 //! A checksum over all keys and their history, comparable with the one that etcd computes over the same history.
 //!
-//! What compaction has made unreadable does not count, whether or not it is still stored: the result depends on the history and the two
-//! revisions alone.
+//! Compacted versions are excluded even if they are still stored. So the result depends only on the history, the
+//! requested revision and the compacted revision.
 
 use std::collections::HashSet;
 
@@ -13,13 +13,13 @@ use crate::wire::convert;
 /// How much history is read at a time, in bytes.
 const CHUNK_BYTES: usize = 1 << 20;
 
-/// How often a hash is begun anew because compaction went on meanwhile.
+/// The most attempts at a hash. A concurrent compaction forces a new attempt.
 const TRIES: usize = 3;
 
 /// The name of the table that etcd keeps its records in; the checksum begins with it.
 const SEED: &[u8] = b"key";
 
-/// A checksum, with what it depends on.
+/// A checksum with the revisions that it depends on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Hashed {
     /// CRC-32C.
@@ -56,8 +56,8 @@ fn resolve(asked: i64, current: Revision, compacted: Revision) -> Result<Revisio
     }
 }
 
-/// Of history up to the compacted revision, etcd hashes what a reader at `revision` sees; but where no key is left for one, what compaction has
-/// kept: the keys that lived at the compacted revision.
+/// Hashes the history as etcd does. Up to the compacted revision, only versions visible at `revision` count. If no key
+/// exists at `revision`, the versions visible at the compacted revision count instead.
 fn hash_history(
     keyspace: &Keyspace,
     revision: Revision,
@@ -156,7 +156,7 @@ mod tests {
         let delete = DeleteRange { range: KeyRange::all(), prev_kv: false };
         let txn = Txn { success: vec![Op::DeleteRange(delete), Op::Put(put("2"))], ..Txn::default() };
         keyspace.txn(txn).wait().expect("it is carried out");
-        // What etcd 3.7.3 answers.
+        // The results of etcd 3.7.3.
         let hashed = hash(&keyspace, 0, &ToTheEnd).expect("it can be read").expect("nothing is compacted meanwhile");
         assert_eq!(hashed.hash, 4_294_744_474);
     }

@@ -1,30 +1,30 @@
-//! Whether a short read may be done where it is, on a thread that serves connections.
+//! Decides whether a short read may run inline, on a thread that serves connections.
 //!
-//! To hand a read of one key to a thread that may wait for the disk, and its answer back, takes longer than the read, if the
-//! page is in memory. Whether it is shows only afterwards: a read that took long sends those after it the long way for a while.
+//! If the page is cached, reading one key is faster than handing the read to a blocking thread. A cache miss shows only
+//! afterwards, so one slow read sends the following reads to blocking threads for a while.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
 /// A read that takes longer has probably waited for the disk.
 const LONG: Duration = Duration::from_micros(500);
-/// So many reads go the long way after that.
+/// The number of reads sent to blocking threads after a slow one.
 const LONG_WAYS: u32 = 1000;
 
-/// What short reads have taken lately.
+/// Tracks whether an inline read was slow recently.
 #[derive(Debug, Default)]
 pub(super) struct InlineReads {
     long_ways: AtomicU32,
 }
 
 impl InlineReads {
-    /// True if the next read may be done in place.
+    /// True if the next read may run inline.
     pub(super) fn is_there(&self) -> bool {
         let one_less = |left: u32| left.checked_sub(1);
         self.long_ways.fetch_update(Ordering::Relaxed, Ordering::Relaxed, one_less).is_err()
     }
 
-    /// Does a read in place.
+    /// Runs a read inline and times it.
     pub(super) fn spend<T>(&self, read: impl FnOnce() -> T) -> T {
         let begun = Instant::now();
         let done = read();

@@ -22,15 +22,15 @@ use crate::wire::{raw_reply, status};
 #[derive(Debug)]
 pub(crate) struct KvService {
     context: Arc<Context>,
-    /// Who may wait for the sweep: it takes long, and occupies a thread that reads could use.
+    /// Limits the requests that wait for the sweep. Each occupies a thread for a long time that reads could use.
     sweep: Arc<Semaphore>,
 }
 
-/// Physical compactions that wait at the same time; further ones wait for these.
+/// The most physical compactions that wait for the sweep at once. Further ones queue.
 const SWEEP_WAITS_MAX: usize = 2;
 
-/// The keys that the conditions of a transaction that writes may look at: every writer waits for them. A value of more than 4096 bytes that is compared
-/// counts as several.
+/// The most keys that the conditions of a writing transaction may read, since all writers wait meanwhile. Each 4096
+/// bytes of a compared value count as one more key.
 const EFFORT_MAX: usize = 10_000;
 
 impl KvService {
@@ -39,7 +39,7 @@ impl KvService {
         KvService { context, sweep: Arc::new(Semaphore::new(SWEEP_WAITS_MAX)) }
     }
 
-    /// Reads one key; after everything that was acknowledged before, unless the client does without.
+    /// Reads one key. Unless `serializable`, the read sees every write acknowledged before it.
     async fn read(&self, request: RangeRequest, serializable: bool) -> Result<RangeReply, Status> {
         let read = move |context: &Context| {
             if !serializable {
@@ -50,7 +50,7 @@ impl KvService {
         self.context.short(read).await
     }
 
-    /// Reads a range likewise; answers what its reply begins with.
+    /// Like `read`, for a range. Returns the first piece of the reply.
     async fn list(&self, request: RangeRequest, serializable: bool) -> Result<range_reply::AnswerStep, Status> {
         let read = move |context: &Context, permit: &WhileAwaited| {
             if !serializable {
@@ -61,7 +61,7 @@ impl KvService {
         self.context.reading(read).await?
     }
 
-    /// Waits until nothing below a compacted revision is stored. On a full disk that is put off: the compaction itself holds all the same.
+    /// Waits until the sweep reaches a compacted revision. Returns early on a full disk; the compaction still holds.
     async fn wait_swept(&self, revision: Revision) -> Result<(), Status> {
         let swept = move |context: &Context| match context.keyspace.wait_swept(revision) {
             Err(Error::NoSpace) => {
@@ -70,7 +70,7 @@ impl KvService {
             }
             done => done,
         };
-        // It goes with the thread, which waits on although the client may be gone.
+        // The permit moves to the thread, which keeps waiting even if the client disconnects.
         let turn = Arc::clone(&self.sweep).acquire_owned().await.map_err(|_| status::stopped())?;
         self.context
             .blocking(move |context| {
@@ -80,7 +80,7 @@ impl KvService {
             .await
     }
 
-    /// Runs a transaction of reads alone; answers what its reply begins with.
+    /// Runs a read-only transaction. Returns the first piece of the reply.
     async fn read_txn(&self, txn: Txn) -> Result<range_reply::AnswerStep, Status> {
         self.context
             .reading(move |context, permit| {
@@ -118,7 +118,7 @@ impl Kv for KvService {
         if !serializable {
             self.context.blocking(|context| context.keyspace.barrier()).await?;
         }
-        // The pieces are messages already; no stream of messages follows.
+        // The pieces are encoded messages, so tonic's own stream stays empty.
         let pieces = range_stream::pieces(Arc::clone(&self.context), request);
         Ok(raw_reply::reply(Box::pin(futures_util::stream::empty()), pieces))
     }

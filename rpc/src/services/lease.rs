@@ -1,4 +1,4 @@
-//! Leases: grant, revoke, renew, look at.
+//! The Lease service: grant, revoke, renew, inspect.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -64,7 +64,7 @@ impl Lease for LeaseService {
         request: Request<Streaming<pb::LeaseKeepAliveRequest>>,
     ) -> Result<Response<Self::LeaseKeepAliveStream>, Status> {
         let state = Some((Arc::clone(&self.context), request.into_inner()));
-        // The next request is read after the answer to this one was taken: a client that does not read cannot pile anything up.
+        // Read the next request only after this reply is taken, so that replies cannot pile up for a stalled client.
         let answers = stream::unfold(state, |state| async move {
             let (context, mut requests) = state?;
             let stopping = context.stopping();
@@ -130,7 +130,7 @@ async fn renew_next(
 
 /// Renews a lease; one that does not exist has a TTL of 0.
 async fn renew(context: &Context, id: i64) -> Result<pb::LeaseKeepAliveResponse, Status> {
-    // Sampled first: the answer may be older than what happens meanwhile, never newer than what the client can know.
+    // Take the header first: its revision may be older than the renewal, but never newer.
     let header = context.header_now();
     let ttl = context.keyspace.lease_keep_alive(LeaseId(id)).await.map_err(|error| status::of(&error))?;
     Ok(pb::LeaseKeepAliveResponse { header, id, ttl: ttl.unwrap_or(0) })

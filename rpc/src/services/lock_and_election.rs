@@ -1,4 +1,4 @@
-//! Locks and elections, which this server does not keep yet.
+//! The Lock and Election services, which are not supported.
 
 use std::pin::Pin;
 

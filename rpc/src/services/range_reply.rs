@@ -1,4 +1,4 @@
-//! Ranges in one message that is encoded while it is sent: of a long answer no more than a piece is in memory.
+//! Encodes a range reply while sending it as one message, so that only a piece of a long reply is in memory.
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
@@ -19,24 +19,24 @@ use crate::memory::MemoryAccount;
 use crate::wire::pb::etcdserverpb as pb;
 use crate::wire::{buffers, convert, raw_reply, status};
 
-/// What the first piece and the others aim at, in bytes of keys and values. Each is a turn of a thread that may wait for the disk: where it is
-/// small, handing it over and back takes longer than to encode it.
+/// The target sizes of the first piece and of later pieces, in bytes of keys and values. Each piece is handed to a
+/// blocking thread; for a small piece that costs more than the encoding.
 const FIRST_BYTES: usize = 256 << 10;
 const PIECE_BYTES: usize = 1536 << 10;
 
-/// Room for what is around keys and values that are not tiny.
+/// Extra buffer space for the encoding overhead. Enough unless keys and values are tiny.
 const ROOM_BYTES: usize = 64 << 10;
 
-/// How long an answer reads base as it was when it was asked: that keeps pages from being used again, so a client that does not read on must
-/// not hold it. Later pieces are read from base as it is then, which cannot be done once the revision is compacted.
+/// How long a reply keeps its snapshot of base. A snapshot prevents page reuse, so a stalled client must not hold it.
+/// Later pieces read the current base, and fail if the revision has been compacted.
 const AS_IT_WAS: Duration = Duration::from_secs(5);
-/// How soon that is tried again while a piece is being read.
+/// The delay before retrying a release while a piece is being read.
 const AGAIN: Duration = Duration::from_millis(20);
 
 /// The largest message that is sent, as in etcd.
 const MESSAGE_BYTES_MAX: usize = i32::MAX as usize;
 
-/// Bytes to send, and what follows them, if anything does.
+/// The bytes to send, and the rest of the reply, if any.
 pub(super) type AnswerStep = (Bytes, Option<LongAnswer>);
 
 /// A part of an answer: a range with the bytes around its keys, or bytes alone.
@@ -55,7 +55,7 @@ impl Part {
         Part { head: head.into(), listing: Some(listing), tail, len }
     }
 
-    /// The same as one answer within a transaction's.
+    /// Like `new`, for one range within a transaction's reply.
     fn in_txn(listing: Listing) -> Part {
         let part = Part::new(convert::inner_header(listing.revision), listing);
         let before = convert::op_head(part.len);
@@ -66,7 +66,7 @@ impl Part {
         Part { len: bytes.len(), head: bytes.into(), listing: None, tail: Vec::new() }
     }
 
-    /// Adds about so many bytes more of it to `out`; true if that was the rest.
+    /// Appends about `bytes` more of the part to `out`. Returns true if the part is finished.
     fn take(&mut self, keyspace: &Keyspace, bytes: usize, out: &mut Vec<u8>) -> Result<bool, Error> {
         let head = self.head.split_to(bytes.min(self.head.len()));
         out.extend_from_slice(&head);
@@ -87,13 +87,13 @@ impl Part {
 /// An answer that is being sent.
 pub(super) struct LongAnswer {
     parts: Arc<Mutex<VecDeque<Part>>>,
-    /// The encoded length of what is left of it.
+    /// The encoded length of the remaining parts.
     left: usize,
-    /// What it takes.
+    /// The account that the reply's memory is charged to.
     memory: Arc<MemoryAccount>,
 }
 
-/// Reads a range, but for most of its values, and begins with the answer. Blocks on the disk.
+/// Selects the keys of a range and encodes the first piece of the reply. Blocks on the disk.
 pub(super) fn range(
     context: &Context,
     request: &RangeRequest,
@@ -104,14 +104,14 @@ pub(super) fn range(
     begin(&context.keyspace, Vec::new(), VecDeque::from([part]), permit)
 }
 
-/// The same for the ranges of a transaction of reads alone.
+/// Like `range`, for a read-only transaction.
 pub(super) fn txn(context: &Context, txn: &Txn, permit: &WhileAwaited) -> Result<Result<AnswerStep, Status>, Error> {
     let (mut parts, mut len) = (VecDeque::new(), 0);
     let listed = context.keyspace.list_txn(txn, permit, &mut |listing| {
         let part = Part::in_txn(listing);
         len += part.len;
         parts.push_back(part);
-        // What cannot be sent need not be read to its end; which error it is does not matter.
+        // Stop reading a reply that is too long to send. The error is replaced below.
         if len > MESSAGE_BYTES_MAX { Err(Error::Stopped) } else { Ok(()) }
     });
     if len > MESSAGE_BYTES_MAX {
@@ -121,7 +121,7 @@ pub(super) fn txn(context: &Context, txn: &Txn, permit: &WhileAwaited) -> Result
     begin(&context.keyspace, convert::txn_head(context.header(revision), succeeded), parts, permit)
 }
 
-/// The same for an answer that was read as a whole.
+/// Like `range`, for a reply that is already complete in memory.
 pub(super) fn message(
     keyspace: &Keyspace,
     message: &impl Message,
@@ -131,7 +131,7 @@ pub(super) fn message(
     begin(keyspace, Vec::new(), VecDeque::from([Part::encoded(message.encode_to_vec())]), permit)
 }
 
-/// The first piece of an answer, with what stands before its parts; and the answer to go on with, unless that was all. Blocks on the disk.
+/// Encodes the first piece, starting with `head`. Returns it with the rest of the reply, if any. Blocks on the disk.
 fn begin(
     keyspace: &Keyspace,
     mut head: Vec<u8>,
@@ -142,7 +142,7 @@ fn begin(
     let len = head.len() + left;
     let announced = u32::try_from(len).ok().filter(|_| len <= MESSAGE_BYTES_MAX);
     let Some(announced) = announced else { return Ok(Err(status::too_long(len, MESSAGE_BYTES_MAX))) };
-    // The piece that is on its way.
+    // Reserve memory for the piece in flight.
     permit.go_on(len.min(PIECE_BYTES))?;
     let mut first = buffers::take(len.min(FIRST_BYTES + ROOM_BYTES));
     first.extend(raw_reply::prefix(announced));
@@ -152,7 +152,7 @@ fn begin(
 }
 
 impl LongAnswer {
-    /// Encodes the next piece behind `out`; answers also what follows, unless it was the last.
+    /// Appends the next piece to `out`. Returns it with the rest of the reply, if any.
     fn piece(mut self, keyspace: &Keyspace, bytes: usize, mut out: Vec<u8>) -> Result<AnswerStep, Error> {
         let before = out.len();
         let mut parts = lock(&self.parts);
@@ -185,8 +185,8 @@ fn lock(parts: &Mutex<VecDeque<Part>>) -> MutexGuard<'_, VecDeque<Part>> {
     parts.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Whoever reads an answer may stop reading on, and must not hold much for long: this releases the listings when their time is up, and everything
-/// when others need the memory. Not once it is dropped.
+/// Limits the resources that a stalled client holds. Releases the listings' snapshots after a timeout, and the whole
+/// reply when its memory is reclaimed. Dropping this value cancels both tasks.
 struct Releasing([AbortHandle; 2]);
 
 impl Releasing {
@@ -234,7 +234,7 @@ pub(super) fn pieces(
     let releasing = answer.as_ref().map(|answer| Releasing::after(AS_IT_WAS, answer));
     let rest = read_ahead::pieces(context, answer, |context, answer, permit| answer.next(&context.keyspace, permit));
     stream::iter([Ok(first)]).chain(rest).map(move |piece| {
-        // It goes with the stream.
+        // Keep the release tasks alive as long as the stream.
         let _kept = &releasing;
         piece
     })

@@ -1,4 +1,4 @@
-//! A range in pieces: each read anew at one pinned revision, so that a slow client holds nothing but its place.
+//! Streams a range in pieces. Each is a new read at the same revision, so a slow client holds only its position.
 
 use std::sync::Arc;
 
@@ -34,7 +34,7 @@ pub(super) fn pieces(context: Arc<Context>, request: RangeRequest) -> impl Strea
     })
 }
 
-/// Reads and encodes the next piece. Answers also where to go on, unless it was the last.
+/// Reads and encodes the next piece. Also returns the position to continue from, unless the range is finished.
 fn next(context: &Context, mut place: Place, permit: &WhileAwaited) -> Result<(Bytes, Option<Place>), Error> {
     let mut listing = context.keyspace.list_with(&place.request, permit)?;
     let read = Read::of(&listing);
@@ -47,7 +47,7 @@ fn next(context: &Context, mut place: Place, permit: &WhileAwaited) -> Result<(B
     };
     let len = head.len() + read.bytes + tail.len();
     let envelope = convert::piece_head(len);
-    // A piece has some megabytes at most: what a request may have, and one value more.
+    // The length fits: a piece is a few megabytes, about the request size limit plus one value.
     let prefix = raw_reply::prefix(u32::try_from(envelope.len() + len).unwrap_or(u32::MAX));
     let mut out = buffers::take(prefix.len() + envelope.len() + len);
     out.extend(prefix);
@@ -58,7 +58,7 @@ fn next(context: &Context, mut place: Place, permit: &WhileAwaited) -> Result<(B
     Ok((buffers::share(out), end.is_none().then_some(place)))
 }
 
-/// What was read for a piece.
+/// A summary of one piece's listing.
 struct Read {
     revision: Revision,
     count: i64,
@@ -79,7 +79,7 @@ impl Read {
     }
 }
 
-/// What the last piece says of the whole.
+/// The totals that the last piece reports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct End {
     revision: Revision,
@@ -87,9 +87,9 @@ struct End {
     more: bool,
 }
 
-/// Where a stream is.
+/// The position of a stream in its range.
 struct Place {
-    /// What the next piece is read with; its limit is the piece's.
+    /// The request for the next piece, with that piece's limit.
     request: RangeRequest,
     /// The keys that the stream may still carry; `None` means all.
     limit_left: Option<i64>,
@@ -97,7 +97,7 @@ struct Place {
     first: Option<(i64, Revision)>,
     /// The keys sent.
     sent: i64,
-    /// What a piece aims at, in bytes.
+    /// The target size of a piece, in bytes.
     piece_bytes: usize,
 }
 
@@ -109,7 +109,7 @@ impl Place {
         place
     }
 
-    /// Moves on behind what was read; answers how the stream ends if that was the last.
+    /// Advances past `read`. Returns the totals if it was the last piece.
     fn pass(&mut self, read: &Read) -> Option<End> {
         let (count, revision) = *self.first.get_or_insert((read.count, read.revision));
         if self.request.at == At::Latest {
@@ -117,7 +117,7 @@ impl Place {
         }
         self.sent = self.sent.saturating_add(read.keys);
         self.limit_left = self.limit_left.map(|left| left - read.keys);
-        // The first piece counted everything at this revision, and what a revision holds does not change.
+        // The first piece counted the whole range, and the count at a fixed revision never changes.
         let last = read.keys == 0 || self.sent >= count || self.limit_left == Some(0);
         if let Some(key) = &read.last {
             self.request.range.start = successor(key);
@@ -127,12 +127,12 @@ impl Place {
         last.then_some(End { revision, count, more })
     }
 
-    /// Asks for so many keys, if the stream may still carry them.
+    /// Sets the next piece's limit to `keys`, capped by the rest of the stream's limit.
     fn ask_for(&mut self, keys: i64) {
         self.request.limit = self.limit_left.map_or(keys, |left| keys.min(left));
     }
 
-    /// The keys of the next piece, after one of `bytes`.
+    /// The number of keys for the next piece, given the `bytes` of the previous one.
     fn resized(&self, bytes: usize) -> i64 {
         let keys = self.request.limit;
         if bytes > self.piece_bytes {
@@ -155,7 +155,7 @@ mod tests {
     use super::*;
     use storage::KeyRange;
 
-    /// Reads from so many keys of so many bytes, as a keyspace at revision 9 would: the keys, and what is known of them.
+    /// Simulates a read from a keyspace at revision 9. Returns the keys and their summary.
     fn read(keys: u32, bytes: usize, request: &RangeRequest) -> (Vec<Bytes>, Read) {
         let all = (0..keys).map(|number| Bytes::from(format!("k{number:06}")));
         let mut found: Vec<Bytes> = all.filter(|key| request.range.contains(key)).collect();
@@ -170,7 +170,7 @@ mod tests {
         (found, read)
     }
 
-    /// All pieces of a range of `keys` keys: what each was read with, its keys, and what it says of the end.
+    /// All pieces of a range of `keys` keys, each with its request, its keys and its totals, if any.
     fn stream(keys: u32, bytes: usize, request: RangeRequest) -> Vec<(RangeRequest, Vec<Bytes>, Option<End>)> {
         let mut place = Place::new(request, 10_000);
         let mut pieces = Vec::new();

@@ -1,6 +1,6 @@
-//! Pieces of a long answer: the next one is read while the last one is on its way.
+//! Reads the next piece of a long reply while the previous piece is being sent.
 //!
-//! One client that reads a long list would else wait for the disk and for the network in turn.
+//! Otherwise a client that reads a long list would wait alternately for the disk and for the network.
 
 use std::sync::Arc;
 
@@ -18,13 +18,13 @@ type PieceStep<P> = (Bytes, Option<P>);
 
 /// A piece that is to come.
 enum Coming<P> {
-    /// It is being read, or was; the permit is held until it is taken.
+    /// The read has started. The permit is held until the piece is taken.
     Read { task: Reading<PieceStep<P>>, _permit: OwnedSemaphorePermit },
-    /// It is read when it is asked for.
+    /// The piece will be read on demand, from this position.
     At(P),
 }
 
-/// The pieces from a place on, as `read` reads them, on threads that may wait for the disk.
+/// Streams the pieces from `place` on. `read` produces each on a blocking thread.
 pub(super) fn pieces<P, R>(
     context: Arc<Context>,
     place: Option<P>,
@@ -51,7 +51,7 @@ where
 }
 
 impl<P: Send + 'static> Coming<P> {
-    /// Begins to read the piece, if there are not too many already.
+    /// Starts reading the piece, unless the read-ahead limit is reached.
     fn ahead<R>(context: &Arc<Context>, place: P, read: R) -> Coming<P>
     where
         R: Fn(&Context, P, &WhileAwaited) -> Result<PieceStep<P>, Error> + Send + 'static,

@@ -1,4 +1,4 @@
-//! Reads on threads that may wait for the disk, each as long as somebody waits for it and there is memory for what it finds.
+//! Runs reads on blocking threads. A read stops when its caller is gone or its memory is refused.
 
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -12,7 +12,7 @@ use tonic::Status;
 use crate::memory::{MemoryAccount, MemoryBudget};
 use crate::wire::status;
 
-/// A read under way: its outcome. If this is dropped, the read ends at its next step.
+/// The future of a running read. Dropping it stops the read at its next step.
 pub(super) struct Reading<T> {
     task: JoinHandle<Result<T, Status>>,
     _awaited: Arc<()>,
@@ -22,14 +22,14 @@ pub(super) struct Reading<T> {
 pub(super) struct WhileAwaited {
     awaited: Weak<()>,
     memory: Arc<MemoryAccount>,
-    /// True if all that it takes is on its account.
+    /// True if all of the read's memory was reserved in advance.
     is_paid: bool,
-    /// True once there was no room.
+    /// True once memory was refused.
     refused: AtomicBool,
 }
 
 impl<T: Send + 'static> Reading<T> {
-    /// Begins a read as soon as there is a thread for it, if somebody waits for it then.
+    /// Starts a read on the next free blocking thread, unless the read is cancelled by then.
     pub(super) fn begin(
         budget: &Arc<MemoryBudget>,
         read: impl FnOnce(&WhileAwaited) -> Result<T, Error> + Send + 'static,
@@ -37,7 +37,7 @@ impl<T: Send + 'static> Reading<T> {
         Reading::start(Arc::new(budget.open()), false, read)
     }
 
-    /// The same for a read that has all the memory that it takes.
+    /// Like `begin`, with all memory already reserved in `memory`.
     pub(super) fn within(
         memory: Arc<MemoryAccount>,
         read: impl FnOnce(&WhileAwaited) -> Result<T, Error> + Send + 'static,
@@ -64,13 +64,13 @@ impl<T> Future for Reading<T> {
     type Output = Result<T, Status>;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
-        // It is lost only if it panicked or if the runtime is being torn down.
+        // Joining fails only if the task panicked or the runtime is shutting down.
         Pin::new(&mut self.task).poll(context).map(|outcome| outcome.unwrap_or_else(|_| Err(status::stopped())))
     }
 }
 
 impl WhileAwaited {
-    /// The account of the read, for what outlives it.
+    /// The read's account, for results that outlive the read.
     pub(super) fn memory(&self) -> &Arc<MemoryAccount> {
         &self.memory
     }
@@ -78,7 +78,7 @@ impl WhileAwaited {
     /// Ends the read for want of memory.
     pub(super) fn refuse(&self) -> Error {
         self.refused.store(true, Ordering::Relaxed);
-        // `status` says what it is.
+        // A placeholder: `status` reports the lack of memory instead.
         Error::Stopped
     }
 
@@ -90,7 +90,7 @@ impl WhileAwaited {
 impl ReadPermit for WhileAwaited {
     fn go_on(&self, bytes: usize) -> Result<(), Error> {
         if self.awaited.strong_count() == 0 {
-            // Nobody hears which error it is.
+            // The caller is gone, so any error will do.
             return Err(Error::Stopped);
         }
         let taken =

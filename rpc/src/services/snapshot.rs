@@ -1,4 +1,4 @@
-//! A snapshot as messages: each piece is read when the client has room for it, so that a slow one holds nothing but its place.
+//! Streams a snapshot. Each piece is read when the client can take it, so a slow client holds only its position.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -12,13 +12,13 @@ use super::context::Context;
 use crate::wire::pb::etcdserverpb as pb;
 use crate::wire::status;
 
-/// What a message carries at most, in bytes.
+/// The largest payload of a message, in bytes.
 const BLOB_BYTES: usize = 32 << 10;
 
-/// What clients are told the format is: theirs cannot read it.
+/// The format version reported to clients. It is not an etcd version, because etcd cannot read the format.
 const VERSION: &str = concat!("sternpost-", env!("CARGO_PKG_VERSION"));
 
-/// The messages; the last one carries the SHA-256 of what the others carry.
+/// The messages of a snapshot. The last one carries the SHA-256 of all earlier payloads.
 pub(super) fn messages(context: Arc<Context>) -> impl Stream<Item = Result<pb::SnapshotResponse, Status>> + Send {
     let begun = Instant::now();
     stream::unfold(Some(Sender { context, progress: None }), move |sender| async move {
@@ -47,9 +47,9 @@ struct Sender {
 
 struct Progress {
     stream: SnapshotStream,
-    /// What was read and is not sent yet.
+    /// Bytes read but not sent yet.
     piece: Bytes,
-    /// What the last message said is still to come.
+    /// The `remaining_bytes` of the previous message.
     remaining: u64,
 }
 

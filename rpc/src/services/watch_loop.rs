@@ -1,8 +1,10 @@
-//! What drives one watch stream: commands in, messages out, neither waiting for the other.
+//! The loop of one watch stream. It receives commands and sends messages; neither direction blocks the other.
 //!
-//! It runs inside the stream of answers, whenever the connection asks for one: no task of its own is woken, and what many streams of a connection
-//! have to say leaves together. Memory stays bounded when the client does not read: then nothing is asked for, so no command
-//! is accepted and nothing taken from the keyspace, which bounds its own queue and lets watches fall back to catching up.
+//! The loop runs when the connection polls the response stream. So no separate task is woken, and the messages of many
+//! streams on one connection are sent together.
+//!
+//! Memory stays bounded if the client stops reading. The loop is then not polled, so it accepts no commands and takes
+//! no messages. The keyspace bounds its own queue, and the watches catch up later.
 
 use std::collections::VecDeque;
 use std::future::{Future, ready};
@@ -42,7 +44,7 @@ pub(super) struct WatchLoop<S, R, F> {
     session: Session,
     /// Messages taken from the keyspace.
     taken: std::vec::IntoIter<WatchMessage>,
-    /// Answers that the last of them made.
+    /// The responses built from the most recent message.
     outbox: VecDeque<pb::WatchResponse>,
     /// False once the client closed its side; the stream goes on.
     open: bool,
@@ -75,7 +77,7 @@ where
         }
     }
 
-    /// The answers, until the server stops; the last word is an error.
+    /// The responses, until the server stops. The last item is always an error.
     pub(super) fn answers(self) -> impl Stream<Item = Reply> + Send {
         stream::unfold(Some(Box::new(self)), async |running| {
             let mut running = running?;
@@ -99,7 +101,7 @@ where
         }
     }
 
-    /// The next answer to what was taken.
+    /// The next response from the messages already taken.
     fn answer(&mut self) -> Option<pb::WatchResponse> {
         while self.outbox.is_empty() {
             let message = self.taken.next()?;
@@ -109,7 +111,7 @@ where
         self.outbox.pop_front()
     }
 
-    /// Takes what is ready, and if nothing is, starts to read for the watches that are behind.
+    /// Takes the ready messages. If there are none, starts catching up the watches that are behind.
     fn refill(&mut self) {
         self.taken = self.stream.take().into_iter();
         if self.taken.len() == 0 && self.catching_up.is_none() && self.stream.is_behind() {
@@ -125,7 +127,7 @@ where
         let mut commands = 0;
         loop {
             tokio::select! {
-                // What may end the stream and what the client says go first: a stream that always has something to say hears them too.
+                // Check stop signals and client requests first, so that a busy stream cannot starve them.
                 biased;
                 () = &mut self.stopping => return Err(status::stopped()),
                 () = self.session.must_end() => return Err(status::no_memory()),
@@ -178,7 +180,7 @@ async fn finished(catching_up: &mut Option<CatchUp>) -> Result<Result<(), Error>
     }
 }
 
-/// The ticks of one stream: up to a tenth slower than asked for, so that streams that began together do not tick together.
+/// The progress ticks of one stream. The period is up to 10 % longer, so that streams do not tick in step.
 fn progress_ticks(period: Duration) -> Interval {
     let thousandths = u32::try_from(SystemEntropy.next_u64() % 100).unwrap_or(0);
     let period = period.max(PROGRESS_MIN);

@@ -1,4 +1,4 @@
-//! What one stream of watches remembers, and how it answers what the keyspace says.
+//! Tracks the watches of one stream and converts the keyspace's messages to responses.
 
 use std::collections::{HashMap, VecDeque};
 use std::future::poll_fn;
@@ -11,30 +11,30 @@ use crate::wire::convert::Answer;
 use crate::wire::pb::etcdserverpb as pb;
 use crate::wire::status;
 
-/// What a watch takes beside its keys, in bytes.
+/// The memory of a watch without its keys, in bytes.
 const WATCH_BYTES: usize = 1 << 10;
 
-/// What a stream remembers of its watches.
+/// The state of one stream's watches.
 #[derive(Debug)]
 pub(super) struct Session {
     answer: Answer,
-    /// Those that are being opened, in order: the keyspace answers in the same order.
+    /// The watches being created, in request order. The keyspace replies in the same order.
     opening: VecDeque<Asked>,
     open: HashMap<WatchId, Asked>,
     memory: MemoryAccount,
 }
 
-/// What a watch was asked for.
+/// The state kept for each watch.
 #[derive(Clone, Copy, Debug, Default)]
 struct Asked {
     /// Long answers are to be split.
     fragment: bool,
-    /// What it takes.
+    /// The memory charged for the watch.
     bytes: usize,
 }
 
 impl Session {
-    /// A stream without watches, which has what they take from `memory`.
+    /// A session without watches. New watches are charged to `memory`.
     pub(super) fn new(answer: Answer, memory: MemoryAccount) -> Session {
         Session { answer, opening: VecDeque::new(), open: HashMap::new(), memory }
     }
@@ -48,12 +48,12 @@ impl Session {
         Ok(())
     }
 
-    /// Resolves when others need the memory of the stream, which has most.
+    /// Resolves when the budget reclaims this stream's memory, because its account is the largest.
     pub(super) async fn must_end(&self) {
         poll_fn(|context| self.memory.poll_call(context)).await;
     }
 
-    /// Adds the answers that a message makes, in order; none for the end of the keyspace.
+    /// Appends the responses for a message, in order. `Ended` produces none.
     pub(super) fn answer(&mut self, message: WatchMessage, answers: &mut VecDeque<pb::WatchResponse>) {
         let answer = match message {
             WatchMessage::Created { id, revision } => {
@@ -78,7 +78,7 @@ impl Session {
                 self.give_back(asked);
                 self.answer.canceled(id, revision)
             }
-            // The id stays taken until the client cancels it too, and so does its place here.
+            // The id stays taken until the client cancels the watch, so keep its entry.
             WatchMessage::Compacted { id, floor } => self.answer.compacted(id, floor),
             WatchMessage::Ended => return,
         };

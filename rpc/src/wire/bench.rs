@@ -1,4 +1,4 @@
-//! What the micro benchmark of this crate reaches: the encoding of answers.
+//! Exposes the reply encoders to this crate's microbenchmark.
 
 use bytes::Bytes;
 use storage::{Error, Event, Keyspace, RangeRequest};
@@ -10,7 +10,7 @@ pub fn event(event: &Event) -> Bytes {
     convert::event(event)
 }
 
-/// The keys and values of a range as its answer has them, behind what `out` holds. Errors: as `Keyspace::list`.
+/// Appends the encoded keys and values of a range to `out`. Errors: as `Keyspace::list`.
 pub fn range(keyspace: &Keyspace, request: &RangeRequest, out: &mut Vec<u8>) -> Result<(), Error> {
     let mut listing = keyspace.list(request)?;
     out.reserve(convert::entries_len(&listing));

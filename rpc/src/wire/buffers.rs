@@ -1,11 +1,11 @@
-//! Buffers for what is sent, used again: to touch fresh memory for the first time costs more than to fill it.
+//! A pool of send buffers. Touching fresh memory for the first time costs more than filling it.
 
 use std::sync::{Mutex, PoisonError};
 
 use bytes::Bytes;
 
-/// The buffers that are kept for the next one who needs one, and the smallest and the largest that are: a small answer that nobody reads
-/// must not hold a large buffer.
+/// The number of pooled buffers and their size range. Small replies bypass the pool, so that an unread small reply
+/// never holds a large buffer.
 const KEPT: usize = 4;
 const KEPT_BYTES: std::ops::RangeInclusive<usize> = 64 << 10..=2 << 20;
 
@@ -22,7 +22,7 @@ pub(crate) fn take(bytes: usize) -> Vec<u8> {
     buffer
 }
 
-/// What is in a buffer; once nobody needs that any more, the buffer can be taken again.
+/// Converts a buffer to `Bytes`. The buffer returns to the pool when the last reference is dropped.
 pub(crate) fn share(buffer: Vec<u8>) -> Bytes {
     Bytes::from_owner(Lent(buffer))
 }

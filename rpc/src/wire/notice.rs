@@ -1,4 +1,4 @@
-//! What an operator must hear of, whatever request it was that met it.
+//! Logs the request errors that an operator must know about.
 
 use std::sync::Mutex;
 use std::sync::PoisonError;
@@ -7,12 +7,12 @@ use std::time::{Duration, Instant};
 use storage::Error;
 use tracing::{error, warn};
 
-/// A full store is mentioned once in this time, not with every put that it refuses.
+/// The shortest interval between two warnings about a full store.
 const PAUSE: Duration = Duration::from_secs(60);
 
 static LAST_REFUSAL: Mutex<Option<Instant>> = Mutex::new(None);
 
-/// Logs what a person has to look at; says nothing about what only concerns the client.
+/// Logs an error that needs an operator. Ignores errors that concern only the client.
 pub(crate) fn tell(error: &Error) {
     match error {
         Error::NoSpace if is_news(Instant::now()) => {

@@ -16,25 +16,25 @@ use tonic::{Response, Status};
 /// The bytes of a reply's messages, prefixes included, cut anywhere.
 type Pieces = Pin<Box<dyn Stream<Item = Result<Bytes, Status>> + Send>>;
 
-/// What a reply carries to the edge: the bytes to send instead of its message.
+/// A response extension with the bytes that the edge sends instead of the message.
 #[derive(Clone)]
 struct Instead(Arc<Mutex<Option<Pieces>>>);
 
-/// A reply of these bytes: one message or several, each behind its prefix. A status in their place ends it, within a message too:
-/// a client takes that for a broken call.
+/// A reply that sends `pieces`: one or more messages, each with its prefix. An error ends the reply, even within a
+/// message; the client then sees a broken call.
 pub(crate) fn reply<T>(message: T, pieces: impl Stream<Item = Result<Bytes, Status>> + Send + 'static) -> Response<T> {
     let mut response = Response::new(message);
     response.extensions_mut().insert(Instead(Arc::new(Mutex::new(Some(Box::pin(pieces))))));
     response
 }
 
-/// What precedes a message of `len` bytes that is not compressed.
+/// The gRPC prefix of an uncompressed message of `len` bytes.
 pub(crate) fn prefix(len: u32) -> [u8; 5] {
     let [a, b, c, d] = len.to_be_bytes();
     [0, a, b, c, d]
 }
 
-/// Puts the bytes that a reply carries in the place of its body.
+/// Replaces a response's body with the pieces attached to it, if any.
 pub(crate) fn unwrap(mut response: HttpResponse) -> HttpResponse {
     let instead = response.extensions_mut().remove::<Instead>();
     let pieces = instead.and_then(|instead| instead.0.lock().unwrap_or_else(PoisonError::into_inner).take());
@@ -44,7 +44,7 @@ pub(crate) fn unwrap(mut response: HttpResponse) -> HttpResponse {
     }
 }
 
-/// The pieces, and the code behind them.
+/// A body that sends the pieces, then the gRPC status as trailers.
 struct Encoded {
     pieces: Option<Pieces>,
 }
@@ -74,7 +74,7 @@ impl HttpBody for Encoded {
 
 fn failed(status: &Status) -> HeaderMap {
     let mut trailers = HeaderMap::new();
-    // It fails for a text that no header can hold; the code is there then.
+    // This fails if the text is not a valid header value. The code is already set by then.
     drop(status.add_header(&mut trailers));
     trailers
 }

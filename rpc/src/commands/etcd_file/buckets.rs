@@ -1,4 +1,4 @@
-//! etcd's buckets beside the one with the keys: what they say that matters here.
+//! Reads etcd's buckets for metadata, leases, authentication and alarms.
 
 use prost::Message;
 use storage::{ImportedLease, LeaseId, Revision};
@@ -42,7 +42,7 @@ pub(super) struct Lease {
     pub(super) remaining: i64,
 }
 
-/// The bucket of the records, and what the others say. Errors: damage; a version that is not known.
+/// Returns the bucket of records and the facts from the other buckets. Errors: damage; an unknown storage version.
 pub(super) fn read(bolt: &Bolt) -> Result<(Bucket, Facts), String> {
     let find = |name: &str| bolt.find(&bolt.root(), name.as_bytes());
     let (Some(records), Some(meta)) = (find("key")?, find("meta")?) else {
@@ -87,7 +87,7 @@ fn read_meta(bolt: &Bolt, bucket: &Bucket) -> Result<Facts, String> {
     Ok(Facts { compacted: compacted(finished, scheduled), ..Facts::default() })
 }
 
-/// A compaction that was begun is finished by etcd's next start; one to revision 0 changes nothing and is not.
+/// The compacted revision after etcd's next start, which finishes a scheduled compaction unless its revision is 0.
 fn compacted(finished: Option<i64>, scheduled: Option<i64>) -> Revision {
     let finished = finished.unwrap_or(-1);
     Revision(scheduled.filter(|scheduled| *scheduled > 0).map_or(finished, |scheduled| scheduled.max(finished)))

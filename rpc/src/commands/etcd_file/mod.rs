@@ -1,8 +1,9 @@
 //! Imports: a new data directory from the files of another store.
 //!
-//! - `source` is the file as a whole, with its hash; `bolt` reads the pages, whatever they hold.
-//! - `buckets` knows what etcd keeps beside the keys, `record` how it keeps a change.
-//! - What was imported is what etcd itself would show after its next start on the same file.
+//! The import yields the data that etcd itself would serve after a restart on the same file.
+//!
+//! - `source` opens the file and checks its hash; `bolt` reads its pages.
+//! - `record` decodes the changes; `buckets` reads everything else.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -23,13 +24,13 @@ use buckets::Facts;
 use record::Record;
 use source::EtcdSource;
 
-/// Memory for changes on their way to base, of which half is used, and for base's pages. An import has the machine to itself for a while, and
-/// large parts write fewer pages.
+/// Memory for unflushed changes (half of it is used) and for the page cache. The limits are high, because an import
+/// runs alone and large parts write fewer pages.
 const RECENT_BYTES: usize = 192 << 20;
 const RECENT_CHANGES: usize = 800_000;
 const CACHE_BYTES: usize = 192 << 20;
 
-/// What is asked for.
+/// The parameters of an import.
 #[derive(Clone, Debug)]
 pub(crate) struct Request {
     /// The snapshot or database file.
@@ -38,14 +39,14 @@ pub(crate) struct Request {
     pub(crate) data_dir: PathBuf,
     /// Do not compare the file with its hash.
     pub(crate) skip_hash_check: bool,
-    /// Leave users and roles behind although they are in force.
+    /// Import without users and roles, even if authentication is enabled.
     pub(crate) without_auth: bool,
 }
 
-/// What was imported.
+/// The result of an import.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Report {
-    /// What an operator should know.
+    /// Warnings for the operator.
     pub(crate) warnings: Vec<String>,
     revision: Revision,
     revisions: u64,
@@ -108,7 +109,7 @@ fn etcd_into(request: &Request, options: &Options, environment: &Environment) ->
     Ok(Report { warnings, revision, revisions, compacted, leases, imported })
 }
 
-/// What must not be imported as if nothing were.
+/// Refuses data with a CORRUPT alarm, or with authentication enabled unless `without_auth` is set.
 fn refuse(facts: &Facts, without_auth: bool) -> Result<(), String> {
     if facts.corrupt {
         return Err("a CORRUPT alarm is raised: its members disagree, and this may be the wrong one".to_owned());

@@ -1,4 +1,4 @@
-//! etcd's records: the place of a change as the key, the encoded key and value as the value.
+//! Decodes etcd's records. A record's key is the revision of a change, and its value is an encoded `KeyValue`.
 
 use bytes::Bytes;
 use prost::Message;
@@ -7,17 +7,17 @@ use storage::{Change, ChangeKind, Revision, RevisionPair};
 use super::bolt::Entry;
 use crate::wire::pb::mvccpb::KeyValue;
 
-/// A place: main revision, a mark between, number within the revision.
+/// The length of a place: main revision, separator, sub-revision.
 const PLACE_LEN: usize = 17;
 const BETWEEN: u8 = b'_';
-/// What follows the place of a deletion.
+/// The suffix that marks a deletion.
 const TOMBSTONE: u8 = b't';
 
 pub(super) fn damaged(entry: &Entry, what: &str) -> String {
     format!("page {}: {what}", entry.page())
 }
 
-/// Reads a place. Errors: what is wrong with it.
+/// Decodes a place. Errors: a description of the damage.
 pub(super) fn read_place(bytes: &[u8]) -> Result<RevisionPair, String> {
     let number = |at: usize| bytes.get(at..at + 8).and_then(|part| part.try_into().ok()).map(i64::from_be_bytes);
     match (number(0), bytes.get(8), number(9)) {

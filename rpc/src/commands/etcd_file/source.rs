@@ -13,7 +13,7 @@ const SECTOR: u64 = 512;
 /// Read at once while the hash is computed, in bytes.
 const STEP: usize = 1 << 20;
 
-/// A file, checked as a whole as far as it can be.
+/// An open file with a checked length and, for a snapshot, a hash.
 #[derive(Debug)]
 pub(super) struct EtcdSource {
     pub(super) file: Arc<dyn File>,
@@ -34,7 +34,7 @@ pub(super) fn open(fs: &dyn FileSystem, path: &Path, skip_hash_check: bool) -> R
         Err(error) if error.kind() == ErrorKind::WouldBlock => {
             return Err(fail("an etcd is running on it: stop it first, or import a snapshot of it".to_owned()));
         }
-        // A file system without locks tells nothing.
+        // Continue without a lock if the file system has none.
         lock => lock.ok(),
     };
     let len = file.len().map_err(|error| fail(error.to_string()))?;

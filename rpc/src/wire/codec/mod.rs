@@ -101,7 +101,7 @@ fn own(buffer: &mut DecodeBuf<'_>) -> Bytes {
     buffer.copy_to_bytes(length)
 }
 
-/// A message from its bytes; a transaction goes the way that cannot overflow the stack.
+/// Decodes a message. Transactions use the non-recursive decoder, which cannot overflow the stack.
 fn decode<U: Message + Default + 'static>(bytes: Bytes) -> Result<U, Status> {
     let mut message = U::default();
     if let Some(txn) = (&mut message as &mut dyn Any).downcast_mut::<TxnRequest>() {

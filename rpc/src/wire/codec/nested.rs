@@ -1,4 +1,4 @@
-//! Decodes a transaction with an explicit stack: its nesting is the client's choice, our stack is not.
+//! Decodes a transaction without recursion, so that a client cannot overflow the stack by deep nesting.
 
 use bytes::{Buf, Bytes};
 use prost::Message;
@@ -41,7 +41,7 @@ struct OpenOp {
     branch: Branch,
 }
 
-/// A transaction that is being read, with the operation of it that is.
+/// A transaction being decoded, with its current operation.
 #[derive(Default)]
 struct Level {
     txn: TxnRequest,
@@ -49,7 +49,7 @@ struct Level {
     op: Option<OpenOp>,
 }
 
-/// What one step of a level came to.
+/// The result of one decoding step.
 enum Step {
     /// A field was read.
     Read,

@@ -4,7 +4,7 @@ use storage::{Alarm, AlarmKind, LeaseId, MemberId};
 
 use crate::wire::pb::etcdserverpb as pb;
 
-/// The id asked for, if any, and the TTL that applies: a short one is raised without a word.
+/// The requested id, if any, and the TTL, silently raised to `ttl_min`.
 pub(crate) fn lease_grant(request: &pb::LeaseGrantRequest, ttl_min: i64) -> (Option<LeaseId>, i64) {
     let id = (request.id != 0).then_some(LeaseId(request.id));
     (id, request.ttl.max(ttl_min))
@@ -20,7 +20,7 @@ pub(crate) fn alarm(request: &pb::AlarmRequest) -> Option<Alarm> {
     Some(Alarm { member: MemberId(request.member_id), kind })
 }
 
-/// True if an alarm is among those that a request to list asks for, whoever raised it.
+/// True if the alarm matches a list request. The member id is ignored.
 pub(crate) fn alarm_filter(request: &pb::AlarmRequest, alarm: &Alarm) -> bool {
     request.alarm == pb::AlarmType::None as i32 || request.alarm == alarm_member(alarm).alarm
 }

@@ -1,4 +1,4 @@
-//! Ranges to bytes without a message between: for answers that are encoded piece by piece.
+//! Encodes ranges directly, without building a message, for replies that are sent in pieces.
 
 use prost::Message;
 use prost::encoding::{WireType, encode_key, encode_varint, encoded_len_varint, key_len};
@@ -6,7 +6,8 @@ use storage::{Entry, Error, Keyspace, Listing};
 
 use crate::wire::pb::etcdserverpb as pb;
 
-/// The tags of `RangeResponse.kvs`, of a key's fields, of `RangeStreamResponse.range_response`, and of `TxnResponse.responses` with what is in them.
+/// The protobuf tags of `RangeResponse.kvs`, the fields of `KeyValue`, `RangeStreamResponse.range_response`,
+/// `TxnResponse.responses` and `ResponseOp.response_range`.
 const KVS: u32 = 2;
 const KEY: u32 = 1;
 const CREATE_REVISION: u32 = 2;
@@ -23,7 +24,7 @@ pub(crate) fn entries_len(listing: &Listing) -> usize {
     listing.entries().map(|entry| nested_len(KVS, entry_len(&entry))).sum()
 }
 
-/// Takes about `max_bytes` of a listing, one entry at least, and encodes it behind what `out` holds.
+/// Takes about `max_bytes` of a listing, at least one entry, and appends the encoding to `out`.
 pub(crate) fn take_entries(
     keyspace: &Keyspace,
     listing: &mut Listing,
@@ -33,29 +34,29 @@ pub(crate) fn take_entries(
     listing.take(keyspace, max_bytes, &mut |entry, pieces| push_entry(&entry, pieces, out))
 }
 
-/// What a range's answer begins with: its header alone.
+/// The bytes of a range reply before its keys: the header.
 pub(crate) fn range_head(header: Option<pb::ResponseHeader>) -> Vec<u8> {
     pb::RangeResponse { header, ..pb::RangeResponse::default() }.encode_to_vec()
 }
 
-/// What it ends with, behind its keys.
+/// The bytes of a range reply after its keys.
 pub(crate) fn range_tail(more: bool, count: i64) -> Vec<u8> {
     pb::RangeResponse { more, count, ..pb::RangeResponse::default() }.encode_to_vec()
 }
 
-/// What precedes a range's answer of `len` bytes within a piece of a stream.
+/// The prefix of a range reply of `len` bytes within a `RangeStreamResponse`.
 pub(crate) fn piece_head(len: usize) -> Vec<u8> {
     let mut out = Vec::new();
     push_nested(RANGE_RESPONSE, len, &mut out);
     out
 }
 
-/// What a transaction's answer begins with, before its ranges.
+/// The bytes of a transaction reply before its ranges.
 pub(crate) fn txn_head(header: Option<pb::ResponseHeader>, succeeded: bool) -> Vec<u8> {
     pb::TxnResponse { header, succeeded, responses: Vec::new() }.encode_to_vec()
 }
 
-/// What precedes a range's answer of `len` bytes within that of a transaction.
+/// The prefix of a range reply of `len` bytes within a transaction reply.
 pub(crate) fn op_head(len: usize) -> Vec<u8> {
     let mut out = Vec::new();
     push_nested(RESPONSES, nested_len(RESPONSE_RANGE, len), &mut out);
@@ -72,13 +73,13 @@ fn nested_len(tag: u32, len: usize) -> usize {
     key_len(tag) + encoded_len_varint(len as u64) + len
 }
 
-/// The numbers of a key, by tag: in the order in which they are encoded, but for the value between the last two.
+/// The numeric fields of a key with their tags, in encoding order. The value is encoded between the last two.
 fn numbers(entry: &Entry<'_>) -> [(u32, i64); 4] {
     let Entry { create_revision, mod_revision, version, lease, .. } = *entry;
     [(CREATE_REVISION, create_revision), (MOD_REVISION, mod_revision), (VERSION, version), (LEASE, lease)]
 }
 
-/// The length of a key's message; what has its default value is left out of it.
+/// The length of a key's message. Fields with default values are omitted.
 fn entry_len(entry: &Entry<'_>) -> usize {
     let bytes = [(KEY, entry.key.len()), (VALUE, entry.value_len)];
     let bytes = bytes.into_iter().filter(|(_, len)| *len > 0).map(|(tag, len)| nested_len(tag, len));

@@ -1,4 +1,4 @@
-//! Between the wire and the keyspace: the only place that knows both kinds of types, and where what needs no state is checked.
+//! Converts between wire types and keyspace types, and runs the checks that need no state.
 
 mod lease;
 mod listing;

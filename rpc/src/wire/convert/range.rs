@@ -1,4 +1,4 @@
-//! Reads: from the wire, checked in the order that clients can observe.
+//! Converts and validates range requests. The order of the checks decides which error a client sees.
 
 use storage::{At, Content, Error, Filters, Key, KeyRange, RangeRequest, SortOrder, SortTarget};
 use tonic::Status;

@@ -29,7 +29,7 @@ pub(crate) fn delete_reply(header: Header, reply: DeleteRangeReply) -> pb::Delet
     pb::DeleteRangeResponse { header, deleted: reply.deleted, prev_kvs }
 }
 
-/// The answer to a transaction. Headers within it carry the revision alone, and that of a nested transaction nothing.
+/// The answer to a transaction. Inner headers carry only the revision; a nested transaction's header is empty.
 pub(crate) fn txn_reply(header: Header, reply: TxnReply) -> pb::TxnResponse {
     let responses = reply.responses.into_iter().map(|op| pb::ResponseOp { response: Some(op_reply(op)) }).collect();
     pb::TxnResponse { header, succeeded: reply.succeeded, responses }
@@ -69,7 +69,7 @@ pub(crate) fn record(change: &Change) -> mvccpb::KeyValue {
     }
 }
 
-/// An encoded event; encoded by whoever asks first, for all watches that share it.
+/// The encoding of an event. It is computed on first use and shared by all watches.
 pub(crate) fn event(event: &Event) -> Bytes {
     event.wire.get_or_init(|| encode(event)).clone()
 }

@@ -4,7 +4,7 @@ use prost::Message;
 use prost::encoding::{encoded_len_varint, key_len};
 use storage::Error;
 
-/// The envelope's own header with its tag, in bytes: a request id of nine.
+/// The size of the envelope's header, including its tag and a nine-byte request id.
 const HEADER_BYTES: usize = 14;
 
 /// The field of the envelope that a kind of change travels in.

@@ -1,4 +1,4 @@
-//! Transactions: from the wire, checked in the order that clients can observe.
+//! Converts and validates transactions. The order of the checks decides which error a client sees.
 
 use storage::{Compare, CompareResult, CompareTarget, Error, Key, KeyRange, Op, Txn};
 
@@ -7,11 +7,11 @@ use crate::wire::pb::etcdserverpb as pb;
 use crate::wire::pb::etcdserverpb::compare::{self as wire, TargetUnion};
 use crate::wire::pb::etcdserverpb::request_op::Request;
 
-/// All lists of a transaction together may have so many times what one may: etcd limits each path through nested ones, of which there can be tens of
-/// thousands.
+/// The limit for all lists of a transaction together, as a multiple of the limit for one list. etcd limits only each
+/// path through nested transactions, and there can be tens of thousands of paths.
 const LISTS: usize = 8;
 
-/// A transaction: the lengths, keys and fields of all of it. That its writes share no key is for the keyspace to see.
+/// Converts a transaction and checks its lengths, keys and fields. The keyspace checks for overlapping writes.
 pub(crate) fn txn(request: pb::TxnRequest, ops_max: usize) -> Result<Txn, Error> {
     let (found, limit) = (size(&request), ops_max.saturating_mul(LISTS));
     if found > limit {
@@ -20,7 +20,7 @@ pub(crate) fn txn(request: pb::TxnRequest, ops_max: usize) -> Result<Txn, Error>
     checked(request, ops_max)
 }
 
-/// The conditions and operations of all levels.
+/// Counts the conditions and operations of all levels.
 fn size(request: &pb::TxnRequest) -> usize {
     let within = request.success.iter().chain(&request.failure).map(|op| match &op.request {
         Some(Request::RequestTxn(request)) => size(request),
@@ -29,7 +29,7 @@ fn size(request: &pb::TxnRequest) -> usize {
     request.compare.len() + request.success.len() + request.failure.len() + within.sum::<usize>()
 }
 
-/// Checks and converts one level; what its longest list takes is not left for the levels below.
+/// Checks and converts one level. Its longest list is deducted from the budget of the nested levels.
 fn checked(request: pb::TxnRequest, budget: usize) -> Result<Txn, Error> {
     let longest = request.compare.len().max(request.success.len()).max(request.failure.len());
     let Some(left) = budget.checked_sub(longest) else {
@@ -52,7 +52,7 @@ fn operation(op: pb::RequestOp, budget: usize) -> Result<Op, Error> {
         Some(Request::RequestPut(request)) => Ok(Op::Put(operation::put(request)?)),
         Some(Request::RequestDeleteRange(request)) => Ok(Op::DeleteRange(operation::delete_range(request)?)),
         Some(Request::RequestTxn(request)) => Ok(Op::Txn(checked(request, budget)?)),
-        // etcd's answer to an operation that says nothing.
+        // etcd returns this error for an empty operation.
         None => Err(Error::KeyNotFound),
     }
 }
@@ -73,7 +73,7 @@ fn result(number: i32) -> CompareResult {
     }
 }
 
-/// What is compared; a given side of another kind than the target counts as zero or empty.
+/// The compared field and its operand. An operand of another kind than the field counts as zero or empty.
 fn target(number: i32, given: Option<TargetUnion>) -> CompareTarget {
     use wire::CompareTarget as Wire;
     match (Wire::try_from(number), given) {

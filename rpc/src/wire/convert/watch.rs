@@ -22,7 +22,7 @@ const NO_WATCH: i64 = -1;
 pub(crate) enum Command {
     /// Open a watch.
     Create {
-        /// What to watch.
+        /// The keys and options of the watch.
         spec: WatchSpec,
         /// Split long answers.
         fragment: bool,
@@ -68,7 +68,7 @@ fn watch_range(key: Bytes, end: Bytes) -> KeyRange {
 pub(crate) struct Answer {
     /// The header, but for the revision.
     pub(crate) header: pb::ResponseHeader,
-    /// Where answers of watches that asked for it are split, in bytes.
+    /// The size at which responses are split, for watches that ask for fragments.
     pub(crate) fragment_bytes: usize,
 }
 
@@ -99,7 +99,7 @@ impl Answer {
         pb::WatchResponse { canceled: true, ..self.at(revision, id.0) }
     }
 
-    /// A watch ended because of compaction; a header without a revision is part of how clients tell.
+    /// A watch ended because of compaction. Clients expect revision 0 in this header.
     pub(crate) fn compacted(&self, id: WatchId, floor: storage::Revision) -> pb::WatchResponse {
         let response = self.at(storage::Revision(0), id.0);
         pb::WatchResponse { canceled: true, compact_revision: floor.0, ..response }

@@ -1,17 +1,17 @@
 //! A walk over a bucket in key order.
 //!
-//! It ends whatever the file holds: keys must grow from entry to entry, so no leaf is met twice; a page is never below itself; only the root may be
-//! without elements.
+//! The walk terminates on any input. Keys must strictly increase, so no leaf is visited twice. A page may not be its
+//! own descendant, and only the root may be empty.
 
 use bytes::Bytes;
 
 use super::page::{Page, number};
 use super::{Bolt, Bucket};
 
-/// Levels of a tree. Each has two children at least, so no file has as many.
+/// The depth limit of a tree. Every branch has at least two children, so no valid file reaches it.
 const DEPTH_MAX: usize = 64;
 
-/// The bytes before the page of a bucket that lies within its entry.
+/// The length of the header before an inline bucket's page.
 const BUCKET_LEN: usize = 16;
 
 /// An entry of a bucket.
@@ -58,7 +58,7 @@ impl Entry {
 #[derive(Debug)]
 pub(in crate::commands::etcd_file) struct Cursor<'b> {
     bolt: &'b Bolt,
-    /// Where to begin, until then.
+    /// The bucket to walk; taken by the first step.
     root: Option<Bucket>,
     /// From the root down: the page and its next element.
     path: Vec<(Page, usize)>,
@@ -105,7 +105,7 @@ impl<'b> Cursor<'b> {
         let page = match root {
             Bucket::Page(id) => self.bolt.page(*id)?,
             Bucket::Inline { leaf, at } => {
-                // A copy keeps this bucket, not the page that it lies in.
+                // Copy the bucket, so that it does not keep the enclosing page in memory.
                 let page = Page::new(*at, Bytes::copy_from_slice(leaf))?;
                 if !page.leaf {
                     return Err(format!("page {at}: a bucket within it has a branch"));

@@ -38,7 +38,7 @@ pub(super) mod write;
 pub(super) use cursor::{Cursor, Entry};
 use page::{HEADER_LEN, Page, number};
 
-/// A page with all that belongs to it may take this much memory, in bytes. etcd's largest value is one and a half MiB unless it was told otherwise.
+/// The size limit of a page with its overflow pages, in bytes. etcd's default limit for a value is 1.5 MiB.
 const PAGE_BYTES_MAX: u64 = 512 << 20;
 const PAGE_SIZES: std::ops::RangeInclusive<u32> = 512..=1 << 16;
 const MAGIC: u32 = 0xED0C_DAED;
@@ -63,7 +63,7 @@ pub(super) enum Bucket {
     Inline { leaf: Bytes, at: u64 },
 }
 
-/// What a meta page says.
+/// The fields of a meta page.
 #[derive(Clone, Copy, Debug)]
 struct Meta {
     page_size: u32,
@@ -73,7 +73,7 @@ struct Meta {
 }
 
 impl Bolt {
-    /// Takes a file whose first `len` bytes are the database. Errors: one line that says what is wrong with it.
+    /// Opens the database in the first `len` bytes of `file`. Errors: a one-line description of the damage.
     pub(super) fn open(file: Arc<dyn File>, len: u64) -> Result<Bolt, String> {
         let meta = newest_meta(file.as_ref(), len)?;
         let bolt = Bolt { file, page_size: meta.page_size, pages: meta.pages, root: meta.root };
@@ -105,7 +105,7 @@ impl Bolt {
         Ok(None)
     }
 
-    /// Reads a branch or a leaf, with the pages that belong to it.
+    /// Reads a branch or a leaf, with its overflow pages.
     fn page(&self, id: u64) -> Result<Page, String> {
         let wrong = |what: String| Err(format!("page {id}: {what}"));
         if id < 2 || id >= self.pages {
@@ -137,8 +137,8 @@ impl Bolt {
     }
 }
 
-/// The valid meta with the higher transaction. Where the second one lies depends on the page size, which is known only if the first one is
-/// whole.
+/// The valid meta page with the higher transaction id. The offset of the second depends on the page size, so all sizes
+/// are tried if the first is damaged.
 fn newest_meta(file: &dyn File, len: u64) -> Result<Meta, String> {
     let first = read_meta(file, len, 0);
     let second = match &first {

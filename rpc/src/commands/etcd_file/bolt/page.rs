@@ -1,4 +1,4 @@
-//! One branch or leaf page: its elements, each looked at only within the page.
+//! One branch or leaf page, with bounds-checked access to its elements.
 
 use bytes::Bytes;
 
@@ -10,7 +10,7 @@ const LEAF: u64 = 2;
 /// An element that is a bucket.
 const BUCKET: u64 = 1;
 
-/// A page, with what belongs to it.
+/// A page with its overflow pages.
 #[derive(Debug)]
 pub(super) struct Page {
     pub(super) id: u64,
@@ -33,7 +33,7 @@ impl Page {
         Ok(page)
     }
 
-    /// The child of a branch's element. Its key only leads the way to others, but it must lie within the page.
+    /// The child page of a branch element. The element's key is unused, but must lie within the page.
     pub(super) fn child(&self, index: usize) -> Result<u64, String> {
         let at = HEADER_LEN + index * ELEMENT_LEN;
         self.slice(index, number::<4>(&self.bytes, at)?, number::<4>(&self.bytes, at + 4)?)?;
@@ -52,7 +52,7 @@ impl Page {
         Ok((key, value, flags == BUCKET))
     }
 
-    /// `len` bytes, `offset` behind the element that names them.
+    /// The `len` bytes at `offset` from the start of element `index`.
     fn slice(&self, index: usize, offset: u64, len: u64) -> Result<Bytes, String> {
         let from = (HEADER_LEN + index * ELEMENT_LEN) as u64 + offset;
         match (usize::try_from(from), usize::try_from(from + len)) {
@@ -62,7 +62,7 @@ impl Page {
     }
 }
 
-/// A number of N bytes at most 8, little-endian.
+/// A little-endian number of `N` bytes; `N` is at most 8.
 pub(super) fn number<const N: usize>(bytes: &[u8], at: usize) -> Result<u64, String> {
     let part = at.checked_add(N).and_then(|end| bytes.get(at..end)).ok_or("the page is cut short")?;
     let mut wide = [0; 8];

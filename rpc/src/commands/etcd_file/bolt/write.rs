@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use super::page::HEADER_LEN;
 use super::{MAGIC, VERSION, fnv1a};
 
-/// What a bucket holds.
+/// An entry of a bucket.
 #[derive(Clone, Debug)]
 pub(in crate::commands::etcd_file) enum BoltItem {
     Value(Vec<u8>),
