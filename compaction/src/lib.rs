@@ -1,7 +1,9 @@
-//! Decides when and how much a keyspace is compacted, when its file is rewritten, and when it is read again to find damage.
+//! Decides when and how much a keyspace is compacted, when its file is rewritten, and when it is read again to find
+//! damage.
 //!
-//! It only proposes. [`Retention`] names a revision for `Keyspace::compact`, and [`Progress`] records the results. [`Shrinking`] tells when to call
-//! `Keyspace::defragment` or `flush`. [`Scrubbing`] tells when and how fast to call `Keyspace::scrub_step`. The caller passes the time.
+//! It only proposes. [`Retention`] names a revision for `Keyspace::compact`, and [`Progress`] records the results.
+//! [`Shrinking`] tells when to call `Keyspace::defragment` or `flush`. [`Scrubbing`] tells when and how fast to call
+//! `Keyspace::scrub_step`. The caller passes the time.
 
 mod progress;
 mod retention;

@@ -9,33 +9,33 @@ use storage::Revision;
 pub struct Progress {
     /// Proposals made.
     pub proposals: u64,
-    /// Those that were not carried out.
+    /// Proposals that failed.
     pub failures: u64,
     /// The last proposal.
     pub proposed: Option<Revision>,
     /// The last proposal that was carried out. Older versions cannot be read.
     pub accepted: Option<Revision>,
-    /// How long that one took to be carried out.
+    /// The time from proposing `accepted` to its acceptance.
     pub accepted_after: Duration,
-    /// The last accepted proposal of which nothing is left on the disk.
+    /// The last accepted proposal that is completely swept.
     pub swept: Option<Revision>,
-    /// How long after its acceptance that was found.
+    /// The time from accepting `swept` until its sweep was seen to be complete.
     pub swept_after: Duration,
-    /// Why the last failure failed; none once a proposal was carried out after it.
+    /// The reason of the last failure. Cleared when a later proposal succeeds.
     pub failure: Option<String>,
     proposed_at: Duration,
     accepted_at: Duration,
 }
 
 impl Progress {
-    /// A proposal is on its way.
+    /// Records a new proposal.
     pub fn propose(&mut self, revision: Revision, now: Duration) {
         self.proposals += 1;
         self.proposed = Some(revision);
         self.proposed_at = now;
     }
 
-    /// It was carried out.
+    /// Records that the last proposal succeeded.
     pub fn accept(&mut self, now: Duration) {
         self.accepted = self.proposed;
         self.accepted_after = now.saturating_sub(self.proposed_at);
@@ -43,7 +43,7 @@ impl Progress {
         self.failure = None;
     }
 
-    /// It was not.
+    /// Records that the last proposal failed.
     pub fn fail(&mut self, why: String) {
         self.failures += 1;
         self.failure = Some(why);
@@ -54,7 +54,7 @@ impl Progress {
         self.accepted.filter(|accepted| self.swept.is_none_or(|swept| swept < *accepted))
     }
 
-    /// The sweep has come this far. True if that completes the last proposal.
+    /// Records the revision that the sweep has reached. Returns true if that completes the last accepted proposal.
     pub fn sweep(&mut self, reached: Revision, now: Duration) -> bool {
         let complete = self.sweeping().filter(|target| reached >= *target);
         if complete.is_some() {

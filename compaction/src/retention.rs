@@ -18,13 +18,13 @@ pub enum Policy {
 
 /// Applies a policy to the time and the revision at each call.
 ///
-/// By age: the revision is sampled ten times per period, or per hour if the period is longer; the first proposal comes after one period,
-/// then one per period or hour, always the revision sampled one period ago. By number: one proposal every five minutes. A revision is
-/// proposed once, unless the proposal failed.
+/// By age: the revision is sampled ten times per period, or per hour if the period is longer; the first proposal comes
+/// after one period, then one per period or hour, always the revision sampled one period ago. By number: one proposal
+/// every five minutes. A revision is proposed once, unless the proposal failed.
 #[derive(Debug)]
 pub struct Retention {
     policy: Policy,
-    /// Samples not older than one period, but for the first.
+    /// The samples, oldest first. Only the first may be older than one period.
     samples: VecDeque<(Duration, Revision)>,
     /// When the next proposal is due.
     next: Duration,
@@ -32,9 +32,9 @@ pub struct Retention {
     done: Revision,
 }
 
-/// How often history is cut by number.
+/// The interval between compactions under `Policy::Revisions`.
 const BY_NUMBER: Duration = Duration::from_secs(300);
-/// Longer periods are worked off in pieces of this.
+/// The longest interval between compactions under `Policy::Age`.
 const HOUR: Duration = Duration::from_secs(3600);
 /// Samples per period or hour.
 const SAMPLES: u32 = 10;
@@ -59,7 +59,7 @@ impl Retention {
         }
     }
 
-    /// Takes in the current revision, and names the one to compact to, if it is time.
+    /// Records the current revision. Returns the revision to compact to, if a compaction is due.
     pub fn sample(&mut self, now: Duration, current: Revision) -> Option<Revision> {
         let target = match self.policy {
             Policy::KeepAll => return None,
@@ -69,8 +69,8 @@ impl Retention {
         (now >= self.next && target > self.done && target.0 > 0).then_some(target)
     }
 
-    /// The proposal was carried out, or history was cut there already: the next one is due one round later. After a failure this is not called,
-    /// and the next sample proposes again.
+    /// Records that `revision` is compacted, by the proposal or earlier, and schedules the next round. Do not call this
+    /// after a failure: the next sample then proposes again.
     pub fn compacted(&mut self, revision: Revision, now: Duration) {
         self.done = self.done.max(revision);
         self.next = now
@@ -80,7 +80,7 @@ impl Retention {
             };
     }
 
-    /// The newest sample that is a period old, or the oldest there is.
+    /// Adds a sample. Returns the newest sampled revision that is at least a period old, or 0 if there is none.
     fn sampled_before(&mut self, period: Duration, now: Duration, current: Revision) -> Revision {
         self.samples.push_back((now, current));
         let old = |at: Duration| at + period <= now;
@@ -95,7 +95,7 @@ impl Retention {
 mod tests {
     use super::*;
 
-    /// Samples at every interval for `minutes`, the revision being ten times the minute; answers the minutes and what was proposed.
+    /// Samples at every interval for `minutes`, at ten revisions a minute. Returns each proposal with its minute.
     fn proposals(policy: Policy, minutes: u64) -> Vec<(u64, i64)> {
         let mut retention = Retention::new(policy, Duration::ZERO);
         let Some(interval) = retention.interval() else { return Vec::new() };

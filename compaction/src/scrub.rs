@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-/// Decides from the time and the bytes read.
+/// Schedules scrubs and limits their speed.
 ///
-/// The first scrub comes a minute after the start, or after one interval if that is less: damage that ended a process before is
-/// found again soon. Then one begins every interval, or when the one before has ended, if that took longer.
+/// The first scrub comes a minute after the start, or after one interval if that is less: damage that ended a process
+/// before is found again soon. Then one begins every interval, or when the one before has ended, if that took longer.
 #[derive(Clone, Copy, Debug)]
 pub struct Scrubbing {
     interval: Duration,
@@ -16,7 +16,7 @@ pub struct Scrubbing {
 const FIRST: Duration = Duration::from_secs(60);
 /// The most that a scrub reads in a second, in bytes.
 const BYTES_PER_SECOND: u64 = 8 << 20;
-/// How many times as long as a step it rests.
+/// The shortest pause after a step, as a multiple of the step's duration.
 const REST: u32 = 3;
 
 impl Scrubbing {
@@ -28,12 +28,12 @@ impl Scrubbing {
         Scrubbing { interval, next: now + interval.min(FIRST) }
     }
 
-    /// How long until the next one begins.
+    /// The time until the next scrub begins.
     pub fn wait(&self, now: Duration) -> Duration {
         self.next.saturating_sub(now)
     }
 
-    /// One begins.
+    /// Records that a scrub begins.
     pub fn begun(&mut self, now: Duration) {
         self.next = now + self.interval;
     }

@@ -28,7 +28,7 @@ pub enum Proposal {
     RewriteAtRest,
 }
 
-/// Decides from the sizes at regular intervals.
+/// Decides from the sizes at regular intervals. Each call of `propose` is one look.
 ///
 /// | proposal | condition |
 /// |---|---|
@@ -36,28 +36,29 @@ pub enum Proposal {
 /// | `RewriteAtRest` | after six looks with few changes, free pages are an eighth of the used ones and take more than 4 MiB |
 /// | `Flush` | after six looks without a change, if a flush releases log; once |
 ///
-/// A sixteenth of a small volume counts instead of 32 and 4 MiB. Twice the size of the new file must be free. The next rewrite waits ten times as long
-/// as the last one took, at rest a hundred times. A rewrite that left more or less than estimated corrects the next estimate, so a file that stays
-/// large is not rewritten for ever. After a failure nothing is proposed for ten minutes.
+/// On a small volume, 6.25 % of the file plus the free space replaces the 32 and 4 MiB. Twice the size of the new file
+/// must be free. The next rewrite waits 10 times as long as the last one took, or 100 times at rest. The real size
+/// after a rewrite corrects the next estimate, so a file that stays large is not rewritten for ever. After a failure,
+/// no rewrite is proposed for ten minutes.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Shrinking {
     /// The estimated size after the last rewrite.
     estimate: u64,
     /// The real size after it.
     left: u64,
-    /// When the next may be.
+    /// The earliest time for the next rewrite.
     next: Duration,
-    /// When the next may be that is made at rest.
+    /// The earliest time for the next rewrite at rest.
     next_at_rest: Duration,
-    /// Looks since there were many changes, and the numbers then.
+    /// The current run of looks with few changes.
     calm: Option<Since>,
-    /// Looks since there was any, and the numbers then.
+    /// The current run of looks with no change.
     still: Option<Since>,
-    /// Looks at which garbage outweighed data.
+    /// Consecutive looks at which free pages outweighed used ones.
     heavy: u32,
 }
 
-/// Looks since a moment, and the numbers then.
+/// A run of consecutive looks, with the revision and the estimated size at its start.
 #[derive(Clone, Copy, Debug)]
 struct Since {
     looks: u32,
@@ -65,25 +66,26 @@ struct Since {
     rewritten: u64,
 }
 
-/// Less than this is not worth the reading and writing.
+/// The smallest gain that justifies a rewrite.
 const WORTH_BYTES: u64 = 32 << 20;
-/// The same at rest.
+/// The smallest gain that justifies a rewrite at rest.
 const WORTH_BYTES_AT_REST: u64 = 4 << 20;
-/// The share of the volume that is worth it in any case.
+/// Caps both minimum gains at `1 / WORTH_SHARE` of the file plus the free space.
 const WORTH_SHARE: u64 = 16;
-/// The same as a share of the used pages, at rest.
+/// At rest, the gain must also exceed `1 / WORTH_SHARE_AT_REST` of the used pages.
 const WORTH_SHARE_AT_REST: u64 = 8;
-/// How long after a failure.
+/// The pause after a failed rewrite.
 const PAUSE: Duration = Duration::from_secs(600);
 /// The pause after a rewrite, as a multiple of its duration.
 const TIMES_AS_LONG: u32 = 10;
-/// The same for one made at rest.
+/// The pause before a rewrite at rest, as a multiple of the last rewrite's duration.
 const TIMES_AS_LONG_AT_REST: u32 = 100;
-/// So many looks in a row count.
+/// The number of consecutive looks for which a condition must hold.
 const LOOKS: u32 = 6;
-/// No more revisions than this in so many looks are few: with a look every ten seconds it takes an hour to fill a part,
+/// The most revisions in a run of looks that count as few. With a look every ten seconds, this rate takes an hour to
+/// fill a part.
 const FEW_REVISIONS: i64 = 1000;
-/// unless each is a large transaction, which the growth of the file shows.
+/// The largest size change in such a run. It detects a few large transactions.
 const FEW_BYTES: u64 = 4 << 20;
 
 impl Shrinking {
@@ -118,12 +120,12 @@ impl Shrinking {
         self.next_at_rest = now + took.saturating_mul(TIMES_AS_LONG_AT_REST);
     }
 
-    /// It could not be.
+    /// Records a failed rewrite.
     pub fn failed(&mut self, now: Duration) {
         self.next = now + PAUSE;
     }
 
-    /// Less data leaves less beside the estimate; more data perhaps more, but that is not counted on.
+    /// Corrects an estimate by the error of the last one. The correction shrinks with less data, but never grows.
     fn expected(&self, rewritten: u64) -> u64 {
         let share = |difference: u64| {
             let share = u128::from(difference) * u128::from(rewritten.min(self.estimate));
@@ -134,7 +136,7 @@ impl Shrinking {
     }
 }
 
-/// Counts a look, or begins anew if more than so much has changed. Answers how many looks that makes.
+/// Counts a look, or restarts the run if more than `revisions` or `bytes` changed. Returns the length of the run.
 fn look(since: &mut Option<Since>, sizes: &Sizes, revisions: i64, bytes: u64) -> u32 {
     let Sizes { revision, rewritten, .. } = *sizes;
     let begun = since.get_or_insert(Since { looks: 0, revision, rewritten });
@@ -151,7 +153,7 @@ mod tests {
     const MIB: u64 = 1 << 20;
     const START: Duration = Duration::ZERO;
 
-    /// So many revisions a look are work.
+    /// The revisions per look of a busy store.
     const BUSY: i64 = 10_000;
 
     fn sizes(file: u64, rewritten: u64, free: u64) -> Sizes {
@@ -162,7 +164,7 @@ mod tests {
         Duration::from_secs(number)
     }
 
-    /// A look every ten seconds, `from` the first on, with so many revisions between: when something is proposed first, and what.
+    /// Looks every ten seconds from `from` on, at a fixed rate of revisions. Returns the first proposal and its time.
     fn first(shrinking: &mut Shrinking, from: u64, revisions: i64, sizes: Sizes) -> Option<(u64, Proposal)> {
         (1..=100).find_map(|look: u64| {
             let (now, revision) = (from + 10 * look, sizes.revision + look.cast_signed() * revisions);

@@ -21,7 +21,8 @@ fn of_groups() -> Option<u64> {
     least(&groups, |path| std::fs::read_to_string(path).ok())
 }
 
-/// Each line of `groups` is a hierarchy: its number, its controllers, the path in it. Version 2 has one without controllers.
+/// Each line of `groups` is a hierarchy: its number, its controllers, the path in it. Version 2 has one without
+/// controllers.
 fn least(groups: &str, read: impl Fn(&Path) -> Option<String>) -> Option<u64> {
     let mut found = Vec::new();
     for line in groups.lines() {

@@ -30,8 +30,8 @@ pub(crate) struct Hashed {
     pub(crate) compacted: Revision,
 }
 
-/// The checksum at a revision; 0 means the current one. `None` if compaction overtook it again and again. Blocks on the disk.
-/// Errors: `Compacted`, `Future`, those of `permit`.
+/// The checksum at a revision; 0 means the current one. `None` if compaction overtook it again and again. Blocks on the
+/// disk. Errors: `Compacted`, `Future`, those of `permit`.
 pub(crate) fn hash(keyspace: &Keyspace, asked: i64, permit: &dyn ReadPermit) -> Result<Option<Hashed>, Error> {
     for _ in 0..TRIES {
         let status = keyspace.status();

@@ -1,4 +1,5 @@
-//! One change of one key. The state machine makes changes, memory and database file keep them, and watches deliver them.
+//! One change of one key. The state machine makes changes, memory and database file keep them, and watches deliver
+//! them.
 
 use bytes::Bytes;
 

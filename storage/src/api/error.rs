@@ -6,8 +6,8 @@ use crate::api::types::{LeaseId, Position, WatchId};
 
 /// Why a request was not carried out, or why the keyspace cannot go on.
 ///
-/// A refused request has written nothing. `OutcomeUnknown`, `Io` and `Corrupt` are final: the keyspace refuses all further writes, and published data stays
-/// readable.
+/// A refused request has written nothing. `OutcomeUnknown`, `Io` and `Corrupt` are final: the keyspace refuses all
+/// further writes, and published data stays readable.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Error {
     /// A key is empty.
@@ -126,7 +126,8 @@ impl Error {
         Error::Corrupt { place: place.into(), reason: reason.into() }
     }
 
-    /// True if the keyspace may accept no other write after this error. It goes on if only the answer of a write could not be read.
+    /// True if the keyspace may accept no other write after this error. It goes on if only the answer of a write could
+    /// not be read.
     pub fn is_final(&self) -> bool {
         matches!(self, Error::OutcomeUnknown | Error::Io { .. } | Error::Corrupt { .. } | Error::LogMismatch { .. })
     }

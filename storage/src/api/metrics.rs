@@ -99,7 +99,8 @@ pub struct Metrics {
     pub queued_commands: u64,
     /// Bytes of commands that wait.
     pub queued_bytes: u64,
-    /// Writing a frame to the log, in seconds. Empty for a log that is not in the data directory, like the two after it.
+    /// Writing a frame to the log, in seconds. Empty for a log that is not in the data directory, like the two after
+    /// it.
     pub log_write: Distribution,
     /// Syncing the log after a frame, in seconds.
     pub log_sync: Distribution,
@@ -135,6 +136,7 @@ pub struct Metrics {
     pub compacted_at_ms: u64,
     /// Changes by the first two segments of their keys; each prefix includes its last slash.
     pub written: Vec<(String, Written)>,
-    /// Changes of all other keys: those without two segments, and those beyond the number of prefixes that are counted apart.
+    /// Changes of all other keys: those without two segments, and those beyond the number of prefixes that are counted
+    /// apart.
     pub written_elsewhere: Written,
 }

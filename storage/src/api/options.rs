@@ -10,8 +10,9 @@ use crate::fs::FileSystem;
 /// The limits of a keyspace, all of them.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// Memory for changes that are not in the database file yet, in bytes. When half of it is used, changes are flushed. The server uses 64 MiB;
-    /// 128 MiB writes 5 to 9 % fewer bytes per put, and a start after a crash takes longer.
+    /// Memory for changes that are not in the database file yet, in bytes. When half of it is used, changes are
+    /// flushed. The server uses 64 MiB; 128 MiB writes 5 to 9 % fewer bytes per put, and a start after a crash takes
+    /// longer.
     pub recent_bytes: usize,
     /// The number of changes that are not in the database file yet. At half of it changes are flushed.
     pub recent_changes: usize,
@@ -27,7 +28,8 @@ pub struct Options {
     pub batch_bytes: usize,
     /// Messages that wait on a watch stream, in bytes; above it watches fall back to catching up.
     pub watch_queue_bytes: usize,
-    /// The bytes of pages in use at which puts and grants are refused with `NoSpace`; `None` means that only the volume sets a limit.
+    /// The bytes of pages in use at which puts and grants are refused with `NoSpace`; `None` means that only the volume
+    /// sets a limit.
     pub quota_bytes: Option<u64>,
     /// Disk space held back for deletions and compaction on a full volume, in bytes; 0 means none.
     pub ballast_bytes: u64,
@@ -51,9 +53,10 @@ pub struct Tuning {
 impl Tuning {
     /// The values of the server.
     ///
-    /// The sweep drops versions that are scattered over the pages of both tables, and each step writes the pages that it changes. So a few large
-    /// steps write far less than many small ones. 100,000 keys drawn at random, compacted every 150,000 puts, a cache of 64 MiB: the sweep writes 8.2 kB
-    /// for each put with steps of 4,000 rows, 2.4 with 64,000, 1.5 with 128,000 (flushes: 1.4).
+    /// The sweep drops versions that are scattered over the pages of both tables, and each step writes the pages that
+    /// it changes. So a few large steps write far less than many small ones. 100,000 keys drawn at random, compacted
+    /// every 150,000 puts, a cache of 64 MiB: the sweep writes 8.2 kB for each put with steps of 4,000 rows, 2.4 with
+    /// 64,000, 1.5 with 128,000 (flushes: 1.4).
     pub const STANDARD: Tuning = Tuning { sweep_rows: 4000..=128_000, by_turns: false };
 }
 
@@ -76,8 +79,8 @@ impl Options {
         }
     }
 
-    /// The options of the server for a data directory on this volume. The directory need not exist yet. Answers `standard` if the file system does
-    /// not tell the volume's size.
+    /// The options of the server for a data directory on this volume. The directory need not exist yet. Answers
+    /// `standard` if the file system does not tell the volume's size.
     pub fn for_directory(fs: &dyn FileSystem, dir: &Path) -> Options {
         let here = Path::new(".");
         let known = dir.ancestors().chain([here]).find_map(|ancestor| fs.volume(ancestor).ok());
@@ -102,10 +105,11 @@ impl Options {
     }
 }
 
-/// Updates of 10 KiB by 1000 clients take 71.0 µs of CPU time each with frames of 256 KiB, 68.5 with 512, 65.9 with this. On a small volume a frame may
-/// be as large as a segment; then three fill a long one.
+/// Updates of 10 KiB by 1000 clients take 71.0 µs of CPU time each with frames of 256 KiB, 68.5 with 512, 65.9 with
+/// this. On a small volume a frame may be as large as a segment; then three fill a long one.
 const BATCH_BYTES: usize = 1000 << 10;
-/// On a volume of less than 2 GiB changes in memory take a smaller share of it: they are in the log as well, and a flush may need twice that.
+/// On a volume of less than 2 GiB changes in memory take a smaller share of it: they are in the log as well, and a
+/// flush may need twice that.
 const RECENT_SHARE: u64 = 32;
 const RECENT_BYTES_MIN: u64 = 512 << 10;
 /// Each change may rewrite a page of its own, and half of them go into a flush: a fourteenth of the volume at worst.
@@ -113,7 +117,8 @@ const VOLUME_BYTES_PER_CHANGE: u64 = 32 << 10;
 const RECENT_CHANGES_MIN: u64 = 512;
 const SEGMENT_SHARE: u64 = 256;
 const SEGMENT_BYTES_MIN: u64 = 64 << 10;
-/// The ballast remains if others fill the volume. It is half of a small volume, so that the other half can be rewritten.
+/// The ballast remains if others fill the volume. It is half of a small volume, so that the other half can be
+/// rewritten.
 const BALLAST_SHARE: u64 = 2;
 const BALLAST_BYTES: u64 = 64 << 20;
 

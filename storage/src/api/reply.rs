@@ -128,8 +128,8 @@ pub struct Status {
     pub digest: Digest,
     /// The bytes of disk that database file and log take.
     pub size_bytes: u64,
-    /// The bytes that count against the quota: used pages of the database file, and an estimate for changes in memory. An upper bound as long as no
-    /// limit is near.
+    /// The bytes that count against the quota: used pages of the database file, and an estimate for changes in memory.
+    /// An upper bound as long as no limit is near.
     pub used_bytes: u64,
     /// The bytes of disk that the database file takes.
     pub base_bytes: u64,

@@ -188,7 +188,7 @@ impl RangeRequest {
         }
     }
 
-    /// True if the answer's count takes in keys that the request has no other reason to read.
+    /// True if the reply's count includes keys that the request would not otherwise read.
     pub(crate) fn counts_unread_keys(&self) -> bool {
         self.limit > 0 || self.content == Content::CountOnly
     }
@@ -236,7 +236,8 @@ pub struct DeleteRange {
     pub prev_kv: bool,
 }
 
-/// The field that a condition compares, and the value to compare it with. A missing key has 0 in every field and no value.
+/// The field that a condition compares, and the value to compare it with. A missing key has 0 in every field and no
+/// value.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum CompareTarget {
     /// The version.
@@ -253,7 +254,7 @@ pub enum CompareTarget {
     Unknown,
 }
 
-/// How the key's side must stand to the given one.
+/// The required relation between the key's field and the given value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum CompareResult {
     /// Equal.
@@ -321,7 +322,7 @@ impl Txn {
 
     /// Errors: `TooManyOps` if transactions are nested deeper than `NESTING_MAX`.
     pub(crate) fn check_nesting(&self) -> Result<(), Error> {
-        // Not by recursion: the nesting is the caller's choice, the stack is not.
+        // No recursion: deep nesting must not overflow the stack.
         let mut open = vec![(self, 1)];
         while let Some((txn, depth)) = open.pop() {
             if depth > Txn::NESTING_MAX {

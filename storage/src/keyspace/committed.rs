@@ -44,7 +44,8 @@ impl<T> Committed<T> {
         self.unread.as_ref().is_none_or(|unread| unread.is_short())
     }
 
-    /// The whole answer. Blocks on the disk if parts are missing. Errors: the permit's, `Io`, `Corrupt`. The request was carried out in any case.
+    /// The whole answer. Blocks on the disk if parts are missing. Errors: the permit's, `Io`, `Corrupt`. The request
+    /// was carried out in any case.
     pub fn read(mut self, permit: &dyn ReadPermit) -> Result<T, Error> {
         if let Some(unread) = self.unread {
             unread.read_into(&mut self.reply, permit)?;

@@ -34,8 +34,9 @@ impl Keyspace {
         self.send(Command::LeaseRevoke(id), |reply| done(reply).map(|(revision, _)| revision))
     }
 
-    /// Renews a lease, once it is polled. Replies with its TTL in seconds; `None` if there is no such lease. Waits for the outcome if the lease is being
-    /// expired. Errors: `NoSpace` if the log had no room for the expiry or for the first renewal, `TooManyRequests`.
+    /// Renews a lease, once it is polled. Replies with its TTL in seconds; `None` if there is no such lease. Waits for
+    /// the outcome if the lease is being expired. Errors: `NoSpace` if the log had no room for the expiry or for the
+    /// first renewal, `TooManyRequests`.
     pub fn lease_keep_alive(&self, id: LeaseId) -> Pending<Option<i64>> {
         let keyspace = self.clone();
         Pending::new(async move {

@@ -69,20 +69,21 @@ struct HeldParts {
 impl Keyspace {
     /// Opens the keyspace in `dir`, creating it if `dir` is missing or empty.
     ///
-    /// Errors, with nothing touched: `Io` if the directory is held by another process, foreign, unreadable or of a newer format; `Corrupt`,
-    /// `LogMismatch` if it is damaged.
+    /// Errors, with nothing touched: `Io` if the directory is held by another process, foreign, unreadable or of a
+    /// newer format; `Corrupt`, `LogMismatch` if it is damaged.
     pub fn open(dir: &Path, options: Options, environment: Environment) -> Result<Keyspace, Error> {
         let opened = open::open(dir, &options, &environment)?;
         Ok(Keyspace::new(opened, &environment))
     }
 
-    /// True if `open` would create a keyspace in `dir`, because `dir` is missing or empty, or a creation there never ended. Changes nothing.
-    /// Errors: `Io`, `Corrupt`.
+    /// True if `open` would create a keyspace in `dir`, because `dir` is missing or empty, or a creation there never
+    /// ended. Changes nothing. Errors: `Io`, `Corrupt`.
     pub fn is_new(dir: &Path, environment: &Environment) -> Result<bool, Error> {
         Directory::is_new(&environment.fs, dir)
     }
 
-    /// Opens the keyspace in `dir` on a log that is not in the directory: shared with others, or simulated. Errors: as `open`.
+    /// Opens the keyspace in `dir` on a log that is not in the directory: shared with others, or simulated. Errors: as
+    /// `open`.
     pub fn open_with_log(
         dir: &Path,
         options: Options,
@@ -117,8 +118,8 @@ impl Keyspace {
         self.send(Command::DeleteRange(delete), pick_deleted)
     }
 
-    /// Runs a transaction that may write. Errors: those of its operations, `DuplicateKey`, `TooManyOps` if it is nested too deep; nothing is
-    /// applied then.
+    /// Runs a transaction that may write. Errors: those of its operations, `DuplicateKey`, `TooManyOps` if it is nested
+    /// too deep; nothing is applied then.
     pub fn txn(&self, txn: Txn) -> Pending<TxnReply> {
         match check(&txn) {
             Ok(()) => self.send(Command::Txn(txn, None), pick_txn),
@@ -128,7 +129,8 @@ impl Keyspace {
 
     /// Makes revisions below `revision` unreadable. Replies with the store's revision. Errors: `Compacted`, `Future`.
     ///
-    /// Waits until watches that are up to date have all events up to `revision`, so that compaction never deletes a version that they need.
+    /// Waits until watches that are up to date have all events up to `revision`, so that compaction never deletes a
+    /// version that they need.
     pub fn compact(&self, revision: i64) -> Pending<Revision> {
         let done = |reply| if let Reply::Done(revision, _) = reply { Some(revision) } else { None };
         let published = self.inner.shared.head().revision;
@@ -143,8 +145,8 @@ impl Keyspace {
         })
     }
 
-    /// Waits until the versions below `revision` are deleted from the disk. `revision` must be compacted already. Blocks. Errors: `NoSpace`; the error
-    /// that ended the keyspace.
+    /// Waits until the versions below `revision` are deleted from the disk. `revision` must be compacted already.
+    /// Blocks. Errors: `NoSpace`; the error that ended the keyspace.
     pub fn wait_swept(&self, revision: Revision) -> Result<(), Error> {
         // The sweep only visits flushed changes.
         self.flush()?;
@@ -166,8 +168,8 @@ impl Keyspace {
         self.send(Command::SetAlarm(alarm.member, alarm.kind, raised), done)
     }
 
-    /// Makes every write that was acknowledged before this call visible to later reads. Costs nothing on a local log. Errors: the error that ended the
-    /// keyspace.
+    /// Makes every write that was acknowledged before this call visible to later reads. Costs nothing on a local log.
+    /// Errors: the error that ended the keyspace.
     pub fn barrier(&self) -> Result<(), Error> {
         self.inner.shared.failure().map_or(Ok(()), Err)
     }
@@ -182,20 +184,22 @@ impl Keyspace {
         WatchStream::open(&self.inner.hub, &self.inner.shared)
     }
 
-    /// Reads stored changes in order, from revision `from` on up to `upto`, whole revisions, about `max_bytes` a call (one revision at least); empty
-    /// when there are no more. Versions that compaction made unreachable come along as long as they are stored. For hashing and export. Blocks on the disk.
+    /// Reads stored changes in order, from revision `from` on up to `upto`, whole revisions, about `max_bytes` a call
+    /// (one revision at least); empty when there are no more. Versions that compaction made unreachable come along as
+    /// long as they are stored. For hashing and export. Blocks on the disk.
     pub fn stored_changes(&self, from: Revision, upto: Revision, max_bytes: usize) -> Result<Vec<Arc<Change>>, Error> {
         self.inner.shared.view().sources.changes(from, upto, max_bytes)
     }
 
-    /// The place of the newest stored change of `key` at or below `revision`, deletions and compacted revisions included. Blocks on the disk.
+    /// The place of the newest stored change of `key` at or below `revision`, deletions and compacted revisions
+    /// included. Blocks on the disk.
     pub fn stored_version(&self, key: &[u8], revision: Revision) -> Result<Option<RevisionPair>, Error> {
         let found = self.inner.shared.view().sources.get(key, RevisionPair::last_of(revision))?;
         Ok(found.map(|found| found.place()))
     }
 
-    /// The revision that the store had reached at a wall-clock time, in milliseconds since 1970; `None` before the first change. Exact to
-    /// a second: one mark a second at most is kept. Blocks on the disk.
+    /// The revision that the store had reached at a wall-clock time, in milliseconds since 1970; `None` before the
+    /// first change. Exact to a second: one mark a second at most is kept. Blocks on the disk.
     pub fn revision_at(&self, time_ms: u64) -> Result<Option<Revision>, Error> {
         self.inner.shared.view().sources.revision_at(time_ms)
     }
@@ -220,8 +224,8 @@ impl Keyspace {
         }
     }
 
-    /// Writes all changes in memory to the database file, and returns when that is done. If there were none, the log frees the disk space that it keeps
-    /// for later. Errors: `NoSpace`; the error that ended the keyspace.
+    /// Writes all changes in memory to the database file, and returns when that is done. If there were none, the log
+    /// frees the disk space that it keeps for later. Errors: `NoSpace`; the error that ended the keyspace.
     pub fn flush(&self) -> Result<(), Error> {
         let shared = &self.inner.shared;
         let target = shared.head().position;
@@ -234,8 +238,9 @@ impl Keyspace {
         })
     }
 
-    /// Copies the live data to a new, smaller database file, and resolves when that is done. Reads and writes go on meanwhile. The copy begins after
-    /// acknowledged changes are flushed and compacted versions are deleted. If a rewrite is running already, its result is the answer.
+    /// Copies the live data to a new, smaller database file, and resolves when that is done. Reads and writes go on
+    /// meanwhile. The copy begins after acknowledged changes are flushed and compacted versions are deleted. If a
+    /// rewrite is running already, its result is the answer.
     ///
     /// Errors, with the file unchanged: `NoRoomToShrink`, `ShrinkFailed`, `Stopped`; the error that ended the keyspace.
     pub fn defragment(&self) -> Pending<Shrunk> {
@@ -269,8 +274,8 @@ impl Keyspace {
         self.inner.shared.failed().await
     }
 
-    /// Refuses new commands with `Stopped`, finishes running ones, ends watch streams, flushes, and releases the directory. Blocks. Errors: the error
-    /// that ended the keyspace before.
+    /// Refuses new commands with `Stopped`, finishes running ones, ends watch streams, flushes, and releases the
+    /// directory. Blocks. Errors: the error that ended the keyspace before.
     pub fn close(&self) -> Result<(), Error> {
         self.inner.end(QueueEnd::Orderly);
         self.inner.shared.failure().map_or(Ok(()), Err)
@@ -298,8 +303,9 @@ impl Keyspace {
         Ok(receiver)
     }
 
-    /// Refuses commands that add data when the budget is used up, and proposes an alarm. While the alarm is raised, `apply` refuses them. A single command
-    /// that is larger than the rest of the budget is refused without an alarm: others may fit.
+    /// Refuses commands that add data when the budget is used up, and proposes an alarm. While the alarm is raised,
+    /// `apply` refuses them. A single command that is larger than the rest of the budget is refused without an alarm:
+    /// others may fit.
     fn check_room(&self, bytes: usize) -> Result<(), Error> {
         let shared = &self.inner.shared;
         let queued = shared.queue.bytes() as u64;

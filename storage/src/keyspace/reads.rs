@@ -69,7 +69,8 @@ impl Keyspace {
         self.range_with(request, &ToTheEnd)
     }
 
-    /// Reads a range as long as `permit` lets it go on; blocks on the disk. Errors: `Compacted`, `Future`, those of `permit`.
+    /// Reads a range as long as `permit` lets it go on; blocks on the disk. Errors: `Compacted`, `Future`, those of
+    /// `permit`.
     pub fn range_with(&self, request: &RangeRequest, permit: &dyn ReadPermit) -> Result<RangeReply, Error> {
         self.select(request, permit)?.into_reply(permit)
     }

@@ -10,18 +10,19 @@ use crate::keyspace::pending::Pending;
 use crate::recent::Part;
 
 impl Keyspace {
-    /// Checks the whole database file: each row against its checksum, each table against its totals, index against history, and attached keys against
-    /// leases. Errors: `Corrupt`, with the table; `Io`.
+    /// Checks the whole database file: each row against its checksum, each table against its totals, index against
+    /// history, and attached keys against leases. Errors: `Corrupt`, with the table; `Io`.
     pub fn verify(&self) -> Result<(), Error> {
         let base = self.inner.shared.view().sources.base;
         base.verify()
     }
 
-    /// Reads about `bytes_max` of the database file and the log from the disk, past every cache, and checks them as `verify` does. Each step goes on
-    /// where the last one ended, also while data is written, compacted or rewritten. The caller decides the pace. A flush may wait for one step.
+    /// Reads about `bytes_max` of the database file and the log from the disk, past every cache, and checks them as
+    /// `verify` does. Each step goes on where the last one ended, also while data is written, compacted or rewritten.
+    /// The caller decides the pace. A flush may wait for one step.
     ///
-    /// Errors that end the keyspace: `Corrupt`, with file, table and key, if a read could be answered wrongly; `Io`. Others: `Stopped`, and the error
-    /// that ended the keyspace before.
+    /// Errors that end the keyspace: `Corrupt`, with file, table and key, if a read could be answered wrongly; `Io`.
+    /// Others: `Stopped`, and the error that ended the keyspace before.
     pub fn scrub_step(&self, bytes_max: usize) -> Pending<ScrubStep> {
         let shared = &self.inner.shared;
         let asked = shared.scrubs.add(bytes_max);

@@ -1,35 +1,35 @@
-//! A histogram with few, fixed buckets: an observation is two additions, whoever makes it.
+//! A histogram with a few fixed buckets. An observation costs two atomic additions on any thread.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use crate::api::metrics::Distribution;
 
-/// Counts observations in buckets whose bounds double, from a first one on. Observations are whole numbers of a unit.
+/// Counts integer observations in buckets. Each bucket's bound is twice the previous one.
 #[derive(Debug)]
 pub(crate) struct Histogram {
     /// The upper bound of the first bucket, inclusive.
     first: u64,
-    /// How many units are 1 in what is told of it.
+    /// Observed units per reported unit.
     scale: f64,
-    /// The last one has no bound.
+    /// The count per bucket. The last bucket has no upper bound.
     counts: Box<[AtomicU64]>,
     sum: AtomicU64,
 }
 
 impl Histogram {
-    /// Durations, observed in nanoseconds and told in seconds: `buckets` of them, the first one up to `first_ns`.
+    /// A histogram of durations, observed in nanoseconds and reported in seconds. The first bucket ends at `first_ns`.
     pub(crate) fn of_seconds(first_ns: u64, buckets: usize) -> Histogram {
         Histogram::new(first_ns, buckets, 1e9)
     }
 
-    /// Observations and bounds in the unit in which they are told, `scale` of them to 1.
+    /// A histogram with its first bound at `first` observed units. Reported bounds and sums are divided by `scale`.
     pub(crate) fn new(first: u64, buckets: usize, scale: f64) -> Histogram {
         let counts = (0..=buckets).map(|_| AtomicU64::new(0)).collect();
         Histogram { first, scale, counts, sum: AtomicU64::new(0) }
     }
 
     pub(crate) fn observe(&self, value: u64) {
-        // Divided before the power of two is taken, rounded up: a value at a bound belongs below it.
+        // Divide and round up, then take the power of two: a value at a bound belongs to the lower bucket.
         let power = value.div_ceil(self.first).checked_next_power_of_two();
         let steps = power.map_or(usize::MAX, |power| power.trailing_zeros() as usize);
         if let Some(count) = self.counts.get(steps.min(self.counts.len() - 1)) {

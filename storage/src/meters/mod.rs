@@ -1,4 +1,4 @@
-//! What a keyspace counts while it works: numbers that only grow, added to where the work is done and read when somebody asks.
+//! The counters and histograms of a keyspace. The working threads update them, and `Keyspace::metrics` reads them.
 
 mod histogram;
 mod traffic;
@@ -63,7 +63,7 @@ pub(crate) struct Meters {
     pub(crate) sweeping: Mutex<Sweeping>,
 }
 
-/// What the log counts.
+/// The meters of the log.
 #[derive(Debug)]
 pub(crate) struct LogMeters {
     pub(crate) write: Histogram,
@@ -79,7 +79,7 @@ pub(crate) struct Sweeping {
     pub(crate) last: Option<Sweep>,
 }
 
-/// The buckets that etcd gives to what waits for a disk: from a millisecond to 8 seconds.
+/// etcd's buckets for disk latencies: from 1 ms to 8 s.
 fn disk() -> Histogram {
     Histogram::of_seconds(1_000_000, 14)
 }
@@ -107,7 +107,7 @@ impl Default for Meters {
             changes_flushed: Counter::default(),
             dropped_by_flush: Counter::default(),
             sweep_step: disk(),
-            // Told in milliseconds.
+            // Reported in milliseconds.
             sweep_run: Histogram::new(100_000_000, 14, 1e6),
             rows_swept: Counter::default(),
             dropped_by_sweep: Counter::default(),

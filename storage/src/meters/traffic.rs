@@ -1,4 +1,4 @@
-//! Who writes: changes and bytes by the leading segments of their keys, for a bounded number of them.
+//! Counts changes and bytes by key prefix, for a bounded number of prefixes.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
@@ -7,14 +7,14 @@ use crate::api::change::Change;
 use crate::api::metrics::Written;
 use crate::locks::lock;
 
-/// Segments that tell one writer from another: `/registry/pods/default/a` belongs to `/registry/pods/`.
+/// The number of segments in a prefix: `/registry/pods/default/a` belongs to `/registry/pods/`.
 const SEGMENTS: usize = 2;
-/// Prefixes that are told apart; what comes later counts as other.
+/// The most prefixes counted separately. Later ones count as other.
 const PREFIXES_MAX: usize = 128;
 /// A longer prefix counts as other: keys may be as large as a request.
 const PREFIX_BYTES_MAX: usize = 128;
 
-/// What was written, by prefix. Locked by the committer for a frame at a time, and by who reads it.
+/// The write counts by prefix. The committer takes the lock once per frame.
 #[derive(Debug, Default)]
 pub(crate) struct Traffic(Mutex<Table>);
 
@@ -37,7 +37,7 @@ impl Traffic {
         }
     }
 
-    /// Each prefix with what was written, in order, and what counts as other.
+    /// Returns the counts per prefix, sorted by prefix, and the counts of all other keys.
     pub(crate) fn read(&self) -> (Vec<(String, Written)>, Written) {
         let table = lock(&self.0);
         let mut prefixes: Vec<_> =
@@ -61,7 +61,7 @@ impl Table {
     }
 }
 
-/// The leading segments of a key, each with the slash that ends it; the last segment of a key names one thing and is none of them.
+/// The leading segments of a key, with the trailing slash. Never includes the key's last segment.
 fn prefix(key: &[u8]) -> Option<&str> {
     let from = usize::from(key.first() == Some(&b'/'));
     let slashes = key.iter().enumerate().skip(from).filter(|(_, byte)| **byte == b'/').take(SEGMENTS);

@@ -87,7 +87,8 @@ impl Sources {
         Ok(self.get(key, at)?.filter(|found| !found.is_tombstone()))
     }
 
-    /// The newest version at or below `at` of each key in [start, end), tombstones included, about `limit` keys of each source.
+    /// The newest version at or below `at` of each key in [start, end), tombstones included, about `limit` keys of each
+    /// source.
     pub(crate) fn scan(
         &self,
         start: &[u8],
@@ -195,8 +196,8 @@ impl Sources {
 }
 
 impl Sources {
-    /// The newest changes before a place, in ascending order, about `max_bytes` of them, one at least if there is one; they may begin within a
-    /// revision. From the parts first, then from base.
+    /// The newest changes before a place, in ascending order, about `max_bytes` of them, one at least if there is one;
+    /// they may begin within a revision. From the parts first, then from base.
     pub(crate) fn changes_below(&self, below: RevisionPair, max_bytes: usize) -> Result<Vec<Arc<Change>>, Error> {
         for part in self.parts() {
             let changes = part.changes_below(below, max_bytes);

@@ -6,10 +6,12 @@ use crate::api::change::{Change, ChangeKind};
 pub(crate) const PAGE_BYTES: usize = 4096;
 /// Values below this length are never split across pages.
 pub(crate) const CUT_MIN_BYTES: usize = 512;
-/// Values up to this size lie in `index`, larger ones in `history`. Not part of the format: each row says where its value is.
+/// Values up to this size lie in `index`, larger ones in `history`. Not part of the format: each row says where its
+/// value is.
 ///
-/// Measured by `flushes_reads_and_opens_on_the_real_disk`: 200,000 keys, parts of 50,000 random puts, a cache of 64 MiB, two cores, one run each,
-/// other work going on. Puts while nothing is dropped, and while compaction drops as many versions as are written:
+/// Measured by `flushes_reads_and_opens_on_the_real_disk`: 200,000 keys, parts of 50,000 random puts, a cache of 64
+/// MiB, two cores, one run each, other work going on. Puts while nothing is dropped, and while compaction drops as many
+/// versions as are written:
 ///
 /// | value | limit | a put | with drops | list with values | keys only | get |
 /// |---|---|---|---|---|---|---|

@@ -79,7 +79,8 @@ pub(crate) struct Part {
 impl Part {
     /// The part, for reading a bounded piece of it.
     pub(crate) fn read(&self) -> RwLockReadGuard<'_, PartData> {
-        // Nothing is left half-done by a panic: an insert either happened or not, and readers look below their revision.
+        // Nothing is left half-done by a panic: an insert either happened or not, and readers look below their
+        // revision.
         self.data.read().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -121,7 +122,8 @@ impl Part {
         scanned
     }
 
-    /// The changes with `from` ≤ main revision ≤ `upto`, whole revisions, until `max_bytes` are reached, one revision at least.
+    /// The changes with `from` ≤ main revision ≤ `upto`, whole revisions, until `max_bytes` are reached, one revision
+    /// at least.
     pub(crate) fn changes(&self, from: Revision, upto: Revision, max_bytes: usize) -> Vec<Arc<Change>> {
         let data = self.read();
         let begin = data.changes.partition_point(|change| change.at.main < from);

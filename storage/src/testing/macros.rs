@@ -1,7 +1,7 @@
 //! Places where tests can make the product fail. Without the feature `failpoints` all of them are empty.
 
-/// `failpoint!(Name)`: tests may panic or sleep here. `failpoint!(Name, Err)`: they may also return what the function after
-/// the name makes of an error.
+/// `failpoint!(Name)`: a test may panic or sleep here. `failpoint!(Name, Err)`: a test may also inject an error; the
+/// enclosing function then returns the second argument applied to that error.
 #[cfg(feature = "failpoints")]
 macro_rules! failpoint {
     ($name:ident) => {

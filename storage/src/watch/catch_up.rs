@@ -30,8 +30,8 @@ struct CatchUpReader {
 }
 
 impl WatchStream {
-    /// Reads one bounded chunk of stored changes for the watches that are behind and queues it, however full the queue is: call it when `take` has
-    /// given nothing. May block on the disk.
+    /// Reads one bounded chunk of stored changes for the watches that are behind and queues it, however full the queue
+    /// is: call it when `take` has given nothing. May block on the disk.
     ///
     /// Errors: `Corrupt` and `Io` of stored data.
     pub fn catch_up(&self) -> Result<(), Error> {
@@ -70,7 +70,8 @@ impl WatchStream {
         Ok(())
     }
 
-    /// Where a step begins to read, and for which watches. Under one lock, so that no watch joins whose next revision is compacted.
+    /// Chooses a step's first revision and its watches. Holds one lock throughout, so that no watch with a compacted
+    /// next revision can join.
     fn begin(&self, compacted: Revision) -> Option<(Revision, HashMap<WatchId, CatchUpReader>)> {
         let mut inner = self.mailbox.lock();
         self.end_compacted(&mut inner, compacted);
@@ -97,8 +98,8 @@ impl WatchStream {
 }
 
 impl MailboxInner {
-    /// Alternates between the watch furthest behind and each watch in turn, so that a slow watch does not starve the others. A step for the
-    /// furthest one serves all watches that it passes.
+    /// Alternates between the watch furthest behind and each watch in turn, so that a slow watch does not starve the
+    /// others. A step for the furthest one serves all watches that it passes.
     fn start_of_step(&mut self, readers: &HashMap<WatchId, CatchUpReader>) -> Option<Revision> {
         self.steps += 1;
         if self.steps % 2 == 1 {

@@ -99,7 +99,8 @@ impl<'a> RevisionEvents<'a> {
         RevisionEvents { changes, caches, view, groups: groups(registry, changes) }
     }
 
-    /// The watches that wait for a change of this revision, each with the number of its group; those of a stream side by side.
+    /// The watches that wait for a change of this revision, each with the number of its group; those of a stream side
+    /// by side.
     pub(super) fn watchers(&self) -> Vec<(Watcher, usize)> {
         let of_group = |(number, group): (usize, &EventGroup<'_>)| {
             group.watchers.iter().map(|watcher| (*watcher, number)).collect::<Vec<(Watcher, usize)>>()

@@ -1,7 +1,7 @@
 //! The hub: one thread that takes published changes in order and delivers each to the watches that wait for it.
 //!
-//! The hub has a revision of its own: every event up to it is in the queues. A watch gets no event below its `next`. A watch that falls
-//! behind reads stored changes at its client's pace, and rejoins under the hub's lock.
+//! The hub has a revision of its own: every event up to it is in the queues. A watch gets no event below its `next`. A
+//! watch that falls behind reads stored changes at its client's pace, and rejoins under the hub's lock.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -20,7 +20,8 @@ use crate::watch::registry::WatcherRegistry;
 
 /// Bytes of changes read in one step; a revision is never split.
 pub(super) const STEP_BYTES: usize = 512 << 10;
-/// Messages queued before streams are woken in the middle of a step. With few it is cheaper to wake them once, at its end.
+/// Messages queued before streams are woken in the middle of a step. With few it is cheaper to wake them once, at its
+/// end.
 const WAKE_AFTER: usize = 4096;
 
 /// All watches of a keyspace.
@@ -161,7 +162,8 @@ impl Hub {
         Ok(())
     }
 
-    /// Events with the key's previous version, for the changes that a watch with `prev_kv` waits for. Read without the hub's lock.
+    /// Events with the key's previous version, for the changes that a watch with `prev_kv` waits for. Read without the
+    /// hub's lock.
     fn events_with_previous(
         &self,
         view: &View,

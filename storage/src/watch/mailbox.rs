@@ -21,7 +21,8 @@ pub(super) struct Watch {
     pub(super) next: Revision,
     /// The watch reads stored changes; the hub passes it over.
     pub(super) behind: bool,
-    /// The next revision is compacted, or the keyspace ended. The watch gets no events; its id stays taken until it is cancelled.
+    /// The next revision is compacted, or the keyspace ended. The watch gets no events; its id stays taken until it is
+    /// cancelled.
     pub(super) dead: bool,
     /// An event was queued since the last tick.
     active: bool,
@@ -55,7 +56,7 @@ pub(super) struct MailboxInner {
     created: u64,
     /// Steps of catching up so far.
     pub(super) steps: u64,
-    /// The serial of the watch that the last step of every second one was for.
+    /// The serial of the watch that the last round-robin step of catching up served.
     pub(super) served: u64,
     pub(super) ended: bool,
 }
@@ -242,7 +243,8 @@ impl Mailbox {
 }
 
 impl Watch {
-    /// True once the store has reached the revision that the watch asked to start at, and everything before `next` is queued.
+    /// True once the store has reached the revision that the watch asked to start at, and everything before `next` is
+    /// queued.
     fn started(&self, reached: Revision) -> bool {
         let asked = match self.spec.start {
             StartAt::Now => 0,

@@ -57,20 +57,23 @@ impl WatchStream {
         }
     }
 
-    /// Asks for `Progress { id: None }`; not answered if a watch of the stream is behind or waits for a future revision.
+    /// Asks for `Progress { id: None }`; not answered if a watch of the stream is behind or waits for a future
+    /// revision.
     pub fn request_progress(&self) {
         let all = self.hub.lock();
         let current = self.shared.head().revision;
         self.mailbox.request_progress(all.reached, current);
     }
 
-    /// One period of `progress_notify` is over: each such watch that had no event since the last call and is not behind gets a `Progress`.
+    /// One period of `progress_notify` is over: each such watch that had no event since the last call and is not behind
+    /// gets a `Progress`.
     pub fn tick(&self) {
         let all = self.hub.lock();
         self.mailbox.tick(all.reached);
     }
 
-    /// Takes all messages that are ready, without waiting and without reading the disk. If there are none, call `is_behind`.
+    /// Takes all messages that are ready, without waiting and without reading the disk. If there are none, call
+    /// `is_behind`.
     pub fn take(&self) -> Vec<WatchMessage> {
         let taken = self.mailbox.take();
         self.shared.meters.events_taken.add(taken.iter().map(WatchMessage::events).sum());
@@ -89,7 +92,8 @@ impl WatchStream {
 
     /// Waits for messages, catching up when needed; blocks the thread. For callers without a runtime.
     ///
-    /// Errors: after `Ended` the error that ended the keyspace, `Stopped` if it was closed; `Corrupt` and `Io` of stored data.
+    /// Errors: after `Ended` the error that ended the keyspace, `Stopped` if it was closed; `Corrupt` and `Io` of
+    /// stored data.
     pub fn recv(&self) -> Result<Vec<WatchMessage>, Error> {
         loop {
             let messages = self.take();

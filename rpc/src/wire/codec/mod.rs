@@ -89,8 +89,8 @@ const RECEIVE_BUFFER_BYTES: usize = 1 << 10;
 /// Messages up to this size are copied, larger ones take their buffer over.
 const COPY_BYTES_MAX: usize = 4 << 10;
 
-/// The message's bytes. Keys and values point into them, and a watch keeps its key: so a small message must not hold on to a receive
-/// buffer much larger than itself. A large one has made the buffer grow to its own size.
+/// The message's bytes. Keys and values point into them, and a watch keeps its key: so a small message must not hold on
+/// to a receive buffer much larger than itself. A large one has made the buffer grow to its own size.
 fn own(buffer: &mut DecodeBuf<'_>) -> Bytes {
     let length = buffer.remaining();
     if length <= COPY_BYTES_MAX && buffer.chunk().len() == length {

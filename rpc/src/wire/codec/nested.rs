@@ -9,8 +9,8 @@ use crate::wire::pb::etcdserverpb::request_op::Request;
 use crate::wire::pb::etcdserverpb::{RequestOp, TxnRequest};
 use crate::wire::status;
 
-/// How many transactions may be nested in each other, the outermost included. Everything that walks a decoded transaction by recursion
-/// (conversion, encoding, dropping) is tested at this depth on a small stack.
+/// How many transactions may be nested in each other, the outermost included. Everything that walks a decoded
+/// transaction by recursion (conversion, encoding, dropping) is tested at this depth on a small stack.
 pub(crate) const DEPTH_MAX: usize = 512;
 
 /// The tag of `RequestOp.request_txn`.

@@ -1,7 +1,8 @@
 //! For tests, with the feature `failpoints`: places where a keyspace can be made to fail, and small limits.
 //!
-//! All of it belongs to a [`Scope`]. A thread enters one; the threads of a keyspace are in the scope of the thread that opened it. So many
-//! keyspaces can be tested at once, each with failures of its own, and code outside of a scope behaves as without the feature.
+//! All of it belongs to a [`Scope`]. A thread enters one; the threads of a keyspace are in the scope of the thread that
+//! opened it. So many keyspaces can be tested at once, each with failures of its own, and code outside of a scope
+//! behaves as without the feature.
 
 mod points;
 mod scope;

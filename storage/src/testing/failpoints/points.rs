@@ -1,4 +1,4 @@
-//! The places, from a command's way in to its way out.
+//! All failpoints, in the order of a command's path through the store.
 
 macro_rules! points {
     ($($(#[$doc:meta])* $name:ident $fails:literal,)*) => {
@@ -47,7 +47,7 @@ points! {
     Append true,
     /// A segment is about to be made.
     Segment true,
-    /// A segment has its blocks, but no name that would survive.
+    /// A segment has its blocks, but its name is not durable yet.
     SegmentName true,
     /// A frame is about to be written.
     Write true,
@@ -63,7 +63,7 @@ points! {
     Change false,
     /// A frame was applied, nothing of it is visible.
     Publish false,
-    /// Half of what is published has changed; the lock is held.
+    /// The published state is half updated; the lock is held.
     PublishHalf false,
     /// A frame is visible; nobody was answered.
     Answer false,
@@ -85,7 +85,7 @@ points! {
     FlushMeta true,
     /// A transaction is about to be committed.
     Commit true,
-    /// A transaction is committed; nobody knows.
+    /// A transaction is committed, but not published yet.
     Committed true,
     /// A part is in base; readers have the old one.
     FlushPublish true,

@@ -1,4 +1,4 @@
-//! What is to go wrong in the keyspaces of one test.
+//! The failures to inject into the keyspaces of one test.
 
 use std::cell::RefCell;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -8,7 +8,7 @@ use std::time::Duration;
 use super::Point;
 use crate::api::error::Error;
 
-/// What happens at a place.
+/// The effect of an armed failpoint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Action {
     /// The thread panics.
@@ -19,7 +19,7 @@ pub enum Action {
     Error,
 }
 
-/// What is to go wrong, and how often each place was passed.
+/// The armed failpoints, and how often each failpoint was passed.
 #[derive(Debug)]
 pub struct Scope {
     small: bool,
@@ -30,7 +30,7 @@ pub struct Scope {
 #[derive(Debug)]
 struct Armed {
     point: Point,
-    /// Passes until it acts, 1 being the next; it acts at each of them if `None`.
+    /// The passes left until the action fires, 1 being the next. `None` fires on every pass.
     left: Option<u64>,
     action: Action,
 }
@@ -73,7 +73,7 @@ impl Scope {
         !self.armed().is_empty()
     }
 
-    /// Nothing acts any more.
+    /// Disarms all failpoints.
     pub fn disarm(&self) {
         self.armed().clear();
     }
@@ -125,11 +125,11 @@ fn current() -> Option<Arc<Scope>> {
     CURRENT.with_borrow(Clone::clone)
 }
 
-/// Passes a place; an error if the call is to fail.
+/// Passes a failpoint. Returns the injected error, if any.
 ///
 /// # Panics
 ///
-/// If it is to.
+/// If the failpoint fires with `Action::Panic`.
 pub(crate) fn pass(point: Point) -> Option<Error> {
     match current()?.due(point)? {
         Action::Panic => panic!("failpoint {point:?}"),
