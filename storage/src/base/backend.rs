@@ -1,4 +1,4 @@
-//! redb's storage over the file-system seam: length in advance, real blocks a modest step ahead, everything counted.
+//! redb's storage backend on top of `File`. The file is sparse; blocks are allocated a step ahead of the writes.
 
 use std::io;
 use std::iter::Peekable;
@@ -12,13 +12,13 @@ use crate::locks::lock;
 
 /// Blocks are obtained in steps of this size once the file is large.
 const STEP_BYTES_MAX: u64 = 4 << 20;
-/// In a small file a step is a sixteenth of what was written, but this at least.
+/// In a small file a step is 1/16 of the written size, but at least this.
 const STEP_BYTES_MIN: u64 = 64 << 10;
-/// A write further beyond the allocated part than so many steps brings its own blocks: redb places a few pages at the end of
-/// a large region, and what lies between is not needed for that.
+/// A write more than this many steps past the allocated part is a stray write and leaves the gap unallocated. redb
+/// places a few pages at the end of a large region without using the pages before them.
 const GAP_STEPS_MAX: u64 = 4;
 
-/// How far the file goes, in three senses.
+/// The length of the file, and the ends of its allocated and written parts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct FileRoom {
     /// As redb set it; sparse beyond `allocated_to`.
@@ -46,13 +46,13 @@ struct SharedFile {
     unsynced: WriteBack,
 }
 
-/// The file as redb sees it, and what base wants to know of it. Clones are one file.
+/// The file as redb sees it, with counters for base. Clones share one file.
 #[derive(Clone, Debug)]
 pub(super) struct Backend(Arc<SharedFile>);
 
 impl Backend {
-    /// Takes an open file. What has blocks is not known exactly: the count of blocks is taken for a run from the start,
-    /// which is what this file's growth makes it, and all of it for written. At worst a little too much is obtained.
+    /// Wraps an open file. Assumes that its blocks are contiguous from offset 0, because the file grows that way, and
+    /// that all of them were written. At worst this allocates slightly too much.
     pub(super) fn new(file: Arc<dyn File>) -> io::Result<Backend> {
         let len = file.len()?;
         let allocated_to = file.allocated_bytes()?.min(len);
@@ -67,7 +67,7 @@ impl Backend {
         })))
     }
 
-    /// From now on everything fails: a process that must die writes no last commit while it drops the database.
+    /// Makes all further calls fail, so that a failing process writes no last commit when it drops the database.
     pub(super) fn halt(&self) {
         self.0.halted.store(true, Relaxed);
     }
@@ -90,7 +90,7 @@ impl Backend {
         self.0.file.allocated_bytes()
     }
 
-    /// The end of what was ever written: no commit can have more pages in use.
+    /// The end of the written part: an upper bound for the bytes that any commit has in use.
     pub(super) fn written_to(&self) -> u64 {
         self.room().written_to
     }
@@ -107,7 +107,7 @@ impl Backend {
     }
 
     fn room(&self) -> MutexGuard<'_, FileRoom> {
-        // A panic while it is held leaves numbers that are still true.
+        // A panic under this lock leaves the numbers valid.
         lock(&self.0.room)
     }
 
@@ -168,7 +168,7 @@ impl redb::StorageBackend for Backend {
     }
 }
 
-/// Where bytes were written since the last sync, from and to, in the order of writing.
+/// The byte ranges (start, end) written since the last sync, in the order of writing.
 #[derive(Debug, Default)]
 pub(super) struct WriteBack(Mutex<Vec<(u64, u64)>>);
 
@@ -178,7 +178,8 @@ impl WriteBack {
         lock(&self.0).push((offset, offset.saturating_add(len)));
     }
 
-    /// Writes it back in steps if the thread works in the background. A sync has to follow. An error is as final as that of a sync.
+    /// Writes the ranges back in steps if this is a background thread. A sync must follow. An error is fatal, like a
+    /// failed sync.
     pub(super) fn write_back(&self, file: &dyn File) -> io::Result<()> {
         let mut written = std::mem::take(&mut *lock(&self.0));
         if Pacer::write_back_step().is_none() {
@@ -195,7 +196,7 @@ impl WriteBack {
     }
 }
 
-/// Where the next step begins and ends: between its stretches nothing waits.
+/// The byte range of the next step. The gaps between its stretches contain no dirty pages.
 fn next(written: &mut Peekable<impl Iterator<Item = (u64, u64)>>, most: WriteBackStep) -> Option<(u64, u64)> {
     let (begin, mut end) = written.next()?;
     let (mut stretches, mut bytes) = (1, end - begin);
@@ -234,7 +235,7 @@ mod tests {
         assert_eq!(pages([], SMALL), []);
         assert_eq!(pages([10, 20, 30, 50, 70, 90], SMALL), [(10, 51), (70, 91)]);
         assert_eq!(pages([10, 20, 30, 50, 70, 90], LARGE), [(10, 91)]);
-        // Written twice, or side by side, is one stretch.
+        // Repeated and adjacent pages count as one stretch.
         assert_eq!(pages([10, 10, 11, 20, 21, 30, 40, 50], SMALL), [(10, 41), (50, 51)]);
     }
 
@@ -242,7 +243,7 @@ mod tests {
     fn a_step_takes_so_many_bytes_at_most() {
         assert_eq!(pages(0..40, SMALL), [(0, 16), (16, 32), (32, 40)]);
         assert_eq!(pages(0..300, LARGE), [(0, 256), (256, 300)]);
-        // What is written at once is not divided.
+        // A single write is never split.
         let large = [(0, 10 * SMALL.bytes), (10 * SMALL.bytes, 11 * SMALL.bytes)];
         assert_eq!(steps(&large, SMALL), large);
     }

@@ -1,8 +1,8 @@
 //! A new base, written row by row in key order: for a rewrite of base, and for a restore.
 //!
-//! Rows come table by table, each table in ascending order of keys, which packs pages as full as the rows allow. They are
-//! written in several commits of bounded size. Until `finish` the file has no `meta`, so nothing takes it for a base: `open`
-//! refuses it, and whoever finds it may remove it.
+//! Rows arrive table by table in ascending key order, which packs pages as full as possible. They are written in
+//! several commits of bounded size. The file has no `meta` until `finish`, so `open` refuses an unfinished file, and it
+//! is safe to remove one.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -23,12 +23,12 @@ use crate::fs::FileSystem;
 use crate::recent::PartData;
 use crate::recent::rows::Applied;
 
-/// Keys and rows of one commit, in bytes: enough to share it, few enough that a log's sync never waits long behind it.
+/// Bytes of keys and rows per commit: enough to amortise the commit, few enough not to delay a log sync for long.
 const COMMIT_BYTES_MAX: usize = 4 << 20;
 /// Less than this is not worth a commit.
 const COMMIT_BYTES_MIN: usize = 1 << 10;
 
-/// The bytes of rows that go into one commit: what it dirties should fit into the cache with room to spare.
+/// Bytes of rows per commit. The commit's dirty pages should fit easily into the cache.
 pub(super) fn commit_bytes(cache_bytes: usize) -> usize {
     small!((cache_bytes / 16).clamp(COMMIT_BYTES_MIN, COMMIT_BYTES_MAX), 1)
 }
@@ -40,7 +40,7 @@ pub(crate) struct Builder {
     fs: Arc<dyn FileSystem>,
     file: PathBuf,
     cache_bytes: usize,
-    /// What `meta` will say, as far as what was written goes.
+    /// The `meta` of the rows written so far.
     meta: Meta,
     table: TableId,
     waiting: Vec<Row>,
@@ -67,8 +67,8 @@ impl Builder {
         })
     }
 
-    /// Takes a row as `layout.rs` describes it, checksum included. Errors: `Corrupt` if it does not match its checksum, cannot be
-    /// read, or does not come after the rows that its table has; `NoSpace`; `Io`.
+    /// Appends a row in the format of `layout.rs`, checksum included. Errors: `Corrupt` if the row fails its checksum,
+    /// cannot be decoded or is out of order; `NoSpace`; `Io`.
     pub(crate) fn append(&mut self, table: TableId, key: &[u8], row: &[u8]) -> Result<(), Error> {
         if table != self.table {
             self.commit_rows()?;
@@ -84,12 +84,12 @@ impl Builder {
         if self.waiting_bytes >= commit_bytes(self.cache_bytes) { self.commit_rows() } else { Ok(()) }
     }
 
-    /// Writes changes on top of the rows so far, which must be complete up to there, dropping nothing; `history` has their rows of that
-    /// table as another base has them. Errors: `NoSpace`; `Io`, `Corrupt`.
+    /// Adds the changes of `part` and drops no version. All earlier versions must have been written. `history` holds
+    /// the changes' history rows, copied from another base. Errors: `NoSpace`; `Io`, `Corrupt`.
     ///
     /// # Panics
     ///
-    /// If the part does not continue what was written.
+    /// If the part does not follow the rows already written.
     pub(crate) fn flush(&mut self, part: &PartData, history: &[Row]) -> Result<(), Error> {
         self.commit_rows()?;
         self.reserve(worst_flush_bytes(part, Garbage::Keep, self.backend.written_to()))?;
@@ -99,8 +99,8 @@ impl Builder {
         Ok(())
     }
 
-    /// Says how far the log was applied, and where the sweep goes on, and makes it a base, durable with its name. Counts, sums and
-    /// totals are those of the rows. Errors: `NoSpace`; `Io`, `Corrupt`.
+    /// Writes `meta` with the log position and the sweep cursor, and makes the file and its name durable. Counts, sums
+    /// and totals come from the rows written. Errors: `NoSpace`; `Io`, `Corrupt`.
     pub(crate) fn finish(mut self, applied: Applied, cursor: RevisionPair) -> Result<Base, Error> {
         self.commit_rows()?;
         let meta = Meta { applied, cursor, ..self.meta };
@@ -116,12 +116,12 @@ impl Builder {
         open::base(&fs, &file, database, backend, cache_bytes)
     }
 
-    /// Makes everything fail from now on, so that dropping it writes nothing.
+    /// Makes all further I/O fail, so that dropping the builder writes nothing.
     pub(crate) fn halt(&self) {
         self.backend.halt();
     }
 
-    /// The bytes of disk that it takes; 0 if the file system does not say.
+    /// The file's size on disk; 0 if unknown.
     pub(super) fn size_bytes(&self) -> u64 {
         self.backend.allocated_bytes().unwrap_or(0)
     }
@@ -134,7 +134,7 @@ impl Builder {
         if self.waiting.is_empty() {
             return Ok(());
         }
-        // A row a little larger than half a page has one to itself.
+        // A row slightly larger than half a page occupies a whole page.
         self.reserve(2 * self.waiting_bytes as u64 + COMMIT_BYTES)?;
         let (id, mut sums, rows) = (self.table, self.meta.sums, std::mem::take(&mut self.waiting));
         self.meta.sums = rows::durably(&self.database, |txn| {
@@ -148,7 +148,7 @@ impl Builder {
         Ok(())
     }
 
-    /// Live is the newest version of each key, if it is a put.
+    /// Adds an index row to the totals. A version is live if it is the newest of its key and a put.
     fn count(&mut self, key: &[u8], row: &[u8]) -> Result<(), Error> {
         let (prefix, _) = layout::split_index_key(key)?;
         let mut newest = self.last_prefix != prefix;

@@ -1,7 +1,8 @@
-//! Runs what reads a damaged file: a panic within becomes an error.
+//! Turns a panic while reading a damaged file into an error.
 //!
-//! redb panics over pages that it does not expect. Where a panic unwinds, the thread ends and is asked why. Where it would end the process, as in
-//! a release, the thread stops within the hook, for good, with what it holds: good enough for tools that look at a file once and end.
+//! redb panics on unexpected pages. The work runs on its own thread, and a panic hook reports the message. If panics
+//! unwind, that thread ends. If they abort, as in a release build, the hook parks the thread forever and leaks its
+//! resources. That is acceptable for tools that read one file and exit.
 
 use std::cell::RefCell;
 use std::panic::{PanicHookInfo, set_hook, take_hook};
@@ -18,7 +19,7 @@ thread_local! {
 
 type Report = Box<dyn Fn(String)>;
 
-/// Does work on a thread of its own. Errors: `Corrupt` for a panic; `Io` if there is no thread.
+/// Runs `work` on its own thread. Errors: `Corrupt` for a panic; `Io` if the thread cannot start.
 pub(crate) fn catch_redb_panic<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, Error> {
     static INSTALL: Once = Once::new();
     INSTALL.call_once(|| {
@@ -37,7 +38,7 @@ pub(crate) fn catch_redb_panic<T: Send + 'static>(work: impl FnOnce() -> T + Sen
     verdict.map_err(|panic| Error::corrupt("base", format!("redb met what it does not expect: {panic}")))
 }
 
-/// The hook of all threads.
+/// The process-wide panic hook. Passes panics of other threads to `others`.
 fn stop_if_contained(panic: &PanicHookInfo<'_>, others: &(dyn Fn(&PanicHookInfo<'_>) + Send + Sync)) {
     let Some(report) = REPORT.try_with(RefCell::take).ok().flatten() else { return others(panic) };
     report(panic.to_string().replace('\n', " "));

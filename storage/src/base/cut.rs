@@ -1,7 +1,8 @@
-//! Rows of `history` that fill redb's pages: a value that does not fit into what is left of one goes on in the next.
+//! Cuts values into rows of `history` that fill redb's pages: a value that overflows a page continues in the next.
 //!
-//! redb gives each row that does not fit into a page of 4 KiB one of its own, of a power of two of that, and begins a new page where a
-//! row does not fit into the one that it fills. So a value of 10 KiB took 16, one of 4 KiB took 8, and of values of 1 KiB three lay in a page.
+//! redb gives a row above 4 KiB its own page, rounded up to a power of two. It also starts a new page when a row does
+//! not fit into the current one. Uncut, a 10 KiB value would occupy 16 KiB, a 4 KiB value 8 KiB, and a page would hold
+//! only three 1 KiB values.
 
 use std::ops::Bound;
 use std::ptr;
@@ -16,13 +17,13 @@ pub(super) use crate::recent::cost::{CUT_MIN_BYTES, PAGE_BYTES};
 
 // A value in `index` has no pieces.
 const _: () = assert!(CUT_MIN_BYTES > layout::INLINE_MAX_BYTES, "values that lie in `index` would be cut");
-/// Less of a value than this is not worth a piece at the end of a page.
+/// The smallest piece worth placing at the end of a page.
 const PIECE_MIN_BYTES: usize = 256;
 
 /// The largest page for pieces is 4 KiB times two to the power of this.
 const LARGEST_PAGE_ORDER: u32 = 4;
 
-/// What redb keeps at the beginning of a page, and per row: where its key and its value end.
+/// redb's overhead: a header per page, and the end offsets of key and value per row.
 const HEADER_BYTES: usize = 4;
 const ROW_BYTES: usize = 8;
 
@@ -44,7 +45,8 @@ impl Page {
         Page { used }
     }
 
-    /// The last page of a table. The rows of a page lie one behind the other in memory, as on the disk, and no other page follows there.
+    /// Measures the last page of a table. The rows of one page are adjacent in memory and those of different pages are
+    /// not, so a break in the addresses marks the start of the page.
     pub(super) fn last_of(table: &Table<'_, &'static [u8], &'static [u8]>) -> Result<Page, Error> {
         let mut end = table.upper_bound(Bound::<&[u8]>::Unbounded).in_table("history")?;
         let (mut page, mut behind) = (Page::EMPTY, None);
@@ -59,13 +61,13 @@ impl Page {
         Ok(page)
     }
 
-    /// True if redb leaves the page before this one as it is when it is told that no row follows: it divides the rows of both anew
-    /// if this one is filled by less than a third.
+    /// True if ending the append here leaves the previous page unchanged. redb rebalances the last two pages if the
+    /// last is less than a third full.
     pub(super) fn is_settled(self) -> bool {
         self.used >= PAGE_BYTES / 3
     }
 
-    /// The bytes that a row with a key of this length can have.
+    /// The bytes left for a row with a key of this length.
     pub(super) fn room(self, key_len: usize) -> usize {
         let page = small!(PAGE_BYTES, 256);
         page.saturating_sub(self.used + ROW_BYTES + key_len)
@@ -86,7 +88,7 @@ impl Page {
     }
 }
 
-/// Adds the rows of a change, which follow those that `page` has. Answers how many bytes they have.
+/// Adds the rows of a change to `rows`, continuing in `page`. Returns their size in bytes.
 pub(super) fn push_rows(change: &Change, page: &mut Page, rows: &mut Vec<Row>) -> usize {
     let place = layout::history_key(change.at);
     let first = first_piece(change, page, place.len());
@@ -107,15 +109,15 @@ pub(super) fn push_rows(change: &Change, page: &mut Page, rows: &mut Vec<Row>) -
     bytes
 }
 
-/// How much of the rest of a value goes into its next row: what fills the largest page that it fills, or all of it. A page is read in one
-/// go, so large ones are read with less work.
+/// The length of the next piece: enough for the largest page that `rest` can fill, or all of `rest` if it fills none.
+/// Each page costs one read, so large pages are cheaper.
 fn piece_len(rest: usize, key_len: usize) -> usize {
     let page = small!(PAGE_BYTES, 256);
     let room = |order: u32| (page << order) - HEADER_BYTES - ROW_BYTES - key_len - layout::CHECKSUM_BYTES;
     (0..=LARGEST_PAGE_ORDER).rev().map(room).find(|room| *room <= rest).unwrap_or(rest)
 }
 
-/// How much of the change's value goes into its first row; none if all of it does, or it has none in `history`.
+/// The length of the value's first piece; `None` if the value is not cut or not stored in `history`.
 fn first_piece(change: &Change, page: &Page, key_len: usize) -> Option<usize> {
     let ChangeKind::Put { value, .. } = &change.kind else { return None };
     if value.len() < small!(CUT_MIN_BYTES, layout::INLINE_MAX_BYTES + 1) {
@@ -133,6 +135,6 @@ fn first_piece(change: &Change, page: &Page, key_len: usize) -> Option<usize> {
             return Some(piece);
         }
     }
-    // A key that leaves no room in a page of its own.
+    // The key is too long to leave room even in an empty page.
     Some(least)
 }

@@ -1,8 +1,8 @@
-//! Reads what is readable of a base whose file is damaged.
+//! Reads the readable rows of a damaged base.
 //!
-//! A walk over a table goes on until something in its way cannot be read, looks for a place behind from which it goes on, and
-//! goes back from there to the near end of what cannot be read. So a damaged page costs its own rows, not those behind. Every piece is
-//! read in a thread of its own, from the file opened anew: redb may panic over what it meets.
+//! A walk reads a table until it hits damage. It then finds a readable key after the damage, reads backwards from there
+//! to the damage, and continues forwards. So a damaged page loses only its own rows. Each batch reopens the file on its
+//! own thread, because redb may panic.
 
 use std::ops::Bound;
 use std::path::PathBuf;
@@ -17,28 +17,28 @@ use crate::base::contain::catch_redb_panic;
 use crate::fs::FileSystem;
 use crate::locks::lock;
 
-/// What one piece reads.
+/// Bytes read per batch.
 const PIECE_BYTES: usize = 4 << 20;
-/// Rows that are kept to be given in order, when a walk goes back.
+/// The most rows that a backward read buffers to deliver them in ascending order.
 const BACK_ROWS: usize = 500_000;
-/// Damaged places in one table after which the rest of it is given up.
+/// A walk gives up on a table after this many damaged places.
 const GAPS_MAX: usize = 1000;
 
 /// A key and a row.
 type DamagedRow = (Vec<u8>, Vec<u8>);
 
-/// What a walk meets, in ascending order of keys.
+/// One item of a walk. Items come in ascending key order.
 #[derive(Debug)]
 pub(super) enum Met {
     /// A row that matches its checksum.
     Row(Vec<u8>, Vec<u8>),
-    /// A row that does not; its key may be what is damaged.
+    /// A row that fails its checksum; the damage may be in its key.
     Altered(Vec<u8>, Vec<u8>, Error),
     /// Rows between these two keys, if there are any, cannot be read; no key means the end of the table.
     Gap(Option<Vec<u8>>, Option<Vec<u8>>, Error),
 }
 
-/// A file of base that nobody has open.
+/// A database file that no process has open.
 #[derive(Clone, Debug)]
 pub(crate) struct Damaged {
     fs: Arc<dyn FileSystem>,
@@ -46,7 +46,7 @@ pub(crate) struct Damaged {
     cache_bytes: usize,
 }
 
-/// How a piece ended.
+/// How a batch ended.
 enum ReadEnd {
     More,
     Over,
@@ -58,7 +58,7 @@ impl Damaged {
         Damaged { fs: Arc::clone(fs), file, cache_bytes }
     }
 
-    /// What base says about itself; a table's count and sum are those of the rows it should have. Errors: `Corrupt`, `Io`.
+    /// Reads `meta`, which holds the expected count and sum of each table. Errors: `Corrupt`, `Io`.
     pub(super) fn meta(&self) -> Result<Meta, Error> {
         let Damaged { fs, file, cache_bytes } = self.clone();
         catch_redb_panic(move || Ok(open::read_only(&fs, &file, cache_bytes)?.meta))?
@@ -77,7 +77,7 @@ impl Damaged {
         catch_redb_panic(move || work(&open::read_tables(&fs, &file, cache_bytes)?))?
     }
 
-    /// Everything of a table. Errors: those of `visit`.
+    /// Visits every row and gap of a table. Errors: those of `visit`.
     pub(super) fn walk(&self, table: TableId, mut visit: impl FnMut(Met) -> Result<(), Error>) -> Result<(), Error> {
         let judged = |key: Vec<u8>, row: Vec<u8>| match layout::unseal(table.name(), &key, &row).map(drop) {
             Ok(()) => Met::Row(key, row),
@@ -113,7 +113,7 @@ impl Damaged {
         Ok(())
     }
 
-    /// Rows from a key on, a piece of them, as far as they come in order.
+    /// Reads one batch of rows starting at `from`. Stops at a row that is out of order.
     fn forward(&self, table: TableId, from: Bound<Vec<u8>>, last: Option<Vec<u8>>) -> (Vec<DamagedRow>, ReadEnd) {
         let rows = Arc::new(Mutex::new(Vec::new()));
         let found = Arc::clone(&rows);
@@ -143,11 +143,11 @@ impl Damaged {
         }
     }
 
-    /// Rows between two keys, from the upper one down to where it goes no further; in ascending order.
+    /// Reads backwards from `below` until `above` or damage. Returns the rows in ascending order.
     fn back(&self, table: TableId, above: Option<Vec<u8>>, below: Option<Vec<u8>>) -> Vec<DamagedRow> {
         let rows = Arc::new(Mutex::new(Vec::new()));
         let found = Arc::clone(&rows);
-        // How it ends is not asked: what is not reached is missing.
+        // The error is ignored: rows that were not reached count as missing.
         let _ = self.read(move |snapshot| {
             let above = above.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
             let upto = below.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
@@ -169,12 +169,12 @@ impl Damaged {
         rows
     }
 
-    /// A key behind this one from which rows can be read: the first found by jumps that become longer.
+    /// Finds a readable key after `last` by probing at growing distances.
     fn readable_behind(&self, table: TableId, last: Option<&[u8]>) -> Option<Vec<u8>> {
         let last = last.unwrap_or_default();
         let within = (0..last.len()).rev().flat_map(|at| {
             let (head, byte) = (last.get(..at).unwrap_or_default(), last.get(at).copied().unwrap_or(u8::MAX));
-            // A few steps in each byte, the last of which is the far end of it.
+            // Try doubling steps in each byte of the key, last byte first.
             [1, 2, 4, 8, 16, 32, 64, 128]
                 .iter()
                 .filter_map(move |step: &u8| Some([head, &[byte.checked_add(*step)?]].concat()))

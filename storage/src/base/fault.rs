@@ -6,7 +6,7 @@ use crate::api::error::Error;
 
 /// Says where a redb call failed.
 pub(super) trait InTable<T> {
-    /// `place` is a table's name, or what was being done.
+    /// `place` names a table or an operation.
     fn in_table(self, place: &str) -> Result<T, Error>;
 }
 

@@ -1,10 +1,16 @@
-//! Writes a part into the tables: index rows in key order, history in revision order, and drops what nobody can read.
+//! Writes a part to the tables, `index` in key order and `history` in revision order, and drops compacted versions.
 //!
-//! Measured on two cores with values of 256 bytes, random puts, nothing dropped: 50,000 over 200,000 keys 2.1 KiB and 10 µs a
-//! put (1.2 KiB if the cache holds all dirty pages); 50,000 over a million keys 5.0 KiB and 24 µs with a cache of 64 MiB, 4.0
-//! and 13 with 256; 200,000 over a million keys 2.3 KiB and 10 µs with 256. Each version dropped
-//! cost 3 KiB more where the cache held all dirty pages, 6 to 9 where not: old versions lie scattered in `history`.
-//! Bytes repeat from run to run; times are rough, compilers ran beside some of them.
+//! Measured on two cores with random puts of 256 bytes, nothing dropped:
+//!
+//! | puts | keys | cache | written per put | time per put |
+//! |---|---|---|---|---|
+//! | 50,000 | 200,000 | | 2.1 KiB; 1.2 if the cache holds all dirty pages | 10 µs |
+//! | 50,000 | 1,000,000 | 64 MiB | 5.0 KiB | 24 µs |
+//! | 50,000 | 1,000,000 | 256 MiB | 4.0 KiB | 13 µs |
+//! | 200,000 | 1,000,000 | 256 MiB | 2.3 KiB | 10 µs |
+//!
+//! Old versions are scattered in `history`, so each dropped version adds 3 KiB if the cache holds all dirty pages, and
+//! 6 to 9 KiB otherwise. The byte counts are repeatable; the times are rough, as the machine was partly busy.
 
 use std::sync::Arc;
 
@@ -26,14 +32,14 @@ use crate::base::usage::scattered_bytes;
 use crate::base::{FlushReport, Totals, ValuePlace, Version, cut, key_rows, layout, small};
 use crate::recent::PartData;
 
-/// Old versions that a flush removes from base per change of the part, so that its pages stay within what was reserved.
-/// Each put leaves one old version behind, so flushes alone keep up; after a pause the sweep does the rest.
+/// Old versions that a flush may remove per change of the part. The limit keeps the flush within its reserved space.
+/// Each put supersedes one version, so flushes alone keep up; the sweep clears any backlog.
 const DROPS_PER_CHANGE: usize = 1;
 const DROPS_MIN: usize = 1024;
 
-/// The most rows that a flush of this part touches outside the end of `history`, each perhaps on a page of its own. Versions
-/// of one key are neighbours in `index`, so there it is keys that count; what is dropped lies anywhere in `history`, with others
-/// on its first page and on its last.
+/// The most rows that flushing this part touches, apart from appends to `history`. Each may be on a different page. In
+/// `index` each key counts once, because its versions are adjacent. A dropped version counts twice: it can be anywhere
+/// in `history` and shares its first and last page with other rows.
 pub(super) fn scattered_rows_max(part: &PartData, garbage: Garbage) -> usize {
     let drops = if garbage == Garbage::Drop { drops_max(part) } else { 0 };
     part.keys.len() + 2 * drops + part.leases.len() + part.lease_keys.len() + MARK_PAGES_MAX
@@ -46,14 +52,14 @@ fn drops_max(part: &PartData) -> usize {
     small!(DROPS_PER_CHANGE * part.changes.len() + DROPS_MIN, 1)
 }
 
-/// Whether versions that nobody can read are dropped on the way.
+/// Whether a flush drops compacted versions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Garbage {
     Drop,
     Keep,
 }
 
-/// Writes all of a part but the commit. Returns what `meta` says from then on.
+/// Writes a part without committing. Returns the new `meta`.
 pub(super) fn write(
     txn: &BaseTxn<'_>,
     before: &Meta,
@@ -72,7 +78,7 @@ pub(super) fn write(
     Ok((meta, report))
 }
 
-/// Writes the versions of a part alone, all of them; `history` has the rows that another base has of them in that table.
+/// Writes all versions of a part, but no small tables. `history` holds their history rows, copied from another base.
 pub(super) fn write_changes(txn: &BaseTxn<'_>, before: &Meta, part: &PartData, history: &[Row]) -> Result<Meta, Error> {
     assert_continues(before, part);
     let mut meta = Meta { applied: part.applied, ..*before };
@@ -83,7 +89,7 @@ pub(super) fn write_changes(txn: &BaseTxn<'_>, before: &Meta, part: &PartData, h
     Ok(meta)
 }
 
-/// A part continues what is in base, and names each change twice: by key and in order.
+/// Asserts that the part follows base and lists each change both by key and in revision order.
 fn assert_continues(before: &Meta, part: &PartData) {
     let (old, new) = (&before.applied, &part.applied);
     assert!(new.position >= old.position, "a part ends at {}, base is at {}", new.position, old.position);
@@ -95,11 +101,11 @@ fn assert_continues(before: &Meta, part: &PartData) {
     assert_eq!(by_key, part.changes.len(), "changes by key and in order");
 }
 
-/// What was written to `index` means for `history`.
+/// The effects that writing `index` has on `history`.
 struct FlushedRows {
-    /// Places of versions that leave it.
+    /// Versions to remove from `history`.
     removed: Vec<RevisionPair>,
-    /// Versions of the part that never get there.
+    /// Versions of the part that are not written.
     skipped: Vec<RevisionPair>,
     report: FlushReport,
 }
@@ -126,10 +132,10 @@ fn write_index(txn: &BaseTxn<'_>, meta: &mut Meta, part: &PartData, garbage: Gar
     Ok(FlushedRows { removed, skipped, report })
 }
 
-/// Rows that are appended at once, in bytes: few enough to have them twice, and below what redb itself writes at once.
+/// Bytes of rows per append: cheap to hold twice in memory, and less than redb's own write batch.
 const APPEND_BYTES: usize = 512 << 10;
 
-/// Removals from low to high, then appends: neighbours share pages.
+/// Removes in ascending order, because neighbours share pages, then appends.
 fn write_history(
     mut history: Rows<'_>,
     sums: &mut Sums,
@@ -159,15 +165,15 @@ fn write_history(
     Ok(())
 }
 
-/// What goes from key to key.
+/// The state that a flush carries from key to key.
 struct FlushWork<'t> {
     index: Rows<'t>,
     totals: Totals,
     compacted: Revision,
     drops_left: usize,
-    /// Places in `history` of versions that left base.
+    /// Versions to remove from `history`.
     removed: Vec<RevisionPair>,
-    /// Versions of the part that never get there.
+    /// Versions of the part that are not written.
     skipped: Vec<RevisionPair>,
     report: FlushReport,
 }
@@ -191,7 +197,7 @@ impl FlushWork<'_> {
         Ok(())
     }
 
-    /// Live is the newest put of each key; the newest version of a part's key is in the part.
+    /// Updates the totals. Only a key's newest version can be live, and that version is in the part.
     fn count(&mut self, key: &Bytes, old: Option<VersionSummary>, new: Option<VersionSummary>, plan: &DropPlan) {
         let bytes = |version: &VersionSummary| key.len() as u64 + version.value_bytes;
         let Totals { live_bytes: live, dead_bytes: dead } = &mut self.totals;
@@ -238,7 +244,7 @@ impl VersionSummary {
     }
 }
 
-/// What base holds of a key, as far as a flush needs to know.
+/// The stored versions of a key that matter to a flush.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct KeyVersions {
     /// The newest version.
@@ -247,15 +253,15 @@ pub(super) struct KeyVersions {
     pub(super) floor: Option<VersionSummary>,
     /// Those before `floor`, newest first, up to a limit.
     pub(super) older: Vec<VersionSummary>,
-    /// True if `older` names all of them.
+    /// True if the limit did not truncate `older`.
     pub(super) complete: bool,
-    /// The rows that these are in, newest first.
+    /// The rows that hold these versions, newest first.
     pub(super) rows: Vec<KeyRow>,
 }
 
 impl KeyVersions {
-    /// Looks a key up. Versions above `compacted` are stepped over, or sought past if they are many, so the work follows
-    /// what can be dropped. At most `older_max` old versions are named.
+    /// Looks a key up and lists at most `older_max` old versions. Skips versions above `compacted`, with a seek if
+    /// there are many, so the cost depends on the number of droppable versions.
     pub(super) fn find(
         table: &impl ReadableTable<&'static [u8], &'static [u8]>,
         prefix: &[u8],
@@ -294,7 +300,7 @@ impl KeyVersions {
         Ok(found)
     }
 
-    /// The next version, from the newest on.
+    /// Records the next version; versions arrive newest first.
     fn meet(&mut self, version: VersionSummary, compacted: Revision, older_max: usize) {
         self.newest.get_or_insert(version);
         if version.at.main > compacted {
@@ -315,17 +321,17 @@ impl KeyVersions {
 pub(super) struct DropPlan {
     /// Versions of the part to write, oldest first.
     pub(super) write: Vec<VersionSummary>,
-    /// Versions of the part that never get to base.
+    /// Versions of the part that are not written.
     pub(super) skip: Vec<VersionSummary>,
     /// Versions to remove from base.
     pub(super) remove: Vec<VersionSummary>,
 }
 
 impl DropPlan {
-    /// Let n be the newest version at or below `compacted`, in the part or in base. Nobody can read a version before n any
-    /// more, unless it was written at `compacted` too: a watch that starts there must see the whole revision. If n is a
-    /// tombstone below `compacted`, nobody needs it either, once everything before it is gone: without it an older put
-    /// would come back to life.
+    /// Let n be the newest version at or below `compacted`, in the part or in base. Versions before n are dropped,
+    /// except those written exactly at `compacted`: a watch that starts there must see the whole revision. If n is a
+    /// tombstone below `compacted`, it is dropped too, but only together with all older versions. Otherwise an older
+    /// put would reappear.
     pub(super) fn new(part: &[VersionSummary], base: &KeyVersions, compacted: Revision) -> DropPlan {
         let in_part = part.iter().rev().find(|version| version.at.main <= compacted);
         let Some(floor) = in_part.or(base.floor.as_ref()).copied() else {
@@ -346,7 +352,8 @@ impl DropPlan {
     }
 }
 
-/// What a flush of this part needs at most: scattered rows, and the data itself twice, because pages split half full.
+/// The most disk space that flushing this part needs: the scattered rows, plus twice the data, because split pages are
+/// half full.
 pub(crate) fn worst_flush_bytes(part: &PartData, garbage: Garbage, in_use: u64) -> u64 {
     let data: u64 = part.changes.iter().map(|change| change.weight() as u64).sum();
     scattered_bytes(scattered_rows_max(part, garbage), in_use) + 2 * data

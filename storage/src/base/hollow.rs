@@ -1,5 +1,5 @@
-//! Hollow versions: damage took something of them, their places are known. A salvage carries them while it applies the log, so that everything
-//! else comes out as it was, and takes out at the end what is still there.
+//! Hollow versions: their key and revision are known, but damage destroyed other fields. A salvage keeps them while it
+//! replays the log, so that all other changes get their original results. It removes the remaining ones at the end.
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
@@ -11,7 +11,7 @@ use crate::api::request::{CompareTarget, Put, PutLease, PutValue};
 use crate::api::types::RevisionPair;
 use crate::locks::lock;
 
-/// What is not known of a put.
+/// The lost fields of a put.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Unknown {
     pub(crate) value: bool,
@@ -28,7 +28,7 @@ impl std::fmt::Display for Unknown {
     }
 }
 
-/// The hollow versions of a keyspace. What is not known of one reads as something that was never there.
+/// The hollow versions of a keyspace. Their lost fields read as placeholders.
 #[derive(Debug, Default)]
 pub(crate) struct Hollow {
     versions: Mutex<BTreeMap<RevisionPair, HollowVersion>>,
@@ -44,17 +44,17 @@ struct HollowVersion {
 }
 
 impl Hollow {
-    /// Adds a version, with a text that says what is missing.
+    /// Adds a version, with a description of the loss.
     pub(crate) fn insert(&self, key: &Bytes, at: RevisionPair, unknown: Unknown, what: String) {
         lock(&self.versions).insert(at, HollowVersion { key: key.clone(), unknown, what });
     }
 
-    /// What is not known of the version at a place.
+    /// The lost fields of the version at `at`.
     pub(crate) fn unknown(&self, at: RevisionPair) -> Unknown {
         lock(&self.versions).get(&at).map(|version| version.unknown).unwrap_or_default()
     }
 
-    /// A put over the version at `before`: it is hollow as well if it takes over what is not known.
+    /// Records a put over the version at `before`. The new version is hollow if it inherits a lost field.
     pub(crate) fn put_over(&self, before: RevisionPair, put: &Put, key: &Bytes, at: RevisionPair) {
         let old = self.unknown(before);
         let unknown = Unknown {
@@ -73,14 +73,14 @@ impl Hollow {
         let unknown = self.unknown(at);
         match target {
             CompareTarget::Value(_) => unknown.value,
-            // Compared with 0 the numbers of a key say that it exists.
+            // A comparison with 0 only tests whether the key exists.
             CompareTarget::Version(number) | CompareTarget::Create(number) => unknown.numbers && *number > 0,
             CompareTarget::Lease(_) => unknown.lease,
             CompareTarget::Mod(_) | CompareTarget::Unknown => false,
         }
     }
 
-    /// A condition depends on what is not known of a version: the frame cannot be applied.
+    /// Records that a condition depends on a lost field, so its frame cannot be applied.
     pub(crate) fn need(&self, key: &Bytes, at: RevisionPair) -> Error {
         let what = format!("a transaction depends on what is missing of key {key:?}, revision {}", at.main);
         *lock(&self.needed) = Some(what.clone());
@@ -92,7 +92,7 @@ impl Hollow {
         lock(&self.needed).clone()
     }
 
-    /// The versions of each key, with what is missing of them.
+    /// The hollow versions of each key, with a description of each loss.
     pub(crate) fn by_key(&self) -> BTreeMap<Bytes, BTreeMap<RevisionPair, String>> {
         let mut keys: BTreeMap<Bytes, BTreeMap<RevisionPair, String>> = BTreeMap::new();
         for (at, version) in lock(&self.versions).iter() {

@@ -1,4 +1,4 @@
-//! The rows of `index` of one key, changed together: versions go from the rows they are in, new ones go behind the newest.
+//! Updates the index rows of one key: removes old versions and appends new ones.
 
 use super::layout::{self, Placed};
 use super::rows::Rows;
@@ -6,10 +6,10 @@ use super::tables::TableId;
 use crate::api::error::Error;
 use crate::api::types::RevisionPair;
 
-/// A row as it is in the table, or will be.
+/// A decoded index row, stored or about to be stored.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct KeyRow {
-    /// The place that its key names; none if it is not in the table.
+    /// The revision in the row's key; `None` for a new row.
     place: Option<RevisionPair>,
     /// Oldest first.
     pub(super) versions: Vec<Placed>,
@@ -47,9 +47,9 @@ impl KeyRow {
     }
 }
 
-/// Takes the versions at the places `gone`, ascending, from the rows of the key with this prefix, and adds others behind the newest, oldest
-/// first. `rows` are those that are concerned, newest first; where versions are added, the key's newest is among them. Errors: `Corrupt` if a
-/// version is not in its row; `Io`.
+/// Removes the versions `gone` (ascending) from the key with this prefix, and appends `added` (oldest first). `rows`
+/// holds the affected rows, newest first; it must include the key's newest row if versions are added. Errors: `Corrupt`
+/// if a version is not in its row; `Io`.
 pub(super) fn change(
     index: &mut Rows<'_>,
     prefix: &[u8],

@@ -46,7 +46,7 @@ pub(super) use key::{
 
 /// The format this release writes; it reads this one and older ones.
 ///
-/// | format | what older releases do not know |
+/// | format | adds |
 /// |---|---|
 /// | 1 | |
 /// | 2 | alarms that the store raised itself |
@@ -58,18 +58,18 @@ const INLINE: u8 = 1;
 const IN_HISTORY: u8 = 2;
 const CUT: u8 = 3;
 
-/// What the checksum takes of each row.
+/// The size of each row's checksum.
 pub(super) const CHECKSUM_BYTES: usize = 4;
-/// Most rows of unknown length fit into this.
+/// The initial buffer for a row of unknown length; most rows fit.
 const SMALL_ROW_BYTES: usize = 64;
 
-/// What a row of `history` says about the value.
+/// The value field of a history row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum HistoryValue<'a> {
     Tombstone,
     InIndex,
     Here(&'a [u8]),
-    /// Here it begins; the rest of its `len` bytes lies in the rows behind.
+    /// The first piece of a value of `len` bytes; the following rows hold the rest.
     Cut {
         len: u64,
         piece: &'a [u8],
@@ -86,7 +86,7 @@ impl<'a> HistoryValue<'a> {
         }
     }
 
-    /// What of the value lies in this row.
+    /// The part of the value that this row holds.
     pub(super) fn piece(&self) -> &'a [u8] {
         match self {
             HistoryValue::Tombstone | HistoryValue::InIndex => &[],
@@ -115,7 +115,7 @@ pub(super) fn history_row(key: &[u8], change: &Change) -> Vec<u8> {
     })
 }
 
-/// The history row of a put of which only the first piece of the value lies in it; `len` is that of the whole value.
+/// The first history row of a cut value; `len` is the length of the whole value.
 pub(super) fn cut_row(key: &[u8], user_key: &[u8], len: usize, piece: &[u8]) -> Vec<u8> {
     sealed(key, head_len(user_key, Some(len)) + piece.len(), |out| {
         push_head(out, CUT, user_key);
@@ -124,7 +124,7 @@ pub(super) fn cut_row(key: &[u8], user_key: &[u8], len: usize, piece: &[u8]) -> 
     })
 }
 
-/// The length of such a row without the piece; without the length of the value that of one which is not cut.
+/// The length of a history row without its value bytes. `len` is the length of a cut value; `None` if it is uncut.
 pub(super) fn head_len(user_key: &[u8], len: Option<usize>) -> usize {
     let lengths = varint_len(user_key.len() as u64) + len.map_or(0, |len| varint_len(len as u64));
     CHECKSUM_BYTES + 1 + lengths + user_key.len()
@@ -171,12 +171,12 @@ pub(super) fn read_piece<'a>(key: &[u8], row: &'a [u8]) -> Result<&'a [u8], Erro
     Ok(unseal("history", key, row)?.rest())
 }
 
-/// A row value: what `fill` writes, behind the checksum of it and the key.
+/// Builds a row value: the checksum of key and payload, then the payload that `fill` writes.
 pub(super) fn seal(key: &[u8], fill: impl FnOnce(&mut Vec<u8>)) -> Vec<u8> {
     sealed(key, SMALL_ROW_BYTES, fill)
 }
 
-/// The same for a row of a known length, so that its buffer need not grow.
+/// Like `seal`, for a row of known length, so that the buffer need not grow.
 fn sealed(key: &[u8], len: usize, fill: impl FnOnce(&mut Vec<u8>)) -> Vec<u8> {
     let mut row = Vec::with_capacity(len);
     row.resize(CHECKSUM_BYTES, 0);
@@ -187,7 +187,7 @@ fn sealed(key: &[u8], len: usize, fill: impl FnOnce(&mut Vec<u8>)) -> Vec<u8> {
     row
 }
 
-/// A row's payload, once its checksum is known to be right.
+/// Verifies a row's checksum and returns its payload.
 pub(super) fn unseal<'a>(table: &'static str, key: &[u8], row: &'a [u8]) -> Result<Fields<'a>, Error> {
     match row.split_first_chunk::<4>() {
         Some((head, payload)) if u32::from_be_bytes(*head) == checksum(key, payload) => Ok(Fields::new(table, payload)),
@@ -196,27 +196,27 @@ pub(super) fn unseal<'a>(table: &'static str, key: &[u8], row: &'a [u8]) -> Resu
     }
 }
 
-/// A row that another row speaks of is not there.
+/// The error for a missing row that another row refers to.
 pub(super) fn missing(table: &'static str, key: &[u8]) -> Error {
     Error::corrupt(table, format!("row {} is missing", Hex(key)))
 }
 
-/// A row that is there is not found by its key.
+/// The error for a row that a scan finds but a lookup does not.
 pub(super) fn not_found(table: &'static str, key: &[u8]) -> Error {
     Error::corrupt(table, format!("row {} is there, but looking it up does not find it", Hex(key)))
 }
 
-/// A row of `history` that continues no value, or goes on behind the end of one.
+/// The error for a piece that belongs to no value or exceeds its value's length.
 pub(super) fn belongs_nowhere(key: &[u8]) -> Error {
     Error::corrupt("history", format!("row {} continues no value", Hex(key)))
 }
 
-/// A row comes where it does not belong.
+/// The error for a row that is out of order.
 pub(super) fn out_of_order(table: &'static str, key: &[u8]) -> Error {
     Error::corrupt(table, format!("row {} is not in order", Hex(key)))
 }
 
-/// The checksum that a row carries, unchecked: what a table's sum adds up.
+/// The checksum stored in a row, unverified. A table's sum adds these up.
 pub(super) fn carried_checksum(row: &[u8]) -> u64 {
     row.first_chunk::<4>().map_or(0, |head| u64::from(u32::from_be_bytes(*head)))
 }

@@ -1,4 +1,4 @@
-//! The rows of `meta`: what base knows about itself, read at once and written with every commit.
+//! The `meta` table: format, log position, totals, sweep cursor and sums. Every commit writes all of them.
 
 use redb::{ReadableTable, WriteTransaction};
 
@@ -16,13 +16,13 @@ use crate::recent::rows::Applied;
 pub(super) struct Meta {
     pub(super) applied: Applied,
     pub(super) totals: Totals,
-    /// Where the sweep goes on.
+    /// Where the sweep resumes.
     pub(super) cursor: RevisionPair,
     pub(super) sums: Sums,
 }
 
 impl Meta {
-    /// A keyspace in which nothing ever happened.
+    /// The state of a new, empty keyspace.
     pub(super) const NEW: Meta = Meta {
         applied: Applied {
             position: Position(0),
@@ -51,7 +51,7 @@ impl Meta {
         })
     }
 
-    /// Writes all of it, and the format of this release.
+    /// Writes all fields, and the format number of this release.
     pub(super) fn write(&self, txn: &WriteTransaction) -> Result<(), Error> {
         let mut table = txn.open_table(META).in_table("meta")?;
         let mut put = |name: &str, fill: &dyn Fn(&mut Vec<u8>)| {

@@ -1,8 +1,10 @@
 //! Base: the store of record in redb, one durable commit per part.
 //!
-//! What a crash leaves: `flush` writes every table and the log position it reaches in one commit, so base is at the end of
-//! the part before or of this one, never between. redb takes a snapshot's pages out of use only when the snapshot is
-//! dropped, so readers never wait for a flush and a flush never for them.
+//! `flush` writes every table and the log position in one commit, so after a crash base contains a part completely or
+//! not at all. redb frees a snapshot's pages only when the snapshot is dropped, so readers and flushes never wait for
+//! each other.
+//!
+//! The *place* of a version is its `RevisionPair`: the revision, and the number of the change within that revision.
 
 use std::any::Any;
 use std::collections::BTreeMap;
@@ -63,7 +65,7 @@ pub(crate) use tables::TableId;
 use usage::Usage;
 pub(crate) use usage::{COMMIT_BYTES, worst_part_bytes};
 
-/// The small tables, whole, as a start needs them in memory.
+/// The contents of the small tables, loaded into memory at startup.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct SmallTables {
     /// Every lease.
@@ -78,7 +80,7 @@ pub(crate) struct SmallTables {
     pub(crate) applied: Applied,
 }
 
-/// What a version of a key is, without its value if that lies in `history`.
+/// A version of a key, without its value if that is stored in `history`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Version {
     /// A deletion.
@@ -105,23 +107,23 @@ pub(crate) enum ValuePlace {
     History(u64),
 }
 
-/// What a flush did.
+/// The result of a flush.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct FlushReport {
     /// Versions written.
     pub(crate) versions_written: u64,
-    /// Versions dropped because the compacted revision made them unreadable, from base or before they got there.
+    /// Compacted versions that were removed from base or never written.
     pub(crate) versions_dropped: u64,
 }
 
-/// What a step of the sweep did.
+/// The result of a sweep step.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct SweepReport {
     /// Rows of `history` visited.
     pub(crate) rows_visited: u64,
     /// Versions dropped.
     pub(crate) versions_dropped: u64,
-    /// True if nothing below the compacted revision, as far as base reaches, is left to visit.
+    /// True if the sweep has reached the compacted revision or the end of base.
     pub(crate) done: bool,
 }
 
@@ -139,11 +141,11 @@ pub(crate) struct Totals {
 pub(crate) struct Base {
     database: Arc<Database>,
     backend: Backend,
-    /// Held while a commit is prepared and made: it starts from the numbers of the one before.
+    /// Serialises commits, because each starts from the `meta` of the previous one.
     commits: Mutex<()>,
-    /// What the last commit wrote. Never held while a disk is waited for: every put asks for the totals.
+    /// The `meta` of the last commit. Never locked during disk I/O, because every put reads the totals.
     meta: Mutex<Meta>,
-    /// A walk over what the file holds, if one is under way.
+    /// The scrub in progress, if any.
     scrub: Mutex<scrub::ScrubState>,
     usage: Mutex<Usage>,
     fs: Arc<dyn FileSystem>,
@@ -158,7 +160,7 @@ pub(crate) struct Snapshot {
     lease_keys: scan::ScannedRows,
     txn: ReadTransaction,
     meta: Meta,
-    /// Dropping a redb database fails its readers, so each keeps it; last, because fields are dropped in order.
+    /// Keeps the database alive: dropping it would fail its readers. Declared last, so that it is dropped last.
     _database: Arc<dyn Any + Send + Sync>,
 }
 
@@ -184,21 +186,21 @@ impl Base {
         Snapshot::new(&self.database).map(Arc::new)
     }
 
-    /// Makes sure that there is the room that `flush` of this part needs in the worst case. Answers what that flush may do with versions
-    /// that nobody can read: where room is short they stay, because dropping them takes some first. Errors: `NoSpace` with nothing begun; `Io`.
+    /// Checks that the disk has space for the worst case of flushing this part. Returns `garbage`, or `Keep` if space
+    /// is short, because dropping versions needs extra space at first. Errors: `NoSpace`, with nothing written; `Io`.
     pub(crate) fn reserve(&self, part: &PartData, garbage: Garbage) -> Result<Garbage, Error> {
         let (free, in_use) = (self.free_bytes()?, self.rewritten_bytes_max());
         let fits = |choice: &Garbage| flush::worst_flush_bytes(part, *choice, in_use) <= free;
         [garbage, Garbage::Keep].into_iter().find(fits).ok_or(Error::NoSpace)
     }
 
-    /// Writes a part in one durable commit, with the log position that it reaches, and compacts the keys it touches unless told to
-    /// keep everything: then the sweep does it later.
-    /// Errors, all final: `Io`, after which the part may or may not be in base; `Corrupt`.
+    /// Writes a part and its log position in one durable commit. `Garbage::Drop` also compacts the part's keys;
+    /// `Garbage::Keep` leaves them to the sweep.
+    /// Errors, all fatal: `Io`, after which the part may or may not be in base; `Corrupt`.
     ///
     /// # Panics
     ///
-    /// If the part does not continue what is in base.
+    /// If the part does not follow the contents of base.
     pub(crate) fn flush(&self, part: &PartData, garbage: Garbage) -> Result<FlushReport, Error> {
         let report = self.commit(|txn, meta| flush::write(txn, meta, part, garbage))?;
         self.wrote(part);
@@ -206,8 +208,8 @@ impl Base {
         Ok(report)
     }
 
-    /// Makes sure that there is the room that a step of the sweep needs. Answers how many rows it may visit: fewer where room is short.
-    /// Errors: `NoSpace` with nothing begun; `Io`.
+    /// Returns how many rows a sweep step may visit: `rows_max`, or fewer if disk space is short.
+    /// Errors: `NoSpace`, with nothing written; `Io`.
     pub(crate) fn reserve_sweep(&self, rows_max: usize) -> Result<usize, Error> {
         let (free, in_use) = (self.free_bytes()?, self.rewritten_bytes_max());
         let mut rows = rows_max.max(1);
@@ -220,15 +222,15 @@ impl Base {
         Ok(rows)
     }
 
-    /// One step of the sweep in one durable commit: visits about `rows_max` versions written up to `compacted`, from where
-    /// the last step ended, and drops what is unreadable. Errors, all final: `Io`, `Corrupt`.
+    /// Runs one sweep step in one durable commit. Visits the next `rows_max` or so versions up to `compacted` and drops
+    /// the unreadable ones. Errors, all fatal: `Io`, `Corrupt`.
     pub(crate) fn sweep(&self, compacted: Revision, rows_max: usize) -> Result<SweepReport, Error> {
         let report = self.commit(|txn, meta| sweep::step(txn, meta, compacted, rows_max.max(1)))?;
         self.follow_usage();
         Ok(report)
     }
 
-    /// One durable commit of what `work` writes, given what the last one wrote; it answers what this one writes.
+    /// Runs `work` in one durable commit. `work` receives the previous `meta` and returns the new one.
     fn commit<T>(&self, work: impl FnOnce(&BaseTxn<'_>, &Meta) -> Result<(Meta, T), Error>) -> Result<T, Error> {
         let _commits = lock(&self.commits);
         let before = *self.meta();
@@ -247,7 +249,7 @@ impl Base {
         lock(&self.usage)
     }
 
-    /// Where the sweep goes on: everything written before was visited.
+    /// The revision at which the sweep resumes. All earlier revisions were visited.
     pub(crate) fn swept(&self) -> Revision {
         self.meta().cursor.main
     }
@@ -257,7 +259,7 @@ impl Base {
         self.meta().totals
     }
 
-    /// The bytes of disk that the file takes; 0 if the file system does not say.
+    /// The file's size on disk; 0 if unknown.
     pub(crate) fn size_bytes(&self) -> u64 {
         self.backend.allocated_bytes().unwrap_or(0)
     }
@@ -278,12 +280,12 @@ impl Base {
         self.backend.halt();
     }
 
-    /// Makes every further change fail; what is in base stays readable.
+    /// Makes all further writes fail; reads still work.
     pub(crate) fn refuse_changes(&self) {
         self.backend.refuse_changes();
     }
 
-    /// Keeps the database for good: once something has panicked within redb, dropping it would panic again.
+    /// Leaks the database: after a panic inside redb, dropping it would panic again.
     pub(crate) fn keep_for_good(&self) {
         self.refuse_changes();
         std::mem::forget(Arc::clone(&self.database));
@@ -291,7 +293,7 @@ impl Base {
 }
 
 impl Snapshot {
-    /// Base as a file holds it that nobody has open; writes nothing. Errors: `Corrupt`; `Io`, also for a newer format.
+    /// Reads a file that no process has open; writes nothing. Errors: `Corrupt`; `Io`, also for a newer format.
     pub(crate) fn of_file(fs: &Arc<dyn FileSystem>, file: &Path, cache_bytes: usize) -> Result<Snapshot, Error> {
         open::read_only(fs, file, cache_bytes)
     }
@@ -302,7 +304,7 @@ impl Snapshot {
         Snapshot::with(database, txn, meta)
     }
 
-    /// The tables of a base that may say nothing, or nothing true, about itself.
+    /// Opens the tables without reading `meta`, which may be missing or wrong.
     fn of_tables<D: ReadableDatabase + Send + Sync + 'static>(database: &Arc<D>) -> Result<Snapshot, Error> {
         let txn = database.begin_read().in_table("begin")?;
         Snapshot::with(database, txn, Meta::NEW)

@@ -1,4 +1,4 @@
-//! Creates and opens base, and looks for room.
+//! Creates and opens base, and checks free space.
 
 use std::io;
 use std::io::ErrorKind;
@@ -37,8 +37,8 @@ pub(super) fn sync_directory(fs: &Arc<dyn FileSystem>, path: &Path) -> Result<()
     fs.sync_dir(directory).map_err(|error| Error::io(format!("syncing {}", directory.display()), &error))
 }
 
-/// redb initialises an empty file when it is asked to open it. Lost data must not look like a fresh start, so what is
-/// not redb's is refused before redb sees it.
+/// Opens an existing base. Refuses an empty or foreign file before redb sees it: redb would initialise an empty file,
+/// and lost data must not look like a fresh start.
 pub(super) fn open(fs: &Arc<dyn FileSystem>, path: &Path, cache_bytes: usize) -> Result<Base, Error> {
     let file = file_of_redb(fs, path, OpenMode::ReadWrite)?;
     check_before_writing(Arc::clone(&file), path)?;
@@ -46,7 +46,7 @@ pub(super) fn open(fs: &Arc<dyn FileSystem>, path: &Path, cache_bytes: usize) ->
     base(fs, path, database, backend, cache_bytes)
 }
 
-/// Base as the file holds it, without writing anything. A file that redb would have to repair first is repaired in memory.
+/// Opens base without writing to the file. If redb must repair the file, the repair stays in memory.
 pub(super) fn read_only(fs: &Arc<dyn FileSystem>, path: &Path, cache_bytes: usize) -> Result<Snapshot, Error> {
     match beside(fs, path, cache_bytes) {
         Ok((snapshot, _)) => Ok(snapshot),
@@ -54,7 +54,7 @@ pub(super) fn read_only(fs: &Arc<dyn FileSystem>, path: &Path, cache_bytes: usiz
     }
 }
 
-/// Compares every page of the file with the checksum that redb keeps of it, also where nothing reads. Errors: `Corrupt`; `Io`.
+/// Verifies redb's checksum of every page, including pages that no read touches. Errors: `Corrupt`; `Io`.
 pub(crate) fn check_pages(fs: &Arc<dyn FileSystem>, path: &Path, cache_bytes: usize) -> Result<(), Error> {
     let (expected, file) = (read_only(fs, path, cache_bytes)?.meta, file_of_redb(fs, path, OpenMode::Read)?);
     let doing = format!("checking the pages of {}", path.display());
@@ -72,7 +72,7 @@ pub(crate) fn check_pages(fs: &Arc<dyn FileSystem>, path: &Path, cache_bytes: us
     Err(Error::corrupt(path.display().to_string(), format!("of the commits {expected:?} and {found:?} one is damaged")))
 }
 
-/// The same of a base that may say nothing true about itself.
+/// Like `read_only`, but ignores `meta`, which may be damaged.
 pub(super) fn read_tables(fs: &Arc<dyn FileSystem>, path: &Path, cache_bytes: usize) -> Result<Snapshot, Error> {
     let file = file_of_redb(fs, path, OpenMode::Read)?;
     match database_beside(file, path, cache_bytes).and_then(|(database, _)| Snapshot::of_tables(&database)) {
@@ -92,8 +92,9 @@ fn repaired(fs: &Arc<dyn FileSystem>, path: &Path, cache_bytes: usize) -> Result
     Ok(database)
 }
 
-/// redb marks the file when it opens it for writing, and a newer format must not be touched, so the file is looked at
-/// first. Quick repair makes that work after a crash too; where it does not, opening for writing says why.
+/// Checks the format read-only, because redb marks a file when opening it for writing and a newer format must stay
+/// untouched. Quick repair makes this work after a crash too. If the read-only open fails, the open for writing reports
+/// the reason.
 fn check_before_writing(file: Arc<dyn File>, path: &Path) -> Result<(), Error> {
     let backend = Backend::new(file).map_err(|error| Error::io(format!("reading {}", path.display()), &error))?;
     let Ok(database) = Database::builder().set_cache_size(1 << 20).open_read_only_with_backend(backend) else {
@@ -121,7 +122,7 @@ pub(super) fn base(
     let database = Arc::new(database);
     let opened = Snapshot::new(&database);
     if opened.is_err() {
-        // Nothing of a base that is refused is touched, not even by the commit that redb makes when it is dropped.
+        // A refused base must stay untouched, so block the commit that redb makes on drop.
         backend.halt();
     }
     let meta = Mutex::new(opened?.meta);
@@ -132,8 +133,8 @@ pub(super) fn base(
     Ok(base)
 }
 
-/// Makes sure that the volume has so much left. redb takes a file's length for its own, so blocks cannot be obtained beyond it; they follow
-/// as redb writes, a step ahead.
+/// Checks that the volume has `worst_bytes` free. Nothing is allocated here, because redb controls the file's length.
+/// The backend allocates blocks a step ahead of redb's writes.
 pub(super) fn reserve(fs: &Arc<dyn FileSystem>, path: &Path, worst_bytes: u64) -> Result<(), Error> {
     let doing = || format!("looking for room for {}", path.display());
     let free = fs.volume(path).map_err(|error| Error::io(doing(), &error))?.free;
@@ -147,7 +148,7 @@ fn no_room(doing: String, error: &std::io::Error) -> Error {
     }
 }
 
-/// What every redb file begins with.
+/// The first bytes of every redb file.
 const MAGIC: [u8; 9] = *b"redb\x1A\x0A\xA9\x0D\x0A";
 
 /// Opens a file that redb made. Errors: `Corrupt`, `Io`.
@@ -170,8 +171,8 @@ pub(super) fn file_of_redb(fs: &Arc<dyn FileSystem>, path: &Path, mode: OpenMode
     Ok(file)
 }
 
-/// Base as the file holds it at this moment, read without writing to it and without the open database's cache. Also answers the backend, which
-/// counts the bytes read.
+/// Opens the file read-only, bypassing the cache of the open database. Also returns the backend, which counts the bytes
+/// read.
 ///
 /// redb lets readers share a file with a writer only if file locks announce the writer; otherwise it repairs a file that was not closed. Here no
 /// lock is needed: the caller commits nothing meanwhile, or holds a data directory that no process has open. And every commit leaves a file that
@@ -181,7 +182,7 @@ pub(super) fn beside(fs: &Arc<dyn FileSystem>, path: &Path, cache_bytes: usize) 
     Ok((Snapshot::new(&database)?, backend))
 }
 
-/// The database in an open file, and what counts the bytes read.
+/// Opens the database in `file` read-only. Also returns the backend, which counts the bytes read.
 pub(super) fn database_beside(
     file: Arc<dyn File>,
     path: &Path,
@@ -195,13 +196,13 @@ pub(super) fn database_beside(
     Ok((Arc::new(database), backend))
 }
 
-/// What base in a file holds of the log, if nobody has it open. Errors: `Corrupt`, `Io`.
+/// The log position and digest of a base that no process has open. Errors: `Corrupt`, `Io`.
 pub(crate) fn reached(fs: &Arc<dyn FileSystem>, path: &Path) -> Result<Held, Error> {
     let Applied { position, digest, .. } = beside(fs, path, 1 << 20)?.0.applied();
     Ok(Held { position, digest })
 }
 
-/// A file that is read, and on which every lock is to be had.
+/// A read-only backend that grants every lock.
 #[derive(Debug)]
 struct Beside(Backend);
 
@@ -250,8 +251,8 @@ impl redb::StorageBackend for Beside {
         Ok(())
     }
 
-    /// redb asks for one byte to learn whether a writer keeps the file sound, which is so, and for a range of them to learn whether somebody
-    /// follows other rules.
+    /// redb queries one byte to ask whether a writer keeps the file consistent (yes), and a range to ask whether a
+    /// process uses another locking protocol (no).
     fn query_lock_range(&self, start: Bound<u64>, end: Bound<u64>) -> Result<bool, BackendError> {
         Ok(start == end)
     }

@@ -1,4 +1,5 @@
-//! A file whose changes stay in memory: redb opens a file that a crash left only for writing, and a look must change nothing.
+//! A file wrapper that keeps writes in memory. redb needs write access to open a file after a crash, but inspecting a
+//! file must not change it.
 
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
@@ -9,7 +10,7 @@ use crate::locks::lock;
 
 const PAGE: u64 = 4096;
 
-/// Memory: the pages written, which are few: a header, and the state of redb's allocator.
+/// Holds the written pages in memory. They are few: a header and the state of redb's allocator.
 #[derive(Debug)]
 pub(super) struct Overlay {
     file: Arc<dyn File>,
@@ -19,7 +20,7 @@ pub(super) struct Overlay {
 #[derive(Debug)]
 struct Changes {
     len: u64,
-    /// How much of the file counts; beyond, there are zeros.
+    /// The valid length of the underlying file; bytes beyond it read as zeros.
     from_file: u64,
     pages: BTreeMap<u64, Vec<u8>>,
 }
@@ -45,7 +46,7 @@ impl Overlay {
     }
 }
 
-/// The parts of a stretch that lie in one page each: the page, where in it, and where in the stretch.
+/// Splits a byte range at page boundaries. Yields the page number, the offset in the page and the range in the buffer.
 fn parts(offset: u64, len: usize) -> impl Iterator<Item = (u64, usize, std::ops::Range<usize>)> {
     let end = offset + len as u64;
     (offset / PAGE..end.div_ceil(PAGE)).map(move |number| {

@@ -23,7 +23,7 @@ use std::cell::Cell;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
-/// Rows between two moments at which others may run.
+/// Rows between two yields.
 const ROWS: u32 = 4;
 /// The fill from which a flush is urgent.
 const URGENT_FROM: f64 = 0.25;
@@ -31,7 +31,7 @@ const URGENT_FROM: f64 = 0.25;
 const DELAY_FROM: f64 = 0.75;
 /// The longest delay of a frame.
 const DELAY_MAX: Duration = Duration::from_millis(5);
-/// Queued commands from which on a frame may wait for more.
+/// A frame may wait for more commands once this many are queued.
 pub(crate) const GATHER_FROM: usize = 32;
 
 static URGENT: AtomicBool = AtomicBool::new(false);
@@ -41,11 +41,11 @@ thread_local! {
     static PASSED: Cell<u32> = const { Cell::new(0) };
 }
 
-/// The pages that are written back at once before a sync: so many stretches, or so many adjacent bytes.
+/// The limits of one write-back step before a sync: a number of contiguous stretches and a number of bytes.
 ///
-/// A sync alone hands the disk everything at once, and each sync of the log waits behind it. Measured with two bare programs on an ext4 of its
-/// own: one appends 1 KiB and syncs each millisecond, beside it the other changes 4 MiB in pages all over 1 GiB, syncs, and rests for
-/// 50 ms. The first one's syncs:
+/// A plain sync sends all dirty pages to the disk at once, and log syncs queue behind them. Measured with two minimal
+/// programs on a dedicated ext4 volume. One appends 1 KiB and syncs every millisecond. The other changes 4 MiB of pages
+/// scattered over 1 GiB, syncs, and sleeps 50 ms. Sync latency of the first program:
 ///
 /// | pages written back at once | p90 | p99 | the other's syncs |
 /// |---|---|---|---|
@@ -62,7 +62,7 @@ pub(super) struct WriteBackStep {
 }
 
 impl WriteBackStep {
-    /// While clients are served beside it.
+    /// The normal step, which keeps client latency low.
     pub(super) const SMALL: WriteBackStep = WriteBackStep { stretches: 4, bytes: 64 << 10 };
     /// While a flush is urgent. All pages at once would delay the log as much, and be hardly faster.
     pub(super) const LARGE: WriteBackStep = WriteBackStep { stretches: 64, bytes: 1 << 20 };
@@ -77,12 +77,12 @@ impl Pacer {
         BACKGROUND.set(true);
     }
 
-    /// Tells how full the active part is while another one is flushed; 0 if none is.
+    /// Records how full the active part is while the other is flushed; 0 if no flush runs.
     pub(crate) fn set_fill(fill: f64) {
         Pacer::set_urgent(fill >= URGENT_FROM);
     }
 
-    /// Tells whether somebody waits for a flush.
+    /// Records whether a flush is urgent.
     pub(crate) fn set_urgent(urgent: bool) {
         URGENT.store(urgent, Relaxed);
     }
@@ -93,12 +93,12 @@ impl Pacer {
         (share < 1.0).then(|| DELAY_MAX.mul_f64(share))
     }
 
-    /// True if a frame is to wait for more commands: many are queued, and half as many again came since the last look.
+    /// True if a frame should wait for more commands: the queue is long and grew by 50 % since the last check.
     pub(crate) fn gathers(before: Option<usize>, queued: usize) -> bool {
         queued >= GATHER_FROM && before.is_none_or(|before| queued >= before + before / 2)
     }
 
-    /// Called after each row or page, a few microseconds of work: others may run.
+    /// May yield the processor. Called after each row or page, so every few microseconds.
     pub(crate) fn yield_to_others() {
         let passed = PASSED.get() + 1;
         PASSED.set(passed % ROWS);
@@ -107,7 +107,7 @@ impl Pacer {
         }
     }
 
-    /// The steps in which this thread writes pages back; `None` if a sync alone is to do it.
+    /// The write-back step of this thread; `None` if it uses a plain sync.
     pub(super) fn write_back_step() -> Option<WriteBackStep> {
         let step = if URGENT.load(Relaxed) { WriteBackStep::LARGE } else { WriteBackStep::SMALL };
         BACKGROUND.get().then_some(step)

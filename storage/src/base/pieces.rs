@@ -1,4 +1,4 @@
-//! Versions as `history` has them, in one row or in several: followed on a walk, and put together for a read.
+//! Checks and reassembles versions that occupy one or more rows of `history`.
 
 use std::iter;
 
@@ -10,7 +10,7 @@ use super::layout::{self, HistoryRow};
 use crate::api::error::Error;
 use crate::api::types::RevisionPair;
 
-/// Follows rows of `history` in their order: each piece belongs behind the one before it, and all pieces of a value are there.
+/// Checks consecutive history rows: the pieces of each value must be in order and complete.
 #[derive(Debug, Default)]
 pub(super) struct PieceCheck {
     open: Option<Open>,
@@ -22,13 +22,13 @@ struct Open {
     at: RevisionPair,
     /// The number of the next piece.
     next: u32,
-    /// Bytes of the value that are missing; none if a row is damaged, so that it cannot be told.
+    /// Bytes of the value still expected; `None` (unknown) after a damaged row.
     left: Option<u64>,
 }
 
 impl PieceCheck {
-    /// The next row. False if it does not match its checksum: then its value has no known end. Errors: `Corrupt` if it does not belong
-    /// here, or the version before it is not whole.
+    /// Checks the next row. Returns false if it fails its checksum; the value's length is then unknown. Errors:
+    /// `Corrupt` if the row is out of place or the previous version is incomplete.
     pub(super) fn pass(&mut self, key: &[u8], row: &[u8]) -> Result<bool, Error> {
         let (at, number) = layout::read_place(key)?;
         if number == 0 && !layout::is_piece(key) {
@@ -65,7 +65,7 @@ impl PieceCheck {
         self.open.is_none()
     }
 
-    /// No piece may come any more. Errors: `Corrupt` if one is missing.
+    /// Ends the current value. Errors: `Corrupt` if a piece is missing.
     pub(super) fn end(&mut self) -> Result<(), Error> {
         match self.open.take() {
             Some(Open { at, next, left: Some(1..) }) => Err(layout::missing("history", &layout::piece_key(at, next))),
@@ -78,17 +78,17 @@ type Guard<'a> = AccessGuard<'a, &'static [u8]>;
 type PieceRow<'a> = Result<(Guard<'a>, Guard<'a>), StorageError>;
 type PieceRows<'a> = Cursor<'a, &'static [u8], &'static [u8]>;
 
-/// A version on its pages, which stay in memory as long as this lives.
+/// A version that pins its pages in memory while it lives.
 pub(crate) struct PinnedValue<'a> {
     pub(super) at: RevisionPair,
     row: Guard<'a>,
-    /// The value, or the first piece of it, is so much of the row's end.
+    /// The length of the value, or of its first piece, at the end of `row`.
     first: usize,
     rest: Vec<Guard<'a>>,
 }
 
 impl<'a> PinnedValue<'a> {
-    /// The next version of a walk, if `wanted` says so of its place. Errors: `Corrupt`, `Io`.
+    /// Reads the next version if `wanted` accepts its place. Errors: `Corrupt`, `Io`.
     pub(super) fn next(
         rows: &mut PieceRows<'a>,
         wanted: impl FnOnce(RevisionPair) -> bool,
@@ -100,7 +100,7 @@ impl<'a> PinnedValue<'a> {
         PinnedValue::join(&place, row, &mut iter::from_fn(|| rows.next().transpose())).map(Some)
     }
 
-    /// The version before, on a walk from high to low. Errors: `Corrupt`, `Io`.
+    /// Reads the previous version. Errors: `Corrupt`, `Io`.
     pub(super) fn previous(rows: &mut PieceRows<'a>) -> Result<Option<PinnedValue<'a>>, Error> {
         let mut pieces: Vec<PieceRow<'a>> = Vec::new();
         while let Some((place, row)) = rows.prev().in_table("history")? {
@@ -121,7 +121,7 @@ impl<'a> PinnedValue<'a> {
         }
     }
 
-    /// A version of which this is the first row, with as many of the next ones as its value needs.
+    /// Assembles a version from its first row and the pieces that follow in `behind`.
     fn join(
         place: &Guard<'_>,
         row: Guard<'a>,
@@ -130,7 +130,7 @@ impl<'a> PinnedValue<'a> {
         let at = layout::read_history_key(place.value()).map_err(|_| layout::belongs_nowhere(place.value()))?;
         let mut chain = PieceCheck::default();
         if !chain.pass(place.value(), row.value())? {
-            // Says what is wrong with it.
+            // Read the row again to get the error.
             layout::read_history_row(place.value(), row.value())?;
         }
         let first = layout::checked_history_row(row.value())?.value.piece().len();
@@ -147,7 +147,7 @@ impl<'a> PinnedValue<'a> {
         Ok(PinnedValue { at, row, first, rest })
     }
 
-    /// The first row, as `history` has it.
+    /// The decoded first row.
     pub(super) fn row(&self) -> Result<HistoryRow<'_>, Error> {
         layout::checked_history_row(self.row.value())
     }

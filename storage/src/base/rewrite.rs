@@ -1,19 +1,19 @@
-//! A copy of base in a new file, made in steps while base goes on taking parts: what it no longer uses is left behind.
+//! Copies base to a new file without its unused pages, in steps, while flushes continue.
 //!
-//! While a copy is made nothing is dropped from base: no sweep, and flushes keep what they would drop. So versions are only ever
-//! added, in `index` behind those that a row has; those up to a revision R stay as they are, and each step may look at base anew: no step holds
-//! a snapshot for long, which would pin pages. The copy takes three passes:
+//! During a rewrite neither the sweep nor flushes drop versions. Versions are only added, so those up to a revision R
+//! never change. Each step can therefore take a new snapshot, and no snapshot pins pages for long. There are three
+//! passes:
 //!
-//! 1. The rows of both tables with a revision up to R, base's when the copy began, in key order.
-//! 2. The changes above R, in order of revisions, until there are no more: what flushes brought meanwhile. Their rows of `history` are
-//!    copied as they are too: cut anew, values would be cut elsewhere.
-//! 3. With no flush between: the small tables, whole, and `meta`.
+//! 1. The rows of `index` and `history` up to R, in key order. R is the revision of base when the rewrite began.
+//! 2. The changes flushed since R, in revision order, until none is left. Their history rows are also copied unchanged,
+//!    because cutting the values again would give different pieces.
+//! 3. The small tables and `meta`. No flush may run between pass 2 and the end of this pass.
 //!
 //! The third pass reads as many rows as there are leases and keys attached to them: about two million a second.
 //!
-//! Then the copy holds the same rows, at the same position and digest. That is checked, not believed: the counts, checksum sums and
-//! totals of every table that base has kept since it was created must equal those counted while the copy was written. No second
-//! apply of the log is needed for that, and none would say more: it would compare one digest of the log, this compares each row.
+//! The copy then has the same rows, position and digest. To verify this, the counts, checksum sums and totals that base
+//! has maintained since its creation must equal those computed while writing the copy. Replaying the log would add
+//! nothing: it would compare one digest, while the sums cover every row.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -30,16 +30,16 @@ use crate::api::types::{Revision, RevisionPair};
 use crate::fs::FileSystem;
 use crate::recent::PartData;
 
-/// Bytes of changes that one step brings up for each byte of rows that one copies: many, because they lie scattered over the keys as
-/// those of a part do.
+/// A step of pass 2 copies this many times the bytes of a step of pass 1. Its changes are scattered over the keys like
+/// those of a part, so large batches pay off.
 const CHANGES_SHARE: usize = 4;
 
-/// Where a copy is made: beside base. Whatever has this name belongs to nobody.
+/// The path of the copy, next to base. A leftover file with this name is safe to remove.
 pub(crate) fn unfinished(base: &Path) -> PathBuf {
     base.with_extension("new")
 }
 
-/// A copy in the making. Its errors concern the copy alone: base is as it was.
+/// A rewrite in progress. Its errors affect only the copy; base stays unchanged.
 #[derive(Debug)]
 pub(crate) struct Rewrite {
     base: Arc<Base>,
@@ -51,23 +51,23 @@ pub(crate) struct Rewrite {
 
 #[derive(Debug)]
 enum Pass {
-    /// Rows of this table behind this key.
+    /// The rows of this table after this key.
     Rows(TableId, Vec<u8>),
     /// Changes from this revision on.
     Changes(Revision),
 }
 
-/// What a step did.
+/// The result of a step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum RewriteStep {
-    /// It visited so many rows, or versions with all their rows.
+    /// The step visited this many rows; a version with several pieces counts once.
     Went(u64),
-    /// Nothing was left: if no flush comes between, `finish` may follow.
+    /// Nothing is left to copy. `finish` may follow, unless a flush runs first.
     CaughtUp,
 }
 
 impl Rewrite {
-    /// Begins a copy, with everything swept that the caller wants to be gone. Errors: `NoRoomToShrink`, `ShrinkFailed`.
+    /// Starts a rewrite. Sweep first: all stored versions are copied. Errors: `NoRoomToShrink`, `ShrinkFailed`.
     pub(crate) fn begin(base: &Arc<Base>) -> Result<Rewrite, Error> {
         failpoint!(RewriteBegin, |error| Err(concerns_the_copy(error)));
         let free = base.free_bytes().map_err(concerns_the_copy)?;
@@ -83,7 +83,7 @@ impl Rewrite {
         Ok(Rewrite { base: Arc::clone(base), builder, pass, upto: base.meta().applied.revision })
     }
 
-    /// Does a bounded piece. Errors: `NoRoomToShrink`, `ShrinkFailed`; the copy is of no further use then.
+    /// Copies one bounded batch. Errors: `NoRoomToShrink`, `ShrinkFailed`; the copy is then unusable.
     pub(crate) fn step(&mut self) -> Result<RewriteStep, Error> {
         let went = match &self.pass {
             Pass::Rows(table, behind) => self.copy_rows(*table, &behind.clone()),
@@ -133,13 +133,13 @@ impl Rewrite {
         Ok(RewriteStep::Went(visited))
     }
 
-    /// Makes the copy a base, still under its own name. The last step must have caught up. Errors: `NoRoomToShrink`, `ShrinkFailed`; the
-    /// file is gone then.
+    /// Completes the copy under its temporary name. The last step must have returned `CaughtUp`. Errors:
+    /// `NoRoomToShrink`, `ShrinkFailed`; the file is then removed.
     pub(crate) fn finish(mut self) -> Result<Base, Error> {
         let snapshot = self.base.snapshot();
         let copied = snapshot.and_then(|snapshot| {
             failpoint!(RewriteFinish, Err);
-            // As they are now: they have no revisions.
+            // The small tables have no revisions, so copy their current state.
             for table in SMALL {
                 snapshot.each_row(table, |key, row| self.builder.append(table, key, row))?;
             }
@@ -163,7 +163,7 @@ impl Rewrite {
         })
     }
 
-    /// Gives the copy up and removes its file. What cannot be removed is removed by the next copy, or the next start.
+    /// Abandons the copy and removes its file. If removal fails, the next rewrite or start removes it.
     pub(crate) fn abandon(self) {
         let Rewrite { base, builder, .. } = self;
         builder.halt();
@@ -196,7 +196,8 @@ fn copy_versions(builder: &mut Builder, key: &[u8], row: &[u8], upto: RevisionPa
 }
 
 impl Base {
-    /// Gives a finished copy the name of base. A crash leaves one of the two under it, both at the same position. Errors: `Io`, final.
+    /// Renames a finished copy over `old`. A crash leaves either file under that name; both have the same position.
+    /// Errors: `Io`, fatal.
     pub(crate) fn take_name_of(&mut self, old: &Base) -> Result<(), Error> {
         let doing = || format!("renaming {} to {}", self.file.display(), old.file.display());
         failpoint!(Rename, Err);
@@ -207,19 +208,20 @@ impl Base {
         open::sync_directory(&self.fs, &self.file)
     }
 
-    /// True if nobody reads any more: its file can be let go.
+    /// True if no snapshot is left, so the file can be closed.
     pub(crate) fn is_unused(&self) -> bool {
         Arc::strong_count(&self.database) == 1
     }
 
-    /// About the bytes that this base would take if it were written anew.
+    /// The estimated size of this base after a rewrite.
     pub(crate) fn bytes_if_rewritten(&self) -> u64 {
         // Pages are not quite full.
         (self.row_bytes() / 8 * 9 + EMPTY_BYTES).min(self.size_bytes())
     }
 
-    /// What must be free for that: rows a little above half a page, as older formats have them, fill only half of one. No more than this base takes, or the pages
-    /// that it has in use with what is obtained ahead of them.
+    /// The free space that a rewrite needs. The estimate is doubled, because older formats have rows just above half a
+    /// page, which waste the other half. It is capped at the file size, or the counted pages in use, plus blocks
+    /// allocated ahead.
     pub(crate) fn room_to_rewrite(&self) -> u64 {
         let copy = self.rewritten_bytes_max();
         (2 * self.bytes_if_rewritten()).min(copy + copy / 8) + COMMIT_BYTES
@@ -244,7 +246,7 @@ fn rows_of(snapshot: &Snapshot, from: Revision, upto: Revision) -> Result<Vec<Ro
     Ok(rows)
 }
 
-/// Each row of the copy was counted while it was written, those of base as they came over the time: nothing is lost or made up.
+/// Checks that the copy neither lost nor gained a row: its fresh sums must equal the running sums of the original.
 fn compare(copy: Base, original: &Snapshot) -> Result<Base, Error> {
     let found = *copy.meta();
     if found == original.meta {

@@ -41,8 +41,8 @@ impl<'t> Rows<'t> {
         Ok(())
     }
 
-    /// Writes sealed rows in ascending order of keys behind all that are there, packing pages. Errors: `Corrupt` for a row that does
-    /// not come last; `Io`.
+    /// Appends sealed rows in ascending key order, packing pages. Errors: `Corrupt` if a row does not sort after all
+    /// others; `Io`.
     pub(super) fn append(&mut self, rows: &[Row]) -> Result<(), Error> {
         let name = self.id.name();
         let mut end = self.table.upper_bound_mut(Bound::<&[u8]>::Unbounded).in_table(name)?;
@@ -68,7 +68,7 @@ impl<'t> Rows<'t> {
         Ok(old.is_some())
     }
 
-    /// Removes a row that another row says is there.
+    /// Removes a row that must exist, because another row refers to it.
     pub(super) fn remove_known(&mut self, key: &[u8]) -> Result<(), Error> {
         if self.remove(key)? { Ok(()) } else { Err(layout::missing(self.id.name(), key)) }
     }
@@ -81,7 +81,7 @@ impl<'t> Rows<'t> {
         let range = place.as_slice()..=last.as_slice();
         for row in table.extract_from_if::<&[u8], _>(range, |_, _| true).in_table(id.name())? {
             let (key, row) = row.in_table(id.name())?;
-            // What is damaged may go: nobody can read it any more.
+            // A bad checksum is harmless here: the version can no longer be read.
             chain.pass(key.value(), row.value())?;
             sum.subtract(*id, key.value(), row.value());
             txn.changed(*id, key.value(), Some(row.value()), None);
@@ -89,13 +89,13 @@ impl<'t> Rows<'t> {
         if chain.is_empty() { Err(layout::missing(id.name(), &place)) } else { chain.end() }
     }
 
-    /// Hands the new count and sum over.
+    /// Stores the new count and sum in `sums`.
     pub(super) fn close(self, sums: &mut Sums) {
         sums.set(self.id, self.sum);
     }
 }
 
-/// A transaction, and the scrub whose sums have to follow what it changes.
+/// A write transaction that reports its changes to the running scrub, if any.
 pub(super) struct BaseTxn<'a> {
     pub(super) redb: &'a WriteTransaction,
     pub(super) scrub: Option<&'a RefCell<Scrub>>,
@@ -118,8 +118,8 @@ impl<'a> BaseTxn<'a> {
 
 /// Runs `work` in a transaction and commits it. If `work` fails nothing is written.
 ///
-/// Quick repair is not a choice: one commit without it and the next open after a crash walks the whole file. An error of
-/// the commit itself leaves open whether it took effect, so it is final for the caller.
+/// Quick repair is mandatory: after one commit without it, opening after a crash walks the whole file. A failed commit
+/// may or may not have taken effect, so its error is fatal for the caller.
 pub(super) fn durably<T>(
     database: &Database,
     work: impl FnOnce(&WriteTransaction) -> Result<T, Error>,

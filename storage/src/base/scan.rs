@@ -15,13 +15,13 @@ use crate::api::change::{Change, ChangeKind};
 use crate::api::error::Error;
 use crate::api::types::{LeaseId, Revision, RevisionPair};
 
-/// Rows of one key that a scan steps over before it seeks instead. A seek costs about as much as twenty steps (measured: 7
-/// and 0.3 µs), so this few keep the worst case near that of seeking at once, and spare keys with few versions the seek.
+/// Rows of one key that a scan steps over before it seeks. A seek costs about twenty steps (measured: 7 and 0.3 µs).
+/// This limit keeps the worst case close to an immediate seek, and avoids the seek for keys with few versions.
 pub(super) const SEEK_AFTER_ROWS: usize = 8;
 
 pub(super) type ScannedRows = ReadOnlyTable<&'static [u8], &'static [u8]>;
 
-/// A place in `history` to go on from.
+/// A cursor in `history`.
 type History<'s> = Cursor<'s, &'static [u8], &'static [u8]>;
 
 impl Snapshot {
@@ -74,12 +74,12 @@ impl Snapshot {
         Ok(())
     }
 
-    /// The rows of `index` from a key on. A range would look its other end up as well.
+    /// A cursor in `index` at `start`. Cheaper than a range, which also looks up its end.
     fn index_from(&self, start: &[u8]) -> Result<Cursor<'_, &'static [u8], &'static [u8]>, Error> {
         self.index.lower_bound(Bound::Included(start)).in_table("index")
     }
 
-    /// A version as `index` has it. `read` gets it while its page is at hand. Errors: `Io`; `Corrupt`, also if there is none.
+    /// Calls `read` with a version borrowed from its index page. Errors: `Io`; `Corrupt`, also if it is missing.
     pub(super) fn indexed<T>(
         &self,
         key: &[u8],
@@ -113,8 +113,8 @@ impl Snapshot {
         }
     }
 
-    /// The version at `at` as `history` has it. Where the one found last is the one before it, no lookup is needed: `last` is the revision of
-    /// that one, and where it ends. Errors: `Io`; `Corrupt`, also if there is none.
+    /// Reads the version at `at` from `history`. `last` holds the revision and cursor of the previous read, which saves
+    /// the lookup if the versions are adjacent. Errors: `Io`; `Corrupt`, also if the version is missing.
     fn version_behind<'s>(
         &'s self,
         last: &mut Option<(Revision, History<'s>)>,
@@ -135,8 +135,8 @@ impl Snapshot {
         Ok(version)
     }
 
-    /// The values of the puts at these places, which must be kept in `history`, on their pages; in the order asked for, fetched in the order
-    /// in which they lie on disk. Errors: as `value`.
+    /// Like `values`, but pins the pages instead of copying. The values must be stored in `history`. Errors: as
+    /// `value`.
     pub(crate) fn on_pages(&self, places: &[RevisionPair]) -> Result<Vec<PinnedValue<'_>>, Error> {
         let mut last = None;
         in_disk_order(places, |at| {
@@ -145,7 +145,7 @@ impl Snapshot {
         })
     }
 
-    /// The values of the puts at these places, in the order asked for, fetched in the order in which they lie on disk.
+    /// The values of the puts at these places. Reads them in disk order and returns them in the order given.
     /// Errors: as `value`.
     pub(crate) fn values(&self, places: &[RevisionPair]) -> Result<Vec<Bytes>, Error> {
         let mut last = None;
@@ -196,7 +196,7 @@ impl Snapshot {
         Ok(changes)
     }
 
-    /// The versions in base, unreadable ones included.
+    /// The number of versions in base, including compacted ones not yet dropped.
     pub(crate) fn changes_stored(&self) -> u64 {
         self.meta.sums.of(TableId::History).rows
     }
@@ -233,7 +233,7 @@ impl Snapshot {
     }
 }
 
-/// What `fetch` answers for each place, in the order given, asked for in the order of the places.
+/// Calls `fetch` for each place in ascending order. Returns the results in the order of `places`.
 fn in_disk_order<T>(
     places: &[RevisionPair],
     mut fetch: impl FnMut(RevisionPair) -> Result<T, Error>,
@@ -248,7 +248,7 @@ fn in_disk_order<T>(
     Ok(found.into_iter().map(|(_, fetched)| fetched).collect())
 }
 
-/// The rows of one key that a scan has met.
+/// The state of a scan within the rows of one key.
 #[derive(Default)]
 struct Run {
     prefix: Vec<u8>,
@@ -257,7 +257,7 @@ struct Run {
 }
 
 impl Run {
-    /// Notices where the next key begins.
+    /// Resets the state when a new key begins.
     fn enter(&mut self, prefix: &[u8]) {
         if self.prefix != prefix {
             self.prefix.clear();

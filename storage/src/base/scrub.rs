@@ -1,14 +1,14 @@
-//! A scrub: a walk over base as it lies on the disk, in steps, while flushes, the sweep and rewrites go on.
+//! The scrub checks the database file on disk, in steps between flushes, sweeps and rewrites.
 //!
-//! Each step opens the file anew, beside the open database and with a small cache of its own. So it reads what the disk holds and not
-//! what memory does, takes no room in the cache that requests use, and pins no page. No commit runs meanwhile: the caller does both.
+//! Each step reopens the file with its own small cache. So it bypasses redb's main cache, evicts nothing that requests
+//! use, and pins no page. No commit runs during a step, because the same caller runs both.
 //!
-//! The walk goes table by table, in key order, and keeps the sum of the rows that it has passed. A commit that changes a row behind
-//! that place changes this sum as it changes the total in `meta`. So at the end of a table the two are equal unless a row vanished
-//! or turned up on the disk, although no single commit was looked at as a whole. What `index` and `history` say of each version is summed up
-//! in the same way, and compared once both are walked.
+//! The scrub walks each table in key order and sums the rows that it has passed. A commit that changes a passed row
+//! updates this sum as well as the sum in `meta`. At the end of a table the two are equal unless a row vanished or
+//! appeared on disk, even though the walk spanned many commits. Fingerprints of the versions in `index` and in
+//! `history` are summed in the same way, and compared after both tables.
 //!
-//! A copy that takes the place of base holds the same rows, so a scrub goes on in it where it was.
+//! A rewritten base holds the same rows, so a scrub continues there from the same key.
 
 use std::cell::RefCell;
 use std::ops::Bound;
@@ -28,21 +28,21 @@ use crate::base::tables::{Sum, TableId};
 use crate::base::{Base, Snapshot, Totals, Version, layout, scan};
 use crate::locks::lock;
 
-/// The rows of one step, whatever their size: a part to flush waits for a step.
+/// The most rows per step, regardless of size, because a flush has to wait for the step.
 const ROWS_MAX: u64 = 8192;
-/// The cache of a step: the way down the tree stays in it.
+/// The cache of a step, large enough for the path from root to leaf.
 const CACHE_BYTES: usize = 1 << 20;
-/// Rows looked at to say which one is missing, before the keyspace ends because one is.
+/// The most rows searched to identify a missing row before the keyspace fails.
 const LOCATE_ROWS: u64 = 200_000;
 
-/// What a step did.
+/// The result of a scrub step.
 #[derive(Debug, Default)]
 pub(crate) struct Scrubbed {
     /// Rows visited.
     pub(crate) rows: u64,
     /// Bytes read from the file.
     pub(crate) bytes_read: u64,
-    /// Rows that are not as they were written, but of which no read can make a wrong answer.
+    /// Damaged rows that cannot cause a wrong answer.
     pub(crate) damage: Vec<Error>,
     /// True if the walk is over.
     pub(crate) done: bool,
@@ -51,13 +51,13 @@ pub(crate) struct Scrubbed {
 /// How far a walk has come.
 #[derive(Debug, Default)]
 pub(super) struct Scrub {
-    /// The place in `TableId::ALL` of the table that it is in.
+    /// The index of the current table in `TableId::ALL`.
     table: usize,
-    /// The last row of it that was visited; empty before the first.
+    /// The key of the last row visited in that table; empty at its start.
     behind: Vec<u8>,
-    /// Per table the sum of the rows behind that place, as they are now.
+    /// Per table, the current sum of the rows already passed.
     passed: [Sum; TableId::ALL.len()],
-    /// The same of what rows of `index` and of `history` say about their versions.
+    /// The summed fingerprints of the passed rows of `index` and of `history`.
     versions: [u64; 2],
     /// Rows of each table that do not match their checksum.
     altered: [u64; TableId::ALL.len()],
@@ -77,7 +77,7 @@ impl Scrub {
         }
     }
 
-    /// Walks on. Errors: `Corrupt` if a read could give a wrong answer; `Io`.
+    /// Checks the next rows. Errors: `Corrupt` if a read could give a wrong answer; `Io`.
     fn step(&mut self, snapshot: &Snapshot, bytes_max: usize) -> Result<Scrubbed, Error> {
         let mut did = Scrubbed::default();
         let Some(table) = TableId::ALL.get(self.table).copied() else { return Ok(Scrubbed { done: true, ..did }) };
@@ -87,7 +87,7 @@ impl Scrub {
         let mut more = false;
         let mut chain = PieceCheck::default();
         snapshot.rows_behind(table, &self.behind.clone(), |key, row| {
-            // Between two steps a version may go, all of it.
+            // Stop only between versions: a whole version may be dropped between two steps.
             if (bytes >= bytes_max || did.rows >= ROWS_MAX) && !table.is_piece(key) {
                 more = true;
                 return Ok(false);
@@ -95,7 +95,7 @@ impl Scrub {
             if !self.behind.is_empty() && *key <= *self.behind {
                 return Err(layout::out_of_order(table.name(), key));
             }
-            // Iterating passes over keys in the branches of the tree, which looking up depends on.
+            // Iteration ignores the keys in branch pages, but lookups depend on them.
             if rows.get(key).in_table(table.name())?.is_none_or(|found| found.value() != row) {
                 return Err(layout::not_found(table.name(), key));
             }
@@ -129,7 +129,7 @@ impl Scrub {
         self.changed(table, key, None, Some(row));
     }
 
-    /// A table is walked: what was passed is what commits have counted.
+    /// At the end of a table, compares the sum of the passed rows with the sum in `meta`.
     fn check_end(&self, snapshot: &Snapshot, table: TableId) -> Result<(), Error> {
         let altered = |table: TableId| self.altered.get(table as usize).is_some_and(|altered| *altered > 0);
         let found = self.passed.get(table as usize).copied().unwrap_or_default();
@@ -147,7 +147,7 @@ impl Scrub {
     }
 }
 
-/// A row against its checksum, and as far as it goes against what it says.
+/// Checks a row's checksum and, where possible, its contents.
 fn check_row(
     snapshot: &Snapshot,
     leases: &scan::ScannedRows,
@@ -176,11 +176,11 @@ fn check_row(
     }
 }
 
-/// True if the damaged row is the one that belongs at its key: whoever needs a version of it meets the damage. If its key were damaged, the
-/// version would seem never to have been.
+/// True if every read that needs this damaged row finds it and fails. That requires an intact key; with a damaged key
+/// the version would silently disappear.
 fn is_harmless(snapshot: &Snapshot, table: TableId, key: &[u8]) -> bool {
     match table {
-        // It is looked up by what index says, or read in order, or with the row before: none of these passes over it.
+        // A history row is found through `index`, by a scan, or as the next piece. None of these skips it.
         TableId::History => layout::read_place(key).is_ok(),
         TableId::Index => names_its_version(snapshot, key).unwrap_or(false),
         _ => false,
@@ -194,7 +194,7 @@ fn names_its_version(snapshot: &Snapshot, key: &[u8]) -> Result<bool, Error> {
     Ok(layout::read_history_row(&place, row.value())?.key == layout::unescape(prefix)?)
 }
 
-/// Says which row is missing, by the row of the other table that belongs to it. Bounded: then it names the whole table.
+/// Identifies a missing row by its counterpart in the other table. After `LOCATE_ROWS` rows it names the whole table.
 fn locate(snapshot: &Snapshot, table: TableId) -> Result<String, Error> {
     let other = match table {
         TableId::Index => TableId::History,
@@ -240,9 +240,9 @@ fn missing_of(snapshot: &Snapshot, versions: &[Placed]) -> Result<Option<Vec<u8>
     Ok(None)
 }
 
-/// A number for what a row says of its versions: the sum of one for each, which is the same in both tables.
+/// The sum of the hashes of a row's versions. A version has the same hash in `index` and `history`.
 fn fingerprint(table: TableId, key: &[u8], row: &[u8]) -> u64 {
-    // A damaged row says nothing: that is counted elsewhere.
+    // A damaged row adds nothing; `altered` counts it.
     versions_of(table, key, row).unwrap_or_default()
 }
 
@@ -286,9 +286,9 @@ fn mixed(prefix: &[u8], at: RevisionPair, (kind, len): (u64, u64)) -> u64 {
 }
 
 impl Base {
-    /// Does a step of the scrub under way, or the first of a new one: about `bytes_max` of rows. No commit may run meanwhile.
+    /// Scrubs about `bytes_max` of rows, starting a new scrub if none is running. No commit may run meanwhile.
     ///
-    /// Errors, after which the next step begins anew: `Corrupt` if what the file holds could make a read answer wrongly, `Io`.
+    /// Errors: `Corrupt` if damage could cause a wrong answer; `Io`. After an error the next step starts a new scrub.
     pub(crate) fn scrub_step(&self, bytes_max: usize) -> Result<Scrubbed, Error> {
         let mut state = lock(&self.scrub);
         let result = self.scrub_on(state.get_or_insert_default().get_mut(), bytes_max);
@@ -315,14 +315,14 @@ impl Base {
         Ok(Scrubbed { bytes_read: backend.bytes_read(), ..did })
     }
 
-    /// Goes on with the scrub of the base whose place this one takes.
+    /// Continues the scrub of `old`, which this base replaces.
     pub(super) fn take_over_scrub(&self, old: &Base) {
         let state = lock(&old.scrub).take();
         *lock(&self.scrub) = state;
     }
 }
 
-/// A scrub as base keeps it: commits follow it.
+/// The running scrub, if any. Commits update its sums.
 pub(super) type ScrubState = Option<RefCell<Scrub>>;
 
 impl Snapshot {
@@ -348,8 +348,8 @@ impl Snapshot {
         TableId::ALL.into_iter().map(|table| self.meta.sums.of(table).rows).sum()
     }
 
-    /// A row of `lease_keys`: the key is there and names the lease, and the lease exists. The reverse need not be: a key may name a lease that
-    /// it lost.
+    /// Checks a row of `lease_keys`: the lease exists, and the key exists and names it. The reverse is not required: a
+    /// key may name a lease that it is detached from.
     fn check_attached(&self, leases: &ScannedRows, row_key: &[u8]) -> Result<(), Error> {
         let (id, key) = row_key.split_first_chunk().ok_or_else(|| Error::corrupt("lease_keys", "a short key"))?;
         let lease = i64::from_be_bytes(*id);
@@ -388,7 +388,8 @@ impl Snapshot {
         Ok((versions, totals))
     }
 
-    /// The rows of a table behind a key, in order, until `visit` answers false. The key of the last one visited; `None` if there was none.
+    /// Visits the rows after the key `behind`, in order, until `visit` returns false. Returns the key at which it
+    /// stopped; `None` at the end of the table.
     pub(super) fn rows_behind(
         &self,
         table: TableId,

@@ -83,8 +83,8 @@ fn write_writers(txn: &BaseTxn<'_>, sums: &mut Sums, part: &PartData) -> Result<
     Ok(())
 }
 
-/// Adds marks and removes those below the compacted revision, but never the newest: apply writes one a second at most and
-/// takes the newest for the last, so what it does after a start must not depend on what was removed.
+/// Adds marks and removes those below the compacted revision, except the newest. `apply` writes at most one mark per
+/// second, measured from the newest; removing that mark would change its behaviour after a restart.
 fn write_marks(txn: &BaseTxn<'_>, sums: &mut Sums, part: &PartData) -> Result<(), Error> {
     let mut table = Rows::open(txn, TableId::Marks, sums)?;
     for (time_ms, revision) in &part.marks {
@@ -168,7 +168,7 @@ impl Snapshot {
 }
 
 impl Snapshot {
-    /// Marks behind a time, oldest first, so many at most. Errors: `Io`, `Corrupt`.
+    /// Up to `max` marks after the time `behind`, oldest first. Errors: `Io`, `Corrupt`.
     pub(crate) fn marks(&self, behind: Option<u64>, max: usize) -> Result<Vec<(u64, Revision)>, Error> {
         let mut marks = Vec::new();
         let behind = behind.map_or(Vec::new(), |time_ms| time_ms.to_be_bytes().to_vec());

@@ -1,4 +1,4 @@
-//! Sorts records by their keys in bounded memory: what does not fit goes to files in sorted runs, which are merged.
+//! An external merge sort: records that exceed the memory limit are written to files in sorted runs, then merged.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -8,17 +8,17 @@ use std::sync::Arc;
 use crate::api::error::Error;
 use crate::fs::{File, FileSystem, OpenMode};
 
-/// What the names of run files begin with; they mean nothing once the process is gone.
+/// The name prefix of run files. They are useless once the process has exited.
 pub(crate) const RUN_PREFIX: &str = "sort-";
 
-/// What is read or written at once.
+/// Bytes per read or write.
 const CHUNK_BYTES: usize = 256 << 10;
 /// Bookkeeping of a record in memory, in bytes.
 const OVERHEAD: usize = 64;
 /// Checksum and two lengths.
 const RECORD_HEAD: usize = 12;
 
-/// A key and what belongs to it.
+/// A key and its value.
 pub(crate) type SortRecord = (Vec<u8>, Vec<u8>);
 
 /// Takes records in any order.
@@ -33,7 +33,7 @@ pub(crate) struct Sorter {
     runs: Vec<RunFile>,
 }
 
-/// A file that goes when nobody needs it any more.
+/// A temporary file, removed on drop.
 #[derive(Debug)]
 struct RunFile {
     fs: Arc<dyn FileSystem>,
@@ -44,13 +44,13 @@ struct RunFile {
 
 impl Drop for RunFile {
     fn drop(&mut self) {
-        // What cannot be removed now is removed with the directory's leftovers.
+        // If this fails, the file is removed later with the directory's other leftovers.
         let _ = self.fs.remove(&self.path);
     }
 }
 
 impl Sorter {
-    /// Sorts with about `max_bytes` of memory; runs go to files in `dir`, whose names have `name` in them.
+    /// Sorts in about `max_bytes` of memory. Run files are created in `dir`, with `name` in their names.
     pub(crate) fn new(fs: &Arc<dyn FileSystem>, dir: &Path, name: &'static str, max_bytes: usize) -> Sorter {
         let (fs, dir) = (Arc::clone(fs), dir.to_owned());
         Sorter { fs, dir, name, max_bytes, waiting: Vec::new(), bytes: 0, runs: Vec::new() }
@@ -115,7 +115,7 @@ type RunHead = (Vec<u8>, usize, Vec<u8>);
 /// Records in ascending order.
 #[derive(Debug)]
 pub(crate) struct Sorted {
-    /// All of them, if no run was written.
+    /// All records, if no run was written.
     memory: std::vec::IntoIter<SortRecord>,
     runs: Vec<RunReader>,
     /// The first record of each run, the lowest on top.

@@ -1,7 +1,7 @@
-//! The sweep: visits what was written up to the compacted revision, in order, and drops what it made unreadable.
+//! The sweep visits versions up to the compacted revision, in order, and drops those that can no longer be read.
 //!
-//! What a step drops leaves each table in the order of its keys: a page is changed once in a commit, however many of its rows go, and one
-//! that redb's cache had no room for is not fetched and written again.
+//! A step removes rows from each table in key order. So a commit changes each page once, however many rows it loses,
+//! and a page evicted from redb's cache is not read and written again.
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
@@ -30,8 +30,9 @@ struct Visit {
     tombstone: bool,
 }
 
-/// One step. Behind the cursor each key has one version at most, and it is a put or was written at exactly the compacted
-/// revision: the last visit of a key removes what the key had before, which is what an earlier step left, and what was visited in this one.
+/// Runs one step. Invariant: below the cursor each key has at most one version, which is a put or was written exactly
+/// at the compacted revision. A key's last visit in a step removes its older versions, both those left by earlier steps
+/// and those visited in this one.
 pub(super) fn step(
     txn: &BaseTxn<'_>,
     before: &Meta,
@@ -67,7 +68,7 @@ pub(super) fn step(
     let report = SweepReport { rows_visited: visits.len() as u64, versions_dropped: removed.len() as u64, done };
     index.close(&mut meta.sums);
     history.close(&mut meta.sums);
-    // A deletion at exactly the compacted revision stays for now, so that revision is visited again when it has moved on.
+    // A deletion exactly at the compacted revision stays, so the next compaction must visit that revision again.
     let next = if done { upto } else { last.map_or(upto, Revision::next) };
     meta.cursor = meta.cursor.max(RevisionPair { main: next, sub: 0 });
     failpoint!(SweepCursor, Err);
@@ -75,8 +76,8 @@ pub(super) fn step(
     Ok((meta, report))
 }
 
-/// Rows from the cursor on, about `rows_max` of them: a revision is never split, so the cursor is always at the first
-/// change of one. The last revision is never left alone: a cursor there means that it was visited.
+/// About `rows_max` rows from the cursor on. A revision is never split, so the cursor is always at the start of one. A
+/// step never stops just before `upto`, because a cursor at `upto` means that `upto` was visited.
 fn to_visit(history: &Rows<'_>, cursor: RevisionPair, upto: Revision, rows_max: usize) -> Result<Vec<Visit>, Error> {
     let mut visits: Vec<Visit> = Vec::new();
     let mut key_bytes = 0;
@@ -102,7 +103,8 @@ fn to_visit(history: &Rows<'_>, cursor: RevisionPair, upto: Revision, rows_max: 
     Ok(visits)
 }
 
-/// What the version visited makes unreadable, itself included if it is a deletion that nobody can see any more; and the rows that it is in.
+/// The versions that the visited version supersedes, and their rows. Includes the visited version itself if it is a
+/// deletion below the compacted revision.
 fn outdated(
     index: &Rows<'_>,
     prefix: &[u8],

@@ -4,7 +4,7 @@ use redb::TableDefinition;
 
 use crate::base::layout;
 
-/// Plain bytes to plain bytes, so that the order is memcmp and the bytes are ours.
+/// Tables map raw bytes to raw bytes, so keys sort by memcmp and the encoding does not depend on redb.
 pub(super) type Definition = TableDefinition<'static, &'static [u8], &'static [u8]>;
 
 pub(super) const META: Definition = TableDefinition::new("meta");
@@ -44,7 +44,7 @@ impl TableId {
         }
     }
 
-    /// True for a row that goes on with the one before.
+    /// True for a row that continues the value of the previous row.
     pub(super) fn is_piece(self, key: &[u8]) -> bool {
         self == TableId::History && layout::is_piece(key)
     }
@@ -54,8 +54,8 @@ impl TableId {
     }
 }
 
-/// How many rows a table has, of `history` how many versions, and the wrapping sum of the checksums that all rows carry: equal for equal
-/// rows in any order.
+/// A table's number of rows (for `history`, of versions) and the wrapping sum of all row checksums. Neither depends on
+/// the order of writing.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Sum {
     pub(super) rows: u64,

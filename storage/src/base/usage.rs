@@ -1,8 +1,8 @@
-//! How many bytes of its pages base has in use: what a quota counts, and what a rewrite would have to copy.
+//! Tracks the bytes of pages in use. The quota limits this number, and a rewrite copies this much.
 //!
-//! A bound is kept: what was counted last, and all that flushes wrote since. Counting walks every page, so it is done for a small file
-//! alone, and only when the bound comes near a limit. A large file's use follows from its bytes of data, and from how well what was
-//! written lately fills pages.
+//! Base keeps an upper bound: the last count plus everything flushed since. Counting walks every page, so only small
+//! files are counted, and only when the bound nears a limit. For a large file the usage is estimated from its data
+//! bytes and from how well recent writes filled their pages.
 
 use redb::ReadableTableMetadata;
 
@@ -16,41 +16,41 @@ use crate::recent::cost::SMALL_ROW_BYTES;
 /// The pages of a larger file are not counted.
 const COUNTED_BYTES_MAX: u64 = 256 << 20;
 
-/// A page of redb, and what of it rows can take.
+/// The size of a redb page.
 pub(super) const PAGE_BYTES: u64 = cut::PAGE_BYTES as u64;
 /// redb's own tables, and ours while they are empty.
 pub(super) const EMPTY_BYTES: u64 = 256 << 10;
-/// What deleting a key takes until it is swept, for keys of a usual length.
+/// The bytes that a deletion occupies until it is swept, for a key of typical length.
 const DELETION_BYTES: u64 = 384;
-/// What a version takes besides key and value: numbers and checksum in `history`, a few bytes in a row of `index`.
+/// The overhead per version: numbers and checksum in `history`, and a few bytes in `index`.
 const VERSION_BYTES: u64 = 40;
-/// What a row of `index` takes besides its versions: the key again, a revision, a checksum.
+/// The overhead per index row: a second copy of the key, a revision and a checksum.
 const RUN_BYTES: u64 = 88;
 /// Tables without revisions.
 pub(super) const SMALL: [TableId; 5] =
     [TableId::Leases, TableId::LeaseKeys, TableId::Alarms, TableId::Writers, TableId::Marks];
-/// Less than this, written since the start, says little about how pages are filled.
+/// The page fill ratio is trusted only after this many bytes were written since opening.
 const TELLING_BYTES: u64 = 4 << 20;
 
-/// What is known of the pages in use.
+/// The estimate of the pages in use.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Usage {
-    /// No more than so many bytes.
+    /// The upper bound in bytes.
     bound: u64,
-    /// True if that comes from a count.
+    /// True if `bound` is based on a count.
     counted: bool,
-    /// What was written since base was opened: in pages, and in keys and values.
+    /// Bytes written since base was opened: as pages, and as keys and values.
     written_pages: u64,
     written_data: u64,
 }
 
 impl Base {
-    /// The bytes of pages in use at most. The file's own size is a bound too.
+    /// An upper bound for the bytes of pages in use; never above the file's size.
     pub(crate) fn in_use_bytes(&self) -> u64 {
         self.usage().bound.min(self.size_bytes())
     }
 
-    /// What deleting every key would add until that is swept.
+    /// The bytes that deleting every key would add until the deletions are swept.
     pub(crate) fn deletion_bytes(&self) -> u64 {
         self.meta().sums.of(TableId::Index).rows.saturating_mul(DELETION_BYTES)
     }
@@ -65,7 +65,7 @@ impl Base {
         usage.written_data = usage.written_data.saturating_add(data);
     }
 
-    /// Makes the bound a closer one: counts the pages of a small file, works out those of a large one. Errors: `Io`, `Corrupt`.
+    /// Tightens the bound: counts the pages of a small file, estimates a large one. Errors: `Io`, `Corrupt`.
     pub(crate) fn learn_usage(&self, snapshot: &Snapshot) -> Result<(), Error> {
         if self.size_bytes() > COUNTED_BYTES_MAX {
             self.guess_usage();
@@ -77,7 +77,7 @@ impl Base {
         Ok(())
     }
 
-    /// Works the use out without reading anything.
+    /// Estimates the usage without reading the file.
     pub(crate) fn guess_usage(&self) {
         let data = self.row_bytes();
         let mut usage = self.usage();
@@ -90,7 +90,7 @@ impl Base {
         (usage.bound, usage.counted) = (guess.clamp(data, 2 * data) + EMPTY_BYTES, false);
     }
 
-    /// After a commit of a large file: nothing else will lower the bound.
+    /// Re-estimates a large file after a commit, because nothing else lowers its bound.
     pub(super) fn follow_usage(&self) {
         if self.size_bytes() > COUNTED_BYTES_MAX {
             self.guess_usage();
@@ -104,7 +104,7 @@ impl Base {
         if usage.counted { usage.bound.min(size) } else { size }
     }
 
-    /// About the bytes that keys, values and what we keep beside them take.
+    /// The approximate size of all keys and values, with their overhead.
     pub(super) fn row_bytes(&self) -> u64 {
         let meta = *self.meta();
         let small: u64 = SMALL.iter().map(|table| meta.sums.of(*table).rows).sum();
@@ -126,18 +126,18 @@ impl Snapshot {
     }
 }
 
-/// Leaves that share a page of the branches above, at least.
+/// The minimum number of leaves per branch page.
 const LEAVES_PER_BRANCH: u64 = 8;
-/// What a commit writes whatever it holds: the header, the state of the allocator, first pages of tables.
+/// The fixed cost of a commit: the header, the allocator state and the first pages of tables.
 pub(crate) const COMMIT_BYTES: u64 = 1 << 20;
 
-/// The pages that a flush of so many changes and bytes rewrites at most, if it drops no version.
+/// The most bytes that a flush of this many changes and bytes writes, if it drops no version.
 pub(crate) fn worst_part_bytes(changes: usize, bytes: usize) -> u64 {
     scattered_bytes(changes, u64::MAX).saturating_add(2 * bytes as u64)
 }
 
-/// What a step of the sweep needs at most: each visit may remove a row of `index` and a version of `history`, which shares its first page and
-/// its last with others; pages between have nothing else.
+/// The most disk space that a sweep step needs. Each visit may rewrite three pages: one of `index`, and the first and
+/// last page of a version in `history`. The pages between those two hold no other rows.
 pub(super) fn worst_sweep_bytes(rows: usize, in_use: u64) -> u64 {
     scattered_bytes(3 * rows, in_use)
 }

@@ -12,9 +12,9 @@ use crate::base::{ValuePlace, Version};
 /// Several versions in one row, newest first.
 const RUN: u8 = 3;
 
-/// What a version of a run begins with: its kind in the lowest bits, and what it has in common with the newer one before it.
+/// The first byte of a version in a run has the kind in these bits. The other bits flag omitted fields.
 const KIND_BITS: u8 = 0x03;
-/// The same creation, and the version number before.
+/// The same create revision as the next newer version, and a version number one lower.
 const PRECEDES: u8 = 0x04;
 const SAME_LEASE: u8 = 0x08;
 /// The first change of its revision.
@@ -23,9 +23,9 @@ const FIRST_CHANGE: u8 = 0x10;
 const SAME_LENGTH: u8 = 0x20;
 const FLAGS: u8 = KIND_BITS | PRECEDES | SAME_LEASE | FIRST_CHANGE | SAME_LENGTH;
 
-/// Puts of one key that share a row, at most; and a deletion behind them. Not part of the format.
+/// The most puts of one key in a row; a deletion may follow them. Not part of the format.
 const RUN_PUTS: i64 = 64;
-/// The same for puts whose values lie in the row.
+/// The same limit for puts with inline values.
 const RUN_PUTS_INLINE: i64 = 16;
 
 /// Where a put's value lies.
@@ -37,7 +37,7 @@ pub(in crate::base) enum Stored<'a> {
     History(u64),
 }
 
-/// A version as a row of `index` has it.
+/// A version as stored in an index row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::base) enum Indexed<'a> {
     Tombstone,
@@ -76,7 +76,7 @@ impl Indexed<'_> {
 /// A version of a key and its place.
 pub(in crate::base) type Placed = (RevisionPair, Version);
 
-/// What `index` keeps of a change.
+/// The fields of a change that `index` stores.
 pub(in crate::base) fn placed(change: &Change) -> Placed {
     let version = match &change.kind {
         ChangeKind::Tombstone => Version::Tombstone,
@@ -90,8 +90,8 @@ pub(in crate::base) fn placed(change: &Change) -> Placed {
     (change.at, version)
 }
 
-/// True if a version begins a row, whatever its key has before it. Rows must not depend on how changes came in parts: a copy of base
-/// is compared with it row by row.
+/// True if this version starts a new row. Only the version itself decides: rows must not depend on how changes were
+/// grouped into parts, because a copy of base is compared with the original row by row.
 pub(in crate::base) fn begins_row(version: &Version) -> bool {
     match version {
         Version::Tombstone => false,
@@ -105,7 +105,7 @@ pub(in crate::base) fn begins_row(version: &Version) -> bool {
     }
 }
 
-/// The row of these versions of a key, oldest first, of which there is one at least. `key` names the oldest.
+/// Encodes one or more versions of a key, given oldest first. `key` is the index key of the oldest.
 pub(in crate::base) fn index_row(key: &[u8], versions: &[Placed]) -> Vec<u8> {
     seal(key, |out| match versions {
         [(_, only)] => push_single(out, only),
@@ -184,13 +184,13 @@ fn kind(version: &Version) -> u8 {
     }
 }
 
-/// What a version of a run can have in common with the newer one before it.
+/// The fields that a version in a run can share with the next newer version.
 #[derive(Clone, Copy, Debug)]
 struct RowNumbers {
     create: i64,
     version: i64,
     lease: i64,
-    /// Of a value in `history`.
+    /// The length of a value in `history`.
     length: Option<u64>,
 }
 
@@ -204,7 +204,7 @@ fn numbers(version: &Version) -> RowNumbers {
     }
 }
 
-/// Checks a row of `index` against its checksum. Answers its versions, newest first.
+/// Verifies the checksum of an index row and returns its versions, newest first.
 pub(in crate::base) fn read_index_row<'a>(key: &[u8], row: &'a [u8]) -> Result<Versions<'a>, Error> {
     let mut reader = unseal("index", key, row)?;
     let (_, oldest) = split_index_key(key)?;
@@ -217,7 +217,7 @@ pub(in crate::base) fn read_index_row<'a>(key: &[u8], row: &'a [u8]) -> Result<V
     Ok(Versions { reader, oldest, state })
 }
 
-/// The versions of a row, newest first; an error ends them. The last one is at the place that the row's key names.
+/// Iterates over a row's versions, newest first, and stops after an error. The last has the revision in the row's key.
 #[derive(Debug)]
 pub(in crate::base) struct Versions<'a> {
     reader: Fields<'a>,
@@ -236,7 +236,7 @@ enum RunState {
 }
 
 impl<'a> Versions<'a> {
-    /// The newest version at or below a place that is not below the row's own.
+    /// The newest version at or below `at`, which must not be below the row's oldest version.
     pub(in crate::base) fn newest(mut self, at: RevisionPair) -> Result<(RevisionPair, Indexed<'a>), Error> {
         self.find(|version| version.as_ref().map_or(true, |(place, _)| *place <= at)).unwrap_or_else(|| {
             Err(Error::corrupt("index", format!("a row has no version at or below {}, change {}", at.main, at.sub)))
@@ -327,7 +327,7 @@ impl<'a> Iterator for Versions<'a> {
     }
 }
 
-/// The versions of a row, oldest first, with copies of what lies in the row.
+/// Owned copies of a row's versions, oldest first.
 pub(in crate::base) fn versions_of(key: &[u8], row: &[u8]) -> Result<Vec<Placed>, Error> {
     let versions = read_index_row(key, row)?.map(|version| version.map(|(at, version)| (at, version.to_version())));
     let mut versions = versions.collect::<Result<Vec<Placed>, Error>>()?;

@@ -12,7 +12,7 @@ const AFTER_END: u8 = 0x02;
 const PAIR_BYTES: usize = 16;
 const PIECE_KEY_BYTES: usize = PAIR_BYTES + 4;
 
-/// The escaped key with its end: what all index rows of the key begin with, and nothing else does.
+/// The escaped key and its terminator. All index rows of this key, and no others, start with this prefix.
 pub(in crate::base) fn key_prefix(key: &[u8]) -> Vec<u8> {
     let mut out = Vec::with_capacity(key.len() + END.len() + PAIR_BYTES);
     for &byte in key {
@@ -51,7 +51,7 @@ pub(in crate::base) fn split_index_key(key: &[u8]) -> Result<(&[u8], RevisionPai
     if prefix.ends_with(&END) && at.main.0 >= 0 && at.sub >= 0 { Ok((prefix, at)) } else { Err(damaged()) }
 }
 
-/// The user key behind a prefix.
+/// Decodes the user key from a prefix.
 pub(in crate::base) fn unescape(prefix: &[u8]) -> Result<Bytes, Error> {
     let damaged = || Error::corrupt("index", format!("key {} is not escaped", Hex(prefix)));
     let mut rest = prefix.strip_suffix(&END).ok_or_else(damaged)?;

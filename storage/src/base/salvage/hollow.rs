@@ -1,4 +1,4 @@
-//! What is hollow leaves the new base, once the log has been applied.
+//! Removes hollow versions from the new base after the log has been replayed.
 
 use std::iter;
 
@@ -11,7 +11,7 @@ use crate::base::{Snapshot, Totals};
 /// Keys in one commit.
 const KEYS: usize = 1000;
 
-/// What leaves of a key.
+/// The versions to remove from one key.
 struct Doomed {
     key: Bytes,
     /// Rows of `index` concerned, newest first.
@@ -24,8 +24,8 @@ struct Doomed {
 }
 
 impl Base {
-    /// Takes out what is hollow, and keys whose newest version is, altogether. If anything leaves, everything below the revision counts as
-    /// compacted from then on. Answers what is lost by it. Errors: `Io`, `Corrupt`.
+    /// Removes hollow versions, and the whole key if its newest version is hollow. If anything is removed, the current
+    /// revision becomes the compacted revision. Returns the losses. Errors: `Io`, `Corrupt`.
     pub(crate) fn take_out(&self, hollow: &Hollow) -> Result<Vec<Lost>, Error> {
         let (snapshot, mut lost) = (self.snapshot()?, Vec::new());
         let mut keys = hollow.by_key().into_iter().peekable();
@@ -92,14 +92,14 @@ fn take_out(txn: &BaseTxn<'_>, before: &Meta, doomed: Vec<Doomed>) -> Result<Met
     for Doomed { key, rows, gone, lease, left_out } in doomed {
         let Totals { live_bytes, dead_bytes } = &mut meta.totals;
         for (number, version) in gone.iter().enumerate() {
-            // A key that is left out lives: a deletion misses nothing.
+            // The newest version of a key that is left out is live, because tombstones are never hollow.
             let bytes = if left_out && number == 0 { &mut *live_bytes } else { &mut *dead_bytes };
             *bytes = bytes.saturating_sub(key.len() as u64 + version.value_bytes);
         }
         let gone: Vec<RevisionPair> = gone.iter().rev().map(|version| version.at).collect();
         key_rows::change(&mut index, &layout::key_prefix(&key), rows, &gone, iter::empty())?;
         places.extend(gone);
-        // The lease may be one that the key had lost.
+        // The row may be absent: the key may already be detached from this lease.
         attached.remove(&[&lease.to_be_bytes(), key.as_ref()].concat())?;
     }
     places.sort_unstable();

@@ -1,4 +1,4 @@
-//! The first walk: which versions are intact, which are missing, and which keys must be left out for it.
+//! The first pass of a salvage: finds the intact versions, the missing ones, and the keys that must be left out.
 
 use std::iter::Peekable;
 
@@ -9,24 +9,24 @@ use crate::base::layout::{HistoryValue, Stored};
 use crate::base::pieces::PieceCheck;
 use crate::base::sort::{SortRecord, Sorted};
 
-/// What is known of the versions of a damaged base. Memory: what is damaged, and what sorting takes.
+/// The result of joining `index` and `history`. Uses memory only for damaged versions and for sorting.
 #[derive(Debug, Default)]
 pub(super) struct Join {
     pub(super) lost: Vec<Lost>,
-    /// Versions whose rows are not taken over, with their keys and what is missing.
+    /// Versions that are not copied, each with its key and a description of the loss.
     pub(super) bad: BTreeMap<RevisionPair, (Bytes, String)>,
     /// Places in `history` of rows that belong to no version.
     pub(super) stale: BTreeSet<RevisionPair>,
-    /// Versions that are taken over although something is missing.
+    /// Versions that are copied although a field is lost.
     pub(super) hollow: Hollow,
-    /// What `history` has of versions that `index` does not have.
+    /// Versions found only in `history`.
     alone: BTreeMap<RevisionPair, RebuiltKind>,
     pub(super) rebuilt: Rebuilt,
-    /// Rows of `history` made from what `index` says.
+    /// History rows reconstructed from `index`.
     pub(super) made: BTreeMap<RevisionPair, (Vec<u8>, Vec<u8>)>,
-    /// Keys that miss a version, with its place, unless a newer one is there.
+    /// Keys that lost their newest version so far, with that version's place.
     missing: BTreeMap<Bytes, RevisionPair>,
-    /// Keys of which a newer version may have been where nothing can be read.
+    /// Keys that may have had a newer version in an unreadable range.
     doubtful: BTreeSet<Bytes>,
     /// Every version is there.
     pub(super) whole: bool,
@@ -34,28 +34,28 @@ pub(super) struct Join {
     pub(super) newest: Revision,
     good: u64,
     index: Index,
-    /// Of the rows of `history`, those that are altered included: as a rule they carry the checksum that they had.
+    /// The sum of all history rows. Altered rows count too, because their stored checksum is usually intact.
     sum: Sum,
-    /// The version whose pieces are being met, if `index` speaks of it and it is sound so far.
+    /// The version being read piece by piece, if `index` has it and it is intact so far.
     open: Option<(JoinEntry, PieceCheck)>,
-    /// A part of `history` that could not be read ends here; none: it goes on to the end.
+    /// The end of the current unreadable range of `history`; `Some(None)` if it reaches the end of the table.
     gap: Option<Option<Vec<u8>>>,
 }
 
 type Gap = (Option<Vec<u8>>, Option<Vec<u8>>);
 
-/// What the walk over `index` met.
+/// The findings of the walk over `index`.
 #[derive(Debug, Default)]
 struct Index {
     sum: Sum,
-    /// Between these two keys rows cannot be read; without one, from the beginning or to the end.
+    /// Unreadable ranges; a bound of `None` is the start or end of the table.
     gaps: Vec<Gap>,
     altered: BTreeSet<Vec<u8>>,
-    /// All rows are there, and no other.
+    /// True if the table has exactly the expected rows.
     exact: bool,
 }
 
-/// A version as its row of `index` has it: key and row, sorted by its place in `history`.
+/// One version as an index key and row. Entries are sorted by place, like `history`.
 #[derive(Debug)]
 struct JoinEntry {
     at: RevisionPair,
@@ -87,7 +87,7 @@ impl Join {
         Ok(join)
     }
 
-    /// True if nothing of a key may be taken over: what is left of it would pass for what it was.
+    /// True if the whole key must be left out, because an older version would appear to be current.
     pub(super) fn is_left_out(&self, key: &[u8]) -> bool {
         self.missing.contains_key(key) || self.doubtful.contains(key)
     }
@@ -144,11 +144,11 @@ impl Join {
             }
             Met::Altered(place, ..) => {
                 self.up_to(Some(&place), entries)?;
-                // One that `index` does not have must be whole.
+                // A version missing from `index` can be rebuilt only from intact history rows.
                 if let Ok((at, _)) = layout::read_place(&place) {
                     self.alone.remove(&at);
                 }
-                // What `index` says may still be all of it.
+                // The index row may still hold the complete version.
                 match take_if(entries, |other| *other == *place)? {
                     Some(entry) => self.index_alone(&entry, true),
                     None => Ok(()),
@@ -168,7 +168,7 @@ impl Join {
         }
     }
 
-    /// Versions below a place that only `index` has.
+    /// Handles the versions below `place` that only `index` has.
     fn up_to(&mut self, place: Option<&[u8]>, entries: &mut Peekable<Sorted>) -> Result<(), Error> {
         while let Some(entry) = take_if(entries, |other| place.is_none_or(|place| other < place))? {
             let unreadable = self.gap.as_ref().is_some_and(|end| {
@@ -179,7 +179,7 @@ impl Join {
         Ok(())
     }
 
-    /// Both rows are sound. They belong together if they say the same, and if the rest of the value follows.
+    /// Handles a version with two intact rows. They must agree, and the rest of the value must follow.
     fn both(&mut self, entry: JoinEntry, place: &[u8], row: &[u8]) -> Result<(), Error> {
         let (key, version) = entry.read()?;
         let stored = layout::read_history_row(place, row)?;
@@ -198,7 +198,7 @@ impl Join {
         Ok(())
     }
 
-    /// No more of the version that was met last will come.
+    /// Ends the current version: no more of its pieces follow.
     fn close(&mut self) -> Result<(), Error> {
         let Some((entry, mut chain)) = self.open.take() else { return Ok(()) };
         let (key, version) = entry.read()?;
@@ -211,7 +211,8 @@ impl Join {
         Ok(())
     }
 
-    /// The row of `history` is missing. Without it the row of `index` may be one from the past, unless it can be seen why it is missing.
+    /// Handles a version without a history row. Its index row may be stale, so the version is kept only if visible
+    /// damage explains the missing row or `index` is exact.
     fn index_alone(&mut self, entry: &JoinEntry, unreadable: bool) -> Result<(), Error> {
         let (key, version) = entry.read()?;
         if unreadable || self.index.exact {
@@ -222,7 +223,7 @@ impl Join {
         Ok(())
     }
 
-    /// A version that has its row of `index`, and gets one of `history` made from that. A value that lay in `history` is missing.
+    /// Keeps a version by reconstructing its history row from `index`. A value stored in `history` is lost.
     fn keep(&mut self, key: &Bytes, at: RevisionPair, version: Indexed<'_>, missing: &str) {
         let kind = match hollowed(version.to_version()) {
             Version::Put { create, version, lease, value: ValuePlace::Inline(value) } => {
@@ -239,7 +240,7 @@ impl Join {
         self.good(key, at);
     }
 
-    /// The row of `index` is missing: numbers and lease are not known, nor a small value.
+    /// Handles a version without an index row. Its numbers, its lease and any inline value are lost.
     fn history_alone(&mut self, at: RevisionPair, place: &[u8], row: &[u8]) -> Result<(), Error> {
         let row = layout::read_history_row(place, row)?;
         self.stale.insert(at);
@@ -250,8 +251,8 @@ impl Join {
         Ok(())
     }
 
-    /// If `history` has every row that it should have, it is certain which versions `index` lacks: they are taken over, with what is known of
-    /// them.
+    /// Rebuilds the versions that `index` lacks from their known fields. Requires a complete `history`, because only
+    /// then is the set of versions certain.
     fn rebuild(&mut self, source: &Damaged, meta: &Meta) -> Result<(), Error> {
         let expected = meta.sums.of(TableId::History);
         let all_known = self.sum == expected && self.good + self.alone.len() as u64 == expected.rows;
@@ -283,14 +284,14 @@ impl Join {
         self.missing.insert(key.clone(), at);
     }
 
-    /// Counts what is missing without a trace.
+    /// Lists the losses, including the number of versions missing from both tables.
     fn settle(&mut self, expected: Option<u64>) {
         self.lost.extend(self.bad.iter().map(|(at, (key, what))| Lost::version("index", key, *at, what)));
         let known = self.good + self.bad.len() as u64;
         let vanished = expected.map_or(u64::from(!self.index.gaps.is_empty()), |rows| rows.saturating_sub(known));
         self.whole = self.bad.is_empty() && vanished == 0 && expected == Some(self.good);
         if vanished > 0 {
-            // The newest version of a key comes first: it may be what cannot be read in front of the first row that can be.
+            // A key's newest version sorts first, so the first key after a gap may have lost it in the gap.
             let behind = self.index.gaps.iter().filter_map(|(_, before)| user_key(before.as_deref()?));
             self.doubtful = behind.collect();
             let what = match expected {

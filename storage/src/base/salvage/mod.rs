@@ -1,16 +1,16 @@
 //! A new base with everything that is intact in a damaged one.
 //!
-//! Each version lies in two rows: `index` has its numbers, and its value if that is small; `history` has its key, and a large value, the
-//! rest of it perhaps in further rows. Both are walked as far as they can be read, and joined. A version is taken over if all its rows are
-//! sound and agree, or if the row of `history` is missing and that of `index` has everything. What is missing otherwise is known from the
-//! other row: which key, which revision.
+//! Each version has two rows. `index` holds its numbers and a small value. `history` holds its key and a large value,
+//! possibly continued in further rows. A salvage joins the readable rows of both tables. It copies a version if all its
+//! rows are intact and agree, or if the history row is missing and the index row holds everything. Otherwise the
+//! surviving row identifies the lost key and revision.
 //!
-//! The log builds on all versions, on their values hardly ever. So a version of which it is certain that there is one, and what of it is missing,
-//! is taken over as well, for the time being: it is *hollow* (`crate::base::hollow`). That is one whose value is missing, and one that only `history`
-//! has, if that table is as it should be. Once the log was applied, what is hollow is taken out.
+//! Replaying the log needs all versions, but rarely their values. So a version that certainly existed and lacks known
+//! fields is kept temporarily as *hollow* (`crate::base::hollow`). This covers a version without its value, and a
+//! version found only in a complete `history`. Hollow versions are removed after the replay.
 //!
-//! If any version is missing, history is no longer whole, so everything below the revision counts as compacted; and a key whose
-//! newest version is missing is left out altogether, for an older one would pass for it.
+//! If any version is missing, the history is incomplete, so the current revision becomes the compacted revision. A key
+//! that lost its newest version is left out entirely, because an older version would appear to be current.
 
 mod hollow;
 mod join;
@@ -53,22 +53,22 @@ pub struct Lost {
     pub what: String,
 }
 
-/// What was made of a damaged base.
+/// The result of salvaging a base.
 #[derive(Debug)]
 pub(crate) struct Salvaged {
     pub(crate) base: Base,
     pub(crate) lost: Vec<Lost>,
-    /// Nothing is missing of what the log builds on, but what is hollow.
+    /// True if all data needed to replay the log is present, apart from the lost fields of hollow versions.
     pub(crate) whole: bool,
-    /// Versions that must not stay.
+    /// Versions to remove after the replay.
     pub(crate) hollow: Hollow,
 }
 
-/// Where a new base goes, and what it may take.
+/// The location and memory limits of the new base.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct SalvageTarget<'a> {
     pub(crate) fs: &'a Arc<dyn FileSystem>,
-    /// For files that are gone at the end.
+    /// The directory for temporary files.
     pub(crate) dir: &'a Path,
     pub(crate) file: &'a Path,
     pub(crate) cache_bytes: usize,
@@ -111,7 +111,7 @@ pub(crate) fn salvage(source: &Damaged, target: &SalvageTarget<'_>) -> Result<Sa
     Ok(Salvaged { base, lost, whole: whole && small.whole, hollow: join.hollow })
 }
 
-/// What the new base says of itself. Without all versions what lies below its revision cannot be promised.
+/// The applied state and sweep cursor of the new base. If a version is missing, all older revisions count as compacted.
 fn applied(join: &Join, meta: Option<&Meta>, whole: bool, now_ms: u64) -> (Applied, RevisionPair) {
     let Some(meta) = meta else {
         let revision = join.newest.max(Revision::FIRST);
@@ -125,11 +125,11 @@ fn applied(join: &Join, meta: Option<&Meta>, whole: bool, now_ms: u64) -> (Appli
     (Applied { revision, compacted: revision, ..meta.applied }, Meta::NEW.cursor)
 }
 
-/// The second walk: what the join found good is written.
+/// The second pass: writes the versions that the join accepted.
 struct Copy<'a> {
     join: &'a Join,
     builder: &'a mut Builder,
-    /// Keys whose newest version names a lease.
+    /// Keys with a lease in their newest version.
     attached: Sorter,
     small: &'a Small,
 }
@@ -170,7 +170,7 @@ impl Copy<'_> {
         rebuilt.try_for_each(|key| self.rebuild(key, std::mem::take(&mut sound)))
     }
 
-    /// The rows of a key of which `index` has only some versions.
+    /// Writes the index rows of a key that lost some of them.
     fn rebuild(&mut self, user_key: &Bytes, sound: Vec<Placed>) -> Result<(), Error> {
         let versions = self.join.rebuilt.versions(user_key, sound, &self.join.hollow);
         if let Some((_, newest)) = versions.last() {
@@ -199,7 +199,7 @@ impl Copy<'_> {
         Ok(())
     }
 
-    /// Rows of `history` that are good, and those made from what `index` says.
+    /// Writes the intact history rows and those reconstructed from `index`.
     fn history(&mut self, source: &Damaged) -> Result<(), Error> {
         let (join, builder) = (self.join, &mut *self.builder);
         let mut made = join.made.iter().peekable();
@@ -234,7 +234,7 @@ impl Copy<'_> {
     }
 }
 
-/// A version without a value, unless it is in the row of `index`.
+/// Replaces a value stored in `history` with an empty inline value.
 fn hollowed(version: Version) -> Version {
     match version {
         Version::Put { create, version, lease, value: ValuePlace::History(_) } => {

@@ -1,23 +1,23 @@
-//! Versions whose rows of `index` are missing, as far as they follow from `history`.
+//! Rebuilds versions that lost their index rows from `history`, as far as possible.
 
 use super::*;
 use crate::base::layout::HistoryValue;
 
-/// What is made of them, by key. Only if `history` has every row that it should have: then it is certain which versions there are.
+/// The versions to rebuild, by key. Used only if `history` is complete, so that the set of versions is certain.
 #[derive(Debug, Default)]
 pub(super) struct Rebuilt {
     keys: BTreeMap<Bytes, BTreeMap<RevisionPair, RebuiltKind>>,
     /// The leases that keys are attached to.
     leases: BTreeMap<Bytes, i64>,
-    /// Of what was written up to here versions may have been dropped, except the last one of a key that is a put.
+    /// Compaction may have dropped versions up to this revision, except a key's last one if that is a put.
     floor: Revision,
 }
 
-/// What `history` has of a version.
+/// The kind of a version according to `history`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum RebuiltKind {
     Tombstone,
-    /// A value of this length in `history`; none: it was in `index`.
+    /// A put with a value of this length in `history`; `None` if the value was in `index`.
     Put(Option<u64>),
 }
 
@@ -30,18 +30,18 @@ impl RebuiltKind {
     }
 }
 
-/// What is known of a key before a version of it.
+/// The state of a key before one of its versions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Before {
     Unknown,
-    /// It is not there.
+    /// The key does not exist.
     Absent,
     /// Its create revision and version.
     Put(Revision, i64),
 }
 
 impl Rebuilt {
-    /// Looks up the leases of these keys, in a table that is exact.
+    /// Looks up the leases of these keys. `lease_keys` must be intact.
     pub(super) fn new(
         keys: BTreeMap<Bytes, BTreeMap<RevisionPair, RebuiltKind>>,
         source: &Damaged,
@@ -66,7 +66,8 @@ impl Rebuilt {
         self.keys.keys()
     }
 
-    /// All versions of a key, oldest first, given those that `index` has. What cannot be told of the others is hollow.
+    /// All versions of a key, oldest first: `sound`, from `index`, and the rebuilt ones. Records rebuilt puts and their
+    /// unknown fields in `hollow`.
     pub(super) fn versions(&self, key: &Bytes, sound: Vec<Placed>, hollow: &Hollow) -> Vec<Placed> {
         let mut all: BTreeMap<RevisionPair, Result<Version, RebuiltKind>> =
             sound.into_iter().map(|(at, version)| (at, Ok(version))).collect();
@@ -88,7 +89,7 @@ impl Rebuilt {
                         Before::Absent => Some((at.main, 1)),
                         Before::Put(create, version) => Some((create, version + 1)),
                     };
-                    // A key that no lease is known for may still name one that is gone.
+                    // A key absent from `lease_keys` may still name a lease that no longer exists.
                     let unknown = Unknown { value: len.is_none(), numbers: numbers.is_none(), lease: lease.is_none() };
                     hollow.insert(key, at, unknown, unknown.to_string());
                     let (create, version) = numbers.unwrap_or((at.main, 1));

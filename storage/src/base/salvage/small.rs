@@ -1,19 +1,19 @@
-//! The small tables of a damaged base, and what the new one gets of them.
+//! Salvages the small tables of a damaged base.
 
 use super::*;
 use crate::api::types::LeaseId;
 use crate::base::small::{read_alarm, read_lease, read_mark, read_writer};
 
-/// What is readable of them.
+/// A summary of the readable rows of the small tables.
 #[derive(Debug, Default)]
 pub(super) struct Small {
     /// The ids of leases.
     pub(super) leases: BTreeSet<i64>,
     /// The newest mark.
     pub(super) last_mark_ms: u64,
-    /// Nothing is missing of what commands depend on.
+    /// True if the tables that commands depend on are complete.
     pub(super) whole: bool,
-    /// The keys attached to leases are exactly those that the table has.
+    /// True if `lease_keys` is intact.
     pub(super) attached_exact: bool,
 }
 
@@ -39,7 +39,7 @@ impl Small {
             let expected = meta.map(|meta| meta.sums.of(table));
             let exact = first.is_none() && expected == Some(sum);
             if table == TableId::LeaseKeys {
-                // They are made anew from what the keys say.
+                // No loss: this table can be rebuilt from the lease field of each key.
                 small.attached_exact = exact;
                 continue;
             }
@@ -62,7 +62,7 @@ impl Small {
         Ok(())
     }
 
-    /// Writes what is intact, and the keys of leases.
+    /// Writes the intact rows and `lease_keys`.
     pub(super) fn write(&self, source: &Damaged, builder: &mut Builder, attached: Sorter) -> Result<(), Error> {
         let copy = |builder: &mut Builder, table: TableId| {
             source.walk(table, |met| match met {
@@ -75,7 +75,8 @@ impl Small {
         WRITTEN.into_iter().skip(1).try_for_each(|table| copy(builder, table))
     }
 
-    /// A key may name a lease that it lost, which only the table knows; but each that is in the table names its lease.
+    /// Writes `lease_keys` from the keys that name a lease. A key may name a lease that it is detached from, and only
+    /// the old table shows this. So if the old table is intact, only keys listed there are written.
     fn write_attached(&self, source: &Damaged, builder: &mut Builder, attached: Sorter) -> Result<(), Error> {
         let mut attached = attached.finish()?.peekable();
         let table = TableId::LeaseKeys;
@@ -96,7 +97,7 @@ impl Small {
     }
 }
 
-/// A row that can be read, not only one with the right checksum.
+/// True if a row with a valid checksum can also be decoded.
 fn is_sound(table: TableId, key: &[u8], row: &[u8]) -> bool {
     match table {
         TableId::Leases => read_lease(key, row).is_ok_and(|(id, _)| id != LeaseId(0)),
