@@ -10,23 +10,24 @@
 //!                tombstone | value inline                | value in history            (numbers are varints)
 //!                3 · versions, newest first               (since format 3; the key has the place of the oldest)
 //! in a run       kind and flags u8 · distance · [sub] · [create · version] · [lease] · [value length · [value]]
-//!                distance: of revisions, to the version before; of the first to the oldest. Left out if a flag says so:
-//!                0x04 create and version (same, one less) · 0x08 same lease · 0x10 sub is 0 · 0x20 same length, in history
+//!                distance: in revisions, to the next newer version; for the newest, to the oldest.
+//!                Flags omit fields: 0x04 same create, version one less · 0x08 same lease · 0x10 sub is 0 ·
+//!                0x20 same length, in history
 //! history key    main i64 · sub i64
 //! history payload  kind as in index · key length varint · key · value, if kind is 2
 //!                  3 · key length varint · key · value length varint · first piece of the value
 //! further pieces   main i64 · sub i64 · number u32 → piece    (1, 2, … directly behind the row that they continue)
 //! leases         id i64                  → ttl i64 · remaining_ms i64 · since_ms u64 · mark u64 · renewed u8
 //! lease_keys     id i64 · user key       → nothing
-//! alarms         member u64 · kind u8    → nothing    (1 NOSPACE, 2 CORRUPT: asked for; 3 NOSPACE: raised by the store itself)
+//! alarms         member u64 · kind u8    → nothing    (requested: 1 NOSPACE, 2 CORRUPT; automatic: 3 NOSPACE)
 //! writers        member u64              → generation u64 · writer u64 · number u64
 //! marks          milliseconds u64        → revision i64
 //! meta           a name                  → see `meta.rs`
 //! ```
 //!
-//! Fixed-width numbers are big-endian, so that the order of bytes is the order of numbers; inverting a revision puts the
-//! newest first. The escape makes every key's rows one run: no encoded key is a prefix of another. The index row repeats the
-//! length of a value in history, so that totals are kept without fetching it.
+//! Fixed-width numbers are big-endian, so that the order of bytes is the order of numbers; inverting a revision puts
+//! the newest first. The escape makes every key's rows one run: no encoded key is a prefix of another. The index row
+//! repeats the length of a value in history, so that totals are kept without fetching it.
 
 use crate::api::change::{Change, ChangeKind};
 use crate::api::error::Error;

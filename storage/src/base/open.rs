@@ -174,9 +174,9 @@ pub(super) fn file_of_redb(fs: &Arc<dyn FileSystem>, path: &Path, mode: OpenMode
 /// Opens the file read-only, bypassing the cache of the open database. Also returns the backend, which counts the bytes
 /// read.
 ///
-/// redb lets readers share a file with a writer only if file locks announce the writer; otherwise it repairs a file that was not closed. Here no
-/// lock is needed: the caller commits nothing meanwhile, or holds a data directory that no process has open. And every commit leaves a file that
-/// needs no repair. Errors: `Corrupt`, `Io`.
+/// redb lets readers share a file with a writer only if file locks announce the writer; otherwise it repairs a file
+/// that was not closed. Here no lock is needed: the caller commits nothing meanwhile, or holds a data directory that no
+/// process has open. And every commit leaves a file that needs no repair. Errors: `Corrupt`, `Io`.
 pub(super) fn beside(fs: &Arc<dyn FileSystem>, path: &Path, cache_bytes: usize) -> Result<(Snapshot, Backend), Error> {
     let (database, backend) = database_beside(file_of_redb(fs, path, OpenMode::Read)?, path, cache_bytes)?;
     Ok((Snapshot::new(&database)?, backend))

@@ -2,12 +2,14 @@
 //!
 //! Clients come first. The maintenance thread works in the background, and while nothing is urgent:
 //!
-//! - It yields the processor after every few rows. Otherwise a thread that is woken to answer a client may wait until the time slice is over.
-//!   Measured on two cores, 1000 puts a second while a million versions are swept: p99 3 ms, and 7 ms without yielding.
+//! - It yields the processor after every few rows. Otherwise a thread that is woken to answer a client may wait until
+//!   the time slice is over. Measured on two cores, 1000 puts a second while a million versions are swept: p99 3 ms,
+//!   and 7 ms without yielding.
 //! - It writes pages of the database file back in small steps before each sync, as [`WriteBackStep`] says.
 //! - It rests after each step of a sweep or a rewrite, as long as the step took, unless a part waits to be flushed.
 //!
-//! When memory fills faster than it is flushed, clients begin to wait. The fill is that of the active part while another one is flushed:
+//! When memory fills faster than it is flushed, clients begin to wait. The fill is that of the active part while
+//! another one is flushed:
 //!
 //! | fill | effect |
 //! |---|---|
@@ -15,7 +17,8 @@
 //! | 75 % | each frame is delayed, by 5 ms at most |
 //! | 100 % | frames wait for the flush |
 //!
-//! The committer also waits for clients: when many commands are queued, it lets ready threads run first, because they are about to add more.
+//! The committer also waits for clients: when many commands are queued, it lets ready threads run first, because they
+//! are about to add more.
 //!
 //! All keyspaces of a process share its processors and mostly its disk, so they share the pacer.
 

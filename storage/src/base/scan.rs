@@ -38,9 +38,9 @@ impl Snapshot {
         Ok(Some((at, version.to_version())))
     }
 
-    /// For each key from `start` on (inclusive) and below `end` (no end if `None`) that has a version at or below `at`: the
-    /// newest such version, tombstones included, in key order. `visit` returns false to stop; the key it stopped at was
-    /// visited. Errors: `Io`, `Corrupt`, at the first row concerned.
+    /// For each key from `start` on (inclusive) and below `end` (no end if `None`) that has a version at or below `at`:
+    /// the newest such version, tombstones included, in key order. `visit` returns false to stop; the key it stopped at
+    /// was visited. Errors: `Io`, `Corrupt`, at the first row concerned.
     pub(crate) fn scan(
         &self,
         start: &[u8],
@@ -177,8 +177,8 @@ impl Snapshot {
         Ok(changes)
     }
 
-    /// The newest changes before a place, in ascending order, about `max_bytes` of keys and values, one at least if there is one. Errors: `Io`,
-    /// `Corrupt`.
+    /// The newest changes before a place, in ascending order, about `max_bytes` of keys and values, one at least if
+    /// there is one. Errors: `Io`, `Corrupt`.
     pub(crate) fn changes_below(&self, below: RevisionPair, max_bytes: usize) -> Result<Vec<Arc<Change>>, Error> {
         let mut changes: Vec<Arc<Change>> = Vec::new();
         let end = layout::history_key(below);

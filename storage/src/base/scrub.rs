@@ -326,7 +326,8 @@ impl Base {
 pub(super) type ScrubState = Option<RefCell<Scrub>>;
 
 impl Snapshot {
-    /// Scrubs everything, then compares the totals. Cost: the whole file once, one lookup per row, and `index` once more. Errors: `Corrupt`, `Io`.
+    /// Scrubs everything, then compares the totals. Cost: the whole file once, one lookup per row, and `index` once
+    /// more. Errors: `Corrupt`, `Io`.
     pub(crate) fn verify(&self) -> Result<(), Error> {
         let mut scrub = Scrub::default();
         loop {

@@ -142,7 +142,8 @@ pub(super) fn worst_sweep_bytes(rows: usize, in_use: u64) -> u64 {
     scattered_bytes(3 * rows, in_use)
 }
 
-/// Each scattered row rewrites its page and a share of the path to it, but a commit can rewrite each page in use once only.
+/// Each scattered row rewrites its page and a share of the path to it, but a commit can rewrite each page in use once
+/// only.
 pub(super) fn scattered_bytes(rows: usize, in_use: u64) -> u64 {
     let leaves = rows as u64;
     let pages = leaves + leaves / LEAVES_PER_BRANCH;

@@ -1,9 +1,9 @@
-//! The ballast: a file whose blocks are given up, a few at a time, when what has to be written meets a full disk.
+//! The ballast: a file that reserves disk space and releases it in small steps when a write finds the disk full.
 //!
-//! [`Ballasted`] is the file system with that done: whoever asks it for blocks gets those of the ballast once the volume has no
-//! others. So what makes room, which takes some first, never fails for want of it, whatever others put on the volume.
+//! [`Ballasted`] wraps a file system and retries such writes with the released space. Freeing space needs some space
+//! first, and the ballast provides it even if other programs fill the volume.
 //!
-//! The file holds nothing and is never synced: after a crash it has any length, and is filled up again as the volume allows.
+//! The file holds no data and is never synced. After a crash it may have any length, and regrows as space allows.
 
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
@@ -12,16 +12,16 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use crate::fs::{File, FileSystem, HeldLock, Metadata, OpenMode, Volume};
 use crate::locks::lock;
 
-/// What is given up at once, at least: file systems take a little more than what is asked of them.
+/// The least that is released at once, because file systems use slightly more space than requested.
 const RELEASED_BYTES_MIN: u64 = 128 << 10;
-/// Less than this is not worth taking, unless it is all that is missing.
+/// The ballast grows by at least this much, unless less is missing.
 const TAKEN_BYTES_MIN: u64 = 64 << 10;
 
 #[derive(Debug)]
 pub(crate) struct Ballast {
     fs: Arc<dyn FileSystem>,
     path: PathBuf,
-    /// What it should hold, in bytes.
+    /// The target size in bytes.
     target: u64,
     held: Mutex<HeldBlocks>,
 }
@@ -34,14 +34,14 @@ struct HeldBlocks {
 }
 
 impl Ballast {
-    /// The ballast that is there; none is made yet. Errors: those of the file system.
+    /// Opens the ballast file if it exists, but does not create it. Errors: those of the file system.
     pub(crate) fn open(fs: &Arc<dyn FileSystem>, path: &Path, target: u64) -> io::Result<Ballast> {
         let mut held = HeldBlocks { file: None, bytes: 0 };
         if fs.metadata(path)?.is_some() {
             let file = fs.open(path, OpenMode::ReadWrite)?;
             let (len, blocks) = (file.len()?, file.allocated_bytes()?);
             held.file = Some(file);
-            // A length without the blocks is of no use, and nobody knows where they are missing.
+            // Holes reserve nothing and their offsets are unknown, so a file with holes is emptied.
             held.bytes = len;
             if blocks < len && !held.cut(0) {
                 held.bytes = 0;
@@ -50,13 +50,13 @@ impl Ballast {
         Ok(Ballast { fs: fs.clone(), path: path.to_owned(), target, held: Mutex::new(held) })
     }
 
-    /// What it holds, in bytes.
+    /// The reserved bytes.
     pub(crate) fn bytes(&self) -> u64 {
         self.held().bytes
     }
 
-    /// Takes what is missing, as far as the volume has it free, and gives back what is too much. `free` does not count what the ballast
-    /// holds. What cannot be had now is tried for another time.
+    /// Shrinks the ballast to its target, or grows it by at most `free`, the free space without the ballast. A later
+    /// call retries any shortfall.
     pub(crate) fn restore(&self, free: u64) {
         let mut held = self.held();
         if held.bytes > self.target {
@@ -70,14 +70,15 @@ impl Ballast {
         }
     }
 
-    /// Gives up so many bytes or a little more; false if there is nothing left to be had.
+    /// Releases `bytes` or slightly more; false if nothing can be released.
     fn release(&self, bytes: u64) -> bool {
         let mut held = self.held();
         let left = held.bytes.saturating_sub(bytes.max(RELEASED_BYTES_MIN));
         held.bytes > 0 && held.cut(left)
     }
 
-    /// Does what needs so many bytes, again with blocks of the ballast as long as the disk is full. Only for what may be repeated.
+    /// Runs `work`, which needs `bytes` of space. While the disk is full, releases ballast and retries. `work` must be
+    /// safe to repeat.
     fn meet<T>(&self, bytes: u64, work: impl Fn() -> io::Result<T>) -> io::Result<T> {
         loop {
             match work() {
@@ -88,14 +89,14 @@ impl Ballast {
     }
 
     fn held(&self) -> MutexGuard<'_, HeldBlocks> {
-        // A panic while it is held leaves a number that the file system corrects at the next start.
+        // A panic under this lock can leave a wrong size; the next start reads the true one from the file.
         lock(&self.held)
     }
 }
 
-/// No error of these is final: nothing is kept here that could be lost, and the count stays true.
+/// Errors here are not fatal: the file holds no data, and the size stays correct.
 impl HeldBlocks {
-    /// True if it has been cut.
+    /// Truncates the file to `bytes`; true on success.
     fn cut(&mut self, bytes: u64) -> bool {
         let done = self.file.as_ref().is_none_or(|file| file.set_len(bytes).is_ok());
         if done {
@@ -112,13 +113,13 @@ impl HeldBlocks {
         if file.allocate(self.bytes, more).is_ok() {
             self.bytes += more;
         } else {
-            // Part of it may have been taken.
+            // The allocation may have succeeded in part.
             self.cut(self.bytes);
         }
     }
 }
 
-/// A file system that has the ballast's blocks too.
+/// A file system that falls back on the ballast when the disk is full.
 #[derive(Clone, Debug)]
 pub(crate) struct Ballasted {
     fs: Arc<dyn FileSystem>,
@@ -165,7 +166,7 @@ impl FileSystem for Ballasted {
         self.fs.lock(path, note)
     }
 
-    /// What the ballast holds counts as free.
+    /// The ballast counts as free space.
     fn volume(&self, path: &Path) -> io::Result<Volume> {
         let Volume { total, free } = self.fs.volume(path)?;
         Ok(Volume { total, free: free.saturating_add(self.ballast.bytes()) })

@@ -1,10 +1,10 @@
-//! Writes to the real disk that go past the page cache.
+//! Direct I/O: writes that bypass the page cache.
 //!
-//! The page cache writes whole pages: a frame of 512 bytes as 4096. Past it the disk gets what was written and no more, and nothing is
-//! copied twice.
+//! The page cache writes whole pages, so a frame of 512 bytes costs 4096. Direct I/O writes only the given bytes and
+//! saves a copy.
 //!
-//! What offset and length must be a multiple of depends on the disk and on the file system, and is asked for. That a write was accepted says
-//! nothing of the next one, which may begin elsewhere.
+//! The required alignment of offset and length depends on the disk and the file system, so it is queried. A trial write
+//! would prove nothing about the next write at another offset.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, ErrorKind};
@@ -17,10 +17,10 @@ use rustix::fs::{AtFlags, OFlags, StatxFlags};
 
 use crate::locks::lock;
 
-/// What memory must be aligned to: a page is enough for every disk.
+/// The alignment of buffers in memory. A page is enough for every disk.
 const PAGE: usize = 4096;
 
-/// The way past the page cache to one file. It is looked for when it is first needed, and not again if there is none.
+/// The direct I/O handle of one file. It is opened on first use; a failure is not retried.
 #[derive(Debug)]
 pub(super) struct Direct {
     path: PathBuf,
@@ -34,15 +34,15 @@ enum DirectWay {
     None,
 }
 
-/// A file that was opened past the page cache.
+/// A file opened with `O_DIRECT`.
 #[derive(Debug)]
 struct DirectFile {
     file: File,
-    /// What offset and length must be a multiple of.
+    /// The required alignment of offset and length.
     unit: u64,
 }
 
-/// Bytes that begin at a page of memory: a disk takes them from there.
+/// A page-aligned buffer, as direct I/O requires.
 #[derive(Debug, Default)]
 pub(crate) struct Aligned {
     memory: Vec<u8>,
@@ -50,7 +50,7 @@ pub(crate) struct Aligned {
 }
 
 impl Aligned {
-    /// Replaces them by what `write` appends, `len` bytes at most.
+    /// Replaces the contents with the bytes that `write` appends, at most `len`.
     pub(crate) fn fill(&mut self, len: usize, write: impl FnOnce(&mut Vec<u8>)) {
         self.memory.clear();
         self.memory.reserve(len + PAGE);
@@ -73,7 +73,8 @@ impl Direct {
         Direct { path, way: Mutex::new(DirectWay::Untried) }
     }
 
-    /// Writes `data` to the file that `file` is too. False if there is no way to do it past the page cache: then all of it is still to be written.
+    /// Writes `data` to `file` with direct I/O. Returns false if that is not possible; the caller must then write all
+    /// of `data` itself.
     pub(super) fn write(&self, file: &File, offset: u64, data: &[u8]) -> io::Result<bool> {
         if data.as_ptr().align_offset(PAGE) != 0 {
             return Ok(false);
@@ -85,7 +86,7 @@ impl Direct {
         }
         match direct.file.write_all_at(data, offset) {
             Ok(()) => Ok(true),
-            // No error of the disk: the file system wants something that it did not tell.
+            // Not a disk error: the file system has a requirement that it did not report.
             Err(error) if error.kind() == ErrorKind::InvalidInput => {
                 *way = DirectWay::None;
                 Ok(false)
@@ -94,7 +95,7 @@ impl Direct {
         }
     }
 
-    /// True if the disk has `data` at `offset` of the file that `file` is too.
+    /// True if a direct read of `file` finds `data` at `offset`.
     pub(super) fn holds(&self, file: &File, offset: u64, data: &[u8]) -> bool {
         let way = self.way(file);
         let DirectWay::Open(direct) = &*way else { return false };
@@ -110,7 +111,7 @@ impl Direct {
         read && found.get(skip..).is_some_and(|found| found.starts_with(data))
     }
 
-    /// The way as it is known by now.
+    /// Locks the handle, and opens it on first use.
     fn way(&self, file: &File) -> MutexGuard<'_, DirectWay> {
         let mut way = lock(&self.way);
         if matches!(*way, DirectWay::Untried) {
@@ -119,7 +120,7 @@ impl Direct {
         way
     }
 
-    /// Closes it until it is needed again.
+    /// Closes the handle until it is needed again.
     pub(super) fn close(&self) {
         let mut way = lock(&self.way);
         if matches!(*way, DirectWay::Open(_)) {
@@ -128,7 +129,8 @@ impl Direct {
     }
 }
 
-/// `None` if the file system has no such way or does not say what it wants, or the path has come to name another file.
+/// Opens `path` for direct I/O. `None` if that is unsupported, the alignment is unknown, or the path now names another
+/// file.
 fn open(path: &PathBuf, same_as: &File) -> Option<DirectFile> {
     let flags = i32::try_from(OFlags::DIRECT.bits()).ok()?;
     let file = OpenOptions::new().read(true).write(true).custom_flags(flags).open(path).ok()?;
@@ -137,17 +139,19 @@ fn open(path: &PathBuf, same_as: &File) -> Option<DirectFile> {
     (identity(&file) == identity(same_as)).then_some(DirectFile { file, unit })
 }
 
-/// What offsets and lengths must be a multiple of: the file system says it since Linux 6.1, and before that it was the disk's logical sector.
+/// The required alignment of offsets and lengths: from `statx` since Linux 6.1, otherwise the disk's logical sector
+/// size.
 fn unit(file: &File) -> Option<u64> {
     let told = rustix::fs::statx(file, "", AtFlags::EMPTY_PATH, StatxFlags::DIOALIGN).ok();
     match told.filter(|told| told.stx_mask & StatxFlags::DIOALIGN.bits() != 0) {
-        // Zero is "not this file".
+        // Zero means that this file does not support direct I/O.
         Some(told) => Some(u64::from(told.stx_dio_offset_align)).filter(|unit| *unit != 0),
         None => queue_limit(file.metadata().ok()?.dev(), "logical_block_size"),
     }
 }
 
-/// What the system says of the queue of a block device, or of the disk that a partition is on. `None` for a file system without a device of its own.
+/// Reads a queue attribute of a block device, or of a partition's disk, from sysfs. `None` for a file system without
+/// its own device.
 pub(super) fn queue_limit(device: u64, name: &str) -> Option<u64> {
     let device = format!("/sys/dev/block/{}:{}", rustix::fs::major(device), rustix::fs::minor(device));
     let read = |queue: &str| std::fs::read_to_string(format!("{device}/{queue}/{name}")).ok();
@@ -169,7 +173,7 @@ mod tests {
         }
     }
 
-    /// In the build directory, which is on a disk; a file system in memory may have no such way.
+    /// Uses the crate's directory, which is on a disk; an in-memory file system may lack direct I/O.
     fn scratch() -> tempfile::TempDir {
         tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).unwrap()
     }

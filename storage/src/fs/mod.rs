@@ -40,10 +40,10 @@ pub struct Metadata {
     pub mode: u32,
 }
 
-/// A volume's room, in bytes.
+/// The space of a volume, in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Volume {
-    /// All of it, used or not.
+    /// The capacity.
     pub total: u64,
     /// Free for this process.
     pub free: u64,
@@ -68,9 +68,9 @@ pub trait FileSystem: Send + Sync + Debug + 'static {
     fn remove(&self, path: &Path) -> io::Result<()>;
     /// Makes creations, renames and removals in a directory durable.
     fn sync_dir(&self, path: &Path) -> io::Result<()>;
-    /// Takes the exclusive lock on `path` and writes `note` into it; `WouldBlock`, with the note in it as the message, if another
-    /// process holds it. Without a note the file stays as it is, and the lock may be shared with others
-    /// who only look; `NotFound` if there is no file.
+    /// Locks `path` exclusively and writes `note` into it. If another process holds the lock, fails with `WouldBlock`
+    /// and the holder's note as the message. An empty `note` leaves the file unchanged and may share the lock with
+    /// other readers; a missing file is then `NotFound`.
     fn lock(&self, path: &Path, note: &str) -> io::Result<Box<dyn HeldLock>>;
     /// The size and the free bytes of the volume that holds `path`, which must exist.
     fn volume(&self, path: &Path) -> io::Result<Volume>;
@@ -84,7 +84,8 @@ pub trait FileSystem: Send + Sync + Debug + 'static {
         let _ = path;
         false
     }
-    /// The physical sector of the disk under `path`, in bytes. A power cut during a write may damage a whole sector. 4096 if it is not known.
+    /// The physical sector of the disk under `path`, in bytes. A power cut during a write may damage a whole sector.
+    /// 4096 if it is not known.
     fn sector_bytes(&self, path: &Path) -> u64 {
         let _ = path;
         4096
@@ -103,11 +104,13 @@ pub trait File: Send + Sync + Debug {
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<()>;
     /// Writes all of `data` at `offset`, growing the file if need be.
     fn write_at(&self, offset: u64, data: &[u8]) -> io::Result<()>;
-    /// The same past the page cache, if that is possible. This needs whole sectors that begin at a page of memory. May be mixed with `write_at`.
+    /// Like `write_at`, but bypasses the page cache if possible. That needs whole sectors in a page-aligned buffer. May
+    /// be mixed with `write_at`.
     fn write_direct(&self, offset: u64, data: &[u8]) -> io::Result<()> {
         self.write_at(offset, data)
     }
-    /// True if the disk itself, not the page cache, holds `data` at `offset`; durable after a sync. False if that cannot be known.
+    /// True if the disk itself, not the page cache, holds `data` at `offset`; durable after a sync. False if that
+    /// cannot be known.
     fn is_on_disk(&self, offset: u64, data: &[u8]) -> bool {
         let _ = (offset, data);
         false
@@ -116,11 +119,11 @@ pub trait File: Send + Sync + Debug {
     fn close_direct(&self) {}
     /// Cuts the file, or extends it with zeros without allocating blocks.
     fn set_len(&self, len: u64) -> io::Result<()>;
-    /// Allocates real blocks for a stretch, which reads as zero where nothing was written; grows the file if need be.
-    /// `StorageFull` if there is no room, with nothing changed that matters.
+    /// Allocates blocks for a byte range, growing the file if needed. Unwritten bytes read as zero. Fails with
+    /// `StorageFull` if there is no space; existing data is then unchanged.
     fn allocate(&self, offset: u64, len: u64) -> io::Result<()>;
-    /// Writes a stretch back to the disk and waits for it, so that the next sync has less to do. Only the sync makes it durable. An error counts as an
-    /// error of a sync, which may not report it again.
+    /// Writes a byte range back to the disk and waits, so that the next sync has less to do. Only the sync makes it
+    /// durable. Treat an error as a failed sync, because the sync may not report it again.
     fn write_back(&self, offset: u64, len: u64) -> io::Result<()> {
         let _ = (offset, len);
         Ok(())

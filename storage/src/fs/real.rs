@@ -14,19 +14,19 @@ use crate::fs::{File, FileSystem, HeldLock, Metadata, OpenMode, Volume};
 
 const DIR_MODE: u32 = 0o700;
 const FILE_MODE: u32 = 0o600;
-/// The unit in which the system counts a file's blocks, whatever the file system's own block size.
+/// The unit of `st_blocks`, independent of the file system's block size.
 const STAT_BLOCK: u64 = 512;
 /// How many zeros are written at once where the file system cannot allocate.
 const ZEROS: usize = 64 * 1024;
 
-/// The physical sector of a disk of which nothing is known: that of nearly all that have larger ones than 512 bytes.
+/// The physical sector size assumed for an unknown disk. Nearly all disks with sectors above 512 bytes use it.
 const PHYSICAL_UNKNOWN: u64 = 4096;
 
-/// Those known to write blocks again where they are, by the numbers that they have in the system: ext4 with those before it, and XFS. Others
-/// put what is written somewhere else, and may lack room for it.
+/// The magic numbers of file systems known to overwrite in place: ext2/3/4 and XFS. Others may copy on write and run
+/// out of space during an overwrite.
 const IN_PLACE: [rustix::fs::FsWord; 2] = [0xef53, 0x5846_5342];
 
-/// The size of a volume that has none.
+/// The size reported for a volume without a size limit.
 const UNLIMITED_BYTES: u64 = 1 << 60;
 
 /// The machine's file system.
@@ -111,7 +111,7 @@ impl FileSystem for RealFs {
         let (mut options, writes) = (OpenOptions::new(), !note.is_empty());
         // Not truncated: until the lock is held, the note in it is another process's.
         let file = options.read(true).write(writes).create(writes).truncate(false).mode(FILE_MODE).open(path)?;
-        // A shared lock needs no file that is open for writing, which NFS asks for an exclusive one.
+        // Readers take a shared lock, because NFS grants an exclusive lock only on a file open for writing.
         match if writes { file.try_lock() } else { file.try_lock_shared() } {
             Ok(()) => {}
             Err(TryLockError::WouldBlock) => {
@@ -204,7 +204,7 @@ impl File for RealFile {
 }
 
 impl RealFile {
-    /// Grows the file with written zeros, where nothing better is to be had; holes within the file stay holes.
+    /// The fallback for `fallocate`: grows the file by writing zeros. Existing holes remain.
     fn write_zeros_to(&self, end: u64) -> io::Result<()> {
         let zeros = vec![0; ZEROS];
         let mut at = self.len()?;
@@ -218,7 +218,8 @@ impl RealFile {
     }
 }
 
-/// A volume without a size of its own, as ramfs and tmpfs with `size=0`, takes as much as is written: only the quota limits data there.
+/// A volume that reports no size, such as ramfs or tmpfs with `size=0`, counts as unlimited. Only the quota limits data
+/// there.
 fn volume_of(blocks: u64, free: u64, block_bytes: u64) -> Volume {
     let bytes = |blocks: u64| blocks.saturating_mul(block_bytes);
     if blocks == 0 {
@@ -227,7 +228,7 @@ fn volume_of(blocks: u64, free: u64, block_bytes: u64) -> Volume {
     Volume { total: bytes(blocks), free: bytes(free) }
 }
 
-/// An exhausted quota is lack of room as well.
+/// Reports an exceeded disk quota as `StorageFull`.
 fn no_room(error: io::Error) -> io::Error {
     if error.kind() == ErrorKind::QuotaExceeded { io::Error::new(ErrorKind::StorageFull, error) } else { error }
 }

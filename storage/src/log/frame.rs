@@ -49,10 +49,10 @@ const POSITION_AT: usize = 24;
 const MEMBER_AT: usize = 32;
 pub(super) const HEADER_CRC_AT: usize = HEADER_LEN - CRC_LEN;
 
-/// The facts in a frame's header that its writer knows.
+/// The header fields that the writer supplies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FrameHeader {
-    /// Who writes.
+    /// The member that writes the frame.
     pub member: MemberId,
     /// Which process of the member: one more per start.
     pub generation: u64,
@@ -60,7 +60,7 @@ pub struct FrameHeader {
     pub writer: WriterId,
     /// The writer's number for this frame, from 1.
     pub number: u64,
-    /// What the writer had applied.
+    /// The last position that the writer had applied.
     pub applied: Position,
     /// The digest at `applied`.
     pub applied_digest: Digest,
@@ -78,7 +78,7 @@ pub struct FrameBuffer {
     records: u32,
 }
 
-/// A place in a frame being built, to go back to.
+/// A savepoint in a frame being built, for `truncate`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Mark {
     end: usize,
@@ -88,7 +88,7 @@ pub struct Mark {
 /// A record in a frame.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Record {
-    /// What kind of command it holds.
+    /// The kind of command.
     pub kind: u8,
     /// The command's bytes.
     pub payload: Bytes,
@@ -97,7 +97,7 @@ pub struct Record {
 /// A frame, decoded, its checksums verified.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Frame {
-    /// What the writer said.
+    /// The fields that the writer supplied.
     pub header: FrameHeader,
     /// Which log it was stamped for.
     pub log: LogId,
@@ -113,7 +113,7 @@ impl FrameBuffer {
         FrameBuffer::with_capacity(header, 1024)
     }
 
-    /// The same; records of so many bytes fit into the memory that it takes.
+    /// Like `new`, with memory reserved for `records_bytes` of records.
     pub fn with_capacity(header: &FrameHeader, records_bytes: usize) -> FrameBuffer {
         let mut bytes = Vec::with_capacity(HEADER_LEN + records_bytes + CRC_LEN);
         bytes.extend_from_slice(&MAGIC);
@@ -130,9 +130,9 @@ impl FrameBuffer {
         FrameBuffer { bytes, end: HEADER_LEN, records: 0 }
     }
 
-    /// Adds a record; the payload is what `write` appends.
+    /// Adds a record; `write` appends its payload.
     ///
-    /// It may take the frame above [`MAX_FRAME_LEN`]: compare `len`, and go back with `truncate`.
+    /// The frame may then exceed [`MAX_FRAME_LEN`]: check `len`, and undo with `truncate`.
     pub fn push(&mut self, kind: u8, write: impl FnOnce(&mut Vec<u8>)) {
         self.bytes.truncate(self.end);
         self.bytes.push(kind);
@@ -145,12 +145,12 @@ impl FrameBuffer {
         self.records += 1;
     }
 
-    /// The place that the frame has reached.
+    /// A savepoint at the current end of the frame.
     pub fn mark(&self) -> Mark {
         Mark { end: self.end, records: self.records }
     }
 
-    /// Takes away every record pushed after `mark` was taken of this frame.
+    /// Removes every record pushed after `mark`, which must come from this frame.
     pub fn truncate(&mut self, mark: Mark) {
         assert!(mark.end <= self.end && mark.records <= self.records, "a mark of this frame lies within it");
         self.bytes.truncate(mark.end);
@@ -163,7 +163,7 @@ impl FrameBuffer {
         self.end + CRC_LEN
     }
 
-    /// The records in it.
+    /// The number of records.
     pub fn records(&self) -> usize {
         usize::try_from(self.records).expect("32 bits fit a usize")
     }
@@ -199,7 +199,7 @@ impl FrameBuffer {
 }
 
 impl Frame {
-    /// Decodes and verifies a whole frame; the payloads are slices of `bytes`. Errors: `Corrupt`, saying what is wrong.
+    /// Decodes and verifies a whole frame; the payloads are slices of `bytes`. Errors: `Corrupt`, with the reason.
     pub fn decode(bytes: &Bytes) -> Result<Frame, Error> {
         decode_frame(bytes).map_err(|reason| Error::corrupt("a frame of the log", reason))
     }
@@ -209,18 +209,18 @@ fn to_u32(length: usize) -> u32 {
     u32::try_from(length).expect("a frame is far below 4 GiB")
 }
 
-/// What a header says, its checksum verified: enough to find the frame's end.
+/// A decoded header with a verified checksum. It is enough to find the frame's end.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct FrameHead {
     pub(super) header: FrameHeader,
     pub(super) log: LogId,
     pub(super) position: Position,
-    /// The whole frame's bytes, within the limit.
+    /// The length of the whole frame, at most `MAX_FRAME_LEN`.
     pub(super) len: usize,
     records: u32,
 }
 
-/// Reads the header that `bytes` begins with; what follows it is not looked at.
+/// Decodes the header at the start of `bytes` and ignores the rest.
 pub(super) fn decode_head(bytes: &[u8]) -> Result<FrameHead, String> {
     let Some(header) = bytes.first_chunk::<HEADER_LEN>() else {
         return Err(format!("{} bytes, a header has {HEADER_LEN}", bytes.len()));
@@ -285,7 +285,7 @@ fn decode_frame(bytes: &Bytes) -> Result<Frame, String> {
     Ok(Frame { header: head.header, log: head.log, position: head.position, records })
 }
 
-/// The bytes of the records, the length and the last checksum verified.
+/// Verifies the frame's length and final checksum, and returns the bytes of its records.
 fn body<'a>(bytes: &'a [u8], head: &FrameHead) -> Result<&'a [u8], String> {
     if bytes.len() != head.len {
         return Err(format!("{} bytes, the header says {}", bytes.len(), head.len));

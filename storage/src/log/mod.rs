@@ -1,4 +1,4 @@
-//! The log: where a frame becomes durable, and from where it comes back.
+//! The log makes frames durable and reads them back.
 
 use bytes::Bytes;
 
@@ -19,7 +19,7 @@ pub use memory::{MemoryLog, Trick};
 /// Bytes of frames that are read from a log at once.
 pub(crate) const READ_BYTES: usize = 4 << 20;
 
-/// The frames of a log from one position to another, both included, in order. Errors: as `Log::read`; nothing follows one.
+/// Iterates over the frames from `from` to `to`, inclusive. Errors: as `Log::read`; an error ends the iteration.
 pub(crate) fn frames(
     log: &mut dyn Log,
     from: Position,
@@ -47,56 +47,57 @@ pub(crate) fn frames(
 pub enum AppendError {
     /// The answer was lost: the frame may or may not be in the log.
     Unknown,
-    /// No room; nothing was begun.
+    /// No space; nothing was written.
     Full,
-    /// The frame is larger than the log takes; nothing was begun.
+    /// The frame exceeds the log's limit; nothing was written.
     TooLarge {
-        /// The frame's bytes.
+        /// The frame's size in bytes.
         size: usize,
-        /// What the log takes.
+        /// The largest size allowed.
         limit: usize,
     },
-    /// The log is of no more use.
+    /// The log has failed permanently.
     Final(Error),
 }
 
 /// A frame as the log holds it: all of its bytes, header to checksum.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StoredFrame {
-    /// Its place.
+    /// Its position in the log.
     pub position: Position,
     /// Its bytes, the checksums verified.
     pub bytes: Bytes,
 }
 
-/// A durable sequence of frames. Decides nothing that only holds on one machine.
+/// A durable sequence of frames. The interface does not assume that the log is on this machine.
 pub trait Log: Send {
     /// Which log this is.
     fn id(&self) -> LogId;
     /// The lowest position that can be read; equals `end` for an empty log.
     fn first(&self) -> Position;
-    /// The chain's value before a frame, as near below `position` as the log knows it without reading frames, or at `first`; and that frame's position.
+    /// The nearest position at or below `position` for which the log knows the preceding digest without reading frames,
+    /// and that digest. Falls back to `first`.
     fn digest_near(&self, position: Position) -> Option<(Position, Digest)>;
     /// The position that the next frame gets, as far as known.
     fn end(&self) -> Position;
-    /// Stamps the frame with the log's id and its position, appends it and makes it durable; it stays stamped as the log holds it. `digest` is the chain's value before
-    /// the frame, kept where a new segment needs it.
+    /// Stamps the frame with the log's id and its position, appends it and makes it durable. The buffer keeps the
+    /// stamp. `digest` is the chain's value before the frame, for the header of a new segment.
     fn append(&mut self, frame: &mut FrameBuffer, digest: Digest) -> Result<Position, AppendError>;
-    /// The frames from `from` on, in order, at most about `max_bytes` of them (one at least if there is one). Empty at the end and
-    /// beyond it. Errors: `LogMismatch` below `first`.
+    /// The frames from `from` on, in order, at most about `max_bytes` of them (one at least if there is one). Empty at
+    /// the end and beyond it. Errors: `LogMismatch` below `first`.
     fn read(&mut self, from: Position, max_bytes: usize) -> Result<Vec<StoredFrame>, Error>;
-    /// Forgets the oldest segment if all of it lies below `below`. True if the next one may go too: each takes some milliseconds, for which
-    /// appends would wait.
+    /// Discards the oldest segment if all its frames are below `below`. Returns true if the next one can be discarded
+    /// too. Each call handles one segment, because that blocks appends for some milliseconds.
     fn trim(&mut self, below: Position) -> Result<bool, Error>;
-    /// Gives back some of the disk that it has only to go on faster, nothing below `below` being needed. True if there is more. `digest` is the
-    /// chain's value at the end, kept where a new segment needs it.
+    /// Frees some of the disk space that the log holds only for speed; frames below `below` are no longer needed.
+    /// Returns true if more may be freed. `digest` is the chain's final value, for the header of a new segment.
     fn release(&mut self, below: Position, digest: Digest) -> Result<bool, Error> {
         let _ = (below, digest);
         Ok(false)
     }
-    /// The bytes of disk that it takes.
+    /// The log's size on disk.
     fn size_bytes(&self) -> u64;
-    /// The bytes of disk that a frame of `len` bytes takes in it.
+    /// The size on disk of a frame of `len` bytes.
     fn frame_bytes(&self, len: usize) -> usize {
         len.next_multiple_of(512)
     }

@@ -1,7 +1,7 @@
 //! Import: a new data directory from versions that another store has numbered.
 //!
-//! What a crash leaves: until `finish` has returned, the identity says that the directory is being filled. A start refuses it, another import
-//! begins anew.
+//! Until `finish` returns, the directory's identity marks it as incomplete. After a crash the server refuses such a
+//! directory, and another import starts over.
 
 use std::path::Path;
 
@@ -18,14 +18,14 @@ use crate::log::LocalLog;
 use crate::recent::PartData;
 use crate::recent::rows::{AlarmRow, Applied, LeaseRow};
 
-/// The import counts as the first frame, so that base goes with this log alone: the log begins behind it, with the digest of what was
-/// imported.
+/// The import counts as the first frame. The log starts after it with the digest of the imported data, so base matches
+/// only this log.
 const POSITION: Position = Position(1);
 
 /// The largest version, key and value: a block of a snapshot holds 16 MiB.
 const VERSION_BYTES_MAX: usize = (16 << 20) - 256;
 
-/// Marks that wait to be written.
+/// The most marks buffered before a flush.
 const MARKS_MAX: usize = 100_000;
 
 /// A lease to import.
@@ -42,7 +42,7 @@ pub struct ImportedLease {
 /// The result of an import.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ImportReport {
-    /// Versions taken in, deletions included.
+    /// Versions imported, deletions included.
     pub versions: u64,
     /// Living keys.
     pub keys: u64,
@@ -50,13 +50,13 @@ pub struct ImportReport {
     pub lease_keys: u64,
     /// Living keys that name a lease that does not exist: they stay, attached to none.
     pub orphans: u64,
-    /// The bytes that count against the quota, about.
+    /// The approximate bytes that count against the quota.
     pub used_bytes: u64,
     /// Bytes of disk that the directory takes.
     pub size_bytes: u64,
 }
 
-/// A data directory that is being filled. Dropped before `finish`, it stays one that a start refuses.
+/// A data directory being filled. If this is dropped before `finish`, the server refuses the directory.
 ///
 /// Memory: changes up to half of `recent_bytes` and `recent_changes`, and the cache.
 #[derive(Debug)]
@@ -78,8 +78,8 @@ pub struct Import {
 }
 
 impl Import {
-    /// Begins to fill `dir`, which must be missing, empty, or left by an import that did not end. `compacted` is the lowest revision that can be
-    /// read, -1 if nothing was ever compacted.
+    /// Starts an import into `dir`, which must be missing, empty, or left by an unfinished import. `compacted` is the
+    /// lowest readable revision; -1 if nothing was ever compacted.
     ///
     /// Errors: `Io`, also if the directory holds anything else, with nothing touched; `NoSpace`.
     pub fn begin(
@@ -111,11 +111,11 @@ impl Import {
         })
     }
 
-    /// Takes in the next version; they come in the order of their revisions, the first at 2 or later. Versions that `compacted` makes unreadable
-    /// may come along, and are dropped.
+    /// Adds the next version. Versions must come in revision order, starting at 2 or later. Versions that `compacted`
+    /// makes unreadable are accepted and dropped.
     ///
-    /// Errors: `Corrupt` for a version that cannot be; `RequestTooLarge` for one that fits into no snapshot; `NoSpace`, `Io`. After an error the import is to
-    /// be dropped.
+    /// Errors: `Corrupt` for an invalid version; `RequestTooLarge` for one too large for a snapshot; `NoSpace`, `Io`.
+    /// Drop the import after an error.
     pub fn add(&mut self, change: Change) -> Result<(), Error> {
         self.check(&change)?;
         let (size, limit) = (change.data_bytes(), VERSION_BYTES_MAX);
@@ -133,8 +133,8 @@ impl Import {
         Ok(())
     }
 
-    /// Says when a revision was reached, in milliseconds since 1970; marks come in order. Those below the compacted revision are dropped. Errors:
-    /// `Corrupt` for a mark that is not in order; `NoSpace`, `Io`.
+    /// Records when a revision was reached, in milliseconds since 1970. Marks below the compacted revision are dropped.
+    /// Errors: `Corrupt` for a mark that is out of order; `NoSpace`, `Io`.
     pub fn add_mark(&mut self, time_ms: u64, revision: Revision) -> Result<(), Error> {
         if let Some((last_ms, last)) = self.last_mark
             && (time_ms <= last_ms || revision < last)
@@ -152,14 +152,14 @@ impl Import {
         self.flush(Applied { compacted: self.compacted, ..UNFINISHED })
     }
 
-    /// Raises an alarm; without a member it is that of the new directory.
+    /// Raises an alarm. `None` stands for the member of the new directory.
     pub fn add_alarm(&mut self, member: Option<MemberId>, kind: AlarmKind) {
         let member = member.unwrap_or(self.directory.identity.member);
         self.digest = self.digest.chain(&numbers(&[kind as i64]));
         self.part.alarms.insert((member, AlarmRow::Asked(kind)), true);
     }
 
-    /// Makes `finish` fail, with `Corrupt`, unless so many keys live at the end.
+    /// Makes `finish` fail with `Corrupt` unless exactly this many keys are live.
     pub fn expect_keys(&mut self, keys: u64) {
         self.expected_keys = Some(keys);
     }
@@ -181,16 +181,16 @@ impl Import {
         Ok(())
     }
 
-    /// Writes what was taken in so far. A part may end within a revision: nobody reads before the end.
+    /// Writes the buffered data. A part may end within a revision, because an unfinished import has no readers.
     fn flush(&mut self, applied: Applied) -> Result<(), Error> {
         let part = PartData { applied, ..std::mem::take(&mut self.part) };
         let garbage = self.base.reserve(&part, Garbage::Drop)?;
         self.base.flush(&part, garbage).map(drop)
     }
 
-    /// Completes the directory: from now on a keyspace opens in it, and its next change gets the revision after `revision`.
+    /// Completes the directory, so that a keyspace can open it. The next change gets the revision after `revision`.
     ///
-    /// Errors: `Corrupt` if a revision or a lease cannot be; `NoSpace`, `Io`.
+    /// Errors: `Corrupt` for an invalid revision or lease; `NoSpace`, `Io`.
     pub fn finish(mut self, revision: Revision, leases: &[ImportedLease]) -> Result<ImportReport, Error> {
         if revision < self.last.main || revision < self.compacted {
             let (last, compacted) = (self.last.main, self.compacted);
@@ -202,7 +202,7 @@ impl Import {
         if marked > revision {
             return Err(wrong(format!("revision {revision}, a mark of revision {marked}")));
         }
-        // Time never runs backwards, whatever a clock elsewhere said.
+        // Time must not run backwards, even if the source's clock was ahead.
         let now_ms = self.environment.clock.wall_ms().max(mark_ms);
         self.add_leases(leases, now_ms)?;
         self.attach_keys(leases, unfinished)?;
@@ -243,7 +243,7 @@ impl Import {
         Ok(())
     }
 
-    /// The newest version of a key says what lease it is attached to: base is read once, in the order of the keys.
+    /// Attaches each key to the lease in its newest version. Reads base once, in key order.
     fn attach_keys(&mut self, leases: &[ImportedLease], applied: Applied) -> Result<(), Error> {
         let known: std::collections::HashSet<i64> = leases.iter().map(|lease| lease.id.0).collect();
         let snapshot = self.base.snapshot()?;
@@ -279,17 +279,17 @@ impl Import {
 
 impl Drop for Import {
     fn drop(&mut self) {
-        // Every commit is complete in itself: nothing more is written, not even what redb writes when it is dropped.
+        // Every commit is self-contained, so skip the commit that redb makes on drop.
         self.base.halt();
         if !self.finished {
-            // Room for another try. What cannot be removed now is removed by that one.
+            // Free the space for a retry. If this fails, the retry removes the leftovers.
             let _ = self.directory.clear();
         }
         self.directory.release();
     }
 }
 
-/// What base says while it is being filled.
+/// The applied state of base during the import.
 const UNFINISHED: Applied = Applied {
     position: Position(0),
     digest: Digest([0; 16]),
@@ -298,7 +298,7 @@ const UNFINISHED: Applied = Applied {
     time_ms: 0,
 };
 
-/// A change as the digest sees it: different changes have different bytes.
+/// Encodes a change for the digest. Different changes give different bytes.
 fn content(change: &Change) -> Vec<u8> {
     let (fields, value) = match &change.kind {
         ChangeKind::Put { create, version, lease, value } => ([1, create.0, *version, *lease], value.as_ref()),

@@ -1,4 +1,4 @@
-//! Tools for a directory that nobody serves: snapshots, imports, verifying, salvaging.
+//! Tools for a closed data directory: snapshots, import, verify and salvage.
 
 pub(crate) mod import;
 pub(crate) mod salvage;

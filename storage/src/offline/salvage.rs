@@ -1,6 +1,7 @@
 //! A new data directory with everything that is intact in a damaged one.
 //!
-//! What a crash leaves: until it is complete the identity says that the directory is being filled. A start refuses it, another try begins anew.
+//! Until the salvage ends, the new directory's identity marks it as incomplete. After a crash the server refuses such a
+//! directory, and another salvage starts over.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -43,14 +44,15 @@ pub struct SalvageReport {
     pub lost: Vec<Lost>,
 }
 
-/// Makes a new data directory in `to` from all intact data in `from`. No process may have `from` open; `to` must be missing, empty, or left by a
-/// salvage that did not end. Revisions and versions stay; the new directory has ids of its own.
+/// Makes a new data directory in `to` from all intact data in `from`. No process may have `from` open; `to` must be
+/// missing, empty, or left by a salvage that did not end. Revisions and versions stay; the new directory has ids of its
+/// own.
 ///
-/// All copied data matches its checksums. Frames of the log are applied up to the first that is damaged, or that depends on missing data. If a version
-/// is missing, older revisions count as compacted. If a key's newest version is missing, the key is left out, so that no old value is served as
-/// current.
+/// All copied data matches its checksums. Frames of the log are applied up to the first that is damaged, or that
+/// depends on missing data. If a version is missing, older revisions count as compacted. If a key's newest version is
+/// missing, the key is left out, so that no old value is served as current.
 ///
-/// Memory: `cache_bytes`, and half of `recent_bytes` for sorting. Room: the new directory, and once more the rows of `index`.
+/// Memory: `cache_bytes`, and half of `recent_bytes` for sorting. Disk: the new directory, and a copy of `index`.
 /// Errors: `Io`, also if `to` holds anything else, with nothing touched; `Corrupt` if nothing can be read; `NoSpace`.
 pub fn salvage(from: &Path, to: &Path, options: &Options, environment: &Environment) -> Result<SalvageReport, Error> {
     if to.starts_with(from) {
@@ -62,7 +64,7 @@ pub fn salvage(from: &Path, to: &Path, options: &Options, environment: &Environm
     let work = SalvageWork { source: &source, options, environment };
     let report = work.fill(&mut directory);
     if report.is_err() {
-        // Room for another try. What cannot be removed now is removed by that one.
+        // Free the space for a retry. If this fails, the retry removes the leftovers.
         let _ = directory.clear();
     }
     directory.release();
@@ -97,13 +99,13 @@ impl SalvageWork<'_> {
             keys += u64::from(version != base::Version::Tombstone);
             true
         })?;
-        // Every commit is complete in itself: nothing more is written, not even what redb writes when it is dropped.
+        // Every commit is self-contained, so skip the commit that redb makes on drop.
         base.halt();
         directory.complete()?;
         Ok(SalvageReport { revision, compacted, keys, versions: snapshot.changes_stored(), frames, lost })
     }
 
-    /// What is intact of base; an empty one if nothing is, and the log has everything from the beginning on.
+    /// Salvages base. Returns an empty base if no table is readable but the log still starts at position 1.
     fn base(&self, directory: &Directory) -> Result<Salvaged, Error> {
         let (fs, cache_bytes) = (&self.environment.fs, self.options.cache_bytes);
         let target = SalvageTarget {
@@ -130,7 +132,7 @@ impl SalvageWork<'_> {
         Err(Error::corrupt(place, format!("{reason}; {advice}")))
     }
 
-    /// The log behind a position, as far as it is sound, and what is wrong behind that.
+    /// Opens the intact part of the log after `held`. Also returns the damage that ends this part, if any.
     fn look(&self, held: Held) -> Result<(LocalLog, Option<Error>), Error> {
         let (fs, dir, id) = (&self.environment.fs, self.source.log(), self.source.identity.log);
         match LocalLog::look(fs.clone(), &dir, id) {
@@ -140,7 +142,7 @@ impl SalvageWork<'_> {
         }
     }
 
-    /// The frames that can be applied, and what is lost of the others.
+    /// Returns the log, limited to its usable frames, and adds the other frames to `lost`.
     fn log(&self, applied: Applied, whole: bool, lost: &mut Vec<Lost>) -> Result<Option<LocalLog>, Error> {
         let Applied { position, digest, revision, .. } = applied;
         let revisions = Some(behind(revision));
@@ -171,7 +173,8 @@ impl SalvageWork<'_> {
         Ok(Some(log))
     }
 
-    /// Applies the frames, up to the first that depends on what is hollow, and brings what they did to base. Answers how many there were.
+    /// Applies frames until one depends on a hollow version, then flushes. Returns base and the number of frames
+    /// applied.
     fn replay(
         &self,
         directory: &Directory,
@@ -200,7 +203,7 @@ impl SalvageWork<'_> {
         let frames = state.applied.position.0 - before.0;
         match (replayed, hollow.needed()) {
             (Err(Error::Corrupt { .. }), Some(needed)) => {
-                // The commands before it in its frame are applied.
+                // The earlier commands of the failing frame were applied.
                 state.applied.position = state.applied.position.next();
                 let (first, last, revision) = (state.applied.position, log.end().0 - 1, state.applied.revision);
                 let what = format!("frames {first} to {last} are sound, and not applied from there on: {needed}");
@@ -213,12 +216,12 @@ impl SalvageWork<'_> {
     }
 }
 
-/// All revisions above one.
+/// The range of all revisions above `revision`.
 fn behind(revision: Revision) -> (Revision, Revision) {
     (revision.next(), Revision(i64::MAX))
 }
 
-/// The first frame from a position on whose commands cannot be read.
+/// The first frame at or after `from` with commands that cannot be decoded.
 fn first_undecodable(log: &mut LocalLog, from: Position) -> Result<Option<(Position, Error)>, Error> {
     for frame in frames(log, from, Position(u64::MAX)) {
         let frame = frame?;
@@ -229,7 +232,7 @@ fn first_undecodable(log: &mut LocalLog, from: Position) -> Result<Option<(Posit
     Ok(None)
 }
 
-/// The alarms of the member that the directory was of are now those of the new one.
+/// Transfers the alarms of the old directory's member to the new member.
 fn rename_alarms(base: &Base, (old, new): (MemberId, MemberId)) -> Result<(), Error> {
     let mut part = PartData { applied: base.snapshot()?.applied(), ..PartData::default() };
     for (member, kind) in base.small_tables()?.alarms {

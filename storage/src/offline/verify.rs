@@ -29,17 +29,19 @@ pub struct VerifyReport {
     pub frames: u64,
     /// Frames in the log that are not in the database file yet.
     pub ahead: u64,
-    /// The bytes of a torn last frame, which a crash interrupted. It was never acknowledged, and the next start removes it.
+    /// The bytes of a torn last frame, which a crash interrupted. It was never acknowledged, and the next start removes
+    /// it.
     pub torn_bytes: u64,
     /// The first damage of the log and of the database file; empty if there is none.
     pub damage: Vec<Error>,
 }
 
-/// Checks a data directory and changes nothing. In the database file: each row against its checksum, each table against its totals, `index` against
-/// `history`, attached keys against leases. In the log: each frame and segment, the chain of digests, and the commands that a start would apply.
+/// Checks a data directory and changes nothing. In the database file: each row against its checksum, each table against
+/// its totals, `index` against `history`, attached keys against leases. In the log: each frame and segment, the chain
+/// of digests, and the commands that a start would apply.
 ///
-/// Cost: two reads of the database file, one of the log, and a lookup per row. Damage is in the report. Errors if the directory cannot be checked:
-/// `Io`, also if another process holds it; `Corrupt` for its identity.
+/// Cost: two reads of the database file, one of the log, and a lookup per row. Damage is in the report. Errors if the
+/// directory cannot be checked: `Io`, also if another process holds it; `Corrupt` for its identity.
 pub fn verify(dir: &Path, fs: &Arc<dyn FileSystem>, cache_bytes: usize) -> Result<VerifyReport, Error> {
     let directory = Directory::open_read_only(fs, dir)?;
     let mut report = VerifyReport::default();
@@ -60,7 +62,7 @@ pub fn verify(dir: &Path, fs: &Arc<dyn FileSystem>, cache_bytes: usize) -> Resul
     Ok(report)
 }
 
-/// Answers how far base has come, if it says so.
+/// Verifies base. Returns its applied state if `meta` is readable.
 fn verify_base(
     report: &mut VerifyReport,
     fs: &Arc<dyn FileSystem>,
@@ -85,7 +87,7 @@ fn verify_base(
     let rows = catch_redb_panic(move || Snapshot::of_file(&of_rows, &rows_path, cache_bytes)?.verify());
     let pages =
         || catch_redb_panic(move || base::check_pages(&of_pages, &pages_path, cache_bytes)).and_then(|done| done);
-    // What is wrong with rows says where; pages are asked if nothing is.
+    // Row errors locate the damage, so pages are checked only if all rows are intact.
     report.damage.extend(rows.and_then(|done| done).and_then(|()| pages()).err());
     Some(applied)
 }
@@ -104,7 +106,7 @@ fn look(fs: &Arc<dyn FileSystem>, directory: &Directory, applied: Option<Applied
     }
 }
 
-/// Follows the chain up to base, and reads the commands beyond it. Answers how many frames are there.
+/// Checks the digest chain up to the position of base and decodes the later frames. Returns their number.
 fn walk(mut log: LocalLog, applied: Option<Applied>) -> Result<u64, Error> {
     let mut next = log.first();
     if let Some(applied) = applied {

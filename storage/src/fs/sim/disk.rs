@@ -34,7 +34,7 @@ impl Default for SimFs {
 }
 
 impl SimFs {
-    /// An empty one with unlimited room.
+    /// An empty file system with unlimited space.
     pub fn new() -> SimFs {
         SimFs::from_state(DiskState::new(BTreeSet::new(), u64::MAX, 0))
     }
@@ -43,12 +43,12 @@ impl SimFs {
         SimFs { state: Arc::new(Mutex::new(state)) }
     }
 
-    /// The disk after a power cut: no process, no lock, no fault to come. This one stays as it is.
+    /// A copy of the disk after a power cut, without locks or pending faults. `self` is unchanged.
     pub fn crash(&self, style: CrashStyle, seed: u64) -> SimFs {
         SimFs::from_state(lock(&self.state).crashed(style, seed))
     }
 
-    /// The same machine for the next process: what was not synced is still seen, and still not durable.
+    /// A copy of the disk after a process restart: unsynced data is still visible and still not durable.
     pub fn restart(&self) -> SimFs {
         SimFs::from_state(lock(&self.state).restarted())
     }
@@ -63,7 +63,7 @@ impl SimFs {
         lock(&self.state).frozen
     }
 
-    /// Makes an operation to come fail.
+    /// Makes a future operation fail.
     pub fn inject(&self, fault: Fault) {
         lock(&self.state).faults.push(fault);
     }
@@ -73,36 +73,36 @@ impl SimFs {
         lock(&self.state).faults.iter().any(Fault::has_struck)
     }
 
-    /// Takes back every fault.
+    /// Removes all faults.
     pub fn clear_faults(&self) {
         lock(&self.state).faults.clear();
     }
 
-    /// Sets the room in bytes; files take it in pages of 4 KiB.
+    /// Sets the capacity in bytes. Files use it in pages of 4 KiB.
     pub fn set_capacity(&self, bytes: u64) {
         lock(&self.state).capacity = bytes;
     }
 
-    /// Sets the bytes of a physical sector: 512, as without this, or 4096.
+    /// Sets the physical sector size: 512 (the default) or 4096.
     ///
-    /// A disk with sectors of 4096 bytes takes parts of 512, but writes all of the sector, and if the power goes meanwhile, all of it may be lost: it
-    /// reads as noise, or is an error until it is written as a whole. That happens to what is written past the page cache. What the cache writes are
-    /// whole pages, and each comes back as it was before or after, or mixed, as file systems and redb rely on.
+    /// A disk with 4096-byte sectors accepts 512-byte writes but rewrites the whole sector. A power cut may destroy
+    /// that sector: it reads as noise, or fails until it is completely rewritten. The simulation does this only to
+    /// direct writes. A page written through the cache comes back old, new or mixed, as file systems and redb assume.
     ///
     /// # Panics
     ///
-    /// If it is another number.
+    /// If `bytes` is neither 512 nor 4096.
     pub fn set_sector_bytes(&self, bytes: u64) {
         assert!([512, PAGE].contains(&bytes), "sectors have 512 or 4096 bytes, not {bytes}");
         lock(&self.state).sector = bytes;
     }
 
-    /// What was done to a path since the start or the last reset.
+    /// The operation counts of a path since the start or the last reset.
     pub fn counts(&self, path: impl AsRef<Path>) -> Counts {
         lock(&self.state).counts.get(path.as_ref()).copied().unwrap_or_default()
     }
 
-    /// What was done to all paths.
+    /// The operation counts of all paths.
     pub fn total(&self) -> Counts {
         lock(&self.state).total
     }
@@ -114,7 +114,7 @@ impl SimFs {
         state.total = Counts::default();
     }
 
-    /// Records from now on what is done.
+    /// Starts recording changes on a tape.
     pub fn record(&self) {
         let mut state = lock(&self.state);
         let start = state.restarted();

@@ -1,4 +1,4 @@
-//! What can be made to fail, and what is counted.
+//! Fault injection and operation counts.
 
 use std::io::{self, ErrorKind};
 
@@ -9,7 +9,7 @@ pub enum Op {
     CreateDir,
     /// Listing a directory.
     List,
-    /// Asking what a path names, or how large a file is.
+    /// Querying the type or size of a file.
     Metadata,
     /// Opening an existing file.
     Open,
@@ -44,14 +44,14 @@ pub enum FaultKind {
     Io,
     /// No room; nothing was done.
     NoSpace,
-    /// An input/output error after a part was done: the first sectors of a write were taken; of a sync some reached the disk, and
-    /// the rest counts as clean although it did not, as kernels do it. Else like `Io`.
+    /// An input/output error after partial work. A write stores only its first sectors. A sync stores some sectors and
+    /// marks the rest clean without storing them, as kernels do. Other operations fail as with `Io`.
     Partial,
     /// The process dies before the operation: this one and all later ones fail.
     Freeze,
 }
 
-/// A failure to come.
+/// A scheduled failure.
 #[derive(Clone, Debug)]
 pub struct Fault {
     kind: FaultKind,
@@ -67,7 +67,7 @@ impl Fault {
         Fault { kind, left: nth, lasting: false, op: None, file: None }
     }
 
-    /// All that match after it fail as well.
+    /// Makes all later matching operations fail too.
     pub fn lasting(self) -> Fault {
         Fault { lasting: true, ..self }
     }
@@ -87,7 +87,7 @@ impl Fault {
         Fault { file: Some(name.to_owned()), ..self }
     }
 
-    /// Takes note of an operation; the kind if this is the one.
+    /// Counts an operation. Returns the kind of fault if the operation must fail.
     pub(super) fn meets(&mut self, op: Op, path: &str) -> Option<FaultKind> {
         let matches = self.op.is_none_or(|wanted| wanted == op)
             && self.file.as_ref().is_none_or(|name| path.ends_with(name.as_str()));
@@ -99,7 +99,7 @@ impl Fault {
     }
 }
 
-/// What was done to one file, or to all.
+/// Operation counts for one file or for all.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
     /// Operations of every kind.
@@ -114,7 +114,7 @@ pub struct Counts {
     pub bytes_written: u64,
     /// Syncs of a file or a directory.
     pub syncs: u64,
-    /// Operations that change something: all but reads, opens, locks and questions.
+    /// Operations that change something: all but reads, opens, locks, syncs and queries.
     pub changes: u64,
 }
 

@@ -46,7 +46,7 @@ impl Drop for SimLock {
 }
 
 impl SimFile {
-    /// Runs a change under both locks, after its fault and its room were looked at.
+    /// Checks for faults and free space, then applies a change under both locks.
     fn change(
         &self,
         op: Op,
@@ -85,7 +85,7 @@ impl SimFile {
 
     fn require_room(&self, state: &DiskState, offset: u64, len: u64) -> io::Result<()> {
         let missing = lock(&self.node).live().bytes_missing(offset, len);
-        // Most writes need none, and adding up every file is not free.
+        // Most writes need no new space, and summing all files is slow.
         if missing == 0 || state.capacity == u64::MAX || missing <= state.free_bytes() {
             return Ok(());
         }

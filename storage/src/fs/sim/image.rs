@@ -10,7 +10,7 @@ const PAGE_LEN: usize = 4096;
 
 type ImagePage = Arc<[u8; PAGE_LEN]>;
 
-/// Every allocated page that was never written is this one.
+/// The page shared by all allocated but unwritten pages.
 static ZERO: LazyLock<ImagePage> = LazyLock::new(|| Arc::new([0; PAGE_LEN]));
 
 /// A length and the pages that take room; a page that is absent is a hole.
@@ -29,7 +29,7 @@ impl fmt::Debug for Image {
 }
 
 impl Image {
-    /// Copies what lies at `offset`, zeros from holes and from beyond the end.
+    /// Reads the bytes at `offset`. Holes and bytes past the end read as zeros.
     pub(super) fn read(&self, offset: u64, buffer: &mut [u8]) {
         let mut at = offset;
         let mut rest = buffer;
@@ -83,7 +83,7 @@ impl Image {
         self.len = self.len.max(offset.saturating_add(len));
     }
 
-    /// Takes over a stretch as `from` has it, holes as holes; the length stays.
+    /// Copies the pages of a byte range from `from`, including holes. The length is unchanged.
     pub(super) fn copy_pages(&mut self, from: &Image, offset: u64, len: u64) {
         for page in pages_of(offset, len) {
             match from.pages.get(&page) {
@@ -103,12 +103,12 @@ impl Image {
         self.unreadable.insert(offset / PAGE);
     }
 
-    /// False if the disk has an error for some of a stretch.
+    /// False if any page of the range is unreadable.
     pub(super) fn is_readable(&self, offset: u64, len: u64) -> bool {
         self.unreadable.range(pages_of(offset, len)).next().is_none()
     }
 
-    /// How many bytes of room writing a stretch would take.
+    /// The additional space that writing this range would need.
     pub(super) fn bytes_missing(&self, offset: u64, len: u64) -> u64 {
         pages_of(offset, len).filter(|page| !self.pages.contains_key(page)).count() as u64 * PAGE
     }

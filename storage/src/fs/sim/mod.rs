@@ -1,4 +1,4 @@
-//! A simulated disk for tests: it forgets what was not synced, tears, fills up and fails on command.
+//! A simulated disk for tests: it loses unsynced data, tears writes, fills up and fails on command.
 //!
 //! ```
 //! use std::path::Path;
@@ -18,9 +18,9 @@
 //! # Ok::<(), std::io::Error>(())
 //! ```
 //!
-//! A file's bytes and length are durable after `sync`; a file's name after `sync_dir`. Until then each 512-byte sector, each
-//! length and each name may or may not reach the disk, in any combination, as far as [`CrashStyle`] allows. Everything
-//! random follows from the seed. Paths are compared as they are spelled.
+//! A file's bytes and length are durable after `sync`; a file's name after `sync_dir`. Until then each 512-byte sector,
+//! each length and each name may or may not reach the disk, in any combination, as far as [`CrashStyle`] allows.
+//! Everything random follows from the seed. Paths are compared as they are spelled.
 
 mod disk;
 mod fault;

@@ -1,25 +1,25 @@
-//! One file: what processes see, what the disk holds, and what lies between.
+//! One simulated file: its visible contents, its durable contents and its unsynced changes.
 
 use std::sync::Arc;
 
 use crate::fs::sim::image::{Image, PAGE};
 use crate::fs::sim::prng::Prng;
 
-/// How a power cut treats what was not synced.
+/// Which unsynced changes survive a power cut.
 ///
-/// On a disk with physical sectors of 4096 bytes the three that leave a random part may also lose one such sector of each write that went past the
-/// page cache, with all that lay in it: see [`SimFs::set_sector_bytes`](crate::fs::SimFs::set_sector_bytes).
+/// With physical sectors of 4096 bytes, the three random styles may also destroy one whole physical sector of each
+/// direct write: see [`SimFs::set_sector_bytes`](crate::fs::SimFs::set_sector_bytes).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CrashStyle {
-    /// Only what was synced is there.
+    /// Only synced data survives.
     KeepNone,
-    /// Everything is there, as if the last moment had been synced.
+    /// Everything survives, as if synced just before the cut.
     KeepAll,
     /// A random part of the 512-byte sectors, lengths, names.
     Sectors,
     /// A random part of the 4-KiB pages, lengths, names.
     Pages,
-    /// Like `Sectors`, but of the first sector of a file, where its header is, a random part of the single bytes.
+    /// Like `Sectors`, but the first sector of a file, which holds its header, is torn byte by byte.
     HeaderBytes,
 }
 
@@ -34,17 +34,17 @@ enum Unsynced {
 /// How bytes get to the disk.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum WritePath {
-    /// In whole pages.
+    /// Through the page cache, in whole pages.
     #[default]
     Cached,
-    /// As they are.
+    /// Bypassing the page cache.
     Direct,
 }
 
 /// A file's two states.
 #[derive(Clone, Debug)]
 pub(super) struct FileNode {
-    /// Tells files apart, whatever their names.
+    /// Identifies the file across renames.
     pub(super) id: u64,
     live: Image,
     durable: Image,
@@ -75,7 +75,7 @@ impl FileNode {
         self.unsynced.push(Unsynced::Allocate(offset, len));
     }
 
-    /// Makes what changed since the last sync durable, page by page: what a failed sync lost stays lost unless its page was
+    /// Makes the pages changed since the last sync durable. Data lost by a failed sync stays lost unless its page was
     /// written again.
     pub(super) fn sync(&mut self) {
         let changes = std::mem::take(&mut self.unsynced);
@@ -83,7 +83,7 @@ impl FileNode {
         self.durable.set_len(self.live.len);
     }
 
-    /// What the disk has of a stretch, durable or not: a failed sync may have lost what the system's cache still has.
+    /// Reads a range as a direct read would, durable or not. After a failed sync this can differ from the page cache.
     pub(super) fn on_disk(&self, offset: u64, buffer: &mut [u8]) -> bool {
         let mut disk = self.durable.clone();
         take_over(&mut disk, &self.live, &self.unsynced);
@@ -91,7 +91,7 @@ impl FileNode {
         disk.is_readable(offset, buffer.len() as u64)
     }
 
-    /// What a failed sync leaves: a random part reached the disk, and the system takes all of it for written.
+    /// Simulates a failed sync: a random part reaches the disk, but all changes are marked clean.
     pub(super) fn lose_part(&mut self, random: &mut Prng) {
         let changes = std::mem::take(&mut self.unsynced);
         apply_part(&mut self.durable, &changes, CrashStyle::Sectors, false, random);
@@ -114,14 +114,14 @@ impl FileNode {
         FileNode { id: self.id, live: image.clone(), durable: image, unsynced: Vec::new() }
     }
 
-    /// Changes a stretch behind everyone's back, in memory and on the disk.
+    /// Corrupts a byte range, both in the page cache and on the disk.
     pub(super) fn damage(&mut self, offset: u64, data: &[u8]) {
         self.live.write(offset, data);
         self.durable.write(offset, data);
     }
 }
 
-/// Brings what was changed to the disk, as it is by now.
+/// Copies the current contents of the changed pages to `disk`.
 fn take_over(disk: &mut Image, live: &Image, changes: &[Unsynced]) {
     for change in changes {
         match change {
@@ -132,9 +132,10 @@ fn take_over(disk: &mut Image, live: &Image, changes: &[Unsynced]) {
     }
 }
 
-/// With `torn`, what went past the page cache reaches the disk in physical sectors: a part of one is as good as none, which is for `lose_sectors`.
+/// Applies a random part of `changes`. With `torn`, direct writes are applied in whole physical sectors; `lose_sectors`
+/// simulates a partly written one.
 fn apply_part(image: &mut Image, changes: &[Unsynced], style: CrashStyle, torn: bool, random: &mut Prng) {
-    // Files fare differently: of one nearly all reaches the disk, of another nearly nothing.
+    // The share that survives varies from file to file.
     let percent = [0, 10, 50, 50, 90, 100].get(pick(random, 6)).copied().unwrap_or(50);
     let sector = |at: u64| match style {
         CrashStyle::Pages => 4096,
@@ -154,7 +155,7 @@ fn apply_part(image: &mut Image, changes: &[Unsynced], style: CrashStyle, torn: 
     }
 }
 
-/// The disk was writing one physical sector when the power went. What it then has there is no sector any more, or one of noise.
+/// May destroy one physical sector of each direct write. The sector becomes unreadable or reads as noise.
 fn lose_sectors(image: &mut Image, changes: &[Unsynced], random: &mut Prng) {
     for change in changes {
         let Unsynced::Write(offset, data, WritePath::Direct) = change else { continue };

@@ -1,4 +1,4 @@
-//! A small generator of numbers that look random and follow from a seed.
+//! A small seeded pseudo-random number generator.
 
 /// The SplitMix64 sequence of a seed.
 #[derive(Clone, Debug)]

@@ -37,11 +37,11 @@ pub(super) struct DiskState {
     pub(super) frozen: bool,
     pub(super) counts: BTreeMap<PathBuf, Counts>,
     pub(super) total: Counts,
-    /// Decides what a partial fault leaves.
+    /// Chooses the data that survives a partial fault.
     pub(super) random: Prng,
     /// The number of the file made last.
     last_node: u64,
-    /// What is done is recorded here, if it is.
+    /// The recording in progress, if any.
     pub(super) tape: Option<Box<Tape>>,
 }
 
@@ -65,12 +65,12 @@ impl DiskState {
         }
     }
 
-    /// Puts what was done on the tape, if there is one.
+    /// Records an operation on the tape, if there is one.
     pub(super) fn record(&mut self, path: &Path, node: u64, deed: impl FnOnce() -> Deed) {
         self.record_way(path, node, WritePath::default(), deed);
     }
 
-    /// The same of a write, with the way that it took.
+    /// Like `record`, for a write that is either cached or direct.
     pub(super) fn record_way(&mut self, path: &Path, node: u64, way: WritePath, deed: impl FnOnce() -> Deed) {
         if let Some(tape) = &mut self.tape {
             tape.push(deed(), path, node, way);
@@ -116,7 +116,7 @@ impl DiskState {
         Ok(node)
     }
 
-    /// Makes a file of that number.
+    /// Creates a file with this id.
     pub(super) fn insert(&mut self, path: &Path, id: u64) -> NodeRef {
         self.last_node = self.last_node.max(id);
         let node = Arc::new(Mutex::new(FileNode::new(id)));

@@ -1,15 +1,15 @@
 //! A recording of everything that changed a disk, from which the images of a power cut at any moment are built.
 //!
-//! What is recorded: writes, lengths, allocations, syncs, creations, renames, removals and syncs of directories, each when it had
-//! taken effect, with the name of the thread that did it; and the marks that a test sets between them, to know later what was begun
-//! and what was acknowledged. Reads, locks and errors are not.
+//! A tape records writes, length changes, allocations, syncs, creations, renames, removals and directory syncs. Each is
+//! recorded after it took effect, with the name of its thread. A test can add marks to show which requests had started
+//! or were acknowledged. Reads, locks and errors are not recorded.
 //!
-//! How images are built: a [`Player`] repeats the recording on a copy of the disk as it was at the start. Before and after each step
-//! it is a disk like any other, with a part that is durable and a part that is not, so [`Player::crash`] gives any number of images
-//! of a cut there, by [`CrashStyle`] and seed. Pages are shared until they are written: an image costs a few microseconds.
+//! A [`Player`] replays the tape on a copy of the initial disk. At every step that disk has durable and unsynced data,
+//! so [`Player::crash`] can build any number of crash images, by [`CrashStyle`] and seed. Pages are copied on write, so
+//! an image costs a few microseconds.
 //!
-//! A tape may be played in another order ([`Tape::reorder`]): what two threads did to different files could as well have come the other
-//! way round. Whether it could is for the caller to know.
+//! [`Tape::reorder`] changes the order of steps, because operations of two threads on different files could have
+//! interleaved differently. The caller must ensure that the new order is possible.
 //!
 //! Limits: a tape holds the bytes of every write, so it is for histories that fit into memory. A fault of kind
 //! `Partial` changes the disk without a record: record without faults. Directories are durable at once.
@@ -23,7 +23,7 @@ use crate::fs::sim::node::{CrashStyle, FileNode, WritePath};
 use crate::fs::sim::state::{DiskState, NodeRef};
 use crate::locks::lock;
 
-/// What was done.
+/// A recorded operation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Deed {
     /// Bytes were written at an offset.
@@ -36,7 +36,7 @@ pub enum Deed {
     Sync,
     /// The file was made.
     Create,
-    /// The file was given the name of the step, which was this before.
+    /// The file was renamed from this path to the step's path.
     Rename(PathBuf),
     /// The file was removed.
     Remove,
@@ -51,15 +51,15 @@ pub enum Deed {
 /// One step of a recording.
 #[derive(Clone, Debug)]
 pub struct Step {
-    /// What was done.
+    /// The operation.
     pub deed: Deed,
     /// The file or directory; the name that an open file was opened by.
     pub path: PathBuf,
     /// The thread that did it; empty if it has no name.
     pub thread: Arc<str>,
-    /// Tells files apart, whatever their names.
+    /// Identifies the file across renames.
     node: u64,
-    /// How a write went.
+    /// Whether a write was cached or direct.
     way: WritePath,
 }
 
@@ -80,16 +80,16 @@ impl Tape {
         self.steps.push(Step { deed, path: path.to_owned(), thread, node, way });
     }
 
-    /// What was done, in order.
+    /// The recorded steps, in order.
     pub fn steps(&self) -> &[Step] {
         &self.steps
     }
 
-    /// The same steps in another order: the places of the steps, each once.
+    /// Reorders the steps. `order` lists the index of each step once.
     ///
     /// # Panics
     ///
-    /// If a place is missing or comes twice.
+    /// If an index is missing or repeated.
     pub fn reorder(&mut self, order: &[usize]) {
         let mut sorted = order.to_vec();
         sorted.sort_unstable();

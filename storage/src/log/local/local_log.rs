@@ -21,19 +21,19 @@ use crate::log::local::{recover, segment, skip_damage, spares};
 use crate::log::{AppendError, Log, StoredFrame};
 use crate::meters::LogMeters;
 
-/// A frame of so many bytes is not followed by zeros: they would be more than what the journal writes.
+/// No zeros are written after a frame of this size or more: they would cost more than the journal commit they save.
 const LARGE: u64 = 12 * 1024;
 
-/// How much longer than others the segments are that begin with a large frame.
+/// A segment that starts with a bulky frame is this many times longer than usual.
 pub(crate) const LONG: u64 = 4;
 
-/// The log keeps files to use again until all of its files are as large as so many short segments.
+/// The log keeps files for reuse while its total size is at most this many normal segments.
 const KEPT: u64 = 24;
 
 /// Write-ahead files. One frame is in flight at a time: `append` returns after its sync.
 ///
-/// An error of anything that was begun is final: whether the disk took it cannot be known, and a second sync would prove
-/// nothing. From then on every call returns that error; the next start finds out what is there.
+/// An error in an operation that has started is fatal: the state of the disk is unknown, and a second sync would prove
+/// nothing. Every later call returns that error. The next start recovers from the files.
 #[derive(Debug)]
 pub struct LocalLog {
     fs: Arc<dyn FileSystem>,
@@ -44,16 +44,16 @@ pub struct LocalLog {
     segments: Vec<Segment>,
     /// Where the next frame goes in the last segment.
     offset: u64,
-    /// Files that become segments again.
+    /// Old segment files kept for reuse.
     spares: Vec<Spare>,
-    /// True if there may be any.
+    /// True if files are reused on this file system.
     keeps_spares: bool,
-    /// What the disk writes as one.
+    /// The disk's physical sector size.
     sector_bytes: u64,
     end: Position,
-    /// Where it begins, if what lies before is damaged.
+    /// The start of the usable log, if earlier frames are damaged.
     begin: Option<Begin>,
-    /// The position after the last one read and its offset, so that reading on needs no walk.
+    /// The position and offset after the last frame read, so that sequential reads need no search.
     cursor: Option<(Position, u64)>,
     failure: Option<Error>,
     sectors: Aligned,
@@ -73,8 +73,9 @@ impl LocalLog {
         Ok(LocalLog::assemble(fs, dir, id, segment_bytes, parts, spares))
     }
 
-    /// Opens a log that `open` has found to be damaged, if everything that `held` lacks is there: what lies before is given up, and named by
-    /// `recovery`. Errors: `Corrupt` for damage that matters, with nothing changed; `Io`.
+    /// Opens a log that `open` found damaged, provided that all frames after `held` are intact. Earlier frames are
+    /// abandoned, and `recovery` reports the damage. Errors: `Corrupt` if a needed frame is damaged, with nothing
+    /// changed; `Io`.
     pub fn open_behind(
         fs: Arc<dyn FileSystem>,
         dir: &Path,
@@ -89,15 +90,16 @@ impl LocalLog {
         Ok(LocalLog { begin: Some(begin), ..LocalLog::assemble(fs, dir, id, segment_bytes, parts, spares) })
     }
 
-    /// Opens a log to look at: verifies every frame and changes nothing, not even a torn tail, which `recovery` names. Errors: as `open`.
+    /// Opens a log for inspection. Verifies every frame and changes nothing; `recovery` only reports a torn tail.
+    /// Errors: as `open`.
     pub(crate) fn look(fs: Arc<dyn FileSystem>, dir: &Path, id: LogId) -> Result<LocalLog, Error> {
         let plan = recover::inspect(&*fs, dir, id)?;
         let parts = (plan.segments, plan.offset, plan.end, plan.recovery);
         Ok(LocalLog::assemble(fs, dir, id, FRAMES_AT, parts, Vec::new()))
     }
 
-    /// The same of what lies behind `held`, up to where something is wrong, which is the other answer. Errors: `Corrupt` if the log begins above
-    /// that; `Io`.
+    /// Like `look`, for the frames after `held` up to the next damage, which is also returned. Errors: `Corrupt` if the
+    /// log starts too late to continue `held`; `Io`.
     pub(crate) fn look_behind(
         fs: Arc<dyn FileSystem>,
         dir: &Path,
@@ -109,7 +111,7 @@ impl LocalLog {
         Ok((LocalLog { begin: Some(begin), ..LocalLog::assemble(fs, dir, id, FRAMES_AT, parts, Vec::new()) }, stop))
     }
 
-    /// Makes nothing from this position on readable.
+    /// Hides all frames from this position on.
     pub(crate) fn end_before(&mut self, position: Position) {
         self.end = self.end.min(position);
     }
@@ -122,7 +124,7 @@ impl LocalLog {
         (mut segments, offset, end, recovery): (Vec<Segment>, u64, Position, Recovery),
         spares: Vec<Spare>,
     ) -> LocalLog {
-        // Whether anything was written behind the last frame is not known.
+        // The blocks after the last frame may never have been written.
         segments.iter_mut().rev().take(1).for_each(|active| active.written = offset);
         LocalLog {
             keeps_spares: fs.writes_in_place(dir),
@@ -150,12 +152,12 @@ impl LocalLog {
         LocalLog { timed: Some((clock, meters)), ..self }
     }
 
-    /// What `open` found and did.
+    /// The findings and repairs of `open`.
     pub fn recovery(&self) -> &Recovery {
         &self.recovery
     }
 
-    /// The bytes read since before `open`.
+    /// The bytes read so far, including those read by `open`.
     pub fn bytes_read(&self) -> u64 {
         self.bytes_read
     }
@@ -202,7 +204,7 @@ impl Log for LocalLog {
 
     fn digest_near(&self, position: Position) -> Option<(Position, Digest)> {
         let segments = self.segments.iter().map(|segment| (segment.header.first, segment.header.digest));
-        // What lies before it is damaged.
+        // The frames before `begin` are damaged.
         let begin = self.begin.map(|begin| (begin.first, begin.digest));
         let known: Vec<_> = begin.into_iter().chain(segments.filter(|known| known.0 >= self.first())).collect();
         let near = known.iter().filter(|known| known.0 <= position).max_by_key(|known| known.0);
@@ -267,7 +269,7 @@ impl Log for LocalLog {
             None => self.fs.remove(&oldest.path).map(|()| None),
         });
         failpoint!(TrimSync, |error| self.fail(error));
-        // The directory is synced each time: a newer segment that is gone before an older one would be a gap.
+        // Sync the directory each time: if a crash kept an older segment but not a newer one, the log would have a gap.
         match gone.and_then(|spare| self.fs.sync_dir(&self.dir).map(|()| spare)) {
             Ok(spare) => self.spares.extend(spare),
             Err(error) => {
@@ -284,7 +286,7 @@ impl Log for LocalLog {
         if let Some(spare) = self.spares.pop() {
             return spare.remove(&*self.fs).or_else(|error| self.fail(error)).map(|()| true);
         }
-        // A short segment takes the place of a long one that is not needed any more, if there is room for it.
+        // Replace a long segment that is no longer needed with a short one, if there is space.
         let active = self.active().header;
         if below < self.end || active.first == self.end || active.len <= self.segment_bytes {
             return Ok(false);
@@ -306,7 +308,7 @@ impl Log for LocalLog {
     }
 }
 
-/// How long files must be to be used again: those of segments; none are where blocks are not written in place.
+/// The minimum length of a reusable file: one segment. No file qualifies unless the file system writes in place.
 fn spare_bytes(fs: &dyn FileSystem, dir: &Path, segment_bytes: u64) -> u64 {
     if fs.writes_in_place(dir) { rounded(segment_bytes) } else { u64::MAX }
 }
@@ -316,8 +318,8 @@ fn rounded(bytes: u64) -> u64 {
     bytes.max(2 * FRAMES_AT).next_multiple_of(FRAMES_AT)
 }
 
-/// A segment that begins with a frame of so many bytes, or of half a segment, is `LONG` times as long as others: to make segments of 4 MiB and to remove
-/// them took the committer a fifth of its time where frames had 1000 KiB.
+/// A segment is `LONG` times longer if its first frame has this many bytes or fills half a segment. With frames of 1000
+/// KiB, creating and removing 4 MiB segments costs the committer 20 % of its time.
 const BULKY: u64 = 256 * 1024;
 
 impl LocalLog {
@@ -326,7 +328,8 @@ impl LocalLog {
         LocalLog::create_at(fs, dir, id, segment_bytes, Position(1), Digest::default())
     }
 
-    /// Makes a log that goes on at `first`, where the chain has reached `digest`, as after a restore. Errors: as `create`.
+    /// Creates a log that starts at `first` and continues the chain from `digest`, as after a restore. Errors: as
+    /// `create`.
     pub fn create_at(
         fs: Arc<dyn FileSystem>,
         dir: &Path,
@@ -347,7 +350,7 @@ impl LocalLog {
         Ok(LocalLog::assemble(fs, dir, id, segment_bytes, parts, Vec::new()))
     }
 
-    /// Sees to it that a frame of `len` bytes fits into the last segment. Nothing of the frame is begun here.
+    /// Ensures that a frame of `len` bytes fits into the last segment. Writes nothing of the frame.
     fn make_room(&mut self, len: usize, digest: Digest) -> Result<(), AppendError> {
         let active = self.active().header;
         let (layout, fits) = (self.layout(), self.offset + active.layout.stretch(len) as u64 <= active.len);
@@ -362,7 +365,7 @@ impl LocalLog {
             Err(NoSegment::Full) if long > least => self.begin_segment(least, digest),
             made => made,
         };
-        // Those that are there are too short.
+        // The remaining spare files are too short; delete them to free space.
         while let Err(NoSegment::Full) = made
             && let Some(spare) = self.spares.pop()
         {
@@ -370,25 +373,25 @@ impl LocalLog {
         }
         match made {
             Err(NoSegment::Failed(error)) => self.fail(error).map_err(AppendError::Final),
-            // Better among the frames of an earlier version than nowhere.
+            // On a full disk, a frame that fits stays in the current segment despite its outdated layout.
             Err(NoSegment::Full) if !fits => Err(AppendError::Full),
             _ => Ok(()),
         }
     }
 
-    /// How frames lie in a segment that is made now.
+    /// The layout of a new segment.
     fn layout(&self) -> Layout {
         Layout::suiting(self.sector_bytes, Use::FIRST)
     }
 
-    /// Makes the segment that is written to from now on, of a spare file if there is one of at least that length.
+    /// Starts a new active segment. Reuses a spare file of at least `len` bytes if there is one.
     fn begin_segment(&mut self, len: u64, digest: Digest) -> Result<(), NoSegment> {
         let fits = self.spares.iter().enumerate().filter(|(_, spare)| spare.len >= len);
         let spare = fits.min_by_key(|(_, spare)| spare.len).map(|(number, _)| number);
         let spare = spare.map(|number| self.spares.swap_remove(number));
         let (log, first, fs) = (self.id, self.end, &*self.fs);
         let header = Header::of_new_file(log, first, digest, len, self.sector_bytes);
-        // One without frames has the name that a new one gets.
+        // An active segment without frames has the new segment's name, so it is replaced.
         let in_place = self.segments.last().is_some_and(|active| active.header.first == first);
         let segment = match spare {
             Some(spare) => spares::take(fs, &self.dir, spare, (log, first, digest)).map_err(NoSegment::Failed)?,
@@ -406,7 +409,7 @@ impl LocalLog {
     }
 }
 
-/// Removes what a creation that was cut short left: one segment of that name without frames. Anything else is refused.
+/// Removes the leftover of an interrupted creation: a single empty segment with this name. Refuses any other segment.
 fn remove_leftover(fs: &dyn FileSystem, dir: &Path, header: Header) -> Result<(), Error> {
     let first = header.first;
     let found = recover::list(fs, dir)?;
@@ -468,7 +471,7 @@ impl LocalLog {
         Error::corrupt(place(path, offset), reason)
     }
 
-    /// Reads frames of one segment into `frames`; the position after the last.
+    /// Reads frames of one segment into `frames`. Returns the position after the last.
     fn read_segment(
         &mut self,
         from: Position,

@@ -1,4 +1,4 @@
-//! Reading and judging a log before it is opened; nothing is changed here.
+//! Recovery: `inspect` checks a log without changing it, and `RecoveryPlan::carry_out` repairs its end.
 
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -24,7 +24,7 @@ pub(super) struct LogWalk {
     last: Option<(u64, Vec<u8>)>,
 }
 
-/// Reads and judges the whole log; changes nothing.
+/// Reads and checks the whole log; changes nothing.
 pub(super) fn inspect(fs: &dyn FileSystem, dir: &Path, log: LogId) -> Result<RecoveryPlan, Error> {
     let (segments, unfinished) = find(fs, dir, log)?;
     let first = segments.first().ok_or_else(|| Error::corrupt(dir.display().to_string(), "no segment of a log"))?;
@@ -53,7 +53,7 @@ fn find(fs: &dyn FileSystem, dir: &Path, log: LogId) -> Result<(Vec<Segment>, Op
         let newest = firsts.last() == Some(first);
         match open_segment(fs, &path, *first, log)? {
             FoundFile::Segment(segment) => segments.push(segment),
-            // With nothing before it, nothing tells what its header was to be.
+            // A torn header can be recognised only if earlier segments determine its intended bytes.
             FoundFile::Damaged(_) | FoundFile::Blank if newest && !segments.is_empty() => {
                 return Ok((segments, Some(path)));
             }
@@ -74,7 +74,7 @@ pub(super) fn list(fs: &dyn FileSystem, dir: &Path) -> Result<Vec<Position>, Err
     Ok(firsts)
 }
 
-/// True for a segment file that holds nothing after its header, if it has one, or a part of the one it was to have.
+/// True if a segment file holds at most a header: a valid one, or part of `intended`.
 pub(super) fn is_without_frames(fs: &dyn FileSystem, path: &Path, intended: Header) -> Result<bool, Error> {
     let file = fs.open(path, OpenMode::Read).map_err(|error| error_at("opening", path, &error))?;
     let mut window = Window::new(file, path, intended.layout)?;
@@ -85,7 +85,7 @@ pub(super) fn is_without_frames(fs: &dyn FileSystem, path: &Path, intended: Head
     Ok(written.is_none())
 }
 
-/// What a segment file is, by its header.
+/// A segment file, classified by its header.
 pub(super) enum FoundFile {
     Segment(Segment),
     Blank,
@@ -115,12 +115,12 @@ pub(super) fn open_segment(fs: &dyn FileSystem, path: &Path, first: Position, lo
 }
 
 impl LogWalk {
-    /// At the frame at `position`, up to which the chain has reached `digest`.
+    /// Starts a walk at `position`; `digest` is the chain's value before that frame.
     pub(super) fn new(log: LogId, position: Position, digest: Digest) -> LogWalk {
         LogWalk { log, position, offset: FRAMES_AT, digest, frames: 0, bytes_read: 0, last: None }
     }
 
-    /// A segment from its first frame on.
+    /// Checks a segment from its first frame on.
     pub(super) fn segment(&mut self, segment: &Segment, next: Option<&Segment>) -> Result<Tail, Error> {
         self.offset = FRAMES_AT;
         let mut window = LogWalk::whole(segment)?;
@@ -131,7 +131,7 @@ impl LogWalk {
         self.rest(segment, next, window)
     }
 
-    /// A segment that has its whole length.
+    /// Opens a window on a segment, and checks that the file was not truncated.
     pub(super) fn whole(segment: &Segment) -> Result<Window, Error> {
         let window = Window::of(segment)?;
         if window.len < segment.header.len {
@@ -141,7 +141,7 @@ impl LogWalk {
         Ok(window)
     }
 
-    /// A segment from the offset on.
+    /// Checks a segment from the current offset on.
     pub(super) fn rest(
         &mut self,
         segment: &Segment,
@@ -178,7 +178,7 @@ impl LogWalk {
         }
     }
 
-    /// A segment that is not the newest: the next one goes on exactly where it stops.
+    /// Checks that the next segment continues exactly where this one ends.
     fn handed_over(&self, from: &Segment, to: &Segment, window: &mut Window, bad: String) -> Result<(), Error> {
         let damaged = |reason| Err(Error::corrupt(place(&from.path, self.offset), reason));
         if window.first_written(self.offset)?.is_some() {
@@ -204,7 +204,8 @@ impl LogWalk {
         }
     }
 
-    /// An unfinished segment is all zero but for a part of its header, and named after the next position: nothing was begun after it.
+    /// Checks an unfinished segment: it must hold only zeros and part of its header, and be named after the next
+    /// position.
     pub(super) fn unfinished(&mut self, fs: &dyn FileSystem, path: &Path, torn: bool) -> Result<(), Error> {
         let damaged = |offset, reason: &str| Err(Error::corrupt(place(path, offset), reason));
         let file = fs.open(path, OpenMode::Read).map_err(|error| error_at("opening", path, &error))?;
@@ -239,7 +240,7 @@ impl LogWalk {
     }
 }
 
-/// What an open found and did.
+/// The findings and repairs made while opening a log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Recovery {
     /// The good frames.
@@ -256,7 +257,7 @@ pub struct Recovery {
     pub damage: Vec<Error>,
 }
 
-/// A log that was judged sound, and what is left to do before it is used.
+/// A log that passed inspection, and the repairs needed before it is used.
 #[derive(Debug)]
 pub(super) struct RecoveryPlan {
     /// Oldest first, one at least.
@@ -272,12 +273,12 @@ pub(super) struct RecoveryPlan {
 }
 
 impl RecoveryPlan {
-    /// Cuts, removes, and makes durable what was read; answers the spare files of `spare_bytes` and more. Every step may be repeated after
-    /// a crash.
+    /// Cuts a torn frame, removes an unfinished segment and makes the inspected log durable. Returns the spare files of
+    /// at least `spare_bytes`. Every step is safe to repeat after a crash.
     ///
-    /// What was read may lie in the system's cache only, marked clean by a sync that failed for the process before. So the last
-    /// frame, the only one that can be in that state, is written once more with the same bytes before it is relied on, unless the disk
-    /// itself is seen to have it: then it may have been acknowledged, and must not be at stake if the power goes now.
+    /// If a sync of the previous process failed, the last frame may exist only in the page cache, marked clean. No
+    /// other frame can be in that state. So the last frame is written again, unless a direct read finds it on the disk.
+    /// In that case it may have been acknowledged, and writing it again would expose it to a power cut.
     pub(super) fn carry_out(
         &self,
         fs: &dyn FileSystem,

@@ -1,4 +1,4 @@
-//! Reads again what a log on this disk keeps, a piece at a time, while frames are appended and segments removed.
+//! Checks the stored log for damage in steps, while frames are appended and segments removed.
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -19,23 +19,23 @@ pub(crate) struct LogScrub {
     dir: PathBuf,
     id: LogId,
     at: Option<ScrubPlace>,
-    /// Where the walk ends: what was durable when it began.
+    /// The end of the walk: the durable position when the walk began.
     upto: Position,
 }
 
-/// Where a walk goes on.
+/// Where a walk resumes.
 #[derive(Clone, Debug)]
 struct ScrubPlace {
     /// The segment's name.
     segment: Position,
     offset: u64,
-    /// The frame that belongs there.
+    /// The position expected at `offset`.
     next: Position,
-    /// The chain up to there; none after damage, until a segment says what it is.
+    /// The chain's value before that frame; `None` after damage, until the next segment header supplies it.
     digest: Option<Digest>,
 }
 
-/// What a step did.
+/// The result of a step.
 #[derive(Debug, Default)]
 pub(crate) struct LogScrubbed {
     pub(crate) frames: u64,
@@ -44,12 +44,12 @@ pub(crate) struct LogScrubbed {
     pub(crate) done: bool,
 }
 
-/// Something wrong with a log.
+/// A damaged range of the log.
 #[derive(Debug)]
 pub(crate) struct LogDamage {
-    /// The first frame that is concerned.
+    /// The first affected frame.
     pub(crate) from: Position,
-    /// The last one that may be: behind a bad frame it is not known where the next one begins.
+    /// The last frame that may be affected. After a bad frame, the start of the next one is unknown.
     pub(crate) upto: Position,
     pub(crate) error: Error,
 }
@@ -59,7 +59,8 @@ impl LogScrub {
         LogScrub { fs, dir: dir.to_owned(), id, at: None, upto: Position(0) }
     }
 
-    /// Reads about `bytes_max` of frames, up to `durable` as it was when the walk began. What is wrong is in the answer, what cannot be read too.
+    /// Checks about `bytes_max` of frames. The walk ends at the `durable` of its first step. The result lists both
+    /// damage and read errors.
     pub(crate) fn step(&mut self, durable: Position, bytes_max: usize) -> LogScrubbed {
         let mut did = LogScrubbed::default();
         let at = self.at.take();
@@ -69,7 +70,7 @@ impl LogScrub {
         let upto = self.upto;
         match self.walk(at.clone(), upto, bytes_max, &mut did) {
             Ok(on) => self.at = on,
-            // The rest is looked at another time.
+            // This ends the walk; the next walk checks the rest.
             Err(error) => did.damage.push(LogDamage { from: at.map_or(Position(0), |at| at.next), upto, error }),
         }
         did.done = self.at.is_none();
@@ -84,7 +85,7 @@ impl LogScrub {
         did: &mut LogScrubbed,
     ) -> Result<Option<ScrubPlace>, Error> {
         let names = recover::list(&*self.fs, &self.dir)?;
-        // A segment that was removed meanwhile is passed over: base holds it.
+        // Skip segments removed since the last step: base holds their changes.
         let from = at.as_ref().map_or(Position(0), |at| at.segment);
         let mut rest = names.iter().copied().skip_while(|name| *name < from).peekable();
         let mut at = at.filter(|at| rest.peek() == Some(&at.segment));
@@ -122,7 +123,7 @@ impl LogScrub {
         if at.offset == FRAMES_AT {
             at.digest = self.header(header, name, at.digest).map_or_else(
                 |reason| {
-                    // Without its header nothing tells how the frames lie.
+                    // Without the header, the layout of the frames is unknown.
                     let upto = if layout.is_some() { name } else { Position(end.0.saturating_sub(1)) };
                     did.damage.push(LogDamage { from: name, upto, error: Error::corrupt(place(&path, 0), reason) });
                     None
@@ -134,7 +135,7 @@ impl LogScrub {
             Some(layout) => self.frames(&mut Window::new(file, &path, layout)?, &path, at, end, bytes_max, did)?,
             None => Walked::Over(None),
         };
-        // If it is gone, it was written to as another one while it was read.
+        // If the name is gone, the file was reused as another segment during the read. That is not damage.
         if did.damage.len() > known && self.fs.metadata(&path).is_ok_and(|found| found.is_none()) {
             did.damage.truncate(known);
             return Ok(Walked::Over(None));
@@ -181,7 +182,7 @@ impl LogScrub {
         Ok(Walked::Over(at.digest))
     }
 
-    /// A segment's header, which says how the chain goes on.
+    /// Checks a segment's header and returns the digest before its first frame.
     fn header(&self, found: Option<HeaderSector>, name: Position, chain: Option<Digest>) -> Result<Digest, String> {
         match found {
             Some(HeaderSector::Valid(header)) if header.log == self.id && header.first == name => match chain {
@@ -197,7 +198,7 @@ impl LogScrub {
 }
 
 enum Walked {
-    /// Everything asked for; the chain at the end, if it is known.
+    /// The segment is finished; holds the chain's final value, if known.
     Over(Option<Digest>),
     Pause(ScrubPlace),
 }

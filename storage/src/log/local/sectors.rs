@@ -1,4 +1,4 @@
-//! How a frame lies on the disk: in sectors of 512 bytes, each of which says what it is.
+//! The disk layout of a frame: 512-byte sectors, each with its own tag and checksum.
 //!
 //! ```text
 //! offset  size  sector
@@ -8,38 +8,40 @@
 //!      8   504  of the frame, then zeros
 //! ```
 //!
-//! A segment's file is used again, over what lay there. A sector that proves to be of an earlier use was not written in this one, which is as
-//! certain as that one of zeros was not. The tag of a frame's first sector is its own, which no byte that a client sent can take the place of:
-//! values cannot pass for frames.
+//! Segment files are reused without being erased. An intact sector with an earlier use number is certainly unwritten in
+//! the current use, like a sector of zeros. A frame's first sector has a distinct tag at an offset that client data
+//! never occupies, so a value cannot be mistaken for a frame.
 //!
-//! Segments of format 1 were used once: there a sector is its tag and 511 bytes of the frame, and only zeros were not written.
+//! Segments of format 1 are never reused. Their sectors hold a tag and 511 bytes of the frame, and only a sector of
+//! zeros counts as unwritten.
 //!
 //! # Physical sectors
 //!
-//! Most disks with sectors of 512 bytes only seem to have them. They write 4096 at once: for a part of that they read all of it, change the part, and
-//! write it back. When the power goes meanwhile, such a sector comes back as it was, as it was to be, or not at all: its checksum within the disk is
-//! wrong, and each read is an error until it is written again. So a write takes with it whatever lies in the same physical sector, also if the
-//! same bytes are written again. Hence format 3: each frame begins in a physical sector of its own, and **no write ever touches one that holds an
-//! acknowledged frame**. The rest of the last sector is padding.
+//! Most disks only emulate 512-byte sectors: to write one, they read, modify and write a physical sector of 4096 bytes.
+//! After a power cut that sector may be old, new, or unreadable until it is written again, because the disk's own
+//! checksum is wrong. So a write endangers all data in the same physical sector, even if it writes the same bytes. In
+//! format 3 each frame therefore starts in a new physical sector, and **no write ever touches a physical sector that
+//! holds an acknowledged frame**. The rest of a frame's last sector is padding.
 //!
-//! For the disk a small frame is no more work than before: it wrote 4096 bytes for 512 anyway, after it had read them. The file takes more room.
-//! Where 512 bytes are written as one, frames follow each other without padding, as in format 2.
+//! Padding costs file space but no disk work: the disk would read and write 4096 bytes anyway. On disks with 512-byte
+//! physical sectors, frames follow each other without padding, as in format 2.
 
-/// The bytes that have a tag and a checksum of their own; what some disks write as one.
+/// The unit that has its own tag and checksum; also the smaller physical sector size.
 pub(super) const SECTOR: usize = 512;
 pub(super) const SECTOR_BYTES: u64 = 512;
-/// What other disks write as one. Larger sectors are claimed only by disks that write them elsewhere each time, and so never lose one.
+/// The larger physical sector size. Disks that report still larger sectors never overwrite in place, so they never lose
+/// one.
 pub(super) const BLOCK: usize = 4096;
 pub(super) const BLOCK_BYTES: u64 = 4096;
 
-/// The tag of a segment's header. The three differ in at least four bits.
+/// The tag of a segment's header. The three tags differ in at least four bits.
 pub(super) const TAG_HEADER: u8 = 0x3c;
 /// The tag of a frame's first sector.
 const TAG_FIRST: u8 = 0xa5;
 /// The tag of each further sector.
 const TAG_NEXT: u8 = 0x5a;
 
-/// What stands before a frame's bytes in each sector.
+/// The bytes before the frame data in each sector: checksum, tag and use number.
 const LEAD: usize = 8;
 const CRC: usize = 4;
 
@@ -50,13 +52,13 @@ static ZEROS: [u8; SECTOR] = [0; SECTOR];
 pub(super) enum Layout {
     /// Format 1.
     Tagged,
-    /// Format 2, with the use that the file has come to.
+    /// Format 2, with the file's current use number.
     Sealed(Use),
-    /// Format 3: the same, with what the place of a frame is a multiple of.
+    /// Format 3: like format 2, with frames aligned to a unit.
     Spaced(Use, Unit),
 }
 
-/// What a disk writes as one.
+/// A physical sector size: 512 or 4096 bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Unit {
     Sector,
@@ -80,22 +82,22 @@ impl Unit {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Use(u32);
 
-/// What a sector can be taken for.
+/// The classification of a sector.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum SectorKind {
-    /// Not written since the segment was made, or cut.
+    /// Not written since the segment began, or zeroed by recovery.
     Blank,
     /// A frame begins here.
     First,
-    /// A frame goes on here.
+    /// A frame continues here.
     Next,
-    /// Something that was never written.
+    /// Bytes that the log never wrote.
     Damaged,
 }
 
 impl Use {
     pub(super) const FIRST: Use = Use(1);
-    /// What three bytes can say. Such a file is not used again.
+    /// The largest number that fits in three bytes. A file that reaches it is not reused.
     const LAST: u32 = 0xff_ffff;
 
     pub(super) fn new(number: u32) -> Option<Use> {
@@ -112,12 +114,12 @@ impl Use {
 }
 
 impl Layout {
-    /// The one for a disk that writes so many bytes as one.
+    /// The layout for a disk with this physical sector size.
     pub(super) fn suiting(sector_bytes: u64, number: Use) -> Layout {
         Layout::Spaced(number, if sector_bytes > SECTOR_BYTES { Unit::Block } else { Unit::Sector })
     }
 
-    /// True if frames may go on in it where a new segment would have another layout.
+    /// True if a segment with this layout may take more frames when new segments would use `other`.
     pub(super) fn serves_as(self, other: Layout) -> bool {
         matches!(self, Layout::Spaced(..)) && self.unit() >= other.unit()
     }
@@ -130,7 +132,7 @@ impl Layout {
         }
     }
 
-    /// What the place of a frame is a multiple of: a write that begins there takes nothing of another frame with it.
+    /// The alignment of frames. An aligned write cannot damage another frame.
     pub(super) const fn unit(self) -> usize {
         match self {
             Layout::Tagged | Layout::Sealed(_) | Layout::Spaced(_, Unit::Sector) => SECTOR,
@@ -143,12 +145,12 @@ impl Layout {
         len.div_ceil(self.room()) * SECTOR
     }
 
-    /// The same with the padding: what the frame takes on the disk.
+    /// Like `filled`, with padding: the frame's size on disk.
     pub(super) fn stretch(self, len: usize) -> usize {
         self.filled(len).next_multiple_of(self.unit())
     }
 
-    /// What a sector has of a frame.
+    /// The frame data in a sector.
     pub(super) fn data(self, sector: &[u8]) -> &[u8] {
         sector.get(SECTOR - self.room()..).unwrap_or_default()
     }
@@ -169,7 +171,7 @@ impl Layout {
         }
     }
 
-    /// Appends a frame as it lies on the disk.
+    /// Encodes a frame as sectors and appends them to `out`.
     pub(super) fn spread(self, frame: &[u8], out: &mut Vec<u8>) {
         let (begin, mut tag) = (out.len(), TAG_FIRST);
         for piece in frame.chunks(self.room()) {
@@ -191,10 +193,10 @@ impl Layout {
         out.resize(begin + self.stretch(frame.len()), 0);
     }
 
-    /// The frame of `len` bytes that `sectors` hold; what is in them beside it is verified.
+    /// Decodes a frame of `len` bytes from `sectors`, and verifies their tags, checksums and padding.
     pub(super) fn gather(self, sectors: &[u8], len: usize) -> Result<Vec<u8>, String> {
         let (sectors, behind) = sectors.split_at_checked(self.filled(len)).ok_or("the frame is cut short")?;
-        // Zeros, or in a frame that was torn and yet is whole, what lay there before.
+        // The padding holds zeros, or old sectors if a torn write stored the whole frame but not its padding.
         if behind.chunks(SECTOR).any(|sector| self.kind(sector) != SectorKind::Blank) {
             return Err("the sectors behind the frame are not blank".to_owned());
         }
@@ -227,7 +229,7 @@ fn seal(sector: &mut [u8]) {
     }
 }
 
-/// The tag and the use that a sector proves to have.
+/// The tag and use number of a sector, if its checksum and tag are valid.
 fn unseal(sector: &[u8]) -> Option<(u8, Use)> {
     let (crc, covered) = sector.split_first_chunk::<CRC>()?;
     let lead = u32::from_le_bytes(*covered.first_chunk()?);

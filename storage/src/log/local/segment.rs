@@ -1,4 +1,4 @@
-//! A segment file: its name, its header, how one comes into being.
+//! A segment file: its name, its header and its creation.
 //!
 //! ```text
 //! offset  size  segment
@@ -13,10 +13,11 @@
 //!     48     8  length of the file
 //!     56     4  CRC-32 of bytes 0 to 56
 //!     60        zeros
-//!   4096        frames, then zeros or what earlier uses of the file left, up to the end
+//!   4096        frames, then zeros or sectors from earlier uses of the file, up to the end
 //! ```
 //!
-//! The header has 4096 bytes to itself, so that no later write touches a disk sector of that size with the header in it.
+//! The header has 4096 bytes to itself, so that no later write touches a disk sector of that size with the header in
+//! it.
 
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
@@ -28,12 +29,13 @@ use crate::api::types::{Digest, LogId, Position};
 use crate::fs::{Aligned, File, FileSystem, OpenMode};
 use crate::log::local::sectors::{BLOCK, BLOCK_BYTES, Layout, SECTOR, SECTOR_BYTES, TAG_HEADER, Unit, Use, is_zero};
 
-/// A write that reaches blocks which were only allocated so far goes on with zeros up to the next multiple of this.
+/// A write that reaches allocated but unwritten blocks is extended with zeros to the next multiple of this.
 ///
-/// The first write to an allocated block makes the file system commit its journal at the next sync, about 12 KiB. With steps, one append
-/// of many pays for that, and each byte is written twice. Frames go past the page cache, which would write pages of 4 KiB. Measured
-/// by `ways_to_lay_a_segment_down` on an ext4 of its own on a virtual disk, two cores, other work going on: median time of write and
-/// sync, and bytes that the disk wrote per append.
+/// The first write to an allocated block makes the file system commit its journal at the next sync, about 12 KiB.
+/// Zeroing in steps makes only one append of many pay for that, but writes each byte twice. Frames bypass the page
+/// cache, which would write whole 4 KiB pages. The table shows the median time of write plus sync, and the bytes that
+/// the disk wrote per append. Measured by `ways_to_lay_a_segment_down` on a dedicated ext4 volume on a virtual disk,
+/// with two busy cores.
 ///
 /// | frame | plain append | allocated | allocated, steps | zeros written first | steps, through the page cache |
 /// |---|---|---|---|---|---|
@@ -43,20 +45,20 @@ use crate::log::local::sectors::{BLOCK, BLOCK_BYTES, Layout, SECTOR, SECTOR_BYTE
 /// | 32 KiB | 278 µs, 57.4 kB | 244 µs, 45.1 kB | 55.3 kB | 65.6 kB | 339 µs, 55.3 kB |
 /// | 256 KiB | 339 µs, 287 kB | 347 µs, 275 kB | 322 µs, 275 kB | 200 µs, 525 kB | 365 µs, 275 kB |
 ///
-/// Zeros written first are faster for large frames, for twice the bytes and a stall when a segment is made.
+/// Zeroing the whole segment first is faster for large frames, but doubles the bytes and stalls segment creation.
 pub(super) const AHEAD: u64 = 64 * 1024;
 
 /// Where the first frame lies.
 pub(super) const FRAMES_AT: u64 = BLOCK_BYTES;
-/// The newest one that is read.
+/// The newest segment format that this release reads.
 pub(super) const FORMAT: u16 = 3;
 const MAGIC: [u8; 7] = *b"SPSEGMT";
 const SUFFIX: &str = ".log";
-/// What the name of a file ends in that is to become a segment.
+/// The suffix of a spare file, which will become a segment.
 const SPARE_SUFFIX: &str = ".new";
 const DIGITS: usize = 16;
 
-/// What a segment says about itself.
+/// The header of a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Header {
     pub(super) log: LogId,
@@ -65,7 +67,7 @@ pub(super) struct Header {
     pub(super) digest: Digest,
     /// The length that the file was given, so that a file cut short is noticed.
     pub(super) len: u64,
-    /// By format and use of the file.
+    /// Determined by the format and the file's use number.
     pub(super) layout: Layout,
 }
 
@@ -75,11 +77,11 @@ pub(super) struct Segment {
     pub(super) header: Header,
     pub(super) path: PathBuf,
     pub(super) file: Arc<dyn File>,
-    /// How far its blocks were written; beyond, they may be allocated only.
+    /// The end of the written blocks; later blocks may be only allocated.
     pub(super) written: u64,
 }
 
-/// What the first sector of a segment file turned out to be.
+/// The result of decoding the first sector of a segment file.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum HeaderSector {
     Valid(Header),
@@ -93,7 +95,7 @@ pub(super) enum HeaderSector {
 /// Why there is no new segment.
 #[derive(Debug)]
 pub(super) enum NoSegment {
-    /// No room; everything is as before.
+    /// The disk is full; nothing was changed.
     Full,
     Failed(Error),
 }
@@ -109,24 +111,24 @@ pub(super) fn parse_name(name: &str) -> Option<Result<Position, String>> {
     Some(position.ok_or_else(|| format!("{name} is not the name of a segment")))
 }
 
-/// The name of a file that is to become a segment, after the position where it was one or will be.
+/// The name of a spare file, from the first position of its previous or next segment.
 pub(super) fn spare_name(first: Position) -> String {
     format!("{:0DIGITS$}{SPARE_SUFFIX}", first.0)
 }
 
-/// True for such a name.
+/// True for the name of a spare file.
 pub(super) fn is_spare_name(name: &str) -> bool {
     let position = name.strip_suffix(SPARE_SUFFIX).and_then(|digits| digits.parse().ok());
     position.is_some_and(|position| spare_name(Position(position)) == name)
 }
 
-/// What the first sector of a file is; `None` if it is shorter.
+/// Reads and decodes a file's first sector; `None` if the file is shorter.
 pub(super) fn read_header(fs: &dyn FileSystem, file: &dyn File, path: &Path) -> Result<Option<HeaderSector>, Error> {
     let mut sector = [0; SECTOR];
     match file.read_at(0, &mut sector) {
         Ok(()) => Ok(Some(Header::decode(&sector))),
         Err(error) if error.kind() == ErrorKind::UnexpectedEof => Ok(None),
-        // This is how a physical sector comes back whose write was cut short.
+        // An interrupted write can leave a physical sector unreadable.
         Err(error) if fs.sector_bytes(path) > SECTOR_BYTES => {
             Ok(Some(HeaderSector::Damaged(format!("it cannot be read: {error}"))))
         }
@@ -135,7 +137,7 @@ pub(super) fn read_header(fs: &dyn FileSystem, file: &dyn File, path: &Path) -> 
 }
 
 impl Header {
-    /// `sector_bytes` is what the disk writes as one.
+    /// `sector_bytes` is the disk's physical sector size.
     pub(super) fn of_new_file(log: LogId, first: Position, digest: Digest, len: u64, sector_bytes: u64) -> Header {
         Header { log, first, digest, len, layout: Layout::suiting(sector_bytes, Use::FIRST) }
     }
@@ -162,7 +164,7 @@ impl Header {
         *bytes.first_chunk().expect("it was given that length")
     }
 
-    /// True for what is left if only some bytes of this header were written, over zeros.
+    /// True if `sector` could result from writing only some bytes of this header over zeros.
     pub(super) fn may_have_left(&self, sector: &[u8]) -> bool {
         sector.iter().zip(&self.encode()).all(|(found, written)| *found == 0 || found == written)
     }
@@ -210,14 +212,14 @@ fn decode(sector: &[u8]) -> Result<HeaderSector, Error> {
     Ok(HeaderSector::Valid(Header { log, first, digest: Digest(rest.array()?), len: rest.le_u64()?, layout }))
 }
 
-/// Makes a segment: allocated, its header and its name durable. A crash in between leaves a file of zeros, or with a part of its header,
-/// which the next start removes, or a whole segment without frames.
+/// Creates and allocates a segment, and makes its header and name durable. A crash leaves either a valid empty segment,
+/// or a file with zeros and at most a partial header, which the next start removes.
 pub(super) fn create(fs: &dyn FileSystem, dir: &Path, header: Header) -> Result<Segment, NoSegment> {
     make(fs, dir, header, dir.join(name(header.first)))
 }
 
-/// Makes a segment of another length in place of one without frames. It is made under another name: so a header is only ever written
-/// where none was, and a crash leaves the one or the other.
+/// Replaces an empty segment with one of another length. The new file is built under a temporary name, so no header is
+/// overwritten and a crash leaves either the old segment or the new one.
 pub(super) fn replace(fs: &dyn FileSystem, dir: &Path, header: Header) -> Result<Segment, NoSegment> {
     let path = dir.join(spare_name(header.first));
     let error = |error| failed("replacing", &path, &error);
@@ -246,7 +248,7 @@ fn make(fs: &dyn FileSystem, dir: &Path, header: Header, path: PathBuf) -> Resul
     Ok(segment)
 }
 
-/// Takes an unfinished file away. The directory is synced, so that at most one such file is ever found, above all others.
+/// Removes an unfinished file. Syncs the directory, so that recovery finds at most one such file, always the newest.
 fn give_up(fs: &dyn FileSystem, dir: &Path, path: &Path) -> Result<Segment, NoSegment> {
     let gone = fs.remove(path).and_then(|()| fs.sync_dir(dir));
     gone.map_err(|error| failed("removing", path, &error))?;
@@ -259,25 +261,25 @@ impl Segment {
         Segment { header, path, file, written: header.len }
     }
 
-    /// Gives a complete file the name of its segment, in place of what has it.
+    /// Renames a complete file to its segment name, replacing any file with that name.
     pub(super) fn take_name(self, fs: &dyn FileSystem, dir: &Path) -> Result<Segment, Error> {
         let path = dir.join(name(self.header.first));
         let named = fs.rename(&self.path, &path);
         failpoint!(SegmentName, Err);
         let named = named.and_then(|()| fs.sync_dir(dir));
-        // What writes past the page cache finds the file by the name that it was opened with.
+        // Reopen the file: direct I/O finds it by the path that it was opened with.
         let opened = named.and_then(|()| fs.open(&path, OpenMode::ReadWrite));
         let file = opened.map_err(|error| error_at("naming", &path, &error))?;
         Ok(Segment { path, file, ..self })
     }
 
-    /// Makes the allocation durable, and only then the header: a file that is shorter than its header says was cut.
+    /// Syncs the allocation before writing the header, so a file shorter than its header says must have been truncated.
     fn finish(&self) -> Result<(), Error> {
         self.file.sync().map_err(|error| error_at("syncing", &self.path, &error))?;
         self.write_header()
     }
 
-    /// Makes a header durable that was read, and may be in the system's cache only.
+    /// Makes an existing header durable; it may have been only in the page cache.
     pub(super) fn confirm_header(&self) -> Result<(), Error> {
         if !self.file.is_on_disk(0, &self.header.encode()) {
             return self.write_header();

@@ -1,8 +1,9 @@
-//! A damaged log whose damage may lie where base has been already: then it does not matter, and the log begins behind it.
+//! Opens a log past damage in frames that base already holds.
 //!
-//! Frames up to the position that base holds are not needed any more. Those above are, all of them, so it must be certain where the first of them
-//! begins: where an intact header says that the frame before ends, or where its own intact header lies. Otherwise something that was
-//! acknowledged might be taken for the end of the log. Only a frame's first sector can pass for one, whatever clients write.
+//! Frames up to the position of base are no longer needed, but all later frames are. The offset of the first needed
+//! frame must be certain, or acknowledged data could be mistaken for the end of the log. The offset comes from the
+//! intact header of either that frame or the one before it. Client data can never be mistaken for a frame's first
+//! sector.
 
 use std::path::{Path, PathBuf};
 
@@ -15,36 +16,36 @@ use crate::log::local::segment::{self, FRAMES_AT, Header, HeaderSector, Segment,
 use crate::log::local::tail::Tail;
 use crate::log::local::window::Window;
 
-/// What base holds of a log: everything up to a position.
+/// The position up to which base holds the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Held {
     /// The last frame that is in base.
     pub position: Position,
-    /// The chain there.
+    /// The chain's value after that frame.
     pub digest: Digest,
 }
 
-/// Where a log begins whose older frames are damaged.
+/// The start of the usable part of a log with damaged older frames.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Begin {
     pub(super) first: Position,
     pub(super) digest: Digest,
-    /// The segment that it was to go into, and where: a later one may begin with it.
+    /// The segment and offset at which frame `first` is expected. The frame may instead start the next segment.
     pub(super) segment: Position,
     pub(super) offset: u64,
 }
 
-/// What lies behind the position that base holds.
+/// The part of the log after the position of base.
 pub(super) struct Behind {
-    /// How to go on with it, as far as it is sound.
+    /// The recovery plan for the intact frames.
     pub(super) plan: RecoveryPlan,
     pub(super) begin: Begin,
-    /// What is wrong with the rest, if something is.
+    /// The damage after those frames, if any.
     pub(super) stop: Option<Error>,
 }
 
-/// Judges it; changes nothing. `damage` is what was found when all of the log was judged. Errors: `Corrupt` if the log begins above the
-/// position; `Io`, `LogMismatch`.
+/// Inspects the log after `held`; changes nothing. `damage` is the error from inspecting the whole log. Errors:
+/// `Corrupt` if the log starts too late to continue `held`; `Io`, `LogMismatch`.
 pub(super) fn inspect(fs: &dyn FileSystem, dir: &Path, log: LogId, held: Held, damage: Error) -> Result<Behind, Error> {
     let names = list(fs, dir)?;
     let next = held.position.next();
@@ -81,7 +82,8 @@ pub(super) fn inspect(fs: &dyn FileSystem, dir: &Path, log: LogId, held: Held, d
     Ok(Behind { plan, begin, stop })
 }
 
-/// The segments that hold what base lacks, then the newest file if it has no header yet, and what is wrong if one cannot be opened.
+/// Returns the segments with frames that base lacks, the newest file if it has no header yet, and the error of a
+/// segment that cannot be opened.
 #[expect(clippy::type_complexity, reason = "three things that one walk over names finds")]
 fn needed(
     fs: &dyn FileSystem,
@@ -119,14 +121,14 @@ fn from_footing(
     walk.rest(segment, after, window)
 }
 
-/// A segment that holds nothing that is needed: to be removed when its time comes.
+/// Opens a segment that holds no needed frame, so that a later trim removes it.
 fn old_segment(fs: &dyn FileSystem, dir: &Path, first: Position, log: LogId) -> Result<Segment, Error> {
     let path = &dir.join(segment::name(first));
     let file = fs.open(path, OpenMode::ReadWrite).map_err(|error| error_at("opening", path, &error))?;
     let len = file.len().map_err(|error| error_at("measuring", path, &error))?;
     let header = match segment::read_header(fs, &*file, path)? {
         Some(HeaderSector::Valid(header)) if header.log == log && header.first == first => header,
-        // Of the oldest format, so that nothing is made of it again.
+        // Use format 1, so that the file is never reused.
         _ => Header { log, first, digest: Digest::default(), len, layout: Layout::Tagged },
     };
     Ok(Segment::found(header, path.clone(), file))
@@ -134,12 +136,12 @@ fn old_segment(fs: &dyn FileSystem, dir: &Path, first: Position, log: LogId) -> 
 
 /// Where the frame at `wanted` begins, or is to begin.
 ///
-/// Every sector is looked at, also within frames whose length is known: a header that has changed places says a wrong end, and what is
-/// wanted may lie in front of that.
+/// Examines every sector, even inside frames of known length: a misplaced header gives a wrong end, and the wanted
+/// frame may start before that end.
 fn footing(window: &mut Window, segment: &Segment, log: LogId, wanted: Position) -> Result<u64, Error> {
     let layout = segment.header.layout;
     let mut at = FRAMES_AT;
-    // What the newest intact header says of the frame after it.
+    // The position and offset of the next frame, according to the last intact header.
     let mut next = (segment.header.first, FRAMES_AT);
     while next != (wanted, at) {
         let Some(sector) = window.get(at, SECTOR)? else {
@@ -152,10 +154,10 @@ fn footing(window: &mut Window, segment: &Segment, log: LogId, wanted: Position)
             && head.position >= next.0
         {
             if head.position >= wanted {
-                // If it is a later one, reading on from here says so.
+                // If this is a later frame, the walk from here reports the gap.
                 return Ok(at);
             }
-            // Its length is known, whatever became of its content.
+            // The header gives the length even if the content is damaged.
             next = (head.position.next(), at + layout.stretch(head.len) as u64);
         }
         at += SECTOR_BYTES;

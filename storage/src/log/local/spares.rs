@@ -1,9 +1,9 @@
 //! Files that were segments, kept to become segments again.
 //!
-//! A write to blocks that were written before leaves the file system nothing to note, so a sync is the disk's alone. To new blocks, also if
-//! they were allocated, it makes the file system commit its journal, which waits for whatever else is on its way there: a flush of base.
-//! Median and mean time of a write past the page cache and a sync, on an ext4 of its own on a virtual disk, while another file of the same file
-//! system is written and synced (as `syncs_over_new_and_used_blocks_beside_a_flush` does):
+//! Overwriting used blocks changes no file system metadata, so a sync waits only for the disk. Writing new blocks, even
+//! allocated ones, forces a journal commit, which waits for other pending writes such as a flush of base. The table
+//! shows the median and mean time of a direct write plus sync while another file on the volume is written and synced.
+//! Measured on a dedicated ext4 volume on a virtual disk, as in `syncs_over_new_and_used_blocks_beside_a_flush`:
 //!
 //! | frame | allocated | used before | allocated, nothing beside | used before, nothing beside |
 //! |---|---|---|---|---|
@@ -20,19 +20,19 @@ use crate::fs::{FileSystem, OpenMode};
 use crate::log::local::sectors::{Layout, Use};
 use crate::log::local::segment::{self, Header, HeaderSector, Segment, error_at};
 
-/// A file that belongs to the log, holds nothing that is needed, and has its blocks.
+/// A former segment file. Its frames are obsolete, and its blocks stay allocated.
 #[derive(Debug)]
 pub(super) struct Spare {
     path: PathBuf,
     pub(super) len: u64,
-    /// The use to come.
+    /// The file's next use number.
     next: Use,
     /// How far its blocks were written.
     written: u64,
 }
 
-/// Takes the oldest segment out of the log, to be used again; `None`, with nothing done, if it cannot be. The directory is to be synced before it
-/// is written to.
+/// Turns the oldest segment into a spare file. Returns `None` and does nothing if it cannot be reused. The caller must
+/// sync the directory before writing to the file.
 pub(super) fn retire(fs: &dyn FileSystem, dir: &Path, segment: &Segment) -> io::Result<Option<Spare>> {
     let Some(next) = next_use(&segment.header) else { return Ok(None) };
     let path = dir.join(segment::spare_name(segment.header.first));
@@ -40,7 +40,8 @@ pub(super) fn retire(fs: &dyn FileSystem, dir: &Path, segment: &Segment) -> io::
     Ok(Some(Spare { path, len: segment.header.len, next, written: segment.written }))
 }
 
-/// Makes a segment of it. Its header is durable before it has the name, so a crash leaves a spare file or a segment without frames.
+/// Turns a spare file into a segment. The header is durable before the rename, so a crash leaves a spare file or an
+/// empty segment.
 pub(super) fn take(
     fs: &dyn FileSystem,
     dir: &Path,
@@ -55,7 +56,7 @@ pub(super) fn take(
     segment.take_name(fs, dir)
 }
 
-/// The spare files that an earlier process left, of at least `len_min` bytes; all others that look like one are removed.
+/// Finds the valid spare files of at least `len_min` bytes that an earlier process left. Removes all other spare files.
 pub(super) fn find(fs: &dyn FileSystem, dir: &Path, log: LogId, len_min: u64) -> Result<Vec<Spare>, Error> {
     let mut spares = Vec::new();
     for name in fs.list(dir).map_err(|error| error_at("listing", dir, &error))? {
@@ -87,7 +88,7 @@ fn next_use(header: &Header) -> Option<Use> {
 }
 
 impl Spare {
-    /// Gives its blocks back.
+    /// Deletes the file to free its blocks.
     pub(super) fn remove(self, fs: &dyn FileSystem) -> Result<(), Error> {
         fs.remove(&self.path).map_err(|error| error_at("removing", &self.path, &error))
     }

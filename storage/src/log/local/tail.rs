@@ -1,4 +1,4 @@
-//! What follows the last good frame: nothing, a torn frame, or damage.
+//! Classifies the bytes after the last good frame as clean, a torn frame, or damage.
 
 use std::ops::Range;
 
@@ -12,28 +12,28 @@ use crate::log::local::window::Window;
 /// How the newest segment ends.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Tail {
-    /// Nothing was written behind it.
+    /// Nothing was written after the last good frame.
     Clean,
-    /// A frame whose write was cut short; the stretch that it touched.
+    /// An interrupted write of a frame, with the byte range that it touched.
     Torn(Range<u64>),
     /// A power cut cannot have left this.
     Damaged {
-        /// Where.
+        /// The offset of the damage.
         offset: u64,
-        /// Why not.
+        /// Why a power cut cannot explain it.
         reason: String,
     },
 }
 
-/// Judges what lies at `offset`, where the frame at `position` should be but no good one is.
+/// Classifies the bytes at `offset`, where the frame at `position` is expected but no valid frame was found.
 ///
-/// One frame is in flight at a time, and the next one is begun only after the sync of the one before returned. So a power cut
-/// leaves sectors of one frame, each as written or as it was before, and beyond that frame nothing. A frame that was acknowledged
-/// has every sector written, and none of those can pass for what was there before. Hence: torn if a sector of the frame is missing, what
-/// is there could be the frame's, and nothing lies beyond it.
+/// A frame is written only after the previous one was synced. So a power cut affects one frame: each of its sectors is
+/// old or new, and nothing follows it. An acknowledged frame has all its sectors, and none can be mistaken for an old
+/// one. A frame is therefore torn if a sector is missing, the written sectors could belong to it, and nothing follows
+/// it.
 ///
-/// Where physical sectors are larger, one that was being written may be lost as a whole, which is as good as missing. Rot that spares nothing of 4096
-/// bytes looks the same; that of a bit, a byte or a sector of 512 does not.
+/// A 4096-byte physical sector may be destroyed while it is written; it then counts as missing. Corruption across all
+/// 4096 bytes looks the same. Corruption of a bit, a byte or one 512-byte sector does not.
 pub(super) fn judge(window: &mut Window, offset: u64, log: LogId, position: Position) -> Result<Tail, Error> {
     let layout = window.layout;
     let Some(sector) = window.get(offset, SECTOR)? else { return Ok(Tail::Clean) };
@@ -50,7 +50,8 @@ pub(super) fn judge(window: &mut Window, offset: u64, log: LogId, position: Posi
     scan(window, offset, reach)
 }
 
-/// Where the frame would end. Its header lies in the one sector that was written, so it must be good.
+/// The offset at which the frame would end. Its first sector was written and holds the whole header, so the header must
+/// be valid.
 fn reach(window: &mut Window, offset: u64, log: LogId, position: Position) -> Result<Result<u64, String>, Error> {
     let head = match window.head(offset)? {
         Ok(head) => head,
@@ -105,7 +106,7 @@ fn scan(window: &mut Window, offset: u64, reach: u64) -> Result<Tail, Error> {
     })
 }
 
-/// Says what lies where a torn frame cannot have left it.
+/// Describes data at `at` that a torn frame cannot explain.
 fn intruder(window: &mut Window, offset: u64, at: u64) -> Result<Tail, Error> {
     let found = match window.head(at)? {
         Ok(head) => format!("the frame at position {} follows at offset {at}", head.position),

@@ -1,4 +1,4 @@
-//! Reading a segment front to back, a stretch at a time.
+//! Buffered sequential reading of a segment.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -13,9 +13,10 @@ use crate::log::local::segment::{Header, Segment, error_at};
 
 /// How much is read at once.
 const CHUNK: usize = 256 * 1024;
-/// How many physical sectors a power cut, and further ones while it was dealt with, may have made unreadable. More than that is a disk that fails.
+/// The most physical sectors that power cuts, including cuts during recovery, can leave unreadable. More indicate a
+/// failing disk.
 const UNREADABLE_MAX: usize = 8;
-/// What stands for a sector that cannot be read: nothing that was ever written.
+/// The fill byte for an unreadable sector. The log never writes such a sector.
 const UNREADABLE: u8 = 0xff;
 
 /// A view of a file that moves forward.
@@ -24,7 +25,7 @@ pub(super) struct Window {
     file: Arc<dyn File>,
     path: PathBuf,
     pub(super) layout: Layout,
-    /// The whole sectors that the file has, in bytes.
+    /// The file's length, rounded down to whole sectors.
     pub(super) len: u64,
     start: u64,
     buffer: Vec<u8>,
@@ -63,7 +64,7 @@ impl Window {
         })
     }
 
-    /// The bytes at `offset`; `None` where the file does not reach.
+    /// The bytes at `offset`; `None` if they extend past the end of the file.
     pub(super) fn get(&mut self, offset: u64, len: usize) -> Result<Option<&[u8]>, Error> {
         if offset.checked_add(len as u64).is_none_or(|end| end > self.len) {
             return Ok(None);
@@ -92,7 +93,7 @@ impl Window {
         Ok(())
     }
 
-    /// Reads one physical sector after the other, past those that cannot be read.
+    /// Reads physical sectors one by one and skips the unreadable ones.
     fn read_apart(&mut self, offset: u64) -> io::Result<()> {
         let mut at = offset;
         let mut rest = self.buffer.as_mut_slice();
@@ -112,7 +113,7 @@ impl Window {
         Ok(())
     }
 
-    /// True if a physical sector begins at `offset` in which nothing is as it ever was: it was being written when the power went.
+    /// True if a physical sector starts at `offset` and is damaged throughout, as after a power cut during its write.
     pub(super) fn is_lost(&mut self, offset: u64) -> Result<bool, Error> {
         let layout = self.layout;
         if layout.unit() != BLOCK || !offset.is_multiple_of(BLOCK_BYTES) {
@@ -122,7 +123,7 @@ impl Window {
         Ok(block.is_some_and(|block| block.chunks(SECTOR).all(|sector| layout.kind(sector) == SectorKind::Damaged)))
     }
 
-    /// The header of the frame at `offset`, or what is wrong with it.
+    /// The header of the frame at `offset`, or the reason why it is invalid.
     pub(super) fn head(&mut self, offset: u64) -> Result<Result<FrameHead, String>, Error> {
         let layout = self.layout;
         let Some(sector) = self.get(offset, SECTOR)? else { return Ok(Err("the segment ends here".to_owned())) };
@@ -130,14 +131,14 @@ impl Window {
         Ok(head.map_err(|reason| self.reason(offset, SECTOR, reason)))
     }
 
-    /// Why a stretch is not what it should be: what the disk says of it, or else what it looks like.
+    /// The reason why a range is invalid: the disk's read error if there was one, otherwise `looks`.
     fn reason(&self, offset: u64, len: usize, looks: String) -> String {
         let blocks = offset / BLOCK_BYTES..(offset + len as u64).div_ceil(BLOCK_BYTES);
         let said = self.unreadable.range(blocks).next();
         said.map_or(looks, |(block, error)| format!("offset {} cannot be read: {error}", block * BLOCK_BYTES))
     }
 
-    /// The frame at `offset`, or what is wrong with it.
+    /// The frame at `offset`, or the reason why it is invalid.
     pub(super) fn frame(&mut self, offset: u64) -> Result<Result<FoundFrame, String>, Error> {
         let head = match self.head(offset)? {
             Ok(head) => head,
@@ -153,7 +154,7 @@ impl Window {
         Ok(checked.map_err(|reason| self.reason(offset, length, reason)))
     }
 
-    /// Where the first sector lies that neither a part of writing this header has left, nor what was there before.
+    /// The offset of the first sector that is neither blank nor a partial write of this header.
     pub(super) fn written_beside(&mut self, header: &Header) -> Result<Option<u64>, Error> {
         if self.is_lost(0)? {
             return self.first_written(BLOCK_BYTES);
@@ -162,7 +163,7 @@ impl Window {
         self.first_written(if is_torn { SECTOR_BYTES } else { 0 })
     }
 
-    /// Where the first sector lies, from `offset` on, that is not as it was before the segment's first frame.
+    /// The offset of the first sector from `offset` on that is not blank.
     pub(super) fn first_written(&mut self, offset: u64) -> Result<Option<u64>, Error> {
         let (layout, mut at) = (self.layout, offset);
         while let Some(sector) = self.get(at, SECTOR)? {
@@ -175,8 +176,9 @@ impl Window {
     }
 }
 
-/// Reads a physical sector of a file of `len` bytes. It counts as unreadable only if the disk is seen to read another one of the file, and then
-/// fails again: one that answers nothing for a while has lost nothing, and what it could not read must not be cut off.
+/// Reads a physical sector of a file of `len` bytes. The sector counts as unreadable (the inner error) only if the disk
+/// reads another sector of the file and then fails on this one again. A disk that is briefly unavailable has lost
+/// nothing, so its frames must not be cut off.
 fn read_surely(file: &dyn File, len: u64, at: u64, buffer: &mut [u8]) -> io::Result<io::Result<()>> {
     let Err(error) = file.read_at(at, buffer) else { return Ok(Ok(())) };
     let mut other = [0; SECTOR];

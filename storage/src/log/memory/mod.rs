@@ -1,4 +1,4 @@
-//! A log in memory for simulations: it can do what a log service far away does on a bad day.
+//! An in-memory log for simulations. It imitates the failures of a remote log service.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -12,7 +12,7 @@ use crate::locks::lock;
 use crate::log::frame::{Frame, FrameBuffer, MAX_FRAME_LEN};
 use crate::log::{AppendError, Log, StoredFrame};
 
-/// A log in memory. Clones are handles to the same one, as processes that are started again hold them.
+/// A log in memory. Clones share one log, so it survives a simulated restart.
 #[derive(Clone, Debug)]
 pub struct MemoryLog {
     shared: Arc<Mutex<SharedLog>>,
@@ -39,13 +39,13 @@ impl MemoryLog {
         self.lock().full = full;
     }
 
-    /// Fails for good.
+    /// Makes the log fail permanently.
     pub fn fail(&self) {
         let reason = "the simulated log failed".to_owned();
         self.lock().failure = Some(Error::Io { doing: "using the log".to_owned(), reason });
     }
 
-    /// Rewrites history: the frame at `position` becomes another valid one, of another time. False if there is none.
+    /// Replaces the frame at `position` with a valid frame that has another timestamp. False if there is none.
     pub fn rewrite(&self, position: Position) -> bool {
         let mut shared = self.lock();
         let id = shared.id;
@@ -150,14 +150,14 @@ impl Log for MemoryLog {
     }
 }
 
-/// What happens to an append to come. One trick is used up by each append, in the order in which they were given.
+/// A simulated fault of a future append. Each append consumes one trick, in the order given.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Trick {
     /// Nothing special.
     None,
     /// The answer is `Unknown`; the frame is in the log or is not.
     LoseAnswer {
-        /// Whether it is.
+        /// True if the frame is in the log.
         appended: bool,
     },
     /// The answer is good, and a copy of the frame arrives later, at a position of its own.
@@ -183,7 +183,7 @@ pub(super) struct SharedLog {
     pub(super) full: bool,
     pub(super) failure: Option<Error>,
     pub(super) tricks: VecDeque<Trick>,
-    /// Frames under way, with the calls that are still to come before they arrive.
+    /// Frames in transit, each with the number of calls until it arrives.
     pub(super) under_way: Vec<(u64, Bytes)>,
     /// A generator and the percentage of appends that get a trick.
     pub(super) chaos: Option<(Prng, u64)>,
@@ -224,7 +224,7 @@ impl SharedLog {
         position
     }
 
-    /// One call went by: what is due arrives, in the order in which it was sent.
+    /// Counts one call, and appends the frames that are due in the order sent.
     pub(super) fn tick(&mut self) {
         let waiting = std::mem::take(&mut self.under_way);
         for (calls, bytes) in waiting {
@@ -276,7 +276,7 @@ impl SharedLog {
         }
     }
 
-    /// Puts a frame under way; the call that sends it ticks as well.
+    /// Puts a frame in transit. Adds one to `calls`, because the sending call also ticks.
     pub(super) fn send(&mut self, frame: &[u8], calls: u64) {
         self.under_way.push((calls.saturating_add(1), Bytes::copy_from_slice(frame)));
     }
@@ -286,7 +286,7 @@ pub(super) fn decoded(bytes: &Bytes) -> Frame {
     Frame::decode(bytes).expect("the log holds what it stamped itself")
 }
 
-/// The same header and records, at another place.
+/// Encodes the same header and records for another position.
 pub(super) fn stamped(frame: &Frame, id: LogId, position: Position) -> Bytes {
     let mut buffer = FrameBuffer::new(&frame.header);
     for record in &frame.records {

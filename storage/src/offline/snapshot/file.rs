@@ -22,7 +22,7 @@ use crate::recent::rows::Lease;
 pub struct SnapshotInfo {
     /// The id of its cluster.
     pub cluster: u64,
-    /// When, in milliseconds since 1970.
+    /// The creation time, in milliseconds since 1970.
     pub created_ms: u64,
     /// Its revision.
     pub revision: Revision,
@@ -46,7 +46,8 @@ pub struct SnapshotInfo {
     pub sha256: [u8; HASH_LEN],
 }
 
-/// A snapshot that was read and checked from the first byte to the last. Memory: 8 bytes per block of about 512 KiB, the leases and alarms.
+/// A snapshot that was read and checked from the first byte to the last. Memory: 8 bytes per block of about 512 KiB,
+/// the leases and alarms.
 #[derive(Debug)]
 pub struct SnapshotFile {
     file: Arc<dyn File>,
@@ -55,13 +56,13 @@ pub struct SnapshotFile {
     format: u32,
     pub(super) leases: Vec<Lease>,
     pub(super) alarms: Vec<RaisedAlarm>,
-    /// Where blocks of marks are, oldest first.
+    /// The offsets of the blocks of marks, oldest first.
     mark_blocks: Vec<u64>,
-    /// Where blocks of changes are, newest first.
+    /// The offsets of the blocks of changes, newest first.
     blocks: Vec<u64>,
 }
 
-/// How a file is read.
+/// A snapshot file open for reading.
 struct Source<'a> {
     file: &'a dyn File,
     path: &'a Path,
@@ -69,8 +70,8 @@ struct Source<'a> {
 }
 
 impl SnapshotFile {
-    /// Opens a snapshot and checks all of it: each block's checksum, the order and numbers of changes and leases, counts and sums, and, unless told
-    /// not to, the SHA-256 at the end.
+    /// Opens a snapshot and checks all of it: each block's checksum, the order and numbers of changes and leases,
+    /// counts and sums, and, unless told not to, the SHA-256 at the end.
     ///
     /// Errors: `Corrupt`, saying where; `Io`, also for a newer format.
     pub fn open(fs: &dyn FileSystem, path: &Path, skip_hash_check: bool) -> Result<SnapshotFile, Error> {
@@ -89,7 +90,8 @@ impl SnapshotFile {
         &self.info
     }
 
-    /// Every change in ascending order, until `take` fails. Errors: those of `take`; `Io`; `Corrupt` if the file is not what it was.
+    /// Passes every change to `take` in ascending order. Errors: those of `take`; `Io`; `Corrupt` if the file changed
+    /// since it was opened.
     pub(super) fn each_change(&self, mut take: impl FnMut(Change) -> Result<(), Error>) -> Result<(), Error> {
         let source = Source { file: &*self.file, path: &self.path, len: self.info.size_bytes };
         let mut found = SnapshotEnd::default();
@@ -140,7 +142,7 @@ impl Source<'_> {
         bytes.first_chunk().copied().ok_or_else(|| wrong("it ends early"))
     }
 
-    /// The block at an offset, and all of its bytes.
+    /// The block at an offset: its header, its content and its raw bytes.
     fn block(&self, offset: u64) -> Result<(BlockHeader, Bytes, Bytes), Error> {
         let header = BlockHeader::decode(self.array(offset)?)?;
         let whole = self.bytes(offset, BLOCK_HEADER_LEN + header.len)?;
@@ -162,7 +164,7 @@ struct SnapshotWalk {
     last_mark: Option<TimeMark>,
     mark_blocks: Vec<u64>,
     blocks: Vec<u64>,
-    /// The first change of the block before: everything further on comes before it.
+    /// The first change of the previous block. All changes in later blocks must be older.
     below: Option<RevisionPair>,
 }
 
@@ -211,7 +213,7 @@ impl SnapshotWalk {
         Ok((info, sha256))
     }
 
-    /// The next block; the end if it is that.
+    /// Checks the next block. Returns `Some` for the end block.
     fn block(&mut self, source: &Source<'_>) -> Result<Option<SnapshotEnd>, Error> {
         let (header, content, whole) = source.block(self.offset)?;
         if header.number != self.number {
@@ -289,7 +291,7 @@ fn failed(doing: &str, path: &Path, error: &std::io::Error) -> Error {
     Error::io(format!("{doing} {}", path.display()), error)
 }
 
-/// Names the file.
+/// Adds the file's path to a `Corrupt` error.
 fn placed(error: Error, path: &Path) -> Error {
     match error {
         Error::Corrupt { place, reason } => Error::Corrupt { place: format!("{place} {}", path.display()), reason },

@@ -18,18 +18,20 @@
 //! kind          content
 //!    1 head     cluster id u64, revision i64, wall clock in ms u64
 //!    2 leases   per lease, in ascending order over all blocks: id i64, TTL in seconds i64, ms left i64
-//!    3 changes  per change: main revision i64, sub-revision i64, kind u8 (0 deletion, 1 put), key length u32, value length u32,
-//!               create revision i64, version i64, lease i64 (all 0 for a deletion), key, value
-//!    4 end      compacted revision i64; numbers u64 of leases, of changes, of keys that live at the revision, of bytes of keys
-//!               and values; sums u64, wrapping, of the CRC-32 of each lease, of each change; from format 2 on numbers u64 of
-//!               alarms, of marks, and sums u64 of each
-//!    5 alarms   per alarm, in ascending order: member u64, 0 for the one that the snapshot is of; kind u8 (1 NOSPACE, 2 CORRUPT)
+//!    3 changes  per change: main revision i64, sub-revision i64, kind u8 (0 deletion, 1 put), key length u32,
+//!               value length u32, create revision i64, version i64, lease i64 (all 0 for a deletion), key, value
+//!    4 end      compacted revision i64; counts u64 of leases, changes, keys live at the revision, and bytes of keys
+//!               and values; wrapping sums u64 of the CRC-32 of each lease and of each change;
+//!               since format 2: counts u64 of alarms and marks, then their two sums u64
+//!    5 alarms   per alarm, in ascending order: member u64 (0 for the member that took the snapshot),
+//!               kind u8 (1 NOSPACE, 2 CORRUPT)
 //!    6 marks    per mark, in ascending order over all blocks: wall clock in ms u64, the revision reached by then i64
 //! ```
 //!
-//! Blocks of changes go back in time, changes within a block forth. That makes compaction harmless while a snapshot is taken: a version
-//! is dropped only in favour of a newer one, and a deletion only after everything before it, so whatever is missing is unreadable at the
-//! compacted revision that the end names, and no deletion is missing that a change further on needs.
+//! Blocks of changes are ordered newest first; the changes within a block oldest first. This order makes compaction
+//! during a snapshot harmless. Compaction drops a version only if a newer one exists, and a deletion only after all
+//! older versions. So every missing version is unreadable at the compacted revision in the end block, and no put in a
+//! later block lacks its deletion.
 
 use bytes::Bytes;
 
@@ -41,16 +43,16 @@ use crate::api::types::{LeaseId, MemberId, Revision, RevisionPair};
 use crate::recent::rows::Lease;
 
 pub(super) const MAGIC: [u8; 8] = *b"STERNSNP";
-/// What this release writes; it reads this one and older ones.
+/// The format that this release writes. It also reads older formats.
 pub(super) const FORMAT: u32 = 2;
 /// Magic and format.
 pub(super) const PREFIX_LEN: usize = 12;
 pub(super) const BLOCK_HEADER_LEN: usize = 16;
-/// No block is longer: a few changes of the largest size.
+/// The largest block content: enough for a few changes of maximum size.
 pub(super) const CONTENT_MAX: usize = 16 << 20;
 pub(super) const ALIGNMENT: u64 = 512;
 pub(super) const HASH_LEN: usize = 32;
-/// What a change takes besides key and value.
+/// The bytes of a change besides key and value.
 pub(super) const CHANGE_OVERHEAD: usize = 49;
 pub(super) const LEASE_LEN: usize = 24;
 const ALARM_LEN: usize = 9;
@@ -69,7 +71,7 @@ const CORRUPT: u8 = 2;
 /// An alarm in a snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct RaisedAlarm {
-    /// Who raised it; none for the member that the snapshot is of.
+    /// The member that raised the alarm; `None` for the member that took the snapshot.
     pub(super) member: Option<MemberId>,
     pub(super) kind: AlarmKind,
 }
@@ -77,7 +79,7 @@ pub(super) struct RaisedAlarm {
 /// When a revision was reached: wall clock in ms.
 pub(super) type TimeMark = (u64, Revision);
 
-/// What a snapshot begins with.
+/// The first block of a snapshot.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct SnapshotHead {
     pub(super) cluster: u64,
@@ -85,7 +87,7 @@ pub(super) struct SnapshotHead {
     pub(super) created_ms: u64,
 }
 
-/// What a snapshot ends with.
+/// The last block of a snapshot: the compacted revision, counts and checksum sums.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct SnapshotEnd {
     pub(super) compacted: Revision,
@@ -126,7 +128,7 @@ impl SnapshotEnd {
     }
 }
 
-/// The content of a block, and what it holds.
+/// The decoded content of a block.
 #[derive(Debug)]
 pub(super) enum Block {
     Head(SnapshotHead),
@@ -250,7 +252,7 @@ fn checksum(fields: &[u8], content: &[u8]) -> u32 {
     hasher.finalize()
 }
 
-/// Checks the magic and answers the format. Errors: `Corrupt`; `Io` for a newer format.
+/// Checks the magic and returns the format. Errors: `Corrupt`; `Io` for a newer format.
 pub(super) fn read_prefix(bytes: [u8; PREFIX_LEN]) -> Result<u32, Error> {
     let mut fields = Fields::new("snapshot", &bytes);
     if fields.array()? != MAGIC {
@@ -278,7 +280,7 @@ impl BlockHeader {
         Ok(BlockHeader { kind, number, len, checksum })
     }
 
-    /// Reads the content, as a format has it, and counts what it holds. Errors: `Corrupt`.
+    /// Decodes the content in the given format and counts its items in `found`. Errors: `Corrupt`.
     pub(super) fn read(&self, format: u32, content: &Bytes, found: &mut SnapshotEnd) -> Result<Block, Error> {
         let len = u32::try_from(content.len()).unwrap_or(u32::MAX);
         let fields: Vec<u8> = [self.kind, self.number, len].iter().flat_map(|field| field.to_le_bytes()).collect();
@@ -370,7 +372,7 @@ fn read_changes(fields: &mut Fields<'_>, content: &Bytes, found: &mut SnapshotEn
     Ok(changes)
 }
 
-/// A snapshot that cannot be.
+/// The error for an invalid snapshot.
 pub(super) fn wrong(reason: impl Into<String>) -> Error {
     Error::corrupt("snapshot", reason)
 }

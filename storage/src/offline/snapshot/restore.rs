@@ -10,16 +10,16 @@ use crate::offline::import::{Import, ImportReport, ImportedLease};
 use crate::recent::rows::Lease;
 
 impl SnapshotFile {
-    /// Makes a data directory of it in `dir`, which must be missing, empty, or left by a restore that did not end.
+    /// Restores the snapshot into `dir`, which must be missing, empty, or left by an unfinished restore.
     ///
-    /// With `bump` 0 revision and compacted revision are those of the snapshot. Otherwise the revision is higher by `bump` and everything below is
-    /// compacted: keys keep their numbers, and who knows a revision from before, or one that was lost, is told that it is compacted, and never
-    /// sees another state under its name.
+    /// If `bump` is 0, the revision and the compacted revision are those of the snapshot. Otherwise the revision is
+    /// raised by `bump` and all lower revisions are compacted. Keys keep their revisions and versions. A client that
+    /// asks for an older or lost revision then gets a compaction error, never different data under the same revision.
     ///
-    /// Until it has returned, a start refuses the directory. Memory: as `Import`.
+    /// The server refuses the directory until this call has returned. Memory: as `Import`.
     ///
-    /// Errors: `Io`, also if the directory holds anything else; `Corrupt` if the file changed since it was opened, or `bump` is below 0 or too
-    /// large; `NoSpace`.
+    /// Errors: `Io`, also if the directory holds anything else; `Corrupt` if the file changed since it was opened, or
+    /// `bump` is below 0 or too large; `NoSpace`.
     pub fn restore(
         &self,
         dir: &Path,

@@ -15,14 +15,15 @@ use crate::api::types::{Revision, RevisionPair};
 use crate::keyspace::Keyspace;
 use crate::recent::rows::Lease;
 
-/// What a block of changes aims at, in bytes of keys and values; one change may be larger.
+/// The target size of a block of changes, in bytes of keys and values. A single change may be larger.
 const BLOCK_BYTES: usize = 512 << 10;
-/// Leases in a block, and marks.
+/// The most leases or marks in a block.
 const BLOCK_LEASES: usize = 10_000;
 
-/// A snapshot being taken: the bytes of a file, in bounded pieces, of the keyspace at one revision.
+/// Produces a snapshot file of the keyspace at one revision, in pieces of bounded size.
 ///
-/// Each piece is read from a view of its own, so a slow reader holds up nothing and pins nothing. Memory: one piece, and 24 bytes a lease.
+/// Each piece uses a new view, so a slow reader blocks nothing and pins no pages. Memory: one piece, and 24 bytes per
+/// lease.
 pub struct SnapshotStream {
     keyspace: Keyspace,
     revision: Revision,
@@ -41,11 +42,11 @@ pub struct SnapshotStream {
 #[derive(Clone, Copy, Debug)]
 enum Stage {
     Head,
-    /// So many leases were sent.
+    /// This many leases were sent.
     Leases(usize),
-    /// Marks behind this time are to come.
+    /// Marks after this time remain to be sent.
     Marks(Option<u64>),
-    /// Changes below this place are to come.
+    /// Changes below this place remain to be sent.
     Changes(RevisionPair),
     Hash,
     Over,
@@ -54,7 +55,7 @@ enum Stage {
 impl SnapshotStream {
     pub(super) fn new(keyspace: &Keyspace) -> SnapshotStream {
         let shared = &keyspace.inner.shared;
-        // Under one lock: leases change only together with what is published.
+        // Read both under one lock: leases change only together with the published state.
         let head = shared.head();
         let leases = shared.lessor.all(shared.clock.monotonic());
         let (used, sources) = (head.data_bytes(), head.sources.clone());
@@ -88,13 +89,14 @@ impl SnapshotStream {
         SnapshotStream { block_bytes, ..self }
     }
 
-    /// The revision that the snapshot is of.
+    /// The revision of the snapshot.
     pub fn revision(&self) -> Revision {
         self.revision
     }
 
-    /// The next piece of the file; `None` at its end. The last piece is the SHA-256 of all others, 32 bytes, and they are a multiple of 512
-    /// bytes together. Blocks on the disk. Errors: `Compacted` if the compacted revision passed the snapshot's; `Io`, `Corrupt`.
+    /// The next piece of the file; `None` at its end. The last piece is the 32-byte SHA-256 of all others, which total
+    /// a multiple of 512 bytes. Does blocking disk I/O. Errors: `Compacted` if compaction passed the snapshot's
+    /// revision; `Io`, `Corrupt`.
     pub fn next_piece(&mut self) -> Result<Option<Bytes>, Error> {
         failpoint!(SnapshotPiece, Err);
         let bytes = match self.stage {
@@ -131,7 +133,8 @@ impl SnapshotStream {
         Ok(Some(bytes.into()))
     }
 
-    /// About the bytes that are still to come, the hash excluded: an estimate, for versions that go meanwhile do not come, and 0 once all have.
+    /// The bytes left to send, without the hash; 0 once all are sent. An estimate, because compaction may drop versions
+    /// meanwhile.
     pub fn remaining_bytes(&self) -> u64 {
         match self.stage {
             Stage::Hash | Stage::Over => 0,
@@ -139,7 +142,7 @@ impl SnapshotStream {
         }
     }
 
-    /// The block of marks behind a time, or of changes if there are none.
+    /// The next block of marks after a time, or the first block of changes if no mark is left.
     fn marks_behind(&mut self, behind: Option<u64>) -> Result<Vec<u8>, Error> {
         let sources = self.keyspace.inner.shared.view().sources;
         let mut marks: Vec<TimeMark> = sources.marks(behind, BLOCK_LEASES)?;
