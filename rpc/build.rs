@@ -6,8 +6,14 @@ use std::path::Path;
 
 use prost::Message as _;
 
-const FILES: [&str; 5] =
-    ["proto/kv.proto", "proto/auth.proto", "proto/rpc.proto", "proto/v3lock.proto", "proto/v3election.proto"];
+const FILES: [&str; 6] = [
+    "proto/kv.proto",
+    "proto/auth.proto",
+    "proto/rpc.proto",
+    "proto/v3lock.proto",
+    "proto/v3election.proto",
+    "proto/health.proto",
+];
 
 fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo:rerun-if-changed=proto");
@@ -42,7 +48,7 @@ fn keep_watch_events_encoded(descriptors: &mut tonic_prost_build::FileDescriptor
     Ok(())
 }
 
-/// Writes the names of all services and methods as a constant, so that what is routed and what is known cannot differ.
+/// Writes the names of all services and methods as a constant, so that routed and known methods cannot differ.
 fn list_methods(descriptors: &tonic_prost_build::FileDescriptorSet) -> Result<(), Box<dyn Error>> {
     let mut list = String::from("&[\n");
     for file in &descriptors.file {
@@ -51,17 +57,14 @@ fn list_methods(descriptors: &tonic_prost_build::FileDescriptorSet) -> Result<()
             writeln!(list, "    (\"{}.{}\", &{methods:?}),", file.package(), service.name())?;
         }
     }
-    list.push_str("    (\"grpc.health.v1.Health\", &[\"Check\", \"Watch\"]),\n]\n");
+    list.push_str("]\n");
     std::fs::write(Path::new(&std::env::var("OUT_DIR")?).join("methods.rs"), list)?;
     list_calls(descriptors)
 }
 
-/// Writes path, service, method and kind of every call as a constant, for whoever counts them.
+/// Writes path, service, method and kind of every call as a constant, for the metrics.
 fn list_calls(descriptors: &tonic_prost_build::FileDescriptorSet) -> Result<(), Box<dyn Error>> {
-    let mut calls = vec![
-        ("grpc.health.v1.Health".to_owned(), "Check".to_owned(), "unary"),
-        ("grpc.health.v1.Health".to_owned(), "Watch".to_owned(), "server_stream"),
-    ];
+    let mut calls = Vec::new();
     for file in &descriptors.file {
         for service in &file.service {
             for method in &service.method {

@@ -5,6 +5,7 @@ mod machine;
 mod memory;
 #[path = "../model/mod.rs"]
 mod model;
+mod operating;
 mod refusing;
 mod shrinking;
 mod snapshots;

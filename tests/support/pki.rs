@@ -18,7 +18,7 @@ const DAY: Duration = Duration::from_secs(24 * 3600);
 
 /// Who issues certificates.
 pub(crate) struct Authority {
-    issuer: Issuer<'static, KeyPair>,
+    pub(crate) issuer: Issuer<'static, KeyPair>,
     /// Its own certificate, in PEM.
     pub(crate) pem: String,
 }
@@ -75,6 +75,12 @@ impl Authority {
 
     /// A list in PEM that revokes these serial numbers.
     pub(crate) fn revoke(&self, serials: &[u64]) -> String {
+        self.revoke_days_ago(0, serials)
+    }
+
+    /// The same list issued in the past; it is valid for one day.
+    pub(crate) fn revoke_days_ago(&self, days: u32, serials: &[u64]) -> String {
+        let issued = SystemTime::now() - days * DAY;
         let revoke = |serial: &u64| RevokedCertParams {
             serial_number: SerialNumber::from(*serial),
             revocation_time: SystemTime::now().into(),
@@ -82,8 +88,8 @@ impl Authority {
             invalidity_date: None,
         };
         let list = CertificateRevocationListParams {
-            this_update: SystemTime::now().into(),
-            next_update: (SystemTime::now() + DAY).into(),
+            this_update: issued.into(),
+            next_update: (issued + DAY).into(),
             crl_number: SerialNumber::from(1),
             issuing_distribution_point: None,
             revoked_certs: serials.iter().map(revoke).collect(),

@@ -271,6 +271,19 @@ impl Server {
         std::fs::read_to_string(self.log_path()).unwrap_or_default()
     }
 
+    /// Waits for a complete log line that contains `part`, and returns the line.
+    pub async fn await_line(&self, part: &str) -> String {
+        let deadline = Instant::now() + PATIENCE;
+        loop {
+            let log = self.log();
+            if let Some(line) = log.split_inclusive('\n').find(|line| line.contains(part) && line.ends_with('\n')) {
+                return line.to_owned();
+            }
+            assert!(Instant::now() < deadline, "no line with {part:?}:\n{log}");
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    }
+
     /// A number that the process logged as `name=12`, `"name":12` or `"name":"12"`.
     pub fn logged(&self, name: &str) -> Option<u64> {
         let log = self.log();

@@ -16,7 +16,6 @@ const FRAME_HEAD: usize = 9;
 const PAYLOAD_MAX: usize = 16_384;
 
 const HEADERS: u8 = 1;
-const END_HEADERS: u8 = 0x4;
 const PADDED: u8 = 0x8;
 const PRIORITY: u8 = 0x20;
 
@@ -117,9 +116,8 @@ impl Frames {
             }
             let payload = at + FRAME_HEAD;
             let Some(payload) = bytes.get_mut(payload..payload + length) else { return at };
-            if flags & END_HEADERS != 0 {
-                replace_authority(payload, flags);
-            }
+            // Pseudo-headers come first, so CONTINUATION frames need no look.
+            replace_authority(payload, flags);
             at += FRAME_HEAD + length;
         }
     }
@@ -264,6 +262,8 @@ fn refill(value: &mut [u8]) -> Option<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    const END_HEADERS: u8 = 0x4;
 
     /// A frame of headers with this block.
     fn frame(block: &[u8]) -> Vec<u8> {

@@ -35,6 +35,9 @@ const GREETING_BYTES: usize = 24 + 9;
 /// Time for an evicted client to receive GOAWAY, which tells it which requests were not started.
 const GOODBYE: Duration = Duration::from_millis(100);
 
+/// Header lines of an HTTP/1 request; a request with more gets status 431.
+const HTTP1_HEADERS_MAX: usize = 1000;
+
 /// The state that all connections of an address share.
 #[derive(Clone)]
 pub(super) struct Protocol {
@@ -54,7 +57,12 @@ impl Protocol {
 
 fn builder(limits: &Limits, begun: Begun) -> Builder<Begun> {
     let mut builder = Builder::new(begun);
-    builder.http1().timer(TokioTimer::new()).header_read_timeout(limits.head_timeout);
+    builder
+        .http1()
+        .timer(TokioTimer::new())
+        .header_read_timeout(limits.head_timeout)
+        .max_buf_size(limits.header_bytes_max as usize)
+        .max_headers(HTTP1_HEADERS_MAX);
     builder
         .http2()
         .timer(TokioTimer::new())

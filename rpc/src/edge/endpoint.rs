@@ -13,6 +13,8 @@ pub(crate) struct Endpoint {
     pub(crate) tls: bool,
     /// The requests served here.
     pub(crate) serves: Serves,
+    /// True if the URL said `localhost`: the address is 127.0.0.1, and `::1` is served too.
+    pub(crate) localhost: bool,
 }
 
 /// An address that a socket can listen on.

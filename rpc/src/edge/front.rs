@@ -1,5 +1,6 @@
 //! Routes a request to a gRPC service or a plain page, or refuses it.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use axum::Router;
@@ -11,7 +12,6 @@ use tower::ServiceExt;
 use tracing::debug;
 
 use crate::edge::endpoint::Serves;
-use crate::edge::limit::Checked;
 use crate::edge::places::Occupant;
 use crate::edge::unknown::Methods;
 use crate::edge::{limit, meter, unknown};
@@ -24,6 +24,8 @@ use crate::wire::raw_reply;
 pub(super) struct Front {
     grpc: Option<Grpc>,
     plain: Router,
+    /// The address of a TCP client, for the log.
+    client: Option<SocketAddr>,
 }
 
 /// The gRPC services.
@@ -44,7 +46,12 @@ pub(crate) struct Grpc {
 impl Front {
     /// `plain` answers every request that is not gRPC, or all requests if `grpc` is `None`.
     pub(super) fn new(grpc: Option<Grpc>, plain: Router) -> Front {
-        Front { grpc, plain }
+        Front { grpc, plain, client: None }
+    }
+
+    /// The router for one TCP client.
+    pub(super) fn for_client(self, client: SocketAddr) -> Front {
+        Front { client: Some(client), ..self }
     }
 
     /// Answers one request of a connection.
@@ -56,7 +63,7 @@ impl Front {
                     // Boxed, so that this rare case does not enlarge the future of every request.
                     Box::pin(from.settled()).await;
                 }
-                grpc.answer(request).await
+                grpc.answer(request, self.client).await
             }
             // HAProxy's default health check.
             _ if *request.method() == Method::OPTIONS => Response::new(Body::empty()),
@@ -69,7 +76,7 @@ impl Front {
 }
 
 impl Grpc {
-    async fn answer(&self, request: Request<Body>) -> Response {
+    async fn answer(&self, request: Request<Body>, client: Option<SocketAddr>) -> Response {
         let refused = unknown::check(request.uri().path(), self.methods)
             .and_then(|()| limit::check_encoding(request.headers()))
             .and_then(|()| limit::check_client_version(request.headers()));
@@ -81,8 +88,8 @@ impl Grpc {
             return raw_reply::unwrap(oneshot(&self.routes, request).await);
         };
         let (method, bytes_max, memory) = (Arc::clone(call.method()), self.message_bytes_max, Arc::clone(&self.memory));
-        let request = request.map(|body| Body::new(Checked::new(body, bytes_max, method, memory)));
-        meter::count(call, raw_reply::unwrap(oneshot(&self.routes, request).await))
+        let request = limit::checked(request, bytes_max, method, memory);
+        meter::count(call.of_client(client), raw_reply::unwrap(oneshot(&self.routes, request).await))
     }
 }
 

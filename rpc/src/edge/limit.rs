@@ -7,24 +7,27 @@ use std::task::{Context, Poll, ready};
 use axum::BoxError;
 use axum::body::Body;
 use bytes::Bytes;
-use http::HeaderMap;
+use http::{HeaderMap, Request};
 use http_body::{Body as HttpBody, Frame, SizeHint};
 use tonic::Status;
 
+use super::gzip::InflatedBody;
 use crate::memory::{MemoryAccount, MemoryBudget};
 use crate::metrics::Method;
 use crate::wire::status;
 
 /// One byte says whether the message is compressed, four bytes how long it is.
-const PREFIX_BYTES: usize = 5;
+pub(super) const PREFIX_BYTES: usize = 5;
+/// Headers above this size count against the memory budget.
+const FREE_HEADER_BYTES: usize = 64 << 10;
 
-/// Refuses a request whose messages are compressed: no encoding is offered.
+/// Refuses every encoding except gzip.
 pub(super) fn check_encoding(headers: &HeaderMap) -> Result<(), Status> {
     let Some(encoding) = headers.get("grpc-encoding").and_then(|encoding| encoding.to_str().ok()) else {
         return Ok(());
     };
     match encoding {
-        "" | "identity" => Ok(()),
+        "" | "identity" | "gzip" => Ok(()),
         _ => Err(Status::unimplemented(format!("grpc: Decompressor is not installed for grpc-encoding {encoding:?}"))),
     }
 }
@@ -47,14 +50,33 @@ pub(super) struct Checked {
     memory: Arc<MemoryBudget>,
     /// The memory reserved for a partly received message.
     half: Option<MemoryAccount>,
+    /// The memory reserved for large headers.
+    headers: Option<MemoryAccount>,
+}
+
+/// Wraps the body of a call: its messages are counted, inflated, and limited to `bytes_max` bytes.
+pub(super) fn checked(
+    mut request: Request<Body>,
+    bytes_max: usize,
+    method: Arc<Method>,
+    memory: Arc<MemoryBudget>,
+) -> Request<Body> {
+    let gzip = request.headers_mut().remove("grpc-encoding").is_some_and(|encoding| encoding == "gzip");
+    // HTTP/2 counts 32 bytes of overhead for each header.
+    let header_bytes = request.headers().iter().map(|(name, value)| name.as_str().len() + value.len() + 32).sum();
+    let headers = (header_bytes > FREE_HEADER_BYTES).then(|| memory.open());
+    let refusal = headers.as_ref().and_then(|account| account.take(header_bytes).err()).map(|_| status::no_memory());
+    let (messages, inflating) = (Messages { gzip, ..Messages::new(bytes_max) }, gzip.then(|| Arc::clone(&memory)));
+    request.map(|body| {
+        let body = Checked { body, messages, refusal, method, memory, half: None, headers };
+        match inflating {
+            Some(memory) => Body::new(InflatedBody::new(body, bytes_max, memory)),
+            None => Body::new(body),
+        }
+    })
 }
 
 impl Checked {
-    /// Lets messages of up to `bytes_max` bytes pass, and counts them.
-    pub(super) fn new(body: Body, bytes_max: usize, method: Arc<Method>, memory: Arc<MemoryBudget>) -> Checked {
-        Checked { body, messages: Messages::new(bytes_max), refusal: None, method, memory, half: None }
-    }
-
     /// Reserves memory for an incomplete message, of which at most `bytes` have arrived.
     fn make_room(&mut self, bytes: usize) -> Result<(), Status> {
         if self.messages.message_left == 0 || self.half.is_some() {
@@ -78,7 +100,7 @@ impl HttpBody for Checked {
         if self.messages.message_left == 0 {
             self.half = None;
         }
-        if self.half.as_ref().is_some_and(|half| half.poll_call(context).is_ready()) {
+        if self.half.iter().chain(&self.headers).any(|account| account.poll_call(context).is_ready()) {
             return Poll::Ready(Some(Err(status::no_memory().into())));
         }
         let frame = match ready!(Pin::new(&mut self.body).poll_frame(context)) {
@@ -118,6 +140,8 @@ impl HttpBody for Checked {
 #[derive(Debug)]
 pub(super) struct Messages {
     bytes_max: usize,
+    /// True if messages may be compressed.
+    gzip: bool,
     prefix: [u8; PREFIX_BYTES],
     prefix_filled: usize,
     message_left: usize,
@@ -127,7 +151,14 @@ pub(super) struct Messages {
 
 impl Messages {
     pub(super) fn new(bytes_max: usize) -> Messages {
-        Messages { bytes_max, prefix: [0; PREFIX_BYTES], prefix_filled: 0, message_left: 0, counted: (0, 0) }
+        Messages {
+            bytes_max,
+            gzip: false,
+            prefix: [0; PREFIX_BYTES],
+            prefix_filled: 0,
+            message_left: 0,
+            counted: (0, 0),
+        }
     }
 
     /// How many messages began since the last call, and how many bytes they have.
@@ -172,8 +203,8 @@ impl Messages {
             return Err(Status::resource_exhausted(text));
         }
         match compressed {
-            // A named encoding was refused before the body, so a compressed message contradicts its own headers.
             0 => Ok(length),
+            1 if self.gzip => Ok(length),
             1 => Err(Status::internal("grpc: compressed flag set with identity or empty encoding")),
             _ => Err(Status::internal(format!("grpc: received unexpected payload format {compressed}"))),
         }
@@ -248,14 +279,14 @@ mod tests {
     }
 
     #[test]
-    fn compression_is_refused() {
+    fn undeclared_or_unknown_compression_is_refused() {
         check(&message(1, 3), Some((Code::Internal, "grpc: compressed flag set with identity or empty encoding")));
         check(&message(2, 3), Some((Code::Internal, "grpc: received unexpected payload format 2")));
         let mut headers = HeaderMap::new();
         assert!(check_encoding(&headers).is_ok());
-        headers.insert("grpc-encoding", http::HeaderValue::from_static("gzip"));
-        let status = check_encoding(&headers).expect_err("gzip");
+        headers.insert("grpc-encoding", http::HeaderValue::from_static("zstd"));
+        let status = check_encoding(&headers).expect_err("zstd");
         assert_eq!(status.code(), Code::Unimplemented);
-        assert_eq!(status.message(), "grpc: Decompressor is not installed for grpc-encoding \"gzip\"");
+        assert_eq!(status.message(), "grpc: Decompressor is not installed for grpc-encoding \"zstd\"");
     }
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use rustix::net::sockopt;
 use tokio::net::{TcpListener, TcpSocket, TcpStream, UnixStream};
+use tracing::warn;
 
 use super::endpoint::{Address, Endpoint};
 use super::unix::UnixSocket;
@@ -45,13 +46,31 @@ pub(crate) enum Accepted {
 pub(crate) struct ReachedAddress(pub(crate) SocketAddr);
 
 /// Listens at every endpoint, or at none; the error names the endpoint. Needs a runtime.
+/// The listeners are in the order of `endpoints`, followed by one on `::1` for each `localhost`.
 pub(crate) async fn bind(endpoints: &[Endpoint]) -> Result<Vec<Listener>, String> {
     let mut listeners = Vec::with_capacity(endpoints.len());
     for endpoint in endpoints {
         let bound = bind_one(endpoint.clone()).await;
         listeners.push(bound.map_err(|error| format!("cannot listen on {endpoint}: {error}"))?);
     }
+    let twins: Vec<Endpoint> = listeners.iter().filter_map(|listener| ipv6_twin(&listener.endpoint)).collect();
+    for twin in twins.into_iter().filter(|twin| endpoints.iter().all(|named| named.address != twin.address)) {
+        match bind_one(twin.clone()).await {
+            Ok(listener) => listeners.push(listener),
+            Err(error) if error.kind() == io::ErrorKind::AddrInUse => {
+                warn!(address = %twin, "in use by another program, which clients of localhost may reach instead")
+            }
+            // The machine has no IPv6.
+            Err(_) => {}
+        }
+    }
     Ok(listeners)
+}
+
+fn ipv6_twin(endpoint: &Endpoint) -> Option<Endpoint> {
+    let Address::Tcp(bound) = endpoint.address else { return None };
+    let address = Address::Tcp((Ipv6Addr::LOCALHOST, bound.port()).into());
+    endpoint.localhost.then_some(Endpoint { address, ..*endpoint })
 }
 
 async fn bind_one(mut endpoint: Endpoint) -> io::Result<Listener> {

@@ -48,7 +48,7 @@ impl HttpBody for Metered {
                 // Nothing that we encoded is too large or compressed.
                 let _ = self.messages.scan(data);
                 let (messages, bytes) = self.messages.take_counted();
-                self.call.method().sent(messages, bytes);
+                self.call.sent(messages, bytes);
             }
             if let Some(code) = frame.trailers_ref().and_then(code) {
                 self.call.end(code);

@@ -6,6 +6,7 @@ mod descriptors;
 mod endpoint;
 mod front;
 mod gathered;
+mod gzip;
 mod handlers;
 mod limit;
 mod limits;
@@ -16,7 +17,6 @@ mod own_thread;
 #[path = "../../../tests/support/pki.rs"]
 pub(crate) mod pki;
 mod places;
-mod rare_line;
 mod serve;
 #[cfg(test)]
 mod tests;

@@ -15,7 +15,7 @@ use tokio::time::timeout;
 use tracing::warn;
 
 use super::endpoint::{Endpoint, Serves};
-use super::rare_line::RareLine;
+use crate::metrics::RareLine;
 
 /// One place in this many is reserved for the client addresses, in equal shares.
 const KEPT_PART: usize = 4;
@@ -128,6 +128,13 @@ impl ConnectionPlaces {
             if self.make_room(&taken, address) {
                 return None;
             }
+            if let Some(unsaid) = FULL.is_due() {
+                warn!(
+                    places = self.most,
+                    unsaid,
+                    "all places for connections are in use, and more clients want one; the limit follows ulimit -n"
+                );
+            }
             if taken.share(address).has_guest {
                 self.dismiss_guest(&taken, address);
                 return None;
@@ -172,10 +179,6 @@ impl ConnectionPlaces {
     fn dismiss_guest(&self, taken: &TakenPlaces, address: usize) {
         let guest = taken.occupants.values().find(|other| other.is_guest() && other.address == address);
         guest.filter(|guest| guest.silent_for().is_some()).into_iter().for_each(|guest| guest.ask_to_leave());
-        if let Some(unsaid) = FULL.is_due() {
-            let places = self.most;
-            warn!(places, unsaid, "all places for connections are in use, and more clients want one");
-        }
     }
 
     /// Gives a guest a regular place, if one is free now.

@@ -8,7 +8,7 @@ const PROBES: usize = 1;
 
 /// Eight places for an address that clients use, whose share are two of them, and one for probes.
 fn places() -> Arc<ConnectionPlaces> {
-    let endpoint = |serves| Endpoint { address: Address::Unix("a".into()), tls: false, serves };
+    let endpoint = |serves| Endpoint { address: Address::Unix("a".into()), tls: false, localhost: false, serves };
     let places = ConnectionPlaces::new(8, [endpoint(Serves::Everything), endpoint(Serves::Probes)].iter());
     // Old enough to have connections that came long ago.
     Arc::new(ConnectionPlaces { began: Instant::now().checked_sub(SILENT * 100).expect("an uptime"), ..places })

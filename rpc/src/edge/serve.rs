@@ -39,6 +39,8 @@ pub(crate) async fn serve(
         let protocol = Protocol::new(doors.front(endpoint.serves), Arc::clone(&limits), stop.clone());
         addresses.spawn(serve_address(listener, tls, protocol, places, stop.clone()));
     }
+    // Dropping the set ends the task.
+    let _following: JoinSet<()> = tls.map(Tls::follow_files).into_iter().collect();
     while addresses.join_next().await.is_some() {}
 }
 
@@ -93,7 +95,14 @@ async fn serve_accepted(accepted: Accepted, place: ConnectionPlace, tls: Option<
     match accepted {
         Accepted::Tcp(stream, from) => {
             let reached = stream.local_addr().ok().map(ReachedAddress);
-            serve_stream(stream, from, &place, tls, Protocol { reached, ..protocol }).await;
+            serve_stream(
+                stream,
+                from,
+                &place,
+                tls,
+                Protocol { reached, front: protocol.front.for_client(from), ..protocol },
+            )
+            .await;
         }
         Accepted::Unix(stream) => serve_stream(stream, "a unix socket", &place, tls, protocol).await,
     }
@@ -110,13 +119,20 @@ async fn serve_stream<S>(
 {
     let Some(tls) = tls else { return connection::serve(stream, None, place, protocol).await };
     let accepted = tokio::select! {
-        accepted = tls.accept(stream, protocol.limits.handshake_timeout) => accepted,
+        accepted = Arc::clone(&tls).accept(stream, protocol.limits.handshake_timeout) => accepted,
         // There is no request to finish yet.
         _ = protocol.stop.wait_for(|stop| *stop) => return,
         () = place.is_needed() => return,
     };
     match accepted {
-        Ok((stream, client)) => connection::serve(stream, client, place, protocol).await,
+        Ok((stream, client)) => {
+            let chain = stream.get_ref().1.peer_certificates().unwrap_or_default().to_vec();
+            tokio::select! {
+                biased;
+                why = tls.until_refused(chain) => warn!(%from, why, "an open connection is closed"),
+                () = connection::serve(stream, client, place, protocol) => {}
+            }
+        }
         Err(error) => tls::tell(&error, from),
     }
 }

@@ -52,7 +52,6 @@ pub(super) const INERT: &[&str] = &[
     "max-snapshots",
     "max-wals",
     "member-name-prefix",
-    "metrics",
     "next-cluster-version-compatible",
     "peer-cert-allowed-cn",
     "peer-cert-allowed-hostname",
@@ -78,7 +77,6 @@ pub(super) const INERT: &[&str] = &[
     "v2-deprecation",
     "wait-cluster-ready-timeout",
     "wal-dir",
-    "warning-apply-duration",
     "warning-unary-request-duration",
 ];
 

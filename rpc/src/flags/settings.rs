@@ -7,8 +7,10 @@ use clap::ArgMatches;
 use compaction::Policy;
 
 use super::log::{self, LogSettings};
+use super::table::{EFFECTIVE, Flag};
 use super::{tls, url};
 use crate::edge::{Endpoint, Limits, Serves, TlsSettings};
+use crate::metrics::CallTiming;
 
 /// The receive limit exceeds `--max-request-bytes` by this much, for the envelope of a message.
 const ENVELOPE_BYTES: u64 = 512 << 10;
@@ -56,6 +58,10 @@ pub(crate) struct Settings {
     pub(crate) scrub_interval: Option<Duration>,
     /// How and where to log.
     pub(crate) logging: LogSettings,
+    /// How the durations of calls are reported.
+    pub(crate) timing: CallTiming,
+    /// The flags that differ from their defaults, for the log.
+    pub(crate) summary: String,
     /// Flags given that mean nothing here.
     pub(crate) without_effect: Vec<String>,
     /// Warnings about the chosen values, logged at the start.
@@ -93,6 +99,11 @@ pub(super) fn build(
         shrink_interval: Some(duration(matches, "shrink-interval")).filter(|interval| !interval.is_zero()),
         scrub_interval: Some(duration(matches, "scrub-interval")).filter(|interval| !interval.is_zero()),
         logging: log::build(text(matches, "log-level"), text(matches, "log-format"), text(matches, "log-outputs"))?,
+        timing: CallTiming {
+            slow_after: positive(duration(matches, "warning-apply-duration"), CallTiming::STANDARD.slow_after),
+            histograms: text(matches, "metrics") == "extensive",
+        },
+        summary: summary(matches),
         without_effect,
         warnings,
     })
@@ -169,7 +180,8 @@ fn limits(matches: &ArgMatches, connections_max: usize) -> Result<Limits, String
         connections_max,
         handshake_timeout: Duration::from_secs(10),
         head_timeout: Duration::from_secs(300),
-        header_bytes_max: 64 << 10,
+        // The limit of Go's HTTP server, with its slack.
+        header_bytes_max: (1 << 20) + 4096,
         streams_max: streams_max(matches)?,
         // A burst of requests that time out together must not cost a client its connection, and all its watches.
         pending_resets_max: 16_384,
@@ -246,27 +258,17 @@ fn progress_interval(matches: &ArgMatches, warnings: &mut Vec<String>) -> Durati
     asked.max(PROGRESS_INTERVAL_MIN)
 }
 
-impl Settings {
-    /// The options that decide how the server behaves, for the one line that is logged at the start.
-    pub(crate) fn summary(&self) -> String {
-        format!(
-            "advertise_client_urls={:?} advertise_peer_urls={:?} max_request_bytes={} max_txn_ops={} min_lease_ttl_seconds={} \
-             progress_interval={:?} retention={:?} shrink_interval={:?} scrub_interval={:?} {:?} {:?} tls={:?}",
-            self.advertise_client_urls,
-            self.advertise_peer_urls,
-            self.max_request_bytes,
-            self.max_txn_ops,
-            self.min_lease_ttl_seconds,
-            self.progress_interval,
-            self.retention,
-            self.shrink_interval,
-            self.scrub_interval,
-            self.storage,
-            self.limits,
-            self.tls
-        )
-    }
+/// No flag with an effect holds a secret. Ignored flags such as `--discovery-password` do, and are left out.
+fn summary(matches: &ArgMatches) -> String {
+    let changed = |flag: &Flag| {
+        let value = matches.get_raw(flag.name)?.next()?.to_str().filter(|value| *value != flag.default)?;
+        Some(format!("--{}={}", flag.name, value.escape_debug()))
+    };
+    let changed: Vec<String> = EFFECTIVE.iter().filter_map(changed).collect();
+    if changed.is_empty() { "all defaults".to_owned() } else { changed.join(" ") }
+}
 
+impl Settings {
     /// One line that names the ignored flags; `None` if there are none.
     pub(crate) fn without_effect_line(&self) -> Option<String> {
         (!self.without_effect.is_empty())

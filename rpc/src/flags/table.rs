@@ -110,6 +110,8 @@ pub(super) const EFFECTIVE: &[Flag] = &[
         "The least severe level that is logged"),
     flag(LOGGING, "log-format", Kind::Choice(&["console", "json"]), "FORMAT", "console", "How a log line looks"),
     flag(LOGGING, "log-outputs", Kind::Text, "OUTPUTS", "default", "Where logs go, comma-separated: default (stderr), stderr, stdout"),
+    flag(LOGGING, "warning-apply-duration", Kind::Duration, "DURATION", "100ms", "A request that takes longer is logged; 0 means the default"),
+    flag(LOGGING, "metrics", Kind::Text, "DETAIL", "basic", "With extensive, /metrics has a histogram of durations for each gRPC method"),
     flag(MEMORY, "cache-bytes", Kind::Count, "BYTES", "", "Page cache of the database file [default: 64 MiB]"),
     flag(MEMORY, "recent-bytes", Kind::Count, "BYTES", "", "Memory for changes that are not yet in the database file [default: 64 MiB, or 1/32 of the volume]"),
     flag(MEMORY, "recent-changes", Kind::Count, "N", "", "How many such changes there may be [default: 400000, or one per 32 KiB of the volume]"),

@@ -49,7 +49,7 @@ fn without_flags_every_option_has_its_default() {
     assert_eq!(settings.name, "default");
     assert_eq!(settings.data_dir, Path::new("default.sternpost"));
     let address = Address::Tcp("127.0.0.1:2379".parse().expect("an address"));
-    assert_eq!(settings.listen, [Endpoint { address, tls: false, serves: Serves::Everything }]);
+    assert_eq!(settings.listen, [Endpoint { address, tls: false, localhost: true, serves: Serves::Everything }]);
     assert!(settings.tls.is_none());
     assert_eq!(settings.advertise_client_urls, ["http://localhost:2379"]);
     assert_eq!(settings.advertise_peer_urls, ["http://localhost:2380"]);
@@ -80,6 +80,8 @@ const EFFECTS: &[(&str, &str)] = &[
     ("--heartbeat-interval=10 --election-timeout=50", "min_lease_ttl_seconds: 1"),
     ("--election-timeout=5000", "min_lease_ttl_seconds: 8"),
     ("--quota-backend-bytes=8589934592", "quota_bytes: Some(8589934592)"),
+    ("--warning-apply-duration=2s", "slow_after: 2s"),
+    ("--metrics=extensive", "histograms: true"),
     ("--quota-backend-bytes=0", "quota_bytes: Some(2147483648)"),
     ("--quota-backend-bytes -1", "quota_bytes: None"),
     ("--max-request-bytes=1000", "message_bytes_max: 525288"),
@@ -306,4 +308,10 @@ fn version_and_help_are_printed() {
         assert!(!help.contains("--snapshot-count"), "flags without effect are not in the help");
     }
     assert_eq!(accepted("--version=false").name, "default");
+}
+
+#[test]
+fn the_settings_line_has_only_changed_flags_and_no_secret() {
+    assert_eq!(accepted("--name=default").summary, "all defaults");
+    assert_eq!(accepted("--max-txn-ops 7 --discovery-password=secret -name a").summary, "--name=a --max-txn-ops=7");
 }

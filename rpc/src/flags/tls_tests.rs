@@ -67,7 +67,7 @@ const REFUSALS: &[(&str, &str)] = &[
     (" --key-file=PKI/older", "--key-file=PKI/older: the private key is encrypted"),
     (
         " --key-file=PKI/noise",
-        "--key-file=PKI/noise: the private key is damaged or of a kind that is not supported: RSA, ",
+        "--key-file=PKI/noise: the private key is damaged or of a kind that is not supported: RSA of 2048",
     ),
     (" --key-file=PKI/other", "--key-file=PKI/other: the private key is not that of the certificate in PKI/cert"),
     (" --trusted-ca-file=PKI/missing", "--trusted-ca-file=PKI/missing: No such file"),

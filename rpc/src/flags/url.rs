@@ -6,12 +6,13 @@ use crate::edge::{Address, Endpoint, Serves};
 
 /// Reads a comma-separated list of URLs to listen on; a repeated one counts once.
 pub(super) fn listen(list: &str, serves: Serves) -> Result<Vec<Endpoint>, String> {
-    let mut endpoints = Vec::new();
+    let mut endpoints: Vec<Endpoint> = Vec::new();
     for url in parts(list) {
         let (address, tls) = listen_one(url).map_err(|why| format!("cannot listen on {url:?}: {why}"))?;
-        let endpoint = Endpoint { address, tls, serves };
-        if !endpoints.contains(&endpoint) {
-            endpoints.push(endpoint);
+        let localhost = matches!(address, Address::Tcp(_)) && url.contains("://localhost:");
+        match endpoints.iter_mut().find(|known| known.address == address && known.tls == tls) {
+            Some(known) => known.localhost |= localhost,
+            None => endpoints.push(Endpoint { address, tls, serves, localhost }),
         }
     }
     Ok(endpoints)

@@ -1,10 +1,14 @@
 //! Calls of gRPC methods, counted: begun, ended by code, messages and bytes both ways.
 
 use std::collections::HashMap;
+use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
-use prometheus::{IntCounter, IntCounterVec, Opts, Registry};
+use prometheus::{Histogram, HistogramOpts, HistogramVec, IntCounter, IntCounterVec, Opts, Registry};
+use tracing::warn;
 
+use super::RareLine;
 use super::versions::ClientVersions;
 use crate::wire::status::CODE_NAMES;
 
@@ -19,6 +23,23 @@ pub(crate) struct CallName {
 
 const CALLS: &[CallName] = include!(concat!(env!("OUT_DIR"), "/calls.rs"));
 
+/// Unary methods that take long on purpose, and are never logged as slow.
+const LONG_METHODS: [&str; 3] = ["Defragment", "Lock", "Campaign"];
+
+/// How the durations of calls are reported.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct CallTiming {
+    /// A unary call that takes longer is logged.
+    pub(crate) slow_after: Duration,
+    /// True for a histogram per method.
+    pub(crate) histograms: bool,
+}
+
+impl CallTiming {
+    /// etcd's defaults.
+    pub(crate) const STANDARD: CallTiming = CallTiming { slow_after: Duration::from_millis(100), histograms: false };
+}
+
 /// The counters of every method, found by its path.
 #[derive(Debug)]
 pub(crate) struct Calls {
@@ -29,6 +50,10 @@ pub(crate) struct Calls {
 /// The counters of a method.
 #[derive(Debug)]
 pub(crate) struct Method {
+    path: &'static str,
+    slow_after: Option<Duration>,
+    slow_line: RareLine,
+    seconds: Option<Histogram>,
     unary: bool,
     started: IntCounter,
     received: IntCounter,
@@ -46,7 +71,7 @@ const UNKNOWN: usize = 2;
 
 impl Calls {
     /// Registers the counters, each at 0.
-    pub(super) fn new(registry: &Registry) -> Calls {
+    pub(super) fn new(registry: &Registry, timing: CallTiming) -> Calls {
         let labels = &["grpc_method", "grpc_service", "grpc_type"];
         let vec = |name: &str, help: &str, labels: &[&str]| {
             let vec = IntCounterVec::new(Opts::new(name, help), labels).expect("a valid name");
@@ -69,10 +94,17 @@ impl Calls {
         let bytes_received =
             single("etcd_network_client_grpc_received_bytes_total", "Bytes of messages received from clients.");
         let bytes_sent = single("etcd_network_client_grpc_sent_bytes_total", "Bytes of messages sent to clients.");
+        let seconds = HistogramOpts::new("grpc_server_handling_seconds", "From the start of a call to its end.");
+        let seconds = HistogramVec::new(seconds, labels).expect("a valid name");
+        registry.register(Box::new(seconds.clone())).expect("a new name");
         let method = |name: &CallName| {
             let labels = [name.method, name.service, name.kind];
             let with_code = |code: &&str| handled.with_label_values(&[*code, name.method, name.service, name.kind]);
             Arc::new(Method {
+                path: name.path,
+                slow_after: (name.kind == "unary" && !LONG_METHODS.contains(&name.method)).then_some(timing.slow_after),
+                slow_line: RareLine::new(),
+                seconds: timing.histograms.then(|| seconds.with_label_values(&labels)),
                 unary: name.kind == "unary",
                 started: started.with_label_values(&labels),
                 received: received.with_label_values(&labels),
@@ -91,7 +123,7 @@ impl Calls {
         let method = self.methods.get(path)?;
         method.started.inc();
         self.versions.count(version, method.unary);
-        Some(Call { method: Arc::clone(method), ended: false })
+        Some(Call { method: Arc::clone(method), ended: false, begun: Instant::now(), client: None, reply_bytes: 0 })
     }
 }
 
@@ -101,12 +133,6 @@ impl Method {
         self.received.inc_by(messages);
         self.bytes_received.inc_by(bytes);
     }
-
-    /// Counts messages sent to the client.
-    pub(crate) fn sent(&self, messages: u64, bytes: u64) {
-        self.sent.inc_by(messages);
-        self.bytes_sent.inc_by(bytes);
-    }
 }
 
 /// A call under way; if it is dropped before it has ended, the client has cancelled it.
@@ -114,6 +140,9 @@ impl Method {
 pub(crate) struct Call {
     method: Arc<Method>,
     ended: bool,
+    begun: Instant,
+    client: Option<SocketAddr>,
+    reply_bytes: u64,
 }
 
 impl Call {
@@ -122,12 +151,39 @@ impl Call {
         &self.method
     }
 
+    /// Names the client for the log.
+    pub(crate) fn of_client(mut self, client: Option<SocketAddr>) -> Call {
+        self.client = client;
+        self
+    }
+
+    /// Counts messages sent to the client.
+    pub(crate) fn sent(&mut self, messages: u64, bytes: u64) {
+        self.method.sent.inc_by(messages);
+        self.method.bytes_sent.inc_by(bytes);
+        self.reply_bytes += bytes;
+    }
+
     /// The call ended with this code; the first one counts.
     pub(crate) fn end(&mut self, code: Option<usize>) {
-        if !std::mem::replace(&mut self.ended, true)
-            && let Some(handled) = self.method.handled.get(code.unwrap_or(UNKNOWN)).or(self.method.handled.get(UNKNOWN))
-        {
+        if std::mem::replace(&mut self.ended, true) {
+            return;
+        }
+        let (method, took) = (&self.method, self.begun.elapsed());
+        let code = code.filter(|code| *code < CODE_NAMES.len()).unwrap_or(UNKNOWN);
+        if let Some(handled) = method.handled.get(code) {
             handled.inc();
+        }
+        if let Some(seconds) = &method.seconds {
+            seconds.observe(took.as_secs_f64());
+        }
+        // The line has nothing from messages or headers, which may hold secrets.
+        if let Some(expected) = method.slow_after.filter(|expected| took > *expected)
+            && let Some(unsaid) = method.slow_line.is_due()
+        {
+            let (code, from, reply_bytes) =
+                (CODE_NAMES.get(code), self.client.map(tracing::field::display), self.reply_bytes);
+            warn!(method = method.path, ?took, ?expected, code, from, reply_bytes, unsaid, "request took too long");
         }
     }
 }
@@ -157,12 +213,12 @@ mod tests {
     #[test]
     fn a_call_is_counted_when_it_begins_and_when_it_ends() {
         let registry = Registry::new();
-        let calls = Calls::new(&registry);
+        let calls = Calls::new(&registry, CallTiming::STANDARD);
         let put = "grpc_method=\"Put\",grpc_service=\"etcdserverpb.KV\",grpc_type=\"unary\"";
         check(&page(&registry), &format!("grpc_server_started_total{{{put}}} 0"));
         let mut call = calls.begin("/etcdserverpb.KV/Put", Some("3.7")).expect("a known method");
         call.method().received(1, 12);
-        call.method().sent(1, 30);
+        call.sent(1, 30);
         call.end(Some(0));
         call.end(Some(14));
         drop(call);
@@ -183,7 +239,7 @@ mod tests {
 
     #[test]
     fn every_method_that_is_answered_is_counted() {
-        let calls = Calls::new(&Registry::new());
+        let calls = Calls::new(&Registry::new(), CallTiming::STANDARD);
         for (service, methods) in crate::wire::METHODS {
             for method in *methods {
                 assert!(calls.methods.contains_key(format!("/{service}/{method}").as_str()), "{service}/{method}");

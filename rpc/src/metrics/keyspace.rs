@@ -1,7 +1,7 @@
 //! The keyspace's metrics that etcd has too, under etcd's names.
 
 use prometheus::proto::MetricFamily;
-use storage::{AlarmKind, Metrics, Status};
+use storage::{AlarmKind, DataLimit, Keyspace, Metrics, Status};
 
 use super::family::{counter, gauge, gauges, histogram};
 
@@ -21,7 +21,30 @@ pub(super) fn families(status: &Status, told: &Metrics) -> Vec<MetricFamily> {
     families
 }
 
-fn word(kind: AlarmKind) -> &'static str {
+/// The effective limit for data. The store reports at least the used size, which may exceed the quota; a negative quota is none.
+pub(crate) fn data_limit(keyspace: &Keyspace, quota_bytes: i64) -> DataLimit {
+    let limit = keyspace.data_limit();
+    match u64::try_from(quota_bytes) {
+        Ok(bytes) if !limit.by_volume => DataLimit { bytes, ..limit },
+        _ => limit,
+    }
+}
+
+pub(super) fn limit_source(limit: DataLimit) -> &'static str {
+    if limit.by_volume { "volume" } else { "quota" }
+}
+
+/// The size that etcd's alert rules compare with the quota, and so the bytes that the quota counts. Free pages are included only while
+/// they outweigh the data: a rewrite is then due, and the fragmentation rule must fire if none comes.
+fn total_size(status: &Status) -> u64 {
+    /// The server does not rewrite a busy file to gain less.
+    const TOLERATED_BYTES: u64 = 32 << 20;
+    let needed = status.used_bytes.max(status.base_bytes_if_rewritten);
+    let free = status.base_bytes.saturating_sub(needed);
+    if free > needed.max(TOLERATED_BYTES) { status.base_bytes } else { status.used_bytes }
+}
+
+pub(super) fn word(kind: AlarmKind) -> &'static str {
     match kind {
         AlarmKind::NoSpace => "NOSPACE",
         AlarmKind::Corrupt => "CORRUPT",
@@ -71,7 +94,11 @@ fn disk(status: &Status, told: &Metrics) -> Vec<MetricFamily> {
         gauge("etcd_server_proposals_applied_total", "Frames applied, since the first start.", applied),
         gauge("etcd_debugging_mvcc_current_revision", "The current revision.", status.revision.0),
         gauge("etcd_debugging_mvcc_compact_revision", "The compacted revision; 0: none.", compacted),
-        gauge("etcd_mvcc_db_total_size_in_bytes", "Disk that database file and log take.", status.size_bytes),
+        gauge(
+            "etcd_mvcc_db_total_size_in_bytes",
+            "Size in use; with free pages while a rewrite is due.",
+            total_size(status),
+        ),
         gauge(
             "etcd_mvcc_db_total_size_in_use_in_bytes",
             "Pages in use, and about what changes on their way there will take.",
@@ -80,7 +107,12 @@ fn disk(status: &Status, told: &Metrics) -> Vec<MetricFamily> {
         histogram("etcd_disk_wal_fsync_duration_seconds", "Syncing the log.", &told.log_sync),
         histogram("etcd_disk_wal_write_duration_seconds", "Writing to the log.", &told.log_write),
         gauge("etcd_disk_wal_write_bytes_total", "Bytes written to the log.", told.log_bytes_written),
-        histogram("etcd_disk_backend_commit_duration_seconds", "Commits of the database file.", &told.commit),
+        // Flushes are long on purpose and delay no request, so they must not trigger etcd's rule for slow commits.
+        histogram(
+            "etcd_disk_backend_commit_duration_seconds",
+            "Commits that requests wait for: syncs of the log.",
+            &told.log_sync,
+        ),
         counter("etcd_debugging_mvcc_db_compaction_keys_total", "Versions that compaction dropped.", dropped),
         gauge(
             "etcd_debugging_mvcc_db_compaction_last",

@@ -7,6 +7,8 @@ mod durations;
 mod family;
 mod keyspace;
 mod process;
+mod rare_line;
+mod state_log;
 mod sternpost;
 #[cfg(test)]
 mod tests;
@@ -19,11 +21,14 @@ use prometheus::proto::MetricFamily;
 use prometheus::{Registry, TextEncoder};
 use storage::Keyspace;
 
-pub(crate) use calls::{Call, Calls, Method};
+pub(crate) use calls::{Call, CallTiming, Calls, Method};
 pub(crate) use checks::Checks;
 pub(crate) use chores::Chores;
 pub(crate) use durations::{Durations, Timed};
 use family::gauges;
+pub(crate) use keyspace::data_limit;
+pub(crate) use rare_line::RareLine;
+use state_log::StateLog;
 
 use crate::memory::Memory;
 use crate::wire::API_VERSION;
@@ -51,18 +56,26 @@ pub(crate) struct Metrics {
     pub(crate) durations: Durations,
     /// The memory budgets of requests.
     pub(crate) memory: Memory,
+    /// Logs alarms and compactions.
+    pub(crate) state_log: StateLog,
 }
 
 impl Metrics {
-    /// All metrics at zero, with these memory budgets.
+    #[cfg(test)]
     pub(crate) fn new(memory: Memory) -> Metrics {
+        Metrics::with_timing(memory, CallTiming::STANDARD)
+    }
+
+    /// All metrics at zero, with these memory budgets.
+    pub(crate) fn with_timing(memory: Memory, timing: CallTiming) -> Metrics {
         let registry = Registry::new();
         Metrics {
-            calls: std::sync::Arc::new(Calls::new(&registry)),
+            calls: std::sync::Arc::new(Calls::new(&registry, timing)),
             checks: Checks::new(&registry),
             chores: Chores::new(&registry),
             durations: Durations::new(&registry),
             memory,
+            state_log: StateLog::default(),
             registry,
         }
     }
@@ -71,7 +84,13 @@ impl Metrics {
     pub(crate) fn page(&self, keyspace: &Keyspace, quota_bytes: i64, retention: &Progress) -> String {
         let (status, told) = (keyspace.status(), keyspace.metrics());
         let mut families = self.registry.gather();
-        families.extend(server(status.member.0, quota_bytes));
+        let limit = data_limit(keyspace, quota_bytes);
+        families.extend(server(status.member.0));
+        families.push(family::gauge(
+            "etcd_server_quota_backend_bytes",
+            "The quota, or less if the volume allows less.",
+            limit.bytes,
+        ));
         families.push(family::gauge(
             "etcd_disk_defrag_inflight",
             "1 while the database file is being rewritten, or waits to be.",
@@ -79,7 +98,7 @@ impl Metrics {
         ));
         families.extend(keyspace::families(&status, &told));
         families.extend(sternpost::families(&status, &told));
-        families.push(sternpost::data_limit(keyspace.data_limit()));
+        families.push(sternpost::data_limit(limit));
         families.extend(sternpost::retention(retention));
         families.extend(sternpost::requests(&self.memory));
         families.push(family::counter(
@@ -96,7 +115,7 @@ impl Metrics {
 }
 
 /// Metrics that are constant while the server runs: it is its own leader from the start.
-fn server(member: u64, quota_bytes: i64) -> Vec<MetricFamily> {
+fn server(member: u64) -> Vec<MetricFamily> {
     let one = |name: &str, help: &str, label: &'static str, value: &str| {
         gauges(name, help, [(&[(label, value)] as family::Labels<'_>, 1_u64)])
     };
@@ -109,7 +128,6 @@ fn server(member: u64, quota_bytes: i64) -> Vec<MetricFamily> {
             "Leaders seen, this member at the start included.",
             1_u64,
         ),
-        family::gauge("etcd_server_quota_backend_bytes", "The quota; negative: none.", quota_bytes),
         one("etcd_server_version", "The version of the API, as a label.", "server_version", API_VERSION),
         one("etcd_cluster_version", "The cluster's version, as a label.", "cluster_version", CLUSTER_VERSION),
         one("etcd_server_id", "This member's id, as a label.", "server_id", &keyspace::hex(member)),

@@ -18,7 +18,7 @@ pub(super) fn families(status: &Status, told: &Metrics) -> Vec<MetricFamily> {
 
 /// The effective limit for data, labelled with its source.
 pub(super) fn data_limit(limit: DataLimit) -> MetricFamily {
-    let by = if limit.by_volume { "volume" } else { "quota" };
+    let by = super::keyspace::limit_source(limit);
     let help = "Puts are refused when etcd_mvcc_db_total_size_in_use_in_bytes reaches this.";
     gauges("sternpost_data_limit_bytes", help, [(&[("limit", by)] as Labels<'_>, limit.bytes)])
 }

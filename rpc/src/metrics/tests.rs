@@ -81,7 +81,6 @@ fn the_page_has_the_numbers_of_what_was_done() {
             "etcd_debugging_lease_ttl_total_bucket{le=\"32\"} 0",
             "etcd_debugging_lease_ttl_total_bucket{le=\"64\"} 1",
             "etcd_debugging_lease_ttl_total_sum 60",
-            "etcd_server_quota_backend_bytes -1",
             "etcd_server_proposals_applied_total 6",
             "etcd_disk_wal_fsync_duration_seconds_count 6",
             "sternpost_flush_duration_seconds_bucket{le=\"+Inf\"} 1",

@@ -2,7 +2,7 @@
 
 use std::mem::ManuallyDrop;
 use std::process::ExitCode;
-use std::sync::Arc;
+use std::sync::{Arc, Once};
 use std::time::Duration;
 
 use compaction::Progress;
@@ -19,15 +19,17 @@ use crate::metrics::Metrics;
 use crate::pages;
 use crate::server::signals::{Signal, Signals};
 use crate::server::wiring::Api;
-use crate::upkeep::{retention, rewrite, scrub};
-use crate::wire::API_VERSION;
+use crate::upkeep::{report, retention, rewrite, scrub};
 
+mod announce;
 mod line_queue;
 pub(crate) mod logging;
 mod ready;
 mod signals;
 mod wiring;
 
+/// How long a start may take before the log says that it is under way.
+const QUIET_START: Duration = Duration::from_secs(1);
 /// How long requests may take to finish after a stop signal.
 const DRAIN: Duration = Duration::from_secs(3);
 /// The deadline of an orderly stop. Changes not flushed by then are safe in the log.
@@ -99,8 +101,8 @@ fn refuse(why: impl std::fmt::Display) -> ExitCode {
 }
 
 /// Everything before the first request. Addresses come first, so that a second server started by mistake touches no
-/// data; the log stays silent until the start has succeeded, so that a failure is one line.
-async fn start(settings: Settings) -> ExitCode {
+/// data; the log stays silent until the start has succeeded or turns out slow, so that a refusal is one line.
+async fn start(mut settings: Settings) -> ExitCode {
     let mut signals = match Signals::install() {
         Ok(signals) => signals,
         Err(error) => return refuse(format_args!("cannot handle signals: {error}")),
@@ -112,7 +114,16 @@ async fn start(settings: Settings) -> ExitCode {
         Ok(listeners) => listeners,
         Err(why) => return refuse(why),
     };
+    settings.advertise_client_urls = announce::client_urls(&settings, listeners.iter().map(Listener::endpoint));
+    let announced = Once::new();
+    let announce_if_slow = async {
+        tokio::time::sleep(QUIET_START).await;
+        announced.call_once(|| announce::starting(&settings));
+        info!(path = %settings.data_dir.display(), "opening the data directory; clients wait");
+        std::future::pending().await
+    };
     let opened = tokio::select! {
+        never = announce_if_slow => never,
         opened = open(&settings) => opened,
         // Interrupting the open is as safe as a crash, so the exit does not wait for it.
         signal = signals.next() => return signal.exit_code(),
@@ -126,7 +137,8 @@ async fn start(settings: Settings) -> ExitCode {
         Ok(tls) => tls.map(Arc::new),
         Err(why) => return refuse(why),
     };
-    announce(&settings, &listeners, &keyspace);
+    announced.call_once(|| announce::starting(&settings));
+    announce::opened(&settings.data_dir, &keyspace);
     serve(settings, listeners, tls, keyspace, signals).await
 }
 
@@ -147,29 +159,6 @@ async fn open(settings: &Settings) -> Result<Keyspace, String> {
     opening.await.unwrap_or_else(|panic| Err(panic.to_string()))
 }
 
-fn announce(settings: &Settings, listeners: &[Listener], keyspace: &Keyspace) {
-    info!(version = env!("CARGO_PKG_VERSION"), api = API_VERSION, name = settings.name, "sternpost starts");
-    info!("settings: {}", settings.summary());
-    if let Some(line) = settings.without_effect_line() {
-        info!("{line}");
-    }
-    settings.warnings.iter().for_each(|warning| warn!("{warning}"));
-    let status = keyspace.status();
-    let created = status.opened.created;
-    info!(path = %settings.data_dir.display(), created, size_bytes = status.size_bytes, "data directory");
-    let (frames_replayed, bytes_read) = (status.opened.frames_replayed, status.opened.bytes_read);
-    info!(revision = %status.revision, compacted = %status.compacted, frames_replayed, bytes_read, "recovered");
-    for error in &status.opened.damage {
-        warn!(%error, "the log is damaged where it is not needed any more: the database file has what was there");
-    }
-    for endpoint in listeners.iter().map(Listener::endpoint) {
-        info!(address = %endpoint, serves = %endpoint.serves, "listening");
-        if endpoint.is_open_to_others() {
-            warn!(address = %endpoint, "without TLS: everybody who reaches this address can read and write everything");
-        }
-    }
-}
-
 /// Serves until a signal or a final error, then ends.
 async fn serve(
     settings: Settings,
@@ -179,7 +168,9 @@ async fn serve(
     mut signals: Signals,
 ) -> ExitCode {
     let (stop, stopped) = watch::channel(false);
-    let metrics = Arc::new(Metrics::new(Memory::beside(&settings.storage)));
+    let metrics = Arc::new(Metrics::with_timing(Memory::beside(&settings.storage), settings.timing));
+    metrics.state_log.look(&keyspace, wiring::quota_bytes(&settings));
+    tokio::spawn(report::run(keyspace.clone(), wiring::quota_bytes(&settings), Arc::clone(&metrics), stopped.clone()));
     let api = wiring::api(&keyspace, &settings, &metrics, stopped.clone());
     let (progress, retained) = watch::channel(Progress::default());
     let subject = wiring::subject(&keyspace, &settings, &metrics, retained);
@@ -200,7 +191,9 @@ async fn serve(
     if let Some(interval) = settings.scrub_interval {
         tokio::spawn(scrub::run(keyspace.clone(), interval, metrics, stopped.clone()));
     }
+    let endpoints: Vec<_> = listeners.iter().map(Listener::endpoint).cloned().collect();
     let server = tokio::spawn(edge::serve(listeners, doors, tls, settings.limits, stopped));
+    endpoints.iter().for_each(announce::listening);
     if let Err(error) = ready::tell("READY=1") {
         warn!(%error, "cannot tell the supervisor that the server is ready");
     }

@@ -8,7 +8,6 @@ use compaction::Progress;
 use storage::{AlarmKind, Content, Key, KeyRange, Keyspace, RangeRequest};
 use tokio::sync::watch;
 use tonic::service::Routes;
-use tonic_health::pb::health_server::HealthServer;
 
 use crate::edge::Methods;
 use crate::flags::Settings;
@@ -19,6 +18,7 @@ use crate::services::{
     AuthService, ClusterService, Context, ElectionService, HealthHandle, KvService, LeaseService, LockService,
     MaintenanceService, WatchService,
 };
+use crate::wire::health::health_server::HealthServer;
 use crate::wire::pb::etcdserverpb::auth_server::AuthServer;
 use crate::wire::pb::etcdserverpb::cluster_server::ClusterServer;
 use crate::wire::pb::etcdserverpb::kv_server::KvServer;
@@ -65,8 +65,8 @@ pub(crate) fn api(
     Api { grpc: routes.prepare().into_axum_router(), methods: METHODS, health }
 }
 
-/// The quota as `Status` and metrics show it; negative means none.
-fn quota_bytes(settings: &Settings) -> i64 {
+/// The quota in bytes; negative means none.
+pub(super) fn quota_bytes(settings: &Settings) -> i64 {
     settings.storage.quota_bytes.map_or(-1, |quota| i64::try_from(quota).unwrap_or(i64::MAX))
 }
 
@@ -161,7 +161,7 @@ mod tests {
             (AuthServer::<AuthService>::NAME, 17),
             (LockServer::<LockService>::NAME, 2),
             (ElectionServer::<ElectionService>::NAME, 5),
-            ("grpc.health.v1.Health", 2),
+            ("grpc.health.v1.Health", 3),
         ] {
             assert_eq!(methods(name), Some(count), "{name}");
         }

@@ -1,6 +1,6 @@
 //! The members of the cluster: this one.
 
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
 use storage::Revision;
@@ -30,20 +30,20 @@ impl ClusterService {
         pb::Member {
             id: self.context.member.0,
             name: config.name.clone(),
-            peer_ur_ls: config.advertise_peer_urls.clone(),
+            peer_ur_ls: config.advertise_peer_urls.iter().map(|url| reachable(url, reached)).collect(),
             client_ur_ls: config.advertise_client_urls.iter().map(|url| reachable(url, reached)).collect(),
             is_learner: false,
         }
     }
 }
 
-/// A URL that a client can use: an unspecified address, or port 0, becomes the address that it came to.
+/// Replaces an unspecified address with the one that the client connected to, or with loopback for a client on a unix socket.
 fn reachable(url: &str, reached: Option<SocketAddr>) -> String {
     let parts = url.split_once("://").and_then(|(scheme, rest)| Some((scheme, rest.parse::<SocketAddr>().ok()?)));
-    match (parts, reached) {
-        (Some((scheme, listened)), Some(mut reached)) if listened.ip().is_unspecified() || listened.port() == 0 => {
-            reached.set_ip(reached.ip().to_canonical());
-            format!("{scheme}://{reached}")
+    match parts {
+        Some((scheme, mut address)) if address.ip().is_unspecified() => {
+            address.set_ip(reached.map_or(Ipv4Addr::LOCALHOST.into(), |reached| reached.ip().to_canonical()));
+            format!("{scheme}://{address}")
         }
         _ => url.to_owned(),
     }
@@ -76,10 +76,10 @@ mod tests {
     #[test]
     fn nobody_is_sent_to_an_address_that_is_none() {
         let reached = Some("[::ffff:10.0.0.1]:2379".parse().expect("an address"));
-        let urls = ["http://0.0.0.0:2379", "https://[::]:2379", "http://127.0.0.1:0", "http://a.example:1", "unix://a"];
+        let urls = ["http://0.0.0.0:2379", "https://[::]:2379", "http://0.0.0.0:7", "http://a.example:1", "unix://a"];
         let expected =
-            ["http://10.0.0.1:2379", "https://10.0.0.1:2379", "http://10.0.0.1:2379", "http://a.example:1", "unix://a"];
+            ["http://10.0.0.1:2379", "https://10.0.0.1:2379", "http://10.0.0.1:7", "http://a.example:1", "unix://a"];
         assert_eq!(urls.map(|url| reachable(url, reached)), expected);
-        assert_eq!(reachable("http://0.0.0.0:1", None), "http://0.0.0.0:1");
+        assert_eq!(reachable("http://0.0.0.0:1", None), "http://127.0.0.1:1");
     }
 }

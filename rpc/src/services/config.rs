@@ -1,4 +1,4 @@
-//! What the services need to know about the server they run in.
+//! The settings of the services.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,7 +24,7 @@ pub(crate) struct ServiceConfig {
     pub(crate) min_lease_ttl_seconds: i64,
     /// How often an idle watch that asked for it hears of the revision.
     pub(crate) progress_interval: Duration,
-    /// The quota as `Status` shows it; negative means none.
+    /// The quota in bytes; negative means none.
     pub(crate) quota_bytes: i64,
     /// The version that clients parse to learn what the server can do.
     pub(crate) version: &'static str,

@@ -6,10 +6,10 @@ use futures_util::{Stream, StreamExt};
 use tokio::sync::watch;
 use tokio_stream::wrappers::WatchStream;
 use tonic::{Request, Response, Status};
-use tonic_health::pb::health_check_response::ServingStatus;
-use tonic_health::pb::health_server::Health;
-use tonic_health::pb::{HealthCheckRequest, HealthCheckResponse};
 
+use crate::wire::health::health_check_response::ServingStatus;
+use crate::wire::health::health_server::Health;
+use crate::wire::health::{HealthCheckRequest, HealthCheckResponse, HealthListRequest, HealthListResponse};
 use crate::wire::status;
 
 /// Says whether the server serves; clones speak for the same server.
@@ -55,6 +55,10 @@ impl Health for HealthService {
             return Err(status::unknown_service());
         }
         Ok(Response::new(answer(*self.serving.borrow())))
+    }
+
+    async fn list(&self, _: Request<HealthListRequest>) -> Result<Response<HealthListResponse>, Status> {
+        Ok(Response::new(HealthListResponse { statuses: [(String::new(), answer(*self.serving.borrow()))].into() }))
     }
 
     async fn watch(&self, request: Request<HealthCheckRequest>) -> Result<Response<Self::WatchStream>, Status> {

@@ -1,4 +1,4 @@
-//! What operators ask for: status, alarms, hashes.
+//! The calls for operators: status, alarms, hashes.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use tonic::{Request, Response, Status};
 use super::context::{Context, TERM};
 use super::snapshot;
 use super::unsupported::service;
-use crate::metrics::Timed;
+use crate::metrics::{Timed, data_limit};
 use crate::services::hash_kv;
 use crate::upkeep::rewrite;
 use crate::wire::convert::{self, Envelope};
@@ -47,7 +47,7 @@ impl MaintenanceService {
             db_size_in_use: signed(status.used_bytes),
             is_learner: false,
             storage_version: config.storage_version.to_owned(),
-            db_size_quota: config.quota_bytes,
+            db_size_quota: signed(data_limit(&self.context.keyspace, config.quota_bytes).bytes),
             downgrade_info: Some(pb::DowngradeInfo::default()),
         }
     }
@@ -68,6 +68,7 @@ impl MaintenanceService {
         let pending = self.context.keyspace.set_alarm(alarm, raised);
         let (revision, touched) =
             self.context.timed(Timed::Alarm, pending).await.map_err(|error| status::of(&error))?;
+        self.context.config.metrics.state_log.look(&self.context.keyspace, self.context.config.quota_bytes);
         let alarms = touched.then(|| convert::alarm_member(&alarm)).into_iter().collect();
         Ok(pb::AlarmResponse { header: self.context.header(revision), alarms })
     }

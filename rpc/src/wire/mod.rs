@@ -1,10 +1,15 @@
-//! The API as bytes: messages, their encoding, and what they mean to the keyspace.
+//! The API as bytes: messages, their encoding, and their conversion to keyspace requests.
 
 #[doc(hidden)]
 pub mod bench;
 pub(crate) mod buffers;
 pub(crate) mod codec;
 pub(crate) mod convert;
+/// The generated messages and server trait of gRPC's health service.
+#[allow(missing_docs, unreachable_pub, dead_code, clippy::all, reason = "generated code")]
+pub(crate) mod health {
+    tonic::include_proto!("grpc.health.v1");
+}
 pub(crate) mod notice;
 pub(crate) mod pb;
 pub(crate) mod raw_reply;
@@ -14,5 +19,5 @@ pub(crate) mod status;
 pub(crate) const API_VERSION: &str = "3.7.3";
 /// The version of the storage format that clients are told, as etcd 3.7 names its own.
 pub(crate) const STORAGE_VERSION: &str = "3.7.0";
-/// The services and the methods of each, for whoever refuses calls that nobody answers.
+/// The services and the methods of each, for refusing unknown calls.
 pub(crate) const METHODS: &[(&str, &[&str])] = include!(concat!(env!("OUT_DIR"), "/methods.rs"));

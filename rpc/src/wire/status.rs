@@ -137,6 +137,16 @@ pub(crate) fn unencodable(detail: impl Display) -> Status {
     Status::internal(format!("grpc: error while marshaling: {detail}"))
 }
 
+/// A compressed message that cannot be inflated.
+pub(crate) fn damaged_gzip(why: impl std::fmt::Display) -> Status {
+    Status::internal(format!("grpc: failed to decompress the message: {why}"))
+}
+
+/// A compressed message that inflates beyond the receive limit.
+pub(crate) fn inflated_too_large(bytes_max: usize) -> Status {
+    Status::resource_exhausted(format!("grpc: received message after decompression larger than max {bytes_max}"))
+}
+
 /// A reply that is longer than a message may be, in the words of grpc-go.
 pub(crate) fn too_long(found: usize, limit: usize) -> Status {
     Status::resource_exhausted(format!("grpc: trying to send message larger than max ({found} vs. {limit})"))

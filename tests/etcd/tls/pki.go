@@ -8,15 +8,18 @@ import (
 	"crypto/elliptic"
 	"crypto/rand"
 	"crypto/rsa"
+	"crypto/sha256"
 	"crypto/tls"
 	"crypto/x509"
 	"crypto/x509/pkix"
+	"encoding/asn1"
 	"encoding/pem"
 	"fmt"
 	"math/big"
 	"net"
 	"os"
 	"path/filepath"
+	"sync"
 	"sync/atomic"
 	"time"
 )
@@ -53,6 +56,9 @@ func ed() crypto.Signer {
 	return must(key, err)
 }
 
+// Two primes would take a minute to find, and the server sees only their product.
+var rsa8192 = sync.OnceValue(func() crypto.Signer { return must(rsa.GenerateMultiPrimeKey(rand.Reader, 16, 8192)) })
+
 var serials atomic.Int64
 
 func template(name string) *x509.Certificate {
@@ -68,8 +74,10 @@ func template(name string) *x509.Certificate {
 }
 
 // authority makes an issuer: of its own, or one that another vouches for.
-func authority(name string, above *issuer) *issuer {
-	t, key := template(name), p256()
+func authority(name string, above *issuer) *issuer { return authorityWith(name, above, p256()) }
+
+func authorityWith(name string, above *issuer, key crypto.Signer) *issuer {
+	t := template(name)
 	t.IsCA, t.KeyUsage, t.ExtKeyUsage = true, x509.KeyUsageCertSign|x509.KeyUsageCRLSign, nil
 	by, signer := t, key
 	if above != nil {
@@ -87,6 +95,24 @@ func (i *issuer) issue(name string, key crypto.Signer, alter func(*x509.Certific
 	}
 	return identity{[][]byte{must(x509.CreateCertificate(rand.Reader, t, i.cert, key.Public(), i.key))}, key}
 }
+
+// version1 issues a certificate without version and extensions, as `openssl x509 -req` does; links follow it in the chain.
+func (i *issuer) version1(links ...[]byte) identity {
+	id := i.issue("client", p256(), nil)
+	var cert struct {
+		Body      []asn1.RawValue
+		Algorithm asn1.RawValue
+		Signature asn1.BitString
+	}
+	must(asn1.Unmarshal(id.chain[0], &cert))
+	cert.Body = cert.Body[1:7]
+	hash := sha256.Sum256(must(asn1.Marshal(cert.Body)))
+	signature := must(i.key.Sign(rand.Reader, hash[:], crypto.SHA256))
+	cert.Signature = asn1.BitString{Bytes: signature, BitLength: 8 * len(signature)}
+	return identity{append([][]byte{must(asn1.Marshal(cert))}, links...), id.key}
+}
+
+func sha512(t *x509.Certificate) { t.SignatureAlgorithm = x509.ECDSAWithSHA512 }
 
 // selfSigned makes an identity that nobody vouches for.
 func selfSigned(name string) identity {
@@ -169,6 +195,17 @@ func newPKI(dir string) *pki {
 		"no intermediate": unchained,
 		"trusted itself":  lone,
 	}
+	namesake := authority("authority", nil)
+	on384 := authorityWith("P-384", ca, must(ecdsa.GenerateKey(elliptic.P384(), rand.Reader)))
+	by384 := on384.issue("client", p256(), sha512)
+	ids["version 1"], ids["version 1, forged"] = ca.version1(), namesake.version1()
+	ids["version 1, intermediate"] = between.version1(between.cert.Raw)
+	ids["version 1, stolen"] = identity{ca.version1().chain, p256()}
+	ids["SHA-512"], ids["SHA-512, forged"] = ca.issue("client", p256(), sha512), namesake.issue("client", p256(), sha512)
+	ids["SHA-512 by P-384"] = identity{append(by384.chain, on384.cert.Raw), by384.key}
+	ids["any usage"] = ca.issue("client", p256(), func(t *x509.Certificate) { t.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageAny} })
+	ids["RSA 1024"] = ca.issue("client", must(rsa.GenerateKey(rand.Reader, 1024)), nil)
+	ids["RSA 8192"] = ca.issue("client", rsa8192(), nil)
 	p := &pki{dir: dir, clients: map[string]*tls.Certificate{"none": nil}}
 	for name, id := range ids {
 		p.clients[name] = id.tls()

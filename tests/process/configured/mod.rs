@@ -16,14 +16,14 @@ const PATIENCE: Duration = Duration::from_secs(60);
 type Told<'a> = (&'a [&'a str], &'a [(&'a str, &'a str)]);
 
 /// A process that is gone when this is.
-struct Running {
+pub(crate) struct Running {
     child: Child,
     log: std::path::PathBuf,
 }
 
 impl Running {
     /// Starts the program under the name `etcd`, in a directory.
-    fn start(directory: &Path, arguments: &[&str], variables: &[(&str, &str)]) -> Running {
+    pub(crate) fn start(directory: &Path, arguments: &[&str], variables: &[(&str, &str)]) -> Running {
         let program = directory.join("etcd");
         if !program.exists() {
             std::os::unix::fs::symlink(env!("CARGO_BIN_EXE_sternpost"), &program).expect("a link");
@@ -41,7 +41,7 @@ impl Running {
     }
 
     /// Waits until it listens, and returns where.
-    async fn url(&mut self) -> String {
+    pub(crate) async fn url(&mut self) -> String {
         let begun = Instant::now();
         loop {
             let log = self.log();
@@ -97,7 +97,7 @@ async fn a_configuration_file_is_all_that_counts() {
     assert!(log.contains("ignored beside the configuration file conf: --data-dir, ETCD_NAME"), "{log}");
     let inert = "accepted, without effect: --peer-cert-file, --peer-client-cert-auth, --snapshot-count";
     assert_eq!(log.matches(inert).count(), 1, "{log}");
-    assert!(log.contains("\"name\":\"filed\"") && log.contains("progress_interval=5s"), "{log}");
+    assert!(log.contains("\"name\":\"filed\"") && log.contains("notify-interval=5000000000ns"), "{log}");
     server.stop();
     assert!(directory.path().join("here/base.redb").exists() && !directory.path().join("there").exists());
 }
@@ -125,7 +125,7 @@ async fn the_flags_of_a_start_script_for_etcd_will_do() {
     let (status, version) = ask(&url, "GET", "/version").await;
     assert!(status == 200 && version.contains("\"etcdserver\":\"3.7."), "{version}");
     let (_, page) = ask(&url, "GET", "/metrics").await;
-    assert!(page.contains("\netcd_server_quota_backend_bytes -1\n"), "{page}");
+    assert!(page.contains("\nsternpost_data_limit_bytes{limit=\"volume\"}"), "{page}");
     let log = server.log();
     assert_eq!(log.matches("accepted, without effect").count(), 1, "{log}");
     assert!(log.contains("environment variables that name no flag: ETCD_UNSUPPORTED_ARCH"), "{log}");

@@ -300,3 +300,46 @@ async fn silent_connections_to_an_open_port_keep_no_client_out() {
     let log = secured.server.log();
     assert!(log.contains("a silent connection is closed"), "{log}");
 }
+
+const WITH_LIST: &[&str] = &["--trusted-ca-file=PKI/ca", "--client-crl-file=PKI/list"];
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_revocation_ends_the_open_watch_of_that_client_alone() {
+    let secured = Secured::start(WITH_LIST).await;
+    let [mut revoked, mut other] = [8, 9].map(|serial| {
+        let channel = secured.channel(Some(&secured.authority.numbered("alice", serial)));
+        crate::support::client::Duplex::<WatchRequest, WatchResponse>::open(&channel, "/etcdserverpb.Watch/Watch")
+    });
+    // A request to watch the key `a`.
+    let create = || prost::Message::decode(&b"\x0a\x03\x0a\x01a"[..]).expect("a request");
+    for watch in [&mut revoked, &mut other] {
+        watch.send(create());
+        assert!(watch.next().await.expect("a stream").expect("a reply").created);
+    }
+    // A damaged key does not hold the list back, and no handshake is needed to notice it.
+    write(&secured.file("key"), "damaged");
+    write(&secured.file("list"), &secured.authority.revoke(&[8]));
+    assert!(secured.server.await_line("an open connection is closed").await.contains("it is revoked"));
+    assert!(matches!(revoked.next().await, Some(Err(_))));
+    other.send(create());
+    assert!(other.next().await.expect("a stream").expect("a reply").created);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_foreign_older_or_expired_list_is_logged_and_lifts_no_revocation() {
+    let mut secured = Secured::prepare(WITH_LIST);
+    let foreign = Authority::new("authority").revoke(&[]);
+    write(&secured.file("list"), &foreign);
+    secured.server.spawn();
+    assert_eq!(secured.server.wait().await.code(), Some(1));
+    secured.server.await_line("no authority of --trusted-ca-file signed this list").await;
+    write(&secured.file("list"), &secured.authority.revoke_days_ago(3, &[7]));
+    secured.server.start_again().await;
+    secured.server.await_line("--client-crl-file has expired").await;
+    for (list, line) in [(foreign, "signed this list"), (secured.authority.revoke_days_ago(4, &[]), "is older than")] {
+        write(&secured.file("list"), &list);
+        secured.server.await_line(line).await;
+        assert!(!secured.serves(Some(&secured.authority.numbered("alice", 7))).await, "{line}");
+        assert!(secured.serves(Some(&secured.authority.numbered("alice", 8))).await, "{line}");
+    }
+}

@@ -81,7 +81,7 @@ async fn start_all(endpoints: &[Endpoint], routes: Router, tls: Option<Arc<Tls>>
 }
 
 fn plain(address: Address) -> Endpoint {
-    Endpoint { address, tls: false, serves: Serves::Everything }
+    Endpoint { address, tls: false, localhost: false, serves: Serves::Everything }
 }
 
 /// A page to ask for.

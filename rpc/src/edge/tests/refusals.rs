@@ -35,17 +35,70 @@ async fn a_message_at_the_limit_reaches_the_service() {
 }
 
 #[tokio::test]
-async fn compressed_messages_are_refused() {
-    let outcome = call(CHECK, "gzip", message(1, 0, &[]), true).await;
-    check(&outcome, "12", "grpc: Decompressor is not installed for grpc-encoding \"gzip\"");
+async fn unknown_and_undeclared_compression_is_refused() {
+    let outcome = call(CHECK, "zstd", message(1, 0, &[]), true).await;
+    check(&outcome, "12", "grpc: Decompressor is not installed for grpc-encoding \"zstd\"");
     let outcome = call(CHECK, "identity", message(1, 0, &[]), true).await;
     check(&outcome, "13", "grpc: compressed flag set with identity or empty encoding");
 }
 
+fn gzip(plain: &[u8]) -> Bytes {
+    let mut encoder = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::default());
+    std::io::Write::write_all(&mut encoder, plain).expect("memory");
+    let packed = encoder.finish().expect("memory");
+    message(1, packed.len(), &packed)
+}
+
+#[tokio::test]
+async fn gzip_is_inflated_up_to_the_limit() {
+    let mut payload = vec![0x0a, 0xe5, 0x07];
+    payload.resize(1_000, b'a');
+    check(&call(CHECK, "gzip", gzip(&payload), true).await, "5", "service not registered");
+    for bytes in [1_001, 500_000] {
+        let outcome = call(CHECK, "gzip", gzip(&vec![0; bytes]), false).await;
+        check(&outcome, "8", "grpc: received message after decompression larger than max 1000");
+    }
+    for damaged in [message(1, 3, b"abc"), gzip(&payload).slice(..20)] {
+        let outcome = call(CHECK, "gzip", damaged, true).await;
+        assert!(outcome.code == "13" && outcome.message.starts_with("grpc: failed to decompress"), "{outcome:?}");
+    }
+}
+
+/// Passes a gzip body through the edge in pieces, with a memory budget.
+async fn inflated(body: &[u8], piece: usize, memory_bytes: usize) -> Option<Bytes> {
+    let metrics = super::Metrics::new(super::Memory::of(memory_bytes));
+    let call = metrics.calls.begin(CHECK, None).expect("a known method");
+    let pieces: Vec<std::io::Result<Vec<u8>>> = body.chunks(piece).map(|piece| Ok(piece.to_vec())).collect();
+    let body = axum::body::Body::from_stream(futures_util::stream::iter(pieces));
+    let request = http::Request::builder().header("grpc-encoding", "gzip").body(body).expect("a request");
+    let request = super::limit::checked(request, 64 << 20, call.method().clone(), metrics.memory.requests.clone());
+    axum::body::to_bytes(request.into_body(), usize::MAX).await.ok()
+}
+
+#[tokio::test]
+async fn a_gzip_stream_may_mix_messages_and_be_cut_anywhere() {
+    let long = [7; 70_000];
+    let body = [gzip(b"one"), message(0, 3, b"two"), gzip(&long), gzip(b"")].concat();
+    let plain = [&b"one"[..], b"two", &long, b""].map(|plain| message(0, plain.len(), plain)).concat();
+    for piece in 1..=body.len() {
+        assert!(inflated(&body, piece, 1 << 30).await.is_some_and(|found| found == plain), "pieces of {piece}");
+        let mut damaged = body.clone();
+        *damaged.get_mut(piece - 1).expect("a byte") ^= 0x55;
+        assert!(inflated(&damaged, 9, 1 << 30).await.is_none_or(|found| found.len() == plain.len()), "byte {piece}");
+    }
+}
+
+#[tokio::test]
+async fn inflated_bytes_count_against_the_memory_budget() {
+    let body = gzip(&vec![0; 4 << 20]);
+    assert!(inflated(&body, 1000, 1 << 30).await.is_some());
+    assert!(inflated(&body, 1000, 1 << 20).await.is_none());
+}
+
 #[tokio::test]
 async fn a_call_that_nobody_answers_is_unimplemented_and_named() {
-    let outcome = call("/grpc.health.v1.Health/List", "identity", message(0, 0, &[]), true).await;
-    check(&outcome, "12", "unknown method List for service grpc.health.v1.Health");
+    let outcome = call("/grpc.health.v1.Health/Heal", "identity", message(0, 0, &[]), true).await;
+    check(&outcome, "12", "unknown method Heal for service grpc.health.v1.Health");
     let outcome = call("/a.B/C", "identity", message(0, 0, &[]), true).await;
     check(&outcome, "12", "unknown service a.B");
 }

@@ -29,7 +29,7 @@ async fn who(client: Option<Extension<ClientName>>) -> (HeaderMap, String) {
 
 async fn start_tls(address: Address, dir: &Path, clients: Option<ClientCertificates>, limits: Limits) -> Server {
     let tls = Tls::load(TlsSettings { clients, ..settings(dir) }).expect("right files");
-    let endpoint = Endpoint { address, tls: true, serves: Serves::Everything };
+    let endpoint = Endpoint { address, tls: true, localhost: false, serves: Serves::Everything };
     let routes = Router::new().route("/grpc.health.v1.Health/Check", post(who));
     start_at(endpoint, routes, Some(Arc::new(tls)), limits).await
 }

@@ -4,19 +4,35 @@ use std::path::Path;
 use std::sync::Arc;
 
 use rustls::crypto::{CryptoProvider, ring};
-use rustls::pki_types::CertificateDer;
-use rustls::server::danger::ClientCertVerifier;
-use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
+use rustls::pki_types::TrustAnchor;
+use rustls::server::NoServerSessionStorage;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::version::{TLS12, TLS13};
 use rustls::{Error, InconsistentKeys, RootCertStore, ServerConfig, SupportedProtocolVersion};
+use tracing::warn;
 
 use super::files::Named;
+use super::revocation::RevocationList;
 use super::settings::{ClientCertificates, TlsSettings};
 use super::verifier::Verifier;
+use super::x509::as_version_3;
 
 /// The protocols offered through ALPN.
 const PROTOCOLS: [&[u8]; 2] = [b"h2", b"http/1.1"];
+
+/// The contents of the TLS files, and the configuration built from them.
+#[derive(Debug)]
+pub(super) struct LoadedFiles {
+    own: Arc<CertifiedKey>,
+    pub(super) verifier: Option<Arc<Verifier>>,
+    pub(super) config: Arc<ServerConfig>,
+}
+
+impl PartialEq for LoadedFiles {
+    fn eq(&self, other: &LoadedFiles) -> bool {
+        self.own.cert == other.own.cert && self.verifier == other.verifier
+    }
+}
 
 impl TlsSettings {
     /// Every file that is read.
@@ -30,14 +46,14 @@ impl TlsSettings {
     /// Checks the files that must exist before the start; the error is one line.
     pub(crate) fn check(&self) -> Result<(), String> {
         if self.self_signed.is_none() {
-            return self.build().map(drop);
+            return self.build(None).map(drop);
         }
-        let provider = Arc::new(self.provider());
-        self.clients.as_ref().map_or(Ok(()), |clients| verifier(clients, &provider).map(drop))
+        self.clients.as_ref().map_or(Ok(()), |clients| verifier(clients, None).map(drop))
     }
 
-    /// Reads every file; the error is one line.
-    pub(super) fn build(&self) -> Result<ServerConfig, String> {
+    /// Reads every file; the error is one line. Key pair, authorities and revocations each fall back to their `old` value, so that one
+    /// damaged file does not hold back a revocation in another.
+    pub(super) fn build(&self, old: Option<&LoadedFiles>) -> Result<LoadedFiles, String> {
         let provider = Arc::new(self.provider());
         let versions: Vec<&SupportedProtocolVersion> = [(self.versions.tls12, &TLS12), (self.versions.tls13, &TLS13)]
             .into_iter()
@@ -47,17 +63,19 @@ impl TlsSettings {
         let builder = ServerConfig::builder_with_provider(Arc::clone(&provider))
             .with_protocol_versions(&versions)
             .map_err(|error| format!("--cipher-suites and the versions of TLS do not fit together: {error}"))?;
-        let builder = match &self.clients {
-            Some(clients) => builder.with_client_cert_verifier(verifier(clients, &provider)?),
+        let old_verifier = old.and_then(|old| old.verifier.as_deref());
+        let verifier = self.clients.as_ref().map(|clients| verifier(clients, old_verifier)).transpose()?;
+        let builder = match verifier.clone() {
+            Some(verifier) => builder.with_client_cert_verifier(verifier),
             None => builder.with_no_client_auth(),
         };
-        let own = SingleCertAndKey::from(self.certified_key(&provider)?);
-        let mut config = builder.with_cert_resolver(Arc::new(own));
+        let own = or_old(self.certified_key(&provider).map(Arc::new), old.map(|old| &old.own))?;
+        let mut config = builder.with_cert_resolver(Arc::new(SingleCertAndKey::from(Arc::clone(&own))));
         config.alpn_protocols = PROTOCOLS.map(<[u8]>::to_vec).into();
         // A resumed session would accept a certificate revoked meanwhile. Connections are few and long, so resumption gains little.
         config.send_tls13_tickets = 0;
         config.session_storage = Arc::new(NoServerSessionStorage {});
-        Ok(config)
+        Ok(LoadedFiles { own, verifier, config: Arc::new(config) })
     }
 
     fn provider(&self) -> CryptoProvider {
@@ -67,36 +85,44 @@ impl TlsSettings {
     fn certified_key(&self, provider: &CryptoProvider) -> Result<CertifiedKey, String> {
         let cert = Named { flag: "cert-file", path: &self.cert_file };
         let key = Named { flag: "key-file", path: &self.key_file };
-        CertifiedKey::from_der(cert.certificates()?, key.private_key()?, provider).map_err(|error| match error {
+        let chain = cert.certificates()?;
+        let checked = CertifiedKey::from_der(chain.iter().map(as_version_3).collect(), key.private_key()?, provider);
+        checked.map(|checked| CertifiedKey::new(chain, checked.key)).map_err(|error| match error {
             Error::InconsistentKeys(InconsistentKeys::KeyMismatch) => key
                 .refuse(format_args!("the private key is not that of the certificate in {}", self.cert_file.display())),
             Error::InvalidCertificate(error) => cert.refuse(format_args!("the certificate cannot be read: {error}")),
             _ => key.refuse(
-                "the private key is damaged or of a kind that is not supported: RSA, ECDSA on P-256 or P-384, Ed25519",
+                "the private key is damaged or of a kind that is not supported: RSA of 2048 to 4096 bits, \
+                 ECDSA on P-256 or P-384, Ed25519",
             ),
         })
     }
 }
 
-fn verifier(
-    clients: &ClientCertificates,
-    provider: &Arc<CryptoProvider>,
-) -> Result<Arc<dyn ClientCertVerifier>, String> {
-    let ca = Named { flag: "trusted-ca-file", path: &clients.trusted_ca_file };
-    let roots = Arc::new(roots(&ca, ca.certificates()?)?);
-    let chain = WebPkiClientVerifier::builder_with_provider(roots, Arc::clone(provider));
-    let chain = chain.build().map_err(|error| ca.refuse(error))?;
-    let revoked = match &clients.crl_file {
-        Some(path) => Named { flag: "client-crl-file", path }.revocation_lists()?,
-        None => Vec::new(),
-    };
-    Ok(Arc::new(Verifier { chain, revoked, allowed: clients.allowed.clone() }))
+fn or_old<T: Clone>(new: Result<T, String>, old: Option<&T>) -> Result<T, String> {
+    if let (Err(why), Some(old)) = (&new, old) {
+        warn!("certificates changed and cannot be loaded, the old ones stay in use: {why}");
+        return Ok(old.clone());
+    }
+    new
 }
 
-fn roots(ca: &Named<'_>, certificates: Vec<CertificateDer<'static>>) -> Result<RootCertStore, String> {
-    let mut roots = RootCertStore::empty();
-    for certificate in certificates {
-        roots.add(certificate).map_err(|error| ca.refuse(format_args!("a certificate cannot be read: {error}")))?;
+fn verifier(clients: &ClientCertificates, old: Option<&Verifier>) -> Result<Arc<Verifier>, String> {
+    let authorities = or_old(authorities(&clients.trusted_ca_file), old.map(|old| &old.authorities))?;
+    let in_use = old.map(|old| &old.revoked);
+    let read = |path| {
+        let (file, in_use) = (Named { flag: "client-crl-file", path }, in_use.map(Vec::as_slice).unwrap_or_default());
+        let read = |list: &[u8]| RevocationList::read(list, &authorities, in_use).map_err(|why| file.refuse(why));
+        file.revocation_lists()?.iter().map(|list| read(list)).collect()
+    };
+    let revoked = or_old(clients.crl_file.as_deref().map_or(Ok(Vec::new()), read), in_use)?;
+    Ok(Arc::new(Verifier::new(authorities, revoked, clients.allowed.clone())))
+}
+
+fn authorities(path: &Path) -> Result<Vec<TrustAnchor<'static>>, String> {
+    let (ca, mut store) = (Named { flag: "trusted-ca-file", path }, RootCertStore::empty());
+    for certificate in ca.certificates()? {
+        store.add(certificate).map_err(|error| ca.refuse(format_args!("a certificate cannot be read: {error}")))?;
     }
-    Ok(roots)
+    Ok(store.roots)
 }

@@ -7,7 +7,6 @@ use std::path::Path;
 
 use rustls::pki_types::pem::{Error, PemObject};
 use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKeyDer};
-use webpki::{CertRevocationList, OwnedCertRevocationList};
 
 /// A larger file is taken for a wrong path and refused.
 const BYTES_MAX: u64 = 16 << 20;
@@ -73,16 +72,14 @@ impl Named<'_> {
     }
 
     /// Lists of revoked certificates: one in DER, as etcd takes it, or any number in PEM.
-    pub(super) fn revocation_lists(&self) -> Result<Vec<CertRevocationList<'static>>, String> {
+    pub(super) fn revocation_lists(&self) -> Result<Vec<CertificateRevocationListDer<'static>>, String> {
         let bytes = self.read()?;
         let found: Result<Vec<_>, _> = CertificateRevocationListDer::pem_slice_iter(&bytes).collect();
         let mut found = found.map_err(|error| self.refuse(not_pem(&error)))?;
         if found.is_empty() {
             found.push(bytes.into());
         }
-        let parse = |list: CertificateRevocationListDer<'_>| OwnedCertRevocationList::from_der(&list).map(Into::into);
-        let lists: Result<Vec<_>, _> = found.into_iter().map(parse).collect();
-        lists.map_err(|error| self.refuse(format_args!("not a list of revoked certificates in DER or PEM: {error:?}")))
+        Ok(found)
     }
 }
 

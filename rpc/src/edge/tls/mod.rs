@@ -6,12 +6,15 @@ mod files;
 mod name;
 mod refusals;
 mod reload;
+mod revocation;
 mod self_signed;
 mod settings;
+mod signatures;
 pub(crate) mod suites;
 #[cfg(test)]
 pub(super) mod tests;
 mod verifier;
+mod x509;
 
 pub(crate) use files::Named;
 pub(crate) use name::ClientName;

@@ -1,13 +1,24 @@
-//! The certificates in use, loaded again when a handshake comes and a file has changed.
+//! Reloads changed TLS files, before a handshake and once a second, and judges open connections by them.
 
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
 
 use rustls::ServerConfig;
+use rustls::pki_types::{CertificateDer, UnixTime};
+use rustls::server::danger::ClientCertVerifier;
+use tokio::sync::{Semaphore, watch};
 use tracing::{info, warn};
 
+use super::config::LoadedFiles;
 use super::files::{Stamp, stamp};
+use super::refusals::reason;
 use super::self_signed;
 use super::settings::TlsSettings;
+use crate::edge::on_own_thread;
+
+/// The pause between two checks of the files; a revoked client stays connected about this long.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+static CHECKING: Semaphore = Semaphore::const_new(1);
 
 /// The TLS configuration, reloaded when its files change.
 #[derive(Debug)]
@@ -15,7 +26,7 @@ pub(crate) struct Tls {
     pub(super) settings: TlsSettings,
     /// The files' stamps before the last attempt to load them. Locked during a check.
     stamps: Mutex<Vec<Stamp>>,
-    config: Mutex<Arc<ServerConfig>>,
+    loaded: watch::Sender<Arc<LoadedFiles>>,
 }
 
 impl Tls {
@@ -25,8 +36,8 @@ impl Tls {
             self_signed::prepare(&settings.cert_file, &settings.key_file, wanted)?;
         }
         let stamps = stamps(&settings);
-        let config = Arc::new(settings.build()?);
-        Ok(Tls { settings, stamps: Mutex::new(stamps), config: Mutex::new(config) })
+        let loaded = watch::Sender::new(Arc::new(settings.build(None)?));
+        Ok(Tls { settings, stamps: Mutex::new(stamps), loaded })
     }
 
     /// The configuration for the next handshake. Blocks to check the files, and reloads them if one has changed. A failed reload keeps the
@@ -36,9 +47,11 @@ impl Tls {
         let stamps = stamps(&self.settings);
         if stamps != *seen {
             *seen = stamps;
-            match self.settings.build() {
-                Ok(config) => {
-                    *self.config.lock().unwrap_or_else(PoisonError::into_inner) = Arc::new(config);
+            let old = Arc::clone(&self.loaded.borrow());
+            match self.settings.build(Some(&old)) {
+                Ok(new) if new == *old => {}
+                Ok(new) => {
+                    self.loaded.send_replace(Arc::new(new));
                     info!("certificates loaded again");
                 }
                 Err(why) => warn!("certificates changed and cannot be loaded, the old ones stay in use: {why}"),
@@ -49,7 +62,44 @@ impl Tls {
 
     /// The configuration loaded last.
     pub(super) fn in_use(&self) -> Arc<ServerConfig> {
-        Arc::clone(&self.config.lock().unwrap_or_else(PoisonError::into_inner))
+        Arc::clone(&self.loaded.borrow().config)
+    }
+
+    /// Checks the files for ever, if clients need certificates. Warns once of each overdue revocation list. Such a list stays in force:
+    /// refusing every client would turn a late list into an outage.
+    pub(in crate::edge) async fn follow_files(self: Arc<Self>) {
+        let mut warned = None;
+        loop {
+            let Some(verifier) = self.loaded.borrow().verifier.clone() else { return };
+            let overdue = verifier.revoked.iter().filter_map(|list| list.overdue(UnixTime::now())).max();
+            if let Some(next_update) = overdue.filter(|_| overdue != warned) {
+                warn!(%next_update, "the list of --client-crl-file has expired: newer revocations may be missing");
+            }
+            warned = overdue;
+            tokio::time::sleep(CHECK_INTERVAL).await;
+            let tls = Arc::clone(&self);
+            // Without a thread, the next round tries again.
+            let _ = on_own_thread(&CHECKING, move || tls.current()).await;
+        }
+    }
+
+    /// Waits until changed files refuse a client that was just accepted, and returns the reason. Validity is judged at the time of the
+    /// handshake, so a certificate that expires keeps its connection.
+    pub(in crate::edge) async fn until_refused(&self, chain: Vec<CertificateDer<'static>>) -> String {
+        let (mut loaded, accepted_at) = (self.loaded.subscribe(), UnixTime::now());
+        // The first round covers a change during the handshake.
+        loaded.mark_changed();
+        while let Some((own, intermediates)) = chain.split_first()
+            && loaded.changed().await.is_ok()
+        {
+            let verifier = loaded.borrow_and_update().verifier.clone();
+            if let Some(Err(error)) =
+                verifier.map(|verifier| verifier.verify_client_cert(own, intermediates, accepted_at))
+            {
+                return reason(&error);
+            }
+        }
+        std::future::pending().await
     }
 }
 

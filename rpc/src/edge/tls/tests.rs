@@ -6,7 +6,9 @@ use std::path::Path;
 use std::sync::Arc;
 
 use rcgen::DnType;
-use rustls::pki_types::{CertificateDer, ServerName};
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, ServerName, UnixTime};
+use rustls::server::danger::ClientCertVerifier;
 use webpki::EndEntityCert;
 
 use super::*;
@@ -111,4 +113,66 @@ fn cipher_suites_go_by_gos_names() {
         suites::choose(&[unknown]).expect_err(unknown);
     }
     assert_eq!(suites::all().suites.iter().filter(|suite| suite.tls13().is_some()).count(), 3);
+}
+
+/// The verifier for clients of one authority.
+fn verifier_of(authority: &Authority, revoked: &[u64]) -> verifier::Verifier {
+    let anchors = vec![webpki::anchor_from_trusted_cert(&der(&authority.pem)).expect("an authority").to_owned()];
+    let list = revocation::RevocationList::read(&list_of(authority, revoked), &anchors, &[]).expect("a list");
+    verifier::Verifier::new(anchors, vec![list], Allowed::Names(vec!["alice".to_owned()]))
+}
+
+fn list_of(authority: &Authority, revoked: &[u64]) -> Vec<u8> {
+    CertificateRevocationListDer::from_pem_slice(authority.revoke(revoked).as_bytes()).expect("PEM").to_vec()
+}
+
+/// A certificate without its version and extensions, signed again.
+fn version_1(authority: &Authority, pair: &Pair) -> Vec<u8> {
+    let certificate = pair.der();
+    let object = x509::SignedObject::parse(&certificate).expect("a certificate");
+    let fields = x509::elements(object.body.content).expect("fields");
+    let body =
+        x509::sequence(&fields.iter().skip(1).take(6).map(|field| field.whole).collect::<Vec<_>>()).expect("DER");
+    let signature = rcgen::SigningKey::sign(authority.issuer.key(), &body).expect("a signature");
+    let bit_string = [3, u8::try_from(signature.len() + 1).expect("a short signature"), 0];
+    x509::sequence(&[&body, object.algorithm.whole, &bit_string, &signature]).expect("DER")
+}
+
+#[test]
+fn a_certificate_of_version_1_meets_every_check() {
+    let (authority, namesake) = (Authority::new("authority"), Authority::new("authority"));
+    let verifier = verifier_of(&authority, &[7]);
+    for (signer, pair, expected) in [
+        (&authority, authority.client("alice"), "accepted"),
+        (&authority, authority.client("bob"), "not among those allowed"),
+        (&authority, authority.numbered("alice", 7), "it is revoked"),
+        (&authority, authority.issue("alice", &[], expired), "it has expired"),
+        (&namesake, authority.client("alice"), "a signature is wrong"),
+    ] {
+        let verified = verifier.verify_client_cert(&version_1(signer, &pair).into(), &[], UnixTime::now());
+        let found = verified.map_or_else(|error| refusals::reason(&error), |_| "accepted".to_owned());
+        assert!(found.contains(expected), "{expected}: {found}");
+    }
+}
+
+/// Every shorter prefix, and every single flipped bit.
+fn damaged(bytes: &[u8]) -> impl Iterator<Item = Vec<u8>> {
+    let flipped = (0..8 * bytes.len()).map(|bit| {
+        let mut bytes = bytes.to_vec();
+        *bytes.get_mut(bit / 8).expect("a byte") ^= 1 << (bit % 8);
+        bytes
+    });
+    (0..bytes.len()).map(|end| bytes.split_at(end).0.to_vec()).chain(flipped)
+}
+
+#[test]
+fn no_damaged_certificate_or_list_is_accepted() {
+    let authority = Authority::new("authority");
+    let verifier = verifier_of(&authority, &[]);
+    for bytes in damaged(&version_1(&authority, &authority.client("alice"))).map(CertificateDer::from) {
+        assert!(verifier.verify_client_cert(&bytes, &[], UnixTime::now()).is_err(), "{bytes:?}");
+    }
+    for bytes in damaged(&list_of(&authority, &[7, 8])) {
+        assert!(revocation::RevocationList::read(&bytes, &verifier.authorities, &[]).is_err(), "{bytes:?}");
+    }
 }

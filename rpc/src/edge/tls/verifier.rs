@@ -1,24 +1,37 @@
 //! Decides which clients are let in.
 
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use rustls::client::danger::HandshakeSignatureValid;
-use rustls::pki_types::{CertificateDer, UnixTime};
+use rustls::crypto::{self, WebPkiSupportedAlgorithms, ring};
+use rustls::pki_types::{CertificateDer, SignatureVerificationAlgorithm, TrustAnchor, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, OtherError, SignatureScheme};
-use webpki::{CertRevocationList, EndEntityCert};
+use webpki::{EndEntityCert, ExtendedKeyUsageValidator, KeyPurposeId, KeyPurposeIdIter};
 
 use super::name::common_name;
+use super::revocation::RevocationList;
 use super::settings::Allowed;
+use super::signatures::{OverOriginal, algorithms};
+use super::x509::{SignedObject, as_version_3, rsa_bits};
+
+/// Smaller keys are too weak; ring verifies no larger ones.
+const RSA_BITS: RangeInclusive<usize> = 2048..=8192;
+/// `clientAuth` and `anyExtendedKeyUsage`.
+const PURPOSES: [KeyPurposeId<'static>; 2] =
+    [KeyPurposeId::new(&[0x2b, 6, 1, 5, 5, 7, 3, 2]), KeyPurposeId::new(&[0x55, 0x1d, 0x25, 0])];
 
 /// Accepts a client certificate that a trusted authority issued, that is not revoked, and that has an allowed subject.
 #[derive(Debug)]
 pub(super) struct Verifier {
-    /// Chain, signatures, times and purpose.
-    pub(super) chain: Arc<dyn ClientCertVerifier>,
+    pub(super) authorities: Vec<TrustAnchor<'static>>,
+    /// The subjects of the authorities, sent to clients.
+    hints: Vec<DistinguishedName>,
+    handshake: WebPkiSupportedAlgorithms,
     /// Listed serial numbers are refused regardless of the issuer, as in etcd.
-    pub(super) revoked: Vec<CertRevocationList<'static>>,
-    pub(super) allowed: Allowed,
+    pub(super) revoked: Vec<RevocationList>,
+    allowed: Allowed,
 }
 
 #[derive(Debug)]
@@ -32,15 +45,86 @@ impl std::fmt::Display for NotAllowed {
 
 impl std::error::Error for NotAllowed {}
 
+fn refuse(why: impl Into<String>) -> Error {
+    CertificateError::Other(OtherError(Arc::new(NotAllowed(why.into())))).into()
+}
+
+/// The error decides the alert that the client gets, and the reason in the log.
+fn chain_error(error: webpki::Error) -> Error {
+    use webpki::Error as Found;
+    match error {
+        Found::CertExpired { .. } | Found::InvalidCertValidity => CertificateError::Expired.into(),
+        Found::CertNotValidYet { .. } => CertificateError::NotValidYet.into(),
+        Found::UnknownIssuer => CertificateError::UnknownIssuer.into(),
+        Found::InvalidSignatureForPublicKey => CertificateError::BadSignature.into(),
+        Found::RequiredEkuNotFoundContext(_) => CertificateError::InvalidPurpose.into(),
+        Found::CaUsedAsEndEntity => refuse("it is the certificate of an authority"),
+        Found::UnsupportedSignatureAlgorithmContext(_) | Found::UnsupportedSignatureAlgorithmForPublicKeyContext(_) => {
+            refuse("it is signed with an unsupported algorithm, such as SHA-1 or a key on P-521")
+        }
+        other => refuse(format!("it is malformed or breaks a rule of its authority ({other:?})")),
+    }
+}
+
+/// Accepts a certificate that names no purpose, or one of `PURPOSES`.
+struct ClientPurpose;
+
+impl ExtendedKeyUsageValidator for ClientPurpose {
+    fn validate(&self, purposes: KeyPurposeIdIter<'_, '_>) -> Result<(), webpki::Error> {
+        let purposes = purposes.collect::<Result<Vec<_>, _>>()?;
+        if purposes.is_empty() || purposes.iter().any(|purpose| PURPOSES.contains(purpose)) {
+            return Ok(());
+        }
+        let context =
+            webpki::RequiredEkuNotFoundContext { required: webpki::KeyUsage::client_auth(), present: Vec::new() };
+        Err(webpki::Error::RequiredEkuNotFoundContext(context))
+    }
+}
+
+impl PartialEq for Verifier {
+    fn eq(&self, other: &Verifier) -> bool {
+        self.authorities == other.authorities && self.revoked == other.revoked && self.allowed == other.allowed
+    }
+}
+
 impl Verifier {
+    pub(super) fn new(
+        authorities: Vec<TrustAnchor<'static>>,
+        revoked: Vec<RevocationList>,
+        allowed: Allowed,
+    ) -> Verifier {
+        let hints = authorities.iter().map(|authority| DistinguishedName::in_sequence(&authority.subject)).collect();
+        let handshake = ring::default_provider().signature_verification_algorithms;
+        Verifier { authorities, hints, handshake, revoked, allowed }
+    }
+
+    /// Checks key size, chain, signatures, times and purpose.
+    fn check_chain(
+        &self,
+        original: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        now: UnixTime,
+    ) -> Result<(), Error> {
+        let relabelled = as_version_3(original);
+        let parsed = EndEntityCert::try_from(&relabelled).map_err(chain_error)?;
+        if let Some(bits) = rsa_bits(&parsed.subject_public_key_info()).filter(|bits| !RSA_BITS.contains(bits)) {
+            let (least, most) = RSA_BITS.into_inner();
+            return Err(refuse(format!("its RSA key has {bits} bits; {least} to {most} are accepted")));
+        }
+        let body =
+            |bytes| SignedObject::parse(bytes).map(|object| object.body.whole).ok_or(CertificateError::BadEncoding);
+        let (relabelled, original) = (body(&relabelled)?, body(original)?);
+        let accepted: Vec<_> = algorithms().map(|algorithm| OverOriginal { algorithm, relabelled, original }).collect();
+        let accepted: Vec<_> = accepted.iter().map(|one| one as &dyn SignatureVerificationAlgorithm).collect();
+        let path = parsed.verify_for_usage(&accepted, &self.authorities, intermediates, now, ClientPurpose, None, None);
+        path.map(drop).map_err(chain_error)
+    }
+
     fn check_revoked(&self, certificate: &CertificateDer<'_>) -> Result<(), Error> {
-        let parsed = EndEntityCert::try_from(certificate).map_err(|_| CertificateError::BadEncoding)?;
-        for list in &self.revoked {
-            match list.find_serial(parsed.serial()) {
-                Ok(None) => {}
-                Ok(Some(_)) => return Err(CertificateError::Revoked.into()),
-                Err(_) => return Err(CertificateError::UnknownRevocationStatus.into()),
-            }
+        let certificate = as_version_3(certificate);
+        let parsed = EndEntityCert::try_from(&certificate).map_err(chain_error)?;
+        if self.revoked.iter().any(|list| list.contains(parsed.serial())) {
+            return Err(CertificateError::Revoked.into());
         }
         Ok(())
     }
@@ -63,13 +147,13 @@ impl Verifier {
                 "it is for none of the hosts allowed".to_owned()
             }
         };
-        Err(CertificateError::Other(OtherError(Arc::new(NotAllowed(refusal)))).into())
+        Err(refuse(refusal))
     }
 }
 
 impl ClientCertVerifier for Verifier {
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
-        self.chain.root_hint_subjects()
+        &self.hints
     }
 
     fn verify_client_cert(
@@ -78,11 +162,11 @@ impl ClientCertVerifier for Verifier {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        let verified = self.chain.verify_client_cert(end_entity, intermediates, now)?;
+        self.check_chain(end_entity, intermediates, now)?;
         self.check_revoked(end_entity)?;
         intermediates.iter().try_for_each(|certificate| self.check_revoked(certificate))?;
-        self.check_allowed(end_entity)?;
-        Ok(verified)
+        self.check_allowed(&as_version_3(end_entity))?;
+        Ok(ClientCertVerified::assertion())
     }
 
     fn verify_tls12_signature(
@@ -91,7 +175,7 @@ impl ClientCertVerifier for Verifier {
         certificate: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.chain.verify_tls12_signature(message, certificate, signed)
+        crypto::verify_tls12_signature(message, &as_version_3(certificate), signed, &self.handshake)
     }
 
     fn verify_tls13_signature(
@@ -100,10 +184,10 @@ impl ClientCertVerifier for Verifier {
         certificate: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.chain.verify_tls13_signature(message, certificate, signed)
+        crypto::verify_tls13_signature(message, &as_version_3(certificate), signed, &self.handshake)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.chain.supported_verify_schemes()
+        self.handshake.supported_schemes()
     }
 }

@@ -8,7 +8,7 @@ const PAUSE: Duration = Duration::from_secs(10);
 
 /// The rate limit of one log line.
 #[derive(Debug)]
-pub(super) struct RareLine(Mutex<Told>);
+pub(crate) struct RareLine(Mutex<Told>);
 
 #[derive(Debug)]
 struct Told {
@@ -18,12 +18,12 @@ struct Told {
 
 impl RareLine {
     /// The first line is due at once.
-    pub(super) const fn new() -> RareLine {
+    pub(crate) const fn new() -> RareLine {
         RareLine(Mutex::new(Told { last: None, unsaid: 0 }))
     }
 
     /// If a line is due, returns how many were suppressed since the last one.
-    pub(super) fn is_due(&self) -> Option<u64> {
+    pub(crate) fn is_due(&self) -> Option<u64> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).is_due(Instant::now())
     }
 }

@@ -1,0 +1,79 @@
+//! The signature algorithms accepted on certificates and revocation lists: ring's, and ECDSA with SHA-512.
+
+use p256::ecdsa::signature::hazmat::PrehashVerifier;
+use rustls::pki_types::{AlgorithmIdentifier, InvalidSignature, SignatureVerificationAlgorithm, TrustAnchor, alg_id};
+use sha2::{Digest, Sha512};
+
+use super::x509::{SignedObject, public_key};
+
+type Algorithm = &'static dyn SignatureVerificationAlgorithm;
+
+/// Every accepted algorithm.
+pub(super) fn algorithms() -> impl Iterator<Item = Algorithm> {
+    let more: [Algorithm; 2] = [&EcdsaSha512::P256, &EcdsaSha512::P384];
+    webpki::ALL_VERIFICATION_ALGS.iter().copied().chain(more)
+}
+
+/// True if the authority's key made the object's signature.
+pub(super) fn is_signed_by(object: &SignedObject<'_>, authority: &TrustAnchor<'_>) -> bool {
+    let Some(((kind, key), signature)) = public_key(&authority.subject_public_key_info).zip(object.signature()) else {
+        return false;
+    };
+    algorithms()
+        .filter(|known| *known.public_key_alg_id() == *kind && *known.signature_alg_id() == *object.algorithm.content)
+        .any(|known| known.verify_signature(key, object.body.whole, signature).is_ok())
+}
+
+#[derive(Debug)]
+enum EcdsaSha512 {
+    P256,
+    P384,
+}
+
+impl SignatureVerificationAlgorithm for EcdsaSha512 {
+    fn verify_signature(&self, key: &[u8], message: &[u8], signature: &[u8]) -> Result<(), InvalidSignature> {
+        let hash = Sha512::digest(message);
+        let verify = || match self {
+            EcdsaSha512::P256 => p256::ecdsa::VerifyingKey::from_sec1_bytes(key)?
+                .verify_prehash(&hash, &p256::ecdsa::Signature::from_der(signature)?),
+            EcdsaSha512::P384 => p384::ecdsa::VerifyingKey::from_sec1_bytes(key)?
+                .verify_prehash(&hash, &p384::ecdsa::Signature::from_der(signature)?),
+        };
+        verify().map_err(|_| InvalidSignature)
+    }
+
+    fn public_key_alg_id(&self) -> AlgorithmIdentifier {
+        match self {
+            EcdsaSha512::P256 => alg_id::ECDSA_P256,
+            EcdsaSha512::P384 => alg_id::ECDSA_P384,
+        }
+    }
+
+    fn signature_alg_id(&self) -> AlgorithmIdentifier {
+        alg_id::ECDSA_SHA512
+    }
+}
+
+/// Checks the signature of a relabelled certificate against its original body, so that webpki verifies the whole chain of a version 1
+/// certificate by its usual rules. Other messages pass unchanged.
+#[derive(Debug)]
+pub(super) struct OverOriginal<'a> {
+    pub(super) algorithm: Algorithm,
+    pub(super) relabelled: &'a [u8],
+    pub(super) original: &'a [u8],
+}
+
+impl SignatureVerificationAlgorithm for OverOriginal<'_> {
+    fn verify_signature(&self, key: &[u8], message: &[u8], signature: &[u8]) -> Result<(), InvalidSignature> {
+        let message = if message == self.relabelled { self.original } else { message };
+        self.algorithm.verify_signature(key, message, signature)
+    }
+
+    fn public_key_alg_id(&self) -> AlgorithmIdentifier {
+        self.algorithm.public_key_alg_id()
+    }
+
+    fn signature_alg_id(&self) -> AlgorithmIdentifier {
+        self.algorithm.signature_alg_id()
+    }
+}

@@ -1,0 +1,35 @@
+//! Logs changes of the keyspace's state: alarms and compactions.
+
+use std::sync::{Mutex, PoisonError};
+
+use storage::{AlarmKind, Keyspace, Status};
+use tracing::{error, info, warn};
+
+use super::keyspace::{data_limit, limit_source, word};
+
+/// The state at the last look.
+#[derive(Debug, Default)]
+pub(crate) struct StateLog(Mutex<Option<Status>>);
+
+impl StateLog {
+    /// Logs the changes since the last look. The first look logs the alarms that survived a restart.
+    pub(crate) fn look(&self, keyspace: &Keyspace, quota_bytes: i64) {
+        let mut last = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let (now, limit) = (keyspace.status(), data_limit(keyspace, quota_bytes));
+        let before = last.take().unwrap_or_else(|| Status { alarms: Vec::new(), ..now.clone() });
+        let (used_bytes, limit_bytes, limit) = (now.used_bytes, limit.bytes, limit_source(limit));
+        if now.compacted > before.compacted {
+            info!(revision = %now.compacted, current = %now.revision, used_bytes, "compacted");
+        }
+        for alarm in now.alarms.iter().filter(|alarm| !before.alarms.contains(alarm)) {
+            match alarm.kind {
+                AlarmKind::NoSpace => warn!(used_bytes, limit_bytes, %limit, "alarm NOSPACE raised: puts are refused"),
+                AlarmKind::Corrupt => error!("alarm CORRUPT raised"),
+            }
+        }
+        for alarm in before.alarms.iter().filter(|alarm| !now.alarms.contains(alarm)) {
+            info!(used_bytes, limit_bytes, %limit, "alarm {} cleared", word(alarm.kind));
+        }
+        *last = Some(now);
+    }
+}

@@ -1,0 +1,77 @@
+//! The log lines of a start, and the URLs that the server advertises.
+
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+
+use storage::Keyspace;
+use tracing::{info, warn};
+
+use crate::edge::{Address, Endpoint, Serves};
+use crate::flags::Settings;
+use crate::wire::API_VERSION;
+
+const GROUP_WRITES: u32 = 0o020;
+const OTHERS_WRITE: u32 = 0o002;
+
+/// Logs the version and the settings.
+pub(super) fn starting(settings: &Settings) {
+    info!(version = env!("CARGO_PKG_VERSION"), api = API_VERSION, name = settings.name, "sternpost starts");
+    info!("settings: {}", settings.summary);
+    if let Some(line) = settings.without_effect_line() {
+        info!("{line}");
+    }
+    settings.warnings.iter().for_each(|warning| warn!("{warning}"));
+}
+
+/// Logs the state of the opened data directory.
+pub(super) fn opened(directory: &Path, keyspace: &Keyspace) {
+    let (status, path) = (keyspace.status(), directory.display());
+    info!(%path, created = status.opened.created, size_bytes = status.size_bytes, "data directory");
+    if let Some(mode) = mode_with(directory, GROUP_WRITES | OTHERS_WRITE) {
+        warn!(%path, %mode, "other users may write to the data directory and replace its files; use chmod 700");
+    }
+    let (frames_replayed, bytes_read) = (status.opened.frames_replayed, status.opened.bytes_read);
+    info!(revision = %status.revision, compacted = %status.compacted, frames_replayed, bytes_read, "recovered");
+    for error in &status.opened.damage {
+        warn!(%error, "the log is damaged where it is not needed any more: the database file has what was there");
+    }
+}
+
+/// Logs an endpoint that is being served.
+pub(super) fn listening(endpoint: &Endpoint) {
+    info!(address = %endpoint, serves = %endpoint.serves, "listening");
+    if endpoint.is_open_to_others() {
+        warn!(address = %endpoint, "without TLS: everybody who reaches this address can read and write everything");
+    }
+    // Connecting needs write permission. A group with it is the usual way to admit chosen users.
+    if let Address::Unix(path) = &endpoint.address
+        && endpoint.serves != Serves::Probes
+        && let Some(mode) = mode_with(path, OTHERS_WRITE)
+    {
+        warn!(address = %endpoint, %mode, "every user may open this socket; start the server with umask 007");
+    }
+}
+
+/// A file's permissions in octal, if they include any of `bits`.
+fn mode_with(path: &Path, bits: u32) -> Option<String> {
+    let mode = path.metadata().ok()?.permissions().mode();
+    (mode & bits != 0).then(|| format!("{:04o}", mode & 0o7777))
+}
+
+/// The client URLs to advertise. Each port 0 becomes the port of a client endpoint with the same scheme, in order, and ports that the
+/// system chose come first. A URL without such an endpoint is left out. `bound` is in the order of `settings.listen`.
+pub(super) fn client_urls<'a>(settings: &Settings, bound: impl Iterator<Item = &'a Endpoint>) -> Vec<String> {
+    let mut unused: Vec<(&Endpoint, &Endpoint)> = settings.listen.iter().zip(bound).collect();
+    unused.retain(|(asked, _)| matches!(asked.serves, Serves::Everything | Serves::Grpc));
+    unused.sort_by_key(|(asked, bound)| asked == bound);
+    let with_port = |url: &String| {
+        let Some(host) = url.strip_suffix(":0").filter(|_| url.starts_with("http")) else { return Some(url.clone()) };
+        let (index, port) = unused.iter().enumerate().find_map(|(index, (_, bound))| match bound.address {
+            Address::Tcp(address) if bound.tls == url.starts_with("https") => Some((index, address.port())),
+            _ => None,
+        })?;
+        unused.remove(index);
+        Some(format!("{host}:{port}"))
+    };
+    settings.advertise_client_urls.iter().filter_map(with_port).collect()
+}

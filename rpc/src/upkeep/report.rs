@@ -1,0 +1,57 @@
+//! Polls the keyspace for events that belong in the log: the store itself never logs.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use storage::{Distribution, Keyspace};
+use tokio::sync::watch;
+use tokio::time::timeout;
+use tracing::warn;
+
+use crate::metrics::Metrics;
+
+/// The pause between two looks at alarms and compactions.
+const INTERVAL: Duration = Duration::from_millis(200);
+/// Syncs are checked at every fifth look, because reading the metrics visits every stream of watches.
+const LOOKS_PER_SYNC_CHECK: usize = 5;
+/// etcd's threshold for a slow sync.
+const SLOW_SYNC_SECONDS: f64 = 1.0;
+
+/// Logs alarms, compactions and slow syncs until `stop` turns true.
+pub(crate) async fn run(keyspace: Keyspace, quota_bytes: i64, metrics: Arc<Metrics>, mut stop: watch::Receiver<bool>) {
+    let mut before = Distribution::default();
+    for look in (0..LOOKS_PER_SYNC_CHECK).cycle() {
+        let stopped = timeout(INTERVAL, stop.wait_for(|stop| *stop)).await.is_ok();
+        metrics.state_log.look(&keyspace, quota_bytes);
+        if look == 0 || stopped {
+            let now = keyspace.metrics().log_sync;
+            if let Some(above_seconds) = slowest_since(&before, &now).filter(|bound| *bound >= SLOW_SYNC_SECONDS) {
+                warn!(above_seconds, "slow sync of the log: all writes waited for the disk");
+            }
+            before = now;
+        }
+        if stopped {
+            return;
+        }
+    }
+}
+
+/// The lower bound of the highest bucket that has grown.
+fn slowest_since(before: &Distribution, now: &Distribution) -> Option<f64> {
+    let (bucket, _) =
+        now.counts.iter().enumerate().rfind(|(bucket, count)| *count > before.counts.get(*bucket).unwrap_or(&0))?;
+    now.upper_bounds.get(bucket.checked_sub(1)?).copied()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_slow_sync_is_found_once() {
+        let syncs = |counts: [u64; 3]| Distribution { upper_bounds: vec![0.5, 1.0], counts: counts.into(), sum: 0.0 };
+        assert_eq!(slowest_since(&Distribution::default(), &syncs([4, 1, 1])), Some(1.0));
+        assert_eq!(slowest_since(&syncs([4, 1, 1]), &syncs([5, 2, 1])), Some(0.5));
+        assert_eq!(slowest_since(&syncs([4, 1, 1]), &syncs([9, 1, 1])), None);
+    }
+}

@@ -1,0 +1,135 @@
+//! The server as operators and their tools meet it: log lines, addresses, large headers.
+
+use std::os::unix::fs::PermissionsExt;
+
+use bytes::Bytes;
+use etcd_client::{AlarmAction, AlarmType, Client, DeleteOptions};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpListener, TcpStream};
+
+use crate::support::client::{Raw, raw};
+use crate::support::server::Server;
+
+async fn connect(url: &str) -> Client {
+    Client::connect([url], None).await.expect("a server")
+}
+
+#[tokio::test]
+async fn a_full_store_logs_its_use_its_limit_and_its_recovery() {
+    let server = Server::start(&["--quota-backend-bytes=4000000"]).await;
+    let mut client = connect(&server.url()).await;
+    assert_eq!(client.status().await.unwrap().db_size_quota(), 4_000_000);
+    // The first alarm may clear itself at once, when a flush corrects the estimated size.
+    for key in 0.. {
+        let refused = client.put(format!("/{key}"), vec![0; 50_000], None).await.is_err();
+        if refused && server.log().contains("alarm NOSPACE raised") {
+            break;
+        }
+        assert!(key < 100_000, "{}", server.log());
+    }
+    let line = server.await_line("alarm NOSPACE raised").await;
+    assert!(
+        line.contains("limit_bytes=4000000 limit=quota") && server.logged("used_bytes") > Some(2_000_000),
+        "{line}"
+    );
+    let deleted = client.delete("/", Some(DeleteOptions::new().with_prefix())).await.unwrap();
+    let revision = deleted.header().unwrap().revision();
+    client.compact(revision, None).await.unwrap();
+    server.await_line(&format!("compacted revision={revision}")).await;
+    server.await_line("alarm NOSPACE cleared").await;
+}
+
+#[tokio::test]
+async fn status_and_alarms_name_the_volume_if_it_allows_less_than_the_quota() {
+    let mut server = Server::start(&["--quota-backend-bytes=0x4000000000000000"]).await;
+    let mut client = connect(&server.url()).await;
+    assert!((1..1 << 62).contains(&client.status().await.unwrap().db_size_quota()));
+    for action in [AlarmAction::Activate, AlarmAction::Deactivate, AlarmAction::Activate] {
+        client.alarm(action, AlarmType::Nospace, None).await.unwrap();
+    }
+    server.await_line("alarm NOSPACE cleared").await;
+    server.kill();
+    server.start_again().await;
+    assert!(server.await_line("alarm NOSPACE raised").await.contains("limit=volume"));
+}
+
+#[tokio::test]
+async fn slow_requests_are_logged_without_their_content() {
+    let server = Server::start(&["--warning-apply-duration=1ns"]).await;
+    connect(&server.url()).await.put("secret key", "secret value", None).await.unwrap();
+    let line = server.await_line("KV/Put").await;
+    assert!(line.contains("request took too long") && line.contains("from=127.0.0.1:"), "{line}");
+    assert!(!server.log().contains("secret"), "{}", server.log());
+}
+
+#[tokio::test]
+async fn reaching_the_connection_limit_is_logged() {
+    let mut server = Server::prepare(&[]);
+    server.limit(Some("ulimit -n 166".to_owned()));
+    server.start_again().await;
+    let mut open = Vec::new();
+    for _ in 0..17 {
+        open.push(TcpStream::connect(server.url().trim_start_matches("http://")).await.unwrap());
+    }
+    server.await_line("places=16").await;
+}
+
+#[tokio::test]
+async fn only_a_directory_or_socket_that_is_open_to_others_is_warned_of() {
+    for (mode, umask, warned) in [(0o755, "007", false), (0o777, "000", true)] {
+        let mut server = Server::prepare(&[]);
+        std::fs::create_dir(server.data()).unwrap();
+        std::fs::set_permissions(server.data(), PermissionsExt::from_mode(mode)).unwrap();
+        server.listen_too(format!("unix://{}/socket", server.scratch().display()));
+        server.limit(Some(format!("umask {umask}")));
+        server.start_again().await;
+        server.terminate();
+        server.wait().await;
+        let log = server.log();
+        assert_eq!(
+            ["may write to the data directory", "may open this socket"].map(|part| log.contains(part)),
+            [warned; 2],
+            "{log}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn localhost_is_served_on_both_families_and_advertised_with_its_real_port() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut server =
+        crate::configured::Running::start(directory.path(), &["--listen-client-urls=http://localhost:0"], &[]);
+    let url = server.url().await;
+    let has_ipv6 = TcpListener::bind("[::1]:0").await.is_ok();
+    for host in ["127.0.0.1"].into_iter().chain(has_ipv6.then_some("[::1]")) {
+        let list = connect(&url.replace("127.0.0.1", host)).await.member_list().await.unwrap();
+        assert_eq!(list.members()[0].client_urls(), [url.replace("127.0.0.1", "localhost")]);
+    }
+}
+
+#[tokio::test]
+async fn the_health_list_names_the_whole_server() {
+    let server = Server::start(&[]).await;
+    let list = raw(&server.channel(), "/grpc.health.v1.Health/List", vec![Bytes::new()]).await.unwrap();
+    // One entry: the empty name, SERVING.
+    assert_eq!(list.as_deref(), Some(&[0x0a, 4, 0x12, 2, 8, 1][..]));
+}
+
+#[tokio::test]
+async fn headers_of_a_megabyte_are_accepted() {
+    let server = Server::start(&[]).await;
+    for (bytes, accepted) in [(1_000_000, true), (1_100_000, false)] {
+        let mut request = tonic::Request::new(Bytes::new());
+        request.metadata_mut().insert("baggage", "a".repeat(bytes).parse().unwrap());
+        let mut grpc = tonic::client::Grpc::new(server.channel());
+        grpc.ready().await.unwrap();
+        let reply = grpc.unary(request, "/grpc.health.v1.Health/Check".parse().unwrap(), Raw).await;
+        assert_eq!(reply.is_ok(), accepted, "{reply:?}");
+    }
+    let mut stream = TcpStream::connect(server.url().trim_start_matches("http://")).await.unwrap();
+    let headers = format!("baggage: {}\r\n", "a".repeat(5000)).repeat(200);
+    stream.write_all(format!("GET /livez HTTP/1.0\r\n{headers}\r\n").as_bytes()).await.unwrap();
+    let mut reply = String::new();
+    stream.read_to_string(&mut reply).await.unwrap();
+    assert!(reply.starts_with("HTTP/1.0 200"), "{reply}");
+}
