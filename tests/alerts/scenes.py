@@ -1,0 +1,161 @@
+"""Puts real servers into good and bad states, and asks promtool which alerts fire if a state lasts 40 minutes.
+
+A server's page counts as one minute: its counters grow by the same amount each minute, and its gauges stay.
+strace sets the duration of every sync, so the speed of this machine's disk decides nothing.
+"""
+
+import json
+import os
+import re
+import signal
+import subprocess
+import sys
+import tempfile
+import time
+from pathlib import Path
+
+BINARY, *RULES = sys.argv[1:]
+MINUTES = 40
+MB = 1_000_000
+USED = "etcd_mvcc_db_total_size_in_use_in_bytes"
+results = []
+
+
+def varint(number):
+    return bytes([number]) if number < 128 else bytes([number & 127 | 128]) + varint(number >> 7)
+
+
+def field(number, value):
+    return bytes([number << 3 | 2]) + varint(len(value)) + value
+
+
+def curl(*arguments, body=b""):
+    return subprocess.run(["curl", "-s", "--noproxy", "*", *arguments], input=body, capture_output=True).stdout.decode("latin-1")
+
+
+def until(condition):
+    deadline = time.monotonic() + 60
+    while not (found := condition()):
+        assert time.monotonic() < deadline, "a condition did not come true"
+        time.sleep(0.05)
+    return found
+
+
+class Server:
+    """A server in a temporary directory. Its syncs are skipped, and take `delay_ms` instead."""
+
+    def __init__(self, *flags, delay_ms=0):
+        self.directory = tempfile.TemporaryDirectory()
+        self.log = Path(self.directory.name, "log")
+        inject = "inject=fdatasync:retval=0" + (f":delay_enter={delay_ms}ms" if delay_ms else "")
+        command = ["strace", "-f", "--seccomp-bpf", "-o", os.devnull, "-e", "trace=fdatasync", "-e", inject]
+        command += [BINARY, f"--data-dir={self.directory.name}/data", "--listen-client-urls=http://127.0.0.1:0", *flags]
+        self.process = subprocess.Popen(command, stderr=self.log.open("w"), start_new_session=True)
+
+    def __enter__(self):
+        try:
+            self.url = self.line(r"listening address=(\S+) ")[1]
+        except BaseException:
+            self.__exit__(True)
+            raise
+        return self
+
+    def __exit__(self, failed, *_):
+        if failed:
+            print(self.log.read_text())
+        os.killpg(self.process.pid, signal.SIGKILL)
+        self.process.wait()
+        self.directory.cleanup()
+
+    def line(self, pattern):
+        return until(lambda: re.search(pattern, self.log.read_text()))
+
+    def call(self, method, message, *options):
+        """True if the call succeeded."""
+        options += ("-i", "--http2-prior-knowledge", "-H", "content-type: application/grpc", "--data-binary", "@-")
+        return "grpc-status: 0" in curl(*options, f"{self.url}/etcdserverpb.{method}", body=len(message).to_bytes(5, "big") + message)
+
+    def put(self, key, size):
+        return self.call("KV/Put", field(1, str(key).encode()) + field(2, bytes(size)))
+
+    def compact(self):
+        revision = int(self.page()["etcd_debugging_mvcc_current_revision"])
+        assert self.call("KV/Compact", b"\x08" + varint(revision) + b"\x10\x01")
+
+    def page(self):
+        lines = [line.rsplit(" ", 1) for line in curl(f"{self.url}/metrics").splitlines() if not line.startswith("#")]
+        return {"up": 1} | {name: float(value) for name, value in lines}
+
+
+def expect(scene, page, alerts, growth={}):
+    """Exactly `alerts` fire. `growth` gives the change per minute of gauges."""
+    series = []
+    for sample, value in page.items():
+        name, _, labels = sample.rstrip("}").partition("{")
+        repeats = name.endswith(("_bucket", "_handled_total", "_failed_total"))
+        step = growth.get(name, value if repeats else 0)
+        series.append({"series": f'{name}{{job="etcd",instance="a",{labels}}}', "values": f"{value:f}{step:+f}x{MINUTES}"})
+    firing = {
+        "expr": 'group by (alertname) (ALERTS{alertstate="firing"})',
+        "eval_time": f"{MINUTES}m",
+        "exp_samples": [{"labels": f'{{alertname="{alert}"}}', "value": 1} for alert in alerts],
+    }
+    with tempfile.NamedTemporaryFile("w") as file:
+        json.dump({"rule_files": RULES, "tests": [{"interval": "1m", "input_series": series, "promql_expr_test": [firing]}]}, file)
+        file.flush()
+        run = subprocess.run(["promtool", "test", "rules", file.name], capture_output=True, text=True)
+    results.append(run.returncode == 0)
+    print(f"{scene}: {', '.join(alerts) or 'silent'} ...", "ok" if results[-1] else f"FAILED\n{run.stdout}{run.stderr}", flush=True)
+
+
+def filling():
+    quota = 16 * MB
+    with Server(f"--quota-backend-bytes={quota}") as server:
+        empty = server.page()
+        expect("new", empty, [])
+        # The client of this watch leaves without a word.
+        server.call("Watch/Watch", field(1, field(1, b"a")), "--max-time", "0.2")
+        assert server.put("first", MB // 4)
+        size = "etcd_mvcc_db_total_size_in_bytes"
+        expect("growing", empty, ["etcdExcessiveDatabaseGrowth"], {size: server.page()[size] - empty[size]})
+        assert all(server.put(key, MB) for key in range(9)) and server.call("Maintenance/Defragment", b"")
+        page = server.page()
+        assert page["sternpost_base_bytes"] + page["sternpost_log_bytes"] > quota > page[USED] / 0.9
+        expect("files above the quota, data below", page, [])
+        while server.page()[USED] < 0.96 * quota:
+            assert server.put("more", MB // 10)
+        expect("almost full", server.page(), ["etcdDatabaseQuotaLowSpace", "SternpostDataNearLimit"])
+
+
+def fragmenting():
+    with Server("--quota-backend-bytes=-1", "--shrink-interval=0", "--recent-bytes=16000000") as server:
+        assert all(server.put(key % 75, 3 * MB // 2) for key in range(220))
+        page = server.page()
+        assert page["sternpost_flush_duration_seconds_count"] > 0
+        commits, syncs = "etcd_disk_backend_commit_duration_seconds_sum", "etcd_disk_wal_fsync_duration_seconds_sum"
+        assert page[commits] == page[syncs], "a flush, however long, is no slow commit"
+        expect("flushing, without a quota", page, [])
+        server.compact()
+        until(lambda: server.page()[USED] < 150 * MB)
+        expect("compacted and never rewritten", server.page(), ["etcdDatabaseHighFragmentationRatio"])
+        assert server.call("Maintenance/Defragment", b"")
+        expect("rewritten", server.page(), [])
+        assert not any(server.put("too large", 3 * MB) for _ in range(5))
+        expect("refusing requests", server.page(), ["etcdHighNumberOfFailedGRPCRequests"])
+
+
+def slow_disk():
+    with Server("--metrics=extensive", delay_ms=1100) as server:
+        server.line(r"(?s)sternpost starts.*opening the data directory.*recovered.*listening")
+        assert server.put("a", 1)
+        server.line("slow sync of the log")
+        server.line("request took too long")
+        expect("slow disk", server.page(), ["etcdHighFsyncDurations", "etcdHighCommitDurations", "etcdGRPCRequestsSlow"])
+
+
+filling()
+fragmenting()
+slow_disk()
+expect("down", {"up": 0}, ["etcdMembersDown", "etcdInsufficientMembers"])
+print(f"test result: {'ok' if all(results) else 'FAILED'}. {results.count(True)} passed; {results.count(False)} failed;")
+sys.exit(not all(results))
