@@ -60,6 +60,7 @@
 #[macro_use]
 mod testing;
 
+pub mod access;
 mod api;
 mod apply;
 mod base;
@@ -85,11 +86,12 @@ pub use api::permit::{ReadPermit, ToTheEnd};
 pub use api::reply::*;
 pub use api::request::*;
 pub use api::types::*;
-pub use apply::command::COMMAND_BYTES_MAX;
+pub use apply::command::{COMMAND_BYTES_MAX, LARGE_COMMAND_BYTES_MAX};
 pub use base::Lost;
 pub use keyspace::Keyspace;
 pub use keyspace::committed::Committed;
 pub use keyspace::listing::{Entry, Listing};
+pub use keyspace::on_behalf::OnBehalf;
 pub use keyspace::pending::Pending;
 pub use offline::import::{Import, ImportReport, ImportedLease};
 pub use offline::salvage::{SalvageReport, salvage};

@@ -334,6 +334,17 @@ impl Txn {
         Ok(())
     }
 
+    /// This transaction and all that are nested in either branch.
+    pub(crate) fn with_nested(&self) -> impl Iterator<Item = &Txn> {
+        let (mut first, mut open) = (Some(self), Vec::new());
+        std::iter::from_fn(move || {
+            let txn = first.take().or_else(|| open.pop())?;
+            let ops = txn.success.iter().chain(&txn.failure);
+            open.extend(ops.filter_map(|op| if let Op::Txn(nested) = op { Some(nested) } else { None }));
+            Some(txn)
+        })
+    }
+
     /// True if both branches hold only reads: such a transaction needs no log.
     pub fn is_read_only(&self) -> bool {
         self.success.iter().chain(&self.failure).all(|op| matches!(op, Op::Range(_)))

@@ -6,11 +6,12 @@ use bytes::Bytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use crate::access::{AccessChange, Caller};
 use crate::api::error::Error;
 use crate::api::request::{AlarmKind, DeleteRange, Put, Txn};
 use crate::api::types::{LeaseId, MemberId, Position};
 use crate::apply::branches::Branches;
-use crate::log::frame::MAX_FRAME_LEN;
+use crate::log::frame::{LARGE_FRAME_LEN_MAX, MAX_FRAME_LEN};
 
 /// A deterministic state change: it does not depend on a clock, on randomness or on the machine.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -32,6 +33,9 @@ pub(crate) enum Command {
     SetAlarm(MemberId, AlarmKind, bool),
     /// NOSPACE, raised or cleared by the store itself. Does not affect an alarm that an operator raised.
     OutOfRoom(MemberId, bool),
+    ChangeAccess(Box<AccessChange>),
+    /// A command that users and roles judge first. In the log: the caller, the kind, the command.
+    OnBehalf(Caller, Box<Command>),
 }
 
 /// The numbers that name the kinds in the log. A number is never used again.
@@ -47,9 +51,20 @@ mod kind {
     pub(super) const SET_ALARM: u8 = 9;
     pub(super) const OUT_OF_ROOM: u8 = 10;
     pub(super) const DECIDED_TXN: u8 = 11;
+    pub(super) const CHANGE_ACCESS: u8 = 12;
+    pub(super) const ON_BEHALF: u8 = 13;
 }
 
 impl Command {
+    /// The command without its caller.
+    pub(crate) fn action(&self) -> &Command {
+        if let Command::OnBehalf(_, action) = self { action } else { self }
+    }
+
+    pub(crate) fn action_mut(&mut self) -> &mut Command {
+        if let Command::OnBehalf(_, action) = self { action } else { self }
+    }
+
     /// The number that names its kind in the log.
     pub(crate) fn kind(&self) -> u8 {
         match self {
@@ -64,15 +79,22 @@ impl Command {
             Command::LeaseExpire(..) => kind::LEASE_EXPIRE,
             Command::SetAlarm(..) => kind::SET_ALARM,
             Command::OutOfRoom(..) => kind::OUT_OF_ROOM,
+            Command::ChangeAccess(_) => kind::CHANGE_ACCESS,
+            Command::OnBehalf(..) => kind::ON_BEHALF,
         }
     }
 
     /// How many bytes `write` writes. Errors: `RequestTooLarge` if no frame can hold it.
     pub(crate) fn bytes(&self) -> Result<usize, Error> {
+        self.bytes_within(COMMAND_BYTES_MAX)
+    }
+
+    /// The same with another limit.
+    pub(crate) fn bytes_within(&self, limit: usize) -> Result<usize, Error> {
         let mut counter = ByteCounter(0);
         self.write(&mut counter);
         match counter.0 {
-            size if size > COMMAND_BYTES_MAX => Err(Error::RequestTooLarge { size, limit: COMMAND_BYTES_MAX }),
+            size if size > limit => Err(Error::RequestTooLarge { size, limit }),
             size => Ok(size),
         }
     }
@@ -91,6 +113,11 @@ impl Command {
             Command::LeaseExpire(id, mark) => encode(&(id, mark), out),
             Command::SetAlarm(member, alarm, raised) => encode(&(member, alarm, raised), out),
             Command::OutOfRoom(member, raised) => encode(&(member, raised), out),
+            Command::ChangeAccess(change) => encode(change, out),
+            Command::OnBehalf(caller, action) => {
+                encode(&(caller, action.kind()), out);
+                action.write(out);
+            }
         }
     }
 
@@ -112,18 +139,28 @@ impl Command {
             kind::OUT_OF_ROOM => {
                 from_bytes(kind, payload).map(|(member, raised)| Command::OutOfRoom(member, raised))?
             }
+            kind::CHANGE_ACCESS => Command::ChangeAccess(from_bytes(kind, payload)?),
+            kind::ON_BEHALF => match from_front(kind, payload)? {
+                ((_, kind::ON_BEHALF), _) => return Err(Error::corrupt("log", "a record has two callers")),
+                ((caller, kind), used) => {
+                    Command::OnBehalf(caller, Box::new(Command::decode(kind, &payload.slice(used..))?))
+                }
+            },
             _ => return Err(Error::corrupt("log", format!("record kind {kind} is unknown to this version"))),
         })
     }
 
     /// True if the command is accepted even when `recent` is full: it uses almost no memory and may free space.
     pub(crate) fn needs_no_memory(&self) -> bool {
-        matches!(self, Command::Compact(_) | Command::SetAlarm(..) | Command::OutOfRoom(..))
+        matches!(
+            self.action(),
+            Command::Compact(_) | Command::ChangeAccess(_) | Command::SetAlarm(..) | Command::OutOfRoom(..)
+        )
     }
 
     /// True if the command adds data, which a full store refuses.
     pub(crate) fn needs_room(&self) -> bool {
-        match self {
+        match self.action() {
             Command::Put(_) | Command::LeaseGrant(..) => true,
             Command::Txn(txn, _) => txn.puts_anything(),
             _ => false,
@@ -134,10 +171,13 @@ impl Command {
 /// The largest command, in bytes: it fits a frame of its own. A request takes about its own size in the log.
 pub const COMMAND_BYTES_MAX: usize = MAX_FRAME_LEN - 1024;
 
+/// The largest command that `Keyspace::allow_commands_up_to` can allow, in bytes.
+pub const LARGE_COMMAND_BYTES_MAX: usize = LARGE_FRAME_LEN_MAX - 1024;
+
 /// The limit for decoding, in bytes. bincode counts each number at the width of its type, up to eight bytes, even if it
 /// is encoded in one. With a limit near the payload size, a transaction of many small operations could be logged but
 /// never decoded.
-const DECODE_LIMIT: usize = 16 * MAX_FRAME_LEN;
+const DECODE_LIMIT: usize = 16 * LARGE_FRAME_LEN_MAX;
 
 /// Variable-length integers keep records small. The limit stops a damaged length from causing a huge allocation.
 fn config() -> impl bincode::config::Config {
@@ -163,13 +203,16 @@ impl Write for ByteCounter {
 }
 
 fn from_bytes<T: DeserializeOwned>(kind: u8, payload: &Bytes) -> Result<T, Error> {
-    match bincode::serde::decode_from_slice(payload, config()) {
-        Ok((value, used)) if used == payload.len() => Ok(value),
-        Ok((_, used)) => {
-            Err(Error::corrupt("log", format!("record of kind {kind}: {used} of {} bytes", payload.len())))
-        }
-        Err(error) => Err(Error::corrupt("log", format!("record of kind {kind}: {error}"))),
+    match from_front(kind, payload)? {
+        (value, used) if used == payload.len() => Ok(value),
+        (_, used) => Err(Error::corrupt("log", format!("record of kind {kind}: {used} of {} bytes", payload.len()))),
     }
+}
+
+/// The value at the front of a payload, and its length.
+fn from_front<T: DeserializeOwned>(kind: u8, payload: &Bytes) -> Result<(T, usize), Error> {
+    bincode::serde::decode_from_slice(payload, config())
+        .map_err(|error| Error::corrupt("log", format!("record of kind {kind}: {error}")))
 }
 
 #[cfg(test)]
@@ -209,6 +252,8 @@ mod tests {
             Command::SetAlarm(MemberId(u64::MAX), AlarmKind::NoSpace, true),
             Command::OutOfRoom(MemberId(1), false),
             decided(txn(vec![Op::Put(put(vec![1; 300]))])),
+            Command::ChangeAccess(Box::new(AccessChange::GrantRole("ann".into(), "reader".into()))),
+            Command::OnBehalf(Caller::LoggedIn("ann".into(), 300), Box::new(decided(txn(Vec::new())))),
         ] {
             let mut written = Vec::new();
             command.write(&mut written);
@@ -216,7 +261,7 @@ mod tests {
             assert_eq!(Command::decode(command.kind(), &written.into()).unwrap(), command);
             kinds.push(command.kind());
         }
-        assert_eq!(kinds, (1..=11).collect::<Vec<u8>>());
+        assert_eq!(kinds, (1..=13).collect::<Vec<u8>>());
     }
 
     #[test]

@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use crate::access::{Access, AccessChange, AccessError};
 use crate::api::error::Error;
 use crate::api::reply::{Alarm, DeleteRangeReply, LeaseGrantReply, PutReply, TxnReply};
 use crate::api::request::AlarmKind;
@@ -19,6 +20,7 @@ use crate::recent::rows::{AlarmRow, Applied, LeaseRow, WriterRow};
 
 pub(crate) mod branches;
 pub(crate) mod command;
+pub(crate) mod judge;
 mod lease;
 pub(crate) mod overlap;
 #[cfg(test)]
@@ -37,6 +39,8 @@ pub(crate) enum Reply {
     LeaseGrant(LeaseGrantReply),
     /// The store's revision, and a flag: the alarm was or is raised, or the lease was found.
     Done(Revision, bool),
+    /// Users and roles refused the command.
+    Refused(AccessError),
 }
 
 /// A command's reply or refusal. Both are deterministic, so every replica agrees on them.
@@ -62,6 +66,7 @@ pub(crate) struct State {
     pub(crate) leases: BTreeMap<LeaseId, LeaseRow>,
     pub(crate) alarms: BTreeSet<(MemberId, AlarmRow)>,
     pub(crate) writers: BTreeMap<MemberId, WriterRow>,
+    pub(crate) access: Arc<Access>,
     last_mark_ms: u64,
 }
 
@@ -101,6 +106,7 @@ impl State {
             leases: tables.leases,
             alarms: tables.alarms.into_iter().collect(),
             writers: tables.writers,
+            access: Arc::new(tables.access),
             last_mark_ms: tables.last_mark_ms,
         }
     }
@@ -209,6 +215,11 @@ impl State {
     ) -> Outcome {
         self.check_alarms(command)?;
         match command {
+            Command::OnBehalf(caller, action) => match judge::verdict(&self.access, sources, caller, action)? {
+                Ok(()) => self.command(sources, action, as_decided, news, owed),
+                Err(refusal) => Ok(Reply::Refused(refusal)),
+            },
+            Command::ChangeAccess(change) => Ok(self.change_access(sources, change)),
             Command::Put(put) => self.put(sources, put, owed),
             Command::DeleteRange(delete) => self.delete_range(sources, delete, owed),
             Command::Txn(txn, decided) => self.txn(sources, txn, decided.as_ref().filter(|_| as_decided), owed),
@@ -228,8 +239,12 @@ impl State {
     fn check_alarms(&self, command: &Command) -> Result<(), Error> {
         let raised = |kind| self.alarms.iter().any(|alarm| alarm.1.kind() == kind);
         let exempt = matches!(
-            command,
-            Command::SetAlarm(..) | Command::OutOfRoom(..) | Command::LeaseRenew(_) | Command::LeaseExpire(..)
+            command.action(),
+            Command::ChangeAccess(_)
+                | Command::SetAlarm(..)
+                | Command::OutOfRoom(..)
+                | Command::LeaseRenew(_)
+                | Command::LeaseExpire(..)
         );
         if !exempt && raised(AlarmKind::Corrupt) {
             return Err(Error::CorruptAlarm);
@@ -238,6 +253,18 @@ impl State {
             return Err(Error::NoSpace);
         }
         Ok(())
+    }
+
+    fn change_access(&mut self, sources: &Sources, change: &AccessChange) -> Reply {
+        let mut access = Access::clone(&self.access);
+        if let Err(refusal) = access.change(change) {
+            return Reply::Refused(refusal);
+        }
+        if access != *self.access {
+            self.access = Arc::new(access);
+            sources.active.write().access = Some(Arc::clone(&self.access));
+        }
+        Reply::Done(self.applied.revision, true)
     }
 
     fn compact(&mut self, revision: i64) -> Outcome {

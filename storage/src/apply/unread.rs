@@ -73,7 +73,7 @@ impl Unread {
             Reply::Put(put) => places.push(ReplyPlace::Put(&mut put.prev_kv)),
             Reply::DeleteRange(deleted) => places.push(ReplyPlace::DeleteRange(&mut deleted.prev_kvs)),
             Reply::Txn(txn) => places_of(txn, &mut places),
-            Reply::LeaseGrant(_) | Reply::Done(..) => {}
+            Reply::LeaseGrant(_) | Reply::Done(..) | Reply::Refused(_) => {}
         }
         let mut reads = self.reads.into_iter().peekable();
         for (op, place) in places.into_iter().enumerate() {

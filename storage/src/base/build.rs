@@ -106,7 +106,7 @@ impl Builder {
         let meta = Meta { applied, cursor, ..self.meta };
         rows::durably(&self.database, |txn| {
             let txn = &BaseTxn::unseen(txn);
-            for id in TableId::ALL {
+            for id in meta.sums.tables() {
                 Rows::open(txn, id, &meta.sums)?;
             }
             meta.write(txn.redb)

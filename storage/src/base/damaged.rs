@@ -64,6 +64,14 @@ impl Damaged {
         catch_redb_panic(move || Ok(open::read_only(&fs, &file, cache_bytes)?.meta))?
     }
 
+    /// True if the file is known to lack the table.
+    pub(super) fn lacks(&self, table: TableId) -> bool {
+        let missing = move |snapshot: &Snapshot| {
+            Ok(matches!(snapshot.txn.open_table(table.definition()), Err(redb::TableError::TableDoesNotExist(_))))
+        };
+        self.read(missing).unwrap_or(false)
+    }
+
     /// True if tables can be opened at all.
     pub(super) fn is_readable(&self) -> bool {
         self.read(|_| Ok(())).is_ok()

@@ -29,7 +29,7 @@ use crate::base::rows::{BaseTxn, Rows};
 use crate::base::scan::SEEK_AFTER_ROWS;
 use crate::base::tables::{Sums, TableId};
 use crate::base::usage::scattered_bytes;
-use crate::base::{FlushReport, Totals, ValuePlace, Version, cut, key_rows, layout, small};
+use crate::base::{FlushReport, Totals, ValuePlace, Version, access_rows, cut, key_rows, layout, small};
 use crate::recent::PartData;
 
 /// Old versions that a flush may remove per change of the part. The limit keeps the flush within its reserved space.
@@ -356,5 +356,6 @@ impl DropPlan {
 /// half full.
 pub(crate) fn worst_flush_bytes(part: &PartData, garbage: Garbage, in_use: u64) -> u64 {
     let data: u64 = part.changes.iter().map(|change| change.weight() as u64).sum();
-    scattered_bytes(scattered_rows_max(part, garbage), in_use) + 2 * data
+    scattered_bytes(scattered_rows_max(part, garbage), in_use)
+        + 2 * (data + part.access.as_deref().map_or(0, access_rows::bytes))
 }

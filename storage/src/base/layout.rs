@@ -22,6 +22,7 @@
 //! alarms         member u64 · kind u8    → nothing    (requested: 1 NOSPACE, 2 CORRUPT; automatic: 3 NOSPACE)
 //! writers        member u64              → generation u64 · writer u64 · number u64
 //! marks          milliseconds u64        → revision i64
+//! access         a kind · a name         → see `access_rows.rs`
 //! meta           a name                  → see `meta.rs`
 //! ```
 //!
@@ -53,6 +54,8 @@ pub(super) use key::{
 /// | 2 | alarms that the store raised itself |
 /// | 3 | several versions of a key in a row of `index`, and values in several rows of `history` |
 pub(super) const FORMAT: u32 = 3;
+/// The format of a file with users or roles. An older release must refuse it: it would serve the keys to everybody.
+pub(super) const FORMAT_WITH_ACCESS: u32 = 4;
 
 const TOMBSTONE: u8 = 0;
 const INLINE: u8 = 1;

@@ -58,21 +58,27 @@ impl Meta {
             let row = layout::seal(name.as_bytes(), fill);
             table.insert(name.as_bytes(), row.as_slice()).in_table("meta").map(drop)
         };
-        put("format", &|out| out.extend(layout::FORMAT.to_be_bytes()))?;
+        let format = if self.sums.has(TableId::Access) { layout::FORMAT_WITH_ACCESS } else { layout::FORMAT };
+        put("format", &|out| out.extend(format.to_be_bytes()))?;
         put("applied", &|out| push_applied(out, &self.applied))?;
         put("totals", &|out| push_u64s(out, [self.totals.live_bytes, self.totals.dead_bytes]))?;
         put("cursor", &|out| push_u64s(out, [self.cursor.main.0, self.cursor.sub].map(i64::cast_unsigned)))?;
-        put("sums", &|out| self.sums.0.iter().for_each(|sum| push_u64s(out, [sum.rows, sum.checksums])))
+        put("sums", &|out| {
+            self.sums
+                .tables()
+                .map(|table| self.sums.of(table))
+                .for_each(|sum| push_u64s(out, [sum.rows, sum.checksums]))
+        })
     }
 }
 
 fn check_format(found: u32) -> Result<(), Error> {
     match found {
-        1..=layout::FORMAT => Ok(()),
+        1..=layout::FORMAT_WITH_ACCESS => Ok(()),
         0 => Err(Error::corrupt("meta", "format 0 never existed")),
         newer => Err(Error::Io {
             doing: "opening base".into(),
-            reason: format!("it has format {newer}, this release reads formats up to {}", layout::FORMAT),
+            reason: format!("it has format {newer}, this release reads formats up to {}", layout::FORMAT_WITH_ACCESS),
         }),
     }
 }
@@ -114,8 +120,10 @@ fn read_applied(reader: &mut Fields<'_>) -> Result<Applied, Error> {
 
 fn read_sums(reader: &mut Fields<'_>) -> Result<Sums, Error> {
     let mut sums = Sums::default();
-    for sum in &mut sums.0 {
-        *sum = Sum { rows: reader.u64()?, checksums: reader.u64()? };
+    for table in TableId::ALL {
+        if table != TableId::Access || !reader.is_empty() {
+            sums.set(table, Sum { rows: reader.u64()?, checksums: reader.u64()? });
+        }
     }
     Ok(sums)
 }

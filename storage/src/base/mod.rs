@@ -14,6 +14,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use bytes::Bytes;
 use redb::{Database, ReadTransaction, ReadableDatabase};
 
+use crate::access::Access;
 use crate::api::error::Error;
 use crate::api::types::{LeaseId, MemberId, Revision};
 use crate::fs::FileSystem;
@@ -21,6 +22,7 @@ use crate::locks::lock;
 use crate::recent::PartData;
 use crate::recent::rows::{AlarmRow, Applied, LeaseRow, WriterRow};
 
+mod access_rows;
 mod backend;
 mod build;
 pub(crate) mod contain;
@@ -74,6 +76,8 @@ pub(crate) struct SmallTables {
     pub(crate) alarms: Vec<(MemberId, AlarmRow)>,
     /// Every member's last frame.
     pub(crate) writers: BTreeMap<MemberId, WriterRow>,
+    /// Users and roles.
+    pub(crate) access: Access,
     /// The newest mark, if any: wall-clock milliseconds.
     pub(crate) last_mark_ms: u64,
     /// How far the log was applied.

@@ -219,6 +219,21 @@ impl Snapshot {
         Ok(Change { key: Bytes::copy_from_slice(key), at, kind })
     }
 
+    /// The lowest and the highest key of a lease. Errors: `Io`, `Corrupt`.
+    pub(crate) fn lease_bounds(&self, lease: LeaseId) -> Result<Vec<Bytes>, Error> {
+        let (prefix, next) = (lease.0.to_be_bytes(), lease.0.cast_unsigned().checked_add(1).map(u64::to_be_bytes));
+        let end = next.as_ref().map_or(Bound::Unbounded, |next| Bound::Excluded(next.as_slice()));
+        let mut rows =
+            self.lease_keys.range::<&[u8]>((Bound::Included(prefix.as_slice()), end)).in_table("lease_keys")?;
+        let mut keys = Vec::new();
+        for row in [rows.next(), rows.next_back()].into_iter().flatten() {
+            let (key, row) = row.in_table("lease_keys")?;
+            layout::unseal("lease_keys", key.value(), row.value())?;
+            keys.extend(key.value().strip_prefix(&prefix).map(Bytes::copy_from_slice));
+        }
+        Ok(keys)
+    }
+
     /// The keys attached to a lease, in key order. Errors: `Io`, `Corrupt`.
     pub(crate) fn lease_keys(&self, lease: LeaseId) -> Result<Vec<Bytes>, Error> {
         let prefix = lease.0.to_be_bytes();

@@ -80,7 +80,9 @@ impl Scrub {
     /// Checks the next rows. Errors: `Corrupt` if a read could give a wrong answer; `Io`.
     fn step(&mut self, snapshot: &Snapshot, bytes_max: usize) -> Result<Scrubbed, Error> {
         let mut did = Scrubbed::default();
-        let Some(table) = TableId::ALL.get(self.table).copied() else { return Ok(Scrubbed { done: true, ..did }) };
+        let Some(table) = snapshot.meta.sums.tables().nth(self.table) else {
+            return Ok(Scrubbed { done: true, ..did });
+        };
         let rows = snapshot.open_table(table)?;
         let leases = snapshot.open_table(TableId::Leases)?;
         let mut bytes = 0;
@@ -119,7 +121,7 @@ impl Scrub {
             self.check_end(snapshot, table)?;
             self.table += 1;
             self.behind.clear();
-            did.done = self.table == TableId::ALL.len();
+            did.done = self.table == snapshot.meta.sums.tables().count();
         }
         Ok(did)
     }
@@ -414,6 +416,9 @@ impl Snapshot {
         table: TableId,
         mut visit: impl FnMut(&[u8], &[u8]) -> Result<(), Error>,
     ) -> Result<(), Error> {
+        if !self.meta.sums.has(table) {
+            return Ok(());
+        }
         for row in self.open_table(table)?.iter().in_table(table.name())? {
             let (key, row) = row.in_table(table.name())?;
             visit(key.value(), row.value())?;

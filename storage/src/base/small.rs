@@ -3,10 +3,10 @@
 use redb::ReadableTable;
 
 use super::fault::InTable;
-use super::layout;
 use super::rows::{BaseTxn, Rows};
 use super::tables::{Sums, TableId};
 use super::{SmallTables, Snapshot};
+use super::{access_rows, layout};
 use crate::api::error::Error;
 use crate::api::fields::Fields;
 use crate::api::request::AlarmKind;
@@ -28,6 +28,7 @@ pub(super) fn write(txn: &BaseTxn<'_>, sums: &mut Sums, part: &PartData) -> Resu
     write_lease_keys(txn, sums, part)?;
     write_alarms(txn, sums, part)?;
     write_writers(txn, sums, part)?;
+    part.access.iter().try_for_each(|access| access_rows::write(txn, sums, access))?;
     write_marks(txn, sums, part)
 }
 
@@ -144,6 +145,7 @@ impl Snapshot {
             small.writers.insert(member, writer);
             Ok(())
         })?;
+        self.each_row(TableId::Access, |key, row| access_rows::read_into(&mut small.access, key, row))?;
         small.last_mark_ms = self.last_mark()?.map_or(0, |(time_ms, _)| time_ms);
         Ok(small)
     }

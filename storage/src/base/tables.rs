@@ -19,10 +19,12 @@ pub(crate) enum TableId {
     Alarms = 4,
     Writers = 5,
     Marks = 6,
+    /// Exists only in a file that has rows for it.
+    Access = 7,
 }
 
 impl TableId {
-    pub(crate) const ALL: [TableId; 7] = [
+    pub(crate) const ALL: [TableId; 8] = [
         TableId::Index,
         TableId::History,
         TableId::Leases,
@@ -30,6 +32,7 @@ impl TableId {
         TableId::Alarms,
         TableId::Writers,
         TableId::Marks,
+        TableId::Access,
     ];
 
     pub(super) fn name(self) -> &'static str {
@@ -41,6 +44,7 @@ impl TableId {
             TableId::Alarms => "alarms",
             TableId::Writers => "writers",
             TableId::Marks => "marks",
+            TableId::Access => "access",
         }
     }
 
@@ -83,6 +87,16 @@ fn counted(table: TableId, key: &[u8]) -> u64 {
 pub(super) struct Sums(pub(super) [Sum; TableId::ALL.len()]);
 
 impl Sums {
+    /// True if a file with these sums has the table.
+    pub(super) fn has(&self, table: TableId) -> bool {
+        table != TableId::Access || self.of(table).rows > 0
+    }
+
+    /// The tables of a file with these sums.
+    pub(super) fn tables(&self) -> impl Iterator<Item = TableId> {
+        TableId::ALL.into_iter().filter(|table| self.has(*table))
+    }
+
     pub(super) fn of(&self, table: TableId) -> Sum {
         self.0.get(table as usize).copied().unwrap_or_default()
     }

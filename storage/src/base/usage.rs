@@ -27,8 +27,8 @@ const VERSION_BYTES: u64 = 40;
 /// The overhead per index row: a second copy of the key, a revision and a checksum.
 const RUN_BYTES: u64 = 88;
 /// Tables without revisions.
-pub(super) const SMALL: [TableId; 5] =
-    [TableId::Leases, TableId::LeaseKeys, TableId::Alarms, TableId::Writers, TableId::Marks];
+pub(super) const SMALL: [TableId; 6] =
+    [TableId::Leases, TableId::LeaseKeys, TableId::Alarms, TableId::Writers, TableId::Marks, TableId::Access];
 /// The page fill ratio is trusted only after this many bytes were written since opening.
 const TELLING_BYTES: u64 = 4 << 20;
 
@@ -119,7 +119,7 @@ impl Snapshot {
     fn table_bytes(&self) -> Result<u64, Error> {
         let stats = |table: redb::TableStats| table.stored_bytes() + table.metadata_bytes() + table.fragmented_bytes();
         let mut bytes = stats(self.txn.open_table(META).in_table("meta")?.stats().in_table("meta")?);
-        for id in TableId::ALL {
+        for id in self.meta.sums.tables() {
             bytes += stats(self.open_table(id)?.stats().in_table(id.name())?);
         }
         Ok(bytes)

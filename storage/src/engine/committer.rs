@@ -18,7 +18,7 @@ use crate::engine::deciding::Verdict;
 use crate::engine::lease_clock::{Due, EXPIRIES_PER_FRAME};
 use crate::engine::queue::{QueueEnd, Queued, Wake};
 use crate::engine::shared::Shared;
-use crate::log::frame::{Frame, FrameBuffer, FrameHeader, RECORD_HEAD_LEN};
+use crate::log::frame::{Frame, FrameBuffer, FrameHeader, MAX_FRAME_LEN, RECORD_HEAD_LEN};
 use crate::log::{AppendError, Log, READ_BYTES, StoredFrame};
 use crate::read::tally::Turnover;
 use crate::recent::Bounds;
@@ -165,6 +165,11 @@ impl Committer {
                 batch.refuse(&Error::NoSpace);
                 return Ok(rest);
             }
+            Err(Refused::TooLarge(error)) => {
+                self.shared.meters.failed.add(1);
+                batch.refuse(&error);
+                return Ok(rest);
+            }
             Err(Refused::Final(error)) => {
                 self.shared.meters.failed.add(batch.commands.len() as u64);
                 batch.refuse(&Error::OutcomeUnknown);
@@ -185,7 +190,7 @@ impl Committer {
         }
         let rest = commands.split_off(verdicts.len());
         for (mut queued, verdict) in std::mem::take(commands).into_iter().zip(verdicts) {
-            match (verdict, &mut queued.command) {
+            match (verdict, queued.command.action_mut()) {
                 (Verdict::Refused(error), _) => {
                     self.shared.meters.failed.add(1);
                     answer(queued, Err(error));
@@ -222,7 +227,8 @@ impl Committer {
         let mut begun = false;
         failpoint!(Append, |_| Err(Refused::Full));
         for _ in 0..ATTEMPTS {
-            match self.log.append(frame, self.state.applied.digest) {
+            let append = if frame.len() > MAX_FRAME_LEN { Log::append_large } else { Log::append };
+            match append(self.log.as_mut(), frame, self.state.applied.digest) {
                 Ok(position) if position == self.state.applied.position.next() => {
                     let digest = self.state.applied.digest.chain(frame.bytes());
                     let commands: Vec<Command> = batch.take_commands();
@@ -245,6 +251,9 @@ impl Committer {
                     self.catch_up(batch)?;
                 }
                 Err(AppendError::Full) => return Err(Refused::Full),
+                Err(AppendError::TooLarge { size, limit }) if size > MAX_FRAME_LEN && !begun => {
+                    return Err(Refused::TooLarge(Error::RequestTooLarge { size, limit }));
+                }
                 Err(AppendError::TooLarge { size, limit }) => {
                     let reason = format!("a frame of {size} bytes, {limit} allowed");
                     return Err(Refused::Final(Error::Io { doing: "append to the log".into(), reason }));
@@ -318,6 +327,7 @@ impl Committer {
             }
             head.tallies.learn(turnover);
             head.log_bytes = log_bytes;
+            self.shared.publish_access(&self.state);
             // In the same step: nobody sees a lease without its keys, or keys of a lease that is gone.
             self.shared.lessor.learn(&effects.leases, now);
         });
@@ -342,6 +352,8 @@ pub(crate) fn decode(stored: &StoredFrame) -> Result<(Frame, Vec<Command>), Erro
 /// Why a batch was not committed.
 pub(super) enum Refused {
     Full,
+    /// The log takes no large frames. Such a frame has one command and no expiry.
+    TooLarge(Error),
     Final(Error),
 }
 

@@ -80,7 +80,7 @@ pub(super) fn decide(sources: &Sources, current: Revision, commands: &[Queued]) 
 
 /// The transaction, if it has conditions.
 fn conditional(command: &Command) -> Option<&Txn> {
-    match command {
+    match command.action() {
         Command::Txn(txn, _) => conditions(txn).next().is_some().then_some(txn),
         _ => None,
     }
@@ -88,14 +88,7 @@ fn conditional(command: &Command) -> Option<&Txn> {
 
 /// All conditions of a transaction, those of the transactions within included.
 fn conditions(txn: &Txn) -> impl Iterator<Item = &Compare> {
-    let mut open = vec![txn];
-    std::iter::from_fn(move || {
-        let txn = open.pop()?;
-        let ops = txn.success.iter().chain(&txn.failure);
-        open.extend(ops.filter_map(|op| if let Op::Txn(within) = op { Some(within) } else { None }));
-        Some(&txn.compares)
-    })
-    .flatten()
+    txn.with_nested().flat_map(|txn| &txn.compares)
 }
 
 /// The keys that the commands of a frame may change.
@@ -109,7 +102,7 @@ struct WrittenKeys<'a> {
 
 impl<'a> WrittenKeys<'a> {
     fn add(&mut self, command: &'a Command, decided: Option<&Branches>) {
-        match command {
+        match command.action() {
             Command::Put(put) => {
                 self.keys.insert(put.key.bytes());
             }

@@ -4,8 +4,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 
+use crate::access::Access;
 use crate::api::env::Clock;
 use crate::api::error::Error;
 use crate::api::reply::{Alarm, ScrubStep, Shrunk};
@@ -89,6 +90,8 @@ pub(crate) struct Shared {
     published: Condvar,
     /// Signalled when there is work for base, when base has changed, and when the end has come.
     base_changed: Condvar,
+    /// Users and roles. They change under the lock of `head`: no view is newer than a later look here.
+    pub(crate) access: watch::Sender<Arc<Access>>,
     pub(crate) queue: Queue,
     pub(crate) lessor: LeaseClock,
     pub(crate) counts: RangeCounts,
@@ -121,6 +124,7 @@ impl Shared {
             head: Mutex::new(head),
             published: Condvar::new(),
             base_changed: Condvar::new(),
+            access: watch::Sender::default(),
             queue,
             lessor: LeaseClock::default(),
             counts: RangeCounts::default(),
@@ -172,6 +176,13 @@ impl Shared {
         self.published.notify_all();
         if compacts {
             self.base_changed.notify_all();
+        }
+    }
+
+    /// Publishes users and roles if they changed.
+    pub(crate) fn publish_access(&self, state: &State) {
+        if !Arc::ptr_eq(&self.access.borrow(), &state.access) {
+            self.access.send_replace(Arc::clone(&state.access));
         }
     }
 
@@ -232,8 +243,7 @@ impl Shared {
 
     /// The newest view. Published data stays readable after the keyspace has failed.
     pub(crate) fn view(&self) -> View {
-        let head = self.head();
-        View { current: head.revision, compacted: head.compacted, sources: head.sources.clone() }
+        self.head().view()
     }
 
     /// A view for reading at a revision. Errors: `Compacted`, `Future`.
@@ -246,16 +256,9 @@ impl Shared {
     /// A view for a request, with a count lookup if the request needs a count at the current revision. Errors:
     /// `Compacted`, `Future`.
     pub(crate) fn view_for(&self, request: &RangeRequest) -> Result<(View, Option<Question>), Error> {
-        let span = request.counts_unread_keys().then(|| bounds(&request.range)).flatten();
         let mut head = self.head();
-        let (current, compacted) = (head.revision, head.compacted);
-        check_at(request.at, compacted, current)?;
-        let newest = place(request.at, RevisionPair::MAX).main >= current;
-        let question = span.filter(|_| newest).map(|(start, end)| {
-            let answer = head.tallies.ask(&start, end.as_ref());
-            Question { start, end, answer }
-        });
-        Ok((View { current, compacted, sources: head.sources.clone() }, question))
+        check_at(request.at, head.compacted, head.revision)?;
+        Ok((head.view(), head.ask_count(request)))
     }
 
     /// Caches the count that a reader found, if the reader holds a ticket.
@@ -312,6 +315,19 @@ impl Shared {
 }
 
 impl Published {
+    /// The newest view.
+    pub(crate) fn view(&self) -> View {
+        View { current: self.revision, compacted: self.compacted, sources: self.sources.clone() }
+    }
+
+    /// Asks for the count that a request needs at the current revision, if it needs one. The caller must settle it.
+    pub(crate) fn ask_count(&mut self, request: &RangeRequest) -> Option<Question> {
+        let newest = place(request.at, RevisionPair::MAX).main >= self.revision;
+        let (start, end) = (newest && request.counts_unread_keys()).then(|| bounds(&request.range))??;
+        let answer = self.tallies.ask(&start, end.as_ref());
+        Some(Question { start, end, answer })
+    }
+
     /// The published state at open, before the replay.
     pub(crate) fn new(state: &State, member: MemberId, sources: Sources, log_bytes: u64, base: &Base) -> Published {
         let mut head = Published {

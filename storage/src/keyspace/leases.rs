@@ -13,9 +13,19 @@ impl Keyspace {
     /// Grants a lease of at least one second. The keyspace chooses the id if `id` is `None` or 0, since 0 means "no
     /// lease". Errors: `LeaseExists`, `LeaseTtlTooLarge`, `NoSpace`.
     pub fn lease_grant(&self, id: Option<LeaseId>, ttl_seconds: i64) -> Pending<LeaseGrantReply> {
+        self.grant_by(id, ttl_seconds, |keyspace, grant| keyspace.send(grant, granted))
+    }
+
+    /// Sends a grant, and sends it again while an invented id is taken.
+    pub(super) fn grant_by<T: Send + 'static>(
+        &self,
+        id: Option<LeaseId>,
+        ttl_seconds: i64,
+        send: impl Fn(&Keyspace, Command) -> Pending<T> + Send + 'static,
+    ) -> Pending<T> {
         let id = id.filter(|id| id.0 != 0);
         let ttl = ttl_seconds.max(1);
-        let first = self.send(Command::LeaseGrant(id.unwrap_or_else(|| self.invent()), ttl), granted);
+        let first = send(self, Command::LeaseGrant(id.unwrap_or_else(|| self.invent()), ttl));
         if id.is_some() {
             return first;
         }
@@ -23,7 +33,7 @@ impl Keyspace {
         Pending::new(async move {
             let mut outcome = first.await;
             while matches!(outcome, Err(Error::LeaseExists(_))) {
-                outcome = keyspace.send(Command::LeaseGrant(keyspace.invent(), ttl), granted).await;
+                outcome = send(&keyspace, Command::LeaseGrant(keyspace.invent(), ttl)).await;
             }
             outcome
         })
@@ -95,10 +105,10 @@ impl Keyspace {
     }
 }
 
-fn granted(reply: Reply) -> Option<LeaseGrantReply> {
+pub(super) fn granted(reply: Reply) -> Option<LeaseGrantReply> {
     if let Reply::LeaseGrant(granted) = reply { Some(granted) } else { None }
 }
 
-fn done(reply: Reply) -> Option<(Revision, bool)> {
+pub(super) fn done(reply: Reply) -> Option<(Revision, bool)> {
     if let Reply::Done(revision, found) = reply { Some((revision, found)) } else { None }
 }

@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::path::Path;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 
 use tokio::sync::oneshot;
@@ -16,7 +17,7 @@ use crate::api::reply::{Alarm, DeleteRangeReply, OpenReport, PutReply, Shrunk, S
 use crate::api::request::{AlarmKind, DeleteRange, Put, Txn};
 use crate::api::types::{Revision, RevisionPair};
 use crate::apply::Reply;
-use crate::apply::command::Command;
+use crate::apply::command::{COMMAND_BYTES_MAX, Command, LARGE_COMMAND_BYTES_MAX};
 use crate::apply::unread::Settled;
 use crate::engine::queue::{QueueEnd, Queued};
 use crate::engine::shared::Shared;
@@ -36,6 +37,7 @@ pub(crate) mod committed;
 pub(crate) mod directory;
 pub(crate) mod leases;
 pub(crate) mod listing;
+pub(crate) mod on_behalf;
 pub(crate) mod open;
 pub(crate) mod pending;
 mod reads;
@@ -55,6 +57,7 @@ pub(crate) struct KeyspaceInner {
     pub(crate) entropy: Arc<dyn Entropy>,
     identity: Identity,
     opened: OpenReport,
+    command_bytes_max: AtomicUsize,
     /// The outcome of the NOSPACE alarm that was proposed last.
     alarm_on_its_way: Mutex<Option<oneshot::Receiver<Settled>>>,
     held: Mutex<HeldParts>,
@@ -102,10 +105,17 @@ impl Keyspace {
             entropy: environment.entropy.clone(),
             identity: directory.identity,
             opened: report,
+            command_bytes_max: AtomicUsize::new(COMMAND_BYTES_MAX),
             alarm_on_its_way: Mutex::default(),
             held: Mutex::new(HeldParts { threads, directory }),
         };
         Keyspace { inner: Arc::new(inner) }
+    }
+
+    /// Raises the limit for one write from [`COMMAND_BYTES_MAX`] to `bytes`, at most to [`LARGE_COMMAND_BYTES_MAX`].
+    /// A write above the first limit gets a frame and a segment of its own, and other writes wait for it.
+    pub fn allow_commands_up_to(&self, bytes: usize) {
+        self.inner.command_bytes_max.fetch_max(bytes.min(LARGE_COMMAND_BYTES_MAX), Ordering::Relaxed);
     }
 
     /// Writes a key. Errors: `KeyNotFound`, `LeaseNotFound`, `NoSpace`.
@@ -294,7 +304,7 @@ impl Keyspace {
         if let Some(error) = shared.over() {
             return Err(if error.is_final() { Error::Stopped } else { error });
         }
-        let bytes = command.bytes()?;
+        let bytes = command.bytes_within(self.inner.command_bytes_max.load(Ordering::Relaxed))?;
         if command.needs_room() {
             self.check_room(bytes)?;
         }

@@ -3,7 +3,7 @@
 use crate::api::error::Error;
 use crate::api::permit::{ReadPermit, ToTheEnd};
 use crate::api::reply::{OpReply, RangeReply, TxnReply};
-use crate::api::request::{At, RangeRequest, Txn};
+use crate::api::request::{At, Op, RangeRequest, Txn};
 use crate::api::types::{Revision, RevisionPair};
 use crate::apply::txn::{place, read_only};
 use crate::engine::shared::View;
@@ -51,14 +51,31 @@ impl Keyspace {
         each: &mut dyn FnMut(Selected) -> Result<(), Error>,
     ) -> Result<(Revision, bool), Error> {
         assert!(txn.is_read_only(), "a transaction of only reads was expected");
-        let view = self.inner.shared.view();
+        let shared = &self.inner.shared;
+        // Counts belong to the view, so they are asked for before the branch is known.
+        let (view, mut questions) = {
+            let mut head = shared.head();
+            let ops = txn.success.iter().chain(&txn.failure);
+            let reads = ops.filter_map(|op| if let Op::Range(read) = op { Some(read) } else { None });
+            let questions: Vec<_> = reads.filter_map(|read| Some((read, head.ask_count(read)?, None))).collect();
+            (head.view(), questions)
+        };
         let mut ranges = 0;
         let succeeded =
             read_only(&self.reader(&view, At::Latest, permit), view.compacted, txn, &mut |reader, request| {
-                each(reader.select(request)?)?;
+                let asked =
+                    questions.iter_mut().find(|(read, ..)| (&read.range, read.at) == (&request.range, request.at));
+                let asked = asked.filter(|_| request.counts_unread_keys());
+                let known = asked.as_ref().and_then(|(_, question, _)| question.known());
+                let selected = RangeReader { known, ..*reader }.select(request)?;
+                if let Some((.., counted)) = asked {
+                    *counted = Some(selected.count);
+                }
                 ranges += 1;
-                Ok(())
-            })?;
+                each(selected)
+            });
+        questions.iter().for_each(|(_, question, counted)| shared.settle(question, *counted));
+        let succeeded = succeeded?;
         self.inner.shared.meters.ranges.add(ranges);
         self.inner.shared.meters.txns.add(u64::from(ranges > 1));
         Ok((view.current, succeeded))

@@ -41,6 +41,7 @@ pub(crate) fn all(shared: &Shared, state: &mut State, log: &mut dyn Log, bounds:
         };
     }
     shared.publish_frame(|head| head.take_over(state, shared.room.member));
+    shared.publish_access(state);
     Ok(replayed)
 }
 
@@ -182,7 +183,7 @@ fn apply(state: &mut State, sources: &Sources, decoded: &Decoded) -> Result<(), 
 fn look_up(base: &Snapshot, frames: &[Decoded]) -> Result<Known, Error> {
     let mut keys = Vec::new();
     for command in frames.iter().flat_map(|frame| &frame.commands) {
-        match command {
+        match command.action() {
             Command::Put(put) => keys.push(put.key.bytes()),
             Command::Txn(txn, _) => put_keys(txn, &mut keys),
             _ => {}

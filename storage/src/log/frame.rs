@@ -34,6 +34,8 @@ use crate::api::types::{Digest, LogId, MemberId, Position, WriterId};
 pub const HEADER_LEN: usize = 100;
 /// The largest frame in bytes, header and checksums included.
 pub const MAX_FRAME_LEN: usize = 4 << 20;
+/// The same for `Log::append_large`.
+pub const LARGE_FRAME_LEN_MAX: usize = 192 << 20;
 
 pub(super) const MAGIC: [u8; 4] = *b"SPF1";
 pub(super) const FORMAT: u16 = 1;
@@ -263,8 +265,8 @@ fn head_fields(covered: &[u8]) -> Result<Result<FrameHead, String>, Error> {
         return Ok(Err(format!("reserved bytes hold {reserved}")));
     }
     let len = usize::try_from(len).unwrap_or(usize::MAX);
-    if !(HEADER_LEN + CRC_LEN..=MAX_FRAME_LEN).contains(&len) {
-        return Ok(Err(format!("a frame of {len} bytes, at most {MAX_FRAME_LEN} are allowed")));
+    if !(HEADER_LEN + CRC_LEN..=LARGE_FRAME_LEN_MAX).contains(&len) {
+        return Ok(Err(format!("a frame of {len} bytes, at most {LARGE_FRAME_LEN_MAX} are allowed")));
     }
     Ok(Ok(FrameHead { header, log, position, len, records }))
 }

@@ -25,13 +25,13 @@ pub(crate) fn frames(
     from: Position,
     to: Position,
 ) -> impl Iterator<Item = Result<StoredFrame, Error>> {
-    let (mut next, mut read) = (from, Vec::new().into_iter());
+    let (mut next, mut read, mut failed) = (from, Vec::new().into_iter(), false);
     std::iter::from_fn(move || {
-        if read.as_slice().is_empty() && next <= to {
+        if read.as_slice().is_empty() && next <= to && !failed {
             match log.read(next, READ_BYTES) {
                 Ok(frames) => read = frames.into_iter(),
                 Err(error) => {
-                    next = Position(u64::MAX);
+                    failed = true;
                     return Some(Err(error));
                 }
             }
@@ -83,6 +83,10 @@ pub trait Log: Send {
     /// Stamps the frame with the log's id and its position, appends it and makes it durable. The buffer keeps the
     /// stamp. `digest` is the chain's value before the frame, for the header of a new segment.
     fn append(&mut self, frame: &mut FrameBuffer, digest: Digest) -> Result<Position, AppendError>;
+    /// Appends a frame above [`frame::MAX_FRAME_LEN`]. A log that takes none answers `TooLarge`.
+    fn append_large(&mut self, frame: &mut FrameBuffer, _digest: Digest) -> Result<Position, AppendError> {
+        Err(AppendError::TooLarge { size: frame.len(), limit: frame::MAX_FRAME_LEN })
+    }
     /// The frames from `from` on, in order, at most about `max_bytes` of them (one at least if there is one). Empty at
     /// the end and beyond it. Errors: `LogMismatch` below `first`.
     fn read(&mut self, from: Position, max_bytes: usize) -> Result<Vec<StoredFrame>, Error>;

@@ -7,6 +7,7 @@ use std::path::Path;
 
 use bytes::Bytes;
 
+use crate::access::Access;
 use crate::api::change::{Change, ChangeKind};
 use crate::api::error::Error;
 use crate::api::options::{Environment, Options};
@@ -157,6 +158,11 @@ impl Import {
         let member = member.unwrap_or(self.directory.identity.member);
         self.digest = self.digest.chain(&numbers(&[kind as i64]));
         self.part.alarms.insert((member, AlarmRow::Asked(kind)), true);
+    }
+
+    /// Sets the users and roles.
+    pub fn set_access(&mut self, access: Access) {
+        self.part.access = (access != Access::default()).then(|| access.into());
     }
 
     /// Makes `finish` fail with `Corrupt` unless exactly this many keys are live.

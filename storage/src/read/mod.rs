@@ -144,6 +144,13 @@ impl Sources {
         Ok(kv)
     }
 
+    /// Two keys that enclose all keys of a lease; `None` if it has none.
+    pub(crate) fn lease_bounds(&self, lease: LeaseId) -> Result<Option<(Bytes, Bytes)>, Error> {
+        let mut keys = self.base.lease_bounds(lease)?;
+        keys.extend(self.parts().flat_map(|part| part.lease_bounds(lease)));
+        Ok(keys.iter().min().cloned().zip(keys.iter().max().cloned()))
+    }
+
     /// The keys attached to a lease after the last change applied, in key order.
     pub(crate) fn lease_keys(&self, lease: LeaseId) -> Result<Vec<Bytes>, Error> {
         let mut attached: BTreeMap<Bytes, bool> = BTreeMap::new();

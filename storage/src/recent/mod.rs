@@ -9,6 +9,7 @@ use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use bytes::Bytes;
 
+use crate::access::Access;
 use crate::api::change::Change;
 use crate::api::types::{LeaseId, MemberId, Revision, RevisionPair};
 use crate::recent::rows::{AlarmRow, Applied, LeaseRow, WriterRow};
@@ -28,6 +29,8 @@ pub(crate) struct PartData {
     pub(crate) alarms: BTreeMap<(MemberId, AlarmRow), bool>,
     /// Writers' last frames.
     pub(crate) writers: BTreeMap<MemberId, WriterRow>,
+    /// All users and roles, if any of them changed.
+    pub(crate) access: Option<Arc<Access>>,
     /// Wall-clock milliseconds to revision.
     pub(crate) marks: BTreeMap<u64, Revision>,
     /// How far the log was applied when the part was frozen.
@@ -156,6 +159,15 @@ impl Part {
             .collect();
         taken.reverse();
         taken
+    }
+
+    /// The lowest and the highest key that this part attaches to a lease or detaches from it.
+    pub(crate) fn lease_bounds(&self, lease: LeaseId) -> Vec<Bytes> {
+        let data = self.read();
+        let end =
+            lease.0.checked_add(1).map_or(Bound::Unbounded, |next| Bound::Excluded((LeaseId(next), Bytes::new())));
+        let mut rows = data.lease_keys.range((Bound::Included((lease, Bytes::new())), end));
+        [rows.next(), rows.next_back()].into_iter().flatten().map(|((_, key), _)| key.clone()).collect()
     }
 
     /// The keys that this part attaches to (`true`) or detaches from (`false`) a lease, in key order.

@@ -25,7 +25,10 @@ fn check(keyspace: &Keyspace, random: &mut Prng) {
         let all = keyspace.range(&RangeRequest::new(range.clone())).unwrap();
         assert_eq!(all.count, all.kvs.len() as i64);
         let limited = RangeRequest { limit: (random.next_u64() % 600 + 1) as i64, ..RangeRequest::new(range.clone()) };
+        let reads = vec![Op::Range(limited.clone()); 2];
+        let in_txn = keyspace.read_txn(&Txn { compares: Vec::new(), success: reads.clone(), failure: reads }).unwrap();
         let page = keyspace.range(&limited).unwrap();
+        assert_eq!(in_txn.responses, vec![OpReply::Range(page.clone()); 2]);
         assert_eq!(
             (page.count, page.more),
             (all.count, all.count > limited.limit),
@@ -125,4 +128,31 @@ mod slow {
             }
         }
     }
+}
+
+#[test]
+fn a_transaction_keeps_the_count_of_its_limited_range() {
+    struct StepCounter(AtomicU64);
+    impl ReadPermit for StepCounter {
+        fn go_on(&self, _: usize) -> Result<(), Error> {
+            self.0.fetch_add(1, Ordering::Relaxed);
+            Ok(())
+        }
+    }
+    let keyspace = Machine::new(1).open().unwrap();
+    let success = (0..10_000).map(|n| Op::Put(put(&format!("k{n}"), ""))).collect();
+    keyspace.txn(Txn { success, ..Txn::default() }).wait().unwrap();
+    let read = Op::Range(RangeRequest { limit: 1, ..RangeRequest::new(KeyRange::all()) });
+    let txn = Txn { success: vec![read], ..Txn::default() };
+    let [first, second] = [("x", 10_001), ("y", 10_002)].map(|(name, count)| {
+        keyspace.put(put(name, "")).wait().unwrap();
+        let steps = StepCounter(AtomicU64::new(0));
+        let mut check = |listing: Listing| {
+            assert_eq!(listing.count, count);
+            Ok(())
+        };
+        keyspace.list_txn(&txn, &steps, &mut check).unwrap();
+        steps.0.into_inner()
+    });
+    assert!(2 * second < first, "{first} steps, then {second}");
 }

@@ -23,6 +23,7 @@ pub(crate) fn size<T>(quick: T, long: T) -> T {
     if std::env::var_os("STERNPOST_TEST_LONG").is_some() { long } else { quick }
 }
 
+mod access;
 mod answering;
 mod catching_up;
 mod compaction;
@@ -32,6 +33,7 @@ mod failures;
 mod gate;
 mod hostile;
 mod importing;
+mod large_commands;
 mod leases;
 mod letting_go;
 mod listing;

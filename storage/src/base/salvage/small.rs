@@ -1,8 +1,11 @@
 //! Salvages the small tables of a damaged base.
 
 use super::*;
+use crate::access::Access;
 use crate::api::types::LeaseId;
+use crate::base::access_rows;
 use crate::base::small::{read_alarm, read_lease, read_mark, read_writer};
+use crate::base::usage::SMALL;
 
 /// A summary of the readable rows of the small tables.
 #[derive(Debug, Default)]
@@ -15,6 +18,8 @@ pub(super) struct Small {
     pub(super) whole: bool,
     /// True if `lease_keys` is intact.
     pub(super) attached_exact: bool,
+    /// The intact users and roles, if the file had any.
+    access: Option<Access>,
 }
 
 const WRITTEN: [TableId; 4] = [TableId::Leases, TableId::Alarms, TableId::Writers, TableId::Marks];
@@ -22,7 +27,10 @@ const WRITTEN: [TableId; 4] = [TableId::Leases, TableId::Alarms, TableId::Writer
 impl Small {
     pub(super) fn read(source: &Damaged, meta: Option<&Meta>, lost: &mut Vec<Lost>) -> Result<Small, Error> {
         let mut small = Small { whole: true, ..Small::default() };
-        for table in [TableId::Leases, TableId::LeaseKeys, TableId::Alarms, TableId::Writers, TableId::Marks] {
+        let has_access = meta.map_or_else(|| !source.lacks(TableId::Access), |meta| meta.sums.has(TableId::Access));
+        // Authentication is on unless an intact row says otherwise: damage must not open a store to everybody.
+        small.access = has_access.then(|| Access::new(true, 1, [], []));
+        for table in SMALL.into_iter().filter(|table| has_access || *table != TableId::Access) {
             let mut sum = Sum::default();
             let mut first = None;
             source.walk(table, |met| {
@@ -57,6 +65,10 @@ impl Small {
         match table {
             TableId::Leases => drop(self.leases.insert(read_lease(key, row)?.0.0)),
             TableId::Marks => self.last_mark_ms = self.last_mark_ms.max(read_mark(key, row)?.0),
+            TableId::Access => {
+                let access = self.access.get_or_insert_default();
+                access_rows::read_into(access, key, row)?;
+            }
             _ => {}
         }
         Ok(())
@@ -72,7 +84,11 @@ impl Small {
         };
         copy(builder, TableId::Leases)?;
         self.write_attached(source, builder, attached)?;
-        WRITTEN.into_iter().skip(1).try_for_each(|table| copy(builder, table))
+        WRITTEN.into_iter().skip(1).try_for_each(|table| copy(builder, table))?;
+        let Some(mut access) = self.access.clone() else { return Ok(()) };
+        // The row with the revision may be lost, and no password may be newer than the revision.
+        access.revision = access.users().map(|(_, user)| user.password_at).fold(access.revision, u64::max);
+        access_rows::rows(&access).iter().try_for_each(|(key, row)| builder.append(TableId::Access, key, row))
     }
 
     /// Writes `lease_keys` from the keys that name a lease. A key may name a lease that it is detached from, and only
@@ -104,6 +120,7 @@ fn is_sound(table: TableId, key: &[u8], row: &[u8]) -> bool {
         TableId::Alarms => read_alarm(key, row).is_ok(),
         TableId::Writers => read_writer(key, row).is_ok(),
         TableId::Marks => read_mark(key, row).is_ok(),
+        TableId::Access => access_rows::read_into(&mut Access::default(), key, row).is_ok(),
         _ => true,
     }
 }

@@ -10,7 +10,7 @@ use crate::api::env::Clock;
 use crate::api::error::Error;
 use crate::api::types::{Digest, LogId, Position};
 use crate::fs::{Aligned, FileSystem};
-use crate::log::frame::{FrameBuffer, MAX_FRAME_LEN};
+use crate::log::frame::{FrameBuffer, LARGE_FRAME_LEN_MAX, MAX_FRAME_LEN};
 use crate::log::local::recover::{Recovery, place};
 use crate::log::local::sectors::{Layout, Use};
 use crate::log::local::segment::{AHEAD, FRAMES_AT, Header, NoSegment, Segment, error_at};
@@ -190,35 +190,16 @@ impl LocalLog {
         let end = frame_end.next_multiple_of(AHEAD).min(active.header.len).max(frame_end);
         usize::try_from(end - frame_end).unwrap_or(0)
     }
-}
 
-impl Log for LocalLog {
-    fn id(&self) -> LogId {
-        self.id
-    }
-
-    fn first(&self) -> Position {
-        let first = self.segments.first().map_or(self.end, |segment| segment.header.first);
-        self.begin.map_or(first, |begin| begin.first.max(first))
-    }
-
-    fn digest_near(&self, position: Position) -> Option<(Position, Digest)> {
-        let segments = self.segments.iter().map(|segment| (segment.header.first, segment.header.digest));
-        // The frames before `begin` are damaged.
-        let begin = self.begin.map(|begin| (begin.first, begin.digest));
-        let known: Vec<_> = begin.into_iter().chain(segments.filter(|known| known.0 >= self.first())).collect();
-        let near = known.iter().filter(|known| known.0 <= position).max_by_key(|known| known.0);
-        near.or(known.first()).copied()
-    }
-
-    fn end(&self) -> Position {
-        self.end
-    }
-
-    fn append(&mut self, frame: &mut FrameBuffer, digest: Digest) -> Result<Position, AppendError> {
+    fn append_within(
+        &mut self,
+        frame: &mut FrameBuffer,
+        digest: Digest,
+        limit: usize,
+    ) -> Result<Position, AppendError> {
         self.usable().map_err(AppendError::Final)?;
-        if frame.len() > MAX_FRAME_LEN {
-            return Err(AppendError::TooLarge { size: frame.len(), limit: MAX_FRAME_LEN });
+        if frame.len() > limit {
+            return Err(AppendError::TooLarge { size: frame.len(), limit });
         }
         self.make_room(frame.len(), digest)?;
         let (position, offset, layout) = (self.end, self.offset, self.active().header.layout);
@@ -252,6 +233,41 @@ impl Log for LocalLog {
         self.end = position.next();
         failpoint!(Durable);
         Ok(position)
+    }
+}
+
+impl Log for LocalLog {
+    fn id(&self) -> LogId {
+        self.id
+    }
+
+    fn first(&self) -> Position {
+        let first = self.segments.first().map_or(self.end, |segment| segment.header.first);
+        self.begin.map_or(first, |begin| begin.first.max(first))
+    }
+
+    fn digest_near(&self, position: Position) -> Option<(Position, Digest)> {
+        let segments = self.segments.iter().map(|segment| (segment.header.first, segment.header.digest));
+        // The frames before `begin` are damaged.
+        let begin = self.begin.map(|begin| (begin.first, begin.digest));
+        let known: Vec<_> = begin.into_iter().chain(segments.filter(|known| known.0 >= self.first())).collect();
+        let near = known.iter().filter(|known| known.0 <= position).max_by_key(|known| known.0);
+        near.or(known.first()).copied()
+    }
+
+    fn end(&self) -> Position {
+        self.end
+    }
+
+    fn append(&mut self, frame: &mut FrameBuffer, digest: Digest) -> Result<Position, AppendError> {
+        self.append_within(frame, digest, MAX_FRAME_LEN)
+    }
+
+    fn append_large(&mut self, frame: &mut FrameBuffer, digest: Digest) -> Result<Position, AppendError> {
+        let appended = self.append_within(frame, digest, LARGE_FRAME_LEN_MAX);
+        // The buffer has grown to the size of the frame.
+        self.sectors = Aligned::default();
+        appended
     }
 
     fn read(&mut self, from: Position, max_bytes: usize) -> Result<Vec<StoredFrame>, Error> {
@@ -354,6 +370,8 @@ impl LocalLog {
     fn make_room(&mut self, len: usize, digest: Digest) -> Result<(), AppendError> {
         let active = self.active().header;
         let (layout, fits) = (self.layout(), self.offset + active.layout.stretch(len) as u64 <= active.len);
+        // A large frame begins its segment: only there does a start expect so long a torn tail.
+        let fits = fits && (len <= MAX_FRAME_LEN || (self.offset == FRAMES_AT && active.layout.serves_as(layout)));
         if fits && active.layout.serves_as(layout) {
             return Ok(());
         }

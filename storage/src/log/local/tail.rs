@@ -4,9 +4,9 @@ use std::ops::Range;
 
 use crate::api::error::Error;
 use crate::api::types::{LogId, Position};
-use crate::log::frame::MAX_FRAME_LEN;
+use crate::log::frame::{LARGE_FRAME_LEN_MAX, MAX_FRAME_LEN};
 use crate::log::local::sectors::{BLOCK_BYTES, SECTOR, SECTOR_BYTES, SectorKind};
-use crate::log::local::segment::AHEAD;
+use crate::log::local::segment::{AHEAD, FRAMES_AT};
 use crate::log::local::window::Window;
 
 /// How the newest segment ends.
@@ -38,9 +38,10 @@ pub(super) fn judge(window: &mut Window, offset: u64, log: LogId, position: Posi
     let layout = window.layout;
     let Some(sector) = window.get(offset, SECTOR)? else { return Ok(Tail::Clean) };
     let kind = layout.kind(sector);
+    let longest = if offset == FRAMES_AT { LARGE_FRAME_LEN_MAX } else { MAX_FRAME_LEN };
     let reach = match kind {
-        SectorKind::Damaged if window.is_lost(offset)? => offset + layout.stretch(MAX_FRAME_LEN) as u64,
-        SectorKind::Blank => offset + layout.stretch(MAX_FRAME_LEN) as u64,
+        SectorKind::Damaged if window.is_lost(offset)? => offset + layout.stretch(longest) as u64,
+        SectorKind::Blank => offset + layout.stretch(longest) as u64,
         SectorKind::First => match reach(window, offset, log, position)? {
             Ok(reach) => reach,
             Err(reason) => return Ok(Tail::Damaged { offset, reason }),

@@ -99,6 +99,10 @@ impl SnapshotStream {
     /// revision; `Io`, `Corrupt`.
     pub fn next_piece(&mut self) -> Result<Option<Bytes>, Error> {
         failpoint!(SnapshotPiece, Err);
+        if self.keyspace.access().users().next().is_some() {
+            let reason = "this format has no place for users, and a restore would open the store to everybody".into();
+            return Err(Error::Io { doing: "taking a snapshot".into(), reason });
+        }
         let bytes = match self.stage {
             Stage::Head => {
                 let (cluster, created_ms) = (self.keyspace.status().cluster, self.keyspace.wall_ms());

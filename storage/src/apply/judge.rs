@@ -1,0 +1,72 @@
+//! Judges a caller's command by the users and roles at its place in the log.
+
+use std::collections::BTreeSet;
+
+use crate::access::{Access, Caller, Judged};
+use crate::api::error::Error;
+use crate::api::request::{Op, Put, PutLease, RangeEnd};
+use crate::api::types::LeaseId;
+use crate::apply::command::Command;
+use crate::read::Sources;
+
+/// Everything that can be judged without stored keys. A command that is not named here is root's.
+pub(crate) fn without_leases(access: &Access, caller: &Caller, command: &Command) -> Judged<()> {
+    match command {
+        Command::Put(put) => access.rights(caller)?.check_put(put),
+        Command::DeleteRange(delete) => access.rights(caller)?.check_delete(delete),
+        Command::Txn(txn, _) => access.rights(caller)?.check_txn(txn),
+        Command::LeaseGrant(..) | Command::LeaseRevoke(_) => access.check_named(caller),
+        _ => access.check_root(caller),
+    }
+}
+
+/// The whole verdict. Revoking a lease, or attaching a key to it, needs the right to write all of its keys.
+pub(super) fn verdict(
+    access: &Access,
+    sources: &Sources,
+    caller: &Caller,
+    command: &Command,
+) -> Result<Judged<()>, Error> {
+    if !access.is_enabled() {
+        return Ok(Ok(()));
+    }
+    let mut verdict = without_leases(access, caller, command);
+    for lease in leases(command) {
+        if verdict.is_ok() {
+            verdict = lease_writable(access, sources, caller, lease)?;
+        }
+    }
+    Ok(verdict)
+}
+
+/// Checks that the caller may write every key of a lease.
+pub(crate) fn lease_writable(
+    access: &Access,
+    sources: &Sources,
+    caller: &Caller,
+    lease: LeaseId,
+) -> Result<Judged<()>, Error> {
+    if access.check_root(caller).is_ok() {
+        return Ok(Ok(()));
+    }
+    let check = |start: &[u8], end: &RangeEnd| access.rights(caller)?.check_writable(start, end);
+    // One permission covers all keys of most leases. Then a put takes the same time for any number of keys.
+    let Some((first, last)) = sources.lease_bounds(lease)? else { return Ok(Ok(())) };
+    if check(&first, &RangeEnd::Before([last.as_ref(), &[0]].concat().into())).is_ok() {
+        return Ok(Ok(()));
+    }
+    Ok(sources.lease_keys(lease)?.iter().try_for_each(|key| check(key, &RangeEnd::SingleKey)))
+}
+
+fn leases(command: &Command) -> BTreeSet<LeaseId> {
+    let attached = |put: &Put| if let PutLease::Attach(lease) = put.lease { Some(lease) } else { None };
+    match command {
+        Command::Put(put) => attached(put).into_iter().collect(),
+        Command::LeaseRevoke(lease) => BTreeSet::from([*lease]),
+        Command::Txn(txn, _) => {
+            let ops = txn.with_nested().flat_map(|txn| txn.success.iter().chain(&txn.failure));
+            ops.filter_map(|op| if let Op::Put(put) = op { attached(put) } else { None }).collect()
+        }
+        _ => BTreeSet::new(),
+    }
+}
