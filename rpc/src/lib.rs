@@ -9,6 +9,7 @@
 
 use std::process::ExitCode;
 
+mod auth;
 mod commands;
 mod edge;
 mod flags;

@@ -50,8 +50,6 @@ impl Model {
         if bounds.iter().any(|bound| *bound != 0) {
             return Err(Refusal::StreamFilter);
         }
-        // Without an order, but with something to sort by, each chunk is sorted by itself, and chunks are as large as they are.
-        self.undefined |= request.sort_target != 0;
         self.range(request)
     }
 

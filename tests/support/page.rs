@@ -7,9 +7,17 @@ use tokio::net::TcpStream;
 
 /// Asks a server for a page; the status and the body. HTTP/1.0, so that the body comes in one piece.
 pub async fn ask(url: &str, method: &str, path: &str) -> (u16, String) {
+    ask_with(url, &format!("{method} {path} HTTP/1.0\r\nhost: a"), "").await
+}
+
+/// The same with a whole head and a body.
+pub async fn ask_with(url: &str, head: &str, body: &str) -> (u16, String) {
     let address = url.strip_prefix("http://").expect("a URL");
     let mut stream = TcpStream::connect(address).await.expect("a server");
-    stream.write_all(format!("{method} {path} HTTP/1.0\r\nhost: a\r\n\r\n").as_bytes()).await.expect("a server");
+    stream
+        .write_all(format!("{head}\r\ncontent-length: {}\r\n\r\n{body}", body.len()).as_bytes())
+        .await
+        .expect("a server");
     let mut answer = String::new();
     stream.read_to_string(&mut answer).await.expect("text");
     let (head, body) = answer.split_once("\r\n\r\n").expect("a head and a body");
@@ -36,6 +44,12 @@ pub struct Metrics {
 }
 
 impl Metrics {
+    /// Waits until a sample has a value.
+    pub async fn reach(url: &str, sample: &str, value: f64) {
+        let reached = async { while Metrics::of(url).await.value(sample) != value {} };
+        tokio::time::timeout(std::time::Duration::from_secs(60), reached).await.expect(sample);
+    }
+
     /// What a server tells now.
     pub async fn of(url: &str) -> Metrics {
         let (status, page) = ask(url, "GET", "/metrics").await;

@@ -188,7 +188,8 @@ impl Server {
         let probe = async {
             let channel = self.endpoint().connect_timeout(Duration::from_secs(1)).connect().await.ok()?;
             let request = RangeRequest { key: vec![0], ..Default::default() };
-            unary::<_, RangeResponse>(&channel, "/etcdserverpb.KV/Range", request).await.ok()
+            let refusal = unary::<_, RangeResponse>(&channel, "/etcdserverpb.KV/Range", request).await.err();
+            refusal.is_none_or(|refusal| refusal.message() == "etcdserver: user name is empty").then_some(())
         };
         matches!(tokio::time::timeout(Duration::from_secs(2), probe).await, Ok(Some(_)))
     }

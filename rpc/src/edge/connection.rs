@@ -10,17 +10,18 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use axum::body::Body;
-use http::Request;
+use http::{Request, Version};
 use hyper::body::Incoming;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf};
 use tokio::sync::watch;
 use tracing::debug;
 
 use super::authority::TolerantReader;
 use super::front::Front;
+use super::gateway::WebsocketCall;
 use super::gathered::Gathered;
 use super::handlers::{Begun, Handlers};
 use super::limits::Limits;
@@ -88,6 +89,7 @@ where
     let (builder, mut handlers) = (builder(&limits, begun.clone()), Handlers::new(begun));
     let greeting = Greeting::default();
     let stream = Gathered::new(Greeted { stream, reader: TolerantReader::default(), greeting: greeting.clone() });
+    let websocket = WebsocketCall::default();
     let service = service_fn(|request: Request<Incoming>| {
         greeting.complete();
         let front = front.clone();
@@ -99,10 +101,13 @@ where
         if let Some(reached) = reached.filter(|_| request.uri().path().ends_with("/MemberList")) {
             request.extensions_mut().insert(reached);
         }
+        if request.version() == Version::HTTP_11 {
+            request.extensions_mut().insert(websocket.clone());
+        }
         let from = Arc::clone(place.occupant());
         async move { Ok::<_, Infallible>(front.answer(request, &from).await) }
     });
-    let mut connection = pin!(builder.serve_connection(TokioIo::new(stream.clone()), service));
+    let mut connection = pin!(builder.serve_connection_with_upgrades(TokioIo::new(stream.clone()), service));
     let mut late = pin!(greeting.overdue(&limits));
     let (mut stopping, mut goodbye) = (false, false);
     loop {
@@ -115,8 +120,9 @@ where
             ended = turn => {
                 if let Err(error) = ended {
                     debug!(%error, "connection ended");
+                    return;
                 }
-                return;
+                break;
             }
             () = &mut late => {
                 debug!("connection closed: no greeting in time");
@@ -141,6 +147,13 @@ where
                 connection.as_mut().graceful_shutdown();
             }
         }
+    }
+    if let Some(call) = websocket.take() {
+        let mut call = pin!(async {
+            call.await;
+            stream.clone().shutdown().await
+        });
+        let _ = poll_fn(|context| handlers.poll_with(context, call.as_mut(), &stream)).await;
     }
 }
 

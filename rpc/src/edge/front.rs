@@ -8,13 +8,15 @@ use axum::body::Body;
 use axum::response::Response;
 use http::header::CONTENT_TYPE;
 use http::{Method, Request, Version};
+use tonic::Status;
 use tower::ServiceExt;
 use tracing::debug;
 
-use crate::edge::endpoint::Serves;
+use crate::edge::endpoint::{Endpoint, Serves};
+use crate::edge::origins::WebSettings;
 use crate::edge::places::Occupant;
 use crate::edge::unknown::Methods;
-use crate::edge::{limit, meter, unknown};
+use crate::edge::{gateway, limit, meter, unknown};
 use crate::memory::MemoryBudget;
 use crate::metrics::Calls;
 use crate::wire::raw_reply;
@@ -22,10 +24,25 @@ use crate::wire::raw_reply;
 /// The router of one endpoint; clones share it.
 #[derive(Clone, Debug)]
 pub(super) struct Front {
-    grpc: Option<Grpc>,
-    plain: Router,
+    routers: Arc<Routers>,
     /// The address of a TCP client, for the log.
     client: Option<SocketAddr>,
+}
+
+#[derive(Debug)]
+struct Routers {
+    grpc: Option<Grpc>,
+    /// The services behind the JSON gateway.
+    gateway: Option<Grpc>,
+    /// Answers every other request.
+    plain: Router,
+    web: WebSettings,
+}
+
+/// Decides whether a call reaches its service.
+pub(crate) trait Admission: std::fmt::Debug + Send + Sync {
+    /// Refuses the call, or adds its caller to its extensions.
+    fn admit(&self, request: &mut Request<Body>) -> Result<(), Status>;
 }
 
 /// The gRPC services.
@@ -33,6 +50,8 @@ pub(super) struct Front {
 pub(crate) struct Grpc {
     /// Answers calls.
     pub(crate) routes: Router,
+    /// Every call passes it.
+    pub(crate) gate: Arc<dyn Admission>,
     /// The known services and methods.
     pub(crate) methods: &'static Methods,
     /// The largest message; a request with a larger one is refused.
@@ -44,11 +63,6 @@ pub(crate) struct Grpc {
 }
 
 impl Front {
-    /// `plain` answers every request that is not gRPC, or all requests if `grpc` is `None`.
-    pub(super) fn new(grpc: Option<Grpc>, plain: Router) -> Front {
-        Front { grpc, plain, client: None }
-    }
-
     /// The router for one TCP client.
     pub(super) fn for_client(self, client: SocketAddr) -> Front {
         Front { client: Some(client), ..self }
@@ -57,7 +71,7 @@ impl Front {
     /// Answers one request of a connection.
     pub(super) async fn answer(&self, request: Request<Body>, from: &Arc<Occupant>) -> Response {
         debug!(method = %request.method(), path = request.uri().path(), "request");
-        match &self.grpc {
+        match &self.routers.grpc {
             Some(grpc) if is_grpc(&request) => {
                 if from.is_guest() {
                     // Boxed, so that this rare case does not enlarge the future of every request.
@@ -65,31 +79,60 @@ impl Front {
                 }
                 grpc.answer(request, self.client).await
             }
-            // HAProxy's default health check.
+            _ => Box::pin(self.answer_web(request, from)).await,
+        }
+    }
+
+    /// Answers a request that is not gRPC.
+    async fn answer_web(&self, request: Request<Body>, from: &Arc<Occupant>) -> Response {
+        let Routers { web, plain, gateway, .. } = &*self.routers;
+        if let Some(refusal) = web.refuse_host(&request) {
+            return refusal;
+        }
+        let cors = web.cors_headers(&request);
+        let mut response = match gateway {
+            // A browser's preflight, or HAProxy's default health check.
             _ if *request.method() == Method::OPTIONS => Response::new(Body::empty()),
+            Some(grpc) if gateway::path(&request).is_some() => {
+                if let Some(refusal) = web.refuse_origin(&request) {
+                    return refusal;
+                }
+                from.settled().await;
+                gateway::answer(grpc, request, self.client, from.begin_page()).await
+            }
             _ => {
                 let _answering = from.begin_page();
-                oneshot(&self.plain, request).await
+                oneshot(plain, request).await
             }
-        }
+        };
+        response.headers_mut().extend(cors);
+        response
     }
 }
 
 impl Grpc {
-    async fn answer(&self, request: Request<Body>, client: Option<SocketAddr>) -> Response {
+    pub(super) async fn answer(&self, mut request: Request<Body>, client: Option<SocketAddr>) -> Response {
         let refused = unknown::check(request.uri().path(), self.methods)
             .and_then(|()| limit::check_encoding(request.headers()))
             .and_then(|()| limit::check_client_version(request.headers()));
         if let Err(status) = refused {
             return status.into_http();
         }
+        let admitted = self.gate.admit(&mut request);
         let version = request.headers().get("client-api-version").and_then(|version| version.to_str().ok());
         let Some(call) = self.calls.begin(request.uri().path(), version) else {
-            return raw_reply::unwrap(oneshot(&self.routes, request).await);
+            return self.route(admitted, request).await;
         };
         let (method, bytes_max, memory) = (Arc::clone(call.method()), self.message_bytes_max, Arc::clone(&self.memory));
         let request = limit::checked(request, bytes_max, method, memory);
-        meter::count(call.of_client(client), raw_reply::unwrap(oneshot(&self.routes, request).await))
+        meter::count(call.of_client(client), self.route(admitted, request).await)
+    }
+
+    async fn route(&self, admitted: Result<(), Status>, request: Request<Body>) -> Response {
+        match admitted {
+            Ok(()) => raw_reply::unwrap(oneshot(&self.routes, request).await),
+            Err(refusal) => refusal.into_http(),
+        }
     }
 }
 
@@ -111,21 +154,28 @@ pub(crate) struct Doors {
     grpc: Grpc,
     pages: Router,
     probes: Router,
+    web: WebSettings,
 }
 
 impl Doors {
     /// `grpc` answers calls and `pages` everything else; `probes` has only the health and metrics pages.
-    pub(crate) fn new(grpc: Grpc, pages: Router, probes: Router) -> Doors {
-        Doors { grpc, pages, probes }
+    pub(crate) fn new(grpc: Grpc, pages: Router, probes: Router, web: WebSettings) -> Doors {
+        Doors { grpc, pages, probes, web }
     }
 
     /// The router for an endpoint of this kind.
-    pub(super) fn front(&self, serves: Serves) -> Front {
-        match serves {
-            Serves::Everything => Front::new(Some(self.grpc.clone()), self.pages.clone()),
-            Serves::Grpc => Front::new(Some(self.grpc.clone()), Router::new()),
-            Serves::Pages => Front::new(None, self.pages.clone()),
-            Serves::Probes => Front::new(None, self.probes.clone()),
+    pub(super) fn front(&self, endpoint: &Endpoint) -> Front {
+        let (grpc, plain, mut web) = match endpoint.serves {
+            Serves::Everything => (true, self.pages.clone(), self.web.clone()),
+            Serves::Grpc => (true, Router::new(), WebSettings::default()),
+            Serves::Pages => (false, self.pages.clone(), self.web.clone()),
+            Serves::Probes => (false, self.probes.clone(), WebSettings::default()),
+        };
+        if endpoint.tls {
+            // The certificate already ties the connection to a name.
+            web.hosts.clear();
         }
+        let [grpc, gateway] = [grpc, web.gateway].map(|served| served.then(|| self.grpc.clone()));
+        Front { routers: Arc::new(Routers { grpc, gateway, plain, web }), client: None }
     }
 }

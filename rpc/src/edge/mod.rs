@@ -5,6 +5,7 @@ mod connection;
 mod descriptors;
 mod endpoint;
 mod front;
+mod gateway;
 mod gathered;
 mod gzip;
 mod handlers;
@@ -12,6 +13,7 @@ mod limit;
 mod limits;
 mod listen;
 mod meter;
+mod origins;
 mod own_thread;
 #[cfg(test)]
 #[path = "../../../tests/support/pki.rs"]
@@ -28,12 +30,13 @@ mod unknown;
 pub(crate) use descriptors::connections_max;
 pub(crate) use endpoint::{Address, Endpoint, Serves};
 pub(crate) use front::Doors;
-pub(crate) use front::Grpc;
+pub(crate) use front::{Admission, Grpc};
 pub(crate) use limits::Limits;
 pub(crate) use listen::{Listener, ReachedAddress, bind};
+pub(crate) use origins::WebSettings;
 pub(crate) use own_thread::on_own_thread;
 #[cfg(test)]
 pub(crate) use own_thread::while_threads_are_busy;
 pub(crate) use serve::serve;
-pub(crate) use tls::{Allowed, ClientCertificates, Named, SelfSigned, Tls, TlsSettings, Versions, suites};
+pub(crate) use tls::{Allowed, ClientCertificates, ClientName, Named, SelfSigned, Tls, TlsSettings, Versions, suites};
 pub(crate) use unknown::Methods;

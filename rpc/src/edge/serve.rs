@@ -36,7 +36,7 @@ pub(crate) async fn serve(
     for (listener, places) in listeners.into_iter().zip(places) {
         let endpoint = listener.endpoint();
         let tls = endpoint.tls.then(|| tls.clone().expect("without certificates no endpoint has TLS"));
-        let protocol = Protocol::new(doors.front(endpoint.serves), Arc::clone(&limits), stop.clone());
+        let protocol = Protocol::new(doors.front(endpoint), Arc::clone(&limits), stop.clone());
         addresses.spawn(serve_address(listener, tls, protocol, places, stop.clone()));
     }
     // Dropping the set ends the task.

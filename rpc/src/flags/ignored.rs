@@ -4,11 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// Flags with a value that are accepted and mean nothing here.
 pub(super) const INERT: &[&str] = &[
-    "auth-token-ttl",
     "backend-batch-interval",
     "backend-batch-limit",
     "backend-bbolt-freelist-type",
-    "bcrypt-cost",
     "bootstrap-defrag-threshold-megabytes",
     "client-cert-file",
     "client-key-file",
@@ -20,7 +18,6 @@ pub(super) const INERT: &[&str] = &[
     "compaction-sleep-interval",
     "config",
     "corrupt-check-time",
-    "cors",
     "discovery-cacert",
     "discovery-cert",
     "discovery-dial-timeout",
@@ -40,7 +37,6 @@ pub(super) const INERT: &[&str] = &[
     "downgrade-check-time",
     "feature-gates",
     "grpc-keepalive-min-time",
-    "host-whitelist",
     "initial-cluster-token",
     "listen-peer-urls",
     "log-package-levels",
@@ -87,7 +83,6 @@ pub(super) const INERT_SWITCHES: &[&str] = &[
     "discovery-insecure-skip-tls-verify",
     "discovery-insecure-transport",
     "enable-distributed-tracing",
-    "enable-grpc-gateway",
     "enable-lease-checkpoint",
     "enable-lease-checkpoint-persist",
     "enable-log-rotation",
@@ -127,11 +122,7 @@ const ALONE: &str = "this server is a cluster of one member and joins no others"
 const API_V2: &str = "version 2 of the API is not served";
 
 /// Ignored flags that an operator may rely on: the name, values that need no warning, and the actual behaviour.
-const MISSED: &[(&str, &[&str], &str)] = &[
-    ("wal-dir", &[], "the log stays in the data directory"),
-    ("host-whitelist", &["*"], "requests for every host are answered"),
-    ("cors", &["*"], "pages of other origins cannot read answers"),
-];
+const MISSED: &[(&str, &[&str], &str)] = &[("wal-dir", &[], "the log stays in the data directory")];
 
 /// One warning for each such flag.
 pub(super) fn warnings(given: &BTreeMap<String, String>) -> Vec<String> {
@@ -152,7 +143,6 @@ const fn refuse_switch(name: &'static str, why: &'static str) -> Refusal {
 
 /// Every flag that may be refused.
 pub(super) const REFUSED: &[Refusal] = &[
-    refuse("auth-token", |value| value.is_empty() || value == "simple", "only simple tokens are supported yet"),
     refuse_switch("force-new-cluster", "there is no cluster to be cut down to one member"),
     refuse("initial-cluster", |value| member_names(value) <= 1, ALONE),
     refuse("discovery-token", str::is_empty, ALONE),

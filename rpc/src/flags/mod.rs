@@ -1,5 +1,6 @@
 //! The command line and the environment become one `Settings`, under etcd's names.
 
+mod access;
 mod duration;
 mod environment;
 mod file;

@@ -8,14 +8,16 @@ use compaction::Policy;
 
 use super::log::{self, LogSettings};
 use super::table::{EFFECTIVE, Flag};
-use super::{tls, url};
-use crate::edge::{Endpoint, Limits, Serves, TlsSettings};
+use super::{access, tls, url};
+use crate::auth::{Passwords, TokenSettings};
+use crate::edge::{Endpoint, Limits, Serves, TlsSettings, WebSettings};
 use crate::metrics::CallTiming;
 
 /// The receive limit exceeds `--max-request-bytes` by this much, for the envelope of a message.
 const ENVELOPE_BYTES: u64 = 512 << 10;
 /// A request goes into one frame of the log, where it may take a little more than on the wire.
-const REQUEST_BYTES_MAX: u64 = (storage::COMMAND_BYTES_MAX / 4 * 3) as u64;
+const REQUEST_BYTES_MAX: u64 = 128 << 20;
+const _: () = assert!(REQUEST_BYTES_MAX / 3 * 4 <= storage::LARGE_COMMAND_BYTES_MAX as u64);
 const ELECTION_TIMEOUT_MS_MAX: u64 = 50_000;
 const PROGRESS_INTERVAL_MIN: Duration = Duration::from_millis(100);
 const PROGRESS_INTERVAL_STANDARD: Duration = Duration::from_secs(600);
@@ -34,6 +36,12 @@ pub(crate) struct Settings {
     pub(crate) listen: Vec<Endpoint>,
     /// `None` if no endpoint uses TLS.
     pub(crate) tls: Option<TlsSettings>,
+    /// The kind and lifetime of tokens.
+    pub(crate) tokens: TokenSettings,
+    /// The cost of passwords.
+    pub(crate) passwords: Passwords,
+    /// The gateway, and the origins and hosts that are allowed.
+    pub(crate) web: WebSettings,
     /// The client URLs that MemberList shows.
     pub(crate) advertise_client_urls: Vec<String>,
     /// The peer URLs that MemberList shows.
@@ -85,6 +93,9 @@ pub(super) fn build(
         storage: storage_options(matches, own(&data_dir))?,
         tls: tls::build(matches, &data_dir, &listen, &advertise_client_urls, &mut warnings)?,
         data_dir,
+        tokens: access::tokens(matches, &mut warnings)?,
+        passwords: access::passwords(matches, &mut warnings),
+        web: access::web(matches),
         must_exist: text(matches, "initial-cluster-state") == "existing",
         name,
         listen,
@@ -109,11 +120,11 @@ pub(super) fn build(
     })
 }
 
-fn text<'a>(matches: &'a ArgMatches, name: &str) -> &'a str {
+pub(super) fn text<'a>(matches: &'a ArgMatches, name: &str) -> &'a str {
     matches.get_one::<String>(name).expect("the table gives this flag a default")
 }
 
-fn count(matches: &ArgMatches, name: &str) -> u64 {
+pub(super) fn count(matches: &ArgMatches, name: &str) -> u64 {
     *matches.get_one(name).expect("the table gives this flag a default")
 }
 

@@ -37,6 +37,7 @@ pub(super) struct Flag {
 const MEMBER: &str = "Member";
 const LIMITS: &str = "Limits";
 const SECURITY: &str = "TLS";
+const ACCESS: &str = "Users and the JSON gateway";
 const LOGGING: &str = "Logging";
 const MEMORY: &str = "Memory and files (Sternpost's own)";
 
@@ -75,7 +76,7 @@ pub(super) const EFFECTIVE: &[Flag] = &[
         "Pages in use at which puts are refused; 0 means 2 GiB, a negative number no quota"),
     flag(LIMITS, "sticky-nospace-alarm", Kind::Switch, "BOOL", "false",
         "Leave it to an operator to clear the NOSPACE alarm, as etcd does"),
-    flag(LIMITS, "max-request-bytes", Kind::Count, "BYTES", "1572864", "Largest request that changes something"),
+    flag(LIMITS, "max-request-bytes", Kind::Count, "BYTES", "1572864", "Largest request that changes something, at most 128 MiB"),
     flag(LIMITS, "max-txn-ops", Kind::Count, "N", "128", "Operations allowed in each list of a transaction"),
     flag(LIMITS, "max-concurrent-streams", Kind::Count, "N", "4294967295", "HTTP/2 streams allowed on a connection"),
     flag(LIMITS, "grpc-keepalive-interval", Kind::Duration, "DURATION", "2h",
@@ -106,6 +107,13 @@ pub(super) const EFFECTIVE: &[Flag] = &[
     flag(SECURITY, "tls-max-version", Kind::Text, "VERSION", "", "The newest version that is spoken [default: TLS1.3]"),
     flag(SECURITY, "cipher-suites", Kind::Text, "NAMES", "",
         "Cipher suites for TLS 1.2, comma-separated, by Go's names [default: all that are offered]"),
+    flag(ACCESS, "auth-token", Kind::Text, "KIND", "simple",
+        "Tokens: simple, or jwt,sign-method=METHOD,priv-key=FILE[,pub-key=FILE][,ttl=5m]"),
+    flag(ACCESS, "auth-token-ttl", Kind::Count, "SECONDS", "300", "Time after its last use at which a simple token expires"),
+    flag(ACCESS, "bcrypt-cost", Kind::Count, "N", "10", "Cost of hashing a new password, from 4 to 31"),
+    flag(ACCESS, "enable-grpc-gateway", Kind::Switch, "BOOL", "true", "Serve the API as JSON under /v3/"),
+    flag(ACCESS, "cors", Kind::Text, "ORIGINS", "", "Origins of web pages that may call the server, comma-separated, or * [default: none]"),
+    flag(ACCESS, "host-whitelist", Kind::Text, "HOSTS", "*", "Host names for which HTTP without TLS is answered, comma-separated"),
     flag(LOGGING, "log-level", Kind::Choice(&["debug", "info", "warn", "error", "dpanic", "panic", "fatal"]), "LEVEL", "info",
         "The least severe level that is logged"),
     flag(LOGGING, "log-format", Kind::Choice(&["console", "json"]), "FORMAT", "console", "How a log line looks"),

@@ -187,7 +187,7 @@ fn what_must_not_be_ignored_is_refused() {
     }
     check_refused("--force-new-cluster", &[], "--force-new-cluster=true: ");
     assert!(accepted("--force-new-cluster=false").without_effect.is_empty());
-    check_refused("--auth-token=jwt,sign-method=RS256", &[], "only simple tokens");
+    check_refused("--auth-token=jwt,sign-method=RS256", &[], "priv-key and pub-key are missing");
     check_refused("--auto-compaction-mode=revision --auto-compaction-retention=30m", &[], "not what");
     check_refused("--auto-compaction-retention=soon", &[], "not what");
     check_refused("--initial-cluster=a=http://a:1,b=http://b:1", &[], "one member");
@@ -213,7 +213,7 @@ fn flags_that_etcd_has_dropped_are_accepted_where_they_ask_for_nothing() {
 #[test]
 fn a_flag_that_somebody_may_count_on_is_a_warning_of_its_own() {
     let settings = read("--wal-dir=/fast --host-whitelist=* --cors=https://a.example", &[]).expect("all are known");
-    assert_eq!(settings.warnings.len(), 2, "{:?}", settings.warnings);
+    assert_eq!(settings.warnings.len(), 1, "{:?}", settings.warnings);
 }
 
 #[test]

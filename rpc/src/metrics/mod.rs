@@ -82,7 +82,14 @@ impl Metrics {
 
     /// Renders the page, in a few milliseconds. A negative `quota_bytes` means no quota; `retention` is the state of automatic compaction.
     pub(crate) fn page(&self, keyspace: &Keyspace, quota_bytes: i64, retention: &Progress) -> String {
-        let (status, told) = (keyspace.status(), keyspace.metrics());
+        let (status, mut told) = (keyspace.status(), keyspace.metrics());
+        if keyspace.access().is_enabled() {
+            // Everybody may read this page, and prefixes are parts of keys.
+            for (_, written) in std::mem::take(&mut told.written) {
+                told.written_elsewhere.changes += written.changes;
+                told.written_elsewhere.bytes += written.bytes;
+            }
+        }
         let mut families = self.registry.gather();
         let limit = data_limit(keyspace, quota_bytes);
         families.extend(server(status.member.0));

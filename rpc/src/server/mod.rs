@@ -176,12 +176,13 @@ async fn serve(
     let subject = wiring::subject(&keyspace, &settings, &metrics, retained);
     let grpc = Grpc {
         routes: api.grpc.clone(),
+        gate: api.gate.clone(),
         methods: api.methods,
         message_bytes_max: settings.limits.message_bytes_max,
         calls: Arc::clone(&metrics.calls),
         memory: Arc::clone(&metrics.memory.requests),
     };
-    let doors = Doors::new(grpc, pages::routes(Arc::clone(&subject)), pages::probes(subject));
+    let doors = Doors::new(grpc, pages::routes(Arc::clone(&subject)), pages::probes(subject), settings.web.clone());
     tokio::spawn(retention::run(keyspace.clone(), settings.retention, progress, stopped.clone()));
     if let Some(interval) = settings.shrink_interval {
         let segment_bytes = settings.storage.segment_bytes;

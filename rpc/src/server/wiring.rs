@@ -9,14 +9,15 @@ use storage::{AlarmKind, Content, Key, KeyRange, Keyspace, RangeRequest};
 use tokio::sync::watch;
 use tonic::service::Routes;
 
+use crate::auth::{AccessGate, Tokens};
 use crate::edge::Methods;
 use crate::flags::Settings;
 use crate::metrics::{Checks, Metrics};
 use crate::pages::ServerView;
 use crate::services::config::ServiceConfig;
 use crate::services::{
-    AuthService, ClusterService, Context, ElectionService, HealthHandle, KvService, LeaseService, LockService,
-    MaintenanceService, WatchService,
+    AuthService, ClusterService, Context, HealthHandle, KvService, LeaseService, MaintenanceService, RecipeService,
+    WatchService,
 };
 use crate::wire::health::health_server::HealthServer;
 use crate::wire::pb::etcdserverpb::auth_server::AuthServer;
@@ -34,6 +35,8 @@ use crate::wire::{API_VERSION, METHODS, STORAGE_VERSION, status};
 pub(crate) struct Api {
     /// Answers every call of a known method.
     pub(crate) grpc: Router,
+    /// Admits calls.
+    pub(crate) gate: Arc<AccessGate>,
     /// Names the known methods.
     pub(crate) methods: &'static Methods,
     /// Sets the answer of gRPC health checks.
@@ -47,7 +50,13 @@ pub(crate) fn api(
     metrics: &Arc<Metrics>,
     stop: watch::Receiver<bool>,
 ) -> Api {
+    // A request may take a third more in the log than on the wire.
+    keyspace.allow_commands_up_to(settings.max_request_bytes / 3 * 4);
+    let tokens = Arc::new(Tokens::new(settings.tokens.clone()));
+    let gate = Arc::new(AccessGate { keyspace: keyspace.clone(), tokens: Arc::clone(&tokens) });
     let config = ServiceConfig {
+        tokens,
+        passwords: settings.passwords,
         name: settings.name.clone(),
         advertise_client_urls: settings.advertise_client_urls.clone(),
         advertise_peer_urls: settings.advertise_peer_urls.clone(),
@@ -62,7 +71,7 @@ pub(crate) fn api(
         shutdown: stop,
     };
     let (routes, health) = routes(keyspace.clone(), config);
-    Api { grpc: routes.prepare().into_axum_router(), methods: METHODS, health }
+    Api { grpc: routes.prepare().into_axum_router(), gate, methods: METHODS, health }
 }
 
 /// The quota in bytes; negative means none.
@@ -138,8 +147,8 @@ pub(crate) fn routes(keyspace: Keyspace, config: ServiceConfig) -> (Routes, Heal
         .add_service(unlimited!(MaintenanceServer::new(MaintenanceService::new(share()))))
         .add_service(unlimited!(ClusterServer::new(ClusterService::new(share()))))
         .add_service(unlimited!(AuthServer::new(AuthService::new(share()))))
-        .add_service(unlimited!(LockServer::new(LockService)))
-        .add_service(unlimited!(ElectionServer::new(ElectionService)))
+        .add_service(unlimited!(LockServer::new(RecipeService::new(share()))))
+        .add_service(unlimited!(ElectionServer::new(RecipeService::new(share()))))
         .add_service(unlimited!(HealthServer::new(health.service())));
     (routes.routes(), health)
 }
@@ -159,8 +168,8 @@ mod tests {
             (MaintenanceServer::<MaintenanceService>::NAME, 8),
             (ClusterServer::<ClusterService>::NAME, 5),
             (AuthServer::<AuthService>::NAME, 17),
-            (LockServer::<LockService>::NAME, 2),
-            (ElectionServer::<ElectionService>::NAME, 5),
+            (LockServer::<RecipeService>::NAME, 2),
+            (ElectionServer::<RecipeService>::NAME, 5),
             ("grpc.health.v1.Health", 3),
         ] {
             assert_eq!(methods(name), Some(count), "{name}");

@@ -3,10 +3,11 @@
 use std::sync::Arc;
 
 use prost::Message;
+use storage::access::{Caller, Judged};
 use storage::{Committed, Content, DeleteRange, Op, Pending, RangeEnd, ReadPermit, ToTheEnd, Txn};
 use tonic::{Response, Status};
 
-use super::context::Context;
+use super::context::{Context, judged};
 use super::range_reply;
 use super::reading::{Reading, WhileAwaited};
 use crate::memory::MemoryAccount;
@@ -23,12 +24,14 @@ type Room = Option<Arc<MemoryAccount>>;
 impl Context {
     /// Reserves memory for the reply of a writing transaction. Errors, with nothing written: the reply is too large, or
     /// memory is short.
-    pub(super) async fn make_room(self: &Arc<Self>, txn: Txn) -> Result<(Txn, Room), Status> {
+    pub(super) async fn make_room(self: &Arc<Self>, caller: &Caller, txn: Txn) -> Result<(Txn, Room), Status> {
         let (mut keys, mut is_long) = (0, false);
         count_reads(&txn, &mut keys, &mut is_long);
         if !is_long && keys <= KEYS_UNSEEN {
             return Ok((txn, None));
         }
+        // The size of an answer tells about keys.
+        self.check(caller, |rights| rights.check_txn(&txn))?;
         let find = move |context: &Context, permit: &WhileAwaited| {
             let bytes = context.keyspace.answer_bytes(&txn, ANSWER_BYTES_MAX, permit)?;
             if bytes > ANSWER_BYTES_MAX {
@@ -47,13 +50,14 @@ impl Context {
     /// Like `make_room`, for a deletion that returns the deleted keys.
     pub(super) async fn make_room_for_deleted(
         self: &Arc<Self>,
+        caller: &Caller,
         delete: DeleteRange,
     ) -> Result<(DeleteRange, Room), Status> {
         if !delete.prev_kv {
             return Ok((delete, None));
         }
         let txn = Txn { success: vec![Op::DeleteRange(delete)], ..Txn::default() };
-        let (mut txn, room) = self.make_room(txn).await?;
+        let (mut txn, room) = self.make_room(caller, txn).await?;
         match txn.success.pop() {
             Some(Op::DeleteRange(delete)) => Ok((delete, room)),
             _ => unreachable!("it is the one that was put there"),
@@ -63,7 +67,7 @@ impl Context {
     /// Waits for a request to commit and builds its reply.
     pub(super) async fn carried_out<T, M>(
         self: &Arc<Self>,
-        request: Pending<Committed<T>>,
+        request: Pending<Judged<Committed<T>>>,
         room: Room,
         message: fn(&Context, T) -> M,
     ) -> Result<Response<M>, Status>
@@ -71,7 +75,7 @@ impl Context {
         T: Send + 'static,
         M: Message + Default + 'static,
     {
-        let committed = request.await.map_err(|error| status::of(&error))?;
+        let committed = judged(request).await?;
         if committed.is_complete() {
             let reply = committed.read(&ToTheEnd).map_err(|error| status::of(&error))?;
             return Ok(Response::new(message(self, reply)));

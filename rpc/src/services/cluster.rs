@@ -4,24 +4,31 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
 use storage::Revision;
+use tokio::sync::watch;
 use tonic::{Request, Response, Status};
 
-use super::context::Context;
-use super::unsupported::service;
+use super::context::{Answered, Context};
 use crate::edge::ReachedAddress;
 use crate::wire::pb::etcdserverpb as pb;
 use crate::wire::pb::etcdserverpb::cluster_server::Cluster;
+use crate::wire::status;
 
 /// The service `etcdserverpb.Cluster`.
 #[derive(Debug)]
 pub(crate) struct ClusterService {
     context: Arc<Context>,
+    /// Those of the flag, until `MemberUpdate` replaces them.
+    peer_urls: watch::Sender<Vec<String>>,
 }
 
 impl ClusterService {
     /// The service over a keyspace.
     pub(crate) fn new(context: Arc<Context>) -> ClusterService {
-        ClusterService { context }
+        ClusterService { peer_urls: watch::Sender::new(context.config.advertise_peer_urls.clone()), context }
+    }
+
+    fn check_member(&self, id: u64) -> Result<(), Status> {
+        if id == self.context.member.0 { Ok(()) } else { Err(status::member_not_found()) }
     }
 
     /// `reached` is the address that the client came to.
@@ -30,7 +37,7 @@ impl ClusterService {
         pb::Member {
             id: self.context.member.0,
             name: config.name.clone(),
-            peer_ur_ls: config.advertise_peer_urls.iter().map(|url| reachable(url, reached)).collect(),
+            peer_ur_ls: self.peer_urls.borrow().iter().map(|url| reachable(url, reached)).collect(),
             client_ur_ls: config.advertise_client_urls.iter().map(|url| reachable(url, reached)).collect(),
             is_learner: false,
         }
@@ -49,23 +56,55 @@ fn reachable(url: &str, reached: Option<SocketAddr>) -> String {
     }
 }
 
-service! {
-    impl Cluster for ClusterService {
-        async fn member_list(&self, request: Request<pb::MemberListRequest>) -> Result<Response<pb::MemberListResponse>, Status> {
-            let reached = request.extensions().get::<ReachedAddress>().map(|reached| reached.0);
-            if request.into_inner().linearizable {
-                self.context.blocking(|context| context.keyspace.barrier()).await?;
-            }
-            // Membership is not part of the keyspace: its answers carry no revision.
-            let header = self.context.header(Revision(0));
-            Ok(Response::new(pb::MemberListResponse { header, members: vec![self.this_member(reached)] }))
-        }
+fn is_peer_url(url: &str) -> bool {
+    match url.trim().split_once("://") {
+        Some(("unix" | "unixs", _)) => true,
+        Some(("http" | "https", rest)) => rest.parse::<http::uri::Authority>().is_ok_and(|rest| rest.port().is_some()),
+        _ => false,
     }
-    unsupported {
-        "MemberAdd" member_add(MemberAddRequest) -> pb::MemberAddResponse;
-        "MemberRemove" member_remove(MemberRemoveRequest) -> pb::MemberRemoveResponse;
-        "MemberUpdate" member_update(MemberUpdateRequest) -> pb::MemberUpdateResponse;
-        "MemberPromote" member_promote(MemberPromoteRequest) -> pb::MemberPromoteResponse;
+}
+
+#[tonic::async_trait]
+impl Cluster for ClusterService {
+    async fn member_list(
+        &self,
+        request: Request<pb::MemberListRequest>,
+    ) -> Result<Response<pb::MemberListResponse>, Status> {
+        let reached = request.extensions().get::<ReachedAddress>().map(|reached| reached.0);
+        if request.into_inner().linearizable {
+            self.context.blocking(|context| context.keyspace.barrier()).await?;
+        }
+        // Membership is not part of the keyspace: its answers carry no revision.
+        let header = self.context.header(Revision(0));
+        Ok(Response::new(pb::MemberListResponse { header, members: vec![self.this_member(reached)] }))
+    }
+
+    async fn member_add(&self, request: Request<pb::MemberAddRequest>) -> Answered<pb::MemberAddResponse> {
+        let urls = request.into_inner().peer_ur_ls;
+        if urls.is_empty() || !urls.iter().all(|url| is_peer_url(url)) {
+            return Err(status::bad_peer_urls());
+        }
+        let is_taken = self.peer_urls.borrow().iter().any(|own| urls.contains(own));
+        Err(if is_taken { status::peer_urls_taken() } else { status::second_member() })
+    }
+
+    async fn member_remove(&self, request: Request<pb::MemberRemoveRequest>) -> Answered<pb::MemberRemoveResponse> {
+        self.check_member(request.get_ref().id)?;
+        Err(status::last_member())
+    }
+
+    async fn member_update(&self, request: Request<pb::MemberUpdateRequest>) -> Answered<pb::MemberUpdateResponse> {
+        self.check_member(request.get_ref().id)?;
+        self.peer_urls.send_replace(request.into_inner().peer_ur_ls);
+        Ok(Response::new(pb::MemberUpdateResponse {
+            header: self.context.header(Revision(0)),
+            members: vec![self.this_member(None)],
+        }))
+    }
+
+    async fn member_promote(&self, request: Request<pb::MemberPromoteRequest>) -> Answered<pb::MemberPromoteResponse> {
+        self.check_member(request.get_ref().id)?;
+        Err(status::no_learner())
     }
 }
 

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 
+use crate::auth::{Passwords, Tokens};
 use crate::metrics::Metrics;
 
 /// Settings of the services; the flags and the edge fill them in.
@@ -32,6 +33,10 @@ pub(crate) struct ServiceConfig {
     pub(crate) storage_version: &'static str,
     /// Where requests are counted and timed.
     pub(crate) metrics: Arc<Metrics>,
+    /// Issues tokens and finds their callers.
+    pub(crate) tokens: Arc<Tokens>,
+    /// Hashes and checks passwords.
+    pub(crate) passwords: Passwords,
     /// Turns true when the server stops; streams end then.
     pub(crate) shutdown: watch::Receiver<bool>,
 }

@@ -3,10 +3,12 @@
 use std::future::Future;
 use std::sync::Arc;
 
+use futures_util::{Stream, StreamExt};
 use prost::Message;
-use storage::{Error, Keyspace, MemberId, Revision};
+use storage::access::{Access, Caller, Judged, Rights};
+use storage::{Error, Keyspace, MemberId, Pending, Revision};
 use tokio::sync::{Semaphore, watch};
-use tonic::Status;
+use tonic::{Response, Status};
 
 use super::inline_reads::InlineReads;
 use super::reading::{Reading, WhileAwaited};
@@ -32,6 +34,14 @@ pub(crate) struct Context {
     patience: InlineReads,
     /// Limits the pieces that are read ahead.
     pub(super) ahead: Arc<Semaphore>,
+}
+
+/// The outcome of a call.
+pub(super) type Answered<T> = Result<Response<T>, Status>;
+
+/// The outcome of a write that users and roles may refuse.
+pub(super) async fn judged<T>(write: Pending<Judged<T>>) -> Result<T, Status> {
+    write.await.map_err(|error| status::of(&error))?.map_err(status::refused)
 }
 
 impl Context {
@@ -127,5 +137,42 @@ impl Context {
                 std::future::pending::<()>().await;
             }
         }
+    }
+
+    /// Checks a caller's permissions as they are now.
+    pub(super) fn check(&self, caller: &Caller, check: impl FnOnce(Rights<'_>) -> Judged<()>) -> Result<(), Status> {
+        self.keyspace.access().rights(caller).and_then(check).map_err(status::refused)
+    }
+
+    /// Checks before a read, so that a refusal costs and tells nothing, and after it: the read may have seen writes
+    /// that followed a revocation.
+    pub(super) async fn permitted<T>(
+        &self,
+        caller: &Caller,
+        check: impl Fn(Rights<'_>) -> Judged<()>,
+        read: impl Future<Output = Result<T, Status>>,
+    ) -> Result<T, Status> {
+        let before = self.keyspace.access();
+        before.rights(caller).and_then(&check).map_err(status::refused)?;
+        let outcome = read.await;
+        if !Arc::ptr_eq(&before, &self.keyspace.access()) {
+            self.check(caller, check)?;
+        }
+        outcome
+    }
+
+    /// Judges the caller again for each piece of a long reply.
+    pub(super) fn while_permitted<T, S, C>(
+        &self,
+        caller: Caller,
+        check: C,
+        pieces: S,
+    ) -> impl Stream<Item = S::Item> + use<T, S, C>
+    where
+        S: Stream<Item = Result<T, Status>>,
+        C: Fn(&Access, &Caller) -> Judged<()>,
+    {
+        let (keyspace, caller) = (self.keyspace.clone(), caller.admitted());
+        pieces.map(move |piece| check(&keyspace.access(), &caller).map_err(status::refused).and(piece))
     }
 }

@@ -4,7 +4,10 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use futures_util::Stream;
-use storage::{DeleteRangeReply, Error, PutReply, RangeEnd, RangeReply, RangeRequest, Revision, Txn, TxnReply};
+use storage::access::{Access, Caller, Judged, Rights};
+use storage::{
+    DeleteRangeReply, Error, KeyRange, PutReply, RangeEnd, RangeReply, RangeRequest, Revision, Txn, TxnReply,
+};
 use tokio::sync::Semaphore;
 use tonic::{Request, Response, Status};
 use tracing::warn;
@@ -12,6 +15,7 @@ use tracing::warn;
 use super::context::Context;
 use super::reading::WhileAwaited;
 use super::{range_reply, range_stream};
+use crate::auth::caller;
 use crate::metrics::Timed;
 use crate::wire::convert::{self, Envelope};
 use crate::wire::pb::etcdserverpb as pb;
@@ -81,7 +85,7 @@ impl KvService {
     }
 
     /// Runs a read-only transaction. Returns the first piece of the reply.
-    async fn read_txn(&self, txn: Txn) -> Result<range_reply::AnswerStep, Status> {
+    async fn read_txn(&self, txn: Arc<Txn>) -> Result<range_reply::AnswerStep, Status> {
         self.context
             .reading(move |context, permit| {
                 context.keyspace.barrier()?;
@@ -96,15 +100,21 @@ impl Kv for KvService {
     type RangeStreamStream = Pin<Box<dyn Stream<Item = Result<pb::RangeStreamResponse, Status>> + Send>>;
 
     async fn range(&self, request: Request<pb::RangeRequest>) -> Result<Response<pb::RangeResponse>, Status> {
-        let request = request.into_inner();
+        let (caller, request) = (caller(&request), request.into_inner());
         let serializable = request.serializable;
         let request = convert::range(request).map_err(|error| status::of(&error))?;
+        let range = request.range.clone();
+        let may_read = |rights: Rights<'_>| rights.check_read(&range);
         if request.range.end != RangeEnd::SingleKey {
-            let first = self.context.timed(Timed::Range, self.list(request, serializable)).await?;
+            let list = self.context.permitted(&caller, may_read, self.list(request, serializable));
+            // Boxed, so that the future of a single key stays small.
+            let first = Box::pin(self.context.timed(Timed::Range, list)).await?;
             let pieces = range_reply::pieces(Arc::clone(&self.context), first);
+            let pieces = self.context.while_permitted(caller, reads(range), pieces);
             return Ok(raw_reply::reply(pb::RangeResponse::default(), pieces));
         }
-        let reply = self.context.timed(Timed::Range, self.read(request, serializable)).await?;
+        let read = self.context.permitted(&caller, may_read, self.read(request, serializable));
+        let reply = self.context.timed(Timed::Range, read).await?;
         Ok(Response::new(convert::range_reply(self.context.header(reply.revision), reply)))
     }
 
@@ -112,23 +122,26 @@ impl Kv for KvService {
         &self,
         request: Request<pb::RangeRequest>,
     ) -> Result<Response<Self::RangeStreamStream>, Status> {
-        let request = request.into_inner();
+        let (caller, request) = (caller(&request), request.into_inner());
         let serializable = request.serializable;
         let request = convert::range_stream(request)?;
+        let range = request.range.clone();
+        self.context.check(&caller, |rights| rights.check_read(&range))?;
         if !serializable {
             self.context.blocking(|context| context.keyspace.barrier()).await?;
         }
         // The pieces are encoded messages, so tonic's own stream stays empty.
         let pieces = range_stream::pieces(Arc::clone(&self.context), request);
+        let pieces = self.context.while_permitted(caller, reads(range), pieces);
         Ok(raw_reply::reply(Box::pin(futures_util::stream::empty()), pieces))
     }
 
     async fn put(&self, request: Request<pb::PutRequest>) -> Result<Response<pb::PutResponse>, Status> {
-        let request = request.into_inner();
+        let (caller, request) = (caller(&request), request.into_inner());
         let size = Envelope::Put.size(&request);
         let put = convert::put(request).map_err(|error| status::of(&error))?;
         self.context.check_sized(size)?;
-        let put = self.context.keyspace.commit_put(put);
+        let put = self.context.keyspace.on_behalf_of(caller).commit_put(put);
         let message = |context: &Context, reply: PutReply| convert::put_reply(context.header(reply.revision), reply);
         self.context.timed(Timed::Put, self.context.carried_out(put, None, message)).await
     }
@@ -137,33 +150,40 @@ impl Kv for KvService {
         &self,
         request: Request<pb::DeleteRangeRequest>,
     ) -> Result<Response<pb::DeleteRangeResponse>, Status> {
-        let request = request.into_inner();
+        let (caller, request) = (caller(&request), request.into_inner());
         let size = Envelope::DeleteRange.size(&request);
         let delete = convert::delete_range(request).map_err(|error| status::of(&error))?;
         self.context.check_sized(size)?;
         let message =
             |context: &Context, reply: DeleteRangeReply| convert::delete_reply(context.header(reply.revision), reply);
         let deleted = async {
-            let (delete, room) = self.context.make_room_for_deleted(delete).await?;
-            self.context.carried_out(self.context.keyspace.commit_delete_range(delete), room, message).await
+            let (delete, room) = self.context.make_room_for_deleted(&caller, delete).await?;
+            let delete = self.context.keyspace.on_behalf_of(caller).commit_delete_range(delete);
+            self.context.carried_out(delete, room, message).await
         };
         self.context.timed(Timed::DeleteRange, deleted).await
     }
 
     async fn txn(&self, request: Request<pb::TxnRequest>) -> Result<Response<pb::TxnResponse>, Status> {
-        let request = request.into_inner();
+        let (caller, request) = (caller(&request), request.into_inner());
         let size = Envelope::Txn.size(&request);
         let txn = convert::txn(request, self.context.config.max_txn_ops).map_err(|error| status::of(&error))?;
         if txn.is_read_only() {
-            let first = self.context.timed(Timed::ReadonlyTxn, self.read_txn(txn)).await?;
+            let txn = Arc::new(txn);
+            let read =
+                self.context.permitted(&caller, |rights| rights.check_txn(&txn), self.read_txn(Arc::clone(&txn)));
+            let first = Box::pin(self.context.timed(Timed::ReadonlyTxn, read)).await?;
             let pieces = range_reply::pieces(Arc::clone(&self.context), first);
+            let may_read = move |access: &Access, caller: &Caller| access.rights(caller)?.check_txn(&txn);
+            let pieces = self.context.while_permitted(caller, may_read, pieces);
             return Ok(raw_reply::reply(pb::TxnResponse::default(), pieces));
         }
         self.context.check_sized(size)?;
         let message = |context: &Context, reply: TxnReply| convert::txn_reply(context.header(reply.revision), reply);
         let done = async {
-            let (txn, room) = self.context.make_room(txn).await?;
-            self.context.carried_out(self.context.keyspace.commit_txn(txn, EFFORT_MAX), room, message).await
+            let (txn, room) = self.context.make_room(&caller, txn).await?;
+            let txn = self.context.keyspace.on_behalf_of(caller).commit_txn(txn, EFFORT_MAX);
+            self.context.carried_out(txn, room, message).await
         };
         self.context.timed(Timed::Txn, done).await
     }
@@ -172,15 +192,19 @@ impl Kv for KvService {
         &self,
         request: Request<pb::CompactionRequest>,
     ) -> Result<Response<pb::CompactionResponse>, Status> {
-        let request = request.into_inner();
+        let (caller, request) = (caller(&request), request.into_inner());
         self.context.check_size(Envelope::Compaction, &request)?;
-        let compact = self.context.keyspace.compact(request.revision);
+        let compact = self.context.keyspace.on_behalf_of(caller).compact(request.revision);
         let compacted = self.context.timed(Timed::Compaction, compact).await;
-        if request.physical && matches!(compacted, Ok(_) | Err(Error::Compacted { .. })) {
+        if request.physical && matches!(compacted, Ok(Ok(_)) | Err(Error::Compacted { .. })) {
             // Also for a revision that was compacted before: its sweep may still be under way.
             self.wait_swept(Revision(request.revision)).await?;
         }
-        let revision = compacted.map_err(|error| status::of(&error))?;
+        let revision = compacted.map_err(|error| status::of(&error))?.map_err(status::refused)?;
         Ok(Response::new(pb::CompactionResponse { header: self.context.header(revision) }))
     }
+}
+
+fn reads(range: KeyRange) -> impl Fn(&Access, &Caller) -> Judged<()> {
+    move |access, caller| access.rights(caller)?.check_read(&range)
 }

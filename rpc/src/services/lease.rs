@@ -3,11 +3,14 @@
 use std::pin::Pin;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use futures_util::{Stream, stream};
-use storage::LeaseId;
+use storage::access::Caller;
+use storage::{LeaseId, RangeEnd, ReadPermit};
 use tonic::{Request, Response, Status, Streaming};
 
-use super::context::Context;
+use super::context::{Context, judged};
+use crate::auth::{Credentials, caller};
 use crate::metrics::Timed;
 use crate::wire::convert::{self, Envelope};
 use crate::wire::pb::etcdserverpb as pb;
@@ -38,12 +41,12 @@ impl Lease for LeaseService {
         &self,
         request: Request<pb::LeaseGrantRequest>,
     ) -> Result<Response<pb::LeaseGrantResponse>, Status> {
-        let request = request.into_inner();
+        let (caller, request) = (caller(&request), request.into_inner());
         self.context.check_size(Envelope::LeaseGrant, &request)?;
         let ttl_min = self.context.config.min_lease_ttl_seconds;
         let (id, ttl) = convert::lease_grant(&request, ttl_min);
-        let grant = self.context.keyspace.lease_grant(id, ttl);
-        let reply = self.context.timed(Timed::LeaseGrant, grant).await.map_err(|error| status::of(&error))?;
+        let grant = self.context.keyspace.on_behalf_of(caller).lease_grant(id, ttl);
+        let reply = self.context.timed(Timed::LeaseGrant, judged(grant)).await?;
         let header = self.context.header(reply.revision);
         Ok(Response::new(pb::LeaseGrantResponse { header, id: reply.id.0, ttl: reply.ttl, error: String::new() }))
     }
@@ -52,10 +55,10 @@ impl Lease for LeaseService {
         &self,
         request: Request<pb::LeaseRevokeRequest>,
     ) -> Result<Response<pb::LeaseRevokeResponse>, Status> {
-        let request = request.into_inner();
+        let (caller, request) = (caller(&request), request.into_inner());
         self.context.check_size(Envelope::LeaseRevoke, &request)?;
-        let revoke = self.context.keyspace.lease_revoke(LeaseId(request.id));
-        let revision = self.context.timed(Timed::LeaseRevoke, revoke).await.map_err(|error| status::of(&error))?;
+        let revoke = self.context.keyspace.on_behalf_of(caller).lease_revoke(LeaseId(request.id));
+        let revision = self.context.timed(Timed::LeaseRevoke, judged(revoke)).await?;
         Ok(Response::new(pb::LeaseRevokeResponse { header: self.context.header(revision) }))
     }
 
@@ -63,16 +66,16 @@ impl Lease for LeaseService {
         &self,
         request: Request<Streaming<pb::LeaseKeepAliveRequest>>,
     ) -> Result<Response<Self::LeaseKeepAliveStream>, Status> {
-        let state = Some((Arc::clone(&self.context), request.into_inner()));
+        let state = Some((Arc::clone(&self.context), Credentials::of(&request), request.into_inner()));
         // Read the next request only after this reply is taken, so that replies cannot pile up for a stalled client.
         let answers = stream::unfold(state, |state| async move {
-            let (context, mut requests) = state?;
+            let (context, credentials, mut requests) = state?;
             let stopping = context.stopping();
             let answer = tokio::select! {
                 () = stopping => Some(Err(status::stopped())),
-                answer = renew_next(&context, &mut requests) => answer,
+                answer = renew_next(&context, &credentials, &mut requests) => answer,
             }?;
-            let rest = answer.is_ok().then_some((context, requests));
+            let rest = answer.is_ok().then_some((context, credentials, requests));
             Some((answer, rest))
         });
         Ok(Response::new(Box::pin(answers)))
@@ -82,6 +85,7 @@ impl Lease for LeaseService {
         &self,
         request: Request<pb::LeaseTimeToLiveRequest>,
     ) -> Result<Response<pb::LeaseTimeToLiveResponse>, Status> {
+        let caller = caller(&request);
         let pb::LeaseTimeToLiveRequest { id, keys } = request.into_inner();
         let lease = self
             .context
@@ -90,6 +94,7 @@ impl Lease for LeaseService {
                 context.keyspace.lease_time_to_live(LeaseId(id), keys)
             })
             .await?;
+        lease.iter().try_for_each(|lease| check_readable(&self.context, &caller, &lease.keys))?;
         let answer = match lease {
             Some(lease) => pb::LeaseTimeToLiveResponse {
                 header: self.context.header(lease.revision),
@@ -108,30 +113,65 @@ impl Lease for LeaseService {
 
     async fn lease_leases(
         &self,
-        _: Request<pb::LeaseLeasesRequest>,
+        request: Request<pb::LeaseLeasesRequest>,
     ) -> Result<Response<pb::LeaseLeasesResponse>, Status> {
         let header = self.context.header_now();
-        let leases = self.context.keyspace.leases().into_iter().map(|id| pb::LeaseStatus { id: id.0 }).collect();
+        let (caller, leases) = (caller(&request), self.context.keyspace.leases());
+        if self.context.keyspace.access().check_root(&caller).is_err() {
+            let leases = leases.clone();
+            self.context
+                .reading(move |context, permit| {
+                    for id in leases {
+                        permit.go_on(0)?;
+                        let keys = context.keyspace.lease_time_to_live(id, true)?.map(|lease| lease.keys);
+                        if let Err(refusal) = check_readable(context, &caller, &keys.unwrap_or_default()) {
+                            return Ok(Err(refusal));
+                        }
+                    }
+                    Ok(Ok(()))
+                })
+                .await??;
+        }
+        let leases = leases.into_iter().map(|id| pb::LeaseStatus { id: id.0 }).collect();
         Ok(Response::new(pb::LeaseLeasesResponse { header, leases }))
     }
 }
 
 /// Answers the next request; `None` once the client has closed its side.
 async fn renew_next(
-    context: &Context,
+    context: &Arc<Context>,
+    credentials: &Credentials,
     requests: &mut Streaming<pb::LeaseKeepAliveRequest>,
 ) -> Option<Result<pb::LeaseKeepAliveResponse, Status>> {
     match requests.message().await {
-        Ok(Some(request)) => Some(renew(context, request.id).await),
+        Ok(Some(request)) => Some(renew(context, credentials, request.id).await),
         Ok(None) => None,
         Err(refusal) => Some(Err(refusal)),
     }
 }
 
 /// Renews a lease; one that does not exist has a TTL of 0.
-async fn renew(context: &Context, id: i64) -> Result<pb::LeaseKeepAliveResponse, Status> {
+async fn renew(
+    context: &Arc<Context>,
+    credentials: &Credentials,
+    id: i64,
+) -> Result<pb::LeaseKeepAliveResponse, Status> {
     // Take the header first: its revision may be older than the renewal, but never newer.
     let header = context.header_now();
+    let access = context.keyspace.access();
+    if access.is_enabled() {
+        let caller = credentials.caller(&context.config.tokens, &access).map_err(status::refused)?;
+        let check = move |context: &Context| context.keyspace.on_behalf_of(caller).check_keep_alive(LeaseId(id));
+        context.short(check).await?.map_err(status::refused)?;
+    }
     let ttl = context.keyspace.lease_keep_alive(LeaseId(id)).await.map_err(|error| status::of(&error))?;
     Ok(pb::LeaseKeepAliveResponse { header, id, ttl: ttl.unwrap_or(0) })
+}
+
+/// Checks that the caller may read all keys of a lease.
+fn check_readable(context: &Context, caller: &Caller, keys: &[Bytes]) -> Result<(), Status> {
+    if keys.is_empty() || context.keyspace.access().check_root(caller).is_ok() {
+        return Ok(());
+    }
+    context.check(caller, |rights| keys.iter().try_for_each(|key| rights.check_readable(key, &RangeEnd::SingleKey)))
 }

@@ -1,47 +1,164 @@
-//! The Lock and Election services, which are not supported.
+//! The calls for locks and elections.
 
-use std::pin::Pin;
+use std::collections::VecDeque;
+use std::sync::Arc;
 
-use futures_util::Stream;
-use tonic::Status;
+use futures_util::stream::{self, BoxStream, StreamExt, TryStreamExt};
+use prost::Message;
+use storage::{Change, DeleteRange, KeyRange, LeaseId, Op, Revision, Txn};
+use tonic::{Request, Response, Status};
 
-use super::unsupported::service;
+use super::context::{Answered, Context};
+use super::waiting_line::{Contender, KeyWatch, PlaceInLine, line, single};
+use crate::auth::caller;
+use crate::wire::convert::{self, Envelope};
+use crate::wire::pb::mvccpb::KeyValue;
+use crate::wire::pb::v3electionpb::{self as pb, election_server::Election};
+use crate::wire::pb::v3lockpb::{LockRequest, LockResponse, UnlockRequest, UnlockResponse, lock_server::Lock};
+use crate::wire::status;
 
-/// The service `v3lockpb.Lock`.
+/// The services `v3lockpb.Lock` and `v3electionpb.Election`.
 #[derive(Debug)]
-pub(crate) struct LockService;
+pub(crate) struct RecipeService {
+    context: Arc<Context>,
+}
 
-/// The service `v3electionpb.Election`.
-#[derive(Debug)]
-pub(crate) struct ElectionService;
+impl RecipeService {
+    /// The services over a keyspace.
+    pub(crate) fn new(context: Arc<Context>) -> RecipeService {
+        RecipeService { context }
+    }
 
-mod lock {
-    use super::{LockService, service};
-    use crate::wire::pb::v3lockpb::{self as pb, lock_server::Lock};
-
-    service! {
-        impl Lock for LockService {}
-        unsupported {
-            "Lock" lock(LockRequest) -> pb::LockResponse;
-            "Unlock" unlock(UnlockRequest) -> pb::UnlockResponse;
-        }
+    async fn answer<M: Message, T, F>(&self, request: Request<M>, recipe: impl FnOnce(Contender, M) -> F) -> Answered<T>
+    where
+        F: Future<Output = Result<T, Status>>,
+    {
+        self.context.check_size(Envelope::Txn, request.get_ref()).map_err(status::of_recipe)?;
+        let contender = Contender { context: Arc::clone(&self.context), caller: caller(&request) };
+        recipe(contender, request.into_inner()).await.map(Response::new).map_err(status::of_recipe)
     }
 }
 
-mod election {
-    use super::{ElectionService, Pin, Status, Stream, service};
-    use crate::wire::pb::v3electionpb::{self as pb, election_server::Election};
+#[tonic::async_trait]
+impl Lock for RecipeService {
+    async fn lock(&self, request: Request<LockRequest>) -> Answered<LockResponse> {
+        self.answer(request, |contender, asked| async move {
+            let (place, _, leading) = contender.lead(asked.name, asked.lease, None).await?;
+            Ok(LockResponse { header: self.context.header(leading), key: place.key.bytes().clone() })
+        })
+        .await
+    }
 
-    service! {
-        impl Election for ElectionService {
-            type ObserveStream = Pin<Box<dyn Stream<Item = Result<pb::LeaderResponse, Status>> + Send>>;
+    async fn unlock(&self, request: Request<UnlockRequest>) -> Answered<UnlockResponse> {
+        self.answer(request, |contender, asked| async move {
+            let delete = Op::DeleteRange(DeleteRange { range: single(asked.key)?, prev_kv: false });
+            let reply = contender.run(Txn { success: vec![delete], ..Txn::default() }).await?;
+            Ok(UnlockResponse { header: self.context.header(reply.revision) })
+        })
+        .await
+    }
+}
+
+#[tonic::async_trait]
+impl Election for RecipeService {
+    type ObserveStream = BoxStream<'static, Result<pb::LeaderResponse, Status>>;
+
+    async fn campaign(&self, request: Request<pb::CampaignRequest>) -> Answered<pb::CampaignResponse> {
+        self.answer(request, |contender, pb::CampaignRequest { name, lease, value }| async move {
+            let (place, joined, _) = contender.lead(name.clone(), lease, Some(value)).await?;
+            let leader =
+                pb::LeaderKey { name, key: place.key.bytes().clone(), rev: place.created, lease: place.lease.0 };
+            Ok(pb::CampaignResponse { header: self.context.header(joined), leader: Some(leader) })
+        })
+        .await
+    }
+
+    async fn proclaim(&self, request: Request<pb::ProclaimRequest>) -> Answered<pb::ProclaimResponse> {
+        self.answer(request, |contender, asked| async move {
+            let mut place = place(asked.leader)?;
+            place.lease = contender.lease(place.lease.0).await?;
+            Ok(pb::ProclaimResponse { header: self.context.header(contender.proclaim(&place, asked.value).await?) })
+        })
+        .await
+    }
+
+    async fn leader(&self, request: Request<pb::LeaderRequest>) -> Answered<pb::LeaderResponse> {
+        self.answer(request, |contender, asked| async move {
+            let (revision, leader) = contender.leader(&line(&asked.name)).await?;
+            let kv = convert::key_value(leader.ok_or_else(status::no_leader)?);
+            Ok(pb::LeaderResponse { header: self.context.header(revision), kv: Some(kv) })
+        })
+        .await
+    }
+
+    async fn observe(&self, request: Request<pb::LeaderRequest>) -> Answered<Self::ObserveStream> {
+        self.answer(request, |mut contender, asked| async move {
+            let line = line(&asked.name);
+            self.context.check(&contender.caller, |rights| rights.check_read(&line))?;
+            contender.caller = contender.caller.admitted();
+            let observer = LeaderObserver { contender, line, watch: None, is_vacant: false, changes: VecDeque::new() };
+            let answers = stream::try_unfold(observer, |mut observer| async move {
+                let (revision, kv) = observer.next().await?;
+                let header = observer.contender.context.header(revision);
+                Ok(Some((pb::LeaderResponse { header, kv: Some(kv) }, observer)))
+            });
+            Ok(answers.map_err(status::of_recipe).boxed())
+        })
+        .await
+    }
+
+    async fn resign(&self, request: Request<pb::ResignRequest>) -> Answered<pb::ResignResponse> {
+        self.answer(request, |contender, asked| async move {
+            let reply = contender.run(place(asked.leader)?.leave()).await?;
+            Ok(pb::ResignResponse { header: self.context.header(reply.revision) })
+        })
+        .await
+    }
+}
+
+fn place(leader: Option<pb::LeaderKey>) -> Result<PlaceInLine, Status> {
+    let leader = leader.ok_or_else(status::leader_not_given)?;
+    Ok(PlaceInLine { key: single(leader.key)?.start, created: leader.rev, lease: LeaseId(leader.lease) })
+}
+
+/// Follows the leaders of one election and their values.
+struct LeaderObserver {
+    contender: Contender,
+    line: KeyRange,
+    /// On the leader's key, or on the whole line while it is vacant.
+    watch: Option<KeyWatch>,
+    is_vacant: bool,
+    changes: VecDeque<Arc<Change>>,
+}
+
+impl LeaderObserver {
+    async fn next(&mut self) -> Result<(Revision, KeyValue), Status> {
+        loop {
+            match (self.changes.pop_front(), &self.watch) {
+                (_, None) => match self.contender.leader(&self.line).await? {
+                    (revision, Some(leader)) => return self.follow(revision, convert::key_value(leader)),
+                    (revision, None) => self.watch(self.line.clone(), revision)?,
+                },
+                (Some(change), _) if change.is_tombstone() => self.watch = None,
+                (Some(change), _) if self.is_vacant => return self.follow(change.at.main, convert::record(&change)),
+                (Some(change), _) => return Ok((change.at.main, convert::record(&change))),
+                (None, Some(watch)) => match self.contender.changes(watch).await? {
+                    Some(changes) => self.changes = changes.into(),
+                    None => self.watch = None,
+                },
+            }
         }
-        unsupported {
-            "Campaign" campaign(CampaignRequest) -> pb::CampaignResponse;
-            "Proclaim" proclaim(ProclaimRequest) -> pb::ProclaimResponse;
-            "Leader" leader(LeaderRequest) -> pb::LeaderResponse;
-            "Observe" observe(LeaderRequest) -> Self::ObserveStream;
-            "Resign" resign(ResignRequest) -> pb::ResignResponse;
-        }
+    }
+
+    fn follow(&mut self, revision: Revision, leader: KeyValue) -> Result<(Revision, KeyValue), Status> {
+        self.watch(single(leader.key.clone())?, revision)?;
+        Ok((revision, leader))
+    }
+
+    fn watch(&mut self, range: KeyRange, after: Revision) -> Result<(), Status> {
+        self.is_vacant = range == self.line;
+        self.changes.clear();
+        self.watch = Some(self.contender.watch(range, after)?);
+        Ok(())
     }
 }

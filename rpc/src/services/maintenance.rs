@@ -2,20 +2,23 @@
 
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
 
 use futures_util::Stream;
+use storage::access::{Access, Caller};
 use tonic::{Request, Response, Status};
 
-use super::context::{Context, TERM};
+use super::context::{Answered, Context, TERM, judged};
 use super::snapshot;
-use super::unsupported::service;
+use crate::auth::caller;
 use crate::metrics::{Timed, data_limit};
 use crate::services::hash_kv;
 use crate::upkeep::rewrite;
 use crate::wire::convert::{self, Envelope};
 use crate::wire::pb::etcdserverpb as pb;
 use crate::wire::pb::etcdserverpb::alarm_request::AlarmAction;
+use crate::wire::pb::etcdserverpb::downgrade_request::DowngradeAction;
 use crate::wire::pb::etcdserverpb::maintenance_server::Maintenance;
 use crate::wire::status;
 
@@ -23,17 +26,21 @@ use crate::wire::status;
 #[derive(Debug)]
 pub(crate) struct MaintenanceService {
     context: Arc<Context>,
+    /// True from `Downgrade` until it is cancelled or the server ends.
+    downgrading: AtomicBool,
 }
 
 impl MaintenanceService {
     /// The service over a keyspace.
     pub(crate) fn new(context: Arc<Context>) -> MaintenanceService {
-        MaintenanceService { context }
+        MaintenanceService { context, downgrading: AtomicBool::new(false) }
     }
 
     fn status_now(&self) -> pb::StatusResponse {
         let status = self.context.keyspace.status();
         let config = &self.context.config;
+        let enabled = self.downgrading.load(Ordering::Relaxed);
+        let target_version = if enabled { format!("3.{DOWNGRADE_MINOR}.0") } else { String::new() };
         pb::StatusResponse {
             header: self.context.header(status.revision),
             version: config.version.to_owned(),
@@ -48,7 +55,7 @@ impl MaintenanceService {
             is_learner: false,
             storage_version: config.storage_version.to_owned(),
             db_size_quota: signed(data_limit(&self.context.keyspace, config.quota_bytes).bytes),
-            downgrade_info: Some(pb::DowngradeInfo::default()),
+            downgrade_info: Some(pb::DowngradeInfo { enabled, target_version }),
         }
     }
 
@@ -60,14 +67,18 @@ impl MaintenanceService {
     }
 
     /// Raises or clears one alarm; answers with it if it is, or was, raised.
-    async fn set_alarm(&self, request: &pb::AlarmRequest, raised: bool) -> Result<pb::AlarmResponse, Status> {
+    async fn set_alarm(
+        &self,
+        caller: Caller,
+        request: &pb::AlarmRequest,
+        raised: bool,
+    ) -> Result<pb::AlarmResponse, Status> {
         self.context.check_size(Envelope::Alarm, request)?;
         let Some(alarm) = convert::alarm(request) else {
             return Ok(pb::AlarmResponse { header: self.context.header_now(), alarms: Vec::new() });
         };
-        let pending = self.context.keyspace.set_alarm(alarm, raised);
-        let (revision, touched) =
-            self.context.timed(Timed::Alarm, pending).await.map_err(|error| status::of(&error))?;
+        let pending = self.context.keyspace.on_behalf_of(caller).set_alarm(alarm, raised);
+        let (revision, touched) = self.context.timed(Timed::Alarm, judged(pending)).await?;
         self.context.config.metrics.state_log.look(&self.context.keyspace, self.context.config.quota_bytes);
         let alarms = touched.then(|| convert::alarm_member(&alarm)).into_iter().collect();
         Ok(pb::AlarmResponse { header: self.context.header(revision), alarms })
@@ -88,50 +99,92 @@ impl MaintenanceService {
     }
 }
 
+/// The only target of a downgrade: the minor version before that of the API.
+const DOWNGRADE_MINOR: u64 = 6;
+
+fn check_downgrade_target(version: &str) -> Result<(), Status> {
+    let numbers = version.split(['-', '+']).next().unwrap_or_default().splitn(4, '.').map(str::parse);
+    match numbers.collect::<Result<Vec<u64>, _>>().as_deref() {
+        Ok([3, DOWNGRADE_MINOR] | [3, DOWNGRADE_MINOR, _]) => Ok(()),
+        Ok([_, _] | [_, _, _]) => Err(status::downgrade_target()),
+        _ => Err(status::downgrade_format()),
+    }
+}
+
 fn signed(bytes: u64) -> i64 {
     i64::try_from(bytes).unwrap_or(i64::MAX)
 }
 
-service! {
-    impl Maintenance for MaintenanceService {
-        type SnapshotStream = Pin<Box<dyn Stream<Item = Result<pb::SnapshotResponse, Status>> + Send>>;
+#[tonic::async_trait]
+impl Maintenance for MaintenanceService {
+    type SnapshotStream = Pin<Box<dyn Stream<Item = Result<pb::SnapshotResponse, Status>> + Send>>;
 
-        async fn status(&self, _: Request<pb::StatusRequest>) -> Result<Response<pb::StatusResponse>, Status> {
-            Ok(Response::new(self.status_now()))
-        }
-
-        async fn alarm(&self, request: Request<pb::AlarmRequest>) -> Result<Response<pb::AlarmResponse>, Status> {
-            let request = request.into_inner();
-            let answer = match AlarmAction::try_from(request.action) {
-                Ok(AlarmAction::Get) => self.alarms(&request),
-                Ok(AlarmAction::Activate) => self.set_alarm(&request, true).await?,
-                Ok(AlarmAction::Deactivate) => self.set_alarm(&request, false).await?,
-                Err(_) => return Err(status::unknown_alarm_action()),
-            };
-            Ok(Response::new(answer))
-        }
-
-        async fn defragment(
-            &self,
-            _: Request<pb::DefragmentRequest>,
-        ) -> Result<Response<pb::DefragmentResponse>, Status> {
-            let shrunk = rewrite::rewrite(&self.context.keyspace, &self.context.config.metrics, "asked for").await;
-            shrunk.map_err(|error| status::of(&error))?;
-            // Like etcd's, this answer has no header.
-            Ok(Response::new(pb::DefragmentResponse::default()))
-        }
-
-        async fn hash_kv(&self, request: Request<pb::HashKvRequest>) -> Result<Response<pb::HashKvResponse>, Status> {
-            Ok(Response::new(self.hash_at(request.into_inner().revision).await?))
-        }
-
-        async fn snapshot(&self, _: Request<pb::SnapshotRequest>) -> Result<Response<Self::SnapshotStream>, Status> {
-            Ok(Response::new(Box::pin(snapshot::messages(Arc::clone(&self.context)))))
-        }
+    async fn status(&self, _: Request<pb::StatusRequest>) -> Result<Response<pb::StatusResponse>, Status> {
+        Ok(Response::new(self.status_now()))
     }
-    unsupported {
-        "Hash" hash(HashRequest) -> pb::HashResponse;
-        "MoveLeader" move_leader(MoveLeaderRequest) -> pb::MoveLeaderResponse;
-        "Downgrade" downgrade(DowngradeRequest) -> pb::DowngradeResponse;
+
+    async fn alarm(&self, request: Request<pb::AlarmRequest>) -> Result<Response<pb::AlarmResponse>, Status> {
+        let (caller, request) = (caller(&request), request.into_inner());
+        if request.action != AlarmAction::Get as i32 {
+            self.context.keyspace.access().check_root(&caller).map_err(status::refused)?;
+        }
+        let answer = match AlarmAction::try_from(request.action) {
+            Ok(AlarmAction::Get) => self.alarms(&request),
+            Ok(AlarmAction::Activate) => self.set_alarm(caller, &request, true).await?,
+            Ok(AlarmAction::Deactivate) => self.set_alarm(caller, &request, false).await?,
+            Err(_) => return Err(status::unknown_alarm_action()),
+        };
+        Ok(Response::new(answer))
+    }
+
+    async fn defragment(&self, _: Request<pb::DefragmentRequest>) -> Result<Response<pb::DefragmentResponse>, Status> {
+        let shrunk = rewrite::rewrite(&self.context.keyspace, &self.context.config.metrics, "asked for").await;
+        shrunk.map_err(|error| status::of(&error))?;
+        // Like etcd's, this answer has no header.
+        Ok(Response::new(pb::DefragmentResponse::default()))
+    }
+
+    async fn hash_kv(&self, request: Request<pb::HashKvRequest>) -> Result<Response<pb::HashKvResponse>, Status> {
+        Ok(Response::new(self.hash_at(request.into_inner().revision).await?))
+    }
+
+    async fn snapshot(&self, request: Request<pb::SnapshotRequest>) -> Result<Response<Self::SnapshotStream>, Status> {
+        let messages = snapshot::messages(Arc::clone(&self.context));
+        Ok(Response::new(Box::pin(self.context.while_permitted(caller(&request), Access::check_root, messages))))
+    }
+
+    /// Hashes the keys' history, leases, alarms, users and roles. Only equal states of Sternpost have equal hashes.
+    async fn hash(&self, _: Request<pb::HashRequest>) -> Answered<pb::HashResponse> {
+        let (keys, keyspace) = (self.hash_at(0).await?, &self.context.keyspace);
+        let mut leases = keyspace.leases();
+        leases.sort_unstable();
+        let alarms = keyspace.status().alarms.into_iter().map(|alarm| alarm.kind as i64);
+        // The revision of users and roles counts their changes.
+        let access = keyspace.access();
+        let numbers =
+            leases.iter().map(|id| id.0).chain(alarms).chain([signed(access.revision()), access.is_enabled().into()]);
+        let hash = numbers.fold(keys.hash, |hash, number| crc32c::crc32c_append(hash, &number.to_be_bytes()));
+        Ok(Response::new(pb::HashResponse { header: keys.header, hash }))
+    }
+
+    async fn move_leader(&self, request: Request<pb::MoveLeaderRequest>) -> Answered<pb::MoveLeaderResponse> {
+        let is_leader = request.get_ref().target_id == self.context.member.0;
+        is_leader.then(|| Response::new(pb::MoveLeaderResponse::default())).ok_or_else(status::bad_transferee)
+    }
+
+    /// No data needs preparing: a snapshot serves the older etcd as it is.
+    async fn downgrade(&self, request: Request<pb::DowngradeRequest>) -> Answered<pb::DowngradeResponse> {
+        let request = request.into_inner();
+        match DowngradeAction::try_from(request.action).map_err(|_| status::unknown_downgrade_action())? {
+            DowngradeAction::Cancel => self.downgrading.store(false, Ordering::Relaxed),
+            action => {
+                check_downgrade_target(&request.version)?;
+                if self.downgrading.fetch_or(action == DowngradeAction::Enable, Ordering::Relaxed) {
+                    return Err(status::downgrade_running());
+                }
+            }
+        }
+        let version = self.context.config.storage_version.trim_end_matches(".0").to_owned();
+        Ok(Response::new(pb::DowngradeResponse { header: self.context.header_now(), version }))
     }
 }

@@ -4,24 +4,28 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt, stream};
-use storage::{At, Content, Error, Key, Listing, RangeRequest, Revision};
+use storage::{At, Content, Error, Key, Listing, RangeRequest, Revision, SortTarget};
 use tonic::Status;
 
 use super::context::Context;
 use super::read_ahead;
 use super::reading::WhileAwaited;
+use crate::memory::MemoryAccount;
 use crate::wire::{buffers, convert, raw_reply, status};
 
 /// The keys of the first piece.
 const FIRST_KEYS: i64 = 10;
+
+/// The largest target size of a piece, however large requests may be.
+const PIECE_BYTES_MAX: usize = 1536 << 10;
 
 /// The most keys of any piece, so that tiny values do not make long reads.
 const KEYS_MAX: i64 = 16 << 10;
 
 /// The pieces, encoded, each a message; the last one carries header, count and whether the limit cut keys off.
 pub(super) fn pieces(context: Arc<Context>, request: RangeRequest) -> impl Stream<Item = Result<Bytes, Status>> + Send {
-    let place = Place::new(request, context.config.max_request_bytes);
-    let pieces = Box::pin(read_ahead::pieces(Arc::clone(&context), Some(place), next));
+    let place = Place::new(request, context.config.max_request_bytes.min(PIECE_BYTES_MAX));
+    let pieces = Box::pin(read_ahead::pieces(Arc::clone(&context), Some((place, None)), next));
     stream::unfold(Some(pieces), move |pieces| {
         let stopping = context.stopping();
         async move {
@@ -34,28 +38,55 @@ pub(super) fn pieces(context: Arc<Context>, request: RangeRequest) -> impl Strea
     })
 }
 
-/// Reads and encodes the next piece. Also returns the position to continue from, unless the range is finished.
-fn next(context: &Context, mut place: Place, permit: &WhileAwaited) -> Result<(Bytes, Option<Place>), Error> {
-    let mut listing = context.keyspace.list_with(&place.request, permit)?;
-    let read = Read::of(&listing);
-    let end = place.pass(&read);
-    let (head, tail) = match &end {
-        Some(End { revision, count, more }) => {
-            (convert::range_head(context.header(*revision)), convert::range_tail(*more, *count))
+/// Room for the prefix of a message and the head of its only field.
+const FRONT_BYTES: usize = 16;
+
+/// Keys that were selected together. They take several pieces if they are sorted, or larger than expected.
+struct Selection {
+    listing: Listing,
+    end: Option<End>,
+    _memory: Arc<MemoryAccount>,
+}
+
+type StreamState = (Place, Option<Selection>);
+
+/// Reads and encodes the next piece. Also returns the state for the one after it, if any.
+fn next(
+    context: &Context,
+    (mut place, rest): StreamState,
+    permit: &WhileAwaited,
+) -> Result<(Bytes, Option<StreamState>), Error> {
+    let bytes_max = 2 * place.piece_bytes;
+    let (mut selection, bytes) = match rest {
+        Some(rest) => (rest, bytes_max),
+        None => {
+            let listing = context.keyspace.list_with(&place.request, permit)?;
+            let read = Read::of(&listing);
+            (
+                Selection { listing, end: place.pass(&read), _memory: Arc::clone(permit.memory()) },
+                read.bytes.min(bytes_max),
+            )
         }
-        None => (Vec::new(), Vec::new()),
     };
-    let len = head.len() + read.bytes + tail.len();
-    let envelope = convert::piece_head(len);
-    // The length fits: a piece is a few megabytes, about the request size limit plus one value.
-    let prefix = raw_reply::prefix(u32::try_from(envelope.len() + len).unwrap_or(u32::MAX));
-    let mut out = buffers::take(prefix.len() + envelope.len() + len);
-    out.extend(prefix);
-    out.extend(envelope);
-    out.extend(head);
-    convert::take_entries(&context.keyspace, &mut listing, usize::MAX, &mut out)?;
-    out.extend(tail);
-    Ok((buffers::share(out), end.is_none().then_some(place)))
+    let mut out = buffers::take(FRONT_BYTES + bytes + 128);
+    out.resize(FRONT_BYTES, 0);
+    convert::take_entries(&context.keyspace, &mut selection.listing, bytes_max, &mut out)?;
+    selection.listing.release();
+    let state = match selection.end {
+        _ if selection.listing.entries().len() > 0 => Some((place, Some(selection))),
+        None => Some((place, None)),
+        Some(End { revision, count, more }) => {
+            out.extend(convert::range_head(context.header(revision)));
+            out.extend(convert::range_tail(more, count));
+            None
+        }
+    };
+    let len = out.len() - FRONT_BYTES;
+    let head = convert::piece_head(len);
+    let prefix = raw_reply::prefix(u32::try_from(head.len() + len).unwrap_or(u32::MAX));
+    let begin = FRONT_BYTES - prefix.len() - head.len();
+    out.splice(begin..FRONT_BYTES, prefix.into_iter().chain(head));
+    Ok((buffers::share(out).slice(begin..), state))
 }
 
 /// A summary of one piece's listing.
@@ -105,7 +136,10 @@ impl Place {
     fn new(request: RangeRequest, piece_bytes: usize) -> Place {
         let limit_left = (request.limit > 0).then_some(request.limit);
         let mut place = Place { request, limit_left, first: None, sent: 0, piece_bytes };
-        place.ask_for(FIRST_KEYS);
+        // Another order than that of the keys needs all keys in one selection.
+        if place.request.target == SortTarget::Key {
+            place.ask_for(FIRST_KEYS);
+        }
         place
     }
 

@@ -3,12 +3,16 @@
 use std::sync::Arc;
 
 use futures_util::StreamExt;
+use futures_util::future::BoxFuture;
 use futures_util::stream::BoxStream;
+use storage::access::{Access, Caller, Judged};
+use storage::{Error, WatchId, WatchMessage, WatchSpec, WatchStream};
 use tonic::{Request, Response, Status, Streaming};
 
 use super::context::Context;
-use super::watch_loop::{Reply, WatchLoop};
+use super::watch_loop::{Reply, Source, WatchLoop};
 use super::watch_session::Session;
+use crate::auth::Credentials;
 use crate::wire::convert::Answer;
 use crate::wire::pb::etcdserverpb as pb;
 use crate::wire::pb::etcdserverpb::watch_server::Watch;
@@ -39,9 +43,67 @@ impl Watch for WatchService {
             fragment_bytes: self.context.config.max_message_bytes(),
         };
         let session = Session::new(answer, self.context.config.metrics.memory.watches.open());
-        let stream = Arc::new(self.context.keyspace.watch_stream());
+        let (context, credentials) = (Arc::clone(&self.context), Credentials::of(&request));
+        let stream = Arc::new(ClientWatches { stream: context.keyspace.watch_stream(), context, credentials });
         let progress = self.context.config.progress_interval;
         let running = WatchLoop::new(stream, request.into_inner(), session, progress, self.context.stopping());
         Ok(Response::new(running.answers().boxed()))
+    }
+}
+
+/// The watches of one stream, with the credentials that it came with.
+struct ClientWatches {
+    stream: WatchStream,
+    context: Arc<Context>,
+    credentials: Credentials,
+}
+
+impl Source for ClientWatches {
+    fn create(&self, spec: WatchSpec) {
+        self.stream.create(spec);
+    }
+
+    fn cancel(&self, id: WatchId) {
+        self.stream.cancel(id);
+    }
+
+    fn request_progress(&self) {
+        self.stream.request_progress();
+    }
+
+    fn tick(&self) {
+        self.stream.tick();
+    }
+
+    fn take(&self) -> Vec<WatchMessage> {
+        self.stream.take()
+    }
+
+    fn is_behind(&self) -> bool {
+        self.stream.is_behind()
+    }
+
+    fn catch_up(&self) -> Result<(), Error> {
+        self.stream.catch_up()
+    }
+
+    fn changed(&self) -> impl Future<Output = ()> + Send {
+        self.stream.changed()
+    }
+
+    fn access(&self) -> Arc<Access> {
+        self.context.keyspace.access()
+    }
+
+    fn access_changed(&self, known: Arc<Access>) -> BoxFuture<'static, ()> {
+        let keyspace = self.context.keyspace.clone();
+        Box::pin(async move { keyspace.access_changed(&known).await })
+    }
+
+    fn admit(&self, spec: &WatchSpec) -> Judged<Caller> {
+        let access = self.access();
+        let caller = self.credentials.caller(&self.context.config.tokens, &access)?;
+        access.rights(&caller)?.check_read(&spec.range)?;
+        Ok(caller)
     }
 }

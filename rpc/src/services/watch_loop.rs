@@ -12,8 +12,10 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use futures_util::{Stream, StreamExt, stream};
-use storage::{Entropy, Error, SystemEntropy, WatchId, WatchMessage, WatchSpec, WatchStream};
+use storage::access::{Access, Caller, Judged};
+use storage::{Entropy, Error, StartAt, SystemEntropy, WatchId, WatchMessage, WatchSpec};
 use tokio::task::{JoinError, JoinHandle};
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at, sleep};
 use tonic::Status;
@@ -52,6 +54,9 @@ pub(super) struct WatchLoop<S, R, F> {
     ended: bool,
     catching_up: Option<CatchUp>,
     progress: Interval,
+    /// The users and roles that judged the open watches, and a future for their next change.
+    access: Arc<Access>,
+    access_changed: BoxFuture<'static, ()>,
     stopping: Pin<Box<F>>,
 }
 
@@ -63,7 +68,10 @@ where
 {
     /// A stream without watches, with progress answers every `progress`, that ends when `stopping` does.
     pub(super) fn new(stream: Arc<S>, requests: R, session: Session, progress: Duration, stopping: F) -> Self {
+        let access = stream.access();
         WatchLoop {
+            access_changed: stream.access_changed(Arc::clone(&access)),
+            access,
             stream,
             requests,
             session,
@@ -106,7 +114,9 @@ where
         while self.outbox.is_empty() {
             let message = self.taken.next()?;
             self.ended |= matches!(message, WatchMessage::Ended);
+            let created = if let WatchMessage::Created { id, .. } = message { Some(id) } else { None };
             self.session.answer(message, &mut self.outbox);
+            self.judge(created);
         }
         self.outbox.pop_front()
     }
@@ -114,6 +124,8 @@ where
     /// Takes the ready messages. If there are none, starts catching up the watches that are behind.
     fn refill(&mut self) {
         self.taken = self.stream.take().into_iter();
+        // After taking, so that no event that followed a revocation is sent.
+        self.follow_access();
         if self.taken.len() == 0 && self.catching_up.is_none() && self.stream.is_behind() {
             let stream = Arc::clone(&self.stream);
             self.catching_up = Some(tokio::task::spawn_blocking(move || stream.catch_up()));
@@ -122,7 +134,7 @@ where
 
     /// Accepts commands, and waits until there may be something to answer.
     async fn wait(&mut self) -> Result<(), Status> {
-        let taken = self.taken.len() > 0;
+        let taken = self.taken.len() > 0 || !self.outbox.is_empty();
         let catching_up = self.catching_up.is_some();
         let mut commands = 0;
         loop {
@@ -141,6 +153,7 @@ where
                     caught_up(outcome)?;
                 }
                 () = ready(()), if taken => {}
+                () = &mut self.access_changed => self.follow_access(),
                 _ = self.progress.tick() => self.stream.tick(),
                 () = sleep(LOOK), if catching_up => {}
                 () = self.stream.changed(), if !catching_up => {}
@@ -156,8 +169,17 @@ where
             return Ok(());
         };
         match convert::watch_command(request) {
-            Some(Command::Create { spec, fragment }) => {
-                self.session.opening(&spec, fragment)?;
+            Some(Command::Create { mut spec, fragment }) => {
+                let verdict = if matches!(spec.start, StartAt::Revision(..0)) {
+                    Ok(Caller::Nobody)
+                } else {
+                    self.stream.admit(&spec)
+                };
+                if verdict.is_err() {
+                    // Clients match answers to requests by their order. The keyspace refuses this start in that order.
+                    spec.start = StartAt::Revision(-1);
+                }
+                self.session.opening(&spec, fragment, verdict)?;
                 self.stream.create(spec);
             }
             Some(Command::Cancel(id)) => self.stream.cancel(id),
@@ -165,6 +187,25 @@ where
             None => {}
         }
         Ok(())
+    }
+
+    /// Judges all open watches again if users or roles changed.
+    fn follow_access(&mut self) {
+        let access = self.stream.access();
+        if !Arc::ptr_eq(&access, &self.access) {
+            self.access_changed = self.stream.access_changed(Arc::clone(&access));
+            self.access = access;
+            self.judge(self.session.ids());
+        }
+    }
+
+    fn judge(&mut self, ids: impl IntoIterator<Item = WatchId>) {
+        for id in ids {
+            if let Some(last) = self.session.judge(id, &self.access) {
+                self.outbox.push_back(last);
+                self.stream.cancel(id);
+            }
+        }
     }
 }
 
@@ -194,7 +235,7 @@ fn progress_ticks(period: Duration) -> Interval {
 #[path = "watch_loop_tests.rs"]
 mod tests;
 
-/// Watches that share one ordered stream of messages; each method is that of [`WatchStream`].
+/// Watches that share one ordered stream of messages; each method is that of [`storage::WatchStream`].
 pub(super) trait Source: Send + Sync + 'static {
     fn create(&self, spec: WatchSpec);
     fn cancel(&self, id: WatchId);
@@ -204,38 +245,10 @@ pub(super) trait Source: Send + Sync + 'static {
     fn is_behind(&self) -> bool;
     fn catch_up(&self) -> Result<(), Error>;
     fn changed(&self) -> impl Future<Output = ()> + Send;
-}
-
-impl Source for WatchStream {
-    fn create(&self, spec: WatchSpec) {
-        WatchStream::create(self, spec);
-    }
-
-    fn cancel(&self, id: WatchId) {
-        WatchStream::cancel(self, id);
-    }
-
-    fn request_progress(&self) {
-        WatchStream::request_progress(self);
-    }
-
-    fn tick(&self) {
-        WatchStream::tick(self);
-    }
-
-    fn take(&self) -> Vec<WatchMessage> {
-        WatchStream::take(self)
-    }
-
-    fn is_behind(&self) -> bool {
-        WatchStream::is_behind(self)
-    }
-
-    fn catch_up(&self) -> Result<(), Error> {
-        WatchStream::catch_up(self)
-    }
-
-    fn changed(&self) -> impl Future<Output = ()> + Send {
-        WatchStream::changed(self)
-    }
+    /// The current users and roles.
+    fn access(&self) -> Arc<Access>;
+    /// Resolves when users or roles are no longer `known`.
+    fn access_changed(&self, known: Arc<Access>) -> BoxFuture<'static, ()>;
+    /// The caller, if the credentials of the stream allow a new watch now.
+    fn admit(&self, spec: &WatchSpec) -> Judged<Caller>;
 }

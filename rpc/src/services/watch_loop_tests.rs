@@ -44,6 +44,18 @@ impl Played {
 }
 
 impl Source for Played {
+    fn access(&self) -> Arc<Access> {
+        Arc::default()
+    }
+
+    fn access_changed(&self, _: Arc<Access>) -> BoxFuture<'static, ()> {
+        Box::pin(std::future::pending())
+    }
+
+    fn admit(&self, _: &WatchSpec) -> Judged<Caller> {
+        Ok(Caller::Nobody)
+    }
+
     fn create(&self, _: WatchSpec) {
         let id = {
             let mut state = self.state.lock().expect("not poisoned");
@@ -303,6 +315,15 @@ async fn a_stream_that_always_has_something_to_say_hears_commands_and_the_end() 
     /// A keyspace that says more whenever it is asked.
     struct Endless(Mutex<Vec<WatchId>>);
     impl Source for Endless {
+        fn access(&self) -> Arc<Access> {
+            Arc::default()
+        }
+        fn access_changed(&self, _: Arc<Access>) -> BoxFuture<'static, ()> {
+            Box::pin(std::future::pending())
+        }
+        fn admit(&self, _: &WatchSpec) -> Judged<Caller> {
+            Ok(Caller::Nobody)
+        }
         fn create(&self, _: WatchSpec) {}
         fn cancel(&self, id: WatchId) {
             self.0.lock().expect("not poisoned").push(id);

@@ -3,7 +3,8 @@
 use std::collections::{HashMap, VecDeque};
 use std::future::poll_fn;
 
-use storage::{RangeEnd, WatchId, WatchMessage, WatchSpec};
+use storage::access::{Access, AccessError, Caller, Judged};
+use storage::{KeyRange, RangeEnd, Revision, WatchId, WatchMessage, WatchSpec};
 use tonic::Status;
 
 use crate::memory::MemoryAccount;
@@ -25,12 +26,16 @@ pub(super) struct Session {
 }
 
 /// The state kept for each watch.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Debug, Default)]
 struct Asked {
     /// Long answers are to be split.
     fragment: bool,
     /// The memory charged for the watch.
     bytes: usize,
+    /// The caller and the keys, to judge them again.
+    admitted: Option<(Caller, KeyRange)>,
+    /// Why the watch is refused, or was ended. An ended watch gets no further answer.
+    refusal: Option<AccessError>,
 }
 
 impl Session {
@@ -40,12 +45,35 @@ impl Session {
     }
 
     /// A watch is being opened. Errors: there is no memory for it.
-    pub(super) fn opening(&mut self, spec: &WatchSpec, fragment: bool) -> Result<(), Status> {
+    pub(super) fn opening(&mut self, spec: &WatchSpec, fragment: bool, verdict: Judged<Caller>) -> Result<(), Status> {
         let end = if let RangeEnd::Before(end) = &spec.range.end { end.len() } else { 0 };
         let bytes = WATCH_BYTES + spec.range.start.bytes().len() + end;
         self.memory.take(bytes).map_err(|_| status::no_memory())?;
-        self.opening.push_back(Asked { fragment, bytes });
+        let refusal = verdict.as_ref().err().copied();
+        let admitted = verdict.ok().map(|caller| (caller.admitted(), spec.range.clone()));
+        self.opening.push_back(Asked { fragment, bytes, admitted, refusal });
         Ok(())
+    }
+
+    /// The ids of the open watches.
+    pub(super) fn ids(&self) -> Vec<WatchId> {
+        self.open.keys().copied().collect()
+    }
+
+    /// Judges an open watch again. Returns its last answer if it is not permitted any more.
+    pub(super) fn judge(&mut self, id: WatchId, access: &Access) -> Option<pb::WatchResponse> {
+        let asked = self.open.get_mut(&id).filter(|asked| asked.refusal.is_none())?;
+        let (caller, range) = asked.admitted.as_ref()?;
+        asked.refusal = access.rights(caller).and_then(|rights| rights.check_read(range)).err();
+        // No revision: a client must not take the watch to be complete up to one.
+        Some(pb::WatchResponse {
+            cancel_reason: status::refused_watch(asked.refusal?),
+            ..self.answer.canceled(id, Revision(0))
+        })
+    }
+
+    fn was_ended(&self, id: WatchId) -> bool {
+        self.open.get(&id).is_some_and(|asked| asked.refusal.is_some())
     }
 
     /// Resolves when the budget reclaims this stream's memory, because its account is the largest.
@@ -56,14 +84,29 @@ impl Session {
     /// Appends the responses for a message, in order. `Ended` produces none.
     pub(super) fn answer(&mut self, message: WatchMessage, answers: &mut VecDeque<pb::WatchResponse>) {
         let answer = match message {
+            WatchMessage::Events { id, .. }
+            | WatchMessage::Progress { id: Some(id), .. }
+            | WatchMessage::Compacted { id, .. }
+                if self.was_ended(id) =>
+            {
+                return;
+            }
+            WatchMessage::Canceled { id, .. } if self.was_ended(id) => {
+                let asked = self.open.remove(&id);
+                return self.give_back(asked);
+            }
             WatchMessage::Created { id, revision } => {
                 self.open.insert(id, self.opening.pop_front().unwrap_or_default());
                 self.answer.created(id, revision)
             }
             WatchMessage::Refused { error, revision } => {
                 let asked = self.opening.pop_front();
+                let mut answer = self.answer.refused(&error, revision);
+                if let Some(refusal) = asked.as_ref().and_then(|asked| asked.refusal) {
+                    answer.cancel_reason = status::refused_watch(refusal);
+                }
                 self.give_back(asked);
-                self.answer.refused(&error, revision)
+                answer
             }
             WatchMessage::Events { id, revision, events } => {
                 let whole = self.answer.events(id, revision, &events);

@@ -77,7 +77,7 @@ fn each_message_has_its_own_shape() {
 fn only_watches_that_asked_for_it_get_long_answers_in_pieces() {
     let mut session = session();
     for fragment in [false, true, true] {
-        session.opening(&WatchSpec::new(KeyRange::all()), fragment).expect("there is memory");
+        session.opening(&WatchSpec::new(KeyRange::all()), fragment, Ok(Caller::Nobody)).expect("there is memory");
     }
     answers(&mut session, WatchMessage::Created { id: WatchId(0), revision: Revision(1) });
     answers(&mut session, WatchMessage::Refused { error: Error::WatchRangeEmpty, revision: Revision(1) });
@@ -99,9 +99,12 @@ fn watches_have_what_they_take_until_they_are_canceled() {
     let spec = WatchSpec::new(KeyRange::single(Key::new(vec![b'k'; 2 * WATCH_BYTES]).expect("a key")));
     for round in 0..100 {
         for _ in 0..3 {
-            session.opening(&spec, false).expect("there is memory");
+            session.opening(&spec, false, Ok(Caller::Nobody)).expect("there is memory");
         }
-        assert_eq!(session.opening(&spec, false).expect_err("there is none").code(), tonic::Code::ResourceExhausted);
+        assert_eq!(
+            session.opening(&spec, false, Ok(Caller::Nobody)).expect_err("there is none").code(),
+            tonic::Code::ResourceExhausted
+        );
         assert_eq!(budget.bytes(), (10 * WATCH_BYTES, 9 * WATCH_BYTES));
         let (id, revision) = (WatchId(round), Revision(1));
         answers(&mut session, WatchMessage::Refused { error: Error::WatchRangeEmpty, revision });

@@ -10,39 +10,47 @@ use tonic::service::Routes;
 use tonic::{Code, Request, Response, Status};
 use tower::ServiceExt;
 
-use super::unsupported::service;
-use super::{ElectionService, LockService};
 use crate::wire::codec::DEPTH_MAX;
 use crate::wire::pb::etcdserverpb as pb;
 use crate::wire::pb::etcdserverpb::kv_server::{Kv, KvServer};
 use crate::wire::pb::etcdserverpb::request_op::Request as Op;
-use crate::wire::pb::v3electionpb::election_server::ElectionServer;
-use crate::wire::pb::v3lockpb::lock_server::LockServer;
 
 /// Keys that are not there; a transaction succeeds if it was decoded at all, a put says whether its value came through.
 struct Echo;
 
-service! {
-    impl Kv for Echo {
-        type RangeStreamStream = Pin<Box<dyn Stream<Item = Result<pb::RangeStreamResponse, Status>> + Send>>;
+#[tonic::async_trait]
+impl Kv for Echo {
+    type RangeStreamStream = Pin<Box<dyn Stream<Item = Result<pb::RangeStreamResponse, Status>> + Send>>;
 
-        async fn txn(&self, _: Request<pb::TxnRequest>) -> Result<Response<pb::TxnResponse>, Status> {
-            Ok(Response::new(pb::TxnResponse { succeeded: true, ..Default::default() }))
-        }
-
-        async fn put(&self, request: Request<pb::PutRequest>) -> Result<Response<pb::PutResponse>, Status> {
-            let request = request.into_inner();
-            assert!(request.value.iter().all(|byte| *byte == 7), "a value of {} bytes was mangled", request.value.len());
-            let revision = i64::try_from(request.value.len()).unwrap_or(i64::MAX);
-            let header = Some(pb::ResponseHeader { revision, ..Default::default() });
-            Ok(Response::new(pb::PutResponse { header, prev_kv: None }))
-        }
+    async fn txn(&self, _: Request<pb::TxnRequest>) -> Result<Response<pb::TxnResponse>, Status> {
+        Ok(Response::new(pb::TxnResponse { succeeded: true, ..Default::default() }))
     }
-    unsupported {
-        "Range" range(RangeRequest) -> pb::RangeResponse;
-        "RangeStream" range_stream(RangeRequest) -> Self::RangeStreamStream;
-        "DeleteRange" delete_range(DeleteRangeRequest) -> pb::DeleteRangeResponse;
-        "Compact" compact(CompactionRequest) -> pb::CompactionResponse;
+
+    async fn put(&self, request: Request<pb::PutRequest>) -> Result<Response<pb::PutResponse>, Status> {
+        let request = request.into_inner();
+        assert!(request.value.iter().all(|byte| *byte == 7), "a value of {} bytes was mangled", request.value.len());
+        let revision = i64::try_from(request.value.len()).unwrap_or(i64::MAX);
+        let header = Some(pb::ResponseHeader { revision, ..Default::default() });
+        Ok(Response::new(pb::PutResponse { header, prev_kv: None }))
+    }
+
+    async fn range(&self, _: Request<pb::RangeRequest>) -> Result<Response<pb::RangeResponse>, Status> {
+        Err(Status::unimplemented(""))
+    }
+
+    async fn range_stream(&self, _: Request<pb::RangeRequest>) -> Result<Response<Self::RangeStreamStream>, Status> {
+        Err(Status::unimplemented(""))
+    }
+
+    async fn delete_range(
+        &self,
+        _: Request<pb::DeleteRangeRequest>,
+    ) -> Result<Response<pb::DeleteRangeResponse>, Status> {
+        Err(Status::unimplemented(""))
+    }
+
+    async fn compact(&self, _: Request<pb::CompactionRequest>) -> Result<Response<pb::CompactionResponse>, Status> {
+        Err(Status::unimplemented(""))
     }
 }
 
@@ -55,8 +63,7 @@ fn framed(message: &[u8]) -> Vec<u8> {
 /// Calls a method; answers with the reply's message, or with code and text.
 async fn call(method: &str, message: &[u8]) -> Result<Vec<u8>, (Code, String)> {
     let server = KvServer::new(Echo).max_decoding_message_size(usize::MAX);
-    let routes =
-        Routes::new(server).add_service(LockServer::new(LockService)).add_service(ElectionServer::new(ElectionService));
+    let routes = Routes::new(server);
     let request = http::Request::post(method).header("content-type", "application/grpc");
     let request = request.body(Body::new(axum::body::Body::from(framed(message)))).expect("a request");
     let response = routes.oneshot(request).await.expect("routes do not fail");
@@ -101,18 +108,5 @@ async fn values_of_every_size_come_through() {
         let reply = call("/etcdserverpb.KV/Put", &put.encode_to_vec()).await.expect("a reply");
         let header = pb::PutResponse::decode(reply.as_slice()).expect("a reply").header;
         assert_eq!(header.map(|header| header.revision), i64::try_from(size).ok());
-    }
-}
-
-#[tokio::test]
-async fn what_is_not_supported_says_so() {
-    for (method, name) in [
-        ("/v3lockpb.Lock/Lock", "Lock"),
-        ("/v3lockpb.Lock/Unlock", "Unlock"),
-        ("/v3electionpb.Election/Campaign", "Campaign"),
-        ("/v3electionpb.Election/Observe", "Observe"),
-    ] {
-        let text = format!("etcdserver: this server does not support {name} yet");
-        assert_eq!(call(method, &[]).await, Err((Code::Unimplemented, text)));
     }
 }

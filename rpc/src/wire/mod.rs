@@ -10,6 +10,7 @@ pub(crate) mod convert;
 pub(crate) mod health {
     tonic::include_proto!("grpc.health.v1");
 }
+pub(crate) mod json;
 pub(crate) mod notice;
 pub(crate) mod pb;
 pub(crate) mod raw_reply;

@@ -2,7 +2,9 @@
 
 use std::fmt::Display;
 
+use http::{HeaderMap, StatusCode};
 use storage::Error;
+use storage::access::AccessError;
 use tonic::{Code, Status};
 
 use crate::wire::notice;
@@ -97,9 +99,182 @@ pub(crate) fn auth_not_enabled() -> Status {
     Status::failed_precondition("etcdserver: authentication is not enabled")
 }
 
-/// A call that this server knows and cannot carry out.
-pub(crate) fn unsupported(call: &str) -> Status {
-    Status::unimplemented(format!("etcdserver: this server does not support {call} yet"))
+/// The status of a request that users and roles refuse.
+pub(crate) fn refused(error: AccessError) -> Status {
+    let (code, text) = match error {
+        AccessError::UserEmpty => (Code::InvalidArgument, "user name is empty"),
+        AccessError::UserNotFound => (Code::FailedPrecondition, "user name not found"),
+        AccessError::UserExists => (Code::FailedPrecondition, "user name already exists"),
+        AccessError::RoleEmpty => (Code::InvalidArgument, "role name is empty"),
+        AccessError::RoleNotFound => (Code::FailedPrecondition, "role name not found"),
+        AccessError::RoleExists => (Code::FailedPrecondition, "role name already exists"),
+        AccessError::RoleNotGranted => (Code::FailedPrecondition, "role is not granted to the user"),
+        AccessError::PermissionNotGranted => (Code::FailedPrecondition, "permission is not granted to the role"),
+        AccessError::RootUserMissing => (Code::FailedPrecondition, "root user does not exist"),
+        AccessError::RootRoleMissing => (Code::FailedPrecondition, "root user does not have root role"),
+        AccessError::InvalidChange => (Code::InvalidArgument, "invalid auth management"),
+        AccessError::LoginVoid => (Code::Unauthenticated, "invalid auth token"),
+        AccessError::OldRevision => (Code::InvalidArgument, "revision of auth store is old"),
+        _ => (Code::PermissionDenied, "permission denied"),
+    };
+    Status::new(code, format!("etcdserver: {text}"))
+}
+
+/// The same as the `cancel_reason` of a watch. Clients log in again after some of these texts.
+pub(crate) fn refused_watch(error: AccessError) -> String {
+    let status = refused(error);
+    format!("rpc error: code = {:?} desc = {}", status.code(), status.message())
+}
+
+/// The same for a lock or an election.
+pub(crate) fn refused_recipe(error: AccessError) -> Status {
+    of_recipe(refused(error))
+}
+
+/// etcd's locks and elections keep the text of an error and lose its code. `Unavailable` stays, so that clients retry.
+pub(crate) fn of_recipe(status: Status) -> Status {
+    if status.code() == Code::Unavailable { status } else { Status::unknown(status.message()) }
+}
+
+/// The error in the headers or trailers of a reply, if there is one.
+pub(crate) fn failure_in(headers: &HeaderMap) -> Option<Status> {
+    Status::from_header_map(headers).filter(|status| status.code() != Code::Ok)
+}
+
+/// The HTTP status with which the gateway sends an error.
+pub(crate) fn http_status(status: &Status) -> StatusCode {
+    match status.code() {
+        Code::InvalidArgument | Code::OutOfRange | Code::FailedPrecondition => StatusCode::BAD_REQUEST,
+        Code::Unauthenticated => StatusCode::UNAUTHORIZED,
+        Code::PermissionDenied => StatusCode::FORBIDDEN,
+        Code::NotFound => StatusCode::NOT_FOUND,
+        Code::AlreadyExists | Code::Aborted => StatusCode::CONFLICT,
+        Code::ResourceExhausted => StatusCode::TOO_MANY_REQUESTS,
+        Code::Unimplemented => StatusCode::NOT_IMPLEMENTED,
+        Code::Unavailable => StatusCode::SERVICE_UNAVAILABLE,
+        Code::DeadlineExceeded => StatusCode::GATEWAY_TIMEOUT,
+        _ => StatusCode::INTERNAL_SERVER_ERROR,
+    }
+}
+
+/// A request of the gateway that is not the JSON of its message.
+pub(crate) fn bad_json(detail: impl Display) -> Status {
+    Status::invalid_argument(detail.to_string())
+}
+
+/// A request of the gateway that is too long for any message.
+pub(crate) fn json_too_long(limit: usize) -> Status {
+    Status::resource_exhausted(format!("grpc: received message larger than max (JSON of more than {limit} bytes)"))
+}
+
+/// A path of the gateway without a call.
+pub(crate) fn no_such_path() -> Status {
+    Status::not_found("Not Found")
+}
+
+/// A call of the gateway with another method than POST.
+pub(crate) fn only_post() -> Status {
+    Status::unimplemented("Method Not Allowed")
+}
+
+/// A wrong name, a wrong password, or a user without one.
+pub(crate) fn login_failed() -> Status {
+    Status::invalid_argument("etcdserver: authentication failed, invalid user ID or password")
+}
+
+/// A login at a server that has only the public key for tokens.
+pub(crate) fn cannot_sign() -> Status {
+    Status::unknown("auth: token signing attempted with verify-only key")
+}
+
+/// A new password that bcrypt would cut.
+pub(crate) fn password_too_long() -> Status {
+    Status::unknown("bcrypt: password length exceeds 72 bytes")
+}
+
+/// A client's own hash of a password is no base64.
+pub(crate) fn unreadable_hash() -> Status {
+    Status::unknown("auth: authentication failed, password was given for no password user")
+}
+
+/// A grant without a permission.
+pub(crate) fn permission_not_given() -> Status {
+    Status::invalid_argument("etcdserver: permission not given")
+}
+
+/// A contender's key went while it waited.
+pub(crate) fn session_expired() -> Status {
+    Status::unknown("mutex: session is expired")
+}
+
+/// An election without contenders.
+pub(crate) fn no_leader() -> Status {
+    Status::unknown("election: no leader")
+}
+
+/// A proclamation for a key that is gone.
+pub(crate) fn not_leader() -> Status {
+    Status::unknown("election: not leader")
+}
+
+/// A proclamation or resignation without a key.
+pub(crate) fn leader_not_given() -> Status {
+    Status::unknown("\"leader\" field must be provided")
+}
+
+/// No member has this id.
+pub(crate) fn member_not_found() -> Status {
+    Status::not_found("etcdserver: member not found")
+}
+
+/// The only member is to be removed.
+pub(crate) fn last_member() -> Status {
+    Status::unknown("etcdserver: re-configuration failed due to not enough started members")
+}
+
+/// A voting member is to be promoted.
+pub(crate) fn no_learner() -> Status {
+    Status::failed_precondition("etcdserver: can only promote a learner member")
+}
+
+/// A new member has no URL, or one without scheme, host or port.
+pub(crate) fn bad_peer_urls() -> Status {
+    Status::invalid_argument("etcdserver: given member URLs are invalid")
+}
+
+/// A new member has the URL of another.
+pub(crate) fn peer_urls_taken() -> Status {
+    Status::failed_precondition("etcdserver: Peer URLs already exists")
+}
+
+/// A new member is to be added.
+pub(crate) fn second_member() -> Status {
+    Status::unimplemented("etcdserver: this server does not support MemberAdd yet")
+}
+
+/// The leadership is to go to an unknown member.
+pub(crate) fn bad_transferee() -> Status {
+    Status::failed_precondition("etcdserver: bad leader transferee")
+}
+
+/// The target of a downgrade is no version.
+pub(crate) fn downgrade_format() -> Status {
+    Status::invalid_argument("etcdserver: wrong downgrade target version format")
+}
+
+/// The target of a downgrade is not the minor version before.
+pub(crate) fn downgrade_target() -> Status {
+    Status::invalid_argument("etcdserver: invalid downgrade target version")
+}
+
+/// A second downgrade is asked for.
+pub(crate) fn downgrade_running() -> Status {
+    Status::failed_precondition("etcdserver: cluster has a downgrade job in progress")
+}
+
+/// An undefined action on downgrades.
+pub(crate) fn unknown_downgrade_action() -> Status {
+    Status::unknown("etcdserver: unknown method")
 }
 
 /// A streamed range in an order that streaming cannot give.

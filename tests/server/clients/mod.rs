@@ -2,11 +2,14 @@
 
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "a test that panics has failed")]
 
+mod gateway;
 mod kv;
 mod leases;
+mod locks;
 mod metrics;
 mod operators;
 mod pages;
+mod users;
 mod watches;
 
 use etcd_client::{Client, Error};

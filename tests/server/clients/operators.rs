@@ -1,4 +1,4 @@
-//! What operators and their tools ask: status, members, alarms, hashes, what is not there yet.
+//! The calls of operators and their tools: status, members, alarms, hashes.
 
 use etcd_client::{AlarmAction, AlarmType, CompactionOptions};
 use tonic::Code;
@@ -7,7 +7,6 @@ use super::{as_refused, connected, refused};
 use crate::model::wire::{Header, HeaderResponse};
 use crate::model::wire_more::Empty;
 use crate::support::client::unary;
-use crate::support::server::reference;
 
 #[tokio::test]
 async fn the_status_is_that_of_a_leader_with_data() {
@@ -106,12 +105,7 @@ async fn users_and_roles_are_not_in_use() {
     let status: AuthStatus =
         unary(&server.channel(), "/etcdserverpb.Auth/AuthStatus", Empty {}).await.expect("an answer");
     assert!(!status.enabled && status.header.is_some_and(|header| header.revision == 1));
-    if reference().is_some() {
-        return println!("a stock etcd has users and roles");
-    }
-    assert_eq!(refused(client.auth_enable().await).0, Code::Unimplemented);
-    assert_eq!(refused(client.user_list().await).0, Code::Unimplemented);
-    assert_eq!(refused(client.role_list().await).0, Code::Unimplemented);
+    assert_eq!(refused(client.auth_enable().await), as_refused(Code::FailedPrecondition, "root user does not exist"));
 }
 
 #[tokio::test]
@@ -130,4 +124,35 @@ async fn defragmenting_changes_nothing_but_the_file_and_is_answered_without_a_he
     assert_eq!(answer.header, None);
     assert_eq!(client.hash_kv(20).await.unwrap().hash(), before);
     assert_eq!(client.get("a", None).await.unwrap().kvs()[0].value(), b"19");
+}
+
+#[tokio::test]
+async fn the_hash_follows_keys_leases_and_users() {
+    let (_server, mut client) = connected().await;
+    let mut hashes = vec![client.hash().await.unwrap().hash()];
+    assert_eq!(client.hash().await.unwrap().hash(), hashes[0]);
+    client.put("a", "1", None).await.unwrap();
+    hashes.push(client.hash().await.unwrap().hash());
+    client.lease_grant(600, None).await.unwrap();
+    hashes.push(client.hash().await.unwrap().hash());
+    client.role_add("team").await.unwrap();
+    hashes.push(client.hash().await.unwrap().hash());
+    assert!(hashes.windows(2).all(|pair| pair[0] != pair[1]), "{hashes:?}");
+}
+
+#[tokio::test]
+async fn a_request_of_32_mib_is_stored_and_survives_a_kill() {
+    let mut server = crate::support::server::Server::start(&["--max-request-bytes=33554432"]).await;
+    let connect = async |url| {
+        etcd_client::Client::connect([url], None).await.unwrap().kv_client().max_decoding_message_size(usize::MAX)
+    };
+    let (mut client, value) = (connect(server.url()).await, vec![7; (32 << 20) - 100]);
+    assert_eq!(
+        refused(client.put("a", vec![7; 32 << 20], None).await),
+        as_refused(Code::InvalidArgument, "request is too large")
+    );
+    client.put("a", value.clone(), None).await.unwrap();
+    server.kill();
+    server.start_again().await;
+    assert!(connect(server.url()).await.get("a", None).await.unwrap().kvs()[0].value() == value);
 }

@@ -70,13 +70,14 @@ async fn start_all(endpoints: &[Endpoint], routes: Router, tls: Option<Arc<Tls>>
     let metrics = Metrics::new(Memory::of(1 << 30));
     let grpc = Grpc {
         routes,
+        gate: Arc::new(OpenGate),
         methods: METHODS,
         message_bytes_max: limits.message_bytes_max,
         calls: Arc::clone(&metrics.calls),
         memory: Arc::clone(&metrics.memory.requests),
     };
     let (stop, stopped) = watch::channel(false);
-    let doors = Doors::new(grpc, pages().route("/version", get(async || "1")), pages());
+    let doors = Doors::new(grpc, pages().route("/version", get(async || "1")), pages(), super::WebSettings::default());
     Server { address, stop, serving: tokio::spawn(serve(listeners, doors, tls, limits, stopped)) }
 }
 
@@ -91,4 +92,13 @@ fn pages() -> Router {
 
 fn loopback() -> Address {
     Address::Tcp("127.0.0.1:0".parse().expect("an address"))
+}
+
+#[derive(Debug)]
+struct OpenGate;
+
+impl super::Admission for OpenGate {
+    fn admit(&self, _: &mut http::Request<axum::body::Body>) -> Result<(), tonic::Status> {
+        Ok(())
+    }
 }

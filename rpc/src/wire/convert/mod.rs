@@ -13,7 +13,7 @@ pub(crate) use lease::{alarm, alarm_filter, alarm_member, alarm_text, lease_gran
 pub(crate) use listing::{entries_len, op_head, piece_head, range_head, range_tail, take_entries, txn_head};
 pub(crate) use operation::{delete_range, put};
 pub(crate) use range::{range, range_stream};
-pub(crate) use reply::{delete_reply, event, inner_header, put_reply, range_reply, record, txn_reply};
+pub(crate) use reply::{delete_reply, event, inner_header, key_value, put_reply, range_reply, record, txn_reply};
 pub(crate) use size::Envelope;
 pub(crate) use txn::txn;
 pub(crate) use watch::{Answer, Command, watch_command};

@@ -19,13 +19,11 @@ pub(super) fn range_in_txn(request: pb::RangeRequest) -> Result<RangeRequest, Er
     checked(request, at)
 }
 
-/// A read that is answered in pieces, which neither sorts nor filters.
+/// A read that is answered in pieces, without filters and without an explicit order but that of the keys.
 pub(crate) fn range_stream(request: pb::RangeRequest) -> Result<RangeRequest, Status> {
-    let mut request = range(request).map_err(|error| status::of(&error))?;
+    let request = range(request).map_err(|error| status::of(&error))?;
     match (request.order, request.target) {
-        // Without an order the target is not looked at, and pieces follow each other by key.
-        (SortOrder::None, _) => request.target = SortTarget::Key,
-        (SortOrder::Ascend, SortTarget::Key) => {}
+        (SortOrder::None, _) | (SortOrder::Ascend, SortTarget::Key) => {}
         (SortOrder::Ascend | SortOrder::Descend, _) => return Err(status::stream_without_sort()),
     }
     if request.filters != Filters::default() {

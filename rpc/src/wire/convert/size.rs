@@ -24,6 +24,8 @@ pub(crate) enum Envelope {
     LeaseRevoke = 9,
     /// An alarm.
     Alarm = 10,
+    /// A change of users or roles.
+    Auth = 1000,
 }
 
 impl Envelope {

@@ -1,5 +1,7 @@
 //! Turns the .proto files into messages and server traits, without protoc.
 
+mod json_schema;
+
 use std::error::Error;
 use std::fmt::Write as _;
 use std::path::Path;
@@ -18,6 +20,8 @@ const FILES: [&str; 6] = [
 fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo:rerun-if-changed=proto");
     let compiled = protox::compile(FILES, ["proto"])?;
+    let pool = protox::prost_reflect::DescriptorPool::from_file_descriptor_set(compiled.clone())?;
+    std::fs::write(Path::new(&std::env::var("OUT_DIR")?).join("json_schema.rs"), json_schema::source(&pool)?)?;
     // Through bytes, because the two crates may name different versions of the descriptor type.
     let mut descriptors = tonic_prost_build::FileDescriptorSet::decode(compiled.encode_to_vec().as_slice())?;
     keep_watch_events_encoded(&mut descriptors)?;

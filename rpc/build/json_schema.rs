@@ -1,0 +1,72 @@
+//! Writes the schema of the JSON gateway: the fields of all messages, and a route for each `// POST` comment of a call.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::error::Error;
+use std::fmt::Write as _;
+
+use protox::prost_reflect::{DescriptorPool, FieldDescriptor, Kind, MessageDescriptor, MethodDescriptor};
+
+/// The source code that `wire/json/schema.rs` includes.
+pub(crate) fn source(pool: &DescriptorPool) -> Result<String, Box<dyn Error>> {
+    let (mut out, mut wanted) = (String::from("pub(crate) static ROUTES: &[JsonRoute] = &[\n"), BTreeMap::new());
+    for service in pool.services() {
+        for method in service.methods() {
+            for path in paths(&method) {
+                let call = format!("/{}/{}", service.full_name(), method.name());
+                let [request, response] = [method.input(), method.output()].map(|message| want(message, &mut wanted));
+                let (requests, responses) = (method.is_client_streaming(), method.is_server_streaming());
+                writeln!(
+                    out,
+                    "JsonRoute {{ path: {path:?}, call: {call:?}, request: &{request}, response: &{response},"
+                )?;
+                writeln!(out, "    streams_requests: {requests}, streams_responses: {responses} }},")?;
+            }
+        }
+    }
+    out.push_str("];\n");
+    let mut written = BTreeSet::new();
+    while let Some((name, message)) = wanted.pop_first() {
+        if written.insert(name.clone()) {
+            let fields = message.fields().map(|one| field(&one, &mut wanted)).collect::<Result<String, _>>()?;
+            writeln!(out, "static {name}: MessageSchema = MessageSchema(&[\n{fields}]);")?;
+        }
+    }
+    Ok(out)
+}
+
+/// The paths behind `/v3` in the comment above a call.
+fn paths(method: &MethodDescriptor) -> Vec<String> {
+    let file = method.parent_file();
+    let mut places = file.file_descriptor_proto().source_code_info.iter().flat_map(|info| &info.location);
+    let comment = places.find(|place| place.path == method.path()).map_or("", |place| place.leading_comments());
+    comment.lines().filter_map(|line| line.strip_prefix(" POST /v3")).map(str::to_owned).collect()
+}
+
+/// Notes that a message is needed, and answers the name of its static.
+fn want(message: MessageDescriptor, wanted: &mut BTreeMap<String, MessageDescriptor>) -> String {
+    let name = message.full_name().replace('.', "_").to_uppercase();
+    wanted.insert(name.clone(), message);
+    name
+}
+
+fn field(field: &FieldDescriptor, wanted: &mut BTreeMap<String, MessageDescriptor>) -> Result<String, String> {
+    let kind = match field.kind() {
+        Kind::Bool => "Bool".to_owned(),
+        Kind::Int64 => "Int64".to_owned(),
+        Kind::Uint64 => "Uint64".to_owned(),
+        Kind::Uint32 => "Uint32".to_owned(),
+        Kind::String => "String".to_owned(),
+        Kind::Bytes => "Bytes".to_owned(),
+        Kind::Enum(names) => {
+            format!("Enum(&{:?})", names.values().map(|one| (one.name().to_owned(), one.number())).collect::<Vec<_>>())
+        }
+        Kind::Message(message) => format!("Message(&{})", want(message, wanted)),
+        other => return Err(format!("{}: the gateway does not know the type {other:?}", field.full_name())),
+    };
+    let (number, name, camel_name, repeated) = (field.number(), field.name(), field.json_name(), field.is_list());
+    let slot = field.containing_oneof().and_then(|oneof| oneof.fields().next()).map_or(number, |first| first.number());
+    Ok(format!(
+        "FieldSchema {{ number: {number}, name: {name:?}, camel_name: {camel_name:?}, kind: FieldKind::{kind}, \
+         repeated: {repeated}, slot: {slot} }},\n"
+    ))
+}

@@ -1,0 +1,118 @@
+//! The JSON gateway: turns an HTTP request into a gRPC call, which passes the same limits and gate as any other.
+
+mod charged;
+mod replies;
+mod requests;
+mod websocket;
+
+use std::net::SocketAddr;
+
+use axum::body::Body;
+use axum::response::{IntoResponse, Response};
+use bytes::Bytes;
+use futures_util::stream::{self, BoxStream, StreamExt, TryStreamExt};
+use http::header::{AUTHORIZATION, CONTENT_TYPE};
+use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Uri, Version};
+use serde_json::json;
+use tonic::Status;
+
+use self::replies::JsonReplies;
+use self::requests::JsonRequests;
+pub(super) use self::websocket::WebsocketCall;
+use super::front::Grpc;
+use super::places::PageAnswer;
+use crate::wire::json::{JsonRoute, ROUTES};
+use crate::wire::status;
+
+/// The path behind the version, if the request is the gateway's.
+pub(super) fn path(request: &Request<Body>) -> Option<&str> {
+    let path = request.uri().path();
+    path.strip_prefix("/v3beta").or_else(|| path.strip_prefix("/v3")).filter(|rest| rest.starts_with('/'))
+}
+
+/// Answers a request of the gateway. `busy` keeps the connection's place until the answer has ended.
+pub(super) async fn answer(
+    grpc: &Grpc,
+    request: Request<Body>,
+    client: Option<SocketAddr>,
+    busy: PageAnswer,
+) -> Response {
+    let Some(route) = ROUTES.iter().find(|route| Some(route.path) == path(&request)) else {
+        return refusal(&status::no_such_path(), false);
+    };
+    let call = JsonCall { grpc: grpc.clone(), client, route, metadata: metadata(request.headers()) };
+    if websocket::is_asked_for(&request) {
+        return websocket::accept(call, request, busy);
+    }
+    if request.method() != Method::POST {
+        return refusal(&status::only_post(), false);
+    }
+    let body = request.into_body().into_data_stream().map_err(status::bad_json).boxed();
+    let mut replies = match call.begin(body).await {
+        Ok(replies) => replies,
+        Err(status) => return refusal(&status, false),
+    };
+    // The first piece decides the HTTP status.
+    let first = match replies.next().await {
+        Ok(first) => first.unwrap_or_default(),
+        Err(status) => return refusal(&status, route.streams_responses),
+    };
+    if replies.has_ended() {
+        return json_response(first.into());
+    }
+    let rest = stream::try_unfold((replies, busy), move |(mut replies, busy)| async move {
+        let piece = match replies.next().await {
+            Err(status) if route.streams_responses => Some(error_json(&status, true)),
+            // Half an object is sent: an error breaks the connection off.
+            piece => piece?,
+        };
+        Ok::<_, Status>(piece.map(|piece| (piece, (replies, busy))))
+    });
+    json_response(Body::from_stream(stream::iter([Ok(first)]).chain(rest)))
+}
+
+/// A call that has not begun.
+struct JsonCall {
+    grpc: Grpc,
+    client: Option<SocketAddr>,
+    route: &'static JsonRoute,
+    metadata: HeaderMap,
+}
+
+impl JsonCall {
+    /// Errors: the only request of the call cannot be read.
+    async fn begin(self, json: BoxStream<'static, Result<Bytes, Status>>) -> Result<JsonReplies, Status> {
+        let requests = JsonRequests::new(json, self.route.request, &self.grpc);
+        let body = if self.route.streams_requests { requests.all() } else { requests.first().await? };
+        // A new request has no certificate's name: a browser would lend its certificate to any page.
+        let mut call = Request::new(body);
+        (*call.method_mut(), *call.version_mut()) = (Method::POST, Version::HTTP_2);
+        (*call.uri_mut(), *call.headers_mut()) = (Uri::from_static(self.route.call), self.metadata);
+        Ok(JsonReplies::new(self.grpc.answer(call, self.client).await, self.route, self.grpc.memory.open()))
+    }
+}
+
+/// The headers of the gRPC call: the token, and those that begin with `Grpc-Metadata-`.
+fn metadata(headers: &HeaderMap) -> HeaderMap {
+    let passed = |name: &HeaderName| match name.as_str().strip_prefix("grpc-metadata-") {
+        Some(rest) => rest.parse().ok().filter(|_| !rest.starts_with("grpc-")),
+        None => (name == AUTHORIZATION).then_some(AUTHORIZATION),
+    };
+    let mut metadata: HeaderMap =
+        headers.iter().filter_map(|(name, value)| Some((passed(name)?, value.clone()))).collect();
+    metadata.insert(CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
+    metadata
+}
+
+fn error_json(status: &Status, in_stream: bool) -> String {
+    let error = json!({"code": status.code() as i32, "message": status.message()});
+    if in_stream { format!("{{\"error\":{error}}}\n") } else { error.to_string() }
+}
+
+fn refusal(status: &Status, in_stream: bool) -> Response {
+    (status::http_status(status), json_response(error_json(status, in_stream).into())).into_response()
+}
+
+fn json_response(body: Body) -> Response {
+    ([(CONTENT_TYPE, "application/json")], body).into_response()
+}

@@ -1,0 +1,62 @@
+//! The flags for tokens, passwords and the JSON gateway.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use clap::ArgMatches;
+
+use super::duration;
+use super::settings::{count, text};
+use crate::auth::{JwtKeys, Passwords, TokenSettings};
+use crate::edge::WebSettings;
+
+const TTL_STANDARD: Duration = Duration::from_secs(300);
+const COST_STANDARD: u32 = 10;
+
+pub(super) fn tokens(matches: &ArgMatches, warnings: &mut Vec<String>) -> Result<TokenSettings, String> {
+    let mut parts = text(matches, "auth-token").split(',');
+    match parts.next() {
+        Some("" | "simple") => {
+            let ttl = Duration::from_secs(count(matches, "auth-token-ttl"));
+            Ok(TokenSettings { jwt: None, ttl: if ttl.is_zero() { TTL_STANDARD } else { ttl } })
+        }
+        Some("jwt") => jwt(parts, warnings).map_err(|why| format!("--auth-token: {why}")),
+        _ => Err("--auth-token must be simple, or jwt,sign-method=METHOD,priv-key=FILE".to_owned()),
+    }
+}
+
+fn jwt<'a>(parts: impl Iterator<Item = &'a str>, warnings: &mut Vec<String>) -> Result<TokenSettings, String> {
+    let mut options = BTreeMap::new();
+    for part in parts {
+        let (name, value) = part.split_once('=').ok_or("each option is NAME=VALUE")?;
+        if options.insert(name, value).is_some() {
+            return Err(format!("{name} is given twice"));
+        }
+    }
+    let mut take = |name| options.remove(name).filter(|value| !value.is_empty());
+    let read = |path: &str| std::fs::read(path).map_err(|error| format!("cannot read {path}: {error}"));
+    let (private, public) = (take("priv-key").map(read).transpose()?, take("pub-key").map(read).transpose()?);
+    let keys = JwtKeys::new(take("sign-method").unwrap_or_default(), private.as_deref(), public.as_deref())?;
+    let ttl = take("ttl").map_or(Ok(TTL_STANDARD), duration::parse)?;
+    warnings.extend(options.keys().map(|name| format!("--auth-token: the option {name} is unknown")));
+    Ok(TokenSettings { jwt: Some(Arc::new(keys)), ttl })
+}
+
+pub(super) fn passwords(matches: &ArgMatches, warnings: &mut Vec<String>) -> Passwords {
+    let asked = count(matches, "bcrypt-cost");
+    let cost = u32::try_from(asked).ok().filter(|cost| (4..=31).contains(cost)).unwrap_or_else(|| {
+        warnings.push(format!("--bcrypt-cost={asked} is not between 4 and 31: the cost is {COST_STANDARD}"));
+        COST_STANDARD
+    });
+    Passwords { cost }
+}
+
+pub(super) fn web(matches: &ArgMatches) -> WebSettings {
+    let list = |name| {
+        let items = matches.get_one::<String>(name).into_iter().flat_map(|list| list.split(','));
+        items.map(|item| item.trim().trim_end_matches('/').to_owned()).filter(|item| !item.is_empty()).collect()
+    };
+    let gateway = matches.get_one("enable-grpc-gateway") == Some(&true);
+    WebSettings { gateway, origins: list("cors"), hosts: list("host-whitelist") }
+}

@@ -1,0 +1,41 @@
+//! The fields of every message, and the HTTP path of every call.
+
+/// The fields of a message.
+pub(crate) struct MessageSchema(pub(super) &'static [FieldSchema]);
+
+pub(super) struct FieldSchema {
+    pub(super) number: u32,
+    pub(super) name: &'static str,
+    /// The name in camel case, which requests may use too.
+    pub(super) camel_name: &'static str,
+    pub(super) kind: FieldKind,
+    pub(super) repeated: bool,
+    /// Fields with the same number here exclude each other: the number of the first field of a `oneof`, or its own.
+    pub(super) slot: u32,
+}
+
+#[derive(Clone, Copy)]
+pub(super) enum FieldKind {
+    Bool,
+    Int64,
+    Uint64,
+    Uint32,
+    String,
+    Bytes,
+    Enum(&'static [(&'static str, i32)]),
+    Message(&'static MessageSchema),
+}
+
+/// A call of the gateway.
+pub(crate) struct JsonRoute {
+    /// The path behind `/v3`.
+    pub(crate) path: &'static str,
+    /// The path of the gRPC call.
+    pub(crate) call: &'static str,
+    pub(crate) request: &'static MessageSchema,
+    pub(crate) response: &'static MessageSchema,
+    pub(crate) streams_requests: bool,
+    pub(crate) streams_responses: bool,
+}
+
+include!(concat!(env!("OUT_DIR"), "/json_schema.rs"));

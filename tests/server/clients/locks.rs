@@ -1,0 +1,50 @@
+//! Locks and elections with contenders that wait, leave and lose their leases.
+
+use etcd_client::{Client, LockOptions, ProclaimOptions, ResignOptions};
+
+use super::{connected, refused};
+use crate::support::page::Metrics;
+
+const WATCHES: &str = "etcd_debugging_mvcc_watcher_total";
+
+async fn lease(client: &mut Client) -> i64 {
+    client.lease_grant(600, None).await.unwrap().id()
+}
+
+#[tokio::test]
+async fn a_lock_passes_over_contenders_that_left_or_expired() {
+    let (server, mut client) = connected().await;
+    let held = client.lock("door", None).await.unwrap();
+    let mut contend = async |waiting| {
+        let (lease, mut own) = (lease(&mut client).await, client.clone());
+        let call = tokio::spawn(async move { own.lock("door", Some(LockOptions::new().with_lease(lease))).await });
+        Metrics::reach(&server.url(), WATCHES, waiting).await;
+        (lease, call)
+    };
+    let (leaving, expiring, patient) = (contend(1.0).await, contend(2.0).await, contend(3.0).await);
+    leaving.1.abort();
+    client.lease_revoke(expiring.0).await.unwrap();
+    let freed = client.unlock(held.key()).await.unwrap().header().unwrap().revision();
+    assert_eq!(refused(expiring.1.await.unwrap()).1, "mutex: session is expired");
+    let next = patient.1.await.unwrap().unwrap();
+    assert_eq!(next.key(), format!("door/{:x}", patient.0).as_bytes());
+    assert!(next.header().unwrap().revision() >= freed);
+}
+
+#[tokio::test]
+async fn an_observer_sees_each_leader_and_each_value() {
+    let (_server, mut client) = connected().await;
+    let mut observer = client.observe("chair").await.unwrap();
+    let mut seen = async || observer.message().await.unwrap().unwrap().kv().unwrap().value().to_vec();
+    let (first, second, mut other) = (lease(&mut client).await, lease(&mut client).await, client.clone());
+    let leader = client.campaign("chair", "one", first).await.unwrap().take_leader().unwrap();
+    assert_eq!(seen().await, b"one");
+    let waiting = tokio::spawn(async move { other.campaign("chair", "three", second).await });
+    let as_leader = Some(ProclaimOptions::new().with_leader(leader.clone()));
+    client.proclaim("two", as_leader.clone()).await.unwrap();
+    assert_eq!(seen().await, b"two");
+    client.resign(Some(ResignOptions::new().with_leader(leader))).await.unwrap();
+    waiting.await.unwrap().unwrap();
+    assert_eq!(seen().await, b"three");
+    assert_eq!(refused(client.proclaim("late", as_leader).await).1, "election: not leader");
+}
