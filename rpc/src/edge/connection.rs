@@ -98,7 +98,9 @@ where
             request.extensions_mut().insert(client.clone());
         }
         // Only this method needs the address, and an extension costs an allocation.
-        if let Some(reached) = reached.filter(|_| request.uri().path().ends_with("/MemberList")) {
+        if let Some(reached) =
+            reached.filter(|_| ["/MemberList", "/member/list"].iter().any(|end| request.uri().path().ends_with(end)))
+        {
             request.extensions_mut().insert(reached);
         }
         if request.version() == Version::HTTP_11 {

@@ -19,13 +19,13 @@ use crate::services::{
     AuthService, ClusterService, Context, HealthHandle, KvService, LeaseService, MaintenanceService, RecipeService,
     WatchService,
 };
-use crate::wire::health::health_server::HealthServer;
 use crate::wire::pb::etcdserverpb::auth_server::AuthServer;
 use crate::wire::pb::etcdserverpb::cluster_server::ClusterServer;
 use crate::wire::pb::etcdserverpb::kv_server::KvServer;
 use crate::wire::pb::etcdserverpb::lease_server::LeaseServer;
 use crate::wire::pb::etcdserverpb::maintenance_server::MaintenanceServer;
 use crate::wire::pb::etcdserverpb::watch_server::WatchServer;
+use crate::wire::pb::health::health_server::HealthServer;
 use crate::wire::pb::v3electionpb::election_server::ElectionServer;
 use crate::wire::pb::v3lockpb::lock_server::LockServer;
 use crate::wire::{API_VERSION, METHODS, STORAGE_VERSION, status};

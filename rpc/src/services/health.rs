@@ -7,9 +7,9 @@ use tokio::sync::watch;
 use tokio_stream::wrappers::WatchStream;
 use tonic::{Request, Response, Status};
 
-use crate::wire::health::health_check_response::ServingStatus;
-use crate::wire::health::health_server::Health;
-use crate::wire::health::{HealthCheckRequest, HealthCheckResponse, HealthListRequest, HealthListResponse};
+use crate::wire::pb::health::health_check_response::ServingStatus;
+use crate::wire::pb::health::health_server::Health;
+use crate::wire::pb::health::{HealthCheckRequest, HealthCheckResponse, HealthListRequest, HealthListResponse};
 use crate::wire::status;
 
 /// Says whether the server serves; clones speak for the same server.

@@ -5,11 +5,6 @@ pub mod bench;
 pub(crate) mod buffers;
 pub(crate) mod codec;
 pub(crate) mod convert;
-/// The generated messages and server trait of gRPC's health service.
-#[allow(missing_docs, unreachable_pub, dead_code, clippy::all, reason = "generated code")]
-pub(crate) mod health {
-    tonic::include_proto!("grpc.health.v1");
-}
 pub(crate) mod json;
 pub(crate) mod notice;
 pub(crate) mod pb;

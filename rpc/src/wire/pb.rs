@@ -37,3 +37,8 @@ pub(crate) mod v3lockpb {
 pub(crate) mod v3electionpb {
     tonic::include_proto!("v3electionpb");
 }
+
+/// The health service of gRPC.
+pub(crate) mod health {
+    tonic::include_proto!("grpc.health.v1");
+}

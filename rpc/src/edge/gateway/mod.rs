@@ -20,6 +20,7 @@ use self::replies::JsonReplies;
 use self::requests::JsonRequests;
 pub(super) use self::websocket::WebsocketCall;
 use super::front::Grpc;
+use super::listen::ReachedAddress;
 use super::places::PageAnswer;
 use crate::wire::json::{JsonRoute, ROUTES};
 use crate::wire::status;
@@ -40,7 +41,13 @@ pub(super) async fn answer(
     let Some(route) = ROUTES.iter().find(|route| Some(route.path) == path(&request)) else {
         return refusal(&status::no_such_path(), false);
     };
-    let call = JsonCall { grpc: grpc.clone(), client, route, metadata: metadata(request.headers()) };
+    let call = JsonCall {
+        grpc: grpc.clone(),
+        client,
+        reached: request.extensions().get().copied(),
+        route,
+        metadata: metadata(request.headers()),
+    };
     if websocket::is_asked_for(&request) {
         return websocket::accept(call, request, busy);
     }
@@ -74,6 +81,7 @@ pub(super) async fn answer(
 /// A call that has not begun.
 struct JsonCall {
     grpc: Grpc,
+    reached: Option<ReachedAddress>,
     client: Option<SocketAddr>,
     route: &'static JsonRoute,
     metadata: HeaderMap,
@@ -88,6 +96,9 @@ impl JsonCall {
         let mut call = Request::new(body);
         (*call.method_mut(), *call.version_mut()) = (Method::POST, Version::HTTP_2);
         (*call.uri_mut(), *call.headers_mut()) = (Uri::from_static(self.route.call), self.metadata);
+        if let Some(reached) = self.reached {
+            call.extensions_mut().insert(reached);
+        }
         Ok(JsonReplies::new(self.grpc.answer(call, self.client).await, self.route, self.grpc.memory.open()))
     }
 }
