@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -23,8 +24,8 @@ import (
 
 // floor is the number of checks, for each kind of server, below which the scenarios have lost some.
 const (
-	floor         = 4000
-	wallLimit     = 140 * time.Second
+	floor         = 4900
+	wallLimit     = 200 * time.Second
 	scenarioLimit = 60 * time.Second
 )
 
@@ -46,6 +47,10 @@ var scenarios = []scenario{
 	{"leasing", false, leasingCache}, {"kubernetes", false, kubernetesInterface}, {"mirror", false, mirrorSyncer},
 	{"ordering", false, orderingWrapper}, {"namespace", false, namespaceWrapper}, {"naming", false, naming},
 	{"dead endpoint", false, deadEndpoint}, {"maintenance", false, maintenance},
+	{"lock service", false, lockService}, {"election service", false, electionService},
+	{"simple tokens", false, simpleTokens}, {"jwt tokens", false, jwtTokens}, {"token expiry", false, tokenExpiry},
+	{"revoked watches", false, revokedWatches}, {"stricter rights", false, stricterRights},
+	{"certificate names", false, certificateNames}, {"member settings", false, memberSettings},
 	{"compaction", true, compaction}, {"restarts", true, restarts},
 }
 
@@ -55,6 +60,8 @@ type test struct {
 	server *servers.Server
 	client *clientv3.Client
 	prefix string
+	// cleanups run after the scenario, the last one first.
+	cleanups []func()
 
 	checks atomic.Int64
 	mutex  sync.Mutex
@@ -191,10 +198,13 @@ func runOne(ctx context.Context, kind servers.Kind, server *servers.Server, s sc
 		defer t.client.Close()
 		s.run(t)
 	}()
+	for _, cleanup := range slices.Backward(t.cleanups) {
+		cleanup()
+	}
 	verdict := "ok"
 	if len(t.failed) > 0 {
 		verdict = "FAILED\n    " + strings.Join(t.failed, "\n    ")
 	}
-	fmt.Printf("clients: %-9s %-16s %4d checks, %5.1f s: %s\n", kind, s.name, t.checks.Load(), time.Since(began).Seconds(), verdict)
+	fmt.Printf("clients: %-9s %-17s %4d checks, %5.1f s: %s\n", kind, s.name, t.checks.Load(), time.Since(began).Seconds(), verdict)
 	return t.checks.Load(), len(t.failed) > 0
 }

@@ -106,6 +106,10 @@ func (p *Pair) leaveOpen(request, e, s proto.Message) {
 		if request, ok := request.(*pb.RangeRequest); ok {
 			leaveTies(request, e, s.(*pb.RangeResponse))
 		}
+	case *pb.RangeStreamResponse:
+		if s := s.(*pb.RangeStreamResponse); e.RangeResponse != nil && s.RangeResponse != nil {
+			p.leaveOpen(request, e.RangeResponse, s.RangeResponse)
+		}
 	case *pb.TxnResponse:
 		if request, ok := request.(*pb.TxnRequest); ok {
 			p.leaveOpenTxn(request, e, s.(*pb.TxnResponse))

@@ -172,13 +172,27 @@ func keepAlive(ctx context.Context, conn *grpc.ClientConn, _ string, request pro
 	return reply, nil
 }
 
+// streamOrRange asks etcd for a Range where its stream would sort each part: differences.md, "RangeStream with a sort target".
+func (p *Pair) streamOrRange(ctx context.Context, conn *grpc.ClientConn, method string, request proto.Message) (proto.Message, error) {
+	r := request.(*pb.RangeRequest)
+	filtered := r.MinModRevision|r.MaxModRevision|r.MinCreateRevision|r.MaxCreateRevision != 0
+	if conn != p.conns[etcd] || filtered || r.SortOrder != pb.RangeRequest_NONE || r.SortTarget == pb.RangeRequest_KEY {
+		return rangeStream(ctx, conn, method, request)
+	}
+	whole, err := pb.NewKVClient(conn).Range(ctx, r)
+	if err != nil {
+		return nil, err
+	}
+	return &pb.RangeStreamResponse{RangeResponse: whole}, nil
+}
+
 // call runs a unary call or RangeStream, apart from what the two are known not to agree on.
 func (p *Pair) call(ctx context.Context, step Step) error {
 	send := unary
 	switch request := step.Message.(type) {
 	case *pb.RangeRequest:
 		if step.Method == methodRangeStream {
-			send = rangeStream
+			send = p.streamOrRange
 		}
 	case *pb.CompactionRequest:
 		// Every event is delivered first: otherwise it depends on time which watch is overtaken.

@@ -132,9 +132,8 @@ func (g *generator) rangeRequest(stream bool) *pb.RangeRequest {
 		} else if g.one(2) {
 			r.SortOrder, r.SortTarget = 0, 0
 		}
-		// differences.md, "RangeStream with a sort target and no order".
-		if r.SortOrder == pb.RangeRequest_NONE && r.SortTarget <= pb.RangeRequest_VALUE {
-			r.SortTarget = pb.RangeRequest_KEY
+		if g.one(5) {
+			r.SortOrder, r.SortTarget = pb.RangeRequest_NONE, pb.RangeRequest_SortTarget(g.Intn(5))
 		}
 	}
 	return r

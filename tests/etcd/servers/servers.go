@@ -4,6 +4,7 @@ package servers
 import (
 	"context"
 	"crypto/tls"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"net"
@@ -21,6 +22,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 )
 
 // Kind says which server it is.
@@ -154,7 +156,7 @@ func (s *Server) awaitAnswer(ctx context.Context) error {
 	for {
 		// A linearizable read: etcd answers Status before it has a leader.
 		_, err := pb.NewKVClient(conn).Range(ctx, &pb.RangeRequest{Key: []byte{0}}, grpc.WaitForReady(true))
-		if err == nil {
+		if err == nil || errors.Is(err, rpctypes.ErrGRPCUserEmpty) {
 			return nil
 		}
 		select {

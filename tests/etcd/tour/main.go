@@ -18,8 +18,8 @@ import (
 
 // floor is the number of comparisons below which the tour has lost steps; wallLimit bounds all of it.
 const (
-	floor     = 950
-	wallLimit = 110 * time.Second
+	floor     = 1190
+	wallLimit = 220 * time.Second
 )
 
 // compared is one step in one format, as both sides gave it.
@@ -32,7 +32,9 @@ type compared struct {
 func main() {
 	record := flag.String("record", "", "write all outputs into files of this `directory`")
 	falsify := flag.Bool("falsify", false, "alter one output of Sternpost: the run must fail")
+	filter := flag.String("only", "", "run only the groups whose name contains this `text`")
 	flag.Parse()
+	tour = slices.DeleteFunc(tour, func(g group) bool { return !strings.Contains(g.name, *filter) })
 	began := time.Now()
 	ctx, cancel := context.WithTimeout(context.Background(), wallLimit)
 	defer cancel()
@@ -69,7 +71,7 @@ func main() {
 	if !prove(all) {
 		failures++
 	}
-	if len(all) < floor {
+	if *filter == "" && len(all) < floor {
 		fmt.Printf("tour: %d comparisons are fewer than %d\n", len(all), floor)
 		failures++
 	}
@@ -145,15 +147,15 @@ func both(run func(i int) error) error {
 
 // runNotYet asserts that what is missing says so.
 func runNotYet(ctx context.Context, s *side) (failures int, err error) {
-	for _, row := range notYet {
-		got, err := s.run(ctx, step{line: row.line, stdin: row.stdin}, "simple")
+	for _, line := range notYet {
+		got, err := s.run(ctx, step{line: line}, "simple")
 		if err != nil {
 			return failures, err
 		}
-		want := "this server does not support " + row.name + " yet"
+		const want = "code = Unimplemented"
 		if got.exit == 0 || !strings.Contains(got.stderr, want) {
 			failures++
-			fmt.Printf("NOT AS LISTED: etcdctl %s: want %q and a failure; if it works now, remove its row of notYet\n%s\n", row.line, want, got)
+			fmt.Printf("NOT AS LISTED: etcdctl %s: want %q and a failure; if it works now, remove its row of notYet\n%s\n", line, want, got)
 		}
 	}
 	return failures, nil

@@ -28,6 +28,8 @@ var rules = []struct {
 	{regexp.MustCompile(`Server version \S+`), `Server version V`},
 	{regexp.MustCompile(`"size":"[^"]*"`), `"size":N`},
 	{regexp.MustCompile(`"etcd-version":"[^"]*"`), `"etcd-version":V`},
+	// etcdctl pads ids to 16 digits.
+	{regexp.MustCompile(`(Member|cluster) +([0-9a-f]{11,16})`), `$1 $2`},
 	{regexp.MustCompile(`took = ?\S+`), `took = T`},
 	{regexp.MustCompile(`"(took|Took)"( ?: ?)[^,}\s]+`), `"$1"$2T`},
 	{regexp.MustCompile(`LocalAddr: '[^']*'`), `LocalAddr: PORT`},

@@ -32,6 +32,7 @@ type side struct {
 	second *servers.Server // where make-mirror writes to
 	dir    string
 	names  names
+	member string   // the id, for {member}
 	leases []string // as granted, for {lease1}, ...
 }
 
@@ -55,7 +56,7 @@ func newSide(ctx context.Context, kind servers.Kind, dir string) (*side, error) 
 		if err := os.MkdirAll(place, 0o700); err != nil {
 			return nil, err
 		}
-		started, err := servers.Start(ctx, kind, place)
+		started, err := servers.Start(ctx, kind, place, "--bcrypt-cost=4")
 		if err != nil {
 			return nil, err
 		}
@@ -74,6 +75,7 @@ func newSide(ctx context.Context, kind servers.Kind, dir string) (*side, error) 
 	}
 	s.names.name(status.Header.ClusterId)
 	s.names.name(status.Header.MemberId)
+	s.member = fmt.Sprintf("%x", status.Header.MemberId)
 	return s, nil
 }
 
@@ -140,7 +142,7 @@ func (s *side) run(ctx context.Context, st step, format string) (result, error) 
 	for i, lease := range s.leases {
 		line = strings.ReplaceAll(line, fmt.Sprintf("{lease%d}", i+1), lease)
 	}
-	line = strings.NewReplacer("{second}", s.second.Endpoint, "{dir}", s.dir+"/"+string(s.kind)).Replace(line)
+	line = strings.NewReplacer("{member}", s.member, "{second}", s.second.Endpoint, "{dir}", s.dir+"/"+string(s.kind)).Replace(line)
 	if strings.Contains(line, "{lease") {
 		return result{}, fmt.Errorf("%s: %q: no lease was granted", s.kind, st.line)
 	}

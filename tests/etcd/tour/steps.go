@@ -123,34 +123,21 @@ var tour = []group{
 		{line: "del obs/1"},
 	}},
 
+	{"users and roles", only([]string{"simple", "json", "fields"}, userSteps())},
+
+	// A downgrade that is enabled changes etcd's storage version, so these steps follow all that show the version.
+	{"members", only([]string{"simple", "json"}, lines(
+		"member remove 1", "member remove {member}", "member promote 1", "member promote {member}", "member add other --peer-urls=nonsense",
+		"member update 1 --peer-urls=http://{second}", "member update {member} --peer-urls=http://{second}", "member list",
+		"move-leader 1", "move-leader {member}", "downgrade validate 3.6.0", "downgrade validate 3.5", "downgrade validate x",
+		"downgrade cancel", "downgrade enable 3.5", "downgrade enable 3.6",
+	))},
+
 	{"check and completion", only(simple, lines(
 		"completion bash", "help", "put --help", "nothing", "get a --nothing", "get a --write-out=nothing",
 		"get a --command-timeout=1x", "del --help", "downgrade", "member add", "member remove", "member promote", "member update",
 	))},
 }
 
-// notYet is what Sternpost does not do, by what its message calls it: remove a row once the command works, and put the
-// command into a group above.
-var notYet = []struct{ name, line, stdin string }{
-	{"AuthEnable", "auth enable", ""},
-	{"AuthDisable", "auth disable", ""},
-	{"UserAdd", "user add me:secret", ""},
-	{"UserList", "user list", ""},
-	{"UserGet", "user get me", ""},
-	{"UserDelete", "user delete me", ""},
-	{"UserGrantRole", "user grant-role me role", ""},
-	{"UserRevokeRole", "user revoke-role me role", ""},
-	{"UserChangePassword", "user passwd me --interactive=false", "secret\n"},
-	{"RoleAdd", "role add role", ""},
-	{"RoleList", "role list", ""},
-	{"RoleGet", "role get role", ""},
-	{"RoleDelete", "role delete role", ""},
-	{"RoleGrantPermission", "role grant-permission role read key", ""},
-	{"RoleRevokePermission", "role revoke-permission role key", ""},
-	{"MemberAdd", "member add other --peer-urls=http://127.0.0.1:1", ""},
-	{"MemberRemove", "member remove 1", ""},
-	{"MemberUpdate", "member update 1 --peer-urls=http://127.0.0.1:1", ""},
-	{"MemberPromote", "member promote 1", ""},
-	{"MoveLeader", "move-leader 1", ""},
-	{"Downgrade", "downgrade validate 3.6.0", ""},
-}
+// notYet lists the commands that answer Unimplemented. Move a command into a group above once it works.
+var notYet = []string{"member add other --peer-urls=https://{second}"}

@@ -1,5 +1,7 @@
-// This file holds the steps that need input or an end of their own: transactions, watches and leases.
+// This file holds the steps that need input or an end of their own: transactions, watches, leases and users.
 package main
+
+import "slices"
 
 func txnSteps() []step {
 	compares := []string{
@@ -83,5 +85,41 @@ func leaseSteps() []step {
 		"lease revoke {lease1}", "lease revoke {lease1}", "lease timetolive {lease1}", "lease timetolive {lease1} --keys",
 		"lease timetolive zz", "lease revoke zz", "lease revoke", "get leased/ --prefix", "lease list", "lease revoke {lease2}",
 		"lease list", "get leased/ --prefix --count-only", "lease",
+	)
+}
+
+// as runs the commands with the name and password of a user.
+func as(login string, commands ...string) []step {
+	steps := lines(commands...)
+	for i := range steps {
+		steps[i].line += " --user=" + login
+	}
+	return steps
+}
+
+// Authentication is off again after the last step.
+func userSteps() []step {
+	return slices.Concat(
+		lines(
+			"auth enable", "user list", "user add root:top", "user add root:top", "user add ann --new-user-password=one",
+			"user add cert --no-password", "role add app", "role add app", "role add ''", "user grant-role ann app", "user grant-role ann none",
+			"role grant-permission app readwrite app/ --prefix", "role grant-permission app read a", "role grant-permission app write b d",
+			"role grant-permission app read zz --from-key", "role grant-permission app read d b", "role get app", "role get none",
+			"user get ann", "user get ann --detail", "user get none", "get a --user=ann:wrong", "auth enable", "auth status",
+			"get a", "put a 1", "user list", "member list", "get a --user=ann:wrong", "get a --user=none:one",
+		),
+		as("ann:one",
+			"put app/1 x", "get app/ --prefix", "get a", "put a 1", "put b 1", "put b 2 --prev-kv", "get b", "get '' --prefix",
+			"del app/ --prefix", "watch b", "user get ann", "user get root", "role get app", "role list", "auth disable",
+			"compaction 20", "defrag", "alarm list", "member list", "endpoint health", "lock other true", "lock app/lock true",
+		),
+		[]step{{line: "user passwd ann --interactive=false --user=root:top", stdin: "two\n"}},
+		lines("get a --user=ann:one", "get a --user=ann:two", "role revoke-permission app a --user=root:top", "get a --user=ann:two"),
+		as("root:top",
+			"user list", "role list", "role get root", "user delete root", "role delete root", "user revoke-role root root",
+			"role revoke-permission app a", "user revoke-role ann app", "user revoke-role ann app", "role delete app", "user delete ann",
+			"auth disable",
+		),
+		lines("auth status", "get a"),
 	)
 }
