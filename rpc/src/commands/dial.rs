@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use clap::{Arg, ArgMatches, value_parser};
 use http::Uri;
 use hyper_util::rt::TokioIo;
 use rustls::crypto::ring;
@@ -27,6 +28,31 @@ pub(crate) struct Trust {
     pub(crate) cacert: Option<PathBuf>,
     /// Our own certificate and its key, for servers that ask for one.
     pub(crate) own: Option<(PathBuf, PathBuf)>,
+}
+
+impl Trust {
+    /// The flags, with etcdctl's names and variables.
+    pub(super) fn arguments() -> [Arg; 3] {
+        let file = |name: &'static str, variable: &'static str| {
+            Arg::new(name)
+                .long(name)
+                .env(variable)
+                .hide_env_values(true)
+                .value_name("FILE")
+                .value_parser(value_parser!(PathBuf))
+        };
+        [
+            file("cacert", "ETCDCTL_CACERT")
+                .help("Authorities that the server's certificate may be from, in PEM; needed with https"),
+            file("cert", "ETCDCTL_CERT").requires("key").help("Certificate to show to the server, in PEM"),
+            file("key", "ETCDCTL_KEY").requires("cert").help("The private key of that certificate, in PEM"),
+        ]
+    }
+
+    pub(super) fn of(matches: &ArgMatches) -> Trust {
+        let path = |name: &str| matches.get_one::<PathBuf>(name).cloned();
+        Trust { cacert: path("cacert"), own: path("cert").zip(path("key")) }
+    }
 }
 
 /// Connects; a URL without scheme is in the clear. The error is one line.

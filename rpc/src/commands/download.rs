@@ -1,73 +1,79 @@
-//! Fetches a snapshot from a running server into a file that is either complete or not there.
+//! Fetches a snapshot from a running server.
 
-use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::error::Error;
+use std::path::Path;
 
+use clap::{Arg, ArgMatches};
 use http::uri::PathAndQuery;
-use storage::fs::{File, FileSystem, OpenMode, RealFs};
-use storage::{SnapshotFile, SnapshotInfo};
-use tonic::{Request, Status, Streaming};
+use storage::SnapshotInfo;
+use tonic::client::Grpc;
+use tonic::transport::Channel;
+use tonic::{Request, Status};
 
 use crate::commands::dial::{Trust, dial};
+use crate::commands::snapshot_file::{self, AppendBytes};
 use crate::wire::codec::EtcdCodec;
 use crate::wire::pb::etcdserverpb as pb;
 
-const METHOD: &str = "/etcdserverpb.Maintenance/Snapshot";
+/// A user's name and password.
+pub(super) struct Login(pb::AuthenticateRequest);
 
-/// Downloads the snapshot to a temporary file, syncs and verifies it, and then renames it to `file`.
-pub(crate) fn snapshot(endpoint: &str, trust: &Trust, file: &Path) -> Result<SnapshotInfo, String> {
-    let part = beside(file);
-    let done = fetch(endpoint, trust, &part).and_then(|()| settle(&part, file));
-    if done.is_err() {
-        // The file may not exist.
-        drop(RealFs.remove(&part));
+impl Login {
+    /// The flags, with etcdctl's names and variables.
+    pub(super) fn arguments() -> [Arg; 2] {
+        let flag =
+            |name: &'static str, variable: &'static str| Arg::new(name).long(name).env(variable).hide_env_values(true);
+        [
+            flag("user", "ETCDCTL_USER").value_name("NAME[:PASSWORD]").help("A user with the role root"),
+            flag("password", "ETCDCTL_PASSWORD")
+                .value_name("PASSWORD")
+                .help("The password; all of --user is then the name"),
+        ]
     }
-    done
-}
 
-fn beside(file: &Path) -> PathBuf {
-    let mut name = file.as_os_str().to_owned();
-    name.push(".part");
-    name.into()
-}
-
-fn settle(part: &Path, file: &Path) -> Result<SnapshotInfo, String> {
-    let info = *SnapshotFile::open(&RealFs, part, false).map_err(|error| error.to_string())?.info();
-    let directory = file.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
-    let renamed = RealFs.rename(part, file).and_then(|()| RealFs.sync_dir(directory));
-    renamed.map_err(|error| format!("renaming {}: {error}", part.display()))?;
-    Ok(info)
-}
-
-fn fetch(endpoint: &str, trust: &Trust, part: &Path) -> Result<(), String> {
-    let writing = |error| format!("writing {}: {error}", part.display());
-    let leftover = RealFs.metadata(part).map_err(writing)?.is_some();
-    if leftover {
-        RealFs.remove(part).map_err(writing)?;
+    pub(super) fn of(matches: &ArgMatches) -> Result<Option<Login>, String> {
+        let text = |name: &str| matches.get_one::<String>(name).map(String::as_str).filter(|text| !text.is_empty());
+        let Some(user) = text("user") else { return Ok(None) };
+        let login = text("password").map(|password| (user, password)).or_else(|| user.split_once(':'));
+        let (name, password) = login.ok_or("--user needs NAME:PASSWORD, --password or ETCDCTL_PASSWORD")?;
+        Ok(Some(Login(pb::AuthenticateRequest { name: name.into(), password: password.into() })))
     }
-    let file = RealFs.open(part, OpenMode::CreateNew).map_err(writing)?;
+}
+
+/// Saves the server's snapshot as `file`.
+pub(super) fn snapshot(
+    endpoint: &str,
+    trust: &Trust,
+    login: Option<Login>,
+    file: &Path,
+) -> Result<SnapshotInfo, String> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    runtime.map_err(|error| format!("cannot start: {error}"))?.block_on(receive(endpoint, trust, &file, part))?;
-    file.sync().map_err(writing)
+    let runtime = runtime.map_err(|error| format!("cannot start: {error}"))?;
+    let grpc = Grpc::new(runtime.block_on(dial(endpoint, trust))?);
+    snapshot_file::write(file, |append| {
+        runtime.block_on(receive(grpc, login, append)).map_err(|error| match error.downcast_ref::<Status>() {
+            Some(status) => format!("{endpoint}: {}", status.message().escape_debug()),
+            None => error.to_string(),
+        })
+    })
 }
 
-async fn receive(endpoint: &str, trust: &Trust, file: &Arc<dyn File>, part: &Path) -> Result<(), String> {
-    let failed = |status: Status| format!("{endpoint}: {}", status.message());
-    let mut messages = open(endpoint, trust).await?;
-    let mut offset = 0;
-    while let Some(message) = messages.message().await.map_err(failed)? {
-        file.write_at(offset, &message.blob).map_err(|error| format!("writing {}: {error}", part.display()))?;
-        offset += message.blob.len() as u64;
+async fn receive(mut grpc: Grpc<Channel>, login: Option<Login>, append: AppendBytes<'_>) -> Result<(), Box<dyn Error>> {
+    let mut request = Request::new(pb::SnapshotRequest {});
+    if let Some(Login(login)) = login {
+        grpc.ready().await?;
+        let method = PathAndQuery::from_static("/etcdserverpb.Auth/Authenticate");
+        match grpc.unary(Request::new(login), method, EtcdCodec::<_, pb::AuthenticateResponse>::default()).await {
+            Err(status) if status.message().ends_with("authentication is not enabled") => {}
+            reply => drop(request.metadata_mut().insert("token", reply?.into_inner().token.parse()?)),
+        }
+    }
+    grpc.ready().await?;
+    let method = PathAndQuery::from_static("/etcdserverpb.Maintenance/Snapshot");
+    let codec = EtcdCodec::<_, pb::SnapshotResponse>::default();
+    let mut messages = grpc.server_streaming(request, method, codec).await?.into_inner();
+    while let Some(message) = messages.message().await? {
+        append(&message.blob)?;
     }
     Ok(())
-}
-
-async fn open(endpoint: &str, trust: &Trust) -> Result<Streaming<pb::SnapshotResponse>, String> {
-    let channel = dial(endpoint, trust).await?;
-    let mut grpc = tonic::client::Grpc::new(channel);
-    grpc.ready().await.map_err(|error| format!("{endpoint}: {error}"))?;
-    let codec = EtcdCodec::<pb::SnapshotRequest, pb::SnapshotResponse>::default();
-    let request = Request::new(pb::SnapshotRequest {});
-    let opened = grpc.server_streaming(request, PathAndQuery::from_static(METHOD), codec).await;
-    opened.map(|opened| opened.into_inner()).map_err(|status| format!("{endpoint}: {}", status.message()))
 }

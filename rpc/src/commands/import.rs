@@ -4,12 +4,18 @@ use std::path::PathBuf;
 use std::time::Instant;
 
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
+use storage::fs::RealFs;
+use storage::{AlarmKind, ImportReport, Options, SnapshotFile, SnapshotInfo};
 
-use crate::commands::etcd_file::{self, Request};
+/// Memory for unflushed changes (half of it is used) and for the page cache. The limits are high, because an import
+/// runs alone and large parts write fewer pages.
+const RECENT_BYTES: usize = 192 << 20;
+const RECENT_CHANGES: usize = 800_000;
+const CACHE_BYTES: usize = 192 << 20;
 
 const AFTER_HELP: &str =
     "FILE is what `etcdctl snapshot save` wrote, or member/snap/db of an etcd that was stopped in order.
-Keys, history, revisions, leases and the compacted revision come along; users, roles and members do not.";
+Keys, history, revisions, leases, users and roles come along; members and alarms do not.";
 
 pub(super) fn arguments() -> Command {
     let switch =
@@ -21,7 +27,7 @@ pub(super) fn arguments() -> Command {
         .arg(path("FILE").help("Snapshot or database file"))
         .arg(path("data-dir").long("data-dir").value_name("DIR").help("Data directory to make: missing or empty"))
         .arg(switch("skip-hash-check", "Do not compare the file with the SHA-256 at its end"))
-        .arg(switch("without-auth", "Import although authentication is enabled: users and roles are left behind"));
+        .arg(switch("without-auth", "Leave users and roles behind: authentication is off afterwards"));
     Command::new("import")
         .about("Make a data directory from the data of another store")
         .subcommand_required(true)
@@ -33,16 +39,54 @@ pub(super) fn arguments() -> Command {
 pub(super) fn run(matches: &ArgMatches) -> Result<String, String> {
     let (_, matches) = matches.subcommand().expect("clap requires one");
     let path = |name: &str| matches.get_one::<PathBuf>(name).expect("clap requires it").clone();
-    let request = Request {
-        file: path("FILE"),
-        data_dir: path("data-dir"),
-        skip_hash_check: matches.get_flag("skip-hash-check"),
-        without_auth: matches.get_flag("without-auth"),
+    let (begun, dir) = (Instant::now(), path("data-dir"));
+    let file = SnapshotFile::open_database(&RealFs, &path("FILE"), matches.get_flag("skip-hash-check"));
+    let mut file = file.map_err(|error| error.to_string())?;
+    let warnings = prepare(&mut file, matches).map_err(|why| format!("{}: {why}", path("FILE").display()))?;
+    let options = Options {
+        recent_bytes: RECENT_BYTES,
+        recent_changes: RECENT_CHANGES,
+        cache_bytes: CACHE_BYTES,
+        ..Options::for_directory(&RealFs, &dir)
     };
-    let begun = Instant::now();
-    let report = etcd_file::etcd(&request)?;
-    for warning in &report.warnings {
-        eprintln!("sternpost: {warning}");
+    let report = file.restore(&dir, 0, &options, &super::environment()).map_err(|error| error.to_string())?;
+    let ImportReport { keys, versions, orphans, used_bytes, size_bytes, .. } = report;
+    warnings.iter().for_each(|warning| eprintln!("sternpost: {warning}"));
+    if orphans > 0 {
+        eprintln!("sternpost: {orphans} keys name a lease that does not exist: they stay, without a lease");
     }
-    Ok(format!("{report} seconds={:.1}", begun.elapsed().as_secs_f64()))
+    if let Some(quota) = options.quota_bytes.filter(|quota| used_bytes >= *quota) {
+        eprintln!(
+            "sternpost: {used_bytes} bytes of data, the quota is {quota}: start with a larger --quota-backend-bytes"
+        );
+    }
+    let (SnapshotInfo { revision, compacted, leases, .. }, revisions) = (file.info(), file.revisions());
+    Ok(format!(
+        "imported revision={revision} compacted={compacted} revisions={revisions} keys={keys} versions={versions} \
+         leases={leases} bytes={size_bytes} seconds={:.1}",
+        begun.elapsed().as_secs_f64()
+    ))
+}
+
+/// Removes the data that is not imported. Returns warnings, or the reason to refuse the file.
+fn prepare(file: &mut SnapshotFile, matches: &ArgMatches) -> Result<Vec<String>, &'static str> {
+    let (mut warnings, alarms) = (Vec::new(), file.take_alarms());
+    if alarms.contains(&AlarmKind::Corrupt) {
+        return Err("a CORRUPT alarm is raised: its members disagree, and this may be the wrong one");
+    }
+    if !file.has_hash() {
+        if file.info().cluster != 0 && !matches.get_flag("skip-hash-check") {
+            return Err("the snapshot is cut short: it ends without a SHA-256");
+        }
+        warnings.push(
+            "the file ends without a SHA-256: taken for the database file of an etcd that was stopped in order".into(),
+        );
+    }
+    if matches.get_flag("without-auth") {
+        let access = file.take_access();
+        let (users, roles) = (access.users().count(), access.roles().count());
+        warnings.extend((users + roles > 0).then(|| format!("{users} users and {roles} roles are left behind")));
+    }
+    warnings.extend((!alarms.is_empty()).then(|| "the NOSPACE alarm is left behind".into()));
+    Ok(warnings)
 }

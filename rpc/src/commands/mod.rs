@@ -1,14 +1,18 @@
 //! The commands beside the server: the first word of a command line may name one.
 
 use std::process::ExitCode;
+use std::sync::Arc;
 
 use clap::{ArgMatches, Command};
+use storage::fs::RealFs;
+use storage::{Environment, SystemClock, SystemEntropy};
 
 pub(crate) mod dial;
 pub(crate) mod download;
-pub(crate) mod etcd_file;
+mod export;
 mod import;
 mod snapshot;
+mod snapshot_file;
 mod stop;
 mod verify;
 
@@ -26,6 +30,7 @@ struct CommandEntry {
 const COMMANDS: &[CommandEntry] = &[
     CommandEntry { arguments: snapshot::arguments, run: snapshot::run },
     CommandEntry { arguments: import::arguments, run: import::run },
+    CommandEntry { arguments: export::arguments, run: export::run },
     CommandEntry { arguments: verify::arguments, run: verify::run },
 ];
 
@@ -42,6 +47,11 @@ fn parse(entry: &CommandEntry, arguments: &[String]) -> Result<ArgMatches, Stop>
     let command = (entry.arguments)();
     let bin_name = format!("sternpost {}", command.get_name());
     command.bin_name(bin_name).try_get_matches_from(arguments).map_err(Stop::from)
+}
+
+/// The real disk, clock and random numbers.
+fn environment() -> Environment {
+    Environment { fs: Arc::new(RealFs), clock: Arc::new(SystemClock::new()), entropy: Arc::new(SystemEntropy) }
 }
 
 /// What the server's help says of the commands.

@@ -1,15 +1,14 @@
 //! `sternpost snapshot save|status|restore`: saves a running server's data to a file, checks the file, or restores it.
 
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::time::Instant;
 
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
 use storage::fs::RealFs;
-use storage::{Environment, Options, SnapshotFile, SnapshotInfo, SystemClock, SystemEntropy};
+use storage::{Options, SnapshotFile, SnapshotInfo};
 
 use crate::commands::dial::Trust;
-use crate::commands::download;
+use crate::commands::download::{self, Login};
 
 /// The default revision bump of a restore. No cluster writes this many revisions between a snapshot and its loss.
 const BUMP: &str = "1000000000";
@@ -29,9 +28,8 @@ pub(super) fn arguments() -> Command {
                 .default_value("http://127.0.0.1:2379")
                 .help("Where the server listens: http:// or https://"),
         )
-        .arg(file("cacert").help("Authorities that the server's certificate may be from, in PEM; needed with https"))
-        .arg(file("cert").requires("key").help("Certificate to show to the server, in PEM"))
-        .arg(file("key").requires("cert").help("The private key of that certificate, in PEM"));
+        .args(Trust::arguments())
+        .args(Login::arguments());
     let status =
         Command::new("status").about("Check all of FILE and say what it holds").arg(path("FILE").help("Snapshot")).arg(
             Arg::new("write-out")
@@ -71,10 +69,6 @@ fn switch(name: &'static str, help: &'static str) -> Arg {
     Arg::new(name).long(name).action(ArgAction::SetTrue).help(help)
 }
 
-fn file(name: &'static str) -> Arg {
-    Arg::new(name).long(name).value_name("FILE").value_parser(value_parser!(PathBuf))
-}
-
 fn path(name: &'static str) -> Arg {
     Arg::new(name).required(true).value_parser(value_parser!(PathBuf))
 }
@@ -85,7 +79,7 @@ pub(super) fn run(matches: &ArgMatches) -> Result<String, String> {
     let path = |name: &str| matches.get_one::<PathBuf>(name).expect("clap requires it");
     let text = |name: &str| matches.get_one::<String>(name).expect("it has a default");
     match name {
-        "save" => save(path("FILE"), text("endpoints"), &trust(matches)),
+        "save" => save(path("FILE"), text("endpoints"), &Trust::of(matches), Login::of(matches)?),
         "status" => status(path("FILE"), text("write-out") == "json"),
         _ => {
             let bump = *matches.get_one::<i64>("bump-revision").expect("it has a default");
@@ -95,14 +89,9 @@ pub(super) fn run(matches: &ArgMatches) -> Result<String, String> {
     }
 }
 
-fn trust(matches: &ArgMatches) -> Trust {
-    let path = |name: &str| matches.get_one::<PathBuf>(name).cloned();
-    Trust { cacert: path("cacert"), own: path("cert").zip(path("key")) }
-}
-
-fn save(file: &Path, endpoint: &str, trust: &Trust) -> Result<String, String> {
+fn save(file: &Path, endpoint: &str, trust: &Trust, login: Option<Login>) -> Result<String, String> {
     let begun = Instant::now();
-    let info = download::snapshot(endpoint, trust, file)?;
+    let info = download::snapshot(endpoint, trust, login, file)?;
     Ok(format!("saved {} seconds={:.1}", line(&info), begun.elapsed().as_secs_f64()))
 }
 
@@ -114,8 +103,7 @@ fn status(file: &Path, json: bool) -> Result<String, String> {
 
 fn restore(file: &Path, dir: &Path, bump: i64, skip_hash_check: bool) -> Result<String, String> {
     let begun = Instant::now();
-    let environment =
-        Environment { fs: Arc::new(RealFs), clock: Arc::new(SystemClock::new()), entropy: Arc::new(SystemEntropy) };
+    let environment = super::environment();
     let snapshot = SnapshotFile::open(&RealFs, file, skip_hash_check).map_err(|error| error.to_string())?;
     let restored = snapshot.restore(dir, bump, &Options::for_directory(environment.fs.as_ref(), dir), &environment);
     let report = restored.map_err(|error| error.to_string())?;
@@ -132,7 +120,7 @@ fn restore(file: &Path, dir: &Path, bump: i64, skip_hash_check: bool) -> Result<
     ))
 }
 
-fn line(info: &SnapshotInfo) -> String {
+pub(super) fn line(info: &SnapshotInfo) -> String {
     format!(
         "revision={} compacted={} keys={} versions={} leases={} alarms={} marks={} data_bytes={} size_bytes={} cluster={:x} created_ms={} sha256={}",
         info.revision,

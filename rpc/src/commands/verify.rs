@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use clap::{Arg, ArgMatches, Command, value_parser};
+use storage::Options;
 use storage::fs::{FileSystem, RealFs};
-use storage::{Environment, Options, SystemClock, SystemEntropy};
 
 /// The most losses that are listed individually.
 const NAMED_MAX: usize = 10_000;
@@ -60,8 +60,7 @@ fn verify(dir: &Path) -> Result<String, String> {
 
 fn salvage(dir: &Path, out: &Path) -> Result<String, String> {
     let begun = Instant::now();
-    let environment =
-        Environment { fs: Arc::new(RealFs), clock: Arc::new(SystemClock::new()), entropy: Arc::new(SystemEntropy) };
+    let environment = super::environment();
     let report = storage::salvage(dir, out, &Options::standard(), &environment).map_err(|error| error.to_string())?;
     for lost in report.lost.iter().take(NAMED_MAX) {
         eprintln!("lost: {}", lost.to_string().replace('\n', " "));

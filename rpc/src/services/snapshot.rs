@@ -1,4 +1,4 @@
-//! Streams a snapshot. Each piece is read when the client can take it, so a slow client holds only its position.
+//! Streams a snapshot. One piece is read while the previous one is sent, so a slow client holds two pieces.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -9,19 +9,17 @@ use storage::SnapshotStream;
 use tonic::Status;
 
 use super::context::Context;
+use super::reading::Reading;
 use crate::wire::pb::etcdserverpb as pb;
-use crate::wire::status;
+use crate::wire::{STORAGE_VERSION, status};
 
 /// The largest payload of a message, in bytes.
-const BLOB_BYTES: usize = 32 << 10;
-
-/// The format version reported to clients. It is not an etcd version, because etcd cannot read the format.
-const VERSION: &str = concat!("sternpost-", env!("CARGO_PKG_VERSION"));
+const BLOB_BYTES: usize = 256 << 10;
 
 /// The messages of a snapshot. The last one carries the SHA-256 of all earlier payloads.
 pub(super) fn messages(context: Arc<Context>) -> impl Stream<Item = Result<pb::SnapshotResponse, Status>> + Send {
     let begun = Instant::now();
-    stream::unfold(Some(Sender { context, progress: None }), move |sender| async move {
+    stream::unfold(Some(Sender { context, ahead: None, piece: Bytes::new(), remaining: 0 }), move |sender| async move {
         let mut sender = sender?;
         let stopping = sender.context.stopping();
         let message = tokio::select! {
@@ -41,43 +39,33 @@ pub(super) fn messages(context: Arc<Context>) -> impl Stream<Item = Result<pb::S
 
 struct Sender {
     context: Arc<Context>,
-    /// `None` until the first message is asked for.
-    progress: Option<Progress>,
-}
-
-struct Progress {
-    stream: SnapshotStream,
+    /// The read of the next piece; `None` until the first message is asked for.
+    ahead: Option<Reading<NextPiece>>,
     /// Bytes read but not sent yet.
     piece: Bytes,
-    /// The `remaining_bytes` of the previous message.
+    /// The bytes after `piece`, without the hash.
     remaining: u64,
 }
 
+type NextPiece = Option<(Bytes, SnapshotStream)>;
+
 impl Sender {
     async fn next(&mut self) -> Result<Option<pb::SnapshotResponse>, Status> {
-        if self.progress.as_ref().is_none_or(|progress| progress.piece.is_empty()) {
-            let progress = self.progress.take();
-            let read = move |context: &Context| {
-                let mut progress = progress.unwrap_or_else(|| Progress::new(context.keyspace.snapshot()));
-                let piece = progress.stream.next_piece()?;
-                Ok(piece.map(|piece| Progress { piece, ..progress }))
-            };
-            self.progress = self.context.blocking(read).await?;
+        if self.piece.is_empty() {
+            let reading = self.ahead.take().unwrap_or_else(|| self.read(None));
+            let Some((piece, stream)) = reading.await? else { return Ok(None) };
+            (self.piece, self.remaining) = (piece, stream.remaining_bytes());
+            self.ahead = Some(self.read(Some(stream)));
         }
-        Ok(self.progress.as_mut().map(Progress::message))
-    }
-}
-
-impl Progress {
-    fn new(stream: SnapshotStream) -> Progress {
-        Progress { stream, piece: Bytes::new(), remaining: u64::MAX }
-    }
-
-    fn message(&mut self) -> pb::SnapshotResponse {
         let blob = self.piece.split_to(self.piece.len().min(BLOB_BYTES));
-        // An estimate, which may fall but not rise, and is 0 with the last of the data.
-        let remaining = self.stream.remaining_bytes() + self.piece.len() as u64;
-        self.remaining = self.remaining.min(remaining);
-        pb::SnapshotResponse { header: None, remaining_bytes: self.remaining, blob, version: VERSION.to_owned() }
+        let remaining_bytes = self.remaining + self.piece.len() as u64;
+        Ok(Some(pb::SnapshotResponse { header: None, remaining_bytes, blob, version: STORAGE_VERSION.to_owned() }))
+    }
+
+    fn read(&self, stream: Option<SnapshotStream>) -> Reading<NextPiece> {
+        self.context.begin(move |context, _| {
+            let mut stream = stream.unwrap_or_else(|| context.keyspace.snapshot());
+            Ok(stream.next_piece()?.map(|piece| (piece, stream)))
+        })
     }
 }

@@ -330,6 +330,25 @@ impl Snapshot {
         self.txn.open_table(id.definition()).in_table(id.name())
     }
 
+    /// Reads the small tables. Errors: `Io`, `Corrupt`.
+    pub(crate) fn tables_at_start(&self) -> Result<SmallTables, Error> {
+        self.small_tables()
+    }
+
+    /// The bytes of keys and values of all versions.
+    pub(crate) fn data_bytes(&self) -> u64 {
+        self.meta.totals.live_bytes + self.meta.totals.dead_bytes
+    }
+
+    pub(crate) fn marks_stored(&self) -> u64 {
+        self.meta.sums.of(TableId::Marks).rows
+    }
+
+    /// The revision at which the sweep resumes.
+    pub(crate) fn swept(&self) -> Revision {
+        self.meta.cursor.main
+    }
+
     /// How far the log was applied at this commit.
     pub(crate) fn applied(&self) -> Applied {
         self.meta.applied

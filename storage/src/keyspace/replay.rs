@@ -45,6 +45,17 @@ pub(crate) fn all(shared: &Shared, state: &mut State, log: &mut dyn Log, bounds:
     Ok(replayed)
 }
 
+/// Applies all unflushed frames to the active part, and writes nothing.
+pub(crate) fn in_memory(state: &mut State, sources: &Sources, log: &mut dyn Log) -> Result<(), Error> {
+    loop {
+        let frames = log.read(state.applied.position.next(), READ_BYTES)?;
+        if frames.is_empty() {
+            return Ok(());
+        }
+        frames.into_iter().try_for_each(|stored| apply(state, sources, &decoded(log, stored)?))?;
+    }
+}
+
 /// Applies `first` and all later steps. Another thread prepares each step while the previous one is applied.
 fn with_steps_ahead(
     shared: &Shared,

@@ -13,6 +13,7 @@ use crate::api::error::Error;
 use crate::api::options::{Environment, Options};
 use crate::api::request::{AlarmKind, LEASE_TTL_MAX_SECONDS};
 use crate::api::types::{Digest, LeaseId, MemberId, Position, Revision, RevisionPair};
+use crate::apply::command::LARGE_COMMAND_BYTES_MAX;
 use crate::base::{Base, Garbage, Version};
 use crate::keyspace::directory::Directory;
 use crate::log::LocalLog;
@@ -22,9 +23,6 @@ use crate::recent::rows::{AlarmRow, Applied, LeaseRow};
 /// The import counts as the first frame. The log starts after it with the digest of the imported data, so base matches
 /// only this log.
 const POSITION: Position = Position(1);
-
-/// The largest version, key and value: a block of a snapshot holds 16 MiB.
-const VERSION_BYTES_MAX: usize = (16 << 20) - 256;
 
 /// The most marks buffered before a flush.
 const MARKS_MAX: usize = 100_000;
@@ -115,11 +113,11 @@ impl Import {
     /// Adds the next version. Versions must come in revision order, starting at 2 or later. Versions that `compacted`
     /// makes unreadable are accepted and dropped.
     ///
-    /// Errors: `Corrupt` for an invalid version; `RequestTooLarge` for one too large for a snapshot; `NoSpace`, `Io`.
+    /// Errors: `Corrupt` for an invalid version; `RequestTooLarge` above `LARGE_COMMAND_BYTES_MAX`; `NoSpace`, `Io`.
     /// Drop the import after an error.
     pub fn add(&mut self, change: Change) -> Result<(), Error> {
         self.check(&change)?;
-        let (size, limit) = (change.data_bytes(), VERSION_BYTES_MAX);
+        let (size, limit) = (change.data_bytes(), LARGE_COMMAND_BYTES_MAX);
         if size > limit {
             return Err(Error::RequestTooLarge { size, limit });
         }

@@ -93,7 +93,11 @@ fn verify_base(
 }
 
 /// The log. If its beginning is damaged, the part that the database file lacks.
-fn look(fs: &Arc<dyn FileSystem>, directory: &Directory, applied: Option<Applied>) -> Result<LocalLog, Error> {
+pub(super) fn look(
+    fs: &Arc<dyn FileSystem>,
+    directory: &Directory,
+    applied: Option<Applied>,
+) -> Result<LocalLog, Error> {
     let (dir, id) = (directory.log(), directory.identity.log);
     let log = LocalLog::look(Arc::clone(fs), &dir, id);
     match (log, applied) {

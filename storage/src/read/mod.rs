@@ -215,11 +215,37 @@ impl Sources {
         self.base.changes_below(below, max_bytes)
     }
 
-    /// The versions stored, unreadable ones included.
-    pub(crate) fn changes_stored(&self) -> u64 {
-        let recent: usize = self.parts().map(|part| part.read().changes.len()).sum();
-        self.base.changes_stored() + recent as u64
+    /// True if a stored change stays after a compaction: it is a put that `compacted` sees, or no older than that.
+    pub(crate) fn outlives(&self, change: &Change, compacted: Revision) -> Result<bool, Error> {
+        if change.at.main >= compacted || self.base.swept() >= compacted {
+            return Ok(true);
+        }
+        Ok(self
+            .get_live(&change.key, RevisionPair::last_of(compacted))?
+            .is_some_and(|found| found.place() == change.at))
     }
+
+    /// Counts the stored data without reading the disk.
+    pub(crate) fn sizes(&self) -> StoredSizes {
+        let base = &self.base;
+        let mut sizes =
+            StoredSizes { versions: base.changes_stored(), data_bytes: base.data_bytes(), marks: base.marks_stored() };
+        for part in self.parts().map(|part| part.read()) {
+            sizes.versions += part.changes.len() as u64;
+            sizes.data_bytes += part.changes.iter().map(|change| change.data_bytes() as u64).sum::<u64>();
+            sizes.marks += part.marks.len() as u64;
+        }
+        sizes
+    }
+}
+
+/// The amount of stored data, unreadable versions included.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct StoredSizes {
+    pub(crate) versions: u64,
+    /// Of keys and values.
+    pub(crate) data_bytes: u64,
+    pub(crate) marks: u64,
 }
 
 impl FoundVersion {

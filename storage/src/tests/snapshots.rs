@@ -100,8 +100,8 @@ pub(super) fn pieces(mut stream: SnapshotStream, mut meanwhile: impl FnMut()) ->
     let mut pieces = Vec::new();
     let mut remaining = stream.remaining_bytes();
     while let Some(piece) = stream.next_piece()? {
+        assert_eq!(stream.remaining_bytes(), remaining.saturating_sub(piece.len() as u64));
         pieces.push(piece);
-        assert!(stream.remaining_bytes() <= remaining, "the estimate grows");
         remaining = stream.remaining_bytes();
         meanwhile();
     }
@@ -110,7 +110,7 @@ pub(super) fn pieces(mut stream: SnapshotStream, mut meanwhile: impl FnMut()) ->
 }
 
 fn whole(keyspace: &Keyspace) -> Vec<u8> {
-    pieces(keyspace.snapshot().in_blocks_of(4000), || ()).unwrap().concat()
+    pieces(keyspace.snapshot().in_steps_of(4000), || ()).unwrap().concat()
 }
 
 /// The file, alone on a machine.
@@ -195,26 +195,21 @@ fn no_shorter_file_and_no_altered_byte_passes_for_a_snapshot() {
         assert!(machine.disk.metadata(&dir()).unwrap().is_none());
     }
     for _ in 0..300 {
-        let (at, flip) = (rng.below(bytes.len() as u64) as usize, rng.below(255) as u8 + 1);
+        let (at, flip) = (rng.below(bytes.len() as u64) as usize, 1 << rng.below(8));
         let mut altered = bytes.clone();
         altered[at] ^= flip;
         let machine = machine_with(&altered, 1);
-        let format = (8..12).contains(&at);
-        let refused = opened(&machine);
-        assert!(
-            matches!(&refused, Err(Error::Corrupt { .. })) || (format && matches!(&refused, Err(Error::Io { .. }))),
-            "byte {at}: {refused:?}"
-        );
-        // Without the hash everything but the hash itself is still noticed.
-        let lenient = SnapshotFile::open(&machine.disk, Path::new(FILE), true);
-        assert_eq!(lenient.is_ok(), at >= bytes.len() - 32, "byte {at}: {lenient:?}");
+        assert!(matches!(opened(&machine), Err(Error::Corrupt { .. })), "byte {at}");
+        // Without the hash, damage may pass, but causes no panic.
+        drop(SnapshotFile::open(&machine.disk, Path::new(FILE), true));
     }
     let longer = [bytes.clone(), vec![0]].concat();
     assert!(matches!(opened(&machine_with(&longer, 1)), Err(Error::Corrupt { .. })));
     // A file that changes after it was checked.
     let machine = machine_with(&bytes, 1);
     let file = opened(&machine).unwrap();
-    machine.disk.damage(FILE, bytes.len() as u64 / 2, &[bytes[bytes.len() / 2] ^ 1]).unwrap();
+    let in_a_value = bytes.windows(7).position(|window| window == b"vvvvvvv").unwrap() + 3;
+    machine.disk.damage(FILE, in_a_value as u64, b"w").unwrap();
     let refused = file.restore(&dir(), 0, &small(), &machine.environment());
     assert!(matches!(refused, Err(Error::Corrupt { .. })), "{refused:?}");
     assert!(machine.open().unwrap_err().to_string().contains("did not end"));
@@ -225,17 +220,53 @@ fn the_bytes_of_an_empty_snapshot_are_fixed() {
     let bytes = whole(&Machine::new(1).open().unwrap());
     let again = whole(&Machine::new(1).open().unwrap());
     assert_eq!(bytes, again);
-    let hex = |range: std::ops::Range<usize>| -> String { bytes[range].iter().map(|b| format!("{b:02x}")).collect() };
-    assert_eq!(hex(0..24), "535445524e534e500200000001000000000000001800000000".get(..48).unwrap());
-    // The end: nothing compacted, nothing counted.
-    assert_eq!(hex(52..64), "040000000100000058000000");
-    assert_eq!(hex(68..156), format!("{}{}", "f".repeat(16), "0".repeat(160)));
-    assert_eq!(bytes.len(), 512 + 32);
+    // Two meta pages, eleven buckets, the root.
+    assert_eq!((bytes.len(), crc32fast::hash(&bytes)), (14 * 4096 + 32, 2_426_003_593));
+    assert_eq!(restored(&machine_with(&bytes, 2), 0).unwrap().revision(), Revision::FIRST);
+}
+
+#[test]
+fn a_raised_revision_survives_the_next_snapshot() {
+    let mut busy = Busy::new(2);
+    busy.steps(100);
+    let raised = restored(&machine_with(&whole(&busy.keyspace), 3), 1000).unwrap();
+    assert_eq!(picture(&restored(&machine_with(&whole(&raised), 4), 0).unwrap()), picture(&raised));
+}
+
+#[test]
+fn a_closed_directory_gives_the_snapshot_of_its_last_moment() {
+    for seed in 0..10 {
+        let machine = Machine::new(seed);
+        let mut busy = Busy { keyspace: machine.open().unwrap(), rng: Prng::new(seed) };
+        busy.keyspace.lease_grant(Some(LeaseId(-5)), 70).wait().unwrap();
+        busy.steps(150);
+        busy.compact(busy.keyspace.revision(), 100);
+        busy.steps(20);
+        assert!(SnapshotStream::of_directory(&dir(), &machine.environment()).is_err(), "it is open");
+        let after = machine.after_power_cut(CrashStyle::KeepNone);
+        let stream = SnapshotStream::of_directory(&dir(), &after.environment()).unwrap();
+        let copy = machine_with(&pieces(stream, || ()).unwrap().concat(), 99);
+        assert_eq!(picture(&restored(&copy, 0).unwrap()), picture(&busy.keyspace));
+        // The file has no version that the sweep would drop.
+        busy.keyspace.wait_swept(busy.keyspace.revision()).unwrap();
+        let stored = busy.keyspace.stored_changes(Revision(0), busy.keyspace.revision(), usize::MAX).unwrap();
+        assert_eq!(opened(&copy).unwrap().info().versions, stored.len() as u64);
+    }
 }
 
 /// `.ci/run quick` does without them.
 mod slow {
     use super::*;
+
+    #[test]
+    fn the_largest_value_comes_back() {
+        let value = Bytes::from(vec![7; size(17 << 20, LARGE_COMMAND_BYTES_MAX - 100)]);
+        let keyspace = Machine::new(1).open().unwrap();
+        keyspace.allow_commands_up_to(LARGE_COMMAND_BYTES_MAX);
+        keyspace.put(put("large", value.clone())).wait().unwrap();
+        let copy = restored(&machine_with(&whole(&keyspace), 2), 0).unwrap();
+        assert!(get(&copy, "large").unwrap().value == value);
+    }
 
     #[test]
     fn a_crash_at_any_operation_of_a_restore_leaves_nothing_or_a_directory_that_is_refused_until_it_is_done() {
@@ -289,7 +320,7 @@ mod slow {
             }
             let before = busy.keyspace.status();
             let expected = picture(&busy.keyspace);
-            let stream = busy.keyspace.snapshot().in_blocks_of(3000);
+            let stream = busy.keyspace.snapshot().in_steps_of(3000);
             assert_eq!(stream.revision(), before.revision);
             let limit = if seed % 10 == 9 { Revision(i64::MAX) } else { before.revision };
             let step = if limit == before.revision { 6 } else { 100 };

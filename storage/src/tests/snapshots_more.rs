@@ -43,7 +43,7 @@ fn alarms_and_the_times_of_revisions_come_back() {
         }
         let revision = keyspace.revision();
         let now = machine.clock.wall_ms();
-        let stream = keyspace.snapshot().in_blocks_of(2000);
+        let stream = keyspace.snapshot().in_steps_of(2000);
         for alarm in alarms {
             keyspace.set_alarm(alarm, false).wait().unwrap();
         }
@@ -138,4 +138,18 @@ fn the_first_format_is_read_and_has_neither_alarms_nor_marks() {
     let newer = [&b"STERNSNP"[..], &3_u32.to_le_bytes(), &[0; 1000]].concat();
     let text = opened(&machine_with(&newer, 3)).unwrap_err().to_string();
     assert!(text.contains("format 3") && text.contains("up to 2"), "{text}");
+}
+
+#[test]
+fn no_cut_and_no_flipped_bit_passes_for_a_file_of_blocks() {
+    let sound = first_format();
+    for at in 0..sound.len() {
+        assert!(opened(&machine_with(&sound[..at], 1)).is_err(), "{at} bytes");
+        let mut flipped = sound.clone();
+        flipped[at] ^= 1 << (at % 8);
+        let machine = machine_with(&flipped, 1);
+        assert!(opened(&machine).is_err(), "byte {at}");
+        let lenient = SnapshotFile::open(&machine.disk, Path::new("/snapshot"), true);
+        assert_eq!(lenient.is_ok(), at >= sound.len() - 32, "byte {at}");
+    }
 }

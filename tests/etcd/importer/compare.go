@@ -23,11 +23,12 @@ type counts struct {
 	files, revisions, kvs, hashes, hashesWithAnotherFloor, leases, attached, events int
 }
 
-// pair is an etcd and the Sternpost that imported its file.
+// pair is an etcd and the Sternpost that should hold the same.
 type pair struct {
 	etcd, ours *grpc.ClientConn
 	counts     *counts
 	rng        *rand.Rand
+	exported   bool   // etcd serves a file of Sternpost: every revision is read, and watches start at the compacted one
 	falsify    string // which of Sternpost's answers is changed before it is compared, to see that it is noticed
 }
 
@@ -66,7 +67,11 @@ func (p *pair) compare(ctx context.Context) error {
 	if err := p.leases(ctx); err != nil {
 		return err
 	}
-	if err := p.events(ctx, max(compacted+1, 2), current); err != nil {
+	first := compacted + 1
+	if p.exported {
+		first = compacted
+	}
+	if err := p.events(ctx, max(first, 2), current); err != nil {
 		return err
 	}
 	put, err := pb.NewKVClient(p.ours).Put(ctx, &pb.PutRequest{Key: []byte("next")})
@@ -84,7 +89,7 @@ func (p *pair) compare(ctx context.Context) error {
 func (p *pair) sample(from, to int64, wanted int) []int64 {
 	revisions := []int64{from, from + 1, to - 1, to}
 	for _, offset := range p.rng.Perm(int(to - from + 1)) {
-		if len(revisions) < wanted {
+		if len(revisions) < wanted || p.exported && wanted == sampled {
 			revisions = append(revisions, from+int64(offset))
 		}
 	}

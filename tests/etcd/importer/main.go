@@ -1,4 +1,4 @@
-// Command importer lets etcds of several versions write histories, imports their files, and compares what both servers answer.
+// Command importer moves random histories between Sternpost and etcds of several versions, and compares what both servers answer.
 package main
 
 import (
@@ -16,16 +16,14 @@ import (
 	"go.etcd.io/bbolt"
 	"google.golang.org/grpc"
 
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-
 	"sternpost/tests/etcd/servers"
 )
 
 // limit bounds the whole run once the etcds are there.
-const limit = 120 * time.Second
+const limit = 240 * time.Second
 
 func main() {
-	versions := flag.String("versions", "3.4,3.5,3.7", "the etcds whose files are imported")
+	versions := flag.String("versions", "3.4,3.5,3.7", "the etcds to use; 3.6 is known too, and takes minutes to build")
 	perhaps := flag.String("perhaps", "", "those of them that may be missing where no package of theirs can be fetched: named, and left out")
 	requests := flag.Int("requests", 500, "requests before each file is taken")
 	seed := flag.Uint64("seed", uint64(time.Now().UnixNano()), "what the histories follow from")
@@ -69,8 +67,15 @@ func run(names, perhaps []string, requests int, seed uint64, cache, falsify stri
 		if err := j.all(ctx, requests); err != nil {
 			return fmt.Errorf("etcd %s, seed %d: %w", v.name, seed, err)
 		}
+		files := 3
+		if v.name != "3.4" {
+			files += 2
+			if err := j.back(ctx, requests); err != nil {
+				return fmt.Errorf("back to etcd %s, seed %d: %w", v.name, seed, err)
+			}
+		}
 		fmt.Printf("etcd %s: %+v\n", v.name, *counts)
-		if counts.files != 3 || counts.revisions < 3*200 || counts.hashes < 3*10 || counts.events < 3*100 || counts.leases < 10 || counts.attached < 10 {
+		if counts.files != files || counts.revisions < files*200 || counts.hashes < files*10 || counts.events < files*100 || counts.leases < 10 || counts.attached < 10 {
 			return fmt.Errorf("etcd %s: that is too little", v.name)
 		}
 	}
@@ -96,7 +101,7 @@ func (j *judge) all(ctx context.Context, requests int) error {
 		return err
 	}
 	var err error
-	if j.etcd, err = servers.StartBinary(ctx, servers.Etcd, j.v.etcd, j.dir, j.v.slowSweep...); err != nil {
+	if j.etcd, err = servers.StartBinary(ctx, servers.Etcd, j.v.etcd, j.dir, append(j.v.slowSweep, "--bcrypt-cost=4")...); err != nil {
 		return err
 	}
 	defer j.etcd.Kill()
@@ -184,17 +189,8 @@ func (j *judge) stopped(ctx context.Context, requests int) error {
 
 // auth expects that users and roles are left behind only if that was asked for.
 func (j *judge) auth(ctx context.Context, _ int) error {
-	auth := pb.NewAuthClient(j.conn)
-	if _, err := auth.UserAdd(ctx, &pb.AuthUserAddRequest{Name: "root", Password: "root", Options: nil}); err != nil {
-		return err
-	}
-	if _, err := auth.RoleAdd(ctx, &pb.AuthRoleAddRequest{Name: "root"}); err != nil {
-		return err
-	}
-	if _, err := auth.UserGrantRole(ctx, &pb.AuthUserGrantRoleRequest{User: "root", Role: "root"}); err != nil {
-		return err
-	}
-	if _, err := auth.AuthEnable(ctx, &pb.AuthEnableRequest{}); err != nil {
+	want, err := guard(ctx, j.etcd)
+	if err != nil {
 		return err
 	}
 	if err := j.etcd.Stop(); err != nil {
@@ -205,9 +201,18 @@ func (j *judge) auth(ctx context.Context, _ int) error {
 		return err
 	}
 	target := filepath.Join(j.dir, "auth-imported")
-	output, err := sternpost(ctx, file, target)
-	if err == nil || !strings.Contains(output, "authentication is enabled, with 1 users and 1 roles") || exists(target) {
+	dir := filepath.Join(j.dir, "auth-kept")
+	output, err := sternpost(ctx, file, filepath.Join(dir, "sternpost"))
+	if err != nil {
 		return fmt.Errorf("an etcd with authentication: %v, %s", err, output)
+	}
+	ours, err := dialled(servers.Start(ctx, servers.Sternpost, dir))
+	if err != nil {
+		return err
+	}
+	defer ours.end()
+	if err := j.sameGuard(ctx, ours, want); err != nil {
+		return err
 	}
 	if output, err = sternpost(ctx, file, target, "--without-auth"); err != nil || !strings.Contains(output, "left behind") {
 		return fmt.Errorf("an etcd with authentication, left behind: %v, %s", err, output)

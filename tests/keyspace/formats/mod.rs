@@ -6,16 +6,20 @@
 //! - 2 to 13: `key1` to `key12`; 14: `big`, 3000 bytes; 15: `leased`; 16: `key1` deleted; 17: `key2` again; compacted at 10;
 //! - 18: if the modification of `key3` is 4, put it and read everything that begins with `key`, or else put it otherwise;
 //! - 19: if the value of `key4` is `x`, put it, or else delete `key5` and put `new`; 20: `key6` again.
+//!
+//! Where the database file has format 4, it also holds the user `root` and the role `shop`. The log alone has the user `web` with that role, and enables
+//! authentication.
 
 #![allow(clippy::unwrap_used, reason = "a test that panics has failed")]
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use storage::access::{Access, Permission};
 use storage::fs::RealFs;
 use storage::{
     At, Environment, Error, Key, KeyRange, Keyspace, Options, Put, PutLease, PutValue, RangeRequest, Revision,
-    SnapshotFile, SystemClock, SystemEntropy,
+    SnapshotFile, SnapshotStream, SystemClock, SystemEntropy,
 };
 use tempfile::TempDir;
 
@@ -37,9 +41,16 @@ const ROWS: [Row; 12] = [
     ("new", "by a txn", false, 19, 19),
 ];
 
-fn stored() -> [PathBuf; 3] {
+fn stored() -> [PathBuf; 5] {
     let formats = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/keyspace/formats");
-    ["log1_file1_snapshot1", "log1_file2_snapshot2", "log2_file3_snapshot2"].map(|name| formats.join(name))
+    [
+        "log1_file1_snapshot1",
+        "log1_file2_snapshot2",
+        "log2_file3_snapshot2",
+        "log3_file3_snapshot2",
+        "log3_file4_snapshot3",
+    ]
+    .map(|name| formats.join(name))
 }
 
 fn environment() -> Environment {
@@ -70,9 +81,21 @@ fn at(keyspace: &Keyspace, revision: i64) -> Result<Vec<(String, String)>, Error
 }
 
 /// Everything is there, with its history down to the compacted revision.
-fn check(keyspace: &Keyspace, compacted: i64) {
+fn check(keyspace: &Keyspace, stored: &Path) {
+    let access = keyspace.access();
+    if stored.ends_with("log3_file4_snapshot3") {
+        assert_eq!((access.is_enabled(), access.revision(), access.users().count()), (true, 7, 2));
+        for (name, role) in [("root", "root"), ("web", "shop")] {
+            let user = access.user(name).unwrap();
+            assert!(user.roles.contains(role) && user.password.as_ref().unwrap().0.len() == 60, "{user:?}");
+        }
+        let permission = Permission { kind: Permission::READ_WRITE, key: "key".into(), range_end: "kez".into() };
+        assert_eq!(access.role("shop").unwrap().permissions(), [permission]);
+    } else {
+        assert_eq!(*access, Access::default());
+    }
     keyspace.verify().unwrap();
-    assert_eq!((keyspace.revision(), keyspace.status().compacted), (Revision(20), Revision(compacted)));
+    assert_eq!((keyspace.revision(), keyspace.status().compacted), (Revision(20), Revision(10)));
     let [lease] = keyspace.leases()[..] else { panic!("{:?}", keyspace.leases()) };
     let found = keyspace.range(&RangeRequest::new(KeyRange::all())).unwrap();
     let (big, rest) = found.kvs.split_first().unwrap();
@@ -104,7 +127,7 @@ fn a_directory_of_each_earlier_format_opens_whole_and_goes_on() {
         copy(&stored.join("data"), &dir);
         let keyspace = open(&dir);
         assert!(keyspace.status().opened.frames_replayed > 0);
-        check(&keyspace, 10);
+        check(&keyspace, &stored);
         assert!(matches!(at(&keyspace, 9), Err(Error::Compacted { .. })));
         let before: Vec<String> =
             at(&keyspace, 16).unwrap().into_iter().map(|(key, value)| key + "=" + &value).collect();
@@ -127,7 +150,24 @@ fn a_snapshot_of_each_earlier_format_is_restored_whole() {
         let snapshot = SnapshotFile::open(&RealFs, &stored.join("snapshot.db"), false).unwrap();
         snapshot.restore(&dir, 0, &Options::standard(), &environment()).unwrap();
         let keyspace = open(&dir);
-        check(&keyspace, keyspace.status().compacted.0);
+        check(&keyspace, &stored);
         goes_on(&keyspace);
+    }
+}
+
+#[test]
+fn a_directory_of_each_earlier_format_is_exported_whole() {
+    for stored in stored() {
+        let scratch = TempDir::new().unwrap();
+        let [old, file, new] = ["old", "file", "new"].map(|name| scratch.path().join(name));
+        copy(&stored.join("data"), &old);
+        let mut stream = SnapshotStream::of_directory(&old, &environment()).unwrap();
+        std::fs::write(&file, std::iter::from_fn(|| stream.next_piece().unwrap()).collect::<Vec<_>>().concat())
+            .unwrap();
+        SnapshotFile::open(&RealFs, &file, false)
+            .unwrap()
+            .restore(&new, 0, &Options::standard(), &environment())
+            .unwrap();
+        check(&open(&new), &stored);
     }
 }

@@ -176,7 +176,7 @@ async fn a_snapshot_that_is_read_slowly_pins_nothing_and_holds_up_nobody() {
     let mut slow: tonic::Streaming<SnapshotResponse> =
         server_streaming(&channel, "/etcdserverpb.Maintenance/Snapshot", Empty {}).await.expect("it begins");
     let first = slow.message().await.expect("no error").expect("a message");
-    assert!(first.header.is_none() && first.remaining_bytes > 1 << 20 && first.version.starts_with("sternpost-"));
+    assert!(first.header.is_none() && first.remaining_bytes > 1 << 20 && first.version == "3.7.0");
     let at = revision(&channel).await;
     // Nobody reads on while all data is overwritten many times.
     let newest = overwrite(&channel, 20, true).await;
@@ -206,14 +206,66 @@ async fn messages_are_small_and_what_remains_goes_down_to_nothing() {
         messages.push(message);
     }
     let total: usize = messages.iter().map(|message| message.blob.len()).sum();
-    assert!(messages.len() > 100 && total % 512 == 32, "{} messages, {total} bytes", messages.len());
-    assert!(messages.iter().all(|message| message.header.is_none() && message.blob.len() <= 32 << 10));
-    assert!(messages.iter().all(|message| message.version.starts_with("sternpost-")));
+    assert!(messages.len() > 30 && total % 512 == 32, "{} messages, {total} bytes", messages.len());
+    assert!(messages.iter().all(|message| message.header.is_none() && message.blob.len() <= 256 << 10));
+    assert!(messages.iter().all(|message| message.version == "3.7.0"));
     assert!(messages.is_sorted_by(|one, next| one.remaining_bytes >= next.remaining_bytes));
-    let first = messages.first().expect("a message").remaining_bytes as usize;
-    assert!(first > total / 2 && first < total * 2, "{first} announced, {total} sent");
+    let first = messages.first().expect("a message");
+    assert_eq!(first.remaining_bytes as usize + first.blob.len() + 32, total);
     let [.., data, hash] = messages.as_slice() else { panic!("two messages") };
     assert_eq!((data.remaining_bytes, hash.remaining_bytes, hash.blob.len()), (0, 0, 32));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn users_guard_a_snapshot_come_back_with_it_and_stay_behind_on_request() {
+    let mut server = Server::start(&["--bcrypt-cost", "4"]).await;
+    let (url, file) = (server.url(), server.scratch().join("snapshot"));
+    let save = |url: &str, login: &[&str]| {
+        sternpost(&[&["snapshot", "save", "--endpoints", url], login].concat(), &[&file]).status.success()
+    };
+    let mut client = etcd_client::Client::connect([&url], None).await.expect("it connects");
+    client.put("k", "v", None).await.expect("it is put");
+    client.user_add("root", "a:b", None).await.expect("a user");
+    client.user_grant_role("root", "root").await.expect("a role");
+    assert!(save(&url, &["--user=root:unused"]));
+    client.auth_enable().await.expect("it is enabled");
+    assert!(!save(&url, &[]) && !save(&url, &["--user=root"]) && !save(&url, &["--user=root:wrong"]));
+    assert!(save(&url, &["--user=root", "--password=a:b"]));
+    let (guarded, open) = (server.scratch().join("guarded"), server.scratch().join("open"));
+    printed(&["snapshot", "restore", "--data-dir"], &[&guarded, &file]);
+    let copy = Server::start_on(guarded).await;
+    assert!(!save(&copy.url(), &[]) && save(&copy.url(), &["--user=root:a:b"]));
+
+    // The way back in after a lost password.
+    server.kill();
+    let before = std::fs::read(server.data().join("base.redb")).expect("the database file");
+    assert_eq!(number(&printed(&["export", "etcd", "--data-dir"], &[&server.data(), &file]), "revision"), 2);
+    assert!(std::fs::read(server.data().join("base.redb")).expect("the database file") == before);
+    printed(&["import", "etcd", "--without-auth", "--data-dir"], &[&open, &file]);
+    let copy = Server::start_on(open).await;
+    assert_eq!(everything(&copy.channel(), 2).await.expect("no user is needed").kvs.len(), 1);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_import_leaves_nospace_behind_and_refuses_corrupt() {
+    use etcd_client::{AlarmAction, AlarmType};
+    for (alarm, code, said) in
+        [(AlarmType::Nospace, 0, "NOSPACE alarm is left behind"), (AlarmType::Corrupt, 1, "CORRUPT")]
+    {
+        let mut server = Server::start(&[]).await;
+        let mut client = etcd_client::Client::connect([server.url()], None).await.expect("it connects");
+        client.alarm(AlarmAction::Activate, alarm, None).await.expect("it is raised");
+        server.kill();
+        let (file, dir) = (server.scratch().join("snapshot"), server.scratch().join("imported"));
+        let alarms = |dir: &Path| number(&printed(&["export", "etcd", "--data-dir"], &[dir, &file]), "alarms");
+        assert_eq!(alarms(&server.data()), 1);
+        let import = sternpost(&["import", "etcd", "--data-dir"], &[&dir, &file]);
+        assert!(
+            import.status.code() == Some(code) && String::from_utf8_lossy(&import.stderr).contains(said),
+            "{import:?}"
+        );
+        assert_eq!(dir.exists().then(|| alarms(&dir)), (code == 0).then_some(0));
+    }
 }
 
 impl Server {

@@ -1,300 +1,150 @@
-//! A snapshot in a file: checked whole, then read back in the order of the revisions.
+//! A snapshot in a file: checked whole, then restored to a new data directory with an identity of its own.
 
 use std::io::ErrorKind;
-use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::path::Path;
 
-use bytes::{Bytes, BytesMut};
-use sha2::{Digest, Sha256};
-
-use super::format::{
-    self, ALIGNMENT, BLOCK_HEADER_LEN, Block, BlockHeader, HASH_LEN, RaisedAlarm, SnapshotEnd, SnapshotHead, TimeMark,
-    wrong,
-};
-use crate::api::change::Change;
+use super::blocks::{self, BlockFile};
+use super::contents::{FileContents, SnapshotInfo, wrong};
+use super::etcd::EtcdFile;
+use crate::access::Access;
 use crate::api::error::Error;
-use crate::api::types::{Revision, RevisionPair};
-use crate::fs::{File, FileSystem, OpenMode};
-use crate::recent::rows::Lease;
+use crate::api::options::{Environment, Options};
+use crate::api::request::AlarmKind;
+use crate::api::types::Revision;
+use crate::fs::{FileSystem, HeldLock, OpenMode};
+use crate::offline::import::{Import, ImportReport};
 
-/// The contents of a snapshot, all of them checked.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct SnapshotInfo {
-    /// The id of its cluster.
-    pub cluster: u64,
-    /// The creation time, in milliseconds since 1970.
-    pub created_ms: u64,
-    /// Its revision.
-    pub revision: Revision,
-    /// The lowest revision that can be read; -1 if nothing was ever compacted.
-    pub compacted: Revision,
-    /// Keys at the revision.
-    pub keys: u64,
-    /// Versions, deletions included.
-    pub versions: u64,
-    /// Leases.
-    pub leases: u64,
-    /// Alarms raised.
-    pub alarms: u64,
-    /// Marks: when revisions were reached.
-    pub marks: u64,
-    /// Bytes of keys and values of all versions.
-    pub data_bytes: u64,
-    /// Bytes of the file.
-    pub size_bytes: u64,
-    /// The SHA-256 of everything before the hash.
-    pub sha256: [u8; HASH_LEN],
-}
-
-/// A snapshot that was read and checked from the first byte to the last. Memory: 8 bytes per block of about 512 KiB,
-/// the leases and alarms.
+/// A snapshot of any release, or of etcd 3.4 to 3.7, that was read and checked from the first byte to the last. Memory:
+/// the leases, alarms, users and roles.
 #[derive(Debug)]
 pub struct SnapshotFile {
-    file: Arc<dyn File>,
-    path: PathBuf,
-    info: SnapshotInfo,
-    format: u32,
-    pub(super) leases: Vec<Lease>,
-    pub(super) alarms: Vec<RaisedAlarm>,
-    /// The offsets of the blocks of marks, oldest first.
-    mark_blocks: Vec<u64>,
-    /// The offsets of the blocks of changes, newest first.
-    blocks: Vec<u64>,
+    reader: FormatReader,
+    contents: FileContents,
+    /// Keeps etcd from starting on the file.
+    _lock: Option<Box<dyn HeldLock>>,
 }
 
-/// A snapshot file open for reading.
-struct Source<'a> {
-    file: &'a dyn File,
-    path: &'a Path,
-    len: u64,
+#[derive(Debug)]
+enum FormatReader {
+    Etcd(EtcdFile),
+    Blocks(BlockFile),
 }
 
 impl SnapshotFile {
-    /// Opens a snapshot and checks all of it: each block's checksum, the order and numbers of changes and leases,
-    /// counts and sums, and, unless told not to, the SHA-256 at the end.
+    /// Opens a snapshot and checks all of it: its structure, every entry, and, unless told not to, the SHA-256 at the
+    /// end. Only that hash covers the bytes of values.
     ///
-    /// Errors: `Corrupt`, saying where; `Io`, also for a newer format.
+    /// Errors: `Corrupt`, saying where; `Io`, also for a newer format and for the file of a running etcd.
     pub fn open(fs: &dyn FileSystem, path: &Path, skip_hash_check: bool) -> Result<SnapshotFile, Error> {
-        let file = fs.open(path, OpenMode::Read).map_err(|error| failed("opening", path, &error))?;
-        let len = file.len().map_err(|error| failed("reading", path, &error))?;
-        let mut walk = SnapshotWalk::default();
-        let source = Source { file: &*file, path, len };
-        let (info, sha256) = walk.all(&source, skip_hash_check).map_err(|error| placed(error, path))?;
-        let SnapshotWalk { format, leases, alarms, mark_blocks, blocks, .. } = walk;
-        let (path, info) = (path.to_owned(), SnapshotInfo { sha256, ..info });
-        Ok(SnapshotFile { file, path, info, format, leases, alarms, mark_blocks, blocks })
+        let file = SnapshotFile::open_database(fs, path, skip_hash_check)?;
+        if file.has_hash() || skip_hash_check {
+            Ok(file)
+        } else {
+            Err(placed(wrong("it ends without a SHA-256"), path))
+        }
+    }
+
+    /// Like `open`, but also accepts the database file of a stopped etcd, which has no hash.
+    pub fn open_database(fs: &dyn FileSystem, path: &Path, skip_hash_check: bool) -> Result<SnapshotFile, Error> {
+        let doing = format!("reading {}", path.display());
+        let file = fs.open(path, OpenMode::Read).map_err(|error| Error::io(&doing, &error))?;
+        let lock = match fs.lock(path, "") {
+            Err(error) if error.kind() == ErrorKind::WouldBlock => {
+                let reason = "an etcd is running on it: stop it first, or import a snapshot of it".into();
+                return Err(Error::Io { doing, reason });
+            }
+            // Continue without a lock if the file system has none.
+            lock => lock.ok(),
+        };
+        let (len, mut magic) = (file.len().map_err(|error| Error::io(&doing, &error))?, [0; 8]);
+        if len >= magic.len() as u64 {
+            file.read_at(0, &mut magic).map_err(|error| Error::io(&doing, &error))?;
+        }
+        let checked = if magic == blocks::MAGIC {
+            BlockFile::check(file, len, skip_hash_check).map(|(file, contents)| (FormatReader::Blocks(file), contents))
+        } else {
+            EtcdFile::check(file, len, skip_hash_check).map(|(file, contents)| (FormatReader::Etcd(file), contents))
+        };
+        let (reader, contents) = checked.map_err(|error| placed(error, path))?;
+        Ok(SnapshotFile { reader, _lock: lock.filter(|_| !contents.has_hash), contents })
     }
 
     /// The contents.
     pub fn info(&self) -> &SnapshotInfo {
-        &self.info
+        &self.contents.info
     }
 
-    /// Passes every change to `take` in ascending order. Errors: those of `take`; `Io`; `Corrupt` if the file changed
-    /// since it was opened.
-    pub(super) fn each_change(&self, mut take: impl FnMut(Change) -> Result<(), Error>) -> Result<(), Error> {
-        let source = Source { file: &*self.file, path: &self.path, len: self.info.size_bytes };
-        let mut found = SnapshotEnd::default();
-        for offset in self.blocks.iter().rev() {
-            let Block::Changes(changes) = self.read(&source, *offset, &mut found)? else {
-                return Err(placed(wrong(format!("no changes at offset {offset} any more")), &self.path));
-            };
-            changes.into_iter().try_for_each(&mut take)?;
-        }
-        if found.changes == self.info.versions { Ok(()) } else { Err(placed(wrong("it changes"), &self.path)) }
+    /// True if the file ends with a SHA-256.
+    pub fn has_hash(&self) -> bool {
+        self.contents.has_hash
     }
 
-    /// Every mark in ascending order. Errors: as `each_change`.
-    pub(super) fn each_mark(&self, mut take: impl FnMut(TimeMark) -> Result<(), Error>) -> Result<(), Error> {
-        let source = Source { file: &*self.file, path: &self.path, len: self.info.size_bytes };
-        let mut found = SnapshotEnd::default();
-        for offset in &self.mark_blocks {
-            let Block::Marks(marks) = self.read(&source, *offset, &mut found)? else {
-                return Err(placed(wrong(format!("no marks at offset {offset} any more")), &self.path));
-            };
-            marks.into_iter().try_for_each(&mut take)?;
-        }
-        if found.marks == self.info.marks { Ok(()) } else { Err(placed(wrong("it changes"), &self.path)) }
+    /// The number of revisions that have a change in the file.
+    pub fn revisions(&self) -> u64 {
+        self.contents.revisions
     }
 
-    fn read(&self, source: &Source<'_>, offset: u64, found: &mut SnapshotEnd) -> Result<Block, Error> {
-        let read = source.block(offset).and_then(|(header, content, _)| header.read(self.format, &content, found));
-        read.map_err(|error| placed(error, &self.path))
+    /// The users and roles that `restore` brings.
+    pub fn access(&self) -> &Access {
+        &self.contents.access
     }
-}
 
-impl Source<'_> {
-    /// Bytes at an offset. Errors: `Corrupt` if the file ends before; `Io`.
-    fn bytes(&self, offset: u64, len: usize) -> Result<Bytes, Error> {
-        if offset + len as u64 > self.len {
-            return Err(wrong(format!("it ends at {}, within what begins at {offset}", self.len)));
-        }
-        let mut bytes = BytesMut::zeroed(len);
-        self.file.read_at(offset, &mut bytes).map_err(|error| match error.kind() {
-            ErrorKind::UnexpectedEof => wrong("it was cut while it was read"),
-            _ => failed("reading", self.path, &error),
+    /// Makes `restore` leave users and roles out, with authentication off. Returns them.
+    pub fn take_access(&mut self) -> Access {
+        std::mem::take(&mut self.contents.access)
+    }
+
+    /// Makes `restore` leave the alarms out. Returns their kinds.
+    pub fn take_alarms(&mut self) -> Vec<AlarmKind> {
+        self.contents.alarms.drain(..).map(|alarm| alarm.kind).collect()
+    }
+
+    /// Restores the snapshot into `dir`, which must be missing, empty, or left by an unfinished restore.
+    ///
+    /// If `bump` is 0, the revision and the compacted revision are those of the snapshot. Otherwise the revision is
+    /// raised by `bump` and all lower revisions are compacted. Keys keep their revisions and versions. A client that
+    /// asks for an older or lost revision then gets a compaction error, never different data under the same revision.
+    ///
+    /// The server refuses the directory until this call has returned. Memory: as `Import`.
+    ///
+    /// Errors: `Io`, also if the directory holds anything else; `Corrupt` if the file changed since it was opened, or
+    /// `bump` is below 0 or too large; `NoSpace`.
+    pub fn restore(
+        &self,
+        dir: &Path,
+        bump: i64,
+        options: &Options,
+        environment: &Environment,
+    ) -> Result<ImportReport, Error> {
+        let info = self.info();
+        let revision = info.revision.0.checked_add(bump).filter(|bumped| bump >= 0 && *bumped < i64::MAX / 2);
+        let revision = revision.map(Revision).ok_or_else(|| {
+            Error::corrupt("snapshot", format!("revision {} cannot be raised by {bump}", info.revision))
         })?;
-        Ok(bytes.freeze())
-    }
-
-    fn array<const N: usize>(&self, offset: u64) -> Result<[u8; N], Error> {
-        let bytes = self.bytes(offset, N)?;
-        bytes.first_chunk().copied().ok_or_else(|| wrong("it ends early"))
-    }
-
-    /// The block at an offset: its header, its content and its raw bytes.
-    fn block(&self, offset: u64) -> Result<(BlockHeader, Bytes, Bytes), Error> {
-        let header = BlockHeader::decode(self.array(offset)?)?;
-        let whole = self.bytes(offset, BLOCK_HEADER_LEN + header.len)?;
-        Ok((header, whole.slice(BLOCK_HEADER_LEN..), whole))
+        let compacted = if bump == 0 { info.compacted } else { revision };
+        let mut import = Import::begin(dir, compacted, options, environment)?;
+        import.expect_keys(info.keys);
+        match &self.reader {
+            FormatReader::Etcd(file) => {
+                file.each_change(|change| import.add(change))?;
+                file.each_mark(|(time_ms, revision)| import.add_mark(time_ms, revision))?;
+            }
+            FormatReader::Blocks(file) => {
+                file.each_change(|change| import.add(change))?;
+                file.each_mark(|(time_ms, revision)| import.add_mark(time_ms, revision))?;
+            }
+        }
+        self.contents.alarms.iter().for_each(|alarm| import.add_alarm(alarm.member, alarm.kind));
+        import.set_access(self.contents.access.clone());
+        import.finish(revision, &self.contents.leases)
     }
 }
 
-/// A walk over a whole file.
-#[derive(Default)]
-struct SnapshotWalk {
-    format: u32,
-    hash: Sha256,
-    offset: u64,
-    number: u32,
-    head: Option<SnapshotHead>,
-    found: SnapshotEnd,
-    leases: Vec<Lease>,
-    alarms: Vec<RaisedAlarm>,
-    last_mark: Option<TimeMark>,
-    mark_blocks: Vec<u64>,
-    blocks: Vec<u64>,
-    /// The first change of the previous block. All changes in later blocks must be older.
-    below: Option<RevisionPair>,
-}
-
-impl SnapshotWalk {
-    fn all(&mut self, source: &Source<'_>, skip_hash_check: bool) -> Result<(SnapshotInfo, [u8; HASH_LEN]), Error> {
-        let prefix = source.array(0)?;
-        self.format = format::read_prefix(prefix)?;
-        self.hash.update(prefix);
-        self.offset = prefix.len() as u64;
-        let end = loop {
-            if let Some(end) = self.block(source)? {
-                break end;
-            }
-        };
-        let data_end = self.offset.next_multiple_of(ALIGNMENT);
-        let padding = source.bytes(self.offset, usize::try_from(data_end - self.offset).unwrap_or(0))?;
-        if padding.iter().any(|byte| *byte != 0) {
-            return Err(wrong("what follows the last block is not zero"));
-        }
-        self.hash.update(&padding);
-        let sha256 = self.hash.finalize_reset().into();
-        if !(skip_hash_check && source.len == data_end) {
-            let carried: [u8; HASH_LEN] = source.array(data_end)?;
-            if source.len != data_end + HASH_LEN as u64 {
-                return Err(wrong(format!("it has {} bytes, {} expected", source.len, data_end + HASH_LEN as u64)));
-            }
-            if carried != sha256 && !skip_hash_check {
-                return Err(wrong("it does not match the SHA-256 at its end"));
-            }
-        }
-        let head = self.head.ok_or_else(|| wrong("it has no head"))?;
-        let info = SnapshotInfo {
-            cluster: head.cluster,
-            created_ms: head.created_ms,
-            revision: head.revision,
-            compacted: end.compacted,
-            keys: end.keys,
-            versions: end.changes,
-            leases: end.leases,
-            alarms: end.alarms,
-            marks: end.marks,
-            data_bytes: end.data_bytes,
-            size_bytes: source.len,
-            sha256: [0; HASH_LEN],
-        };
-        Ok((info, sha256))
-    }
-
-    /// Checks the next block. Returns `Some` for the end block.
-    fn block(&mut self, source: &Source<'_>) -> Result<Option<SnapshotEnd>, Error> {
-        let (header, content, whole) = source.block(self.offset)?;
-        if header.number != self.number {
-            return Err(wrong(format!("block {} where block {} belongs", header.number, self.number)));
-        }
-        let block = header.read(self.format, &content, &mut self.found)?;
-        match (block, self.head) {
-            (Block::Head(head), None) => self.head = Some(head),
-            (Block::Head(_), Some(_)) | (_, None) => return Err(wrong("its head is not its first block")),
-            (Block::Leases(leases), Some(_)) => self.take_leases(leases)?,
-            (Block::Alarms(alarms), Some(_)) => self.take_alarms(alarms)?,
-            (Block::Marks(marks), Some(head)) => self.take_marks(&marks, head.revision)?,
-            (Block::Changes(changes), Some(head)) => self.take_changes(&changes, head.revision)?,
-            (Block::End(end), Some(head)) => {
-                self.offset += whole.len() as u64;
-                self.hash.update(&whole);
-                return self.check_end(end, head).map(Some);
-            }
-        }
-        self.offset += whole.len() as u64;
-        self.number = self.number.wrapping_add(1);
-        self.hash.update(&whole);
-        Ok(None)
-    }
-
-    fn take_leases(&mut self, leases: Vec<Lease>) -> Result<(), Error> {
-        self.leases.extend(leases);
-        let ascending = self.leases.is_sorted_by(|one, next| one.id < next.id);
-        if ascending { Ok(()) } else { Err(wrong("its leases are not in order")) }
-    }
-
-    fn take_alarms(&mut self, alarms: Vec<RaisedAlarm>) -> Result<(), Error> {
-        self.alarms.extend(alarms);
-        let ascending = self.alarms.is_sorted_by(|one, next| one < next);
-        if ascending { Ok(()) } else { Err(wrong("its alarms are not in order")) }
-    }
-
-    fn take_marks(&mut self, marks: &[TimeMark], revision: Revision) -> Result<(), Error> {
-        for mark in marks {
-            let later = self.last_mark.is_none_or(|last| last.0 < mark.0 && last.1 <= mark.1);
-            if !later || mark.1 > revision {
-                return Err(wrong(format!("block {}: its marks are not in order", self.number)));
-            }
-            self.last_mark = Some(*mark);
-        }
-        self.mark_blocks.push(self.offset);
-        Ok(())
-    }
-
-    fn take_changes(&mut self, changes: &[Change], revision: Revision) -> Result<(), Error> {
-        let ascending = changes.is_sorted_by(|one, next| one.at < next.at);
-        let below = self.below.unwrap_or(RevisionPair { main: revision.next(), sub: 0 });
-        let (Some(first), Some(last)) = (changes.first(), changes.last()) else { return Err(wrong("an empty block")) };
-        if !ascending || last.at >= below {
-            return Err(wrong(format!("block {}: its changes are not in order", self.number)));
-        }
-        self.below = Some(first.at);
-        self.blocks.push(self.offset);
-        Ok(())
-    }
-
-    fn check_end(&self, end: SnapshotEnd, head: SnapshotHead) -> Result<SnapshotEnd, Error> {
-        let counted = SnapshotEnd { compacted: end.compacted, keys: end.keys, ..self.found };
-        if counted != end {
-            return Err(wrong(format!("it holds {counted:?}, its end says {end:?}")));
-        }
-        if end.compacted > head.revision {
-            return Err(wrong(format!("revision {} compacted at {}", head.revision, end.compacted)));
-        }
-        Ok(end)
-    }
-}
-
-fn failed(doing: &str, path: &Path, error: &std::io::Error) -> Error {
-    Error::io(format!("{doing} {}", path.display()), error)
-}
-
-/// Adds the file's path to a `Corrupt` error.
+/// Adds the file's path to an error.
 fn placed(error: Error, path: &Path) -> Error {
     match error {
         Error::Corrupt { place, reason } => Error::Corrupt { place: format!("{place} {}", path.display()), reason },
+        Error::Io { reason, .. } => Error::Io { doing: format!("reading {}", path.display()), reason },
         other => other,
     }
 }

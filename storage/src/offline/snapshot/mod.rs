@@ -1,19 +1,15 @@
-//! Saves and restores snapshots. A snapshot is one file with the keyspace at one revision and its history.
+//! Saves and restores snapshots. A snapshot is etcd's database file for one revision, with a SHA-256 behind it.
+//!
+//! `bolt` has the pages of that file, `etcd` its buckets. `blocks` reads the snapshots of version 0.1.
 
+mod blocks;
+mod bolt;
+mod contents;
+mod etcd;
 mod file;
-mod format;
-mod restore;
+mod origin;
 mod save;
 
-pub use file::{SnapshotFile, SnapshotInfo};
+pub use contents::SnapshotInfo;
+pub use file::SnapshotFile;
 pub use save::SnapshotStream;
-
-use crate::keyspace::Keyspace;
-
-impl Keyspace {
-    /// Begins a snapshot at the current revision. It holds every version that can be read from the compacted revision
-    /// on, the leases, the alarms, and when revisions were reached.
-    pub fn snapshot(&self) -> SnapshotStream {
-        SnapshotStream::new(self)
-    }
-}

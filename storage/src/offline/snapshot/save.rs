@@ -1,97 +1,101 @@
 //! Takes a snapshot piece by piece while writes go on.
+//!
+//! Changes are read newest first, which makes a compaction up to the snapshot's revision harmless. Compaction drops a
+//! version only if a newer one exists, and a deletion only with all older versions. So every missing version is
+//! unreadable at the compacted revision that the file names, and no put in the file lacks its deletion.
 
 use std::fmt;
-use std::sync::Arc;
+use std::path::Path;
 
 use bytes::Bytes;
 use sha2::{Digest, Sha256};
 
-use super::format::{self, CHANGE_OVERHEAD, RaisedAlarm, SnapshotEnd, SnapshotHead, TimeMark};
-use crate::api::change::Change;
+use super::etcd::{EtcdWriter, SavedState};
+use super::origin::SnapshotOrigin;
 use crate::api::error::Error;
-use crate::api::reply::Alarm;
-use crate::api::request::{At, Content, KeyRange, RangeRequest};
+use crate::api::options::Environment;
 use crate::api::types::{Revision, RevisionPair};
 use crate::keyspace::Keyspace;
-use crate::recent::rows::Lease;
+use crate::offline::import::ImportedLease;
+use crate::read::Sources;
 
-/// The target size of a block of changes, in bytes of keys and values. A single change may be larger.
-const BLOCK_BYTES: usize = 512 << 10;
-/// The most leases or marks in a block.
-const BLOCK_LEASES: usize = 10_000;
+/// The changes of one step, in bytes. A single change may be larger.
+const STEP_BYTES: usize = 1 << 20;
+/// The leases, marks or counted keys of one step.
+const STEP_ROWS: usize = if cfg!(test) { 3 } else { 4096 };
 
 /// Produces a snapshot file of the keyspace at one revision, in pieces of bounded size.
 ///
-/// Each piece uses a new view, so a slow reader blocks nothing and pins no pages. Memory: one piece, and 24 bytes per
-/// lease.
+/// Each piece uses a new view, so a slow reader blocks no write and pins no pages. Memory: three times a piece of 1 MiB
+/// or of the largest value, and 24 bytes per lease.
 pub struct SnapshotStream {
-    keyspace: Keyspace,
-    revision: Revision,
-    leases: Vec<Lease>,
-    alarms: Vec<RaisedAlarm>,
-    stage: Stage,
-    /// The number of the next block.
-    number: u32,
-    end: SnapshotEnd,
+    origin: SnapshotOrigin,
+    state: SavedState,
+    writer: EtcdWriter,
+    stage: SaveStage,
+    keys: u64,
+    /// The marks that the file still has room for.
+    marks_left: usize,
     hash: Sha256,
-    sent: u64,
-    expected: u64,
-    block_bytes: usize,
+    step_bytes: usize,
 }
 
-#[derive(Clone, Copy, Debug)]
-enum Stage {
-    Head,
-    /// This many leases were sent.
+#[derive(Clone, Debug)]
+enum SaveStage {
+    /// Changes below this place remain; `None` at the beginning.
+    Changes(Option<RevisionPair>),
+    /// Keys from this one on remain to be counted.
+    Keys(Bytes),
+    /// This many leases are written.
     Leases(usize),
-    /// Marks after this time remain to be sent.
+    /// This many leases have their time left written.
+    LeasesLeft(usize),
+    /// Marks after this time remain.
     Marks(Option<u64>),
-    /// Changes below this place remain to be sent.
-    Changes(RevisionPair),
+    FreePages,
     Hash,
     Over,
 }
 
+impl Keyspace {
+    /// Begins a snapshot at the current revision. It holds every version that can be read from the compacted revision
+    /// on, the leases, alarms, users and roles, and when revisions were reached.
+    pub fn snapshot(&self) -> SnapshotStream {
+        SnapshotStream::new(SnapshotOrigin::open(self))
+    }
+}
+
 impl SnapshotStream {
-    pub(super) fn new(keyspace: &Keyspace) -> SnapshotStream {
-        let shared = &keyspace.inner.shared;
-        // Read both under one lock: leases change only together with the published state.
-        let head = shared.head();
-        let leases = shared.lessor.all(shared.clock.monotonic());
-        let (used, sources) = (head.data_bytes(), head.sources.clone());
-        let (revision, raised) = (head.revision, head.alarms_asked_for.clone());
-        drop(head);
-        let member = keyspace.status().member;
-        let alarm =
-            |alarm: &Alarm| RaisedAlarm { member: Some(alarm.member).filter(|of| *of != member), kind: alarm.kind };
-        let mut alarms: Vec<RaisedAlarm> = raised.iter().map(alarm).collect();
-        alarms.sort_unstable();
-        let expected =
-            used + sources.changes_stored() * CHANGE_OVERHEAD as u64 + (leases.len() * format::LEASE_LEN) as u64;
+    /// Begins a snapshot of a data directory that no process has open, and changes nothing there. Changes that only the
+    /// log has are kept in memory. Errors: `Io`, also if another process holds it; `Corrupt`, `LogMismatch`.
+    pub fn of_directory(dir: &Path, environment: &Environment) -> Result<SnapshotStream, Error> {
+        SnapshotOrigin::closed(dir, environment).map(SnapshotStream::new)
+    }
+
+    fn new((origin, mut state, sources): (SnapshotOrigin, SavedState, Sources)) -> SnapshotStream {
+        state.leases.sort_unstable_by_key(|lease| lease.id.0.cast_unsigned());
+        let stored = sources.sizes();
         SnapshotStream {
-            keyspace: keyspace.clone(),
-            revision,
-            leases,
-            alarms,
-            stage: Stage::Head,
-            number: 0,
-            end: SnapshotEnd::default(),
+            origin,
+            writer: EtcdWriter::new(&state, stored),
+            state,
+            stage: SaveStage::Changes(None),
+            keys: 0,
+            marks_left: usize::try_from(stored.marks).unwrap_or(usize::MAX),
             hash: Sha256::new(),
-            sent: 0,
-            expected,
-            block_bytes: small!(BLOCK_BYTES, 1),
+            step_bytes: small!(STEP_BYTES, 1),
         }
     }
 
-    /// With blocks of another size.
+    /// With steps of another size.
     #[cfg(test)]
-    pub(crate) fn in_blocks_of(self, block_bytes: usize) -> SnapshotStream {
-        SnapshotStream { block_bytes, ..self }
+    pub(crate) fn in_steps_of(self, step_bytes: usize) -> SnapshotStream {
+        SnapshotStream { step_bytes, ..self }
     }
 
     /// The revision of the snapshot.
     pub fn revision(&self) -> Revision {
-        self.revision
+        self.state.revision
     }
 
     /// The next piece of the file; `None` at its end. The last piece is the 32-byte SHA-256 of all others, which total
@@ -99,115 +103,93 @@ impl SnapshotStream {
     /// revision; `Io`, `Corrupt`.
     pub fn next_piece(&mut self) -> Result<Option<Bytes>, Error> {
         failpoint!(SnapshotPiece, Err);
-        if self.keyspace.access().users().next().is_some() {
-            let reason = "this format has no place for users, and a restore would open the store to everybody".into();
-            return Err(Error::Io { doing: "taking a snapshot".into(), reason });
+        loop {
+            let pages = self.writer.pages.take();
+            if !pages.is_empty() {
+                self.hash.update(&pages);
+                return Ok(Some(pages.into()));
+            }
+            self.stage = match self.stage.clone() {
+                SaveStage::Changes(below) => self.changes(below)?,
+                SaveStage::Keys(from) => self.count_keys(&from)?,
+                SaveStage::Leases(done) => {
+                    self.leases(done, EtcdWriter::lease).map(SaveStage::Leases).unwrap_or_else(|| {
+                        self.writer.end_leases();
+                        SaveStage::LeasesLeft(0)
+                    })
+                }
+                SaveStage::LeasesLeft(done) => {
+                    self.leases(done, EtcdWriter::lease_left).map_or(SaveStage::Marks(None), SaveStage::LeasesLeft)
+                }
+                SaveStage::Marks(behind) => self.marks(behind)?,
+                SaveStage::FreePages => {
+                    let ended = self.writer.pages.finish(self.step_bytes).map_err(|why| Error::corrupt("base", why))?;
+                    if ended { SaveStage::Hash } else { SaveStage::FreePages }
+                }
+                SaveStage::Hash => {
+                    self.stage = SaveStage::Over;
+                    return Ok(Some(Bytes::copy_from_slice(&self.hash.finalize_reset())));
+                }
+                SaveStage::Over => return Ok(None),
+            };
         }
-        let bytes = match self.stage {
-            Stage::Head => {
-                let (cluster, created_ms) = (self.keyspace.status().cluster, self.keyspace.wall_ms());
-                self.stage = Stage::Leases(0);
-                let head = SnapshotHead { cluster, revision: self.revision, created_ms };
-                let mut bytes = format::prefix();
-                bytes.extend(format::head_block(self.take_number(), &head));
-                bytes
-            }
-            Stage::Leases(sent) if sent < self.leases.len() => {
-                let upto = self.leases.len().min(sent + BLOCK_LEASES);
-                self.stage = Stage::Leases(upto);
-                let number = self.take_number();
-                format::leases_block(number, self.leases.get(sent..upto).unwrap_or_default(), &mut self.end)
-            }
-            Stage::Leases(_) if !self.alarms.is_empty() => {
-                let number = self.take_number();
-                self.stage = Stage::Marks(None);
-                format::alarms_block(number, &std::mem::take(&mut self.alarms), &mut self.end)
-            }
-            Stage::Leases(_) => self.marks_behind(None)?,
-            Stage::Marks(behind) => self.marks_behind(behind)?,
-            Stage::Changes(below) => self.changes_below(below)?,
-            Stage::Hash => {
-                self.stage = Stage::Over;
-                return Ok(Some(Bytes::copy_from_slice(&self.hash.finalize_reset())));
-            }
-            Stage::Over => return Ok(None),
-        };
-        self.hash.update(&bytes);
-        self.sent += bytes.len() as u64;
-        Ok(Some(bytes.into()))
     }
 
-    /// The bytes left to send, without the hash; 0 once all are sent. An estimate, because compaction may drop versions
-    /// meanwhile.
+    /// The bytes left to send, without the hash.
     pub fn remaining_bytes(&self) -> u64 {
-        match self.stage {
-            Stage::Hash | Stage::Over => 0,
-            _ => self.expected.saturating_sub(self.sent).max(1),
-        }
+        self.writer.pages.remaining_bytes()
     }
 
-    /// The next block of marks after a time, or the first block of changes if no mark is left.
-    fn marks_behind(&mut self, behind: Option<u64>) -> Result<Vec<u8>, Error> {
-        let sources = self.keyspace.inner.shared.view().sources;
-        let mut marks: Vec<TimeMark> = sources.marks(behind, BLOCK_LEASES)?;
-        marks.retain(|(_, revision)| *revision <= self.revision);
-        let Some((last, _)) = marks.last() else {
-            let end = RevisionPair { main: self.revision.next(), sub: 0 };
-            return self.changes_below(end);
+    fn changes(&mut self, below: Option<RevisionPair>) -> Result<SaveStage, Error> {
+        let ((sources, compacted), revision) = (self.origin.view(&self.state)?, self.state.revision);
+        let end = below.unwrap_or(RevisionPair { main: revision.next(), sub: 0 });
+        let changes = sources.changes_below(end, self.step_bytes)?;
+        // Compacted versions that await the sweep stay out. They may have gaps, and etcd numbers versions by counting.
+        let mut readable = Vec::with_capacity(changes.len());
+        for change in changes.iter().rev() {
+            readable.extend(sources.outlives(change, compacted)?.then_some(change));
+        }
+        if below.is_none() && changes.last().map_or(Revision::FIRST, |newest| newest.at.main) < revision {
+            self.writer.reached(revision);
+        }
+        readable.into_iter().for_each(|change| self.writer.change(change));
+        let Some(oldest) = changes.first() else {
+            self.writer.end_changes(self.state.compacted, compacted);
+            return Ok(SaveStage::Keys(Bytes::new()));
         };
-        self.stage = Stage::Marks(Some(*last));
-        let number = self.take_number();
-        Ok(format::marks_block(number, &marks, &mut self.end))
+        Ok(SaveStage::Changes(Some(oldest.at)))
     }
 
-    /// The block of changes before a place, or the end if there are none.
-    fn changes_below(&mut self, below: RevisionPair) -> Result<Vec<u8>, Error> {
-        let view = self.keyspace.inner.shared.view();
-        let (asked, floor) = (self.revision.0, view.compacted.0);
-        if floor > asked {
-            return Err(Error::Compacted { asked, floor });
-        }
-        let changes: Vec<Arc<Change>> = view.sources.changes_below(below, self.block_bytes)?;
-        drop(view);
-        let Some(first) = changes.first() else { return self.end() };
-        self.stage = Stage::Changes(first.at);
-        let number = self.take_number();
-        Ok(format::changes_block(number, changes.iter().map(|change| change.as_ref()), &mut self.end))
+    /// Counts by the index. A restore compares the number with the keys that the changes leave.
+    fn count_keys(&mut self, from: &[u8]) -> Result<SaveStage, Error> {
+        let (sources, _) = self.origin.view(&self.state)?;
+        let chunk = sources.scan(from, None, RevisionPair::last_of(self.state.revision), STEP_ROWS)?;
+        self.keys += chunk.found.iter().filter(|found| !found.is_tombstone()).count() as u64;
+        Ok(chunk.next.map_or(SaveStage::Leases(0), SaveStage::Keys))
     }
 
-    fn end(&mut self) -> Result<Vec<u8>, Error> {
-        let keys = RangeRequest {
-            at: At::Revision(self.revision.0),
-            content: Content::CountOnly,
-            ..RangeRequest::new(KeyRange::all())
+    /// Writes the next leases. Returns how many are done, unless all are.
+    fn leases(&mut self, done: usize, write: fn(&mut EtcdWriter, &ImportedLease)) -> Option<usize> {
+        self.state.leases.iter().skip(done).take(STEP_ROWS).for_each(|lease| write(&mut self.writer, lease));
+        Some(done + STEP_ROWS).filter(|done| *done < self.state.leases.len())
+    }
+
+    fn marks(&mut self, behind: Option<u64>) -> Result<SaveStage, Error> {
+        let mut marks = self.origin.view(&self.state)?.0.marks(behind, STEP_ROWS.min(self.marks_left))?;
+        marks.retain(|(_, revision)| *revision <= self.state.revision);
+        marks.dedup_by_key(|(time_ms, _)| *time_ms);
+        self.marks_left -= marks.len();
+        marks.iter().for_each(|(time_ms, revision)| self.writer.mark(*time_ms, *revision));
+        let Some((last_ms, _)) = marks.last() else {
+            self.writer.summary(&self.state, self.keys);
+            return Ok(SaveStage::FreePages);
         };
-        self.end.keys = u64::try_from(self.keyspace.range(&keys)?.count).unwrap_or(0);
-        let compacted = self.keyspace.inner.shared.head().compacted;
-        if compacted > self.revision {
-            return Err(Error::Compacted { asked: self.revision.0, floor: compacted.0 });
-        }
-        self.end.compacted = compacted;
-        self.stage = Stage::Hash;
-        let number = self.take_number();
-        let mut bytes = format::end_block(number, &self.end);
-        let total = self.sent + bytes.len() as u64;
-        let padding = total.next_multiple_of(format::ALIGNMENT) - total;
-        bytes.resize(bytes.len() + usize::try_from(padding).unwrap_or(0), 0);
-        Ok(bytes)
-    }
-
-    fn take_number(&mut self) -> u32 {
-        let number = self.number;
-        self.number = number.wrapping_add(1);
-        number
+        Ok(SaveStage::Marks(Some(*last_ms)))
     }
 }
 
 impl fmt::Debug for SnapshotStream {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("SnapshotStream")
-            .field("revision", &self.revision)
-            .field("stage", &self.stage)
-            .finish_non_exhaustive()
+        f.debug_struct("SnapshotStream").field("revision", &self.revision()).finish_non_exhaustive()
     }
 }

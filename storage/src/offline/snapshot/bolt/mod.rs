@@ -1,4 +1,4 @@
-//! A reader of bbolt files: meta pages, branch and leaf pages, buckets in buckets. It trusts nothing that it reads.
+//! bbolt files: meta pages, branch and leaf pages, buckets in buckets. The reader trusts nothing that it reads.
 //!
 //! ```text
 //! offset  size  page, numbers in the byte order of the machine: little-endian
@@ -26,20 +26,25 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use storage::fs::File;
+
+use crate::fs::File;
 
 mod cursor;
 mod page;
 #[cfg(test)]
-mod tests;
+pub(super) mod samples;
 #[cfg(test)]
-pub(super) mod write;
+mod tests;
+mod write;
 
-pub(super) use cursor::{Cursor, Entry};
+use cursor::Cursor;
 use page::{HEADER_LEN, Page, number};
+pub(super) use write::{BoltWriter, BucketSize};
 
-/// The size limit of a page with its overflow pages, in bytes. etcd's default limit for a value is 1.5 MiB.
-const PAGE_BYTES_MAX: u64 = 512 << 20;
+/// The size limit of a page with its overflow pages, in bytes. bbolt may keep four of the largest values in one.
+const PAGE_BYTES_MAX: u64 = 1 << 30;
+/// The transaction of a file that `BoltWriter` wrote. Every commit of bbolt has a higher one.
+const WRITTEN_TXID: u64 = 1;
 const PAGE_SIZES: std::ops::RangeInclusive<u32> = 512..=1 << 16;
 const MAGIC: u32 = 0xED0C_DAED;
 const VERSION: u32 = 2;
@@ -52,6 +57,7 @@ pub(super) struct Bolt {
     page_size: u32,
     pages: u64,
     root: u64,
+    txid: u64,
 }
 
 /// Where the entries of a bucket lie.
@@ -76,12 +82,17 @@ impl Bolt {
     /// Opens the database in the first `len` bytes of `file`. Errors: a one-line description of the damage.
     pub(super) fn open(file: Arc<dyn File>, len: u64) -> Result<Bolt, String> {
         let meta = newest_meta(file.as_ref(), len)?;
-        let bolt = Bolt { file, page_size: meta.page_size, pages: meta.pages, root: meta.root };
+        let bolt = Bolt { file, page_size: meta.page_size, pages: meta.pages, root: meta.root, txid: meta.txid };
         let needed = u128::from(meta.pages) * u128::from(meta.page_size);
         if u128::from(len) < needed {
             return Err(format!("the file is cut short: {len} bytes of {needed}"));
         }
         Ok(bolt)
+    }
+
+    /// True if bbolt has never changed the file.
+    pub(super) fn is_as_written(&self) -> bool {
+        self.txid == WRITTEN_TXID
     }
 
     /// The bucket that holds all others.

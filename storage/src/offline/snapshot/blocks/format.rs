@@ -1,4 +1,4 @@
-//! The bytes of a snapshot.
+//! The bytes of snapshots of formats 1 and 2.
 //!
 //! ```text
 //! offset  size  file; numbers are little-endian
@@ -28,10 +28,7 @@
 //!    6 marks    per mark, in ascending order over all blocks: wall clock in ms u64, the revision reached by then i64
 //! ```
 //!
-//! Blocks of changes are ordered newest first; the changes within a block oldest first. This order makes compaction
-//! during a snapshot harmless. Compaction drops a version only if a newer one exists, and a deletion only after all
-//! older versions. So every missing version is unreadable at the compacted revision in the end block, and no put in a
-//! later block lacks its deletion.
+//! Blocks of changes are ordered newest first; the changes within a block oldest first.
 
 use bytes::Bytes;
 
@@ -40,18 +37,17 @@ use crate::api::error::Error;
 use crate::api::fields::Fields;
 use crate::api::request::AlarmKind;
 use crate::api::types::{LeaseId, MemberId, Revision, RevisionPair};
+use crate::offline::snapshot::contents::{RaisedAlarm, TimeMark, newer, wrong};
 use crate::recent::rows::Lease;
 
-pub(super) const MAGIC: [u8; 8] = *b"STERNSNP";
-/// The format that this release writes. It also reads older formats.
+pub(in crate::offline::snapshot) const MAGIC: [u8; 8] = *b"STERNSNP";
+/// The last format with blocks.
 pub(super) const FORMAT: u32 = 2;
 /// Magic and format.
 pub(super) const PREFIX_LEN: usize = 12;
 pub(super) const BLOCK_HEADER_LEN: usize = 16;
 /// The largest block content: enough for a few changes of maximum size.
 pub(super) const CONTENT_MAX: usize = 16 << 20;
-pub(super) const ALIGNMENT: u64 = 512;
-pub(super) const HASH_LEN: usize = 32;
 /// The bytes of a change besides key and value.
 pub(super) const CHANGE_OVERHEAD: usize = 49;
 pub(super) const LEASE_LEN: usize = 24;
@@ -67,17 +63,6 @@ const MARKS: u32 = 6;
 
 const NO_SPACE: u8 = 1;
 const CORRUPT: u8 = 2;
-
-/// An alarm in a snapshot.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct RaisedAlarm {
-    /// The member that raised the alarm; `None` for the member that took the snapshot.
-    pub(super) member: Option<MemberId>,
-    pub(super) kind: AlarmKind,
-}
-
-/// When a revision was reached: wall clock in ms.
-pub(super) type TimeMark = (u64, Revision);
 
 /// The first block of a snapshot.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -148,103 +133,6 @@ pub(super) struct BlockHeader {
     checksum: u32,
 }
 
-/// The first bytes of a file.
-pub(super) fn prefix() -> Vec<u8> {
-    let mut bytes = MAGIC.to_vec();
-    bytes.extend(FORMAT.to_le_bytes());
-    bytes
-}
-
-pub(super) fn head_block(number: u32, head: &SnapshotHead) -> Vec<u8> {
-    let mut content = head.cluster.to_le_bytes().to_vec();
-    content.extend(head.revision.0.to_le_bytes());
-    content.extend(head.created_ms.to_le_bytes());
-    block(HEAD, number, &content)
-}
-
-pub(super) fn leases_block(number: u32, leases: &[Lease], end: &mut SnapshotEnd) -> Vec<u8> {
-    let mut content = Vec::with_capacity(leases.len() * LEASE_LEN);
-    for lease in leases {
-        let bytes: Vec<u8> = [lease.id.0, lease.ttl, lease.left_ms].iter().flat_map(|n| n.to_le_bytes()).collect();
-        end.count_lease(&bytes);
-        content.extend(bytes);
-    }
-    block(LEASES, number, &content)
-}
-
-pub(super) fn alarms_block(number: u32, alarms: &[RaisedAlarm], end: &mut SnapshotEnd) -> Vec<u8> {
-    let mut content = Vec::with_capacity(alarms.len() * ALARM_LEN);
-    for alarm in alarms {
-        let mut bytes = alarm.member.map_or(0, |member| member.0).to_le_bytes().to_vec();
-        bytes.push(match alarm.kind {
-            AlarmKind::NoSpace => NO_SPACE,
-            AlarmKind::Corrupt => CORRUPT,
-        });
-        end.count_alarm(&bytes);
-        content.extend(bytes);
-    }
-    block(ALARMS, number, &content)
-}
-
-pub(super) fn marks_block(number: u32, marks: &[TimeMark], end: &mut SnapshotEnd) -> Vec<u8> {
-    let mut content = Vec::with_capacity(marks.len() * MARK_LEN);
-    for (time_ms, revision) in marks {
-        let bytes = [time_ms.to_le_bytes(), revision.0.to_le_bytes()].concat();
-        end.count_mark(&bytes);
-        content.extend(bytes);
-    }
-    block(MARKS, number, &content)
-}
-
-/// A block of changes in ascending order.
-pub(super) fn changes_block<'a>(
-    number: u32,
-    changes: impl Iterator<Item = &'a Change>,
-    end: &mut SnapshotEnd,
-) -> Vec<u8> {
-    let mut content = Vec::new();
-    for change in changes {
-        let from = content.len();
-        push_change(&mut content, change);
-        end.count_change(content.get(from..).unwrap_or_default());
-    }
-    block(CHANGES, number, &content)
-}
-
-pub(super) fn end_block(number: u32, end: &SnapshotEnd) -> Vec<u8> {
-    let mut content = end.compacted.0.to_le_bytes().to_vec();
-    let numbers = [end.leases, end.changes, end.keys, end.data_bytes, end.lease_sum, end.change_sum];
-    let since_2 = [end.alarms, end.marks, end.alarm_sum, end.mark_sum];
-    content.extend(numbers.iter().chain(&since_2).flat_map(|n| n.to_le_bytes()));
-    block(END, number, &content)
-}
-
-fn push_change(out: &mut Vec<u8>, change: &Change) {
-    let (kind, numbers, value) = match &change.kind {
-        ChangeKind::Put { create, version, lease, value } => (1, [create.0, *version, *lease], value.as_ref()),
-        ChangeKind::Tombstone => (0, [0; 3], &[][..]),
-    };
-    let len = |bytes: &[u8]| u32::try_from(bytes.len()).unwrap_or(u32::MAX).to_le_bytes();
-    out.extend(change.at.main.0.to_le_bytes());
-    out.extend(change.at.sub.to_le_bytes());
-    out.push(kind);
-    out.extend(len(&change.key));
-    out.extend(len(value));
-    out.extend(numbers.iter().flat_map(|number| number.to_le_bytes()));
-    out.extend_from_slice(&change.key);
-    out.extend_from_slice(value);
-}
-
-fn block(kind: u32, number: u32, content: &[u8]) -> Vec<u8> {
-    let mut bytes = Vec::with_capacity(BLOCK_HEADER_LEN + content.len());
-    let len = u32::try_from(content.len()).unwrap_or(u32::MAX);
-    [kind, number, len].iter().for_each(|field| bytes.extend(field.to_le_bytes()));
-    let checksum = checksum(&bytes, content);
-    bytes.extend(checksum.to_le_bytes());
-    bytes.extend_from_slice(content);
-    bytes
-}
-
 fn checksum(fields: &[u8], content: &[u8]) -> u32 {
     let mut hasher = crc32fast::Hasher::new();
     hasher.update(fields);
@@ -261,10 +149,7 @@ pub(super) fn read_prefix(bytes: [u8; PREFIX_LEN]) -> Result<u32, Error> {
     match fields.le_u32()? {
         0 => Err(wrong("format 0 never existed")),
         known @ 1..=FORMAT => Ok(known),
-        found => Err(Error::Io {
-            doing: "reading a snapshot".into(),
-            reason: format!("it has format {found}, this release reads formats up to {FORMAT}"),
-        }),
+        found => Err(newer(found.into(), FORMAT.into())),
     }
 }
 
@@ -370,9 +255,4 @@ fn read_changes(fields: &mut Fields<'_>, content: &Bytes, found: &mut SnapshotEn
         found.count_change(whole.get(..whole.len() - fields.peek().len()).unwrap_or_default());
     }
     Ok(changes)
-}
-
-/// The error for an invalid snapshot.
-pub(super) fn wrong(reason: impl Into<String>) -> Error {
-    Error::corrupt("snapshot", reason)
 }

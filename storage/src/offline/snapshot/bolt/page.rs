@@ -4,11 +4,11 @@ use bytes::Bytes;
 
 /// The bytes before the elements.
 pub(super) const HEADER_LEN: usize = 16;
-const ELEMENT_LEN: usize = 16;
-const BRANCH: u64 = 1;
-const LEAF: u64 = 2;
+pub(super) const ELEMENT_LEN: usize = 16;
+pub(super) const BRANCH: u64 = 1;
+pub(super) const LEAF: u64 = 2;
 /// An element that is a bucket.
-const BUCKET: u64 = 1;
+pub(super) const BUCKET: u64 = 1;
 
 /// A page with its overflow pages.
 #[derive(Debug)]

@@ -3,15 +3,13 @@
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "tests")]
 
 use std::path::Path;
+use std::sync::Arc;
 
-use prost::Message;
 use sha2::{Digest, Sha256};
-use storage::fs::{FileSystem, OpenMode, SimFs};
-use storage::{At, Key, KeyRange, KeyValue, Keyspace, LeaseId, Put, PutLease, PutValue, RangeRequest};
 
-use super::bolt::write::{BoltItem, Tree, file};
-use super::*;
-use crate::wire::pb::{etcdserverpb, mvccpb};
+use crate::fs::{FileSystem, OpenMode, SimFs};
+use crate::offline::snapshot::bolt::samples::{BoltItem, Tree, file};
+use crate::*;
 
 const PAGE: usize = 4096;
 
@@ -21,18 +19,27 @@ fn place(main: i64, sub: i64) -> Vec<u8> {
 
 fn put(main: i64, sub: i64, key: &str, create: i64, version: i64, lease: i64) -> (Vec<u8>, BoltItem) {
     let value = format!("{key} at {main}");
-    let (key, value) = (key.to_owned().into(), value.into());
-    let record = mvccpb::KeyValue { key, create_revision: create, mod_revision: main, version, value, lease };
-    (place(main, sub), BoltItem::Value(record.encode_to_vec()))
+    let record =
+        [text(1, key), number(2, create), number(3, main), number(4, version), text(5, &value), number(6, lease)];
+    (place(main, sub), BoltItem::Value(record.concat()))
+}
+
+fn text(field: u8, text: &str) -> Vec<u8> {
+    [&[field << 3 | 2, u8::try_from(text.len()).unwrap()], text.as_bytes()].concat()
+}
+
+fn number(field: u8, number: i64) -> Vec<u8> {
+    let mut out = Vec::new();
+    super::protobuf::push_number(&mut out, field, number);
+    out
 }
 
 fn deletion(main: i64, sub: i64, key: &str) -> (Vec<u8>, BoltItem) {
-    let record = mvccpb::KeyValue { key: key.to_owned().into(), ..Default::default() };
-    ([place(main, sub), b"t".to_vec()].concat(), BoltItem::Value(record.encode_to_vec()))
+    ([place(main, sub), b"t".to_vec()].concat(), BoltItem::Value(text(1, key)))
 }
 
 fn lease(id: i64, ttl: i64, remaining: i64) -> (Vec<u8>, BoltItem) {
-    (id.to_be_bytes().to_vec(), BoltItem::Value(buckets::Lease { id, ttl, remaining }.encode_to_vec()))
+    (id.to_be_bytes().to_vec(), BoltItem::Value([number(1, id), number(2, ttl), number(3, remaining)].concat()))
 }
 
 fn bucket<const N: usize>(name: &str, entries: [(Vec<u8>, BoltItem); N]) -> (Vec<u8>, BoltItem) {
@@ -59,7 +66,9 @@ fn history() -> Tree {
         ),
         bucket("meta", [value("consistent_index", [0; 8])]),
         bucket("lease", [lease(5, 100, 0), lease(6, 200, 30)]),
-        bucket("auth", [value("authEnabled", [0])]),
+        bucket("auth", [value("authEnabled", [1]), value("authRevision", 9_u64.to_be_bytes())]),
+        bucket("authUsers", [value("me", "\n\x02me\x12\x04hash\x1a\x01r"), value("tls", "\n\x03tls\x22\x02\x08\x01")]),
+        bucket("authRoles", [value("r", "\n\x01r\x12\x08\x08\x02\x12\x01a\x1a\x01c")]),
     ])
 }
 
@@ -90,14 +99,14 @@ impl Machine {
         Machine { fs, environment }
     }
 
-    fn import(&self, flags: &str) -> Result<Report, String> {
-        let request = Request {
-            file: "/in/file".into(),
-            data_dir: "/data".into(),
-            skip_hash_check: flags.contains("skip-hash-check"),
-            without_auth: flags.contains("without-auth"),
-        };
-        etcd_into(&request, &Options::standard(), &self.environment)
+    fn import(&self, flags: &str) -> Result<String, String> {
+        let file = SnapshotFile::open_database(&self.fs, Path::new("/in/file"), flags == "skip-hash-check");
+        let file = file.map_err(|error| error.to_string())?;
+        let report = file.restore(Path::new("/data"), 0, &Options::standard(), &self.environment);
+        let ImportReport { keys, versions, orphans, .. } = report.map_err(|error| error.to_string())?;
+        let (SnapshotInfo { revision, compacted, .. }, revisions) = (file.info(), file.revisions());
+        let counts = format!("revisions={revisions} keys={keys} versions={versions} orphans={orphans}");
+        Ok(format!("revision={revision} compacted={compacted} {counts} hash={}", file.has_hash()))
     }
 
     fn open(&self) -> Keyspace {
@@ -113,7 +122,7 @@ impl Machine {
 }
 
 /// "key@modified/create/version" of each key at a revision.
-fn keys_at(keyspace: &Keyspace, revision: i64) -> Result<String, storage::Error> {
+fn keys_at(keyspace: &Keyspace, revision: i64) -> Result<String, Error> {
     let request = RangeRequest { at: At::Revision(revision), ..RangeRequest::new(KeyRange::all()) };
     let show = |kv: &KeyValue| {
         let (key, value) = (String::from_utf8_lossy(&kv.key), &kv.value);
@@ -126,12 +135,9 @@ fn keys_at(keyspace: &Keyspace, revision: i64) -> Result<String, storage::Error>
 #[test]
 fn a_snapshot_comes_with_history_deletions_and_leases() {
     let machine = Machine::new(&snapshot(&history()));
-    let report = machine.import("").unwrap();
-    assert_eq!(report.warnings, [""; 0]);
-    let line = report.to_string();
-    assert!(
-        line.starts_with("imported revision=6 compacted=-1 revisions=5 keys=3 versions=6 leases=2 bytes="),
-        "{line}"
+    assert_eq!(
+        machine.import("").unwrap(),
+        "revision=6 compacted=-1 revisions=5 keys=3 versions=6 orphans=0 hash=true"
     );
     let keyspace = machine.open();
     for (revision, expected) in [
@@ -159,14 +165,14 @@ fn a_snapshot_comes_with_history_deletions_and_leases() {
 fn a_compaction_that_was_begun_counts_as_done() {
     let meta = bucket("meta", [value("finishedCompactRev", place(3, 0)), value("scheduledCompactRev", place(5, 0))]);
     let machine = Machine::new(&snapshot(&with(history(), meta)));
-    assert!(machine.import("").unwrap().to_string().contains("revision=6 compacted=5 "));
+    assert!(machine.import("").unwrap().contains("revision=6 compacted=5 "));
     let keyspace = machine.open();
-    assert_eq!(keys_at(&keyspace, 4), Err(storage::Error::Compacted { asked: 4, floor: 5 }));
+    assert_eq!(keys_at(&keyspace, 4), Err(Error::Compacted { asked: 4, floor: 5 }));
     assert_eq!(keys_at(&keyspace, 5).unwrap(), "a@3/2/2 c@4/4/1 ");
     // Compaction may have removed the last change there was: revisions do not go back.
     let meta = bucket("meta", [value("finishedCompactRev", place(9, 0))]);
     let machine = Machine::new(&snapshot(&with(history(), meta)));
-    assert!(machine.import("").unwrap().to_string().contains("revision=9 compacted=9 "));
+    assert!(machine.import("").unwrap().contains("revision=9 compacted=9 "));
     assert_eq!(machine.open().revision(), Revision(9));
 }
 
@@ -177,44 +183,47 @@ fn a_hash_that_does_not_match_is_refused_unless_told_otherwise() {
     bytes[last] ^= 1;
     let machine = Machine::new(&bytes);
     let refused = machine.refused("");
-    assert!(refused.contains("/in/file: it does not match the SHA-256 at its end"), "{refused}");
-    assert_eq!(machine.import("skip-hash-check").unwrap().warnings, [""; 0]);
+    assert!(refused.contains("/in/file is damaged: it does not match the SHA-256 at its end"), "{refused}");
+    machine.import("skip-hash-check").unwrap();
     // Without a hash it is a database file.
     let machine = Machine::new(&file(PAGE, &history()));
-    let warnings = machine.import("").unwrap().warnings;
-    assert!(warnings.len() == 1 && warnings[0].contains("without a SHA-256"), "{warnings:?}");
+    assert!(machine.import("").unwrap().ends_with("hash=false"));
     for len in [0, 31, 32, 544, 600, PAGE, bytes.len() - 1, bytes.len() - 32 - PAGE] {
         let refused = Machine::new(&bytes[..len]).refused("skip-hash-check");
-        assert!(refused.starts_with("/in/file: "), "{len} bytes: {refused}");
+        assert!(refused.contains("/in/file is damaged"), "{len} bytes: {refused}");
     }
 }
 
 #[test]
-fn what_cannot_come_along_is_refused_or_said() {
-    let alarm = |alarm: etcdserverpb::AlarmType| {
-        let member = etcdserverpb::AlarmMember { member_id: 1, alarm: alarm.into() };
-        bucket("alarm", [(member.encode_to_vec(), BoltItem::Value(Vec::new()))])
-    };
-    let corrupt = Machine::new(&snapshot(&with(history(), alarm(etcdserverpb::AlarmType::Corrupt))));
-    assert!(corrupt.refused("without-auth").contains("CORRUPT"));
-    let full = Machine::new(&snapshot(&with(history(), alarm(etcdserverpb::AlarmType::Nospace))));
-    assert_eq!(full.import("").unwrap().warnings, ["the NOSPACE alarm is left behind"]);
-    assert!(full.open().status().alarms.is_empty());
+fn users_and_roles_come_along() {
+    let machine = Machine::new(&snapshot(&history()));
+    machine.import("").unwrap();
+    let me = access::User::new(Some(access::PasswordHash("hash".into())), ["r".into()].into());
+    let users = [("me".into(), me), ("tls".into(), access::User::new(None, [].into()))];
+    let role = access::Role::new(vec![access::Permission { kind: 2, key: "a".into(), range_end: "c".into() }]);
+    assert_eq!(*machine.open().access(), access::Access::new(true, 9, users, [("r".into(), role)]));
+}
 
-    let users = with(history(), bucket("authUsers", [value("root", "1"), value("me", "2")]));
-    let users = with(users, bucket("authRoles", [value("root", "3")]));
-    let disabled = Machine::new(&snapshot(&users)).import("").unwrap().warnings;
-    assert_eq!(disabled, ["2 users and 1 roles are left behind"]);
-    let enabled = Machine::new(&snapshot(&with(users, bucket("auth", [value("authEnabled", [1])]))));
-    let refused = enabled.refused("");
-    assert!(refused.contains("2 users and 1 roles") && refused.contains("--without-auth"), "{refused}");
-    assert_eq!(enabled.import("without-auth").unwrap().warnings, disabled);
+#[test]
+fn newer_formats_and_odd_texts_are_refused_in_printable_words() {
+    for (odd, expected) in [
+        (
+            bucket("meta", [value("storageVersion", "3.8.\x1b[2J\n")]),
+            r#""3.8.\x1b[2J\n", this release reads versions up to 3.7"#,
+        ),
+        (bucket("meta", [value("storageVersion", "\x07")]), r#""\x07" is no version"#),
+        (bucket("authUsers", [value("me", b"\x1a\x02\x1b\xff")]), r#""\x1b\xff" is no UTF-8"#),
+        (bucket("sternpost", [value("s", 4_u64.to_be_bytes())]), "format 4, this release reads formats up to 3"),
+    ] {
+        let refused = Machine::new(&snapshot(&with(history(), odd))).refused("");
+        assert!(refused.contains(expected), "{refused}");
+    }
+}
 
-    let newer = with(history(), bucket("meta", [value("storageVersion", "3.8.0")]));
-    let refused = Machine::new(&snapshot(&newer)).refused("");
-    assert!(refused.contains("3.8.0") && refused.contains("3.7"), "{refused}");
-    let orphan = Machine::new(&snapshot(&with(history(), bucket("lease", [lease(5, 100, 0)])))).import("").unwrap();
-    assert!(orphan.warnings[0].starts_with("1 keys name a lease that does not exist"), "{:?}", orphan.warnings);
+#[test]
+fn a_key_whose_lease_is_missing_stays() {
+    let line = Machine::new(&snapshot(&with(history(), bucket("lease", [lease(5, 100, 0)])))).import("").unwrap();
+    assert!(line.contains("keys=3 versions=6 orphans=1"), "{line}");
 }
 
 #[test]
@@ -239,6 +248,9 @@ fn records_that_cannot_be_are_refused_and_the_directory_never_starts() {
         let machine = Machine::new(&snapshot(&tree));
         let refused = machine.import("").unwrap_err();
         assert!(refused.contains(expected), "{refused}, expected {expected}");
+        if machine.fs.metadata(Path::new("/data")).unwrap().is_none() {
+            continue;
+        }
         let start = Keyspace::open(Path::new("/data"), Options::standard(), machine.environment.clone());
         assert!(start.unwrap_err().to_string().contains("an import into it did not end"));
     }
@@ -253,7 +265,7 @@ fn no_byte_that_is_changed_makes_an_import_panic() {
     for at in (1024..sound.len()).step_by(3) {
         let mut damaged = sound.clone();
         damaged[at] ^= 1 << (at % 8);
-        match Machine::new(&damaged).import("without-auth") {
+        match Machine::new(&damaged).import("") {
             Ok(_) => imported += 1,
             Err(_) => refused += 1,
         }

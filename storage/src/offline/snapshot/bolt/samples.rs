@@ -1,4 +1,4 @@
-//! A small writer of bbolt files, for tests.
+//! Files for tests of the reader: any page size, inline and nested buckets.
 
 #![allow(clippy::indexing_slicing, clippy::cast_possible_truncation, reason = "tests")]
 
@@ -8,16 +8,16 @@ use super::page::HEADER_LEN;
 use super::{MAGIC, VERSION, fnv1a};
 
 /// An entry of a bucket.
-#[derive(Clone, Debug)]
-pub(in crate::commands::etcd_file) enum BoltItem {
+#[derive(Clone, Debug, PartialEq)]
+pub(in crate::offline::snapshot) enum BoltItem {
     Value(Vec<u8>),
     Bucket(Tree),
 }
 
-pub(in crate::commands::etcd_file) type Tree = BTreeMap<Vec<u8>, BoltItem>;
+pub(in crate::offline::snapshot) type Tree = BTreeMap<Vec<u8>, BoltItem>;
 
 /// Writes a file with this content, its newer meta in page 1, an older one without content in page 0.
-pub(in crate::commands::etcd_file) fn file(page_size: usize, content: &Tree) -> Vec<u8> {
+pub(in crate::offline::snapshot) fn file(page_size: usize, content: &Tree) -> Vec<u8> {
     let mut writer = Writer { page_size, bytes: vec![0; 3 * page_size] };
     let empty = writer.run(&leaf(&[]));
     let root = writer.tree(content);

@@ -4,7 +4,7 @@
 
 use std::io;
 
-use super::write::{BoltItem, Tree, file};
+use super::samples::{BoltItem, Tree, file};
 use super::*;
 
 /// A file in memory.
@@ -186,4 +186,35 @@ fn no_shorter_file_and_no_flipped_bits_make_it_panic_or_go_on_for_ever() {
     }
     println!("{errors} damaged files refused, {right} read");
     assert!(errors >= 2_000 && right >= 2_000);
+}
+
+#[test]
+fn a_written_file_has_the_announced_length_and_every_entry_in_either_order() {
+    let mut rng = crate::fs::sim::Prng::new(1);
+    for entries in 0..200_u32 {
+        let most = [1, 100, 2100, 9000][rng.below(4) as usize];
+        let mut rows: Vec<_> =
+            (0..entries).map(|n| (n.to_be_bytes().to_vec(), vec![7; rng.below(most) as usize])).collect();
+        if rng.below(2) == 0 {
+            rows.reverse();
+        }
+        let bytes = rows.iter().map(|(_, value)| 4 + value.len() as u64).sum();
+        let mut writer = BoltWriter::new([BucketSize { entries: entries.into(), bytes, key_len: 4 }].into_iter());
+        let announced = writer.remaining_bytes();
+        rows.iter().for_each(|(key, value)| writer.add(key, |out| out.extend(value)));
+        writer.end_bucket("b");
+        while !writer.finish(1).unwrap() {}
+        let written = writer.take();
+        assert_eq!((written.len() as u64, writer.remaining_bytes()), (announced, 0));
+        let bucket = rows.into_iter().map(|(key, value)| (key, BoltItem::Value(value))).collect();
+        assert!(read_all(&written).unwrap() == Tree::from([("b".into(), BoltItem::Bucket(bucket))]), "{entries}");
+    }
+}
+
+#[test]
+fn a_bucket_above_its_bound_gives_no_file() {
+    let mut writer = BoltWriter::new([BucketSize { entries: 1, bytes: 1, key_len: 1 }].into_iter());
+    writer.add(b"k", |out| out.extend([0; 5000]));
+    writer.end_bucket("b");
+    assert!(writer.finish(1).is_err());
 }

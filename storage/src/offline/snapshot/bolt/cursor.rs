@@ -16,16 +16,16 @@ const BUCKET_LEN: usize = 16;
 
 /// An entry of a bucket.
 #[derive(Clone, Debug)]
-pub(in crate::commands::etcd_file) struct Entry {
-    pub(in crate::commands::etcd_file) key: Bytes,
-    pub(in crate::commands::etcd_file) value: Bytes,
+pub(in crate::offline::snapshot) struct Entry {
+    pub(in crate::offline::snapshot) key: Bytes,
+    pub(in crate::offline::snapshot) value: Bytes,
     is_bucket: bool,
     page: u64,
 }
 
 impl Entry {
     /// The entry as a bucket.
-    pub(in crate::commands::etcd_file) fn bucket(&self) -> Result<Bucket, String> {
+    pub(in crate::offline::snapshot) fn bucket(&self) -> Result<Bucket, String> {
         let wrong = |what: &str| format!("page {}: {what}", self.page);
         if !self.is_bucket {
             return Err(wrong("a value where a bucket was expected"));
@@ -41,7 +41,7 @@ impl Entry {
     }
 
     /// The entry as a value.
-    pub(in crate::commands::etcd_file) fn value(&self) -> Result<&Bytes, String> {
+    pub(in crate::offline::snapshot) fn value(&self) -> Result<&Bytes, String> {
         if self.is_bucket {
             return Err(format!("page {}: a bucket where a value was expected", self.page));
         }
@@ -49,14 +49,14 @@ impl Entry {
     }
 
     /// The page that it lies in.
-    pub(in crate::commands::etcd_file) fn page(&self) -> u64 {
+    pub(in crate::offline::snapshot) fn page(&self) -> u64 {
         self.page
     }
 }
 
 /// A place in a bucket.
 #[derive(Debug)]
-pub(in crate::commands::etcd_file) struct Cursor<'b> {
+pub(in crate::offline::snapshot) struct Cursor<'b> {
     bolt: &'b Bolt,
     /// The bucket to walk; taken by the first step.
     root: Option<Bucket>,
@@ -71,7 +71,7 @@ impl<'b> Cursor<'b> {
     }
 
     /// The next entry; `None` at the end. After an error there are no more.
-    pub(in crate::commands::etcd_file) fn next(&mut self) -> Result<Option<Entry>, String> {
+    pub(in crate::offline::snapshot) fn next(&mut self) -> Result<Option<Entry>, String> {
         let next = self.step();
         if next.is_err() {
             self.path.clear();

@@ -1,0 +1,11 @@
+//! etcd's database file, which is also the format of snapshots.
+
+mod protobuf;
+mod read;
+mod rows;
+#[cfg(test)]
+mod tests;
+mod write;
+
+pub(super) use read::EtcdFile;
+pub(super) use write::{EtcdWriter, SavedState};
