@@ -28,6 +28,11 @@ pub use wire::bench as measured;
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
+/// Names the commit that the program reports beside its version. The first call counts.
+pub fn name_commit(commit: &'static str) {
+    metrics::build::COMMIT.get_or_init(|| commit);
+}
+
 /// Carries out the command that the command line names. Without one it runs the server, as command line and environment say, until a
 /// signal or a final error ends it.
 pub fn run() -> ExitCode {

@@ -90,6 +90,7 @@ pub use apply::command::{COMMAND_BYTES_MAX, LARGE_COMMAND_BYTES_MAX};
 pub use base::Lost;
 pub use keyspace::Keyspace;
 pub use keyspace::committed::Committed;
+pub use keyspace::formats::OlderFormat;
 pub use keyspace::listing::{Entry, Listing};
 pub use keyspace::on_behalf::OnBehalf;
 pub use keyspace::pending::Pending;

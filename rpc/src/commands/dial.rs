@@ -55,6 +55,16 @@ impl Trust {
     }
 }
 
+pub(super) fn endpoint_argument() -> Arg {
+    let flag = Arg::new("endpoints").long("endpoints").value_name("URL").default_value("http://127.0.0.1:2379");
+    flag.help("Where the server listens: http:// or https://")
+}
+
+/// A runtime for one connection.
+pub(super) fn runtime() -> Result<tokio::runtime::Runtime, String> {
+    tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(|error| format!("cannot start: {error}"))
+}
+
 /// Connects; a URL without scheme is in the clear. The error is one line.
 pub(crate) async fn dial(endpoint: &str, trust: &Trust) -> Result<Channel, String> {
     let (url, tls) = match endpoint.split_once("://") {
@@ -110,6 +120,6 @@ fn config(endpoint: &str, trust: &Trust) -> Result<ClientConfig, String> {
 }
 
 /// The cause that says something.
-fn innermost(error: &dyn std::error::Error) -> String {
+pub(super) fn innermost(error: &dyn std::error::Error) -> String {
     error.source().map_or_else(|| error.to_string(), innermost)
 }

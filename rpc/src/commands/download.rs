@@ -10,7 +10,7 @@ use tonic::client::Grpc;
 use tonic::transport::Channel;
 use tonic::{Request, Status};
 
-use crate::commands::dial::{Trust, dial};
+use crate::commands::dial::{Trust, dial, runtime};
 use crate::commands::snapshot_file::{self, AppendBytes};
 use crate::wire::codec::EtcdCodec;
 use crate::wire::pb::etcdserverpb as pb;
@@ -47,8 +47,7 @@ pub(super) fn snapshot(
     login: Option<Login>,
     file: &Path,
 ) -> Result<SnapshotInfo, String> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let runtime = runtime.map_err(|error| format!("cannot start: {error}"))?;
+    let runtime = runtime()?;
     let grpc = Grpc::new(runtime.block_on(dial(endpoint, trust))?);
     snapshot_file::write(file, |append| {
         runtime.block_on(receive(grpc, login, append)).map_err(|error| match error.downcast_ref::<Status>() {

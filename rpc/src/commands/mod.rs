@@ -10,6 +10,7 @@ use storage::{Environment, SystemClock, SystemEntropy};
 pub(crate) mod dial;
 pub(crate) mod download;
 mod export;
+mod health;
 mod import;
 mod snapshot;
 mod snapshot_file;
@@ -32,6 +33,7 @@ const COMMANDS: &[CommandEntry] = &[
     CommandEntry { arguments: import::arguments, run: import::run },
     CommandEntry { arguments: export::arguments, run: export::run },
     CommandEntry { arguments: verify::arguments, run: verify::run },
+    CommandEntry { arguments: health::arguments, run: health::run },
 ];
 
 /// Carries out the command that a command line, without the program's name, begins with. `None` if it names none: then it is the
@@ -49,8 +51,13 @@ fn parse(entry: &CommandEntry, arguments: &[String]) -> Result<ArgMatches, Stop>
     command.bin_name(bin_name).try_get_matches_from(arguments).map_err(Stop::from)
 }
 
+/// The arguments of every command.
+pub(crate) fn all() -> impl Iterator<Item = Command> {
+    COMMANDS.iter().map(|entry| (entry.arguments)())
+}
+
 /// The real disk, clock and random numbers.
-fn environment() -> Environment {
+pub(crate) fn environment() -> Environment {
     Environment { fs: Arc::new(RealFs), clock: Arc::new(SystemClock::new()), entropy: Arc::new(SystemEntropy) }
 }
 

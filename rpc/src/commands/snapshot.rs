@@ -7,7 +7,7 @@ use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
 use storage::fs::RealFs;
 use storage::{Options, SnapshotFile, SnapshotInfo};
 
-use crate::commands::dial::Trust;
+use crate::commands::dial::{self, Trust};
 use crate::commands::download::{self, Login};
 
 /// The default revision bump of a restore. No cluster writes this many revisions between a snapshot and its loss.
@@ -21,13 +21,7 @@ pub(super) fn arguments() -> Command {
     let save = Command::new("save")
         .about("Save the data of a running server in FILE")
         .arg(path("FILE").help("Snapshot to write; what has this name is replaced once the new one is complete"))
-        .arg(
-            Arg::new("endpoints")
-                .long("endpoints")
-                .value_name("URL")
-                .default_value("http://127.0.0.1:2379")
-                .help("Where the server listens: http:// or https://"),
-        )
+        .arg(dial::endpoint_argument())
         .args(Trust::arguments())
         .args(Login::arguments());
     let status =

@@ -95,13 +95,13 @@ pub(super) fn nearest(name: &str) -> Option<String> {
     }
 }
 
-fn command() -> Command {
+pub(super) fn command() -> Command {
     let foreign = INERT.iter().chain(INERT_SWITCHES).copied().chain(REFUSED.iter().map(|refusal| refusal.name));
     Command::new("sternpost")
         .no_binary_name(true)
         .disable_version_flag(true)
         .about(ABOUT)
-        .after_help(format!("{}\n{AFTER_HELP}", commands::summary()))
+        .after_help(format!("{}\n{AFTER_HELP}\n{}", commands::summary(), super::manual::SUMMARY))
         .override_usage("sternpost [--flag=value]...\n       sternpost COMMAND ...")
         .args(EFFECTIVE.iter().map(effective))
         .arg(

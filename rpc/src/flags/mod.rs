@@ -7,6 +7,7 @@ mod file;
 mod grammar;
 mod ignored;
 mod log;
+mod manual;
 mod number;
 mod settings;
 mod table;
@@ -20,6 +21,7 @@ mod url;
 use std::path::Path;
 
 use crate::commands::Stop;
+use crate::metrics::build;
 use crate::wire::API_VERSION;
 use grammar::Given;
 pub(crate) use log::{LogFormat, LogSettings};
@@ -38,6 +40,9 @@ pub(crate) fn arguments() -> Result<Vec<String>, Stop> {
 
 /// Reads the settings of this process from its command line and its environment.
 pub(crate) fn from_process(arguments: &[String]) -> Result<Settings, Stop> {
+    if let Some((_, rest)) = arguments.split_first().filter(|(first, _)| *first == "manual") {
+        return Err(manual::run(rest));
+    }
     let ours = std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("ETCD_"));
     let pair = |(name, value)| Ok::<_, Stop>((text("variable", name)?, text("variable", value)?));
     let variables = ours.map(pair).collect::<Result<Vec<_>, _>>()?;
@@ -57,7 +62,7 @@ fn parse(
     if let Some(asked) = given.remove("version")
         && grammar::switch(&asked).map_err(Stop::usage)?
     {
-        return Err(Stop::Print(format!("sternpost {}\netcd API: {API_VERSION}", env!("CARGO_PKG_VERSION"))));
+        return Err(Stop::Print(version()));
     }
     let file = environment::configuration_file(&given, variables);
     let mut notes = Vec::new();
@@ -74,6 +79,14 @@ fn parse(
     notes.extend(ignored::warnings(&given));
     let connections_max = connections_max().map_err(Stop::refused)?;
     settings::build(&matches, connections_max, without_effect, notes, own).map_err(Stop::refused)
+}
+
+/// Under the name `etcd`, etcd's lines come first: some scripts read only one line.
+fn version() -> String {
+    let own = format!("sternpost {}\netcd API: {API_VERSION}", build::VERSION);
+    let etcd = format!("etcd Version: {API_VERSION}\nGit SHA: {}", build::commit());
+    let as_etcd = std::env::args_os().next().is_some_and(|program| Path::new(&program).ends_with("etcd"));
+    if as_etcd { format!("{etcd}\n{own}") } else { format!("{own}\n{etcd}") }
 }
 
 fn read_file(path: &str) -> Result<Given, Stop> {

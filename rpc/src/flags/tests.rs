@@ -306,7 +306,10 @@ fn unknown_variables_are_one_warning() {
 #[test]
 fn version_and_help_are_printed() {
     let Err(Stop::Print(version)) = read("--version", &[]) else { panic!("no version") };
-    assert_eq!(version, format!("sternpost {}\netcd API: 3.7.3", env!("CARGO_PKG_VERSION")));
+    assert_eq!(
+        version,
+        format!("sternpost {}\netcd API: 3.7.3\netcd Version: 3.7.3\nGit SHA: unknown", env!("CARGO_PKG_VERSION"))
+    );
     for line in ["--help", "-h", "-help"] {
         let Err(Stop::Print(help)) = read(line, &[]) else { panic!("no help") };
         for flag in table::EFFECTIVE {

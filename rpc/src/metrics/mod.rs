@@ -1,5 +1,6 @@
 //! The page for Prometheus: metrics of the server, the keyspace and the process.
 
+pub(crate) mod build;
 mod calls;
 mod checks;
 mod chores;
@@ -138,6 +139,10 @@ fn server(member: u64) -> Vec<MetricFamily> {
         one("etcd_server_version", "The version of the API, as a label.", "server_version", API_VERSION),
         one("etcd_cluster_version", "The cluster's version, as a label.", "cluster_version", CLUSTER_VERSION),
         one("etcd_server_id", "This member's id, as a label.", "server_id", &keyspace::hex(member)),
-        one("sternpost_build_info", "The version of the program, as a label.", "version", env!("CARGO_PKG_VERSION")),
+        gauges(
+            "sternpost_build_info",
+            "The version and the commit of the program, as labels.",
+            [(&[("commit", build::commit()), ("version", build::VERSION)] as family::Labels<'_>, 1_u64)],
+        ),
     ]
 }

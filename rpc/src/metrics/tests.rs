@@ -97,7 +97,7 @@ fn the_page_has_the_numbers_of_what_was_done() {
             "sternpost_retention_revision 3",
             "sternpost_retention_swept_revision 0",
             "sternpost_retention_last_run_duration_seconds 0.25",
-            "sternpost_build_info{version=\"0.1.0\"} 1",
+            concat!("sternpost_build_info{commit=\"unknown\",version=\"", env!("CARGO_PKG_VERSION"), "\"} 1"),
         ],
     );
     keyspace.close().expect("an orderly end");

@@ -33,7 +33,9 @@ pub(crate) trait ServerView: Debug + Send + Sync + 'static {
 
 /// Every page; another path is not found.
 pub(crate) fn routes(subject: Arc<dyn ServerView>) -> Router {
-    let version = format!(r#"{{"etcdserver":"{API_VERSION}","etcdcluster":"3.7.0","storage":"{STORAGE_VERSION}"}}"#);
+    let own = format!(r#""sternpost":"{}","commit":"{}""#, metrics::build::VERSION, metrics::build::commit());
+    let version =
+        format!(r#"{{"etcdserver":"{API_VERSION}","etcdcluster":"3.7.0","storage":"{STORAGE_VERSION}",{own}}}"#);
     probes(subject).route("/version", get(move |_| std::future::ready(answer::json(version.clone()))))
 }
 

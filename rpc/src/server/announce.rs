@@ -2,12 +2,14 @@
 
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
+use std::sync::Once;
 
-use storage::Keyspace;
+use storage::{Keyspace, OlderFormat};
 use tracing::{info, warn};
 
 use crate::edge::{Address, Endpoint, Serves};
 use crate::flags::Settings;
+use crate::metrics::build;
 use crate::wire::API_VERSION;
 
 const GROUP_WRITES: u32 = 0o020;
@@ -15,12 +17,34 @@ const OTHERS_WRITE: u32 = 0o002;
 
 /// Logs the version and the settings.
 pub(super) fn starting(settings: &Settings) {
-    info!(version = env!("CARGO_PKG_VERSION"), api = API_VERSION, name = settings.name, "sternpost starts");
+    info!(
+        version = build::VERSION,
+        commit = build::commit(),
+        api = API_VERSION,
+        name = settings.name,
+        "sternpost starts"
+    );
     info!("settings: {}", settings.summary);
     if let Some(line) = settings.without_effect_line() {
         info!("{line}");
     }
     settings.warnings.iter().for_each(|warning| warn!("{warning}"));
+}
+
+/// Warns about each format that the start will raise.
+pub(super) async fn older_formats(settings: &Settings, announced: &Once) {
+    let dir = settings.data_dir.clone();
+    let found = tokio::task::spawn_blocking(move || Keyspace::older_formats(&dir, &crate::commands::environment()));
+    for OlderFormat { part, found, raised, .. } in found.await.unwrap_or_default() {
+        announced.call_once(|| starting(settings));
+        warn!(
+            part,
+            from = found,
+            to = raised,
+            "this start raises a format: the earlier release will refuse the directory; \
+             to go back, run `sternpost export etcd` with this release and `sternpost import etcd` with that one"
+        );
+    }
 }
 
 /// Logs the state of the opened data directory.

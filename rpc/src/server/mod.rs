@@ -124,7 +124,7 @@ async fn start(mut settings: Settings) -> ExitCode {
     };
     let opened = tokio::select! {
         never = announce_if_slow => never,
-        opened = open(&settings) => opened,
+        opened = async { announce::older_formats(&settings, &announced).await; open(&settings).await } => opened,
         // Interrupting the open is as safe as a crash, so the exit does not wait for it.
         signal = signals.next() => return signal.exit_code(),
     };

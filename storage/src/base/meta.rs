@@ -38,7 +38,7 @@ impl Meta {
 
     /// Checks the format, then reads the rest. Errors: `Corrupt`; `Io` for a format newer than this release.
     pub(super) fn read(table: &impl ReadableTable<&'static [u8], &'static [u8]>) -> Result<Meta, Error> {
-        check_format(read_row(table, "format", |reader| reader.u32())?)?;
+        check_format(Meta::format(table)?)?;
         Ok(Meta {
             applied: read_row(table, "applied", read_applied)?,
             totals: read_row(table, "totals", |reader| {
@@ -49,6 +49,10 @@ impl Meta {
             })?,
             sums: read_row(table, "sums", read_sums)?,
         })
+    }
+
+    pub(super) fn format(table: &impl ReadableTable<&'static [u8], &'static [u8]>) -> Result<u32, Error> {
+        read_row(table, "format", |reader| reader.u32())
     }
 
     /// Writes all fields, and the format number of this release.

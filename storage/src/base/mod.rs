@@ -58,7 +58,7 @@ use fault::InTable;
 pub(crate) use flush::Garbage;
 use meta::Meta;
 pub(crate) use open::check_pages;
-pub(crate) use open::reached;
+pub(crate) use open::{formats, reached};
 pub(crate) use rewrite::{Rewrite, RewriteStep, unfinished};
 use rows::BaseTxn;
 pub use salvage::Lost;

@@ -14,7 +14,7 @@ use crate::base::fault::InTable;
 use crate::base::meta::Meta;
 use crate::base::overlay::Overlay;
 use crate::base::usage::Usage;
-use crate::base::{Base, Snapshot, tables};
+use crate::base::{Base, Snapshot, layout, tables};
 use crate::fs::{File, FileSystem, OpenMode};
 use crate::log::Held;
 use crate::recent::cost::PAGE_BYTES;
@@ -200,6 +200,12 @@ pub(super) fn database_beside(
 pub(crate) fn reached(fs: &Arc<dyn FileSystem>, path: &Path) -> Result<Held, Error> {
     let Applied { position, digest, .. } = beside(fs, path, 1 << 20)?.0.applied();
     Ok(Held { position, digest })
+}
+
+/// The format of a base that no process has open, and the lowest one that a commit writes. Errors: `Corrupt`, `Io`.
+pub(crate) fn formats(fs: &Arc<dyn FileSystem>, path: &Path) -> Result<(u32, u32), Error> {
+    let (snapshot, _) = beside(fs, path, 1 << 20)?;
+    Ok((Meta::format(&snapshot.txn.open_table(tables::META).in_table("meta")?)?, layout::FORMAT))
 }
 
 /// A read-only backend that grants every lock.

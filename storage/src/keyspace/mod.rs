@@ -35,6 +35,7 @@ use crate::watch::hub::Hub;
 mod answer_size;
 pub(crate) mod committed;
 pub(crate) mod directory;
+pub(crate) mod formats;
 pub(crate) mod leases;
 pub(crate) mod listing;
 pub(crate) mod on_behalf;

@@ -121,10 +121,13 @@ fn goes_on(keyspace: &Keyspace) {
 
 #[test]
 fn a_directory_of_each_earlier_format_opens_whole_and_goes_on() {
-    for stored in stored() {
+    let older: [&[u32]; 5] = [&[1, 1], &[1, 2], &[2], &[], &[]];
+    for (stored, older) in stored().into_iter().zip(older) {
         let scratch = TempDir::new().unwrap();
         let dir = scratch.path().join("data");
         copy(&stored.join("data"), &dir);
+        let found: Vec<u32> = Keyspace::older_formats(&dir, &environment()).iter().map(|format| format.found).collect();
+        assert_eq!(found, older);
         let keyspace = open(&dir);
         assert!(keyspace.status().opened.frames_replayed > 0);
         check(&keyspace, &stored);
@@ -136,6 +139,7 @@ fn a_directory_of_each_earlier_format_opens_whole_and_goes_on() {
         goes_on(&keyspace);
         // The next start reads what this version has added, too.
         keyspace.close().unwrap();
+        assert_eq!(Keyspace::older_formats(&dir, &environment()), []);
         let again = open(&dir);
         assert_eq!((again.revision(), at(&again, 16).unwrap().len()), (Revision(21), before.len()));
         again.verify().unwrap();

@@ -247,14 +247,17 @@ async fn users_guard_a_snapshot_come_back_with_it_and_stay_behind_on_request() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_import_leaves_nospace_behind_and_refuses_corrupt() {
+async fn alarms_fail_the_health_command_and_are_not_imported() {
     use etcd_client::{AlarmAction, AlarmType};
     for (alarm, code, said) in
         [(AlarmType::Nospace, 0, "NOSPACE alarm is left behind"), (AlarmType::Corrupt, 1, "CORRUPT")]
     {
         let mut server = Server::start(&[]).await;
         let mut client = etcd_client::Client::connect([server.url()], None).await.expect("it connects");
+        printed(&["health", "--endpoints", &server.url()], &[]);
         client.alarm(AlarmAction::Activate, alarm, None).await.expect("it is raised");
+        let ill = sternpost(&["health", "--endpoints", &server.url()], &[]);
+        assert!(ill.status.code() == Some(1) && String::from_utf8_lossy(&ill.stderr).contains("ALARM"), "{ill:?}");
         server.kill();
         let (file, dir) = (server.scratch().join("snapshot"), server.scratch().join("imported"));
         let alarms = |dir: &Path| number(&printed(&["export", "etcd", "--data-dir"], &[dir, &file]), "alarms");
