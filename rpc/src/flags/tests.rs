@@ -112,7 +112,7 @@ const EFFECTS: &[(&str, &str)] = &[
     ("--shrink-interval=0", "shrink_interval: None"),
     ("--scrub-interval=1m", "scrub_interval: Some(60s)"),
     ("--scrub-interval=0", "scrub_interval: None"),
-    ("--auth-token=jwt,sign-method=HS256,priv-key=PKI/key,ttl=7s", "method: \"HS256\", .. }), ttl: 7s"),
+    ("--auth-token=jwt,sign-method=HS256,priv-key=Cargo.toml,ttl=7s", "method: \"HS256\", .. }), ttl: 7s"),
     ("--auth-token-ttl=9", "jwt: None, ttl: 9s"),
     ("--bcrypt-cost=5", "cost: 5"),
     ("--bcrypt-cost=3", "cost: 10"),

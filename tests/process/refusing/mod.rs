@@ -70,14 +70,14 @@ fn a_command_ends_with_its_own_exit_code_and_touches_nothing_it_refuses() {
     assert!(code == Some(0) && help.contains("--skip-hash-check"), "{help}");
     let (code, _, said) = run("import etcd f");
     assert!(code == Some(2) && said.contains("--data-dir"), "{said}");
-    let (code, _, said) = run("export");
-    assert!(code == Some(2) && said.contains("\"export\" is not a flag, and no command"), "{said}");
+    let (code, _, said) = run("serve");
+    assert!(code == Some(2) && said.contains("\"serve\" is not a flag, and no command"), "{said}");
     std::fs::write(scratch.path().join("f"), vec![1; 8192 + 32]).expect("a file");
     let (code, _, said) = run("import etcd f --data-dir d");
     assert_eq!((code, said.lines().count()), (Some(1), 1), "{said}");
-    assert!(said.contains("f: it does not match the SHA-256 at its end"), "{said}");
+    assert!(said.contains("f is damaged: it does not match the SHA-256 at its end"), "{said}");
     let (code, _, said) = run("import etcd f --data-dir d --skip-hash-check");
-    assert!(code == Some(1) && said.contains("f: page 0: not a meta page of bbolt"), "{said}");
+    assert!(code == Some(1) && said.contains("f is damaged: page 0: not a meta page of bbolt"), "{said}");
     assert!(!scratch.path().join("d").exists());
 }
 
