@@ -1,19 +1,22 @@
 //! Calls straight over HTTP/2, for the requests that are measured: a general client takes more CPU time for them than the server.
 
 use std::future::poll_fn;
+use std::sync::Arc;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use h2::RecvStream;
 use h2::client::{Builder, SendRequest};
-use http::header::{CONTENT_TYPE, HeaderValue, TE, USER_AGENT};
+use http::header::{CONTENT_TYPE, HeaderName, HeaderValue, TE, USER_AGENT};
 use http::uri::{Authority, PathAndQuery, Scheme};
 use http::{HeaderMap, Request, Uri};
 use prost::Message;
-use tokio::io::{copy_bidirectional_with_sizes, duplex};
+use rustls::ClientConfig;
+use tokio::io::{BufReader, copy_bidirectional_with_sizes, duplex};
 use tokio::net::TcpStream;
+use tokio_rustls::TlsConnector;
 use tonic::Status;
 
-use crate::Failure;
+use crate::{Common, Failure};
 
 /// Bytes that the socket gets or gives at once. What comes is looked at while it is in the processor's cache.
 const AT_ONCE: usize = 64 * 1024;
@@ -29,24 +32,40 @@ const STATUS: &str = "grpc-status";
 #[derive(Clone)]
 pub(crate) struct Connection {
     requests: SendRequest<Bytes>,
+    scheme: Scheme,
     server: Authority,
+    token: Option<HeaderValue>,
 }
 
 impl Connection {
+    /// Connects with the certificate and the token of `common`.
+    pub(crate) async fn of(common: &Common) -> Result<Connection, Failure> {
+        Ok(Connection { token: common.token.clone(), ..Connection::open(&common.endpoint, common.tls.clone()).await? })
+    }
+
     /// Connects to a URL.
-    pub(crate) async fn open(endpoint: &str) -> Result<Connection, Failure> {
+    pub(crate) async fn open(endpoint: &str, tls: Option<Arc<ClientConfig>>) -> Result<Connection, Failure> {
         let server = endpoint.parse::<Uri>()?.into_parts().authority.ok_or("the endpoint names no server")?;
         let mut socket = TcpStream::connect(server.as_str()).await?;
         socket.set_nodelay(true)?;
         // h2 reads 8 KiB at a time and writes each long frame by itself. Behind a pipe that takes no system calls, and the
         // requests of all clients go out in one write.
         let (pipe, mut end) = duplex(AT_ONCE);
-        tokio::spawn(async move { copy_bidirectional_with_sizes(&mut socket, &mut end, AT_ONCE, AT_ONCE).await });
+        let scheme = if let Some(tls) = tls {
+            // rustls reads 4 KiB at a time.
+            let socket = BufReader::with_capacity(AT_ONCE, socket);
+            let mut socket = TlsConnector::from(tls).connect(server.host().to_owned().try_into()?, socket).await?;
+            tokio::spawn(async move { copy_bidirectional_with_sizes(&mut socket, &mut end, AT_ONCE, AT_ONCE).await });
+            Scheme::HTTPS
+        } else {
+            tokio::spawn(async move { copy_bidirectional_with_sizes(&mut socket, &mut end, AT_ONCE, AT_ONCE).await });
+            Scheme::HTTP
+        };
         let mut builder = Builder::new();
         builder.initial_window_size(REPLY_WINDOW).initial_connection_window_size(WINDOW);
         let (requests, connection) = builder.handshake(pipe).await?;
         tokio::spawn(connection);
-        Ok(Connection { requests, server })
+        Ok(Connection { requests, scheme, server, token: None })
     }
 
     /// Makes a call and takes its one reply.
@@ -73,12 +92,15 @@ impl Connection {
         message.put_u8(0);
         message.put_u32(u32::try_from(length)?);
         request.encode(&mut message)?;
-        let uri = Uri::builder().scheme(Scheme::HTTP).authority(self.server.clone());
-        let head = Request::post(uri.path_and_query(PathAndQuery::from_static(path)).build()?)
+        let uri = Uri::builder().scheme(self.scheme.clone()).authority(self.server.clone());
+        let mut head = Request::post(uri.path_and_query(PathAndQuery::from_static(path)).build()?)
             .header(TE, HeaderValue::from_static("trailers"))
             .header(CONTENT_TYPE, HeaderValue::from_static("application/grpc"))
             .header(USER_AGENT, HeaderValue::from_static("load"))
             .body(())?;
+        if let Some(token) = &self.token {
+            head.headers_mut().insert(const { HeaderName::from_static("token") }, token.clone());
+        }
         poll_fn(|context| self.requests.poll_ready(context)).await?;
         let (answer, mut body) = self.requests.send_request(head, false)?;
         body.send_data(message.freeze(), true)?;

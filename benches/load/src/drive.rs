@@ -41,13 +41,17 @@ pub(crate) async fn connect_kv(common: &Common) -> Result<KvClient, Failure> {
 pub(crate) async fn workers(common: &Common, work: Work) -> Result<Vec<Worker>, Failure> {
     let mut connections = Vec::new();
     for _ in 0..common.connections.clamp(1, common.clients.max(1)) {
-        connections.push(Connection::open(&common.endpoint).await?);
+        connections.push(Connection::of(common).await?);
     }
     let shared = connections.iter().cycle();
-    Ok((0..)
+    let mut workers: Vec<Worker> = (0..)
         .zip(shared.take(common.clients))
         .map(|(number, connection)| Worker::new(connection.clone(), work, common, number))
-        .collect())
+        .collect();
+    if matches!(work, Work::Cas | Work::Kubernetes) {
+        Worker::learn_revisions(&mut workers).await?;
+    }
+    Ok(workers)
 }
 
 /// Has the clients make `common.count` requests together. Answers the latencies, from the time when a request was due, and

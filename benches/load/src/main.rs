@@ -77,6 +77,12 @@ struct Common {
     /// One line of figures, led by this name, instead of several.
     #[arg(long, global = true)]
     line: Option<String>,
+    /// The client's side of mutual TLS.
+    #[arg(skip)]
+    tls: Option<std::sync::Arc<rustls::ClientConfig>>,
+    /// The token of a user who has logged in.
+    #[arg(skip)]
+    token: Option<http::HeaderValue>,
 }
 
 #[derive(Debug, Subcommand)]

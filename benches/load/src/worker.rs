@@ -40,7 +40,7 @@ pub(crate) enum Order {
 /// The calls.
 const PUT: &str = "/etcdserverpb.KV/Put";
 const TXN: &str = "/etcdserverpb.KV/Txn";
-const RANGE: &str = "/etcdserverpb.KV/Range";
+pub(crate) const RANGE: &str = "/etcdserverpb.KV/Range";
 const RANGE_STREAM: &str = "/etcdserverpb.KV/RangeStream";
 
 /// Bytes of the objects that `Kubernetes` puts now and then, and how many there are.
@@ -76,6 +76,23 @@ impl Worker {
     pub(crate) fn new(connection: Connection, work: Work, common: &Common, number: u64) -> Worker {
         let seen = vec![0; usize::try_from(OWN_KEYS).unwrap_or(0)];
         Worker { connection, work, keys: common.keys, value_bytes: common.value_bytes, number, seen, place: None }
+    }
+
+    /// Reads the mod revisions of the clients' own keys. Otherwise the first update of each key would only be a get.
+    pub(crate) async fn learn_revisions(workers: &mut [Worker]) -> Result<(), Failure> {
+        let limit = i64::try_from(workers.len())? * i64::try_from(OWN_KEYS)?;
+        let Some(first) = workers.first_mut() else { return Ok(()) };
+        let request = pb::RangeRequest { keys_only: true, limit, ..everything() };
+        let found: pb::RangeResponse = first.connection.call(RANGE, &request).await?;
+        let found: BTreeMap<Vec<u8>, i64> = found.kvs.into_iter().map(|kv| (kv.key, kv.mod_revision)).collect();
+        for worker in workers {
+            worker.seen = (0..OWN_KEYS).map(|own| found.get(&worker.own_key(own)).copied().unwrap_or(0)).collect();
+        }
+        Ok(())
+    }
+
+    fn own_key(&self, own: u64) -> Vec<u8> {
+        key((self.number * OWN_KEYS + own) % self.keys)
     }
 
     /// Makes the `turn`th request of all clients together.
@@ -137,8 +154,8 @@ impl Worker {
 
     /// One attempt; what it learns when the key has changed is for the next one.
     async fn cas(&mut self, turn: u64) -> Result<u64, Failure> {
-        let own = mix(turn) % OWN_KEYS;
-        let key = key((self.number * OWN_KEYS + own) % self.keys);
+        let own = mix(turn) % OWN_KEYS.min(self.keys);
+        let key = self.own_key(own);
         let slot = self.seen.get_mut(usize::try_from(own)?).ok_or("no such key")?;
         let unchanged = pb::Compare {
             result: CompareResult::Equal.into(),

@@ -2,10 +2,11 @@
 
 use std::time::{Duration, Instant};
 
+use crate::bench::certificates::Certificates;
 use crate::bench::figures::{Figures, Meter, note, note_latencies};
 use crate::bench::phases::{Client, Drive, Phase};
 use crate::bench::place::Place;
-use crate::bench::server::{Kind, Server};
+use crate::bench::server::{Kind, Server, Transport};
 use crate::drive::{self, workers};
 use crate::worker::{Order, Work};
 use crate::{Common, Failure};
@@ -65,7 +66,7 @@ impl Cell<'_> {
     /// What clients need to know.
     pub(crate) fn common(&self, size: Size) -> Common {
         Common {
-            endpoint: self.server.endpoint.clone(),
+            endpoint: self.server.endpoint(),
             server_pid: self.server.pid(),
             disk: Vec::new(),
             clients: size.clients,
@@ -78,13 +79,19 @@ impl Cell<'_> {
             compact_every: 0,
             slow_readers: 0,
             line: None,
+            tls: self.server.tls.as_ref().map(|tls| tls.client.clone()),
+            token: None,
         }
     }
 
     /// Puts each of the keys once, in an order without neighbours, unless they are there.
     pub(crate) async fn fill(&mut self, keys: u64, value_bytes: usize) -> Result<(), Failure> {
-        if self.filled >= keys || matches!(self.server.kind, Kind::Disk | Kind::Floor) {
+        if self.filled >= keys || self.server.kind == Kind::Disk {
             return Ok(());
+        }
+        if self.server.kind == Kind::Floor {
+            // The floor answers with the last value, and forgets it at a restart.
+            return self.put_all(0, 1, 1, value_bytes).await;
         }
         self.put_all(0, keys, keys, value_bytes).await?;
         self.filled = keys;
@@ -93,7 +100,9 @@ impl Cell<'_> {
 
     /// Makes about `puts` puts of the first `keys` keys, in large transactions: in an order without neighbours, from the `first`th on.
     pub(crate) async fn put_all(&self, first: u64, puts: u64, keys: u64, value_bytes: usize) -> Result<(), Failure> {
-        let batch = (FILL_BYTES / u64::try_from(value_bytes)?.max(1)).clamp(1, FILL_PUTS.min(keys));
+        // kine has no transactions of several puts.
+        let most = if self.server.kind == Kind::Kine { 1 } else { FILL_PUTS };
+        let batch = (FILL_BYTES / u64::try_from(value_bytes)?.max(1)).clamp(1, most.min(keys));
         let size = Size { clients: 16, connections: 4, keys, value_bytes };
         let common = Common { first: first / batch, count: puts.div_ceil(batch), ..self.common(size) };
         let work = Work::Put { batch, order: Order::Scattered };
@@ -106,6 +115,16 @@ impl Cell<'_> {
         self.server.stop().await?;
         self.server.run().await?;
         Ok(())
+    }
+
+    /// Restarts the server, unless it has this transport.
+    pub(crate) async fn restart_with(&mut self, transport: Transport) -> Result<(), Failure> {
+        let tls = transport == Transport::MutualTls;
+        if tls == self.server.tls.is_some() {
+            return Ok(());
+        }
+        self.server.tls = tls.then(|| Certificates::make(&self.place.path())).transpose()?;
+        self.rest().await
     }
 
     /// Has clients work for the warm-up and the measured time, at `rate` a second or without limit. Answers the figures and the requests

@@ -21,8 +21,12 @@ pub(crate) enum Bound {
     Below(f64),
     /// At most so much more than the floor's.
     AboveFloor(f64),
-    /// At most so many times the sum of the floor's and the disk's.
-    OfFloorAndDisk(f64),
+    /// At most so many times the floor's.
+    OfFloor(f64),
+    /// At least so many times the figure of etcd with its HTTP port apart.
+    AtLeastApart(f64),
+    /// At most so much more than a sync of prewritten blocks.
+    AboveSync(f64),
     /// At most so many times another figure of Sternpost's.
     AtMostOf(f64, &'static str),
     /// At least so many times another figure of Sternpost's.
@@ -35,18 +39,19 @@ pub(crate) const fn goal(figure: &'static str, bound: Bound) -> Goal {
 }
 
 impl Goal {
-    /// In words.
+    /// The bound in words.
     pub(crate) fn text(&self) -> String {
-        let figure = self.figure;
         match self.bound {
-            Bound::AtLeast(times) => format!("{figure} ≥ {times} × etcd"),
-            Bound::AtMost(times) => format!("{figure} ≤ {times} × etcd"),
-            Bound::ByCpu(times) => format!("rate by CPU ≥ {times} × etcd"),
-            Bound::Below(most) => format!("{figure} ≤ {most}"),
-            Bound::AboveFloor(most) => format!("{figure} ≤ floor + {most}"),
-            Bound::OfFloorAndDisk(times) => format!("{figure} ≤ {times} × (floor + disk)"),
-            Bound::AtMostOf(times, other) => format!("{figure} ≤ {times} × {other}"),
-            Bound::AtLeastOf(times, other) => format!("{figure} ≥ {times} × {other}"),
+            Bound::AtLeast(times) => format!("≥ {times} × etcd"),
+            Bound::AtMost(times) => format!("≤ {times} × etcd"),
+            Bound::ByCpu(times) => format!("etcd ≥ {times} ×"),
+            Bound::Below(most) => format!("≤ {most}"),
+            Bound::AboveFloor(most) => format!("≤ floor + {most}"),
+            Bound::OfFloor(times) => format!("≤ {times} × floor"),
+            Bound::AtLeastApart(times) => format!("≥ {times} × etcd-apart"),
+            Bound::AboveSync(most) => format!("≤ sync + {most}"),
+            Bound::AtMostOf(times, other) => format!("≤ {times} × {other}"),
+            Bound::AtLeastOf(times, other) => format!("≥ {times} × {other}"),
         }
     }
 
@@ -61,9 +66,11 @@ impl Goal {
             Bound::ByCpu(times) => (of("etcd")? / ours, of("etcd")? >= times * ours),
             Bound::Below(most) => (ours, ours <= most),
             Bound::AboveFloor(most) => (ours - of("floor")?, ours - of("floor")? <= most),
-            Bound::OfFloorAndDisk(times) => {
-                let sum = of("floor")? + of("disk")?;
-                (ours / sum, ours <= times * sum)
+            Bound::OfFloor(times) => (ours / of("floor")?, ours <= times * of("floor")?),
+            Bound::AtLeastApart(times) => (ours / of("etcd-apart")?, ours >= times * of("etcd-apart")?),
+            Bound::AboveSync(most) => {
+                let above = ours - figure("disk", &format!("prewritten_{}", self.figure))?;
+                (above, above <= most)
             }
             Bound::AtMostOf(times, other) => {
                 let other = figure("sternpost", other)?;

@@ -1,6 +1,7 @@
 //! Measuring side by side: rows of work, the servers in turn, several rounds, fresh data.
 
 mod cell;
+mod certificates;
 mod figures;
 mod goals;
 mod machine;
@@ -31,7 +32,7 @@ const LIMIT: Duration = Duration::from_secs(3600);
 const LEAST: Duration = Duration::from_millis(250);
 
 #[derive(Debug, clap::Args)]
-#[command(after_help = rows::list())]
+#[command(after_help = rows::list(), args_override_self = true)]
 pub(crate) struct Arguments {
     /// Rows or groups of rows, or `all`.
     #[arg(required = true)]
@@ -62,6 +63,12 @@ pub(crate) struct Arguments {
     /// Leaves the file behind the loop device for the next run, which takes as long to write as its size says.
     #[arg(long)]
     keep_disk: bool,
+    /// Leaves holes in the file behind the loop device: bytes stay right, latencies do not.
+    #[arg(long)]
+    sparse_disk: bool,
+    /// The time that names this run, so that several commands make one run. By default now.
+    #[arg(long, env = "BENCH_RUN")]
+    run: Option<String>,
     /// Where to append the results.
     #[arg(long, default_value = "benches/results.jsonl")]
     results: PathBuf,
@@ -72,7 +79,7 @@ pub(crate) async fn run(arguments: &Arguments) -> Result<(), Failure> {
     let chosen = choose(&arguments.rows)?;
     let mut place = Place::new(&arguments.place, !arguments.no_loop, arguments.keep_disk)?;
     let proto = Record {
-        run: machine::date()?,
+        run: arguments.run.clone().map_or_else(machine::date, Ok)?,
         commit: machine::commit()?,
         machine: machine::machine(),
         row: String::new(),
@@ -146,7 +153,7 @@ async fn measure_cell(
     kind: Kind,
     named: &Record,
 ) -> Result<u32, Failure> {
-    place.make_fresh(group.disk_mib)?;
+    place.make_fresh(group.disk_mib, arguments.sparse_disk)?;
     let server = Server::start(kind, &arguments.binaries, &place.path(), group.flags).await;
     let mut failures = 0;
     let mut cell = server.map(|server| Cell {

@@ -40,14 +40,19 @@ impl Place {
     }
 
     /// An empty directory with room for `mib`.
-    pub(crate) fn make_fresh(&mut self, mib: u64) -> Result<(), Failure> {
+    pub(crate) fn make_fresh(&mut self, mib: u64, sparse: bool) -> Result<(), Failure> {
         self.clear();
         fs::create_dir_all(self.path())?;
         if !self.loops {
             return Ok(());
         }
         let image = self.root.join("image");
-        fill_image(&image, (mib + OVERHEAD_MIB) * MIB)?;
+        let bytes = (mib + OVERHEAD_MIB) * MIB;
+        if sparse {
+            File::create(&image)?.set_len(bytes)?;
+        } else {
+            fill_image(&image, bytes)?;
+        }
         // Past the page cache of the system, or everything would be held in memory twice.
         let device = output("losetup", &["--find", "--show", "--direct-io=on", text(&image)?])?;
         self.device = Some(device.clone());

@@ -8,16 +8,21 @@ use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::time::sleep;
-use tonic::transport::Channel;
 
 use crate::Failure;
-use crate::drive::KvClient;
+use crate::bench::certificates::Certificates;
+use crate::connection::Connection;
 use crate::pb::etcdserverpb as pb;
+use crate::worker::RANGE;
 
 /// How long a start or a stop may take.
 const PATIENCE: Duration = Duration::from_secs(300);
 /// Between two looks whether it is done.
 const LOOK: Duration = Duration::from_millis(2);
+
+/// kine's defaults, except that a start does not rewrite the database.
+const SQLITE: &str = "_journal_mode=WAL&_busy_timeout=30000&_synchronous=NORMAL&_txlock=immediate&_stmt_cache_size=20\
+                      &cache=shared&_kine_disable_startup_vacuum";
 
 /// Which server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
@@ -26,10 +31,21 @@ pub(crate) enum Kind {
     Sternpost,
     /// etcd, with its defaults.
     Etcd,
+    /// etcd with `--listen-client-http-urls`, which makes gRPC through TLS faster.
+    EtcdApart,
+    /// kine with SQLite.
+    Kine,
     /// A bare tonic server that stores nothing.
     Floor,
     /// No server: a bare append and fdatasync.
     Disk,
+}
+
+/// How clients connect.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Transport {
+    Clear,
+    MutualTls,
 }
 
 /// The programs.
@@ -41,12 +57,22 @@ pub(crate) struct Binaries {
     /// The etcd to compare with.
     #[arg(long, env = "ETCD_BINARY")]
     etcd: Option<PathBuf>,
+    /// The kine to compare with.
+    #[arg(long, env = "KINE_BINARY")]
+    kine: Option<PathBuf>,
+    /// A command that limits each server and then becomes it, such as "taskset -c 0".
+    #[arg(long, value_delimiter = ' ')]
+    under: Vec<String>,
 }
 
 /// A process, or nothing for `Kind::Disk`.
 pub(crate) struct Server {
     pub(crate) kind: Kind,
-    pub(crate) endpoint: String,
+    /// Host and port for clients.
+    pub(crate) address: String,
+    /// Demands mutual TLS from the next start on.
+    pub(crate) tls: Option<Certificates>,
+    data: String,
     /// What runs the command, without staying between it and this process.
     tracer: Vec<String>,
     command: Vec<String>,
@@ -60,6 +86,8 @@ impl Kind {
         match self {
             Kind::Sternpost => "sternpost",
             Kind::Etcd => "etcd",
+            Kind::EtcdApart => "etcd-apart",
+            Kind::Kine => "kine",
             Kind::Floor => "floor",
             Kind::Disk => "disk",
         }
@@ -71,7 +99,8 @@ impl Binaries {
     pub(crate) fn of(&self, kind: Kind) -> Result<PathBuf, Failure> {
         match kind {
             Kind::Sternpost => Ok(self.sternpost.clone().ok_or("STERNPOST_BINARY names no server")?),
-            Kind::Etcd => Ok(self.etcd.clone().ok_or("ETCD_BINARY names no etcd")?),
+            Kind::Kine => Ok(self.kine.clone().ok_or("KINE_BINARY names no kine")?),
+            Kind::Etcd | Kind::EtcdApart => Ok(self.etcd.clone().ok_or("ETCD_BINARY names no etcd")?),
             Kind::Floor | Kind::Disk => Ok(std::env::current_exe()?),
         }
     }
@@ -80,30 +109,57 @@ impl Binaries {
 impl Server {
     /// Starts one over the data in `data` and waits until it answers. Sternpost gets `flags` besides.
     pub(crate) async fn start(kind: Kind, binaries: &Binaries, data: &Path, flags: &[&str]) -> Result<Server, Failure> {
-        let (client, peer) = (free_port()?, free_port()?);
-        let endpoint = format!("http://127.0.0.1:{client}");
-        let binary = binaries.of(kind)?;
         let path = |path: PathBuf| path.to_str().map(str::to_owned).ok_or("a path is not UTF-8");
-        let data = path(data.join("server"))?;
-        let peers = format!("http://127.0.0.1:{peer}");
-        let own: Vec<&str> = match kind {
-            Kind::Sternpost => {
-                let own = ["--data-dir", &data, "--listen-client-urls", &endpoint, "--quota-backend-bytes=-1"];
-                own.into_iter().chain(flags.iter().copied()).collect()
-            }
-            #[rustfmt::skip]
-            Kind::Etcd => vec![
-                "--data-dir", &data, "--listen-client-urls", &endpoint, "--advertise-client-urls", &endpoint,
-                "--listen-peer-urls", &peers, "--quota-backend-bytes=34359738368", "--log-level", "error",
-            ],
-            Kind::Floor => vec!["floor", "--listen", endpoint.trim_start_matches("http://")],
-            Kind::Disk => vec![],
-        };
-        let command = [path(binary)?].into_iter().chain(own.into_iter().map(str::to_owned)).collect();
+        let mut command = binaries.under.clone();
+        command.push(path(binaries.of(kind)?)?);
+        if kind == Kind::Sternpost {
+            command.extend(flags.iter().map(|&flag| flag.to_owned()));
+        }
+        let (address, data) = (free_address()?, path(data.join("server"))?);
         let output = std::env::temp_dir().join(format!("load-{}-{}.log", std::process::id(), kind.name()));
-        let mut server = Server { kind, endpoint, tracer: Vec::new(), command, child: None, output };
+        let mut server = Server { kind, address, tls: None, data, tracer: Vec::new(), command, child: None, output };
         server.run().await?;
         Ok(server)
+    }
+
+    /// The URL for clients.
+    pub(crate) fn endpoint(&self) -> String {
+        self.url(&self.address)
+    }
+
+    fn url(&self, address: &str) -> String {
+        format!("{}://{address}", if self.tls.is_some() { "https" } else { "http" })
+    }
+
+    fn flags(&self) -> Result<Vec<String>, Failure> {
+        let (data, endpoint) = (&self.data, self.endpoint());
+        let (peers, pages) = (format!("http://{}", free_address()?), self.url(&free_address()?));
+        let sqlite = format!("sqlite://{data}?{SQLITE}");
+        let mut flags: Vec<&str> = match self.kind {
+            Kind::Sternpost => vec!["--data-dir", data, "--listen-client-urls", &endpoint, "--quota-backend-bytes=-1"],
+            #[rustfmt::skip]
+            Kind::Etcd | Kind::EtcdApart => vec![
+                "--data-dir", data, "--listen-client-urls", &endpoint, "--advertise-client-urls", &endpoint,
+                "--listen-peer-urls", &peers, "--quota-backend-bytes=34359738368", "--log-level", "error",
+            ],
+            #[rustfmt::skip]
+            Kind::Kine => vec![
+                "--endpoint", &sqlite, "--listen-address", &self.address, "--metrics-bind-address=0", "--slow-sql-threshold=0",
+            ],
+            Kind::Floor => vec!["floor", "--listen", &self.address],
+            Kind::Disk => vec![],
+        };
+        if self.kind == Kind::EtcdApart {
+            flags.extend(["--listen-client-http-urls", &pages]);
+        }
+        if let Some(Certificates { authority, certificate, key, .. }) = &self.tls {
+            flags.extend(["--trusted-ca-file", authority]);
+            match self.kind {
+                Kind::Kine => flags.extend(["--server-cert-file", certificate, "--server-key-file", key]),
+                _ => flags.extend(["--cert-file", certificate, "--key-file", key, "--client-cert-auth"]),
+            }
+        }
+        Ok(flags.into_iter().map(str::to_owned).collect())
     }
 
     /// Starts it again over the same data; says how long it took until it answered a linearizable read.
@@ -116,7 +172,7 @@ impl Server {
         let output = File::create(&self.output)?;
         let began = Instant::now();
         let mut command = Command::new(program);
-        command.args(arguments).stdin(Stdio::null()).stdout(output.try_clone()?).stderr(output);
+        command.args(arguments).args(self.flags()?).stdin(Stdio::null()).stdout(output.try_clone()?).stderr(output);
         self.child = Some(command.spawn().map_err(|error| format!("{program}: {error}"))?);
         while !self.answers().await {
             self.still_runs()?;
@@ -175,9 +231,9 @@ impl Server {
     }
 
     async fn answers(&self) -> bool {
-        let Ok(endpoint) = Channel::from_shared(self.endpoint.clone()) else { return false };
-        let Ok(channel) = endpoint.connect().await else { return false };
-        KvClient::new(channel).range(pb::RangeRequest { key: b"ready".to_vec(), ..Default::default() }).await.is_ok()
+        let tls = self.tls.as_ref().map(|tls| tls.client.clone());
+        let Ok(mut connection) = Connection::open(&self.endpoint(), tls).await else { return false };
+        connection.call::<()>(RANGE, &pb::RangeRequest { key: b"ready".to_vec(), ..Default::default() }).await.is_ok()
     }
 }
 
@@ -191,6 +247,6 @@ impl Drop for Server {
     }
 }
 
-fn free_port() -> Result<u16, Failure> {
-    Ok(TcpListener::bind("127.0.0.1:0")?.local_addr()?.port())
+fn free_address() -> Result<String, Failure> {
+    Ok(TcpListener::bind("127.0.0.1:0")?.local_addr()?.to_string())
 }

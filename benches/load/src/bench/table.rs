@@ -10,7 +10,7 @@ use crate::bench::rows::{GROUPS, Row};
 
 const BEGIN: &str = "<!-- measured -->";
 const END: &str = "<!-- end of measured -->";
-const SERVERS: [&str; 4] = ["sternpost", "etcd", "floor", "disk"];
+const SERVERS: [&str; 6] = ["sternpost", "etcd", "etcd-apart", "kine", "floor", "disk"];
 /// Figures that every row has columns for: name, heading, digits behind the point.
 const COLUMNS: [(&str, &str, usize); 9] = [
     ("rate", "requests/s", 0),
@@ -24,12 +24,34 @@ const COLUMNS: [(&str, &str, usize); 9] = [
     ("peak_mib", "MiB at most", 1),
 ];
 
+/// The lines of the short table: title, row, figure.
+const HEADLINES: &[(&str, &str, &str)] = &[
+    ("put 1 KiB, mutual TLS", "tls-put", "rate"),
+    ("get 1 KiB, mutual TLS", "tls-get", "rate"),
+    ("compare-and-swap 1 KiB, mutual TLS", "tls-cas", "rate"),
+    ("put 1 KiB", "put-1k", "cpu_us"),
+    ("get 1 KiB", "get-1k", "cpu_us"),
+    ("compare-and-swap 1 KiB", "cas-1k", "cpu_us"),
+    ("compare-and-swap 10 KiB", "cas-10k", "cpu_us"),
+    ("", "cas-10k", "written_bytes"),
+    ("compare-and-swap 30 KiB", "cas-30k", "cpu_us"),
+    ("", "cas-30k", "written_bytes"),
+    ("150,000 objects of 10 KiB in pages", "big-pages", "items_rate"),
+    ("", "big-pages", "peak_mib"),
+    ("the same, streamed", "big-stream", "items_rate"),
+    ("`benchmark txn-mixed`, 100,000 keys", "txn-mixed", "rate"),
+    ("Kubernetes mix, 10 minutes", "cluster", "cpu_us"),
+    ("", "cluster", "written_bytes"),
+    ("one client, one put", "put-1", "p50_ms"),
+    ("leases of ten nodes, 15 minutes", "node-leases", "written_bytes"),
+];
+
 #[derive(Debug, clap::Args)]
 pub(crate) struct Arguments {
     /// The results.
     #[arg(long, default_value = "benches/results.jsonl")]
     results: PathBuf,
-    /// The page that gets the table, between two marks.
+    /// The page that gets the short table, between two marks. All figures go to a page beside the results.
     #[arg(long, default_value = "benches/README.md")]
     page: PathBuf,
     /// Prints the table instead.
@@ -56,12 +78,19 @@ struct Measured<'a> {
 
 /// Renders the table.
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
-    let text = render(&record::read(&arguments.results)?);
+    let records = record::read(&arguments.results)?;
+    let rows = GROUPS.iter().flat_map(|group| group.rows);
+    let measured: Vec<(&Row, Measured<'_>)> =
+        rows.filter_map(|row| Some((row, Measured::newest(&records, row.name)?))).collect();
+    let short = headlines(&measured);
+    let all = [usual(&measured), further(&measured), goals(&measured), circumstances(&measured)].join("\n");
     if arguments.print {
-        print!("{text}");
+        print!("{short}\n{all}");
         return Ok(());
     }
-    put_between_marks(&arguments.page, &text)
+    let head = "# All figures\n\nThe newest run of each row, written by `benches/run table`. [README.md](README.md) has the method.";
+    fs::write(arguments.results.with_extension("md"), format!("{head}\n\n{all}"))?;
+    put_between_marks(&arguments.page, &short)
 }
 
 /// One line for a round that has just ended.
@@ -84,17 +113,24 @@ fn put_between_marks(page: &Path, table: &str) -> Result<(), Failure> {
     Ok(fs::write(page, format!("{before}{BEGIN}\n\n{table}\n{END}{after}"))?)
 }
 
-fn render(records: &[Record]) -> String {
-    let rows = GROUPS.iter().flat_map(|group| group.rows);
-    let measured: Vec<(&Row, Measured<'_>)> =
-        rows.filter_map(|row| Some((row, Measured::newest(records, row.name)?))).collect();
-    let mut text = usual(&measured);
-    text += "\n";
-    text += &further(&measured);
-    text += "\n";
-    text += &goals(&measured);
-    text += "\n";
-    text += &circumstances(&measured);
+fn headlines(measured: &[(&Row, Measured<'_>)]) -> String {
+    let mut text = String::from(
+        "| work | figure | Sternpost | etcd (apart) | kine | goal: measured |\n|---|---|--:|--:|--:|---|\n",
+    );
+    for &(title, name, figure) in HEADLINES {
+        let Some((row, measured)) = measured.iter().find(|(row, _)| row.name == name) else { continue };
+        let column = COLUMNS.iter().find(|(column, ..)| *column == figure);
+        let unit = column.map_or("objects/s", |(_, heading, _)| heading);
+        let of = |server| measured.median(server, figure).map(|value| grouped(value, if value < 10.0 { 2 } else { 0 }));
+        let [ours, etcd, kine] = ["sternpost", "etcd", "kine"].map(|server| of(server).unwrap_or_default());
+        let apart = of("etcd-apart").map_or(String::new(), |value| format!(" ({value})"));
+        let verdicts = row.goals.iter().filter(|goal| goal.figure == figure).filter_map(|goal| {
+            let (value, met) = goal.measured(|server, figure| measured.median(server, figure))?;
+            Some(format!("{}: {value:.2}{}", goal.text(), if met { "" } else { " **missed**" }))
+        });
+        let verdicts = verdicts.collect::<Vec<_>>().join("; ");
+        text += &format!("| {title} | {unit} | {ours} | {etcd}{apart} | {kine} | {verdicts} |\n");
+    }
     text
 }
 
@@ -220,7 +256,7 @@ fn goals(measured: &[(&Row, Measured<'_>)]) -> String {
                 Some((value, false)) => (format!("{value:.2}"), "**missed**"),
                 None => (String::new(), "not measured"),
             };
-            text += &format!("| {} | {} | {value} | {verdict} |\n", row.name, goal.text());
+            text += &format!("| {} | {} {} | {value} | {verdict} |\n", row.name, goal.figure, goal.text());
         }
     }
     text

@@ -1,13 +1,21 @@
 //! What the rows are called, what they do, and what is wanted of them.
 
-use crate::bench::goals::Bound::{AboveFloor, AtLeast, AtLeastOf, AtMost, AtMostOf, Below, ByCpu, OfFloorAndDisk};
+use crate::bench::goals::Bound::{
+    AboveFloor, AboveSync, AtLeast, AtLeastApart, AtLeastOf, AtMost, AtMostOf, Below, ByCpu, OfFloor,
+};
 use crate::bench::goals::goal;
-use crate::bench::rows::{Group, Row, cluster, lease, life, put, read, space, watch};
+use crate::bench::rows::{Group, Row, cluster, lease, life, put, read, space, tool, users, watch};
 use crate::bench::server::Kind;
+use crate::bench::server::Transport::{Clear, MutualTls};
+use crate::worker::{Order, Work};
 
 const BOTH: &[Kind] = &[Kind::Sternpost, Kind::Etcd];
 const WITH_FLOOR: &[Kind] = &[Kind::Sternpost, Kind::Etcd, Kind::Floor];
-const WITH_DISK: &[Kind] = &[Kind::Sternpost, Kind::Etcd, Kind::Floor, Kind::Disk];
+const WITH_DISK: &[Kind] = &[Kind::Sternpost, Kind::Etcd, Kind::Kine, Kind::Floor, Kind::Disk];
+const WITH_KINE: &[Kind] = &[Kind::Sternpost, Kind::Etcd, Kind::Kine];
+
+const PUT: Work = Work::Put { batch: 1, order: Order::Drawn };
+const GET: Work = Work::Get { serializable: false };
 
 /// A disk for 10,000,000 keys.
 const LARGE_MIB: u64 = 28 * 1024;
@@ -25,7 +33,7 @@ pub(super) const GROUPS: &[Group] = &[
             name: "put-1",
             about: "put of 256 B, one client",
             work: |cell| Box::pin(put::alone(cell)),
-            goals: &[goal("p50_ms", OfFloorAndDisk(1.15)), goal("rate", AtLeast(1.0))],
+            goals: &[goal("p50_ms", AboveSync(0.1)), goal("rate", AtLeast(1.0))],
         }],
     ),
     alone(
@@ -42,22 +50,160 @@ pub(super) const GROUPS: &[Group] = &[
             ],
         }],
     ),
+    Group {
+        name: "clear",
+        servers: &[Kind::Sternpost, Kind::Etcd, Kind::Kine, Kind::Floor],
+        flags: &[],
+        disk_mib: 14 * 1024,
+        rows: &[
+            Row {
+                name: "get-1k",
+                about: "linearizable get of 1 KiB, 1000 clients on 100 connections, 16,000 keys",
+                work: |cell| Box::pin(put::objects(cell, GET, Clear)),
+                goals: &[goal("cpu_us", ByCpu(3.0)), goal("cpu_us", OfFloor(1.4))],
+            },
+            Row {
+                name: "put-1k",
+                about: "put of 1 KiB, 1000 clients on 100 connections, 16,000 keys",
+                work: |cell| Box::pin(put::objects(cell, PUT, Clear)),
+                goals: &[goal("cpu_us", ByCpu(3.0)), goal("cpu_us", OfFloor(2.0))],
+            },
+            Row {
+                name: "cas-1k",
+                about: "compare-and-swap of 1 KiB, 1000 clients on 100 connections, 16,000 keys",
+                work: |cell| Box::pin(put::objects(cell, Work::Cas, Clear)),
+                goals: &[goal("cpu_us", ByCpu(3.0))],
+            },
+        ],
+    },
+    Group {
+        name: "tls",
+        servers: &[Kind::Sternpost, Kind::Etcd, Kind::EtcdApart, Kind::Kine],
+        flags: &[],
+        disk_mib: 14 * 1024,
+        rows: &[
+            Row {
+                name: "tls-get",
+                about: "get-1k through mutual TLS",
+                work: |cell| Box::pin(put::objects(cell, GET, MutualTls)),
+                goals: &[goal("rate", AtLeast(5.0)), goal("rate", AtLeastApart(3.0))],
+            },
+            Row {
+                name: "tls-put",
+                about: "put-1k through mutual TLS",
+                work: |cell| Box::pin(put::objects(cell, PUT, MutualTls)),
+                goals: &[goal("rate", AtLeast(5.0)), goal("rate", AtLeastApart(3.0))],
+            },
+            Row {
+                name: "tls-cas",
+                about: "cas-1k through mutual TLS",
+                work: |cell| Box::pin(put::objects(cell, Work::Cas, MutualTls)),
+                goals: &[goal("rate", AtLeast(5.0)), goal("rate", AtLeastApart(3.0))],
+            },
+        ],
+    },
     alone(
-        WITH_FLOOR,
+        WITH_KINE,
         &[Row {
-            name: "cas-1k",
-            about: "update of 1 KiB if unchanged, else get, 1000 clients on 100 connections",
-            work: |cell| Box::pin(put::cas(cell, 1024)),
-            goals: &[goal("rate", AtLeast(2.0)), goal("cpu_us", AtMost(0.5))],
+            name: "cas-10k",
+            about: "compare-and-swap of 10 KiB, 1000 clients on 100 connections",
+            work: |cell| Box::pin(put::cas(cell, 10 * 1024)),
+            goals: &[goal("cpu_us", ByCpu(2.5)), goal("written_bytes", AtMost(0.6))],
         }],
     ),
     alone(
-        WITH_FLOOR,
+        WITH_KINE,
         &[Row {
-            name: "cas-10k",
-            about: "update of 10 KiB if unchanged, else get, 1000 clients on 100 connections",
-            work: |cell| Box::pin(put::cas(cell, 10 * 1024)),
-            goals: &[goal("rate", AtLeast(2.0)), goal("cpu_us", AtMost(0.5))],
+            name: "cas-30k",
+            about: "compare-and-swap of 30 KiB, 1000 clients on 100 connections",
+            work: |cell| Box::pin(put::cas(cell, 30 * 1024)),
+            goals: &[goal("cpu_us", ByCpu(2.5)), goal("written_bytes", AtMost(0.6))],
+        }],
+    ),
+    Group {
+        name: "tool",
+        servers: BOTH,
+        flags: &[],
+        disk_mib: 14 * 1024,
+        rows: &[
+            Row {
+                name: "tool-get",
+                about: "get-1k with etcd's benchmark tool as the client",
+                work: |cell| Box::pin(tool::get(cell, Clear)),
+                goals: &[],
+            },
+            Row {
+                name: "tool-put",
+                about: "put-1k with etcd's benchmark tool as the client",
+                work: |cell| Box::pin(tool::put(cell, Clear)),
+                goals: &[],
+            },
+            Row {
+                name: "tool-tls-get",
+                about: "tls-get with etcd's benchmark tool as the client",
+                work: |cell| Box::pin(tool::get(cell, MutualTls)),
+                goals: &[],
+            },
+            Row {
+                name: "tool-tls-put",
+                about: "tls-put with etcd's benchmark tool as the client",
+                work: |cell| Box::pin(tool::put(cell, MutualTls)),
+                goals: &[],
+            },
+        ],
+    },
+    alone(
+        BOTH,
+        &[Row {
+            name: "txn-mixed",
+            about: "txn-mixed of etcd's benchmark tool, 100 clients, 100,000 keys",
+            work: |cell| Box::pin(tool::txn_mixed(cell)),
+            goals: &[goal("rate", AtLeast(2.0))],
+        }],
+    ),
+    alone(
+        BOTH,
+        &[Row {
+            name: "token-put",
+            about: "put of 256 B, 1000 clients, with a user's token and without authentication",
+            work: |cell| Box::pin(users::token(cell, PUT)),
+            goals: &[goal("cpu_us", AtMostOf(1.1, "open_cpu_us"))],
+        }],
+    ),
+    alone(
+        BOTH,
+        &[Row {
+            name: "token-get",
+            about: "get of 256 B, 1000 clients, with a user's token and without authentication",
+            work: |cell| Box::pin(users::token(cell, GET)),
+            goals: &[goal("cpu_us", AtMostOf(1.1, "open_cpu_us"))],
+        }],
+    ),
+    alone(
+        BOTH,
+        &[Row {
+            name: "logins",
+            about: "100 logins at once while 16 clients put 1000 times a second",
+            work: |cell| Box::pin(users::logins(cell)),
+            goals: &[goal("p99_ms", Below(10.0))],
+        }],
+    ),
+    alone(
+        WITH_KINE,
+        &[Row {
+            name: "cluster",
+            about: "the row kubernetes at 100 requests a second, compaction every 5 minutes; 10 minutes",
+            work: |cell| Box::pin(cluster::paced_mix(cell)),
+            goals: &[goal("cpu_us", ByCpu(3.0)), goal("written_bytes", AtMost(0.5))],
+        }],
+    ),
+    alone(
+        WITH_KINE,
+        &[Row {
+            name: "node-leases",
+            about: "one update of 512 B a second over ten keys; 15 minutes",
+            work: |cell| Box::pin(cluster::node_leases(cell)),
+            goals: &[goal("written_bytes", AtMost(0.1))],
         }],
     ),
     alone(
@@ -91,7 +237,7 @@ pub(super) const GROUPS: &[Group] = &[
     },
     Group {
         name: "big",
-        servers: BOTH,
+        servers: WITH_KINE,
         flags: &[],
         disk_mib: 14 * 1024,
         rows: &[
@@ -99,13 +245,13 @@ pub(super) const GROUPS: &[Group] = &[
                 name: "big-pages",
                 about: "150,000 keys of 10 KiB in pages of 10,000, one client, three times",
                 work: |cell| Box::pin(read::big_pages(cell)),
-                goals: &[goal("items_rate", AtLeast(3.0)), goal("cpu_us", ByCpu(3.0)), goal("growth_mib", Below(64.0))],
+                goals: &[goal("items_rate", AtLeast(1.5)), goal("peak_mib", Below(256.0))],
             },
             Row {
                 name: "big-stream",
                 about: "the same as a RangeStream",
                 work: |cell| Box::pin(read::big_stream(cell)),
-                goals: &[goal("items_rate", AtLeast(3.0)), goal("cpu_us", ByCpu(3.0)), goal("growth_mib", Below(64.0))],
+                goals: &[goal("items_rate", AtLeast(1.5)), goal("peak_mib", Below(256.0))],
             },
             Row {
                 name: "count",

@@ -2,16 +2,16 @@
 
 use tokio::task::JoinSet;
 
-use crate::Failure;
 use crate::bench::cell::{Cell, Size};
-use crate::bench::figures::{Figures, note};
+use crate::bench::figures::{Figures, Meter, note};
 use crate::bench::phases::Drive;
 use crate::bench::place::output;
 use crate::beside::Beside;
-use crate::drive::{connect, workers};
+use crate::drive::{connect, drive, workers};
 use crate::keys::{PREFIX, end};
 use crate::watch::WatchStream;
 use crate::worker::{Order, Work};
+use crate::{Common, Failure};
 
 /// Of 313 clients with 16 keys each two share eight of the hot keys, so that some updates find that they are late.
 const CLUSTER: Size = Size { clients: 313, connections: 16, keys: 5000, value_bytes: 512 };
@@ -33,11 +33,7 @@ pub(crate) async fn kubernetes(cell: &mut Cell<'_>) -> Result<Figures, Failure> 
     cell.rest().await?;
     let mut common = cell.common(CLUSTER);
     common.compact_every = cell.scaled(COMPACT_EVERY_S);
-    let mut watches = JoinSet::new();
-    for _ in 0..WATCHES {
-        let mut stream = WatchStream::open(connect(&common).await?, PREFIX.into(), end()).await?;
-        watches.spawn(async move { while let Ok(Some(_)) = stream.next().await {} });
-    }
+    let mut watches = watch_all(&common, WATCHES).await?;
     let beside = Beside::begin(&common).await?;
     let before = cell.place.written(cell.server.pid())?;
     let measured = cell.measured;
@@ -53,6 +49,50 @@ pub(crate) async fn kubernetes(cell: &mut Cell<'_>) -> Result<Figures, Failure> 
     let after = cell.written_at_rest().await?;
     note(&mut figures, "written_bytes", (after - before) as f64 / requests as f64);
     Ok(figures)
+}
+
+/// The same mix at 100 requests a second. It ends 20 s after the second compaction, the first that removes much.
+pub(crate) async fn paced_mix(cell: &mut Cell<'_>) -> Result<Figures, Failure> {
+    let common =
+        Common { rate: 100, count: cell.scaled(62_000), compact_every: cell.scaled(300), ..cell.common(CLUSTER) };
+    paced(cell, &common, Work::Kubernetes, WATCHES).await
+}
+
+/// Ten nodes renew their Lease objects, each every 10 s on average.
+pub(crate) async fn node_leases(cell: &mut Cell<'_>) -> Result<Figures, Failure> {
+    let size = Size { clients: 1, keys: 10, ..CLUSTER };
+    let common = Common { rate: 1, count: cell.scaled(900), ..cell.common(size) };
+    paced(cell, &common, Work::Cas, 0).await
+}
+
+async fn paced(cell: &mut Cell<'_>, common: &Common, work: Work, watches: usize) -> Result<Figures, Failure> {
+    cell.fill(common.keys, common.value_bytes).await?;
+    cell.rest().await?;
+    let mut watches = watch_all(common, watches).await?;
+    let (workers, beside) = (workers(common, work).await?, Beside::begin(common).await?);
+    let before = cell.place.written(cell.server.pid())?;
+    let meter = Meter::begin(cell.server.pid());
+    drive(workers, common).await?;
+    let mut figures = meter.end().figures(common.count);
+    if watches.try_join_next().is_some() {
+        return Err("a watch ended".into());
+    }
+    beside.end()?;
+    drop(watches);
+    note(&mut figures, "written_bytes", (cell.written_at_rest().await? - before) as f64 / common.count as f64);
+    Ok(figures)
+}
+
+/// Watches of all keys. A task ends when its watch does.
+async fn watch_all(common: &Common, count: usize) -> Result<JoinSet<()>, Failure> {
+    let mut watches = JoinSet::new();
+    for _ in 0..count {
+        let mut stream = WatchStream::open(connect(common).await?, PREFIX.into(), end()).await?;
+        watches.spawn(async move {
+            while stream.next().await.is_ok_and(|reply| reply.is_some_and(|reply| !reply.canceled)) {}
+        });
+    }
+    Ok(watches)
 }
 
 /// Linearizable gets while each fdatasync and fsync takes 120 ms more, which a tracer sees to, and writers wait for them.

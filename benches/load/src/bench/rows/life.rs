@@ -25,9 +25,9 @@ const ACTIVE_CHANGES: &str = "sternpost_recent_changes{part=\"active\"}";
 const FLUSHING_CHANGES: &str = "sternpost_recent_changes{part=\"flushing\"}";
 /// How often that is asked for.
 const ASK: Duration = Duration::from_millis(50);
-/// Times as long as other rows: ten minutes, after a minute and a half of coming to rest.
-const TIMES: u32 = 60;
-const TIMES_BEFORE: u32 = 9;
+/// The time without clients, and the time to come to rest before it.
+const IDLE: Duration = Duration::from_secs(600);
+const BEFORE_IDLE: Duration = Duration::from_secs(90);
 
 /// Killed just before a flush; how long until it answers again.
 pub(crate) async fn start(cell: &mut Cell<'_>, keys: u64) -> Result<Figures, Failure> {
@@ -76,7 +76,7 @@ async fn fill_memory(cell: &Cell<'_>, keys: u64) -> Result<u64, Failure> {
 }
 
 fn recent_changes(cell: &Cell<'_>, name: &str) -> Result<f64, Failure> {
-    let mut stream = TcpStream::connect(cell.server.endpoint.trim_start_matches("http://"))?;
+    let mut stream = TcpStream::connect(&cell.server.address)?;
     stream.write_all(b"GET /metrics HTTP/1.1\r\nHost: server\r\nConnection: close\r\n\r\n")?;
     let mut page = String::new();
     stream.read_to_string(&mut page)?;
@@ -91,11 +91,11 @@ pub(crate) async fn idle(cell: &mut Cell<'_>) -> Result<Figures, Failure> {
     cell.fill(size.keys, size.value_bytes).await?;
     // What the filling leaves to be done is not idleness, nor what is done a minute after a start.
     cell.rest().await?;
-    tokio::time::sleep(cell.measured * TIMES_BEFORE).await;
+    tokio::time::sleep(BEFORE_IDLE.mul_f64(cell.scale)).await;
     let pid = cell.server.pid().unwrap_or(pid);
     let (written, switches) = (cell.place.written(Some(pid))?, context_switches(pid));
     let (meter, usage) = (Meter::begin(Some(pid)), Usage::of(pid));
-    tokio::time::sleep(cell.measured * TIMES).await;
+    tokio::time::sleep(IDLE.mul_f64(cell.scale)).await;
     let used = meter.end();
     let seconds = used.seconds();
     let mut figures = used.figures(1);

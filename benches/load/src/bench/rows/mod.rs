@@ -7,6 +7,8 @@ mod life;
 mod put;
 mod read;
 mod space;
+mod tool;
+mod users;
 mod watch;
 
 use std::future::Future;

@@ -10,7 +10,7 @@ use prost::Message as _;
 use crate::Failure;
 use crate::bench::cell::{Cell, Size};
 use crate::bench::figures::{Figures, note, note_latencies};
-use crate::bench::server::Kind;
+use crate::bench::server::{Kind, Transport};
 use crate::keys::{key, value};
 use crate::pb::etcdserverpb as pb;
 use crate::report::{latencies, record};
@@ -20,13 +20,24 @@ const KEYS: u64 = 100_000;
 const VALUE_BYTES: usize = 256;
 const MANY: usize = 1000;
 const CONNECTIONS: usize = 100;
+/// The keys of the rows with values of 1 KiB: 16 for each client.
+pub(super) const OBJECTS: u64 = 16_000;
+pub(super) const OBJECT_BYTES: usize = 1024;
+
+/// Any work of a thousand clients with values of 1 KiB.
+pub(crate) async fn objects(cell: &mut Cell<'_>, work: Work, transport: Transport) -> Result<Figures, Failure> {
+    let size = Size { clients: MANY, connections: CONNECTIONS, keys: cell.scaled(OBJECTS), value_bytes: OBJECT_BYTES };
+    cell.fill(size.keys, OBJECT_BYTES).await?;
+    cell.restart_with(transport).await?;
+    Ok(cell.steady(size, work, 0).await?.0)
+}
 
 /// One client.
 pub(crate) async fn alone(cell: &mut Cell<'_>) -> Result<Figures, Failure> {
     if cell.server.kind == Kind::Disk {
         return append(cell);
     }
-    let size = Size { clients: 1, connections: 1, keys: cell.scaled(KEYS), value_bytes: VALUE_BYTES };
+    let size = Size { clients: 1, connections: 1, keys: cell.scaled(OBJECTS), value_bytes: VALUE_BYTES };
     cell.fill(size.keys, VALUE_BYTES).await?;
     cell.steady_writes(size, Work::Put { batch: 1, order: Order::Drawn }, 0).await
 }

@@ -69,7 +69,7 @@ async fn scan(cell: &mut Cell<'_>, work: Work) -> Result<Figures, Failure> {
     let mut common = cell.common(size);
     common.count = 1;
     drive(workers(&common, Work::Pages { limit: SMALL_PAGE }).await?, &common).await?;
-    tokio::time::sleep(REST).await;
+    tokio::time::sleep(REST.min(cell.warm_up())).await;
     common.count = SCANS;
     let workers = workers(&common, work).await?;
     let meter = Meter::begin(cell.server.pid());
