@@ -27,11 +27,12 @@ impl Usage {
     pub(crate) fn of(pid: u32) -> Usage {
         let file = |name: &str| fs::read_to_string(format!("/proc/{pid}/{name}")).unwrap_or_default();
         let (status, io, stat) = (file("status"), file("io"), file("stat"));
-        // The name in parentheses may hold anything; user and system time are the 12th and 13th field behind it.
+        // The name in parentheses may hold anything; user and system time are the 12th and 13th field behind it,
+        // those of ended children follow.
         let fields: Vec<&str> = stat.rsplit(')').next().unwrap_or_default().split_whitespace().collect();
         let ticks = |index: usize| fields.get(index).and_then(|field| field.parse::<u64>().ok()).unwrap_or(0);
         Usage {
-            cpu_micros: (ticks(11) + ticks(12)) * TICK_MICROS,
+            cpu_micros: (ticks(11) + ticks(12) + ticks(13) + ticks(14)) * TICK_MICROS,
             resident_kib: number_after(&status, "VmRSS:"),
             peak_kib: number_after(&status, "VmHWM:"),
             written: number_after(&io, "write_bytes:"),
@@ -39,6 +40,14 @@ impl Usage {
             read_calls: number_after(&io, "rchar:"),
         }
     }
+}
+
+/// The CPU time of all processes so far, in microseconds.
+pub(crate) fn machine_micros() -> u64 {
+    let text = fs::read_to_string("/proc/stat").unwrap_or_default();
+    // User, nice and system time; then idle time and waiting; then interrupts.
+    let ticks = |index| text.split_whitespace().nth(index)?.parse::<u64>().ok();
+    [1, 2, 3, 6, 7].into_iter().filter_map(ticks).sum::<u64>() * TICK_MICROS
 }
 
 /// Bytes written to each disk so far, from any process, after everything in the page cache has got there.

@@ -21,6 +21,7 @@ pub(crate) struct Meter {
     pid: Option<u32>,
     server: Usage,
     client: Usage,
+    machine_micros: u64,
     began: Instant,
 }
 
@@ -28,6 +29,7 @@ pub(crate) struct Meter {
 pub(crate) struct Used {
     server_micros: u64,
     client_micros: u64,
+    machine_micros: u64,
     resident_before_kib: u64,
     peak_kib: u64,
     seconds: f64,
@@ -40,7 +42,13 @@ impl Meter {
             process::forget_peak(pid);
         }
         let server = pid.map(Usage::of).unwrap_or_default();
-        Meter { pid, server, client: Usage::of(std::process::id()), began: Instant::now() }
+        Meter {
+            pid,
+            server,
+            client: Usage::of(std::process::id()),
+            machine_micros: process::machine_micros(),
+            began: Instant::now(),
+        }
     }
 
     /// Ends now.
@@ -51,6 +59,7 @@ impl Meter {
         Used {
             server_micros: server.cpu_micros.saturating_sub(self.server.cpu_micros),
             client_micros: client.cpu_micros.saturating_sub(self.client.cpu_micros),
+            machine_micros: process::machine_micros().saturating_sub(self.machine_micros),
             resident_before_kib: self.server.resident_kib,
             peak_kib: server.peak_kib,
             seconds,
@@ -78,6 +87,8 @@ impl Used {
         note(&mut figures, "rate", requests as f64 / self.seconds);
         note(&mut figures, "cpu_us", each(self.server_micros));
         note(&mut figures, "client_cpu_us", each(self.client_micros));
+        let others = self.machine_micros.saturating_sub(self.server_micros + self.client_micros);
+        note(&mut figures, "other_cores", others as f64 / 1e6 / self.seconds);
         note(&mut figures, "idle_mib", self.resident_before_kib as f64 / MIB);
         note(&mut figures, "peak_mib", self.peak_kib as f64 / MIB);
         figures

@@ -12,7 +12,7 @@ const BEGIN: &str = "<!-- measured -->";
 const END: &str = "<!-- end of measured -->";
 const SERVERS: [&str; 6] = ["sternpost", "etcd", "etcd-apart", "kine", "floor", "disk"];
 /// Figures that every row has columns for: name, heading, digits behind the point.
-const COLUMNS: [(&str, &str, usize); 9] = [
+const COLUMNS: [(&str, &str, usize); 10] = [
     ("rate", "requests/s", 0),
     ("p50_ms", "p50 ms", 2),
     ("p99_ms", "p99 ms", 2),
@@ -22,6 +22,7 @@ const COLUMNS: [(&str, &str, usize); 9] = [
     ("written_bytes", "bytes written", 0),
     ("idle_mib", "MiB before", 1),
     ("peak_mib", "MiB at most", 1),
+    ("other_cores", "other cores", 2),
 ];
 
 /// The lines of the short table: title, row, figure.

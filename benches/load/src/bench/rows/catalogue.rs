@@ -233,6 +233,12 @@ pub(super) const GROUPS: &[Group] = &[
                 work: |cell| Box::pin(read::pages(cell)),
                 goals: &[goal("rate", AtLeast(3.0)), goal("cpu_us", ByCpu(3.0))],
             },
+            Row {
+                name: "tls-pages",
+                about: "the same after a restart, through mutual TLS",
+                work: |cell| Box::pin(read::tls_pages(cell)),
+                goals: &[],
+            },
         ],
     },
     Group {

@@ -5,6 +5,7 @@ use std::time::Duration;
 use crate::Failure;
 use crate::bench::cell::{Cell, Size};
 use crate::bench::figures::{Figures, Meter, note, note_latencies};
+use crate::bench::server::Transport;
 use crate::drive::{drive, workers};
 use crate::worker::Work;
 
@@ -29,6 +30,12 @@ pub(crate) async fn list(cell: &mut Cell<'_>) -> Result<Figures, Failure> {
 /// Everything in pages of 500 at the revision of the first.
 pub(crate) async fn pages(cell: &mut Cell<'_>) -> Result<Figures, Failure> {
     read(cell, LIST_KEYS, LIST_BYTES, Work::Pages { limit: 500 }).await
+}
+
+/// The same through mutual TLS.
+pub(crate) async fn tls_pages(cell: &mut Cell<'_>) -> Result<Figures, Failure> {
+    cell.restart_with(Transport::MutualTls).await?;
+    pages(cell).await
 }
 
 /// How many there are.

@@ -51,6 +51,5 @@ fn run(cell: &Cell<'_>, requests: u64, words: &str) -> Result<Figures, Failure> 
     // Reads and writes have a report each.
     let rates = report.lines().filter_map(|line| line.trim().strip_prefix("Requests/sec:"));
     note(&mut figures, "rate", rates.map(|rate| rate.trim().parse::<f64>()).sum::<Result<_, _>>()?);
-    figures.remove("client_cpu_us");
     Ok(figures)
 }
