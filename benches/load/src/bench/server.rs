@@ -247,6 +247,7 @@ impl Drop for Server {
     }
 }
 
-fn free_address() -> Result<String, Failure> {
+/// A loopback address with an unused port.
+pub(crate) fn free_address() -> Result<String, Failure> {
     Ok(TcpListener::bind("127.0.0.1:0")?.local_addr()?.to_string())
 }

@@ -40,6 +40,7 @@ const HEADLINES: &[(&str, &str, &str)] = &[
     ("150,000 objects of 10 KiB in pages", "big-pages", "items_rate"),
     ("", "big-pages", "peak_mib"),
     ("the same, streamed", "big-stream", "items_rate"),
+    ("the same, into a starting apiserver", "watch-cache", "items_rate"),
     ("`benchmark txn-mixed`, 100,000 keys", "txn-mixed", "rate"),
     ("Kubernetes mix, 10 minutes", "cluster", "cpu_us"),
     ("", "cluster", "written_bytes"),

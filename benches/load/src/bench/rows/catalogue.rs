@@ -4,7 +4,7 @@ use crate::bench::goals::Bound::{
     AboveFloor, AboveSync, AtLeast, AtLeastApart, AtLeastOf, AtMost, AtMostOf, Below, ByCpu, OfFloor,
 };
 use crate::bench::goals::goal;
-use crate::bench::rows::{Group, Row, cluster, lease, life, put, read, space, tool, users, watch};
+use crate::bench::rows::{Group, Row, apiserver, cluster, lease, life, put, read, space, tool, users, watch};
 use crate::bench::server::Kind;
 use crate::bench::server::Transport::{Clear, MutualTls};
 use crate::worker::{Order, Work};
@@ -273,6 +273,15 @@ pub(super) const GROUPS: &[Group] = &[
             },
         ],
     },
+    alone(
+        WITH_KINE,
+        &[Row {
+            name: "watch-cache",
+            about: "a starting kube-apiserver reads 150,000 ConfigMaps of 10 KiB through mutual TLS",
+            work: |cell| Box::pin(apiserver::watch_cache(cell)),
+            goals: &[goal("items_rate", AtLeast(1.5)), goal("peak_mib", Below(256.0))],
+        }],
+    ),
     alone(
         BOTH,
         &[Row {

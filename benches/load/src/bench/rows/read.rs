@@ -12,8 +12,8 @@ use crate::worker::Work;
 const FEW: usize = 4;
 const LIST_KEYS: u64 = 10_000;
 const LIST_BYTES: usize = 1024;
-const BIG_KEYS: u64 = 150_000;
-const BIG_BYTES: usize = 10 * 1024;
+pub(super) const BIG_KEYS: u64 = 150_000;
+pub(super) const BIG_BYTES: usize = 10 * 1024;
 const BIG_PAGE: u64 = 10_000;
 /// Scans of everything that are measured where one takes seconds.
 const SCANS: u64 = 3;
