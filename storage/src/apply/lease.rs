@@ -26,7 +26,8 @@ impl State {
         }
         let remaining_ms = ttl.saturating_mul(1000);
         let mark = self.mark_of_frame();
-        let row = LeaseRow { ttl, remaining_ms, since_ms: self.applied.time_ms, mark, renewed: false };
+        // A shared log records no renewal, so every lease counts as renewed.
+        let row = LeaseRow { ttl, remaining_ms, since_ms: self.applied.time_ms, mark, renewed: self.term() > 0 };
         self.store(sources, id, row);
         news.push(LeaseEvent::Granted(id, ttl, mark));
         Ok(Reply::LeaseGrant(LeaseGrantReply { revision: self.applied.revision, id, ttl }))
@@ -60,6 +61,13 @@ impl State {
         self.store(sources, id, LeaseRow { remaining_ms, since_ms: now, mark, renewed: true, ..row });
         news.push(LeaseEvent::Renewed(id, mark));
         Reply::Done(self.applied.revision, true)
+    }
+
+    /// A new leader does not know the renewals that the last one answered. The new marks void that one's expiries.
+    pub(super) fn renew_all_leases(&mut self, sources: &Sources, news: &mut Vec<LeaseEvent>) {
+        for id in self.leases.keys().copied().collect::<Vec<_>>() {
+            self.lease_renew(sources, id, news);
+        }
     }
 
     pub(super) fn lease_expire(

@@ -3,7 +3,7 @@
 //! Apply uses no clock and no randomness; the time comes from the frame. A bad request yields an outcome, not an error.
 //! Only the disk can cause an error, and an error ends the keyspace.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use crate::access::{Access, AccessChange, AccessError};
@@ -14,6 +14,7 @@ use crate::api::types::{Digest, LeaseId, MemberId, Position, Revision};
 use crate::apply::command::Command;
 use crate::apply::unread::{OwedRead, Unread};
 use crate::base::SmallTables;
+use crate::log::TERM_WRITER;
 use crate::log::frame::FrameHeader;
 use crate::read::Sources;
 use crate::recent::rows::{AlarmRow, Applied, LeaseRow, WriterRow};
@@ -68,6 +69,8 @@ pub(crate) struct State {
     pub(crate) writers: BTreeMap<MemberId, WriterRow>,
     pub(crate) access: Arc<Access>,
     last_mark_ms: u64,
+    /// On a shared log, the digests before the last frames, newest first.
+    earlier_digests: VecDeque<Digest>,
 }
 
 /// The results of applying a frame.
@@ -108,7 +111,13 @@ impl State {
             writers: tables.writers,
             access: Arc::new(tables.access),
             last_mark_ms: tables.last_mark_ms,
+            earlier_digests: VecDeque::new(),
         }
+    }
+
+    /// The last term that began; 0 unless the log is shared.
+    pub(crate) fn term(&self) -> u64 {
+        self.writers.get(&TERM_WRITER).map_or(0, |row| row.generation)
     }
 
     /// The alarms raised.
@@ -138,6 +147,9 @@ impl State {
         sources.active.write().log_bytes += frame.len.next_multiple_of(LOG_SECTOR);
         let mut effects = Effects::default();
         if self.admit(sources, frame)? {
+            if frame.header.member == TERM_WRITER {
+                self.renew_all_leases(sources, &mut effects.leases);
+            }
             self.applied.time_ms = self.applied.time_ms.max(frame.header.time_ms);
             // Logged branches are valid only if no other frame was applied since the writer decided them.
             let as_decided = frame.header.applied.next() == frame.position;
@@ -159,6 +171,10 @@ impl State {
                 }
             }
         }
+        if self.term() > 0 {
+            self.earlier_digests.truncate(DIGESTS_KEPT);
+            self.earlier_digests.push_front(self.applied.digest);
+        }
         self.applied.position = frame.position;
         self.applied.digest = frame.digest;
         Ok(effects)
@@ -171,9 +187,11 @@ impl State {
             return mismatch(format!("the frame after {} was expected", self.applied.position));
         }
         let header = frame.header;
-        let differs = header.applied_digest != self.applied.digest;
-        if header.applied == self.applied.position && differs {
-            let (theirs, ours) = (header.applied_digest, self.applied.digest);
+        let back = self.applied.position.0.checked_sub(header.applied.0).and_then(|back| usize::try_from(back).ok());
+        let ours = back.and_then(|back| [&self.applied.digest].into_iter().chain(&self.earlier_digests).nth(back));
+        let differs = ours != Some(&header.applied_digest);
+        if let Some(ours) = ours.filter(|_| differs) {
+            let theirs = header.applied_digest;
             return mismatch(format!("its writer had digest {theirs:?} at {}, here it is {ours:?}", header.applied));
         }
         Ok(())
@@ -196,7 +214,7 @@ impl State {
             let reason = format!("frame {} of writer {}, {expected} expected", header.number, header.writer);
             return Err(Error::LogMismatch { position: frame.position, reason });
         }
-        if expected == 1 {
+        if expected == 1 && self.term() == 0 {
             self.restart_leases(sources, header.time_ms);
         }
         let row = WriterRow { generation: header.generation, writer: header.writer, number: header.number };
@@ -317,3 +335,6 @@ const LOG_SECTOR: usize = 512;
 
 /// The least time between two marks, in milliseconds.
 const MARK_INTERVAL_MS: u64 = 1000;
+
+/// A frame of a writer that lags by more frames than this is not compared.
+const DIGESTS_KEPT: usize = 4096;

@@ -104,7 +104,7 @@ fn push_u64s<const N: usize>(out: &mut Vec<u8>, numbers: [u64; N]) {
     numbers.iter().for_each(|number| out.extend(number.to_be_bytes()));
 }
 
-fn push_applied(out: &mut Vec<u8>, applied: &Applied) {
+pub(super) fn push_applied(out: &mut Vec<u8>, applied: &Applied) {
     out.extend(applied.position.0.to_be_bytes());
     out.extend(applied.digest.0);
     out.extend(applied.revision.0.to_be_bytes());
@@ -112,7 +112,7 @@ fn push_applied(out: &mut Vec<u8>, applied: &Applied) {
     out.extend(applied.time_ms.to_be_bytes());
 }
 
-fn read_applied(reader: &mut Fields<'_>) -> Result<Applied, Error> {
+pub(super) fn read_applied(reader: &mut Fields<'_>) -> Result<Applied, Error> {
     Ok(Applied {
         position: Position(reader.u64()?),
         digest: Digest(reader.array()?),

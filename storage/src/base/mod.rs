@@ -49,6 +49,7 @@ mod sweep;
 mod tables;
 #[cfg(test)]
 mod tests;
+pub(crate) mod transfer;
 mod usage;
 
 use backend::Backend;

@@ -9,7 +9,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use crate::api::error::Error;
-use crate::api::types::{LeaseId, MemberId, Position, WriterId};
+use crate::api::types::{LeaseId, MemberId, Position, Revision, WriterId};
 use crate::apply::command::Command;
 use crate::apply::unread::{Settled, Unread};
 use crate::apply::{Effects, Incoming, Outcome, State};
@@ -48,6 +48,8 @@ pub(crate) struct Committer {
     pub(crate) time_kept: Duration,
     /// The store is idle, so the log may release the disk space that it keeps for speed.
     pub(crate) at_rest: bool,
+    /// Blocks until watches that are up to date have all events up to a revision.
+    pub(crate) await_delivery: Box<dyn Fn(Revision) + Send>,
 }
 
 /// The most attempts to append a frame while the log reports an unknown outcome. Then the keyspace fails.
@@ -73,6 +75,9 @@ impl Committer {
     fn serve(&mut self) -> Result<(), Error> {
         loop {
             self.keep_time(false)?;
+            if self.shared.colleagues.get().is_some() {
+                self.follow(&mut Batch::default())?;
+            }
             // Trim before taking commands, so that a failure leaves them unstarted.
             let patience = if self.trim()? { Some(Duration::ZERO) } else { self.patience() };
             match self.shared.queue.take(self.bounds.batch_bytes, patience) {
@@ -84,7 +89,7 @@ impl Committer {
                 Wake::Work { commands, flush } => {
                     // Next to a command that nearly fills a frame of its own there is no room for anything else.
                     let large = commands.iter().any(|queued| queued.bytes > LARGE);
-                    let limit = if large { 0 } else { small!(EXPIRIES_PER_FRAME, 1) };
+                    let limit = if large || !self.shared.keeps_time() { 0 } else { small!(EXPIRIES_PER_FRAME, 1) };
                     failpoint!(Due);
                     let due = self.shared.lessor.due(self.shared.clock.monotonic(), limit);
                     if !commands.is_empty() || !due.is_empty() {
@@ -102,7 +107,7 @@ impl Committer {
     /// How long to wait for commands: until a lease expires or the time must be logged. A finished flush wakes the
     /// committer by a poke.
     fn patience(&self) -> Option<Duration> {
-        let deadline = self.shared.lessor.next_deadline()?;
+        let deadline = self.shared.lessor.next_deadline().filter(|_| self.shared.keeps_time())?;
         // Add a millisecond, because a wait that ends early would spin. During a mass expiry the pause also lets
         // clients in: without it, puts take 50 % longer and the leases expire only 0.1 s sooner.
         let now = self.shared.clock.monotonic();
@@ -114,6 +119,9 @@ impl Committer {
     /// When an idle committer must next log the time. A restart treats the last frame's time as the end of the previous
     /// process. So a crash extends a lease by at most 12.5 % of the time to the next expiry, or one second.
     fn time_kept_until(&self, deadline: Duration) -> Duration {
+        if self.shared.colleagues.get().is_some() {
+            return Duration::MAX;
+        }
         self.time_kept + (deadline.saturating_sub(self.time_kept) / 8).max(TIME_KEPT_MIN)
     }
 
@@ -123,7 +131,7 @@ impl Committer {
         let now = self.shared.clock.monotonic();
         let due = if ending { now > self.time_kept } else { now >= self.time_kept_until(deadline) };
         // Tests that schedule by turns expect no spontaneous writes.
-        if !due || self.shared.pace.is_by_turns() {
+        if !due || self.shared.colleagues.get().is_some() || self.shared.pace.is_by_turns() {
             return Ok(());
         }
         // No lease has this id.
@@ -165,8 +173,8 @@ impl Committer {
                 batch.refuse(&Error::NoSpace);
                 return Ok(rest);
             }
-            Err(Refused::TooLarge(error)) => {
-                self.shared.meters.failed.add(1);
+            Err(Refused::Alone(error)) => {
+                self.shared.meters.failed.add(batch.commands.len() as u64);
                 batch.refuse(&error);
                 return Ok(rest);
             }
@@ -224,6 +232,9 @@ impl Committer {
     /// Appends the frame and applies it, after any earlier unapplied frames in the log. A crash during the append may
     /// lose the frame, but no caller has a reply yet. After the append, the next start replays the frame.
     fn append(&mut self, header: &FrameHeader, frame: &mut FrameBuffer, batch: &mut Batch) -> Result<(), Refused> {
+        if let Some(colleagues) = self.shared.colleagues.get().cloned() {
+            return self.propose(colleagues.as_ref(), frame, batch);
+        }
         let mut begun = false;
         failpoint!(Append, |_| Err(Refused::Full));
         for _ in 0..ATTEMPTS {
@@ -252,7 +263,7 @@ impl Committer {
                 }
                 Err(AppendError::Full) => return Err(Refused::Full),
                 Err(AppendError::TooLarge { size, limit }) if size > MAX_FRAME_LEN && !begun => {
-                    return Err(Refused::TooLarge(Error::RequestTooLarge { size, limit }));
+                    return Err(Refused::Alone(Error::RequestTooLarge { size, limit }));
                 }
                 Err(AppendError::TooLarge { size, limit }) => {
                     let reason = format!("a frame of {size} bytes, {limit} allowed");
@@ -280,8 +291,14 @@ impl Committer {
         }
     }
 
-    fn apply_stored(&mut self, stored: &StoredFrame, batch: &mut Batch) -> Result<(), Error> {
+    pub(super) fn apply_stored(&mut self, stored: &StoredFrame, batch: &mut Batch) -> Result<(), Error> {
         let (frame, commands) = decode(stored)?;
+        for command in &commands {
+            // The writer has waited for its own watches only.
+            if let Command::Compact(upto) = command.action() {
+                (self.await_delivery)(Revision(*upto).min(self.state.applied.revision));
+            }
+        }
         let digest = self.state.applied.digest.chain(&stored.bytes);
         let (header, position, len) = (&frame.header, stored.position, self.log.frame_bytes(stored.bytes.len()));
         self.apply(&Incoming { header, position, digest, commands: &commands, len }, batch)
@@ -352,8 +369,8 @@ pub(crate) fn decode(stored: &StoredFrame) -> Result<(Frame, Vec<Command>), Erro
 /// Why a batch was not committed.
 pub(super) enum Refused {
     Full,
-    /// The log takes no large frames. Such a frame has one command and no expiry.
-    TooLarge(Error),
+    /// The batch fails and the keyspace does not: its only command is too large, or the keyspace closes meanwhile.
+    Alone(Error),
     Final(Error),
 }
 
@@ -364,6 +381,7 @@ impl From<Error> for Refused {
 }
 
 /// The commands of one frame and their outcomes.
+#[derive(Default)]
 pub(super) struct Batch {
     pub(super) commands: Vec<Queued>,
     pub(super) expiries: Vec<Command>,

@@ -52,6 +52,8 @@ struct LeaseClockInner {
     leases: HashMap<LeaseId, Timer>,
     by_deadline: BTreeSet<(Duration, LeaseId)>,
     ended: bool,
+    /// The log is shared: no renewal is logged, and only the leader knows the deadlines.
+    shared: bool,
 }
 
 #[derive(Debug)]
@@ -74,6 +76,11 @@ impl LeaseClock {
             // This process's first frame restarts all leases in the state, so no renewal counts as logged.
             inner.insert(*id, Timer::new(row.ttl, now + left, row.mark));
         }
+    }
+
+    /// Switches to the rules of a shared log.
+    pub(crate) fn share(&self) {
+        self.lock().shared = true;
     }
 
     /// Updates the timers from a frame's lease events.
@@ -111,7 +118,7 @@ impl LeaseClock {
             return KeepAlive::Expiring(receiver);
         }
         let (ttl, logged) = (timer.ttl, timer.logged);
-        if logged {
+        if logged || inner.shared {
             inner.set_deadline(id, now + seconds(ttl));
             KeepAlive::Renewed(ttl)
         } else {
@@ -171,7 +178,7 @@ impl LeaseClock {
         let ms = |duration: Duration| i64::try_from(duration.as_millis()).unwrap_or(i64::MAX);
         let inner = self.lock();
         let lease = |(id, timer): (&LeaseId, &Timer)| {
-            let left_ms = ms(timer.deadline.saturating_sub(now));
+            let left_ms = ms(if inner.shared { seconds(timer.ttl) } else { timer.deadline.saturating_sub(now) });
             Lease { id: *id, ttl: timer.ttl, left_ms }
         };
         let mut leases: Vec<Lease> = inner.leases.iter().map(lease).collect();

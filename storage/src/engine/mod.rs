@@ -4,6 +4,7 @@ pub(crate) mod budget;
 pub(crate) mod committer;
 mod counting;
 mod deciding;
+mod following;
 pub(crate) mod lease_clock;
 pub(crate) mod maintenance;
 pub(crate) mod pace;

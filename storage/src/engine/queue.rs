@@ -52,6 +52,8 @@ pub(crate) enum Wake {
 pub(crate) struct Queue {
     inner: Mutex<QueueInner>,
     wake: Condvar,
+    /// Signalled by pokes and the end alone.
+    poked: Condvar,
     /// Signalled when the committer has found nothing to do.
     idle: Condvar,
     limit: usize,
@@ -73,7 +75,14 @@ struct QueueInner {
 impl Queue {
     /// A queue for `limit` commands of at most `limit_bytes` together.
     pub(crate) fn new(limit: usize, limit_bytes: usize) -> Queue {
-        Queue { inner: Mutex::default(), wake: Condvar::new(), idle: Condvar::new(), limit, limit_bytes }
+        Queue {
+            inner: Mutex::default(),
+            wake: Condvar::new(),
+            poked: Condvar::new(),
+            idle: Condvar::new(),
+            limit,
+            limit_bytes,
+        }
     }
 
     /// Adds a command. Errors: `TooManyRequests`, `Stopped`.
@@ -115,6 +124,7 @@ impl Queue {
     /// Wakes the committer to check its deadlines and the maintenance thread's progress.
     pub(crate) fn poke(&self) {
         self.lock().poked = true;
+        self.poked.notify_all();
         self.wake.notify_all();
     }
 
@@ -141,6 +151,7 @@ impl Queue {
         }
         // Release held commands, so that the queue can drain.
         inner.held = false;
+        self.poked.notify_all();
         self.idle.notify_all();
         self.wake.notify_all();
     }
@@ -211,6 +222,23 @@ impl Queue {
         };
         inner.poked = false;
         inner.end == Some(QueueEnd::Abrupt)
+    }
+
+    /// Waits for a poke, an abrupt end or the timeout. New commands do not end the wait.
+    pub(crate) fn await_poke(&self, patience: Duration) {
+        let quiet = |inner: &mut QueueInner| !inner.poked && inner.end != Some(QueueEnd::Abrupt);
+        self.poked.wait_timeout_while(self.lock(), patience, quiet).unwrap_or_else(PoisonError::into_inner).0.poked =
+            false;
+    }
+
+    /// True once the end must be abrupt.
+    pub(crate) fn is_cut_off(&self) -> bool {
+        self.lock().end == Some(QueueEnd::Abrupt)
+    }
+
+    /// True if a flush was requested since the last look.
+    pub(crate) fn take_flush_request(&self) -> bool {
+        std::mem::take(&mut self.lock().flush)
     }
 
     /// Empties the queue.

@@ -22,6 +22,7 @@ use crate::engine::queue::{Queue, QueueEnd};
 use crate::engine::requests::Requests;
 use crate::engine::space::Room;
 use crate::locks::lock;
+use crate::log::{Colleagues, Standing};
 use crate::meters::Meters;
 use crate::read::Sources;
 use crate::read::range::bounds;
@@ -39,6 +40,8 @@ pub(crate) struct Published {
     pub(crate) position: Position,
     /// The chain of digests up to there.
     pub(crate) digest: Digest,
+    /// The last term that began; 0 unless the log is shared.
+    pub(crate) term: u64,
     /// The parts and the snapshot of base to read from.
     pub(crate) sources: Sources,
     /// Counts at the current revision.
@@ -92,6 +95,10 @@ pub(crate) struct Shared {
     base_changed: Condvar,
     /// Users and roles. They change under the lock of `head`: no view is newer than a later look here.
     pub(crate) access: watch::Sender<Arc<Access>>,
+    /// The other members, if the log is shared.
+    pub(crate) colleagues: OnceLock<Arc<dyn Colleagues>>,
+    /// Wakes reads that wait for a position.
+    applied: Notify,
     pub(crate) queue: Queue,
     pub(crate) lessor: LeaseClock,
     pub(crate) counts: RangeCounts,
@@ -125,6 +132,8 @@ impl Shared {
             published: Condvar::new(),
             base_changed: Condvar::new(),
             access: watch::Sender::default(),
+            colleagues: OnceLock::new(),
+            applied: Notify::new(),
             queue,
             lessor: LeaseClock::default(),
             counts: RangeCounts::default(),
@@ -174,6 +183,7 @@ impl Shared {
         let compacts = head.compacted > compacted;
         drop(head);
         self.published.notify_all();
+        self.applied.notify_waiters();
         if compacts {
             self.base_changed.notify_all();
         }
@@ -238,6 +248,7 @@ impl Shared {
         // Taking the lock orders this after a waiter's look at its condition.
         drop(self.head());
         self.published.notify_all();
+        self.applied.notify_waiters();
         self.base_changed.notify_all();
     }
 
@@ -302,6 +313,26 @@ impl Shared {
         self.failure.get().cloned()
     }
 
+    /// Waits until a frame is published. Errors: the reason why the keyspace ended.
+    pub(crate) async fn applied_up_to(&self, position: Position) -> Result<(), Error> {
+        loop {
+            let notified = self.applied.notified();
+            if self.head().position >= position {
+                return Ok(());
+            }
+            self.over().map_or(Ok(()), Err)?;
+            notified.await;
+        }
+    }
+
+    /// True if this member is alone, or leads the term that was applied last.
+    pub(crate) fn keeps_time(&self) -> bool {
+        self.colleagues.get().is_none_or(|colleagues| {
+            let own = Standing { term: self.head().term, leader: Some(self.room.member) };
+            colleagues.standing() == own
+        })
+    }
+
     /// Waits until something ends the keyspace.
     pub(crate) async fn failed(&self) -> Error {
         loop {
@@ -335,6 +366,7 @@ impl Published {
             compacted: Revision(-1),
             position: Position(0),
             digest: Digest::default(),
+            term: 0,
             sources,
             tallies: Tallies::default(),
             alarms: Vec::new(),
@@ -361,6 +393,7 @@ impl Published {
         self.compacted = state.applied.compacted;
         self.position = state.applied.position;
         self.digest = state.applied.digest;
+        self.term = state.term();
         self.alarms = state.alarms();
         self.alarms_asked_for = state.alarms_asked_for();
         self.out_of_room_alarm = state.is_out_of_room(member);

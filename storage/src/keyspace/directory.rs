@@ -6,6 +6,7 @@
 //! base.redb   the store of record
 //! base.new    its successor while it is being written; means nothing to a start, which removes it
 //! log/        the write-ahead log
+//! raft/       in its place for a member of a cluster: the records of the shared log
 //!
 //! offset  size  identity
 //!      0     8  magic "STERNPST"
@@ -29,8 +30,10 @@ use crate::base::sort;
 use crate::fs::{FileSystem, HeldLock, OpenMode};
 use crate::log::Log;
 
-/// The format of data directories that this version writes; it reads no other.
+/// The format of the directory of a single node.
 pub(crate) const FORMAT: u32 = 1;
+/// The format of a member's directory. Served alone, it would begin a second history.
+const MEMBER_FORMAT: u32 = 2;
 
 const MAGIC: &[u8; 8] = b"STERNPST";
 const IDENTITY_LEN: usize = 44;
@@ -44,6 +47,8 @@ pub(crate) struct Identity {
     pub(crate) cluster: u64,
     pub(crate) member: MemberId,
     pub(crate) log: LogId,
+    /// True for a member of a cluster.
+    pub(crate) replicated: bool,
 }
 
 /// A data directory that this process holds.
@@ -61,7 +66,21 @@ impl Directory {
     /// Locks a directory, and initialises it if it is missing or empty. Changes nothing if the directory is locked,
     /// foreign, damaged, too new, or an unfinished import.
     pub(crate) fn open(fs: &Arc<dyn FileSystem>, path: &Path, entropy: &dyn Entropy) -> Result<Directory, Error> {
+        let directory = Directory::open_any(fs, path, entropy)?;
+        if directory.identity.replicated {
+            return Err(refuse(path, "it belongs to a member of a cluster"));
+        }
+        Ok(directory)
+    }
+
+    /// The same for a directory that may be a member's.
+    pub(crate) fn open_any(fs: &Arc<dyn FileSystem>, path: &Path, entropy: &dyn Entropy) -> Result<Directory, Error> {
         Directory::open_as(fs, path, entropy, CREATING)
+    }
+
+    /// True for the directory of a member. Changes nothing.
+    pub(crate) fn is_member(fs: &Arc<dyn FileSystem>, path: &Path) -> Result<bool, Error> {
+        Ok(read_identity(fs, path, &names(fs, path)?)?.is_some_and(|(identity, _)| identity.replicated))
     }
 
     /// Locks a directory for an import or restore. It must be missing, empty, or an unfinished import, which is erased.
@@ -163,7 +182,28 @@ impl Directory {
 
     /// Where the log is.
     pub(crate) fn log(&self) -> PathBuf {
-        self.path.join(LOG)
+        if self.identity.replicated { self.records() } else { self.path.join(LOG) }
+    }
+
+    /// Where the log of a member is.
+    pub(crate) fn records(&self) -> PathBuf {
+        self.path.join(RECORDS)
+    }
+
+    /// Empties the log of the other kind of directory, which a conversion has left or begun.
+    pub(crate) fn clear_unused_log(&self) -> Result<(), Error> {
+        let log = self.path.join(if self.identity.replicated { LOG } else { RECORDS });
+        // The identity that makes the log unused must be durable first.
+        self.sync()?;
+        self.clear_log(&log).map_err(|error| Error::io(format!("clear {}", log.display()), &error))
+    }
+
+    fn clear_log(&self, log: &Path) -> std::io::Result<()> {
+        if self.fs.metadata(log)?.is_none() {
+            return Ok(());
+        }
+        self.fs.list(log)?.iter().try_for_each(|name| self.fs.remove(&log.join(name)))?;
+        self.fs.sync_dir(log)
     }
 
     /// Where the ballast is.
@@ -190,13 +230,7 @@ impl Directory {
     /// Removes the files of an unfinished creation or import.
     pub(crate) fn clear(&self) -> Result<(), Error> {
         let fail = |error| Error::io(format!("clear {}", self.path.display()), &error);
-        let log = self.log();
-        if self.fs.metadata(&log).map_err(fail)?.is_some() {
-            for name in self.fs.list(&log).map_err(fail)? {
-                self.fs.remove(&log.join(name)).map_err(fail)?;
-            }
-            self.fs.sync_dir(&log).map_err(fail)?;
-        }
+        self.clear_log(&self.log()).map_err(fail)?;
         if self.fs.metadata(&self.base()).map_err(fail)?.is_some() {
             self.fs.remove(&self.base()).map_err(fail)?;
         }
@@ -233,6 +267,7 @@ const IDENTITY: &str = "identity";
 const IDENTITY_NEW: &str = "identity.new";
 const BASE: &str = "base.redb";
 const LOG: &str = "log";
+const RECORDS: &str = "raft";
 const BALLAST: &str = "ballast";
 
 fn names(fs: &Arc<dyn FileSystem>, path: &Path) -> Result<Vec<String>, Error> {
@@ -287,7 +322,7 @@ fn read_identity(fs: &Arc<dyn FileSystem>, path: &Path, names: &[String]) -> Res
 fn encode(identity: &Identity, state: u32) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(IDENTITY_LEN);
     bytes.extend_from_slice(MAGIC);
-    bytes.extend_from_slice(&FORMAT.to_le_bytes());
+    bytes.extend_from_slice(&if identity.replicated { MEMBER_FORMAT } else { FORMAT }.to_le_bytes());
     bytes.extend_from_slice(&state.to_le_bytes());
     bytes.extend_from_slice(&identity.cluster.to_le_bytes());
     bytes.extend_from_slice(&identity.member.0.to_le_bytes());
@@ -304,9 +339,9 @@ fn decode(bytes: &[u8], file: &Path) -> Result<(Identity, u32), Error> {
         return Err(Error::corrupt(place(), "it is not the identity of a data directory"));
     }
     match number(8) {
-        Some(FORMAT) => {}
+        Some(FORMAT | MEMBER_FORMAT) => {}
         Some(found) => {
-            let reason = format!("format {found}; this version knows format {FORMAT}");
+            let reason = format!("format {found}; this version knows format {FORMAT} and format {MEMBER_FORMAT}");
             return Err(Error::Io { doing: format!("open {}", place()), reason });
         }
         None => return Err(Error::corrupt(place(), format!("{} of {IDENTITY_LEN} bytes", bytes.len()))),
@@ -317,7 +352,15 @@ fn decode(bytes: &[u8], file: &Path) -> Result<(Identity, u32), Error> {
         (Some(state @ (CREATING | COMPLETE | FILLING)), Some(cluster), Some(member), Some(log))
             if sum == number(40) =>
         {
-            Ok((Identity { cluster, member: MemberId(member), log: LogId(log) }, state))
+            Ok((
+                Identity {
+                    cluster,
+                    member: MemberId(member),
+                    log: LogId(log),
+                    replicated: number(8) == Some(MEMBER_FORMAT),
+                },
+                state,
+            ))
         }
         _ => Err(Error::corrupt(place(), "its checksum does not fit")),
     }
@@ -330,7 +373,7 @@ fn random_id(entropy: &dyn Entropy) -> Identity {
             return number;
         }
     };
-    Identity { cluster: number(), member: MemberId(number()), log: LogId(number()) }
+    Identity { cluster: number(), member: MemberId(number()), log: LogId(number()), replicated: false }
 }
 
 fn refuse(path: &Path, reason: &str) -> Error {
@@ -342,7 +385,7 @@ mod tests {
     use super::*;
 
     fn identity() -> Identity {
-        Identity { cluster: 0x0102, member: MemberId(0x0304), log: LogId(0x0506) }
+        Identity { cluster: 0x0102, member: MemberId(0x0304), log: LogId(0x0506), replicated: false }
     }
 
     #[test]

@@ -47,12 +47,21 @@ impl Keyspace {
     /// Renews a lease, once it is polled. Replies with its TTL in seconds; `None` if there is no such lease. Waits for
     /// the outcome if the lease is being expired. Errors: `NoSpace` if the log had no room for the expiry or for the
     /// first renewal, `TooManyRequests`.
+    ///
+    /// On a shared log only the member that [keeps the time](Keyspace::keeps_time) renews; others answer `OutcomeUnknown`.
     pub fn lease_keep_alive(&self, id: LeaseId) -> Pending<Option<i64>> {
         let keyspace = self.clone();
         Pending::new(async move {
             loop {
                 if let Some(error) = keyspace.inner.shared.over() {
                     return Err(error);
+                }
+                if keyspace.inner.shared.colleagues.get().is_some() {
+                    // A term that is not applied after this began after the call, and gives the lease its whole TTL.
+                    keyspace.caught_up().await?;
+                    if !keyspace.keeps_time() {
+                        return Err(Error::OutcomeUnknown);
+                    }
                 }
                 match keyspace.inner.shared.lessor.keep_alive(id, keyspace.inner.shared.clock.monotonic()) {
                     KeepAlive::Unknown => return Ok(None),

@@ -38,6 +38,7 @@ pub(crate) mod directory;
 pub(crate) mod formats;
 pub(crate) mod leases;
 pub(crate) mod listing;
+pub(crate) mod member;
 pub(crate) mod on_behalf;
 pub(crate) mod open;
 pub(crate) mod pending;
@@ -182,6 +183,9 @@ impl Keyspace {
     /// Makes every write that was acknowledged before this call visible to later reads. Costs nothing on a local log.
     /// Errors: the error that ended the keyspace.
     pub fn barrier(&self) -> Result<(), Error> {
+        if self.inner.shared.colleagues.get().is_some() {
+            return self.caught_up().wait();
+        }
         self.inner.shared.failure().map_or(Ok(()), Err)
     }
 

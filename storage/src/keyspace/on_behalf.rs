@@ -119,9 +119,26 @@ impl OnBehalf<'_> {
     ) -> Pending<Judged<Committed<T>>> {
         // A caller without the permission must not fill the queue and the log, or raise an alarm.
         let early = judge::without_leases(&self.keyspace.inner.shared.access.borrow(), &self.caller, &command);
-        if let Err(refusal) = early {
-            return Pending::new(std::future::ready(Ok(Err(refusal))));
+        if early.is_ok() {
+            return self.queue(command, effort_max, pick);
         }
+        let (keyspace, caller) = (self.keyspace.clone(), self.caller);
+        Pending::new(async move {
+            // Another member may just have granted the permission.
+            keyspace.caught_up().await?;
+            match judge::without_leases(&keyspace.access(), &caller, &command) {
+                Ok(()) => keyspace.on_behalf_of(caller).queue(command, effort_max, pick).await,
+                Err(refusal) => Ok(Err(refusal)),
+            }
+        })
+    }
+
+    fn queue<T: Send + 'static>(
+        self,
+        command: Command,
+        effort_max: usize,
+        pick: fn(Reply) -> Option<T>,
+    ) -> Pending<Judged<Committed<T>>> {
         let queued = self.keyspace.submit(Command::OnBehalf(self.caller, Box::new(command)), effort_max);
         Pending::new(async move {
             match queued?.await {

@@ -21,6 +21,7 @@ use crate::engine::shared::{Published, Shared};
 use crate::engine::space::{self, Room};
 use crate::fs::{Ballast, Ballasted, FileSystem};
 use crate::keyspace::directory::{Directory, Identity};
+use crate::keyspace::pending::block_on;
 use crate::keyspace::replay;
 use crate::log::frame::MAX_FRAME_LEN;
 use crate::log::{LocalLog, Log, LogScrub, frames};
@@ -118,7 +119,7 @@ pub(crate) fn open_with_log(
 }
 
 /// Opens the ballast, and returns it with an environment that uses it.
-fn ballast(
+pub(super) fn ballast(
     directory: &Directory,
     options: &Options,
     environment: &Environment,
@@ -130,7 +131,7 @@ fn ballast(
     Ok((ballast, Environment { fs, ..environment.clone() }))
 }
 
-fn start(
+pub(super) fn start(
     directory: Directory,
     base: Base,
     mut log: Box<dyn Log>,
@@ -154,7 +155,11 @@ fn start(
     let head = Published::new(&state, member, sources, log.size_bytes(), &base);
     let pace = Pace::new(options.tuning.by_turns);
     let queue = Queue::new(options.queue_commands, options.queue_bytes);
-    let room = Room::new(&environment.fs, directory.base(), directory.identity.member, ballast, options);
+    let mut room = Room::new(&environment.fs, directory.base(), directory.identity.member, ballast, options);
+    if log.colleagues().is_some() {
+        // A shared log keeps as much again for members that lag.
+        room.limits.log = room.limits.log.saturating_mul(2);
+    }
     let shared = Arc::new(Shared::new(head, queue, environment.clock.clone(), meters, room, base, pace));
     let bounds = Bounds {
         bytes: options.recent_bytes,
@@ -166,7 +171,18 @@ fn start(
         .map_err(|error| Error::io(format!("looking for room beside {}", shared.room.path.display()), &error))?;
     shared.lessor.start(&state.leases, state.applied.time_ms, environment.clock.monotonic());
     let hub = Arc::new(Hub::new(state.applied.revision, options.watch_queue_bytes));
-    let writer = new_writer(&state, directory.identity, environment);
+    let mut writer = new_writer(&state, directory.identity, environment);
+    if let Some(colleagues) = log.colleagues() {
+        // A frame of the previous process may still be committed, so the state alone does not tell its generation.
+        writer.generation = writer.generation.max(colleagues.starts());
+        shared.lessor.share();
+        let waking = Arc::downgrade(&shared);
+        shared
+            .colleagues
+            .get_or_init(|| colleagues)
+            .on_change(Box::new(move || waking.upgrade().iter().for_each(|shared| shared.queue.poke())));
+    }
+    let delivering = Arc::clone(&hub);
     let committer = Committer {
         shared: shared.clone(),
         log,
@@ -177,6 +193,7 @@ fn start(
         held_back: false,
         time_kept: shared.clock.monotonic(),
         at_rest: false,
+        await_delivery: Box::new(move |revision| block_on(delivering.wait_for(revision))),
     };
     failpoint!(Start, Err);
     let threads = Threads::spawn(committer, scrub, &shared, &hub, small!(&options.tuning.sweep_rows, &(3..=3)))?;

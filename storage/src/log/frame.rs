@@ -132,6 +132,17 @@ impl FrameBuffer {
         FrameBuffer { bytes, end: HEADER_LEN, records: 0 }
     }
 
+    /// A copy of a stamped frame, to be stamped again. Errors: `Corrupt`.
+    pub fn from_stamped(bytes: &[u8]) -> Result<FrameBuffer, Error> {
+        let head = verify(bytes).map_err(|reason| Error::corrupt("a frame of the log", reason))?;
+        Ok(FrameBuffer { bytes: bytes.to_vec(), end: head.len - CRC_LEN, records: head.records })
+    }
+
+    /// The bytes as they were stamped last, without a copy.
+    pub fn into_bytes(self) -> Bytes {
+        self.bytes.into()
+    }
+
     /// Adds a record; `write` appends its payload.
     ///
     /// The frame may then exceed [`MAX_FRAME_LEN`]: check `len`, and undo with `truncate`.

@@ -1,17 +1,22 @@
 //! The log makes frames durable and reads them back.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 
 use crate::api::error::Error;
 use crate::api::types::{Digest, LogId, Position};
 use crate::log::frame::FrameBuffer;
 
+mod colleagues;
 pub mod frame;
 mod local;
 mod memory;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use colleagues::TERM_WRITER;
+pub use colleagues::{Colleagues, ReadIndex, Standing};
 pub use local::{Held, LocalLog, Recovery};
 pub(crate) use local::{LONG, LogDamage, LogScrub};
 pub use memory::{MemoryLog, Trick};
@@ -101,6 +106,10 @@ pub trait Log: Send {
     }
     /// The log's size on disk.
     fn size_bytes(&self) -> u64;
+    /// The other members, if the log is shared.
+    fn colleagues(&self) -> Option<Arc<dyn Colleagues>> {
+        None
+    }
     /// The size on disk of a frame of `len` bytes.
     fn frame_bytes(&self, len: usize) -> usize {
         len.next_multiple_of(512)

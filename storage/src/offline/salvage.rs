@@ -20,7 +20,7 @@ use crate::engine::space::Room;
 use crate::fs::Ballast;
 use crate::keyspace::directory::Directory;
 use crate::keyspace::open::on_a_large_stack;
-use crate::keyspace::replay;
+use crate::keyspace::{member, replay};
 use crate::log::{Held, LocalLog, Log, frames};
 use crate::meters::Meters;
 use crate::read::Sources;
@@ -90,6 +90,9 @@ impl SalvageWork<'_> {
         };
         lost.extend(base.take_out(&hollow)?);
         rename_alarms(&base, members)?;
+        if self.source.identity.replicated {
+            member::end_terms(&base)?;
+        }
         let snapshot = base.snapshot()?;
         let Applied { position, digest, revision, compacted, .. } = snapshot.applied();
         let (fs, id) = (&self.environment.fs, directory.identity.log);
@@ -135,6 +138,12 @@ impl SalvageWork<'_> {
     /// Opens the intact part of the log after `held`. Also returns the damage that ends this part, if any.
     fn look(&self, held: Held) -> Result<(LocalLog, Option<Error>), Error> {
         let (fs, dir, id) = (&self.environment.fs, self.source.log(), self.source.identity.log);
+        if self.source.identity.replicated {
+            return Err(Error::LogMismatch {
+                position: held.position,
+                reason: "a salvage does not read the log of a member".into(),
+            });
+        }
         match LocalLog::look(fs.clone(), &dir, id) {
             Ok(log) => Ok((log, None)),
             Err(damage @ Error::Corrupt { .. }) => LocalLog::look_behind(fs.clone(), &dir, id, (held, damage)),

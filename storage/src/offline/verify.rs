@@ -46,12 +46,15 @@ pub fn verify(dir: &Path, fs: &Arc<dyn FileSystem>, cache_bytes: usize) -> Resul
     let directory = Directory::open_read_only(fs, dir)?;
     let mut report = VerifyReport::default();
     let applied = verify_base(&mut report, fs, directory.base(), cache_bytes);
-    match look(fs, &directory, applied) {
+    // The records of a member have positions of their own, and no commands.
+    let replicated = directory.identity.replicated;
+    match look(fs, &directory, applied.filter(|_| !replicated)) {
         Ok(log) => {
             report.damage.extend(log.recovery().damage.iter().cloned());
             report.frames = log.recovery().frames;
             report.torn_bytes = log.recovery().cut.map_or(0, |(_, bytes)| bytes);
-            let walked = on_a_large_stack(|| walk(log, applied)).and_then(|walked| walked);
+            let walked =
+                on_a_large_stack(|| if replicated { Ok(0) } else { walk(log, applied) }).and_then(|walked| walked);
             match walked {
                 Ok(ahead) => report.ahead = ahead,
                 Err(error) => report.damage.push(error),

@@ -38,6 +38,7 @@ mod leases;
 mod letting_go;
 mod listing;
 mod log_damage;
+mod members;
 mod metering;
 mod misuse;
 mod permits;

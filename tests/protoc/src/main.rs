@@ -12,7 +12,8 @@ fn main() -> Result<(), Box<dyn Error>> {
         match argument.as_str() {
             "-I" => includes.push(arguments.next().ok_or("-I needs a path")?.into()),
             "-o" => output = arguments.next().ok_or("-o needs a path")?.into(),
-            "--version" => return Ok(println!("libprotoc 29.0")),
+            "--version" => return Ok(println!("libprotoc 3.29.0")),
+            flag if flag.starts_with("-I") => includes.push(flag.trim_start_matches("-I").into()),
             flag if flag.starts_with('-') => {}
             file => files.push(file.into()),
         }

@@ -1,0 +1,69 @@
+//! The one place that turns records and messages into bytes: bincode, and for the network packets around it.
+//!
+//! A packet is the length of its content (u32), the CRC-32 of the content (u32), both little-endian, and the content.
+
+use bytes::{Buf, BytesMut};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use storage::Error;
+use storage::log::frame::LARGE_FRAME_LEN_MAX;
+
+const HEAD_LEN: usize = 8;
+
+fn config() -> impl bincode::config::Config {
+    bincode::config::standard().with_limit::<LARGE_FRAME_LEN_MAX>()
+}
+
+pub(crate) fn encode(value: &impl Serialize, out: &mut Vec<u8>) {
+    bincode::serde::encode_into_std_write(value, out, config()).expect("writing to memory cannot fail");
+}
+
+pub(crate) fn decode<T: DeserializeOwned>(place: &str, bytes: &[u8]) -> Result<T, Error> {
+    match bincode::serde::decode_from_slice(bytes, config()) {
+        Ok((value, used)) if used == bytes.len() => Ok(value),
+        Ok((_, used)) => Err(Error::corrupt(place, format!("{used} of {} bytes are known", bytes.len()))),
+        Err(error) => Err(Error::corrupt(place, error.to_string())),
+    }
+}
+
+/// A value as a packet for another member.
+pub fn packet(value: &impl Serialize) -> Vec<u8> {
+    let mut out = vec![0; HEAD_LEN];
+    encode(value, &mut out);
+    let (head, content) = out.split_at_mut(HEAD_LEN);
+    let len = u32::try_from(content.len()).expect("a frame is far below 4 GiB");
+    head.copy_from_slice([len, crc32fast::hash(content)].map(u32::to_le_bytes).as_flattened());
+    out
+}
+
+/// Finds the packets in a stream of bytes.
+#[derive(Debug, Default)]
+pub struct PacketReader(BytesMut);
+
+impl PacketReader {
+    /// Adds bytes that arrived.
+    pub fn push(&mut self, bytes: &[u8]) {
+        self.0.extend_from_slice(bytes);
+    }
+
+    /// The next value, if its packet is whole. Errors: `Corrupt`, also for a packet above `bytes_max`.
+    pub fn take<T: DeserializeOwned>(&mut self, bytes_max: usize) -> Result<Option<T>, Error> {
+        const PLACE: &str = "a packet of another member";
+        let Some((mut head, rest)) = self.0.split_at_checked(HEAD_LEN) else { return Ok(None) };
+        let (len, checksum) = (head.get_u32_le() as usize, head.get_u32_le());
+        if len > bytes_max {
+            return Err(Error::corrupt(PLACE, format!("{len} bytes, {bytes_max} allowed")));
+        }
+        let Some(content) = rest.get(..len) else { return Ok(None) };
+        if crc32fast::hash(content) != checksum {
+            return Err(Error::corrupt(PLACE, "its checksum is wrong"));
+        }
+        let value = decode(PLACE, content)?;
+        self.0.advance(HEAD_LEN + len);
+        if self.0.is_empty() {
+            // A stream must not keep the memory of its largest packet.
+            self.0 = BytesMut::new();
+        }
+        Ok(Some(value))
+    }
+}

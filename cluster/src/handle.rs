@@ -1,0 +1,181 @@
+//! The thread that runs a member's raft, and the handle through which everybody else reaches it.
+
+use std::fmt;
+use std::sync::{Arc, OnceLock};
+
+use bytes::Bytes;
+use storage::log::{Colleagues, ReadIndex, Standing};
+use storage::{Error, MemberId, Position};
+use tokio::sync::{mpsc, oneshot, watch};
+
+use crate::message::PeerMessage;
+use crate::node::{ClusterView, Departure, NodeInput, NodeSettings, RaftNode, Surroundings};
+use crate::store::RaftStore;
+use crate::table::{ChangeRefusal, MemberChange, MemberTable};
+
+/// Inputs that may wait. Then messages and reads wait too, and proposals are dropped and repeated.
+const INPUTS_MAX: usize = 16_384;
+
+/// A running member; clones share it. The thread ends with the last clone.
+#[derive(Clone)]
+pub struct ClusterHandle {
+    inputs: mpsc::Sender<NodeInput>,
+    told: Arc<Told>,
+}
+
+/// The part that the thread and the handles share.
+struct Told {
+    store: RaftStore,
+    view: watch::Sender<ClusterView>,
+    departure: watch::Sender<Option<Departure>>,
+    wake: OnceLock<Box<dyn Fn() + Send + Sync>>,
+}
+
+struct ThreadSurroundings<S> {
+    told: Arc<Told>,
+    send: S,
+    committed: Position,
+}
+
+impl<S: FnMut(MemberId, PeerMessage) -> bool> Surroundings for ThreadSurroundings<S> {
+    fn send(&mut self, to: MemberId, message: PeerMessage) -> bool {
+        (self.send)(to, message)
+    }
+
+    fn changed(&mut self, view: &ClusterView) {
+        let is_new = self.told.view.send_if_modified(|old| std::mem::replace(old, view.clone()) != *view);
+        let committed = self.told.store.committed();
+        if std::mem::replace(&mut self.committed, committed) != committed || is_new {
+            self.told.wake.get().iter().for_each(|wake| wake());
+        }
+    }
+}
+
+impl ClusterHandle {
+    /// Starts the thread. `send` must not block; it answers false for a message that it drops.
+    pub fn start(
+        settings: NodeSettings,
+        store: RaftStore,
+        send: impl FnMut(MemberId, PeerMessage) -> bool + Send + 'static,
+    ) -> Result<ClusterHandle, Departure> {
+        let node = RaftNode::new(settings, store.clone())?;
+        let (view, (inputs, received)) = (watch::Sender::new(node.view.clone()), mpsc::channel(INPUTS_MAX));
+        let told = Arc::new(Told { store, view, departure: watch::Sender::new(None), wake: OnceLock::new() });
+        let mut around = ThreadSurroundings { told: Arc::clone(&told), send, committed: Position(0) };
+        let work = move || {
+            if let Err(departure) = run(node, received, &mut around) {
+                around.told.departure.send_replace(Some(departure));
+            }
+        };
+        std::thread::Builder::new()
+            .name("raft".to_owned())
+            .spawn(work)
+            .map_err(|error| Error::io("start the raft thread", &error))?;
+        Ok(ClusterHandle { inputs, told })
+    }
+
+    /// The member's copy of the log.
+    pub fn store(&self) -> &RaftStore {
+        &self.told.store
+    }
+
+    /// The view, now and as it changes.
+    pub fn view(&self) -> watch::Receiver<ClusterView> {
+        self.told.view.subscribe()
+    }
+
+    /// Resolves when the member cannot go on.
+    pub async fn departed(&self) -> Departure {
+        let mut departure = self.told.departure.subscribe();
+        let found = departure.wait_for(Option::is_some).await.ok().and_then(|found| found.clone());
+        found.expect("`self` has the sender")
+    }
+
+    /// Ends the member for a reason that was found outside.
+    pub fn depart(&self, departure: Departure) {
+        self.told.departure.send_replace(Some(departure));
+    }
+
+    /// One tick has passed.
+    pub async fn tick(&self) {
+        self.give(NodeInput::Tick).await;
+    }
+
+    /// Delivers the message of another member.
+    pub async fn deliver(&self, from: MemberId, message: PeerMessage) {
+        self.give(NodeInput::Message(from, message)).await;
+    }
+
+    /// Changes a member, if this one leads. Answers the committed table.
+    pub async fn change(&self, id: MemberId, change: MemberChange) -> Result<MemberTable, ChangeRefusal> {
+        let (reply, outcome) = oneshot::channel();
+        self.give(NodeInput::Change(id, change, reply)).await;
+        outcome.await.unwrap_or(Err(ChangeRefusal::NotNow))
+    }
+
+    /// Begins to hand the leadership over, to the most advanced member if none is named. The view shows the result.
+    pub async fn hand_over(&self, to: Option<MemberId>) {
+        self.give(NodeInput::HandOver(to)).await;
+    }
+
+    /// Keeps the log from the committed position on, until a member that fetches the state has caught up.
+    pub async fn hold_for(&self, id: MemberId) {
+        self.give(NodeInput::HoldFor(id)).await;
+    }
+
+    async fn give(&self, input: NodeInput) {
+        // `departed` tells why the thread is gone.
+        drop(self.inputs.send(input).await);
+    }
+}
+
+/// All inputs that came during one sync share the next one.
+fn run(
+    mut node: RaftNode,
+    mut inputs: mpsc::Receiver<NodeInput>,
+    around: &mut ThreadSurroundings<impl FnMut(MemberId, PeerMessage) -> bool>,
+) -> Result<(), Departure> {
+    let mut batch = Vec::new();
+    loop {
+        node.advance(around)?;
+        if inputs.blocking_recv_many(&mut batch, INPUTS_MAX) == 0 || around.told.departure.borrow().is_some() {
+            return Ok(());
+        }
+        // The time that this member hung is no silence of the others.
+        let mut ticked = false;
+        batch.retain(|input| !matches!(input, NodeInput::Tick) || !std::mem::replace(&mut ticked, true));
+        batch.drain(..).try_for_each(|input| node.handle(input))?;
+    }
+}
+
+impl Colleagues for ClusterHandle {
+    fn standing(&self) -> Standing {
+        self.told.view.borrow().standing
+    }
+
+    fn starts(&self) -> u64 {
+        self.told.store.hard().starts
+    }
+
+    fn on_change(&self, wake: Box<dyn Fn() + Send + Sync>) {
+        drop(self.told.wake.set(wake));
+    }
+
+    fn propose(&self, frame: Bytes) {
+        drop(self.inputs.try_send(NodeInput::Propose(frame)));
+    }
+
+    fn read_index(&self) -> ReadIndex {
+        let (handle, (reply, index)) = (self.clone(), oneshot::channel());
+        Box::pin(async move {
+            handle.give(NodeInput::Read(reply)).await;
+            index.await.map_err(|_| Error::Stopped)
+        })
+    }
+}
+
+impl fmt::Debug for ClusterHandle {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ClusterHandle").field("standing", &self.standing()).finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,81 @@
+//! Raft's messages in an encoding of our own.
+
+use bytes::Bytes;
+use raft::prelude::{Entry, Message, MessageType};
+use serde::{Deserialize, Serialize};
+use storage::MemberId;
+
+use crate::records::LogEntry;
+
+/// The kinds that travel between members; a message has the place in this list. New kinds go last.
+const KINDS: [MessageType; 13] = [
+    MessageType::MsgPropose,
+    MessageType::MsgAppend,
+    MessageType::MsgAppendResponse,
+    MessageType::MsgRequestVote,
+    MessageType::MsgRequestVoteResponse,
+    MessageType::MsgRequestPreVote,
+    MessageType::MsgRequestPreVoteResponse,
+    MessageType::MsgHeartbeat,
+    MessageType::MsgHeartbeatResponse,
+    MessageType::MsgSnapshot,
+    MessageType::MsgTimeoutNow,
+    MessageType::MsgReadIndex,
+    MessageType::MsgReadIndexResp,
+];
+
+/// A message for another member. It may be lost, delayed or repeated. The connection names sender and receiver.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PeerMessage {
+    kind: usize,
+    term: u64,
+    /// With `log_term` the place that the message is about; for a snapshot, where the sender's log begins.
+    index: u64,
+    log_term: u64,
+    commit: u64,
+    commit_term: u64,
+    reject: bool,
+    reject_hint: u64,
+    context: Bytes,
+    entries: Vec<LogEntry>,
+}
+
+impl PeerMessage {
+    pub(crate) fn from_raft(message: Message) -> Option<PeerMessage> {
+        let kind = KINDS.iter().position(|kind| *kind == message.msg_type)?;
+        let point = message.snapshot.as_ref().map(|snapshot| snapshot.get_metadata());
+        let (index, log_term) = point.map_or((message.index, message.log_term), |point| (point.index, point.term));
+        let Message { term, commit, commit_term, reject, reject_hint, context, entries, .. } = message;
+        let entries = entries.into_iter().map(LogEntry::from).collect();
+        Some(PeerMessage { kind, term, index, log_term, commit, commit_term, reject, reject_hint, context, entries })
+    }
+
+    /// `None` for a message that no member sends.
+    pub(crate) fn into_raft(self, MemberId(from): MemberId, MemberId(to): MemberId) -> Option<Message> {
+        let PeerMessage { kind, term, index, log_term, commit, commit_term, reject, reject_hint, context, entries } =
+            self;
+        let msg_type = *KINDS.get(kind)?;
+        let is_sound = match msg_type {
+            MessageType::MsgPropose | MessageType::MsgReadIndex => {
+                term == 0 && matches!(&entries[..], [one] if !one.is_table)
+            }
+            _ => term > 0,
+        };
+        let entries = entries.into_iter().map(Entry::from).collect();
+        is_sound.then(|| Message {
+            msg_type,
+            from,
+            to,
+            term,
+            index,
+            log_term,
+            commit,
+            commit_term,
+            reject,
+            reject_hint,
+            context,
+            entries,
+            ..Message::default()
+        })
+    }
+}

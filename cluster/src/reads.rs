@@ -1,0 +1,67 @@
+//! Reads that wait for the leader's commit index. One question serves all reads that came before it was asked.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use bytes::Bytes;
+use storage::{MemberId, Position};
+use tokio::sync::oneshot;
+
+/// The reads of one process.
+#[derive(Debug)]
+pub(crate) struct PendingReads {
+    /// Member and start: with a number they make the name of a question, which is never used again.
+    asker: Vec<u8>,
+    asked: u64,
+    /// True from a question until its answer, or until it counts as lost.
+    in_flight: bool,
+    /// Each with the number of the last question before it.
+    waiting: VecDeque<(u64, oneshot::Sender<Position>)>,
+    /// The newest question of each other member.
+    seen: BTreeMap<MemberId, Bytes>,
+}
+
+impl PendingReads {
+    pub(crate) fn new(member: MemberId, starts: u64) -> PendingReads {
+        let asker = [member.0, starts].map(u64::to_be_bytes).concat();
+        PendingReads { asker, asked: 0, in_flight: false, waiting: VecDeque::new(), seen: BTreeMap::new() }
+    }
+
+    pub(crate) fn add(&mut self, reply: oneshot::Sender<Position>) {
+        self.waiting.push_back((self.asked, reply));
+    }
+
+    /// The name of a question that is to be asked now.
+    pub(crate) fn question(&mut self) -> Option<Vec<u8>> {
+        if self.in_flight || self.waiting.is_empty() {
+            return None;
+        }
+        (self.asked, self.in_flight) = (self.asked + 1, true);
+        Some([&self.asker, &self.asked.to_be_bytes()[..]].concat())
+    }
+
+    /// Raft drops a question without a word while there is no leader. A late answer still counts.
+    pub(crate) fn ask_again(&mut self) {
+        self.in_flight = false;
+        self.waiting.retain(|(_, reply)| !reply.is_closed());
+    }
+
+    pub(crate) fn answered(&mut self, name: &[u8], index: u64) {
+        let Some(Ok(number)) = name.strip_prefix(&self.asker[..]).map(TryInto::try_into) else { return };
+        let number = u64::from_be_bytes(number);
+        self.in_flight &= number != self.asked;
+        for (_, reply) in self.waiting.drain(..self.waiting.partition_point(|(before, _)| *before < number)) {
+            // The caller may be gone.
+            let _ = reply.send(Position(index));
+        }
+    }
+
+    /// False for a repeated question. Old confirmations of it would also confirm the newer questions before it.
+    pub(crate) fn is_new(&mut self, from: MemberId, name: &Bytes) -> bool {
+        let seen = self.seen.entry(from).or_default();
+        let is_new = *name > *seen;
+        if is_new {
+            *seen = name.clone();
+        }
+        is_new
+    }
+}

@@ -1,0 +1,76 @@
+//! Raft's committed entries as the log of a keyspace: one frame per entry, with the same bytes on every member.
+
+use std::sync::Arc;
+
+use storage::log::frame::{FrameBuffer, FrameHeader};
+use storage::log::{AppendError, Colleagues, Log, StoredFrame};
+use storage::{Digest, Error, LogId, Position};
+
+use crate::handle::ClusterHandle;
+use crate::records::LogEntry;
+use crate::store::RaftStore;
+
+/// The log of a member's keyspace.
+#[derive(Debug)]
+pub struct SharedLog {
+    /// The cluster's id.
+    pub id: LogId,
+    /// The member's copy of the log.
+    pub store: RaftStore,
+    /// `None` makes a log that can only be read.
+    pub member: Option<ClusterHandle>,
+}
+
+impl SharedLog {
+    /// A table repeats the start of its term, which apply passes over.
+    fn frame(&self, entry: &LogEntry) -> Result<StoredFrame, Error> {
+        let mut frame = match entry.is_table || entry.content.is_empty() {
+            true => FrameBuffer::new(&FrameHeader::of_term(entry.term)),
+            false => FrameBuffer::from_stamped(&entry.content)?,
+        };
+        frame.stamp(self.id, Position(entry.index));
+        Ok(StoredFrame { position: Position(entry.index), bytes: frame.into_bytes() })
+    }
+}
+
+impl Log for SharedLog {
+    fn id(&self) -> LogId {
+        self.id
+    }
+
+    fn first(&self) -> Position {
+        self.store.trimmed().next()
+    }
+
+    /// The digests that writers put into their frames compare the histories.
+    fn digest_near(&self, _: Position) -> Option<(Position, Digest)> {
+        None
+    }
+
+    fn end(&self) -> Position {
+        self.store.committed().next()
+    }
+
+    /// Only the keyspace of a log that can only be read appends, and is refused without harm.
+    fn append(&mut self, _: &mut FrameBuffer, _: Digest) -> Result<Position, AppendError> {
+        Err(AppendError::Full)
+    }
+
+    fn read(&mut self, from: Position, max_bytes: usize) -> Result<Vec<StoredFrame>, Error> {
+        self.store.read(from.0, self.end().0, max_bytes as u64)?.iter().map(|entry| self.frame(entry)).collect()
+    }
+
+    /// The raft thread trims, and keeps a tail for other members.
+    fn trim(&mut self, below: Position) -> Result<bool, Error> {
+        self.store.set_flushed(below.0.saturating_sub(1));
+        Ok(false)
+    }
+
+    fn size_bytes(&self) -> u64 {
+        self.store.disk_bytes()
+    }
+
+    fn colleagues(&self) -> Option<Arc<dyn Colleagues>> {
+        Some(Arc::new(self.member.clone()?))
+    }
+}

@@ -1,0 +1,342 @@
+//! A member's copy of the log: the records on the disk, and an index of the entries in memory.
+//!
+//! The index changes only by `LogIndex::learn`, after a sync and at a start alike. One thread writes.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use raft::prelude::{Entry, HardState, Snapshot};
+use raft::{GetEntriesContext, RaftState, StorageError};
+use storage::log::{LocalLog, Log};
+use storage::{Error, MemberId, Position};
+
+use crate::encoding::encode;
+use crate::records::{HardRecord, LogEntry, LogPoint, PLACE, RaftRecord, RecordLog};
+use crate::table::MemberTable;
+
+/// The newest entries stay in memory up to this weight. Tests read from the disk all the time.
+const CACHED_BYTES: u64 = if cfg!(test) { 3 * ENTRY_BYTES } else { 16 << 20 };
+/// The weight of an entry beside its content: it may have a physical sector to itself.
+const ENTRY_BYTES: u64 = 4096;
+/// The weight of the entries of one frame.
+const FRAME_BYTES: u64 = if cfg!(test) { 3 * ENTRY_BYTES } else { 3 << 20 };
+/// A single node tells its clients this term, and a term never falls.
+const FIRST_TERM: u64 = 2;
+
+/// The log of one member; clones share it. Every method that reads or writes may fail with `Io` or `Corrupt`.
+#[derive(Clone, Debug)]
+pub struct RaftStore {
+    index: Arc<Mutex<LogIndex>>,
+    records: Arc<Mutex<RecordLog>>,
+}
+
+#[derive(Debug, Default)]
+struct LogIndex {
+    point: LogPoint,
+    /// The frame that has the point.
+    point_place: Position,
+    hard: HardRecord,
+    slots: VecDeque<EntrySlot>,
+    /// The tables among the entries.
+    tables: BTreeMap<u64, MemberTable>,
+    cached: VecDeque<LogEntry>,
+    cached_bytes: u64,
+    /// The last position in the database file.
+    flushed: u64,
+    disk_bytes: u64,
+    /// A read for raft failed. Raft would ask again for ever.
+    failure: Option<Error>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct EntrySlot {
+    index: u64,
+    term: u64,
+    /// The frame that has the entry.
+    place: Position,
+    /// The weight of all entries up to this one.
+    upto: u64,
+}
+
+fn weight(entry: &LogEntry) -> u64 {
+    ENTRY_BYTES + entry.content.len() as u64
+}
+
+impl LogIndex {
+    fn learn(&mut self, place: Position, record: RaftRecord) -> Result<(), Error> {
+        match record {
+            RaftRecord::Hard(hard) => self.hard = hard,
+            RaftRecord::Entry(entry) => {
+                self.forget_from(entry.index);
+                self.tables.extend(entry.table()?.map(|table| (entry.index, table)));
+                let upto = self.slots.back().map_or(0, |last| last.upto) + weight(&entry);
+                self.slots.push_back(EntrySlot { index: entry.index, term: entry.term, place, upto });
+                while self.cached_bytes > CACHED_BYTES
+                    && let Some(oldest) = self.cached.pop_front()
+                {
+                    self.cached_bytes -= weight(&oldest);
+                }
+                self.cached_bytes += weight(&entry);
+                self.cached.push_back(entry);
+            }
+            RaftRecord::Point(point, keeps_rest) => {
+                self.forget_from(if keeps_rest { u64::MAX } else { 0 });
+                self.slots.drain(..self.slots.partition_point(|slot| slot.index <= point.index));
+                self.tables.retain(|index, _| *index > point.index);
+                (self.point, self.point_place) = (point, place);
+            }
+        }
+        Ok(())
+    }
+
+    fn forget_from(&mut self, index: u64) {
+        self.slots.truncate(self.slots.partition_point(|slot| slot.index < index));
+        self.tables.split_off(&index);
+        let kept = self.cached.partition_point(|entry| entry.index < index);
+        self.cached_bytes -= self.cached.drain(kept..).map(|entry| weight(&entry)).sum::<u64>();
+    }
+
+    fn last(&self) -> u64 {
+        self.point.index + self.slots.len() as u64
+    }
+
+    fn slot(&self, index: u64) -> Option<EntrySlot> {
+        self.slots.get(usize::try_from(index.checked_sub(self.point.index + 1)?).ok()?).copied()
+    }
+
+    fn cached(&self, index: u64) -> Option<LogEntry> {
+        self.cached.get(usize::try_from(index.checked_sub(self.cached.front()?.index)?).ok()?).cloned()
+    }
+
+    fn term(&self, index: u64) -> Option<u64> {
+        if index == self.point.index { Some(self.point.term) } else { self.slot(index).map(|slot| slot.term) }
+    }
+
+    fn table_at(&self, index: u64) -> &MemberTable {
+        self.tables.range(..=index).next_back().map_or(&self.point.table, |(_, table)| table)
+    }
+}
+
+impl RaftStore {
+    /// Reads all records.
+    pub fn open(log: LocalLog) -> Result<RaftStore, Error> {
+        let (mut next, mut records, mut index) = (log.first(), RecordLog::new(log), LogIndex::default());
+        while let Some(read) = Some(records.read(next)?).filter(|read| !read.is_empty()) {
+            for (place, record) in read {
+                index.learn(place, record)?;
+                next = place.next();
+            }
+        }
+        let in_order = index.slots.iter().map(|slot| slot.index).eq(index.point.index + 1..=index.last());
+        if !in_order || index.hard.commit > index.last() {
+            return Err(Error::corrupt(PLACE, format!("entries after {} are missing", index.point.index)));
+        }
+        Ok(RaftStore { index: Arc::new(Mutex::new(index)), records: Arc::new(Mutex::new(records)) })
+    }
+
+    /// Begins the log of a new cluster behind the frames that its members have already.
+    pub fn found(&self, Position(index): Position, table: MemberTable) -> Result<(), Error> {
+        // Each process of a single node that raised its generation wrote a frame.
+        let hard = HardRecord { term: FIRST_TERM, vote: 0, commit: index, starts: index };
+        self.write(vec![RaftRecord::Point(LogPoint { index, term: index.min(1), table }, false)], hard)
+    }
+
+    /// Goes on from the state of another member. Votes stay, and so do later entries that this member may have confirmed.
+    pub fn go_on_from(&self, point: LogPoint) -> Result<(), Error> {
+        let (mut hard, keeps_rest) = (self.hard(), self.index().term(point.index) == Some(point.term));
+        if !keeps_rest && point.index <= hard.commit {
+            let reason = format!("the state does not fit the log, which is committed up to {}", hard.commit);
+            return Err(Error::LogMismatch { position: Position(point.index), reason });
+        }
+        if point.term > hard.term {
+            (hard.term, hard.vote) = (point.term, 0);
+        }
+        hard.commit = hard.commit.max(point.index);
+        self.write(vec![RaftRecord::Point(point, keeps_rest)], hard)
+    }
+
+    /// Makes this member the only one, and answers the last position. Every entry here counts as committed: its write
+    /// may have been acknowledged.
+    pub fn force_alone(&self, id: MemberId) -> Result<Position, Error> {
+        let (hard, index, mut content) = (self.hard(), self.index().last() + 1, Vec::new());
+        encode(&self.index().table_at(index).cut_down_to(id), &mut content);
+        let entry = LogEntry { index, term: hard.term + 1, is_table: true, content: content.into() };
+        self.append(vec![entry], HardRecord { term: hard.term + 1, vote: id.0, commit: index, ..hard })?;
+        Ok(Position(index - 1))
+    }
+
+    /// Counts a start on a database file at `flushed`, which proves the log committed up to there.
+    pub fn start_at(&self, flushed: Position) -> Result<(), Error> {
+        let hard = self.hard();
+        if hard.term == 0 || self.index().term(flushed.0).is_none() {
+            return Err(Error::corrupt(PLACE, format!("it lacks position {flushed}, at which the database file is")));
+        }
+        self.set_flushed(flushed.0);
+        self.write(Vec::new(), HardRecord { commit: hard.commit.max(flushed.0), starts: hard.starts + 1, ..hard })
+    }
+
+    /// The position before the first entry. A database file below it cannot go on.
+    pub fn trimmed(&self) -> Position {
+        Position(self.index().point.index)
+    }
+
+    /// The last position that is committed, and synced here.
+    pub fn committed(&self) -> Position {
+        Position(self.hard().commit)
+    }
+
+    /// The members at that position.
+    pub fn table(&self) -> MemberTable {
+        let index = self.index();
+        index.table_at(index.hard.commit).clone()
+    }
+
+    /// The point at a committed position; `None` if the log is trimmed beyond it.
+    pub fn point_at(&self, Position(at): Position) -> Option<LogPoint> {
+        let index = self.index();
+        Some(LogPoint { index: at, term: index.term(at)?, table: index.table_at(at).clone() })
+    }
+
+    pub(crate) fn hard(&self) -> HardRecord {
+        self.index().hard
+    }
+
+    pub(crate) fn set_committed(&self, index: u64) {
+        let hard = &mut self.index().hard;
+        hard.commit = hard.commit.max(index);
+    }
+
+    pub(crate) fn set_flushed(&self, index: u64) {
+        self.index().flushed = index;
+    }
+
+    pub(crate) fn disk_bytes(&self) -> u64 {
+        self.index().disk_bytes
+    }
+
+    /// Syncs entries and the hard state. No frame claims a commit beyond its own entries.
+    pub(crate) fn append(&self, entries: Vec<LogEntry>, hard: HardRecord) -> Result<(), Error> {
+        let (mut frame, mut bytes) = (Vec::new(), 0);
+        for entry in entries {
+            if bytes > 0 && bytes + weight(&entry) > FRAME_BYTES {
+                self.write(
+                    std::mem::take(&mut frame),
+                    HardRecord { commit: hard.commit.min(entry.index - 1), ..hard },
+                )?;
+                bytes = 0;
+            }
+            bytes += weight(&entry);
+            frame.push(RaftRecord::Entry(entry));
+        }
+        self.write(frame, hard)
+    }
+
+    /// Forgets flushed entries up to `upto`, but for the newest `tail_bytes` of the log. Frees one segment at most.
+    pub(crate) fn trim(&self, upto: u64, tail_bytes: u64) -> Result<(), Error> {
+        let (needed, gone) = {
+            let index = self.index();
+            index.failure.clone().map_or(Ok(()), Err)?;
+            let (Some(first), Some(last)) = (index.slots.front(), index.slots.back()) else { return Ok(()) };
+            let goes = |slot: &EntrySlot| slot.index <= upto.min(index.flushed) && slot.upto + tail_bytes < last.upto;
+            let gone = index.slot(index.point.index + index.slots.partition_point(goes) as u64);
+            // A point costs a sync, so it must be worth one.
+            (first.place.min(index.point_place), gone.filter(|gone| gone.upto - first.upto >= tail_bytes / 8))
+        };
+        if let Some(point) = gone.and_then(|gone| self.point_at(Position(gone.index))) {
+            return self.write(vec![RaftRecord::Point(point, true)], self.hard());
+        }
+        self.records().log.trim(needed).map(drop)
+    }
+
+    /// The entries from `low` up to `high`, which is excluded, of about `max_bytes`; one at least.
+    pub(crate) fn read(&self, low: u64, high: u64, max_bytes: u64) -> Result<Vec<LogEntry>, Error> {
+        let (mut entries, mut bytes, mut on_disk) = (Vec::new(), 0, Vec::new().into_iter());
+        for wanted in low..high {
+            let missing = || Error::corrupt(PLACE, format!("entry {wanted} is missing"));
+            let place = self.index().slot(wanted).ok_or_else(missing)?.place;
+            let is_it = |(at, record)| match record {
+                RaftRecord::Entry(entry) if (at, entry.index) == (place, wanted) => Some(entry),
+                _ => None,
+            };
+            let mut found = self.index().cached(wanted).or_else(|| on_disk.find_map(is_it));
+            if found.is_none() {
+                on_disk = self.records().read(place)?.into_iter();
+                found = on_disk.find_map(is_it);
+            }
+            let entry = found.ok_or_else(missing)?;
+            bytes += size_of::<Entry>() as u64 + entry.content.len() as u64;
+            if bytes > max_bytes && wanted > low {
+                break;
+            }
+            entries.push(entry);
+        }
+        Ok(entries)
+    }
+
+    fn write(&self, mut frame: Vec<RaftRecord>, hard: HardRecord) -> Result<(), Error> {
+        frame.push(RaftRecord::Hard(hard));
+        let mut records = self.records();
+        let place = records.write(&frame)?;
+        let mut index = self.index();
+        index.disk_bytes = records.log.size_bytes();
+        frame.into_iter().try_for_each(|record| index.learn(place, record))
+    }
+
+    fn index(&self) -> MutexGuard<'_, LogIndex> {
+        self.index.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Never taken while the index is held: a sync must not delay readers of the cache.
+    fn records(&self) -> MutexGuard<'_, RecordLog> {
+        self.records.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl raft::Storage for RaftStore {
+    fn initial_state(&self) -> raft::Result<RaftState> {
+        let HardRecord { term, vote, commit, .. } = self.hard();
+        Ok(RaftState::new(HardState { term, vote, commit, ..HardState::default() }, self.table().conf_state()))
+    }
+
+    fn entries(
+        &self,
+        low: u64,
+        high: u64,
+        max_size: impl Into<Option<u64>>,
+        _: GetEntriesContext,
+    ) -> raft::Result<Vec<Entry>> {
+        if low <= self.trimmed().0 {
+            return Err(StorageError::Compacted.into());
+        }
+        let entries = self.read(low, high, max_size.into().unwrap_or(u64::MAX)).map_err(|error| {
+            self.index().failure = Some(error);
+            StorageError::LogTemporarilyUnavailable
+        })?;
+        Ok(entries.into_iter().map(Entry::from).collect())
+    }
+
+    fn term(&self, at: u64) -> raft::Result<u64> {
+        let index = self.index();
+        Ok(index.term(at).ok_or(if at < index.point.index {
+            StorageError::Compacted
+        } else {
+            StorageError::Unavailable
+        })?)
+    }
+
+    fn first_index(&self) -> raft::Result<u64> {
+        Ok(self.trimmed().0 + 1)
+    }
+
+    fn last_index(&self) -> raft::Result<u64> {
+        Ok(self.index().last())
+    }
+
+    /// Only a notice: the follower fetches the state itself.
+    fn snapshot(&self, _: u64, _: u64) -> raft::Result<Snapshot> {
+        let (mut snapshot, point) = (Snapshot::default(), &self.index().point);
+        let metadata = snapshot.mut_metadata();
+        (metadata.index, metadata.term) = (point.index, point.term);
+        Ok(snapshot)
+    }
+}

@@ -1,0 +1,160 @@
+//! The table of members. Each change travels through the log as a whole new table.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use raft::prelude::{ConfChange, ConfChangeType, ConfState};
+use serde::{Deserialize, Serialize};
+use storage::MemberId;
+
+/// The newest version of the log that this release applies. A new kind of record, or another answer of apply to an old
+/// one, is a new version, and may be used once [`MemberTable::log_version`] has reached it.
+pub const LOG_VERSION: u32 = 1;
+
+/// The members of a cluster.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MemberTable {
+    /// The newest version of the log that all members know. It never falls.
+    pub log_version: u32,
+    /// Counts the changes of the table.
+    pub edition: u64,
+    /// Voters and learners.
+    pub members: BTreeMap<MemberId, MemberRow>,
+    /// Former members. They never come back.
+    pub removed: BTreeSet<MemberId>,
+}
+
+/// One member.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MemberRow {
+    /// Where other members reach it.
+    pub peer_urls: Vec<String>,
+    /// True if it follows without a vote.
+    pub is_learner: bool,
+    /// `None` until its first start.
+    pub published: Option<Publication>,
+}
+
+/// The facts that a member publishes about itself.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Publication {
+    /// Its name.
+    pub name: String,
+    /// Where clients reach it.
+    pub client_urls: Vec<String>,
+    /// The random id of its directory. With another directory, the member has forgotten its votes.
+    pub directory: u64,
+    /// Its [`LOG_VERSION`].
+    pub log_version: u32,
+}
+
+/// A change of one member.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum MemberChange {
+    /// Adds it.
+    Add(MemberRow),
+    /// Removes it for good.
+    Remove,
+    /// Gives a learner a vote.
+    Promote,
+    /// Replaces its peer URLs.
+    Move(Vec<String>),
+    /// Replaces its publication.
+    Publish(Publication),
+}
+
+/// Why a change was not made.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ChangeRefusal {
+    /// This member does not lead, or another change is under way: ask the leader again.
+    NotNow,
+    /// No such member.
+    NotFound,
+    /// Another member has one of the peer URLs.
+    UrlsTaken,
+    /// Another member has the name.
+    NameTaken,
+    /// The member has a vote already.
+    NoLearner,
+    /// The learner has less than 90 % of the log, or is silent.
+    LearnerBehind,
+    /// Too few of the voters after the change were ever started.
+    TooFewStarted,
+    /// Voters that the change needs are silent.
+    Unhealthy,
+}
+
+impl MemberTable {
+    /// The first table of a cluster: voters with their peer URLs.
+    pub fn founding(members: impl IntoIterator<Item = (MemberId, Vec<String>)>) -> MemberTable {
+        let members = members.into_iter().map(|(id, peer_urls)| (id, MemberRow { peer_urls, ..MemberRow::default() }));
+        MemberTable { log_version: 1, members: members.collect(), ..MemberTable::default() }
+    }
+
+    /// The members with a vote.
+    pub fn voters(&self) -> impl Iterator<Item = MemberId> {
+        self.members.iter().filter(|(_, row)| !row.is_learner).map(|(id, _)| *id)
+    }
+
+    /// True if the condition holds for more than half of the voters.
+    pub fn majority(&self, holds: impl Fn(MemberId) -> bool) -> bool {
+        2 * self.voters().filter(|id| holds(*id)).count() > self.voters().count()
+    }
+
+    /// A member's publication, if it was ever started.
+    pub fn published(&self, id: MemberId) -> Option<&Publication> {
+        self.members.get(&id)?.published.as_ref()
+    }
+
+    /// The table after a change.
+    pub(crate) fn changed(&self, id: MemberId, change: &MemberChange) -> Result<MemberTable, ChangeRefusal> {
+        let mut next = MemberTable { edition: self.edition + 1, ..self.clone() };
+        let mut row = match (next.members.remove(&id), change) {
+            // A repeated addition finds its member.
+            (Some(row), _) => row,
+            (None, MemberChange::Add(row)) if id.0 != 0 && !self.removed.contains(&id) => row.clone(),
+            (None, _) => return Err(ChangeRefusal::NotFound),
+        };
+        let mut names = next.members.values().flat_map(|other| &other.published).map(|other| &other.name);
+        match change {
+            MemberChange::Add(_) => {}
+            MemberChange::Remove => drop(next.removed.insert(id)),
+            MemberChange::Promote if !row.is_learner => return Err(ChangeRefusal::NoLearner),
+            MemberChange::Promote => row.is_learner = false,
+            MemberChange::Move(urls) => row.peer_urls.clone_from(urls),
+            MemberChange::Publish(own) if names.any(|name| *name == own.name) => return Err(ChangeRefusal::NameTaken),
+            MemberChange::Publish(own) => row.published = Some(own.clone()),
+        }
+        if next.members.values().flat_map(|other| &other.peer_urls).any(|url| row.peer_urls.contains(url)) {
+            return Err(ChangeRefusal::UrlsTaken);
+        }
+        next.members.extend((*change != MemberChange::Remove).then_some((id, row)));
+        let known = next.members.keys().map(|id| next.published(*id).map_or(0, |own| own.log_version)).min();
+        next.log_version = self.log_version.max(known.unwrap_or(0));
+        Ok(next)
+    }
+
+    /// The table with one voter, and all others removed.
+    pub(crate) fn cut_down_to(&self, id: MemberId) -> MemberTable {
+        let mut next = MemberTable { edition: self.edition + 1, ..self.clone() };
+        let row = MemberRow { is_learner: false, ..next.members.remove(&id).unwrap_or_default() };
+        next.removed.extend(std::mem::replace(&mut next.members, [(id, row)].into()).into_keys());
+        next.removed.remove(&id);
+        next
+    }
+
+    pub(crate) fn conf_state(&self) -> ConfState {
+        let ids = |learners| self.members.iter().filter(move |(_, row)| row.is_learner == learners).map(|(id, _)| id.0);
+        ConfState::from((ids(false), ids(true)))
+    }
+
+    /// The changes that raft needs to get from this table to the next.
+    pub(crate) fn steps_to(&self, next: &MemberTable) -> Vec<ConfChange> {
+        let role = |table: &MemberTable, id| match table.members.get(id) {
+            None => ConfChangeType::RemoveNode,
+            Some(row) if row.is_learner => ConfChangeType::AddLearnerNode,
+            Some(_) => ConfChangeType::AddNode,
+        };
+        let changed = next.members.keys().chain(&next.removed).filter(|id| role(self, *id) != role(next, *id));
+        changed.map(|id| ConfChange { change_type: role(next, id), node_id: id.0, ..ConfChange::default() }).collect()
+    }
+}

@@ -1,0 +1,74 @@
+//! The bytes of records and packets, and the rules for versions.
+
+use storage::fs::sim::Prng;
+use storage::{MemberId, Position};
+
+use super::simulation::{new_store, reopen};
+use crate::encoding::{decode, encode};
+use crate::node::RaftNode;
+use crate::records::{HardRecord, LogEntry, RaftRecord};
+use crate::*;
+
+fn table() -> MemberTable {
+    MemberTable::founding([(MemberId(1), vec!["a".to_owned()]), (MemberId(2), Vec::new())])
+}
+
+fn entry(index: u64) -> LogEntry {
+    LogEntry { index, term: 2, is_table: false, content: "x".into() }
+}
+
+#[test]
+fn the_bytes_of_records_are_fixed() {
+    let own = Publication { name: "n".into(), client_urls: Vec::new(), directory: 9, log_version: 1 };
+    let table = table().changed(MemberId(2), &MemberChange::Publish(own)).unwrap();
+    let mut bytes = Vec::new();
+    encode(&RaftRecord::Entry(entry(7)), &mut bytes);
+    encode(&RaftRecord::Hard(HardRecord { term: 3, vote: 4, commit: 5, starts: 6 }), &mut bytes);
+    encode(&RaftRecord::Point(LogPoint { index: 7, term: 2, table }, true), &mut bytes);
+    let point = [2, 7, 2, 1, 1, 2, 1, 1, 1, b'a', 0, 0, 2, 0, 0, 1, 1, b'n', 0, 9, 1, 0, 1];
+    assert_eq!(bytes, [&[0, 7, 2, 0, 1, b'x', 1, 3, 4, 5, 6][..], &point].concat());
+}
+
+#[test]
+fn no_cut_or_altered_packet_passes_and_noise_is_no_panic() {
+    let (whole, mut random) = (packet(&table()), Prng::new(1));
+    let read = |bytes: &[u8]| {
+        let mut reader = PacketReader::default();
+        reader.push(bytes);
+        reader.take::<MemberTable>(100).ok().flatten()
+    };
+    assert_eq!(read(&whole), Some(table()));
+    for bit in 0..whole.len() * 8 {
+        let mut altered = whole.clone();
+        altered[bit / 8] ^= 1 << (bit % 8);
+        assert_eq!([read(&altered), read(&whole[..bit / 8])], [None, None]);
+    }
+    let mut noise = || (0..10).map(|_| [0, 0, 1, 9, 253][random.below(5) as usize]).collect::<Vec<u8>>();
+    let sound =
+        (0..20_000).filter_map(|_| decode::<PeerMessage>("", &noise()).ok()?.into_raft(MemberId(1), MemberId(2)));
+    assert!((1..2000).contains(&sound.count()));
+}
+
+#[test]
+fn the_log_version_rises_with_the_last_member_and_then_refuses_this_release() {
+    let publish =
+        |name: &str| MemberChange::Publish(Publication { name: name.into(), log_version: 7, ..Publication::default() });
+    let half = table().changed(MemberId(1), &publish("a")).unwrap();
+    assert_eq!((half.log_version, half.changed(MemberId(2), &publish("a"))), (1, Err(ChangeRefusal::NameTaken)));
+    let (_, store) = new_store();
+    store.found(Position(0), half.changed(MemberId(2), &publish("b")).unwrap()).unwrap();
+    let refusal =
+        RaftNode::new(NodeSettings { id: MemberId(1), election_ticks: 10, tail_bytes: 0 }, store).err().unwrap();
+    assert_eq!(refusal.to_string(), "the cluster has log version 7, this release knows 1");
+}
+
+#[test]
+fn a_forced_cluster_keeps_entries_that_were_not_known_to_be_committed() {
+    let (disk, store) = new_store();
+    store.found(Position(0), table()).unwrap();
+    store.append(vec![entry(1), entry(2)], store.hard()).unwrap();
+    assert_eq!(store.force_alone(MemberId(2)), Ok(Position(2)));
+    let store = reopen(&disk.restart());
+    assert_eq!(store.read(1, store.committed().0, u64::MAX).unwrap(), [entry(1), entry(2)]);
+    assert!(store.table().voters().eq([MemberId(2)]) && store.table().removed.contains(&MemberId(1)));
+}

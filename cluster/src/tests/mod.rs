@@ -1,0 +1,7 @@
+//! Members in one thread, on simulated disks and a simulated network; and the bytes of records and packets.
+
+#![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::cast_possible_truncation, reason = "tests")]
+
+mod formats;
+mod network;
+mod simulation;

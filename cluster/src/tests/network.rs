@@ -1,0 +1,78 @@
+//! The simulated network, and the rules that are checked on everything that leaves a member.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use raft::prelude::MessageType;
+use storage::MemberId;
+
+use crate::node::Surroundings;
+use crate::records::LogEntry;
+use crate::{ClusterView, PeerMessage, RaftStore};
+
+#[derive(Default)]
+pub(super) struct SimNetwork {
+    /// Sender, receiver, message.
+    pub(super) flying: Vec<(MemberId, MemberId, PeerMessage)>,
+    /// Directions in which nothing arrives.
+    pub(super) cut: BTreeSet<(MemberId, MemberId)>,
+    pub(super) leaders: BTreeMap<u64, MemberId>,
+    /// Every entry that any member gave to its committer.
+    pub(super) committed: BTreeMap<u64, LogEntry>,
+    /// By voter and term.
+    votes: BTreeMap<(MemberId, u64), MemberId>,
+    /// The last entry of a term that a member confirmed, by member.
+    confirmed: BTreeMap<MemberId, (u64, u64)>,
+}
+
+impl SimNetwork {
+    pub(super) fn last_committed(&self) -> u64 {
+        self.committed.last_key_value().map_or(0, |(index, _)| *index)
+    }
+
+    /// A member that starts must remember everything that it has told others.
+    pub(super) fn check_memory(&self, id: MemberId, store: &RaftStore) {
+        let (hard, last) = (store.hard(), raft::Storage::last_index(store).unwrap());
+        if let Some(((_, term), vote)) = self.votes.range((id, 0)..=(id, u64::MAX)).next_back() {
+            assert!(hard.term > *term || (hard.term, hard.vote) == (*term, vote.0), "a vote was forgotten");
+        }
+        assert!(
+            self.confirmed.get(&id).is_none_or(|told| (hard.term, last) >= *told),
+            "a confirmed entry was forgotten"
+        );
+    }
+}
+
+/// The network as one member sees it. The member applies up to `applied`.
+pub(super) struct SimPort<'a> {
+    pub(super) id: MemberId,
+    pub(super) store: RaftStore,
+    pub(super) applied: &'a mut u64,
+    pub(super) network: &'a mut SimNetwork,
+}
+
+impl Surroundings for SimPort<'_> {
+    fn send(&mut self, to: MemberId, message: PeerMessage) -> bool {
+        let plain = message.clone().into_raft(self.id, to).unwrap();
+        let mut vote = |of| assert_eq!(*self.network.votes.entry((self.id, plain.term)).or_insert(of), of, "two votes");
+        match plain.msg_type {
+            MessageType::MsgRequestVote | MessageType::MsgAppend => vote(self.id),
+            MessageType::MsgRequestVoteResponse if !plain.reject => vote(to),
+            MessageType::MsgAppendResponse if !plain.reject => {
+                drop(self.network.confirmed.insert(self.id, (plain.term, plain.index)))
+            }
+            _ => {}
+        }
+        self.network.flying.push((self.id, to, message));
+        true
+    }
+
+    fn changed(&mut self, view: &ClusterView) {
+        if let Some(leader) = view.standing.leader {
+            assert_eq!(*self.network.leaders.entry(view.standing.term).or_insert(leader), leader, "two leaders");
+        }
+        for entry in self.store.read(*self.applied + 1, self.store.committed().0 + 1, u64::MAX).unwrap() {
+            *self.applied = entry.index;
+            assert_eq!(*self.network.committed.entry(entry.index).or_insert(entry.clone()), entry, "two histories");
+        }
+    }
+}

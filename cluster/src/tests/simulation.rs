@@ -1,0 +1,259 @@
+//! Random lives of clusters: loss, delay, copies, partitions, power cuts at writes and syncs, changes of members.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::Arc;
+
+use storage::fs::SimFs;
+use storage::fs::sim::{CrashStyle, Fault, FaultKind, Op, Prng};
+use storage::log::LocalLog;
+use storage::{LogId, MemberId, Position};
+use tokio::sync::oneshot;
+
+use super::network::{SimNetwork, SimPort};
+use crate::node::{NodeInput, RaftNode};
+use crate::{Departure, MemberChange, MemberRow, MemberTable, NodeSettings, RaftStore};
+
+const ELECTION_TICKS: usize = 10;
+const SEGMENT_BYTES: u64 = 12 << 10;
+
+struct SimMember {
+    disk: SimFs,
+    node: RaftNode,
+    applied: u64,
+    /// The position of its database file.
+    flushed: u64,
+}
+
+struct SimCluster<'a> {
+    random: Prng,
+    members: BTreeMap<MemberId, SimMember>,
+    /// The highest id that was started or asked for.
+    last_id: u64,
+    unstarted: Vec<MemberId>,
+    network: SimNetwork,
+    /// Each with the position that was committed when it began.
+    reads: Vec<(u64, oneshot::Receiver<Position>)>,
+    seen: &'a mut BTreeMap<&'static str, u64>,
+}
+
+pub(super) fn new_store() -> (SimFs, RaftStore) {
+    let disk = SimFs::new();
+    let log = LocalLog::create(Arc::new(disk.clone()), Path::new("/raft"), LogId(1), SEGMENT_BYTES).unwrap();
+    (disk, RaftStore::open(log).unwrap())
+}
+
+pub(super) fn reopen(disk: &SimFs) -> RaftStore {
+    RaftStore::open(LocalLog::open(Arc::new(disk.clone()), Path::new("/raft"), LogId(1), SEGMENT_BYTES).unwrap())
+        .unwrap()
+}
+
+impl SimCluster<'_> {
+    fn count(&mut self, event: &'static str) {
+        *self.seen.entry(event).or_default() += 1;
+    }
+
+    fn start(&mut self, id: MemberId, (disk, store): (SimFs, RaftStore), flushed: u64) {
+        store.start_at(Position(flushed)).unwrap();
+        self.network.check_memory(id, &store);
+        match RaftNode::new(NodeSettings { id, election_ticks: ELECTION_TICKS, tail_bytes: 8 << 10 }, store) {
+            Ok(node) => drop(self.members.insert(id, SimMember { disk, node, applied: flushed, flushed })),
+            Err(departure) => assert_eq!(departure, Departure::Removed),
+        }
+    }
+
+    /// Gives a store the state of the most advanced member, if that is beyond `flushed`.
+    fn fetch(&mut self, store: &RaftStore, flushed: u64) -> u64 {
+        let best = self.members.values().max_by_key(|member| member.applied).filter(|best| best.applied > flushed);
+        let Some(point) = best.and_then(|best| best.node.raw.store().point_at(Position(best.applied))) else {
+            return flushed;
+        };
+        self.count("states fetched");
+        store.go_on_from(point).unwrap();
+        store.trimmed().0
+    }
+
+    fn cut_power(&mut self, id: MemberId, fetches: bool) {
+        let old = self.members.remove(&id).unwrap();
+        let style = [CrashStyle::KeepNone, CrashStyle::KeepAll, CrashStyle::Sectors][self.random.below(3) as usize];
+        let disk = old.disk.crash(style, self.random.next_u64());
+        let store = reopen(&disk);
+        let flushed = if fetches { self.fetch(&store, old.flushed) } else { old.flushed };
+        self.start(id, (disk, store), flushed);
+    }
+
+    fn give(&mut self, id: MemberId, input: NodeInput) {
+        let Some(member) = self.members.get_mut(&id) else { return };
+        // Raft's own random numbers do not come from the seed.
+        member.node.raw.raft.set_randomized_election_timeout(ELECTION_TICKS + self.random.below(5) as usize);
+        let store = member.node.raw.store().clone();
+        let mut port = SimPort { id, store, applied: &mut member.applied, network: &mut self.network };
+        let mut outcome = member.node.handle(input);
+        if outcome.is_ok() && self.random.chance(80) {
+            outcome = member.node.advance(&mut port);
+        }
+        match outcome {
+            Ok(()) => {}
+            Err(Departure::Behind) => self.cut_power(id, true),
+            Err(Departure::Removed) => {
+                self.members.remove(&id);
+                self.count("members removed");
+            }
+            Err(other) => {
+                assert!(member.disk.is_frozen(), "{other}");
+                self.count("cuts within a write");
+                self.cut_power(id, false);
+            }
+        }
+    }
+
+    fn anyone(&mut self) -> MemberId {
+        *self.members.keys().nth(self.random.below(self.members.len() as u64) as usize).unwrap()
+    }
+
+    /// One tick for most members, and two hops for most messages.
+    fn round(&mut self, trouble: u64) {
+        for id in self.members.keys().copied().collect::<Vec<_>>() {
+            if self.random.chance(85) {
+                self.give(id, NodeInput::Tick);
+            }
+        }
+        for _ in 0..2 {
+            for (from, to, message) in std::mem::take(&mut self.network.flying) {
+                // Kept and delivered is a copy, kept alone a delay, neither a loss.
+                let is_cut = self.network.cut.contains(&(from, to));
+                let (kept, delivered) =
+                    (self.random.chance(if is_cut { 80 } else { trouble }), !is_cut && !self.random.chance(trouble));
+                self.network.flying.extend(kept.then(|| (from, to, message.clone())));
+                if delivered {
+                    self.give(to, NodeInput::Message(from, message));
+                }
+            }
+        }
+        for (before, mut read) in std::mem::take(&mut self.reads) {
+            match read.try_recv() {
+                Ok(Position(index)) => {
+                    assert!(index >= before, "a stale read");
+                    self.count("reads");
+                }
+                Err(_) => self.reads.push((before, read)),
+            }
+        }
+        let is_added =
+            |id: &MemberId| self.members.values().any(|member| member.node.view.table.members.contains_key(id));
+        if let Some(number) = self.unstarted.iter().position(is_added) {
+            let (disk, store) = new_store();
+            let flushed = self.fetch(&store, 0);
+            if store.table().members.contains_key(&self.unstarted[number]) {
+                let id = self.unstarted.remove(number);
+                self.start(id, (disk, store), flushed);
+                self.count("members added");
+            }
+        }
+    }
+
+    fn act(&mut self) {
+        let (id, other) = (self.anyone(), self.anyone());
+        let leader = self.members[&id].node.view.standing.leader.unwrap_or(id);
+        let change = |of, change| NodeInput::Change(of, change, oneshot::channel().0);
+        match self.random.below(100) {
+            0..30 => {
+                let frame = self.random.next_u64().to_le_bytes().repeat(1 + self.random.below(80) as usize);
+                self.give(id, NodeInput::Propose(frame.into()));
+            }
+            30..58 => {
+                let (reply, read) = oneshot::channel();
+                self.reads.push((self.network.last_committed(), read));
+                self.give(id, NodeInput::Read(reply));
+            }
+            58..74 => {
+                let member = self.members.get_mut(&id).unwrap();
+                member.flushed = member.applied;
+                member.node.raw.store().set_flushed(member.flushed);
+            }
+            74..77 => self.network.cut = self.members.keys().flat_map(|to| [(id, *to), (*to, id)]).collect(),
+            77..80 => drop(self.network.cut.insert((id, other))),
+            80..83 => self.network.cut.clear(),
+            83..85 => self.cut_power(id, id == other),
+            85..90 => {
+                let ops = [
+                    Op::Write,
+                    Op::Write,
+                    Op::Sync,
+                    Op::Sync,
+                    Op::SyncDir,
+                    Op::Create,
+                    Op::Allocate,
+                    Op::Rename,
+                    Op::Remove,
+                ];
+                let fault = Fault::new(FaultKind::Freeze, 1 + self.random.below(3));
+                self.members[&id].disk.inject(fault.on(ops[self.random.below(9) as usize]));
+            }
+            90..93 => self.give(leader, NodeInput::HandOver(Some(other))),
+            93..96 => {
+                self.last_id += 1;
+                self.unstarted.push(MemberId(self.last_id));
+                let row = MemberRow { is_learner: self.random.chance(50), ..MemberRow::default() };
+                self.give(leader, change(MemberId(self.last_id), MemberChange::Add(row)));
+            }
+            96..98 => self.give(leader, change(other, MemberChange::Promote)),
+            _ => self.give(leader, change(other, MemberChange::Remove)),
+        }
+    }
+
+    /// Once the trouble is over, every member applies a new frame.
+    fn heal(&mut self) {
+        self.network.cut.clear();
+        self.members.values().for_each(|member| member.disk.clear_faults());
+        let before = self.network.last_committed();
+        for _ in 0..600 {
+            let table = &self.members.values().max_by_key(|member| member.applied).unwrap().node.view.table;
+            if table.members.keys().all(|id| self.members.get(id).is_some_and(|member| member.applied > before)) {
+                return;
+            }
+            let id = self.anyone();
+            self.give(id, NodeInput::Propose("new".into()));
+            self.round(0);
+        }
+        panic!(
+            "no progress: {:#?}",
+            self.members
+                .iter()
+                .map(|(id, member)| format!("{id} {} {:?}", member.applied, member.node.view))
+                .collect::<Vec<_>>()
+        );
+    }
+}
+
+fn live(seed: u64, seen: &mut BTreeMap<&'static str, u64>) {
+    let (mut random, (members, unstarted, network, reads)) = (Prng::new(seed), Default::default());
+    let (last_id, trouble) = ([1, 3, 3, 3, 5][random.below(5) as usize], random.below(20));
+    let mut cluster = SimCluster { random, members, last_id, unstarted, network, reads, seen };
+    let table = MemberTable::founding((1..=last_id).map(|id| (MemberId(id), Vec::new())));
+    for id in table.voters() {
+        let (disk, store) = new_store();
+        store.found(Position(0), table.clone()).unwrap();
+        cluster.start(id, (disk, store), 0);
+    }
+    for _ in 0..120 {
+        cluster.round(trouble);
+        cluster.act();
+    }
+    cluster.heal();
+    (1..cluster.network.leaders.len()).for_each(|_| cluster.count("changes of the leader"));
+}
+
+#[test]
+fn members_agree_and_remember_whatever_network_and_power_do() {
+    let number = |name| std::env::var(name).ok().map(|number| number.parse::<u64>().unwrap());
+    let seeds =
+        number("STERNPOST_TEST_CLUSTERS").or(number("STERNPOST_TEST_LONG").map(|times| times * 10_000)).unwrap_or(300);
+    let (first, mut seen) = (number("STERNPOST_TEST_SEED").unwrap_or(0), BTreeMap::new());
+    for seed in first..first + seeds {
+        let lived = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| live(seed, &mut seen)));
+        assert!(lived.is_ok(), "STERNPOST_TEST_SEED={seed}");
+    }
+    println!("{seeds} clusters: {seen:?}");
+    assert!(seen.len() == 6 && seen.values().all(|count| *count >= seeds / 10), "{seen:?}");
+}

@@ -1,0 +1,99 @@
+//! The flags for several members. A single node accepts any values of them, as start scripts for etcd pass them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+use std::time::Duration;
+
+use clap::ArgMatches;
+
+use super::settings::{count, text};
+use super::tls::{self, is_given, list, path};
+use super::{duration, url};
+use crate::edge::{ClientCertificates, Endpoint, Limits, Serves, TlsSettings};
+use crate::members::{MemberSettings, PeerTrust};
+use crate::services::is_peer_url;
+
+/// Each member needs two connections, and one for a state.
+const CONNECTIONS_MAX: usize = 64;
+
+/// True or false if the flags say whether this is a member; otherwise the directory decides.
+pub(super) fn replicated(matches: &ArgMatches) -> Option<bool> {
+    matches.get_one("replicated").copied().or((initial_cluster(matches).len() > 1).then_some(true))
+}
+
+fn initial_cluster(matches: &ArgMatches) -> BTreeMap<String, Vec<String>> {
+    let mut members: BTreeMap<String, Vec<String>> = BTreeMap::new();
+    for (name, url) in list(matches, "initial-cluster").into_iter().filter_map(|pair| pair.split_once('=')) {
+        members.entry(name.trim().to_owned()).or_default().push(url.trim().to_owned());
+    }
+    members.values_mut().for_each(|urls| urls.sort());
+    members
+}
+
+/// The error is one line, and counts only for a member.
+pub(super) fn build(matches: &ArgMatches, data_dir: &Path, limits: Limits) -> Result<MemberSettings, String> {
+    for (flag, only) in [("pre-vote", true), ("strict-reconfig-check", true), ("unsafe-no-fsync", false)] {
+        if matches.get_one::<String>(flag).is_some_and(|value| super::grammar::switch(value) != Ok(only)) {
+            return Err(format!("a member of a cluster works only with --{flag}={only}"));
+        }
+    }
+    let (name, mut peer_urls) = (text(matches, "name").to_owned(), url::advertised(text(matches, "initial-advertise-peer-urls"))?);
+    peer_urls.sort();
+    let (mut initial_cluster, mut seen) = (initial_cluster(matches), BTreeSet::new());
+    if let Some(pair) = list(matches, "initial-cluster").into_iter().find(|pair| !pair.contains('=')) {
+        return Err(format!("--initial-cluster: {pair:?} is not NAME=URL"));
+    }
+    if initial_cluster.is_empty() {
+        initial_cluster.insert(name.clone(), peer_urls.clone());
+    }
+    if let Some(url) = initial_cluster.values().flatten().find(|url| !is_peer_url(url) || !seen.insert(*url)) {
+        return Err(format!("--initial-cluster: {url:?} comes twice, or is no URL such as https://10.0.0.1:2380"));
+    }
+    let listen = url::listen(text(matches, "listen-peer-urls"), Serves::Pages)?;
+    let pair = |cert, key| path(matches, cert).zip(path(matches, key));
+    let [heartbeat, election] = ["heartbeat-interval", "election-timeout"].map(|flag| Duration::from_millis(count(matches, flag).max(1)));
+    let compare_interval = duration::parse(text(matches, "corrupt-check-time")).map_err(|why| format!("--corrupt-check-time: {why}"))?;
+    Ok(MemberSettings {
+        tls: listener_tls(matches, data_dir, &listen, &peer_urls)?,
+        trust: PeerTrust {
+            authorities: path(matches, "peer-trusted-ca-file"),
+            accepts_any: is_given(matches, "peer-auto-tls"),
+            own: pair("peer-client-cert-file", "peer-client-key-file").or_else(|| pair("peer-cert-file", "peer-key-file")),
+        },
+        name,
+        initial_cluster,
+        peer_urls,
+        token: text(matches, "initial-cluster-token").to_owned(),
+        joins: text(matches, "initial-cluster-state") == "existing",
+        force_new_cluster: is_given(matches, "force-new-cluster"),
+        listen,
+        limits: Limits { connections_max: CONNECTIONS_MAX, streams_max: 1024, stream_window_bytes: 8 << 20, keepalive_interval: 10 * election, ..limits },
+        heartbeat,
+        election,
+        compare_interval: Some(compare_interval).filter(|interval| !interval.is_zero()),
+    })
+}
+
+fn listener_tls(matches: &ArgMatches, data_dir: &Path, listen: &[Endpoint], advertised: &[String]) -> Result<Option<TlsSettings>, String> {
+    let needs_ca = ["peer-client-cert-auth", "peer-crl-file", "peer-cert-allowed-cn", "peer-cert-allowed-hostname"];
+    let given = |flags: &[&'static str]| flags.iter().copied().find(|flag| is_given(matches, flag));
+    if !listen.iter().any(|endpoint| endpoint.tls) {
+        let promised = given(&["peer-cert-file", "peer-key-file", "peer-auto-tls", "peer-trusted-ca-file"]).or(given(&needs_ca));
+        return promised.map_or(Ok(None), |flag| Err(format!("--{flag} is given, but no peer URL to listen on begins with https://")));
+    }
+    let allowed = tls::allowed(matches, ("peer-cert-allowed-cn", "peer-cert-allowed-hostname"))?;
+    let clients = match (path(matches, "peer-trusted-ca-file"), given(&needs_ca)) {
+        (None, Some(flag)) => return Err(format!("--{flag} needs --peer-trusted-ca-file")),
+        (file, _) => file.map(|trusted_ca_file| ClientCertificates { trusted_ca_file, crl_file: path(matches, "peer-crl-file"), allowed, names_the_user: false }),
+    };
+    let (cert_file, key_file, self_signed) = match (path(matches, "peer-cert-file"), path(matches, "peer-key-file")) {
+        (Some(cert), Some(key)) => (cert, key, None),
+        (None, None) if is_given(matches, "peer-auto-tls") && clients.is_none() => {
+            let own = data_dir.join("fixtures/peer");
+            (own.join("cert.pem"), own.join("key.pem"), Some(tls::self_signed(matches, listen, advertised)?))
+        }
+        _ => return Err("a peer URL with https:// needs --peer-cert-file and --peer-key-file, or --peer-auto-tls alone".into()),
+    };
+    let (versions, suites) = tls::versions_and_suites(matches, &mut Vec::new())?;
+    Ok(Some(TlsSettings { cert_file, key_file, self_signed, clients, versions, suites }))
+}

@@ -1,0 +1,117 @@
+//! Connections to other members, in the clear or with TLS.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::body::Body;
+use bytes::Bytes;
+use futures_util::{Stream, StreamExt, stream};
+use http::header::CONTENT_TYPE;
+use http::{Request, Uri};
+use hyper_util::rt::TokioIo;
+use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::crypto::{WebPkiSupportedAlgorithms, ring, verify_tls12_signature, verify_tls13_signature};
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::{ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme};
+use storage::{Clock, SystemClock};
+use tokio::net::TcpStream;
+use tokio_rustls::TlsConnector;
+use tokio_rustls::client::TlsStream;
+use tonic::transport::{Channel, Endpoint};
+use tower::ServiceExt;
+
+use super::protocol::{MEDIA_TYPE, PATH, PacketStream, PeerGreeting, PeerQuestion};
+use super::settings::{MemberSettings, PeerTrust};
+use crate::edge::Named;
+
+/// A connection that is made when it is needed, and again after it broke. A silent one breaks after three election
+/// timeouts: TCP alone would take minutes to find a healed network. Errors are one line.
+pub(super) fn channel(url: &str, settings: &MemberSettings) -> Result<Channel, String> {
+    // The connector encrypts; to the library above it the connection is an ordinary one.
+    let endpoint = Endpoint::from_shared(url.replacen("https://", "http://", 1)).map_err(|error| error.to_string())?;
+    let patience = settings.election.max(Duration::from_secs(1));
+    let endpoint = endpoint.connect_timeout(2 * patience).http2_keep_alive_interval(patience).keep_alive_timeout(2 * patience).keep_alive_while_idle(true);
+    if !url.starts_with("https://") {
+        return Ok(endpoint.connect_lazy());
+    }
+    let trust = settings.trust.clone();
+    Ok(endpoint.connect_with_connector_lazy(tower::service_fn(move |uri| shake_hands(uri, trust.clone()))))
+}
+
+/// Sends a question and the packets of `more`; returns when the answer begins.
+pub(super) async fn call(channel: Channel, greeting: PeerGreeting, question: &PeerQuestion, more: impl Stream<Item = Vec<u8>> + Send + 'static) -> Result<PacketStream, String> {
+    let first = cluster::packet(&(PeerGreeting { wall_ms: SystemClock::new().wall_ms(), ..greeting }, question));
+    let body = Body::from_stream(stream::iter([first]).chain(more).map(|bytes| io::Result::Ok(Bytes::from(bytes))));
+    let request = Request::post(PATH).header(CONTENT_TYPE, MEDIA_TYPE).body(tonic::body::Body::new(body));
+    let response = channel.oneshot(request.expect("path and header are constants")).await.map_err(|error| cause(&error))?;
+    if response.headers().get(CONTENT_TYPE).is_none_or(|kind| kind != MEDIA_TYPE) {
+        return Err("it is no peer URL of a Sternpost; etcd and Sternpost cannot share a cluster".to_owned());
+    }
+    Ok(PacketStream::new(Body::new(response.into_body())))
+}
+
+fn cause(error: &dyn std::error::Error) -> String {
+    error.source().map_or_else(|| error.to_string(), cause)
+}
+
+/// Reads the files for each connection, so that new certificates need no restart.
+async fn shake_hands(uri: Uri, trust: PeerTrust) -> io::Result<TokioIo<TlsStream<TcpStream>>> {
+    let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
+    let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
+    let stream = TcpStream::connect((host, uri.port_u16().unwrap_or(443))).await?;
+    stream.set_nodelay(true)?;
+    let config = trust.config().map_err(io::Error::other)?;
+    TlsConnector::from(Arc::new(config)).connect(name, stream).await.map(TokioIo::new)
+}
+
+impl PeerTrust {
+    pub(super) fn config(&self) -> Result<ClientConfig, String> {
+        let provider = Arc::new(ring::default_provider());
+        let any = Arc::new(AnyCertificate(provider.signature_verification_algorithms));
+        let builder = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
+        let builder = builder.map_err(|error| error.to_string())?;
+        let builder = match &self.authorities {
+            Some(path) => {
+                let mut roots = RootCertStore::empty();
+                roots.add_parsable_certificates(Named { flag: "peer-trusted-ca-file", path }.certificates()?);
+                builder.with_root_certificates(roots)
+            }
+            None if self.accepts_any => builder.dangerous().with_custom_certificate_verifier(any),
+            None => return Err("a peer URL with https:// needs --peer-trusted-ca-file or --peer-auto-tls".to_owned()),
+        };
+        let mut config = match &self.own {
+            None => builder.with_no_client_auth(),
+            Some((cert, key)) => {
+                let (cert, key) = (Named { flag: "peer-cert-file", path: cert }, Named { flag: "peer-key-file", path: key });
+                builder.with_client_auth_cert(cert.certificates()?, key.private_key()?).map_err(|error| key.refuse(error))?
+            }
+        };
+        config.alpn_protocols = vec![b"h2".to_vec()];
+        Ok(config)
+    }
+}
+
+/// For `--peer-auto-tls`: each member signs its own certificate, so there is nothing to check it against.
+#[derive(Debug)]
+struct AnyCertificate(WebPkiSupportedAlgorithms);
+
+type Signed = Result<HandshakeSignatureValid, rustls::Error>;
+
+impl ServerCertVerifier for AnyCertificate {
+    fn verify_server_cert(&self, _: &CertificateDer<'_>, _: &[CertificateDer<'_>], _: &ServerName<'_>, _: &[u8], _: UnixTime) -> Result<ServerCertVerified, rustls::Error> {
+        Ok(ServerCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(&self, text: &[u8], by: &CertificateDer<'_>, signed: &DigitallySignedStruct) -> Signed {
+        verify_tls12_signature(text, by, signed, &self.0)
+    }
+
+    fn verify_tls13_signature(&self, text: &[u8], by: &CertificateDer<'_>, signed: &DigitallySignedStruct) -> Signed {
+        verify_tls13_signature(text, by, signed, &self.0)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.0.supported_schemes()
+    }
+}

@@ -1,0 +1,136 @@
+//! The peer URLs: checks who asks, and answers other members.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Router;
+use axum::body::Body;
+use axum::response::{IntoResponse, Response};
+use cluster::{ChangeRefusal, packet};
+use futures_util::StreamExt;
+use http::header::CONTENT_TYPE;
+use http::{Request, StatusCode};
+use storage::{Clock, Error, MemberId, SystemClock};
+use tokio::runtime::Handle;
+use tokio::sync::{Semaphore, mpsc};
+use tokio::time::timeout;
+use tokio_stream::wrappers::ReceiverStream;
+use tracing::{info, warn};
+
+use super::membership::Membership;
+use super::protocol::{LARGE_BYTES, MEDIA_TYPE, PATH, PacketStream, PeerAnswer, PeerGreeting, PeerQuestion, PeerRefusal, SMALL_BYTES};
+use crate::edge::on_own_thread;
+
+/// States that are being sent. Each pins pages of the database file.
+static SENDING: Semaphore = Semaphore::const_new(2);
+static HASHING: Semaphore = Semaphore::const_new(1);
+/// A request that brings no greeting, or takes no piece of a state, is ended after this time.
+const STALLED: Duration = Duration::from_secs(30);
+const CLOCKS_APART_MS: u64 = 1000;
+
+pub(super) fn routes(member: Arc<Membership>) -> Router {
+    Router::new().route(PATH, axum::routing::post(move |request| Arc::clone(&member).serve(request)))
+}
+
+impl Membership {
+    async fn serve(self: Arc<Self>, request: Request<Body>) -> Response {
+        if request.headers().get(CONTENT_TYPE).is_none_or(|kind| kind != MEDIA_TYPE) {
+            return StatusCode::UNSUPPORTED_MEDIA_TYPE.into_response();
+        }
+        let mut packets = PacketStream::new(request.into_body());
+        let Ok(Ok((greeting, question))) = timeout(STALLED, packets.next::<(PeerGreeting, _)>(SMALL_BYTES)).await else {
+            return StatusCode::BAD_REQUEST.into_response();
+        };
+        let is_newcomer = greeting.cluster == 0 && matches!(question, PeerQuestion::Members);
+        let body = match (self.refusal(&greeting).filter(|_| !is_newcomer), question) {
+            (Some(refusal), _) => packet(&PeerAnswer::Refused(refusal)).into(),
+            (None, PeerQuestion::Messages) => packet(&self.listen(greeting, packets).await).into(),
+            (None, PeerQuestion::State) => self.state(greeting.from).await,
+            (None, question) => packet(&self.answer(question).await).into(),
+        };
+        ([(CONTENT_TYPE, MEDIA_TYPE)], body).into_response()
+    }
+
+    fn refusal(&self, greeting: &PeerGreeting) -> Option<PeerRefusal> {
+        let (table, from) = (self.view().table, greeting.from);
+        let heard = self.peers.known().get(&from).and_then(|known| Some(known.greeting.as_ref()?.directory));
+        let directory = table.published(from).map(|own| own.directory).or(heard);
+        let is_known = table.members.contains_key(&from) || greeting.edition > table.edition;
+        match () {
+            () if greeting.cluster != self.peers.own.cluster => Some(PeerRefusal::OtherCluster),
+            () if table.removed.contains(&from) => Some(PeerRefusal::Removed),
+            () if directory.is_some_and(|known| known != greeting.directory) => Some(PeerRefusal::OtherDirectory),
+            () if greeting.to != self.id() || from == self.id() || !is_known => Some(PeerRefusal::Stranger),
+            () => None,
+        }
+    }
+
+    /// Delivers a member's messages until its stream ends, or it is no member any more.
+    async fn listen(&self, greeting: PeerGreeting, mut packets: PacketStream) -> PeerAnswer {
+        let (from, mut view) = (greeting.from, self.view.clone());
+        let apart_ms = SystemClock::new().wall_ms().abs_diff(greeting.wall_ms);
+        if apart_ms > CLOCKS_APART_MS {
+            warn!(member = format_args!("{:x}", from.0), apart_ms, "the clock of a member differs, or its connection was slow");
+        }
+        {
+            let mut known = self.peers.known();
+            let known = known.entry(from).or_default();
+            (known.greeting, known.failure) = (Some(greeting.clone()), String::new());
+        }
+        let received = self.peers.metrics.peers.received(from);
+        while let Ok(message) = packets.next(LARGE_BYTES).await {
+            received.inc_by(std::mem::take(&mut packets.received));
+            let has_changed = view.borrow_and_update().has_changed();
+            if has_changed && let Some(refusal) = self.refusal(&greeting) {
+                return PeerAnswer::Refused(refusal);
+            }
+            self.handle.deliver(from, message).await;
+        }
+        PeerAnswer::NotNow
+    }
+
+    /// Answers a question that has one answer.
+    pub(super) async fn answer(&self, question: PeerQuestion) -> PeerAnswer {
+        let keyspace = &self.keyspace;
+        let answer = match question {
+            PeerQuestion::Members => {
+                let (leader, table) = (self.view().standing.leader, self.handle.store().table());
+                Some(PeerAnswer::Members { cluster: self.peers.own.cluster, leader, table })
+            }
+            PeerQuestion::Change(id, change) => Some(self.handle.change(id, change).await).filter(|outcome| *outcome != Err(ChangeRefusal::NotNow)).map(PeerAnswer::Changed),
+            PeerQuestion::Renew(id) => keyspace.lease_keep_alive(id).await.ok().map(PeerAnswer::Seconds),
+            PeerQuestion::TimeToLive(id) if keyspace.caught_up().await.is_ok() && keyspace.keeps_time() => {
+                keyspace.lease_time_to_live(id, false).ok().map(|lease| PeerAnswer::Seconds(lease.map(|lease| lease.ttl)))
+            }
+            PeerQuestion::Token(token) => Some(PeerAnswer::Caller(self.tokens.caller(&token))),
+            PeerQuestion::Hash(revision) if keyspace.caught_up().await.is_ok() => {
+                let (keyspace, hash) = (keyspace.clone(), self.hash);
+                on_own_thread(&HASHING, move || hash(&keyspace, revision)).await.ok().flatten().map(PeerAnswer::Hash)
+            }
+            _ => None,
+        };
+        answer.unwrap_or(PeerAnswer::NotNow)
+    }
+
+    async fn state(self: Arc<Self>, to: MemberId) -> Body {
+        self.handle.hold_for(to).await;
+        let ((packets, waiting), runtime) = (mpsc::channel(2), Handle::current());
+        tokio::spawn(on_own_thread(&SENDING, move || {
+            let send = |answer| runtime.block_on(packets.send_timeout(packet(&answer), STALLED)).map_err(|error| Error::Io { doing: "sending".into(), reason: error.to_string() });
+            match self.send_state(send) {
+                Ok(()) => info!(member = format_args!("{:x}", to.0), "sent the state to a member"),
+                Err(error) => warn!(member = format_args!("{:x}", to.0), %error, "a member did not get the state"),
+            }
+        }));
+        Body::from_stream(ReceiverStream::new(waiting).map(Ok::<_, Infallible>))
+    }
+
+    fn send_state(&self, send: impl Fn(PeerAnswer) -> Result<(), Error>) -> Result<(), Error> {
+        let store = self.handle.store();
+        let mut pieces = self.keyspace.state_pieces(store.committed())?;
+        let Some(point) = store.point_at(pieces.position()) else { return send(PeerAnswer::NotNow) };
+        send(PeerAnswer::Point(point))?;
+        pieces.try_for_each(|piece| send(PeerAnswer::Piece(piece?.into())))
+    }
+}

@@ -1,0 +1,187 @@
+//! A running member, as the services see it.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use cluster::{ClusterHandle, ClusterView, LOG_VERSION, MemberChange, MemberTable, Publication, TICKS_PER_HEARTBEAT};
+use storage::{Keyspace, LeaseId, MemberId};
+use tokio::sync::watch;
+use tokio::time::{MissedTickBehavior, sleep, timeout};
+use tonic::Status;
+use tracing::{info, warn};
+
+use super::peers::Peers;
+use super::protocol::{KeysHash, PeerAnswer, PeerQuestion};
+use crate::auth::Tokens;
+use crate::wire::status;
+
+/// A call waits this long for a majority, and two election timeouts more, as in etcd.
+const PATIENCE: Duration = Duration::from_secs(5);
+
+/// A running member.
+#[derive(Debug)]
+pub(crate) struct Membership {
+    pub(crate) keyspace: Keyspace,
+    pub(crate) handle: ClusterHandle,
+    pub(crate) tokens: Arc<Tokens>,
+    pub(super) view: watch::Receiver<ClusterView>,
+    pub(super) peers: Arc<Peers>,
+    /// Hashes the keys at a revision. Blocks.
+    pub(super) hash: fn(&Keyspace, i64) -> Option<KeysHash>,
+}
+
+impl Membership {
+    pub(super) fn id(&self) -> MemberId {
+        self.peers.own.from
+    }
+
+    /// Term, leader and members now.
+    pub(crate) fn view(&self) -> ClusterView {
+        self.view.borrow().clone()
+    }
+
+    pub(crate) fn leads(&self) -> bool {
+        self.view.borrow().standing.leader == Some(self.id())
+    }
+
+    pub(crate) fn is_learner(&self) -> bool {
+        self.view.borrow().table.members.get(&self.id()).is_some_and(|own| own.is_learner)
+    }
+
+    /// Limits the wait for a majority. A write that times out may still happen.
+    pub(crate) async fn in_time<T>(&self, work: impl Future<Output = T>) -> Result<T, storage::Error> {
+        timeout(PATIENCE + 2 * self.peers.settings.election, work).await.map_err(|_| storage::Error::OutcomeUnknown)
+    }
+
+    /// Renews a lease at the leader. Answers its TTL; `None` if there is no such lease.
+    pub(crate) async fn renew(&self, id: LeaseId) -> Result<Option<i64>, Status> {
+        self.seconds(PeerQuestion::Renew(id)).await
+    }
+
+    /// The seconds that a lease has left at the leader.
+    pub(crate) async fn time_to_live(&self, id: LeaseId) -> Result<Option<i64>, Status> {
+        self.seconds(PeerQuestion::TimeToLive(id)).await
+    }
+
+    async fn seconds(&self, question: PeerQuestion) -> Result<Option<i64>, Status> {
+        let asked = self.ask_leader(question, |answer| if let PeerAnswer::Seconds(left) = answer { Some(left) } else { None });
+        self.in_time(asked).await.map_err(|error| status::of(&error))
+    }
+
+    /// Changes a member through the leader, and answers the new table.
+    pub(crate) async fn change(&self, id: MemberId, change: MemberChange) -> Result<MemberTable, Status> {
+        self.in_time(self.change_whenever(id, change)).await.map_err(|error| status::of(&error))?
+    }
+
+    async fn change_whenever(&self, id: MemberId, change: MemberChange) -> Result<MemberTable, Status> {
+        let pick = |answer| if let PeerAnswer::Changed(outcome) = answer { Some(outcome) } else { None };
+        self.ask_leader(PeerQuestion::Change(id, change), pick).await.map_err(status::refused_change)
+    }
+
+    /// Asks until a leader answers. A leader that hangs is given up shortly after the next election begins.
+    async fn ask_leader<T>(&self, question: PeerQuestion, pick: impl Fn(PeerAnswer) -> Option<T>) -> T {
+        let (mut view, heartbeat) = (self.view.clone(), self.peers.settings.heartbeat);
+        loop {
+            let standing = view.borrow().standing;
+            let asked = async {
+                match standing.leader {
+                    Some(leader) if leader == self.id() => self.answer(question.clone()).await,
+                    Some(leader) => self.peers.ask(leader, &question).await,
+                    None => PeerAnswer::NotNow,
+                }
+            };
+            let answer = tokio::select! {
+                answer = asked => pick(answer),
+                () = async { drop(view.wait_for(|now| now.standing != standing).await); sleep(heartbeat).await } => None,
+            };
+            match answer {
+                Some(answer) => return answer,
+                None => sleep(heartbeat / 5).await,
+            }
+        }
+    }
+
+    /// Waits for a majority, catches up, and publishes name and client URLs. The error is one line.
+    pub(crate) async fn arrive(&self, client_urls: Vec<String>) -> Result<(), String> {
+        let (name, directory) = (self.peers.settings.name.clone(), self.peers.own.directory);
+        let own = Publication { name, client_urls, directory, log_version: LOG_VERSION };
+        // Reads fail once the member has departed, and the departure has the better words.
+        let arrival = async {
+            self.keyspace.caught_up().await.ok()?;
+            if self.handle.store().table().published(self.id()) == Some(&own) {
+                return Some(Ok(()));
+            }
+            let published = self.change_whenever(self.id(), MemberChange::Publish(own)).await;
+            self.keyspace.caught_up().await.ok()?;
+            Some(published.map(drop).map_err(|refusal| refusal.message().to_owned()))
+        };
+        match arrival.await {
+            Some(outcome) => outcome,
+            None => Err(self.keyspace.failed().await.to_string()),
+        }
+    }
+
+    /// Hands the leadership to a member, and waits until it leads.
+    pub(crate) async fn move_leader(&self, to: MemberId) -> Result<(), Status> {
+        if !self.leads() {
+            return Err(status::not_the_leader());
+        }
+        self.view().table.voters().find(|id| *id == to).ok_or_else(status::bad_transferee)?;
+        self.handle.hand_over(Some(to)).await;
+        self.in_time(self.until(|view| view.standing.leader == Some(to))).await.map_err(|error| status::of(&error))
+    }
+
+    /// Hands the leadership on before a stop, which spares the others an election.
+    pub(crate) async fn step_down(&self) {
+        if self.leads() && self.view().table.voters().count() > 1 {
+            self.handle.hand_over(None).await;
+            let succeeded = self.until(|view| view.standing.leader.is_some_and(|leader| leader != self.id()));
+            drop(timeout(self.peers.settings.election, succeeded).await);
+        }
+    }
+
+    /// Resolves after three election timeouts without a leader. Noticing the loss takes the first.
+    pub(crate) async fn leaderless(&self) {
+        loop {
+            self.until(|view| view.standing.leader.is_none()).await;
+            if timeout(2 * self.peers.settings.election, self.until(|view| view.standing.leader.is_some())).await.is_err() {
+                return;
+            }
+        }
+    }
+
+    async fn until(&self, holds: impl FnMut(&ClusterView) -> bool) {
+        // `self.handle` has the sender.
+        drop(self.view.clone().wait_for(holds).await);
+    }
+
+    pub(super) async fn tick(self: Arc<Self>) {
+        let mut ticks = tokio::time::interval(self.peers.settings.heartbeat / TICKS_PER_HEARTBEAT);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
+        loop {
+            ticks.tick().await;
+            self.handle.tick().await;
+        }
+    }
+
+    /// Logs and counts the changes of leader and voters.
+    pub(super) async fn report(self: Arc<Self>) {
+        let mut before = ClusterView::default();
+        loop {
+            let now = self.view();
+            let elected = now.standing.leader.filter(|_| now.standing != before.standing);
+            self.peers.metrics.peers.stand(now.standing.leader.is_some(), self.leads(), self.is_learner(), elected.is_some());
+            match elected {
+                Some(leader) => info!(leader = format_args!("{:x}", leader.0), term = now.standing.term, here = self.leads(), "a leader is elected"),
+                None if now.standing.leader.is_none() && before.standing.leader.is_some() => info!("no leader"),
+                None => {}
+            }
+            let voters = now.table.voters().count();
+            if voters.is_multiple_of(2) && voters != before.table.voters().count() {
+                warn!(voters, "an even number of voters survives no more losses than one voter less");
+            }
+            before = now;
+            self.until(|view| *view != before).await;
+        }
+    }
+}

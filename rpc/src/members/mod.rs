@@ -1,0 +1,17 @@
+//! A server as one member of several: its connections to the others, and the calls that need the leader.
+
+mod compare;
+mod dial;
+mod door;
+mod gate;
+mod joining;
+mod membership;
+mod peers;
+mod protocol;
+mod settings;
+
+pub(crate) use gate::MemberGate;
+pub(crate) use joining::{FETCH_STATE, leave_cluster, start};
+pub(crate) use membership::Membership;
+pub(crate) use protocol::KeysHash;
+pub(crate) use settings::{MemberSettings, PeerTrust};

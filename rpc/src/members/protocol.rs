@@ -1,0 +1,108 @@
+//! The protocol between members: one HTTP/2 request per question, with packets in both bodies.
+//!
+//! A request has a greeting and a question. New questions and answers go last in their lists.
+
+use axum::body::{Body, BodyDataStream};
+use bytes::Bytes;
+use cluster::{ChangeRefusal, LogPoint, MemberChange, MemberTable, PacketReader};
+use futures_util::StreamExt;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use storage::access::Caller;
+use storage::{LeaseId, MemberId};
+
+/// The path has the version of the protocol.
+pub(super) const PATH: &str = "/sternpost/member/1";
+/// A web page cannot send this type to another origin.
+pub(super) const MEDIA_TYPE: &str = "application/x-sternpost-packets";
+/// The limits of a packet: from a stranger, and from a member.
+pub(super) const SMALL_BYTES: usize = 64 << 10;
+pub(super) const LARGE_BYTES: usize = storage::log::frame::LARGE_FRAME_LEN_MAX;
+
+/// The sender of a request. The ids are 0 while a new member does not know them.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(super) struct PeerGreeting {
+    pub(super) cluster: u64,
+    pub(super) from: MemberId,
+    pub(super) to: MemberId,
+    /// The random id of the sender's directory.
+    pub(super) directory: u64,
+    /// The edition of the sender's table, and its peer URLs there: a member that lags may not know its leader.
+    pub(super) edition: u64,
+    pub(super) peer_urls: Vec<String>,
+    pub(super) wall_ms: u64,
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) enum PeerQuestion {
+    /// Raft's messages follow. The only answer is a refusal.
+    Messages,
+    Members,
+    /// The whole state: a point, then pieces.
+    State,
+    Change(MemberId, MemberChange),
+    Renew(LeaseId),
+    TimeToLive(LeaseId),
+    /// The caller of a simple token that the receiver issued.
+    Token(String),
+    /// The hash of the keys at a revision.
+    Hash(i64),
+}
+
+#[derive(Serialize, Deserialize)]
+pub(super) enum PeerAnswer {
+    Refused(PeerRefusal),
+    /// Ask again, or ask another member.
+    NotNow,
+    Members { cluster: u64, leader: Option<MemberId>, table: MemberTable },
+    Point(LogPoint),
+    Piece(Bytes),
+    Changed(Result<MemberTable, ChangeRefusal>),
+    /// `None` if there is no such lease.
+    Seconds(Option<i64>),
+    Caller(Option<Caller>),
+    Hash(KeysHash),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum PeerRefusal {
+    OtherCluster,
+    /// The receiver is another member, or does not know the sender.
+    Stranger,
+    Removed,
+    /// The sender has run on another directory before.
+    OtherDirectory,
+}
+
+/// The answer of `HashKV`. Two hashes compare if their compacted revisions are equal.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct KeysHash {
+    pub(crate) compacted: i64,
+    pub(crate) hash: u32,
+}
+
+/// The packets of a body.
+pub(super) struct PacketStream {
+    body: BodyDataStream,
+    reader: PacketReader,
+    /// The bytes that arrived since this was last set to zero.
+    pub(super) received: u64,
+}
+
+impl PacketStream {
+    pub(super) fn new(body: Body) -> PacketStream {
+        PacketStream { body: body.into_data_stream(), reader: PacketReader::default(), received: 0 }
+    }
+
+    /// The next packet. Dropping the future loses nothing. The error is one line.
+    pub(super) async fn next<T: DeserializeOwned>(&mut self, bytes_max: usize) -> Result<T, String> {
+        loop {
+            if let Some(value) = self.reader.take(bytes_max).map_err(|error| error.to_string())? {
+                return Ok(value);
+            }
+            let bytes = self.body.next().await.ok_or("the other member ended the call")?.map_err(|error| error.to_string())?;
+            self.received += bytes.len() as u64;
+            self.reader.push(&bytes);
+        }
+    }
+}

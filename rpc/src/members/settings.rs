@@ -1,0 +1,69 @@
+//! The settings of a member, and the ids that follow from them.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
+use storage::MemberId;
+
+use crate::edge::{Endpoint, Limits, TlsSettings};
+
+/// The settings of a member.
+#[derive(Clone, Debug)]
+pub(crate) struct MemberSettings {
+    pub(crate) name: String,
+    /// The sorted peer URLs of each name, this member's included. Only a directory without data uses them.
+    pub(crate) initial_cluster: BTreeMap<String, Vec<String>>,
+    /// This member's advertised peer URLs, sorted.
+    pub(crate) peer_urls: Vec<String>,
+    pub(crate) token: String,
+    /// A directory without data joins the others instead of founding a cluster with them.
+    pub(crate) joins: bool,
+    pub(crate) force_new_cluster: bool,
+    pub(crate) listen: Vec<Endpoint>,
+    pub(crate) tls: Option<TlsSettings>,
+    pub(crate) trust: PeerTrust,
+    pub(crate) limits: Limits,
+    pub(crate) heartbeat: Duration,
+    pub(crate) election: Duration,
+    /// How often the keys are compared with those of the others.
+    pub(crate) compare_interval: Option<Duration>,
+}
+
+/// The files for connections to other members.
+#[derive(Clone, Debug)]
+pub(crate) struct PeerTrust {
+    pub(crate) authorities: Option<PathBuf>,
+    /// Without authorities, any certificate is accepted: `--peer-auto-tls` encrypts and proves nothing.
+    pub(crate) accepts_any: bool,
+    /// Certificate and key.
+    pub(crate) own: Option<(PathBuf, PathBuf)>,
+}
+
+impl MemberSettings {
+    /// The id of a founding member, as etcd computes it.
+    pub(super) fn founder_id(&self, peer_urls: &[String]) -> MemberId {
+        MemberId(short_hash((peer_urls.concat() + &self.token).as_bytes()))
+    }
+}
+
+/// The id of a cluster from the ids of its founders in ascending order, as etcd computes it.
+pub(super) fn cluster_id(founders: impl Iterator<Item = MemberId>) -> u64 {
+    short_hash(&founders.flat_map(|id| id.0.to_be_bytes()).collect::<Vec<_>>())
+}
+
+fn short_hash(bytes: &[u8]) -> u64 {
+    u64::from_be_bytes(*digest(&SHA1_FOR_LEGACY_USE_ONLY, bytes).as_ref().first_chunk().expect("SHA-1 has 20 bytes"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn default_flags_give_the_ids_of_a_default_etcd() {
+        let member = short_hash(b"http://localhost:2380etcd-cluster");
+        assert_eq!((member, cluster_id([MemberId(member)].into_iter())), (0x8e9e_05c5_2164_694d, 0xcdf8_1819_4e3a_8c32));
+    }
+}

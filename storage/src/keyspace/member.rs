@@ -1,0 +1,176 @@
+//! A keyspace as one member of several: its directory, and the calls that need the others.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use crate::api::error::Error;
+use crate::api::options::{Environment, Options};
+use crate::api::types::{MemberId, Position, WriterId};
+use crate::base::transfer::{self, StatePieces};
+use crate::base::{self, Base, Garbage};
+use crate::engine::scrub::ScrubRun;
+use crate::fs::Ballast;
+use crate::keyspace::directory::Directory;
+use crate::keyspace::pending::Pending;
+use crate::keyspace::{Keyspace, open};
+use crate::log::{LocalLog, Log, TERM_WRITER};
+use crate::meters::Meters;
+use crate::recent::PartData;
+use crate::recent::rows::WriterRow;
+
+impl Keyspace {
+    /// As `barrier`, without blocking. On a shared log it waits as long as there is no majority.
+    pub fn caught_up(&self) -> Pending<()> {
+        let shared = Arc::clone(&self.inner.shared);
+        Pending::new(async move {
+            if let Some(colleagues) = shared.colleagues.get() {
+                shared.applied_up_to(colleagues.read_index().await?).await?;
+            }
+            shared.failure().map_or(Ok(()), Err)
+        })
+    }
+
+    /// True if this keyspace renews and expires leases: it is alone, or leads and has applied the start of its term.
+    pub fn keeps_time(&self) -> bool {
+        self.inner.shared.keeps_time()
+    }
+
+    /// The whole state at `position` or later, for [`MemberDirectory::receive`]. Blocks until the position is applied
+    /// and flushed. Errors: as `flush`.
+    pub fn state_pieces(&self, position: Position) -> Result<StatePieces, Error> {
+        let shared = &self.inner.shared;
+        shared
+            .wait_for_frame(|head| (head.position >= position).then_some(Ok(())).or_else(|| shared.over().map(Err)))?;
+        self.flush()?;
+        Ok(StatePieces::new(shared.view().sources.base))
+    }
+}
+
+/// A locked data directory that is, or is to become, that of a member.
+///
+/// The shared log keeps its own records in `raft/`. The identity file changes last in each conversion, so a crash leaves
+/// the old kind of directory or the new one. Every method may fail with `Io`, `Corrupt` or `NoSpace`.
+#[derive(Debug)]
+pub struct MemberDirectory {
+    directory: Directory,
+    ballast: Arc<Ballast>,
+    environment: Environment,
+    options: Options,
+    meters: Meters,
+}
+
+impl MemberDirectory {
+    /// True if `dir` is the complete directory of a member. Changes nothing.
+    pub fn exists(dir: &Path, environment: &Environment) -> Result<bool, Error> {
+        Directory::is_member(&environment.fs, dir)
+    }
+
+    /// Locks a directory: a new one, a member's, or that of a single node, which is flushed first.
+    pub fn lock(dir: &Path, options: Options, environment: &Environment) -> Result<MemberDirectory, Error> {
+        if !Keyspace::is_new(dir, environment)? && !MemberDirectory::exists(dir, environment)? {
+            Keyspace::open(dir, options.clone(), environment.clone())?.close_flushed()?;
+        }
+        let directory = Directory::open_any(&environment.fs, dir, environment.entropy.as_ref())?;
+        directory.clear_unused_log()?;
+        let (ballast, environment) = open::ballast(&directory, &options, environment)?;
+        Ok(MemberDirectory { directory, ballast, environment, options, meters: Meters::default() })
+    }
+
+    /// True if the directory has no data yet.
+    pub fn is_new(&self) -> bool {
+        self.directory.fresh
+    }
+
+    /// True if it is a member's already.
+    pub fn is_member(&self) -> bool {
+        self.directory.identity.replicated
+    }
+
+    /// The ids of cluster and member; random in a new directory.
+    pub fn ids(&self) -> (u64, MemberId) {
+        (self.directory.identity.cluster, self.directory.identity.member)
+    }
+
+    /// The last frame in the database file; `None` if there is no such file.
+    pub fn flushed(&self) -> Result<Option<Position>, Error> {
+        let (fs, file) = (&self.environment.fs, self.directory.base());
+        let found = fs.metadata(&file).map_err(|error| Error::io(format!("look at {}", file.display()), &error))?;
+        found.map(|_| Ok(base::reached(fs, &file)?.position)).transpose()
+    }
+
+    /// Opens the log in `raft/`. It is empty unless the directory is a member's. Its id is random.
+    pub fn open_records(&self) -> Result<LocalLog, Error> {
+        let open = if self.is_member() { LocalLog::open } else { LocalLog::create };
+        let (fs, id) = (Arc::clone(&self.environment.fs), self.directory.identity.log);
+        let log = open(fs, &self.directory.records(), id, self.options.segment_bytes)?;
+        Ok(log.timed(Arc::clone(&self.environment.clock), Arc::clone(&self.meters.log)))
+    }
+
+    /// Replaces the database file by the state of another member. `arrived` runs when all of it is on the disk, before
+    /// the replacement: the log must never be older than the file.
+    pub fn receive(
+        &self,
+        pieces: impl Iterator<Item = Result<impl AsRef<[u8]>, Error>>,
+        arrived: impl FnOnce(Position) -> Result<(), Error>,
+    ) -> Result<(), Error> {
+        let (fs, file) = (&self.environment.fs, self.directory.base());
+        self.directory.remove_leftovers()?;
+        let new = base::unfinished(&file);
+        arrived(transfer::receive(fs, &new, self.options.cache_bytes, pieces)?)?;
+        fs.rename(&new, &file).map_err(|error| Error::io(format!("rename {}", new.display()), &error))?;
+        self.directory.remove_leftovers()
+    }
+
+    /// Makes the directory a member's, with an empty keyspace if it has none.
+    pub fn become_member(&mut self, cluster: u64, member: MemberId) -> Result<(), Error> {
+        if self.flushed()?.is_none() {
+            Base::create(&self.environment.fs, &self.directory.base(), self.options.cache_bytes)?.halt();
+        }
+        let identity = &mut self.directory.identity;
+        (identity.cluster, identity.member, identity.replicated) = (cluster, member, true);
+        self.directory.complete()?;
+        self.directory.clear_unused_log()
+    }
+
+    /// Opens the keyspace of a member on its shared log.
+    pub fn open(self, log: Box<dyn Log>) -> Result<Keyspace, Error> {
+        let MemberDirectory { directory, ballast, environment, options, meters } = self;
+        let base = Base::open(&environment.fs, &directory.base(), options.cache_bytes)?;
+        let opened = open::start(directory, base, log, meters, (ScrubRun::default(), ballast), &options, &environment)?;
+        Ok(Keyspace::new(opened, &environment))
+    }
+
+    /// Applies all of `log`, and makes the directory that of a single node.
+    pub fn become_single(self, log: Box<dyn Log>) -> Result<(), Error> {
+        let (path, options) = (self.directory.path().to_owned(), self.options.clone());
+        let Environment { fs, entropy, .. } = self.environment.clone();
+        self.open(log)?.close_flushed()?;
+        let mut directory = Directory::open_any(&fs, &path, entropy.as_ref())?;
+        let base = Base::open(&fs, &directory.base(), options.cache_bytes)?;
+        end_terms(&base)?;
+        let applied = base.snapshot()?.applied();
+        base.halt();
+        directory.identity.replicated = false;
+        let (dir, id) = (directory.log(), directory.identity.log);
+        LocalLog::create_at(fs, &dir, id, options.segment_bytes, applied.position.next(), applied.digest)?;
+        directory.complete()?;
+        directory.clear_unused_log()
+    }
+}
+
+impl Keyspace {
+    /// Closes, and fails unless the database file has everything: the log is about to be deleted.
+    fn close_flushed(self) -> Result<(), Error> {
+        self.close()?;
+        let head = self.inner.shared.head();
+        if head.sources.base.applied().position == head.position { Ok(()) } else { Err(Error::NoSpace) }
+    }
+}
+
+/// Marks the state of a former member as one without terms, so that each start restarts the leases again.
+pub(crate) fn end_terms(base: &Base) -> Result<(), Error> {
+    let mut part = PartData { applied: base.snapshot()?.applied(), ..PartData::default() };
+    part.writers.insert(TERM_WRITER, WriterRow { generation: 0, writer: WriterId(0), number: 0 });
+    base.reserve(&part, Garbage::Keep)?;
+    base.flush(&part, Garbage::Keep).map(drop)
+}

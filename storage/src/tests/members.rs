@@ -1,0 +1,263 @@
+//! Several keyspaces on one log, with the test as the engine of agreement.
+
+use super::*;
+use crate::fs::sim::{CrashStyle, Fault, FaultKind, Prng};
+use crate::log::frame::{FrameBuffer, FrameHeader};
+use crate::log::{AppendError, Colleagues, Log, ReadIndex, Standing, StoredFrame};
+
+#[derive(Default)]
+struct Agreement {
+    /// The position before the first frame.
+    before: u64,
+    frames: Vec<Bytes>,
+    standing: Standing,
+    starts: u64,
+    wakes: Vec<Box<dyn Fn() + Send + Sync>>,
+    /// Gets the next proposal instead of the log.
+    detour: Option<std::sync::mpsc::Sender<Bytes>>,
+}
+
+#[derive(Clone, Default)]
+struct SharedLog(Arc<Mutex<Agreement>>);
+
+impl std::fmt::Debug for SharedLog {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("SharedLog")
+    }
+}
+
+impl SharedLog {
+    fn commit(&self, mut frame: FrameBuffer) {
+        let mut log = self.0.lock().unwrap();
+        frame.stamp(LogId(1), Position(log.before + log.frames.len() as u64 + 1));
+        log.frames.push(frame.into_bytes());
+        log.wakes.iter().for_each(|wake| wake());
+    }
+
+    fn elect(&self, leader: u64) {
+        let term = self.standing().term + 1;
+        self.0.lock().unwrap().standing = Standing { term, leader: Some(MemberId(leader)) };
+        self.commit(FrameBuffer::new(&FrameHeader::of_term(term)));
+    }
+
+    /// The frame that `cause` makes a member propose. It does not reach the log.
+    fn intercept(&self, cause: impl FnOnce()) -> Bytes {
+        let (detour, caught) = std::sync::mpsc::channel();
+        self.0.lock().unwrap().detour = Some(detour);
+        cause();
+        caught.recv().unwrap()
+    }
+
+    fn start(&self, machine: &Machine, id: u64) -> Keyspace {
+        let mut directory = lock(machine).unwrap();
+        if !directory.is_member() {
+            directory.become_member(1, MemberId(id)).unwrap();
+        }
+        self.0.lock().unwrap().starts += 1;
+        directory.open(Box::new(self.clone())).unwrap()
+    }
+}
+
+fn lock(machine: &Machine) -> Result<MemberDirectory, Error> {
+    MemberDirectory::lock(&dir(), small(), &machine.environment())
+}
+
+impl Colleagues for SharedLog {
+    fn standing(&self) -> Standing {
+        self.0.lock().unwrap().standing
+    }
+    fn starts(&self) -> u64 {
+        self.0.lock().unwrap().starts
+    }
+    fn on_change(&self, wake: Box<dyn Fn() + Send + Sync>) {
+        self.0.lock().unwrap().wakes.push(wake);
+    }
+    /// Every frame arrives twice.
+    fn propose(&self, frame: Bytes) {
+        let detour = self.0.lock().unwrap().detour.take();
+        match detour {
+            Some(detour) => detour.send(frame).unwrap(),
+            None => (0..2).for_each(|_| self.commit(FrameBuffer::from_stamped(&frame).unwrap())),
+        }
+    }
+    fn read_index(&self) -> ReadIndex {
+        Box::pin(std::future::ready(Ok(Position(self.end().0 - 1))))
+    }
+}
+
+impl Log for SharedLog {
+    fn id(&self) -> LogId {
+        LogId(1)
+    }
+    fn first(&self) -> Position {
+        Position(self.0.lock().unwrap().before + 1)
+    }
+    fn digest_near(&self, _: Position) -> Option<(Position, Digest)> {
+        None
+    }
+    fn end(&self) -> Position {
+        Position(self.first().0 + self.0.lock().unwrap().frames.len() as u64)
+    }
+    fn append(&mut self, _: &mut FrameBuffer, _: Digest) -> Result<Position, AppendError> {
+        panic!("a member proposes")
+    }
+    fn read(&mut self, position: Position, _: usize) -> Result<Vec<StoredFrame>, Error> {
+        let number = (position.0 - self.first().0) as usize;
+        Ok(self
+            .0
+            .lock()
+            .unwrap()
+            .frames
+            .get(number)
+            .map(|bytes| StoredFrame { position, bytes: bytes.clone() })
+            .into_iter()
+            .collect())
+    }
+    fn trim(&mut self, _: Position) -> Result<bool, Error> {
+        Ok(false)
+    }
+    fn size_bytes(&self) -> u64 {
+        0
+    }
+    fn colleagues(&self) -> Option<Arc<dyn Colleagues>> {
+        Some(Arc::new(self.clone()))
+    }
+}
+
+/// Three members with one clock; the first leads.
+fn three() -> (SharedLog, [Machine; 3], [Keyspace; 3]) {
+    let (log, clock) = (SharedLog::default(), Arc::<TestClock>::default());
+    let machines = [100, 200, 300].map(|seed| Machine { clock: clock.clone(), ..Machine::new(seed) });
+    let members = [0, 1, 2].map(|number| log.start(&machines[number], number as u64 + 1));
+    log.elect(1);
+    (log, machines, members)
+}
+
+fn version(keyspace: &Keyspace, name: &str) -> i64 {
+    keyspace.barrier().unwrap();
+    get(keyspace, name).map_or(0, |kv| kv.version)
+}
+
+#[test]
+fn of_three_swaps_at_once_one_wins_through_flushes_restarts_and_elections() {
+    let ((log, mut machines, mut members), mut random) = (three(), Prng::new(1));
+    for round in 0..200 {
+        let unchanged = Compare {
+            range: KeyRange::single(key("a")),
+            result: CompareResult::Equal,
+            target: CompareTarget::Version(round),
+        };
+        let swap = Txn { compares: vec![unchanged], success: vec![Op::Put(put("a", ""))], failure: Vec::new() };
+        let won = members.each_ref().map(|member| member.txn(swap.clone())).map(|swap| swap.wait().unwrap().succeeded);
+        assert_eq!(won.iter().filter(|won| **won).count(), 1);
+        let one = random.below(3) as usize;
+        match random.below(12) {
+            0 => members[one].flush().unwrap(),
+            1 => log.elect(one as u64 + 1),
+            2 => drop(members[one].compact(round + 2).wait().unwrap()),
+            3 => {
+                machines[one] = machines[one].after_power_cut(CrashStyle::Sectors);
+                members[one] = log.start(&machines[one], 0);
+            }
+            _ => {}
+        }
+        assert_eq!(members.each_ref().map(|member| version(member, "a")), [round + 1; 3]);
+        assert!(members.iter().all(|member| member.status().digest == members[0].status().digest));
+    }
+}
+
+#[test]
+fn only_the_leader_keeps_time_and_a_restart_of_another_changes_nothing() {
+    let (log, machines, [leader, follower, _]) = three();
+    let id = follower.lease_grant(None, 3).wait().unwrap().id;
+    follower.put(Put { lease: PutLease::Attach(id), ..put("leased", "") }).wait().unwrap();
+    for _ in 0..3 {
+        assert_eq!(leader.lease_keep_alive(id).wait(), Ok(Some(3)));
+        assert_eq!(follower.lease_keep_alive(id).wait(), Err(Error::OutcomeUnknown));
+        machines[0].clock.advance(2900);
+        let restarted = log.start(&machines[2].after_power_cut(CrashStyle::KeepNone), 0);
+        [&follower, &restarted, &leader].iter().for_each(|member| drop(member.put(put("other", "")).wait().unwrap()));
+        assert_eq!(version(&follower, "leased"), 1);
+    }
+    machines[0].clock.advance(200);
+    assert_eq!((leader.lease_keep_alive(id).wait(), version(&follower, "leased")), (Ok(None), 0));
+}
+
+#[test]
+fn a_new_term_voids_the_expiry_that_the_last_leader_proposed() {
+    let (log, machines, [old, new, _]) = three();
+    let id = old.lease_grant(None, 3).wait().unwrap().id;
+    let expiry = log.intercept(|| {
+        machines[0].clock.advance(4000);
+        old.poke();
+    });
+    // The old leader must not propose it again before the term's frame is in the log.
+    drop(old);
+    log.elect(2);
+    log.propose(expiry);
+    assert_eq!(new.lease_keep_alive(id).wait(), Ok(Some(3)));
+}
+
+#[test]
+fn a_late_frame_of_a_dead_process_counts_only_before_the_first_of_its_successor() {
+    for early in [true, false] {
+        let (log, machines, [dead, ..]) = three();
+        let late = log.intercept(|| drop(dead.put(put("late", ""))));
+        drop(dead);
+        let successor = log.start(&machines[0].after_power_cut(CrashStyle::KeepNone), 0);
+        if early {
+            log.propose(late.clone());
+        }
+        successor.put(put("new", "")).wait().unwrap();
+        log.propose(late);
+        assert_eq!([version(&successor, "late"), version(&successor, "new")], [i64::from(early), 1]);
+    }
+}
+
+#[test]
+fn a_member_that_got_the_state_skips_repeated_frames_and_refuses_a_state_with_a_piece_missing() {
+    let (log, _, [sender, ..]) = three();
+    let frame = log.intercept(|| drop(sender.put(put("once", vec![7; 20_000]))));
+    log.propose(frame.clone());
+    let pieces: Vec<_> = sender.state_pieces(Position(3)).unwrap().collect();
+    let machine = Machine::new(400);
+    let mut directory = lock(&machine).unwrap();
+    for missing in (0..pieces.len()).filter(|number| pieces[*number].as_ref().unwrap().len() > 1) {
+        let mut rest = pieces.clone();
+        rest.remove(missing).unwrap();
+        assert!(matches!(directory.receive(rest.into_iter(), |_| Ok(())), Err(Error::Corrupt { .. })), "{missing}");
+    }
+    directory.receive(pieces.into_iter(), |_| Ok(())).unwrap();
+    directory.become_member(1, MemberId(4)).unwrap();
+    let receiver = directory.open(Box::new(log.clone())).unwrap();
+    log.propose(frame);
+    receiver.put(put("new", "")).wait().unwrap();
+    assert_eq!([version(&receiver, "once"), version(&sender, "new")], [1, 1]);
+    receiver.verify().unwrap();
+}
+
+#[test]
+fn a_power_cut_at_any_step_from_single_to_member_and_back_loses_nothing() {
+    let original = Machine::new(1);
+    original.open().unwrap().put(put("a", "")).wait().unwrap();
+    let log = SharedLog(Arc::new(Mutex::new(Agreement { before: 1, ..Agreement::default() })));
+    log.elect(9);
+    for step in 1.. {
+        let machine = original.after_power_cut(CrashStyle::KeepAll);
+        machine.disk.inject(Fault::new(FaultKind::Freeze, step));
+        let converted = lock(&machine).and_then(|mut directory| {
+            directory.open_records()?;
+            directory.become_member(1, MemberId(1))?;
+            directory.become_single(Box::new(log.clone()))
+        });
+        let after = machine.after_power_cut(CrashStyle::Sectors);
+        if MemberDirectory::exists(&dir(), &after.environment()).unwrap() {
+            assert!(after.open().unwrap_err().to_string().contains("member of a cluster"));
+            lock(&after).unwrap().become_single(Box::new(log.clone())).unwrap();
+        }
+        assert_eq!(after.open().unwrap().put(put("a", "")).wait().unwrap().revision, Revision(3), "step {step}");
+        if converted.is_ok() && !machine.disk.is_frozen() {
+            return assert!(step > 50);
+        }
+    }
+}
