@@ -13,6 +13,7 @@ mod auth;
 mod commands;
 mod edge;
 mod flags;
+mod members;
 mod memory;
 mod metrics;
 mod pages;

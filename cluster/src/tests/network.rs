@@ -58,7 +58,7 @@ impl Surroundings for SimPort<'_> {
             MessageType::MsgRequestVote | MessageType::MsgAppend => vote(self.id),
             MessageType::MsgRequestVoteResponse if !plain.reject => vote(to),
             MessageType::MsgAppendResponse if !plain.reject => {
-                drop(self.network.confirmed.insert(self.id, (plain.term, plain.index)))
+                self.network.confirmed.insert(self.id, (plain.term, plain.index));
             }
             _ => {}
         }

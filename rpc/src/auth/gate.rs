@@ -100,7 +100,7 @@ impl AccessGate {
 }
 
 impl Credentials {
-    fn sent_with(request: &Request<Body>) -> Credentials {
+    pub(crate) fn sent_with(request: &Request<Body>) -> Credentials {
         let headers = request.headers();
         Credentials {
             token: headers.get("token").or_else(|| headers.get(AUTHORIZATION)).cloned(),
@@ -113,13 +113,18 @@ impl Credentials {
         request.extensions().get().cloned().unwrap_or_default()
     }
 
+    /// The token, if there is one. One that is no text is empty.
+    pub(crate) fn token(&self) -> Option<&str> {
+        let token = self.token.as_ref()?.to_str().unwrap_or_default();
+        Some(token.strip_prefix("Bearer ").unwrap_or(token))
+    }
+
     /// The caller as of now. A token goes before a certificate. Errors: `LoginVoid` for an unknown or expired token.
     pub(crate) fn caller(&self, tokens: &Tokens, access: &Access) -> Judged<Caller> {
-        let Some(token) = self.token.as_ref().filter(|_| access.is_enabled()) else {
+        let Some(token) = self.token().filter(|_| access.is_enabled()) else {
             return Ok(self.certificate.clone().map_or(Caller::Nobody, Caller::Named));
         };
-        let token = token.to_str().unwrap_or_default();
-        tokens.caller(token.strip_prefix("Bearer ").unwrap_or(token)).ok_or(AccessError::LoginVoid)
+        tokens.caller(token).ok_or(AccessError::LoginVoid)
     }
 }
 

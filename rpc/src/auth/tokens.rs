@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
 
 use ring::rand::{SystemRandom, generate};
+use storage::MemberId;
 use storage::access::Caller;
 use tonic::Status;
 
@@ -18,7 +19,7 @@ const KEPT_MAX: usize = 100_000;
 /// The kind and the lifetime of tokens.
 #[derive(Clone, Debug)]
 pub(crate) struct TokenSettings {
-    /// `None` means simple tokens: random text, known to this process alone.
+    /// `None` means simple tokens: random text, known to the member that issued it.
     pub(crate) jwt: Option<Arc<JwtKeys>>,
     /// Counts from the last use of a simple token, and from the signing of a JWT.
     pub(crate) ttl: Duration,
@@ -27,6 +28,7 @@ pub(crate) struct TokenSettings {
 /// All simple tokens, or the JWTs that were verified before.
 pub(crate) struct Tokens {
     settings: TokenSettings,
+    issuer: MemberId,
     begun: Instant,
     kept: Mutex<HashMap<Box<str>, KeptToken>>,
 }
@@ -38,8 +40,8 @@ struct KeptToken {
 }
 
 impl Tokens {
-    pub(crate) fn new(settings: TokenSettings) -> Tokens {
-        Tokens { settings, begun: Instant::now(), kept: Mutex::default() }
+    pub(crate) fn new(settings: TokenSettings, issuer: MemberId) -> Tokens {
+        Tokens { settings, issuer, begun: Instant::now(), kept: Mutex::default() }
     }
 
     /// A token for a user who gave the password at this revision of users and roles. Signing takes up to milliseconds.
@@ -50,16 +52,33 @@ impl Tokens {
             return keys.sign(user, revision, expires).ok_or_else(status::cannot_sign);
         }
         let random: [u8; 16] = generate(&SystemRandom::new()).map_err(|_| status::stopped())?.expose();
-        // etcd's shape: 16 letters, a dot, a number.
+        // etcd's shape: 16 letters, a dot, a number. The number tells other members whom to ask.
         let letters = random.map(|byte| char::from((b'A' + (byte >> 1) % 26) | (byte & 1) << 5));
-        let token = format!("{}.{revision}", String::from_iter(letters));
+        let token = format!("{}.{}", String::from_iter(letters), self.issuer.0);
         self.keep(&token, KeptToken { caller: Caller::LoggedIn(user.into(), revision), expires }, now);
         Ok(token)
     }
 
     /// The caller of a token that is genuine and has not expired.
-    pub(super) fn caller(&self, token: &str) -> Option<Caller> {
+    pub(crate) fn caller(&self, token: &str) -> Option<Caller> {
         self.caller_at(token, self.now())
+    }
+
+    /// True if this process has seen the token, and it has not expired here.
+    pub(crate) fn is_kept(&self, token: &str) -> bool {
+        self.lock().get(token).is_some_and(|kept| self.now() < kept.expires)
+    }
+
+    /// The member that a simple token names, unless it is this one.
+    pub(crate) fn other_issuer(&self, token: &str) -> Option<MemberId> {
+        let (_, number) = token.split_once('.').filter(|_| self.settings.jwt.is_none())?;
+        Some(MemberId(number.parse().ok()?)).filter(|issuer| *issuer != self.issuer)
+    }
+
+    /// Keeps a simple token that its issuer has confirmed.
+    pub(crate) fn adopt(&self, token: &str, caller: Caller) {
+        let now = self.now();
+        self.keep(token, KeptToken { caller, expires: now.saturating_add(self.settings.ttl) }, now);
     }
 
     fn caller_at(&self, token: &str, now: Duration) -> Option<Caller> {
@@ -124,7 +143,7 @@ mod tests {
     fn each_use_prolongs_a_simple_token_and_no_jwt() {
         let signed = Arc::new(JwtKeys::new("HS256", Some(b"secret"), None).expect("a key"));
         for (jwt, expected) in [(None, [true, true, false]), (Some(signed), [true, false, false])] {
-            let tokens = Tokens::new(TokenSettings { jwt, ttl: TTL });
+            let tokens = Tokens::new(TokenSettings { jwt, ttl: TTL }, MemberId(1));
             let (token, now) = (tokens.issue("ann", 7).expect("a token"), tokens.now());
             assert_eq!(
                 [3, 6, 11].map(|quarters| tokens.caller_at(&token, now + TTL / 4 * quarters).is_some()),
@@ -136,7 +155,7 @@ mod tests {
 
     #[test]
     fn a_user_with_endless_logins_logs_nobody_else_out() {
-        let tokens = Tokens::new(TokenSettings { jwt: None, ttl: TTL });
+        let tokens = Tokens::new(TokenSettings { jwt: None, ttl: TTL }, MemberId(1));
         let quiet = tokens.issue("ann", 7).expect("a token");
         (0..KEPT_MAX + 10).for_each(|_| drop(tokens.issue("bob", 7)));
         assert!(tokens.lock().len() < KEPT_MAX);

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use axum::Router;
 use axum::body::Body;
 use axum::response::Response;
+use futures_util::future::BoxFuture;
 use http::header::CONTENT_TYPE;
 use http::{Method, Request, Version};
 use tonic::Status;
@@ -41,6 +42,11 @@ struct Routers {
 
 /// Decides whether a call reaches its service.
 pub(crate) trait Admission: std::fmt::Debug + Send + Sync {
+    /// Work that must be done before `admit` can judge this call.
+    fn prepare(&self, _: &mut Request<Body>) -> Option<BoxFuture<'static, ()>> {
+        None
+    }
+
     /// Refuses the call, or adds its caller to its extensions.
     fn admit(&self, request: &mut Request<Body>) -> Result<(), Status>;
 }
@@ -118,6 +124,9 @@ impl Grpc {
         if let Err(status) = refused {
             return status.into_http();
         }
+        if let Some(preparation) = self.gate.prepare(&mut request) {
+            preparation.await;
+        }
         let admitted = self.gate.admit(&mut request);
         let version = request.headers().get("client-api-version").and_then(|version| version.to_str().ok());
         let Some(call) = self.calls.begin(request.uri().path(), version) else {
@@ -151,7 +160,7 @@ fn is_grpc(request: &Request<Body>) -> bool {
 /// All routers of the server; each endpoint uses some of them.
 #[derive(Debug)]
 pub(crate) struct Doors {
-    grpc: Grpc,
+    grpc: Option<Grpc>,
     pages: Router,
     probes: Router,
     web: WebSettings,
@@ -160,7 +169,12 @@ pub(crate) struct Doors {
 impl Doors {
     /// `grpc` answers calls and `pages` everything else; `probes` has only the health and metrics pages.
     pub(crate) fn new(grpc: Grpc, pages: Router, probes: Router, web: WebSettings) -> Doors {
-        Doors { grpc, pages, probes, web }
+        Doors { grpc: Some(grpc), pages, probes, web }
+    }
+
+    /// Peer URLs serve these routes and nothing else.
+    pub(crate) fn for_members(pages: Router) -> Doors {
+        Doors { grpc: None, pages, probes: Router::new(), web: WebSettings::default() }
     }
 
     /// The router for an endpoint of this kind.
@@ -175,7 +189,7 @@ impl Doors {
             // The certificate already ties the connection to a name.
             web.hosts.clear();
         }
-        let [grpc, gateway] = [grpc, web.gateway].map(|served| served.then(|| self.grpc.clone()));
+        let [grpc, gateway] = [grpc, web.gateway].map(|served| self.grpc.clone().filter(|_| served));
         Front { routers: Arc::new(Routers { grpc, gateway, plain, web }), client: None }
     }
 }

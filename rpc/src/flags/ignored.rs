@@ -1,6 +1,6 @@
 //! The flags of etcd that have no effect here, and those that are refused because ignoring them would be dangerous.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 /// Flags with a value that are accepted and mean nothing here.
 pub(super) const INERT: &[&str] = &[
@@ -17,7 +17,6 @@ pub(super) const INERT: &[&str] = &[
     "compaction-batch-limit",
     "compaction-sleep-interval",
     "config",
-    "corrupt-check-time",
     "discovery-cacert",
     "discovery-cert",
     "discovery-dial-timeout",
@@ -37,8 +36,6 @@ pub(super) const INERT: &[&str] = &[
     "downgrade-check-time",
     "feature-gates",
     "grpc-keepalive-min-time",
-    "initial-cluster-token",
-    "listen-peer-urls",
     "log-package-levels",
     "log-rotation-config-json",
     "logger",
@@ -49,16 +46,8 @@ pub(super) const INERT: &[&str] = &[
     "max-wals",
     "member-name-prefix",
     "next-cluster-version-compatible",
-    "peer-cert-allowed-cn",
-    "peer-cert-allowed-hostname",
-    "peer-cert-file",
-    "peer-client-cert-file",
-    "peer-client-key-file",
-    "peer-crl-file",
     "peer-election-timeout",
     "peer-heartbeat-interval",
-    "peer-key-file",
-    "peer-trusted-ca-file",
     "proxy-dial-timeout",
     "proxy-failure-wait",
     "proxy-read-timeout",
@@ -91,8 +80,6 @@ pub(super) const INERT_SWITCHES: &[&str] = &[
     "initial-corrupt-check",
     "initial-election-tick-advance",
     "memory-mlock",
-    "peer-auto-tls",
-    "peer-client-cert-auth",
     "peer-skip-client-san-verification",
     "pre-vote",
     "set-member-localaddr",
@@ -117,7 +104,7 @@ pub(super) struct Refusal {
     pub(super) why: &'static str,
 }
 
-const ALONE: &str = "this server is a cluster of one member and joins no others";
+const NO_DISCOVERY: &str = "there is no discovery; name the members with --initial-cluster";
 
 const API_V2: &str = "version 2 of the API is not served";
 
@@ -143,20 +130,11 @@ const fn refuse_switch(name: &'static str, why: &'static str) -> Refusal {
 
 /// Every flag that may be refused.
 pub(super) const REFUSED: &[Refusal] = &[
-    refuse_switch("force-new-cluster", "there is no cluster to be cut down to one member"),
-    refuse("initial-cluster", |value| member_names(value) <= 1, ALONE),
-    refuse("discovery-token", str::is_empty, ALONE),
-    refuse("discovery-endpoints", str::is_empty, ALONE),
-    refuse("discovery-srv", str::is_empty, ALONE),
-    refuse("discovery", str::is_empty, ALONE),
+    refuse("discovery-token", str::is_empty, NO_DISCOVERY),
+    refuse("discovery-endpoints", str::is_empty, NO_DISCOVERY),
+    refuse("discovery-srv", str::is_empty, NO_DISCOVERY),
+    refuse("discovery", str::is_empty, NO_DISCOVERY),
     refuse("proxy", |value| value.is_empty() || value == "off", "there is no proxy here"),
     refuse("enable-v2v3", str::is_empty, API_V2),
     refuse_switch("enable-v2", API_V2),
 ];
-
-/// How many members `name=url,name=url` names; one member may have several URLs.
-fn member_names(value: &str) -> usize {
-    let names: BTreeSet<&str> =
-        value.split(',').filter_map(|pair| pair.split_once('=')).map(|(name, _)| name.trim()).collect();
-    names.len()
-}

@@ -37,7 +37,8 @@ pub(super) fn build(matches: &ArgMatches, data_dir: &Path, limits: Limits) -> Re
             return Err(format!("a member of a cluster works only with --{flag}={only}"));
         }
     }
-    let (name, mut peer_urls) = (text(matches, "name").to_owned(), url::advertised(text(matches, "initial-advertise-peer-urls"))?);
+    let (name, mut peer_urls) =
+        (text(matches, "name").to_owned(), url::advertised(text(matches, "initial-advertise-peer-urls"))?);
     peer_urls.sort();
     let (mut initial_cluster, mut seen) = (initial_cluster(matches), BTreeSet::new());
     if let Some(pair) = list(matches, "initial-cluster").into_iter().find(|pair| !pair.contains('=')) {
@@ -51,14 +52,17 @@ pub(super) fn build(matches: &ArgMatches, data_dir: &Path, limits: Limits) -> Re
     }
     let listen = url::listen(text(matches, "listen-peer-urls"), Serves::Pages)?;
     let pair = |cert, key| path(matches, cert).zip(path(matches, key));
-    let [heartbeat, election] = ["heartbeat-interval", "election-timeout"].map(|flag| Duration::from_millis(count(matches, flag).max(1)));
-    let compare_interval = duration::parse(text(matches, "corrupt-check-time")).map_err(|why| format!("--corrupt-check-time: {why}"))?;
+    let [heartbeat, election] =
+        ["heartbeat-interval", "election-timeout"].map(|flag| Duration::from_millis(count(matches, flag).max(1)));
+    let compare_interval =
+        duration::parse(text(matches, "corrupt-check-time")).map_err(|why| format!("--corrupt-check-time: {why}"))?;
     Ok(MemberSettings {
         tls: listener_tls(matches, data_dir, &listen, &peer_urls)?,
         trust: PeerTrust {
             authorities: path(matches, "peer-trusted-ca-file"),
             accepts_any: is_given(matches, "peer-auto-tls"),
-            own: pair("peer-client-cert-file", "peer-client-key-file").or_else(|| pair("peer-cert-file", "peer-key-file")),
+            own: pair("peer-client-cert-file", "peer-client-key-file")
+                .or_else(|| pair("peer-cert-file", "peer-key-file")),
         },
         name,
         initial_cluster,
@@ -67,24 +71,43 @@ pub(super) fn build(matches: &ArgMatches, data_dir: &Path, limits: Limits) -> Re
         joins: text(matches, "initial-cluster-state") == "existing",
         force_new_cluster: is_given(matches, "force-new-cluster"),
         listen,
-        limits: Limits { connections_max: CONNECTIONS_MAX, streams_max: 1024, stream_window_bytes: 8 << 20, keepalive_interval: 10 * election, ..limits },
+        limits: Limits {
+            connections_max: CONNECTIONS_MAX,
+            streams_max: 1024,
+            stream_window_bytes: 8 << 20,
+            keepalive_interval: 10 * election,
+            ..limits
+        },
         heartbeat,
         election,
         compare_interval: Some(compare_interval).filter(|interval| !interval.is_zero()),
     })
 }
 
-fn listener_tls(matches: &ArgMatches, data_dir: &Path, listen: &[Endpoint], advertised: &[String]) -> Result<Option<TlsSettings>, String> {
+fn listener_tls(
+    matches: &ArgMatches,
+    data_dir: &Path,
+    listen: &[Endpoint],
+    advertised: &[String],
+) -> Result<Option<TlsSettings>, String> {
     let needs_ca = ["peer-client-cert-auth", "peer-crl-file", "peer-cert-allowed-cn", "peer-cert-allowed-hostname"];
     let given = |flags: &[&'static str]| flags.iter().copied().find(|flag| is_given(matches, flag));
     if !listen.iter().any(|endpoint| endpoint.tls) {
-        let promised = given(&["peer-cert-file", "peer-key-file", "peer-auto-tls", "peer-trusted-ca-file"]).or(given(&needs_ca));
-        return promised.map_or(Ok(None), |flag| Err(format!("--{flag} is given, but no peer URL to listen on begins with https://")));
+        let promised =
+            given(&["peer-cert-file", "peer-key-file", "peer-auto-tls", "peer-trusted-ca-file"]).or(given(&needs_ca));
+        return promised.map_or(Ok(None), |flag| {
+            Err(format!("--{flag} is given, but no peer URL to listen on begins with https://"))
+        });
     }
     let allowed = tls::allowed(matches, ("peer-cert-allowed-cn", "peer-cert-allowed-hostname"))?;
     let clients = match (path(matches, "peer-trusted-ca-file"), given(&needs_ca)) {
         (None, Some(flag)) => return Err(format!("--{flag} needs --peer-trusted-ca-file")),
-        (file, _) => file.map(|trusted_ca_file| ClientCertificates { trusted_ca_file, crl_file: path(matches, "peer-crl-file"), allowed, names_the_user: false }),
+        (file, _) => file.map(|trusted_ca_file| ClientCertificates {
+            trusted_ca_file,
+            crl_file: path(matches, "peer-crl-file"),
+            allowed,
+            names_the_user: false,
+        }),
     };
     let (cert_file, key_file, self_signed) = match (path(matches, "peer-cert-file"), path(matches, "peer-key-file")) {
         (Some(cert), Some(key)) => (cert, key, None),
@@ -92,7 +115,11 @@ fn listener_tls(matches: &ArgMatches, data_dir: &Path, listen: &[Endpoint], adve
             let own = data_dir.join("fixtures/peer");
             (own.join("cert.pem"), own.join("key.pem"), Some(tls::self_signed(matches, listen, advertised)?))
         }
-        _ => return Err("a peer URL with https:// needs --peer-cert-file and --peer-key-file, or --peer-auto-tls alone".into()),
+        _ => {
+            return Err(
+                "a peer URL with https:// needs --peer-cert-file and --peer-key-file, or --peer-auto-tls alone".into()
+            );
+        }
     };
     let (versions, suites) = tls::versions_and_suites(matches, &mut Vec::new())?;
     Ok(Some(TlsSettings { cert_file, key_file, self_signed, clients, versions, suites }))

@@ -8,9 +8,10 @@ use compaction::Policy;
 
 use super::log::{self, LogSettings};
 use super::table::{EFFECTIVE, Flag};
-use super::{access, tls, url};
+use super::{access, members, tls, url};
 use crate::auth::{Passwords, TokenSettings};
 use crate::edge::{Endpoint, Limits, Serves, TlsSettings, WebSettings};
+use crate::members::MemberSettings;
 use crate::metrics::CallTiming;
 
 /// The receive limit exceeds `--max-request-bytes` by this much, for the envelope of a message.
@@ -32,6 +33,10 @@ pub(crate) struct Settings {
     pub(crate) data_dir: PathBuf,
     /// True if a keyspace must be there already: an empty directory may be a volume that is not mounted.
     pub(crate) must_exist: bool,
+    /// Whether this is a member of a cluster; `None` leaves that to the directory.
+    pub(crate) replicated: Option<bool>,
+    /// The error stops only a member.
+    pub(crate) member: Result<MemberSettings, String>,
     /// The endpoints to listen on.
     pub(crate) listen: Vec<Endpoint>,
     /// `None` if no endpoint uses TLS.
@@ -92,6 +97,8 @@ pub(super) fn build(
     Ok(Settings {
         storage: storage_options(matches, own(&data_dir))?,
         tls: tls::build(matches, &data_dir, &listen, &advertise_client_urls, &mut warnings)?,
+        replicated: members::replicated(matches),
+        member: members::build(matches, &data_dir, limits(matches, connections_max)?),
         data_dir,
         tokens: access::tokens(matches, &mut warnings)?,
         passwords: access::passwords(matches, &mut warnings),

@@ -35,6 +35,7 @@ pub(super) struct Flag {
 }
 
 const MEMBER: &str = "Member";
+const CLUSTER: &str = "Several members (a single node ignores these)";
 const LIMITS: &str = "Limits";
 const SECURITY: &str = "TLS";
 const ACCESS: &str = "Users and the JSON gateway";
@@ -65,13 +66,31 @@ pub(super) const EFFECTIVE: &[Flag] = &[
     flag(MEMBER, "advertise-client-urls", Kind::Text, "URLS", "",
         "What MemberList shows as client URLs [default: as listen-client-urls]"),
     flag(MEMBER, "initial-advertise-peer-urls", Kind::Text, "URLS", "http://localhost:2380",
-        "What MemberList shows as peer URLs"),
+        "Where other members reach this one"),
     flag(MEMBER, "initial-cluster-state", Kind::Choice(&["new", "existing"]), "STATE", "new",
-        "With existing, the server does not start unless the data directory holds a keyspace"),
+        "With existing, an empty data directory joins the other members; a single node refuses it"),
     flag(MEMBER, "heartbeat-interval", Kind::Count, "MS", "100",
         "Heartbeat in milliseconds; at most a fifth of the election timeout"),
     flag(MEMBER, "election-timeout", Kind::Count, "MS", "1000",
         "Election timeout in milliseconds; one and a half times it, in whole seconds, is the shortest lease TTL"),
+    flag(MEMBER, "initial-cluster", Kind::Text, "MEMBERS", "",
+        "All members as NAME=PEER_URL, comma-separated; only an empty data directory reads it"),
+    flag(MEMBER, "replicated", Kind::Switch, "BOOL", "",
+        "Turn a single node into a cluster of one, or with false back [default: as the data directory is]"),
+    flag(CLUSTER, "listen-peer-urls", Kind::Text, "URLS", "http://localhost:2380", "Where to listen for other members"),
+    flag(CLUSTER, "initial-cluster-token", Kind::Text, "TOKEN", "etcd-cluster", "Goes into the ids of a new cluster"),
+    flag(CLUSTER, "force-new-cluster", Kind::Switch, "BOOL", "false", "Remove all other members, after a majority is lost for good"),
+    flag(CLUSTER, "corrupt-check-time", Kind::Text, "DURATION", "0", "How often to compare the keys with the others'; 0 means never"),
+    flag(CLUSTER, "peer-cert-file", Kind::Text, "FILE", "", "The certificate for other members, in PEM"),
+    flag(CLUSTER, "peer-key-file", Kind::Text, "FILE", "", "Its private key, in PEM"),
+    flag(CLUSTER, "peer-client-cert-file", Kind::Text, "FILE", "", "The certificate for calls to other members [default: peer-cert-file]"),
+    flag(CLUSTER, "peer-client-key-file", Kind::Text, "FILE", "", "Its private key [default: peer-key-file]"),
+    flag(CLUSTER, "peer-trusted-ca-file", Kind::Text, "FILE", "", "Authorities, in PEM; members need a certificate from one of them"),
+    flag(CLUSTER, "peer-client-cert-auth", Kind::Switch, "BOOL", "false", "Do not start without --peer-trusted-ca-file"),
+    flag(CLUSTER, "peer-crl-file", Kind::Text, "FILE", "", "List of revoked certificates of members, in DER or PEM"),
+    flag(CLUSTER, "peer-cert-allowed-cn", Kind::Text, "NAMES", "", "Only members whose certificate has one of these common names"),
+    flag(CLUSTER, "peer-cert-allowed-hostname", Kind::Text, "HOSTS", "", "Only members whose certificate is for one of these hosts"),
+    flag(CLUSTER, "peer-auto-tls", Kind::Switch, "BOOL", "false", "Encrypt with a self-signed certificate, and accept any"),
     flag(LIMITS, "quota-backend-bytes", Kind::Integer, "BYTES", "0",
         "Pages in use at which puts are refused; 0 means 2 GiB, a negative number no quota"),
     flag(LIMITS, "sticky-nospace-alarm", Kind::Switch, "BOOL", "false",

@@ -78,6 +78,23 @@ const EFFECTS: &[(&str, &str)] = &[
     ("--initial-cluster-state=new", "must_exist: false"),
     ("--initial-cluster-state=existing", "must_exist: true"),
     ("--heartbeat-interval=10 --election-timeout=50", "min_lease_ttl_seconds: 1"),
+    ("--initial-cluster=a=http://a:1,b=http://b:1", "replicated: Some(true)"),
+    ("--initial-cluster=a=http://a:1,a=http://b:1", "replicated: None"),
+    ("--initial-cluster=a=http://a:1,b=http://a:1", "comes twice"),
+    ("--replicated=false", "replicated: Some(false)"),
+    ("--pre-vote=false", "works only with --pre-vote=true"),
+    ("--listen-peer-urls=http://127.0.0.1:77", "127.0.0.1:77"),
+    ("--initial-cluster-token=t --force-new-cluster", "token: \"t\", joins: false, force_new_cluster: true"),
+    ("--corrupt-check-time=1m", "compare_interval: Some(60s)"),
+    ("--peer-client-cert-file=/c --peer-client-key-file=/k", "own: Some((\"/c\", \"/k\"))"),
+    ("--peer-cert-file=/c", "no peer URL to listen on begins with https://"),
+    ("--listen-peer-urls=https://localhost:1 --peer-auto-tls", "fixtures/peer/cert.pem"),
+    ("--listen-peer-urls=https://localhost:1 --peer-client-cert-auth", "needs --peer-trusted-ca-file"),
+    ("--listen-peer-urls=https://localhost:1 --peer-cert-allowed-cn=a --peer-cert-allowed-hostname=b", "exclude each"),
+    (
+        "--listen-peer-urls=https://localhost:1 --peer-cert-file=/c --peer-key-file=/k --peer-trusted-ca-file=/a --peer-crl-file=/r",
+        "trusted_ca_file: \"/a\", crl_file: Some(\"/r\")",
+    ),
     ("--election-timeout=5000", "min_lease_ttl_seconds: 8"),
     ("--quota-backend-bytes=8589934592", "quota_bytes: Some(8589934592)"),
     ("--warning-apply-duration=2s", "slow_after: 2s"),
@@ -192,12 +209,9 @@ fn what_must_not_be_ignored_is_refused() {
     for name in ["discovery-endpoints", "discovery-token"] {
         check_refused(&format!("--{name}=x"), &[], &format!("--{name}=x: "));
     }
-    check_refused("--force-new-cluster", &[], "--force-new-cluster=true: ");
-    assert!(accepted("--force-new-cluster=false").without_effect.is_empty());
     check_refused("--auth-token=jwt,sign-method=RS256", &[], "priv-key and pub-key are missing");
     check_refused("--auto-compaction-mode=revision --auto-compaction-retention=30m", &[], "not what");
     check_refused("--auto-compaction-retention=soon", &[], "not what");
-    check_refused("--initial-cluster=a=http://a:1,b=http://b:1", &[], "one member");
     let harmless =
         "--auth-token=simple --auto-compaction-retention=0 --initial-cluster=a=http://a:1,a=http://b:1 --config-file=";
     assert!(accepted(harmless).warnings.is_empty());
@@ -287,8 +301,7 @@ fn a_configuration_file_that_cannot_be_carried_out_is_refused_by_name() {
         ("nam: a\n", "unknown key nam; --name is a similar one"),
         ("max-txn-ops: many\n", "invalid value 'many' for '--max-txn-ops <N>'"),
         ("pre-vote: perhaps\nname: [\n", ""),
-        ("force-new-cluster: true\n", "--force-new-cluster=true: "),
-        ("initial-cluster: a=http://a:1,b=http://b:1\n", "one member"),
+        ("discovery-token: a\n", "--discovery-token=a: "),
     ] {
         let (_file, path) = file(text);
         check_refused(&format!("--config-file={path}"), &[], part);

@@ -65,23 +65,23 @@ fn text<'a>(matches: &'a ArgMatches, name: &str) -> Option<&'a str> {
     matches.get_one::<String>(name).map(String::as_str).filter(|value| !value.is_empty())
 }
 
-fn path(matches: &ArgMatches, name: &str) -> Option<std::path::PathBuf> {
+pub(super) fn path(matches: &ArgMatches, name: &str) -> Option<std::path::PathBuf> {
     text(matches, name).map(Into::into)
 }
 
-fn list<'a>(matches: &'a ArgMatches, name: &str) -> Vec<&'a str> {
+pub(super) fn list<'a>(matches: &'a ArgMatches, name: &str) -> Vec<&'a str> {
     text(matches, name).unwrap_or_default().split(',').map(str::trim).filter(|part| !part.is_empty()).collect()
 }
 
 /// True for a switch that is on, or a flag with a value.
-fn is_given(matches: &ArgMatches, name: &str) -> bool {
+pub(super) fn is_given(matches: &ArgMatches, name: &str) -> bool {
     match matches.try_get_one::<bool>(name) {
         Ok(switch) => switch.copied().unwrap_or_default(),
         Err(_) => text(matches, name).is_some(),
     }
 }
 
-fn versions_and_suites(
+pub(super) fn versions_and_suites(
     matches: &ArgMatches,
     warnings: &mut Vec<String>,
 ) -> Result<(Versions, Vec<rustls::SupportedCipherSuite>), String> {
@@ -127,7 +127,7 @@ fn version(matches: &ArgMatches, name: &str, standard: u8) -> Result<u8, String>
 fn clients(matches: &ArgMatches) -> Result<Option<ClientCertificates>, String> {
     let names_the_user = is_given(matches, "client-cert-auth");
     let crl_file = path(matches, "client-crl-file");
-    let allowed = allowed(matches)?;
+    let allowed = allowed(matches, ("client-cert-allowed-cn", "client-cert-allowed-hostname"))?;
     let needs_ca = ["client-cert-auth", "client-crl-file", "client-cert-allowed-cn", "client-cert-allowed-hostname"];
     match (path(matches, "trusted-ca-file"), needs_ca.iter().find(|flag| is_given(matches, flag))) {
         (Some(trusted_ca_file), _) => {
@@ -140,8 +140,7 @@ fn clients(matches: &ArgMatches) -> Result<Option<ClientCertificates>, String> {
     }
 }
 
-fn allowed(matches: &ArgMatches) -> Result<Allowed, String> {
-    let (names, hosts) = ("client-cert-allowed-cn", "client-cert-allowed-hostname");
+pub(super) fn allowed(matches: &ArgMatches, (names, hosts): (&str, &str)) -> Result<Allowed, String> {
     match (is_given(matches, names), is_given(matches, hosts)) {
         (false, false) => Ok(Allowed::Anyone),
         (true, true) => Err(format!("--{names} and --{hosts} exclude each other")),
@@ -162,7 +161,11 @@ fn allowed(matches: &ArgMatches) -> Result<Allowed, String> {
     }
 }
 
-fn self_signed(matches: &ArgMatches, endpoints: &[Endpoint], advertised: &[String]) -> Result<SelfSigned, String> {
+pub(super) fn self_signed(
+    matches: &ArgMatches,
+    endpoints: &[Endpoint],
+    advertised: &[String],
+) -> Result<SelfSigned, String> {
     let years = *matches.get_one::<u64>("self-signed-cert-validity").expect("the table gives this flag a default");
     let validity_days = match u32::try_from(years) {
         Ok(years) if (1..=VALIDITY_YEARS_MAX).contains(&years) => years * 365,

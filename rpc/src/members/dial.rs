@@ -31,7 +31,11 @@ pub(super) fn channel(url: &str, settings: &MemberSettings) -> Result<Channel, S
     // The connector encrypts; to the library above it the connection is an ordinary one.
     let endpoint = Endpoint::from_shared(url.replacen("https://", "http://", 1)).map_err(|error| error.to_string())?;
     let patience = settings.election.max(Duration::from_secs(1));
-    let endpoint = endpoint.connect_timeout(2 * patience).http2_keep_alive_interval(patience).keep_alive_timeout(2 * patience).keep_alive_while_idle(true);
+    let endpoint = endpoint
+        .connect_timeout(2 * patience)
+        .http2_keep_alive_interval(patience)
+        .keep_alive_timeout(2 * patience)
+        .keep_alive_while_idle(true);
     if !url.starts_with("https://") {
         return Ok(endpoint.connect_lazy());
     }
@@ -40,11 +44,17 @@ pub(super) fn channel(url: &str, settings: &MemberSettings) -> Result<Channel, S
 }
 
 /// Sends a question and the packets of `more`; returns when the answer begins.
-pub(super) async fn call(channel: Channel, greeting: PeerGreeting, question: &PeerQuestion, more: impl Stream<Item = Vec<u8>> + Send + 'static) -> Result<PacketStream, String> {
+pub(super) async fn call(
+    channel: Channel,
+    greeting: PeerGreeting,
+    question: &PeerQuestion,
+    more: impl Stream<Item = Vec<u8>> + Send + 'static,
+) -> Result<PacketStream, String> {
     let first = cluster::packet(&(PeerGreeting { wall_ms: SystemClock::new().wall_ms(), ..greeting }, question));
     let body = Body::from_stream(stream::iter([first]).chain(more).map(|bytes| io::Result::Ok(Bytes::from(bytes))));
     let request = Request::post(PATH).header(CONTENT_TYPE, MEDIA_TYPE).body(tonic::body::Body::new(body));
-    let response = channel.oneshot(request.expect("path and header are constants")).await.map_err(|error| cause(&error))?;
+    let response =
+        channel.oneshot(request.expect("path and header are constants")).await.map_err(|error| cause(&error))?;
     if response.headers().get(CONTENT_TYPE).is_none_or(|kind| kind != MEDIA_TYPE) {
         return Err("it is no peer URL of a Sternpost; etcd and Sternpost cannot share a cluster".to_owned());
     }
@@ -83,8 +93,11 @@ impl PeerTrust {
         let mut config = match &self.own {
             None => builder.with_no_client_auth(),
             Some((cert, key)) => {
-                let (cert, key) = (Named { flag: "peer-cert-file", path: cert }, Named { flag: "peer-key-file", path: key });
-                builder.with_client_auth_cert(cert.certificates()?, key.private_key()?).map_err(|error| key.refuse(error))?
+                let (cert, key) =
+                    (Named { flag: "peer-cert-file", path: cert }, Named { flag: "peer-key-file", path: key });
+                builder
+                    .with_client_auth_cert(cert.certificates()?, key.private_key()?)
+                    .map_err(|error| key.refuse(error))?
             }
         };
         config.alpn_protocols = vec![b"h2".to_vec()];
@@ -99,7 +112,14 @@ struct AnyCertificate(WebPkiSupportedAlgorithms);
 type Signed = Result<HandshakeSignatureValid, rustls::Error>;
 
 impl ServerCertVerifier for AnyCertificate {
-    fn verify_server_cert(&self, _: &CertificateDer<'_>, _: &[CertificateDer<'_>], _: &ServerName<'_>, _: &[u8], _: UnixTime) -> Result<ServerCertVerified, rustls::Error> {
+    fn verify_server_cert(
+        &self,
+        _: &CertificateDer<'_>,
+        _: &[CertificateDer<'_>],
+        _: &ServerName<'_>,
+        _: &[u8],
+        _: UnixTime,
+    ) -> Result<ServerCertVerified, rustls::Error> {
         Ok(ServerCertVerified::assertion())
     }
 

@@ -19,7 +19,9 @@ use tokio_stream::wrappers::ReceiverStream;
 use tracing::{info, warn};
 
 use super::membership::Membership;
-use super::protocol::{LARGE_BYTES, MEDIA_TYPE, PATH, PacketStream, PeerAnswer, PeerGreeting, PeerQuestion, PeerRefusal, SMALL_BYTES};
+use super::protocol::{
+    LARGE_BYTES, MEDIA_TYPE, PATH, PacketStream, PeerAnswer, PeerGreeting, PeerQuestion, PeerRefusal, SMALL_BYTES,
+};
 use crate::edge::on_own_thread;
 
 /// States that are being sent. Each pins pages of the database file.
@@ -39,7 +41,8 @@ impl Membership {
             return StatusCode::UNSUPPORTED_MEDIA_TYPE.into_response();
         }
         let mut packets = PacketStream::new(request.into_body());
-        let Ok(Ok((greeting, question))) = timeout(STALLED, packets.next::<(PeerGreeting, _)>(SMALL_BYTES)).await else {
+        let Ok(Ok((greeting, question))) = timeout(STALLED, packets.next::<(PeerGreeting, _)>(SMALL_BYTES)).await
+        else {
             return StatusCode::BAD_REQUEST.into_response();
         };
         let is_newcomer = greeting.cluster == 0 && matches!(question, PeerQuestion::Members);
@@ -71,7 +74,10 @@ impl Membership {
         let (from, mut view) = (greeting.from, self.view.clone());
         let apart_ms = SystemClock::new().wall_ms().abs_diff(greeting.wall_ms);
         if apart_ms > CLOCKS_APART_MS {
-            warn!(member = format_args!("{:x}", from.0), apart_ms, "the clock of a member differs, or its connection was slow");
+            warn!(
+                member = format_args!("{:x}", from.0),
+                apart_ms, "the clock of a member differs, or its connection was slow"
+            );
         }
         {
             let mut known = self.peers.known();
@@ -98,11 +104,14 @@ impl Membership {
                 let (leader, table) = (self.view().standing.leader, self.handle.store().table());
                 Some(PeerAnswer::Members { cluster: self.peers.own.cluster, leader, table })
             }
-            PeerQuestion::Change(id, change) => Some(self.handle.change(id, change).await).filter(|outcome| *outcome != Err(ChangeRefusal::NotNow)).map(PeerAnswer::Changed),
+            PeerQuestion::Change(id, change) => Some(self.handle.change(id, change).await)
+                .filter(|outcome| *outcome != Err(ChangeRefusal::NotNow))
+                .map(PeerAnswer::Changed),
             PeerQuestion::Renew(id) => keyspace.lease_keep_alive(id).await.ok().map(PeerAnswer::Seconds),
-            PeerQuestion::TimeToLive(id) if keyspace.caught_up().await.is_ok() && keyspace.keeps_time() => {
-                keyspace.lease_time_to_live(id, false).ok().map(|lease| PeerAnswer::Seconds(lease.map(|lease| lease.ttl)))
-            }
+            PeerQuestion::TimeToLive(id) if keyspace.caught_up().await.is_ok() && keyspace.keeps_time() => keyspace
+                .lease_time_to_live(id, false)
+                .ok()
+                .map(|lease| PeerAnswer::Seconds(lease.map(|lease| lease.ttl))),
             PeerQuestion::Token(token) => Some(PeerAnswer::Caller(self.tokens.caller(&token))),
             PeerQuestion::Hash(revision) if keyspace.caught_up().await.is_ok() => {
                 let (keyspace, hash) = (keyspace.clone(), self.hash);
@@ -117,7 +126,11 @@ impl Membership {
         self.handle.hold_for(to).await;
         let ((packets, waiting), runtime) = (mpsc::channel(2), Handle::current());
         tokio::spawn(on_own_thread(&SENDING, move || {
-            let send = |answer| runtime.block_on(packets.send_timeout(packet(&answer), STALLED)).map_err(|error| Error::Io { doing: "sending".into(), reason: error.to_string() });
+            let send = |answer| {
+                runtime
+                    .block_on(packets.send_timeout(packet(&answer), STALLED))
+                    .map_err(|error| Error::Io { doing: "sending".into(), reason: error.to_string() })
+            };
             match self.send_state(send) {
                 Ok(()) => info!(member = format_args!("{:x}", to.0), "sent the state to a member"),
                 Err(error) => warn!(member = format_args!("{:x}", to.0), %error, "a member did not get the state"),

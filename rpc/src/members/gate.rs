@@ -27,7 +27,8 @@ impl MemberGate {
 impl Admission for MemberGate {
     fn prepare(&self, request: &mut Request<Body>) -> Option<BoxFuture<'static, ()>> {
         let member = Arc::clone(&self.1);
-        let unseen = Credentials::sent_with(request).token().filter(|token| !member.tokens.is_kept(token)).map(str::to_owned);
+        let unseen =
+            Credentials::sent_with(request).token().filter(|token| !member.tokens.is_kept(token)).map(str::to_owned);
         if unseen.is_none() && self.0.admit(request).is_ok() {
             return None;
         }
@@ -36,7 +37,8 @@ impl Admission for MemberGate {
             // First, so that no other call finds the token before its user is here.
             drop(member.keyspace.caught_up().await);
             if let Some((issuer, token)) = unseen.and_then(|token| Some((member.tokens.other_issuer(&token)?, token)))
-                && let PeerAnswer::Caller(Some(caller)) = member.peers.ask(issuer, &PeerQuestion::Token(token.clone())).await
+                && let PeerAnswer::Caller(Some(caller)) =
+                    member.peers.ask(issuer, &PeerQuestion::Token(token.clone())).await
             {
                 member.tokens.adopt(&token, caller);
             }

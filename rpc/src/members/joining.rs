@@ -56,7 +56,9 @@ pub(crate) fn start(
         info!(address = %listener.endpoint(), member = format_args!("{:x}", node.id.0), "waiting for a majority of members");
     }
     let doors = Doors::for_members(door::routes(Arc::clone(&member)));
-    tokio::spawn(async move { edge::serve(listeners, doors, tls, limits, watch::Sender::new(false).subscribe()).await });
+    tokio::spawn(
+        async move { edge::serve(listeners, doors, tls, limits, watch::Sender::new(false).subscribe()).await },
+    );
     tokio::spawn(Arc::clone(&member).tick());
     tokio::spawn(Arc::clone(&member).report());
     if let Some(interval) = member.peers.settings.compare_interval {
@@ -76,7 +78,12 @@ fn load_tls(settings: &MemberSettings) -> Result<Option<Arc<Tls>>, String> {
 }
 
 /// Turns the last member of a cluster into a single node; with `force` any member. Blocks.
-pub(crate) fn leave_cluster(dir: &Path, options: Options, environment: &Environment, force: bool) -> Result<(), Departure> {
+pub(crate) fn leave_cluster(
+    dir: &Path,
+    options: Options,
+    environment: &Environment,
+    force: bool,
+) -> Result<(), Departure> {
     let directory = MemberDirectory::lock(dir, options, environment)?;
     let (store, (cluster, id)) = (RaftStore::open(directory.open_records()?)?, directory.ids());
     if !force && !store.table().members.keys().eq([&id]) {
@@ -103,7 +110,9 @@ struct MemberStart<'a> {
 impl<'a> MemberStart<'a> {
     fn new(directory: MemberDirectory, settings: &'a MemberSettings) -> Result<Self, Departure> {
         let advice = |error| match error {
-            Error::Corrupt { .. } => failed(format!("{error}; remove the member, and add it again with an empty directory")),
+            Error::Corrupt { .. } => {
+                failed(format!("{error}; remove the member, and add it again with an empty directory"))
+            }
             other => other.into(),
         };
         let (log, (cluster, from)) = (directory.open_records().map_err(advice)?, directory.ids());
@@ -124,7 +133,9 @@ impl<'a> MemberStart<'a> {
         } else if is_behind || !can_go_on {
             match self.fetch(self.store.table(), if can_go_on { Duration::ZERO } else { PATIENCE }) {
                 // The others may need this member's vote. The leader will say again that it is behind.
-                Err(Departure::Failed(why)) if self.directory.flushed()? >= Some(self.store.trimmed()) => warn!("{why}"),
+                Err(Departure::Failed(why)) if self.directory.flushed()? >= Some(self.store.trimmed()) => {
+                    warn!("{why}")
+                }
                 fetched => fetched?,
             }
         }
@@ -139,10 +150,15 @@ impl<'a> MemberStart<'a> {
     fn found(&mut self) -> Result<(), Departure> {
         let settings = self.settings;
         if settings.initial_cluster.get(&settings.name) != Some(&settings.peer_urls) {
-            let own = settings.peer_urls.iter().map(|url| format!("{}={url}", settings.name)).collect::<Vec<_>>().join(",");
-            return Err(failed(format!("--initial-cluster must name this member as --name and --initial-advertise-peer-urls do: {own}")));
+            let own =
+                settings.peer_urls.iter().map(|url| format!("{}={url}", settings.name)).collect::<Vec<_>>().join(",");
+            return Err(failed(format!(
+                "--initial-cluster must name this member as --name and --initial-advertise-peer-urls do: {own}"
+            )));
         }
-        let table = MemberTable::founding(settings.initial_cluster.values().map(|urls| (settings.founder_id(urls), urls.clone())));
+        let table = MemberTable::founding(
+            settings.initial_cluster.values().map(|urls| (settings.founder_id(urls), urls.clone())),
+        );
         (self.own.cluster, self.own.from) = (cluster_id(table.voters()), settings.founder_id(&settings.peer_urls));
         for (to, url) in self.others(&table) {
             // The others may start later.
@@ -153,25 +169,34 @@ impl<'a> MemberStart<'a> {
 
     fn convert(&self) -> Result<(), Departure> {
         if self.settings.initial_cluster.len() > 1 {
-            return Err(failed("it is the directory of a single node: start it alone with --replicated, then add the other members, each with an empty directory"));
+            return Err(failed(
+                "it is the directory of a single node: start it alone with --replicated, then add the other members, each with an empty directory",
+            ));
         }
         let table = MemberTable::founding([(self.own.from, self.settings.peer_urls.clone())]);
-        info!("this single node becomes a cluster of one; earlier releases open its directory only after a start with --replicated=false");
+        info!(
+            "this single node becomes a cluster of one; earlier releases open its directory only after a start with --replicated=false"
+        );
         Ok(self.store.found(self.directory.flushed()?.ok_or_else(|| failed("base.redb is missing"))?, table)?)
     }
 
     fn join(&mut self) -> Result<(), Departure> {
-        let (own, mut why) = (&self.settings.peer_urls, "--initial-cluster names no other member; is the volume mounted?".to_owned());
+        let (own, mut why) =
+            (&self.settings.peer_urls, "--initial-cluster names no other member; is the volume mounted?".to_owned());
         self.own.cluster = 0;
         for url in self.settings.initial_cluster.values().flatten().filter(|url| !own.contains(url)) {
             why = match self.ask(MemberId(0), url, &PeerQuestion::Members, 3 * self.settings.election)? {
-                Ok((PeerAnswer::Members { cluster, table, .. }, _)) => match table.members.iter().find(|(_, row)| row.peer_urls == *own) {
-                    Some((id, _)) => {
-                        (self.own.cluster, self.own.from) = (cluster, *id);
-                        return self.fetch(table, PATIENCE);
+                Ok((PeerAnswer::Members { cluster, table, .. }, _)) => {
+                    match table.members.iter().find(|(_, row)| row.peer_urls == *own) {
+                        Some((id, _)) => {
+                            (self.own.cluster, self.own.from) = (cluster, *id);
+                            return self.fetch(table, PATIENCE);
+                        }
+                        None => {
+                            format!("the cluster has no member at {}; add it with etcdctl member add", own.join(","))
+                        }
                     }
-                    None => format!("the cluster has no member at {}; add it with etcdctl member add", own.join(",")),
-                },
+                }
                 other => format!("{url}: {}", other.err().unwrap_or_default()),
             };
         }
@@ -184,7 +209,8 @@ impl<'a> MemberStart<'a> {
         loop {
             let mut first = None;
             for (to, url) in self.others(&table) {
-                if let Ok((PeerAnswer::Members { leader, table: told, .. }, _)) = self.ask(to, &url, &PeerQuestion::Members, self.settings.election)?
+                if let Ok((PeerAnswer::Members { leader, table: told, .. }, _)) =
+                    self.ask(to, &url, &PeerQuestion::Members, self.settings.election)?
                     && told.edition >= table.edition
                 {
                     (first, table) = (leader.or(first), told);
@@ -210,7 +236,11 @@ impl<'a> MemberStart<'a> {
 
     fn receive(&self, (first, mut rest): (PeerAnswer, PacketStream)) -> Result<(), String> {
         let point = match first {
-            PeerAnswer::Point(point) if point.index >= self.store.committed().0 && point.table.members.contains_key(&self.own.from) => point,
+            PeerAnswer::Point(point)
+                if point.index >= self.store.committed().0 && point.table.members.contains_key(&self.own.from) =>
+            {
+                point
+            }
             _ => return Err("it has no newer state".to_owned()),
         };
         let pieces = std::iter::repeat_with(|| match within(PATIENCE, rest.next(LARGE_BYTES)) {
@@ -219,7 +249,9 @@ impl<'a> MemberStart<'a> {
         });
         let arrived = |position: Position| match position.0 == point.index {
             true => self.store.go_on_from(point),
-            false => Err(Error::LogMismatch { position, reason: format!("the state was announced for {}", point.index) }),
+            false => {
+                Err(Error::LogMismatch { position, reason: format!("the state was announced for {}", point.index) })
+            }
         };
         self.directory.receive(pieces, arrived).map_err(|error| error.to_string())
     }
@@ -230,17 +262,26 @@ impl<'a> MemberStart<'a> {
     }
 
     /// The outer error ends the start; the inner one concerns this URL alone.
-    fn ask(&self, to: MemberId, url: &str, question: &PeerQuestion, patience: Duration) -> Result<Result<(PeerAnswer, PacketStream), String>, Departure> {
+    fn ask(
+        &self,
+        to: MemberId,
+        url: &str,
+        question: &PeerQuestion,
+        patience: Duration,
+    ) -> Result<Result<(PeerAnswer, PacketStream), String>, Departure> {
         let answer = within(patience, async {
             let greeting = PeerGreeting { to, ..self.own.clone() };
-            let mut answers = dial::call(dial::channel(url, self.settings)?, greeting, question, stream::empty()).await?;
+            let mut answers =
+                dial::call(dial::channel(url, self.settings)?, greeting, question, stream::empty()).await?;
             Ok((answers.next(LARGE_BYTES).await?, answers))
         });
         match answer {
-            Ok((PeerAnswer::Refused(PeerRefusal::OtherCluster), _)) if !self.directory.is_member() => {
-                Err(failed(format!("{url} belongs to another cluster: compare --initial-cluster and --initial-cluster-token")))
+            Ok((PeerAnswer::Refused(PeerRefusal::OtherCluster), _)) if !self.directory.is_member() => Err(failed(
+                format!("{url} belongs to another cluster: compare --initial-cluster and --initial-cluster-token"),
+            )),
+            Ok((PeerAnswer::Refused(refusal), _)) => {
+                refusal.departure().map_or(Ok(Err(format!("it refuses this member: {refusal:?}"))), Err)
             }
-            Ok((PeerAnswer::Refused(refusal), _)) => refusal.departure().map_or(Ok(Err(format!("it refuses this member: {refusal:?}"))), Err),
             other => Ok(other),
         }
     }

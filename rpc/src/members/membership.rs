@@ -3,7 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster::{ClusterHandle, ClusterView, LOG_VERSION, MemberChange, MemberTable, Publication, TICKS_PER_HEARTBEAT};
+use cluster::{
+    ChangeRefusal, ClusterHandle, ClusterView, LOG_VERSION, MemberChange, MemberTable, Publication, TICKS_PER_HEARTBEAT,
+};
+use storage::log::Standing;
 use storage::{Keyspace, LeaseId, MemberId};
 use tokio::sync::watch;
 use tokio::time::{MissedTickBehavior, sleep, timeout};
@@ -40,6 +43,11 @@ impl Membership {
         self.view.borrow().clone()
     }
 
+    /// Term and leader now.
+    pub(crate) fn standing(&self) -> Standing {
+        self.view.borrow().standing
+    }
+
     pub(crate) fn leads(&self) -> bool {
         self.view.borrow().standing.leader == Some(self.id())
     }
@@ -64,7 +72,8 @@ impl Membership {
     }
 
     async fn seconds(&self, question: PeerQuestion) -> Result<Option<i64>, Status> {
-        let asked = self.ask_leader(question, |answer| if let PeerAnswer::Seconds(left) = answer { Some(left) } else { None });
+        let asked =
+            self.ask_leader(question, |answer| if let PeerAnswer::Seconds(left) = answer { Some(left) } else { None });
         self.in_time(asked).await.map_err(|error| status::of(&error))
     }
 
@@ -124,7 +133,7 @@ impl Membership {
     /// Hands the leadership to a member, and waits until it leads.
     pub(crate) async fn move_leader(&self, to: MemberId) -> Result<(), Status> {
         if !self.leads() {
-            return Err(status::not_the_leader());
+            return Err(status::refused_change(ChangeRefusal::NotNow));
         }
         self.view().table.voters().find(|id| *id == to).ok_or_else(status::bad_transferee)?;
         self.handle.hand_over(Some(to)).await;
@@ -144,7 +153,10 @@ impl Membership {
     pub(crate) async fn leaderless(&self) {
         loop {
             self.until(|view| view.standing.leader.is_none()).await;
-            if timeout(2 * self.peers.settings.election, self.until(|view| view.standing.leader.is_some())).await.is_err() {
+            if timeout(2 * self.peers.settings.election, self.until(|view| view.standing.leader.is_some()))
+                .await
+                .is_err()
+            {
                 return;
             }
         }
@@ -170,9 +182,19 @@ impl Membership {
         loop {
             let now = self.view();
             let elected = now.standing.leader.filter(|_| now.standing != before.standing);
-            self.peers.metrics.peers.stand(now.standing.leader.is_some(), self.leads(), self.is_learner(), elected.is_some());
+            self.peers.metrics.peers.stand(
+                now.standing.leader.is_some(),
+                self.leads(),
+                self.is_learner(),
+                elected.is_some(),
+            );
             match elected {
-                Some(leader) => info!(leader = format_args!("{:x}", leader.0), term = now.standing.term, here = self.leads(), "a leader is elected"),
+                Some(leader) => info!(
+                    leader = format_args!("{:x}", leader.0),
+                    term = now.standing.term,
+                    here = self.leads(),
+                    "a leader is elected"
+                ),
                 None if now.standing.leader.is_none() && before.standing.leader.is_some() => info!("no leader"),
                 None => {}
             }

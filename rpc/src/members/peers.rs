@@ -90,14 +90,24 @@ impl Peers {
         tokio::time::sleep(self.settings.heartbeat / 2).await;
     }
 
-    async fn send_all(&self, to: MemberId, waiting: mpsc::Receiver<PeerMessage>) -> Result<std::convert::Infallible, String> {
+    async fn send_all(
+        &self,
+        to: MemberId,
+        waiting: mpsc::Receiver<PeerMessage>,
+    ) -> Result<std::convert::Infallible, String> {
         let ((url, greeting), sent) = (self.address(to)?, self.metrics.peers.sent(to));
         let packets = ReceiverStream::new(waiting).ready_chunks(TOGETHER_MAX).filter_map(move |messages| {
-            let bytes = messages.iter().map(cluster::packet).reduce(|mut all, mut next| { all.append(&mut next); all });
+            let bytes = messages.iter().map(cluster::packet).reduce(|mut all, mut next| {
+                all.append(&mut next);
+                all
+            });
             std::future::ready(bytes.inspect(|bytes| sent.inc_by(bytes.len() as u64)))
         });
-        let mut answers = dial::call(dial::channel(&url, &self.settings)?, greeting, &PeerQuestion::Messages, packets).await?;
-        let PeerAnswer::Refused(refusal) = answers.next(LARGE_BYTES).await? else { return Err("it ended the stream".into()) };
+        let mut answers =
+            dial::call(dial::channel(&url, &self.settings)?, greeting, &PeerQuestion::Messages, packets).await?;
+        let PeerAnswer::Refused(refusal) = answers.next(LARGE_BYTES).await? else {
+            return Err("it ended the stream".into());
+        };
         if let Some((handle, departure)) = self.handle.get().zip(refusal.departure()) {
             handle.depart(departure);
         }
@@ -121,9 +131,14 @@ impl Peers {
     fn address(&self, to: MemberId) -> Result<(String, PeerGreeting), String> {
         let (table, known) = (self.store.table(), self.known());
         let listed = |id| table.members.get(&id).map(|row| row.peer_urls.clone()).unwrap_or_default();
-        let newer = known.get(&to).and_then(|known| known.greeting.as_ref()).filter(|told| told.edition > table.edition);
+        let newer =
+            known.get(&to).and_then(|known| known.greeting.as_ref()).filter(|told| told.edition > table.edition);
         let urls = newer.map_or_else(|| listed(to), |told| told.peer_urls.clone());
-        let url = urls.get(known.get(&to).map_or(0, |known| known.failures) % urls.len().max(1)).ok_or("it has no URL")?;
-        Ok((url.clone(), PeerGreeting { to, edition: table.edition, peer_urls: listed(self.own.from), ..self.own.clone() }))
+        let url =
+            urls.get(known.get(&to).map_or(0, |known| known.failures) % urls.len().max(1)).ok_or("it has no URL")?;
+        Ok((
+            url.clone(),
+            PeerGreeting { to, edition: table.edition, peer_urls: listed(self.own.from), ..self.own.clone() },
+        ))
     }
 }

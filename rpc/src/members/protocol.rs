@@ -54,7 +54,11 @@ pub(super) enum PeerAnswer {
     Refused(PeerRefusal),
     /// Ask again, or ask another member.
     NotNow,
-    Members { cluster: u64, leader: Option<MemberId>, table: MemberTable },
+    Members {
+        cluster: u64,
+        leader: Option<MemberId>,
+        table: MemberTable,
+    },
     Point(LogPoint),
     Piece(Bytes),
     Changed(Result<MemberTable, ChangeRefusal>),
@@ -100,7 +104,8 @@ impl PacketStream {
             if let Some(value) = self.reader.take(bytes_max).map_err(|error| error.to_string())? {
                 return Ok(value);
             }
-            let bytes = self.body.next().await.ok_or("the other member ended the call")?.map_err(|error| error.to_string())?;
+            let bytes =
+                self.body.next().await.ok_or("the other member ended the call")?.map_err(|error| error.to_string())?;
             self.received += bytes.len() as u64;
             self.reader.push(&bytes);
         }

@@ -64,6 +64,9 @@ mod tests {
     #[test]
     fn default_flags_give_the_ids_of_a_default_etcd() {
         let member = short_hash(b"http://localhost:2380etcd-cluster");
-        assert_eq!((member, cluster_id([MemberId(member)].into_iter())), (0x8e9e_05c5_2164_694d, 0xcdf8_1819_4e3a_8c32));
+        assert_eq!(
+            (member, cluster_id([MemberId(member)].into_iter())),
+            (0x8e9e_05c5_2164_694d, 0xcdf8_1819_4e3a_8c32)
+        );
     }
 }

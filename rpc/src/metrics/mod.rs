@@ -7,6 +7,7 @@ mod chores;
 mod durations;
 mod family;
 mod keyspace;
+mod peers;
 mod process;
 mod rare_line;
 mod state_log;
@@ -28,6 +29,7 @@ pub(crate) use chores::Chores;
 pub(crate) use durations::{Durations, Timed};
 use family::gauges;
 pub(crate) use keyspace::data_limit;
+use peers::PeerMetrics;
 pub(crate) use rare_line::RareLine;
 use state_log::StateLog;
 
@@ -57,6 +59,8 @@ pub(crate) struct Metrics {
     pub(crate) durations: Durations,
     /// The memory budgets of requests.
     pub(crate) memory: Memory,
+    /// Leadership and other members.
+    pub(crate) peers: PeerMetrics,
     /// Logs alarms and compactions.
     pub(crate) state_log: StateLog,
 }
@@ -76,6 +80,7 @@ impl Metrics {
             chores: Chores::new(&registry),
             durations: Durations::new(&registry),
             memory,
+            peers: PeerMetrics::new(&registry),
             state_log: StateLog::default(),
             registry,
         }
@@ -122,20 +127,12 @@ impl Metrics {
     }
 }
 
-/// Metrics that are constant while the server runs: it is its own leader from the start.
+/// Metrics that are constant while the server runs.
 fn server(member: u64) -> Vec<MetricFamily> {
     let one = |name: &str, help: &str, label: &'static str, value: &str| {
         gauges(name, help, [(&[(label, value)] as family::Labels<'_>, 1_u64)])
     };
     vec![
-        family::gauge("etcd_server_has_leader", "1 if there is a leader.", true),
-        family::gauge("etcd_server_is_leader", "1 if it is this member.", true),
-        family::gauge("etcd_server_is_learner", "1 if this member is a learner.", false),
-        family::counter(
-            "etcd_server_leader_changes_seen_total",
-            "Leaders seen, this member at the start included.",
-            1_u64,
-        ),
         one("etcd_server_version", "The version of the API, as a label.", "server_version", API_VERSION),
         one("etcd_cluster_version", "The cluster's version, as a label.", "cluster_version", CLUSTER_VERSION),
         one("etcd_server_id", "This member's id, as a label.", "server_id", &keyspace::hex(member)),

@@ -47,8 +47,10 @@ pub(super) static PAGES: [CheckPage; 2] = [
             Check { name: "data_corruption", run: no_corruption },
             SERIALIZABLE_READ,
             Check { name: "linearizable_read", run: |subject| subject.read(false) },
-            // A cluster of one has no learner.
-            Check { name: "non_learner", run: |_| Ok(()) },
+            Check {
+                name: "non_learner",
+                run: |subject| if subject.is_learner() { Err("not supported for learner".into()) } else { Ok(()) },
+            },
         ],
     },
 ];

@@ -33,6 +33,9 @@ fn wrong(subject: &dyn ServerView, query: &Query) -> Option<String> {
         return Some(format!("ALARM {word}"));
     }
     let serializable = query.values("serializable").next() == Some("true");
+    if !serializable && !subject.has_leader() {
+        return Some("RAFT NO LEADER".to_owned());
+    }
     subject.read(serializable).err().map(|error| range_error(&error))
 }
 

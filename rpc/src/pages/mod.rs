@@ -25,6 +25,14 @@ pub(crate) trait ServerView: Debug + Send + Sync + 'static {
     fn alarms(&self) -> Vec<AlarmKind>;
     /// Reads a key, after all acknowledged writes unless `serializable`. The error is etcd's text. May block on the disk.
     fn read(&self, serializable: bool) -> Result<(), String>;
+    /// False while a member knows no leader.
+    fn has_leader(&self) -> bool {
+        true
+    }
+    /// True for a member without a vote.
+    fn is_learner(&self) -> bool {
+        false
+    }
     /// The page for Prometheus.
     fn metrics(&self) -> String;
     /// Where checks are counted.

@@ -5,8 +5,9 @@ use std::process::ExitCode;
 use std::sync::{Arc, Once};
 use std::time::Duration;
 
+use cluster::Departure;
 use compaction::Progress;
-use storage::{Environment, Keyspace, SystemClock, SystemEntropy};
+use storage::Keyspace;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::{Instant, timeout, timeout_at};
 use tracing::{error, info, warn};
@@ -14,9 +15,11 @@ use tracing::{error, info, warn};
 use crate::commands;
 use crate::edge::{self, Doors, Grpc, Listener, Tls, TlsSettings, on_own_thread};
 use crate::flags::{self, Settings};
+use crate::members::Membership;
 use crate::memory::Memory;
 use crate::metrics::Metrics;
 use crate::pages;
+use crate::server::opening::OpenStore;
 use crate::server::signals::{Signal, Signals};
 use crate::server::wiring::Api;
 use crate::upkeep::{report, retention, rewrite, scrub};
@@ -24,6 +27,7 @@ use crate::upkeep::{report, retention, rewrite, scrub};
 mod announce;
 mod line_queue;
 pub(crate) mod logging;
+mod opening;
 mod ready;
 mod signals;
 mod wiring;
@@ -43,10 +47,6 @@ const READERS_MAX: usize = 16;
 
 /// The permit for the thread that closes the keyspace.
 static CLOSING: Semaphore = Semaphore::const_new(1);
-
-/// Why `--initial-cluster-state=existing` does not start.
-const NOTHING_EXISTS: &str = "it holds no keyspace, and --initial-cluster-state=existing says that there is one; \
-                              is its volume mounted? With --initial-cluster-state=new an empty one is created";
 
 /// Runs a command or the server and gives the exit code of the process.
 pub(crate) fn run() -> ExitCode {
@@ -122,14 +122,19 @@ async fn start(mut settings: Settings) -> ExitCode {
         info!(path = %settings.data_dir.display(), "opening the data directory; clients wait");
         std::future::pending().await
     };
+    let metrics = Arc::new(Metrics::with_timing(Memory::beside(&settings.storage), settings.timing));
     let opened = tokio::select! {
         never = announce_if_slow => never,
-        opened = async { announce::older_formats(&settings, &announced).await; open(&settings).await } => opened,
+        opened = async {
+            announce::older_formats(&settings, &announced).await;
+            opening::open(&settings, &metrics).await
+        } => opened,
         // Interrupting the open is as safe as a crash, so the exit does not wait for it.
         signal = signals.next() => return signal.exit_code(),
     };
-    let keyspace = match opened {
-        Ok(keyspace) => keyspace,
+    let store = match opened {
+        Ok(store) => store,
+        Err(Departure::Behind) => return refuse(opening::start_again_behind()),
         Err(why) => return refuse(format_args!("cannot open {}: {why}", settings.data_dir.display())),
     };
     // A self-signed certificate is kept in the data directory, which is locked from here on.
@@ -138,25 +143,8 @@ async fn start(mut settings: Settings) -> ExitCode {
         Err(why) => return refuse(why),
     };
     announced.call_once(|| announce::starting(&settings));
-    announce::opened(&settings.data_dir, &keyspace);
-    serve(settings, listeners, tls, keyspace, signals).await
-}
-
-async fn open(settings: &Settings) -> Result<Keyspace, String> {
-    let (dir, options) = (settings.data_dir.clone(), settings.storage.clone());
-    let environment = Environment {
-        fs: Arc::new(storage::fs::RealFs),
-        clock: Arc::new(SystemClock::new()),
-        entropy: Arc::new(SystemEntropy),
-    };
-    let must_exist = settings.must_exist;
-    let opening = tokio::task::spawn_blocking(move || {
-        if must_exist && Keyspace::is_new(&dir, &environment).map_err(|error| error.to_string())? {
-            return Err(NOTHING_EXISTS.to_owned());
-        }
-        Keyspace::open(&dir, options, environment).map_err(|error| error.to_string())
-    });
-    opening.await.unwrap_or_else(|panic| Err(panic.to_string()))
+    announce::opened(&settings.data_dir, &store.0);
+    serve(settings, listeners, tls, store, metrics, signals).await
 }
 
 /// Serves until a signal or a final error, then ends.
@@ -164,16 +152,17 @@ async fn serve(
     settings: Settings,
     listeners: Vec<Listener>,
     tls: Option<Arc<Tls>>,
-    keyspace: Keyspace,
+    store: OpenStore,
+    metrics: Arc<Metrics>,
     mut signals: Signals,
 ) -> ExitCode {
     let (stop, stopped) = watch::channel(false);
-    let metrics = Arc::new(Metrics::with_timing(Memory::beside(&settings.storage), settings.timing));
+    let (keyspace, member) = store.clone();
     metrics.state_log.look(&keyspace, wiring::quota_bytes(&settings));
     tokio::spawn(report::run(keyspace.clone(), wiring::quota_bytes(&settings), Arc::clone(&metrics), stopped.clone()));
-    let api = wiring::api(&keyspace, &settings, &metrics, stopped.clone());
+    let api = wiring::api(&store, &settings, &metrics, stopped.clone());
     let (progress, retained) = watch::channel(Progress::default());
-    let subject = wiring::subject(&keyspace, &settings, &metrics, retained);
+    let subject = wiring::subject(&store, &settings, &metrics, retained);
     let grpc = Grpc {
         routes: api.grpc.clone(),
         gate: api.gate.clone(),
@@ -199,8 +188,11 @@ async fn serve(
         warn!(%error, "cannot tell the supervisor that the server is ready");
     }
     let watched = keyspace.clone();
-    let mut ending = Ending { keyspace: ManuallyDrop::new(keyspace), api, stop, server };
+    let mut ending = Ending { keyspace: ManuallyDrop::new(keyspace), member: member.clone(), api, stop, server };
     tokio::select! {
+        // A departure fails the keyspace too, and has the better words.
+        biased;
+        Some(departure) = async { Some(member?.handle.departed().await) } => ending.after_departure(departure).await,
         signal = signals.next() => ending.in_order(signal, &mut signals).await,
         error = watched.failed() => ending.after_failure(&error).await,
     }
@@ -210,6 +202,7 @@ async fn serve(
 struct Ending {
     /// Never dropped: a destructor that waits for the disk must not delay the exit.
     keyspace: ManuallyDrop<Keyspace>,
+    member: Option<Arc<Membership>>,
     api: Api,
     stop: watch::Sender<bool>,
     server: tokio::task::JoinHandle<()>,
@@ -234,6 +227,9 @@ impl Ending {
 
     async fn drain_and_close(&mut self) -> ExitCode {
         let end = Instant::now() + STOP;
+        if let Some(member) = &self.member {
+            member.step_down().await;
+        }
         self.refuse_new_work().await;
         if timeout(DRAIN, &mut self.server).await.is_err() {
             warn!(after = ?DRAIN, "requests cut off");
@@ -259,11 +255,28 @@ impl Ending {
     /// Tells clients and ends with 1. The keyspace is left as it is: nothing more must be written to a disk that failed.
     async fn after_failure(&mut self, error: &storage::Error) -> ExitCode {
         error!(%error, "the keyspace failed; the server ends");
+        self.hang_up().await;
+        ExitCode::FAILURE
+    }
+
+    /// A removed member ends with 0, so that its supervisor does not start it again.
+    async fn after_departure(&mut self, departure: Departure) -> ExitCode {
+        self.hang_up().await;
+        match departure {
+            Departure::Behind => refuse(opening::start_again_behind()),
+            Departure::Removed => {
+                warn!("{departure}");
+                ExitCode::SUCCESS
+            }
+            _ => refuse(departure),
+        }
+    }
+
+    async fn hang_up(&mut self) {
         self.refuse_new_work().await;
         if !self.server.is_finished() && timeout(DRAIN_AFTER_FAILURE, &mut self.server).await.is_err() {
             self.server.abort();
         }
-        ExitCode::FAILURE
     }
 
     /// Health checks fail first, so that no client is sent here while connections end.

@@ -45,7 +45,12 @@ fn open_directory(settings: Settings, metrics: Arc<Metrics>) -> Result<OpenStore
         return Ok((member.keyspace.clone(), Some(member)));
     }
     if is_member {
-        members::leave_cluster(dir, options.clone(), &environment, settings.member.is_ok_and(|own| own.force_new_cluster))?;
+        members::leave_cluster(
+            dir,
+            options.clone(),
+            &environment,
+            settings.member.is_ok_and(|own| own.force_new_cluster),
+        )?;
     } else if settings.must_exist && Keyspace::is_new(dir, &environment)? {
         return Err(Departure::Failed(NOTHING_EXISTS.to_owned()));
     }

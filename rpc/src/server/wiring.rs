@@ -6,12 +6,15 @@ use axum::Router;
 use bytes::Bytes;
 use compaction::Progress;
 use storage::{AlarmKind, Content, Key, KeyRange, Keyspace, RangeRequest};
+use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tonic::service::Routes;
 
+use super::opening::OpenStore;
 use crate::auth::{AccessGate, Tokens};
-use crate::edge::Methods;
+use crate::edge::{Admission, Methods};
 use crate::flags::Settings;
+use crate::members::{MemberGate, Membership};
 use crate::metrics::{Checks, Metrics};
 use crate::pages::ServerView;
 use crate::services::config::ServiceConfig;
@@ -36,7 +39,7 @@ pub(crate) struct Api {
     /// Answers every call of a known method.
     pub(crate) grpc: Router,
     /// Admits calls.
-    pub(crate) gate: Arc<AccessGate>,
+    pub(crate) gate: Arc<dyn Admission>,
     /// Names the known methods.
     pub(crate) methods: &'static Methods,
     /// Sets the answer of gRPC health checks.
@@ -45,16 +48,22 @@ pub(crate) struct Api {
 
 /// The services over a keyspace; their streams end when `stop` turns true.
 pub(crate) fn api(
-    keyspace: &Keyspace,
+    (keyspace, member): &OpenStore,
     settings: &Settings,
     metrics: &Arc<Metrics>,
     stop: watch::Receiver<bool>,
 ) -> Api {
     // A request may take a third more in the log than on the wire.
     keyspace.allow_commands_up_to(settings.max_request_bytes / 3 * 4);
-    let tokens = Arc::new(Tokens::new(settings.tokens.clone()));
-    let gate = Arc::new(AccessGate { keyspace: keyspace.clone(), tokens: Arc::clone(&tokens) });
+    let own_tokens = || Arc::new(Tokens::new(settings.tokens.clone(), keyspace.status().member));
+    let tokens = member.as_ref().map_or_else(own_tokens, |member| Arc::clone(&member.tokens));
+    let gate = AccessGate { keyspace: keyspace.clone(), tokens: Arc::clone(&tokens) };
+    let gate: Arc<dyn Admission> = match member {
+        Some(member) => Arc::new(MemberGate(gate, Arc::clone(member))),
+        None => Arc::new(gate),
+    };
     let config = ServiceConfig {
+        member: member.clone(),
         tokens,
         passwords: settings.passwords,
         name: settings.name.clone(),
@@ -81,17 +90,26 @@ pub(super) fn quota_bytes(settings: &Settings) -> i64 {
 
 /// The view of the server that the pages report.
 pub(crate) fn subject(
-    keyspace: &Keyspace,
+    (keyspace, member): &OpenStore,
     settings: &Settings,
     metrics: &Arc<Metrics>,
     retention: watch::Receiver<Progress>,
 ) -> Arc<dyn ServerView> {
     let (keyspace, metrics) = (keyspace.clone(), Arc::clone(metrics));
-    Arc::new(Server { keyspace, metrics, quota_bytes: quota_bytes(settings), retention })
+    Arc::new(Server {
+        keyspace,
+        member: member.clone(),
+        runtime: Handle::current(),
+        metrics,
+        quota_bytes: quota_bytes(settings),
+        retention,
+    })
 }
 
 #[derive(Debug)]
 struct Server {
+    member: Option<Arc<Membership>>,
+    runtime: Handle,
     keyspace: Keyspace,
     metrics: Arc<Metrics>,
     quota_bytes: i64,
@@ -104,9 +122,14 @@ impl ServerView for Server {
     }
 
     fn read(&self, serializable: bool) -> Result<(), String> {
+        if !serializable && !self.has_leader() {
+            return Err(status::leaderless().message().to_owned());
+        }
         let read = || {
-            if !serializable {
-                self.keyspace.barrier()?;
+            match &self.member {
+                _ if serializable => {}
+                Some(member) => self.runtime.block_on(member.in_time(self.keyspace.caught_up()))??,
+                None => self.keyspace.barrier()?,
             }
             // One key, there or not: the cheapest read that touches all that reads need.
             let key = Key::new(Bytes::from_static(&[0]))?;
@@ -114,6 +137,14 @@ impl ServerView for Server {
             self.keyspace.range(&RangeRequest { content, ..RangeRequest::new(KeyRange::single(key)) })
         };
         read().map(drop).map_err(|error| status::of(&error).message().to_owned())
+    }
+
+    fn has_leader(&self) -> bool {
+        self.member.as_ref().is_none_or(|member| member.standing().leader.is_some())
+    }
+
+    fn is_learner(&self) -> bool {
+        self.member.as_ref().is_some_and(|member| member.is_learner())
     }
 
     fn metrics(&self) -> String {

@@ -7,7 +7,7 @@ use storage::access::{Caller, Judged};
 use storage::{Committed, Content, DeleteRange, Op, Pending, RangeEnd, ReadPermit, ToTheEnd, Txn};
 use tonic::{Response, Status};
 
-use super::context::{Context, judged};
+use super::context::Context;
 use super::range_reply;
 use super::reading::{Reading, WhileAwaited};
 use crate::memory::MemoryAccount;
@@ -75,7 +75,7 @@ impl Context {
         T: Send + 'static,
         M: Message + Default + 'static,
     {
-        let committed = judged(request).await?;
+        let committed = self.judged(request).await?;
         if committed.is_complete() {
             let reply = committed.read(&ToTheEnd).map_err(|error| status::of(&error))?;
             return Ok(Response::new(message(self, reply)));

@@ -10,7 +10,7 @@ use storage::access::{Access, AccessChange, Caller, PasswordHash, Permission, RO
 use tonic::{Request, Response, Status};
 use tracing::info;
 
-use super::context::{Answered, Context, judged};
+use super::context::{Answered, Context};
 use crate::auth::caller;
 use crate::wire::convert::Envelope;
 use crate::wire::pb::etcdserverpb::auth_server::Auth;
@@ -35,14 +35,17 @@ impl AuthService {
     }
 
     async fn change(&self, caller: Caller, change: AccessChange) -> Result<Option<pb::ResponseHeader>, Status> {
-        let revision = judged(self.context.keyspace.on_behalf_of(caller.clone()).change_access(change.clone())).await?;
+        let revision = self
+            .context
+            .judged(self.context.keyspace.on_behalf_of(caller.clone()).change_access(change.clone()))
+            .await?;
         info!(by = ?caller.name(), ?change, "users and roles changed");
         Ok(self.context.header(revision))
     }
 
     /// Users and roles, with every change that was acknowledged before.
     async fn access(&self) -> Result<Arc<Access>, Status> {
-        self.context.short(|context| context.keyspace.barrier()).await?;
+        self.context.barrier().await?;
         Ok(self.context.keyspace.access())
     }
 }

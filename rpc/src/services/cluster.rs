@@ -1,9 +1,10 @@
-//! The members of the cluster: this one.
+//! The service Cluster: lists and changes members.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
-use storage::Revision;
+use cluster::{ChangeRefusal, MemberChange, MemberRow, MemberTable, Publication};
+use storage::{Entropy, MemberId, Revision, SystemEntropy};
 use tokio::sync::watch;
 use tonic::{Request, Response, Status};
 
@@ -17,7 +18,7 @@ use crate::wire::status;
 #[derive(Debug)]
 pub(crate) struct ClusterService {
     context: Arc<Context>,
-    /// Those of the flag, until `MemberUpdate` replaces them.
+    /// Of a single node: those of the flag, until `MemberUpdate` replaces them.
     peer_urls: watch::Sender<Vec<String>>,
 }
 
@@ -27,21 +28,67 @@ impl ClusterService {
         ClusterService { peer_urls: watch::Sender::new(context.config.advertise_peer_urls.clone()), context }
     }
 
-    fn check_member(&self, id: u64) -> Result<(), Status> {
-        if id == self.context.member.0 { Ok(()) } else { Err(status::member_not_found()) }
+    /// Membership is not part of the keyspace: its answers carry no revision.
+    fn header(&self) -> Option<pb::ResponseHeader> {
+        self.context.header(Revision(0))
+    }
+
+    fn table(&self) -> MemberTable {
+        let config = &self.context.config;
+        if let Some(member) = &config.member {
+            return member.handle.store().table();
+        }
+        let own = Publication {
+            name: config.name.clone(),
+            client_urls: config.advertise_client_urls.clone(),
+            ..Default::default()
+        };
+        let row = MemberRow { peer_urls: self.peer_urls.borrow().clone(), is_learner: false, published: Some(own) };
+        MemberTable { members: [(self.context.member, row)].into(), ..MemberTable::default() }
     }
 
     /// `reached` is the address that the client came to.
-    fn this_member(&self, reached: Option<SocketAddr>) -> pb::Member {
-        let config = &self.context.config;
-        pb::Member {
-            id: self.context.member.0,
-            name: config.name.clone(),
-            peer_ur_ls: self.peer_urls.borrow().iter().map(|url| reachable(url, reached)).collect(),
-            client_ur_ls: config.advertise_client_urls.iter().map(|url| reachable(url, reached)).collect(),
-            is_learner: false,
-        }
+    fn listed(&self, table: MemberTable, reached: Option<SocketAddr>) -> Vec<pb::Member> {
+        let listed = |(id, row): (MemberId, MemberRow)| {
+            // Another member has the same address for clients as for members, if it names none.
+            let peer = row.peer_urls.iter().find_map(|url| url.split_once("://")?.1.parse().ok());
+            let reached = if id == self.context.member { reached } else { peer };
+            let Publication { name, client_urls, .. } = row.published.unwrap_or_default();
+            let [peer_ur_ls, client_ur_ls] =
+                [row.peer_urls, client_urls].map(|urls| urls.iter().map(|url| reachable(url, reached)).collect());
+            pb::Member { id: id.0, name, peer_ur_ls, client_ur_ls, is_learner: row.is_learner }
+        };
+        table.members.into_iter().map(listed).collect()
     }
+
+    /// Answers the members after the change.
+    async fn change(&self, id: u64, change: MemberChange) -> Result<Vec<pb::Member>, Status> {
+        if let Some(member) = &self.context.config.member {
+            return Ok(self.listed(member.change(MemberId(id), change).await?, None));
+        }
+        Err(status::refused_change(match change {
+            MemberChange::Add(new) if self.peer_urls.borrow().iter().any(|own| new.peer_urls.contains(own)) => {
+                ChangeRefusal::UrlsTaken
+            }
+            MemberChange::Add(_) => return Err(status::second_member()),
+            _ if id != self.context.member.0 => ChangeRefusal::NotFound,
+            MemberChange::Move(urls) => {
+                self.peer_urls.send_replace(urls);
+                return Ok(self.listed(self.table(), None));
+            }
+            MemberChange::Promote => ChangeRefusal::NoLearner,
+            _ => ChangeRefusal::TooFewStarted,
+        }))
+    }
+}
+
+fn checked_urls(urls: &[String]) -> Result<Vec<String>, Status> {
+    if urls.is_empty() || !urls.iter().all(|url| is_peer_url(url)) {
+        return Err(status::bad_peer_urls());
+    }
+    let mut urls: Vec<_> = urls.iter().map(|url| url.trim().to_owned()).collect();
+    urls.sort();
+    Ok(urls)
 }
 
 /// Replaces an unspecified address with the one that the client connected to, or with loopback for a client on a unix socket.
@@ -56,7 +103,7 @@ fn reachable(url: &str, reached: Option<SocketAddr>) -> String {
     }
 }
 
-fn is_peer_url(url: &str) -> bool {
+pub(crate) fn is_peer_url(url: &str) -> bool {
     match url.trim().split_once("://") {
         Some(("unix" | "unixs", _)) => true,
         Some(("http" | "https", rest)) => rest.parse::<http::uri::Authority>().is_ok_and(|rest| rest.port().is_some()),
@@ -72,39 +119,39 @@ impl Cluster for ClusterService {
     ) -> Result<Response<pb::MemberListResponse>, Status> {
         let reached = request.extensions().get::<ReachedAddress>().map(|reached| reached.0);
         if request.into_inner().linearizable {
-            self.context.blocking(|context| context.keyspace.barrier()).await?;
+            self.context.barrier().await?;
         }
-        // Membership is not part of the keyspace: its answers carry no revision.
-        let header = self.context.header(Revision(0));
-        Ok(Response::new(pb::MemberListResponse { header, members: vec![self.this_member(reached)] }))
+        Ok(Response::new(pb::MemberListResponse { header: self.header(), members: self.listed(self.table(), reached) }))
     }
 
     async fn member_add(&self, request: Request<pb::MemberAddRequest>) -> Answered<pb::MemberAddResponse> {
-        let urls = request.into_inner().peer_ur_ls;
-        if urls.is_empty() || !urls.iter().all(|url| is_peer_url(url)) {
-            return Err(status::bad_peer_urls());
-        }
-        let is_taken = self.peer_urls.borrow().iter().any(|own| urls.contains(own));
-        Err(if is_taken { status::peer_urls_taken() } else { status::second_member() })
+        let (request, id) = (request.into_inner(), SystemEntropy.next_u64().max(1));
+        let row = MemberRow {
+            peer_urls: checked_urls(&request.peer_ur_ls)?,
+            is_learner: request.is_learner,
+            published: None,
+        };
+        let members = self.change(id, MemberChange::Add(row)).await?;
+        let member = members.iter().find(|member| member.id == id).cloned();
+        Ok(Response::new(pb::MemberAddResponse { header: self.header(), member, members }))
     }
 
     async fn member_remove(&self, request: Request<pb::MemberRemoveRequest>) -> Answered<pb::MemberRemoveResponse> {
-        self.check_member(request.get_ref().id)?;
-        Err(status::last_member())
+        let members = self.change(request.get_ref().id, MemberChange::Remove).await?;
+        Ok(Response::new(pb::MemberRemoveResponse { header: self.header(), members }))
     }
 
     async fn member_update(&self, request: Request<pb::MemberUpdateRequest>) -> Answered<pb::MemberUpdateResponse> {
-        self.check_member(request.get_ref().id)?;
-        self.peer_urls.send_replace(request.into_inner().peer_ur_ls);
-        Ok(Response::new(pb::MemberUpdateResponse {
-            header: self.context.header(Revision(0)),
-            members: vec![self.this_member(None)],
-        }))
+        let pb::MemberUpdateRequest { id, peer_ur_ls: urls } = request.into_inner();
+        // Nobody dials the URLs of a single node, and etcd accepts any.
+        let urls = if self.context.config.member.is_some() { checked_urls(&urls)? } else { urls };
+        let members = self.change(id, MemberChange::Move(urls)).await?;
+        Ok(Response::new(pb::MemberUpdateResponse { header: self.header(), members }))
     }
 
     async fn member_promote(&self, request: Request<pb::MemberPromoteRequest>) -> Answered<pb::MemberPromoteResponse> {
-        self.check_member(request.get_ref().id)?;
-        Err(status::no_learner())
+        let members = self.change(request.get_ref().id, MemberChange::Promote).await?;
+        Ok(Response::new(pb::MemberPromoteResponse { header: self.header(), members }))
     }
 }
 

@@ -6,11 +6,14 @@ use std::time::Duration;
 use tokio::sync::watch;
 
 use crate::auth::{Passwords, Tokens};
+use crate::members::Membership;
 use crate::metrics::Metrics;
 
 /// Settings of the services; the flags and the edge fill them in.
 #[derive(Clone, Debug)]
 pub(crate) struct ServiceConfig {
+    /// `None` for a single node.
+    pub(crate) member: Option<Arc<Membership>>,
     /// The member's name, as `MemberList` shows it.
     pub(crate) name: String,
     /// The addresses that clients are told to use.

@@ -3,15 +3,18 @@
 use std::future::Future;
 use std::sync::Arc;
 
+use futures_util::stream::{self, BoxStream};
 use futures_util::{Stream, StreamExt};
 use prost::Message;
 use storage::access::{Access, Caller, Judged, Rights};
+use storage::log::Standing;
 use storage::{Error, Keyspace, MemberId, Pending, Revision};
 use tokio::sync::{Semaphore, watch};
-use tonic::{Response, Status};
+use tonic::{Request, Response, Status};
 
 use super::inline_reads::InlineReads;
 use super::reading::{Reading, WhileAwaited};
+use crate::members::MemberGate;
 use crate::metrics::Timed;
 use crate::services::config::ServiceConfig;
 use crate::wire::convert::Envelope;
@@ -21,8 +24,8 @@ use crate::wire::status;
 /// The most pieces read ahead, across all replies. Further replies read each piece on demand.
 const AHEAD: usize = 8;
 
-/// The Raft term in headers. It never changes, because the single process is always the leader.
-pub(super) const TERM: u64 = 2;
+/// The term of a single node, which is always its own leader.
+const TERM: u64 = 2;
 
 /// The state that the services share.
 #[derive(Debug)]
@@ -39,11 +42,6 @@ pub(crate) struct Context {
 /// The outcome of a call.
 pub(super) type Answered<T> = Result<Response<T>, Status>;
 
-/// The outcome of a write that users and roles may refuse.
-pub(super) async fn judged<T>(write: Pending<Judged<T>>) -> Result<T, Status> {
-    write.await.map_err(|error| status::of(&error))?.map_err(status::refused)
-}
-
 impl Context {
     /// Creates the context and caches the member and cluster ids.
     pub(crate) fn new(keyspace: Keyspace, config: ServiceConfig) -> Arc<Context> {
@@ -58,9 +56,61 @@ impl Context {
         })
     }
 
+    pub(super) fn standing(&self) -> Standing {
+        self.config
+            .member
+            .as_ref()
+            .map_or(Standing { term: TERM, leader: Some(self.member) }, |member| member.standing())
+    }
+
+    /// Waits for work that may need a majority of members.
+    pub(super) async fn in_time<T>(&self, work: Pending<T>) -> Result<T, Error> {
+        match &self.config.member {
+            // Boxed, so that the timer does not enlarge the futures of a single node.
+            Some(member) => Box::pin(member.in_time(work)).await?,
+            None => work.await,
+        }
+    }
+
+    /// The outcome of a write that users and roles may refuse.
+    pub(super) async fn judged<T>(&self, write: Pending<Judged<T>>) -> Result<T, Status> {
+        self.in_time(write).await.map_err(|error| status::of(&error))?.map_err(status::refused)
+    }
+
+    /// Makes every acknowledged write visible, grants of permissions included.
+    pub(super) async fn barrier(&self) -> Result<(), Status> {
+        let passed = match self.config.member {
+            Some(_) => self.in_time(self.keyspace.caught_up()).await,
+            None => self.keyspace.barrier(),
+        };
+        passed.map_err(|error| status::of(&error))
+    }
+
+    /// Answers a stream of requests. If the client needs a leader, the stream ends when this member has none.
+    pub(super) fn while_led<R, T: Send + 'static, S: Stream<Item = Result<T, Status>> + Send + 'static>(
+        &self,
+        request: Request<R>,
+        answer: impl FnOnce(R) -> S,
+    ) -> Response<BoxStream<'static, S::Item>> {
+        let member = self.config.member.clone().filter(|_| MemberGate::needs_leader(request.metadata().as_ref()));
+        let answers = answer(request.into_inner()).boxed();
+        let Some(member) = member else { return Response::new(answers) };
+        let answers = answers.take_until(Box::pin(async move { member.leaderless().await }));
+        let answers = stream::unfold(answers, |mut answers| async move {
+            let next = answers.next().await.or_else(|| answers.take_result().map(|()| Err(status::leaderless())))?;
+            Some((next, answers))
+        });
+        Response::new(answers.boxed())
+    }
+
     /// A header at a revision.
     pub(super) fn header_at(&self, revision: Revision) -> ResponseHeader {
-        ResponseHeader { cluster_id: self.cluster, member_id: self.member.0, revision: revision.0, raft_term: TERM }
+        ResponseHeader {
+            cluster_id: self.cluster,
+            member_id: self.member.0,
+            revision: revision.0,
+            raft_term: self.standing().term,
+        }
     }
 
     /// A header at a revision, as messages hold it.

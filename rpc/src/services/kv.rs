@@ -43,23 +43,15 @@ impl KvService {
         KvService { context, sweep: Arc::new(Semaphore::new(SWEEP_WAITS_MAX)) }
     }
 
-    /// Reads one key. Unless `serializable`, the read sees every write acknowledged before it.
-    async fn read(&self, request: RangeRequest, serializable: bool) -> Result<RangeReply, Status> {
-        let read = move |context: &Context| {
-            if !serializable {
-                context.keyspace.barrier()?;
-            }
-            context.config.metrics.durations.range(|| context.keyspace.range(&request))
-        };
+    /// Reads one key.
+    async fn read(&self, request: RangeRequest) -> Result<RangeReply, Status> {
+        let read = move |context: &Context| context.config.metrics.durations.range(|| context.keyspace.range(&request));
         self.context.short(read).await
     }
 
-    /// Like `read`, for a range. Returns the first piece of the reply.
-    async fn list(&self, request: RangeRequest, serializable: bool) -> Result<range_reply::AnswerStep, Status> {
+    /// Reads a range. Returns the first piece of the reply.
+    async fn list(&self, request: RangeRequest) -> Result<range_reply::AnswerStep, Status> {
         let read = move |context: &Context, permit: &WhileAwaited| {
-            if !serializable {
-                context.keyspace.barrier()?;
-            }
             context.config.metrics.durations.range(|| range_reply::range(context, &request, permit))
         };
         self.context.reading(read).await?
@@ -86,12 +78,7 @@ impl KvService {
 
     /// Runs a read-only transaction. Returns the first piece of the reply.
     async fn read_txn(&self, txn: Arc<Txn>) -> Result<range_reply::AnswerStep, Status> {
-        self.context
-            .reading(move |context, permit| {
-                context.keyspace.barrier()?;
-                range_reply::txn(context, &txn, permit)
-            })
-            .await?
+        self.context.reading(move |context, permit| range_reply::txn(context, &txn, permit)).await?
     }
 }
 
@@ -104,16 +91,19 @@ impl Kv for KvService {
         let serializable = request.serializable;
         let request = convert::range(request).map_err(|error| status::of(&error))?;
         let range = request.range.clone();
+        if !serializable {
+            self.context.barrier().await?;
+        }
         let may_read = |rights: Rights<'_>| rights.check_read(&range);
         if request.range.end != RangeEnd::SingleKey {
-            let list = self.context.permitted(&caller, may_read, self.list(request, serializable));
+            let list = self.context.permitted(&caller, may_read, self.list(request));
             // Boxed, so that the future of a single key stays small.
             let first = Box::pin(self.context.timed(Timed::Range, list)).await?;
             let pieces = range_reply::pieces(Arc::clone(&self.context), first);
             let pieces = self.context.while_permitted(caller, reads(range), pieces);
             return Ok(raw_reply::reply(pb::RangeResponse::default(), pieces));
         }
-        let read = self.context.permitted(&caller, may_read, self.read(request, serializable));
+        let read = self.context.permitted(&caller, may_read, self.read(request));
         let reply = self.context.timed(Timed::Range, read).await?;
         Ok(Response::new(convert::range_reply(self.context.header(reply.revision), reply)))
     }
@@ -126,10 +116,10 @@ impl Kv for KvService {
         let serializable = request.serializable;
         let request = convert::range_stream(request)?;
         let range = request.range.clone();
-        self.context.check(&caller, |rights| rights.check_read(&range))?;
         if !serializable {
-            self.context.blocking(|context| context.keyspace.barrier()).await?;
+            self.context.barrier().await?;
         }
+        self.context.check(&caller, |rights| rights.check_read(&range))?;
         // The pieces are encoded messages, so tonic's own stream stays empty.
         let pieces = range_stream::pieces(Arc::clone(&self.context), request);
         let pieces = self.context.while_permitted(caller, reads(range), pieces);
@@ -166,9 +156,12 @@ impl Kv for KvService {
 
     async fn txn(&self, request: Request<pb::TxnRequest>) -> Result<Response<pb::TxnResponse>, Status> {
         let (caller, request) = (caller(&request), request.into_inner());
-        let size = Envelope::Txn.size(&request);
+        let (size, serializable) = (Envelope::Txn.size(&request), is_serializable(&request));
         let txn = convert::txn(request, self.context.config.max_txn_ops).map_err(|error| status::of(&error))?;
         if txn.is_read_only() {
+            if !serializable {
+                self.context.barrier().await?;
+            }
             let txn = Arc::new(txn);
             let read =
                 self.context.permitted(&caller, |rights| rights.check_txn(&txn), self.read_txn(Arc::clone(&txn)));
@@ -195,7 +188,7 @@ impl Kv for KvService {
         let (caller, request) = (caller(&request), request.into_inner());
         self.context.check_size(Envelope::Compaction, &request)?;
         let compact = self.context.keyspace.on_behalf_of(caller).compact(request.revision);
-        let compacted = self.context.timed(Timed::Compaction, compact).await;
+        let compacted = self.context.timed(Timed::Compaction, self.context.in_time(compact)).await;
         if request.physical && matches!(compacted, Ok(Ok(_)) | Err(Error::Compacted { .. })) {
             // Also for a revision that was compacted before: its sweep may still be under way.
             self.wait_swept(Revision(request.revision)).await?;
@@ -207,4 +200,11 @@ impl Kv for KvService {
 
 fn reads(range: KeyRange) -> impl Fn(&Access, &Caller) -> Judged<()> {
     move |access, caller| access.rights(caller)?.check_read(&range)
+}
+
+/// True if there are operations, and each is a serializable range.
+fn is_serializable(txn: &pb::TxnRequest) -> bool {
+    let mut ops = txn.success.iter().chain(&txn.failure).map(|op| &op.request).peekable();
+    ops.peek().is_some()
+        && ops.all(|op| matches!(op, Some(pb::request_op::Request::RequestRange(range)) if range.serializable))
 }

@@ -9,7 +9,7 @@ use storage::access::Caller;
 use storage::{LeaseId, RangeEnd, ReadPermit};
 use tonic::{Request, Response, Status, Streaming};
 
-use super::context::{Context, judged};
+use super::context::Context;
 use crate::auth::{Credentials, caller};
 use crate::metrics::Timed;
 use crate::wire::convert::{self, Envelope};
@@ -46,7 +46,7 @@ impl Lease for LeaseService {
         let ttl_min = self.context.config.min_lease_ttl_seconds;
         let (id, ttl) = convert::lease_grant(&request, ttl_min);
         let grant = self.context.keyspace.on_behalf_of(caller).lease_grant(id, ttl);
-        let reply = self.context.timed(Timed::LeaseGrant, judged(grant)).await?;
+        let reply = self.context.timed(Timed::LeaseGrant, self.context.judged(grant)).await?;
         let header = self.context.header(reply.revision);
         Ok(Response::new(pb::LeaseGrantResponse { header, id: reply.id.0, ttl: reply.ttl, error: String::new() }))
     }
@@ -58,7 +58,7 @@ impl Lease for LeaseService {
         let (caller, request) = (caller(&request), request.into_inner());
         self.context.check_size(Envelope::LeaseRevoke, &request)?;
         let revoke = self.context.keyspace.on_behalf_of(caller).lease_revoke(LeaseId(request.id));
-        let revision = self.context.timed(Timed::LeaseRevoke, judged(revoke)).await?;
+        let revision = self.context.timed(Timed::LeaseRevoke, self.context.judged(revoke)).await?;
         Ok(Response::new(pb::LeaseRevokeResponse { header: self.context.header(revision) }))
     }
 
@@ -66,19 +66,21 @@ impl Lease for LeaseService {
         &self,
         request: Request<Streaming<pb::LeaseKeepAliveRequest>>,
     ) -> Result<Response<Self::LeaseKeepAliveStream>, Status> {
-        let state = Some((Arc::clone(&self.context), Credentials::of(&request), request.into_inner()));
+        let (context, credentials) = (Arc::clone(&self.context), Credentials::of(&request));
         // Read the next request only after this reply is taken, so that replies cannot pile up for a stalled client.
-        let answers = stream::unfold(state, |state| async move {
-            let (context, credentials, mut requests) = state?;
-            let stopping = context.stopping();
-            let answer = tokio::select! {
-                () = stopping => Some(Err(status::stopped())),
-                answer = renew_next(&context, &credentials, &mut requests) => answer,
-            }?;
-            let rest = answer.is_ok().then_some((context, credentials, requests));
-            Some((answer, rest))
-        });
-        Ok(Response::new(Box::pin(answers)))
+        let answers = |requests| {
+            stream::unfold(Some((context, credentials, requests)), |state| async move {
+                let (context, credentials, mut requests) = state?;
+                let stopping = context.stopping();
+                let answer = tokio::select! {
+                    () = stopping => Some(Err(status::stopped())),
+                    answer = renew_next(&context, &credentials, &mut requests) => answer,
+                }?;
+                let rest = answer.is_ok().then_some((context, credentials, requests));
+                Some((answer, rest))
+            })
+        };
+        Ok(self.context.while_led(request, answers))
     }
 
     async fn lease_time_to_live(
@@ -87,14 +89,16 @@ impl Lease for LeaseService {
     ) -> Result<Response<pb::LeaseTimeToLiveResponse>, Status> {
         let caller = caller(&request);
         let pb::LeaseTimeToLiveRequest { id, keys } = request.into_inner();
-        let lease = self
-            .context
-            .blocking(move |context| {
-                context.keyspace.barrier()?;
-                context.keyspace.lease_time_to_live(LeaseId(id), keys)
-            })
-            .await?;
+        self.context.barrier().await?;
+        let mut lease =
+            self.context.blocking(move |context| context.keyspace.lease_time_to_live(LeaseId(id), keys)).await?;
         lease.iter().try_for_each(|lease| check_readable(&self.context, &caller, &lease.keys))?;
+        if let Some(member) = self.context.config.member.as_ref().filter(|_| lease.is_some()) {
+            lease = lease.zip(member.time_to_live(LeaseId(id)).await?).map(|(mut lease, ttl)| {
+                lease.ttl = ttl;
+                lease
+            });
+        }
         let answer = match lease {
             Some(lease) => pb::LeaseTimeToLiveResponse {
                 header: self.context.header(lease.revision),
@@ -115,6 +119,7 @@ impl Lease for LeaseService {
         &self,
         request: Request<pb::LeaseLeasesRequest>,
     ) -> Result<Response<pb::LeaseLeasesResponse>, Status> {
+        self.context.barrier().await?;
         let header = self.context.header_now();
         let (caller, leases) = (caller(&request), self.context.keyspace.leases());
         if self.context.keyspace.access().check_root(&caller).is_err() {
@@ -160,11 +165,15 @@ async fn renew(
     let header = context.header_now();
     let access = context.keyspace.access();
     if access.is_enabled() {
+        context.barrier().await?;
         let caller = credentials.caller(&context.config.tokens, &access).map_err(status::refused)?;
         let check = move |context: &Context| context.keyspace.on_behalf_of(caller).check_keep_alive(LeaseId(id));
         context.short(check).await?.map_err(status::refused)?;
     }
-    let ttl = context.keyspace.lease_keep_alive(LeaseId(id)).await.map_err(|error| status::of(&error))?;
+    let ttl = match &context.config.member {
+        Some(member) => Box::pin(member.renew(LeaseId(id))).await?,
+        None => context.keyspace.lease_keep_alive(LeaseId(id)).await.map_err(|error| status::of(&error))?,
+    };
     Ok(pb::LeaseKeepAliveResponse { header, id, ttl: ttl.unwrap_or(0) })
 }
 

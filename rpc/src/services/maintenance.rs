@@ -6,10 +6,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
 
 use futures_util::Stream;
+use storage::MemberId;
 use storage::access::{Access, Caller};
 use tonic::{Request, Response, Status};
 
-use super::context::{Answered, Context, TERM, judged};
+use super::context::{Answered, Context};
 use super::snapshot;
 use crate::auth::caller;
 use crate::metrics::{Timed, data_limit};
@@ -41,18 +42,20 @@ impl MaintenanceService {
         let config = &self.context.config;
         let enabled = self.downgrading.load(Ordering::Relaxed);
         let target_version = if enabled { format!("3.{DOWNGRADE_MINOR}.0") } else { String::new() };
+        let (standing, member) = (self.context.standing(), config.member.as_ref());
+        let leaderless = standing.leader.is_none().then(|| status::leaderless().message().to_owned());
         pb::StatusResponse {
             header: self.context.header(status.revision),
             version: config.version.to_owned(),
             // Never 0: clients divide by it.
             db_size: signed(status.size_bytes).max(1),
-            leader: self.context.member.0,
-            raft_index: status.applied.0,
-            raft_term: TERM,
+            leader: standing.leader.map_or(0, |leader| leader.0),
+            raft_index: member.map_or(status.applied, |member| member.handle.store().committed()).0,
+            raft_term: standing.term,
             raft_applied_index: status.applied.0,
-            errors: status.alarms.iter().map(convert::alarm_text).collect(),
+            errors: leaderless.into_iter().chain(status.alarms.iter().map(convert::alarm_text)).collect(),
             db_size_in_use: signed(status.used_bytes),
-            is_learner: false,
+            is_learner: member.is_some_and(|member| member.is_learner()),
             storage_version: config.storage_version.to_owned(),
             db_size_quota: signed(data_limit(&self.context.keyspace, config.quota_bytes).bytes),
             downgrade_info: Some(pb::DowngradeInfo { enabled, target_version }),
@@ -78,7 +81,7 @@ impl MaintenanceService {
             return Ok(pb::AlarmResponse { header: self.context.header_now(), alarms: Vec::new() });
         };
         let pending = self.context.keyspace.on_behalf_of(caller).set_alarm(alarm, raised);
-        let (revision, touched) = self.context.timed(Timed::Alarm, judged(pending)).await?;
+        let (revision, touched) = self.context.timed(Timed::Alarm, self.context.judged(pending)).await?;
         self.context.config.metrics.state_log.look(&self.context.keyspace, self.context.config.quota_bytes);
         let alarms = touched.then(|| convert::alarm_member(&alarm)).into_iter().collect();
         Ok(pb::AlarmResponse { header: self.context.header(revision), alarms })
@@ -129,7 +132,7 @@ impl Maintenance for MaintenanceService {
             self.context.keyspace.access().check_root(&caller).map_err(status::refused)?;
         }
         let answer = match AlarmAction::try_from(request.action) {
-            Ok(AlarmAction::Get) => self.alarms(&request),
+            Ok(AlarmAction::Get) => self.context.barrier().await.map(|()| self.alarms(&request))?,
             Ok(AlarmAction::Activate) => self.set_alarm(caller, &request, true).await?,
             Ok(AlarmAction::Deactivate) => self.set_alarm(caller, &request, false).await?,
             Err(_) => return Err(status::unknown_alarm_action()),
@@ -168,8 +171,13 @@ impl Maintenance for MaintenanceService {
     }
 
     async fn move_leader(&self, request: Request<pb::MoveLeaderRequest>) -> Answered<pb::MoveLeaderResponse> {
-        let is_leader = request.get_ref().target_id == self.context.member.0;
-        is_leader.then(|| Response::new(pb::MoveLeaderResponse::default())).ok_or_else(status::bad_transferee)
+        let target = MemberId(request.get_ref().target_id);
+        match &self.context.config.member {
+            Some(member) => member.move_leader(target).await?,
+            None if target == self.context.member => {}
+            None => return Err(status::bad_transferee()),
+        }
+        Ok(Response::new(pb::MoveLeaderResponse::default()))
     }
 
     /// No data needs preparing: a snapshot serves the older etcd as it is.

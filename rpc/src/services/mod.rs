@@ -26,7 +26,7 @@ mod watch_session;
 mod wire_tests;
 
 pub(crate) use auth::AuthService;
-pub(crate) use cluster::ClusterService;
+pub(crate) use cluster::{ClusterService, is_peer_url};
 pub(crate) use context::Context;
 pub(crate) use health::HealthHandle;
 pub(crate) use kv::KvService;

@@ -13,7 +13,7 @@ use storage::{
 };
 use tonic::Status;
 
-use super::context::{Context, judged};
+use super::context::Context;
 use crate::memory::MemoryAccount;
 use crate::wire::status;
 
@@ -109,7 +109,9 @@ impl Contender {
         if id != 0 {
             return Ok(LeaseId(id));
         }
-        Ok(judged(self.context.keyspace.on_behalf_of(self.caller.clone()).lease_grant(None, OWN_LEASE_SECONDS))
+        Ok(self
+            .context
+            .judged(self.context.keyspace.on_behalf_of(self.caller.clone()).lease_grant(None, OWN_LEASE_SECONDS))
             .await?
             .id)
     }
@@ -121,8 +123,10 @@ impl Contender {
     }
 
     pub(super) async fn run(&self, txn: Txn) -> Result<TxnReply, Status> {
-        let committed =
-            judged(self.context.keyspace.on_behalf_of(self.caller.clone()).commit_txn(txn, usize::MAX)).await?;
+        let committed = self
+            .context
+            .judged(self.context.keyspace.on_behalf_of(self.caller.clone()).commit_txn(txn, usize::MAX))
+            .await?;
         self.context.short(move |_| committed.read(&storage::ToTheEnd)).await
     }
 
@@ -139,10 +143,8 @@ impl Contender {
     ) -> Result<(Revision, Option<KeyValue>), Status> {
         let request =
             RangeRequest { limit: 1, order, target: SortTarget::Create, filters, ..RangeRequest::new(line.clone()) };
-        let read = self.context.reading(move |context, permit| {
-            context.keyspace.barrier()?;
-            context.keyspace.range_with(&request, permit)
-        });
+        self.context.barrier().await?;
+        let read = self.context.reading(move |context, permit| context.keyspace.range_with(&request, permit));
         let mut reply = self.context.permitted(&self.caller, |rights| rights.check_read(line), read).await?;
         Ok((reply.revision, reply.kvs.pop()))
     }

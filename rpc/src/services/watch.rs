@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use futures_util::stream::BoxStream;
 use storage::access::{Access, Caller, Judged};
@@ -46,8 +45,8 @@ impl Watch for WatchService {
         let (context, credentials) = (Arc::clone(&self.context), Credentials::of(&request));
         let stream = Arc::new(ClientWatches { stream: context.keyspace.watch_stream(), context, credentials });
         let progress = self.context.config.progress_interval;
-        let running = WatchLoop::new(stream, request.into_inner(), session, progress, self.context.stopping());
-        Ok(Response::new(running.answers().boxed()))
+        let running = |requests| WatchLoop::new(stream, requests, session, progress, self.context.stopping()).answers();
+        Ok(self.context.while_led(request, running))
     }
 }
 

@@ -36,6 +36,11 @@ pub(crate) async fn run(
             look_at = Instant::now() + look;
             follow(keyspace.status().swept, &progress, begun);
         } else if let Some(revision) = retention.sample(begun.elapsed(), keyspace.revision()) {
+            if !keyspace.keeps_time() {
+                // The leader compacts. The others keep sampling, so that a new leader knows the age of revisions.
+                retention.compacted(revision, begun.elapsed());
+                continue;
+            }
             progress.send_modify(|progress| progress.propose(revision, begun.elapsed()));
             if compact(&keyspace, revision, &progress, begun).await {
                 retention.compacted(revision, begun.elapsed());

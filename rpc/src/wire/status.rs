@@ -2,6 +2,7 @@
 
 use std::fmt::Display;
 
+use cluster::ChangeRefusal;
 use http::{HeaderMap, StatusCode};
 use storage::Error;
 use storage::access::AccessError;
@@ -222,34 +223,36 @@ pub(crate) fn leader_not_given() -> Status {
     Status::unknown("\"leader\" field must be provided")
 }
 
-/// No member has this id.
-pub(crate) fn member_not_found() -> Status {
-    Status::not_found("etcdserver: member not found")
-}
-
-/// The only member is to be removed.
-pub(crate) fn last_member() -> Status {
-    Status::unknown("etcdserver: re-configuration failed due to not enough started members")
-}
-
-/// A voting member is to be promoted.
-pub(crate) fn no_learner() -> Status {
-    Status::failed_precondition("etcdserver: can only promote a learner member")
-}
-
 /// A new member has no URL, or one without scheme, host or port.
 pub(crate) fn bad_peer_urls() -> Status {
     Status::invalid_argument("etcdserver: given member URLs are invalid")
 }
 
-/// A new member has the URL of another.
-pub(crate) fn peer_urls_taken() -> Status {
-    Status::failed_precondition("etcdserver: Peer URLs already exists")
+/// A change of members was not made.
+pub(crate) fn refused_change(refusal: ChangeRefusal) -> Status {
+    let (code, text) = match refusal {
+        ChangeRefusal::NotNow => (Code::FailedPrecondition, "not leader"),
+        ChangeRefusal::NotFound => (Code::NotFound, "member not found"),
+        ChangeRefusal::UrlsTaken => (Code::FailedPrecondition, "Peer URLs already exists"),
+        ChangeRefusal::NameTaken => (Code::FailedPrecondition, "another member has this --name"),
+        ChangeRefusal::NoLearner => (Code::FailedPrecondition, "can only promote a learner member"),
+        ChangeRefusal::LearnerBehind => {
+            (Code::FailedPrecondition, "can only promote a learner member which is in sync with leader")
+        }
+        ChangeRefusal::TooFewStarted => (Code::Unknown, "re-configuration failed due to not enough started members"),
+        ChangeRefusal::Unhealthy => (Code::Unavailable, "unhealthy cluster"),
+    };
+    Status::new(code, format!("etcdserver: {text}"))
 }
 
-/// A new member is to be added.
+/// The client asked for a member with a leader.
+pub(crate) fn leaderless() -> Status {
+    Status::unavailable("etcdserver: no leader")
+}
+
+/// A member is to be added to a single node.
 pub(crate) fn second_member() -> Status {
-    Status::unimplemented("etcdserver: this server does not support MemberAdd yet")
+    Status::unimplemented("etcdserver: a single node adds no member; restart it with --replicated")
 }
 
 /// The leadership is to go to an unknown member.
