@@ -2,6 +2,7 @@
 
 mod configured;
 mod machine;
+mod members;
 mod memory;
 #[path = "../model/mod.rs"]
 mod model;

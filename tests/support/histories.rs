@@ -17,7 +17,7 @@ pub const VIEWERS: u32 = 5;
 
 /// What all who record share.
 pub struct Tape {
-    url: String,
+    urls: Vec<String>,
     begun: Instant,
     order: AtomicU64,
     pub answered: AtomicU64,
@@ -33,9 +33,9 @@ pub struct Tape {
 }
 
 impl Tape {
-    pub fn new(url: String) -> Tape {
+    pub fn new(urls: Vec<String>) -> Tape {
         Tape {
-            url,
+            urls,
             begun: Instant::now(),
             order: AtomicU64::new(0),
             answered: AtomicU64::new(0),
@@ -55,8 +55,9 @@ impl Tape {
         Moment { order: self.order.fetch_add(1, Ordering::SeqCst), ms: ms() }
     }
 
-    fn channel(&self) -> Channel {
-        Endpoint::from_shared(self.url.clone()).expect("a URL").connect_lazy()
+    /// Each client stays with one server.
+    fn channel(&self, number: u32) -> Channel {
+        Endpoint::from_shared(self.urls[number as usize % self.urls.len()].clone()).expect("a URL").connect_lazy()
     }
 
     fn stopped(&self) -> bool {
@@ -100,7 +101,7 @@ impl Tape {
 
     /// One client: asks until it is told to stop.
     pub async fn client(&self, number: u32, seed: u64) {
-        let (channel, mut client) = (self.channel(), Client::new(number, seed, 24));
+        let (channel, mut client) = (self.channel(number), Client::new(number, seed, 24));
         while !self.stopped() {
             let (request, outcome) = self.one(&channel, number, client.request(&self.scene())).await;
             client.learn(&request, &outcome);
@@ -111,18 +112,18 @@ impl Tape {
         }
     }
 
-    /// Reads everything once more; returns the revision.
-    pub async fn last(&self, number: u32) -> i64 {
+    /// Reads everything; returns the revision, if there is an answer.
+    pub async fn read_all(&self, number: u32) -> Option<i64> {
         let request = Request::Range(history::Range::new(Span::all()));
-        match self.one(&self.channel(), number, request).await.1 {
-            Outcome::Ok(revision, _) => revision,
-            other => panic!("the server does not answer: {other:?}"),
+        match self.one(&self.channel(number), number, request).await.1 {
+            Outcome::Ok(revision, _) => Some(revision),
+            _ => None,
         }
     }
 
     /// Watches at random, several on a stream, new ones when the stream breaks or ends.
     pub async fn viewer(&self, number: u32, seed: u64) {
-        let (channel, mut client) = (self.channel(), Client::new(1000 + number, seed, 24));
+        let (channel, mut client) = (self.channel(number), Client::new(1000 + number, seed, 24));
         while !self.stopped() {
             let mut view = View::open(self, &channel);
             for id in 1..=3 {
@@ -148,7 +149,7 @@ impl Tape {
 
     /// A watch over everything, resumed after each break from the last revision + 1.
     pub async fn journal(&self) {
-        let channel = self.channel();
+        let channel = self.channel(0);
         let last = || self.journal.lock().unwrap().last().map_or(1, |event| event.revision);
         while last() < self.upto.load(Ordering::SeqCst) {
             let mut view = View::open(self, &channel);
@@ -194,7 +195,9 @@ impl<'a> View<'a> {
             fragment: true,
             progress_notify: true,
         };
-        self.watches.insert(id, Watch { call: self.tape.now(), ..watch });
+        // As in etcd, a watch begins at the revision of its member, which may lag.
+        let call = if self.tape.urls.len() > 1 { Moment::default() } else { self.tape.now() };
+        self.watches.insert(id, Watch { call, ..watch });
         self.stream.send(WatchRequest { union: Some(WatchUnion::Create(create)) });
     }
 

@@ -117,7 +117,7 @@ fn listener_tls(
         }
         _ => {
             return Err(
-                "a peer URL with https:// needs --peer-cert-file and --peer-key-file, or --peer-auto-tls alone".into()
+                "a peer URL with https:// needs --peer-cert-file and --peer-key-file, or --peer-auto-tls alone".into(),
             );
         }
     };

@@ -4,7 +4,7 @@
 
 mod client;
 #[path = "../../support/pki.rs"]
-mod pki;
+pub(crate) mod pki;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

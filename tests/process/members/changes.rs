@@ -1,0 +1,62 @@
+//! Members that lost their disk, their majority, or touch with the log.
+
+use std::process::Command;
+
+use super::fleet::{Fleet, check_refusal, eventually};
+use crate::model::rng::size;
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_wiped_member_is_refused_and_replaced() {
+    let mut fleet = Fleet::found("http", &[]).await;
+    fleet.put(2, "a", "1").await;
+    let (id, mut client) = (fleet.id(2).await, fleet.client(0).await);
+    fleet.servers[2].kill();
+    for state in ["new", "existing"] {
+        std::fs::remove_dir_all(fleet.servers[2].data()).unwrap();
+        fleet.servers[2].give(&["--initial-cluster-state", state]);
+        fleet.check_no_start(2, "has already been bootstrapped").await;
+    }
+    eventually(async || client.member_remove(id).await).await;
+    check_refusal(client.member_remove(id).await, "member not found");
+    fleet.grow(0).await;
+    fleet.servers[0].kill();
+    fleet.put(3, "b", "2").await;
+    assert_eq!(fleet.get(3, "a").await.unwrap(), "1");
+    fleet.check_equal(&[1, 3]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_member_far_behind_fetches_the_state_by_itself() {
+    let mut fleet = Fleet::found("http", &["--recent-bytes=262144", "--segment-bytes=262144"]).await;
+    let [leader, _, absent] = fleet.roles().await;
+    fleet.servers[absent].kill();
+    let mut client = fleet.client(leader).await;
+    for frame in 0..size("STERNPOST_TEST_FRAMES_BEHIND", 1500, 5000) {
+        eventually(async || client.put(frame.to_string(), vec![7; 2000], None).await).await;
+    }
+    fleet.start(&[absent]).await;
+    fleet.servers[absent].await_line("fetched the state").await;
+    fleet.check_equal(&[0, 1, 2]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_last_member_goes_on_alone_only_by_force() {
+    let mut fleet = Fleet::found("http", &[]).await;
+    fleet.put(0, "a", "1").await;
+    fleet.servers.iter_mut().for_each(|server| server.kill());
+    let verified = Command::new(env!("CARGO_BIN_EXE_sternpost"))
+        .args(["verify", "--data-dir"])
+        .arg(fleet.servers[0].data())
+        .output()
+        .unwrap();
+    assert!(verified.status.success(), "{verified:?}");
+    fleet.servers[0].give(&["--replicated=false"]);
+    fleet.check_no_start(0, "the cluster has other members").await;
+    fleet.servers[0].give(&["--replicated", "--force-new-cluster"]);
+    fleet.start(&[0]).await;
+    assert_eq!(fleet.get(0, "a").await.unwrap(), "1");
+    assert_eq!(fleet.client(0).await.member_list().await.unwrap().members().len(), 1);
+    fleet.check_no_start(1, "was removed from the cluster").await;
+    fleet.grow(0).await;
+    fleet.check_equal(&[0, 3]).await;
+}

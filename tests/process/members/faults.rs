@@ -1,0 +1,100 @@
+//! Members die, hang, are cut off, come and go, while the history checker records their clients.
+
+use std::time::Instant;
+
+use rustix::process::Signal;
+
+use super::fleet::Fleet;
+use crate::model::rng::{Rng, seed, size};
+use crate::support::history_run::Recording;
+
+/// A short tail of the log, so that absent members often need the state of another.
+const HURRIED: &[&str] =
+    &["--heartbeat-interval=50", "--election-timeout=500", "--recent-changes=200", "--recent-bytes=32768"];
+
+#[derive(Clone, Copy, Debug)]
+enum MemberFault {
+    Killed,
+    Stopped,
+    Frozen,
+    Deaf,
+    Mute,
+    CutOff,
+    LostBase,
+    AllKilled,
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn clients_of_three_members_see_one_history_through_all_faults() {
+    use MemberFault::*;
+    let (seed, mut fleet) = (seed(), Fleet::found("http", HURRIED).await);
+    let (recording, mut rng) = (Recording::begin(&fleet.servers, seed), Rng::new(seed));
+    let rounds = 0..size("STERNPOST_TEST_MEMBER_ROUNDS", 2, 6);
+    for (round, fault) in rounds.flat_map(|round| {
+        [Killed, Stopped, Frozen, Deaf, Mute, CutOff, LostBase, AllKilled].map(|fault| (round, fault))
+    }) {
+        recording.answer_more(100 + rng.below(200) as u64).await;
+        let mut roles = fleet.roles().await;
+        // Even rounds hit the leader.
+        roles.rotate_left(usize::from(round % 2 == 1));
+        let ([hit, one, two], begun) = (roles, Instant::now());
+        match fault {
+            Killed | LostBase => fleet.servers[hit].kill(),
+            Stopped => fleet.stop(hit).await,
+            Frozen => fleet.servers[hit].signal(Signal::STOP),
+            Deaf => fleet.cut(&[(one, hit), (two, hit)]),
+            Mute => fleet.cut(&[(hit, one), (hit, two)]),
+            CutOff => fleet.cut(&[(one, hit), (two, hit), (hit, one), (hit, two)]),
+            AllKilled => {
+                fleet.servers.iter_mut().for_each(|server| server.kill());
+                fleet.start(&[one, two]).await;
+            }
+        }
+        fleet.leader_among(&[one, two]).await;
+        recording.answer_more(50).await;
+        println!("round {round}, {fault:?}: clients go on after {:?}", begun.elapsed());
+        recording.answer_more(rng.below(1500) as u64).await;
+        // The read begins while the member still has its old beliefs.
+        let read = recording.read_through(hit);
+        match fault {
+            Frozen => fleet.servers[hit].signal(Signal::CONT),
+            Deaf | Mute | CutOff => fleet.cut(&[]),
+            Killed | Stopped | AllKilled => fleet.start(&[hit]).await,
+            LostBase => {
+                std::fs::remove_file(fleet.servers[hit].data().join("base.redb")).unwrap();
+                fleet.start(&[hit]).await;
+            }
+        }
+        read.await.unwrap();
+        fleet.get(hit, "a").await;
+    }
+    let report = recording.check().await;
+    assert!(report.unknown_not_found > 0 && report.watch_events > 1000, "{report:?}");
+    fleet.check_equal(&[0, 1, 2]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_single_node_becomes_three_members_and_a_single_node_again() {
+    let mut fleet = Fleet::default();
+    fleet.prepare("http", &[]).await;
+    fleet.start(&[0]).await;
+    let (recording, id) = (Recording::begin(&fleet.servers, seed()), fleet.id(0).await);
+    recording.answer_more(300).await;
+    fleet.servers[0].kill();
+    fleet.servers[0].give(&["--replicated"]);
+    fleet.start(&[0]).await;
+    fleet.grow(0).await;
+    fleet.grow(1).await;
+    let (leader, last) = (fleet.roles().await[0], fleet.id(2).await);
+    fleet.client(leader).await.move_leader(last).await.unwrap();
+    recording.answer_more(300).await;
+    fleet.shrink(2, 1).await;
+    fleet.shrink(1, 0).await;
+    recording.answer_more(300).await;
+    fleet.servers[0].kill();
+    fleet.servers[0].give(&["--replicated=false"]);
+    fleet.start(&[0]).await;
+    recording.answer_more(300).await;
+    recording.check().await;
+    assert_eq!((fleet.id(0).await, fleet.servers[0].data().join("raft").exists()), (id, false));
+}

@@ -1,0 +1,9 @@
+//! Clusters of real processes.
+
+#![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "a test that panics has failed")]
+
+mod changes;
+mod faults;
+mod fleet;
+mod relay;
+mod serving;

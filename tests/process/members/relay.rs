@@ -1,0 +1,48 @@
+//! The network between members: a relay before each peer port, which stalls the connections of a cut.
+
+use std::collections::BTreeSet;
+use std::io;
+
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::watch;
+
+/// The state of the network.
+#[derive(Default)]
+pub(super) struct Wiring {
+    /// The advertised peer URL of each member.
+    pub(super) urls: Vec<String>,
+    /// Senders and receivers between which nothing passes.
+    pub(super) cuts: BTreeSet<(usize, usize)>,
+}
+
+/// Passes connections on to member `to` at `port`.
+pub(super) async fn relay(listener: TcpListener, to: usize, port: u16, wiring: watch::Receiver<Wiring>) {
+    while let Ok((caller, _)) = listener.accept().await {
+        tokio::spawn(pass_on(caller, to, port, wiring.clone()));
+    }
+}
+
+async fn pass_on(mut caller: TcpStream, to: usize, port: u16, mut wiring: watch::Receiver<Wiring>) -> io::Result<()> {
+    let mut member = TcpStream::connect(("127.0.0.1", port)).await?;
+    caller.set_nodelay(true).and(member.set_nodelay(true))?;
+    let ((mut calls, mut back), (mut answers, mut onward)) = (caller.split(), member.split());
+    let forth = async {
+        let (mut buffer, mut from) = (vec![0; 64 << 10], None);
+        while let len @ 1.. = calls.read(&mut buffer).await? {
+            // The greeting has the sender's URL.
+            let place =
+                |url: &String| buffer[..len.min(1024)].windows(url.len()).position(|part| part == url.as_bytes());
+            from = from.or_else(|| {
+                wiring.borrow().urls.iter().zip(0..).filter_map(|(url, nth)| Some((place(url)?, nth))).min()
+            });
+            drop(wiring.wait_for(|now| from.is_none_or(|(_, from)| !now.cuts.contains(&(from, to)))).await);
+            onward.write_all(&buffer[..len]).await?;
+        }
+        Ok(())
+    };
+    tokio::select! {
+        ended = forth => ended,
+        ended = tokio::io::copy(&mut answers, &mut back) => ended.map(drop),
+    }
+}

@@ -1,0 +1,114 @@
+//! Calls whose answers depend on another member.
+
+use std::time::{Duration, Instant};
+
+use etcd_client::{Client, ConnectOptions, GetOptions, PutOptions};
+
+use super::fleet::{Fleet, check_refusal, eventually};
+use crate::support::page::{Metrics, ask, ask_with};
+use crate::tls::pki::Authority;
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_lease_lives_while_any_member_renews_it_and_ends_once() {
+    let mut fleet = Fleet::found("http", &[]).await;
+    let [leader, one, two] = fleet.roles().await;
+    let mut client = fleet.client(one).await;
+    let (lease, granted) = (client.lease_grant(4, None).await.unwrap().id(), Instant::now());
+    client.put("a", "1", Some(PutOptions::new().with_lease(lease))).await.unwrap();
+    let ((mut keeper, mut renewals), mut pace) =
+        (client.lease_keep_alive(lease).await.unwrap(), tokio::time::interval(Duration::from_millis(200)));
+    for until in [5, 8] {
+        while granted.elapsed().as_secs() < until {
+            pace.tick().await;
+            keeper.keep_alive().await.unwrap();
+            assert_eq!(renewals.message().await.unwrap().unwrap().ttl(), 4);
+        }
+        assert!(fleet.client(two).await.lease_time_to_live(lease, None).await.unwrap().ttl() > 0);
+        fleet.servers[leader].kill();
+    }
+    eventually(async || fleet.get(two, "a").await.map_or(Ok(()), Err)).await;
+    assert_eq!(client.get("a", None).await.unwrap().header().unwrap().revision(), 3);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_member_without_a_majority_says_so() {
+    let fleet = Fleet::found("http", &[]).await;
+    let [alone, one, two] = fleet.roles().await;
+    let (url, mut patient) = (fleet.servers[alone].url(), fleet.client(alone).await);
+    let mut strict = Client::connect([&url], Some(ConnectOptions::new().with_require_leader(true))).await.unwrap();
+    fleet.put(alone, "a", "1").await;
+    let mut watch = strict.watch("b", None).await.unwrap();
+    assert!(watch.message().await.unwrap().unwrap().created());
+    fleet.cut(&[(one, alone), (two, alone), (alone, one), (alone, two)]);
+    check_refusal(patient.get("a", None).await, "request timed out");
+    fleet.put(one, "a", "2").await;
+    check_refusal(watch.message().await, "no leader");
+    check_refusal(strict.get("a", None).await, "no leader");
+    assert_eq!(patient.get("a", Some(GetOptions::new().with_serializable())).await.unwrap().kvs()[0].value(), b"1");
+    assert_eq!(patient.status().await.unwrap().errors(), ["etcdserver: no leader"]);
+    assert!(ask(&url, "GET", "/health").await.1.contains("RAFT NO LEADER"));
+    assert_eq!((ask(&url, "GET", "/livez").await.0, ask(&url, "GET", "/readyz").await.0), (200, 503));
+    Metrics::reach(&url, "etcd_server_has_leader", 0.0).await;
+    fleet.cut(&[]);
+    assert_eq!(fleet.get(alone, "a").await.unwrap(), "2");
+    Metrics::reach(&url, "etcd_server_has_leader", 1.0).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_login_holds_at_every_member_until_the_password_changes() {
+    let fleet = Fleet::found("http", &[]).await;
+    let mut client = fleet.client(0).await;
+    client.user_add("root", "old", None).await.unwrap();
+    client.user_grant_role("root", "root").await.unwrap();
+    client.auth_enable().await.unwrap();
+    let post = async |nth: usize, path: &str, token: &str, body: &str| {
+        ask_with(
+            &fleet.servers[nth].url(),
+            &format!("POST /v3/{path} HTTP/1.0\r\nhost: a\r\nauthorization: {token}"),
+            body,
+        )
+        .await
+    };
+    let (_, login) = post(1, "auth/authenticate", "", r#"{"name":"root","password":"old"}"#).await;
+    let token = login.rsplit('"').nth(1).unwrap();
+    let read = async |nth, token: &str| post(nth, "kv/range", token, r#"{"key":"YQ=="}"#).await.0;
+    assert_eq!([read(0, token).await, read(2, token).await, read(2, &format!("x{token}")).await], [200, 200, 401]);
+    assert_eq!(post(0, "auth/user/changepw", token, r#"{"name":"root","password":"new"}"#).await.0, 200);
+    assert_eq!([read(1, token).await, read(2, token).await], [401, 401]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn members_with_mutual_tls_admit_only_their_own() {
+    let (files, authority) = (tempfile::tempdir().unwrap(), Authority::new("peers"));
+    let flag = |name: &str, pem: &str| {
+        std::fs::write(files.path().join(name), pem).unwrap();
+        format!("--{name}={}", files.path().join(name).display())
+    };
+    let own = authority.server();
+    let flags = [
+        flag("peer-cert-file", &own.cert),
+        flag("peer-key-file", &own.key),
+        flag("peer-trusted-ca-file", &authority.pem),
+    ];
+    let mut fleet = Fleet::found("https", &[&flags[0], &flags[1], &flags[2], "--peer-cert-allowed-cn=server"]).await;
+    fleet.put(2, "a", "1").await;
+    for wrong in [Authority::new("strangers").server(), authority.client("guest")] {
+        let server = &mut fleet.servers[2];
+        server.kill();
+        server.give(&[&flag("peer-client-cert-file", &wrong.cert), &flag("peer-client-key-file", &wrong.key)]);
+        server.spawn();
+        server.await_line("a member cannot be reached").await;
+        assert!(!server.log().contains("listening"));
+    }
+    // New files need no restart.
+    flag("peer-client-cert-file", &own.cert);
+    flag("peer-client-key-file", &own.key);
+    assert_eq!(fleet.get(2, "a").await.unwrap(), "1");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn members_with_their_own_certificates_compare_their_keys() {
+    let fleet = Fleet::found("https", &["--peer-auto-tls", "--corrupt-check-time=100ms", "--log-level=debug"]).await;
+    fleet.put(0, "a", "1").await;
+    fleet.servers[1].await_line("compared the keys revision=2 members=3").await;
+}
