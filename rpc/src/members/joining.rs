@@ -181,11 +181,10 @@ impl<'a> MemberStart<'a> {
     }
 
     fn join(&mut self) -> Result<(), Departure> {
-        let (own, mut why) =
-            (&self.settings.peer_urls, "--initial-cluster names no other member; is the volume mounted?".to_owned());
+        let (own, mut reasons) = (&self.settings.peer_urls, Vec::new());
         self.own.cluster = 0;
         for url in self.settings.initial_cluster.values().flatten().filter(|url| !own.contains(url)) {
-            why = match self.ask(MemberId(0), url, &PeerQuestion::Members, 3 * self.settings.election)? {
+            let why = match self.ask(MemberId(0), url, &PeerQuestion::Members, 3 * self.settings.election)? {
                 Ok((PeerAnswer::Members { cluster, table, .. }, _)) => {
                     match table.members.iter().find(|(_, row)| row.peer_urls == *own) {
                         Some((id, _)) => {
@@ -199,7 +198,14 @@ impl<'a> MemberStart<'a> {
                 }
                 other => format!("{url}: {}", other.err().unwrap_or_default()),
             };
+            reasons.push(why);
         }
+        reasons.dedup();
+        let why = if reasons.is_empty() {
+            "--initial-cluster names no other member; is the volume mounted?".into()
+        } else {
+            reasons.join("; ")
+        };
         Err(failed(format!("it holds no keyspace, and --initial-cluster-state=existing cannot join: {why}")))
     }
 

@@ -161,11 +161,11 @@ async fn renew(
     credentials: &Credentials,
     id: i64,
 ) -> Result<pb::LeaseKeepAliveResponse, Status> {
+    context.barrier().await?;
     // Take the header first: its revision may be older than the renewal, but never newer.
     let header = context.header_now();
     let access = context.keyspace.access();
     if access.is_enabled() {
-        context.barrier().await?;
         let caller = credentials.caller(&context.config.tokens, &access).map_err(status::refused)?;
         let check = move |context: &Context| context.keyspace.on_behalf_of(caller).check_keep_alive(LeaseId(id));
         context.short(check).await?.map_err(status::refused)?;

@@ -252,7 +252,7 @@ pub(crate) fn leaderless() -> Status {
 
 /// A member is to be added to a single node.
 pub(crate) fn second_member() -> Status {
-    Status::unimplemented("etcdserver: a single node adds no member; restart it with --replicated")
+    Status::unimplemented("etcdserver: this server does not support MemberAdd yet: restart it with --replicated")
 }
 
 /// The leadership is to go to an unknown member.

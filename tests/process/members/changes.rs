@@ -44,11 +44,8 @@ async fn the_last_member_goes_on_alone_only_by_force() {
     let mut fleet = Fleet::found("http", &[]).await;
     fleet.put(0, "a", "1").await;
     fleet.servers.iter_mut().for_each(|server| server.kill());
-    let verified = Command::new(env!("CARGO_BIN_EXE_sternpost"))
-        .args(["verify", "--data-dir"])
-        .arg(fleet.servers[0].data())
-        .output()
-        .unwrap();
+    let verified =
+        Command::new(env!("CARGO_BIN_EXE_sternpost")).arg("verify").arg(fleet.servers[0].data()).output().unwrap();
     assert!(verified.status.success(), "{verified:?}");
     fleet.servers[0].give(&["--replicated=false"]);
     fleet.check_no_start(0, "the cluster has other members").await;
@@ -59,4 +56,23 @@ async fn the_last_member_goes_on_alone_only_by_force() {
     fleet.check_no_start(1, "was removed from the cluster").await;
     fleet.grow(0).await;
     fleet.check_equal(&[0, 3]).await;
+}
+
+/// Release 0.2.0 wrote `format1`: a cluster of one, killed after 20 puts, the last of them in its log alone.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_directory_of_a_member_of_an_earlier_release_opens_whole() {
+    let mut fleet = Fleet::default();
+    fleet.prepare("http", &[]).await;
+    let (stored, data) =
+        (concat!(env!("CARGO_MANIFEST_DIR"), "/tests/process/members/format1"), fleet.servers[0].data());
+    assert!(Command::new("cp").args(["-r", stored]).arg(&data).status().unwrap().success());
+    fleet.start(&[0]).await;
+    for number in 1..=20 {
+        assert_eq!(fleet.get(0, &format!("k{number}")).await, Some(format!("v{number}")));
+    }
+    fleet.stop(0).await;
+    let mut export = Command::new(env!("CARGO_BIN_EXE_sternpost"));
+    let refused =
+        export.args(["export", "etcd", "--data-dir"]).args([&data, &data.with_extension("db")]).output().unwrap();
+    assert!(String::from_utf8_lossy(&refused.stderr).contains("snapshot save"), "{refused:?}");
 }

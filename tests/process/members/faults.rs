@@ -96,5 +96,5 @@ async fn a_single_node_becomes_three_members_and_a_single_node_again() {
     fleet.start(&[0]).await;
     recording.answer_more(300).await;
     recording.check().await;
-    assert_eq!((fleet.id(0).await, fleet.servers[0].data().join("raft").exists()), (id, false));
+    assert_eq!((fleet.id(0).await, fleet.servers[0].data().join("raft").read_dir().unwrap().count()), (id, 0));
 }

@@ -50,6 +50,10 @@ impl SnapshotOrigin {
         environment: &Environment,
     ) -> Result<(SnapshotOrigin, SavedState, Sources), Error> {
         let directory = Directory::open_read_only(&environment.fs, dir)?;
+        if directory.identity.replicated {
+            let reason = "only a running member knows which entries count; use `sternpost snapshot save`".into();
+            return Err(Error::Io { doing: "exporting the directory of a member".into(), reason });
+        }
         let sources = Sources::of_base(Snapshot::of_file(&environment.fs, &directory.base(), CACHE_BYTES)?.into());
         let mut state = State::new(sources.base.tables_at_start()?);
         let mut log = look(&environment.fs, &directory, Some(state.applied))?;
