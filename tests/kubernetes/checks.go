@@ -44,6 +44,7 @@ var checks = []check{
 	{number: 15, name: "much that comes and goes", run: storms, limit: 30 * time.Minute, long: true},
 	{number: 16, name: "filling the cache", run: fills, limit: 30 * time.Minute, long: true},
 	{number: 17, name: "streamed lists", run: streams},
+	{number: 18, name: "three members, the leader killed", run: leaderKills, limit: 5 * time.Minute},
 }
 
 // test is what a check gets.

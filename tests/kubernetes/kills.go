@@ -1,4 +1,4 @@
-// Check 13: the store is killed under load, again and again, and started on its data.
+// Checks 13 and 18: the store, or the leader of three members, is killed under load, again and again, and started on its data.
 package main
 
 import (
@@ -14,9 +14,13 @@ const (
 	mostPause    = 300 * time.Millisecond
 )
 
-func kills(t *test) {
-	c, server := t.alone(options{})
-	n, path := t.scaled(killed), t.configMaps()
+func kills(t *test) { killUnderLoad(t, plain, killed) }
+
+func leaderKills(t *test) { killUnderLoad(t, threeURLs, killed/4) }
+
+func killUnderLoad(t *test, to link, times int) {
+	c, server := t.alone(options{link: to})
+	n, path := t.scaled(times), t.configMaps()
 	t.part(fmt.Sprintf("killed %d times, nothing is lost", n), func(p *part) {
 		pid := server.cmd.Process.Pid
 		f, ended := p.follow(server.admin, path, lastName)
@@ -26,7 +30,7 @@ func kills(t *test) {
 			writes.goesOn(p, betweenKills)
 			time.Sleep(time.Duration(t.random.Int64N(int64(mostPause))))
 			acked, began := writes.acked.Load(), time.Now()
-			p.must(c.store.restart(p.ctx), "a restart of the store")
+			p.must(c.store.restart(p.ctx, func() { writes.goesOn(p, betweenKills/4) }), "a restart of the store")
 			now, err := c.store.revision(p.ctx)
 			p.must(err, "the store's revision")
 			p.holds(now >= acked, "the store is at %d, and had acknowledged %d", now, acked)

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"strconv"
+	"strings"
 	"time"
 
 	"go.uber.org/zap"
@@ -21,22 +22,27 @@ import (
 type link int
 
 const (
-	plain  link = iota // http
-	mutual             // https, and both show a certificate
-	socket             // a unix socket
+	plain     link = iota // http
+	mutual                // https, and both show a certificate
+	socket                // a unix socket
+	threeURLs             // http, to three members
 )
 
 // store is a running Sternpost or etcd, and a client of it.
 type store struct {
-	server *servers.Server
-	url    string
-	client *clientv3.Client
-	flags  []string // that apiservers reach it by
+	server  *servers.Server
+	members servers.Members // with threeURLs; server is one of them
+	url     string
+	client  *clientv3.Client
+	flags   []string // that apiservers reach it by
 }
 
 func startStore(ctx context.Context, kind servers.Kind, dir string, p *pki, o options) (*store, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, err
+	}
+	if o.link == threeURLs {
+		return startMembers(ctx, kind, dir, o.flags)
 	}
 	binary, err := servers.Binary(kind)
 	if err != nil {
@@ -71,8 +77,32 @@ func startStore(ctx context.Context, kind servers.Kind, dir string, p *pki, o op
 	return s, err
 }
 
-// restart kills the store and starts it again on its data.
-func (s *store) restart(ctx context.Context) error {
+func startMembers(ctx context.Context, kind servers.Kind, dir string, flags []string) (*store, error) {
+	members, err := servers.StartMembers(ctx, kind, dir, flags...)
+	if err != nil {
+		return nil, err
+	}
+	var urls []string
+	for _, member := range members {
+		urls = append(urls, "http://"+member.Endpoint)
+	}
+	s := &store{server: members[0], members: members, url: urls[0], flags: []string{"--etcd-servers=" + strings.Join(urls, ",")}}
+	s.client, err = clientv3.New(clientv3.Config{Endpoints: urls, DialTimeout: 5 * time.Second, Logger: zap.NewNop()})
+	return s, err
+}
+
+// restart kills the store, or its leader, and starts it again on its data. Without the leader, meanwhile must succeed.
+func (s *store) restart(ctx context.Context, meanwhile ...func()) error {
+	if s.members != nil {
+		if err := s.members.LeaderFirst(ctx); err != nil {
+			return err
+		}
+		s.members[:1].Kill()
+		for _, work := range meanwhile {
+			work()
+		}
+		return s.members[0].Run(ctx)
+	}
 	if err := s.server.Kill(); err != nil {
 		return err
 	}
@@ -83,6 +113,7 @@ func (s *store) end() {
 	if s.client != nil {
 		_ = s.client.Close()
 	}
+	s.members.Kill()
 	if s.server.Alive() {
 		_ = s.server.Kill()
 	}

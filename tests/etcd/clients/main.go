@@ -124,6 +124,8 @@ func (t *test) connect(endpoints ...string) *clientv3.Client {
 	return client
 }
 
+var three = flag.Bool("members", false, "ask a follower of three members instead of a single node")
+
 func main() {
 	filter := flag.String("only", "", "run only scenarios whose name contains this `text`")
 	flag.Parse()
@@ -156,11 +158,12 @@ func runKind(ctx context.Context, kind servers.Kind, filter string) (checks int6
 		return 0, 0, err
 	}
 	defer os.RemoveAll(dir)
-	server, err := servers.Start(ctx, kind, filepath.Join(dir), "--watch-progress-notify-interval=1s")
+	members, err := servers.StartFollower(ctx, *three, kind, filepath.Join(dir), "--watch-progress-notify-interval=1s")
 	if err != nil {
 		return 0, 0, err
 	}
-	defer func() { _ = server.Kill() }()
+	defer members.Kill()
+	server := members[len(members)-1]
 	var group sync.WaitGroup
 	var mutex sync.Mutex
 	for _, s := range scenarios {

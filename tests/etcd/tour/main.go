@@ -9,6 +9,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -29,12 +30,24 @@ type compared struct {
 	groups string
 }
 
+var ofMembers = regexp.MustCompile(`^member list|^endpoint status|--cluster`)
+
+var three = flag.Bool("members", false, "ask a follower of three members instead of a single node")
+
 func main() {
 	record := flag.String("record", "", "write all outputs into files of this `directory`")
 	falsify := flag.Bool("falsify", false, "alter one output of Sternpost: the run must fail")
 	filter := flag.String("only", "", "run only the groups whose name contains this `text`")
 	flag.Parse()
 	tour = slices.DeleteFunc(tour, func(g group) bool { return !strings.Contains(g.name, *filter) })
+	if *three {
+		// These print addresses and the leader, or change the members.
+		tour = slices.DeleteFunc(tour, func(g group) bool { return g.name == "members" })
+		for i, g := range tour {
+			tour[i].steps = slices.DeleteFunc(g.steps, func(s step) bool { return ofMembers.MatchString(s.line) })
+		}
+		formats, notYet = []string{"json"}, nil
+	}
 	began := time.Now()
 	ctx, cancel := context.WithTimeout(context.Background(), wallLimit)
 	defer cancel()
@@ -71,7 +84,7 @@ func main() {
 	if !prove(all) {
 		failures++
 	}
-	if *filter == "" && len(all) < floor {
+	if *filter == "" && !*three && len(all) < floor {
 		fmt.Printf("tour: %d comparisons are fewer than %d\n", len(all), floor)
 		failures++
 	}

@@ -32,6 +32,7 @@ type side struct {
 	second *servers.Server // where make-mirror writes to
 	dir    string
 	names  names
+	all    servers.Members
 	member string   // the id, for {member}
 	leases []string // as granted, for {lease1}, ...
 }
@@ -56,11 +57,12 @@ func newSide(ctx context.Context, kind servers.Kind, dir string) (*side, error) 
 		if err := os.MkdirAll(place, 0o700); err != nil {
 			return nil, err
 		}
-		started, err := servers.Start(ctx, kind, place, "--bcrypt-cost=4")
+		members, err := servers.StartFollower(ctx, *three && s.server == nil, kind, place, "--bcrypt-cost=4")
 		if err != nil {
 			return nil, err
 		}
-		*server.at = started
+		started := members[len(members)-1]
+		*server.at, s.all = started, append(s.all, members...)
 		s.names.texts = append(s.names.texts, [2]string{started.Endpoint, "{" + server.name + "}"})
 	}
 	s.names.texts = append(s.names.texts, [2]string{dir + "/" + string(kind), "{dir}"})
@@ -80,9 +82,7 @@ func newSide(ctx context.Context, kind servers.Kind, dir string) (*side, error) 
 }
 
 func (s *side) stop() {
-	for _, server := range []*servers.Server{s.server, s.second} {
-		_ = server.Kill()
-	}
+	s.all.Kill()
 }
 
 // split splits at blanks outside single quotes.
