@@ -108,7 +108,10 @@ fn without_effect(given: &Given) -> Result<Vec<String>, Stop> {
             if !asks_for_nothing {
                 return Err(Stop::refused(format_args!("--{name}={value}: {}", refusal.why)));
             }
-        } else if ignored::INERT.contains(&name.as_str()) || ignored::INERT_SWITCHES.contains(&name.as_str()) {
+        } else if ignored::INERT.contains(&name.as_str())
+            || ignored::INERT_SWITCHES.contains(&name.as_str())
+            || table::is_for_members(name)
+        {
             inert.push(format!("--{name}"));
         }
     }

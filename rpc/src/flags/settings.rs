@@ -7,7 +7,7 @@ use clap::ArgMatches;
 use compaction::Policy;
 
 use super::log::{self, LogSettings};
-use super::table::{EFFECTIVE, Flag};
+use super::table::{EFFECTIVE, Flag, is_for_members};
 use super::{access, members, tls, url};
 use crate::auth::{Passwords, TokenSettings};
 use crate::edge::{Endpoint, Limits, Serves, TlsSettings, WebSettings};
@@ -287,6 +287,13 @@ fn summary(matches: &ArgMatches) -> String {
 }
 
 impl Settings {
+    /// Corrects `without_effect` if the flags or the directory make this a member.
+    pub(crate) fn learn_directory(&mut self, is_member: bool) {
+        if self.replicated.unwrap_or(is_member) {
+            self.without_effect.retain(|flag| !is_for_members(flag.trim_start_matches('-')));
+        }
+    }
+
     /// One line that names the ignored flags; `None` if there are none.
     pub(crate) fn without_effect_line(&self) -> Option<String> {
         (!self.without_effect.is_empty())

@@ -149,3 +149,8 @@ pub(super) const EFFECTIVE: &[Flag] = &[
     flag(MEMORY, "scrub-interval", Kind::Duration, "DURATION", "24h",
         "How often everything on the disk is read again, slowly, to find damage; 0 means never"),
 ];
+
+/// True for a flag that a single node ignores.
+pub(super) fn is_for_members(name: &str) -> bool {
+    EFFECTIVE.iter().any(|flag| flag.heading == CLUSTER && flag.name == name)
+}

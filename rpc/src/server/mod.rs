@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use cluster::Departure;
 use compaction::Progress;
-use storage::Keyspace;
+use storage::{Keyspace, MemberDirectory};
 use tokio::sync::{Semaphore, watch};
 use tokio::time::{Instant, timeout, timeout_at};
 use tracing::{error, info, warn};
@@ -115,6 +115,8 @@ async fn start(mut settings: Settings) -> ExitCode {
         Err(why) => return refuse(why),
     };
     settings.advertise_client_urls = announce::client_urls(&settings, listeners.iter().map(Listener::endpoint));
+    // The open reports a directory that cannot be read.
+    settings.learn_directory(MemberDirectory::exists(&settings.data_dir, &commands::environment()).unwrap_or_default());
     let announced = Once::new();
     let announce_if_slow = async {
         tokio::time::sleep(QUIET_START).await;

@@ -5,7 +5,7 @@ use std::process::Command;
 use std::sync::Arc;
 
 use cluster::Departure;
-use storage::{Environment, Keyspace, MemberDirectory, SystemClock, SystemEntropy, ToTheEnd};
+use storage::{Keyspace, MemberDirectory, ToTheEnd};
 
 use crate::flags::Settings;
 use crate::members::{self, FETCH_STATE, KeysHash, Membership};
@@ -34,8 +34,7 @@ pub(super) async fn open(settings: &Settings, metrics: &Arc<Metrics>) -> Result<
 }
 
 fn open_directory(settings: Settings, metrics: Arc<Metrics>) -> Result<OpenStore, Departure> {
-    let (fs, clock) = (Arc::new(storage::fs::RealFs), Arc::new(SystemClock::new()));
-    let environment = Environment { fs, clock, entropy: Arc::new(SystemEntropy) };
+    let environment = crate::commands::environment();
     let (dir, options) = (settings.data_dir.as_path(), settings.storage);
     let is_member = MemberDirectory::exists(dir, &environment)?;
     if settings.replicated.unwrap_or(is_member) {
