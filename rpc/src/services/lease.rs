@@ -121,7 +121,11 @@ impl Lease for LeaseService {
     ) -> Result<Response<pb::LeaseLeasesResponse>, Status> {
         self.context.barrier().await?;
         let header = self.context.header_now();
-        let (caller, leases) = (caller(&request), self.context.keyspace.leases());
+        let (caller, mut leases) = (caller(&request), self.context.keyspace.leases());
+        if !self.context.keyspace.keeps_time() {
+            // Only the leader knows the order of expiry.
+            leases.sort_unstable();
+        }
         if self.context.keyspace.access().check_root(&caller).is_err() {
             let leases = leases.clone();
             self.context

@@ -188,10 +188,16 @@ const notYet = "this server does not support "
 func maintenance(t *test) {
 	status, err := t.client.Status(t.ctx, t.server.Endpoint)
 	t.must(err, "status")
-	t.ok(status.Header.MemberId == status.Leader && status.DbSize > 0 && len(status.Errors) == 0, "status: %v", status)
+	t.ok((*three || status.Header.MemberId == status.Leader) && status.DbSize > 0 && len(status.Errors) == 0, "status: %v", status)
 	members, err := t.client.MemberList(t.ctx)
 	t.must(err, "members")
-	t.ok(len(members.Members) == 1 && members.Members[0].ID == status.Leader, "members: %v", members)
+	leaders := 0
+	for _, member := range members.Members {
+		if member.ID == status.Leader {
+			leaders++
+		}
+	}
+	t.ok(len(members.Members) == map[bool]int{false: 1, true: 3}[*three] && leaders == 1, "members: %v", members)
 	alarms, err := t.client.AlarmList(t.ctx)
 	t.ok(err == nil && len(alarms.Alarms) == 0, "alarms: %v %v", alarms, err)
 	hash, err := t.client.HashKV(t.ctx, t.server.Endpoint, 0)
