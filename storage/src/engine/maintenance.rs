@@ -67,6 +67,7 @@ impl Maintenance<'_> {
                 self.rewrite.abandon(self.shared, Error::Stopped);
             }
             self.free_parts();
+            self.shared.head().end_holds(self.shared.clock.monotonic());
             let let_go = self.rewrite.let_go(self.shared);
             if let_go && self.shared.head().beside_bytes > self.rewrite.bytes() {
                 // The old base's space is free now. Refill the ballast before other programs take it.
@@ -98,7 +99,7 @@ impl Maintenance<'_> {
             _ if self.rewrite.comes_first() => Some(Next::Rewrite),
             _ if !self.shared.scrubs.is_empty() => return Some(Next::Scrub),
             _ if self.rewrite.is_running() => Some(Next::Rewrite),
-            _ if head.sweep_is_due() => Some(Next::Sweep(head.compacted)),
+            _ if head.sweep_is_due() => Some(Next::Sweep(head.droppable())),
             _ if let_go && (self.rewrite.is_due(self.shared, head) || self.rewrite.saves_room(head)) => {
                 Some(Next::Begin)
             }
@@ -110,7 +111,12 @@ impl Maintenance<'_> {
     fn work(&mut self, next: Next) -> Result<(), Error> {
         match next {
             Next::Flush(part) => {
-                let flushed = flush_part(self.shared, &part, self.rewrite.garbage());
+                let held = {
+                    let head = self.shared.head();
+                    head.droppable() < head.compacted
+                };
+                let garbage = if held { Garbage::Keep } else { self.rewrite.garbage() };
+                let flushed = flush_part(self.shared, &part, garbage);
                 self.stuck = flushed == Err(Error::NoSpace) && !self.shared.pace.is_by_turns();
                 flushed?;
                 self.rewrite.flushed(part.read().changes.len());

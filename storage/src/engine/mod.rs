@@ -5,6 +5,7 @@ pub(crate) mod committer;
 mod counting;
 mod deciding;
 mod following;
+pub(crate) mod holds;
 pub(crate) mod lease_clock;
 pub(crate) mod maintenance;
 pub(crate) mod pace;

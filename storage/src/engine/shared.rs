@@ -1,7 +1,7 @@
 //! The state that a keyspace's threads share: published data, the queue, the lease clock and the failure status.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 use std::time::Duration;
 
 use tokio::sync::{Notify, watch};
@@ -16,6 +16,7 @@ use crate::apply::State;
 use crate::apply::txn::{check_at, place};
 use crate::base::{Base, Snapshot, Totals};
 use crate::engine::budget::Budget;
+use crate::engine::holds::RevisionHold;
 use crate::engine::lease_clock::LeaseClock;
 use crate::engine::pace::Pace;
 use crate::engine::queue::{Queue, QueueEnd};
@@ -72,6 +73,8 @@ pub(crate) struct Published {
     pub(crate) totals: Totals,
     /// The sweep has visited all changes up to this revision.
     pub(crate) swept: Revision,
+    /// The revisions of snapshots in progress.
+    pub(crate) holds: Vec<Weak<RevisionHold>>,
 }
 
 /// One consistent picture of the keyspace at a revision.
@@ -382,6 +385,7 @@ impl Published {
             base_bytes_if_rewritten: base.bytes_if_rewritten(),
             totals: base.totals(),
             swept: base.swept(),
+            holds: Vec::new(),
         };
         head.take_over(state, member);
         head
@@ -418,14 +422,7 @@ impl Published {
 
     /// True if the sweep has work. It never goes beyond the revision of base.
     pub(crate) fn sweep_is_due(&self) -> bool {
-        self.swept < self.compacted.min(self.sources.base.applied().revision)
-    }
-
-    /// The bytes of keys and values in base and in memory.
-    pub(crate) fn data_bytes(&self) -> u64 {
-        let parts = std::iter::once(&self.sources.active).chain(&self.sources.frozen);
-        let recent: u64 = parts.map(|part| part.read().weight as u64).sum();
-        self.totals.live_bytes + self.totals.dead_bytes + recent
+        self.swept < self.droppable().min(self.sources.base.applied().revision)
     }
 
     /// Freezes the active part for flushing and starts a new one. The active part must be sealed.

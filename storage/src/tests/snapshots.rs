@@ -226,6 +226,28 @@ fn the_bytes_of_an_empty_snapshot_are_fixed() {
 }
 
 #[test]
+fn compaction_ends_a_stalled_snapshot_and_waits_for_one_that_moves() {
+    let machine = Machine::new(1);
+    let keyspace = machine.open().unwrap();
+    let overwrite = || (0..20).for_each(|n| drop(keyspace.put(put(&n.to_string(), vec![1; 3000])).wait().unwrap()));
+    overwrite();
+    let stalled = keyspace.snapshot();
+    overwrite();
+    let (mut moving, expected) = (keyspace.snapshot().in_steps_of(1), all_at(&keyspace, 0).unwrap());
+    overwrite();
+    // The clock stands still from the compaction on: the sweep rests as long as its step seemed to take.
+    machine.clock.advance(31_000);
+    let mut taken: Vec<Bytes> = (0..3).map(|_| moving.next_piece().unwrap().unwrap()).collect();
+    keyspace.compact(61).wait().unwrap();
+    keyspace.wait_swept(Revision(41)).unwrap();
+    taken.extend(pieces(moving, || ()).unwrap());
+    let copy = restored(&machine_with(&taken.concat(), 2), 0).unwrap();
+    assert_eq!(all_at(&copy, 41).unwrap(), expected);
+    keyspace.wait_swept(Revision(61)).unwrap();
+    assert_eq!(pieces(stalled, || ()), Err(Error::Compacted { asked: 21, floor: 61 }));
+}
+
+#[test]
 fn a_raised_revision_survives_the_next_snapshot() {
     let mut busy = Busy::new(2);
     busy.steps(100);
@@ -309,7 +331,7 @@ mod slow {
 
     #[test]
     fn what_is_taken_while_everything_goes_on_comes_back_as_it_was() {
-        let (mut blocks, mut moved, mut refused, mut revisions) = (0, 0, 0, 0);
+        let (mut blocks, mut moved, mut passed, mut revisions) = (0, 0, 0, 0);
         for seed in 0..60 {
             let mut busy = Busy::new(seed);
             let steps = 50 + busy.rng.below(300);
@@ -322,23 +344,18 @@ mod slow {
             let expected = picture(&busy.keyspace);
             let stream = busy.keyspace.snapshot().in_steps_of(3000);
             assert_eq!(stream.revision(), before.revision);
-            let limit = if seed % 10 == 9 { Revision(i64::MAX) } else { before.revision };
-            let step = if limit == before.revision { 6 } else { 100 };
             let taken = pieces(stream, || {
                 busy.steps(10);
-                let upto = limit.min(busy.keyspace.revision());
-                busy.compact(upto, step);
+                if seed % 10 == 9 {
+                    drop(busy.keyspace.compact(busy.keyspace.revision().0).wait());
+                    busy.keyspace.wait_swept(before.revision).unwrap();
+                } else {
+                    busy.compact(before.revision, 6);
+                }
             });
             let compacted = busy.keyspace.status().compacted;
-            let taken = match taken {
-                Ok(taken) => taken,
-                Err(error) => {
-                    assert!(matches!(error, Error::Compacted { asked, .. } if asked == before.revision.0), "{error}");
-                    assert!(compacted > before.revision);
-                    refused += 1;
-                    continue;
-                }
-            };
+            let taken = taken.unwrap();
+            passed += usize::from(compacted > before.revision);
             blocks += taken.len();
             let machine = machine_with(&taken.concat(), seed + 1000);
             let info = *opened(&machine).unwrap().info();
@@ -358,8 +375,8 @@ mod slow {
             assert_eq!(keyspace.put(put("new", "x")).wait().unwrap().revision, before.revision.next());
         }
         println!(
-            "{blocks} blocks, {moved} of 60 compacted meanwhile, {refused} overtaken, {revisions} revisions compared"
+            "{blocks} blocks, {moved} of 60 compacted meanwhile, {passed} beyond their revision, {revisions} revisions compared"
         );
-        assert!(blocks >= 500 && moved >= 25 && refused >= 3 && revisions >= 2000);
+        assert!(blocks >= 500 && moved >= 25 && passed >= 3 && revisions >= 2000);
     }
 }

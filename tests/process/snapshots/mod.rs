@@ -168,7 +168,7 @@ async fn overwrite(channel: &Channel, rounds: u64, compacting: bool) -> i64 {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_snapshot_that_is_read_slowly_pins_nothing_and_holds_up_nobody() {
+async fn a_snapshot_that_nobody_reads_pins_nothing_and_is_ended() {
     let server = Server::start(&["--recent-changes", "2000", "--recent-bytes", "4194304"]).await;
     let channel = server.channel();
     overwrite(&channel, 6, true).await;
@@ -178,7 +178,7 @@ async fn a_snapshot_that_is_read_slowly_pins_nothing_and_holds_up_nobody() {
     let first = slow.message().await.expect("no error").expect("a message");
     assert!(first.header.is_none() && first.remaining_bytes > 1 << 20 && first.version == "3.7.0");
     let at = revision(&channel).await;
-    // Nobody reads on while all data is overwritten many times.
+    // Nobody reads on while all data is overwritten many times. The first physical compaction waits until the snapshot counts as stalled.
     let newest = overwrite(&channel, 20, true).await;
     let after = disk_bytes(&server, "base.redb");
     println!("{before} bytes at revision {at}, {after} at {newest}");

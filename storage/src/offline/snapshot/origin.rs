@@ -1,6 +1,7 @@
 //! The origin of a snapshot: an open keyspace, or a closed data directory.
 
 use std::path::Path;
+use std::sync::Arc;
 
 use super::contents::imported;
 use super::etcd::SavedState;
@@ -9,6 +10,7 @@ use crate::api::options::Environment;
 use crate::api::types::Revision;
 use crate::apply::State;
 use crate::base::Snapshot;
+use crate::engine::holds::RevisionHold;
 use crate::keyspace::directory::Directory;
 use crate::keyspace::open::{check_log, on_a_large_stack};
 use crate::keyspace::{Keyspace, replay};
@@ -21,7 +23,7 @@ const CACHE_BYTES: usize = 32 << 20;
 
 #[derive(Debug)]
 pub(super) enum SnapshotOrigin {
-    Open(Keyspace),
+    Open(Keyspace, Option<Arc<RevisionHold>>),
     Closed { sources: Sources, _locked: Directory },
 }
 
@@ -29,8 +31,7 @@ impl SnapshotOrigin {
     pub(super) fn open(keyspace: &Keyspace) -> (SnapshotOrigin, SavedState, Sources) {
         let (shared, status) = (&keyspace.inner.shared, keyspace.status());
         // Leases, users and roles change only under this lock, together with the revision.
-        let head = shared.head();
-        debug_assert!(head.sources.sizes().data_bytes <= head.data_bytes());
+        let mut head = shared.head();
         let state = SavedState {
             cluster: status.cluster,
             member: status.member,
@@ -41,7 +42,7 @@ impl SnapshotOrigin {
             alarms: head.alarms_asked_for.clone(),
             access: keyspace.access(),
         };
-        (SnapshotOrigin::Open(keyspace.clone()), state, head.sources.clone())
+        (SnapshotOrigin::Open(keyspace.clone(), Some(head.hold(shared.clock.monotonic()))), state, head.sources.clone())
     }
 
     /// Locks a directory and applies its log in memory.
@@ -75,16 +76,23 @@ impl SnapshotOrigin {
         Ok((SnapshotOrigin::Closed { sources: sources.clone(), _locked: directory }, state, sources))
     }
 
+    /// Lets compaction go on. No view may follow.
+    pub(super) fn release(&mut self) {
+        if let SnapshotOrigin::Open(_, hold) = self {
+            *hold = None;
+        }
+    }
+
     /// The data for one step, and the lowest revision that is complete in it. Errors: `Compacted`.
     pub(super) fn view(&self, state: &SavedState) -> Result<(Sources, Revision), Error> {
         match self {
             SnapshotOrigin::Closed { sources, .. } => Ok((sources.clone(), state.compacted)),
-            SnapshotOrigin::Open(keyspace) => {
-                let head = keyspace.inner.shared.head();
-                if head.compacted > state.revision {
+            SnapshotOrigin::Open(keyspace, hold) => {
+                let (now, head) = (keyspace.inner.shared.clock.monotonic(), keyspace.inner.shared.head());
+                if !hold.as_ref().is_some_and(|hold| head.renew(hold, now)) {
                     return Err(Error::Compacted { asked: state.revision.0, floor: head.compacted.0 });
                 }
-                Ok((head.sources.clone(), head.compacted))
+                Ok((head.sources.clone(), head.compacted.min(state.revision)))
             }
         }
     }

@@ -100,7 +100,7 @@ impl SnapshotStream {
 
     /// The next piece of the file; `None` at its end. The last piece is the 32-byte SHA-256 of all others, which total
     /// a multiple of 512 bytes. Does blocking disk I/O. Errors: `Compacted` if compaction passed the snapshot's
-    /// revision; `Io`, `Corrupt`.
+    /// revision while no piece was taken for 30 seconds, or while puts lacked space; `Io`, `Corrupt`.
     pub fn next_piece(&mut self) -> Result<Option<Bytes>, Error> {
         failpoint!(SnapshotPiece, Err);
         loop {
@@ -181,6 +181,7 @@ impl SnapshotStream {
         self.marks_left -= marks.len();
         marks.iter().for_each(|(time_ms, revision)| self.writer.mark(*time_ms, *revision));
         let Some((last_ms, _)) = marks.last() else {
+            self.origin.release();
             self.writer.summary(&self.state, self.keys);
             return Ok(SaveStage::FreePages);
         };
