@@ -196,17 +196,24 @@ impl RaftNode {
             if !self.raw.has_ready() {
                 return Ok(());
             }
+            // When one of two voters is removed, it ends as soon as it knows. The other must know first and for good:
+            // it could win no election to find out. So only the other leads, and it syncs everything before it sends.
+            let survivor = self.sole_survivor()?;
+            if survivor.is_some_and(|survivor| survivor != self.settings.id) {
+                let asks_for_votes = [MessageType::MsgRequestPreVote, MessageType::MsgRequestVote];
+                self.raw.raft.msgs.retain(|message| !asks_for_votes.contains(&message.msg_type));
+            }
             let (mut ready, mut unreached) = (self.raw.ready(), Vec::new());
             let (raft, stored) = (&self.raw.raft, self.store.hard());
             let hard = HardRecord { term: raft.term, vote: raft.vote, commit: raft.raft_log.committed, ..stored };
             // A leader sends while it syncs, unless its term is not durable: an only voter elects itself at once.
-            if hard.term == stored.term {
+            if hard.term == stored.term && survivor.is_none() {
                 send(ready.take_messages(), around, &mut unreached);
             }
             ready.read_states().iter().for_each(|read| self.reads.answered(&read.request_ctx, read.index));
             let mut committed = ready.take_committed_entries();
             self.release(&committed, around);
-            if ready.must_sync() {
+            if ready.must_sync() || (survivor.is_some() && hard.commit > stored.commit) {
                 self.store.append(ready.take_entries().into_iter().map(LogEntry::from).collect(), hard)?;
             }
             send(ready.take_messages(), around, &mut unreached);
@@ -228,6 +235,19 @@ impl RaftNode {
             }
             around.changed(&self.view);
         }
+    }
+
+    /// The voter that stays, if an entry that is not applied yet removes the other of two.
+    fn sole_survivor(&self) -> Result<Option<MemberId>, Departure> {
+        let log = &self.raw.raft.raft_log;
+        if self.view.table.voters().count() == 2 {
+            for entry in log.entries(log.applied + 1, None, raft::GetEntriesContext::empty(false))? {
+                if let Some(next) = LogEntry::from(entry).table()?.filter(|next| next.voters().count() == 1) {
+                    return Ok(next.voters().next());
+                }
+            }
+        }
+        Ok(None)
     }
 
     /// Lets the committer have entries that are committed and synced here.
