@@ -4,6 +4,7 @@ pub(crate) mod change;
 pub(crate) mod env;
 pub(crate) mod error;
 pub(crate) mod fields;
+pub(crate) mod history;
 pub(crate) mod metrics;
 pub(crate) mod options;
 pub(crate) mod permit;

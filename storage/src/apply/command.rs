@@ -8,7 +8,7 @@ use serde::de::DeserializeOwned;
 
 use crate::access::{AccessChange, Caller};
 use crate::api::error::Error;
-use crate::api::request::{AlarmKind, DeleteRange, Put, Txn};
+use crate::api::request::{AlarmKind, DeleteRange, KeyRange, Put, Txn};
 use crate::api::types::{LeaseId, MemberId, Position};
 use crate::apply::branches::Branches;
 use crate::log::frame::{LARGE_FRAME_LEN_MAX, MAX_FRAME_LEN};
@@ -22,6 +22,8 @@ pub(crate) enum Command {
     Txn(Txn, Option<Branches>),
     /// The revision to compact to.
     Compact(i64),
+    /// Compacts to the revision unless that is done, and ends the compacted history of the range.
+    Forget(KeyRange, i64),
     /// A lease and its TTL in seconds.
     LeaseGrant(LeaseId, i64),
     LeaseRevoke(LeaseId),
@@ -53,6 +55,7 @@ mod kind {
     pub(super) const DECIDED_TXN: u8 = 11;
     pub(super) const CHANGE_ACCESS: u8 = 12;
     pub(super) const ON_BEHALF: u8 = 13;
+    pub(super) const FORGET: u8 = 14;
 }
 
 impl Command {
@@ -73,6 +76,7 @@ impl Command {
             Command::Txn(_, None) => kind::TXN,
             Command::Txn(_, Some(_)) => kind::DECIDED_TXN,
             Command::Compact(_) => kind::COMPACT,
+            Command::Forget(..) => kind::FORGET,
             Command::LeaseGrant(..) => kind::LEASE_GRANT,
             Command::LeaseRevoke(_) => kind::LEASE_REVOKE,
             Command::LeaseRenew(_) => kind::LEASE_RENEW,
@@ -107,6 +111,7 @@ impl Command {
             Command::Txn(txn, None) => encode(txn, out),
             Command::Txn(txn, Some(branches)) => encode(&(branches, txn), out),
             Command::Compact(revision) => encode(revision, out),
+            Command::Forget(range, upto) => encode(&(range, upto), out),
             Command::LeaseGrant(id, ttl) => encode(&(id, ttl), out),
             Command::LeaseRevoke(id) => encode(id, out),
             Command::LeaseRenew(id) => encode(id, out),
@@ -129,6 +134,7 @@ impl Command {
             kind::TXN => Command::Txn(from_bytes(kind, payload)?, None),
             kind::DECIDED_TXN => from_bytes(kind, payload).map(|(branches, txn)| Command::Txn(txn, Some(branches)))?,
             kind::COMPACT => Command::Compact(from_bytes(kind, payload)?),
+            kind::FORGET => from_bytes(kind, payload).map(|(range, upto)| Command::Forget(range, upto))?,
             kind::LEASE_GRANT => from_bytes(kind, payload).map(|(id, ttl)| Command::LeaseGrant(id, ttl))?,
             kind::LEASE_REVOKE => Command::LeaseRevoke(from_bytes(kind, payload)?),
             kind::LEASE_RENEW => Command::LeaseRenew(from_bytes(kind, payload)?),
@@ -254,6 +260,7 @@ mod tests {
             decided(txn(vec![Op::Put(put(vec![1; 300]))])),
             Command::ChangeAccess(Box::new(AccessChange::GrantRole("ann".into(), "reader".into()))),
             Command::OnBehalf(Caller::LoggedIn("ann".into(), 300), Box::new(decided(txn(Vec::new())))),
+            Command::Forget(KeyRange::all(), 7),
         ] {
             let mut written = Vec::new();
             command.write(&mut written);
@@ -261,7 +268,7 @@ mod tests {
             assert_eq!(Command::decode(command.kind(), &written.into()).unwrap(), command);
             kinds.push(command.kind());
         }
-        assert_eq!(kinds, (1..=13).collect::<Vec<u8>>());
+        assert_eq!(kinds, (1..=14).collect::<Vec<u8>>());
     }
 
     #[test]

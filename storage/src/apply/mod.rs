@@ -8,8 +8,9 @@ use std::sync::Arc;
 
 use crate::access::{Access, AccessChange, AccessError};
 use crate::api::error::Error;
+use crate::api::history::HistoryGap;
 use crate::api::reply::{Alarm, DeleteRangeReply, LeaseGrantReply, PutReply, TxnReply};
-use crate::api::request::AlarmKind;
+use crate::api::request::{AlarmKind, KeyRange};
 use crate::api::types::{Digest, LeaseId, MemberId, Position, Revision};
 use crate::apply::command::Command;
 use crate::apply::unread::{OwedRead, Unread};
@@ -17,6 +18,7 @@ use crate::base::SmallTables;
 use crate::log::TERM_WRITER;
 use crate::log::frame::FrameHeader;
 use crate::read::Sources;
+use crate::recent::MARK_INTERVAL_MS;
 use crate::recent::rows::{AlarmRow, Applied, LeaseRow, WriterRow};
 
 pub(crate) mod branches;
@@ -242,6 +244,7 @@ impl State {
             Command::DeleteRange(delete) => self.delete_range(sources, delete, owed),
             Command::Txn(txn, decided) => self.txn(sources, txn, decided.as_ref().filter(|_| as_decided), owed),
             Command::Compact(revision) => self.compact(*revision),
+            Command::Forget(range, upto) => self.forget(sources, range, *upto),
             Command::LeaseGrant(id, ttl) => self.lease_grant(sources, *id, *ttl, news),
             Command::LeaseRevoke(id) => self.lease_revoke(sources, *id, news),
             Command::LeaseRenew(id) => Ok(self.lease_renew(sources, *id, news)),
@@ -297,6 +300,17 @@ impl State {
         Ok(Reply::Done(current, true))
     }
 
+    fn forget(&mut self, sources: &Sources, range: &KeyRange, upto: i64) -> Outcome {
+        if upto > self.applied.compacted.0 {
+            self.compact(upto)?;
+        }
+        let begins = self.applied.compacted;
+        if !range.is_empty() {
+            sources.active.write().forgotten.push(HistoryGap { range: range.clone(), begins });
+        }
+        Ok(Reply::Done(begins, true))
+    }
+
     /// Raises or clears an alarm for an operator. Clearing NOSPACE also clears the store's own NOSPACE alarm.
     fn set_alarm(&mut self, sources: &Sources, member: MemberId, kind: AlarmKind, raised: bool) -> Reply {
         let mut was_raised = self.set_alarm_row(sources, (member, AlarmRow::Asked(kind)), raised);
@@ -332,9 +346,6 @@ impl State {
 
 /// Frames in a log on a disk begin at multiples of this, in bytes.
 const LOG_SECTOR: usize = 512;
-
-/// The least time between two marks, in milliseconds.
-const MARK_INTERVAL_MS: u64 = 1000;
 
 /// A frame of a writer that lags by more frames than this is not compared.
 const DIGESTS_KEPT: usize = 4096;

@@ -16,7 +16,7 @@ use super::rows;
 use super::rows::{BaseTxn, Rows};
 use super::tables::TableId;
 use super::usage::COMMIT_BYTES;
-use super::{Base, Database, flush, open};
+use super::{Base, Database, KeptHistory, flush, open};
 use crate::api::error::Error;
 use crate::api::types::RevisionPair;
 use crate::fs::FileSystem;
@@ -42,6 +42,8 @@ pub(crate) struct Builder {
     cache_bytes: usize,
     /// The `meta` of the rows written so far.
     meta: Meta,
+    /// The history that the new base keeps.
+    pub(super) kept: Option<KeptHistory>,
     table: TableId,
     waiting: Vec<Row>,
     waiting_bytes: usize,
@@ -60,6 +62,7 @@ impl Builder {
             file: file.to_owned(),
             cache_bytes,
             meta: Meta::NEW,
+            kept: None,
             table: TableId::Index,
             waiting: Vec::new(),
             waiting_bytes: 0,
@@ -103,12 +106,13 @@ impl Builder {
     /// and totals come from the rows written. Errors: `NoSpace`; `Io`, `Corrupt`.
     pub(crate) fn finish(mut self, applied: Applied, cursor: RevisionPair) -> Result<Base, Error> {
         self.commit_rows()?;
-        let meta = Meta { applied, cursor, ..self.meta };
+        let meta = Meta { applied, cursor, keeps_history: self.kept.is_some(), ..self.meta };
         rows::durably(&self.database, |txn| {
             let txn = &BaseTxn::unseen(txn);
             for id in meta.sums.tables() {
                 Rows::open(txn, id, &meta.sums)?;
             }
+            self.kept.iter().try_for_each(|kept| kept.write(txn.redb))?;
             meta.write(txn.redb)
         })?;
         let Builder { database, backend, fs, file, cache_bytes, .. } = self;

@@ -19,6 +19,7 @@ use redb::ReadableTable;
 
 use crate::api::change::{Change, ChangeKind};
 use crate::api::error::Error;
+use crate::api::history::KeyFloors;
 use crate::api::types::{Revision, RevisionPair};
 use crate::base::cut::{Page, Row};
 use crate::base::fault::InTable;
@@ -29,7 +30,7 @@ use crate::base::rows::{BaseTxn, Rows};
 use crate::base::scan::SEEK_AFTER_ROWS;
 use crate::base::tables::{Sums, TableId};
 use crate::base::usage::scattered_bytes;
-use crate::base::{FlushReport, Totals, ValuePlace, Version, access_rows, cut, key_rows, layout, small};
+use crate::base::{FlushReport, KeptHistory, Totals, ValuePlace, Version, access_rows, cut, key_rows, layout, small};
 use crate::recent::PartData;
 
 /// Old versions that a flush may remove per change of the part. The limit keeps the flush within its reserved space.
@@ -52,6 +53,9 @@ fn drops_max(part: &PartData) -> usize {
     small!(DROPS_PER_CHANGE * part.changes.len() + DROPS_MIN, 1)
 }
 
+/// The floor that drops no version.
+const NOTHING: Revision = Revision(-1);
+
 /// Whether a flush drops compacted versions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Garbage {
@@ -68,11 +72,21 @@ pub(super) fn write(
 ) -> Result<(Meta, FlushReport), Error> {
     assert_continues(before, part);
     let mut meta = Meta { applied: part.applied, ..*before };
-    let FlushedRows { removed, skipped, report } = write_index(txn, &mut meta, part, garbage)?;
+    let mut kept = KeptHistory::read_in(txn.redb, before)?;
+    if let Some(kept) = kept.as_mut().filter(|_| !part.forgotten.is_empty()) {
+        kept.forget(&part.forgotten);
+        kept.write(txn.redb)?;
+    }
+    let floors = match (garbage, &kept) {
+        (Garbage::Keep, _) => KeyFloors::even(NOTHING),
+        (Garbage::Drop, None) => KeyFloors::even(part.applied.compacted),
+        (Garbage::Drop, Some(kept)) => kept.floors(part.applied.compacted),
+    };
+    let FlushedRows { removed, skipped, report } = write_index(txn, &mut meta, part, &floors)?;
     failpoint!(FlushHistory, Err);
     write_history(Rows::open(txn, TableId::History, &meta.sums)?, &mut meta.sums, part, removed, skipped)?;
     failpoint!(FlushSmall, Err);
-    small::write(txn, &mut meta.sums, part)?;
+    small::write(txn, &mut meta.sums, part, kept.map(|kept| kept.floor))?;
     failpoint!(FlushMeta, Err);
     meta.write(txn.redb)?;
     Ok((meta, report))
@@ -82,7 +96,7 @@ pub(super) fn write(
 pub(super) fn write_changes(txn: &BaseTxn<'_>, before: &Meta, part: &PartData, history: &[Row]) -> Result<Meta, Error> {
     assert_continues(before, part);
     let mut meta = Meta { applied: part.applied, ..*before };
-    write_index(txn, &mut meta, part, Garbage::Keep)?;
+    write_index(txn, &mut meta, part, &KeyFloors::even(NOTHING))?;
     let mut table = Rows::open(txn, TableId::History, &meta.sums)?;
     table.append(history)?;
     table.close(&mut meta.sums);
@@ -110,21 +124,17 @@ struct FlushedRows {
     report: FlushReport,
 }
 
-fn write_index(txn: &BaseTxn<'_>, meta: &mut Meta, part: &PartData, garbage: Garbage) -> Result<FlushedRows, Error> {
+fn write_index(txn: &BaseTxn<'_>, meta: &mut Meta, part: &PartData, floors: &KeyFloors) -> Result<FlushedRows, Error> {
     let mut work = FlushWork {
         index: Rows::open(txn, TableId::Index, &meta.sums)?,
         totals: meta.totals,
-        compacted: match garbage {
-            Garbage::Drop => part.applied.compacted,
-            Garbage::Keep => Revision(-1),
-        },
         drops_left: drops_max(part),
         removed: Vec::new(),
         skipped: Vec::new(),
         report: FlushReport::default(),
     };
     for (key, changes) in &part.keys {
-        work.write_key(key, changes)?;
+        work.write_key(key, changes, floors.of(key).min(part.applied.compacted))?;
     }
     let FlushWork { index, totals, removed, skipped, report, .. } = work;
     meta.totals = totals;
@@ -169,7 +179,6 @@ fn write_history(
 struct FlushWork<'t> {
     index: Rows<'t>,
     totals: Totals,
-    compacted: Revision,
     drops_left: usize,
     /// Versions to remove from `history`.
     removed: Vec<RevisionPair>,
@@ -179,11 +188,11 @@ struct FlushWork<'t> {
 }
 
 impl FlushWork<'_> {
-    fn write_key(&mut self, key: &Bytes, changes: &[Arc<Change>]) -> Result<(), Error> {
+    fn write_key(&mut self, key: &Bytes, changes: &[Arc<Change>], floor: Revision) -> Result<(), Error> {
         let prefix = layout::key_prefix(key);
-        let base = KeyVersions::find(&self.index.table, &prefix, self.compacted, self.drops_left)?;
+        let base = KeyVersions::find(&self.index.table, &prefix, floor, self.drops_left)?;
         let briefs: Vec<VersionSummary> = changes.iter().map(|change| VersionSummary::of(change)).collect();
-        let plan = DropPlan::new(&briefs, &base, self.compacted);
+        let plan = DropPlan::new(&briefs, &base, floor);
         self.count(key, base.newest, briefs.last().copied(), &plan);
 
         let mut gone: Vec<RevisionPair> = plan.remove.iter().map(|version| version.at).collect();
@@ -219,8 +228,8 @@ impl FlushWork<'_> {
 
 /// A version of a key, as far as compaction and totals are concerned.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct VersionSummary {
-    pub(super) at: RevisionPair,
+pub(crate) struct VersionSummary {
+    pub(crate) at: RevisionPair,
     pub(super) tombstone: bool,
     pub(super) value_bytes: u64,
 }

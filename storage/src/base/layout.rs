@@ -23,7 +23,7 @@
 //! writers        member u64              → generation u64 · writer u64 · number u64
 //! marks          milliseconds u64        → revision i64
 //! access         a kind · a name         → see `access_rows.rs`
-//! meta           a name                  → see `meta.rs`
+//! meta           a name                  → see `meta.rs` and `kept.rs`
 //! ```
 //!
 //! Fixed-width numbers are big-endian, so that the order of bytes is the order of numbers; inverting a revision puts
@@ -56,6 +56,8 @@ pub(super) use key::{
 pub(super) const FORMAT: u32 = 3;
 /// The format of a file with users or roles. An older release must refuse it: it would serve the keys to everybody.
 pub(super) const FORMAT_WITH_ACCESS: u32 = 4;
+/// The format of a file that keeps history. An older release must refuse it: it would sweep past the floor.
+pub(crate) const FORMAT_WITH_HISTORY: u32 = 5;
 
 const TOMBSTONE: u8 = 0;
 const INLINE: u8 = 1;

@@ -11,7 +11,7 @@ use crate::api::fields::Fields;
 use crate::api::types::{Digest, Position, Revision, RevisionPair};
 use crate::recent::rows::Applied;
 
-/// Everything in `meta` but the format.
+/// Everything in `meta` but the row of `kept.rs`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Meta {
     pub(super) applied: Applied,
@@ -19,6 +19,8 @@ pub(super) struct Meta {
     /// Where the sweep resumes.
     pub(super) cursor: RevisionPair,
     pub(super) sums: Sums,
+    /// The file has the row of `kept.rs`.
+    pub(super) keeps_history: bool,
 }
 
 impl Meta {
@@ -34,11 +36,13 @@ impl Meta {
         totals: Totals { live_bytes: 0, dead_bytes: 0 },
         cursor: RevisionPair { main: Revision(0), sub: 0 },
         sums: Sums([Sum { rows: 0, checksums: 0 }; TableId::ALL.len()]),
+        keeps_history: false,
     };
 
     /// Checks the format, then reads the rest. Errors: `Corrupt`; `Io` for a format newer than this release.
     pub(super) fn read(table: &impl ReadableTable<&'static [u8], &'static [u8]>) -> Result<Meta, Error> {
-        check_format(Meta::format(table)?)?;
+        let format = Meta::format(table)?;
+        check_format(format)?;
         Ok(Meta {
             applied: read_row(table, "applied", read_applied)?,
             totals: read_row(table, "totals", |reader| {
@@ -48,6 +52,7 @@ impl Meta {
                 Ok(RevisionPair { main: Revision(reader.i64()?), sub: reader.i64()? })
             })?,
             sums: read_row(table, "sums", read_sums)?,
+            keeps_history: format == layout::FORMAT_WITH_HISTORY,
         })
     }
 
@@ -62,7 +67,11 @@ impl Meta {
             let row = layout::seal(name.as_bytes(), fill);
             table.insert(name.as_bytes(), row.as_slice()).in_table("meta").map(drop)
         };
-        let format = if self.sums.has(TableId::Access) { layout::FORMAT_WITH_ACCESS } else { layout::FORMAT };
+        let format = match (self.keeps_history, self.sums.has(TableId::Access)) {
+            (true, _) => layout::FORMAT_WITH_HISTORY,
+            (false, true) => layout::FORMAT_WITH_ACCESS,
+            (false, false) => layout::FORMAT,
+        };
         put("format", &|out| out.extend(format.to_be_bytes()))?;
         put("applied", &|out| push_applied(out, &self.applied))?;
         put("totals", &|out| push_u64s(out, [self.totals.live_bytes, self.totals.dead_bytes]))?;
@@ -78,16 +87,16 @@ impl Meta {
 
 fn check_format(found: u32) -> Result<(), Error> {
     match found {
-        1..=layout::FORMAT_WITH_ACCESS => Ok(()),
+        1..=layout::FORMAT_WITH_HISTORY => Ok(()),
         0 => Err(Error::corrupt("meta", "format 0 never existed")),
         newer => Err(Error::Io {
             doing: "opening base".into(),
-            reason: format!("it has format {newer}, this release reads formats up to {}", layout::FORMAT_WITH_ACCESS),
+            reason: format!("it has format {newer}, this release reads formats up to {}", layout::FORMAT_WITH_HISTORY),
         }),
     }
 }
 
-fn read_row<T>(
+pub(super) fn read_row<T>(
     table: &impl ReadableTable<&'static [u8], &'static [u8]>,
     name: &str,
     read: impl FnOnce(&mut Fields<'_>) -> Result<T, Error>,

@@ -31,9 +31,11 @@ mod damaged;
 mod fault;
 mod flush;
 pub(crate) mod hollow;
+mod kept;
 mod key_rows;
 mod layout;
 mod meta;
+mod old_versions;
 mod open;
 mod overlay;
 pub(crate) mod pacer;
@@ -57,6 +59,8 @@ pub(crate) use build::Builder;
 pub(crate) use damaged::Damaged;
 use fault::InTable;
 pub(crate) use flush::Garbage;
+pub(crate) use kept::KeptHistory;
+pub(crate) use layout::FORMAT_WITH_HISTORY;
 use meta::Meta;
 pub(crate) use open::check_pages;
 pub(crate) use open::{formats, reached};
@@ -165,6 +169,7 @@ pub(crate) struct Snapshot {
     lease_keys: scan::ScannedRows,
     txn: ReadTransaction,
     meta: Meta,
+    kept: Option<KeptHistory>,
     /// Keeps the database alive: dropping it would fail its readers. Declared last, so that it is dropped last.
     _database: Arc<dyn Any + Send + Sync>,
 }
@@ -228,7 +233,7 @@ impl Base {
     }
 
     /// Runs one sweep step in one durable commit. Visits the next `rows_max` or so versions up to `compacted` and drops
-    /// the unreadable ones. Errors, all fatal: `Io`, `Corrupt`.
+    /// those below the floors of their keys. Errors, all fatal: `Io`, `Corrupt`.
     pub(crate) fn sweep(&self, compacted: Revision, rows_max: usize) -> Result<SweepReport, Error> {
         let report = self.commit(|txn, meta| sweep::step(txn, meta, compacted, rows_max.max(1)))?;
         self.follow_usage();
@@ -305,8 +310,9 @@ impl Snapshot {
 
     fn new<D: ReadableDatabase + Send + Sync + 'static>(database: &Arc<D>) -> Result<Snapshot, Error> {
         let txn = database.begin_read().in_table("begin")?;
-        let meta = Meta::read(&txn.open_table(tables::META).in_table("meta")?)?;
-        Snapshot::with(database, txn, meta)
+        let table = txn.open_table(tables::META).in_table("meta")?;
+        let meta = Meta::read(&table)?;
+        Ok(Snapshot { kept: KeptHistory::read(&table, &meta)?, ..Snapshot::with(database, txn, meta)? })
     }
 
     /// Opens the tables without reading `meta`, which may be missing or wrong.
@@ -322,6 +328,7 @@ impl Snapshot {
             history: open(TableId::History)?,
             lease_keys: open(TableId::LeaseKeys)?,
             meta,
+            kept: None,
             txn,
             _database: Arc::<D>::clone(database),
         })
@@ -348,6 +355,11 @@ impl Snapshot {
     /// The revision at which the sweep resumes.
     pub(crate) fn swept(&self) -> Revision {
         self.meta.cursor.main
+    }
+
+    /// The history below the compacted revision, if base keeps any.
+    pub(crate) fn kept(&self) -> Option<&KeptHistory> {
+        self.kept.as_ref()
     }
 
     /// How far the log was applied at this commit.

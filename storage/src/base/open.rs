@@ -101,7 +101,8 @@ fn check_before_writing(file: Arc<dyn File>, path: &Path) -> Result<(), Error> {
         return Ok(());
     };
     let txn = database.begin_read().in_table("begin")?;
-    Meta::read(&txn.open_table(tables::META).in_table("meta")?).map(drop)
+    let table = txn.open_table(tables::META).in_table("meta")?;
+    super::KeptHistory::read(&table, &Meta::read(&table)?).map(drop)
 }
 
 fn hand_over(file: Arc<dyn File>, path: &Path, cache_bytes: usize) -> Result<(Database, Backend), Error> {

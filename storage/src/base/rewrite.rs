@@ -143,6 +143,7 @@ impl Rewrite {
             for table in SMALL {
                 snapshot.each_row(table, |key, row| self.builder.append(table, key, row))?;
             }
+            self.builder.kept.clone_from(&snapshot.kept);
             Ok(snapshot)
         });
         let snapshot = match copied {

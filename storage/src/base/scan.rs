@@ -75,7 +75,7 @@ impl Snapshot {
     }
 
     /// A cursor in `index` at `start`. Cheaper than a range, which also looks up its end.
-    fn index_from(&self, start: &[u8]) -> Result<Cursor<'_, &'static [u8], &'static [u8]>, Error> {
+    pub(super) fn index_from(&self, start: &[u8]) -> Result<Cursor<'_, &'static [u8], &'static [u8]>, Error> {
         self.index.lower_bound(Bound::Included(start)).in_table("index")
     }
 

@@ -22,14 +22,14 @@ const CORRUPT: u8 = 2;
 /// Since format 2.
 const NO_SPACE_BY_ITSELF: u8 = 3;
 
-/// Writes the small tables of a part.
-pub(super) fn write(txn: &BaseTxn<'_>, sums: &mut Sums, part: &PartData) -> Result<(), Error> {
+/// Writes the small tables of a part. `floor` is that of the kept history.
+pub(super) fn write(txn: &BaseTxn<'_>, sums: &mut Sums, part: &PartData, floor: Option<Revision>) -> Result<(), Error> {
     write_leases(txn, sums, part)?;
     write_lease_keys(txn, sums, part)?;
     write_alarms(txn, sums, part)?;
     write_writers(txn, sums, part)?;
     part.access.iter().try_for_each(|access| access_rows::write(txn, sums, access))?;
-    write_marks(txn, sums, part)
+    write_marks(txn, sums, part, floor)
 }
 
 fn write_leases(txn: &BaseTxn<'_>, sums: &mut Sums, part: &PartData) -> Result<(), Error> {
@@ -84,15 +84,18 @@ fn write_writers(txn: &BaseTxn<'_>, sums: &mut Sums, part: &PartData) -> Result<
     Ok(())
 }
 
-/// Adds marks and removes those below the compacted revision, except the newest. `apply` writes at most one mark per
+/// Adds marks and removes those below the floor, except the newest. `apply` writes at most one mark per
 /// second, measured from the newest; removing that mark would change its behaviour after a restart.
-fn write_marks(txn: &BaseTxn<'_>, sums: &mut Sums, part: &PartData) -> Result<(), Error> {
+fn write_marks(txn: &BaseTxn<'_>, sums: &mut Sums, part: &PartData, floor: Option<Revision>) -> Result<(), Error> {
     let mut table = Rows::open(txn, TableId::Marks, sums)?;
     for (time_ms, revision) in &part.marks {
         let key = time_ms.to_be_bytes();
         table.put(&key, &layout::seal(&key, |out| out.extend(revision.0.to_be_bytes())))?;
     }
-    for key in outdated_marks(&table, part.applied.compacted)? {
+    let mut outdated = outdated_marks(&table, floor.unwrap_or(part.applied.compacted))?;
+    // The last mark below the floor tells the time of the floor.
+    outdated.pop_if(|_| floor.is_some());
+    for key in outdated {
         table.remove(&key)?;
     }
     table.close(sums);

@@ -1,5 +1,8 @@
 //! The sweep visits versions up to the compacted revision, in order, and drops those that can no longer be read.
 //!
+//! If base keeps history, the cursor stops at the floor. A second cursor goes on to the compacted revision, and visits
+//! only skipped and forgotten keys.
+//!
 //! A step removes rows from each table in key order. So a commit changes each page once, however many rows it loses,
 //! and a page evicted from redb's cache is not read and written again.
 
@@ -15,8 +18,9 @@ use super::layout::{self, HistoryValue};
 use super::meta::Meta;
 use super::rows::{BaseTxn, Rows};
 use super::tables::TableId;
-use super::{SweepReport, Totals};
+use super::{KeptHistory, SweepReport, Totals};
 use crate::api::error::Error;
+use crate::api::history::KeyFloors;
 use crate::api::types::{Revision, RevisionPair};
 use crate::base::pacer::Pacer;
 
@@ -30,12 +34,39 @@ struct Visit {
     tombstone: bool,
 }
 
-/// Runs one step. Invariant: below the cursor each key has at most one version, which is a put or was written exactly
-/// at the compacted revision. A key's last visit in a step removes its older versions, both those left by earlier steps
-/// and those visited in this one.
+/// Runs one step with the cursor that has work, the first one first.
 pub(super) fn step(
     txn: &BaseTxn<'_>,
     before: &Meta,
+    compacted: Revision,
+    rows_max: usize,
+) -> Result<(Meta, SweepReport), Error> {
+    let (meta, report) = match KeptHistory::read_in(txn.redb, before)? {
+        Some(mut kept) if before.cursor.main >= kept.floor.min(compacted).min(before.applied.revision) => {
+            let cursor = before.cursor.max(RevisionPair { main: kept.gaps_swept, sub: 0 });
+            let (meta, report) =
+                advance(txn, &Meta { cursor, ..*before }, &kept.floors(compacted), compacted, rows_max)?;
+            kept.gaps_swept = meta.cursor.main;
+            kept.write(txn.redb)?;
+            (Meta { cursor: before.cursor, ..meta }, report)
+        }
+        kept => {
+            let floor = kept.map_or(compacted, |kept| kept.floor.min(compacted));
+            advance(txn, before, &KeyFloors::even(floor), floor, rows_max)?
+        }
+    };
+    failpoint!(SweepCursor, Err);
+    meta.write(txn.redb)?;
+    Ok((meta, report))
+}
+
+/// Moves a cursor. Invariant: below the cursor each key has at most one version, which is a put or was written exactly
+/// at the compacted revision. A key's last visit in a step removes its older versions, both those left by earlier steps
+/// and those visited in this one.
+fn advance(
+    txn: &BaseTxn<'_>,
+    before: &Meta,
+    floors: &KeyFloors,
     compacted: Revision,
     rows_max: usize,
 ) -> Result<(Meta, SweepReport), Error> {
@@ -46,12 +77,13 @@ pub(super) fn step(
     let visits = to_visit(&history, meta.cursor, upto, rows_max)?;
     let last = visits.last().map(|visit| visit.at.main);
     let done = last.is_none_or(|last| last >= upto);
+    let due = visits.iter().filter(|visit| visit.at.main <= floors.of(&visit.key));
     // The last visit of a key counts.
-    let keys: BTreeMap<&[u8], &Visit> = visits.iter().map(|visit| (visit.key.as_slice(), visit)).collect();
+    let keys: BTreeMap<&[u8], &Visit> = due.map(|visit| (visit.key.as_slice(), visit)).collect();
     let mut removed = Vec::new();
     for visit in keys.into_values() {
         let prefix = layout::key_prefix(&visit.key);
-        let (rows, outdated) = outdated(&index, &prefix, visit, compacted)?;
+        let (rows, outdated) = outdated(&index, &prefix, visit, floors.of(&visit.key).min(compacted))?;
         let Totals { dead_bytes, .. } = &mut meta.totals;
         for version in &outdated {
             *dead_bytes = dead_bytes.saturating_sub(visit.key.len() as u64 + version.value_bytes);
@@ -71,8 +103,6 @@ pub(super) fn step(
     // A deletion exactly at the compacted revision stays, so the next compaction must visit that revision again.
     let next = if done { upto } else { last.map_or(upto, Revision::next) };
     meta.cursor = meta.cursor.max(RevisionPair { main: next, sub: 0 });
-    failpoint!(SweepCursor, Err);
-    meta.write(txn.redb)?;
     Ok((meta, report))
 }
 

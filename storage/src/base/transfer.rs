@@ -2,16 +2,16 @@
 //!
 //! ```text
 //! piece       table u8 · per row: key length u64 · key · row length u64 · row
-//! last piece  255 · format u32 · applied · cursor · per table: rows u64 · sum of checksums u64
+//! last piece  255 · format u32 · applied · cursor · per table: rows u64 · sum of checksums u64 · kept history, if any
 //! ```
 
 use std::path::Path;
 use std::sync::Arc;
 
 use super::build::Builder;
-use super::meta::{Meta, push_applied, read_applied};
+use super::meta::{push_applied, read_applied};
 use super::tables::TableId;
-use super::{Snapshot, layout};
+use super::{KeptHistory, Snapshot, layout};
 use crate::api::error::Error;
 use crate::api::fields::Fields;
 use crate::api::types::{Position, Revision, RevisionPair};
@@ -45,7 +45,7 @@ impl Iterator for StatePieces {
     fn next(&mut self) -> Option<Self::Item> {
         let (number, behind) = self.next.take()?;
         let Some(table) = self.snapshot.meta.sums.tables().nth(number) else {
-            return Some(Ok(last_piece(&self.snapshot.meta)));
+            return Some(Ok(last_piece(&self.snapshot)));
         };
         let mut piece = vec![table as u8];
         let stopped = self.snapshot.rows_behind(table, &behind, |key, row| {
@@ -62,12 +62,13 @@ impl Iterator for StatePieces {
     }
 }
 
-fn last_piece(meta: &Meta) -> Vec<u8> {
+fn last_piece(Snapshot { meta, kept, .. }: &Snapshot) -> Vec<u8> {
     let mut piece = vec![LAST];
-    piece.extend(layout::FORMAT_WITH_ACCESS.to_be_bytes());
+    piece.extend(layout::FORMAT_WITH_HISTORY.to_be_bytes());
     push_applied(&mut piece, &meta.applied);
     piece.extend([meta.cursor.main.0, meta.cursor.sub].into_iter().flat_map(i64::to_be_bytes));
     piece.extend(meta.sums.0.iter().flat_map(|sum| [sum.rows, sum.checksums]).flat_map(u64::to_be_bytes));
+    kept.iter().for_each(|kept| kept.encode(&mut piece));
     piece
 }
 
@@ -85,9 +86,12 @@ pub(crate) fn receive(
         let mut fields = Fields::new(PLACE, piece.as_ref());
         let Some(table) = TableId::ALL.get(usize::from(fields.u8()?)) else {
             let (_format, applied) = (fields.u32()?, read_applied(&mut fields)?);
-            let base = builder.finish(applied, RevisionPair { main: Revision(fields.i64()?), sub: fields.i64()? })?;
+            let cursor = RevisionPair { main: Revision(fields.i64()?), sub: fields.i64()? };
+            let _sums = fields.take(16 * TableId::ALL.len() as u64)?;
+            builder.kept = (!fields.is_empty()).then(|| KeptHistory::decode(&mut fields)).transpose()?;
+            let base = builder.finish(applied, cursor)?;
+            let is_whole = last_piece(&*base.snapshot()?) == piece.as_ref();
             base.halt();
-            let is_whole = last_piece(&base.meta()) == piece.as_ref();
             return is_whole
                 .then_some(applied.position)
                 .ok_or_else(|| Error::corrupt(PLACE, "its format or its sums differ"));

@@ -83,6 +83,11 @@ impl Budget {
         self.by_volume < self.by_quota
     }
 
+    /// The free space that the copy of a rewrite lacks.
+    pub(crate) fn lacking_for_copy(&self, in_use: u64) -> u64 {
+        copy_bytes(in_use).saturating_add(COMMIT_BYTES).saturating_sub(self.free)
+    }
+
     /// True if base should be rewritten now because a later rewrite might not fit: the copy only just fits, and it
     /// frees a useful amount of space.
     pub(crate) fn wants_rewrite(&self, base: u64, in_use: u64) -> bool {

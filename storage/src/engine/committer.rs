@@ -152,6 +152,7 @@ impl Committer {
             self.shared.meters.failed.add(refused.len() as u64);
             refused.into_iter().for_each(|queued| answer(queued, Err(Error::NoSpace)));
         }
+        self.await_room(&mut commands)?;
         let rest = self.decide(&mut commands)?;
         if commands.is_empty() && due.is_empty() {
             return Ok(rest);
@@ -295,7 +296,7 @@ impl Committer {
         let (frame, commands) = decode(stored)?;
         for command in &commands {
             // The writer has waited for its own watches only.
-            if let Command::Compact(upto) = command.action() {
+            if let Command::Compact(upto) | Command::Forget(_, upto) = command.action() {
                 (self.await_delivery)(Revision(*upto).min(self.state.applied.revision));
             }
         }

@@ -11,7 +11,7 @@ use crate::base::pacer::Pacer;
 use crate::engine::rewrite::RewriteRun;
 use crate::engine::scrub::ScrubRun;
 use crate::engine::shared::{Published, Shared};
-use crate::engine::space;
+use crate::engine::{floor, space};
 use crate::recent::Part;
 
 /// The next task of the maintenance thread. A flush normally has priority.
@@ -19,6 +19,8 @@ enum Next {
     Flush(Arc<Part>),
     /// Up to this compacted revision.
     Sweep(Revision),
+    /// Store the policy of the history, or raise its floor.
+    Floor,
     /// Begin to rewrite base.
     Begin,
     /// A step of the running rewrite.
@@ -98,8 +100,12 @@ impl Maintenance<'_> {
             Some(part) if !self.stuck && !self.rewrite.comes_first() => Some(Next::Flush(part.clone())),
             _ if self.rewrite.comes_first() => Some(Next::Rewrite),
             _ if !self.shared.scrubs.is_empty() => return Some(Next::Scrub),
+            _ if head.floor_demands.policy.is_some() && !head.out_of_room => Some(Next::Floor),
             _ if self.rewrite.is_running() => Some(Next::Rewrite),
             _ if head.sweep_is_due() => Some(Next::Sweep(head.droppable())),
+            _ if head.floor_demands.policy.is_some() || head.floor_is_due(self.shared.clock.monotonic()) => {
+                Some(Next::Floor)
+            }
             _ if let_go && (self.rewrite.is_due(self.shared, head) || self.rewrite.saves_room(head)) => {
                 Some(Next::Begin)
             }
@@ -126,6 +132,7 @@ impl Maintenance<'_> {
                 sweep(self.shared, compacted, self.sweep_rows, &mut self.rows)?;
                 self.stuck = false;
             }
+            Next::Floor => floor::follow(self.shared)?,
             Next::Begin => self.rewrite.begin(self.shared),
             Next::Rewrite => {
                 self.rewrite.step(self.shared)?;
@@ -178,6 +185,7 @@ impl Next {
         match self {
             Next::Flush(_) => Some("flush"),
             Next::Sweep(_) => Some("sweep"),
+            Next::Floor => Some("floor"),
             Next::Begin | Next::Rewrite => Some("rewrite"),
             Next::Scrub | Next::LookAgain | Next::End => None,
         }

@@ -16,6 +16,7 @@ use crate::apply::State;
 use crate::apply::txn::{check_at, place};
 use crate::base::{Base, Snapshot, Totals};
 use crate::engine::budget::Budget;
+use crate::engine::floor::FloorDemands;
 use crate::engine::holds::RevisionHold;
 use crate::engine::lease_clock::LeaseClock;
 use crate::engine::pace::Pace;
@@ -75,6 +76,7 @@ pub(crate) struct Published {
     pub(crate) swept: Revision,
     /// The revisions of snapshots in progress.
     pub(crate) holds: Vec<Weak<RevisionHold>>,
+    pub(crate) floor_demands: FloorDemands,
 }
 
 /// One consistent picture of the keyspace at a revision.
@@ -386,6 +388,7 @@ impl Published {
             totals: base.totals(),
             swept: base.swept(),
             holds: Vec::new(),
+            floor_demands: FloorDemands::default(),
         };
         head.take_over(state, member);
         head
@@ -422,7 +425,8 @@ impl Published {
 
     /// True if the sweep has work. It never goes beyond the revision of base.
     pub(crate) fn sweep_is_due(&self) -> bool {
-        self.swept < self.droppable().min(self.sources.base.applied().revision)
+        let upto = self.droppable().min(self.sources.base.applied().revision);
+        self.visited() < upto || self.kept().is_some_and(|kept| self.swept < kept.floor.min(upto))
     }
 
     /// Freezes the active part for flushing and starts a new one. The active part must be sealed.

@@ -155,6 +155,7 @@ impl Published {
     fn wants_count(&self) -> bool {
         self.uncounted
             && (self.out_of_room_alarm
+                || self.floor_demands.waiting_bytes > 0
                 || self.remaining(0) < 2 * self.budget.useful
                 || self.budget.free < self.budget.rewrite)
     }

@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use crate::api::history::HistoryPolicy;
 use crate::api::options::Environment;
 use crate::base;
 use crate::fs::{FileSystem, OpenMode};
@@ -28,10 +29,21 @@ impl Keyspace {
     /// The formats that `open` and later writes will raise. The earlier release refuses the directory afterwards.
     /// Changes nothing. Leaves out a part that cannot be read: `open` reports the reason.
     pub fn older_formats(dir: &Path, environment: &Environment) -> Vec<OlderFormat> {
+        Keyspace::older_formats_with(dir, environment, None)
+    }
+
+    /// The same if `keep_history` follows with this policy.
+    pub fn older_formats_with(
+        dir: &Path,
+        environment: &Environment,
+        history: Option<&HistoryPolicy>,
+    ) -> Vec<OlderFormat> {
         let fs = &environment.fs;
         let Ok(directory) = Directory::open_read_only(fs, dir) else { return Vec::new() };
         let log = log_format(fs.as_ref(), &directory.log()).map(|found| ("log", (found.into(), LOG_FORMAT.into())));
-        let base = base::formats(fs, &directory.base()).ok().map(|formats| ("database file", formats));
+        let raised = |plain| history.map_or(plain, |_| base::FORMAT_WITH_HISTORY);
+        let base =
+            base::formats(fs, &directory.base()).ok().map(|(found, plain)| ("database file", (found, raised(plain))));
         let parts = log.into_iter().chain(base).map(|(part, (found, raised))| OlderFormat { part, found, raised });
         parts.filter(|format| format.found < format.raised).collect()
     }

@@ -36,6 +36,8 @@ mod answer_size;
 pub(crate) mod committed;
 pub(crate) mod directory;
 pub(crate) mod formats;
+pub(crate) mod history_view;
+mod keeping;
 pub(crate) mod leases;
 pub(crate) mod listing;
 pub(crate) mod member;
@@ -158,13 +160,15 @@ impl Keyspace {
     }
 
     /// Waits until the versions below `revision` are deleted from the disk. `revision` must be compacted already.
-    /// Blocks. Errors: `NoSpace`; the error that ended the keyspace.
+    /// Kept history stays. Blocks. Errors: `NoSpace`; the error that ended the keyspace.
     pub fn wait_swept(&self, revision: Revision) -> Result<(), Error> {
         // The sweep only visits flushed changes.
         self.flush()?;
         let shared = &self.inner.shared;
         shared.wait_for_base(|head| {
-            let swept = head.swept >= revision.min(head.compacted);
+            let revision = revision.min(head.compacted);
+            let is_settled = !head.sweep_is_due() && !head.floor_is_due(shared.clock.monotonic());
+            let swept = head.swept >= revision || (head.visited() >= revision && is_settled);
             if swept {
                 Some(Ok(()))
             } else {
@@ -216,7 +220,7 @@ impl Keyspace {
     /// The revision that the store had reached at a wall-clock time, in milliseconds since 1970; `None` before the
     /// first change. Exact to a second: one mark a second at most is kept. Blocks on the disk.
     pub fn revision_at(&self, time_ms: u64) -> Result<Option<Revision>, Error> {
-        self.inner.shared.view().sources.revision_at(time_ms)
+        Ok(self.inner.shared.view().sources.mark_at(time_ms)?.map(|(_, revision)| revision))
     }
 
     /// The current state.
@@ -225,7 +229,7 @@ impl Keyspace {
         Status {
             revision: head.revision,
             compacted: head.compacted,
-            swept: head.swept,
+            swept: head.visited(),
             applied: head.position,
             digest: head.digest,
             size_bytes: head.base_bytes + head.log_bytes,
@@ -328,7 +332,8 @@ impl Keyspace {
             let head = shared.head();
             let remaining = head.remaining(queued);
             let fits = !head.out_of_room && command_bytes(bytes as u64) <= remaining;
-            (fits, head.out_of_room || remaining < head.budget.useful)
+            // The committer waits until history has made room.
+            (fits || head.may_yield(), head.out_of_room || remaining < head.budget.useful)
         };
         if ask().0 {
             return Ok(());

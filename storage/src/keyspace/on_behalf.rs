@@ -6,7 +6,7 @@ use crate::access::{Access, AccessChange, Caller, Judged};
 use crate::api::error::Error;
 use crate::api::permit::ToTheEnd;
 use crate::api::reply::{Alarm, DeleteRangeReply, LeaseGrantReply, PutReply, TxnReply};
-use crate::api::request::{DeleteRange, Put, Txn};
+use crate::api::request::{DeleteRange, KeyRange, Put, Txn};
 use crate::api::types::{LeaseId, Revision};
 use crate::apply::command::Command;
 use crate::apply::unread::Settled;
@@ -67,10 +67,20 @@ impl OnBehalf<'_> {
 
     /// Needs the role `root`. Begins when it is polled.
     pub fn compact(self, upto: i64) -> Pending<Judged<Revision>> {
+        self.send_delivered(upto, Command::Compact(upto))
+    }
+
+    /// Needs the role `root`.
+    pub fn forget(self, range: KeyRange, upto: Revision) -> Pending<Judged<Revision>> {
+        self.send_delivered(upto.0, Command::Forget(range, upto.0))
+    }
+
+    /// Sends a command that compacts, once watches that are up to date have their events.
+    fn send_delivered(self, upto: i64, command: Command) -> Pending<Judged<Revision>> {
         let (keyspace, caller) = (self.keyspace.clone(), self.caller);
         Pending::new(async move {
             keyspace.inner.hub.wait_for(Revision(upto).min(keyspace.revision())).await;
-            keyspace.on_behalf_of(caller).send(Command::Compact(upto), revision).await
+            keyspace.on_behalf_of(caller).send(command, revision).await
         })
     }
 
@@ -149,6 +159,6 @@ impl OnBehalf<'_> {
     }
 }
 
-fn revision(reply: Reply) -> Option<Revision> {
+pub(super) fn revision(reply: Reply) -> Option<Revision> {
     done(reply).map(|(revision, _)| revision)
 }

@@ -19,6 +19,7 @@ pub(crate) mod tally;
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "tests")]
 mod tests;
+mod times;
 
 /// The sources of a read, newest first: the active part, the part being flushed, and base. Every version in one source
 /// is newer than all versions in the next.
@@ -65,7 +66,7 @@ impl Sources {
         Sources { active: Arc::new(Part::default()), frozen: None, base, known: None, hollow: None }
     }
 
-    fn parts(&self) -> impl Iterator<Item = &Arc<Part>> {
+    pub(crate) fn parts(&self) -> impl Iterator<Item = &Arc<Part>> {
         std::iter::once(&self.active).chain(&self.frozen)
     }
 
@@ -163,21 +164,12 @@ impl Sources {
         Ok(attached.into_iter().filter(|(_, attached)| *attached).map(|(key, _)| key).collect())
     }
 
-    /// The revision of the newest mark at or before a wall-clock time, in milliseconds.
-    pub(crate) fn revision_at(&self, time_ms: u64) -> Result<Option<Revision>, Error> {
-        let marked = |part: &Arc<Part>| part.read().marks.range(..=time_ms).next_back().map(|(_, revision)| *revision);
-        match self.parts().find_map(marked) {
-            Some(revision) => Ok(Some(revision)),
-            None => Ok(self.base.mark_at(time_ms)?.map(|(_, revision)| revision)),
-        }
-    }
-
     /// At most `max` marks later than the time `behind`, oldest first.
     pub(crate) fn marks(&self, behind: Option<u64>, max: usize) -> Result<Vec<(u64, Revision)>, Error> {
         let mut marks = self.base.marks(behind, max)?;
         for part in self.frozen.iter().chain(std::iter::once(&self.active)) {
             let from = behind.map_or(0, |time_ms| time_ms + 1);
-            marks.extend(part.read().marks.range(from..).map(|(time_ms, revision)| (*time_ms, *revision)));
+            marks.extend(part.read().marks.range(from..).take(max).map(|(time_ms, revision)| (*time_ms, *revision)));
         }
         marks.truncate(max);
         Ok(marks)
@@ -225,11 +217,17 @@ impl Sources {
             .is_some_and(|found| found.place() == change.at))
     }
 
-    /// Counts the stored data without reading the disk.
-    pub(crate) fn sizes(&self) -> StoredSizes {
+    /// Counts the stored data for a snapshot. Reads `index` only if kept history is more than 3 % of the data.
+    pub(crate) fn sizes(&self, compacted: Revision) -> StoredSizes {
         let base = &self.base;
         let mut sizes =
             StoredSizes { versions: base.changes_stored(), data_bytes: base.data_bytes(), marks: base.marks_stored() };
+        if base.kept().is_some() && base.swept() < compacted && base.old_bytes() > sizes.data_bytes / 32 {
+            // The sizes are upper bounds, and the snapshot's own reads report damage.
+            let (versions, bytes) = base.hidden_by(compacted).unwrap_or_default();
+            (sizes.versions, sizes.data_bytes) =
+                (sizes.versions.saturating_sub(versions), sizes.data_bytes.saturating_sub(bytes));
+        }
         for part in self.parts().map(|part| part.read()) {
             sizes.versions += part.changes.len() as u64;
             sizes.data_bytes += part.changes.iter().map(|change| change.data_bytes() as u64).sum::<u64>();
@@ -239,7 +237,7 @@ impl Sources {
     }
 }
 
-/// The amount of stored data, unreadable versions included.
+/// Upper bounds for the readable data.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct StoredSizes {
     pub(crate) versions: u64,

@@ -11,8 +11,12 @@ use bytes::Bytes;
 
 use crate::access::Access;
 use crate::api::change::Change;
+use crate::api::history::HistoryGap;
 use crate::api::types::{LeaseId, MemberId, Revision, RevisionPair};
 use crate::recent::rows::{AlarmRow, Applied, LeaseRow, WriterRow};
+
+/// The least time between two marks, in milliseconds.
+pub(crate) const MARK_INTERVAL_MS: u64 = 1000;
 
 /// The contents of one part of `recent`: the changes to every table since the previous part.
 #[derive(Debug, Default)]
@@ -33,6 +37,8 @@ pub(crate) struct PartData {
     pub(crate) access: Option<Arc<Access>>,
     /// Wall-clock milliseconds to revision.
     pub(crate) marks: BTreeMap<u64, Revision>,
+    /// Ranges whose history was ended.
+    pub(crate) forgotten: Vec<HistoryGap>,
     /// How far the log was applied when the part was frozen.
     pub(crate) applied: Applied,
     /// The memory that the part takes, in bytes.
@@ -104,6 +110,11 @@ impl Part {
     pub(crate) fn get(&self, key: &[u8], at: RevisionPair) -> Option<Arc<Change>> {
         let data = self.read();
         data.keys.get(key).and_then(|versions| newest(versions, at)).cloned()
+    }
+
+    /// The places of all changes of `key`.
+    pub(crate) fn places_of(&self, key: &[u8]) -> Vec<RevisionPair> {
+        self.read().keys.get(key).into_iter().flatten().map(|change| change.at).collect()
     }
 
     /// The newest change at or below `at` of each key in [start, end), in key order. Visits at most `limit` keys and

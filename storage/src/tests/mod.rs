@@ -33,6 +33,8 @@ mod failures;
 mod gate;
 mod hostile;
 mod importing;
+mod kept_model;
+mod kept_room;
 mod large_commands;
 mod leases;
 mod letting_go;

@@ -74,7 +74,7 @@ impl SnapshotStream {
 
     fn new((origin, mut state, sources): (SnapshotOrigin, SavedState, Sources)) -> SnapshotStream {
         state.leases.sort_unstable_by_key(|lease| lease.id.0.cast_unsigned());
-        let stored = sources.sizes();
+        let stored = sources.sizes(state.compacted);
         SnapshotStream {
             origin,
             writer: EtcdWriter::new(&state, stored),

@@ -1,0 +1,223 @@
+//! Reads history: any revision from the floor on, compacted or not.
+
+use std::collections::BinaryHeap;
+use std::ops::{Bound, RangeBounds};
+
+use bytes::Bytes;
+
+use crate::api::error::Error;
+use crate::api::history::{HistoryGap, KeyFloors};
+use crate::api::permit::ReadPermit;
+use crate::api::reply::KeyValue;
+use crate::api::request::{At, KeyRange, RangeEnd};
+use crate::api::types::{Revision, RevisionPair};
+use crate::apply::txn::check_at;
+use crate::keyspace::Keyspace;
+use crate::read::{FoundVersion, Sources};
+
+/// The keys that are read under one lock of a part.
+const STEP_KEYS: usize = 1024;
+
+/// The history at one moment. It pins pages of the database file: take a new view for each piece of work.
+///
+/// Its reads block on the disk, and may fail with `Io` or `Corrupt`.
+#[derive(Debug)]
+pub struct HistoryView {
+    sources: Sources,
+    floors: KeyFloors,
+    current: Revision,
+    bytes_max: u64,
+}
+
+/// A put or a deletion, without its value. Only the view that found it can fetch the value.
+#[derive(Clone, Debug)]
+pub struct PastVersion(FoundVersion);
+
+impl PastVersion {
+    /// The key.
+    pub fn key(&self) -> &Bytes {
+        self.0.key()
+    }
+
+    /// The revision, and the number of the change within it.
+    pub fn place(&self) -> RevisionPair {
+        self.0.place()
+    }
+
+    /// True for a deletion.
+    pub fn is_deletion(&self) -> bool {
+        self.0.is_tombstone()
+    }
+
+    /// The length of the value.
+    pub fn value_len(&self) -> usize {
+        self.0.numbers().value_len
+    }
+
+    /// The key and its numbers. A deletion has only `mod_revision`.
+    pub fn without_value(&self) -> KeyValue {
+        self.0.without_value()
+    }
+}
+
+impl Keyspace {
+    /// A view of the history. Without `keep_history` its floor is the compacted revision.
+    pub fn history(&self) -> HistoryView {
+        let head = self.inner.shared.head();
+        let mut floors = head.kept().map_or(KeyFloors::even(head.compacted), |kept| kept.floors(head.compacted));
+        floors.gaps.extend(head.sources.parts().flat_map(|part| part.read().forgotten.clone()));
+        floors.floor = floors.floor.max(Revision::FIRST);
+        floors.gaps.retain(|gap| gap.begins > floors.floor);
+        HistoryView {
+            sources: head.sources.clone(),
+            floors,
+            current: head.revision,
+            bytes_max: head.history_bytes_max(),
+        }
+    }
+}
+
+impl HistoryView {
+    /// The lowest revision that can be read.
+    pub fn floor(&self) -> Revision {
+        self.floors.floor
+    }
+
+    /// The lowest revision at which this key can be read.
+    pub fn floor_of(&self, key: &[u8]) -> Revision {
+        self.floors.of(key)
+    }
+
+    /// The revision of the store.
+    pub fn current(&self) -> Revision {
+        self.current
+    }
+
+    /// The bytes of old versions in the database file, and the limit at which compacted ones are dropped.
+    pub fn bytes(&self) -> (u64, u64) {
+        (self.sources.base.old_bytes(), self.bytes_max)
+    }
+
+    /// The gaps that meet a range.
+    pub fn gaps(&self, range: &KeyRange) -> impl Iterator<Item = &HistoryGap> {
+        let meets = |other: &KeyRange| range.contains(other.start.bytes()) || other.contains(range.start.bytes());
+        self.floors.gaps.iter().filter(move |gap| meets(&gap.range))
+    }
+
+    /// Checks that a revision can be read. Errors: `Compacted`, with the floor; `Future`.
+    pub fn check(&self, revision: Revision) -> Result<(), Error> {
+        check_at(At::Revision(revision.0), self.floor(), self.current)
+    }
+
+    /// The revision at a time, in milliseconds since 1970. It has no change after that time, and may lack those of the
+    /// second before. `None` if no time is known that early.
+    pub fn revision_at(&self, time_ms: u64) -> Result<Option<Revision>, Error> {
+        self.sources.reached_at(time_ms, self.current)
+    }
+
+    /// The time of a revision, up to a second early; `None` if it is not known, as for imported revisions.
+    pub fn time_of(&self, revision: Revision) -> Result<Option<u64>, Error> {
+        self.sources.time_of(revision)
+    }
+
+    /// The newest version of a key at or below a place, unless that version ended below the key's floor.
+    pub fn get(&self, key: &[u8], at: RevisionPair) -> Result<Option<PastVersion>, Error> {
+        let found = self.sources.get(key, at.min(RevisionPair::last_of(self.current)))?;
+        found.map_or(Ok(None), |found| self.readable(found, at.main))
+    }
+
+    /// `get` for about `limit` keys of a range, in key order. Also returns the key to go on from, unless the range is
+    /// done. Errors: as `check`.
+    pub fn scan(
+        &self,
+        range: &KeyRange,
+        at: Revision,
+        limit: usize,
+    ) -> Result<(Vec<PastVersion>, Option<Bytes>), Error> {
+        self.check(at)?;
+        let end = end_of(range);
+        let chunk = self.sources.scan(range.start.bytes(), end.as_deref(), RevisionPair::last_of(at), limit.max(1))?;
+        let readable = chunk.found.into_iter().filter_map(|found| self.readable(found, at).transpose());
+        Ok((readable.collect::<Result<_, _>>()?, chunk.next))
+    }
+
+    /// Hides versions that are stored only until the sweep arrives. `found` is the newest version at `at`.
+    fn readable(&self, found: FoundVersion, at: Revision) -> Result<Option<PastVersion>, Error> {
+        let (floor, place) = (self.floor_of(found.key()), found.place());
+        let at_floor = || self.sources.get(found.key(), RevisionPair::last_of(floor));
+        let stays = place.main >= floor
+            || !found.is_tombstone() && (at > floor || at_floor()?.is_some_and(|seen| seen.place() == place));
+        Ok(stays.then_some(PastVersion(found)))
+    }
+
+    /// A version with its value.
+    pub fn fetch(&self, version: &PastVersion) -> Result<KeyValue, Error> {
+        self.sources.key_value(&version.0)
+    }
+
+    /// The first `limit` places within `window` at which `wanted` keys of a range changed, with those keys. `get` tells
+    /// whether a version is still readable. Walks all versions of the range, but no value. Errors: those of `permit`.
+    pub fn places(
+        &self,
+        range: &KeyRange,
+        wanted: &dyn Fn(&[u8]) -> bool,
+        window: (Bound<RevisionPair>, Bound<RevisionPair>),
+        newest_first: bool,
+        limit: usize,
+        permit: &dyn ReadPermit,
+    ) -> Result<Vec<(RevisionPair, Bytes)>, Error> {
+        let rank = |at: RevisionPair| {
+            if newest_first { RevisionPair { main: Revision(-at.main.0), sub: -at.sub } } else { at }
+        };
+        let mut first = BinaryHeap::new();
+        let mut meet = |key: &Bytes, at: RevisionPair| {
+            let is_new = first.len() < limit;
+            let counts = window.contains(&at) && at.main <= self.current && wanted(key);
+            if counts {
+                first.push((rank(at), key.clone()));
+            }
+            if first.len() > limit {
+                first.pop();
+            }
+            permit.go_on(if counts && is_new { key.len() + size_of::<(RevisionPair, Bytes)>() } else { 0 })
+        };
+        let (start, end) = (range.start.bytes(), end_of(range));
+        self.sources.base.each_version(start, end.as_deref(), &mut |key, version| meet(key, version.at))?;
+        for part in self.sources.parts() {
+            let mut next = Some(start.clone());
+            while let Some(start) = next {
+                let scanned = part.scan(&start, end.as_deref(), RevisionPair::MAX, STEP_KEYS);
+                for newest in &scanned.found {
+                    part.places_of(&newest.key).into_iter().try_for_each(|at| meet(&newest.key, at))?;
+                }
+                next = scanned.horizon;
+            }
+        }
+        Ok(first.into_sorted_vec().into_iter().map(|(at, key)| (rank(at), key)).collect())
+    }
+
+    /// The last revision that replaced or deleted a version in a range; `None` if the range has no old version.
+    pub fn last_replaced(&self, range: &KeyRange, permit: &dyn ReadPermit) -> Result<Option<Revision>, Error> {
+        let (mut next, end, mut last) = (Some(range.start.bytes().clone()), end_of(range), None);
+        while let Some(start) = next {
+            permit.go_on(0)?;
+            let chunk = self.sources.scan(&start, end.as_deref(), RevisionPair::last_of(self.current), STEP_KEYS)?;
+            for found in chunk.found {
+                let main = found.place().main;
+                if Some(main) > last && self.get(found.key(), RevisionPair::last_of(Revision(main.0 - 1)))?.is_some() {
+                    last = Some(main);
+                }
+            }
+            next = chunk.next;
+        }
+        Ok(last)
+    }
+}
+
+fn end_of(range: &KeyRange) -> Option<Bytes> {
+    match &range.end {
+        RangeEnd::SingleKey => Some([range.start.bytes().as_ref(), &[0]].concat().into()),
+        RangeEnd::Before(end) => Some(end.clone()),
+        RangeEnd::Open => None,
+    }
+}

@@ -1,0 +1,199 @@
+//! Kept history equals a model at every revision from the floor on, whatever is compacted, forgotten, rewritten or cut off.
+
+use std::collections::BTreeMap;
+use std::ops::Bound::{Excluded, Unbounded};
+
+use super::*;
+use crate::fs::sim::{CrashStyle, Prng};
+
+const KEYS: [&str; 7] = ["a", "a/1", "a/2", "b", "skip/1", "skip/2", "z"];
+
+/// All changes ever made, and bounds for the floors.
+#[derive(Default)]
+struct PastModel {
+    /// Revision and key to value and time.
+    changes: BTreeMap<(i64, &'static str), (Option<Bytes>, u64)>,
+    /// The floor that was seen last, and the highest that a policy allowed.
+    floors: (i64, i64),
+    /// The floors of forgotten and skipped keys.
+    gaps: BTreeMap<&'static str, i64>,
+}
+
+impl PastModel {
+    /// The revision and value of a key at a revision.
+    fn get(&self, name: &str, at: i64) -> Option<(i64, Bytes)> {
+        let ((revision, _), (value, _)) = self.changes.iter().rfind(|((rev, key), _)| *key == name && *rev <= at)?;
+        Some((*revision, value.clone()?))
+    }
+
+    fn is_kept(&self, floor: i64, name: &str, revision: i64) -> bool {
+        let floor = floor.max(self.gaps.get(name).copied().unwrap_or(0));
+        revision >= floor || self.get(name, floor).is_some_and(|(seen, _)| seen == revision)
+    }
+
+    fn kept(&self, floor: i64) -> Vec<(i64, Bytes)> {
+        let kept = self.changes.keys().filter(|(revision, name)| self.is_kept(floor, name, *revision));
+        kept.map(|(revision, name)| (*revision, Bytes::from(*name))).collect()
+    }
+
+    /// Returns the floor.
+    fn check(&self, keyspace: &Keyspace) -> i64 {
+        let (view, compacted) = (keyspace.history(), keyspace.status().compacted.0);
+        let floor = view.floor().0;
+        assert!((self.floors.0..=self.floors.1.max(1)).contains(&floor), "{floor} is not within {:?}", self.floors);
+        assert_eq!(view.check(Revision(floor - 1)), Err(Error::Compacted { asked: floor - 1, floor }));
+        for at in floor..=view.current().0 {
+            let kept = |name: &&str| self.get(name, at).filter(|(revision, _)| self.is_kept(floor, name, *revision));
+            let mut found = view.scan(&KeyRange::all(), Revision(at), 100).unwrap().0;
+            found.retain(|version| !version.is_deletion());
+            let found: Vec<KeyValue> = found.iter().map(|version| view.fetch(version).unwrap()).collect();
+            let brief: Vec<_> = found.iter().map(|kv| (kv.mod_revision, kv.value.clone())).collect();
+            assert_eq!(brief, KEYS.iter().filter_map(kept).collect::<Vec<_>>(), "at {at}, floor {floor}");
+            let ordinary = keyspace.range(&RangeRequest { at: At::Revision(at), ..RangeRequest::new(KeyRange::all()) });
+            let expected =
+                if at < compacted { Err(Error::Compacted { asked: at, floor: compacted }) } else { Ok(found) };
+            assert_eq!(ordinary.map(|reply| reply.kvs), expected);
+        }
+        let (mut listed, mut below) = (Vec::new(), Unbounded);
+        loop {
+            let places = view.places(&KeyRange::all(), &|_| true, (Unbounded, below), true, 9, &ToTheEnd).unwrap();
+            let Some((last, _)) = places.last() else { break };
+            below = Excluded(*last);
+            let readable = places.into_iter().filter(|(at, key)| view.get(key, *at).unwrap().is_some());
+            listed.extend(readable.map(|(at, key)| (at.main.0, key)));
+        }
+        listed.reverse();
+        assert_eq!(listed, self.kept(floor));
+        for ((revision, _), (_, time_ms)) in self.changes.range((floor, "")..) {
+            assert!(time_ms - view.time_of(Revision(*revision)).unwrap().unwrap() < 1000);
+            assert!(view.revision_at(time_ms + 1000).unwrap() >= Some(Revision(*revision)));
+            assert!(view.revision_at(time_ms - 1).unwrap() < Some(Revision(*revision)));
+        }
+        floor
+    }
+}
+
+struct KeptLife {
+    machine: Machine,
+    keyspace: Keyspace,
+    policy: HistoryPolicy,
+    model: PastModel,
+    rng: Prng,
+}
+
+fn open(machine: &Machine) -> Keyspace {
+    let tuning = Tuning { sweep_rows: 3..=3, by_turns: true };
+    let options = Options { recent_bytes: 64 << 20, recent_changes: 100_000, tuning, ..small() };
+    Keyspace::open(&dir(), options, machine.environment()).unwrap()
+}
+
+impl KeptLife {
+    fn step(&mut self) {
+        let (name, current) = (KEYS[self.rng.below(7) as usize], self.keyspace.revision().0);
+        let now = self.machine.clock.wall_ms();
+        match self.rng.below(100) {
+            0..35 => {
+                let value = Bytes::from(current.to_string().repeat([1, 100, 2000][self.rng.below(3) as usize]));
+                self.keyspace.put(put(name, value.clone())).wait().unwrap();
+                self.model.changes.insert((current + 1, name), (Some(value), now));
+            }
+            35..43 => {
+                let range = KeyRange::prefix(key(name));
+                self.keyspace.delete_range(DeleteRange { range, prev_kv: false }).wait().unwrap();
+                for gone in KEYS {
+                    if gone.starts_with(name) && self.model.get(gone, current).is_some() {
+                        self.model.changes.insert((current + 1, gone), (None, now));
+                    }
+                }
+            }
+            43..53 => drop(self.keyspace.compact(current - self.rng.below(4) as i64).wait()),
+            53..66 => self.machine.clock.advance(self.rng.below(2000)),
+            66..68 => {
+                let range = KeyRange::single(key(name));
+                let upto = self.keyspace.history().last_replaced(&range, &ToTheEnd).unwrap().unwrap_or_default();
+                self.model.gaps.insert(name, self.keyspace.forget(range.clone(), upto).wait().unwrap().0);
+                assert_eq!(self.keyspace.history().last_replaced(&range, &ToTheEnd), Ok(None));
+            }
+            68..70 => self.change_policy(),
+            70..71 => drop(self.keyspace.defragment()),
+            71..73 => {
+                self.keyspace.rest();
+                self.machine = self.machine.after_power_cut(CrashStyle::Sectors);
+                self.keyspace = open(&self.machine);
+            }
+            73..80 => self.keyspace.freeze(),
+            _ => self.turn_with_power_cuts(),
+        }
+        self.look();
+    }
+
+    fn change_policy(&mut self) {
+        self.settle();
+        self.policy = HistoryPolicy::new(Duration::from_secs(2 + self.rng.below(12)));
+        self.policy.skip.extend(self.rng.chance(60).then(|| key("skip/")));
+        self.keyspace.keep_history(Some(self.policy.clone())).unwrap();
+        self.keyspace.give_turn();
+    }
+
+    fn turn_with_power_cuts(&mut self) {
+        self.machine.disk.record();
+        self.keyspace.give_turn();
+        let tape = self.machine.disk.take_tape().unwrap();
+        if !tape.steps().is_empty() {
+            let mut player = tape.play();
+            player.advance_to(1 + self.rng.below(tape.steps().len() as u64) as usize);
+            let disk = player.crash(CrashStyle::Sectors, self.rng.next_u64());
+            self.model.check(&open(&Machine { disk, ..self.machine.clone() }));
+        }
+    }
+
+    /// Returns the floor that the policy asks for, were the clock `late_ms` late.
+    fn aged(&self, late_ms: u64) -> i64 {
+        let then = self.machine.clock.wall_ms() - self.policy.retention.as_millis() as u64 - late_ms;
+        let aged = self.model.changes.iter().rfind(|(_, (_, time_ms))| *time_ms <= then);
+        aged.map_or(1, |((revision, _), _)| *revision).min(self.keyspace.status().compacted.0)
+    }
+
+    fn look(&mut self) {
+        if !self.policy.skip.is_empty() {
+            self.model.gaps.extend(["skip/1", "skip/2"].map(|name| (name, self.keyspace.status().compacted.0)));
+        }
+        self.model.floors.1 = self.model.floors.1.max(self.aged(0));
+        self.model.floors.0 = self.model.check(&self.keyspace);
+    }
+
+    /// At rest the floor has followed the clock, and only readable versions are stored.
+    fn settle(&mut self) {
+        for _ in 0..3 {
+            self.keyspace.rest();
+            self.keyspace.freeze();
+            while self.keyspace.give_turn().is_some() {}
+        }
+        self.look();
+        assert!(self.model.floors.0 >= self.aged(2000));
+        let stored = self.keyspace.stored_changes(Revision(1), self.keyspace.revision(), usize::MAX).unwrap();
+        let stored: Vec<_> = stored.iter().map(|change| (change.at.main.0, change.key.clone())).collect();
+        assert_eq!(stored, self.model.kept(self.model.floors.0));
+        self.keyspace.verify().unwrap();
+    }
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn kept_history_equals_the_model() {
+        let mut kept_revisions = 0;
+        for seed in 0..size(12, 40) {
+            println!("seed {seed}");
+            let (machine, policy) = (Machine::new(seed), HistoryPolicy::new(Duration::ZERO));
+            let (keyspace, model, rng) = (open(&machine), PastModel::default(), Prng::new(seed));
+            let mut life = KeptLife { machine, keyspace, policy, model, rng };
+            life.change_policy();
+            (0..300).for_each(|_| life.step());
+            life.settle();
+            kept_revisions += life.keyspace.status().compacted.0 - life.model.floors.0;
+        }
+        assert!(kept_revisions > 100, "{kept_revisions}");
+    }
+}
