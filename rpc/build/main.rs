@@ -8,13 +8,14 @@ use std::path::Path;
 
 use prost::Message as _;
 
-const FILES: [&str; 6] = [
+const FILES: [&str; 7] = [
     "proto/kv.proto",
     "proto/auth.proto",
     "proto/rpc.proto",
     "proto/v3lock.proto",
     "proto/v3election.proto",
     "proto/health.proto",
+    "proto/history.proto",
 ];
 
 fn main() -> Result<(), Box<dyn Error>> {

@@ -17,8 +17,10 @@ mod members;
 mod memory;
 mod metrics;
 mod pages;
+mod past;
 mod server;
 mod services;
+mod ui;
 mod upkeep;
 mod wire;
 

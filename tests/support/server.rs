@@ -307,6 +307,24 @@ impl Server {
         self.directory.path()
     }
 
+    /// A command of the program that calls this server.
+    pub fn client_command(&self, line: &str) -> Command {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_sternpost"));
+        command.args(line.split(' ')).args(["--endpoints", &self.url()]);
+        command
+    }
+
+    /// Runs such a command. Returns its output, or the one line with which it ends with exit code 1.
+    pub fn run(&self, line: &str) -> Result<String, String> {
+        let ended = self.client_command(line).output().expect("the program starts");
+        let [output, complaint] = [ended.stdout, ended.stderr].map(|bytes| String::from_utf8(bytes).expect("text"));
+        if ended.status.success() {
+            return Ok(output);
+        }
+        assert_eq!((ended.status.code(), complaint.lines().count()), (Some(1), 1), "{complaint}");
+        Err(complaint)
+    }
+
     /// Where the server listens.
     pub fn url(&self) -> String {
         format!("http://127.0.0.1:{}", self.port)

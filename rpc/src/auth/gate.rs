@@ -48,6 +48,8 @@ fn rule(path: &str) -> Option<GateRule> {
         ("etcdserverpb.Auth", "RoleGrantPermission" | "RoleRevokePermission") => GateRule::Root,
         ("v3lockpb.Lock", "Lock" | "Unlock") => GateRule::Named,
         ("v3electionpb.Election", "Campaign" | "Proclaim" | "Leader" | "Observe" | "Resign") => GateRule::Named,
+        ("sternpost.v1.History", "Resolve" | "Versions" | "Range" | "Differences" | "Level") => GateRule::Named,
+        ("sternpost.v1.History", "Forget") => GateRule::Root,
         ("grpc.health.v1.Health", "Check" | "Watch" | "List") => GateRule::Open,
         _ => return None,
     })

@@ -1,18 +1,14 @@
-//! Fetches a snapshot from a running server.
+//! Logs in at a running server, and fetches a snapshot.
 
-use std::error::Error;
 use std::path::Path;
 
 use clap::{Arg, ArgMatches};
-use http::uri::PathAndQuery;
 use storage::SnapshotInfo;
-use tonic::client::Grpc;
-use tonic::transport::Channel;
-use tonic::{Request, Status};
+use tonic::Status;
 
 use crate::commands::dial::{Trust, dial, runtime};
-use crate::commands::snapshot_file::{self, AppendBytes};
-use crate::wire::codec::EtcdCodec;
+use crate::commands::snapshot_file;
+use crate::past::PastClient;
 use crate::wire::pb::etcdserverpb as pb;
 
 /// A user's name and password.
@@ -24,7 +20,7 @@ impl Login {
         let flag =
             |name: &'static str, variable: &'static str| Arg::new(name).long(name).env(variable).hide_env_values(true);
         [
-            flag("user", "ETCDCTL_USER").value_name("NAME[:PASSWORD]").help("A user with the role root"),
+            flag("user", "ETCDCTL_USER").value_name("NAME[:PASSWORD]").help("The user, if the server has users"),
             flag("password", "ETCDCTL_PASSWORD")
                 .value_name("PASSWORD")
                 .help("The password; all of --user is then the name"),
@@ -48,31 +44,34 @@ pub(super) fn snapshot(
     file: &Path,
 ) -> Result<SnapshotInfo, String> {
     let runtime = runtime()?;
-    let grpc = Grpc::new(runtime.block_on(dial(endpoint, trust))?);
+    let client = runtime.block_on(connect(endpoint, trust, login))?;
+    let refused = |status| refusal(endpoint, &status);
     snapshot_file::write(file, |append| {
-        runtime.block_on(receive(grpc, login, append)).map_err(|error| match error.downcast_ref::<Status>() {
-            Some(status) => format!("{endpoint}: {}", status.message().escape_debug()),
-            None => error.to_string(),
+        runtime.block_on(async {
+            let mut messages =
+                client.stream("/etcdserverpb.Maintenance/Snapshot", pb::SnapshotRequest {}).await.map_err(refused)?;
+            while let Some(pb::SnapshotResponse { blob, .. }) = messages.message().await.map_err(refused)? {
+                append(&blob)?;
+            }
+            Ok(())
         })
     })
 }
 
-async fn receive(mut grpc: Grpc<Channel>, login: Option<Login>, append: AppendBytes<'_>) -> Result<(), Box<dyn Error>> {
-    let mut request = Request::new(pb::SnapshotRequest {});
-    if let Some(Login(login)) = login {
-        grpc.ready().await?;
-        let method = PathAndQuery::from_static("/etcdserverpb.Auth/Authenticate");
-        match grpc.unary(Request::new(login), method, EtcdCodec::<_, pb::AuthenticateResponse>::default()).await {
-            Err(status) if status.message().ends_with("authentication is not enabled") => {}
-            reply => drop(request.metadata_mut().insert("token", reply?.into_inner().token.parse()?)),
+/// Connects to the first of the comma-separated endpoints that answers, and logs in. The error is one line.
+pub(super) async fn connect(endpoints: &str, trust: &Trust, login: Option<Login>) -> Result<PastClient, String> {
+    let mut failures = Vec::new();
+    for endpoint in endpoints.split(',') {
+        let Ok(channel) = dial(endpoint, trust).await.map_err(|failure| failures.push(failure)) else { continue };
+        let mut client = PastClient::new(channel);
+        if let Some(Login(login)) = login {
+            client.log_in(login).await.map_err(|status| refusal(endpoint, &status))?;
         }
+        return Ok(client);
     }
-    grpc.ready().await?;
-    let method = PathAndQuery::from_static("/etcdserverpb.Maintenance/Snapshot");
-    let codec = EtcdCodec::<_, pb::SnapshotResponse>::default();
-    let mut messages = grpc.server_streaming(request, method, codec).await?.into_inner();
-    while let Some(message) = messages.message().await? {
-        append(&message.blob)?;
-    }
-    Ok(())
+    Err(failures.join("; "))
+}
+
+fn refusal(endpoint: &str, status: &Status) -> String {
+    format!("{endpoint}: {}", status.message().escape_debug())
 }

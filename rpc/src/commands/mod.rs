@@ -12,6 +12,7 @@ pub(crate) mod download;
 mod export;
 mod health;
 mod import;
+mod past;
 mod snapshot;
 mod snapshot_file;
 mod stop;
@@ -29,6 +30,11 @@ struct CommandEntry {
 
 /// Every command, in the order of the help.
 const COMMANDS: &[CommandEntry] = &[
+    CommandEntry { arguments: past::listing::history_arguments, run: past::listing::history },
+    CommandEntry { arguments: past::show::arguments, run: past::show::run },
+    CommandEntry { arguments: past::listing::diff_arguments, run: past::listing::diff },
+    CommandEntry { arguments: past::undo::arguments, run: past::undo::run },
+    CommandEntry { arguments: past::forget::arguments, run: past::forget::run },
     CommandEntry { arguments: snapshot::arguments, run: snapshot::run },
     CommandEntry { arguments: import::arguments, run: import::run },
     CommandEntry { arguments: export::arguments, run: export::run },
@@ -102,6 +108,11 @@ mod tests {
     #[test]
     fn what_cannot_be_understood_ends_with_a_usage_text() {
         for (line, part) in [
+            ("history", "--prefix"),
+            ("undo -n shop", "--to"),
+            ("undo a --to soon", "yesterday"),
+            ("diff a --prefix b --from 1", "cannot be used with"),
+            ("forget -n shop", "KEY"),
             ("import", "etcd"),
             ("import consul", "consul"),
             ("import etcd --data-dir=d", "<FILE>"),

@@ -49,6 +49,7 @@ impl Stop {
     /// Like `report`, but passes error messages to `complain`.
     pub(crate) fn report_to(self, complain: impl FnOnce(&str)) -> ExitCode {
         match self {
+            Stop::Print(text) if text.is_empty() => ExitCode::SUCCESS,
             Stop::Print(text) => {
                 // Ignore a closed pipe, as with `head`.
                 let _ = writeln!(std::io::stdout(), "{}", text.trim_end());

@@ -37,6 +37,8 @@ pub(crate) enum Serves {
     Pages,
     /// The health and metrics pages alone.
     Probes,
+    /// The page for browsers.
+    Ui,
 }
 
 impl Endpoint {
@@ -64,6 +66,7 @@ impl fmt::Display for Serves {
             Serves::Grpc => "grpc",
             Serves::Pages => "http",
             Serves::Probes => "metrics",
+            Serves::Ui => "ui",
         })
     }
 }

@@ -117,7 +117,7 @@ impl Front {
 }
 
 impl Grpc {
-    pub(super) async fn answer(&self, mut request: Request<Body>, client: Option<SocketAddr>) -> Response {
+    pub(crate) async fn answer(&self, mut request: Request<Body>, client: Option<SocketAddr>) -> Response {
         let refused = unknown::check(request.uri().path(), self.methods)
             .and_then(|()| limit::check_encoding(request.headers()))
             .and_then(|()| limit::check_client_version(request.headers()));
@@ -163,18 +163,24 @@ pub(crate) struct Doors {
     grpc: Option<Grpc>,
     pages: Router,
     probes: Router,
+    ui: Router,
     web: WebSettings,
 }
 
 impl Doors {
     /// `grpc` answers calls and `pages` everything else; `probes` has only the health and metrics pages.
     pub(crate) fn new(grpc: Grpc, pages: Router, probes: Router, web: WebSettings) -> Doors {
-        Doors { grpc: Some(grpc), pages, probes, web }
+        Doors { grpc: Some(grpc), pages, probes, ui: Router::new(), web }
+    }
+
+    /// Adds the page for browsers.
+    pub(crate) fn with_ui(self, ui: Router) -> Doors {
+        Doors { ui, ..self }
     }
 
     /// Peer URLs serve these routes and nothing else.
     pub(crate) fn for_members(pages: Router) -> Doors {
-        Doors { grpc: None, pages, probes: Router::new(), web: WebSettings::default() }
+        Doors { grpc: None, pages, probes: Router::new(), ui: Router::new(), web: WebSettings::default() }
     }
 
     /// The router for an endpoint of this kind.
@@ -183,6 +189,7 @@ impl Doors {
             Serves::Everything => (true, self.pages.clone(), self.web.clone()),
             Serves::Grpc => (true, Router::new(), WebSettings::default()),
             Serves::Pages => (false, self.pages.clone(), self.web.clone()),
+            Serves::Ui => (false, self.ui.clone(), WebSettings::default()),
             Serves::Probes => (false, self.probes.clone(), WebSettings::default()),
         };
         if endpoint.tls {

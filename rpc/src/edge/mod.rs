@@ -33,7 +33,7 @@ pub(crate) use front::Doors;
 pub(crate) use front::{Admission, Grpc};
 pub(crate) use limits::Limits;
 pub(crate) use listen::{Listener, ReachedAddress, bind};
-pub(crate) use origins::WebSettings;
+pub(crate) use origins::{WebSettings, authority, host_name};
 pub(crate) use own_thread::on_own_thread;
 #[cfg(test)]
 pub(crate) use own_thread::while_threads_are_busy;

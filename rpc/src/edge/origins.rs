@@ -56,12 +56,12 @@ fn is_listed(list: &[String], name: &str) -> bool {
     list.iter().any(|listed| listed == "*" || listed.eq_ignore_ascii_case(name))
 }
 
-fn authority(request: &Request<Body>) -> &str {
+pub(crate) fn authority(request: &Request<Body>) -> &str {
     let host = || request.headers().get(HOST)?.to_str().ok();
     request.uri().authority().map(|authority| authority.as_str()).or_else(host).unwrap_or_default()
 }
 
-fn host_name(authority: &str) -> &str {
+pub(crate) fn host_name(authority: &str) -> &str {
     match authority.strip_prefix('[') {
         Some(rest) => rest.split_once(']').map_or(authority, |(address, _)| address),
         None => authority.split_once(':').map_or(authority, |(name, _)| name),

@@ -5,6 +5,7 @@ mod duration;
 mod environment;
 mod file;
 mod grammar;
+mod history;
 mod ignored;
 mod log;
 mod manual;

@@ -8,11 +8,12 @@ use compaction::Policy;
 
 use super::log::{self, LogSettings};
 use super::table::{EFFECTIVE, Flag, is_for_members};
-use super::{access, members, tls, url};
+use super::{access, history, members, tls, url};
 use crate::auth::{Passwords, TokenSettings};
 use crate::edge::{Endpoint, Limits, Serves, TlsSettings, WebSettings};
 use crate::members::MemberSettings;
 use crate::metrics::CallTiming;
+use crate::ui::UiSettings;
 
 /// The receive limit exceeds `--max-request-bytes` by this much, for the envelope of a message.
 const ENVELOPE_BYTES: u64 = 512 << 10;
@@ -65,6 +66,10 @@ pub(crate) struct Settings {
     pub(crate) progress_interval: Duration,
     /// The policy of automatic compaction.
     pub(crate) retention: Policy,
+    /// The history that outlives a compaction.
+    pub(crate) history: Option<storage::HistoryPolicy>,
+    /// The page for browsers.
+    pub(crate) ui: UiSettings,
     /// How often to see whether rewriting the database file is worth it; none: only when asked.
     pub(crate) shrink_interval: Option<Duration>,
     /// How often stored data is scrubbed; `None`: never.
@@ -96,6 +101,8 @@ pub(super) fn build(
     let (data_dir, listen) = (data_dir(matches, &name), endpoints(matches)?);
     Ok(Settings {
         storage: storage_options(matches, own(&data_dir))?,
+        history: history::policy(matches),
+        ui: history::ui(matches, &listen, &advertise_client_urls)?,
         tls: tls::build(matches, &data_dir, &listen, &advertise_client_urls, &mut warnings)?,
         replicated: members::replicated(matches),
         member: members::build(matches, &data_dir, limits(matches, connections_max)?),
@@ -135,7 +142,7 @@ pub(super) fn count(matches: &ArgMatches, name: &str) -> u64 {
     *matches.get_one(name).expect("the table gives this flag a default")
 }
 
-fn duration(matches: &ArgMatches, name: &str) -> Duration {
+pub(super) fn duration(matches: &ArgMatches, name: &str) -> Duration {
     *matches.get_one(name).expect("the table gives this flag a default")
 }
 
@@ -162,6 +169,7 @@ fn endpoints(matches: &ArgMatches) -> Result<Vec<Endpoint>, String> {
     }
     endpoints.extend(pages);
     endpoints.extend(url::listen(list("listen-metrics-urls"), Serves::Probes)?);
+    endpoints.extend(url::listen(list("listen-ui-urls"), Serves::Ui)?);
     url::check_apart(&endpoints)?;
     Ok(endpoints)
 }

@@ -40,6 +40,7 @@ const LIMITS: &str = "Limits";
 const SECURITY: &str = "TLS";
 const ACCESS: &str = "Users and the JSON gateway";
 const LOGGING: &str = "Logging";
+const HISTORY: &str = "History (Sternpost's own)";
 const MEMORY: &str = "Memory and files (Sternpost's own)";
 
 const fn flag(
@@ -139,6 +140,13 @@ pub(super) const EFFECTIVE: &[Flag] = &[
     flag(LOGGING, "log-outputs", Kind::Text, "OUTPUTS", "default", "Where logs go, comma-separated: default (stderr), stderr, stdout"),
     flag(LOGGING, "warning-apply-duration", Kind::Duration, "DURATION", "100ms", "A request that takes longer is logged; 0 means the default"),
     flag(LOGGING, "metrics", Kind::Text, "DETAIL", "basic", "With extensive, /metrics has a histogram of durations for each gRPC method"),
+    flag(HISTORY, "history-retention", Kind::Duration, "DURATION", "24h",
+        "How long compacted versions stay readable for `sternpost history` and `undo`, deleted Secrets too; 0 keeps none"),
+    flag(HISTORY, "history-max-bytes", Kind::Count, "BYTES", "", "Size of old versions at which the oldest go [default: 1/8 of the quota, less on a small volume]"),
+    flag(HISTORY, "history-skip", Kind::Text, "PREFIXES", "/registry/leases/,/registry/masterleases/,/registry/events/",
+        "Keys that keep no compacted versions, comma-separated"),
+    flag(HISTORY, "listen-ui-urls", Kind::Text, "URLS", "", "Serve the page for browsers here, as in http://127.0.0.1:2378 [default: nowhere]"),
+    flag(HISTORY, "ui-write", Kind::Switch, "BOOL", "false", "Let the page restore versions"),
     flag(MEMORY, "cache-bytes", Kind::Count, "BYTES", "", "Page cache of the database file [default: 64 MiB]"),
     flag(MEMORY, "recent-bytes", Kind::Count, "BYTES", "", "Memory for changes that are not yet in the database file [default: 64 MiB, or 1/32 of the volume]"),
     flag(MEMORY, "recent-changes", Kind::Count, "N", "", "How many such changes there may be [default: 400000, or one per 32 KiB of the volume]"),

@@ -2,7 +2,7 @@
 
 use compaction::Progress;
 use prometheus::proto::MetricFamily;
-use storage::{DataLimit, Metrics, Revision, Status};
+use storage::{DataLimit, HistoryView, Metrics, Revision, Status};
 
 use super::family::{Labels, counter, counters, gauge, gauges, histogram};
 use crate::memory::{Memory, MemoryBudget};
@@ -21,6 +21,20 @@ pub(super) fn data_limit(limit: DataLimit) -> MetricFamily {
     let by = super::keyspace::limit_source(limit);
     let help = "Puts are refused when etcd_mvcc_db_total_size_in_use_in_bytes reaches this.";
     gauges("sternpost_data_limit_bytes", help, [(&[("limit", by)] as Labels<'_>, limit.bytes)])
+}
+
+/// The extent of the history.
+pub(super) fn history(view: &HistoryView) -> [MetricFamily; 3] {
+    let (bytes, bytes_max) = view.bytes();
+    [
+        gauge("sternpost_history_floor_revision", "The lowest revision that history can be read at.", view.floor().0),
+        gauge("sternpost_history_bytes", "Old versions in the database file.", bytes),
+        gauge(
+            "sternpost_history_limit_bytes",
+            "Above this, compacted versions are dropped early; 0: none are kept.",
+            bytes_max,
+        ),
+    ]
 }
 
 fn memory(told: &Metrics) -> Vec<MetricFamily> {

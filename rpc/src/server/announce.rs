@@ -33,8 +33,10 @@ pub(super) fn starting(settings: &Settings) {
 
 /// Warns about each format that the start will raise.
 pub(super) async fn older_formats(settings: &Settings, announced: &Once) {
-    let dir = settings.data_dir.clone();
-    let found = tokio::task::spawn_blocking(move || Keyspace::older_formats(&dir, &crate::commands::environment()));
+    let (dir, history) = (settings.data_dir.clone(), settings.history.clone());
+    let found = tokio::task::spawn_blocking(move || {
+        Keyspace::older_formats_with(&dir, &crate::commands::environment(), history.as_ref())
+    });
     for OlderFormat { part, found, raised, .. } in found.await.unwrap_or_default() {
         announced.call_once(|| starting(settings));
         warn!(

@@ -22,7 +22,15 @@ pub(super) type OpenStore = (Keyspace, Option<Arc<Membership>>);
 /// A member returns once it has caught up with a majority, so that no client sees it go back in time.
 pub(super) async fn open(settings: &Settings, metrics: &Arc<Metrics>) -> Result<OpenStore, Departure> {
     let (own, metrics) = (settings.clone(), Arc::clone(metrics));
-    let opening = tokio::task::spawn_blocking(move || open_directory(own, metrics));
+    let opening = tokio::task::spawn_blocking(move || {
+        let policy = own.history.clone();
+        let store = open_directory(own, metrics)?;
+        match store.0.keep_history(policy) {
+            // A full disk must not stop the start: the policy follows when there is room.
+            Ok(()) | Err(storage::Error::NoSpace) => Ok(store),
+            Err(error) => Err(Departure::from(error)),
+        }
+    });
     let (keyspace, member) = opening.await.map_err(|panic| Departure::Failed(panic.to_string()))??;
     if let Some(member) = &member {
         tokio::select! {

@@ -42,3 +42,10 @@ pub(crate) mod v3electionpb {
 pub(crate) mod health {
     tonic::include_proto!("grpc.health.v1");
 }
+
+/// Sternpost's own calls.
+pub(crate) mod sternpost {
+    pub(crate) mod v1 {
+        tonic::include_proto!("sternpost.v1");
+    }
+}

@@ -4,11 +4,14 @@ use std::fmt::Display;
 
 use cluster::ChangeRefusal;
 use http::{HeaderMap, StatusCode};
+use prost::Message;
 use storage::Error;
 use storage::access::AccessError;
+use tonic::metadata::MetadataValue;
 use tonic::{Code, Status};
 
 use crate::wire::notice;
+use crate::wire::pb::sternpost::v1::Moment;
 
 /// The status of a refused or failed request. Clients compare the text, letter by letter.
 pub(crate) fn of(error: &Error) -> Status {
@@ -93,6 +96,35 @@ pub(crate) fn no_memory() -> Status {
 /// A request that writes and asks for more than an answer may hold. Nothing was written.
 pub(crate) fn answer_too_large(limit: usize) -> Status {
     Status::resource_exhausted(format!("sternpost: the answer of a request that writes may take {limit} bytes"))
+}
+
+/// The floor of the history as a `Moment`, so that a client can tell its time in the user's zone.
+const FLOOR: &str = "sternpost-floor-bin";
+
+/// A read of history below its floor.
+pub(crate) fn below_floor(floor: Moment) -> Status {
+    let time = jiff::Timestamp::from_millisecond(floor.time_ms.cast_signed()).ok().filter(|_| floor.time_ms > 0);
+    let time = time.map(|time| time.strftime(", %F %R UTC").to_string()).unwrap_or_default();
+    let mut status = Status::out_of_range(format!("history begins at revision {}{time}", floor.revision));
+    status.metadata_mut().insert_bin(FLOOR, MetadataValue::from_bytes(&floor.encode_to_vec()));
+    status
+}
+
+/// The floor that such a status names.
+pub(crate) fn floor_in(status: &Status) -> Option<Moment> {
+    Moment::decode(status.metadata().get_bin(FLOOR)?.to_bytes().ok()?).ok()
+}
+
+/// The failure of a connection to a server.
+pub(crate) fn of_transport(error: tower::BoxError) -> Status {
+    Status::from_error(error)
+}
+
+/// True if a new login may help.
+pub(crate) fn asks_for_login(status: &Status) -> bool {
+    [AccessError::UserEmpty, AccessError::LoginVoid, AccessError::OldRevision]
+        .into_iter()
+        .any(|error| refused(error).message() == status.message())
 }
 
 /// A client wants to log in, and there are no users.

@@ -76,3 +76,19 @@ async fn the_directory_of_a_member_of_an_earlier_release_opens_whole() {
         export.args(["export", "etcd", "--data-dir"]).args([&data, &data.with_extension("db")]).output().unwrap();
     assert!(String::from_utf8_lossy(&refused.stderr).contains("snapshot save"), "{refused:?}");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_absent_member_forgets_too_and_a_new_one_gets_the_history() {
+    let mut fleet = Fleet::found("http", &[]).await;
+    for (key, value) in [("a", "old"), ("secret", "old"), ("a", "new"), ("secret", "new")] {
+        fleet.put(2, key, value).await;
+    }
+    fleet.stop(2).await;
+    eventually(async || fleet.servers[0].run("forget secret")).await;
+    fleet.start(&[2]).await;
+    fleet.grow(0).await;
+    for server in &fleet.servers {
+        assert_eq!(eventually(async || server.run("show a --at 2 -o raw")).await, "old");
+        assert!(!eventually(async || server.run("history secret")).await.contains("old"));
+    }
+}

@@ -19,10 +19,12 @@ fn request(path: &str) -> &'static MessageSchema {
 }
 
 #[test]
-fn every_call_but_range_stream_has_a_path() {
+fn every_call_of_etcd_but_range_stream_has_a_path() {
     let calls =
         METHODS.iter().flat_map(|(service, methods)| methods.iter().map(move |method| format!("/{service}/{method}")));
-    let unrouted = |call: &String| !call.contains("Health") && !ROUTES.iter().any(|route| route.call == call);
+    let unrouted = |call: &String| {
+        !call.contains("Health") && !call.starts_with("/sternpost.") && !ROUTES.iter().any(|route| route.call == call)
+    };
     assert_eq!(calls.filter(unrouted).collect::<Vec<_>>(), ["/etcdserverpb.KV/RangeStream"]);
 }
 

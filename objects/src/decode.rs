@@ -1,0 +1,117 @@
+//! Turns a Kubernetes object in protobuf into the JSON that an apiserver gives for it.
+
+use base64::prelude::{BASE64_STANDARD, Engine};
+use jiff::Timestamp;
+use serde_json::{Map, Value, json};
+
+use crate::protobuf::{MAGIC, OBJECT, WireField, WireMessage};
+use crate::schema::{MESSAGES, SchemaField};
+
+/// The deepest nesting of messages. Only the schemas of custom resources come near it.
+const DEPTH_MAX: usize = 100;
+
+/// The `apiVersion` and `kind` of a `runtime.Unknown`.
+pub(crate) fn type_of(envelope: &WireMessage<'_>) -> Option<[String; 2]> {
+    let names = envelope.inner(1)?;
+    Some([1, 2].map(|number| string(names.get(number))))
+}
+
+pub(crate) fn object(stored: &[u8]) -> Option<Value> {
+    let envelope = WireMessage::parse(stored.strip_prefix(MAGIC)?)?;
+    let names = type_of(&envelope)?;
+    let mut object = message(&names.join("."), &envelope.inner(OBJECT)?, 0)?;
+    object.extend(["apiVersion", "kind"].map(str::to_owned).into_iter().zip(names.map(Value::from)));
+    Some(object.into())
+}
+
+fn message(name: &str, wire: &WireMessage<'_>, depth: usize) -> Option<Map<String, Value>> {
+    let (fields, mut object) = (MESSAGES.get(name).filter(|_| depth < DEPTH_MAX)?, Map::new());
+    for field in fields {
+        if field.omits_empty && wire.all(field.number).next().is_none() {
+            continue;
+        }
+        match field_value(field, wire, depth + 1)? {
+            Value::Object(embedded) if field.name.is_empty() => object.extend(embedded),
+            value if field.name.is_empty() || is_left_out(field, &value) => {}
+            value => drop(object.insert(field.name.to_owned(), value)),
+        }
+    }
+    // A field of another release stays visible, and makes `kubectl replace` refuse the object instead of losing it.
+    let unknown = wire.0.iter().filter(|found| fields.iter().all(|field| field.number != found.number));
+    for found in unknown.filter(|found| found.integer != 0 || !found.bytes.is_empty()) {
+        let values = object.entry(format!("unknownField{}", found.number)).or_insert(json!([]));
+        values.as_array_mut()?.push(BASE64_STANDARD.encode(found.encoded).into());
+    }
+    Some(object)
+}
+
+fn field_value(field: &SchemaField, wire: &WireMessage<'_>, depth: usize) -> Option<Value> {
+    let (found, one) = (wire.all(field.number), |found| item(&field.item, found, depth));
+    match field.form {
+        "[]" => found.map(one).collect(),
+        "{}" => {
+            let entries = found.map(|entry| WireMessage::parse(entry.bytes));
+            entries.map(|entry| entry.and_then(|entry| Some((string(entry.get(1)), one(entry.get(2))?)))).collect()
+        }
+        "*" => found.last().map_or(Some(Value::Null), one),
+        _ => one(wire.get(field.number)),
+    }
+}
+
+/// Go writes every field that is no pointer to protobuf, and leaves the empty ones out of JSON.
+fn is_left_out(field: &SchemaField, value: &Value) -> bool {
+    let is_scalar = matches!(field.item.as_str(), "string" | "bytes" | "bool" | "int" | "float");
+    let is_empty = value == "" || value == false || value == 0.0;
+    field.form.is_empty()
+        && (field.omits_empty && is_scalar && is_empty || field.omits_zero && (value.is_null() || *value == json!({})))
+}
+
+fn item(kind: &str, found: WireField<'_>, depth: usize) -> Option<Value> {
+    Some(match kind {
+        "string" => string(found).into(),
+        "bytes" => BASE64_STANDARD.encode(found.bytes).into(),
+        "bool" => (found.integer != 0).into(),
+        "int" => found.integer.into(),
+        // Through text, so that 5.0 becomes 5.
+        "float" => f64::from_le_bytes(found.bytes.try_into().unwrap_or_default()).to_string().parse().ok()?,
+        _ => nested(kind, &WireMessage::parse(found.bytes)?, depth)?,
+    })
+}
+
+fn nested(kind: &str, wire: &WireMessage<'_>, depth: usize) -> Option<Value> {
+    let first = wire.get(1);
+    let time = || Timestamp::new(first.integer, wire.get(2).integer.try_into().ok()?).ok();
+    Some(match kind {
+        "time" | "microtime" | "json" if wire.0.is_empty() => Value::Null,
+        "time" => format!("{:.0}", time()?).into(),
+        "microtime" => format!("{:.6}", time()?).into(),
+        "duration" => duration(first.integer).into(),
+        "quantity" => string(first).into(),
+        "intorstring" if first.integer == 0 => wire.get(2).integer.into(),
+        "intorstring" => string(wire.get(3)).into(),
+        "json" => serde_json::from_slice(first.bytes).unwrap_or_else(|_| BASE64_STANDARD.encode(first.bytes).into()),
+        "strings" => wire.all(1).map(string).collect(),
+        _ if kind.contains(".JSONSchemaPropsOr") => {
+            let mut either = message(kind, wire, depth)?;
+            either.remove("Schema").filter(Value::is_object).or_else(|| either.into_values().next())?
+        }
+        _ => message(kind, wire, depth)?.into(),
+    })
+}
+
+fn string(found: WireField<'_>) -> String {
+    String::from_utf8_lossy(found.bytes).into_owned()
+}
+
+/// Nanoseconds in Go's notation.
+pub(crate) fn duration(nanos: i64) -> String {
+    const MINUTE: u64 = 60_000_000_000;
+    let (sign, nanos) = (if nanos < 0 { "-" } else { "" }, nanos.unsigned_abs());
+    let (minutes, seconds) = (nanos / MINUTE, (nanos % MINUTE) as f64 / 1e9);
+    match minutes {
+        0 if nanos == 0 => "0s".to_owned(),
+        0 => format!("{sign}{:?}", std::time::Duration::from_nanos(nanos)),
+        1..60 => format!("{sign}{minutes}m{seconds}s"),
+        _ => format!("{sign}{}h{}m{seconds}s", minutes / 60, minutes % 60),
+    }
+}

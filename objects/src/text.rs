@@ -1,0 +1,48 @@
+//! Escapes the characters with which a stored text could steer a terminal or reorder a line.
+
+use serde_json::Value;
+
+/// Control characters, separators of lines, marks of direction, and the characters that YAML forbids.
+pub(crate) fn is_unsafe(letter: char) -> bool {
+    letter.is_control()
+        || matches!(letter, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+        || matches!(letter, '\u{feff}' | '\u{fffe}' | '\u{ffff}')
+}
+
+/// Any bytes as one line of text: `\n`, `\x1b`, `\xff`.
+pub fn escaped_line(bytes: impl AsRef<[u8]>) -> String {
+    escaped(bytes.as_ref(), "")
+}
+
+/// The same, but lines and tabs stay.
+pub fn escaped_text(bytes: impl AsRef<[u8]>) -> String {
+    escaped(bytes.as_ref(), "\n\t")
+}
+
+fn escaped(bytes: &[u8], kept: &str) -> String {
+    let mut out = String::new();
+    for chunk in bytes.utf8_chunks() {
+        for letter in chunk.valid().chars() {
+            if is_unsafe(letter) && !kept.contains(letter) {
+                out.extend(letter.encode_utf8(&mut [0; 4]).as_bytes().escape_ascii().map(char::from));
+            } else {
+                out.push(letter);
+            }
+        }
+        out.extend(chunk.invalid().escape_ascii().map(char::from));
+    }
+    out
+}
+
+/// JSON, on one line or indented, with every unsafe character as `\uXXXX`.
+pub fn escaped_json(value: &Value, indented: bool) -> String {
+    let mut out = String::new();
+    for letter in if indented { format!("{value:#}") } else { value.to_string() }.chars() {
+        if is_unsafe(letter) && letter != '\n' {
+            out.push_str(&format!("\\u{:04x}", u32::from(letter)));
+        } else {
+            out.push(letter);
+        }
+    }
+    out
+}

@@ -1,0 +1,33 @@
+//! `sternpost forget`: removes the old versions of keys.
+
+use clap::{ArgMatches, Command};
+
+use super::{Reach, command, print};
+use crate::past::pb;
+
+const HELP: &str =
+    "A living key keeps its value. If etcd's calls could still read an old version, the store is compacted past it;
+other keys keep their history. Snapshots that were saved before still have the value. Needs the role root.";
+
+pub(crate) fn arguments() -> Command {
+    command("forget", Reach::Prefix, []).about("Remove the old versions of a key, for good").after_help(HELP)
+}
+
+pub(crate) fn run(matches: &ArgMatches) -> Result<String, String> {
+    super::run(matches, async |inquiry| {
+        let (pb::Keys { key, range_end, .. }, label) = (inquiry.selection.keys.clone(), inquiry.selection.label());
+        // Asked in any case: another member may keep more than this one.
+        let reply: pb::ForgetResponse =
+            inquiry.client.call("/sternpost.v1.History/Forget", pb::ForgetRequest { key, range_end }).await?;
+        match (reply.had_versions, reply.compacted) {
+            (true, 0) => print(format_args!("forgot the old versions of {label}")),
+            (true, to) => {
+                print(format_args!("forgot the old versions of {label}; compacted the store to revision {to} for that"))
+            }
+            _ if inquiry.selection.is_known(&inquiry.client).await? => {
+                print(format_args!("{label} has no old versions"))
+            }
+            _ => Err(format!("{label} has no history").into()),
+        }
+    })
+}

@@ -1,0 +1,100 @@
+//! The keys under which an apiserver stores its objects.
+
+use bytes::Bytes;
+
+use super::pb;
+use super::selection::with_prefix;
+
+pub(super) const NAMESPACES: &str = "namespaces";
+pub(super) const DEFINITIONS: &str = "apiextensions.k8s.io/customresourcedefinitions";
+
+/// Folders, each with the names that kubectl has for it and that do not follow from the folder's own.
+const ALIASES: &str = "certificatesigningrequests csr, configmaps cm, controllers rc replicationcontrollers, cronjobs cj, \
+    apiextensions.k8s.io/customresourcedefinitions crds, daemonsets ds, deployments deploy, events ev, \
+    horizontalpodautoscalers hpa, ingress ing ingresses, ipaddresses ip, limitranges limits, minions no nodes, namespaces ns, \
+    networkpolicies netpol, persistentvolumeclaims pvc, persistentvolumes pv, poddisruptionbudgets pdb, pods po, \
+    priorityclasses pc, replicasets rs, resourcequotas quota, serviceaccounts sa, services/endpoints ep, \
+    services/specs svc services, statefulsets sts, storageclasses sc, volumeattributesclasses vac";
+
+/// The apiserver's `--etcd-prefix`, with a slash at its end.
+#[derive(Clone, Debug)]
+pub(crate) struct KubeRegistry(String);
+
+/// The parts of an object's key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct ObjectKey<'a> {
+    /// `pods`, `services/specs` or `example.com/widgets`.
+    pub(super) folder: &'a str,
+    pub(super) namespace: Option<&'a str>,
+    pub(super) name: &'a str,
+}
+
+impl KubeRegistry {
+    pub(crate) const STANDARD: &str = "/registry";
+
+    pub(crate) fn new(prefix: &str) -> KubeRegistry {
+        KubeRegistry(format!("/{}/", prefix.trim_matches('/')).replace("//", "/"))
+    }
+
+    pub(super) fn key(&self, folder: &str, name: &str) -> Bytes {
+        format!("{}{folder}/{name}", self.0).into()
+    }
+
+    pub(super) fn containing(&self, text: &str) -> pb::Keys {
+        pb::Keys { contains: text.to_owned().into(), ..with_prefix(self.0.clone().into()) }
+    }
+
+    pub(super) fn parse<'a>(&self, key: &'a [u8]) -> Option<ObjectKey<'a>> {
+        let path = str::from_utf8(key).ok()?.strip_prefix(&self.0)?;
+        let (first, mut rest) = path.split_once('/')?;
+        if first.contains('.') || first == "services" {
+            rest = rest.split_once('/')?.1;
+        }
+        let (namespace, name) = rest.split_once('/').map_or((None, rest), |(namespace, name)| (Some(namespace), name));
+        Some(ObjectKey { folder: path.strip_suffix(rest)?.strip_suffix('/')?, namespace, name })
+    }
+}
+
+impl ObjectKey<'_> {
+    /// The name of the CustomResourceDefinition that a custom resource has.
+    pub(super) fn definition(&self) -> Option<String> {
+        self.folder
+            .split_once('/')
+            .filter(|(group, _)| group.contains('.'))
+            .map(|(group, plural)| format!("{plural}.{group}"))
+    }
+
+    /// True if kubectl's TYPE, in lower case, means this folder: `cm`, `configmap`, `widgets.example.com`.
+    pub(super) fn has_type(&self, asked: &str) -> bool {
+        let (word, asked_group) = asked.split_once('.').unwrap_or((asked, ""));
+        let (group, plural) = self.folder.split_once('/').unwrap_or(("", self.folder));
+        // The keys of built-in types have no group.
+        let is_built_in = !asked_group.contains('.') || asked_group.ends_with(".k8s.io");
+        let aliases = ALIASES.split(", ").find_map(|line| line.strip_prefix(self.folder)?.strip_prefix(' '));
+        let spellings =
+            [word.to_owned(), format!("{word}s"), format!("{word}es"), format!("{}ies", word.trim_end_matches('y'))];
+        let mut names = aliases.unwrap_or_default().split_whitespace().chain([plural]);
+        names.any(|name| spellings.iter().any(|spelling| spelling == name))
+            && if group.contains('.') { group.starts_with(asked_group) } else { is_built_in }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn keys_have_the_names_that_kubectl_uses() {
+        for (key, namespace, right, wrong) in [
+            ("/k/configmaps/shop/x", Some("shop"), "cm configmap configmaps", "secret"),
+            ("/k/services/specs/shop/x", Some("shop"), "svc service", "services.serving.knative.dev"),
+            ("/k/minions/x", None, "no node", "ns"),
+            ("/k/networkpolicies/a/x", Some("a"), "netpol networkpolicy.networking.k8s.io", "policy"),
+            ("/k/example.com/shop/x", None, "shop shop.example.com", "shop.example.org"),
+        ] {
+            let found = KubeRegistry::new("k/").parse(key.as_bytes()).expect(key);
+            assert_eq!((found.namespace, found.name), (namespace, "x"));
+            assert!(right.split(' ').all(|word| found.has_type(word)) && !found.has_type(wrong), "{key}");
+        }
+    }
+}

@@ -1,0 +1,136 @@
+//! The keys that a user means: one key, a prefix, a namespace, or an object by kubectl's name.
+
+use bytes::Bytes;
+use objects::{ReadableValue, escaped_line};
+use storage::{Key, KeyRange, RangeEnd};
+
+use super::registry::{DEFINITIONS, KubeRegistry, NAMESPACES, ObjectKey};
+use super::{PastClient, PastError, one_key, pb};
+
+/// A set of keys. The server gets `keys`, and `has` sorts its answer out.
+#[derive(Clone, Debug)]
+pub(crate) struct KeySelection {
+    pub(crate) keys: pb::Keys,
+    pub(super) registry: KubeRegistry,
+    /// The key of a namespace or a definition that is selected with all its objects.
+    pub(super) container: Option<Bytes>,
+}
+
+pub(super) fn with_prefix(prefix: Bytes) -> pb::Keys {
+    let KeyRange { start, end } = Key::new(prefix).map_or(KeyRange::all(), KeyRange::prefix);
+    let range_end = if let RangeEnd::Before(end) = end { end } else { Bytes::from_static(&[0]) };
+    pb::Keys { range_end, ..one_key(start.bytes().clone()) }
+}
+
+impl KeySelection {
+    pub(crate) fn key(registry: KubeRegistry, key: Bytes) -> KeySelection {
+        KeySelection { keys: one_key(key), registry, container: None }
+    }
+
+    pub(crate) fn prefix(registry: KubeRegistry, prefix: &str) -> KeySelection {
+        KeySelection { keys: with_prefix(prefix.to_owned().into()), registry, container: None }
+    }
+
+    pub(crate) fn namespace(registry: KubeRegistry, name: &str) -> KeySelection {
+        KeySelection::key(registry.clone(), registry.key(NAMESPACES, name)).with_contents()
+    }
+
+    /// Widens the key of a namespace or a definition to its objects.
+    pub(crate) fn with_contents(self) -> KeySelection {
+        let common = match self.registry.parse(&self.keys.key) {
+            Some(ObjectKey { folder: NAMESPACES, name, .. }) => format!("/{name}"),
+            Some(ObjectKey { folder: DEFINITIONS, name, .. }) => name.split_once('.').unwrap_or_default().1.to_owned(),
+            _ => return self,
+        };
+        KeySelection { keys: self.registry.containing(&common), container: Some(self.keys.key), ..self }
+    }
+
+    /// Takes a word for a key if that key has a history, and otherwise for TYPE/NAME.
+    pub(crate) async fn find(
+        client: &PastClient,
+        registry: KubeRegistry,
+        word: &str,
+        namespace: Option<&str>,
+    ) -> Result<KeySelection, PastError> {
+        let literal = KeySelection::key(registry.clone(), word.to_owned().into());
+        let Some((kind, name)) = word.split_once('/').filter(|(kind, _)| !kind.is_empty()) else { return Ok(literal) };
+        if namespace.is_none() && literal.is_known(client).await.unwrap_or(false) {
+            return Ok(literal);
+        }
+        let (mut known, mut found) = (client.known(registry.containing(&format!("/{name}"))).await?, Vec::new());
+        let (kind, namespace) = (kind.to_lowercase(), namespace.unwrap_or("default"));
+        while let Some(pb::Change { key, .. }) = known.next().await? {
+            let is_named =
+                |object: &ObjectKey<'_>| object.name == name && object.namespace.is_none_or(|own| own == namespace);
+            let Some(object) = registry.parse(&key).filter(is_named) else { continue };
+            if object.has_type(&kind) || is_defined_as(client, &registry, object, &kind).await? {
+                found.push(key);
+            }
+        }
+        match found.as_slice() {
+            [key] => Ok(KeySelection::key(registry, key.clone())),
+            [] => {
+                Err(format!("{word} has no history: not as a key, nor as an object in the namespace {namespace}")
+                    .into())
+            }
+            keys => Err(format!("{word} has several meanings: {}", escaped_line(keys.join(&b", "[..]))).into()),
+        }
+    }
+
+    pub(crate) fn is_one_key(&self) -> bool {
+        self.keys.range_end.is_empty()
+    }
+
+    pub(crate) fn has(&self, key: &[u8]) -> bool {
+        self.container.as_ref().is_none_or(|container| container == key || self.containers_of(key).contains(container))
+    }
+
+    /// The keys of an object's namespace and definition.
+    pub(super) fn containers_of(&self, key: &[u8]) -> Vec<Bytes> {
+        let Some(object) = self.registry.parse(key) else { return Vec::new() };
+        let namespace = object.namespace.map(|name| self.registry.key(NAMESPACES, name));
+        namespace.into_iter().chain(object.definition().map(|name| self.registry.key(DEFINITIONS, &name))).collect()
+    }
+
+    /// True if any of the keys has a history.
+    pub(crate) async fn is_known(&self, client: &PastClient) -> Result<bool, PastError> {
+        let mut known = client.known(self.keys.clone()).await?;
+        while let Some(found) = known.next().await? {
+            if self.has(&found.key) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// The key or prefix, for a message.
+    pub(crate) fn label(&self) -> String {
+        escaped_line(self.container.as_ref().unwrap_or(&self.keys.key))
+    }
+
+    /// A line for each revision at which a part of the selection begins, if that is after `from`.
+    pub(crate) fn gap_notes(&self, gaps: &[pb::Gap], from: i64) -> Vec<String> {
+        let gaps: Vec<_> =
+            gaps.iter().filter(|gap| gap.begins > from && (!gap.is_single_key || self.has(&gap.key))).collect();
+        let note = |same: &[&pb::Gap]| {
+            let keys: Vec<String> = same.iter().map(|gap| escaped_line(&gap.key)).collect();
+            Some(format!("skipped or forgotten before revision {}: {}", same.first()?.begins, keys.join(", ")))
+        };
+        gaps.chunk_by(|one, other| one.begins == other.begins).filter_map(note).collect()
+    }
+}
+
+/// True if the definition of a custom resource, deleted or not, has this singular or short name.
+async fn is_defined_as(
+    client: &PastClient,
+    registry: &KubeRegistry,
+    object: ObjectKey<'_>,
+    word: &str,
+) -> Result<bool, PastError> {
+    let Some(name) = object.definition() else { return Ok(false) };
+    let last = client.back_from(one_key(registry.key(DEFINITIONS, &name)), 0).await?.next().await?;
+    let definition =
+        ReadableValue::of(&last.and_then(|last| last.after.or(last.before)).unwrap_or_default().value).json();
+    let short = definition.pointer("/spec/names/shortNames").and_then(|names| names.as_array());
+    Ok(short.into_iter().flatten().chain(definition.pointer("/spec/names/singular")).any(|name| name == word))
+}

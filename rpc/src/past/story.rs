@@ -1,0 +1,68 @@
+//! Tells a change: what happened to the key, by which tool, and to which fields.
+
+use base64::prelude::{BASE64_STANDARD, Engine};
+use objects::{FieldChange, ReadableValue, ValueChanges, escaped_line};
+use serde_json::{Value, json};
+
+use super::{pb, when};
+
+/// A change with its values read and compared.
+#[derive(Debug)]
+pub(crate) struct ChangeStory {
+    pub(crate) change: pb::Change,
+    /// `created`, `changed` or `deleted`.
+    pub(crate) verb: &'static str,
+    pub(crate) changes: ValueChanges,
+    pub(crate) value: Option<ReadableValue>,
+}
+
+impl ChangeStory {
+    pub(crate) fn new(change: pb::Change) -> ChangeStory {
+        let [old, value] =
+            [&change.before, &change.after].map(|side| side.as_ref().map(|kv| ReadableValue::of(&kv.value)));
+        let verb = match &change.after {
+            None => "deleted",
+            Some(after) if old.is_none() && (after.version == 1 || change.moment.is_none()) => "created",
+            Some(_) => "changed",
+        };
+        let mut changes = value.as_ref().map(|new| ValueChanges::between(old.as_ref(), new)).unwrap_or_default();
+        if let Some(plain) = value.as_ref().filter(|value| old.is_none() && value.object().is_none()) {
+            changes.fields.push(FieldChange { path: String::new(), old: None, new: Some(plain.json()) });
+        }
+        ChangeStory { change, verb, changes, value }
+    }
+
+    /// The story without an object's status; `None` if nothing else changed.
+    pub(crate) fn without_status(mut self) -> Option<ChangeStory> {
+        if self.change.before.is_none() || self.value.as_ref().and_then(ReadableValue::object).is_none() {
+            return Some(self);
+        }
+        self.changes.skip_status();
+        (!self.changes.fields.is_empty()).then_some(self)
+    }
+
+    /// As in `changed by kubectl-set`.
+    pub(crate) fn headline(&self) -> String {
+        match self.changes.authors.as_slice() {
+            [] => self.verb.to_owned(),
+            authors => format!("{} by {}", self.verb, escaped_line(authors.join(", "))),
+        }
+    }
+
+    /// The object of `-o json`.
+    pub(crate) fn json(&self) -> Value {
+        let fields =
+            self.changes.fields.iter().map(|field| json!({"path": field.path, "old": field.old, "new": field.new}));
+        let (key, moment) = (&self.change.key, self.change.moment);
+        json!({
+            "key": str::from_utf8(key).map_or_else(|_| escaped_line(key), str::to_owned),
+            "key_base64": BASE64_STANDARD.encode(key),
+            "revision": moment.map(|moment| moment.revision),
+            "time": moment.and_then(|moment| when::spelt(moment.time_ms, "%FT%T%:z")),
+            "action": self.verb,
+            "by": self.changes.authors,
+            "changes": fields.collect::<Value>(),
+            "value": self.value.as_ref().map(ReadableValue::json),
+        })
+    }
+}

@@ -1,0 +1,177 @@
+//! The service `sternpost.v1.History`. Each piece of an answer has its own view, and is judged again by users and roles.
+
+mod level;
+mod pieces;
+
+use std::sync::Arc;
+
+use futures_util::StreamExt;
+use futures_util::stream::{self, BoxStream};
+use storage::access::{Access, Caller};
+use storage::{Clock, Error, HistoryView, Key, KeyRange, RangeEnd, ReadPermit, Revision, SystemClock};
+use tokio::sync::Semaphore;
+use tonic::{Request, Response, Status};
+use tracing::info;
+
+use super::context::{Answered, Context};
+use crate::auth::caller;
+use crate::edge::on_own_thread;
+use crate::upkeep::rewrite::rewrite;
+use crate::wire::pb::sternpost::v1 as pb;
+use crate::wire::pb::sternpost::v1::history_server::History;
+use crate::wire::pb::sternpost::v1::resolve_request::When;
+use crate::wire::status;
+use pieces::{ChangePieces, KeyFilter, KeyWalk, VersionWalk, WalkKind};
+
+/// The permit for the thread that waits until forgotten versions are swept.
+static FORGETTING: Semaphore = Semaphore::const_new(1);
+
+type ChangeStream = BoxStream<'static, Result<pb::Changes, Status>>;
+
+/// Reads and forgets history.
+#[derive(Clone, Debug)]
+pub(crate) struct HistoryService(pub(crate) Arc<Context>);
+
+#[tonic::async_trait]
+impl History for HistoryService {
+    type VersionsStream = ChangeStream;
+    type RangeStream = ChangeStream;
+    type DifferencesStream = ChangeStream;
+
+    async fn resolve(&self, request: Request<pb::ResolveRequest>) -> Answered<pb::ResolveResponse> {
+        let (caller, request) = (caller(&request), request.into_inner());
+        let range = match &request.keys {
+            None => self.0.barrier().await.map(|()| None)?,
+            keys => Some(self.admit(&caller, keys.clone()).await?.range),
+        };
+        self.read(move |view, _| resolve(view, &request, range.as_ref())).await.map(Response::new)
+    }
+
+    async fn versions(&self, request: Request<pb::VersionsRequest>) -> Answered<ChangeStream> {
+        let (caller, request) = (caller(&request), request.into_inner());
+        let keys = self.admit(&caller, request.keys.clone()).await?;
+        Ok(self.stream(caller, keys, VersionWalk::new(&request, self.revision(request.upto))))
+    }
+
+    async fn range(&self, request: Request<pb::RangeRequest>) -> Answered<ChangeStream> {
+        let (caller, pb::RangeRequest { keys, revision, keys_only, with_deleted }) =
+            (caller(&request), request.into_inner());
+        let keys = self.admit(&caller, keys).await?;
+        let walk = KeyWalk::new(&keys, self.revision(revision), WalkKind::Range { keys_only, with_deleted });
+        Ok(self.stream(caller, keys, walk))
+    }
+
+    async fn differences(&self, request: Request<pb::DifferencesRequest>) -> Answered<ChangeStream> {
+        let (caller, request) = (caller(&request), request.into_inner());
+        let keys = self.admit(&caller, request.keys).await?;
+        let [from, to] = [request.from, request.to].map(|asked| self.revision(asked));
+        let walk =
+            KeyWalk::new(&keys, from.max(to), WalkKind::Differences { older: from.min(to), backwards: from > to });
+        Ok(self.stream(caller, keys, walk))
+    }
+
+    async fn level(&self, request: Request<pb::LevelRequest>) -> Answered<pb::LevelResponse> {
+        let (caller, request) = (caller(&request), request.into_inner());
+        self.0.barrier().await?;
+        let range = level::below(&request.prefix);
+        let read = self.read(move |view, permit| level::names(view, &request, permit));
+        self.0.permitted(&caller, |rights| rights.check_read(&range), read).await.map(Response::new)
+    }
+
+    async fn forget(&self, request: Request<pb::ForgetRequest>) -> Answered<pb::ForgetResponse> {
+        let (caller, pb::ForgetRequest { key, range_end }) = (caller(&request), request.into_inner());
+        let range = self.admit(&caller, Some(pb::Keys { key, range_end, ..pb::Keys::default() })).await?.range;
+        let (last, range) = self.read(|view, permit| Ok((view.last_replaced(&range, permit)?, range))).await?;
+        let keyspace = self.0.keyspace.clone();
+        let compacted = last.filter(|last| *last > keyspace.status().compacted).unwrap_or_default().0;
+        let begins = self.0.judged(keyspace.on_behalf_of(caller).forget(range, last.unwrap_or(Revision(-1)))).await?;
+        if last.is_some() {
+            let swept = on_own_thread(&FORGETTING, move || keyspace.wait_swept(begins)).await;
+            swept.unwrap_or(Err(Error::Stopped)).map_err(|error| status::of(&error))?;
+            info!(revision = %begins, "forgot the old versions of a range");
+            // Free pages still have the bytes. A rewrite logs its own failure.
+            drop(rewrite(&self.0.keyspace, &self.0.config.metrics, "versions were forgotten").await);
+        }
+        Ok(Response::new(pb::ForgetResponse { had_versions: last.is_some(), compacted }))
+    }
+}
+
+impl HistoryService {
+    /// Catches up with other members, and checks that the caller may read the keys.
+    async fn admit(&self, caller: &Caller, keys: Option<pb::Keys>) -> Result<KeyFilter, Status> {
+        let pb::Keys { key, range_end, contains } = keys.unwrap_or_default();
+        let range = KeyRange::from_wire(Key::new(key).map_err(|error| status::of(&error))?, range_end);
+        self.0.barrier().await?;
+        self.0.check(caller, |rights| rights.check_read(&range))?;
+        Ok(KeyFilter { range, contains })
+    }
+
+    fn revision(&self, asked: i64) -> Revision {
+        if asked == 0 { self.0.keyspace.revision() } else { Revision(asked) }
+    }
+
+    async fn read<T: Send + 'static>(
+        &self,
+        read: impl FnOnce(&HistoryView, &dyn ReadPermit) -> Result<T, Error> + Send + 'static,
+    ) -> Result<T, Status> {
+        let reading = self.0.reading(|context, permit| {
+            let view = context.keyspace.history();
+            match read(&view, permit) {
+                Err(Error::Compacted { .. }) => Ok(Err(status::below_floor(moment(&view, view.floor())?))),
+                other => other.map(Ok),
+            }
+        });
+        reading.await?
+    }
+
+    fn stream(&self, caller: Caller, keys: KeyFilter, walk: impl ChangePieces) -> Response<ChangeStream> {
+        let range = keys.range.clone();
+        let pieces = stream::try_unfold((self.clone(), keys, walk), |(service, keys, mut walk)| async move {
+            let (piece, keys, walk) =
+                service.read(|view, permit| Ok((walk.next(view, &keys, permit)?, keys, walk))).await?;
+            Ok(piece.map(|changes| (pb::Changes { changes }, (service, keys, walk))))
+        });
+        let may_read = move |access: &Access, caller: &Caller| access.rights(caller)?.check_read(&range);
+        Response::new(self.0.while_permitted(caller, may_read, pieces).boxed())
+    }
+}
+
+fn moment(view: &HistoryView, revision: Revision) -> Result<pb::Moment, Error> {
+    Ok(pb::Moment { revision: revision.0, time_ms: view.time_of(revision)?.unwrap_or(0) })
+}
+
+fn resolve(
+    view: &HistoryView,
+    request: &pb::ResolveRequest,
+    range: Option<&KeyRange>,
+) -> Result<pb::ResolveResponse, Error> {
+    let (floor, now) =
+        (moment(view, view.floor())?, pb::Moment { revision: view.current().0, time_ms: SystemClock::new().wall_ms() });
+    let at =
+        |time_ms| view.revision_at(time_ms).map(|found| pb::Moment { revision: found.unwrap_or_default().0, time_ms });
+    let asked = match request.when {
+        Some(When::Revision(revision)) => moment(view, Revision(revision))?,
+        Some(When::TimeMs(time_ms)) if time_ms < now.time_ms => at(time_ms)?,
+        Some(When::AgoMs(ago_ms @ 1..)) => at(now.time_ms.saturating_sub(ago_ms))?,
+        _ => now,
+    };
+    let asked = if request.at_least_floor && asked.revision < floor.revision { floor } else { asked };
+    view.check(Revision(asked.revision))?;
+    // A gap may begin at a key that the caller must not see.
+    let gaps = range.into_iter().flat_map(|range| {
+        view.gaps(range).map(|gap| pb::Gap {
+            key: gap.range.start.bytes().max(range.start.bytes()).clone(),
+            is_single_key: gap.range.end == RangeEnd::SingleKey || range.end == RangeEnd::SingleKey,
+            begins: gap.begins.0,
+        })
+    });
+    let (bytes, bytes_max) = view.bytes();
+    Ok(pb::ResolveResponse {
+        asked: Some(asked),
+        floor: Some(floor),
+        now: Some(now),
+        gaps: gaps.collect(),
+        bytes,
+        bytes_max,
+    })
+}

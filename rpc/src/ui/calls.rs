@@ -1,0 +1,200 @@
+//! The calls of the page, as JSON. A key travels as base64, beside its escaped text.
+
+use base64::prelude::{BASE64_STANDARD, Engine};
+use bytes::Bytes;
+use objects::{FieldChange, ReadableValue, escaped_line};
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::UiSettings;
+use crate::past::when::When;
+use crate::past::{ChangeStory, KeySelection, KubeRegistry, PastClient, PastError, UndoPlan, UndoScope, one_key, pb};
+use crate::wire::pb::etcdserverpb as etcd;
+
+/// An answer ends after this many versions, or this many bytes of values.
+const VERSIONS_MAX: u64 = 30;
+const VERSIONS_BYTES: usize = 2 << 20;
+
+#[derive(Default, Deserialize)]
+#[serde(try_from = "String")]
+pub(super) struct KeyId(Bytes);
+
+impl TryFrom<String> for KeyId {
+    type Error = base64::DecodeError;
+
+    fn try_from(text: String) -> Result<KeyId, Self::Error> {
+        BASE64_STANDARD.decode(text).map(|bytes| KeyId(bytes.into()))
+    }
+}
+
+/// Revision 0 is the newest. The values of Secrets are sent only with `reveal`.
+#[derive(Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum PageCall {
+    Login {
+        name: String,
+        password: String,
+    },
+    Status {
+        revision: i64,
+        time_ms: Option<u64>,
+    },
+    Level {
+        prefix: KeyId,
+        from: KeyId,
+        revision: i64,
+        with_deleted: bool,
+    },
+    Value {
+        key: KeyId,
+        revision: i64,
+        reveal: bool,
+    },
+    Versions {
+        key: KeyId,
+        upto: i64,
+        reveal: bool,
+    },
+    /// Without `shown` it only plans. With the revision that the plan named, it writes that plan.
+    Restore {
+        key: KeyId,
+        revision: i64,
+        reveal: bool,
+        shown: Option<i64>,
+    },
+}
+
+fn is_veiled(key: &KeyId, reveal: bool) -> bool {
+    !reveal && key.0.split(|byte| *byte == b'/').any(|folder| folder == b"secrets")
+}
+
+impl PageCall {
+    pub(super) fn writes(&self) -> bool {
+        matches!(self, PageCall::Restore { .. })
+    }
+
+    pub(super) async fn answer(self, mut client: PastClient, settings: &UiSettings) -> Result<Value, PastError> {
+        match self {
+            PageCall::Login { name, password } => {
+                client.log_in(etcd::AuthenticateRequest { name, password }).await?;
+                Ok(json!({"token": client.token.as_ref().and_then(|token| token.to_str().ok())}))
+            }
+            PageCall::Status { revision, time_ms } => {
+                status(
+                    &client,
+                    time_ms.map(When::TimeMs).or((revision > 0).then_some(When::Revision(revision))),
+                    settings,
+                )
+                .await
+            }
+            PageCall::Level { prefix, from, revision, with_deleted } => {
+                level(&client, pb::LevelRequest { prefix: prefix.0, from: from.0, revision, with_deleted }).await
+            }
+            PageCall::Value { key, revision, reveal } => value(&client, is_veiled(&key, reveal), key.0, revision).await,
+            PageCall::Versions { key, upto, reveal } => versions(&client, is_veiled(&key, reveal), key.0, upto).await,
+            PageCall::Restore { key, revision, reveal, shown } => {
+                restore(&client, is_veiled(&key, reveal), key.0, revision, shown).await
+            }
+        }
+    }
+}
+
+fn moment(moment: Option<pb::Moment>) -> Value {
+    moment.map(|moment| json!({"revision": moment.revision, "time": moment.time_ms})).into()
+}
+
+fn fields(fields: &[FieldChange], veiled: bool) -> Value {
+    let field = |field: &FieldChange| {
+        let lines = (!veiled).then(|| {
+            let [old, new] = field.sides();
+            let sides = [field.old.as_ref().map(|_| format!("-{old}")), field.new.as_ref().map(|_| format!("+{new}"))];
+            field.text_diff().unwrap_or_else(|| sides.into_iter().flatten().collect())
+        });
+        json!({"path": escaped_line(&field.path), "lines": lines})
+    };
+    fields.iter().map(field).collect()
+}
+
+async fn status(client: &PastClient, when: Option<When>, settings: &UiSettings) -> Result<Value, PastError> {
+    let history = client.resolve(pb::ResolveRequest { when, at_least_floor: true, keys: None }).await?;
+    let store: etcd::StatusResponse = client.call("/etcdserverpb.Maintenance/Status", etcd::StatusRequest {}).await?;
+    Ok(json!({
+        "asked": moment(history.asked), "floor": moment(history.floor), "now": moment(history.now),
+        "history": [history.bytes, history.bytes_max], "data": [store.db_size_in_use, store.db_size_quota],
+        "disk": store.db_size, "alarms": store.errors, "mayWrite": settings.may_write,
+    }))
+}
+
+async fn level(client: &PastClient, request: pb::LevelRequest) -> Result<Value, PastError> {
+    let folder_len = request.prefix.iter().rposition(|byte| *byte == b'/').map_or(0, |slash| slash + 1);
+    let level: pb::LevelResponse = client.call("/sternpost.v1.History/Level", request).await?;
+    let name = |name: &pb::Name| {
+        json!({
+            "id": BASE64_STANDARD.encode(&name.path), "path": escaped_line(&name.path), "name": escaped_line(name.path.slice(folder_len..)),
+            "folder": name.is_folder, "keys": name.keys, "bytes": name.bytes, "partial": name.is_partial,
+            "deleted": name.deleted, "living": name.living, "changed": name.changed,
+        })
+    };
+    Ok(json!({"names": level.names.iter().map(name).collect::<Value>(), "next": BASE64_STANDARD.encode(level.next)}))
+}
+
+fn selection(key: Bytes) -> KeySelection {
+    KeySelection::key(KubeRegistry::new(KubeRegistry::STANDARD), key)
+}
+
+async fn value(client: &PastClient, veiled: bool, key: Bytes, revision: i64) -> Result<Value, PastError> {
+    let gaps =
+        client.resolve(pb::ResolveRequest { keys: Some(one_key(key.clone())), ..Default::default() }).await?.gaps;
+    let found = client.get(key.clone(), revision).await?;
+    Ok(json!({
+        "veiled": veiled, "notes": selection(key).gap_notes(&gaps, 0), "revision": found.as_ref().map(|kv| kv.mod_revision),
+        "text": found.filter(|_| !veiled).map(|kv| ReadableValue::of(&kv.value).text()),
+    }))
+}
+
+async fn versions(client: &PastClient, veiled: bool, key: Bytes, upto: i64) -> Result<Value, PastError> {
+    let request =
+        pb::VersionsRequest { keys: Some(one_key(key)), from: 0, upto, limit: VERSIONS_MAX + 1, newest_first: true };
+    let (mut reader, mut changes, mut bytes, mut next) =
+        (client.versions(request).await?, Vec::<pb::Change>::new(), 0, None);
+    while let Some(change) = reader.next().await? {
+        if changes.len() as u64 == VERSIONS_MAX || bytes > VERSIONS_BYTES {
+            // The next version itself may lie below the floor.
+            next = changes.last().and_then(|last| Some(last.moment?.revision - 1));
+            break;
+        }
+        bytes += prost::Message::encoded_len(&change);
+        changes.push(change);
+    }
+    let version = move |story: ChangeStory| json!({"at": moment(story.change.moment), "verb": story.verb, "headline": story.headline(), "fields": fields(&story.changes.fields, veiled)});
+    // Long texts take too long to compare for a thread that serves clients.
+    let told =
+        tokio::task::spawn_blocking(move || changes.into_iter().map(ChangeStory::new).map(version).collect::<Value>());
+    Ok(json!({"versions": told.await.map_err(|error| error.to_string())?, "next": next}))
+}
+
+async fn restore(
+    client: &PastClient,
+    veiled: bool,
+    key: Bytes,
+    to: i64,
+    shown: Option<i64>,
+) -> Result<Value, PastError> {
+    let resolved = client.resolve(pb::ResolveRequest { when: shown.map(When::Revision), ..Default::default() }).await?;
+    let now = resolved.asked.unwrap_or_default().revision;
+    let scope = UndoScope { selection: selection(key), to, now, changed: true, delete_new: false };
+    let mut plan = UndoPlan::new(client, &scope).await?;
+    let Some(step) = plan.steps.first() else {
+        return Err(plan
+            .left_out
+            .pop()
+            .map_or("restoring this version would change nothing".to_owned(), |(_, why)| format!("left out: {why}"))
+            .into());
+    };
+    if shown.is_some() {
+        return Ok(json!({"written": plan.write(client).await?}));
+    }
+    let admission = step.replaces_object().then_some("this write passes no admission");
+    let warnings: Value = plan.warnings.iter().map(|(_, text)| text.as_str()).chain(admission).collect();
+    Ok(json!({"shown": now, "line": step.line(), "fields": fields(&step.fields, veiled), "warnings": warnings}))
+}
