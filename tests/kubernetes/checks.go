@@ -45,6 +45,8 @@ var checks = []check{
 	{number: 16, name: "filling the cache", run: fills, limit: 30 * time.Minute, long: true},
 	{number: 17, name: "streamed lists", run: streams},
 	{number: 18, name: "three members, the leader killed", run: leaderKills, limit: 5 * time.Minute},
+	{number: 19, name: "stored objects as JSON", run: decoding},
+	{number: 20, name: "history and undo", run: undoing, limit: 10 * time.Minute, long: true},
 }
 
 // test is what a check gets.

@@ -24,7 +24,11 @@ const (
 const definitions = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
 
 func storms(t *test) {
-	c, server := t.alone(options{}, "--etcd-compaction-interval=0", "--delete-collection-workers=8")
+	var o options
+	if t.world.kind == servers.Sternpost {
+		o.flags = []string{"--history-retention=0"}
+	}
+	c, server := t.alone(o, "--etcd-compaction-interval=0", "--delete-collection-workers=8")
 	n := t.scaled(stormObjects)
 	var standing map[string]version
 	var before usage

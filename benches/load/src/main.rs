@@ -125,6 +125,8 @@ enum Command {
     Stream,
     /// Of ten requests six update, three read a key, one lists 500.
     Mixed,
+    /// The requests of the row `kubernetes`: updates, gets, lists and large objects.
+    Kubernetes,
     /// Writes while every watcher gets every event.
     Watch {
         /// Watches, each on a stream of its own.
@@ -196,6 +198,7 @@ async fn run(arguments: Arguments) -> Result<(), Failure> {
         Command::Counts => drive::run(common, Work::Counts).await,
         Command::Stream => drive::run(common, Work::Stream).await,
         Command::Mixed => drive::run(common, Work::Mixed).await,
+        Command::Kubernetes => drive::run(common, Work::Kubernetes).await,
         Command::Watch { watchers } => watch::fan_out(common, watchers).await,
         Command::Compact { physical } => beside::compact_now(common, physical).await,
         Command::SlowWatch => hold::slow_watch(common).await,

@@ -6,6 +6,7 @@ import (
 	"encoding/hex"
 	"fmt"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -87,6 +88,8 @@ func (n *names) replaceIds(text string) string {
 	})
 }
 
+var leaseList = regexp.MustCompile(`(\{"id":<id\d+>\},?)+`)
+
 // normal is what is compared of one output.
 func (n *names) normal(text, format string) string {
 	if format == "json" {
@@ -107,6 +110,12 @@ func (n *names) normal(text, format string) string {
 		text = r.pattern.ReplaceAllString(text, r.to)
 	}
 	text = n.replaceIds(text)
+	if *three {
+		// A follower lists leases by their ids, which each server chooses.
+		text = leaseList.ReplaceAllStringFunc(text, func(list string) string {
+			return strings.Join(slices.Sorted(strings.SplitSeq(list, ",")), ",")
+		})
+	}
 	if format == "table" {
 		// Columns are as wide as the ids in them.
 		text = rule.ReplaceAllString(text, "---")

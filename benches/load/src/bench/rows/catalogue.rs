@@ -354,20 +354,23 @@ pub(super) const GROUPS: &[Group] = &[
             goals: &[goal("p99_ms", Below(5.0))],
         }],
     ),
-    alone(
-        BOTH,
-        &[Row {
+    Group {
+        name: "compaction",
+        servers: BOTH,
+        flags: &["--history-retention=0"],
+        disk_mib: 14 * 1024,
+        rows: &[Row {
             name: "compaction",
             about: "1,000,000 superseded revisions are compacted while 16 clients put 1000 times a second",
             work: |cell| Box::pin(space::compaction(cell)),
             goals: &[goal("p99_ms", AtMostOf(1.2, "before_p99_ms")), goal("max_ms", Below(50.0))],
         }],
-    ),
+    },
     Group {
         name: "shrink",
         servers: BOTH,
         // Only when it is asked for.
-        flags: &["--shrink-interval=0"],
+        flags: &["--shrink-interval=0", "--history-retention=0"],
         disk_mib: 14 * 1024,
         rows: &[Row {
             name: "shrink",
