@@ -128,7 +128,7 @@ def filling():
 
 
 def fragmenting():
-    with Server("--quota-backend-bytes=-1", "--shrink-interval=0", "--recent-bytes=16000000") as server:
+    with Server("--quota-backend-bytes=-1", "--shrink-interval=0", "--recent-bytes=16000000", "--history-retention=0") as server:
         assert all(server.put(key % 75, 3 * MB // 2) for key in range(220))
         page = server.page()
         assert page["sternpost_flush_duration_seconds_count"] > 0

@@ -18,11 +18,11 @@ use crate::flags::{self, Settings};
 use crate::members::Membership;
 use crate::memory::Memory;
 use crate::metrics::Metrics;
+use crate::pages;
 use crate::server::opening::OpenStore;
 use crate::server::signals::{Signal, Signals};
 use crate::server::wiring::Api;
 use crate::upkeep::{report, retention, rewrite, scrub};
-use crate::{pages, ui};
 
 mod announce;
 mod line_queue;
@@ -173,7 +173,7 @@ async fn serve(
         calls: Arc::clone(&metrics.calls),
         memory: Arc::clone(&metrics.memory.requests),
     };
-    let ui = ui::routes(grpc.clone(), settings.ui.clone());
+    let ui = crate::ui::routes(grpc.clone(), settings.ui.clone());
     let doors =
         Doors::new(grpc, pages::routes(Arc::clone(&subject)), pages::probes(subject), settings.web.clone()).with_ui(ui);
     tokio::spawn(retention::run(keyspace.clone(), settings.retention, progress, stopped.clone()));

@@ -175,3 +175,17 @@ fn a_directory_of_each_earlier_format_is_exported_whole() {
         check(&open(&new), &stored);
     }
 }
+
+/// `file5` has three keys with `old` from revision 2 and `new` from 5. It is compacted at 7, and keeps history for 100 years.
+#[test]
+fn a_directory_with_kept_history_opens_with_its_floors() {
+    let scratch = TempDir::new().unwrap();
+    let dir = scratch.path().join("data");
+    copy(&Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/keyspace/formats/file5"), &dir);
+    let keyspace = open(&dir);
+    let view = keyspace.history();
+    assert_eq!(["kept", "forgotten", "/registry/leases/a"].map(|key| view.floor_of(key.as_bytes()).0), [1, 7, 7]);
+    let (found, _) = view.scan(&KeyRange::all(), Revision(4), 10).unwrap();
+    assert_eq!(found.iter().map(|version| view.fetch(version).unwrap().value).collect::<Vec<_>>(), ["old"]);
+    keyspace.verify().unwrap();
+}
