@@ -115,7 +115,11 @@ impl KeptLife {
                 assert_eq!(self.keyspace.history().last_replaced(&range, &ToTheEnd), Ok(None));
             }
             68..70 => self.change_policy(),
-            70..71 => drop(self.keyspace.defragment()),
+            // A flush that is requested behind a waiting part would keep the committer from resting.
+            70..71 if !self.keyspace.part_waits() => {
+                drop(self.keyspace.defragment());
+                self.keyspace.rest();
+            }
             71..73 => {
                 self.keyspace.rest();
                 self.machine = self.machine.after_power_cut(CrashStyle::Sectors);
