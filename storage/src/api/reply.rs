@@ -120,7 +120,7 @@ pub struct Status {
     pub revision: Revision,
     /// The compacted revision; -1 if nothing was ever compacted.
     pub compacted: Revision,
-    /// Compaction has deleted unreadable versions up to this revision.
+    /// Compaction has deleted unreadable versions up to this revision, except those that `keep_history` keeps.
     pub swept: Revision,
     /// The last position applied.
     pub applied: Position,
