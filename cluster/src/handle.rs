@@ -1,7 +1,11 @@
 //! The thread that runs a member's raft, and the handle through which everybody else reaches it.
+//!
+//! Waking the thread takes longer than raft's work on a message. So while the thread is idle, a caller itself handles an
+//! input that needs no disk: a read, a heartbeat, a confirmation.
 
 use std::fmt;
-use std::sync::{Arc, OnceLock};
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use bytes::Bytes;
 use storage::log::{Colleagues, ReadIndex, Standing};
@@ -21,6 +25,15 @@ const INPUTS_MAX: usize = 16_384;
 pub struct ClusterHandle {
     inputs: mpsc::Sender<NodeInput>,
     told: Arc<Told>,
+    seat: Arc<NodeSeat>,
+}
+
+/// The node, for one user at a time.
+struct NodeSeat {
+    /// `None` once the member has ended.
+    node: Mutex<Option<(RaftNode, ThreadSurroundings)>>,
+    /// Inputs that the thread has yet to handle. No other input overtakes them.
+    queued: AtomicUsize,
 }
 
 /// The part that the thread and the handles share.
@@ -31,13 +44,13 @@ struct Told {
     wake: OnceLock<Box<dyn Fn() + Send + Sync>>,
 }
 
-struct ThreadSurroundings<S> {
+struct ThreadSurroundings {
     told: Arc<Told>,
-    send: S,
+    send: Box<dyn FnMut(MemberId, PeerMessage) -> bool + Send>,
     committed: Position,
 }
 
-impl<S: FnMut(MemberId, PeerMessage) -> bool> Surroundings for ThreadSurroundings<S> {
+impl Surroundings for ThreadSurroundings {
     fn send(&mut self, to: MemberId, message: PeerMessage) -> bool {
         (self.send)(to, message)
     }
@@ -61,17 +74,15 @@ impl ClusterHandle {
         let node = RaftNode::new(settings, store.clone())?;
         let (view, (inputs, received)) = (watch::Sender::new(node.view.clone()), mpsc::channel(INPUTS_MAX));
         let told = Arc::new(Told { store, view, departure: watch::Sender::new(None), wake: OnceLock::new() });
-        let mut around = ThreadSurroundings { told: Arc::clone(&told), send, committed: Position(0) };
-        let work = move || {
-            if let Err(departure) = run(node, received, &mut around) {
-                around.told.departure.send_replace(Some(departure));
-            }
-        };
+        let around = ThreadSurroundings { told: Arc::clone(&told), send: Box::new(send), committed: Position(0) };
+        let seat = Arc::new(NodeSeat { node: Mutex::new(Some((node, around))), queued: AtomicUsize::new(0) });
+        let of_thread = Arc::clone(&seat);
+        let work = move || run(&of_thread, received);
         std::thread::Builder::new()
             .name("raft".to_owned())
             .spawn(work)
             .map_err(|error| Error::io("start the raft thread", &error))?;
-        Ok(ClusterHandle { inputs, told })
+        Ok(ClusterHandle { inputs, told, seat })
     }
 
     /// The member's copy of the log.
@@ -125,26 +136,57 @@ impl ClusterHandle {
 
     async fn give(&self, input: NodeInput) {
         // `departed` tells why the thread is gone.
-        drop(self.inputs.send(input).await);
+        if let Some(input) = self.try_here(input)
+            && let Ok(place) = self.inputs.reserve().await
+        {
+            self.enqueue(place, input);
+        }
+    }
+
+    fn enqueue(&self, place: mpsc::Permit<'_, NodeInput>, input: NodeInput) {
+        self.seat.queued.fetch_add(1, Ordering::SeqCst);
+        place.send(input);
+    }
+
+    /// Handles an input without blocking, or returns it.
+    fn try_here(&self, input: NodeInput) -> Option<NodeInput> {
+        let Ok(mut seated) = self.seat.node.try_lock() else { return Some(input) };
+        let is_idle = self.seat.queued.load(Ordering::SeqCst) == 0;
+        if !is_idle || !seated.as_ref().is_some_and(|(node, _)| node.needs_no_disk(&input)) {
+            return Some(input);
+        }
+        work_on(&mut seated, [input]);
+        None
+    }
+}
+
+/// Handles inputs. Drops the node if the member has ended.
+fn work_on(seated: &mut Option<(RaftNode, ThreadSurroundings)>, inputs: impl IntoIterator<Item = NodeInput>) {
+    seated.take_if(|(_, around)| around.told.departure.borrow().is_some());
+    let Some((node, around)) = seated else { return };
+    if let Err(departure) =
+        inputs.into_iter().try_for_each(|input| node.handle(input)).and_then(|()| node.advance(around))
+    {
+        around.told.departure.send_replace(Some(departure));
+        *seated = None;
     }
 }
 
 /// All inputs that came during one sync share the next one.
-fn run(
-    mut node: RaftNode,
-    mut inputs: mpsc::Receiver<NodeInput>,
-    around: &mut ThreadSurroundings<impl FnMut(MemberId, PeerMessage) -> bool>,
-) -> Result<(), Departure> {
+fn run(seat: &NodeSeat, mut inputs: mpsc::Receiver<NodeInput>) {
     let mut batch = Vec::new();
     loop {
-        node.advance(around)?;
-        if inputs.blocking_recv_many(&mut batch, INPUTS_MAX) == 0 || around.told.departure.borrow().is_some() {
-            return Ok(());
-        }
+        let mut seated = seat.node.lock().unwrap_or_else(PoisonError::into_inner);
+        seat.queued.fetch_sub(batch.len(), Ordering::SeqCst);
         // The time that this member hung is no silence of the others.
         let mut ticked = false;
         batch.retain(|input| !matches!(input, NodeInput::Tick) || !std::mem::replace(&mut ticked, true));
-        batch.drain(..).try_for_each(|input| node.handle(input))?;
+        work_on(&mut seated, batch.drain(..));
+        let has_ended = seated.is_none();
+        drop(seated);
+        if has_ended || inputs.blocking_recv_many(&mut batch, INPUTS_MAX) == 0 {
+            return;
+        }
     }
 }
 
@@ -162,7 +204,11 @@ impl Colleagues for ClusterHandle {
     }
 
     fn propose(&self, frame: Bytes) {
-        drop(self.inputs.try_send(NodeInput::Propose(frame)));
+        if let Some(input) = self.try_here(NodeInput::Propose(frame))
+            && let Ok(place) = self.inputs.try_reserve()
+        {
+            self.enqueue(place, input);
+        }
     }
 
     fn read_index(&self) -> ReadIndex {

@@ -50,6 +50,18 @@ impl PeerMessage {
         Some(PeerMessage { kind, term, index, log_term, commit, commit_term, reject, reject_hint, context, entries })
     }
 
+    /// True if the message brings a receiver in this term neither entries nor a vote, and sends it back to no old entry.
+    pub(crate) fn adds_nothing(&self, term: u64) -> bool {
+        use MessageType::*;
+        let is_routine = self.term == term && !self.reject;
+        match KINDS.get(self.kind) {
+            Some(MsgReadIndex) => true,
+            Some(MsgAppend) => is_routine && self.entries.is_empty(),
+            Some(MsgAppendResponse | MsgHeartbeat | MsgHeartbeatResponse | MsgReadIndexResp) => is_routine,
+            _ => false,
+        }
+    }
+
     /// `None` for a message that no member sends.
     pub(crate) fn into_raft(self, MemberId(from): MemberId, MemberId(to): MemberId) -> Option<Message> {
         let PeerMessage { kind, term, index, log_term, commit, commit_term, reject, reject_hint, context, entries } =

@@ -145,6 +145,21 @@ impl RaftNode {
         Ok(())
     }
 
+    /// True if `handle` and `advance` are expected not to touch the disk for this input. Only speed depends on it.
+    pub(crate) fn needs_no_disk(&self, input: &NodeInput) -> bool {
+        let raft = &self.raw.raft;
+        let is_light = match input {
+            NodeInput::Read(_) => true,
+            NodeInput::Propose(_) => !self.leads(),
+            NodeInput::Message(_, message) => message.adds_nothing(raft.term),
+            _ => false,
+        };
+        let unsent = raft.prs().iter().filter(|_| self.leads()).map(|(_, progress)| progress.next_idx);
+        is_light
+            && !self.raw.has_ready()
+            && self.store.has_only_cached_frames(unsent.fold(raft.raft_log.applied + 1, u64::min))
+    }
+
     fn tick(&mut self) -> Result<(), Error> {
         self.ticks += 1;
         self.raw.tick();

@@ -1,6 +1,6 @@
 //! A member's copy of the log: the records on the disk, and an index of the entries in memory.
 //!
-//! The index changes only by `LogIndex::learn`, after a sync and at a start alike. One thread writes.
+//! The index changes only by `LogIndex::learn`, after a sync and at a start alike. One thread at a time writes.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -208,6 +208,12 @@ impl RaftStore {
 
     pub(crate) fn set_flushed(&self, index: u64) {
         self.index().flushed = index;
+    }
+
+    /// True if all entries from `first` on are in memory, and none is a table.
+    pub(crate) fn has_only_cached_frames(&self, first: u64) -> bool {
+        let index = self.index();
+        (first > index.last() || index.cached(first).is_some()) && index.tables.range(first..).next().is_none()
     }
 
     pub(crate) fn disk_bytes(&self) -> u64 {

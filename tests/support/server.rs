@@ -39,6 +39,9 @@ pub struct Server {
     /// What a shell does before it becomes the process.
     limits: Option<String>,
     starts: usize,
+    /// The address of its client port.
+    pub host: String,
+    pub program: PathBuf,
 }
 
 impl Server {
@@ -64,6 +67,8 @@ impl Server {
             more_urls: Vec::new(),
             limits: None,
             starts: 0,
+            host: "127.0.0.1".to_owned(),
+            program: env!("CARGO_BIN_EXE_sternpost").into(),
         }
     }
 
@@ -167,7 +172,7 @@ impl Server {
                 command
             }
             None => {
-                let mut command = Command::new(env!("CARGO_BIN_EXE_sternpost"));
+                let mut command = Command::new(&self.program);
                 command.args(&self.extra);
                 command
             }
@@ -274,10 +279,17 @@ impl Server {
 
     /// Waits for a complete log line that contains `part`, and returns the line.
     pub async fn await_line(&self, part: &str) -> String {
+        self.await_nth_line(part, 0).await
+    }
+
+    /// The same after `nth` such lines.
+    pub async fn await_nth_line(&self, part: &str, nth: usize) -> String {
         let deadline = Instant::now() + PATIENCE;
         loop {
             let log = self.log();
-            if let Some(line) = log.split_inclusive('\n').find(|line| line.contains(part) && line.ends_with('\n')) {
+            if let Some(line) =
+                log.split_inclusive('\n').filter(|line| line.contains(part) && line.ends_with('\n')).nth(nth)
+            {
                 return line.to_owned();
             }
             assert!(Instant::now() < deadline, "no line with {part:?}:\n{log}");
@@ -327,7 +339,7 @@ impl Server {
 
     /// Where the server listens.
     pub fn url(&self) -> String {
-        format!("http://127.0.0.1:{}", self.port)
+        format!("http://{}:{}", self.host, self.port)
     }
 
     pub fn endpoint(&self) -> Endpoint {

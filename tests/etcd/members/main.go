@@ -23,6 +23,7 @@ import (
 var (
 	rounds = flag.Int("rounds", 3, "fresh clusters of each kind; the median counts")
 	span   = flag.Duration("span", 2*time.Second, "the length of each load")
+	refill = flag.Int("refill", 0, "also replaces a member of a cluster with so many MB")
 	ctx    = context.Background()
 	keys   atomic.Int64
 )
@@ -99,6 +100,39 @@ func silence(members servers.Members, signal syscall.Signal) float64 {
 	return longest.Seconds() * 1000
 }
 
+// replacement fills the cluster, wipes a follower, and returns the seconds until a new member in its place has all keys.
+func replacement(kind servers.Kind, members servers.Members, dir string) float64 {
+	check(members.LeaderFirst(ctx))
+	leader, lost := must(members[0].Dial()), must(members[2].Dial())
+	defer leader.Close()
+	defer lost.Close()
+	for batch := range *refill * 10 {
+		var txn pb.TxnRequest
+		for i := range 100 {
+			put := &pb.PutRequest{Key: fmt.Appendf(nil, "big/%d/%d", i, batch), Value: make([]byte, 1000)}
+			txn.Success = append(txn.Success, &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: put}})
+		}
+		must(pb.NewKVClient(leader).Txn(ctx, &txn))
+	}
+	id := must(pb.NewMaintenanceClient(lost).Status(ctx, &pb.StatusRequest{})).Header.MemberId
+	members[2:].Kill()
+	began, cluster, url := time.Now(), pb.NewClusterClient(leader), "http://"+must(servers.FreePort())
+	named := "d=" + url
+	for _, member := range must(cluster.MemberRemove(ctx, &pb.MemberRemoveRequest{ID: id})).Members {
+		named += "," + member.Name + "=" + member.PeerURLs[0]
+	}
+	must(cluster.MemberAdd(ctx, &pb.MemberAddRequest{PeerURLs: []string{url}}))
+	members[2] = must(servers.Start(ctx, kind, dir, "--name=d", "--listen-peer-urls", url, "--initial-advertise-peer-urls", url,
+		"--initial-cluster", named, "--initial-cluster-state=existing"))
+	joined := must(members[2].Dial())
+	defer joined.Close()
+	all := &pb.RangeRequest{Key: []byte("big/"), RangeEnd: []byte("big0"), CountOnly: true}
+	if count := must(pb.NewKVClient(joined).Range(ctx, all)).Count; count != int64(*refill)*1000 {
+		log.Fatalf("the new member has %d keys", count)
+	}
+	return time.Since(began).Seconds()
+}
+
 func measure(kind servers.Kind, note func(row string, value float64)) {
 	dir := must(os.MkdirTemp("", "members-"))
 	defer os.RemoveAll(dir)
@@ -119,6 +153,9 @@ func measure(kind servers.Kind, note func(row string, value float64)) {
 	note("silence, leader killed, ms", silence(members, syscall.SIGKILL))
 	note("silence, leader frozen, ms", silence(members, syscall.SIGSTOP))
 	note("silence, leader stopped in order, ms", silence(members, syscall.SIGTERM))
+	if *refill > 0 {
+		note("a wiped member is back, s", replacement(kind, members, dir))
+	}
 }
 
 func main() {

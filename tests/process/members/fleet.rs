@@ -1,6 +1,7 @@
 //! The members of one cluster.
 
 use std::fmt::Debug;
+use std::process::Command;
 use std::time::{Duration, Instant};
 
 use etcd_client::{Client, MemberAddOptions};
@@ -15,6 +16,11 @@ use crate::support::server::{Server, free_port};
 pub(super) struct Fleet {
     pub(super) servers: Vec<Server>,
     pub(super) wiring: watch::Sender<Wiring>,
+}
+
+/// The address of a member, if the script `namespaces` has made a network namespace for each.
+fn own_host(nth: usize) -> Option<String> {
+    std::env::var_os("STERNPOST_TEST_NAMESPACES").map(|_| format!("192.0.2.1{nth}"))
 }
 
 /// Tries until it works. A busy machine may cause an election at any time.
@@ -73,12 +79,20 @@ impl Fleet {
     /// Another server, not started. Returns its peer URL.
     pub(super) async fn prepare(&mut self, scheme: &str, arguments: &[&str]) -> String {
         let (nth, port, listener) = (self.servers.len(), free_port(), TcpListener::bind("127.0.0.1:0").await.unwrap());
-        let url = format!("{scheme}://{}", listener.local_addr().unwrap());
-        tokio::spawn(relay(listener, nth, port, self.wiring.subscribe()));
+        let (mut server, mut url) =
+            (Server::prepare(arguments), format!("{scheme}://{}", listener.local_addr().unwrap()));
+        if let Some(host) = own_host(nth) {
+            (url, server.host) = (format!("{scheme}://{host}:{port}"), host);
+            server.limit(Some(format!(r#"exec ip netns exec m{nth} "$0" "$@""#)));
+        } else {
+            tokio::spawn(relay(listener, nth, port, self.wiring.subscribe()));
+        }
+        if let Some(older) = std::env::var_os("STERNPOST_TEST_OLDER_BINARY").filter(|_| nth % 2 == 1) {
+            server.program = older.into();
+        }
         self.wiring.send_modify(|wiring| wiring.urls.push(url.clone()));
-        let mut server = Server::prepare(arguments);
         server.give(&["--name", &format!("m{nth}"), "--initial-advertise-peer-urls", &url, "--bcrypt-cost=4"]);
-        server.give(&["--listen-peer-urls", &format!("{scheme}://127.0.0.1:{port}"), "--ballast-bytes=4194304"]);
+        server.give(&["--listen-peer-urls", &format!("{scheme}://{}:{port}", server.host), "--ballast-bytes=4194304"]);
         self.servers.push(server);
         url
     }
@@ -141,6 +155,15 @@ impl Fleet {
 
     /// Replaces the cuts of the network.
     pub(super) fn cut(&self, cuts: &[(usize, usize)]) {
+        let healed = self.wiring.borrow().cuts.clone();
+        for (verb, (from, to)) in
+            healed.iter().map(|cut| ("delete", cut)).chain(cuts.iter().map(|cut| ("replace", cut)))
+        {
+            let Some(host) = own_host(*to) else { break };
+            // Packets go to a hardware address that nobody has.
+            let line = format!("-n m{from} neighbour {verb} {host} lladdr 02:00:00:00:00:99 dev wire");
+            assert!(Command::new("ip").args(line.split(' ')).status().unwrap().success(), "{line}");
+        }
         self.wiring.send_modify(|wiring| wiring.cuts = cuts.iter().copied().collect());
     }
 
