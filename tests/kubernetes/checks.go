@@ -47,6 +47,7 @@ var checks = []check{
 	{number: 18, name: "three members, the leader killed", run: leaderKills, limit: 5 * time.Minute},
 	{number: 19, name: "stored objects as JSON", run: decoding},
 	{number: 20, name: "history and undo", run: undoing, limit: 10 * time.Minute, long: true},
+	{number: 21, name: "to etcd and back", run: moves},
 }
 
 // test is what a check gets.

@@ -21,6 +21,7 @@ use crate::wire::pb::etcdserverpb as pb;
 use crate::wire::pb::etcdserverpb::alarm_request::AlarmAction;
 use crate::wire::pb::etcdserverpb::downgrade_request::DowngradeAction;
 use crate::wire::pb::etcdserverpb::maintenance_server::Maintenance;
+use crate::wire::raw_reply;
 use crate::wire::status;
 
 /// The service `etcdserverpb.Maintenance`.
@@ -153,7 +154,8 @@ impl Maintenance for MaintenanceService {
 
     async fn snapshot(&self, request: Request<pb::SnapshotRequest>) -> Result<Response<Self::SnapshotStream>, Status> {
         let messages = snapshot::messages(Arc::clone(&self.context));
-        Ok(Response::new(Box::pin(self.context.while_permitted(caller(&request), Access::check_root, messages))))
+        let messages = self.context.while_permitted(caller(&request), Access::check_root, messages);
+        Ok(raw_reply::reply(Box::pin(futures_util::stream::empty()), messages))
     }
 
     /// Hashes the keys' history, leases, alarms, users and roles. Only equal states of Sternpost have equal hashes.

@@ -2,11 +2,13 @@
 
 use std::fs::{DirBuilder, File as StdFile, OpenOptions, TryLockError};
 use std::io::{self, ErrorKind};
+use std::num::NonZeroU64;
 use std::os::unix::fs::{DirBuilderExt, FileExt, FileTypeExt, MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-use rustix::fs::FallocateFlags;
+use rustix::fs::{Advice, FallocateFlags};
 
 use crate::fs::direct::{Direct, queue_limit};
 use crate::fs::write_back::write_back;
@@ -26,6 +28,8 @@ const PHYSICAL_UNKNOWN: u64 = 4096;
 /// out of space during an overwrite.
 const IN_PLACE: [rustix::fs::FsWord; 2] = [0xef53, 0x5846_5342];
 
+/// The stretch that is announced to the system at once.
+const BEHIND_BYTES: u64 = 128 << 10;
 /// The size reported for a volume without a size limit.
 const UNLIMITED_BYTES: u64 = 1 << 60;
 
@@ -37,6 +41,9 @@ pub struct RealFs;
 struct RealFile {
     file: StdFile,
     direct: Direct,
+    /// The offset of the last read, and the number of the last stretch that `read_behind` began in.
+    last_read: AtomicU64,
+    announced: AtomicU64,
 }
 
 /// The lock lives as long as the open file.
@@ -92,7 +99,12 @@ impl FileSystem for RealFs {
             OpenMode::CreateNew => _ = options.write(true).create_new(true),
         }
         let file = options.open(path).map_err(no_room)?;
-        Ok(Arc::new(RealFile { file, direct: Direct::new(path.to_owned()) }))
+        Ok(Arc::new(RealFile {
+            file,
+            direct: Direct::new(path.to_owned()),
+            last_read: 0.into(),
+            announced: u64::MAX.into(),
+        }))
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
@@ -153,6 +165,7 @@ impl File for RealFile {
     }
 
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<()> {
+        self.read_behind(offset, buffer.len() as u64);
         self.file.read_exact_at(buffer, offset)
     }
 
@@ -204,6 +217,23 @@ impl File for RealFile {
 }
 
 impl RealFile {
+    /// The system reads ahead only forwards, and a snapshot walks backwards. So reads that descend in small steps announce
+    /// the stretch before them.
+    fn read_behind(&self, offset: u64, len: u64) {
+        let (last, stretch) = (self.last_read.swap(offset, Relaxed), offset / BEHIND_BYTES);
+        if offset < last && last - offset <= 2 * len && self.announced.swap(stretch, Relaxed) != stretch {
+            // Only speed depends on it. The system cuts longer advice down to its own read-ahead.
+            for stretch in stretch.saturating_sub(2)..=stretch {
+                let _ = rustix::fs::fadvise(
+                    &self.file,
+                    stretch * BEHIND_BYTES,
+                    NonZeroU64::new(BEHIND_BYTES),
+                    Advice::WillNeed,
+                );
+            }
+        }
+    }
+
     /// The fallback for `fallocate`: grows the file by writing zeros. Existing holes remain.
     fn write_zeros_to(&self, end: u64) -> io::Result<()> {
         let zeros = vec![0; ZEROS];
