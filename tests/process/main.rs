@@ -235,6 +235,7 @@ async fn many_keys_cost_neither_start_nor_memory() {
     let after_load = server.resident_bytes();
     server.kill();
     let ready = server.start_again().await;
+    server.await_line("frames_replayed").await;
     let (frames, bytes) = (server.logged("frames_replayed"), server.logged("bytes_read"));
     let opened = server.resident_bytes();
     // New keys fill what is kept in memory, then everything is read.

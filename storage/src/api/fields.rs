@@ -15,12 +15,14 @@ impl<'a> Fields<'a> {
         Fields { place, rest: bytes }
     }
 
+    #[inline]
     pub(crate) fn array<const N: usize>(&mut self) -> Result<[u8; N], Error> {
         let (head, rest) = self.rest.split_first_chunk::<N>().ok_or_else(|| self.short(N as u64))?;
         self.rest = rest;
         Ok(*head)
     }
 
+    #[inline]
     pub(crate) fn u8(&mut self) -> Result<u8, Error> {
         self.array().map(u8::from_be_bytes)
     }
@@ -33,6 +35,7 @@ impl<'a> Fields<'a> {
         self.array().map(u64::from_be_bytes)
     }
 
+    #[inline]
     pub(crate) fn i64(&mut self) -> Result<i64, Error> {
         self.array().map(i64::from_be_bytes)
     }
@@ -54,6 +57,7 @@ impl<'a> Fields<'a> {
     }
 
     /// Seven bits a byte, lowest first.
+    #[inline]
     pub(crate) fn varint(&mut self) -> Result<u64, Error> {
         let mut number = 0_u64;
         for shift in (0..u64::BITS).step_by(7) {
@@ -70,6 +74,7 @@ impl<'a> Fields<'a> {
         Err(Error::corrupt(self.place, "a number is longer than 64 bits"))
     }
 
+    #[inline]
     pub(crate) fn take(&mut self, len: u64) -> Result<&'a [u8], Error> {
         let split = usize::try_from(len).ok().and_then(|len| self.rest.split_at_checked(len));
         let (head, rest) = split.ok_or_else(|| self.short(len))?;
@@ -92,6 +97,7 @@ impl<'a> Fields<'a> {
     }
 
     /// Nothing may be left.
+    #[inline]
     pub(crate) fn end(&self) -> Result<(), Error> {
         match self.rest.len() {
             0 => Ok(()),
@@ -99,6 +105,7 @@ impl<'a> Fields<'a> {
         }
     }
 
+    #[cold]
     fn short(&self, wanted: u64) -> Error {
         Error::corrupt(self.place, format!("{wanted} bytes wanted, {} left", self.rest.len()))
     }

@@ -79,6 +79,8 @@ impl Builder {
         }
         if table == TableId::Index {
             self.count(key, row)?;
+        } else if table == TableId::History && layout::pointer(key, row).is_some() {
+            return Err(Error::corrupt("history", "a new file cannot point into a log"));
         } else {
             layout::unseal(table.name(), key, row)?;
         }

@@ -13,6 +13,7 @@ use super::fault::InTable;
 use super::layout;
 use crate::api::change::{Change, ChangeKind};
 use crate::api::error::Error;
+use crate::api::types::RevisionPair;
 pub(super) use crate::recent::cost::{CUT_MIN_BYTES, PAGE_BYTES};
 
 // A value in `index` has no pieces.
@@ -37,7 +38,7 @@ pub(super) struct Page {
 }
 
 impl Page {
-    const EMPTY: Page = Page { used: HEADER_BYTES };
+    pub(super) const EMPTY: Page = Page { used: HEADER_BYTES };
 
     /// A page with so many bytes in use.
     #[cfg(test)]
@@ -77,7 +78,7 @@ impl Page {
         row_len <= self.room(key_len)
     }
 
-    fn push(&mut self, (key, row): Row, rows: &mut Vec<Row>) -> usize {
+    pub(super) fn push(&mut self, (key, row): Row, rows: &mut Vec<Row>) -> usize {
         if !self.fits(key.len(), row.len()) {
             *self = Page::EMPTY;
         }
@@ -91,17 +92,33 @@ impl Page {
 /// Adds the rows of a change to `rows`, continuing in `page`. Returns their size in bytes.
 pub(super) fn push_rows(change: &Change, page: &mut Page, rows: &mut Vec<Row>) -> usize {
     let place = layout::history_key(change.at);
-    let first = first_piece(change, page, place.len());
-    let (ChangeKind::Put { value, .. }, Some(first)) = (&change.kind, first) else {
-        return page.push((place.to_vec(), layout::history_row(&place, change)), rows);
+    match &change.kind {
+        ChangeKind::Put { value, .. } if value.len() > layout::INLINE_MAX_BYTES => {
+            push_value(change.at, &change.key, value, page, rows)
+        }
+        _ => page.push((place.to_vec(), layout::history_row(&place, change)), rows),
+    }
+}
+
+/// The same for a value that does not lie in `index`.
+pub(super) fn push_value(
+    at: RevisionPair,
+    user_key: &[u8],
+    value: &[u8],
+    page: &mut Page,
+    rows: &mut Vec<Row>,
+) -> usize {
+    let place = layout::history_key(at);
+    let Some(first) = first_piece(user_key, value, page, place.len()) else {
+        return page.push((place.to_vec(), layout::value_row(&place, user_key, value)), rows);
     };
     let (piece, mut rest) = value.split_at(first);
-    let row = layout::cut_row(&place, &change.key, value.len(), piece);
+    let row = layout::cut_row(&place, user_key, value.len(), piece);
     let mut bytes = page.push((place.to_vec(), row), rows);
     let mut number = 0;
     while !rest.is_empty() {
         number += 1;
-        let key = layout::piece_key(change.at, number);
+        let key = layout::piece_key(at, number);
         let (piece, behind) = rest.split_at(piece_len(rest.len(), key.len()));
         bytes += page.push((key.to_vec(), layout::piece_row(&key, piece)), rows);
         rest = behind;
@@ -117,15 +134,14 @@ fn piece_len(rest: usize, key_len: usize) -> usize {
     (0..=LARGEST_PAGE_ORDER).rev().map(room).find(|room| *room <= rest).unwrap_or(rest)
 }
 
-/// The length of the value's first piece; `None` if the value is not cut or not stored in `history`.
-fn first_piece(change: &Change, page: &Page, key_len: usize) -> Option<usize> {
-    let ChangeKind::Put { value, .. } = &change.kind else { return None };
+/// The length of the value's first piece; `None` if the value is not cut.
+fn first_piece(user_key: &[u8], value: &[u8], page: &Page, key_len: usize) -> Option<usize> {
     if value.len() < small!(CUT_MIN_BYTES, layout::INLINE_MAX_BYTES + 1) {
         return None;
     }
     let least = small!(PIECE_MIN_BYTES, 16);
-    let whole = layout::head_len(&change.key, None) + value.len();
-    let head = layout::head_len(&change.key, Some(value.len()));
+    let whole = layout::head_len(user_key, None) + value.len();
+    let head = layout::head_len(user_key, Some(value.len()));
     for page in [*page, Page::EMPTY] {
         let piece = page.room(key_len).saturating_sub(head);
         if page.fits(key_len, whole) {

@@ -16,6 +16,7 @@ use crate::api::error::Error;
 use crate::base::contain::catch_redb_panic;
 use crate::fs::FileSystem;
 use crate::locks::lock;
+use crate::log::ValueFiles;
 
 /// Bytes read per batch.
 const PIECE_BYTES: usize = 4 << 20;
@@ -32,7 +33,7 @@ type DamagedRow = (Vec<u8>, Vec<u8>);
 pub(super) enum Met {
     /// A row that matches its checksum.
     Row(Vec<u8>, Vec<u8>),
-    /// A row that fails its checksum; the damage may be in its key.
+    /// A row that fails its checksum or points to a damaged value; the damage may be in its key.
     Altered(Vec<u8>, Vec<u8>, Error),
     /// Rows between these two keys, if there are any, cannot be read; no key means the end of the table.
     Gap(Option<Vec<u8>>, Option<Vec<u8>>, Error),
@@ -56,6 +57,10 @@ enum ReadEnd {
 impl Damaged {
     pub(crate) fn new(fs: &Arc<dyn FileSystem>, file: PathBuf, cache_bytes: usize) -> Damaged {
         Damaged { fs: Arc::clone(fs), file, cache_bytes }
+    }
+
+    pub(super) fn value_files(&self) -> Arc<ValueFiles> {
+        ValueFiles::beside(&self.fs, &self.file)
     }
 
     /// Reads `meta`, which holds the expected count and sum of each table. Errors: `Corrupt`, `Io`.
@@ -87,9 +92,17 @@ impl Damaged {
 
     /// Visits every row and gap of a table. Errors: those of `visit`.
     pub(super) fn walk(&self, table: TableId, mut visit: impl FnMut(Met) -> Result<(), Error>) -> Result<(), Error> {
-        let judged = |key: Vec<u8>, row: Vec<u8>| match layout::unseal(table.name(), &key, &row).map(drop) {
-            Ok(()) => Met::Row(key, row),
-            Err(error) => Met::Altered(key, row, error),
+        let files = self.value_files();
+        let mut reader = files.reader();
+        let mut judged = |key: Vec<u8>, row: Vec<u8>| {
+            let checked = match layout::pointer(&key, &row).filter(|_| table == TableId::History) {
+                Some(value) => reader.read(value).map(drop),
+                None => layout::unseal(table.name(), &key, &row).map(drop),
+            };
+            match checked {
+                Ok(()) => Met::Row(key, row),
+                Err(error) => Met::Altered(key, row, error),
+            }
         };
         let mut last: Option<Vec<u8>> = None;
         let mut from = Bound::Unbounded;

@@ -63,12 +63,20 @@ pub(crate) enum Garbage {
     Keep,
 }
 
+/// Whether a flush leaves large values in the log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum LargeValues {
+    Leave,
+    Copy,
+}
+
 /// Writes a part without committing. Returns the new `meta`.
 pub(super) fn write(
     txn: &BaseTxn<'_>,
     before: &Meta,
     part: &PartData,
     garbage: Garbage,
+    values: LargeValues,
 ) -> Result<(Meta, FlushReport), Error> {
     assert_continues(before, part);
     let mut meta = Meta { applied: part.applied, ..*before };
@@ -84,7 +92,7 @@ pub(super) fn write(
     };
     let FlushedRows { removed, skipped, report } = write_index(txn, &mut meta, part, &floors)?;
     failpoint!(FlushHistory, Err);
-    write_history(Rows::open(txn, TableId::History, &meta.sums)?, &mut meta.sums, part, removed, skipped)?;
+    write_history(txn, &mut meta.sums, part, values, removed, skipped)?;
     failpoint!(FlushSmall, Err);
     small::write(txn, &mut meta.sums, part, kept.map(|kept| kept.floor))?;
     failpoint!(FlushMeta, Err);
@@ -147,12 +155,14 @@ const APPEND_BYTES: usize = 512 << 10;
 
 /// Removes in ascending order, because neighbours share pages, then appends.
 fn write_history(
-    mut history: Rows<'_>,
+    txn: &BaseTxn<'_>,
     sums: &mut Sums,
     part: &PartData,
+    values: LargeValues,
     mut removed: Vec<RevisionPair>,
     mut skipped: Vec<RevisionPair>,
 ) -> Result<(), Error> {
+    let mut history = Rows::open(txn, TableId::History, sums)?;
     removed.sort_unstable();
     skipped.sort_unstable();
     for at in removed {
@@ -160,9 +170,14 @@ fn write_history(
     }
     let mut page = Page::last_of(&history.table)?;
     let (mut rows, mut bytes) = (Vec::new(), 0);
-    for change in &part.changes {
+    let mut spots = part.spots.iter().take_while(|_| values == LargeValues::Leave).peekable();
+    for (number, change) in part.changes.iter().enumerate() {
+        let spot = spots.next_if(|(of, _)| *of == number);
         if skipped.binary_search(&change.at).is_err() {
-            bytes += cut::push_rows(change, &mut page, &mut rows);
+            bytes += match spot.and_then(|(_, spot)| txn.homes.borrow().pointer_row(change, *spot)) {
+                Some(row) => page.push(row, &mut rows),
+                None => cut::push_rows(change, &mut page, &mut rows),
+            };
         }
         if bytes >= APPEND_BYTES && page.is_settled() {
             history.append(&rows)?;

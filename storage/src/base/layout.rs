@@ -16,6 +16,7 @@
 //! history key    main i64 · sub i64
 //! history payload  kind as in index · key length varint · key · value, if kind is 2
 //!                  3 · key length varint · key · value length varint · first piece of the value
+//!                  4 · key length varint · key · segment varint · offset varint · length u32 · crc u32  (in the log)
 //! further pieces   main i64 · sub i64 · number u32 → piece    (1, 2, … directly behind the row that they continue)
 //! leases         id i64                  → ttl i64 · remaining_ms i64 · since_ms u64 · mark u64 · renewed u8
 //! lease_keys     id i64 · user key       → nothing
@@ -23,7 +24,7 @@
 //! writers        member u64              → generation u64 · writer u64 · number u64
 //! marks          milliseconds u64        → revision i64
 //! access         a kind · a name         → see `access_rows.rs`
-//! meta           a name                  → see `meta.rs` and `kept.rs`
+//! meta           a name                  → see `meta.rs`, `kept.rs` and `homes.rs`
 //! ```
 //!
 //! Fixed-width numbers are big-endian, so that the order of bytes is the order of numbers; inverting a revision puts
@@ -33,6 +34,9 @@
 use crate::api::change::{Change, ChangeKind};
 use crate::api::error::Error;
 use crate::api::fields::Fields;
+use crate::api::types::Position;
+use crate::log::LoggedValue;
+use crate::recent::rows::LogSpot;
 
 mod index;
 mod key;
@@ -58,11 +62,14 @@ pub(super) const FORMAT: u32 = 3;
 pub(super) const FORMAT_WITH_ACCESS: u32 = 4;
 /// The format of a file that keeps history. An older release must refuse it: it would sweep past the floor.
 pub(crate) const FORMAT_WITH_HISTORY: u32 = 5;
+/// The format of a file that points to values in the log. An older release would reuse their segments.
+pub(super) const FORMAT_WITH_HOMES: u32 = 6;
 
 const TOMBSTONE: u8 = 0;
 const INLINE: u8 = 1;
 const IN_HISTORY: u8 = 2;
 const CUT: u8 = 3;
+const LOGGED: u8 = 4;
 
 /// The size of each row's checksum.
 pub(super) const CHECKSUM_BYTES: usize = 4;
@@ -75,6 +82,7 @@ pub(super) enum HistoryValue<'a> {
     Tombstone,
     InIndex,
     Here(&'a [u8]),
+    Logged(LoggedValue),
     /// The first piece of a value of `len` bytes; the following rows hold the rest.
     Cut {
         len: u64,
@@ -83,19 +91,20 @@ pub(super) enum HistoryValue<'a> {
 }
 
 impl<'a> HistoryValue<'a> {
-    /// The length of the whole value, if it lies in `history`.
+    /// The length of the whole value, if it lies in `history` or in the log.
     pub(super) fn len(&self) -> Option<u64> {
         match self {
             HistoryValue::Tombstone | HistoryValue::InIndex => None,
             HistoryValue::Here(value) => Some(value.len() as u64),
             HistoryValue::Cut { len, .. } => Some(*len),
+            HistoryValue::Logged(value) => Some(value.len.into()),
         }
     }
 
     /// The part of the value that this row holds.
     pub(super) fn piece(&self) -> &'a [u8] {
         match self {
-            HistoryValue::Tombstone | HistoryValue::InIndex => &[],
+            HistoryValue::Tombstone | HistoryValue::InIndex | HistoryValue::Logged(_) => &[],
             HistoryValue::Here(piece) | HistoryValue::Cut { piece, .. } => piece,
         }
     }
@@ -110,15 +119,38 @@ pub(super) struct HistoryRow<'a> {
 
 /// The history row of a change, with all of its value.
 pub(super) fn history_row(key: &[u8], change: &Change) -> Vec<u8> {
-    let (kind, value) = match &change.kind {
-        ChangeKind::Tombstone => (TOMBSTONE, &[][..]),
-        ChangeKind::Put { value, .. } if value.len() <= INLINE_MAX_BYTES => (INLINE, &[][..]),
-        ChangeKind::Put { value, .. } => (IN_HISTORY, value.as_ref()),
+    let kind = match &change.kind {
+        ChangeKind::Tombstone => TOMBSTONE,
+        ChangeKind::Put { value, .. } if value.len() <= INLINE_MAX_BYTES => INLINE,
+        ChangeKind::Put { value, .. } => return value_row(key, &change.key, value),
     };
-    sealed(key, head_len(&change.key, None) + value.len(), |out| {
-        push_head(out, kind, &change.key);
+    sealed(key, head_len(&change.key, None), |out| push_head(out, kind, &change.key))
+}
+
+/// The history row of a whole value.
+pub(super) fn value_row(key: &[u8], user_key: &[u8], value: &[u8]) -> Vec<u8> {
+    sealed(key, head_len(user_key, None) + value.len(), |out| {
+        push_head(out, IN_HISTORY, user_key);
         out.extend_from_slice(value);
     })
+}
+
+/// The history row of a value that lies in the log.
+pub(super) fn pointer_row(key: &[u8], user_key: &[u8], value: LoggedValue) -> Vec<u8> {
+    sealed(key, SMALL_ROW_BYTES + user_key.len(), |out| {
+        push_head(out, LOGGED, user_key);
+        push_varint(out, value.spot.segment.0);
+        push_varint(out, value.spot.offset);
+        out.extend([value.len, value.checksum].into_iter().flat_map(u32::to_be_bytes));
+    })
+}
+
+/// The value that an intact history row points to. Cheap for other rows.
+pub(super) fn pointer(key: &[u8], row: &[u8]) -> Option<LoggedValue> {
+    if is_piece(key) || row.get(CHECKSUM_BYTES) != Some(&LOGGED) {
+        return None;
+    }
+    if let HistoryValue::Logged(value) = read_history_row(key, row).ok()?.value { Some(value) } else { None }
 }
 
 /// The first history row of a cut value; `len` is the length of the whole value.
@@ -165,6 +197,10 @@ fn history_payload(mut reader: Fields<'_>) -> Result<HistoryRow<'_>, Error> {
         TOMBSTONE => HistoryValue::Tombstone,
         INLINE => HistoryValue::InIndex,
         IN_HISTORY => HistoryValue::Here(reader.rest()),
+        LOGGED => {
+            let spot = LogSpot { segment: Position(reader.varint()?), offset: reader.varint()? };
+            HistoryValue::Logged(LoggedValue { spot, len: reader.u32()?, checksum: reader.u32()? })
+        }
         CUT => HistoryValue::Cut { len: reader.varint()?, piece: reader.rest() },
         other => return Err(Error::corrupt("history", format!("unknown kind {other}"))),
     };

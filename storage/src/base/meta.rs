@@ -11,7 +11,7 @@ use crate::api::fields::Fields;
 use crate::api::types::{Digest, Position, Revision, RevisionPair};
 use crate::recent::rows::Applied;
 
-/// Everything in `meta` but the row of `kept.rs`.
+/// Everything in `meta` but the rows of `kept.rs` and `homes.rs`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Meta {
     pub(super) applied: Applied,
@@ -21,6 +21,8 @@ pub(super) struct Meta {
     pub(super) sums: Sums,
     /// The file has the row of `kept.rs`.
     pub(super) keeps_history: bool,
+    /// The file has the row of `homes.rs`. The format then does not tell `keeps_history`; the row `keeps` does.
+    pub(super) has_homes: bool,
 }
 
 impl Meta {
@@ -37,12 +39,14 @@ impl Meta {
         cursor: RevisionPair { main: Revision(0), sub: 0 },
         sums: Sums([Sum { rows: 0, checksums: 0 }; TableId::ALL.len()]),
         keeps_history: false,
+        has_homes: false,
     };
 
     /// Checks the format, then reads the rest. Errors: `Corrupt`; `Io` for a format newer than this release.
     pub(super) fn read(table: &impl ReadableTable<&'static [u8], &'static [u8]>) -> Result<Meta, Error> {
         let format = Meta::format(table)?;
         check_format(format)?;
+        let has_homes = format == layout::FORMAT_WITH_HOMES;
         Ok(Meta {
             applied: read_row(table, "applied", read_applied)?,
             totals: read_row(table, "totals", |reader| {
@@ -52,7 +56,9 @@ impl Meta {
                 Ok(RevisionPair { main: Revision(reader.i64()?), sub: reader.i64()? })
             })?,
             sums: read_row(table, "sums", read_sums)?,
-            keeps_history: format == layout::FORMAT_WITH_HISTORY,
+            keeps_history: format == layout::FORMAT_WITH_HISTORY
+                || (has_homes && read_row(table, "keeps", |reader| reader.u8())? != 0),
+            has_homes,
         })
     }
 
@@ -68,11 +74,15 @@ impl Meta {
             table.insert(name.as_bytes(), row.as_slice()).in_table("meta").map(drop)
         };
         let format = match (self.keeps_history, self.sums.has(TableId::Access)) {
+            _ if self.has_homes => layout::FORMAT_WITH_HOMES,
             (true, _) => layout::FORMAT_WITH_HISTORY,
             (false, true) => layout::FORMAT_WITH_ACCESS,
             (false, false) => layout::FORMAT,
         };
         put("format", &|out| out.extend(format.to_be_bytes()))?;
+        if self.has_homes {
+            put("keeps", &|out| out.push(self.keeps_history.into()))?;
+        }
         put("applied", &|out| push_applied(out, &self.applied))?;
         put("totals", &|out| push_u64s(out, [self.totals.live_bytes, self.totals.dead_bytes]))?;
         put("cursor", &|out| push_u64s(out, [self.cursor.main.0, self.cursor.sub].map(i64::cast_unsigned)))?;
@@ -87,11 +97,11 @@ impl Meta {
 
 fn check_format(found: u32) -> Result<(), Error> {
     match found {
-        1..=layout::FORMAT_WITH_HISTORY => Ok(()),
+        1..=layout::FORMAT_WITH_HOMES => Ok(()),
         0 => Err(Error::corrupt("meta", "format 0 never existed")),
         newer => Err(Error::Io {
             doing: "opening base".into(),
-            reason: format!("it has format {newer}, this release reads formats up to {}", layout::FORMAT_WITH_HISTORY),
+            reason: format!("it has format {newer}, this release reads formats up to {}", layout::FORMAT_WITH_HOMES),
         }),
     }
 }

@@ -19,18 +19,21 @@ use crate::api::error::Error;
 use crate::api::types::{LeaseId, MemberId, Revision};
 use crate::fs::FileSystem;
 use crate::locks::lock;
+use crate::log::ValueFiles;
 use crate::recent::PartData;
 use crate::recent::rows::{AlarmRow, Applied, LeaseRow, WriterRow};
 
 mod access_rows;
 mod backend;
 mod build;
+mod carry;
 pub(crate) mod contain;
 mod cut;
 mod damaged;
 mod fault;
 mod flush;
 pub(crate) mod hollow;
+mod homes;
 mod kept;
 mod key_rows;
 mod layout;
@@ -58,7 +61,8 @@ use backend::Backend;
 pub(crate) use build::Builder;
 pub(crate) use damaged::Damaged;
 use fault::InTable;
-pub(crate) use flush::Garbage;
+pub(crate) use flush::{Garbage, LargeValues};
+use homes::ValueHomes;
 pub(crate) use kept::KeptHistory;
 pub(crate) use layout::FORMAT_WITH_HISTORY;
 use meta::Meta;
@@ -157,6 +161,9 @@ pub(crate) struct Base {
     /// The scrub in progress, if any.
     scrub: Mutex<scrub::ScrubState>,
     usage: Mutex<Usage>,
+    /// The homes of the last commit.
+    homes: Mutex<ValueHomes>,
+    files: Arc<ValueFiles>,
     fs: Arc<dyn FileSystem>,
     file: PathBuf,
     cache_bytes: usize,
@@ -170,6 +177,8 @@ pub(crate) struct Snapshot {
     txn: ReadTransaction,
     meta: Meta,
     kept: Option<KeptHistory>,
+    homes: ValueHomes,
+    files: Arc<ValueFiles>,
     /// Keeps the database alive: dropping it would fail its readers. Declared last, so that it is dropped last.
     _database: Arc<dyn Any + Send + Sync>,
 }
@@ -191,9 +200,9 @@ impl Base {
         self.snapshot()?.small_tables()
     }
 
-    /// Base as it is now. Errors: `Io`, `Corrupt`.
+    /// Base as it is now. Only the thread that removes value files may call this. Errors: `Io`, `Corrupt`.
     pub(crate) fn snapshot(&self) -> Result<Arc<Snapshot>, Error> {
-        Snapshot::new(&self.database).map(Arc::new)
+        Snapshot::new(&self.database, &self.files).map(Arc::new)
     }
 
     /// Checks that the disk has space for the worst case of flushing this part. Returns `garbage`, or `Keep` if space
@@ -212,7 +221,23 @@ impl Base {
     ///
     /// If the part does not follow the contents of base.
     pub(crate) fn flush(&self, part: &PartData, garbage: Garbage) -> Result<FlushReport, Error> {
-        let report = self.commit(|txn, meta| flush::write(txn, meta, part, garbage))?;
+        self.flush_with(part, garbage, LargeValues::Copy)
+    }
+
+    /// The same, with a choice for the values whose spots in the log are known.
+    pub(crate) fn flush_with(
+        &self,
+        part: &PartData,
+        garbage: Garbage,
+        values: LargeValues,
+    ) -> Result<FlushReport, Error> {
+        let values = if self.files.is_closed() { LargeValues::Copy } else { values };
+        let report = self.commit(|txn, meta| {
+            if values == LargeValues::Leave {
+                txn.homes.borrow_mut().admit(part, &self.files);
+            }
+            flush::write(txn, meta, part, garbage, values)
+        })?;
         self.wrote(part);
         self.follow_usage();
         Ok(report)
@@ -245,14 +270,27 @@ impl Base {
         let _commits = lock(&self.commits);
         let before = *self.meta();
         let scrub = lock(&self.scrub);
-        let work = |redb: &_| work(&BaseTxn { redb, scrub: scrub.as_ref() }, &before);
-        let (after, report) = rows::durably(&self.database, work)?;
+        let (after, homes, report) = rows::durably(&self.database, |redb| {
+            let mut txn = BaseTxn { redb, scrub: scrub.as_ref(), homes: self.homes().clone().into() };
+            let (mut after, report) = work(&txn, &before)?;
+            txn.homes.get_mut().write(redb, &mut after)?;
+            Ok((after, txn.homes.into_inner(), report))
+        })?;
         *self.meta() = after;
+        *self.homes() = homes;
         Ok(report)
     }
 
     fn meta(&self) -> MutexGuard<'_, Meta> {
         lock(&self.meta)
+    }
+
+    pub(crate) fn homes(&self) -> MutexGuard<'_, ValueHomes> {
+        lock(&self.homes)
+    }
+
+    pub(crate) fn value_files(&self) -> &Arc<ValueFiles> {
+        &self.files
     }
 
     fn usage(&self) -> MutexGuard<'_, Usage> {
@@ -269,9 +307,9 @@ impl Base {
         self.meta().totals
     }
 
-    /// The file's size on disk; 0 if unknown.
+    /// The size on disk of the file, 0 if unknown, and of the homes of its values.
     pub(crate) fn size_bytes(&self) -> u64 {
-        self.backend.allocated_bytes().unwrap_or(0)
+        self.backend.allocated_bytes().unwrap_or(0) + self.homes().file_bytes()
     }
 
     /// Bytes read from the file since it was opened.
@@ -308,20 +346,32 @@ impl Snapshot {
         open::read_only(fs, file, cache_bytes)
     }
 
-    fn new<D: ReadableDatabase + Send + Sync + 'static>(database: &Arc<D>) -> Result<Snapshot, Error> {
+    fn new<D: ReadableDatabase + Send + Sync + 'static>(
+        database: &Arc<D>,
+        files: &Arc<ValueFiles>,
+    ) -> Result<Snapshot, Error> {
         let txn = database.begin_read().in_table("begin")?;
         let table = txn.open_table(tables::META).in_table("meta")?;
         let meta = Meta::read(&table)?;
-        Ok(Snapshot { kept: KeptHistory::read(&table, &meta)?, ..Snapshot::with(database, txn, meta)? })
+        let (kept, homes) = (KeptHistory::read(&table, &meta)?, ValueHomes::read(&table, &meta, files)?);
+        Ok(Snapshot { kept, homes, ..Snapshot::with(database, files, txn, meta)? })
     }
 
     /// Opens the tables without reading `meta`, which may be missing or wrong.
-    fn of_tables<D: ReadableDatabase + Send + Sync + 'static>(database: &Arc<D>) -> Result<Snapshot, Error> {
+    fn of_tables<D: ReadableDatabase + Send + Sync + 'static>(
+        database: &Arc<D>,
+        files: &Arc<ValueFiles>,
+    ) -> Result<Snapshot, Error> {
         let txn = database.begin_read().in_table("begin")?;
-        Snapshot::with(database, txn, Meta::NEW)
+        Snapshot::with(database, files, txn, Meta::NEW)
     }
 
-    fn with<D: Send + Sync + 'static>(database: &Arc<D>, txn: ReadTransaction, meta: Meta) -> Result<Snapshot, Error> {
+    fn with<D: Send + Sync + 'static>(
+        database: &Arc<D>,
+        files: &Arc<ValueFiles>,
+        txn: ReadTransaction,
+        meta: Meta,
+    ) -> Result<Snapshot, Error> {
         let open = |id: TableId| txn.open_table(id.definition()).in_table(id.name());
         Ok(Snapshot {
             index: open(TableId::Index)?,
@@ -329,6 +379,8 @@ impl Snapshot {
             lease_keys: open(TableId::LeaseKeys)?,
             meta,
             kept: None,
+            homes: ValueHomes::default(),
+            files: Arc::clone(files),
             txn,
             _database: Arc::<D>::clone(database),
         })

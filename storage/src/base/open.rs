@@ -16,7 +16,7 @@ use crate::base::overlay::Overlay;
 use crate::base::usage::Usage;
 use crate::base::{Base, Snapshot, layout, tables};
 use crate::fs::{File, FileSystem, OpenMode};
-use crate::log::Held;
+use crate::log::{Held, ValueFiles};
 use crate::recent::cost::PAGE_BYTES;
 use crate::recent::rows::Applied;
 
@@ -50,7 +50,7 @@ pub(super) fn open(fs: &Arc<dyn FileSystem>, path: &Path, cache_bytes: usize) ->
 pub(super) fn read_only(fs: &Arc<dyn FileSystem>, path: &Path, cache_bytes: usize) -> Result<Snapshot, Error> {
     match beside(fs, path, cache_bytes) {
         Ok((snapshot, _)) => Ok(snapshot),
-        Err(_) => Snapshot::new(&repaired(fs, path, cache_bytes)?),
+        Err(_) => Snapshot::new(&repaired(fs, path, cache_bytes)?, &ValueFiles::beside(fs, path)),
     }
 }
 
@@ -65,7 +65,7 @@ pub(crate) fn check_pages(fs: &Arc<dyn FileSystem>, path: &Path, cache_bytes: us
     let database = Arc::new(builder.create_with_backend(backend).in_table(&doing)?);
     // Never dropped: redb would make a last commit.
     std::mem::forget(Arc::clone(&database));
-    let found = Snapshot::new(&database)?.meta;
+    let found = Snapshot::new(&database, &ValueFiles::beside(fs, path))?.meta;
     if found == expected {
         return Ok(());
     }
@@ -75,9 +75,10 @@ pub(crate) fn check_pages(fs: &Arc<dyn FileSystem>, path: &Path, cache_bytes: us
 /// Like `read_only`, but ignores `meta`, which may be damaged.
 pub(super) fn read_tables(fs: &Arc<dyn FileSystem>, path: &Path, cache_bytes: usize) -> Result<Snapshot, Error> {
     let file = file_of_redb(fs, path, OpenMode::Read)?;
-    match database_beside(file, path, cache_bytes).and_then(|(database, _)| Snapshot::of_tables(&database)) {
+    let files = ValueFiles::beside(fs, path);
+    match database_beside(file, path, cache_bytes).and_then(|(database, _)| Snapshot::of_tables(&database, &files)) {
         Ok(snapshot) => Ok(snapshot),
-        Err(_) => Snapshot::of_tables(&repaired(fs, path, cache_bytes)?),
+        Err(_) => Snapshot::of_tables(&repaired(fs, path, cache_bytes)?, &files),
     }
 }
 
@@ -121,15 +122,17 @@ pub(super) fn base(
     cache_bytes: usize,
 ) -> Result<Base, Error> {
     let database = Arc::new(database);
-    let opened = Snapshot::new(&database);
+    let files = ValueFiles::beside(fs, path);
+    let opened = Snapshot::new(&database, &files);
     if opened.is_err() {
         // A refused base must stay untouched, so block the commit that redb makes on drop.
         backend.halt();
     }
-    let meta = Mutex::new(opened?.meta);
+    let (meta, homes) = opened.map(|opened| (Mutex::new(opened.meta), Mutex::new(opened.homes)))?;
     let (fs, file) = (Arc::clone(fs), path.to_owned());
     let (usage, scrub) = (Mutex::new(Usage::default()), Mutex::default());
-    let base = Base { database, backend, commits: Mutex::new(()), meta, scrub, usage, fs, file, cache_bytes };
+    let base =
+        Base { database, backend, commits: Mutex::new(()), meta, scrub, usage, homes, files, fs, file, cache_bytes };
     base.guess_usage();
     Ok(base)
 }
@@ -180,7 +183,7 @@ pub(super) fn file_of_redb(fs: &Arc<dyn FileSystem>, path: &Path, mode: OpenMode
 /// process has open. And every commit leaves a file that needs no repair. Errors: `Corrupt`, `Io`.
 pub(super) fn beside(fs: &Arc<dyn FileSystem>, path: &Path, cache_bytes: usize) -> Result<(Snapshot, Backend), Error> {
     let (database, backend) = database_beside(file_of_redb(fs, path, OpenMode::Read)?, path, cache_bytes)?;
-    Ok((Snapshot::new(&database)?, backend))
+    Ok((Snapshot::new(&database, &ValueFiles::beside(fs, path))?, backend))
 }
 
 /// Opens the database in `file` read-only. Also returns the backend, which counts the bytes read.

@@ -6,9 +6,10 @@ use bytes::Bytes;
 use redb::{AccessGuard, Cursor, StorageError};
 
 use super::fault::InTable;
-use super::layout::{self, HistoryRow};
+use super::layout::{self, HistoryRow, HistoryValue};
 use crate::api::error::Error;
 use crate::api::types::RevisionPair;
+use crate::log::ValueReader;
 
 /// Checks consecutive history rows: the pieces of each value must be in order and complete.
 #[derive(Debug, Default)]
@@ -34,9 +35,11 @@ impl PieceCheck {
         if number == 0 && !layout::is_piece(key) {
             self.end()?;
             let read = layout::read_history_row(key, row).ok();
-            let left = match read.map(|read| (read.value.len().unwrap_or(0), read.value.piece().len() as u64)) {
-                Some((len, piece)) => Some(len.checked_sub(piece).ok_or_else(|| layout::belongs_nowhere(key))?),
-                None => None,
+            let left = match read.map(|read| read.value) {
+                Some(HistoryValue::Cut { len, piece }) => {
+                    Some(len.checked_sub(piece.len() as u64).ok_or_else(|| layout::belongs_nowhere(key))?)
+                }
+                other => other.map(|_| 0),
             };
             self.open = Some(Open { at, next: 1, left });
             return Ok(left.is_some());
@@ -85,6 +88,8 @@ pub(crate) struct PinnedValue<'a> {
     /// The length of the value, or of its first piece, at the end of `row`.
     first: usize,
     rest: Vec<Guard<'a>>,
+    /// The value, if it was read from the log.
+    logged: Option<Bytes>,
 }
 
 impl<'a> PinnedValue<'a> {
@@ -144,7 +149,17 @@ impl<'a> PinnedValue<'a> {
             rest.push(piece);
         }
         chain.end()?;
-        Ok(PinnedValue { at, row, first, rest })
+        Ok(PinnedValue { at, row, first, rest, logged: None })
+    }
+
+    /// Reads the value if it lies in the log. Errors: `Corrupt`, `Io`.
+    pub(super) fn fetched(mut self, reader: &mut ValueReader<'_>) -> Result<PinnedValue<'a>, Error> {
+        if self.first == 0
+            && let HistoryValue::Logged(value) = self.row()?.value
+        {
+            self.logged = Some(reader.read(value)?.into());
+        }
+        Ok(self)
     }
 
     /// The decoded first row.
@@ -152,15 +167,16 @@ impl<'a> PinnedValue<'a> {
         layout::checked_history_row(self.row.value())
     }
 
-    /// The bytes of its rows.
+    /// The bytes of its rows and of a value from the log.
     pub(super) fn row_bytes(&self) -> usize {
-        self.row.value().len() + self.rest.iter().map(|row| row.value().len()).sum::<usize>()
+        let logged = self.logged.as_ref().map_or(0, Bytes::len);
+        logged + self.row.value().len() + self.rest.iter().map(|row| row.value().len()).sum::<usize>()
     }
 
     /// The pieces of the value, in order; an empty one if there is none.
     pub(crate) fn pieces(&self) -> impl Iterator<Item = &[u8]> {
         let row = self.row.value();
-        let first = row.get(row.len() - self.first..).unwrap_or_default();
+        let first = self.logged.as_deref().or_else(|| row.get(row.len() - self.first..)).unwrap_or_default();
         let rest = self.rest.iter().map(|row| row.value().get(layout::CHECKSUM_BYTES..).unwrap_or_default());
         iter::once(first).chain(rest)
     }
@@ -172,6 +188,9 @@ impl<'a> PinnedValue<'a> {
 
     /// A copy of the value.
     pub(super) fn value(&self) -> Bytes {
+        if let Some(value) = &self.logged {
+            return value.clone();
+        }
         if self.rest.is_empty() {
             return Bytes::copy_from_slice(self.pieces().next().unwrap_or_default());
         }

@@ -67,7 +67,8 @@ pub(crate) enum RewriteStep {
 }
 
 impl Rewrite {
-    /// Starts a rewrite. Sweep first: all stored versions are copied. Errors: `NoRoomToShrink`, `ShrinkFailed`.
+    /// Starts a rewrite. Sweep first: all stored versions are copied. No value may lie in the log.
+    /// Errors: `NoRoomToShrink`, `ShrinkFailed`.
     pub(crate) fn begin(base: &Arc<Base>) -> Result<Rewrite, Error> {
         failpoint!(RewriteBegin, |error| Err(concerns_the_copy(error)));
         let free = base.free_bytes().map_err(concerns_the_copy)?;
@@ -160,7 +161,7 @@ impl Rewrite {
             builder.finish(snapshot.meta.applied, snapshot.meta.cursor).and_then(|copy| compare(copy, &snapshot));
         made.map_err(|error| {
             drop(remove(&fs, &file));
-            explain(&base, error)
+            base.shrink_error(error)
         })
     }
 
@@ -178,7 +179,7 @@ impl Rewrite {
     }
 
     fn explain(&self, error: Error) -> Error {
-        explain(&self.base, error)
+        self.base.shrink_error(error)
     }
 }
 
@@ -206,7 +207,18 @@ impl Base {
         self.file.clone_from(&old.file);
         failpoint!(Renamed, Err);
         self.take_over_scrub(old);
+        self.files = Arc::clone(&old.files);
         open::sync_directory(&self.fs, &self.file)
+    }
+
+    /// The error of a rewrite that met `error`.
+    pub(crate) fn shrink_error(&self, error: Error) -> Error {
+        match error {
+            Error::NoSpace => {
+                Error::NoRoomToShrink { needed: self.room_to_rewrite(), free: self.free_bytes().unwrap_or_default() }
+            }
+            other => concerns_the_copy(other),
+        }
     }
 
     /// True if no snapshot is left, so the file can be closed.
@@ -260,15 +272,6 @@ fn compare(copy: Base, original: &Snapshot) -> Result<Base, Error> {
 fn remove(fs: &Arc<dyn FileSystem>, file: &Path) -> Result<(), Error> {
     let fail = |error| Error::io(format!("removing {}", file.display()), &error);
     if fs.metadata(file).map_err(fail)?.is_some() { fs.remove(file).map_err(fail) } else { Ok(()) }
-}
-
-fn explain(base: &Base, error: Error) -> Error {
-    match error {
-        Error::NoSpace => {
-            Error::NoRoomToShrink { needed: base.room_to_rewrite(), free: base.free_bytes().unwrap_or_default() }
-        }
-        other => concerns_the_copy(other),
-    }
 }
 
 fn concerns_the_copy(error: Error) -> Error {

@@ -9,6 +9,7 @@ use crate::api::error::Error;
 use crate::api::types::RevisionPair;
 use crate::base::cut::Row;
 use crate::base::fault::{InTable, fault};
+use crate::base::homes::ValueHomes;
 use crate::base::layout;
 use crate::base::pacer::Pacer;
 use crate::base::pieces::PieceCheck;
@@ -44,8 +45,17 @@ impl<'t> Rows<'t> {
     /// Appends sealed rows in ascending key order, packing pages. Errors: `Corrupt` if a row does not sort after all
     /// others; `Io`.
     pub(super) fn append(&mut self, rows: &[Row]) -> Result<(), Error> {
+        self.insert_run(Bound::Unbounded, rows)
+    }
+
+    /// The same for rows that belong between two adjacent stored rows.
+    pub(super) fn fill_gap(&mut self, rows: &[Row]) -> Result<(), Error> {
+        rows.first().map_or(Ok(()), |(first, _)| self.insert_run(Bound::Included(first), rows))
+    }
+
+    fn insert_run(&mut self, behind: Bound<&[u8]>, rows: &[Row]) -> Result<(), Error> {
         let name = self.id.name();
-        let mut end = self.table.upper_bound_mut(Bound::<&[u8]>::Unbounded).in_table(name)?;
+        let mut end = self.table.upper_bound_mut(behind).in_table(name)?;
         for (key, row) in rows {
             end.insert_before(key.as_slice(), row.as_slice()).map_err(|error| match error {
                 CursorError::UnorderedKey => layout::out_of_order(name, key),
@@ -95,21 +105,25 @@ impl<'t> Rows<'t> {
     }
 }
 
-/// A write transaction that reports its changes to the running scrub, if any.
+/// A write transaction that reports its changes to the homes of values, and to the running scrub.
 pub(super) struct BaseTxn<'a> {
     pub(super) redb: &'a WriteTransaction,
     pub(super) scrub: Option<&'a RefCell<Scrub>>,
+    pub(super) homes: RefCell<ValueHomes>,
 }
 
 impl<'a> BaseTxn<'a> {
     /// A transaction on a file that no scrub walks over.
     pub(super) fn unseen(redb: &'a WriteTransaction) -> BaseTxn<'a> {
-        BaseTxn { redb, scrub: None }
+        BaseTxn { redb, scrub: None, homes: RefCell::default() }
     }
 
     /// A row was written, replaced or removed.
     pub(super) fn changed(&self, table: TableId, key: &[u8], old: Option<&[u8]>, new: Option<&[u8]>) {
         Pacer::yield_to_others();
+        if table == TableId::History {
+            self.homes.borrow_mut().changed(key, old, new);
+        }
         if let Some(scrub) = self.scrub {
             scrub.borrow_mut().changed(table, key, old, new);
         }

@@ -55,20 +55,26 @@ impl Snapshot {
         let mut rows = self.index_from(&layout::key_prefix(start))?;
         let mut run = Run::default();
         while let Some((key, row)) = rows.next().in_table("index")? {
+            // Kept history makes such older rows the most frequent ones.
+            if run.answered && key.value().starts_with(&run.prefix) {
+                if run.step() {
+                    rows = self.index_from(&layout::after_key(&run.prefix))?;
+                }
+                continue;
+            }
             if end.as_deref().is_some_and(|end| key.value() >= end) {
                 break;
             }
             let (prefix, oldest) = layout::split_index_key(key.value())?;
             run.enter(prefix);
-            if !run.answered && oldest <= at {
+            if oldest <= at {
                 run.answered = true;
                 let (found, version) = layout::read_index_row(key.value(), row.value())?.newest(at)?;
                 if !visit(layout::unescape(prefix)?, found, version.to_version()) {
                     return Ok(());
                 }
             } else if run.step() {
-                let next = if run.answered { layout::after_key(prefix) } else { layout::index_key(prefix, at) };
-                rows = self.index_from(&next)?;
+                rows = self.index_from(&layout::index_key(prefix, at))?;
             }
         }
         Ok(())
@@ -99,12 +105,12 @@ impl Snapshot {
 
     /// The value of the put at `at`, wherever it lies. Errors: `Io`; `Corrupt`, also if there is none.
     pub(crate) fn value(&self, at: RevisionPair) -> Result<Bytes, Error> {
-        self.value_of(&self.version_behind(&mut None, at)?)
+        self.value_of(&self.version_behind(&mut None, at)?.fetched(&mut self.files.reader())?)
     }
 
     fn value_of(&self, version: &PinnedValue<'_>) -> Result<Bytes, Error> {
         match version.row()?.value {
-            HistoryValue::Here(_) | HistoryValue::Cut { .. } => Ok(version.value()),
+            HistoryValue::Here(_) | HistoryValue::Cut { .. } | HistoryValue::Logged(_) => Ok(version.value()),
             HistoryValue::Tombstone => Err(Error::corrupt("history", "a deletion where a put was expected")),
             HistoryValue::InIndex => match self.change(version)?.kind {
                 ChangeKind::Put { value, .. } => Ok(value),
@@ -138,9 +144,9 @@ impl Snapshot {
     /// Like `values`, but pins the pages instead of copying. The values must be stored in `history`. Errors: as
     /// `value`.
     pub(crate) fn on_pages(&self, places: &[RevisionPair]) -> Result<Vec<PinnedValue<'_>>, Error> {
-        let mut last = None;
+        let (mut last, mut reader) = (None, self.files.reader());
         in_disk_order(places, |at| {
-            let version = self.version_behind(&mut last, at)?;
+            let version = self.version_behind(&mut last, at)?.fetched(&mut reader)?;
             if version.row()?.value.len().is_some() { Ok(version) } else { Err(disagree(at)) }
         })
     }
@@ -148,8 +154,8 @@ impl Snapshot {
     /// The values of the puts at these places. Reads them in disk order and returns them in the order given.
     /// Errors: as `value`.
     pub(crate) fn values(&self, places: &[RevisionPair]) -> Result<Vec<Bytes>, Error> {
-        let mut last = None;
-        in_disk_order(places, |at| self.value_of(&self.version_behind(&mut last, at)?))
+        let (mut last, mut reader) = (None, self.files.reader());
+        in_disk_order(places, |at| self.value_of(&self.version_behind(&mut last, at)?.fetched(&mut reader)?))
     }
 
     /// The changes from revision `from` on, in order, whole revisions, until about `max_bytes` of keys and values are
@@ -161,11 +167,12 @@ impl Snapshot {
         }
         let start = layout::history_key(RevisionPair { main: from, sub: 0 });
         let mut rows = self.history.lower_bound(Bound::Included(start.as_slice())).in_table("history")?;
-        let (mut bytes, mut last) = (0, None);
+        let (mut bytes, mut last, mut reader) = (0, None, self.files.reader());
         let wanted = |at: RevisionPair, bytes: usize, last: Option<Revision>| {
             at.main <= upto && (bytes < max_bytes || last.is_none_or(|last| last == at.main))
         };
         while let Some(version) = PinnedValue::next(&mut rows, |at| wanted(at, bytes, last))? {
+            let version = version.fetched(&mut reader)?;
             let change = self.change(&version)?;
             bytes += version.row_bytes();
             if let ChangeKind::Put { value, .. } = &change.kind {
@@ -182,10 +189,10 @@ impl Snapshot {
     pub(crate) fn changes_below(&self, below: RevisionPair, max_bytes: usize) -> Result<Vec<Arc<Change>>, Error> {
         let mut changes: Vec<Arc<Change>> = Vec::new();
         let end = layout::history_key(below);
-        let mut bytes = 0;
+        let (mut bytes, mut reader) = (0, self.files.reader());
         let mut rows = self.history.upper_bound(Bound::Excluded(end.as_slice())).in_table("history")?;
         while let Some(version) = PinnedValue::previous(&mut rows)? {
-            let change = self.change(&version)?;
+            let change = self.change(&version.fetched(&mut reader)?)?;
             bytes += change.weight();
             changes.push(Arc::new(change));
             if bytes >= max_bytes {

@@ -88,6 +88,7 @@ impl Scrub {
         let mut bytes = 0;
         let mut more = false;
         let mut chain = PieceCheck::default();
+        let mut reader = snapshot.files.reader();
         snapshot.rows_behind(table, &self.behind.clone(), |key, row| {
             // Stop only between versions: a whole version may be dropped between two steps.
             if (bytes >= bytes_max || did.rows >= ROWS_MAX) && !table.is_piece(key) {
@@ -110,6 +111,11 @@ impl Scrub {
             }
             if table == TableId::History {
                 chain.pass(key, row)?;
+                if let Some(value) = layout::pointer(key, row) {
+                    did.damage.extend(reader.read(value).err().map(|error| of_version(error, key, row)));
+                    did.bytes_read += u64::from(value.len);
+                    bytes += value.len as usize;
+                }
             }
             self.pass(table, key, row);
             did.rows += 1;
@@ -117,6 +123,13 @@ impl Scrub {
             Ok(true)
         })?;
         chain.end()?;
+        if more
+            && table == TableId::History
+            && let Ok((at, _)) = layout::read_place(&self.behind)
+        {
+            // Carrying may give the last version pieces. They count as passed.
+            self.behind = layout::piece_key(at, u32::MAX).to_vec();
+        }
         if !more {
             self.check_end(snapshot, table)?;
             self.table += 1;
@@ -146,6 +159,16 @@ impl Scrub {
             return Err(Error::corrupt("history", format!("it disagrees with index: {place}")));
         }
         Ok(())
+    }
+}
+
+/// Names the key and the revision of a value that cannot be read from the log.
+fn of_version(error: Error, key: &[u8], row: &[u8]) -> Error {
+    match (error, layout::read_history_key(key), layout::read_history_row(key, row)) {
+        (Error::Corrupt { place, reason }, Ok(at), Ok(row)) => {
+            Error::corrupt(place, format!("{reason} (key {:?}, revision {})", Bytes::copy_from_slice(row.key), at.main))
+        }
+        (error, ..) => error,
     }
 }
 
@@ -314,7 +337,7 @@ impl Base {
             return Err(Error::corrupt("meta", format!("found {found:?}, the last commit wrote {written:?}")));
         }
         let did = scrub.step(&snapshot, bytes_max)?;
-        Ok(Scrubbed { bytes_read: backend.bytes_read(), ..did })
+        Ok(Scrubbed { bytes_read: did.bytes_read + backend.bytes_read(), ..did })
     }
 
     /// Continues the scrub of `old`, which this base replaces.
@@ -341,6 +364,7 @@ impl Snapshot {
         }
         let ahead = self.meta.cursor.main > self.meta.applied.revision;
         expect_equal("meta", "the sweep is ahead of what it sweeps", &ahead, &false)?;
+        self.verify_homes()?;
         let (versions, totals) = self.count_versions()?;
         expect_equal("history", "versions as in index", &self.changes_stored(), &versions)?;
         expect_equal("index", "totals", &totals, &self.meta.totals)

@@ -11,7 +11,7 @@ use crate::base::fault::InTable;
 use crate::base::tables::{META, TableId};
 use crate::base::{Base, Snapshot, cut};
 use crate::recent::PartData;
-use crate::recent::cost::SMALL_ROW_BYTES;
+use crate::recent::cost::{SMALL_ROW_BYTES, split_bytes};
 
 /// The pages of a larger file are not counted.
 const COUNTED_BYTES_MAX: u64 = 256 << 20;
@@ -71,7 +71,8 @@ impl Base {
             self.guess_usage();
             return Ok(());
         }
-        let bound = snapshot.table_bytes()? + EMPTY_BYTES;
+        // Values in the log count as the pages that they would take.
+        let bound = snapshot.table_bytes()? + split_bytes(snapshot.homes.value_bytes()) + EMPTY_BYTES;
         let mut usage = self.usage();
         (usage.bound, usage.counted) = (bound, true);
         Ok(())

@@ -18,6 +18,7 @@ use crate::engine::deciding::Verdict;
 use crate::engine::lease_clock::{Due, EXPIRIES_PER_FRAME};
 use crate::engine::queue::{QueueEnd, Queued, Wake};
 use crate::engine::shared::Shared;
+use crate::engine::spotting::ValueSpotter;
 use crate::log::frame::{Frame, FrameBuffer, FrameHeader, MAX_FRAME_LEN, RECORD_HEAD_LEN};
 use crate::log::{AppendError, Log, READ_BYTES, StoredFrame};
 use crate::read::tally::Turnover;
@@ -40,6 +41,7 @@ pub(crate) struct Committer {
     pub(crate) state: State,
     pub(crate) bounds: Bounds,
     pub(crate) writer: Writer,
+    pub(crate) spotter: ValueSpotter,
     /// The log is trimmed up to this position. All earlier frames are in base.
     pub(crate) trimmed: Position,
     /// Expiries could not be logged for lack of room: they are tried again after a while.
@@ -162,9 +164,8 @@ impl Committer {
         let bytes = commands.iter().map(|queued| queued.bytes + RECORD_HEAD_LEN).sum();
         self.at_rest = false;
         let mut frame = FrameBuffer::with_capacity(&header, bytes);
-        for command in commands.iter().map(|queued| &queued.command).chain(&expiries) {
-            frame.push(command.kind(), |buffer| command.write(buffer));
-        }
+        self.spotter.fill(&mut frame, commands.iter().map(|queued| &queued.command).chain(&expiries));
+        let revision = self.state.applied.revision;
         let mut batch = Batch { commands, expiries, outcomes: None, unread: Vec::new() };
         match self.append(&header, &mut frame, &mut batch) {
             Ok(()) => self.held_back = false,
@@ -187,7 +188,21 @@ impl Committer {
         }
         failpoint!(Answer);
         batch.answer();
+        if self.spotter.has_values(&frame) {
+            self.note_values(&frame, revision);
+        }
         Ok(rest)
+    }
+
+    /// Tells the active part where the values of the changes after `revision` lie in the frame that was just applied.
+    fn note_values(&self, frame: &FrameBuffer, revision: Revision) {
+        let Some((start, segment_len)) = self.shared.base().value_files().take_appended() else { return };
+        let active = self.shared.head().sources.active.clone();
+        let first = active.read().changes.partition_point(|change| change.at.main <= revision);
+        let spots = self.spotter.find(frame.bytes(), start, &active.read(), first);
+        let mut part = active.write();
+        part.spots.extend(spots);
+        part.segment_lens.insert(start.segment, segment_len);
     }
 
     /// Decides the branches of transactions and replies to refused ones. Returns the commands for the next frame.

@@ -1,13 +1,14 @@
-//! The maintenance thread flushes frozen parts to base. Between flushes it sweeps, rewrites and scrubs.
+//! The maintenance thread flushes frozen parts to base. Between flushes it sweeps, carries, rewrites and scrubs.
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
 use crate::api::error::Error;
-use crate::api::types::Revision;
-use crate::base::Garbage;
+use crate::api::types::{Position, Revision};
 use crate::base::pacer::Pacer;
+use crate::base::{Garbage, LargeValues};
+use crate::engine::carrying::{self, CarryFailures};
 use crate::engine::rewrite::RewriteRun;
 use crate::engine::scrub::ScrubRun;
 use crate::engine::shared::{Published, Shared};
@@ -21,6 +22,8 @@ enum Next {
     Sweep(Revision),
     /// Store the policy of the history, or raise its floor.
     Floor,
+    /// Carry values out of this segment.
+    Carry(Position),
     /// Begin to rewrite base.
     Begin,
     /// A step of the running rewrite.
@@ -41,7 +44,16 @@ const RETRY_SOON: Duration = Duration::from_millis(50);
 pub(crate) fn run(shared: &Shared, ended: &dyn Fn() -> bool, scrub: ScrubRun, sweep_rows: &RangeInclusive<usize>) {
     Pacer::enter_background();
     let (rewrite, rows) = (RewriteRun::default(), *sweep_rows.start());
-    let mut thread = Maintenance { shared, rewrite, scrub, sweep_rows, rows, stuck: false, flushed_parts: Vec::new() };
+    let mut thread = Maintenance {
+        shared,
+        rewrite,
+        scrub,
+        sweep_rows,
+        rows,
+        stuck: false,
+        carry: CarryFailures::default(),
+        flushed_parts: Vec::new(),
+    };
     if let Err(error) = thread.serve(ended) {
         shared.fail(error);
     }
@@ -51,6 +63,7 @@ pub(crate) fn run(shared: &Shared, ended: &dyn Fn() -> bool, scrub: ScrubRun, sw
 struct Maintenance<'a> {
     shared: &'a Shared,
     rewrite: RewriteRun,
+    carry: CarryFailures,
     scrub: ScrubRun,
     sweep_rows: &'a RangeInclusive<usize>,
     /// The number of rows for the next sweep step.
@@ -69,6 +82,9 @@ impl Maintenance<'_> {
                 self.rewrite.abandon(self.shared, Error::Stopped);
             }
             self.free_parts();
+            if !self.shared.pace.is_by_turns() {
+                self.remove_value_files()?;
+            }
             self.shared.head().end_holds(self.shared.clock.monotonic());
             let let_go = self.rewrite.let_go(self.shared);
             if let_go && self.shared.head().beside_bytes > self.rewrite.bytes() {
@@ -106,15 +122,17 @@ impl Maintenance<'_> {
             _ if head.floor_demands.policy.is_some() || head.floor_is_due(self.shared.clock.monotonic()) => {
                 Some(Next::Floor)
             }
-            _ if let_go && (self.rewrite.is_due(self.shared, head) || self.rewrite.saves_room(head)) => {
-                Some(Next::Begin)
+            _ => {
+                let begins = let_go && (self.rewrite.is_due(self.shared, head) || self.rewrite.saves_room(head));
+                let carry = self.carry.next(self.shared, head, begins).map(Next::Carry);
+                carry.or(begins.then_some(Next::Begin)).or((!let_go).then_some(Next::LookAgain))
             }
-            _ => (!let_go).then_some(Next::LookAgain),
         };
         self.shared.pace.admit(next)
     }
 
     fn work(&mut self, next: Next) -> Result<(), Error> {
+        self.remove_value_files()?;
         match next {
             Next::Flush(part) => {
                 let held = {
@@ -122,7 +140,10 @@ impl Maintenance<'_> {
                     head.droppable() < head.compacted
                 };
                 let garbage = if held { Garbage::Keep } else { self.rewrite.garbage() };
-                let flushed = flush_part(self.shared, &part, garbage);
+                let rewrites = self.rewrite.is_running() || !self.shared.rewrites.is_empty();
+                let leaves = !rewrites && carrying::may_leave_values(self.shared, &self.shared.head());
+                let values = if leaves { LargeValues::Leave } else { LargeValues::Copy };
+                let flushed = flush_part(self.shared, &part, garbage, values);
                 self.stuck = flushed == Err(Error::NoSpace) && !self.shared.pace.is_by_turns();
                 flushed?;
                 self.rewrite.flushed(part.read().changes.len());
@@ -133,7 +154,11 @@ impl Maintenance<'_> {
                 self.stuck = false;
             }
             Next::Floor => floor::follow(self.shared)?,
-            Next::Begin => self.rewrite.begin(self.shared),
+            Next::Carry(segment) => self.carry_step(segment)?,
+            Next::Begin => {
+                let obstacle = self.carry.take_reason(&self.shared.head());
+                self.rewrite.begin(self.shared, obstacle);
+            }
             Next::Rewrite => {
                 self.rewrite.step(self.shared)?;
                 self.stuck &= self.rewrite.is_running();
@@ -142,6 +167,22 @@ impl Maintenance<'_> {
             Next::LookAgain | Next::End => return Ok(()),
         }
         self.update_space()
+    }
+
+    /// Carries one step, then pauses as long as the step took.
+    fn carry_step(&mut self, segment: Position) -> Result<(), Error> {
+        let begun = self.shared.clock.monotonic();
+        self.rewrite.note_size(self.shared);
+        if self.carry.step(self.shared, segment)? {
+            publish(self.shared, |_| {})?;
+            self.stuck = false;
+            self.shared.rest(self.shared.clock.monotonic().saturating_sub(begun));
+        }
+        Ok(())
+    }
+
+    fn remove_value_files(&self) -> Result<(), Error> {
+        if self.shared.base().value_files().remove_unpinned()? { self.update_space() } else { Ok(()) }
     }
 
     /// Frees the flushed parts that have no readers left. Each takes tens of milliseconds, too long for the committer,
@@ -186,6 +227,7 @@ impl Next {
             Next::Flush(_) => Some("flush"),
             Next::Sweep(_) => Some("sweep"),
             Next::Floor => Some("floor"),
+            Next::Carry(_) => Some("carry"),
             Next::Begin | Next::Rewrite => Some("rewrite"),
             Next::Scrub | Next::LookAgain | Next::End => None,
         }
@@ -195,13 +237,13 @@ impl Next {
 /// Flushes a part in one durable commit. Then publishes the new base and removes the part, both under the views' lock.
 /// After a crash before the commit, the part is replayed from the log. After the commit, its frames are no longer
 /// needed.
-pub(crate) fn flush_part(shared: &Shared, part: &Part, garbage: Garbage) -> Result<(), Error> {
+pub(crate) fn flush_part(shared: &Shared, part: &Part, garbage: Garbage, values: LargeValues) -> Result<(), Error> {
     failpoint!(Reserve, |_| Err(Error::NoSpace));
     let (base, data) = (shared.base(), part.read());
     let garbage = base.reserve(&data, garbage)?;
     failpoint!(Flush, Err);
     let begun = shared.clock.monotonic();
-    let report = base.flush(&data, garbage)?;
+    let report = base.flush_with(&data, garbage, values)?;
     let took = shared.clock.monotonic().saturating_sub(begun);
     shared.meters.flushed(data.changes.len(), report, took);
     drop(data);

@@ -1,6 +1,7 @@
 //! The engine: a queue of commands, one thread that commits them, one that keeps base up to date.
 
 pub(crate) mod budget;
+mod carrying;
 pub(crate) mod committer;
 mod counting;
 mod deciding;
@@ -17,4 +18,5 @@ pub(crate) mod rewrite;
 pub(crate) mod scrub;
 pub(crate) mod shared;
 pub(crate) mod space;
+pub(crate) mod spotting;
 mod yielding;

@@ -36,6 +36,8 @@ pub(crate) struct RewriteRun {
     old: Option<Arc<Base>>,
     /// The last rewrite failed. Until one succeeds, rewrites start only on request.
     gave_up: bool,
+    /// The size of base before values were carried for a requested rewrite.
+    bytes_asked: Option<u64>,
 }
 
 #[derive(Debug)]
@@ -87,11 +89,18 @@ impl RewriteRun {
         }
     }
 
-    /// Begins a copy. On failure, replies to all rewrite requests with the error.
-    pub(crate) fn begin(&mut self, shared: &Shared) {
+    /// Remembers the size that a waiting request will report as the old one.
+    pub(crate) fn note_size(&mut self, shared: &Shared) {
+        let bytes = self.bytes_asked.unwrap_or_else(|| shared.base().size_bytes());
+        self.bytes_asked = (!shared.rewrites.is_empty()).then_some(bytes);
+    }
+
+    /// Begins a copy, unless `obstacle` kept values in the log. On failure, all rewrite requests get the error.
+    pub(crate) fn begin(&mut self, shared: &Shared, obstacle: Option<Error>) {
         let base = shared.base();
-        match Rewrite::begin(&base) {
-            Ok(rewrite) => self.running = Some(Running { rewrite, bytes_before: base.size_bytes(), owed: 0 }),
+        let bytes_before = self.bytes_asked.take().unwrap_or_else(|| base.size_bytes());
+        match obstacle.map_or_else(|| Rewrite::begin(&base), |error| Err(base.shrink_error(error))) {
+            Ok(rewrite) => self.running = Some(Running { rewrite, bytes_before, owed: 0 }),
             Err(error) => {
                 self.gave_up = true;
                 shared.rewrites.answer_all(&Err(error));

@@ -6,8 +6,9 @@
 //! reported:
 //!
 //! - A row that is altered but in its place: every read of the row fails.
-//! - A flushed frame of the log: it is never read again.
-//! - An unflushed frame: its changes are still in memory, so the scrub requests a flush.
+//! - A flushed frame of the log: only values that base points to are read again, and base's scrub checks those.
+//! - An unflushed frame: its changes are still in memory, so the scrub requests a flush. Until the next start
+//!   no value is left in the log.
 
 use crate::api::error::Error;
 use crate::api::reply::ScrubStep;
@@ -61,17 +62,20 @@ impl ScrubRun {
         let did = log.step(published, bytes_max);
         self.at_log = !did.done;
         if did.damage.iter().any(|damage| damage.upto > flushed) {
+            shared.base().value_files().close();
             shared.queue.request_flush();
         }
-        let damage = did.damage.into_iter().map(|damage| explained(damage, flushed)).collect();
+        let has_homes = !shared.base().homes().is_empty();
+        let damage = did.damage.into_iter().map(|damage| explained(damage, flushed, has_homes)).collect();
         ScrubStep { rows: 0, frames: did.frames, bytes_read: did.bytes_read, damage, done: did.done }
     }
 }
 
 /// Adds the damaged positions to the error, and whether base already holds them.
-fn explained(damage: LogDamage, flushed: Position) -> Error {
+fn explained(damage: LogDamage, flushed: Position, has_homes: bool) -> Error {
     let LogDamage { from, upto, error } = damage;
-    let means = if upto <= flushed { "base has all of that" } else { "it is brought to base from memory" };
+    let held = if has_homes { "base has all of that, except for large values" } else { "base has all of that" };
+    let means = if upto <= flushed { held } else { "it is brought to base from memory" };
     match error {
         Error::Corrupt { place, reason } => {
             Error::Corrupt { place, reason: format!("{reason} (positions {from} to {upto}: {means})") }

@@ -35,6 +35,9 @@ impl Committer {
         if needed <= remaining {
             return Ok(());
         }
+        // No history goes for a command that would not fit an empty store.
+        let limit = shared.head().data_limit().bytes;
+        let needed: u64 = commands.iter().map(needed_bytes).filter(|bytes| *bytes <= limit).sum();
         shared.publish_base(|head| head.floor_demands.waiting_bytes = needed);
         loop {
             let may_yield = shared.head().may_yield() && !shared.queue.is_ending();

@@ -5,7 +5,7 @@
 //! identity    who this is: format, cluster, member, log id
 //! base.redb   the store of record
 //! base.new    its successor while it is being written; means nothing to a start, which removes it
-//! log/        the write-ahead log
+//! log/        the write-ahead log, and former segments that hold large values
 //! raft/       in its place for a member of a cluster: the records of the shared log
 //!
 //! offset  size  identity
@@ -28,7 +28,7 @@ use crate::api::types::{LogId, MemberId};
 use crate::base;
 use crate::base::sort;
 use crate::fs::{FileSystem, HeldLock, OpenMode};
-use crate::log::Log;
+use crate::log::{LOG_DIRECTORY as LOG, Log};
 
 /// The format of the directory of a single node.
 pub(crate) const FORMAT: u32 = 1;
@@ -266,7 +266,6 @@ const LOCK: &str = "lock";
 const IDENTITY: &str = "identity";
 const IDENTITY_NEW: &str = "identity.new";
 const BASE: &str = "base.redb";
-const LOG: &str = "log";
 const RECORDS: &str = "raft";
 const BALLAST: &str = "ballast";
 

@@ -41,7 +41,12 @@ impl Keyspace {
         let shared = &self.inner.shared;
         shared
             .wait_for_frame(|head| (head.position >= position).then_some(Ok(())).or_else(|| shared.over().map(Err)))?;
+        // A single node may have values in its log, which the receiver lacks.
+        shared.base().value_files().close();
         self.flush()?;
+        if !shared.view().sources.base.homes().is_empty() {
+            self.defragment().wait()?;
+        }
         Ok(StatePieces::new(shared.view().sources.base))
     }
 }
@@ -73,6 +78,13 @@ impl MemberDirectory {
         let directory = Directory::open_any(&environment.fs, dir, environment.entropy.as_ref())?;
         directory.clear_unused_log()?;
         let (ballast, environment) = open::ballast(&directory, &options, environment)?;
+        if !directory.fresh && !directory.identity.replicated {
+            // The log is about to be deleted.
+            let base = Base::open(&environment.fs, &directory.base(), options.cache_bytes)?;
+            let carried = base.carry_all();
+            base.halt();
+            carried?;
+        }
         Ok(MemberDirectory { directory, ballast, environment, options, meters: Meters::default() })
     }
 

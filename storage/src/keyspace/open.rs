@@ -19,6 +19,7 @@ use crate::engine::queue::Queue;
 use crate::engine::scrub::ScrubRun;
 use crate::engine::shared::{Published, Shared};
 use crate::engine::space::{self, Room};
+use crate::engine::spotting::ValueSpotter;
 use crate::fs::{Ballast, Ballasted, FileSystem};
 use crate::keyspace::directory::{Directory, Identity};
 use crate::keyspace::pending::block_on;
@@ -75,7 +76,7 @@ pub(crate) fn open(path: &Path, options: &Options, environment: &Environment) ->
     };
     let (log_bytes_read, damage) = (log.bytes_read(), log.recovery().damage.clone());
     let meters = Meters::default();
-    let log = log.timed(environment.clock.clone(), meters.log.clone());
+    let log = log.timed(environment.clock.clone(), meters.log.clone()).keeping(base.value_files());
     let scrub = ScrubRun::new(Some(LogScrub::new(fs.clone(), &directory.log(), id)));
     let mut opened = start(directory, base, Box::new(log), meters, (scrub, ballast), options, environment)?;
     opened.report.bytes_read += log_bytes_read + opened.shared.base().bytes_read();
@@ -102,7 +103,7 @@ pub(crate) fn open_with_log(
     path: &Path,
     options: &Options,
     environment: &Environment,
-    log: Box<dyn Log>,
+    mut log: Box<dyn Log>,
 ) -> Result<Opened, Error> {
     let mut directory = Directory::open(&environment.fs, path, environment.entropy.as_ref())?;
     directory.bind_log(log.as_ref())?;
@@ -115,6 +116,10 @@ pub(crate) fn open_with_log(
     } else {
         Base::open(&environment.fs, &directory.base(), options.cache_bytes)?
     };
+    if !base.homes().is_empty() {
+        // This log may be made of the same files, and would reuse them.
+        check(&base, log.as_mut()).map(drop).and_then(|()| base.carry_all()).inspect_err(|_| base.halt())?;
+    }
     start(directory, base, log, Meters::default(), (ScrubRun::default(), ballast), options, environment)
 }
 
@@ -189,6 +194,7 @@ pub(super) fn start(
         state,
         bounds,
         writer,
+        spotter: ValueSpotter::new(options.segment_bytes),
         trimmed: flushed.next(),
         held_back: false,
         time_kept: shared.clock.monotonic(),
@@ -205,6 +211,7 @@ pub(super) fn start(
 fn check(base: &Base, log: &mut dyn Log) -> Result<(State, Arc<Snapshot>), Error> {
     let state = State::new(base.small_tables()?);
     check_log(log, state.applied.position, state.applied.digest)?;
+    base.value_files().find_retired()?;
     Ok((state, base.snapshot()?))
 }
 

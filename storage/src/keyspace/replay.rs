@@ -14,7 +14,7 @@ use crate::api::request::{Op, Txn};
 use crate::api::types::{Position, RevisionPair};
 use crate::apply::command::Command;
 use crate::apply::{Incoming, State};
-use crate::base::{Garbage, Snapshot};
+use crate::base::{Garbage, LargeValues, Snapshot};
 use crate::engine::committer::decode;
 use crate::engine::maintenance;
 use crate::engine::shared::{Published, Shared};
@@ -136,7 +136,8 @@ impl ReplayStep {
 /// whole log: a start must not need more disk space.
 fn make_way(shared: &Shared, state: &State) -> Result<(), Error> {
     let sources = shared.head().sources.clone();
-    let full = sources.frozen.as_ref().map(|part| maintenance::flush_part(shared, part, Garbage::Drop));
+    let full =
+        sources.frozen.as_ref().map(|part| maintenance::flush_part(shared, part, Garbage::Drop, LargeValues::Copy));
     match full {
         Some(Err(Error::NoSpace)) => {
             shared.publish_base(|head| head.out_of_room = true);
@@ -163,7 +164,7 @@ pub(crate) fn settle(shared: &Shared, state: &State) -> Result<(), Error> {
             }
             None => return Ok(()),
         };
-        maintenance::flush_part(shared, &part, Garbage::Keep)?;
+        maintenance::flush_part(shared, &part, Garbage::Keep, LargeValues::Copy)?;
     }
 }
 

@@ -8,6 +8,8 @@ impl Keyspace {
     #[doc(hidden)]
     pub fn give_turn(&self) -> Option<&'static str> {
         let shared = &self.inner.shared;
+        // An old view would keep files of values for one more turn.
+        drop(self.inner.hub.viewing.lock());
         let done = shared.pace.give(|| shared.nudge());
         self.rest();
         done

@@ -18,7 +18,7 @@ mod tests;
 pub(crate) use colleagues::TERM_WRITER;
 pub use colleagues::{Colleagues, ReadIndex, Standing};
 pub use local::{Held, LocalLog, Recovery};
-pub(crate) use local::{LONG, LogDamage, LogScrub};
+pub(crate) use local::{LOG_DIRECTORY, LONG, LogDamage, LogScrub, LoggedValue, SegmentPin, ValueFiles, ValueReader};
 pub use memory::{MemoryLog, Trick};
 
 /// Bytes of frames that are read from a log at once.

@@ -71,8 +71,13 @@ fn packed_bytes(row: u64) -> u64 {
     let row = row + ROW_BYTES;
     match PAGE_ROOM / row {
         rows if row < CUT_MIN_BYTES as u64 => (PAGE_BYTES as u64).div_ceil(rows.max(1)),
-        _ => row + row / PIECE_SHARE,
+        _ => split_bytes(row),
     }
+}
+
+/// The page bytes of data that is split to fill its pages.
+pub(crate) fn split_bytes(bytes: u64) -> u64 {
+    bytes + bytes / PIECE_SHARE
 }
 
 #[cfg(test)]

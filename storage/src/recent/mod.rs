@@ -12,8 +12,8 @@ use bytes::Bytes;
 use crate::access::Access;
 use crate::api::change::Change;
 use crate::api::history::HistoryGap;
-use crate::api::types::{LeaseId, MemberId, Revision, RevisionPair};
-use crate::recent::rows::{AlarmRow, Applied, LeaseRow, WriterRow};
+use crate::api::types::{LeaseId, MemberId, Position, Revision, RevisionPair};
+use crate::recent::rows::{AlarmRow, Applied, LeaseRow, LogSpot, WriterRow};
 
 /// The least time between two marks, in milliseconds.
 pub(crate) const MARK_INTERVAL_MS: u64 = 1000;
@@ -25,6 +25,10 @@ pub(crate) struct PartData {
     pub(crate) keys: BTreeMap<Bytes, Vec<Arc<Change>>>,
     /// All changes, in order.
     pub(crate) changes: Vec<Arc<Change>>,
+    /// Where large values lie in the log, by ascending index in `changes`.
+    pub(crate) spots: Vec<(usize, LogSpot)>,
+    /// The file length of each segment in `spots`.
+    pub(crate) segment_lens: BTreeMap<Position, u64>,
     /// Leases granted or altered (`Some`) and gone (`None`).
     pub(crate) leases: BTreeMap<LeaseId, Option<LeaseRow>>,
     /// Keys attached to (`true`) and detached from (`false`) a lease.

@@ -72,3 +72,12 @@ pub(crate) struct Applied {
     /// The largest frame time seen, in milliseconds since 1970.
     pub(crate) time_ms: u64,
 }
+
+/// A byte of a frame in the local log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct LogSpot {
+    /// The first position of its segment.
+    pub(crate) segment: Position,
+    /// Its offset there, not counting the first eight bytes of each sector.
+    pub(crate) offset: u64,
+}

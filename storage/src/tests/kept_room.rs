@@ -73,3 +73,11 @@ fn a_snapshot_has_neither_history_nor_room_for_it() {
     assert_eq!(file.iter().filter(|byte| **byte == 7).count() / 20_000, 1);
     assert!(file.len() < keyspace.history().bytes().0 as usize / 4, "{}", file.len());
 }
+
+#[test]
+fn a_put_that_can_never_fit_costs_no_history() {
+    let keyspace = keeping(&Machine::new(4), &Options { quota_bytes: Some(2 << 20), ..small() }, u64::MAX);
+    churn(&keyspace, 10, 10_000);
+    assert_eq!(keyspace.put(put("huge", vec![1; 3 << 20])).wait(), Err(Error::NoSpace));
+    assert_eq!(keyspace.history().floor(), Revision(1));
+}

@@ -40,6 +40,7 @@ mod leases;
 mod letting_go;
 mod listing;
 mod log_damage;
+mod logged_values;
 mod members;
 mod metering;
 mod misuse;

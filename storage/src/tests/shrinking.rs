@@ -84,9 +84,10 @@ impl Busy {
     }
 }
 
-/// Many versions of few keys, compacted away: what is left is small.
+/// Many versions of few keys, compacted away: what is left is small. All garbage lies in the database file.
 fn with_garbage(machine: &Machine) -> Keyspace {
     let keyspace = machine.open().unwrap();
+    keyspace.inner.shared.base().value_files().close();
     Busy::new(machine.seed).work(machine, &keyspace, 150);
     for n in 0..100 {
         keyspace.put(put(&format!("key {}", n % 5), vec![n as u8; 9000])).wait().unwrap();

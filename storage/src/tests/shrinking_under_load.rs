@@ -155,6 +155,8 @@ mod slow {
             // In many steps.
             let options = Options { cache_bytes: 32 << 10, ..small() };
             let keyspace = Keyspace::open(&dir(), options, machine.environment()).unwrap();
+            // Only the copy can do without ballast. A commit that carries values needs it, as a flush does.
+            keyspace.inner.shared.base().value_files().close();
             for n in 0..300 {
                 keyspace.put(put(&format!("key {n}"), vec![1; 1000])).wait().unwrap();
             }

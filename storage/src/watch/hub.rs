@@ -27,6 +27,8 @@ const WAKE_AFTER: usize = 4096;
 /// All watches of a keyspace.
 #[derive(Debug)]
 pub(crate) struct Hub {
+    /// Held while the hub has a view.
+    pub(crate) viewing: Mutex<()>,
     inner: Mutex<HubInner>,
     /// `reached` and `ended`, readable without the lock.
     reached: watch::Sender<(Revision, bool)>,
@@ -52,7 +54,12 @@ impl Hub {
             next_stream: 0,
             ended: false,
         };
-        Hub { inner: Mutex::new(inner), reached: watch::Sender::new((reached, false)), queue_bytes }
+        Hub {
+            viewing: Mutex::default(),
+            inner: Mutex::new(inner),
+            reached: watch::Sender::new((reached, false)),
+            queue_bytes,
+        }
     }
 
     pub(super) fn lock(&self) -> MutexGuard<'_, HubInner> {
@@ -138,6 +145,7 @@ impl Hub {
     /// Delivers one step of published changes.
     fn deliver(&self, shared: &Shared) -> Result<(), Error> {
         failpoint!(HubStep, Err);
+        let _viewing = lock(&self.viewing);
         let view = shared.view();
         let from = self.reached().next();
         if view.compacted > from {

@@ -189,3 +189,23 @@ fn a_directory_with_kept_history_opens_with_its_floors() {
     assert_eq!(found.iter().map(|version| view.fetch(version).unwrap().value).collect::<Vec<_>>(), ["old"]);
     keyspace.verify().unwrap();
 }
+
+/// `file6` has the keys `k10` to `k21`, each with its number 4000 times, in a retired segment and in the active one. It keeps history.
+#[test]
+fn a_directory_with_values_in_the_log_opens_whole() {
+    let scratch = TempDir::new().unwrap();
+    let dir = scratch.path().join("data");
+    copy(&Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/keyspace/formats/file6"), &dir);
+    let keyspace = open(&dir);
+    for _ in ["in the log", "carried"] {
+        assert!(
+            at(&keyspace, 13)
+                .unwrap()
+                .into_iter()
+                .eq((10..22).map(|nth| (format!("k{nth}"), nth.to_string().repeat(4000))))
+        );
+        assert_eq!(keyspace.history().floor(), Revision(1));
+        keyspace.verify().unwrap();
+        keyspace.defragment().wait().unwrap();
+    }
+}

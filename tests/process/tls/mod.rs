@@ -159,11 +159,13 @@ async fn certificates_change_under_traffic_and_bad_ones_are_not_taken() {
     for _ in 0..5 {
         assert_eq!(secured.shown().await, last);
     }
+    secured.server.await_nth_line("the old ones stay in use", 0).await;
     assert_eq!(complaints(), 1, "{}", secured.server.log());
     // Half a change is no change.
     let pair = secured.authority.server();
     write(&secured.file("cert"), &pair.cert);
     assert_eq!(secured.shown().await, last);
+    secured.server.await_nth_line("the old ones stay in use", 1).await;
     assert_eq!(complaints(), 2, "{}", secured.server.log());
     write(&secured.file("key"), &pair.key);
     assert_eq!(secured.shown().await, *pair.der());

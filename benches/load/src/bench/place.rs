@@ -74,7 +74,7 @@ impl Place {
         Ok(process::sectors_written(&name) * 512)
     }
 
-    /// Bytes that the files with these names take, anywhere in it.
+    /// Bytes that the files whose names end like these take, anywhere in it.
     pub(crate) fn bytes_of(&self, names: &[&str]) -> Result<u64, Failure> {
         let (mut directories, mut bytes) = (vec![self.path()], 0);
         while let Some(directory) = directories.pop() {
@@ -82,7 +82,7 @@ impl Place {
                 let (entry, found) = entry.and_then(|entry| entry.metadata().map(|found| (entry, found)))?;
                 if found.is_dir() {
                     directories.push(entry.path());
-                } else if names.iter().any(|name| entry.file_name() == *name) {
+                } else if names.iter().any(|name| entry.file_name().to_string_lossy().ends_with(name)) {
                     bytes += found.blocks() * 512;
                 }
             }

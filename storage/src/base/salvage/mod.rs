@@ -27,6 +27,7 @@ use self::join::Join;
 use self::rebuilt::Rebuilt;
 use self::small::Small;
 use super::build::Builder;
+use super::cut::{self, Page};
 use super::damaged::{Damaged, Met};
 use super::layout::{self, Indexed, Placed};
 use super::meta::Meta;
@@ -205,7 +206,8 @@ impl Copy<'_> {
         let mut made = join.made.iter().peekable();
         let left_out =
             |place: &[u8], row: &[u8]| layout::read_history_row(place, row).map(|row| join.is_left_out(row.key));
-        let mut chain = None;
+        let files = source.value_files();
+        let (mut chain, mut reader, mut page) = (None, files.reader(), Page::EMPTY);
         source.walk(TableId::History, |met| {
             let Met::Row(place, row) = met else { return Ok(()) };
             if layout::is_piece(&place) {
@@ -222,6 +224,11 @@ impl Copy<'_> {
             let replaced = join.bad.contains_key(&at) || join.stale.contains(&at) || join.made.contains_key(&at);
             if replaced || left_out(&place, &row)? {
                 return Ok(());
+            }
+            if let Some(value) = layout::pointer(&place, &row) {
+                let (key, mut rows) = (layout::read_history_row(&place, &row)?.key, Vec::new());
+                cut::push_value(at, key, &reader.read(value)?, &mut page, &mut rows);
+                return rows.iter().try_for_each(|(place, row)| builder.append(TableId::History, place, row));
             }
             chain.get_or_insert_with(PieceCheck::default).pass(&place, &row)?;
             builder.append(TableId::History, &place, &row)

@@ -66,7 +66,7 @@ fn a_newer_format_is_refused_with_both_numbers_and_not_touched() {
         altered(|txn| drop(txn.open_table(tables::META).unwrap().insert(&b"format"[..], newer.as_slice()).unwrap()));
     let before = disk.read(&path());
     let message = refusal(&disk).to_string();
-    assert!(message.contains("format 77") && message.contains(&layout::FORMAT_WITH_HISTORY.to_string()), "{message}");
+    assert!(message.contains("format 77") && message.contains(&layout::FORMAT_WITH_HOMES.to_string()), "{message}");
     assert!(disk.read(&path()) == before, "the file changed");
 }
 

@@ -10,16 +10,19 @@ use crate::api::env::Clock;
 use crate::api::error::Error;
 use crate::api::types::{Digest, LogId, Position};
 use crate::fs::{Aligned, FileSystem};
+use crate::locks::lock;
 use crate::log::frame::{FrameBuffer, LARGE_FRAME_LEN_MAX, MAX_FRAME_LEN};
 use crate::log::local::recover::{Recovery, place};
-use crate::log::local::sectors::{Layout, Use};
+use crate::log::local::sectors::{Layout, Use, data_offset};
 use crate::log::local::segment::{AHEAD, FRAMES_AT, Header, NoSegment, Segment, error_at};
 use crate::log::local::skip_damage::{Begin, Behind, Held};
 use crate::log::local::spares::Spare;
+use crate::log::local::value_files::ValueFiles;
 use crate::log::local::window::Window;
 use crate::log::local::{recover, segment, skip_damage, spares};
 use crate::log::{AppendError, Log, StoredFrame};
 use crate::meters::LogMeters;
+use crate::recent::rows::LogSpot;
 
 /// No zeros are written after a frame of this size or more: they would cost more than the journal commit they save.
 const LARGE: u64 = 12 * 1024;
@@ -60,6 +63,8 @@ pub struct LocalLog {
     recovery: Recovery,
     bytes_read: u64,
     timed: Option<(Arc<dyn Clock>, Arc<LogMeters>)>,
+    /// The segments that base points into.
+    values: Option<Arc<ValueFiles>>,
 }
 
 impl LocalLog {
@@ -144,12 +149,18 @@ impl LocalLog {
             bytes_read: recovery.bytes_read,
             recovery,
             timed: None,
+            values: None,
         }
     }
 
     /// Measures every append from now on.
     pub(crate) fn timed(self, clock: Arc<dyn Clock>, meters: Arc<LogMeters>) -> LocalLog {
         LocalLog { timed: Some((clock, meters)), ..self }
+    }
+
+    /// Keeps pinned segments from now on, and tells where each frame lies.
+    pub(crate) fn keeping(self, values: &Arc<ValueFiles>) -> LocalLog {
+        LocalLog { values: Some(Arc::clone(values)), ..self }
     }
 
     /// The findings and repairs of `open`.
@@ -226,6 +237,10 @@ impl LocalLog {
             meters.sync.observe_duration(now().saturating_sub(synced_from));
             meters.bytes.add(self.sectors.len() as u64);
         }
+        if let Some(values) = &self.values {
+            let start = LogSpot { segment: segment.header.first, offset: data_offset(offset) };
+            *lock(&values.appended) = (layout != Layout::Tagged).then_some((start, segment.header.len));
+        }
         let end = offset + self.sectors.len() as u64;
         let active = self.active();
         active.written = active.written.max(end);
@@ -279,6 +294,17 @@ impl Log for LocalLog {
         self.usable()?;
         let goes = |segments: &[Segment]| matches!(segments, [_, second, ..] if second.header.first <= below);
         let Some(oldest) = self.segments.first().filter(|_| goes(&self.segments)) else { return Ok(false) };
+        match self.values.as_ref().map_or(Ok(false), |values| values.retire(oldest.header.first)) {
+            Ok(false) => {}
+            Ok(true) => {
+                self.segments.remove(0);
+                return Ok(goes(&self.segments));
+            }
+            Err(error) => {
+                let error = error_at("renaming", &oldest.path, &error);
+                return self.fail(error);
+            }
+        }
         let kept = if self.keeps_oldest() { spares::retire(&*self.fs, &self.dir, oldest) } else { Ok(None) };
         let gone = kept.and_then(|kept| match kept {
             Some(spare) => Ok(Some(spare)),

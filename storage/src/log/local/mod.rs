@@ -8,6 +8,7 @@ mod segment;
 mod skip_damage;
 mod spares;
 mod tail;
+mod value_files;
 mod window;
 
 pub(crate) use local_log::LONG;
@@ -15,3 +16,4 @@ pub use local_log::LocalLog;
 pub use recover::Recovery;
 pub(crate) use scrub::{LogDamage, LogScrub};
 pub use skip_damage::Held;
+pub(crate) use value_files::{LOG_DIRECTORY, LoggedValue, SegmentPin, ValueFiles, ValueReader};

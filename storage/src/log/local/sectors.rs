@@ -128,7 +128,7 @@ impl Layout {
     const fn room(self) -> usize {
         match self {
             Layout::Tagged => SECTOR - 1,
-            Layout::Sealed(_) | Layout::Spaced(..) => SECTOR - LEAD,
+            Layout::Sealed(_) | Layout::Spaced(..) => ROOM,
         }
     }
 
@@ -217,6 +217,33 @@ impl Layout {
         frame.truncate(len);
         Ok(frame)
     }
+}
+
+/// The bytes of a frame in each sector, from format 2 on.
+const ROOM: usize = SECTOR - LEAD;
+
+/// The number of data bytes that the sectors before a file offset could hold.
+pub(super) fn data_offset(file_offset: u64) -> u64 {
+    file_offset / SECTOR_BYTES * ROOM as u64
+}
+
+/// The file offset and the length of the sectors that hold `len` bytes at a data offset.
+pub(super) fn stretch_of_data(offset: u64, len: usize) -> (u64, usize) {
+    ((offset / ROOM as u64).saturating_mul(SECTOR_BYTES), (within_sector(offset) + len).div_ceil(ROOM) * SECTOR)
+}
+
+/// Those bytes, out of those sectors.
+pub(super) fn data_in(sectors: &[u8], offset: u64, len: usize) -> Vec<u8> {
+    let (mut data, mut skip) = (Vec::with_capacity(len), within_sector(offset));
+    for sector in sectors.chunks(SECTOR) {
+        let piece = sector.get(LEAD + std::mem::take(&mut skip)..).unwrap_or_default();
+        data.extend_from_slice(piece.get(..len - data.len()).unwrap_or(piece));
+    }
+    data
+}
+
+fn within_sector(offset: u64) -> usize {
+    usize::try_from(offset % ROOM as u64).unwrap_or(0)
 }
 
 pub(super) fn is_zero(bytes: &[u8]) -> bool {

@@ -24,7 +24,7 @@ pub enum Damage {
 pub fn kind_of(path: &Path) -> &'static str {
     match path.extension().and_then(|name| name.to_str()) {
         Some("redb") => "base",
-        Some("log") => "log",
+        Some("log" | "val") => "log",
         _ => "identity",
     }
 }

@@ -105,7 +105,8 @@ impl Life {
         match self.rng.below(100) {
             0..46 => self.request(),
             46..52 => self.batch(),
-            52..58 => self.large_put(),
+            52..56 => self.large_put(),
+            56..58 => self.values_in_the_log(),
             58..60 => self.alarm(),
             60..63 => self.expiry(),
             63..71 => {
@@ -188,6 +189,12 @@ impl Life {
         let most = *self.rng.pick(&[1000, 3000, 10_000, 40_000]);
         let value = vec![self.serial as u8; most / 2 + self.rng.below(most / 2)];
         self.ask(&[Request::Put(PutRequest { key, value, ..PutRequest::default() })])
+    }
+
+    /// Fills segments with values, and has them flushed at once. A sweep or a rewrite will have to carry them.
+    fn values_in_the_log(&mut self) -> Result<(), Wrong> {
+        (0..4).try_for_each(|_| self.large_put())?;
+        self.settle()
     }
 
     /// Puts requests and compares the answers with the model's.

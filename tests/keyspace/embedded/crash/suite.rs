@@ -26,6 +26,7 @@ fn after_a_power_cut_at_any_moment_everything_acknowledged_is_there() {
     for activity in ["append", "creation", "recovery", "segment", "trim", "flush", "sweep", "rewrite", "restore"] {
         assert!(tally.activities.contains_key(activity), "no cut during {activity}");
     }
+    assert!(images < 5000 || tally.activities.contains_key("carry"), "no cut while values were carried");
     assert!(tally.sectors.keys().eq(&[512, 4096]), "both kinds of disks: {:?}", tally.sectors);
     assert!(tally.images >= images && tally.in_recovery() >= in_recovery);
     assert!(tally.recoveries.iter().all(|count| *count > 0) && tally.survived > 0);

@@ -73,9 +73,9 @@ async fn defragment(channel: Channel) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Bytes that the database file takes.
+/// Bytes that the database file and the former segments with its values take.
 fn file_bytes(cell: &Cell<'_>) -> Result<u64, Failure> {
-    let found = cell.place.bytes_of(&["base.redb", "db"])?;
+    let found = cell.place.bytes_of(&["base.redb", ".val", "db"])?;
     if found == 0 { Err("there is no database file".into()) } else { Ok(found) }
 }
 

@@ -1,0 +1,184 @@
+//! Segments as the home of large values, which are then written only once.
+//!
+//! Base pins the segments that its rows point into. The log does not reuse a pinned segment: it renames `N.log` to
+//! `N.val`, and forgets the file. The file is removed once no commit and no reader pins it.
+
+use std::collections::BTreeMap;
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::SeqCst;
+use std::sync::{Arc, Mutex};
+
+use crate::api::error::Error;
+use crate::api::types::Position;
+use crate::fs::{File, FileSystem, OpenMode};
+use crate::locks::lock;
+use crate::log::local::recover::place;
+use crate::log::local::sectors;
+use crate::log::local::segment::{self, error_at};
+use crate::recent::rows::LogSpot;
+
+/// The directory of the log, beside the database file.
+pub(crate) const LOG_DIRECTORY: &str = "log";
+const RETIRED: &str = "val";
+
+/// Keeps a segment's file while it lives.
+#[derive(Debug, Default)]
+pub(crate) struct SegmentPin {
+    retired: AtomicBool,
+}
+
+impl SegmentPin {
+    /// True once the segment has left the log, under a durable new name.
+    pub(crate) fn is_retired(&self) -> bool {
+        self.retired.load(SeqCst)
+    }
+}
+
+/// The pinned segments of one log.
+#[derive(Debug)]
+pub(crate) struct ValueFiles {
+    fs: Arc<dyn FileSystem>,
+    dir: PathBuf,
+    pins: Mutex<BTreeMap<Position, Arc<SegmentPin>>>,
+    /// The start of the frame that was appended last, and the length of its segment.
+    pub(super) appended: Mutex<Option<(LogSpot, u64)>>,
+    closed: AtomicBool,
+}
+
+impl ValueFiles {
+    /// Those of a database file.
+    pub(crate) fn beside(fs: &Arc<dyn FileSystem>, base: &Path) -> Arc<ValueFiles> {
+        let (pins, appended, closed) = Default::default();
+        Arc::new(ValueFiles { fs: Arc::clone(fs), dir: base.with_file_name(LOG_DIRECTORY), pins, appended, closed })
+    }
+
+    /// Where the frame lies that was just appended; `None` if the log does not respect these pins.
+    pub(crate) fn take_appended(&self) -> Option<(LogSpot, u64)> {
+        lock(&self.appended).take()
+    }
+
+    /// From now on, flushes copy all values.
+    pub(crate) fn close(&self) {
+        self.closed.store(true, SeqCst);
+    }
+
+    pub(crate) fn is_closed(&self) -> bool {
+        self.closed.load(SeqCst)
+    }
+
+    pub(crate) fn pin(&self, segment: Position) -> Arc<SegmentPin> {
+        Arc::clone(lock(&self.pins).entry(segment).or_default())
+    }
+
+    fn path(&self, segment: Position, retired: bool) -> PathBuf {
+        let path = self.dir.join(segment::name(segment));
+        if retired { path.with_extension(RETIRED) } else { path }
+    }
+
+    /// Takes a segment out of the log if it is pinned.
+    pub(super) fn retire(&self, segment: Position) -> io::Result<bool> {
+        let Some(pin) = lock(&self.pins).get(&segment).cloned() else { return Ok(false) };
+        self.fs.rename(&self.path(segment, false), &self.path(segment, true))?;
+        self.fs.sync_dir(&self.dir)?;
+        pin.retired.store(true, SeqCst);
+        Ok(true)
+    }
+
+    /// Finds the files that an earlier process retired. Errors: `Corrupt` if a pinned file is missing; `Io`.
+    pub(crate) fn find_retired(&self) -> Result<(), Error> {
+        let names = match self.fs.list(&self.dir) {
+            Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
+            names => names.map_err(|error| error_at("listing", &self.dir, &error))?,
+        };
+        for name in &names {
+            let segment = name.split('.').next().and_then(|digits| digits.parse().ok()).map(Position);
+            if let Some(segment) = segment.filter(|segment| self.path(*segment, true).ends_with(name)) {
+                self.pin(segment).retired.store(true, SeqCst);
+            }
+        }
+        let pins = lock(&self.pins);
+        let lost = pins.iter().find(|(segment, pin)| !pin.is_retired() && !names.contains(&segment::name(**segment)));
+        lost.map_or(Ok(()), |(segment, _)| Err(missing(&self.path(*segment, true))))
+    }
+
+    /// Removes the files that nobody pins. The next start finds a file that a crash brings back. Errors: `Io`.
+    pub(crate) fn remove_unpinned(&self) -> Result<bool, Error> {
+        let mut retired = Vec::new();
+        lock(&self.pins).retain(|segment, pin| {
+            let Some(pin) = Arc::get_mut(pin) else { return true };
+            retired.extend(pin.is_retired().then(|| self.path(*segment, true)));
+            false
+        });
+        for path in &retired {
+            match self.fs.remove(path) {
+                Err(error) if error.kind() != ErrorKind::NotFound => return Err(error_at("removing", path, &error)),
+                _ => {}
+            }
+        }
+        Ok(!retired.is_empty())
+    }
+
+    /// A reader of values in pinned segments.
+    pub(crate) fn reader(&self) -> ValueReader<'_> {
+        ValueReader { files: self, open: None, sectors: Vec::new() }
+    }
+
+    /// The last name to try is the later one, so a rename in between does no harm.
+    fn open(&self, segment: Position) -> Result<OpenSegment, Error> {
+        for path in [true, false, true].into_iter().map(|retired| self.path(segment, retired)) {
+            match self.fs.open(&path, OpenMode::Read) {
+                Ok(file) => return Ok(OpenSegment { segment, path, file }),
+                Err(error) if error.kind() == ErrorKind::NotFound => {}
+                Err(error) => return Err(error_at("opening", &path, &error)),
+            }
+        }
+        Err(missing(&self.path(segment, true)))
+    }
+}
+
+fn missing(path: &Path) -> Error {
+    Error::corrupt(path.display().to_string(), "the file is missing, and it holds values")
+}
+
+/// A value in a segment.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct LoggedValue {
+    pub(crate) spot: LogSpot,
+    pub(crate) len: u32,
+    /// The CRC-32 of the value. Unlike those of the sectors, it also notices a sector in the wrong place.
+    pub(crate) checksum: u32,
+}
+
+struct OpenSegment {
+    segment: Position,
+    path: PathBuf,
+    file: Arc<dyn File>,
+}
+
+/// Has one file open at most, so the number of descriptors does not grow with the data.
+pub(crate) struct ValueReader<'a> {
+    files: &'a ValueFiles,
+    open: Option<OpenSegment>,
+    sectors: Vec<u8>,
+}
+
+impl ValueReader<'_> {
+    /// Errors: `Corrupt`, with file and offset; `Io`.
+    pub(crate) fn read(&mut self, LoggedValue { spot, len, checksum }: LoggedValue) -> Result<Vec<u8>, Error> {
+        let open = self.open.take().filter(|open| open.segment == spot.segment);
+        let OpenSegment { path, file, .. } = self.open.insert(open.map_or_else(|| self.files.open(spot.segment), Ok)?);
+        let (offset, stretch) = sectors::stretch_of_data(spot.offset, len as usize);
+        let damaged = |reason| Err(Error::corrupt(place(path, offset), reason));
+        self.sectors.resize(stretch, 0);
+        match file.read_at(offset, &mut self.sectors) {
+            Err(error) if error.kind() == ErrorKind::UnexpectedEof => {
+                return damaged("the file ends before a value does");
+            }
+            read => read.map_err(|error| error_at("reading", path, &error))?,
+        }
+        let value = sectors::data_in(&self.sectors, spot.offset, len as usize);
+        if crc32fast::hash(&value) == checksum { Ok(value) } else { damaged("a value does not match its checksum") }
+    }
+}

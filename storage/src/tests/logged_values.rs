@@ -1,0 +1,257 @@
+//! Large values that stay in the log: written once, carried, removed, damaged, and on a disk that fills up.
+
+use std::ops::Range;
+use std::path::Path;
+
+use super::*;
+use crate::fs::FileSystem;
+use crate::fs::sim::{CrashStyle, Prng};
+use crate::log::{LocalLog, Log};
+
+const KEYS: u64 = 200;
+const VALUE_BYTES: u64 = 6000;
+
+fn options() -> Options {
+    let tuning = Tuning { by_turns: true, ..Tuning::STANDARD };
+    Options { recent_bytes: 4 << 20, recent_changes: 1000, tuning, ..small() }
+}
+
+fn open(machine: &Machine) -> Keyspace {
+    Keyspace::open(&dir(), options(), machine.environment()).unwrap()
+}
+
+fn value(number: u64) -> Bytes {
+    let mut rng = Prng::new(number);
+    (0..VALUE_BYTES / 8).flat_map(|_| rng.next_u64().to_le_bytes()).collect()
+}
+
+fn fill(keyspace: &Keyspace, numbers: Range<u64>) {
+    numbers.for_each(|number| drop(keyspace.put(put(&number.to_string(), value(number))).wait().unwrap()));
+}
+
+/// Files go at the start of a task, so one more flush follows the last task. Returns the steps that carried values.
+fn settle(keyspace: &Keyspace) -> usize {
+    let mut carried = 0;
+    for _ in 0..2 {
+        keyspace.delete_range(delete("nothing")).wait().unwrap();
+        keyspace.freeze();
+        carried += std::iter::from_fn(|| keyspace.give_turn()).filter(|task| *task == "carry").count();
+    }
+    carried
+}
+
+fn filled() -> (Machine, Keyspace) {
+    let machine = Machine::new(1);
+    let keyspace = open(&machine);
+    fill(&keyspace, 0..KEYS);
+    assert_eq!(settle(&keyspace), 0);
+    assert!(value_files(&machine).len() > 15);
+    (machine, keyspace)
+}
+
+fn value_files(machine: &Machine) -> Vec<PathBuf> {
+    machine.disk.files().into_iter().filter(|path| path.extension().is_some_and(|kind| kind == "val")).collect()
+}
+
+fn drop_keys(keyspace: &Keyspace, numbers: impl Iterator<Item = u64>) {
+    numbers.for_each(|number| drop(keyspace.delete_range(delete(&number.to_string())).wait().unwrap()));
+    keyspace.compact(keyspace.revision().0).wait().unwrap();
+}
+
+#[track_caller]
+fn check(keyspace: &Keyspace, numbers: impl Iterator<Item = u64>) {
+    let mut expected: Vec<_> = numbers.map(|number| (Bytes::from(number.to_string()), value(number))).collect();
+    expected.sort();
+    let found = keyspace.range(&RangeRequest::new(KeyRange::all())).unwrap().kvs;
+    assert!(found.into_iter().map(|kv| (kv.key, kv.value)).eq(expected));
+    keyspace.verify().unwrap();
+}
+
+fn rewrite(keyspace: &Keyspace) -> Result<Shrunk, Error> {
+    let shrunk = keyspace.defragment();
+    keyspace.rest();
+    settle(keyspace);
+    shrunk.wait()
+}
+
+fn format(machine: &Machine) -> u32 {
+    base::formats(&machine.environment().fs, &dir().join("base.redb")).unwrap().0
+}
+
+#[test]
+fn values_are_written_once_count_as_data_and_enter_the_file_by_a_rewrite() {
+    let (machine, keyspace) = filled();
+    let shared = &keyspace.inner.shared;
+    assert!(shared.base().bytes_written() < KEYS * VALUE_BYTES / 4);
+    shared.base().learn_usage(&shared.view().sources.base).unwrap();
+    assert!(shared.base().in_use_bytes() > KEYS * VALUE_BYTES);
+    assert_eq!(format(&machine), 6);
+    assert!(history(&keyspace, 2).iter().map(|change| change.key_value().unwrap().value).eq((0..KEYS).map(value)));
+    assert!(rewrite(&keyspace).unwrap().bytes_after < KEYS * VALUE_BYTES * 5 / 4);
+    assert_eq!((format(&machine), value_files(&machine)), (3, vec![]));
+    // The new file and the log agree on the pins.
+    fill(&keyspace, KEYS..2 * KEYS);
+    settle(&keyspace);
+    assert!(value_files(&machine).len() > 15);
+    check(&open(&machine.after_power_cut(CrashStyle::KeepNone)), 0..2 * KEYS);
+}
+
+#[test]
+fn a_dead_file_goes_without_a_copy_once_its_last_reader_has_gone() {
+    let (machine, keyspace) = filled();
+    let mut listing = keyspace.list(&RangeRequest::new(KeyRange::all())).unwrap();
+    drop_keys(&keyspace, 0..KEYS);
+    assert_eq!(settle(&keyspace), 0);
+    let mut right = 0;
+    let mut compare = |entry: Entry<'_>, pieces: &[&[u8]]| {
+        right += u64::from(pieces.concat() == value(entry.mod_revision as u64 - 2))
+    };
+    listing.take(&keyspace, usize::MAX, &mut compare).unwrap();
+    assert_eq!(right, KEYS);
+    let crashed = machine.after_power_cut(CrashStyle::KeepAll);
+    drop(listing);
+    for (machine, keyspace) in [(&machine, keyspace), (&crashed, open(&crashed))] {
+        assert!(!value_files(machine).is_empty());
+        settle(&keyspace);
+        assert!(value_files(machine).is_empty());
+    }
+}
+
+#[test]
+fn the_rest_of_sparse_files_is_carried_and_survives_a_power_cut_at_any_step() {
+    let machine = Machine::new(1);
+    let keyspace = open(&machine);
+    fill(&keyspace, 0..36);
+    settle(&keyspace);
+    drop_keys(&keyspace, (0..36).filter(|number| number % 4 != 0));
+    machine.disk.record();
+    assert!(settle(&keyspace) >= 3 && value_files(&machine).is_empty());
+    let tape = machine.disk.take_tape().unwrap();
+    let mut player = tape.play();
+    for step in 1..=tape.steps().len() {
+        player.advance_to(step);
+        let cut = Machine { disk: player.crash(CrashStyle::Sectors, step as u64), ..machine.clone() };
+        let keyspace = open(&cut);
+        settle(&keyspace);
+        check(&keyspace, (0..36).step_by(4));
+        assert!(value_files(&cut).is_empty());
+    }
+}
+
+fn scrubbed(machine: &Machine) -> String {
+    let (keyspace, mut damage) = (machine.after_power_cut(CrashStyle::KeepAll).open().unwrap(), String::new());
+    loop {
+        let step = keyspace.scrub_step(1 << 16).wait().unwrap();
+        damage.extend(step.damage.iter().map(Error::to_string));
+        if step.done {
+            return damage;
+        }
+    }
+}
+
+fn salvaged(machine: &Machine) -> Keyspace {
+    let (environment, out) = (machine.after_power_cut(CrashStyle::KeepAll).environment(), Path::new("/out"));
+    assert!(!verify(&dir(), &environment.fs, 1 << 20).unwrap().damage.is_empty());
+    assert!(!salvage(&dir(), out, &small(), &environment).unwrap().lost.is_empty());
+    Keyspace::open(out, small(), environment).unwrap()
+}
+
+#[test]
+fn a_damaged_value_is_named_never_served_and_costs_only_its_key() {
+    let (machine, keyspace) = filled();
+    assert_eq!(scrubbed(&machine), "");
+    machine.disk.flip_bit(&value_files(&machine)[0], 8 * 5000).unwrap();
+    assert!(matches!(keyspace.range(&RangeRequest::new(KeyRange::single(key("0")))), Err(Error::Corrupt { .. })));
+    assert!(scrubbed(&machine).contains(r#"(key b"0", revision 2)"#));
+    check(&salvaged(&machine), 1..KEYS);
+    assert!(rewrite(&keyspace).unwrap_err().to_string().contains("0001.val"));
+    drop_keys(&keyspace, 0..1);
+    rewrite(&keyspace).unwrap();
+    check(&keyspace, 1..KEYS);
+}
+
+#[test]
+fn a_missing_file_stops_the_start_and_a_salvage_keeps_the_others() {
+    let (machine, _) = filled();
+    let files = value_files(&machine);
+    machine.disk.remove(&files[0]).unwrap();
+    assert!(machine.open().unwrap_err().to_string().contains("0001.val"));
+    let second: u64 = files[1].file_stem().unwrap().to_str().unwrap().parse().unwrap();
+    check(&salvaged(&machine), second - 1..KEYS);
+}
+
+#[test]
+fn values_of_a_frame_that_the_scrub_finds_damaged_are_copied_from_memory() {
+    let machine = Machine::new(1);
+    let keyspace =
+        Keyspace::open(&dir(), Options { tuning: Tuning::STANDARD, ..options() }, machine.environment()).unwrap();
+    fill(&keyspace, 0..30);
+    machine.disk.flip_bit(dir().join("log/0000000000000001.log"), 8 * 5000).unwrap();
+    while !keyspace.scrub_step(1 << 20).wait().unwrap().done {}
+    keyspace.flush().unwrap();
+    check(&keyspace, 0..30);
+}
+
+#[test]
+fn a_disk_that_fills_up_has_no_values_in_the_log_when_puts_are_refused() {
+    let machine = Machine::new(1);
+    machine.disk.set_capacity(40 << 20);
+    let (keyspace, mut keys, mut files_max) = (open(&machine), 0, 0);
+    while keyspace.put(put(&keys.to_string(), value(keys))).wait().is_ok() {
+        keys += 1;
+        if keys % 100 == 0 {
+            settle(&keyspace);
+            files_max = files_max.max(value_files(&machine).len());
+        }
+    }
+    assert!(files_max > 15 && value_files(&machine).is_empty(), "{files_max}");
+    check(&keyspace, 0..keys);
+}
+
+#[test]
+fn values_leave_the_log_before_anybody_else_gets_it() {
+    let (machine, _) = filled();
+    let member = machine.after_power_cut(CrashStyle::KeepAll);
+    MemberDirectory::lock(&dir(), small(), &member.environment()).unwrap().become_member(1, MemberId(1)).unwrap();
+    let fs = member.environment().fs;
+    base::Snapshot::of_file(&fs, &dir().join("base.redb"), 1 << 20).unwrap().verify().unwrap();
+
+    let sender = machine.after_power_cut(CrashStyle::KeepAll).open().unwrap();
+    base::transfer::receive(&fs, Path::new("/received"), 1 << 20, sender.state_pieces(Position(1)).unwrap()).unwrap();
+
+    let environment = machine.environment();
+    let id = keyspace::directory::Directory::open_read_only(&environment.fs, &dir()).unwrap().identity.log;
+    let log: Box<dyn Log> = Box::new(LocalLog::open(environment.fs.clone(), &dir().join("log"), id, 64 << 10).unwrap());
+    let keyspace = Keyspace::open_with_log(&dir(), options(), environment, log).unwrap();
+    fill(&keyspace, KEYS..2 * KEYS);
+    settle(&keyspace);
+    assert_eq!(format(&machine), 3);
+    check(&keyspace, 0..2 * KEYS);
+}
+
+#[test]
+fn a_disk_that_others_fill_within_a_step_of_carrying_costs_only_ballast() {
+    let (machine, _) = filled();
+    let keyspace =
+        Keyspace::open(&dir(), Options { ballast_bytes: 4 << 20, ..options() }, machine.environment()).unwrap();
+    drop_keys(&keyspace, (0..KEYS).filter(|number| number % 3 != 0));
+    keyspace.freeze();
+    while keyspace.give_turn().unwrap() != "carry" {}
+    let base = keyspace.inner.shared.base();
+    let segment = base.homes().segments().next().unwrap().0;
+    let step = base.plan_carry(segment).unwrap();
+    let volume = machine.disk.volume(&dir()).unwrap();
+    machine.disk.set_capacity(volume.total - volume.free);
+    base.carry(&step).unwrap();
+    assert!(settle(&keyspace) > 10 && value_files(&machine).len() < 2);
+    check(&keyspace, (0..KEYS).step_by(3));
+}
+
+#[test]
+fn a_scrub_goes_on_behind_a_value_that_was_carried_meanwhile() {
+    let (_machine, keyspace) = filled();
+    let base = keyspace.inner.shared.base();
+    (0..KEYS + 10).for_each(|_| assert!(!base.scrub_step(1).unwrap().done));
+    base.carry_all().unwrap();
+    while !base.scrub_step(1 << 20).unwrap().done {}
+}
