@@ -87,6 +87,8 @@ pub(crate) struct RaftNode {
     settings: NodeSettings,
     reads: PendingReads,
     ticks: usize,
+    /// Term and index of the last confirmation that was sent since the last heartbeat.
+    confirmed: Option<(u64, u64)>,
     /// The tick of each member's last message.
     heard: BTreeMap<MemberId, usize>,
     /// Proposed tables, by index and term.
@@ -121,7 +123,7 @@ impl RaftNode {
         }
         let view = ClusterView { standing: Standing { term: hard.term, leader: None }, table: Arc::new(table) };
         let (reads, (heard, changes, holds)) = (PendingReads::new(settings.id, hard.starts), Default::default());
-        Ok(RaftNode { raw, view, store, settings, reads, ticks: 0, heard, changes, holds })
+        Ok(RaftNode { raw, view, store, settings, reads, ticks: 0, confirmed: None, heard, changes, holds })
     }
 
     /// Takes an input. `advance` must follow, after one input or several.
@@ -190,6 +192,7 @@ impl RaftNode {
             MessageType::MsgHeartbeat if is_current && message.commit > log.last_index() => {
                 return Err(Departure::Forgetful);
             }
+            MessageType::MsgHeartbeat => self.confirmed = None,
             MessageType::MsgSnapshot
                 if is_current && message.index > log.committed && !log.match_term(message.index, message.log_term) =>
             {
@@ -218,6 +221,14 @@ impl RaftNode {
                 let asks_for_votes = [MessageType::MsgRequestPreVote, MessageType::MsgRequestVote];
                 self.raw.raft.msgs.retain(|message| !asks_for_votes.contains(&message.msg_type));
             }
+            // Each notice of a commit makes raft repeat its confirmation. If the first was lost, a heartbeat follows.
+            self.raw.raft.msgs.retain(|message| {
+                let (confirms, place) = (
+                    message.msg_type == MessageType::MsgAppendResponse && !message.reject,
+                    (message.term, message.index),
+                );
+                !confirms || self.confirmed.replace(place) != Some(place)
+            });
             let (mut ready, mut unreached) = (self.raw.ready(), Vec::new());
             let (raft, stored) = (&self.raw.raft, self.store.hard());
             let hard = HardRecord { term: raft.term, vote: raft.vote, commit: raft.raft_log.committed, ..stored };
