@@ -2,7 +2,7 @@
 
 use std::iter;
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use redb::{AccessGuard, Cursor, StorageError};
 
 use super::fault::InTable;
@@ -184,6 +184,15 @@ impl<'a> PinnedValue<'a> {
     /// The length of the value.
     pub(crate) fn value_len(&self) -> usize {
         self.pieces().map(<[u8]>::len).sum()
+    }
+
+    /// A copy of the value, in the spare capacity of `room` if it fits.
+    pub(super) fn value_in(&self, room: &mut BytesMut) -> Bytes {
+        if self.logged.is_some() || self.value_len() > room.capacity() {
+            return self.value();
+        }
+        self.pieces().for_each(|piece| room.extend_from_slice(piece));
+        room.split().freeze()
     }
 
     /// A copy of the value.

@@ -3,7 +3,7 @@
 use std::ops::Bound;
 use std::sync::Arc;
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use redb::{Cursor, ReadOnlyTable, ReadableTable};
 
 use super::fault::InTable;
@@ -190,9 +190,11 @@ impl Snapshot {
         let mut changes: Vec<Arc<Change>> = Vec::new();
         let end = layout::history_key(below);
         let (mut bytes, mut reader) = (0, self.files.reader());
+        // One allocation for all values, as far as they fit.
+        let mut room = BytesMut::with_capacity(max_bytes.min(1 << 20));
         let mut rows = self.history.upper_bound(Bound::Excluded(end.as_slice())).in_table("history")?;
         while let Some(version) = PinnedValue::previous(&mut rows)? {
-            let change = self.change(&version.fetched(&mut reader)?)?;
+            let change = self.change_in(&version.fetched(&mut reader)?, &mut room)?;
             bytes += change.weight();
             changes.push(Arc::new(change));
             if bytes >= max_bytes {
@@ -210,13 +212,18 @@ impl Snapshot {
 
     /// Joins a version in history with its index row, which has the numbers.
     fn change(&self, stored: &PinnedValue<'_>) -> Result<Change, Error> {
+        self.change_in(stored, &mut BytesMut::new())
+    }
+
+    /// The same, with the value in the spare capacity of `room` if it fits.
+    fn change_in(&self, stored: &PinnedValue<'_>, room: &mut BytesMut) -> Result<Change, Error> {
         let (at, HistoryRow { key, value: in_history }) = (stored.at, stored.row()?);
         let kind = self.indexed(key, at, |version| match (version, in_history) {
             (Indexed::Tombstone, HistoryValue::Tombstone) => Ok(ChangeKind::Tombstone),
             (Indexed::Put { create, version, lease, value }, in_history) => {
                 let value = match (value, in_history) {
                     (Stored::Inline(value), HistoryValue::InIndex) => Bytes::copy_from_slice(value),
-                    (Stored::History(len), in_history) if in_history.len() == Some(len) => stored.value(),
+                    (Stored::History(len), in_history) if in_history.len() == Some(len) => stored.value_in(room),
                     _ => return Err(disagree(at)),
                 };
                 Ok(ChangeKind::Put { create, version, lease, value })

@@ -6,12 +6,14 @@
 
 use std::fmt;
 use std::path::Path;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use sha2::{Digest, Sha256};
 
 use super::etcd::{EtcdWriter, SavedState};
 use super::origin::SnapshotOrigin;
+use crate::api::change::Change;
 use crate::api::error::Error;
 use crate::api::options::Environment;
 use crate::api::types::{Revision, RevisionPair};
@@ -26,7 +28,7 @@ const STEP_ROWS: usize = if cfg!(test) { 3 } else { 4096 };
 
 /// Produces a snapshot file of the keyspace at one revision, in pieces of bounded size.
 ///
-/// Each piece uses a new view, so a slow reader blocks no write and pins no pages. Memory: three times a piece of 1 MiB
+/// Each piece uses a new view, so a slow reader blocks no write and pins no pages. Memory: five times a piece of 1 MiB
 /// or of the largest value, and 24 bytes per lease.
 pub struct SnapshotStream {
     origin: SnapshotOrigin,
@@ -37,6 +39,10 @@ pub struct SnapshotStream {
     /// The marks that the file still has room for.
     marks_left: usize,
     hash: Sha256,
+    /// The changes of the last step, newest first. They are encoded while the next ones are read.
+    unwritten: Vec<Arc<Change>>,
+    /// Pages that are hashed, and not taken yet.
+    hashed: Vec<u8>,
     step_bytes: usize,
 }
 
@@ -83,6 +89,8 @@ impl SnapshotStream {
             keys: 0,
             marks_left: usize::try_from(stored.marks).unwrap_or(usize::MAX),
             hash: Sha256::new(),
+            unwritten: Vec::new(),
+            hashed: Vec::new(),
             step_bytes: small!(STEP_BYTES, 1),
         }
     }
@@ -104,10 +112,11 @@ impl SnapshotStream {
     pub fn next_piece(&mut self) -> Result<Option<Bytes>, Error> {
         failpoint!(SnapshotPiece, Err);
         loop {
-            let pages = self.writer.pages.take();
-            if !pages.is_empty() {
-                self.hash.update(&pages);
-                return Ok(Some(pages.into()));
+            if self.hashed.is_empty() {
+                self.take_pages();
+            }
+            if !self.hashed.is_empty() {
+                return Ok(Some(std::mem::take(&mut self.hashed).into()));
             }
             self.stage = match self.stage.clone() {
                 SaveStage::Changes(below) => self.changes(below)?,
@@ -143,21 +152,41 @@ impl SnapshotStream {
     fn changes(&mut self, below: Option<RevisionPair>) -> Result<SaveStage, Error> {
         let ((sources, compacted), revision) = (self.origin.view(&self.state)?, self.state.revision);
         let end = below.unwrap_or(RevisionPair { main: revision.next(), sub: 0 });
-        let changes = sources.changes_below(end, self.step_bytes)?;
+        let step_bytes = self.step_bytes;
+        let changes = self.write_beside(|| sources.changes_below(end, step_bytes))?;
         // Compacted versions that await the sweep stay out. They may have gaps, and etcd numbers versions by counting.
         let mut readable = Vec::with_capacity(changes.len());
         for change in changes.iter().rev() {
-            readable.extend(sources.outlives(change, compacted)?.then_some(change));
+            readable.extend(sources.outlives(change, compacted)?.then(|| Arc::clone(change)));
         }
         if below.is_none() && changes.last().map_or(Revision::FIRST, |newest| newest.at.main) < revision {
             self.writer.reached(revision);
         }
-        readable.into_iter().for_each(|change| self.writer.change(change));
+        self.unwritten = readable;
         let Some(oldest) = changes.first() else {
             self.writer.end_changes(self.state.compacted, compacted);
             return Ok(SaveStage::Keys(Bytes::new()));
         };
         Ok(SaveStage::Changes(Some(oldest.at)))
+    }
+
+    /// Encodes and hashes the changes of the last step on another thread, while `read` runs.
+    fn write_beside<T>(&mut self, read: impl FnOnce() -> Result<T, Error>) -> Result<T, Error> {
+        let write = || {
+            self.unwritten.iter().for_each(|change| self.writer.change(change));
+            self.take_pages();
+        };
+        let read = std::thread::scope(|scope| {
+            std::thread::Builder::new().name("snapshot".into()).spawn_scoped(scope, write).map(|_| read())
+        });
+        let read = read.map_err(|error| Error::io("start a thread for a snapshot", &error))?;
+        self.unwritten.clear();
+        read
+    }
+
+    fn take_pages(&mut self) {
+        self.hashed = self.writer.pages.take();
+        self.hash.update(&self.hashed);
     }
 
     /// Counts by the index. A restore compares the number with the keys that the changes leave.
