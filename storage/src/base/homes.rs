@@ -15,7 +15,7 @@ use super::cut::Row;
 use super::fault::InTable;
 use super::meta::{Meta, read_row};
 use super::tables::{META, TableId};
-use super::{Snapshot, layout};
+use super::{Base, Snapshot, layout};
 use crate::api::change::{Change, ChangeKind};
 use crate::api::error::Error;
 use crate::api::types::{Position, Revision};
@@ -150,6 +150,20 @@ impl ValueHomes {
             }
         });
         table.insert(NAME.as_bytes(), row.as_slice()).in_table("meta").map(drop)
+    }
+}
+
+impl Base {
+    /// Has the values that a flush left in the log cached, as a copy would be. Without that an apiserver's first list
+    /// takes twice as long, and each previous value of a watch waits for the disk.
+    pub(super) fn prefetch_values(&self, part: &PartData) {
+        for spots in part.spots.chunk_by(|(_, one), (_, next)| one.segment == next.segment) {
+            let Some(((_, first), (number, last))) = spots.first().zip(spots.last()) else { continue };
+            if self.homes().0.contains_key(&first.segment) {
+                let last_len = part.changes.get(*number).map_or(0, |change| change.data_bytes());
+                self.files.prefetch(*first, usize::try_from(last.offset - first.offset).unwrap_or(0) + last_len);
+            }
+        }
     }
 }
 

@@ -238,6 +238,9 @@ impl Base {
             }
             flush::write(txn, meta, part, garbage, values)
         })?;
+        if values == LargeValues::Leave {
+            self.prefetch_values(part);
+        }
         self.wrote(part);
         self.follow_usage();
         Ok(report)

@@ -208,6 +208,10 @@ impl File for BallastedFile {
         self.file.is_on_disk(offset, data)
     }
 
+    fn prefetch(&self, offset: u64, len: u64) {
+        self.file.prefetch(offset, len);
+    }
+
     fn close_direct(&self) {
         self.file.close_direct();
     }

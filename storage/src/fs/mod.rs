@@ -102,6 +102,10 @@ pub trait File: Send + Sync + Debug {
     }
     /// Fills `buffer` from `offset`; `UnexpectedEof` past the end.
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<()>;
+    /// Begins to read a byte range into the page cache. Only speed depends on it.
+    fn prefetch(&self, offset: u64, len: u64) {
+        let _ = (offset, len);
+    }
     /// Writes all of `data` at `offset`, growing the file if need be.
     fn write_at(&self, offset: u64, data: &[u8]) -> io::Result<()>;
     /// Like `write_at`, but bypasses the page cache if possible. That needs whole sectors in a page-aligned buffer. May

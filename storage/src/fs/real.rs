@@ -28,8 +28,8 @@ const PHYSICAL_UNKNOWN: u64 = 4096;
 /// out of space during an overwrite.
 const IN_PLACE: [rustix::fs::FsWord; 2] = [0xef53, 0x5846_5342];
 
-/// The stretch that is announced to the system at once.
-const BEHIND_BYTES: u64 = 128 << 10;
+/// The stretch that is announced to the system at once. It cuts a longer one down to its own read-ahead.
+const ADVICE_BYTES: u64 = 128 << 10;
 /// The size reported for a volume without a size limit.
 const UNLIMITED_BYTES: u64 = 1 << 60;
 
@@ -181,6 +181,13 @@ impl File for RealFile {
         self.direct.holds(&self.file, offset, data)
     }
 
+    fn prefetch(&self, offset: u64, len: u64) {
+        for done in (0..len.div_ceil(ADVICE_BYTES)).map(|step| step * ADVICE_BYTES) {
+            let len = NonZeroU64::new(ADVICE_BYTES.min(len - done));
+            let _ = rustix::fs::fadvise(&self.file, offset.saturating_add(done), len, Advice::WillNeed);
+        }
+    }
+
     fn close_direct(&self) {
         self.direct.close();
     }
@@ -220,17 +227,9 @@ impl RealFile {
     /// The system reads ahead only forwards, and a snapshot walks backwards. So reads that descend in small steps announce
     /// the stretch before them.
     fn read_behind(&self, offset: u64, len: u64) {
-        let (last, stretch) = (self.last_read.swap(offset, Relaxed), offset / BEHIND_BYTES);
+        let (last, stretch) = (self.last_read.swap(offset, Relaxed), offset / ADVICE_BYTES);
         if offset < last && last - offset <= 2 * len && self.announced.swap(stretch, Relaxed) != stretch {
-            // Only speed depends on it. The system cuts longer advice down to its own read-ahead.
-            for stretch in stretch.saturating_sub(2)..=stretch {
-                let _ = rustix::fs::fadvise(
-                    &self.file,
-                    stretch * BEHIND_BYTES,
-                    NonZeroU64::new(BEHIND_BYTES),
-                    Advice::WillNeed,
-                );
-            }
+            self.prefetch(stretch.saturating_sub(2) * ADVICE_BYTES, 3 * ADVICE_BYTES);
         }
     }
 

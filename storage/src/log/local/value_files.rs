@@ -120,6 +120,15 @@ impl ValueFiles {
         Ok(!retired.is_empty())
     }
 
+    /// Begins to read `len` bytes of frames into the page cache, which the log's writes bypass.
+    pub(crate) fn prefetch(&self, from: LogSpot, len: usize) {
+        let (offset, stretch) = sectors::stretch_of_data(from.offset, len);
+        // A read of a value reports the error.
+        if let Ok(open) = self.open(from.segment) {
+            open.file.prefetch(offset, stretch as u64);
+        }
+    }
+
     /// A reader of values in pinned segments.
     pub(crate) fn reader(&self) -> ValueReader<'_> {
         ValueReader { files: self, open: None, sectors: Vec::new() }

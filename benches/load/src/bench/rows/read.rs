@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::Failure;
 use crate::bench::cell::{Cell, Size};
 use crate::bench::figures::{Figures, Meter, note, note_latencies};
-use crate::bench::server::Transport;
+use crate::bench::server::{Kind, Transport};
 use crate::drive::{drive, workers};
 use crate::worker::Work;
 
@@ -75,7 +75,9 @@ async fn scan(cell: &mut Cell<'_>, work: Work) -> Result<Figures, Failure> {
     cell.rest().await?;
     let mut common = cell.common(size);
     common.count = 1;
-    drive(workers(&common, Work::Pages { limit: SMALL_PAGE }).await?, &common).await?;
+    // kine takes minutes for so many pages.
+    let warming = if cell.server.kind == Kind::Kine { work } else { Work::Pages { limit: SMALL_PAGE } };
+    drive(workers(&common, warming).await?, &common).await?;
     tokio::time::sleep(REST.min(cell.warm_up())).await;
     common.count = SCANS;
     let workers = workers(&common, work).await?;
