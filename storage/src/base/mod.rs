@@ -232,17 +232,17 @@ impl Base {
         values: LargeValues,
     ) -> Result<FlushReport, Error> {
         let values = if self.files.is_closed() { LargeValues::Copy } else { values };
-        let report = self.commit(|txn, meta| {
+        let write = |txn: &BaseTxn<'_>, meta: &Meta| {
             if values == LargeValues::Leave {
                 txn.homes.borrow_mut().admit(part, &self.files);
             }
             flush::write(txn, meta, part, garbage, values)
-        })?;
+        };
+        let report = self.following_usage(|| self.commit(write).inspect(|_| self.wrote(part)))?;
         if values == LargeValues::Leave {
             self.prefetch_values(part);
         }
-        self.wrote(part);
-        self.follow_usage();
+
         Ok(report)
     }
 
@@ -263,9 +263,7 @@ impl Base {
     /// Runs one sweep step in one durable commit. Visits the next `rows_max` or so versions up to `compacted` and drops
     /// those below the floors of their keys. Errors, all fatal: `Io`, `Corrupt`.
     pub(crate) fn sweep(&self, compacted: Revision, rows_max: usize) -> Result<SweepReport, Error> {
-        let report = self.commit(|txn, meta| sweep::step(txn, meta, compacted, rows_max.max(1)))?;
-        self.follow_usage();
-        Ok(report)
+        self.following_usage(|| self.commit(|txn, meta| sweep::step(txn, meta, compacted, rows_max.max(1))))
     }
 
     /// Runs `work` in one durable commit. `work` receives the previous `meta` and returns the new one.

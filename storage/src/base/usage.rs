@@ -91,11 +91,20 @@ impl Base {
         (usage.bound, usage.counted) = (guess.clamp(data, 2 * data) + EMPTY_BYTES, false);
     }
 
-    /// Re-estimates a large file after a commit, because nothing else lowers its bound.
-    pub(super) fn follow_usage(&self) {
-        if self.size_bytes() > COUNTED_BYTES_MAX {
+    /// Runs a commit that may drop versions. Re-estimates a large file afterwards, because nothing else lowers its bound.
+    /// Values that go from the log leave no pages behind, so they lower the bound of a small file too.
+    pub(super) fn following_usage<T>(&self, commit: impl FnOnce() -> Result<T, Error>) -> Result<T, Error> {
+        let size = self.size_bytes();
+        let logged = self.homes().value_bytes();
+        let report = commit()?;
+        let gone = logged.saturating_sub(self.homes().value_bytes());
+        if size.max(self.size_bytes()) > COUNTED_BYTES_MAX {
             self.guess_usage();
+        } else {
+            let mut usage = self.usage();
+            usage.bound = usage.bound.saturating_sub(gone);
         }
+        Ok(report)
     }
 
     /// The bytes of pages that one commit can rewrite at most: those in use, if they were counted.
