@@ -48,6 +48,8 @@ fn the_log_keeps_its_files_while_there_is_work_and_gives_them_back_when_there_is
     let options = Options { segment_bytes: SEGMENT, recent_bytes: 8 << 20, recent_changes: 10_000, ..small() };
     let machine = Machine::new(1);
     let keyspace = Keyspace::open(&dir(), options, machine.environment()).unwrap();
+    // Files that hold values are not reused.
+    keyspace.inner.shared.base().value_files().close();
     let log_bytes = || {
         keyspace.rest();
         let status = keyspace.status();

@@ -101,6 +101,8 @@ fn a_keep_alive_that_finds_a_lease_run_out_while_its_renewal_is_logged_is_answer
     let id = LeaseId(5);
     slow.keyspace.lease_grant(Some(id), 10).wait().unwrap();
     slow.machine.clock.advance(9_999);
+    // This frame logs the time. Otherwise the append that is held could be one that does only that.
+    slow.keyspace.put(put("a", "1")).wait().unwrap();
     let (sender, first_reply) = std::sync::mpsc::channel();
     let first = |keyspace: &Keyspace| {
         let keyspace = keyspace.clone();
