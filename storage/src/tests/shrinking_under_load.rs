@@ -99,6 +99,8 @@ fn held(machine: &Machine) -> (Gate, Keyspace, Pending<Shrunk>) {
     gate.hold_at_sync("maintenance");
     let asked = keyspace.defragment();
     gate.somebody_waits();
+    // The flush that the rewrite asked for must not take a later put: that would leave only one part for all others.
+    keyspace.rest();
     assert!(machine.disk.metadata(&dir().join("base.new")).unwrap().is_some());
     (gate, keyspace, asked)
 }
