@@ -14,7 +14,7 @@ use super::reading::Reading;
 use crate::wire::pb::etcdserverpb as pb;
 use crate::wire::{STORAGE_VERSION, buffers, raw_reply, status};
 
-/// The largest payload of a message, in bytes. Go's gRPC clears a buffer of 1 MiB for each message above 32 KiB.
+/// The largest payload of a message, in bytes. A whole message stays below 32 KiB.
 const BLOB_BYTES: usize = 31 << 10;
 
 /// The encoded messages of a snapshot. The last one carries the SHA-256 of all earlier payloads.

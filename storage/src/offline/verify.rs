@@ -40,7 +40,7 @@ pub struct VerifyReport {
 /// its totals, `index` against `history`, attached keys against leases. In the log: each frame and segment, the chain
 /// of digests, and the commands that a start would apply.
 ///
-/// Cost: two reads of the database file, one of the log, and a lookup per row. Damage is in the report. Errors if the
+/// Cost: three reads of the database file, one of the log, and a lookup per row. Damage is in the report. Errors if the
 /// directory cannot be checked: `Io`, also if another process holds it; `Corrupt` for its identity.
 pub fn verify(dir: &Path, fs: &Arc<dyn FileSystem>, cache_bytes: usize) -> Result<VerifyReport, Error> {
     let directory = Directory::open_read_only(fs, dir)?;
