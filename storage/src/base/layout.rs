@@ -44,7 +44,9 @@ mod key;
 mod tests;
 
 pub(super) use crate::recent::cost::INLINE_MAX_BYTES;
-pub(super) use index::{Indexed, Placed, Stored, begins_row, index_row, placed, read_index_row, versions_of};
+pub(super) use index::{
+    Indexed, Placed, Stored, begins_row, index_row, placed, push_indexed, read_index_row, read_indexed, versions_of,
+};
 pub(super) use key::{
     after_key, history_key, index_key, is_piece, key_prefix, piece_key, read_history_key, read_place, split_index_key,
     unescape,
@@ -274,7 +276,7 @@ fn varint_len(number: u64) -> usize {
     (number.checked_ilog2().unwrap_or(0) / 7 + 1) as usize
 }
 
-fn push_varint(out: &mut Vec<u8>, mut number: u64) {
+pub(super) fn push_varint(out: &mut Vec<u8>, mut number: u64) {
     while number >= 0x80 {
         out.push((number & 0x7F) as u8 | 0x80);
         number >>= 7;

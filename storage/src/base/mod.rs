@@ -25,11 +25,13 @@ use crate::recent::rows::{AlarmRow, Applied, LeaseRow, WriterRow};
 
 mod access_rows;
 mod backend;
+mod backward;
 mod build;
 mod carry;
 pub(crate) mod contain;
 mod cut;
 mod damaged;
+mod extract;
 mod fault;
 mod flush;
 pub(crate) mod hollow;
@@ -58,8 +60,10 @@ pub(crate) mod transfer;
 mod usage;
 
 use backend::Backend;
+pub(crate) use backward::{BackwardReader, ChangeHead};
 pub(crate) use build::Builder;
 pub(crate) use damaged::Damaged;
+pub(crate) use extract::NextVersion;
 use fault::InTable;
 pub(crate) use flush::{Garbage, LargeValues};
 use homes::ValueHomes;

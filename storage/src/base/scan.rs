@@ -184,27 +184,6 @@ impl Snapshot {
         Ok(changes)
     }
 
-    /// The newest changes before a place, in ascending order, about `max_bytes` of keys and values, one at least if
-    /// there is one. Errors: `Io`, `Corrupt`.
-    pub(crate) fn changes_below(&self, below: RevisionPair, max_bytes: usize) -> Result<Vec<Arc<Change>>, Error> {
-        let mut changes: Vec<Arc<Change>> = Vec::new();
-        let end = layout::history_key(below);
-        let (mut bytes, mut reader) = (0, self.files.reader());
-        // One allocation for all values, as far as they fit.
-        let mut room = BytesMut::with_capacity(max_bytes.min(1 << 20));
-        let mut rows = self.history.upper_bound(Bound::Excluded(end.as_slice())).in_table("history")?;
-        while let Some(version) = PinnedValue::previous(&mut rows)? {
-            let change = self.change_in(&version.fetched(&mut reader)?, &mut room)?;
-            bytes += change.weight();
-            changes.push(Arc::new(change));
-            if bytes >= max_bytes {
-                break;
-            }
-        }
-        changes.reverse();
-        Ok(changes)
-    }
-
     /// The number of versions in base, including compacted ones not yet dropped.
     pub(crate) fn changes_stored(&self) -> u64 {
         self.meta.sums.of(TableId::History).rows
@@ -212,25 +191,7 @@ impl Snapshot {
 
     /// Joins a version in history with its index row, which has the numbers.
     fn change(&self, stored: &PinnedValue<'_>) -> Result<Change, Error> {
-        self.change_in(stored, &mut BytesMut::new())
-    }
-
-    /// The same, with the value in the spare capacity of `room` if it fits.
-    fn change_in(&self, stored: &PinnedValue<'_>, room: &mut BytesMut) -> Result<Change, Error> {
-        let (at, HistoryRow { key, value: in_history }) = (stored.at, stored.row()?);
-        let kind = self.indexed(key, at, |version| match (version, in_history) {
-            (Indexed::Tombstone, HistoryValue::Tombstone) => Ok(ChangeKind::Tombstone),
-            (Indexed::Put { create, version, lease, value }, in_history) => {
-                let value = match (value, in_history) {
-                    (Stored::Inline(value), HistoryValue::InIndex) => Bytes::copy_from_slice(value),
-                    (Stored::History(len), in_history) if in_history.len() == Some(len) => stored.value_in(room),
-                    _ => return Err(disagree(at)),
-                };
-                Ok(ChangeKind::Put { create, version, lease, value })
-            }
-            _ => Err(disagree(at)),
-        })?;
-        Ok(Change { key: Bytes::copy_from_slice(key), at, kind })
+        self.indexed(stored.row()?.key, stored.at, |version| joined(stored, version, &mut BytesMut::new()))
     }
 
     /// The lowest and the highest key of a lease. Errors: `Io`, `Corrupt`.
@@ -260,6 +221,33 @@ impl Snapshot {
         }
         Ok(keys)
     }
+}
+
+/// A version in history with its numbers. Key and value lie in the spare capacity of `room` as far as they fit.
+pub(super) fn joined(stored: &PinnedValue<'_>, version: Indexed<'_>, room: &mut BytesMut) -> Result<Change, Error> {
+    let (at, HistoryRow { key, value: in_history }) = (stored.at, stored.row()?);
+    let key = copy_into(room, key);
+    let kind = match (version, in_history) {
+        (Indexed::Tombstone, HistoryValue::Tombstone) => ChangeKind::Tombstone,
+        (Indexed::Put { create, version, lease, value }, in_history) => {
+            let value = match (value, in_history) {
+                (Stored::Inline(value), HistoryValue::InIndex) => copy_into(room, value),
+                (Stored::History(len), in_history) if in_history.len() == Some(len) => stored.value_in(room),
+                _ => return Err(disagree(at)),
+            };
+            ChangeKind::Put { create, version, lease, value }
+        }
+        _ => return Err(disagree(at)),
+    };
+    Ok(Change { key, at, kind })
+}
+
+fn copy_into(room: &mut BytesMut, bytes: &[u8]) -> Bytes {
+    if bytes.len() > room.capacity() || bytes.is_empty() {
+        return Bytes::copy_from_slice(bytes);
+    }
+    room.extend_from_slice(bytes);
+    room.split().freeze()
 }
 
 /// Calls `fetch` for each place in ascending order. Returns the results in the order of `places`.

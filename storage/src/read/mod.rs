@@ -11,7 +11,7 @@ use crate::api::permit::ReadPermit;
 use crate::api::reply::KeyValue;
 use crate::api::types::{LeaseId, Revision, RevisionPair};
 use crate::base::hollow::Hollow;
-use crate::base::{Snapshot, ValuePlace, Version};
+use crate::base::{BackwardReader, ChangeHead, NextVersion, Snapshot, ValuePlace, Version};
 use crate::recent::{Part, Scanned};
 
 pub(crate) mod range;
@@ -195,26 +195,43 @@ impl Sources {
 }
 
 impl Sources {
-    /// The newest changes before a place, in ascending order, about `max_bytes` of them, one at least if there is one;
-    /// they may begin within a revision. From the parts first, then from base.
-    pub(crate) fn changes_below(&self, below: RevisionPair, max_bytes: usize) -> Result<Vec<Arc<Change>>, Error> {
+    /// Passes about `max_bytes` of changes, newest first, and visits those that a compaction at `compacted` leaves.
+    /// False if no change remained.
+    pub(crate) fn step_back(
+        &self,
+        reader: &mut BackwardReader,
+        (compacted, max_bytes): (Revision, usize),
+        mut visit: impl FnMut(&Change),
+    ) -> Result<bool, Error> {
         for part in self.parts() {
-            let changes = part.changes_below(below, max_bytes);
-            if !changes.is_empty() {
-                return Ok(changes);
+            let changes = part.changes_below(reader.below, max_bytes);
+            let Some(oldest) = changes.first() else { continue };
+            reader.below = oldest.at;
+            for change in changes.iter().rev() {
+                let head =
+                    ChangeHead { key: &change.key, at: change.at, is_tombstone: change.is_tombstone(), next: None };
+                if self.outlives(head, compacted)? {
+                    visit(change);
+                }
             }
+            return Ok(true);
         }
-        self.base.changes_below(below, max_bytes)
+        reader.step(&self.base, max_bytes, |head| self.outlives(head, compacted), visit)
     }
 
     /// True if a stored change stays after a compaction: it is a put that `compacted` sees, or no older than that.
-    pub(crate) fn outlives(&self, change: &Change, compacted: Revision) -> Result<bool, Error> {
-        if change.at.main >= compacted || self.base.swept() >= compacted {
-            return Ok(true);
-        }
-        Ok(self
-            .get_live(&change.key, RevisionPair::last_of(compacted))?
-            .is_some_and(|found| found.place() == change.at))
+    fn outlives(&self, change: ChangeHead<'_>, compacted: Revision) -> Result<bool, Error> {
+        let seen = RevisionPair::last_of(compacted);
+        Ok(match change.next {
+            _ if change.at.main >= compacted || self.base.swept() >= compacted => true,
+            _ if change.is_tombstone => false,
+            Some(NextVersion::At(next)) => next > compacted,
+            Some(NextVersion::NoneUpTo(reached)) if reached >= compacted => true,
+            Some(NextVersion::NoneUpTo(reached)) if reached >= self.base.applied().revision => {
+                self.parts().all(|part| part.get(change.key, seen).is_none())
+            }
+            _ => self.get(change.key, seen)?.is_some_and(|found| found.place() == change.at),
+        })
     }
 
     /// Counts the stored data for a snapshot. Reads `index` only if kept history is more than 3 % of the data.

@@ -208,3 +208,54 @@ fn three_sources_read_like_one_list() {
         (0..300).for_each(|_| world.check_pages(&counts));
     }
 }
+
+#[test]
+fn a_walk_backwards_visits_the_changes_that_a_compaction_leaves() {
+    for seed in 0..60 {
+        let mut world = World::new(seed);
+        let (compacted, max_bytes) = (world.place().main, 1 << world.random.below(16));
+        let is_left = |change: &&Change| {
+            change.at.main >= compacted || world.live(&change.key, RevisionPair::last_of(compacted)) == Some(change)
+        };
+        let expected: Vec<Change> = world.changes.iter().rev().filter(is_left).cloned().collect();
+        let (mut reader, mut visited) = (BackwardReader::new(RevisionPair::MAX), Vec::new());
+        while world
+            .sources
+            .step_back(&mut reader, (compacted, max_bytes), |change| visited.push(change.clone()))
+            .unwrap()
+        {
+            // The next version of a key may move to base after a pass has looked for it.
+            if reader.below.main <= world.sources.base.applied().revision
+                && world.random.chance(5)
+                && let Some(frozen) = world.sources.frozen.take()
+            {
+                world.base.flush(&frozen.read(), crate::base::Garbage::Drop).unwrap();
+                world.sources.base = world.base.snapshot().unwrap();
+            }
+        }
+        assert_eq!(visited, expected, "seed {seed}");
+    }
+}
+
+#[test]
+fn a_walk_backwards_needs_no_lookup_although_one_pass_cannot_keep_all_versions() {
+    let world = World::new(1);
+    let (base, heads) = (&world.sources.base, std::cell::RefCell::new(Vec::new()));
+    let (mut reader, mut stalls) = (BackwardReader::new(RevisionPair::MAX), vec![]);
+    let wanted = |head: ChangeHead<'_>| {
+        heads.borrow_mut().push((head.at, head.next));
+        Ok(false)
+    };
+    while reader.step(base, usize::MAX, wanted, |_| panic!("nothing is wanted")).unwrap() {
+        stalls.push(reader.below);
+    }
+    stalls.dedup();
+    assert!(stalls.len() > 2, "the places of the passes, and the end: {stalls:?}");
+    let reached = base.applied().revision;
+    let stored = || world.changes.iter().filter(|change| change.at.main <= reached);
+    let next_of = |change: &Change| match stored().find(|later| later.key == change.key && later.at > change.at) {
+        Some(later) => NextVersion::At(later.at.main),
+        None => NextVersion::NoneUpTo(reached),
+    };
+    assert_eq!(heads.take(), stored().rev().map(|change| (change.at, Some(next_of(change)))).collect::<Vec<_>>());
+}

@@ -2,6 +2,8 @@
 
 use std::path::Path;
 
+use sha2::{Digest as _, Sha256};
+
 use super::*;
 use crate::fs::sim::{CrashStyle, Fault, FaultKind, Prng};
 use crate::fs::{FileSystem, OpenMode};
@@ -223,6 +225,25 @@ fn the_bytes_of_an_empty_snapshot_are_fixed() {
     // Two meta pages, eleven buckets, the root.
     assert_eq!((bytes.len(), crc32fast::hash(&bytes)), (14 * 4096 + 32, 2_426_003_593));
     assert_eq!(restored(&machine_with(&bytes, 2), 0).unwrap().revision(), Revision::FIRST);
+}
+
+#[test]
+fn a_snapshot_without_its_hash_lacks_nothing_else() {
+    let mut busy = Busy::new(4);
+    busy.steps(200);
+    let (hashed, bare) = (busy.keyspace.snapshot(), busy.keyspace.snapshot().without_hash());
+    let [hashed, bare] = [hashed, bare].map(|stream| pieces(stream, || ()).unwrap().concat());
+    assert_eq!(hashed, [&bare[..], &Sha256::digest(&bare)].concat());
+}
+
+#[test]
+fn a_revision_with_more_versions_than_a_pass_can_keep_comes_back() {
+    let keyspace = Machine::new(1).open().unwrap();
+    (0..300).for_each(|n| drop(keyspace.put(put(&format!("key {n}"), n.to_string())).wait().unwrap()));
+    keyspace.delete_range(DeleteRange { range: KeyRange::prefix(key("key")), prev_kv: false }).wait().unwrap();
+    keyspace.put(put("key 7", "again")).wait().unwrap();
+    keyspace.flush().unwrap();
+    assert_eq!(picture(&restored(&machine_with(&whole(&keyspace), 2), 0).unwrap()), picture(&keyspace));
 }
 
 #[test]

@@ -45,6 +45,23 @@ pub(in crate::base) enum Indexed<'a> {
 }
 
 impl Indexed<'_> {
+    fn of(version: &Version) -> Indexed<'_> {
+        let Version::Put { create, version, lease, value } = version else { return Indexed::Tombstone };
+        let value = match value {
+            ValuePlace::Inline(value) => Stored::Inline(value),
+            ValuePlace::History(len) => Stored::History(*len),
+        };
+        Indexed::Put { create: *create, version: *version, lease: *lease, value }
+    }
+
+    fn kind(&self) -> u8 {
+        match self {
+            Indexed::Tombstone => TOMBSTONE,
+            Indexed::Put { value: Stored::Inline(_), .. } => INLINE,
+            Indexed::Put { value: Stored::History(_), .. } => IN_HISTORY,
+        }
+    }
+
     /// The length of the value; 0 for a tombstone.
     pub(in crate::base) fn value_len(&self) -> u64 {
         match self {
@@ -108,23 +125,44 @@ pub(in crate::base) fn begins_row(version: &Version) -> bool {
 /// Encodes one or more versions of a key, given oldest first. `key` is the index key of the oldest.
 pub(in crate::base) fn index_row(key: &[u8], versions: &[Placed]) -> Vec<u8> {
     seal(key, |out| match versions {
-        [(_, only)] => push_single(out, only),
+        [(_, only)] => push_indexed(out, Indexed::of(only)),
         [(oldest, _), ..] => push_run(out, *oldest, versions),
         [] => {}
     })
 }
 
-fn push_single(out: &mut Vec<u8>, only: &Version) {
-    out.push(kind(only));
-    if let Version::Put { create, version, lease, value } = only {
+/// Appends the payload of a row with a single version.
+pub(in crate::base) fn push_indexed(out: &mut Vec<u8>, only: Indexed<'_>) {
+    out.push(only.kind());
+    if let Indexed::Put { create, version, lease, value } = only {
         push_varint(out, create.0.cast_unsigned());
         push_varint(out, version.cast_unsigned());
         push_varint(out, lease.cast_unsigned());
         match value {
-            ValuePlace::Inline(value) => out.extend_from_slice(value),
-            ValuePlace::History(len) => push_varint(out, *len),
+            Stored::Inline(value) => out.extend_from_slice(value),
+            Stored::History(len) => push_varint(out, len),
         }
     }
+}
+
+/// Reads such a payload.
+pub(in crate::base) fn read_indexed(payload: &[u8]) -> Result<Indexed<'_>, Error> {
+    let mut reader = Fields::new("index", payload);
+    read_single(reader.u8()?, &mut reader)
+}
+
+fn read_single<'a>(kind: u8, reader: &mut Fields<'a>) -> Result<Indexed<'a>, Error> {
+    let version = if kind == TOMBSTONE {
+        Indexed::Tombstone
+    } else {
+        let create = Revision(reader.varint()?.cast_signed());
+        let version = reader.varint()?.cast_signed();
+        let lease = reader.varint()?.cast_signed();
+        let value = if kind == INLINE { Stored::Inline(reader.rest()) } else { Stored::History(reader.varint()?) };
+        Indexed::Put { create, version, lease, value }
+    };
+    reader.end()?;
+    Ok(version)
 }
 
 fn push_run(out: &mut Vec<u8>, oldest: RevisionPair, versions: &[Placed]) {
@@ -138,7 +176,7 @@ fn push_run(out: &mut Vec<u8>, oldest: RevisionPair, versions: &[Placed]) {
 
 fn push_of_run(out: &mut Vec<u8>, oldest: RevisionPair, newer: Option<&Placed>, (at, placed): &Placed) {
     let start = out.len();
-    out.push(kind(placed));
+    out.push(Indexed::of(placed).kind());
     let mut flags = 0;
     let distance = match newer {
         Some((newer, _)) => newer.main.0.wrapping_sub(at.main.0),
@@ -174,14 +212,6 @@ fn push_of_run(out: &mut Vec<u8>, oldest: RevisionPair, newer: Option<&Placed>, 
         }
     }
     out.iter_mut().skip(start).take(1).for_each(|first| *first |= flags);
-}
-
-fn kind(version: &Version) -> u8 {
-    match version {
-        Version::Tombstone => TOMBSTONE,
-        Version::Put { value: ValuePlace::Inline(_), .. } => INLINE,
-        Version::Put { value: ValuePlace::History(_), .. } => IN_HISTORY,
-    }
 }
 
 /// The fields that a version in a run can share with the next newer version.
@@ -243,21 +273,6 @@ impl<'a> Versions<'a> {
         })
     }
 
-    fn single(&mut self, kind: u8) -> Result<Indexed<'a>, Error> {
-        let reader = &mut self.reader;
-        let version = if kind == TOMBSTONE {
-            Indexed::Tombstone
-        } else {
-            let create = Revision(reader.varint()?.cast_signed());
-            let version = reader.varint()?.cast_signed();
-            let lease = reader.varint()?.cast_signed();
-            let value = if kind == INLINE { Stored::Inline(reader.rest()) } else { Stored::History(reader.varint()?) };
-            Indexed::Put { create, version, lease, value }
-        };
-        reader.end()?;
-        Ok(version)
-    }
-
     fn of_run(
         &mut self,
         newer: Option<(RevisionPair, Option<RowNumbers>)>,
@@ -314,7 +329,7 @@ impl<'a> Iterator for Versions<'a> {
     fn next(&mut self) -> Option<Self::Item> {
         match std::mem::replace(&mut self.state, RunState::Over) {
             RunState::Over => None,
-            RunState::Single(kind) => Some(self.single(kind).map(|version| (self.oldest, version))),
+            RunState::Single(kind) => Some(read_single(kind, &mut self.reader).map(|version| (self.oldest, version))),
             RunState::Run { newer: Some((last, _)) } if self.reader.is_empty() => (last != self.oldest).then(|| {
                 let reason = format!("a run ends at {}, change {}, not where its key says", last.main, last.sub);
                 Err(Error::corrupt("index", reason))

@@ -164,6 +164,13 @@ fn scrub(base: &Base) -> Result<u64, Error> {
     }
 }
 
+/// All changes, oldest first.
+fn read_backwards(snapshot: &Snapshot, max_bytes: usize) -> Result<Vec<Arc<Change>>, Error> {
+    let (mut reader, mut changes) = (BackwardReader::new(RevisionPair::MAX), Vec::new());
+    while reader.step(snapshot, max_bytes, |_| Ok(true), |change| changes.insert(0, Arc::new(change.clone())))? {}
+    Ok(changes)
+}
+
 #[test]
 fn rows_of_older_formats_are_read_swept_scrubbed_and_rewritten_among_new_ones() {
     let expected = changes_of(&mixed(&on(&MemoryDisk::new()), |_| false));
@@ -177,16 +184,7 @@ fn rows_of_older_formats_are_read_swept_scrubbed_and_rewritten_among_new_ones() 
         snapshot.verify().unwrap();
         assert_eq!(snapshot.changes_stored(), 58);
         for max_bytes in [1, 30_000, usize::MAX] {
-            let mut below = Vec::new();
-            let mut upto = RevisionPair::MAX;
-            loop {
-                let mut chunk = snapshot.changes_below(upto, max_bytes).unwrap();
-                let Some(first) = chunk.first() else { break };
-                upto = first.at;
-                chunk.append(&mut below);
-                below = chunk;
-            }
-            assert_eq!(below, expected);
+            assert_eq!(read_backwards(&snapshot, max_bytes).unwrap(), expected);
         }
         let places: Vec<_> = expected.iter().rev().map(|change| change.at).collect();
         let values = expected.iter().rev().map(|change| change.key_value().unwrap().value);
@@ -313,7 +311,7 @@ mod slow {
                 assert!(scrubbed.as_ref().map_or(true, |damage| *damage > 0), "{fault}: scrub says {scrubbed:?}");
                 let read = snapshot.value(at);
                 let all = snapshot.changes(Revision(0), Revision(i64::MAX), usize::MAX);
-                let back = snapshot.changes_below(RevisionPair::MAX, usize::MAX);
+                let back = read_backwards(&snapshot, usize::MAX);
                 if fault == "left over" {
                     let whole = expected.iter().find(|change| change.at == at).unwrap().key_value().unwrap().value;
                     assert_eq!(read.unwrap(), whole);

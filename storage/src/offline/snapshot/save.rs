@@ -6,17 +6,16 @@
 
 use std::fmt;
 use std::path::Path;
-use std::sync::Arc;
 
 use bytes::Bytes;
 use sha2::{Digest, Sha256};
 
 use super::etcd::{EtcdWriter, SavedState};
 use super::origin::SnapshotOrigin;
-use crate::api::change::Change;
 use crate::api::error::Error;
 use crate::api::options::Environment;
 use crate::api::types::{Revision, RevisionPair};
+use crate::base::BackwardReader;
 use crate::keyspace::Keyspace;
 use crate::offline::import::ImportedLease;
 use crate::read::Sources;
@@ -28,30 +27,30 @@ const STEP_ROWS: usize = if cfg!(test) { 3 } else { 4096 };
 
 /// Produces a snapshot file of the keyspace at one revision, in pieces of bounded size.
 ///
-/// Each piece uses a new view, so a slow reader blocks no write and pins no pages. Memory: five times a piece of 1 MiB
-/// or of the largest value, and 24 bytes per lease.
+/// Each piece uses a new view, so a slow reader blocks no write and pins no pages. Memory: up to 16 MiB for the numbers
+/// of versions, three times a piece of 1 MiB or of the largest value, and 24 bytes per lease.
 pub struct SnapshotStream {
     origin: SnapshotOrigin,
     state: SavedState,
     writer: EtcdWriter,
     stage: SaveStage,
+    changes: BackwardReader,
+    /// No change is written yet.
+    is_empty: bool,
     keys: u64,
+    /// Keys from this one on remain to be counted; `None` at the end.
+    uncounted: Option<Bytes>,
     /// The marks that the file still has room for.
     marks_left: usize,
-    hash: Sha256,
-    /// The changes of the last step, newest first. They are encoded while the next ones are read.
-    unwritten: Vec<Arc<Change>>,
-    /// Pages that are hashed, and not taken yet.
-    hashed: Vec<u8>,
+    /// `None` if the caller hashes.
+    hash: Option<Sha256>,
     step_bytes: usize,
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Copy, Debug)]
 enum SaveStage {
-    /// Changes below this place remain; `None` at the beginning.
-    Changes(Option<RevisionPair>),
-    /// Keys from this one on remain to be counted.
-    Keys(Bytes),
+    Changes,
+    Keys,
     /// This many leases are written.
     Leases(usize),
     /// This many leases have their time left written.
@@ -60,7 +59,6 @@ enum SaveStage {
     Marks(Option<u64>),
     FreePages,
     Hash,
-    Over,
 }
 
 impl Keyspace {
@@ -84,13 +82,14 @@ impl SnapshotStream {
         SnapshotStream {
             origin,
             writer: EtcdWriter::new(&state, stored),
+            changes: BackwardReader::new(RevisionPair { main: state.revision.next(), sub: 0 }),
             state,
-            stage: SaveStage::Changes(None),
+            stage: SaveStage::Changes,
+            is_empty: true,
             keys: 0,
+            uncounted: Some(Bytes::new()),
             marks_left: usize::try_from(stored.marks).unwrap_or(usize::MAX),
-            hash: Sha256::new(),
-            unwritten: Vec::new(),
-            hashed: Vec::new(),
+            hash: Some(Sha256::new()),
             step_bytes: small!(STEP_BYTES, 1),
         }
     }
@@ -99,6 +98,12 @@ impl SnapshotStream {
     #[cfg(test)]
     pub(crate) fn in_steps_of(self, step_bytes: usize) -> SnapshotStream {
         SnapshotStream { step_bytes, ..self }
+    }
+
+    /// Leaves out the last piece. The caller must append the SHA-256 of all pieces; hashing is half of the work, so a
+    /// second thread makes a snapshot faster.
+    pub fn without_hash(self) -> SnapshotStream {
+        SnapshotStream { hash: None, ..self }
     }
 
     /// The revision of the snapshot.
@@ -112,15 +117,15 @@ impl SnapshotStream {
     pub fn next_piece(&mut self) -> Result<Option<Bytes>, Error> {
         failpoint!(SnapshotPiece, Err);
         loop {
-            if self.hashed.is_empty() {
-                self.take_pages();
+            let pages = self.writer.pages.take();
+            if !pages.is_empty() {
+                self.hash.iter_mut().for_each(|hash| hash.update(&pages));
+                return Ok(Some(pages.into()));
             }
-            if !self.hashed.is_empty() {
-                return Ok(Some(std::mem::take(&mut self.hashed).into()));
-            }
-            self.stage = match self.stage.clone() {
-                SaveStage::Changes(below) => self.changes(below)?,
-                SaveStage::Keys(from) => self.count_keys(&from)?,
+            self.stage = match self.stage {
+                SaveStage::Changes => self.changes()?,
+                SaveStage::Keys if self.uncounted.is_none() => SaveStage::Leases(0),
+                SaveStage::Keys => self.count_keys(&self.origin.view(&self.state)?.0).map(|()| SaveStage::Keys)?,
                 SaveStage::Leases(done) => {
                     self.leases(done, EtcdWriter::lease).map(SaveStage::Leases).unwrap_or_else(|| {
                         self.writer.end_leases();
@@ -135,11 +140,7 @@ impl SnapshotStream {
                     let ended = self.writer.pages.finish(self.step_bytes).map_err(|why| Error::corrupt("base", why))?;
                     if ended { SaveStage::Hash } else { SaveStage::FreePages }
                 }
-                SaveStage::Hash => {
-                    self.stage = SaveStage::Over;
-                    return Ok(Some(Bytes::copy_from_slice(&self.hash.finalize_reset())));
-                }
-                SaveStage::Over => return Ok(None),
+                SaveStage::Hash => return Ok(self.hash.take().map(|hash| Bytes::copy_from_slice(&hash.finalize()))),
             };
         }
     }
@@ -149,52 +150,37 @@ impl SnapshotStream {
         self.writer.pages.remaining_bytes()
     }
 
-    fn changes(&mut self, below: Option<RevisionPair>) -> Result<SaveStage, Error> {
+    fn changes(&mut self) -> Result<SaveStage, Error> {
         let ((sources, compacted), revision) = (self.origin.view(&self.state)?, self.state.revision);
-        let end = below.unwrap_or(RevisionPair { main: revision.next(), sub: 0 });
-        let step_bytes = self.step_bytes;
-        let changes = self.write_beside(|| sources.changes_below(end, step_bytes))?;
+        let (writer, is_empty, before) = (&mut self.writer, &mut self.is_empty, self.changes.below);
         // Compacted versions that await the sweep stay out. They may have gaps, and etcd numbers versions by counting.
-        let mut readable = Vec::with_capacity(changes.len());
-        for change in changes.iter().rev() {
-            readable.extend(sources.outlives(change, compacted)?.then(|| Arc::clone(change)));
-        }
-        if below.is_none() && changes.last().map_or(Revision::FIRST, |newest| newest.at.main) < revision {
-            self.writer.reached(revision);
-        }
-        self.unwritten = readable;
-        let Some(oldest) = changes.first() else {
+        let goes_on = sources.step_back(&mut self.changes, (compacted, self.step_bytes), |change| {
+            if std::mem::take(is_empty) && change.at.main < revision {
+                writer.reached(revision);
+            }
+            writer.change(change);
+        })?;
+        if !goes_on {
+            if self.is_empty && revision > Revision::FIRST {
+                self.writer.reached(revision);
+            }
             self.writer.end_changes(self.state.compacted, compacted);
-            return Ok(SaveStage::Keys(Bytes::new()));
-        };
-        Ok(SaveStage::Changes(Some(oldest.at)))
+            return Ok(SaveStage::Keys);
+        }
+        // The caller is busy with the previous piece, and would be idle during a count at the end.
+        if self.changes.below != before {
+            self.count_keys(&sources)?;
+        }
+        Ok(SaveStage::Changes)
     }
 
-    /// Encodes and hashes the changes of the last step on another thread, while `read` runs.
-    fn write_beside<T>(&mut self, read: impl FnOnce() -> Result<T, Error>) -> Result<T, Error> {
-        let write = || {
-            self.unwritten.iter().for_each(|change| self.writer.change(change));
-            self.take_pages();
-        };
-        let read = std::thread::scope(|scope| {
-            std::thread::Builder::new().name("snapshot".into()).spawn_scoped(scope, write).map(|_| read())
-        });
-        let read = read.map_err(|error| Error::io("start a thread for a snapshot", &error))?;
-        self.unwritten.clear();
-        read
-    }
-
-    fn take_pages(&mut self) {
-        self.hashed = self.writer.pages.take();
-        self.hash.update(&self.hashed);
-    }
-
-    /// Counts by the index. A restore compares the number with the keys that the changes leave.
-    fn count_keys(&mut self, from: &[u8]) -> Result<SaveStage, Error> {
-        let (sources, _) = self.origin.view(&self.state)?;
+    /// Counts some keys by the index. A restore compares the number with the keys that the changes leave.
+    fn count_keys(&mut self, sources: &Sources) -> Result<(), Error> {
+        let Some(from) = &self.uncounted else { return Ok(()) };
         let chunk = sources.scan(from, None, RevisionPair::last_of(self.state.revision), STEP_ROWS)?;
         self.keys += chunk.found.iter().filter(|found| !found.is_tombstone()).count() as u64;
-        Ok(chunk.next.map_or(SaveStage::Leases(0), SaveStage::Keys))
+        self.uncounted = chunk.next;
+        Ok(())
     }
 
     /// Writes the next leases. Returns how many are done, unless all are.
