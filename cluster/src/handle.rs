@@ -46,13 +46,13 @@ struct Told {
 
 struct ThreadSurroundings {
     told: Arc<Told>,
-    send: Box<dyn FnMut(MemberId, PeerMessage) -> bool + Send>,
+    send: Box<dyn FnMut(MemberId, Vec<PeerMessage>) -> bool + Send>,
     committed: Position,
 }
 
 impl Surroundings for ThreadSurroundings {
-    fn send(&mut self, to: MemberId, message: PeerMessage) -> bool {
-        (self.send)(to, message)
+    fn send(&mut self, to: MemberId, messages: Vec<PeerMessage>) -> bool {
+        (self.send)(to, messages)
     }
 
     fn changed(&mut self, view: &ClusterView) {
@@ -65,11 +65,11 @@ impl Surroundings for ThreadSurroundings {
 }
 
 impl ClusterHandle {
-    /// Starts the thread. `send` must not block; it answers false for a message that it drops.
+    /// Starts the thread. `send` must not block; it answers false if it drops a message.
     pub fn start(
         settings: NodeSettings,
         store: RaftStore,
-        send: impl FnMut(MemberId, PeerMessage) -> bool + Send + 'static,
+        send: impl FnMut(MemberId, Vec<PeerMessage>) -> bool + Send + 'static,
     ) -> Result<ClusterHandle, Departure> {
         let node = RaftNode::new(settings, store.clone())?;
         let (view, (inputs, received)) = (watch::Sender::new(node.view.clone()), mpsc::channel(INPUTS_MAX));

@@ -50,6 +50,11 @@ impl PeerMessage {
         Some(PeerMessage { kind, term, index, log_term, commit, commit_term, reject, reject_hint, context, entries })
     }
 
+    /// The bytes of the entries that it carries.
+    pub fn entry_bytes(&self) -> usize {
+        self.entries.iter().map(|entry| entry.content.len()).sum()
+    }
+
     /// True if the message brings a receiver in this term neither entries nor a vote, and sends it back to no old entry.
     pub(crate) fn adds_nothing(&self, term: u64) -> bool {
         use MessageType::*;

@@ -74,8 +74,8 @@ pub(crate) enum NodeInput {
 
 /// The effects of a node beside its disk.
 pub(crate) trait Surroundings {
-    /// False if the message was dropped.
-    fn send(&mut self, to: MemberId, message: PeerMessage) -> bool;
+    /// False if a message was dropped.
+    fn send(&mut self, to: MemberId, messages: Vec<PeerMessage>) -> bool;
     /// The view or the committed position may have changed.
     fn changed(&mut self, view: &ClusterView);
 }
@@ -360,10 +360,12 @@ impl RaftNode {
 }
 
 /// Adds the members that raft is to probe again: a message was dropped, or the member has to fetch the state.
-fn send(messages: Vec<Message>, around: &mut impl Surroundings, unreached: &mut Vec<u64>) {
-    for message in messages {
-        let (to, is_notice) = (message.to, message.msg_type == MessageType::MsgSnapshot);
-        if PeerMessage::from_raft(message).is_some_and(|message| !around.send(MemberId(to), message)) || is_notice {
+fn send(mut messages: Vec<Message>, around: &mut impl Surroundings, unreached: &mut Vec<u64>) {
+    while let Some(to) = messages.first().map(|message| message.to) {
+        let has_notice =
+            messages.iter().any(|message| (message.to, message.msg_type) == (to, MessageType::MsgSnapshot));
+        let together = messages.extract_if(.., |message| message.to == to).filter_map(PeerMessage::from_raft);
+        if !around.send(MemberId(to), together.collect()) || has_notice {
             unreached.push(to);
         }
     }

@@ -50,8 +50,8 @@ pub(super) struct SimPort<'a> {
     pub(super) network: &'a mut SimNetwork,
 }
 
-impl Surroundings for SimPort<'_> {
-    fn send(&mut self, to: MemberId, message: PeerMessage) -> bool {
+impl SimPort<'_> {
+    fn send_one(&mut self, to: MemberId, message: PeerMessage) {
         let plain = message.clone().into_raft(self.id, to).unwrap();
         let mut vote = |of| assert_eq!(*self.network.votes.entry((self.id, plain.term)).or_insert(of), of, "two votes");
         match plain.msg_type {
@@ -63,6 +63,12 @@ impl Surroundings for SimPort<'_> {
             _ => {}
         }
         self.network.flying.push((self.id, to, message));
+    }
+}
+
+impl Surroundings for SimPort<'_> {
+    fn send(&mut self, to: MemberId, messages: Vec<PeerMessage>) -> bool {
+        messages.into_iter().for_each(|message| self.send_one(to, message));
         true
     }
 

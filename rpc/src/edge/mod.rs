@@ -39,4 +39,5 @@ pub(crate) use own_thread::on_own_thread;
 pub(crate) use own_thread::while_threads_are_busy;
 pub(crate) use serve::serve;
 pub(crate) use tls::{Allowed, ClientCertificates, ClientName, Named, SelfSigned, Tls, TlsSettings, Versions, suites};
+pub(crate) use turn::Turn;
 pub(crate) use unknown::Methods;

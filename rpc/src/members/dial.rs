@@ -6,10 +6,12 @@ use std::time::Duration;
 
 use axum::body::Body;
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use futures_util::{Stream, StreamExt, stream};
 use http::header::CONTENT_TYPE;
 use http::{Request, Uri};
-use hyper_util::rt::TokioIo;
+use hyper::rt::Executor;
+use hyper_util::rt::{TokioExecutor, TokioIo};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::{WebPkiSupportedAlgorithms, ring, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
@@ -28,10 +30,20 @@ use crate::edge::Named;
 /// A connection that is made when it is needed, and again after it broke. A silent one breaks after three election
 /// timeouts: TCP alone would take minutes to find a healed network. Errors are one line.
 pub(super) fn channel(url: &str, settings: &MemberSettings) -> Result<Channel, String> {
+    channel_on(TokioExecutor::new(), url, settings)
+}
+
+/// The same, with another place for its tasks.
+pub(super) fn channel_on(
+    tasks: impl Executor<BoxFuture<'static, ()>> + Send + Sync + 'static,
+    url: &str,
+    settings: &MemberSettings,
+) -> Result<Channel, String> {
     // The connector encrypts; to the library above it the connection is an ordinary one.
     let endpoint = Endpoint::from_shared(url.replacen("https://", "http://", 1)).map_err(|error| error.to_string())?;
     let patience = settings.election.max(Duration::from_secs(1));
     let endpoint = endpoint
+        .executor(tasks)
         .connect_timeout(2 * patience)
         .http2_keep_alive_interval(patience)
         .keep_alive_timeout(2 * patience)

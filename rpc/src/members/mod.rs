@@ -3,6 +3,7 @@
 mod compare;
 mod dial;
 mod door;
+mod eager;
 mod gate;
 mod joining;
 mod membership;

@@ -14,6 +14,7 @@ use tonic::transport::Channel;
 use tracing::warn;
 
 use super::dial;
+use super::eager::{EagerHandle, EagerTasks};
 use super::protocol::{LARGE_BYTES, PeerAnswer, PeerGreeting, PeerQuestion, PeerRefusal};
 use super::settings::MemberSettings;
 use crate::metrics::Metrics;
@@ -22,6 +23,15 @@ use crate::metrics::Metrics;
 const WAITING_MAX: usize = 4096;
 /// Messages that are sent as one piece.
 const TOGETHER_MAX: usize = 16;
+/// Raft writes messages with up to so many bytes of entries itself. Larger ones would delay its sync.
+const EAGER_BYTES_MAX: usize = 16 << 10;
+
+/// The stream of messages to one member.
+struct PeerLink {
+    queue: mpsc::Sender<PeerMessage>,
+    connection: EagerHandle,
+    task: JoinHandle<()>,
+}
 
 /// The other members.
 #[derive(Debug)]
@@ -64,20 +74,27 @@ impl Peers {
     }
 
     /// The function by which raft sends. It opens a stream to a member that has none.
-    pub(super) fn sender(self: Arc<Self>) -> impl FnMut(MemberId, PeerMessage) -> bool + Send + use<> {
-        let (runtime, mut links) = (Handle::current(), BTreeMap::<_, (mpsc::Sender<_>, JoinHandle<()>)>::new());
-        move |to, message| {
-            links.retain(|_, (_, link)| !link.is_finished());
-            let (messages, _) = links.entry(to).or_insert_with(|| {
-                let (messages, waiting) = mpsc::channel(WAITING_MAX);
-                (messages, runtime.spawn(Arc::clone(&self).link(to, waiting)))
+    pub(super) fn sender(self: Arc<Self>) -> impl FnMut(MemberId, Vec<PeerMessage>) -> bool + Send + use<> {
+        let (runtime, mut links) = (Handle::current(), BTreeMap::<_, PeerLink>::new());
+        move |to, messages| {
+            links.retain(|_, link| !link.task.is_finished());
+            let link = links.entry(to).or_insert_with(|| {
+                let ((queue, waiting), tasks) = (mpsc::channel(WAITING_MAX), EagerTasks::new(runtime.clone()));
+                let connection = tasks.handle();
+                PeerLink { queue, connection, task: runtime.spawn(Arc::clone(&self).link(to, waiting, tasks)) }
             });
-            messages.try_send(message).is_ok()
+            let is_small = messages.iter().map(PeerMessage::entry_bytes).sum::<usize>() <= EAGER_BYTES_MAX;
+            let queue = || messages.into_iter().all(|message| link.queue.try_send(message).is_ok());
+            if is_small { link.connection.run_after(queue) } else { queue() }
         }
     }
 
-    async fn link(self: Arc<Self>, to: MemberId, waiting: mpsc::Receiver<PeerMessage>) {
-        let Err(why) = self.send_all(to, waiting).await;
+    async fn link(self: Arc<Self>, to: MemberId, waiting: mpsc::Receiver<PeerMessage>, tasks: Arc<EagerTasks>) {
+        let Err(why) = tokio::select! {
+            ended = self.send_all(to, waiting, tasks.handle()) => ended,
+            never = tasks.drive() => Ok(never),
+        };
+        drop(tasks);
         self.metrics.peers.failed(to);
         {
             let mut known = self.known();
@@ -94,6 +111,7 @@ impl Peers {
         &self,
         to: MemberId,
         waiting: mpsc::Receiver<PeerMessage>,
+        tasks: EagerHandle,
     ) -> Result<std::convert::Infallible, String> {
         let ((url, greeting), sent) = (self.address(to)?, self.metrics.peers.sent(to));
         let packets = ReceiverStream::new(waiting).ready_chunks(TOGETHER_MAX).filter_map(move |messages| {
@@ -104,7 +122,8 @@ impl Peers {
             std::future::ready(bytes.inspect(|bytes| sent.inc_by(bytes.len() as u64)))
         });
         let mut answers =
-            dial::call(dial::channel(&url, &self.settings)?, greeting, &PeerQuestion::Messages, packets).await?;
+            dial::call(dial::channel_on(tasks, &url, &self.settings)?, greeting, &PeerQuestion::Messages, packets)
+                .await?;
         let PeerAnswer::Refused(refusal) = answers.next(LARGE_BYTES).await? else {
             return Err("it ended the stream".into());
         };
