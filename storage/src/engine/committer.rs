@@ -52,6 +52,10 @@ pub(crate) struct Committer {
     pub(crate) at_rest: bool,
     /// Blocks until watches that are up to date have all events up to a revision.
     pub(crate) await_delivery: Box<dyn Fn(Revision) + Send>,
+    /// Moves the hub on to a published revision if nobody watches. False if the hub has work.
+    pub(crate) pass_unwatched: Box<dyn Fn(Revision) -> bool + Send>,
+    /// The first frame from this time on wakes the maintenance thread.
+    pub(crate) next_look: Duration,
 }
 
 /// The most attempts to append a frame while the log reports an unknown outcome. Then the keyspace fails.
@@ -62,6 +66,9 @@ const AGAIN: Duration = Duration::from_millis(10);
 const TIME_KEPT_MIN: Duration = Duration::from_secs(1);
 /// The delay before retrying expiries that could not be logged.
 const HELD_BACK: Duration = Duration::from_millis(100);
+/// While frames arrive, the maintenance thread measures free space this often. Doing so after each frame would cost a
+/// lone put 4 % of its CPU time.
+const LOOK_INTERVAL: Duration = Duration::from_millis(20);
 
 /// A command of more bytes than this shares its frame with no expiry.
 const LARGE: usize = 1 << 20;
@@ -364,6 +371,13 @@ impl Committer {
             // In the same step: nobody sees a lease without its keys, or keys of a lease that is gone.
             self.shared.lessor.learn(&effects.leases, now);
         });
+        if !(self.pass_unwatched)(self.state.applied.revision) {
+            self.shared.wake_hub();
+        }
+        if now >= self.next_look {
+            self.next_look = now + LOOK_INTERVAL;
+            self.shared.wake_maintenance();
+        }
     }
 }
 

@@ -94,7 +94,7 @@ pub(crate) struct View {
 #[derive(Debug)]
 pub(crate) struct Shared {
     head: Mutex<Published>,
-    /// Signalled with every frame: the hub waits here.
+    /// Signalled with every frame while a stream of watches is open: the hub waits here.
     published: Condvar,
     /// Signalled when there is work for base, when base has changed, and when the end has come.
     base_changed: Condvar,
@@ -187,11 +187,20 @@ impl Shared {
         change(&mut head);
         let compacts = head.compacted > compacted;
         drop(head);
-        self.published.notify_all();
         self.applied.notify_waiters();
         if compacts {
             self.base_changed.notify_all();
         }
+    }
+
+    /// Lets the hub deliver the published changes.
+    pub(crate) fn wake_hub(&self) {
+        self.published.notify_all();
+    }
+
+    /// Lets the maintenance thread look for work and measure free space.
+    pub(crate) fn wake_maintenance(&self) {
+        self.base_changed.notify_all();
     }
 
     /// Publishes users and roles if they changed.
@@ -207,7 +216,7 @@ impl Shared {
         self.base_changed.notify_all();
     }
 
-    /// Waits until `done` returns `Some`, checking after every frame.
+    /// Waits until `done` returns `Some`, checking after every `wake_hub`.
     pub(crate) fn wait_for_frame<T>(&self, done: impl FnMut(&Published) -> Option<T>) -> T {
         self.wait(&self.published, done)
     }

@@ -11,7 +11,7 @@ use crate::base::{self, Base, Garbage};
 use crate::engine::scrub::ScrubRun;
 use crate::fs::Ballast;
 use crate::keyspace::directory::Directory;
-use crate::keyspace::pending::Pending;
+use crate::keyspace::pending::{Pending, block_on};
 use crate::keyspace::{Keyspace, open};
 use crate::log::{LocalLog, Log, TERM_WRITER};
 use crate::meters::Meters;
@@ -39,8 +39,7 @@ impl Keyspace {
     /// and flushed. Errors: as `flush`.
     pub fn state_pieces(&self, position: Position) -> Result<StatePieces, Error> {
         let shared = &self.inner.shared;
-        shared
-            .wait_for_frame(|head| (head.position >= position).then_some(Ok(())).or_else(|| shared.over().map(Err)))?;
+        block_on(shared.applied_up_to(position))?;
         // A single node may have values in its log, which the receiver lacks.
         shared.base().value_files().close();
         self.flush()?;

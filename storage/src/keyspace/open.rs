@@ -5,6 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
+use std::time::Duration;
 
 use crate::api::error::Error;
 use crate::api::options::{Environment, Options};
@@ -187,7 +188,7 @@ pub(super) fn start(
             .get_or_init(|| colleagues)
             .on_change(Box::new(move || waking.upgrade().iter().for_each(|shared| shared.queue.poke())));
     }
-    let delivering = Arc::clone(&hub);
+    let (delivering, passing) = (Arc::clone(&hub), Arc::clone(&hub));
     let committer = Committer {
         shared: shared.clone(),
         log,
@@ -200,6 +201,8 @@ pub(super) fn start(
         time_kept: shared.clock.monotonic(),
         at_rest: false,
         await_delivery: Box::new(move |revision| block_on(delivering.wait_for(revision))),
+        pass_unwatched: Box::new(move |revision| passing.pass_unwatched(revision)),
+        next_look: Duration::ZERO,
     };
     failpoint!(Start, Err);
     let threads = Threads::spawn(committer, scrub, &shared, &hub, small!(&options.tuning.sweep_rows, &(3..=3)))?;

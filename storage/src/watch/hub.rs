@@ -138,8 +138,15 @@ impl Hub {
                 shared.fail(error);
                 return self.end();
             }
-            shared.nudge();
         }
+    }
+
+    /// Moves on to a published revision if no stream is open. Otherwise returns false, and the thread must be woken.
+    pub(crate) fn pass_unwatched(&self, published: Revision) -> bool {
+        let Ok(_no_step_under_way) = self.viewing.try_lock() else { return false };
+        let Some(mut inner) = self.inner.try_lock().ok().filter(|inner| inner.streams.is_empty()) else { return false };
+        self.advance(&mut inner, published);
+        true
     }
 
     /// Delivers one step of published changes.
