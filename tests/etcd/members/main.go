@@ -8,8 +8,6 @@ import (
 	"log"
 	"os"
 	"slices"
-	"strconv"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -23,7 +21,9 @@ import (
 var (
 	rounds = flag.Int("rounds", 3, "fresh clusters of each kind; the median counts")
 	span   = flag.Duration("span", 2*time.Second, "the length of each load")
+	turn   = flag.Duration("turn", 250*time.Millisecond, "the light loads change sides after this time: the speed of a shared machine drifts")
 	refill = flag.Int("refill", 0, "also replaces a member of a cluster with so many MB")
+	light  = flag.Bool("light", false, "measures only the first three rows")
 	ctx    = context.Background()
 	keys   atomic.Int64
 )
@@ -51,32 +51,33 @@ func get(ctx context.Context, kv pb.KVClient) error {
 	return err
 }
 
-// load spreads clients over members, with one connection to each, and returns the requests per second and in all.
-func load(members servers.Members, clients int, ask request) (rate, count float64) {
+// tally counts requests and their time.
+type tally struct{ requests, seconds float64 }
+
+func (t tally) rate() float64 { return t.requests / t.seconds }
+
+// load spreads clients over members, with one connection to each, and adds their requests to sum.
+func load(members servers.Members, clients int, ask request, span time.Duration, sum *tally) {
+	var connected []pb.KVClient
+	for _, member := range members {
+		conn := must(member.Dial())
+		defer conn.Close()
+		connected = append(connected, pb.NewKVClient(conn))
+		check(get(ctx, pb.NewKVClient(conn)))
+	}
 	var done atomic.Int64
 	var group sync.WaitGroup
 	began := time.Now()
-	for i, member := range members {
-		conn := must(member.Dial())
-		defer conn.Close()
-		for ; i < clients; i += len(members) {
-			group.Go(func() {
-				for time.Since(began) < *span {
-					check(ask(ctx, pb.NewKVClient(conn)))
-					done.Add(1)
-				}
-			})
-		}
+	for i := range clients {
+		group.Go(func() {
+			for time.Since(began) < span {
+				check(ask(ctx, connected[i%len(connected)]))
+				done.Add(1)
+			}
+		})
 	}
 	group.Wait()
-	return float64(done.Load()) / time.Since(began).Seconds(), float64(done.Load())
-}
-
-// usage is the CPU time of a server in microseconds, and its resident memory in MiB.
-func usage(server *servers.Server) (cpu, resident float64) {
-	_, stat, _ := strings.Cut(string(must(os.ReadFile(fmt.Sprintf("/proc/%d/stat", server.Pid())))), ") ")
-	field := func(number int) float64 { return must(strconv.ParseFloat(strings.Fields(stat)[number-3], 64)) }
-	return (field(14) + field(15)) * 1e4, field(24) * float64(os.Getpagesize()) / (1 << 20)
+	sum.requests, sum.seconds = sum.requests+float64(done.Load()), sum.seconds+time.Since(began).Seconds()
 }
 
 // silence signals the leader, and returns the longest milliseconds between two puts through a follower. Each try gets 100 ms.
@@ -133,46 +134,74 @@ func replacement(kind servers.Kind, members servers.Members, dir string) float64
 	return time.Since(began).Seconds()
 }
 
-func measure(kind servers.Kind, note func(row string, value float64)) {
-	dir := must(os.MkdirTemp("", "members-"))
-	defer os.RemoveAll(dir)
-	members := must(servers.StartMembers(ctx, kind, dir))
-	defer members.Kill()
-	rate, _ := load(members[:1], 1, put)
-	note("put through the leader, one client, µs", 1e6/rate)
-	rate, _ = load(members[1:2], 1, get)
-	note("linearizable get through a follower, µs", 1e6/rate)
-	rate, _ = load(members, 3, put)
-	note("puts/s, a client at each member", rate)
-	before, _ := usage(members[0])
-	rate, count := load(members, 1000, put)
-	after, resident := usage(members[0])
-	note("puts/s, 1000 clients", rate)
-	note("the leader's CPU per such put, µs", (after-before)/count)
-	note("the leader's memory afterwards, MiB", resident)
-	note("silence, leader killed, ms", silence(members, syscall.SIGKILL))
-	note("silence, leader frozen, ms", silence(members, syscall.SIGSTOP))
-	note("silence, leader stopped in order, ms", silence(members, syscall.SIGTERM))
+// measure runs one round, with a cluster of each kind.
+func measure(note func(row string, of func(side int) float64)) {
+	kinds := [2]servers.Kind{servers.Sternpost, servers.Etcd}
+	var dirs [2]string
+	var clusters [2]servers.Members
+	for side, kind := range kinds {
+		dirs[side] = must(os.MkdirTemp("", "members-"))
+		defer os.RemoveAll(dirs[side])
+		clusters[side] = must(servers.StartMembers(ctx, kind, dirs[side]))
+		defer clusters[side].Kill()
+	}
+	// inTurns gives each of the members from first to last one client.
+	inTurns := func(first, last int, ask request) (sums [2]tally) {
+		for range max(1, *span / *turn) {
+			for side, members := range clusters {
+				load(members[first:last+1], last+1-first, ask, *turn, &sums[side])
+			}
+		}
+		return sums
+	}
+	sums := inTurns(0, 0, put)
+	note("put through the leader, one client, µs", func(side int) float64 { return 1e6 / sums[side].rate() })
+	sums = inTurns(1, 1, get)
+	note("linearizable get through a follower, µs", func(side int) float64 { return 1e6 / sums[side].rate() })
+	sums = inTurns(0, 2, put)
+	note("puts/s, a client at each member", func(side int) float64 { return sums[side].rate() })
+	if *light {
+		return
+	}
+	var before, after [2]servers.Usage
+	sums = [2]tally{}
+	for side, members := range clusters {
+		before[side] = must(members[0].Usage())
+		load(members, 1000, put, *span, &sums[side])
+		after[side] = must(members[0].Usage())
+	}
+	note("puts/s, 1000 clients", func(side int) float64 { return sums[side].rate() })
+	note("the leader's CPU per such put, µs", func(side int) float64 {
+		return float64((after[side].CPU - before[side].CPU).Microseconds()) / sums[side].requests
+	})
+	note("the leader's memory afterwards, MiB", func(side int) float64 { return after[side].ResidentMiB })
+	note("silence, leader killed, ms", func(side int) float64 { return silence(clusters[side], syscall.SIGKILL) })
+	note("silence, leader frozen, ms", func(side int) float64 { return silence(clusters[side], syscall.SIGSTOP) })
+	note("silence, leader stopped in order, ms", func(side int) float64 { return silence(clusters[side], syscall.SIGTERM) })
 	if *refill > 0 {
-		note("a wiped member is back, s", replacement(kind, members, dir))
+		note("a wiped member is back, s", func(side int) float64 {
+			defer clusters[side].Kill()
+			return replacement(kinds[side], clusters[side], dirs[side])
+		})
 	}
 }
 
 func main() {
 	flag.Parse()
 	var rows []string
-	values := [2]map[string][]float64{{}, {}}
+	// For each row: the values of Sternpost and of etcd, and their ratios.
+	values := map[string][3][]float64{}
 	for range *rounds {
-		for side, kind := range []servers.Kind{servers.Sternpost, servers.Etcd} {
-			rows = nil
-			measure(kind, func(row string, value float64) {
-				rows, values[side][row] = append(rows, row), append(values[side][row], value)
-			})
-		}
+		rows = nil
+		measure(func(row string, of func(side int) float64) {
+			ours, theirs, before := of(0), of(1), values[row]
+			rows, values[row] = append(rows, row), [3][]float64{append(before[0], ours), append(before[1], theirs), append(before[2], ours/theirs)}
+		})
 	}
-	fmt.Println("| | Sternpost | etcd | ratio |\n|---|---|---|---|")
+	fmt.Println("| | Sternpost | etcd | ratio | lowest and highest |\n|---|---|---|---|---|")
 	for _, row := range rows {
-		median := func(side int) float64 { return slices.Sorted(slices.Values(values[side][row]))[*rounds/2] }
-		fmt.Printf("| %s | %.0f | %.0f | %.2f |\n", row, median(0), median(1), median(0)/median(1))
+		median := func(column int) float64 { return slices.Sorted(slices.Values(values[row][column]))[*rounds/2] }
+		fmt.Printf("| %s | %.0f | %.0f | %.2f | %.2f, %.2f |\n", row, median(0), median(1), median(2),
+			slices.Min(values[row][2]), slices.Max(values[row][2]))
 	}
 }

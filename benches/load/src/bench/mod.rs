@@ -52,6 +52,9 @@ pub(crate) struct Arguments {
     /// Only these servers, separated by commas.
     #[arg(long, value_delimiter = ',')]
     servers: Vec<Kind>,
+    /// Measures a follower among three members, of Sternpost and etcd alone. Rows keep their names, so name other results.
+    #[arg(long, requires = "results")]
+    members: bool,
     #[command(flatten)]
     binaries: Binaries,
     /// Where the servers' data is kept meanwhile.
@@ -131,7 +134,8 @@ async fn measure(
 ) -> Result<(), Failure> {
     for (group, rows) in chosen {
         let wanted = |kind: &&Kind| arguments.servers.is_empty() || arguments.servers.contains(kind);
-        let kinds: Vec<Kind> = group.servers.iter().filter(wanted).copied().collect();
+        let mut kinds: Vec<Kind> = group.servers.iter().filter(wanted).copied().collect();
+        kinds.retain(|kind| !arguments.members || [Kind::Sternpost, Kind::Etcd].contains(kind));
         for round in 0..arguments.rounds {
             for turn in 0..kinds.len() {
                 // Each round begins with another server.
@@ -154,7 +158,10 @@ async fn measure_cell(
     named: &Record,
 ) -> Result<u32, Failure> {
     place.make_fresh(group.disk_mib, arguments.sparse_disk)?;
-    let server = Server::start(kind, &arguments.binaries, &place.path(), group.flags).await;
+    let server = match arguments.members {
+        true => Server::start_follower(kind, &arguments.binaries, (&place.path(), &place.apart()), group.flags).await,
+        false => Server::start(kind, &arguments.binaries, &place.path(), group.flags).await,
+    };
     let mut failures = 0;
     let mut cell = server.map(|server| Cell {
         server,

@@ -39,6 +39,11 @@ impl Place {
         self.root.join("data")
     }
 
+    /// A directory for other servers, whose bytes do not count.
+    pub(crate) fn apart(&self) -> PathBuf {
+        self.root.join("apart")
+    }
+
     /// An empty directory with room for `mib`.
     pub(crate) fn make_fresh(&mut self, mib: u64, sparse: bool) -> Result<(), Failure> {
         self.clear();
@@ -100,8 +105,10 @@ impl Place {
                 }
             }
         }
-        if self.path().exists() && fs::remove_dir_all(self.path()).is_err() {
-            eprintln!("load: {} cannot be removed", self.path().display());
+        for path in [self.path(), self.apart()] {
+            if path.exists() && fs::remove_dir_all(&path).is_err() {
+                eprintln!("load: {} cannot be removed", path.display());
+            }
         }
     }
 }

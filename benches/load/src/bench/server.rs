@@ -78,6 +78,9 @@ pub(crate) struct Server {
     command: Vec<String>,
     child: Option<Child>,
     output: PathBuf,
+    peer_url: String,
+    /// The other members of its cluster, if it has any.
+    colleagues: Vec<Server>,
 }
 
 impl Kind {
@@ -109,17 +112,58 @@ impl Binaries {
 impl Server {
     /// Starts one over the data in `data` and waits until it answers. Sternpost gets `flags` besides.
     pub(crate) async fn start(kind: Kind, binaries: &Binaries, data: &Path, flags: &[&str]) -> Result<Server, Failure> {
-        let path = |path: PathBuf| path.to_str().map(str::to_owned).ok_or("a path is not UTF-8");
+        let mut server = Server::new(kind, binaries, &data.join("server"), flags)?;
+        server.run().await?;
+        Ok(server)
+    }
+
+    /// The same for a follower among three members. The other two keep their data in `apart`.
+    pub(crate) async fn start_follower(
+        kind: Kind,
+        binaries: &Binaries,
+        (data, apart): (&Path, &Path),
+        flags: &[&str],
+    ) -> Result<Server, Failure> {
+        let new = |data: PathBuf| Server::new(kind, binaries, &data, flags);
+        let (mut a, mut b, mut c) = (new(data.join("server"))?, new(apart.join("b"))?, new(apart.join("c"))?);
+        let all = format!("--initial-cluster=a={},b={},c={}", a.peer_url, b.peer_url, c.peer_url);
+        for (name, member) in [("a", &mut a), ("b", &mut b), ("c", &mut c)] {
+            let url = &member.peer_url;
+            member.command.extend([
+                format!("--name={name}"),
+                format!("--initial-advertise-peer-urls={url}"),
+                all.clone(),
+            ]);
+            member.command.extend((kind == Kind::Sternpost).then(|| format!("--listen-peer-urls={url}")));
+        }
+        tokio::try_join!(a.run(), b.run(), c.run())?;
+        a.colleagues = vec![b, c];
+        // A leader hands over when it stops.
+        a.stop().await?;
+        a.run().await?;
+        Ok(a)
+    }
+
+    fn new(kind: Kind, binaries: &Binaries, data: &Path, flags: &[&str]) -> Result<Server, Failure> {
+        let path = |path: &Path| path.to_str().map(str::to_owned).ok_or("a path is not UTF-8");
         let mut command = binaries.under.clone();
-        command.push(path(binaries.of(kind)?)?);
+        command.push(path(&binaries.of(kind)?)?);
         if kind == Kind::Sternpost {
             command.extend(flags.iter().map(|&flag| flag.to_owned()));
         }
-        let (address, data) = (free_address()?, path(data.join("server"))?);
-        let output = std::env::temp_dir().join(format!("load-{}-{}.log", std::process::id(), kind.name()));
-        let mut server = Server { kind, address, tls: None, data, tracer: Vec::new(), command, child: None, output };
-        server.run().await?;
-        Ok(server)
+        let address = free_address()?;
+        Ok(Server {
+            kind,
+            output: std::env::temp_dir().join(format!("load-{}-{}-{address}.log", std::process::id(), kind.name())),
+            address,
+            tls: None,
+            data: path(data)?,
+            tracer: Vec::new(),
+            command,
+            child: None,
+            peer_url: format!("http://{}", free_address()?),
+            colleagues: Vec::new(),
+        })
     }
 
     /// The URL for clients.
@@ -133,14 +177,14 @@ impl Server {
 
     fn flags(&self) -> Result<Vec<String>, Failure> {
         let (data, endpoint) = (&self.data, self.endpoint());
-        let (peers, pages) = (format!("http://{}", free_address()?), self.url(&free_address()?));
+        let pages = self.url(&free_address()?);
         let sqlite = format!("sqlite://{data}?{SQLITE}");
         let mut flags: Vec<&str> = match self.kind {
             Kind::Sternpost => vec!["--data-dir", data, "--listen-client-urls", &endpoint, "--quota-backend-bytes=-1"],
             #[rustfmt::skip]
             Kind::Etcd | Kind::EtcdApart => vec![
                 "--data-dir", data, "--listen-client-urls", &endpoint, "--advertise-client-urls", &endpoint,
-                "--listen-peer-urls", &peers, "--quota-backend-bytes=34359738368", "--log-level", "error",
+                "--listen-peer-urls", &self.peer_url, "--quota-backend-bytes=34359738368", "--log-level", "error",
             ],
             #[rustfmt::skip]
             Kind::Kine => vec![
