@@ -33,10 +33,13 @@ const (
 	refused = "refused"
 )
 
-// startLimit bounds a start, callLimit one call; a server that listens for deafLimit and serves nobody lets nobody in.
+// startLimit bounds a start, callLimit one call, probeLimit one during a start;
+// a server that listens for deafLimit and serves nobody lets nobody in.
 const (
 	startLimit = 60 * time.Second
-	callLimit  = 3 * time.Second
+	// The judge signs with its largest key for seconds.
+	callLimit  = 20 * time.Second
+	probeLimit = 3 * time.Second
 	deafLimit  = 8 * time.Second
 )
 
@@ -100,7 +103,7 @@ func (s *process) outcome(clients ...*tls.Config) string {
 	deadline, listens := time.Now().Add(startLimit), false
 	for time.Now().Before(deadline) {
 		for _, config := range clients {
-			if s.call(s.client, config) == served {
+			if s.callWithin(probeLimit, s.client, config) == served {
 				return starts
 			}
 		}
@@ -122,13 +125,17 @@ func (s *process) outcome(clients ...*tls.Config) string {
 
 // call makes a request over a new connection; without config it is in the clear.
 func (s *process) call(address string, config *tls.Config) string {
+	return s.callWithin(callLimit, address, config)
+}
+
+func (s *process) callWithin(limit time.Duration, address string, config *tls.Config) string {
 	creds := insecure.NewCredentials()
 	if config != nil {
 		creds = credentials.NewTLS(config)
 	}
 	conn := must(grpc.NewClient(address, grpc.WithTransportCredentials(creds)))
 	defer conn.Close()
-	ctx, cancel := context.WithTimeout(context.Background(), callLimit)
+	ctx, cancel := context.WithTimeout(context.Background(), limit)
 	defer cancel()
 	if _, err := pb.NewKVClient(conn).Range(ctx, &pb.RangeRequest{Key: []byte{0}}); err != nil {
 		return refused
