@@ -92,7 +92,7 @@ async fn read_all(context: &Arc<Context>, out: &mpsc::Sender<StageOutput>) -> Re
     Ok(())
 }
 
-/// Hashes with ring: on processors without instructions for SHA it takes a third less time than the library's own hash.
+/// Hashes with ring: on processors without instructions for SHA it is faster than the hash of `storage`.
 async fn hash_all(
     context: &Arc<Context>,
     mut read: mpsc::Receiver<StageOutput>,
