@@ -66,6 +66,13 @@ func startStore(ctx context.Context, kind servers.Kind, dir string, p *pki, o op
 		url = "unix://" + filepath.Join(dir, "store.sock")
 	}
 	s.url, s.flags = url, append(s.flags, "--etcd-servers="+url)
+	if o.late != "" {
+		relay, err := lagging(ctx, address)
+		if err != nil {
+			return nil, err
+		}
+		s.flags = append(s.flags, "--etcd-servers-overrides=/"+o.late+"#http://"+relay)
+	}
 	if s.server, err = servers.StartURL(ctx, kind, binary, dir, url, client, flags...); err != nil {
 		// What did not answer in time may still run.
 		s.end()

@@ -18,7 +18,8 @@ import (
 const shops = 50
 
 func undoing(t *test) {
-	c, s := t.alone(options{kind: "sternpost"})
+	// Admission must hear of a restored namespace before a controller hears of its objects, even if it hears late.
+	c, s := t.alone(options{kind: "sternpost", late: "namespaces"})
 	a, n, config := s.admin, " -n "+t.namespace+" ", filepath.Join(c.dir, "kubeconfig")
 	kubectl := func(p *part, input, line string) string {
 		return p.program(input, "KUBECTL_BINARY", append(strings.Fields(line+n), "--kubeconfig", config, "--cache-dir", c.dir)...)

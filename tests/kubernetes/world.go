@@ -33,6 +33,7 @@ type options struct {
 	link  link         // between store and apiservers
 	flags []string     // of the store
 	env   []string     // of the apiservers, beside the judge's
+	late  string       // a resource of the core group that apiservers read through lagging
 	kind  servers.Kind // of the store; empty is the world's
 }
 

@@ -1,9 +1,11 @@
 //! Plans an undo, and writes it in ordinary transactions that are guarded by the revisions of the plan.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use objects::{FieldChange, ObjectEdit, ReadableValue, ValueChanges, edited, escaped_line};
 
-use super::registry::{DEFINITIONS, NAMESPACES};
+use super::registry::{DEFINITIONS, KubeRegistry, NAMESPACES};
 use super::relations::{self, ObjectFacts};
 use super::{KeySelection, PastClient, PastError, one_key, pb};
 use crate::wire::pb::etcdserverpb as etcd;
@@ -14,6 +16,12 @@ const TXN_KEYS: usize = 100;
 const TXN_BYTES: usize = 1 << 20;
 /// The bytes of a guard and a put, beside key and value.
 const STEP_BYTES: usize = 48;
+
+/// Kubernetes makes these in a namespace as soon as it is active, which would fail the guards of a later transaction.
+const MADE_AT_ONCE: [(&str, &str); 2] = [("configmaps", "kube-root-ca.crt"), ("serviceaccounts", "default")];
+/// The time that apiservers get to see that a namespace is no longer terminating; the store cannot tell when they have.
+/// Until then they refuse new objects in it, and controllers do not try again after that refusal.
+const HEAD_START: Duration = Duration::from_secs(2);
 
 /// The request for an undo.
 #[derive(Clone, Debug)]
@@ -37,8 +45,41 @@ pub(crate) struct UndoStep {
     pub(super) facts: ObjectFacts,
     /// The `mod_revision` that the key must still have; 0 if it must be missing.
     guard: i64,
+    /// The step replaces a terminating object.
+    stops_deletion: bool,
+    stage: UndoStage,
     /// The changes to a living key.
     pub(crate) fields: Vec<FieldChange>,
+}
+
+/// The order of writes. Deletions come last, and their stages in reverse.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum UndoStage {
+    /// A namespace and what it has of `MADE_AT_ONCE`, which share a transaction.
+    Namespace(String),
+    Definition,
+    Content,
+    ContentDeletion,
+    DefinitionDeletion,
+    NamespaceDeletion,
+}
+
+impl UndoStage {
+    fn of(registry: &KubeRegistry, key: &[u8], facts: &ObjectFacts, deletes: bool) -> UndoStage {
+        match (registry.parse(key).map(|object| (object.folder, object.namespace, object.name)), deletes) {
+            (Some((NAMESPACES, ..)), true) => UndoStage::NamespaceDeletion,
+            (Some((DEFINITIONS, ..)), true) => UndoStage::DefinitionDeletion,
+            (_, true) => UndoStage::ContentDeletion,
+            (Some((NAMESPACES, _, name)), _) => UndoStage::Namespace(name.to_owned()),
+            (Some((DEFINITIONS, ..)), _) => UndoStage::Definition,
+            (Some((folder, Some(namespace), name)), _)
+                if MADE_AT_ONCE.contains(&(folder, name)) && facts.owners.is_empty() =>
+            {
+                UndoStage::Namespace(namespace.to_owned())
+            }
+            _ => UndoStage::Content,
+        }
+    }
 }
 
 /// The writes of an undo, in order, and what the user should know about them.
@@ -69,14 +110,7 @@ impl UndoPlan {
         }
         relations::leave_orphans_out(client, scope, &mut plan).await?;
         relations::warn_of_volumes(client, scope, &mut plan).await?;
-        plan.steps.sort_by_key(|step| {
-            let rank = match selection.registry.parse(&step.key).map(|object| object.folder) {
-                Some(NAMESPACES) => -2,
-                Some(DEFINITIONS) => -1,
-                _ => 0,
-            };
-            (step.value.is_none(), if step.value.is_some() { rank } else { -rank })
-        });
+        plan.steps.sort_by(|one, other| one.stage.cmp(&other.stage));
         Ok(plan)
     }
 
@@ -125,6 +159,8 @@ impl UndoPlan {
                     warnings.iter().filter(|(holds, _)| *holds).map(|(_, text)| (key.clone(), (*text).to_owned())),
                 );
                 self.steps.push(UndoStep {
+                    stage: UndoStage::of(&scope.selection.registry, &key, &old, value.is_none()),
+                    stops_deletion: new.is_terminating,
                     key,
                     value,
                     facts: old,
@@ -138,17 +174,17 @@ impl UndoPlan {
 
     /// Writes the steps until a transaction fails. Returns the revision of the last one.
     pub(crate) async fn write(&mut self, client: &PastClient) -> Result<i64, PastError> {
+        let namespaces = self.steps.iter().take_while(|step| matches!(step.stage, UndoStage::Namespace(_)));
+        let pause_at = namespaces.clone().any(|step| step.stops_deletion).then(|| namespaces.count());
         let mut revision = 0;
         while self.written < self.steps.len() {
-            let (mut txn, mut bytes) = (etcd::TxnRequest::default(), 0);
-            for step in self.steps.iter().skip(self.written).take(TXN_KEYS) {
-                bytes += STEP_BYTES + 2 * step.key.len() + step.value.as_ref().map_or(0, Bytes::len);
-                if bytes > TXN_BYTES && !txn.success.is_empty() {
-                    break;
-                }
-                step.add_to(&mut txn);
+            if pause_at == Some(self.written) {
+                tokio::time::sleep(HEAD_START).await;
             }
-            let count = txn.success.len();
+            let end = pause_at.filter(|at| *at > self.written).unwrap_or(self.steps.len());
+            let steps = first_txn(self.steps.get(self.written..end).unwrap_or_default());
+            let (mut txn, count) = (etcd::TxnRequest::default(), steps.len());
+            steps.iter().for_each(|step| step.add_to(&mut txn));
             let reply: etcd::TxnResponse = client.call("/etcdserverpb.KV/Txn", txn).await?;
             revision = reply.header.unwrap_or_default().revision;
             if !reply.succeeded {
@@ -173,7 +209,24 @@ impl UndoPlan {
     }
 }
 
+/// The first steps that fit into one transaction.
+fn first_txn(steps: &[UndoStep]) -> &[UndoStep] {
+    let (mut count, mut bytes) = (0, 0);
+    for group in steps.chunk_by(|one, next| matches!(one.stage, UndoStage::Namespace(_)) && one.stage == next.stage) {
+        bytes += group.iter().map(UndoStep::bytes).sum::<usize>();
+        if count > 0 && (bytes > TXN_BYTES || count + group.len() > TXN_KEYS) {
+            break;
+        }
+        count += group.len();
+    }
+    steps.get(..count).unwrap_or_default()
+}
+
 impl UndoStep {
+    fn bytes(&self) -> usize {
+        STEP_BYTES + 2 * self.key.len() + self.value.as_ref().map_or(0, Bytes::len)
+    }
+
     /// The step's line in a plan.
     pub(crate) fn line(&self) -> String {
         let key = escaped_line(&self.key);

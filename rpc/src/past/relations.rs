@@ -19,7 +19,7 @@ pub(super) struct ObjectFacts {
     pub(super) has_finalizers: bool,
     pub(super) generation: i64,
     pub(super) uid: String,
-    owners: Vec<Value>,
+    pub(super) owners: Vec<Value>,
     /// The name of the PersistentVolume that it is or claims.
     volume: Option<String>,
 }

@@ -189,6 +189,34 @@ async fn undo_follows_the_rules_of_kubernetes() {
 }
 
 #[tokio::test]
+async fn a_terminating_namespace_comes_back_with_its_defaults_and_before_its_other_objects() {
+    let (server, mut client) = connected().await;
+    let first = |name| {
+        [
+            format!("namespaces/{name}"),
+            format!("configmaps/{name}/kube-root-ca.crt"),
+            format!("serviceaccounts/{name}/default"),
+        ]
+    };
+    // Their 102 keys are more than a transaction holds.
+    let (names, mut to) = (10..44, 0);
+    for key in names.clone().flat_map(first).chain(["configmaps/10/app".to_owned()]) {
+        to = write(&mut client, &[&object(&key, "", "")]).await;
+    }
+    let terminating = object("namespaces/43", r#","deletionTimestamp":"then""#, "");
+    let now = write(&mut client, &["/registry/", &terminating]).await;
+    assert!(told(&server, &format!("undo --prefix /registry/ --to {to} --yes")).contains("wrote 103 keys"));
+    let mut txn_of =
+        async |key: &str| client.get(format!("/registry/{key}"), None).await.unwrap().kvs()[0].mod_revision() - now;
+    for name in names {
+        for key in first(name) {
+            assert_eq!(txn_of(&key).await, if name < 43 { 1 } else { 2 }, "{key}");
+        }
+    }
+    assert_eq!(txn_of("configmaps/10/app").await, 3);
+}
+
+#[tokio::test]
 async fn a_forgotten_value_is_gone_for_every_reader_and_from_the_file() {
     let (server, mut client) = connected().await;
     write_and_compact(&mut client, &["/secret=hunter1", "/other=1", "/registry/leases/a=1", "/secret=hunter2"]).await;
