@@ -17,6 +17,8 @@
 //! | 75 % | each frame is delayed, by 5 ms at most |
 //! | 100 % | frames wait for the flush |
 //!
+//! While puts are refused or wait for lack of space, all work of the maintenance thread is urgent.
+//!
 //! The committer also waits for clients: when many commands are queued, it lets ready threads run first, because they
 //! are about to add more.
 //!
@@ -41,6 +43,7 @@ static URGENT: AtomicBool = AtomicBool::new(false);
 
 thread_local! {
     static BACKGROUND: Cell<bool> = const { Cell::new(false) };
+    static AWAITED: Cell<bool> = const { Cell::new(false) };
     static PASSED: Cell<u32> = const { Cell::new(0) };
 }
 
@@ -90,6 +93,15 @@ impl Pacer {
         URGENT.store(urgent, Relaxed);
     }
 
+    /// Records whether puts depend on the space that the calling thread makes.
+    pub(crate) fn set_awaited(awaited: bool) {
+        AWAITED.set(awaited);
+    }
+
+    fn is_urgent() -> bool {
+        AWAITED.get() || URGENT.load(Relaxed)
+    }
+
     /// How long the next frame waits at this fill; `None` until the flush is done.
     pub(crate) fn frame_delay(fill: f64) -> Option<Duration> {
         let share = ((fill - DELAY_FROM) / (1.0 - DELAY_FROM)).max(0.0);
@@ -105,14 +117,14 @@ impl Pacer {
     pub(crate) fn yield_to_others() {
         let passed = PASSED.get() + 1;
         PASSED.set(passed % ROWS);
-        if passed == ROWS && BACKGROUND.get() && !URGENT.load(Relaxed) {
+        if passed == ROWS && BACKGROUND.get() && !Pacer::is_urgent() {
             std::thread::yield_now();
         }
     }
 
     /// The write-back step of this thread; `None` if it uses a plain sync.
     pub(super) fn write_back_step() -> Option<WriteBackStep> {
-        let step = if URGENT.load(Relaxed) { WriteBackStep::LARGE } else { WriteBackStep::SMALL };
+        let step = if Pacer::is_urgent() { WriteBackStep::LARGE } else { WriteBackStep::SMALL };
         BACKGROUND.get().then_some(step)
     }
 }
@@ -120,6 +132,15 @@ impl Pacer {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_thread_that_puts_wait_for_writes_back_in_large_steps() {
+        Pacer::enter_background();
+        Pacer::set_awaited(true);
+        assert_eq!(Pacer::write_back_step().map(|step| step.bytes), Some(WriteBackStep::LARGE.bytes));
+        Pacer::set_awaited(false);
+        BACKGROUND.set(false);
+    }
 
     #[test]
     fn frames_are_delayed_more_and_more_until_they_wait() {

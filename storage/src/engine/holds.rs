@@ -40,7 +40,7 @@ impl Published {
 
     /// Ends the holds below the compacted revision that have stalled, and all of them if puts lack space.
     pub(crate) fn end_holds(&mut self, now: Duration) {
-        let scarce = self.out_of_room || self.out_of_room_alarm || self.floor_demands.waiting_bytes > 0;
+        let scarce = self.puts_lack_space();
         let stays = |hold: Arc<RevisionHold>| {
             hold.revision >= self.compacted || (!scarce && now < *lock(&hold.last_step) + PATIENCE)
         };

@@ -93,6 +93,7 @@ impl Maintenance<'_> {
             }
             let patience = if self.shared.head().out_of_room_alarm { RETRY_SOON } else { RETRY };
             let next = self.shared.wait_for_base_at_most(patience, |head| self.next(head, let_go, ended));
+            Pacer::set_awaited(self.shared.head().puts_lack_space());
             let piece = next.as_ref().and_then(Next::piece);
             let done = match next {
                 Some(Next::End) => return Ok(()),

@@ -151,6 +151,11 @@ impl Published {
         settled && self.remaining(0) >= self.budget.useful
     }
 
+    /// True if puts are refused or wait until there is more space.
+    pub(crate) fn puts_lack_space(&self) -> bool {
+        self.out_of_room || self.out_of_room_alarm || self.floor_demands.waiting_bytes > 0
+    }
+
     /// True if space is tight and `in_use` may be an overestimate.
     fn wants_count(&self) -> bool {
         self.uncounted
