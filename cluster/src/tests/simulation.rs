@@ -249,11 +249,23 @@ fn members_agree_and_remember_whatever_network_and_power_do() {
     let number = |name| std::env::var(name).ok().map(|number| number.parse::<u64>().unwrap());
     let seeds =
         number("STERNPOST_TEST_CLUSTERS").or(number("STERNPOST_TEST_LONG").map(|times| times * 10_000)).unwrap_or(300);
-    let (first, mut seen) = (number("STERNPOST_TEST_SEED").unwrap_or(0), BTreeMap::new());
-    for seed in first..first + seeds {
-        let lived = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| live(seed, &mut seen)));
-        assert!(lived.is_ok(), "STERNPOST_TEST_SEED={seed}");
-    }
+    let first = number("STERNPOST_TEST_SEED").unwrap_or(0);
+    let cores = std::thread::available_parallelism().unwrap().get();
+    let share = |core| {
+        let mut seen = BTreeMap::new();
+        for seed in (first..first + seeds).skip(core).step_by(cores) {
+            let lived = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| live(seed, &mut seen)));
+            assert!(lived.is_ok(), "STERNPOST_TEST_SEED={seed}");
+        }
+        seen
+    };
+    let mut seen = BTreeMap::<_, u64>::new();
+    std::thread::scope(|scope| {
+        let threads: Vec<_> = (0..cores).map(|core| scope.spawn(move || share(core))).collect();
+        for (event, count) in threads.into_iter().flat_map(|thread| thread.join().unwrap()) {
+            *seen.entry(event).or_default() += count;
+        }
+    });
     println!("{seeds} clusters: {seen:?}");
     assert!(seen.len() == 6 && seen.values().all(|count| *count >= seeds / 10), "{seen:?}");
 }
