@@ -1,7 +1,7 @@
 //! Buffers the writes of one connection until the end of its task's turn.
 //!
-//! The HTTP/2 library writes all but the shortest replies to the socket one by one. With many streams on a connection the system calls
-//! dominate the cost, so the writes of one turn are sent together.
+//! The HTTP/2 library writes all but the shortest frames to the socket one by one. With many streams on a connection, and in a long
+//! reply, the system calls cost more than a copy, so the writes of one turn are sent together.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
@@ -10,11 +10,14 @@ use std::task::{Context, Poll, ready};
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
+/// The longest frame that common clients accept. A write of that length is part of a long reply.
+const FULL_FRAME: usize = 16 << 10;
+
 /// Writes of at least this many bytes bypass the buffer: copying them would cost more than it saves.
-const DIRECT_MIN: usize = 8 << 10;
+const DIRECT_MIN: usize = 2 * FULL_FRAME;
 
 /// The buffer's limit in bytes. A write beyond it waits until the socket has taken the buffer.
-const WAITING_MAX: usize = 64 << 10;
+const WAITING_MAX: usize = 256 << 10;
 
 /// The largest capacity that an empty buffer keeps, in bytes.
 const KEPT_MAX: usize = 16 << 10;
@@ -71,6 +74,9 @@ impl<S: AsyncWrite + Unpin> Gathered<S> {
 impl<S: AsyncWrite + Unpin> Gathering<S> {
     fn poll_send(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         ready!(self.poll_empty(context))?;
+        if self.waiting.capacity() > KEPT_MAX {
+            self.waiting = Vec::new();
+        }
         if self.unflushed {
             ready!(Pin::new(&mut self.stream).poll_flush(context))?;
             self.unflushed = false;
@@ -89,9 +95,6 @@ impl<S: AsyncWrite + Unpin> Gathering<S> {
         }
         self.sent = 0;
         self.waiting.clear();
-        if self.waiting.capacity() > KEPT_MAX {
-            self.waiting = Vec::new();
-        }
         Poll::Ready(Ok(()))
     }
 
@@ -107,6 +110,9 @@ impl<S: AsyncWrite + Unpin> Gathering<S> {
         }
         if self.waiting.len() + bytes > WAITING_MAX {
             ready!(self.poll_empty(context))?;
+        }
+        if bytes >= FULL_FRAME {
+            self.waiting.reserve_exact(WAITING_MAX - self.waiting.len());
         }
         slices.iter().for_each(|slice| self.waiting.extend_from_slice(slice));
         Poll::Ready(Ok(bytes))
@@ -223,6 +229,18 @@ mod tests {
         assert!(gathered.lock().waiting.capacity() <= KEPT_MAX);
         assert!(gathered.send(&mut context()));
         assert_eq!(gathered.lock().stream.writes.len(), 1, "nothing is sent twice");
+    }
+
+    #[test]
+    fn the_frames_of_a_long_reply_share_writes_and_leave_no_large_buffer() {
+        let gathered = gathered(usize::MAX);
+        let frames: Vec<Vec<u8>> = (0..40).map(|byte| vec![byte; 9 + FULL_FRAME]).collect();
+        assert!(frames.iter().all(|frame| write(&gathered, frame)));
+        assert_eq!(gathered.lock().waiting.capacity(), WAITING_MAX);
+        assert!(gathered.send(&mut context()));
+        let gathering = gathered.lock();
+        assert!(gathering.stream.writes.iter().cloned().eq(frames.chunks(15).map(<[_]>::concat)));
+        assert!(gathering.waiting.capacity() <= KEPT_MAX);
     }
 
     #[tokio::test]

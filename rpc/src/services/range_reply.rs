@@ -20,8 +20,8 @@ use crate::wire::pb::etcdserverpb as pb;
 use crate::wire::{buffers, convert, raw_reply, status};
 
 /// The target sizes of the first piece and of later pieces, in bytes of keys and values. Each piece is handed to a
-/// blocking thread; for a small piece that costs more than the encoding.
-const FIRST_BYTES: usize = 256 << 10;
+/// blocking thread; for a small piece that costs more than the encoding. The first holds a page of 500 objects of 1 KiB.
+const FIRST_BYTES: usize = 640 << 10;
 const PIECE_BYTES: usize = 1536 << 10;
 
 /// Extra buffer space for the encoding overhead. Enough unless keys and values are tiny.
@@ -248,6 +248,8 @@ mod tests {
     use storage::fs::RealFs;
     use storage::{Environment, KeyRange, Options, Put, PutLease, PutValue, RangeRequest, SystemClock, SystemEntropy};
 
+    const VALUE_BYTES: usize = 128 << 10;
+
     /// A keyspace with more in base than the first piece holds, and a listing of it.
     fn listed(directory: &std::path::Path) -> (Keyspace, Listing) {
         let (clock, entropy) = (Arc::new(SystemClock::new()), Arc::new(SystemEntropy));
@@ -255,7 +257,7 @@ mod tests {
         let keyspace = Keyspace::open(directory, Options::standard(), environment).expect("a new directory");
         for number in 0..8_u8 {
             let key = storage::Key::new(vec![b'k', number]).expect("a key");
-            let value = PutValue::Set(vec![number; FIRST_BYTES / 2].into());
+            let value = PutValue::Set(vec![number; VALUE_BYTES].into());
             keyspace.put(Put { key, value, lease: PutLease::Detach, prev_kv: false }).wait().expect("it is put");
         }
         keyspace.flush().expect("it is flushed");
@@ -272,7 +274,7 @@ mod tests {
         let begun = Reading::begin(memory, move |permit| begin(&keyspace, Vec::new(), parts, permit)).await;
         let (first, answer) = begun.expect("it is read").expect("it is not too long");
         let answer = answer.expect("more than a piece");
-        assert!(first.len() >= FIRST_BYTES / 2 && answer.left > FIRST_BYTES);
+        assert!(first.len() >= FIRST_BYTES / 2 && answer.left > VALUE_BYTES);
         (first, answer)
     }
 

@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 /// The number of pooled buffers and their size range. Small replies bypass the pool, so that an unread small reply
 /// never holds a large buffer.
-const KEPT: usize = 4;
+const KEPT: usize = 8;
 const KEPT_BYTES: std::ops::RangeInclusive<usize> = 64 << 10..=2 << 20;
 
 static FREE: Mutex<Vec<Vec<u8>>> = Mutex::new(Vec::new());

@@ -76,27 +76,22 @@ impl Listing {
         let next = self.next(max_bytes);
         let taken = next.len();
         let places: Vec<_> = next.iter().filter(|_| self.values).filter_map(FoundVersion::value_in_history).collect();
-        let mut pages = base.on_pages(&places)?.into_iter();
-        let mut with_values = Vec::with_capacity(next.len());
-        for found in next {
-            let entry = self.entry(found);
-            let page = if self.values && found.value_in_history().is_some() { pages.next() } else { None };
-            if page.as_ref().is_some_and(|page| page.value_len() != entry.value_len) {
-                let reason = format!("index and history disagree about a length at revision {}", entry.mod_revision);
+        let pages = base.on_pages(&places)?;
+        for (found, page) in next.iter().filter(|found| found.value_in_history().is_some()).zip(&pages) {
+            if page.value_len() != found.numbers().value_len {
+                let reason = format!("index and history disagree about a length at revision {}", found.place().main.0);
                 return Err(Error::corrupt("history", reason));
             }
-            with_values.push((entry, found, page));
         }
-        let mut pieces = Vec::new();
-        for (entry, found, page) in &with_values {
+        let (mut pages, mut pieces) = (pages.iter(), Vec::new());
+        for found in next {
             pieces.clear();
-            match page {
+            match found.value_in_history().and_then(|_| pages.next()) {
                 Some(page) => pieces.extend(page.pieces()),
                 None => pieces.extend(found.value_at_hand().filter(|_| self.values).map(AsRef::as_ref)),
             }
-            each(*entry, &pieces);
+            each(self.entry(found), &pieces);
         }
-        drop(with_values);
         self.found.by_ref().take(taken).for_each(drop);
         Ok(())
     }

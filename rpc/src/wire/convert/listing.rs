@@ -1,7 +1,7 @@
 //! Encodes ranges directly, without building a message, for replies that are sent in pieces.
 
 use prost::Message;
-use prost::encoding::{WireType, encode_key, encode_varint, encoded_len_varint, key_len};
+use prost::encoding::{WireType, encoded_len_varint, key_len};
 use storage::{Entry, Error, Keyspace, Listing};
 
 use crate::wire::pb::etcdserverpb as pb;
@@ -65,8 +65,17 @@ pub(crate) fn op_head(len: usize) -> Vec<u8> {
 }
 
 fn push_nested(tag: u32, len: usize, out: &mut Vec<u8>) {
-    encode_key(tag, WireType::LengthDelimited, out);
-    encode_varint(len as u64, out);
+    push_field(tag, WireType::LengthDelimited, len as u64, out);
+}
+
+/// Appends a tag below 16 and a number. Unlike prost's `encode_varint`, this is inlined.
+fn push_field(tag: u32, wire_type: WireType, mut number: u64, out: &mut Vec<u8>) {
+    out.push((tag << 3 | wire_type as u32).to_le_bytes()[0]);
+    while number >= 0x80 {
+        out.push(number.to_le_bytes()[0] | 0x80);
+        number >>= 7;
+    }
+    out.push(number.to_le_bytes()[0]);
 }
 
 fn nested_len(tag: u32, len: usize) -> usize {
@@ -96,8 +105,7 @@ fn push_entry(entry: &Entry<'_>, value: &[&[u8]], out: &mut Vec<u8>) {
             push_bytes(VALUE, value, out);
         }
         if number != 0 {
-            encode_key(tag, WireType::Varint, out);
-            encode_varint(number.cast_unsigned(), out);
+            push_field(tag, WireType::Varint, number.cast_unsigned(), out);
         }
     }
 }
