@@ -24,6 +24,9 @@ use crate::wire::{buffers, convert, raw_reply, status};
 const FIRST_BYTES: usize = 640 << 10;
 const PIECE_BYTES: usize = 1536 << 10;
 
+/// The target size of a later piece that needs no disk. It is sent while it is still in the processor's cache.
+const IN_MEMORY_BYTES: usize = 192 << 10;
+
 /// Extra buffer space for the encoding overhead. Enough unless keys and values are tiny.
 const ROOM_BYTES: usize = 64 << 10;
 
@@ -176,8 +179,25 @@ impl LongAnswer {
         if self.memory.must_give_back() {
             return Err(permit.refuse());
         }
-        let room = self.left.min(PIECE_BYTES + ROOM_BYTES);
-        self.piece(keyspace, PIECE_BYTES, buffers::take(room))
+        self.pooled_piece(keyspace, PIECE_BYTES)
+    }
+
+    /// Like `next`, for an answer that `is_in_memory`. Does not block.
+    fn next_in_memory(self, keyspace: &Keyspace) -> Result<AnswerStep, Status> {
+        if self.memory.must_give_back() {
+            return Err(status::no_memory());
+        }
+        self.pooled_piece(keyspace, IN_MEMORY_BYTES).map_err(|error| status::of(&error))
+    }
+
+    fn pooled_piece(self, keyspace: &Keyspace, bytes: usize) -> Result<AnswerStep, Error> {
+        let room = self.left.min(bytes + ROOM_BYTES);
+        self.piece(keyspace, bytes, buffers::take(room))
+    }
+
+    /// True if the rest needs no disk.
+    fn is_in_memory(&self) -> bool {
+        lock(&self.parts).iter().filter_map(|part| part.listing.as_ref()).all(Listing::is_in_memory)
     }
 }
 
@@ -226,13 +246,30 @@ impl Drop for Releasing {
     }
 }
 
+/// Encodes the rest of an answer that needs no disk on the task that sends it.
+fn pieces_in_memory(keyspace: Keyspace, answer: LongAnswer) -> impl Stream<Item = Result<Bytes, Status>> + Send {
+    stream::unfold((keyspace, Some(answer)), async |(keyspace, answer)| {
+        let answer = answer?;
+        // Meanwhile the previous piece is sent, and other calls have their turn.
+        tokio::task::yield_now().await;
+        Some(match answer.next_in_memory(&keyspace) {
+            Ok((piece, rest)) => (Ok(piece), (keyspace, rest)),
+            Err(status) => (Err(status), (keyspace, None)),
+        })
+    })
+}
+
 /// The pieces of an answer that has begun.
 pub(super) fn pieces(
     context: Arc<Context>,
     (first, answer): AnswerStep,
 ) -> impl Stream<Item = Result<Bytes, Status>> + Send {
     let releasing = answer.as_ref().map(|answer| Releasing::after(AS_IT_WAS, answer));
-    let rest = read_ahead::pieces(context, answer, |context, answer, permit| answer.next(&context.keyspace, permit));
+    let read = |context: &Context, answer: LongAnswer, permit: &WhileAwaited| answer.next(&context.keyspace, permit);
+    let rest = match answer {
+        Some(answer) if answer.is_in_memory() => pieces_in_memory(context.keyspace.clone(), answer).left_stream(),
+        answer => read_ahead::pieces(context, answer, read).right_stream(),
+    };
     stream::iter([Ok(first)]).chain(rest).map(move |piece| {
         // Keep the release tasks alive as long as the stream.
         let _kept = &releasing;
@@ -245,13 +282,14 @@ mod tests {
     use super::super::reading::Reading;
     use super::*;
     use crate::memory::{Memory, MemoryBudget};
+    use futures_util::FutureExt;
     use storage::fs::RealFs;
     use storage::{Environment, KeyRange, Options, Put, PutLease, PutValue, RangeRequest, SystemClock, SystemEntropy};
 
     const VALUE_BYTES: usize = 128 << 10;
 
-    /// A keyspace with more in base than the first piece holds, and a listing of it.
-    fn listed(directory: &std::path::Path) -> (Keyspace, Listing) {
+    /// A keyspace with more in memory than the first piece holds.
+    fn filled(directory: &std::path::Path) -> Keyspace {
         let (clock, entropy) = (Arc::new(SystemClock::new()), Arc::new(SystemEntropy));
         let environment = Environment { fs: Arc::new(RealFs), clock, entropy };
         let keyspace = Keyspace::open(directory, Options::standard(), environment).expect("a new directory");
@@ -260,8 +298,18 @@ mod tests {
             let value = PutValue::Set(vec![number; VALUE_BYTES].into());
             keyspace.put(Put { key, value, lease: PutLease::Detach, prev_kv: false }).wait().expect("it is put");
         }
+        keyspace
+    }
+
+    fn list_all(keyspace: &Keyspace) -> Listing {
+        keyspace.list(&RangeRequest::new(KeyRange::all())).expect("it can be read")
+    }
+
+    /// Like `filled`, but in base, with a listing of it.
+    fn listed(directory: &std::path::Path) -> (Keyspace, Listing) {
+        let keyspace = filled(directory);
         keyspace.flush().expect("it is flushed");
-        let listing = keyspace.list(&RangeRequest::new(KeyRange::all())).expect("it can be read");
+        let listing = list_all(&keyspace);
         (keyspace, listing)
     }
 
@@ -329,6 +377,38 @@ mod tests {
         // The prefix announces all of it.
         let announced = first.get(1..5).map(|len| len.iter().fold(0, |len, byte| len << 8 | usize::from(*byte)));
         assert_eq!(announced, Some(first.len() + rest.len() - 5));
+    }
+
+    #[tokio::test]
+    async fn pieces_from_memory_are_small_and_equal_those_from_the_disk() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let keyspace = filled(directory.path());
+        let (_, answer) = begun(&keyspace, list_all(&keyspace), &memory()).await;
+        assert!(answer.is_in_memory());
+        let mut rest = Box::pin(pieces_in_memory(keyspace.clone(), answer));
+        let mut from_memory = Vec::new();
+        // Each piece lets other tasks run first; only the end comes at once.
+        while rest.next().now_or_never().is_none() {
+            from_memory.push(rest.next().await.expect("a piece").expect("it is encoded"));
+        }
+        assert!(from_memory.len() > 1 && from_memory.iter().all(|piece| piece.len() <= IN_MEMORY_BYTES + VALUE_BYTES));
+
+        keyspace.flush().expect("it is flushed");
+        let (_, answer) = begun(&keyspace, list_all(&keyspace), &memory()).await;
+        assert!(!answer.is_in_memory());
+        let (from_disk, end) = next(&keyspace, answer).await.expect("a piece");
+        assert!(end.is_none() && from_memory.concat() == from_disk);
+    }
+
+    #[tokio::test]
+    async fn pieces_from_memory_end_when_their_memory_is_reclaimed() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let (keyspace, memory) = (filled(directory.path()), Memory::of(4 << 20).requests);
+        let (_, answer) = begun(&keyspace, list_all(&keyspace), &memory).await;
+        let others = [(); 3].map(|()| memory.open());
+        others.iter().for_each(|other| other.take(800 << 10).expect("it has less"));
+        let codes = pieces_in_memory(keyspace, answer).map(|piece| piece.map(drop).map_err(|status| status.code()));
+        assert_eq!(codes.collect::<Vec<_>>().await, [Err(tonic::Code::ResourceExhausted)]);
     }
 
     fn delete_all() -> storage::DeleteRange {

@@ -60,9 +60,14 @@ impl Listing {
         self.found.as_slice().iter().map(|found| self.entry(found))
     }
 
+    /// True if `take` needs no disk for the remaining entries.
+    pub fn is_in_memory(&self) -> bool {
+        !self.values || self.found.as_slice().iter().all(|found| found.value_in_history().is_none())
+    }
+
     /// Takes the next entries, about `max_bytes` of keys and values, and at least one if any remain. Calls `each` for
-    /// every entry in order, with the stored pieces of its value. Blocks on the disk. Errors, with nothing taken: `Io`,
-    /// `Corrupt`; `Compacted` after `release`.
+    /// every entry in order, with the stored pieces of its value. Blocks on the disk, unless `is_in_memory`.
+    /// Errors, with nothing taken: `Io`, `Corrupt`; `Compacted` after `release`.
     pub fn take(
         &mut self,
         keyspace: &Keyspace,

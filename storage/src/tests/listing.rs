@@ -68,6 +68,23 @@ fn a_listing_taken_in_steps_is_the_range() {
 }
 
 #[test]
+fn a_listing_is_in_memory_once_no_flushed_value_remains() {
+    let machine = Machine::new(3);
+    let keyspace = machine.open().unwrap();
+    keyspace.put(put("a", vec![1; 2000])).wait().unwrap();
+    keyspace.flush().unwrap();
+    drop(keyspace);
+    let keyspace = machine.open().unwrap();
+    keyspace.put(put("b", vec![2; 20])).wait().unwrap();
+    let all = RangeRequest::new(KeyRange::all());
+    assert!(keyspace.list(&RangeRequest { content: Content::KeysOnly, ..all.clone() }).unwrap().is_in_memory());
+    let mut listing = keyspace.list(&all).unwrap();
+    assert!(!listing.is_in_memory());
+    listing.take(&keyspace, 1, &mut |entry, _| assert_eq!(entry.key, "a")).unwrap();
+    assert!(listing.is_in_memory() && listing.entries().len() == 1);
+}
+
+#[test]
 fn a_listing_holds_its_revision_until_that_is_compacted() {
     let machine = Machine::new(2);
     let keyspace = machine.open().unwrap();
