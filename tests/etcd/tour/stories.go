@@ -75,7 +75,7 @@ func watchSteps() []step {
 // At most one key is attached when the keys are shown: etcd keeps no order among them.
 func leaseSteps() []step {
 	return lines(
-		"lease list", "lease grant 600", "lease grant 900", "lease grant 0", "lease grant -- -1", "lease grant 9000000001",
+		"lease list", "lease grant 600", "lease grant 900", "lease grant 9000000001",
 		"lease grant x", "lease grant", "lease list", "lease timetolive {lease1}", "put leased/1 x --lease={lease1}",
 		"put leased/2 x", "put leased/3 x --lease={lease2}", "get leased/ --prefix",
 		"lease timetolive {lease1} --keys", "lease timetolive {lease2} --keys", "put leased/1 y --ignore-lease", "get leased/1",
@@ -85,6 +85,8 @@ func leaseSteps() []step {
 		"lease revoke {lease1}", "lease revoke {lease1}", "lease timetolive {lease1}", "lease timetolive {lease1} --keys",
 		"lease timetolive zz", "lease revoke zz", "lease revoke", "get leased/ --prefix", "lease list", "lease revoke {lease2}",
 		"lease list", "get leased/ --prefix --count-only", "lease",
+		// These expire within seconds, so no list follows them.
+		"lease grant 0", "lease grant -- -1",
 	)
 }
 
