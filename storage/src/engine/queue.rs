@@ -1,7 +1,7 @@
 //! The bounded queue of commands that wait for the committer.
 
 use std::collections::VecDeque;
-use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
 use tokio::sync::oneshot;
@@ -10,7 +10,7 @@ use crate::api::error::Error;
 use crate::apply::command::Command;
 use crate::apply::unread::Settled;
 use crate::base::pacer::Pacer;
-use crate::locks::lock;
+use crate::locks::{CountedCondvar, lock};
 use crate::log::frame::RECORD_HEAD_LEN;
 
 /// A command with its reply channel.
@@ -51,11 +51,11 @@ pub(crate) enum Wake {
 #[derive(Debug)]
 pub(crate) struct Queue {
     inner: Mutex<QueueInner>,
-    wake: Condvar,
+    wake: CountedCondvar,
     /// Signalled by pokes and the end alone.
-    poked: Condvar,
+    poked: CountedCondvar,
     /// Signalled when the committer has found nothing to do.
-    idle: Condvar,
+    idle: CountedCondvar,
     limit: usize,
     limit_bytes: usize,
 }
@@ -77,9 +77,9 @@ impl Queue {
     pub(crate) fn new(limit: usize, limit_bytes: usize) -> Queue {
         Queue {
             inner: Mutex::default(),
-            wake: Condvar::new(),
-            poked: Condvar::new(),
-            idle: Condvar::new(),
+            wake: CountedCondvar::default(),
+            poked: CountedCondvar::default(),
+            idle: CountedCondvar::default(),
             limit,
             limit_bytes,
         }
@@ -100,6 +100,7 @@ impl Queue {
         failpoint!(Queue, |_| Err(Error::TooManyRequests { queued: inner.waiting.len() }));
         inner.bytes += size;
         inner.waiting.push_back(queued);
+        drop(inner);
         self.wake.notify_all();
         Ok(())
     }
@@ -140,7 +141,7 @@ impl Queue {
             let asked = !inner.waiting.is_empty() || inner.flush || inner.poked;
             inner.end.is_none() && (asked || !inner.idle)
         };
-        drop(self.idle.wait_while(self.lock(), busy).unwrap_or_else(PoisonError::into_inner));
+        drop(self.idle.wait_while(self.lock(), None, busy));
     }
 
     /// Refuses further commands. A second call may only make the end more abrupt.
@@ -170,10 +171,7 @@ impl Queue {
         if nothing && patience != Some(Duration::ZERO) {
             inner.idle = true;
             self.idle.notify_all();
-            inner = match patience {
-                Some(patience) => self.wake.wait_timeout(inner, patience).unwrap_or_else(PoisonError::into_inner).0,
-                None => self.wake.wait(inner).unwrap_or_else(PoisonError::into_inner),
-            };
+            inner = self.wake.wait(inner, patience);
             inner.idle = false;
         }
         if inner.end == Some(QueueEnd::Abrupt) || (inner.end.is_some() && inner.waiting.is_empty()) {
@@ -218,7 +216,7 @@ impl Queue {
         let mut inner = if inner.poked || inner.end == Some(QueueEnd::Abrupt) {
             inner
         } else {
-            self.wake.wait_timeout(inner, patience).unwrap_or_else(PoisonError::into_inner).0
+            self.wake.wait(inner, Some(patience))
         };
         inner.poked = false;
         inner.end == Some(QueueEnd::Abrupt)
@@ -227,8 +225,7 @@ impl Queue {
     /// Waits for a poke, an abrupt end or the timeout. New commands do not end the wait.
     pub(crate) fn await_poke(&self, patience: Duration) {
         let quiet = |inner: &mut QueueInner| !inner.poked && inner.end != Some(QueueEnd::Abrupt);
-        self.poked.wait_timeout_while(self.lock(), patience, quiet).unwrap_or_else(PoisonError::into_inner).0.poked =
-            false;
+        self.poked.wait_while(self.lock(), Some(patience), quiet).poked = false;
     }
 
     /// True once the end must be abrupt.

@@ -1,7 +1,7 @@
 //! The state that a keyspace's threads share: published data, the queue, the lease clock and the failure status.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, Weak};
 use std::time::Duration;
 
 use tokio::sync::{Notify, watch};
@@ -23,7 +23,7 @@ use crate::engine::pace::Pace;
 use crate::engine::queue::{Queue, QueueEnd};
 use crate::engine::requests::Requests;
 use crate::engine::space::Room;
-use crate::locks::lock;
+use crate::locks::{CountedCondvar, lock};
 use crate::log::{Colleagues, Standing};
 use crate::meters::Meters;
 use crate::read::Sources;
@@ -95,9 +95,9 @@ pub(crate) struct View {
 pub(crate) struct Shared {
     head: Mutex<Published>,
     /// Signalled with every frame while a stream of watches is open: the hub waits here.
-    published: Condvar,
+    published: CountedCondvar,
     /// Signalled when there is work for base, when base has changed, and when the end has come.
-    base_changed: Condvar,
+    base_changed: CountedCondvar,
     /// Users and roles. They change under the lock of `head`: no view is newer than a later look here.
     pub(crate) access: watch::Sender<Arc<Access>>,
     /// The other members, if the log is shared.
@@ -134,8 +134,8 @@ impl Shared {
     ) -> Shared {
         Shared {
             head: Mutex::new(head),
-            published: Condvar::new(),
-            base_changed: Condvar::new(),
+            published: CountedCondvar::default(),
+            base_changed: CountedCondvar::default(),
             access: watch::Sender::default(),
             colleagues: OnceLock::new(),
             applied: Notify::new(),
@@ -236,17 +236,17 @@ impl Shared {
         if let Some(result) = done(&head) {
             return Some(result);
         }
-        let (head, _) = self.base_changed.wait_timeout(head, patience).unwrap_or_else(PoisonError::into_inner);
+        let head = self.base_changed.wait(head, Some(patience));
         done(&head)
     }
 
-    fn wait<T>(&self, signal: &Condvar, mut done: impl FnMut(&Published) -> Option<T>) -> T {
+    fn wait<T>(&self, signal: &CountedCondvar, mut done: impl FnMut(&Published) -> Option<T>) -> T {
         let mut head = self.head();
         loop {
             if let Some(result) = done(&head) {
                 return result;
             }
-            head = signal.wait(head).unwrap_or_else(PoisonError::into_inner);
+            head = signal.wait(head, None);
         }
     }
 
@@ -254,7 +254,7 @@ impl Shared {
     pub(crate) fn rest(&self, patience: Duration) {
         let head = self.head();
         let busy = |head: &mut Published| head.sources.frozen.is_none() && self.over().is_none();
-        drop(self.base_changed.wait_timeout_while(head, patience, busy));
+        drop(self.base_changed.wait_while(head, Some(patience), busy));
     }
 
     /// Wakes all waiting threads to recheck their conditions.
