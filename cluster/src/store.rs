@@ -67,7 +67,9 @@ impl LogIndex {
         match record {
             RaftRecord::Hard(hard) => self.hard = hard,
             RaftRecord::Entry(entry) => {
-                self.forget_from(entry.index);
+                if self.slots.back().is_some_and(|last| last.index >= entry.index) {
+                    self.forget_from(entry.index);
+                }
                 self.tables.extend(entry.table()?.map(|table| (entry.index, table)));
                 let upto = self.slots.back().map_or(0, |last| last.upto) + weight(&entry);
                 self.slots.push_back(EntrySlot { index: entry.index, term: entry.term, place, upto });
