@@ -18,9 +18,14 @@ pub(crate) struct CountedCondvar {
 }
 
 impl CountedCondvar {
+    /// The threads that wait.
+    pub(crate) fn waiters(&self) -> usize {
+        self.waiters.load(Ordering::SeqCst)
+    }
+
     /// Wakes all waiters. On a busy path release the mutex first: a waiter that runs at once would block again.
     pub(crate) fn notify_all(&self) {
-        if self.waiters.load(Ordering::SeqCst) > 0 {
+        if self.waiters() > 0 {
             self.condvar.notify_all();
         }
     }
@@ -77,6 +82,6 @@ mod tests {
             });
         }
         (0..THREADS).for_each(|_| ended.recv_timeout(Duration::from_secs(120)).expect("each thread is woken"));
-        assert_eq!((*lock(&shared.0), shared.1.waiters.load(Ordering::SeqCst)), (TURNS, 0));
+        assert_eq!((*lock(&shared.0), shared.1.waiters()), (TURNS, 0));
     }
 }

@@ -19,7 +19,7 @@ use crate::memory::MemoryAccount;
 use crate::wire::pb::etcdserverpb as pb;
 use crate::wire::{buffers, convert, raw_reply, status};
 
-/// The target sizes of the first piece and of later pieces, in bytes of keys and values. Each piece is handed to a
+/// The target sizes of the first piece and of later pieces from the disk, in bytes of keys and values. Each is handed to a
 /// blocking thread; for a small piece that costs more than the encoding. The first holds a page of 500 objects of 1 KiB.
 const FIRST_BYTES: usize = 640 << 10;
 const PIECE_BYTES: usize = 1536 << 10;

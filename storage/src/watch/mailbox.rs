@@ -1,14 +1,14 @@
 //! The mailbox of a stream: its watches, and a bounded queue of messages that the hub fills and the client empties.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 
 use tokio::sync::Notify;
 
 use crate::api::error::Error;
 use crate::api::metrics::Watches;
 use crate::api::types::{Revision, WatchId};
-use crate::locks::lock;
+use crate::locks::{CountedCondvar, lock};
 use crate::watch::events::{EventList, RevisionEvents};
 use crate::watch::registry::Watcher;
 use crate::watch::{StartAt, WatchMessage, WatchSpec};
@@ -36,7 +36,7 @@ pub(crate) struct Mailbox {
     pub(super) number: u64,
     inner: Mutex<MailboxInner>,
     notify: Notify,
-    wake: Condvar,
+    wake: CountedCondvar,
     limit_bytes: usize,
 }
 
@@ -45,8 +45,6 @@ pub(super) struct MailboxInner {
     pub(super) watches: BTreeMap<WatchId, Watch>,
     queue: VecDeque<WatchMessage>,
     queued_bytes: usize,
-    /// Threads that sleep in `wait`.
-    sleeping: usize,
     next_id: i64,
     /// A progress request that waits for the hub to reach this revision.
     pending_progress: Option<Revision>,
@@ -63,7 +61,7 @@ pub(super) struct MailboxInner {
 
 impl Mailbox {
     pub(super) fn new(number: u64, limit_bytes: usize) -> Mailbox {
-        Mailbox { number, inner: Mutex::default(), notify: Notify::new(), wake: Condvar::new(), limit_bytes }
+        Mailbox { number, inner: Mutex::default(), notify: Notify::new(), wake: CountedCondvar::default(), limit_bytes }
     }
 
     pub(super) fn lock(&self) -> MutexGuard<'_, MailboxInner> {
@@ -75,13 +73,6 @@ impl Mailbox {
         self.notify.notify_one();
     }
 
-    /// Wakes threads that wait for messages; a system call only if there are any.
-    fn wake_sleeping(&self, inner: &MailboxInner) {
-        if inner.sleeping > 0 {
-            self.wake.notify_all();
-        }
-    }
-
     /// Queues a message and wakes the client. After the end nothing is queued.
     pub(super) fn push(&self, inner: &mut MailboxInner, message: WatchMessage) {
         if inner.ended {
@@ -90,13 +81,13 @@ impl Mailbox {
         inner.queued_bytes += message.weight();
         inner.queue.push_back(message);
         self.notify();
-        self.wake_sleeping(inner);
+        self.wake.notify_all();
     }
 
     /// Threads that wait for messages.
     #[cfg(test)]
     pub(crate) fn sleeping(&self) -> usize {
-        self.lock().sleeping
+        self.wake.waiters()
     }
 
     /// How the hub identifies a watch of this stream.
@@ -141,7 +132,7 @@ impl Mailbox {
             inner.queued_bytes += weight;
             inner.queue.push_back(WatchMessage::Events { id: *id, revision, events: events.clone() });
         }
-        self.wake_sleeping(inner);
+        self.wake.notify_all();
         Ok(())
     }
 
@@ -150,7 +141,7 @@ impl Mailbox {
         let mut inner = self.lock();
         inner.behind += inner.watches.values_mut().filter_map(|watch| watch.fall_behind(next).then_some(())).count();
         self.notify();
-        self.wake_sleeping(&inner);
+        self.wake.notify_all();
     }
 
     /// Answers a progress request now if the hub has `reached` the store's revision, otherwise once it has.
@@ -226,9 +217,7 @@ impl Mailbox {
             if inner.ended {
                 return false;
             }
-            inner.sleeping += 1;
-            inner = self.wake.wait(inner).unwrap_or_else(PoisonError::into_inner);
-            inner.sleeping -= 1;
+            inner = self.wake.wait(inner, None);
         }
         true
     }
