@@ -7,8 +7,14 @@ use crate::fs::sim::CrashStyle;
 const KEYS: usize = 200;
 const VALUE: usize = 4096;
 
+/// With these limits no flush begins by itself, and a flush copies all values to base.
+fn opened(machine: &Machine) -> Keyspace {
+    let options = Options { recent_bytes: 8 << 20, recent_changes: 10_000, segment_bytes: 4 << 20, ..small() };
+    Keyspace::open(&dir(), options, machine.environment()).unwrap()
+}
+
 fn filled(machine: &Machine) -> Keyspace {
-    let keyspace = machine.open().unwrap();
+    let keyspace = opened(machine);
     for n in 0..KEYS {
         keyspace.put(put(&format!("key {n:03}"), vec![b'v'; VALUE])).wait().unwrap();
     }
@@ -33,11 +39,17 @@ fn txn(compares: Vec<Compare>, success: Vec<Op>) -> Txn {
     Txn { compares, success, failure: Vec::new() }
 }
 
-/// The bytes that a start after a power cut reads.
-fn read_by_the_next_start(machine: &Machine) -> u64 {
-    let keyspace = machine.after_power_cut(CrashStyle::KeepNone).open().unwrap();
-    assert!(keyspace.status().opened.frames_replayed > 0);
-    keyspace.status().opened.bytes_read
+/// The bytes that a start after a power cut reads to replay `frames`.
+fn read_by_the_next_start(machine: &Machine, frames: u64) -> u64 {
+    let keyspace = opened(&machine.after_power_cut(CrashStyle::KeepNone));
+    let report = keyspace.status().opened;
+    assert_eq!(report.frames_replayed, frames);
+    // The count would show a read of the values.
+    let counted = || keyspace.inner.shared.base().bytes_read();
+    let before = counted();
+    keyspace.range(&RangeRequest { at: At::Revision(KEYS as i64), ..RangeRequest::new(KeyRange::all()) }).unwrap();
+    assert!(counted() - before > (KEYS * VALUE / 2) as u64, "{} bytes", counted() - before);
+    report.bytes_read
 }
 
 #[test]
@@ -45,12 +57,12 @@ fn a_start_reads_no_range_no_key_before_and_no_condition_again() {
     let machine = Machine::new(1);
     let keyspace = filled(&machine);
     keyspace.put(put("a", "1")).wait().unwrap();
-    let least = read_by_the_next_start(&machine);
+    let least = read_by_the_next_start(&machine, 1);
     let reply = keyspace.txn(txn(vec![looks_at_all_values()], vec![everything(), Op::Put(put("a", "2"))]));
     assert!(reply.wait().unwrap().succeeded);
     let before = DeleteRange { range: KeyRange::prefix(key("key 0")), prev_kv: true };
     assert_eq!(keyspace.delete_range(before).wait().unwrap().prev_kvs.len(), 100);
-    let read = read_by_the_next_start(&machine);
+    let read = read_by_the_next_start(&machine, 3);
     assert!(read < least + (KEYS * VALUE / 4) as u64, "{read} bytes, {least} without");
 }
 
