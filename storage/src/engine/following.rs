@@ -26,7 +26,7 @@ impl Committer {
                 break;
             }
             self.apply_stored(&stored, batch)?;
-            self.freeze_if(false);
+            self.freeze_if(None);
         }
         // A pause above may have used up the log's wake-up.
         if self.log.end() > self.state.applied.position.next() {

@@ -7,6 +7,7 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 
 use crate::api::error::Error;
+use crate::api::types::Position;
 use crate::apply::command::Command;
 use crate::apply::unread::Settled;
 use crate::base::pacer::Pacer;
@@ -40,8 +41,8 @@ pub(crate) enum Wake {
     Work {
         /// The commands, in order.
         commands: Vec<Queued>,
-        /// Freeze the active part even if it is small.
-        flush: bool,
+        /// Base is to reach this position, even if the active part is small.
+        flush: Option<Position>,
     },
     /// Nothing waits and the end was asked for.
     End(QueueEnd),
@@ -64,7 +65,7 @@ pub(crate) struct Queue {
 struct QueueInner {
     waiting: VecDeque<Queued>,
     bytes: usize,
-    flush: bool,
+    flush: Option<Position>,
     poked: bool,
     held: bool,
     /// The committer is blocked in `take`.
@@ -116,9 +117,11 @@ impl Queue {
         self.lock().bytes
     }
 
-    /// Asks the committer to freeze the active part.
-    pub(crate) fn request_flush(&self) {
-        self.lock().flush = true;
+    /// Asks the committer to bring base up to a position. Of two requests the higher counts.
+    pub(crate) fn request_flush(&self, upto: Position) {
+        let mut inner = self.lock();
+        inner.flush = inner.flush.max(Some(upto));
+        drop(inner);
         self.wake.notify_all();
     }
 
@@ -138,7 +141,7 @@ impl Queue {
     /// Waits until the committer has done everything that it was asked for, or the end was asked for.
     pub(crate) fn wait_until_idle(&self) {
         let busy = |inner: &mut QueueInner| {
-            let asked = !inner.waiting.is_empty() || inner.flush || inner.poked;
+            let asked = !inner.waiting.is_empty() || inner.flush.is_some() || inner.poked;
             inner.end.is_none() && (asked || !inner.idle)
         };
         drop(self.idle.wait_while(self.lock(), None, busy));
@@ -167,7 +170,8 @@ impl Queue {
     pub(crate) fn take(&self, bytes: usize, patience: Option<Duration>) -> Wake {
         self.gather(bytes, std::thread::yield_now);
         let mut inner = self.lock();
-        let nothing = (inner.waiting.is_empty() || inner.held) && !inner.flush && !inner.poked && inner.end.is_none();
+        let nothing =
+            (inner.waiting.is_empty() || inner.held) && inner.flush.is_none() && !inner.poked && inner.end.is_none();
         if nothing && patience != Some(Duration::ZERO) {
             inner.idle = true;
             self.idle.notify_all();
@@ -190,7 +194,7 @@ impl Queue {
             commands.extend(inner.waiting.pop_front());
             inner.bytes -= size;
         }
-        Wake::Work { commands, flush: std::mem::take(&mut inner.flush) }
+        Wake::Work { commands, flush: inner.flush.take() }
     }
 
     /// Yields to other threads if many commands are queued, and repeats while each yield grows the queue by 50 %.
@@ -233,9 +237,9 @@ impl Queue {
         self.lock().end == Some(QueueEnd::Abrupt)
     }
 
-    /// True if a flush was requested since the last look.
-    pub(crate) fn take_flush_request(&self) -> bool {
-        std::mem::take(&mut self.lock().flush)
+    /// The position of a flush that was requested since the last look.
+    pub(crate) fn take_flush_request(&self) -> Option<Position> {
+        self.lock().flush.take()
     }
 
     /// Empties the queue.

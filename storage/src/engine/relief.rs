@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use crate::api::error::Error;
+use crate::api::types::Position;
 use crate::base::pacer::Pacer;
 use crate::base::worst_part_bytes;
 use crate::engine::committer::Committer;
@@ -44,23 +45,24 @@ impl Committer {
         }
     }
 
-    /// Hands the active part to the maintenance thread if the part is full or a flush was requested. The previous part
-    /// must be flushed first.
-    pub(super) fn freeze_if(&mut self, asked: bool) {
+    /// Hands the active part to the maintenance thread if the part is full or base has not reached the `asked` position.
+    /// The previous part must be flushed first, and may fulfil the request.
+    pub(super) fn freeze_if(&mut self, asked: Option<Position>) {
         let sources = self.shared.head().sources.clone();
         if sources.frozen.is_some() {
-            if asked {
-                self.shared.queue.request_flush();
+            if let Some(upto) = asked {
+                self.shared.queue.request_flush(upto);
                 self.shared.queue.pause(Duration::from_millis(100));
             }
             return;
         }
+        let flushed = sources.base.applied().position;
         let full = self.bounds.reached(&sources.active) || self.is_tight(&sources);
-        if full || (asked && self.state.applied.position > sources.base.applied().position) {
+        if full || asked.is_some_and(|upto| upto > flushed) {
             failpoint!(Freeze);
             self.state.seal(&sources.active);
             self.shared.publish_base(Published::freeze);
-        } else if asked {
+        } else if asked.is_some() && self.state.applied.position == flushed {
             self.at_rest = true;
             self.shared.nudge();
         }
@@ -99,7 +101,7 @@ impl Committer {
     pub(super) fn finish(&mut self) -> Result<(), Error> {
         failpoint!(Finish, Err);
         if self.flushed() {
-            self.freeze_if(true);
+            self.freeze_if(Some(self.state.applied.position));
             self.flushed();
         }
         while self.trim()? {}

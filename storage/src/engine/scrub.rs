@@ -63,7 +63,7 @@ impl ScrubRun {
         self.at_log = !did.done;
         if did.damage.iter().any(|damage| damage.upto > flushed) {
             shared.base().value_files().close();
-            shared.queue.request_flush();
+            shared.request_flush();
         }
         let has_homes = !shared.base().homes().is_empty();
         let damage = did.damage.into_iter().map(|damage| explained(damage, flushed, has_homes)).collect();

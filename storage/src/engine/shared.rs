@@ -257,6 +257,13 @@ impl Shared {
         drop(self.base_changed.wait_while(head, Some(patience), busy));
     }
 
+    /// Asks for a flush of everything that is published. Returns the position that base will reach.
+    pub(crate) fn request_flush(&self) -> Position {
+        let upto = self.head().position;
+        self.queue.request_flush(upto);
+        upto
+    }
+
     /// Wakes all waiting threads to recheck their conditions.
     pub(crate) fn nudge(&self) {
         // Taking the lock orders this after a waiter's look at its condition.

@@ -112,7 +112,7 @@ fn clear_if_there_is_room(shared: &Shared) -> Result<(), Error> {
     };
     if flush {
         // Deletions are swept only after they are flushed.
-        shared.queue.request_flush();
+        shared.request_flush();
     }
     if clear {
         let command = Command::OutOfRoom(room.member, false);

@@ -46,7 +46,7 @@ impl Committer {
             }
             // The sweep visits only flushed changes.
             let flushed = shared.head().sources.base.applied().revision;
-            self.freeze_if(flushed < self.state.applied.compacted);
+            self.freeze_if((flushed < self.state.applied.compacted).then_some(self.state.applied.position));
             self.trim()?;
             shared.queue.await_poke(LOOK_AGAIN);
         }

@@ -247,8 +247,7 @@ impl Keyspace {
     /// frees the disk space that it keeps for later. Errors: `NoSpace`; the error that ended the keyspace.
     pub fn flush(&self) -> Result<(), Error> {
         let shared = &self.inner.shared;
-        let target = shared.head().position;
-        shared.queue.request_flush();
+        let target = shared.request_flush();
         shared.wait_for_base(|head| {
             if head.sources.base.applied().position >= target {
                 return Some(Ok(()));
@@ -265,7 +264,7 @@ impl Keyspace {
     pub fn defragment(&self) -> Pending<Shrunk> {
         let shared = &self.inner.shared;
         let asked = shared.rewrites.add(shared.head().position);
-        shared.queue.request_flush();
+        shared.request_flush();
         shared.nudge();
         if let Some(error) = shared.over() {
             return Pending::new(std::future::ready(Err(error)));

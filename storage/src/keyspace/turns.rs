@@ -25,7 +25,7 @@ impl Keyspace {
     #[doc(hidden)]
     pub fn freeze(&self) {
         if !self.part_waits() {
-            self.inner.shared.queue.request_flush();
+            self.inner.shared.request_flush();
             self.rest();
         }
     }

@@ -1,4 +1,5 @@
-//! What happens while a frame is on its way to the log: renewals and expiries that cross, answers that are lost.
+//! What happens while a frame is on its way to the log: renewals and expiries that cross, answers that are lost, flushes
+//! that overlap.
 
 use std::sync::atomic::AtomicUsize;
 
@@ -185,4 +186,20 @@ fn a_process_that_was_replaced_notices_and_ends() {
     let error = within("the end", move || Pending::new(async move { Ok(keyspace.failed().await) }).wait().unwrap());
     assert!(matches!(error, Error::LogMismatch { .. }), "{error}");
     assert_eq!(get(&second, "a").unwrap().value, "2");
+}
+
+#[test]
+fn a_request_that_an_earlier_flush_fulfils_leaves_later_writes_in_memory() {
+    let options = Options { tuning: Tuning { by_turns: true, ..Tuning::STANDARD }, ..small() };
+    let keyspace = Keyspace::open(&dir(), options, Machine::new(1).environment()).unwrap();
+    let shared = &keyspace.inner.shared;
+    keyspace.put(put("earlier", "1")).wait().unwrap();
+    keyspace.freeze();
+    let asked = shared.request_flush();
+    keyspace.put(put("later", "2")).wait().unwrap();
+    assert_eq!(keyspace.give_turn(), Some("flush"));
+    assert_eq!(shared.head().sources.base.applied().position, asked);
+    assert!(!keyspace.part_waits());
+    keyspace.freeze();
+    assert!(keyspace.part_waits());
 }
