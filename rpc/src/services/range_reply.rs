@@ -279,9 +279,12 @@ pub(super) fn pieces(
 
 #[cfg(test)]
 mod tests {
+    use super::super::config::ServiceConfig;
     use super::super::reading::Reading;
     use super::*;
+    use crate::auth::{Passwords, TokenSettings, Tokens};
     use crate::memory::{Memory, MemoryBudget};
+    use crate::metrics::Metrics;
     use futures_util::FutureExt;
     use storage::fs::RealFs;
     use storage::{Environment, KeyRange, Options, Put, PutLease, PutValue, RangeRequest, SystemClock, SystemEntropy};
@@ -315,6 +318,29 @@ mod tests {
 
     fn memory() -> Arc<MemoryBudget> {
         Memory::of(400 << 20).requests
+    }
+
+    /// Replies read only the budget of memory from the settings.
+    fn context(keyspace: &Keyspace) -> Arc<Context> {
+        let tokens = Tokens::new(TokenSettings { jwt: None, ttl: Duration::ZERO }, keyspace.status().member);
+        let config = ServiceConfig {
+            member: None,
+            name: String::new(),
+            advertise_client_urls: Vec::new(),
+            advertise_peer_urls: Vec::new(),
+            max_request_bytes: 0,
+            max_txn_ops: 0,
+            min_lease_ttl_seconds: 0,
+            progress_interval: Duration::ZERO,
+            quota_bytes: -1,
+            version: "",
+            storage_version: "",
+            metrics: Arc::new(Metrics::new(Memory::of(400 << 20))),
+            tokens: Arc::new(tokens),
+            passwords: Passwords { cost: 0 },
+            shutdown: tokio::sync::watch::channel(false).1,
+        };
+        Context::new(keyspace.clone(), config)
     }
 
     async fn begun(keyspace: &Keyspace, listing: Listing, memory: &Arc<MemoryBudget>) -> (Bytes, LongAnswer) {
@@ -383,9 +409,13 @@ mod tests {
     async fn pieces_from_memory_are_small_and_equal_those_from_the_disk() {
         let directory = tempfile::tempdir().expect("a directory");
         let keyspace = filled(directory.path());
-        let (_, answer) = begun(&keyspace, list_all(&keyspace), &memory()).await;
-        assert!(answer.is_in_memory());
-        let mut rest = Box::pin(pieces_in_memory(keyspace.clone(), answer));
+        let after_the_first = async || {
+            let (first, answer) = begun(&keyspace, list_all(&keyspace), &memory()).await;
+            let mut pieces = Box::pin(pieces(context(&keyspace), (first.clone(), Some(answer))));
+            assert!(pieces.next().await.is_some_and(|piece| piece.is_ok_and(|piece| piece == first)));
+            pieces
+        };
+        let mut rest = after_the_first().await;
         let mut from_memory = Vec::new();
         // Each piece lets other tasks run first; only the end comes at once.
         while rest.next().now_or_never().is_none() {
@@ -394,10 +424,8 @@ mod tests {
         assert!(from_memory.len() > 1 && from_memory.iter().all(|piece| piece.len() <= IN_MEMORY_BYTES + VALUE_BYTES));
 
         keyspace.flush().expect("it is flushed");
-        let (_, answer) = begun(&keyspace, list_all(&keyspace), &memory()).await;
-        assert!(!answer.is_in_memory());
-        let (from_disk, end) = next(&keyspace, answer).await.expect("a piece");
-        assert!(end.is_none() && from_memory.concat() == from_disk);
+        let from_disk: Vec<Bytes> = after_the_first().await.map(|piece| piece.expect("it is read")).collect().await;
+        assert!(from_disk == [from_memory.concat()]);
     }
 
     #[tokio::test]
