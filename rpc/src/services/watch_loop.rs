@@ -106,6 +106,10 @@ where
             }
             self.refill();
             self.wait().await?;
+            // The wait has just looked for commands, so what ended it is answered without another look.
+            if self.taken.len() == 0 {
+                self.refill();
+            }
         }
     }
 

@@ -84,11 +84,7 @@ impl Session {
     /// Appends the responses for a message, in order. `Ended` produces none.
     pub(super) fn answer(&mut self, message: WatchMessage, answers: &mut VecDeque<pb::WatchResponse>) {
         let answer = match message {
-            WatchMessage::Events { id, .. }
-            | WatchMessage::Progress { id: Some(id), .. }
-            | WatchMessage::Compacted { id, .. }
-                if self.was_ended(id) =>
-            {
+            WatchMessage::Progress { id: Some(id), .. } | WatchMessage::Compacted { id, .. } if self.was_ended(id) => {
                 return;
             }
             WatchMessage::Canceled { id, .. } if self.was_ended(id) => {
@@ -109,8 +105,12 @@ impl Session {
                 answer
             }
             WatchMessage::Events { id, revision, events } => {
+                let asked = self.open.get(&id);
+                if asked.is_some_and(|asked| asked.refusal.is_some()) {
+                    return;
+                }
                 let whole = self.answer.events(id, revision, &events);
-                if self.open.get(&id).is_some_and(|asked| asked.fragment) {
+                if asked.is_some_and(|asked| asked.fragment) {
                     return answers.extend(self.answer.split(whole));
                 }
                 whole

@@ -102,10 +102,10 @@ impl<'a> RevisionEvents<'a> {
     /// The watches that wait for a change of this revision, each with the number of its group; those of a stream side
     /// by side.
     pub(super) fn watchers(&self) -> Vec<(Watcher, usize)> {
-        let of_group = |(number, group): (usize, &EventGroup<'_>)| {
-            group.watchers.iter().map(|watcher| (*watcher, number)).collect::<Vec<(Watcher, usize)>>()
-        };
-        let mut watchers: Vec<(Watcher, usize)> = self.groups.iter().enumerate().flat_map(of_group).collect();
+        let mut watchers = Vec::new();
+        for (number, group) in self.groups.iter().enumerate() {
+            watchers.extend(group.watchers.iter().map(|watcher| (*watcher, number)));
+        }
         watchers.sort_unstable();
         watchers
     }

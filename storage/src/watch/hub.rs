@@ -191,9 +191,8 @@ impl Hub {
                 let mut wants = false;
                 inner.registry.matching(&change.key, &mut |watchers| {
                     wants = wants
-                        || watchers.iter().any(|watcher| {
-                            let stream = inner.streams.get(&watcher.stream);
-                            watcher.prev_kv && stream.is_some_and(|stream| stream.is_live(watcher.id))
+                        || watchers.iter().filter(|watcher| watcher.prev_kv).any(|watcher| {
+                            inner.streams.get(&watcher.stream).is_some_and(|stream| stream.is_live(watcher.id))
                         });
                 });
                 if wants {
