@@ -40,7 +40,7 @@ fn after_a_failed_call_base_refuses_and_the_file_holds_one_part_or_both() {
             break;
         }
     }
-    println!("{failed} failed, {old} at the old position, {new} at the new one");
+    println!("{failed} errors, {old} at the old position, {new} at the new one");
     assert!(failed >= 10 && old >= 5 && new >= 1);
 }
 
