@@ -2,12 +2,13 @@
 
 use std::time::Instant;
 
-use tonic::Code;
+use tonic::{Code, Status};
 
-use super::probe::{Health, Probes};
+use super::probe::{Health, Probes, open_watch};
 use super::verify;
 use super::volume::Volume;
 use crate::model::rng::size;
+use crate::model::wire_more::WatchCreate;
 use crate::support::bulk::MIB;
 use crate::support::server::Server;
 
@@ -19,6 +20,7 @@ async fn the_disk_fails(what: &str, volume: &Volume, fail: impl FnOnce(), mend: 
     let mut server = Server::prepare(SMALL).on(volume.path().join("data"));
     server.start_again().await;
     let health = Health::watch(&server).await;
+    let mut watch = open_watch(&server, WatchCreate { key: b"idle".to_vec(), ..Default::default() }).await;
     let probes = Probes::start(&server, 8).await;
     probes.acknowledged(500).await;
     let broken = Instant::now();
@@ -39,15 +41,13 @@ async fn the_disk_fails(what: &str, volume: &Volume, fail: impl FnOnce(), mend: 
     );
     assert_eq!(status.code(), Some(1), "{}", server.log());
     assert_eq!(server.log().matches("the keyspace failed").count(), 1, "one clear line: {}", server.log());
-    let mut in_flight = 0;
-    for refusal in &outcome.refusals {
-        // Or by the client itself, if its request met a connection that was closed already.
-        if std::error::Error::source(refusal).is_none() {
-            assert_eq!(refusal.code(), Code::Unavailable, "{refusal:?}");
-            in_flight += 1;
-        }
+    let from_the_server = |refusal: &Status| std::error::Error::source(refusal).is_none();
+    let watch_end = watch.next().await.expect("a reason").expect_err("its key never changes");
+    assert!(from_the_server(&watch_end), "the watch was cut off without a word: {watch_end:?}");
+    // A client that was between two puts meets a closed port instead; that may be all of them.
+    for refusal in outcome.refusals.iter().chain([&watch_end]).filter(|refusal| from_the_server(refusal)) {
+        assert_eq!(refusal.code(), Code::Unavailable, "{refusal:?}");
     }
-    assert!(in_flight > 0, "nobody was told: {:?}", outcome.refusals);
     mend();
     verify(&server, &what);
     server.start_again().await;

@@ -1,4 +1,4 @@
-//! Clients that write until they are refused, and one that watches the server's health.
+//! Clients that write until they are refused, and those that watch keys or the server's health.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -8,7 +8,8 @@ use tokio::task::{JoinHandle, JoinSet};
 use tonic::Status;
 
 use crate::model::wire::*;
-use crate::support::client::{server_streaming, unary};
+use crate::model::wire_more::{WatchCreate, WatchRequest, WatchResponse, WatchUnion};
+use crate::support::client::{Duplex, server_streaming, unary};
 use crate::support::server::Server;
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -66,6 +67,21 @@ impl Health {
     pub async fn finish(self) -> Told {
         self.watch.await.expect("it ends in order")
     }
+}
+
+pub type Watch = Duplex<WatchRequest, WatchResponse>;
+
+/// A watch on a connection of its own, which the server has confirmed.
+pub async fn open_watch(server: &Server, create: WatchCreate) -> Watch {
+    let mut watch = Watch::open(&server.channel(), "/etcdserverpb.Watch/Watch");
+    watch.send(WatchRequest { union: Some(WatchUnion::Create(create)) });
+    assert!(next_message(&mut watch).await.created);
+    watch
+}
+
+pub async fn next_message(watch: &mut Watch) -> WatchResponse {
+    let message = tokio::time::timeout(Duration::from_secs(60), watch.next()).await.expect("in time");
+    message.expect("the stream lives").expect("no error")
 }
 
 /// Clients with a connection each, that put new keys until they are refused.

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
 
-use super::probe::Probes;
+use super::probe::{Probes, Watch, next_message, open_watch};
 use crate::model::wire::*;
 use crate::model::wire_more::*;
 use crate::support::client::{Duplex, unary};
@@ -16,8 +16,6 @@ use crate::support::server::Server;
 const STILL: Duration = Duration::from_millis(3_500);
 /// How often an idle watch is told its progress.
 const PROGRESS: &[&str] = &["--watch-progress-notify-interval", "500ms"];
-
-type Watch = Duplex<WatchRequest, WatchResponse>;
 
 /// A lease with a key, a watch over that, and when it was last asked to live.
 struct Lease {
@@ -35,7 +33,7 @@ impl Lease {
             unary(&channel, "/etcdserverpb.Lease/LeaseGrant", grant).await.expect("it is granted");
         assert_eq!(reply.ttl, ttl);
         let key = format!("leased/{id}").into_bytes();
-        let watch = watch(server, WatchCreate { key: key.clone(), ..Default::default() }).await;
+        let watch = open_watch(server, WatchCreate { key: key.clone(), ..Default::default() }).await;
         let put = PutRequest { key, lease: id, ..Default::default() };
         let _: PutResponse = unary(&channel, "/etcdserverpb.KV/Put", put).await.expect("the server answers");
         Lease { id, ttl, asked, watch }
@@ -43,23 +41,11 @@ impl Lease {
 
     /// Waits for its key to go: never before the lease has ended.
     async fn ends(&mut self) {
-        while !next(&mut self.watch).await.events.iter().any(|event| event.r#type == 1) {}
+        while !next_message(&mut self.watch).await.events.iter().any(|event| event.r#type == 1) {}
         let lived = self.asked.elapsed();
         println!("a lease of {} s ended {lived:?} after it was last asked for", self.ttl);
         assert!(lived >= Duration::from_secs(self.ttl as u64), "a lease of {} s lived {lived:?}", self.ttl);
     }
-}
-
-async fn watch(server: &Server, create: WatchCreate) -> Watch {
-    let mut watch = Watch::open(&server.channel(), "/etcdserverpb.Watch/Watch");
-    watch.send(WatchRequest { union: Some(WatchUnion::Create(create)) });
-    assert!(next(&mut watch).await.created);
-    watch
-}
-
-async fn next(watch: &mut Watch) -> WatchResponse {
-    let message = tokio::time::timeout(Duration::from_secs(60), watch.next()).await.expect("in time");
-    message.expect("the stream lives").expect("no error")
 }
 
 /// Waits until the whole process stands still.
@@ -89,10 +75,10 @@ async fn record(mut watch: Watch, told: Arc<AtomicU64>) -> Vec<Blob> {
 async fn a_server_that_stands_still_loses_nothing_and_ends_no_lease_early() {
     let mut server = Server::start(PROGRESS).await;
     let mut idle =
-        watch(&server, WatchCreate { key: b"idle".to_vec(), progress_notify: true, ..Default::default() }).await;
+        open_watch(&server, WatchCreate { key: b"idle".to_vec(), progress_notify: true, ..Default::default() }).await;
     let every_probe = WatchCreate { key: b"probe/".to_vec(), range_end: b"probe0".to_vec(), ..Default::default() };
     let told = Arc::new(AtomicU64::new(0));
-    let record = tokio::spawn(record(watch(&server, every_probe).await, told.clone()));
+    let record = tokio::spawn(record(open_watch(&server, every_probe).await, told.clone()));
     let probes = Probes::start(&server, 4).await;
     probes.acknowledged(100).await;
     // Two end while nothing moves, of which one is to be kept alive, and one later.
@@ -124,7 +110,7 @@ async fn a_server_that_stands_still_loses_nothing_and_ends_no_lease_early() {
     }
     // What it was told before is read first; then progress comes again.
     let revision = meanwhile.header.expect("a header").revision;
-    while next(&mut idle).await.header.expect("a header").revision < revision {}
+    while next_message(&mut idle).await.header.expect("a header").revision < revision {}
     let acknowledged = probes.count();
     while told.load(Ordering::SeqCst) < acknowledged {
         assert!(!record.is_finished(), "the watch ended");
