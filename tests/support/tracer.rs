@@ -89,7 +89,7 @@ impl Traced {
         Traced { pid: receive.recv().expect("the process runs"), state }
     }
 
-    /// Kills the process at a site that is yet to come, or goes no further with that.
+    /// Kills the process at a site that is yet to come. After `None` it is safe, even within the call at whose exit it was to die.
     pub fn arm(&self, trap: Option<Trap>) {
         let mut state = self.state.lock().unwrap();
         state.trap = trap;
@@ -178,7 +178,9 @@ impl Tracer {
     fn at_a_call(&mut self, thread: Pid, leader: Pid) {
         let mut state = self.state.lock().unwrap();
         let dead = match self.inside.remove(&thread) {
-            Some(left) => left.and_then(|(site, dies)| dies.then_some(Death { site, moment: Moment::Exit })),
+            Some(left) => left
+                .filter(|(_, dies)| *dies && state.trap.is_some())
+                .map(|(site, _)| Death { site, moment: Moment::Exit }),
             None => {
                 let site = site(thread, &self.below);
                 let dies = site.as_ref().and_then(|site| state.count(site));
@@ -306,5 +308,26 @@ mod tests {
         assert_eq!((there, death.site, death.moment), (vec![true, false, false], second.clone(), Moment::Entry));
         let (there, death) = made(Moment::Exit);
         assert_eq!((there, death.site, death.moment), (vec![true, true, false], second, Moment::Exit));
+    }
+
+    #[test]
+    fn a_trap_that_is_taken_away_during_its_call_does_not_close() {
+        let scratch = tempfile::TempDir::new().expect("a directory");
+        let below = scratch.path().canonicalize().expect("a path");
+        let pipe = below.join("pipe");
+        assert!(Command::new("mkfifo").arg(&pipe).status().expect("it runs").success());
+        let trap = Trap { from: |_| true, call: None, number: 1, moment: Moment::Exit };
+        let output = tempfile::tempfile().expect("a file");
+        // It stays in `openat` until the pipe has a reader.
+        let traced = Traced::spawn(Command::new("tee").arg(&pipe), output, &below, Some(trap));
+        while traced.counted().is_empty() {
+            std::thread::sleep(Duration::from_millis(1));
+        }
+        traced.arm(None);
+        let _reader = File::open(&pipe).expect("a writer waits");
+        while traced.status().is_none() {
+            std::thread::sleep(Duration::from_millis(1));
+        }
+        assert_eq!(traced.status().and_then(|status| status.code()), Some(0), "{:?}", traced.death());
     }
 }

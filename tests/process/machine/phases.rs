@@ -6,7 +6,7 @@ use std::fmt;
 use crate::model::rng::Rng;
 use crate::support::tracer::{Death, Moment, Site, Trap};
 
-const MOMENTS: [Moment; 2] = [Moment::Entry, Moment::Exit];
+pub const MOMENTS: [Moment; 2] = [Moment::Entry, Moment::Exit];
 
 /// What the server was about when it died.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

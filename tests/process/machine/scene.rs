@@ -81,8 +81,9 @@ impl Scene {
                 self.sprung(Some(tokio::spawn(defragment(self.server.channel())))).await;
             }
             Phase::Stop => {
-                self.server.traced().arm(Some(trap));
+                // In this order, for the trap may close at once and leave no process to signal.
                 self.server.terminate();
+                self.server.traced().arm(Some(trap));
                 self.sprung(None).await;
             }
             Phase::FirstStart | Phase::Start | Phase::Recovery => {
