@@ -21,8 +21,6 @@ import (
 	"go.etcd.io/etcd/client/v3/naming/endpoints"
 	"go.etcd.io/etcd/client/v3/naming/resolver"
 	"go.etcd.io/etcd/client/v3/ordering"
-
-	"sternpost/tests/etcd/servers"
 )
 
 func kubernetesInterface(t *test) {
@@ -182,9 +180,6 @@ func naming(t *test) {
 	t.ok(len(update) == 1 && update[0].Op == endpoints.Delete, "deleted: %v", update)
 }
 
-// notYet is the text with which Sternpost answers what it does not do.
-const notYet = "this server does not support "
-
 func maintenance(t *test) {
 	status, err := t.client.Status(t.ctx, t.server.Endpoint)
 	t.must(err, "status")
@@ -205,7 +200,7 @@ func maintenance(t *test) {
 	t.snapshot()
 }
 
-// snapshot takes a snapshot if the server does them: from etcd it must come.
+// snapshot saves a snapshot beside the data directory.
 func (t *test) snapshot() {
 	taken, err := t.client.SnapshotWithVersion(t.ctx)
 	var size int64
@@ -217,6 +212,5 @@ func (t *test) snapshot() {
 		defer file.Close()
 		size, err = file.ReadFrom(taken.Snapshot)
 	}
-	refused := t.server.Kind == servers.Sternpost && err != nil && strings.Contains(err.Error(), notYet+"Snapshot yet")
-	t.ok(refused || err == nil && size > 0, "snapshot: %d bytes, %v", size, err)
+	t.ok(err == nil && size > 0, "snapshot: %d bytes, %v", size, err)
 }
