@@ -48,6 +48,7 @@ func withPair(t *tally, name string, flags []string, run func(p *pair)) {
 			s.connect()
 			header := at[object](s.send(call{method: "Status", via: overGRPC, body: "{}"}), "body", "header")
 			s.member, s.cluster = at[string](header, "member_id"), at[string](header, "cluster_id")
+			err = s.AwaitStorageVersion(context.Background())
 		}
 		return err
 	})

@@ -170,6 +170,32 @@ func (s *Server) awaitAnswer(ctx context.Context) error {
 	}
 }
 
+// AwaitStorageVersion returns once snapshots name a version: etcd writes it up to four seconds after its first start.
+func (s *Server) AwaitStorageVersion(ctx context.Context) error {
+	conn, err := s.Dial()
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	ctx, cancel := context.WithTimeout(ctx, startLimit)
+	defer cancel()
+	for ; ; time.Sleep(20 * time.Millisecond) {
+		var first *pb.SnapshotResponse
+		attempt, end := context.WithCancel(ctx)
+		stream, err := pb.NewMaintenanceClient(conn).Snapshot(attempt, &pb.SnapshotRequest{})
+		if err == nil {
+			first, err = stream.Recv()
+		}
+		end()
+		if err != nil {
+			return fmt.Errorf("%s names no version in a snapshot: %w", s.Kind, err)
+		}
+		if first.Version != "" {
+			return nil
+		}
+	}
+}
+
 // Dial opens a connection with no limit on what may be received.
 func (s *Server) Dial(options ...grpc.DialOption) (*grpc.ClientConn, error) {
 	security := insecure.NewCredentials()

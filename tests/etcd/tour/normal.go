@@ -25,7 +25,7 @@ var rules = []struct {
 }{
 	{regexp.MustCompile(`"(raft_term|raftTerm|raftIndex|raftAppliedIndex|dbSize|dbSizeInUse|dbSizeQuota)":"?\d+"?`), `"$1":N`},
 	{regexp.MustCompile(`"(RaftTerm|RaftIndex|RaftAppliedIndex|DBSize|DBSizeInUse|DBSizeQuota)" : \d+`), `"$1" : N`},
-	// A snapshot's size is each server's own, and etcd sets its storage version some time after its start.
+	// A snapshot's size and version are each server's own.
 	{regexp.MustCompile(`Server version \S+`), `Server version V`},
 	{regexp.MustCompile(`"size":"[^"]*"`), `"size":N`},
 	{regexp.MustCompile(`"etcd-version":"[^"]*"`), `"etcd-version":V`},

@@ -66,6 +66,9 @@ func newSide(ctx context.Context, kind servers.Kind, dir string) (*side, error) 
 		s.names.texts = append(s.names.texts, [2]string{started.Endpoint, "{" + server.name + "}"})
 	}
 	s.names.texts = append(s.names.texts, [2]string{dir + "/" + string(kind), "{dir}"})
+	if err := s.server.AwaitStorageVersion(ctx); err != nil {
+		return nil, err
+	}
 	conn, err := s.server.Dial()
 	if err != nil {
 		return nil, err
