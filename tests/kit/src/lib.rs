@@ -1,0 +1,15 @@
+//! What the tests share. It knows the product only from outside, so a planted fault cannot reach it.
+
+#![allow(
+    clippy::unwrap_used,
+    clippy::indexing_slicing,
+    clippy::cast_possible_truncation,
+    clippy::cast_sign_loss,
+    reason = "a test that panics has failed"
+)]
+
+mod rng;
+mod settings;
+
+pub use rng::Rng;
+pub use settings::{Size, seed, size, skip};
