@@ -4,44 +4,39 @@ mod embedded;
 #[cfg(feature = "failpoints")]
 mod failing;
 mod formats;
-#[path = "../model/mod.rs"]
-mod model;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+
+use kit::model::check::Run;
+use kit::model::coverage::Coverage;
+use kit::model::driver::Driver;
+use kit::model::expected::Expected;
+use kit::model::generate::Generator;
+use kit::model::op::{Reply, Request};
+use kit::model::state::Model;
+use kit::wire::*;
+use kit::{Rng, replay_command, seed, size};
+use storage::{Keyspace, LeaseId, Options, Status};
 
 use embedded::driver::Embedded;
 use embedded::environment::{HandClock, always_flushing, never_flushing, open};
 use embedded::histories::Ends;
 use embedded::memory::Memory;
 use embedded::mutations;
-use model::check::Run;
-use model::coverage::Coverage;
-use model::driver::Driver;
-use model::expected::Expected;
-use model::generate::Generator;
-use model::op::{Reply, Request};
-use model::rng::{Rng, seed, setting, size};
-use model::state::Model;
-use model::wire::*;
-use model::wire_more::*;
-use storage::{Keyspace, LeaseId, Options, Status};
 
 #[test]
 fn random_requests_are_answered_as_the_model_answers() {
     let first = seed();
-    let sequences = size("STERNPOST_TEST_SEQUENCES", 3000, 1_000_000);
-    let limit = Duration::from_secs(size("STERNPOST_TEST_SECONDS", 12, 60));
-    println!("seed={first}");
+    println!("replay: {}", replay_command("keyspace", first));
+    let sequences = size(300, 1000, 10_000);
     let mut coverage = Coverage::default();
     let begun = Instant::now();
     let mut done = 0;
-    // However slow the machine, so many that all is covered.
-    let too_few =
-        |done, coverage: &Coverage| done < 200 || done < 3000 && !coverage.missed(true, true, false).is_empty();
-    while too_few(done, &coverage) || done < sequences && begun.elapsed() < limit {
+    // Some seeds need more sequences to meet the rarest case.
+    while done < sequences || done < 3000 && !coverage.missed(true, true, false).is_empty() {
         let seed = first.wrapping_add(done);
-        let options = if done % 3 == 0 { never_flushing() } else { always_flushing() };
+        let options = if seed.is_multiple_of(3) { never_flushing() } else { always_flushing() };
         let mut driver = Embedded::new(options);
         let mut model = Model::new();
         Run::new(&mut driver, &mut model, &mut coverage, seed).sequence(seed, 120);
@@ -55,13 +50,17 @@ fn random_requests_are_answered_as_the_model_answers() {
 #[test]
 fn what_many_clients_see_through_power_cuts_is_one_history() {
     let first = seed();
-    let (operations, events) =
-        (size("STERNPOST_TEST_OPERATIONS", 20_000, 500_000), size("STERNPOST_TEST_EVENTS", 40_000, 500_000));
+    let operations = size(20_000, 500_000, 2_000_000);
+    let events = size(40_000, 500_000, 2_000_000);
     let options = history::Options { session_monotone: true, prev_kv_always: false };
     let (mut all, mut ends, mut runs, mut checking) = (history::Report::default(), Ends::default(), 0, Duration::ZERO);
     let begun = Instant::now();
-    println!("seed={first}");
-    while all.operations < operations || all.watch_events < events || runs < 2 {
+    let is_covered = |all: &history::Report, ends: &Ends| {
+        let unknown = all.unknown_happened + all.unknown_not_found;
+        ends.total() >= 10 && unknown > 0 && all.expired > 0 && all.progress > 0 && all.refused_revisions > 0
+    };
+    while all.operations < operations || all.watch_events < events || runs < 2 || runs < 50 && !is_covered(&all, &ends)
+    {
         let seed = first.wrapping_add(runs);
         let (record, ended) = embedded::histories::Run::new(seed, 4 + (seed % 13) as u32).record(12_000, 5);
         let checked = Instant::now();
@@ -75,16 +74,15 @@ fn what_many_clients_see_through_power_cuts_is_one_history() {
         "seed={first}: {runs} runs in {:?}, {checking:?} of it for the checks: {all:?}, {ends:?}",
         begun.elapsed()
     );
-    assert!(ends.total() >= 10 && all.unknown_happened + all.unknown_not_found > 0, "{ends:?}, {all:?}");
-    assert!(all.expired > 0 && all.progress > 0 && all.refused_revisions > 0, "{all:?}");
+    assert!(is_covered(&all, &ends), "{ends:?}, {all:?}");
 }
 
 #[test]
 fn faults_planted_in_a_recorded_history_are_found() {
-    let first = setting("STERNPOST_TEST_SEED", 1);
     let options = history::Options { session_monotone: true, prev_kv_always: false };
     let mut caught: std::collections::BTreeMap<&str, u64> = std::collections::BTreeMap::new();
-    for seed in first..first + 200 {
+    // The checker is under test here, not the keyspace: the seeds are the same in every run.
+    for seed in 1..=200 {
         if mutations::TABLE.iter().all(|(name, ..)| caught.get(name).is_some_and(|times| *times >= 3)) {
             break;
         }
@@ -119,7 +117,7 @@ type ObservedLease = (i64, i64, i64, Vec<Vec<u8>>);
 struct Observed {
     numbers: Vec<i64>,
     applied: u64,
-    lists: Vec<Result<Reply, model::op::Refusal>>,
+    lists: Vec<Result<Reply, kit::model::op::Refusal>>,
     leases: Vec<ObservedLease>,
     alarms: Vec<storage::Alarm>,
 }
@@ -191,14 +189,9 @@ fn flush_at_every_position(seed: u64, length: usize) -> usize {
 #[test]
 fn a_flush_at_any_position_leaves_the_same_state_after_a_crash() {
     let first = seed();
-    let limit = Duration::from_secs(size("STERNPOST_TEST_SECONDS", 12, 60));
-    println!("seed={first}");
+    let histories = size(6, 20, 200);
     let begun = Instant::now();
-    let (mut histories, mut positions) = (0, 0);
-    while histories < 3 || histories < 20 && begun.elapsed() < limit {
-        positions += flush_at_every_position(first.wrapping_add(histories), 40);
-        histories += 1;
-    }
+    let positions: usize = (0..histories).map(|nth| flush_at_every_position(first.wrapping_add(nth), 40)).sum();
     println!("seed={first}: {histories} histories, {positions} positions in {:?}", begun.elapsed());
 }
 

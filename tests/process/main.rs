@@ -4,31 +4,26 @@ mod configured;
 mod machine;
 mod members;
 mod memory;
-#[path = "../model/mod.rs"]
-mod model;
 mod operating;
 mod refusing;
 mod shrinking;
 mod snapshots;
-#[path = "../support/mod.rs"]
-mod support;
 mod tls;
 mod volume;
 
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::{Duration, Instant};
 
-use model::op::{Reply, Request, header};
-use model::rng::{Rng, seed, size};
-use model::state::Model;
-use model::wire::*;
-use model::wire_more::*;
-use support::bulk::{MIB, load_keys, scan};
-use support::client::{Duplex, unary};
-use support::crew::{Account, Crew};
-use support::ledger::{Ledger, value};
-use support::recorder::Recorder;
-use support::server::Server;
+use kit::model::op::{Reply, Request, header};
+use kit::model::state::Model;
+use kit::support::bulk::{MIB, load_keys, scan};
+use kit::support::client::{Duplex, unary};
+use kit::support::crew::{Account, Crew};
+use kit::support::ledger::{Ledger, value};
+use kit::support::recorder::Recorder;
+use kit::support::server::Server;
+use kit::wire::*;
+use kit::{Rng, seed, size};
 
 /// Small bounds, so that flushes run all the time.
 const SMALL: &[&str] = &["--recent-changes", "200", "--recent-bytes", "262144"];
@@ -38,8 +33,7 @@ const WATCHES: usize = 3;
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_server_that_is_killed_loses_nothing_and_repeats_nothing() {
     let seed = seed();
-    let kills = size("STERNPOST_TEST_KILLS", 25, 100);
-    println!("seed={seed}");
+    let kills = size(25, 40, 400);
     let begun = Instant::now();
     let mut rng = Rng::new(seed);
     let mut server = Server::start(SMALL).await;
@@ -69,8 +63,8 @@ async fn a_server_that_is_killed_loses_nothing_and_repeats_nothing() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_many_clients_see_of_a_server_through_kills_and_stops_is_one_history() {
     let seed = seed();
-    let operations = size("STERNPOST_TEST_SERVER_OPERATIONS", 8_000, 100_000);
-    let report = support::history_run::run(seed, operations, size("STERNPOST_TEST_ENDS", 8, 50), SMALL).await;
+    let operations = size(8_000, 40_000, 400_000);
+    let report = kit::support::history_run::run(seed, operations, size(8, 20, 200), SMALL).await;
     assert!(report.answered >= operations && report.watch_events >= operations / 2, "seed {seed}: {report:?}");
     let unknown = report.unknown_happened + report.unknown_not_found;
     assert!(unknown > 0 && report.progress > 0 && report.refused_revisions > 0, "seed {seed}: {report:?}");
@@ -81,12 +75,12 @@ async fn a_server_that_is_asked_to_end_ends_in_order_with_streams_open() {
     let mut server = Server::start(&[]).await;
     let channel = server.channel();
     let mut watch = Duplex::<WatchRequest, WatchResponse>::open(&channel, "/etcdserverpb.Watch/Watch");
-    let create = WatchCreate { key: vec![0], range_end: vec![0], ..Default::default() };
-    watch.send(WatchRequest { union: Some(WatchUnion::Create(create)) });
+    let create = WatchCreateRequest { key: vec![0], range_end: vec![0], ..Default::default() };
+    watch.send(WatchRequest { request_union: Some(WatchUnion::CreateRequest(create)) });
     assert!(watch.next().await.expect("an answer").expect("no error").created);
     let mut keep_alive =
-        Duplex::<LeaseIdRequest, LeaseKeepAliveResponse>::open(&channel, "/etcdserverpb.Lease/LeaseKeepAlive");
-    keep_alive.send(LeaseIdRequest { id: 1 });
+        Duplex::<LeaseKeepAliveRequest, LeaseKeepAliveResponse>::open(&channel, "/etcdserverpb.Lease/LeaseKeepAlive");
+    keep_alive.send(LeaseKeepAliveRequest { id: 1 });
     assert_eq!(keep_alive.next().await.expect("an answer").expect("no error").ttl, 0);
     let put = PutRequest { key: b"a".to_vec(), value: b"b".to_vec(), ..Default::default() };
     let _: PutResponse = unary(&channel, "/etcdserverpb.KV/Put", put).await.expect("the server answers");
@@ -192,7 +186,8 @@ async fn damage_in_the_database_file_is_never_served() {
     let good = std::fs::read(&file).expect("the database file");
     let mut rng = Rng::new(seed());
     let (mut served, mut refused, mut ended) = (0, 0, 0);
-    for _ in 0..24 {
+    // Many pages are free: some seeds need more tries to damage one that is read.
+    while served + refused + ended < 24 || refused + ended == 0 && served < 500 {
         let mut bad = good.clone();
         let page = rng.below(bad.len() / 4096);
         bad[page * 4096..page * 4096 + 512].fill(0);
@@ -226,8 +221,7 @@ fn files_below(directory: &std::path::Path) -> Vec<std::path::PathBuf> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn many_keys_cost_neither_start_nor_memory() {
-    // The full size takes minutes: it is asked for by the environment.
-    let keys = size("STERNPOST_TEST_KEYS", 100_000, 1_000_000);
+    let keys = size(100_000, 1_000_000, 4_000_000);
     let mut server = Server::start(&[]).await;
     let begun = Instant::now();
     load_keys(&server, 0, keys).await;

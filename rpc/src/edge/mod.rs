@@ -15,9 +15,6 @@ mod listen;
 mod meter;
 mod origins;
 mod own_thread;
-#[cfg(test)]
-#[path = "../../../tests/support/pki.rs"]
-pub(crate) mod pki;
 mod places;
 mod serve;
 #[cfg(test)]

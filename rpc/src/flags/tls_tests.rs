@@ -2,9 +2,10 @@
 
 use std::path::Path;
 
+use kit::pki::Authority;
+
 use super::Stop;
 use super::tests::{accepted, read};
-use crate::edge::pki::Authority;
 
 /// The arguments, and a text expected in the printed settings.
 pub(super) const EFFECTS: &[(&str, &str)] = &[

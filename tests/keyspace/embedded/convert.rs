@@ -1,12 +1,11 @@
 //! From the shape of the wire to the library's types and back, with the checks that a server makes first.
 
 use bytes::Bytes;
+use kit::model::op::{Refusal, header};
+use kit::model::static_checks;
+use kit::wire::*;
 use storage as lib;
 use storage::{At, Content, Error, Filters, Key, KeyRange, Op, OpReply, PutLease, PutValue, SortOrder, SortTarget};
-
-use crate::model::op::{Refusal, header};
-use crate::model::static_checks;
-use crate::model::wire::*;
 
 fn key_range(key: &[u8], end: &[u8]) -> Result<KeyRange, Refusal> {
     let key = Key::new(key.to_vec()).map_err(|_| Refusal::KeyNotProvided)?;
@@ -79,26 +78,26 @@ pub fn txn(request: &TxnRequest) -> Result<lib::Txn, Refusal> {
 fn list(ops: &[RequestOp]) -> Result<Vec<Op>, Refusal> {
     let ops = ops.iter().map(|op| match &op.request {
         None => Err(Refusal::KeyNotFound),
-        Some(TxnOp::Range(request)) => range(request, true).map(Op::Range),
-        Some(TxnOp::Put(request)) => put(request).map(Op::Put),
-        Some(TxnOp::DeleteRange(request)) => delete_range(request).map(Op::DeleteRange),
-        Some(TxnOp::Txn(request)) => txn(request).map(Op::Txn),
+        Some(TxnOp::RequestRange(request)) => range(request, true).map(Op::Range),
+        Some(TxnOp::RequestPut(request)) => put(request).map(Op::Put),
+        Some(TxnOp::RequestDeleteRange(request)) => delete_range(request).map(Op::DeleteRange),
+        Some(TxnOp::RequestTxn(request)) => txn(request).map(Op::Txn),
     });
     ops.collect()
 }
 
 fn compare(request: &Compare) -> Result<lib::Compare, Refusal> {
     use lib::{CompareResult, CompareTarget};
-    let target = match (request.target, &request.union) {
-        (0, Some(Union::Version(given))) => CompareTarget::Version(*given),
+    let target = match (request.target, &request.target_union) {
+        (0, Some(TargetUnion::Version(given))) => CompareTarget::Version(*given),
         (0, _) => CompareTarget::Version(0),
-        (1, Some(Union::Create(given))) => CompareTarget::Create(*given),
+        (1, Some(TargetUnion::CreateRevision(given))) => CompareTarget::Create(*given),
         (1, _) => CompareTarget::Create(0),
-        (2, Some(Union::Mod(given))) => CompareTarget::Mod(*given),
+        (2, Some(TargetUnion::ModRevision(given))) => CompareTarget::Mod(*given),
         (2, _) => CompareTarget::Mod(0),
-        (3, Some(Union::Value(given))) => CompareTarget::Value(given.clone().into()),
+        (3, Some(TargetUnion::Value(given))) => CompareTarget::Value(given.clone().into()),
         (3, _) => CompareTarget::Value(Bytes::new()),
-        (4, Some(Union::Lease(given))) => CompareTarget::Lease(*given),
+        (4, Some(TargetUnion::Lease(given))) => CompareTarget::Lease(*given),
         (4, _) => CompareTarget::Lease(0),
         _ => CompareTarget::Unknown,
     };
@@ -159,10 +158,10 @@ pub fn delete_reply(reply: &lib::DeleteRangeReply) -> DeleteRangeResponse {
 /// A transaction's answer; one within another has a header of zeros.
 pub fn txn_reply(reply: &lib::TxnReply, within: bool) -> TxnResponse {
     let responses = reply.responses.iter().map(|reply| match reply {
-        OpReply::Range(reply) => TxnReply::Range(range_reply(reply)),
-        OpReply::Put(reply) => TxnReply::Put(put_reply(reply)),
-        OpReply::DeleteRange(reply) => TxnReply::DeleteRange(delete_reply(reply)),
-        OpReply::Txn(reply) => TxnReply::Txn(txn_reply(reply, true)),
+        OpReply::Range(reply) => TxnReply::ResponseRange(range_reply(reply)),
+        OpReply::Put(reply) => TxnReply::ResponsePut(put_reply(reply)),
+        OpReply::DeleteRange(reply) => TxnReply::ResponseDeleteRange(delete_reply(reply)),
+        OpReply::Txn(reply) => TxnReply::ResponseTxn(txn_reply(reply, true)),
     });
     let responses = responses.map(|response| ResponseOp { response: Some(response) }).collect();
     TxnResponse { header: header(if within { 0 } else { reply.revision.0 }), succeeded: reply.succeeded, responses }

@@ -5,6 +5,11 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use kit::model::driver::Driver;
+use kit::model::op::{Outcome, Refusal, Reply, Request, header};
+use kit::model::state::Model;
+use kit::model::watcher::Rules;
+use kit::wire::*;
 use storage::{
     ChangeKind, Error, Key, KeyRange, Keyspace, LeaseId, Options, Pending, Shrunk, StartAt, WatchId, WatchMessage,
     WatchSpec, WatchStream,
@@ -13,12 +18,6 @@ use storage::{
 use super::convert;
 use super::environment::{HandClock, open};
 use super::memory::Memory;
-use crate::model::driver::Driver;
-use crate::model::op::{Outcome, Refusal, Reply, Request, header};
-use crate::model::state::Model;
-use crate::model::watcher::Rules;
-use crate::model::wire::*;
-use crate::model::wire_more::*;
 
 /// A keyspace in this process.
 pub struct Embedded {
@@ -73,7 +72,12 @@ pub fn run(keyspace: &Keyspace, request: &Request) -> Result<Reply, Failure> {
             let id = Some(request.id).filter(|id| *id != 0).map(LeaseId);
             // The shortest TTL is the server's to know.
             let reply = keyspace.lease_grant(id, request.ttl.max(Model::MIN_TTL)).wait()?;
-            Reply::Grant(LeaseGrantResponse { header: header(reply.revision.0), id: reply.id.0, ttl: reply.ttl })
+            Reply::Grant(LeaseGrantResponse {
+                header: header(reply.revision.0),
+                id: reply.id.0,
+                ttl: reply.ttl,
+                error: String::new(),
+            })
         }
         Request::Revoke(id) => Reply::Done(keyspace.lease_revoke(LeaseId(*id)).wait()?.0),
         Request::KeepAlive(id) => {
@@ -83,7 +87,7 @@ pub fn run(keyspace: &Keyspace, request: &Request) -> Result<Reply, Failure> {
         }
         Request::TimeToLive(request) => Reply::TimeToLive(time_to_live(keyspace, request)?),
         Request::Leases => {
-            let leases = keyspace.leases().into_iter().map(|id| LeaseIdRequest { id: id.0 }).collect();
+            let leases = keyspace.leases().into_iter().map(|id| LeaseStatus { id: id.0 }).collect();
             Reply::Leases(LeaseLeasesResponse { header: header(keyspace.revision().0), leases })
         }
     })
@@ -173,10 +177,10 @@ impl Driver for Embedded {
 
     fn watch_send(&mut self, stream: usize, request: WatchRequest) {
         let stream = &self.streams[&stream].stream;
-        match request.union {
-            Some(WatchUnion::Create(create)) => stream.create(spec(&create)),
-            Some(WatchUnion::Cancel(cancel)) => stream.cancel(WatchId(cancel.id)),
-            Some(WatchUnion::Progress(_)) => stream.request_progress(),
+        match request.request_union {
+            Some(WatchUnion::CreateRequest(create)) => stream.create(spec(&create)),
+            Some(WatchUnion::CancelRequest(cancel)) => stream.cancel(WatchId(cancel.watch_id)),
+            Some(WatchUnion::ProgressRequest(_)) => stream.request_progress(),
             None => {}
         }
     }
@@ -246,7 +250,7 @@ impl Drop for Embedded {
     }
 }
 
-fn spec(create: &WatchCreate) -> WatchSpec {
+fn spec(create: &WatchCreateRequest) -> WatchSpec {
     let key = if create.key.is_empty() { vec![0] } else { create.key.clone() };
     WatchSpec {
         range: KeyRange::from_wire(Key::new(key).expect("not empty"), Bytes::from(create.range_end.clone())),

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use kit::Rng;
 use storage::{Clock, Entropy, Environment, Keyspace, Options};
 
 use super::memory::Memory;
-use crate::model::rng::Rng;
 
 /// A clock that moves when it is told to.
 #[derive(Debug, Default)]
@@ -53,7 +53,7 @@ impl Seeded {
 
 impl Entropy for Seeded {
     fn next_u64(&self) -> u64 {
-        Rng::new(self.0.fetch_add(1, Ordering::SeqCst)).next()
+        Rng::new(self.0.fetch_add(1, Ordering::SeqCst)).number()
     }
 }
 

@@ -5,13 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use history::{Client, History, Moment, Operation, Range, Request, Scene, Span, Told, Watch};
+use kit::Rng;
 use storage::fs::sim::{CrashStyle, Fault, FaultKind, Op, SimFs};
 use storage::{Environment, Keyspace, Options};
 
 use super::asking::{Waiting, ask, outcome};
 use super::environment::{HandClock, Seeded, never_flushing};
 use super::viewing::Viewer;
-use crate::model::rng::Rng;
 
 /// How often each kind of end came.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -292,7 +292,7 @@ impl Run {
     fn crashed(&mut self) -> SimFs {
         let style =
             *self.rng.pick(&[CrashStyle::KeepNone, CrashStyle::KeepAll, CrashStyle::Sectors, CrashStyle::Pages]);
-        self.disk.crash(style, self.rng.next())
+        self.disk.crash(style, self.rng.number())
     }
 
     /// Opens what is left; now and then the power goes while it does.

@@ -1,6 +1,6 @@
 //! A keyspace in this process, on a file system in memory and a clock that is set by hand.
 
-#![allow(dead_code, missing_docs, unreachable_pub, reason = "a part of the test that is written like a library")]
+#![allow(unreachable_pub, reason = "a part of the test that is written like a library")]
 #![allow(
     clippy::unwrap_used,
     clippy::indexing_slicing,

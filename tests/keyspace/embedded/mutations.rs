@@ -1,10 +1,10 @@
 //! Faults planted in recorded histories: what a broken store would have shown.
 
 use history::{Body, History, Operation, Outcome, Refusal, Request, Rule};
+use kit::Rng;
 
 use super::planting::*;
 use super::planting_in_watches as watches;
-use crate::model::rng::Rng;
 
 /// Plants a fault at a random place; false if the history has no place for it.
 pub type Plant = fn(&mut History, &mut Rng) -> bool;

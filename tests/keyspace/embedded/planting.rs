@@ -1,8 +1,7 @@
 //! How faults are planted in what operations and the journal recorded.
 
 use history::{Body, History, KeyValue, Moment, Op, Operation, Outcome, Refusal, Request, Told, Watch};
-
-use crate::model::rng::Rng;
+use kit::Rng;
 
 pub fn choose<T>(mut places: Vec<T>, rng: &mut Rng) -> Option<T> {
     if places.is_empty() { None } else { Some(places.swap_remove(rng.below(places.len()))) }

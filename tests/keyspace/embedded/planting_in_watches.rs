@@ -1,9 +1,9 @@
 //! How faults are planted in what watches recorded.
 
 use history::{Event, History, Moment, Told, Watch};
+use kit::Rng;
 
 use super::planting::{busy, choose};
-use crate::model::rng::Rng;
 
 type Message = (Moment, Told);
 

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use kit::Rng;
 use storage::fs::sim::CrashStyle;
 use storage::{
     Alarm, AlarmKind, At, ChangeKind, Error, KeyRange, Keyspace, RangeRequest, StartAt, WatchMessage, WatchSpec,
@@ -10,7 +11,6 @@ use storage::{
 
 use super::life::Life;
 use super::{DIR, look, put, tiny};
-use crate::model::rng::Rng;
 
 impl Life {
     /// Now and then the power goes after an end.
@@ -18,7 +18,7 @@ impl Life {
         if rng.chance(40) {
             let style = *rng.pick(&[CrashStyle::KeepNone, CrashStyle::Sectors, CrashStyle::Pages]);
             self.disk.freeze();
-            self.disk = self.disk.crash(style, rng.next());
+            self.disk = self.disk.crash(style, rng.number());
         }
     }
 

@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
+use kit::Rng;
 use storage::failpoints::Scope;
 use storage::fs::sim::{CrashStyle, Fault, FaultKind, Op, SimFs};
 use storage::{KeyRange, Options, RangeRequest};
 
 use super::{Checked, open, put, tiny};
 use crate::embedded::environment::never_flushing;
-use crate::model::rng::Rng;
 
 pub fn suite(_: &Arc<Scope>, seed: u64) -> Checked {
     let mut rng = Rng::new(seed);
@@ -67,8 +67,8 @@ fn many(rng: &mut Rng, crashes: u64, options: &Options, fault: impl Fn(&mut Rng)
         disk = match rng.below(10) {
             // The process goes, the system stays, with what it takes for written.
             0..3 => disk.restart(),
-            3 => disk.crash(CrashStyle::KeepNone, rng.next()),
-            _ => disk.crash(CrashStyle::Sectors, rng.next()),
+            3 => disk.crash(CrashStyle::KeepNone, rng.number()),
+            _ => disk.crash(CrashStyle::Sectors, rng.number()),
         };
     }
     Ok(())

@@ -3,13 +3,13 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use kit::Rng;
 use storage::failpoints::Scope;
 use storage::fs::sim::SimFs;
 use storage::{KeyRange, RangeRequest};
 
 use super::{Checked, look, open, put};
 use crate::embedded::environment::never_flushing;
-use crate::model::rng::Rng;
 
 pub fn suite(_: &Arc<Scope>, seed: u64) -> Checked {
     let (mut rng, mut written, original) = (Rng::new(seed), Vec::new(), SimFs::new());

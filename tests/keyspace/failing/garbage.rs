@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use kit::Rng;
 use storage::failpoints::{Point, Scope};
 use storage::fs::sim::SimFs;
 use storage::{DeleteRange, Error, Key, KeyRange, Keyspace, RangeRequest, Revision, RevisionPair};
 
 use super::{Checked, look, open, put, tiny};
-use crate::model::rng::Rng;
 
 pub fn suite(scope: &Arc<Scope>, seed: u64) -> Checked {
     swept_no_further_than_base(scope)?;

@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use kit::Rng;
 use storage::failpoints::Scope;
 use storage::fs::sim::SimFs;
 use storage::log::MemoryLog;
@@ -10,7 +11,6 @@ use storage::{Error, Keyspace, LogId, Options, Position, Revision};
 
 use super::{Checked, DIR, environment, open, put, tiny};
 use crate::embedded::environment::never_flushing;
-use crate::model::rng::Rng;
 
 pub fn suite(_: &Arc<Scope>, seed: u64) -> Checked {
     let mut rng = Rng::new(seed);
@@ -26,7 +26,7 @@ fn open_with(disk: &SimFs, log: &MemoryLog, options: Options) -> Result<Keyspace
 /// Answers are lost, frames delayed and repeated: each write is there once.
 fn bad_day(rng: &mut Rng) -> Checked {
     let (disk, log) = (SimFs::new(), MemoryLog::new(LogId(7)));
-    log.chaos(rng.next(), 40);
+    log.chaos(rng.number(), 40);
     let mut keyspace = open_with(&disk, &log, tiny())?;
     let mut acknowledged = Vec::new();
     for number in 0..60 {

@@ -4,6 +4,10 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use kit::model::check::Run;
+use kit::model::coverage::Coverage;
+use kit::model::state::Model;
+use kit::{Rng, seed, size};
 use storage::failpoints::{Action, Point, Scope};
 
 use super::life::Life;
@@ -12,10 +16,6 @@ use crate::embedded::crash::images;
 use crate::embedded::driver::Embedded;
 use crate::embedded::environment::{always_flushing, never_flushing};
 use crate::embedded::histories;
-use crate::model::check::Run;
-use crate::model::coverage::Coverage;
-use crate::model::rng::{Rng, seed, size};
-use crate::model::state::Model;
 
 /// A suite for one seed. It fails with an error or a panic.
 type Suite = fn(&Arc<Scope>, u64) -> Checked;
@@ -90,8 +90,8 @@ fn flush_timing(_: &Arc<Scope>, seed: u64) -> Checked {
 
 #[test]
 fn the_suites_find_nothing_wrong() {
-    let (first, rounds) = (seed(), size("STERNPOST_TEST_SUITE_ROUNDS", 4, 8));
-    println!("seed={first}");
+    let first = seed();
+    let rounds = size(4, 8, 32);
     let (begun, next, found) = (Instant::now(), AtomicU64::new(0), Mutex::new(Vec::new()));
     let stopped = AtomicBool::new(false);
     let worker = || {

@@ -4,11 +4,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use kit::{Rng, seed, size};
 use storage::failpoints::{Action, Point, Scope};
 
 use super::guarded;
 use super::life::Life;
-use crate::model::rng::{Rng, seed, size};
 
 /// Where a failed call is told to the caller and the keyspace goes on: nothing was begun, or it concerns a copy.
 const SURVIVED: [Point; 19] = [
@@ -87,8 +87,8 @@ fn judge(life: &Life, point: Point, action: Action) {
 
 #[test]
 fn every_failpoint_leaves_what_was_acknowledged_and_nobody_waiting() {
-    let (first, rounds) = (seed(), size("STERNPOST_TEST_FAILPOINT_ROUNDS", 1, 6));
-    println!("seed={first}");
+    let first = seed();
+    let rounds = size(1, 6, 24);
     let begun = Instant::now();
     let dry = Scope::new(true);
     guarded(&dry, || {
@@ -110,7 +110,7 @@ fn every_failpoint_leaves_what_was_acknowledged_and_nobody_waiting() {
             for round in 0..=rounds {
                 // The first pass, and others; threads may come by less often than before.
                 let nth = if round == 0 { 1 } else { 1 + rng.below(passed as usize) as u64 };
-                let (scope, seed) = (Scope::new(true), rng.next());
+                let (scope, seed) = (Scope::new(true), rng.number());
                 let case = case(&scope, seed, point, nth, action);
                 happened |=
                     case.unwrap_or_else(|error| panic!("seed={first}: {point:?}, {action:?} at {nth}: {error}"));

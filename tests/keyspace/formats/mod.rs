@@ -42,7 +42,7 @@ const ROWS: [Row; 12] = [
 ];
 
 fn stored() -> [PathBuf; 5] {
-    let formats = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/keyspace/formats");
+    let formats = Path::new(env!("CARGO_MANIFEST_DIR")).join("formats");
     [
         "log1_file1_snapshot1",
         "log1_file2_snapshot2",
@@ -181,7 +181,7 @@ fn a_directory_of_each_earlier_format_is_exported_whole() {
 fn a_directory_with_kept_history_opens_with_its_floors() {
     let scratch = TempDir::new().unwrap();
     let dir = scratch.path().join("data");
-    copy(&Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/keyspace/formats/file5"), &dir);
+    copy(&Path::new(env!("CARGO_MANIFEST_DIR")).join("formats/file5"), &dir);
     let keyspace = open(&dir);
     let view = keyspace.history();
     assert_eq!(["kept", "forgotten", "/registry/leases/a"].map(|key| view.floor_of(key.as_bytes()).0), [1, 7, 7]);
@@ -195,7 +195,7 @@ fn a_directory_with_kept_history_opens_with_its_floors() {
 fn a_directory_with_values_in_the_log_opens_whole() {
     let scratch = TempDir::new().unwrap();
     let dir = scratch.path().join("data");
-    copy(&Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/keyspace/formats/file6"), &dir);
+    copy(&Path::new(env!("CARGO_MANIFEST_DIR")).join("formats/file6"), &dir);
     let keyspace = open(&dir);
     for _ in ["in the log", "carried"] {
         assert!(

@@ -8,8 +8,18 @@
     reason = "a test that panics has failed"
 )]
 
+#[cfg(feature = "model")]
+pub mod model;
+#[cfg(feature = "pki")]
+pub mod pki;
+mod replay;
 mod rng;
 mod settings;
+#[cfg(feature = "support")]
+pub mod support;
+#[cfg(feature = "model")]
+pub mod wire;
 
+pub use replay::replay_command;
 pub use rng::Rng;
 pub use settings::{Size, seed, size, skip};

@@ -6,9 +6,8 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
+use kit::support::page::ask;
 use rustix::process::{Pid, Signal, kill_process};
-
-use crate::support::page::ask;
 
 const PATIENCE: Duration = Duration::from_secs(60);
 
@@ -26,7 +25,7 @@ impl Running {
     pub(crate) fn start(directory: &Path, arguments: &[&str], variables: &[(&str, &str)]) -> Running {
         let program = directory.join("etcd");
         if !program.exists() {
-            std::os::unix::fs::symlink(env!("CARGO_BIN_EXE_sternpost"), &program).expect("a link");
+            std::os::unix::fs::symlink(kit::support::server::program(), &program).expect("a link");
         }
         let log = directory.join("log");
         let file = std::fs::File::create(&log).expect("a file");

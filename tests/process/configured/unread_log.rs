@@ -4,12 +4,12 @@ use std::io::{BufRead, BufReader, ErrorKind, PipeReader, PipeWriter, Write, pipe
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 
+use kit::support::page::{Metrics, ask};
+use kit::support::server::{free_port, program};
 use rustix::fs::{OFlags, fcntl_setfl};
 use rustix::process::{Pid, Signal, kill_process};
 
 use super::PATIENCE;
-use crate::support::page::{Metrics, ask};
-use crate::support::server::free_port;
 
 /// A server with a log that is full.
 struct Unread {
@@ -20,7 +20,7 @@ struct Unread {
 }
 
 fn command(log: PipeWriter, to: &str) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_sternpost"));
+    let mut command = Command::new(program());
     command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
     if to == "stdout" {
         command.stdout(log)

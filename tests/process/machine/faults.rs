@@ -2,15 +2,14 @@
 
 use std::time::Instant;
 
+use kit::support::bulk::MIB;
+use kit::support::server::Server;
+use kit::wire::WatchCreateRequest;
 use tonic::{Code, Status};
 
 use super::probe::{Health, Probes, open_watch};
 use super::verify;
 use super::volume::Volume;
-use crate::model::rng::size;
-use crate::model::wire_more::WatchCreate;
-use crate::support::bulk::MIB;
-use crate::support::server::Server;
 
 /// Small bounds, so that the disk is at work all the time.
 const SMALL: &[&str] = &["--recent-changes", "2000", "--recent-bytes", "1048576", "--segment-bytes", "262144"];
@@ -20,7 +19,7 @@ async fn the_disk_fails(what: &str, volume: &Volume, fail: impl FnOnce(), mend: 
     let mut server = Server::prepare(SMALL).on(volume.path().join("data"));
     server.start_again().await;
     let health = Health::watch(&server).await;
-    let mut watch = open_watch(&server, WatchCreate { key: b"idle".to_vec(), ..Default::default() }).await;
+    let mut watch = open_watch(&server, WatchCreateRequest { key: b"idle".to_vec(), ..Default::default() }).await;
     let probes = Probes::start(&server, 8).await;
     probes.acknowledged(500).await;
     let broken = Instant::now();
@@ -57,7 +56,7 @@ async fn the_disk_fails(what: &str, volume: &Volume, fail: impl FnOnce(), mend: 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_file_system_that_turns_read_only_ends_the_server_and_loses_nothing_acknowledged() {
     let what = "read-only file system";
-    let Some(volume) = super::volume(what, size("STERNPOST_TEST_DISK_FAULTS", 0, 1), Volume::create) else { return };
+    let Some(volume) = super::volume_unless_small(Volume::create) else { return };
     // What the kernel does by itself when it meets an error in the structure of the file system.
     let trigger = format!("/sys/fs/ext4/{}/trigger_fs_error", volume.device());
     let fail = || std::fs::write(trigger, "a test").expect("root may do that");
@@ -68,7 +67,7 @@ async fn a_file_system_that_turns_read_only_ends_the_server_and_loses_nothing_ac
 async fn a_disk_that_fails_writes_ends_the_server_and_loses_nothing_acknowledged() {
     let what = "failing disk";
     let create = || Volume::create_on_small_disk(48 * MIB);
-    let Some(volume) = super::volume(what, size("STERNPOST_TEST_DISK_FAULTS", 0, 1), create) else { return };
+    let Some(volume) = super::volume_unless_small(create) else { return };
     let filler = volume.disk().join("filler");
     // The file system has room; what it writes back to fresh blocks of its disk fails.
     let fail = || {

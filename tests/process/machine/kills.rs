@@ -2,9 +2,10 @@
 
 use std::time::Instant;
 
+use kit::{replay_command, seed, size};
+
 use super::phases::{MOMENTS, Phase, Tally};
 use super::scene::Scene;
-use crate::model::rng::{seed, size};
 
 /// The system calls by which the server changes its directory.
 const CALLS: [&str; 9] =
@@ -13,8 +14,8 @@ const CALLS: [&str; 9] =
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_server_that_is_killed_at_any_system_call_loses_nothing_and_starts_by_itself() {
     let seed = seed();
-    let kills = size("STERNPOST_TEST_SYSCALL_KILLS", 12, 300);
-    super::replay(seed, "SYSCALL_KILLS", kills, "any_system_call");
+    let kills = size(12, 300, 1200);
+    println!("replay: {}", replay_command("process", seed));
     let begun = Instant::now();
     let mut scene = Scene::new(seed, None).await;
     let mut rounds = 0;

@@ -5,14 +5,14 @@ use std::os::unix::process::ExitStatusExt;
 use std::process::ExitStatus;
 use std::time::{Duration, Instant};
 
+use kit::support::client::unary;
+use kit::support::server::Server;
+use kit::wire::*;
 use rustix::process::{Resource, Rlimit, Signal, prlimit};
 use tonic::transport::Channel;
 
 use super::probe::Probes;
 use super::verify;
-use crate::model::wire::*;
-use crate::support::client::unary;
-use crate::support::server::Server;
 
 /// Small bounds, so that files are opened and memory is taken all the time.
 const SMALL: &[&str] = &["--recent-changes", "1000", "--recent-bytes", "1048576", "--segment-bytes", "262144"];

@@ -17,37 +17,34 @@ mod probe;
 mod scene;
 mod sectors;
 mod stopping;
+mod traps;
 mod volume;
 
 use std::process::Command;
 
-use crate::support::server::Server;
+use kit::support::server::{Server, program};
+use kit::{Size, skip};
+
 use volume::Volume;
 
 /// Looks at the data directory of a server that does not run; panics if anything is wrong with it.
 fn verify(server: &Server, context: &dyn std::fmt::Display) {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_sternpost"));
+    let mut command = Command::new(program());
     let output = command.arg("verify").arg(server.data()).output().expect("it runs");
     let said = String::from_utf8_lossy(&output.stderr).into_owned();
     assert!(output.status.success(), "{context}: {said}\n{}", server.log());
 }
 
-/// A volume, if the environment asks for what needs one and the machine allows it; else says in one line which it is.
-fn volume(what: &str, asked: u64, create: impl FnOnce() -> Result<Volume, String>) -> Option<Volume> {
-    if asked == 0 {
-        println!("0 {what}: not asked for");
-        return None;
-    }
-    match create() {
-        Ok(volume) => Some(volume),
-        Err(why) => {
-            println!("machine: 0 {what}: not possible on this machine: {why}");
-            None
-        }
-    }
+/// A volume, or `None` and a skipped test if the machine does not allow one.
+fn volume(create: impl FnOnce() -> Result<Volume, String>) -> Option<Volume> {
+    create().inspect_err(|why| skip(&format!("it needs root and a loop device: {why}"))).ok()
 }
 
-/// Says how to run a test again as it is run now.
-fn replay(seed: u64, size: &str, count: u64, name: &str) {
-    println!("replay: STERNPOST_TEST_SEED={seed} STERNPOST_TEST_{size}={count} cargo test --test process {name}");
+/// The same for a test that does not run at the small size.
+fn volume_unless_small(create: impl FnOnce() -> Result<Volume, String>) -> Option<Volume> {
+    if Size::chosen() == Size::Small {
+        skip("it needs STERNPOST_TEST_SIZE=long");
+        return None;
+    }
+    volume(create)
 }

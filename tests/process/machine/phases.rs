@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use crate::model::rng::Rng;
-use crate::support::tracer::{Death, Moment, Site, Trap};
+use kit::Rng;
+use kit::support::tracer::{Death, Moment, Site, Trap};
 
 pub const MOMENTS: [Moment; 2] = [Moment::Entry, Moment::Exit];
 

@@ -2,17 +2,18 @@
 
 use std::time::Instant;
 
+use kit::{replay_command, seed, size};
+
 use super::phases::Phase;
 use super::scene::Scene;
 use super::volume::Volume;
-use crate::model::rng::{seed, size};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_server_whose_power_is_cut_loses_nothing_and_starts_by_itself() {
     let seed = seed();
-    let cuts = size("STERNPOST_TEST_POWER_CUTS", 0, 100);
-    let Some(volume) = super::volume("power cuts", cuts, Volume::create) else { return };
-    super::replay(seed, "POWER_CUTS", cuts, "power_is_cut");
+    let cuts = size(0, 100, 400);
+    let Some(volume) = super::volume_unless_small(Volume::create) else { return };
+    println!("replay: {}", replay_command("process", seed));
     let begun = Instant::now();
     let mut scene = Scene::new(seed, Some(volume)).await;
     let mut phases = Phase::ALL.iter().cycle();

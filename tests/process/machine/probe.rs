@@ -4,25 +4,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use kit::support::client::{Duplex, server_streaming, unary};
+use kit::support::server::Server;
+use kit::wire::*;
 use tokio::task::{JoinHandle, JoinSet};
 use tonic::Status;
-
-use crate::model::wire::*;
-use crate::model::wire_more::{WatchCreate, WatchRequest, WatchResponse, WatchUnion};
-use crate::support::client::{Duplex, server_streaming, unary};
-use crate::support::server::Server;
-
-#[derive(Clone, PartialEq, prost::Message)]
-struct HealthCheckRequest {
-    #[prost(string, tag = "1")]
-    service: String,
-}
-
-#[derive(Clone, PartialEq, prost::Message)]
-struct HealthCheckResponse {
-    #[prost(int32, tag = "1")]
-    status: i32,
-}
 
 /// A stream of the health service.
 pub struct Health {
@@ -72,9 +58,9 @@ impl Health {
 pub type Watch = Duplex<WatchRequest, WatchResponse>;
 
 /// A watch on a connection of its own, which the server has confirmed.
-pub async fn open_watch(server: &Server, create: WatchCreate) -> Watch {
+pub async fn open_watch(server: &Server, create: WatchCreateRequest) -> Watch {
     let mut watch = Watch::open(&server.channel(), "/etcdserverpb.Watch/Watch");
-    watch.send(WatchRequest { union: Some(WatchUnion::Create(create)) });
+    watch.send(WatchRequest { request_union: Some(WatchUnion::CreateRequest(create)) });
     assert!(next_message(&mut watch).await.created);
     watch
 }

@@ -3,18 +3,17 @@
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
+use kit::Rng;
+use kit::support::client::unary;
+use kit::support::crew::{Account, Crew};
+use kit::support::server::Server;
+use kit::wire::*;
 use tokio::task::JoinHandle;
 use tonic::transport::Channel;
 
 use super::phases::{Phase, Tally};
 use super::verify;
 use super::volume::{Cut, Volume};
-use crate::model::rng::Rng;
-use crate::model::wire::*;
-use crate::model::wire_more::Empty;
-use crate::support::client::unary;
-use crate::support::crew::{Account, Crew};
-use crate::support::server::Server;
 
 /// Bounds so small that parts are flushed and segments removed all the time; nothing is rewritten that was not asked for.
 const SMALL: &[&str] =
@@ -224,9 +223,9 @@ fn prepare(volume: Option<&Volume>) -> Server {
 async fn compact(channel: Channel, revision: i64) {
     let request = CompactionRequest { revision, physical: true };
     // Refused if the revision is compacted already.
-    drop(unary::<_, HeaderResponse>(&channel, "/etcdserverpb.KV/Compact", request).await);
+    drop(unary::<_, CompactionResponse>(&channel, "/etcdserverpb.KV/Compact", request).await);
 }
 
 async fn defragment(channel: Channel) {
-    drop(unary::<_, Empty>(&channel, "/etcdserverpb.Maintenance/Defragment", Empty {}).await);
+    drop(unary::<_, DefragmentResponse>(&channel, "/etcdserverpb.Maintenance/Defragment", DefragmentRequest {}).await);
 }

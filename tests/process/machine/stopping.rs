@@ -4,13 +4,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use kit::support::client::{Duplex, unary};
+use kit::support::server::Server;
+use kit::wire::*;
 use rustix::process::Signal;
 
 use super::probe::{Probes, Watch, next_message, open_watch};
-use crate::model::wire::*;
-use crate::model::wire_more::*;
-use crate::support::client::{Duplex, unary};
-use crate::support::server::Server;
 
 /// How long the server stands still.
 const STILL: Duration = Duration::from_millis(3_500);
@@ -33,7 +32,7 @@ impl Lease {
             unary(&channel, "/etcdserverpb.Lease/LeaseGrant", grant).await.expect("it is granted");
         assert_eq!(reply.ttl, ttl);
         let key = format!("leased/{id}").into_bytes();
-        let watch = open_watch(server, WatchCreate { key: key.clone(), ..Default::default() }).await;
+        let watch = open_watch(server, WatchCreateRequest { key: key.clone(), ..Default::default() }).await;
         let put = PutRequest { key, lease: id, ..Default::default() };
         let _: PutResponse = unary(&channel, "/etcdserverpb.KV/Put", put).await.expect("the server answers");
         Lease { id, ttl, asked, watch }
@@ -75,8 +74,10 @@ async fn record(mut watch: Watch, told: Arc<AtomicU64>) -> Vec<Blob> {
 async fn a_server_that_stands_still_loses_nothing_and_ends_no_lease_early() {
     let mut server = Server::start(PROGRESS).await;
     let mut idle =
-        open_watch(&server, WatchCreate { key: b"idle".to_vec(), progress_notify: true, ..Default::default() }).await;
-    let every_probe = WatchCreate { key: b"probe/".to_vec(), range_end: b"probe0".to_vec(), ..Default::default() };
+        open_watch(&server, WatchCreateRequest { key: b"idle".to_vec(), progress_notify: true, ..Default::default() })
+            .await;
+    let every_probe =
+        WatchCreateRequest { key: b"probe/".to_vec(), range_end: b"probe0".to_vec(), ..Default::default() };
     let told = Arc::new(AtomicU64::new(0));
     let record = tokio::spawn(record(open_watch(&server, every_probe).await, told.clone()));
     let probes = Probes::start(&server, 4).await;
@@ -89,8 +90,8 @@ async fn a_server_that_stands_still_loses_nothing_and_ends_no_lease_early() {
     let begun = Instant::now();
     let channel = server.channel();
     let mut keep_alive =
-        Duplex::<LeaseIdRequest, LeaseKeepAliveResponse>::open(&channel, "/etcdserverpb.Lease/LeaseKeepAlive");
-    keep_alive.send(LeaseIdRequest { id: kept.id });
+        Duplex::<LeaseKeepAliveRequest, LeaseKeepAliveResponse>::open(&channel, "/etcdserverpb.Lease/LeaseKeepAlive");
+    keep_alive.send(LeaseKeepAliveRequest { id: kept.id });
     let put = PutRequest { key: b"meanwhile".to_vec(), ..Default::default() };
     let put = tokio::spawn(async move { unary::<_, PutResponse>(&channel, "/etcdserverpb.KV/Put", put).await });
     tokio::time::sleep(STILL).await;

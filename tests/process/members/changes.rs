@@ -2,8 +2,10 @@
 
 use std::process::Command;
 
+use kit::size;
+use kit::support::server::program;
+
 use super::fleet::{Fleet, check_refusal, eventually};
-use crate::model::rng::size;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_wiped_member_is_refused_and_replaced() {
@@ -31,7 +33,7 @@ async fn a_member_far_behind_fetches_the_state_by_itself() {
     let [leader, _, absent] = fleet.roles().await;
     fleet.servers[absent].kill();
     let mut client = fleet.client(leader).await;
-    for frame in 0..size("STERNPOST_TEST_FRAMES_BEHIND", 1500, 5000) {
+    for frame in 0..size(1500, 5000, 200_000) {
         eventually(async || client.put(frame.to_string(), vec![7; 2000], None).await).await;
     }
     fleet.start(&[absent]).await;
@@ -44,8 +46,7 @@ async fn the_last_member_goes_on_alone_only_by_force() {
     let mut fleet = Fleet::found("http", &[]).await;
     fleet.put(0, "a", "1").await;
     fleet.servers.iter_mut().for_each(|server| server.kill());
-    let verified =
-        Command::new(env!("CARGO_BIN_EXE_sternpost")).arg("verify").arg(fleet.servers[0].data()).output().unwrap();
+    let verified = Command::new(program()).arg("verify").arg(fleet.servers[0].data()).output().unwrap();
     assert!(verified.status.success(), "{verified:?}");
     fleet.servers[0].give(&["--replicated=false"]);
     fleet.check_no_start(0, "the cluster has other members").await;
@@ -71,7 +72,7 @@ async fn the_directory_of_a_member_of_an_earlier_release_opens_whole() {
         assert_eq!(fleet.get(0, &format!("k{number}")).await, Some(format!("v{number}")));
     }
     fleet.stop(0).await;
-    let mut export = Command::new(env!("CARGO_BIN_EXE_sternpost"));
+    let mut export = Command::new(program());
     let refused =
         export.args(["export", "etcd", "--data-dir"]).args([&data, &data.with_extension("db")]).output().unwrap();
     assert!(String::from_utf8_lossy(&refused.stderr).contains("snapshot save"), "{refused:?}");

@@ -2,11 +2,11 @@
 
 use std::time::Instant;
 
+use kit::support::history_run::Recording;
+use kit::{Rng, seed, size};
 use rustix::process::Signal;
 
 use super::fleet::Fleet;
-use crate::model::rng::{Rng, seed, size};
-use crate::support::history_run::Recording;
 
 /// A short tail of the log, so that absent members often need the state of another.
 const HURRIED: &[&str] =
@@ -29,7 +29,7 @@ async fn clients_of_three_members_see_one_history_through_all_faults() {
     use MemberFault::*;
     let (seed, mut fleet) = (seed(), Fleet::found("http", HURRIED).await);
     let (recording, mut rng) = (Recording::begin(&fleet.servers, seed), Rng::new(seed));
-    let rounds = 0..size("STERNPOST_TEST_MEMBER_ROUNDS", 2, 6);
+    let rounds = 0..size(2, 2, 24);
     for (round, fault) in rounds.flat_map(|round| {
         [Killed, Stopped, Frozen, Deaf, Mute, CutOff, LostBase, AllKilled].map(|fault| (round, fault))
     }) {

@@ -5,11 +5,11 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use etcd_client::{Client, MemberAddOptions};
+use kit::support::server::{Server, free_port};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 
 use super::relay::{Wiring, relay};
-use crate::support::server::{Server, free_port};
 
 /// Prints the logs of all members if the test fails.
 #[derive(Default)]

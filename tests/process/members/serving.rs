@@ -3,10 +3,10 @@
 use std::time::{Duration, Instant};
 
 use etcd_client::{Client, ConnectOptions, GetOptions, PutOptions};
+use kit::pki::Authority;
+use kit::support::page::{Metrics, ask, ask_with};
 
 use super::fleet::{Fleet, check_refusal, eventually};
-use crate::support::page::{Metrics, ask, ask_with};
-use crate::tls::pki::Authority;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_lease_lives_while_any_member_renews_it_and_ends_once() {

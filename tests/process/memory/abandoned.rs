@@ -2,13 +2,12 @@
 
 use std::time::Duration;
 
+use kit::support::bulk::load_keys;
+use kit::support::client::unary;
+use kit::support::page::Metrics;
+use kit::support::server::Server;
+use kit::wire::*;
 use tokio::time::timeout;
-
-use crate::model::wire::*;
-use crate::support::bulk::load_keys;
-use crate::support::client::unary;
-use crate::support::page::Metrics;
-use crate::support::server::Server;
 
 /// More than the threads that read.
 const READS: usize = 20;
@@ -21,7 +20,7 @@ fn counts() -> TxnRequest {
         count_only: true,
         ..Default::default()
     };
-    let success = (0..127).map(|number| RequestOp { request: Some(TxnOp::Range(count(number))) }).collect();
+    let success = (0..127).map(|number| RequestOp { request: Some(TxnOp::RequestRange(count(number))) }).collect();
     TxnRequest { success, ..Default::default() }
 }
 

@@ -5,15 +5,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use http::uri::PathAndQuery;
+use kit::support::bulk::{MIB, load_keys, scan};
+use kit::support::client::unary;
+use kit::support::server::Server;
+use kit::wire::*;
+use kit::{Rng, seed};
 use tonic::transport::Channel;
 use tonic::{Code, Request, Status};
 use tonic_prost::ProstCodec;
-
-use crate::model::rng::{Rng, seed};
-use crate::model::wire::*;
-use crate::support::bulk::{MIB, load_keys, scan};
-use crate::support::client::unary;
-use crate::support::server::Server;
 
 const KEYS: usize = 50_000;
 const VALUE: usize = 4000;
@@ -28,7 +27,8 @@ fn key(number: usize) -> Vec<u8> {
 async fn fill(channel: &Channel) {
     for first in (0..KEYS).step_by(125) {
         let put = |number| PutRequest { key: key(number), value: vec![b'v'; VALUE], ..Default::default() };
-        let success = (first..first + 125).map(|number| RequestOp { request: Some(TxnOp::Put(put(number))) }).collect();
+        let success =
+            (first..first + 125).map(|number| RequestOp { request: Some(TxnOp::RequestPut(put(number))) }).collect();
         let txn = TxnRequest { success, ..Default::default() };
         unary::<_, TxnResponse>(channel, "/etcdserverpb.KV/Txn", txn).await.expect("there is room");
     }
@@ -42,23 +42,28 @@ fn compare(rng: &mut Rng) -> Compare {
     let (key, range_end) = all();
     // Nearly all of them hold, so that each key is looked at.
     let (target, union) = match rng.below(3) {
-        0 => (0, Union::Version(0)),
-        1 => (2, Union::Mod(0)),
-        _ => (3, Union::Value(b"a".to_vec())),
+        0 => (0, TargetUnion::Version(0)),
+        1 => (2, TargetUnion::ModRevision(0)),
+        _ => (3, TargetUnion::Value(b"a".to_vec())),
     };
-    Compare { result: 1, target, key, union: Some(union), range_end }
+    Compare { result: 1, target, key, target_union: Some(union), range_end }
 }
 
 fn operation(rng: &mut Rng, number: usize) -> TxnOp {
     let (from, upto) = all();
     match rng.below(12) {
-        0 => TxnOp::Put(PutRequest { key: key(number), value: vec![b'w'; VALUE], prev_kv: true, ..Default::default() }),
-        1 => TxnOp::DeleteRange(DeleteRangeRequest {
+        0 => TxnOp::RequestPut(PutRequest {
+            key: key(number),
+            value: vec![b'w'; VALUE],
+            prev_kv: true,
+            ..Default::default()
+        }),
+        1 => TxnOp::RequestDeleteRange(DeleteRangeRequest {
             key: key(KEYS + 1000 * number),
             range_end: key(KEYS + 1000 * number + 999),
             prev_kv: true,
         }),
-        _ => TxnOp::Range(RangeRequest {
+        _ => TxnOp::RequestRange(RangeRequest {
             key: from,
             range_end: upto,
             limit: [0, 0, 10, 20_000][rng.below(4)],
@@ -76,7 +81,7 @@ fn transaction(rng: &mut Rng) -> TxnRequest {
     let mut ops: Vec<TxnOp> = (0..count).map(|number| operation(rng, number)).collect();
     if rng.below(3) == 0 {
         // Reads alone.
-        ops.retain(|op| matches!(op, TxnOp::Range(_)));
+        ops.retain(|op| matches!(op, TxnOp::RequestRange(_)));
     }
     let compare = (0..[0, 0, 1, 128][rng.below(4)]).map(|_| compare(rng)).collect();
     let success = ops.into_iter().map(|op| RequestOp { request: Some(op) }).collect::<Vec<_>>();
@@ -120,14 +125,14 @@ async fn put_on(channel: Channel, stop: Arc<AtomicBool>) -> Duration {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_transaction_ends_a_server_with_a_gigabyte() {
     let seed = seed();
-    println!("seed={seed}");
     let mut server = Server::prepare(&[]);
     server.limit(Some("ulimit -d 1048576".to_owned()));
     server.start_again().await;
     fill(&server.channel()).await;
     let stop = Arc::new(AtomicBool::new(false));
     let other = tokio::spawn(put_on(server.channel(), Arc::clone(&stop)));
-    let clients: Vec<_> = (0..CLIENTS).map(|n| tokio::spawn(attack(server.channel(), seed + n as u64))).collect();
+    let clients: Vec<_> =
+        (0..CLIENTS).map(|n| tokio::spawn(attack(server.channel(), seed.wrapping_add(n as u64)))).collect();
     let (mut answered, mut refused) = (0, 0);
     for client in clients {
         let (some, others) = client.await.unwrap_or_else(|error| panic!("{error}\n{}", server.log()));

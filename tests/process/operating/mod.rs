@@ -4,11 +4,10 @@ use std::os::unix::fs::PermissionsExt;
 
 use bytes::Bytes;
 use etcd_client::{AlarmAction, AlarmType, Client, DeleteOptions};
+use kit::support::client::{Raw, raw};
+use kit::support::server::Server;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
-
-use crate::support::client::{Raw, raw};
-use crate::support::server::Server;
 
 async fn connect(url: &str) -> Client {
     Client::connect([url], None).await.expect("a server")

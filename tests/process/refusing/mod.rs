@@ -2,9 +2,9 @@
 
 use std::time::{Duration, Instant};
 
-use crate::model::wire::*;
-use crate::support::client::unary;
-use crate::support::server::Server;
+use kit::support::client::unary;
+use kit::support::server::{Server, program};
+use kit::wire::*;
 
 /// Starts a server that must refuse, and returns what it said.
 async fn refusal(mut server: Server) -> String {
@@ -61,7 +61,7 @@ async fn an_unknown_flag_is_refused() {
 fn a_command_ends_with_its_own_exit_code_and_touches_nothing_it_refuses() {
     let scratch = tempfile::TempDir::new().expect("a directory");
     let run = |line: &str| {
-        let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_sternpost"));
+        let mut command = std::process::Command::new(program());
         let output = command.args(line.split(' ')).current_dir(&scratch).output().expect("it runs");
         let text = |bytes: Vec<u8>| String::from_utf8(bytes).expect("text");
         (output.status.code(), text(output.stdout), text(output.stderr))
@@ -117,7 +117,6 @@ fn a_reader_that_has_enough_ends_the_help_in_silence() {
     use std::process::{Command, Stdio};
     let (reader, writer) = std::io::pipe().expect("a pipe");
     drop(reader);
-    let program = env!("CARGO_BIN_EXE_sternpost");
-    let ended = Command::new(program).arg("--help").stdout(writer).stderr(Stdio::piped()).output().expect("it runs");
+    let ended = Command::new(program()).arg("--help").stdout(writer).stderr(Stdio::piped()).output().expect("it runs");
     assert!(ended.status.success() && ended.stderr.is_empty(), "{ended:?}");
 }

@@ -5,15 +5,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use kit::support::bulk::{MIB, load_keys, scan};
+use kit::support::client::unary;
+use kit::support::server::Server;
+use kit::wire::*;
+use kit::{Rng, seed, size, skip};
 use tonic::Status;
 use tonic::transport::Channel;
-
-use crate::model::rng::{Rng, seed, size};
-use crate::model::wire::*;
-use crate::model::wire_more::Empty;
-use crate::support::bulk::{MIB, load_keys, scan};
-use crate::support::client::unary;
-use crate::support::server::Server;
 
 /// About what a key of the bulk load takes in the database file, with a value of 256 bytes.
 const KEY_BYTES: u64 = 420;
@@ -23,32 +21,18 @@ const BY_REQUEST: &[&str] = &["--shrink-interval", "0"];
 /// Kept history is no garbage.
 const NO_HISTORY: &str = "--history-retention=0";
 
-#[derive(Clone, PartialEq, prost::Message)]
-pub struct HashKvRequest {
-    #[prost(int64, tag = "1")]
-    revision: i64,
-}
-
-#[derive(Clone, PartialEq, prost::Message)]
-pub struct HashKvResponse {
-    #[prost(uint32, tag = "2")]
-    hash: u32,
-    #[prost(int64, tag = "3")]
-    compact_revision: i64,
-}
-
 /// The bytes of disk that a file of the data directory takes; 0 if it is not there.
 pub fn disk_bytes(server: &Server, name: &str) -> u64 {
     std::fs::metadata(server.data().join(name)).map_or(0, |metadata| metadata.blocks() * 512)
 }
 
-async fn defragment(channel: Channel) -> Result<Empty, Status> {
-    unary(&channel, "/etcdserverpb.Maintenance/Defragment", Empty {}).await
+async fn defragment(channel: Channel) -> Result<DefragmentResponse, Status> {
+    unary(&channel, "/etcdserverpb.Maintenance/Defragment", DefragmentRequest {}).await
 }
 
 pub async fn compact(channel: &Channel, revision: i64) {
     let request = CompactionRequest { revision, physical: true };
-    let _: HeaderResponse = unary(channel, "/etcdserverpb.KV/Compact", request).await.expect("it is compacted");
+    let _: CompactionResponse = unary(channel, "/etcdserverpb.KV/Compact", request).await.expect("it is compacted");
 }
 
 pub async fn revision(channel: &Channel) -> i64 {
@@ -129,7 +113,7 @@ async fn counter(channel: &Channel) -> Result<u64, Status> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_file_is_rewritten_while_writers_and_readers_go_on() {
-    let mib = size("STERNPOST_TEST_SHRINK_MIB", 16, 100);
+    let mib = size(16, 100, 400);
     let keys = mib * MIB / KEY_BYTES;
     let (mut server, compacted) = with_garbage(keys, BY_REQUEST).await;
     let (channel, hashed) = (server.channel(), hash(&server.channel(), compacted).await);
@@ -179,15 +163,15 @@ async fn the_file_is_rewritten_while_writers_and_readers_go_on() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_server_that_is_killed_while_it_rewrites_loses_nothing() {
     let seed = seed();
-    println!("seed={seed}");
     let mut rng = Rng::new(seed);
     let keys = 20_000;
     let (mut server, _) = with_garbage(keys, &[BY_REQUEST, &["--recent-changes", "2000"]].concat()).await;
     let (mut in_the_middle, mut too_late) = (0, 0);
     let tally = Arc::new(Tally::default());
-    let kills = size("STERNPOST_TEST_KILLS", 6, 100);
+    let kills = size(6, 40, 400);
     let mut size = 4 * MIB;
-    for _ in 0..kills {
+    // Chance decides whether a kill is in time, so the kills go on until three were.
+    while in_the_middle + too_late < kills || in_the_middle < 3 && too_late < 100 {
         let clients =
             [tokio::spawn(tally.clone().write(server.channel())), tokio::spawn(tally.clone().read(server.channel()))];
         let begun = disk_bytes(&server, "base.redb");
@@ -240,9 +224,9 @@ fn rewriting_seconds(server: &Server) -> f64 {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_settles_takes_half_as_much_again_as_its_data_and_gives_back_what_is_deleted() {
     // It waits for the server to find nothing to do: 36 seconds or more.
-    let keys = size("STERNPOST_TEST_SETTLING_KEYS", 0, 150_000);
+    let keys = size(0, 150_000, 600_000);
     if keys == 0 {
-        return println!("NOT RUN: STERNPOST_TEST_LONG is not set");
+        return skip("it needs STERNPOST_TEST_SIZE=long");
     }
     // Loaded by another one: where the machine is busy, a slow load would pass for rest.
     let (mut loaded, _) = with_garbage(keys, BY_REQUEST).await;

@@ -4,33 +4,20 @@ use std::path::Path;
 use std::process::{Command, Output};
 use std::sync::atomic::Ordering;
 
+use kit::seed;
+use kit::support::client::{server_streaming, unary};
+use kit::support::load::{Load, Writer};
+use kit::support::server::{Server, program};
+use kit::wire::*;
 use tonic::transport::Channel;
 
-use crate::model::rng::seed;
-use crate::model::wire::*;
-use crate::model::wire_more::*;
 use crate::shrinking::{compact, disk_bytes, hash, revision};
-use crate::support::client::{server_streaming, unary};
-use crate::support::load::{Load, Writer};
-use crate::support::server::Server;
 
 /// Small bounds, so that flushes run all the time.
 const SMALL: &[&str] = &["--recent-changes", "200", "--recent-bytes", "262144"];
 
-#[derive(Clone, PartialEq, prost::Message)]
-struct SnapshotResponse {
-    #[prost(message, optional, tag = "1")]
-    header: Option<Header>,
-    #[prost(uint64, tag = "2")]
-    remaining_bytes: u64,
-    #[prost(bytes = "vec", tag = "3")]
-    blob: Vec<u8>,
-    #[prost(string, tag = "4")]
-    version: String,
-}
-
 fn sternpost(arguments: &[&str], paths: &[&Path]) -> Output {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_sternpost"));
+    let mut command = Command::new(program());
     command.args(arguments).args(paths).output().expect("the program runs")
 }
 
@@ -54,7 +41,7 @@ async fn everything(channel: &Channel, revision: i64) -> Result<RangeResponse, t
 
 async fn leases(channel: &Channel) -> Vec<i64> {
     let reply: LeaseLeasesResponse =
-        unary(channel, "/etcdserverpb.Lease/LeaseLeases", Empty {}).await.expect("the server answers");
+        unary(channel, "/etcdserverpb.Lease/LeaseLeases", LeaseLeasesRequest {}).await.expect("the server answers");
     let mut ids: Vec<i64> = reply.leases.iter().map(|lease| lease.id).collect();
     ids.sort_unstable();
     ids
@@ -87,7 +74,7 @@ async fn what_the_program_saves_under_writes_is_served_after_a_restore() {
     // As it was, at every revision: the hash covers keys and history.
     let kept = server.scratch().join("kept");
     printed(&["snapshot", "restore", "--no-bump", "--data-dir"], &[&kept, &file]);
-    let copy = Server::start_on(kept).await;
+    let copy = start_on(kept).await;
     let original = everything(&channel, at).await.expect("it is not compacted");
     assert_eq!(number(&saved, "keys"), original.kvs.len() as i64);
     let (there, copied) = (copy.channel(), everything(&copy.channel(), at).await.expect("it is restored"));
@@ -107,7 +94,7 @@ async fn what_the_program_saves_under_writes_is_served_after_a_restore() {
     // Raised: no revision from before means anything, what keys say stays.
     let raised = server.scratch().join("raised");
     printed(&["snapshot", "restore", "--data-dir"], &[&raised, &file]);
-    let mut copy = Server::start_on(raised.clone()).await;
+    let mut copy = start_on(raised.clone()).await;
     let there = copy.channel();
     let copied = everything(&there, 0).await.expect("it is restored");
     assert_eq!(copied.kvs, original.kvs);
@@ -149,7 +136,7 @@ async fn overwrite(channel: &Channel, rounds: u64, compacting: bool) -> i64 {
             let put = move |key: u64| {
                 let value = format!("{round} {key} ").repeat(400).into_bytes();
                 let put = PutRequest { key: format!("key {key}").into_bytes(), value, ..Default::default() };
-                RequestOp { request: Some(TxnOp::Put(put)) }
+                RequestOp { request: Some(TxnOp::RequestPut(put)) }
             };
             let (success, channel) = ((first..first + 50).map(put).collect(), channel.clone());
             running.spawn(async move {
@@ -175,7 +162,7 @@ async fn a_snapshot_that_nobody_reads_pins_nothing_and_is_ended() {
     overwrite(&channel, 6, true).await;
     let before = disk_bytes(&server, "base.redb");
     let mut slow: tonic::Streaming<SnapshotResponse> =
-        server_streaming(&channel, "/etcdserverpb.Maintenance/Snapshot", Empty {}).await.expect("it begins");
+        server_streaming(&channel, "/etcdserverpb.Maintenance/Snapshot", SnapshotRequest {}).await.expect("it begins");
     let first = slow.message().await.expect("no error").expect("a message");
     assert!(first.header.is_none() && first.remaining_bytes > 1 << 20 && first.version == "3.7.0");
     let at = revision(&channel).await;
@@ -201,7 +188,7 @@ async fn messages_are_small_and_what_remains_goes_down_to_nothing() {
     let channel = server.channel();
     overwrite(&channel, 2, false).await;
     let mut stream: tonic::Streaming<SnapshotResponse> =
-        server_streaming(&channel, "/etcdserverpb.Maintenance/Snapshot", Empty {}).await.expect("it begins");
+        server_streaming(&channel, "/etcdserverpb.Maintenance/Snapshot", SnapshotRequest {}).await.expect("it begins");
     let mut messages = Vec::new();
     while let Some(message) = stream.message().await.expect("no error") {
         messages.push(message);
@@ -234,7 +221,7 @@ async fn users_guard_a_snapshot_come_back_with_it_and_stay_behind_on_request() {
     assert!(save(&url, &["--user=root", "--password=a:b"]));
     let (guarded, open) = (server.scratch().join("guarded"), server.scratch().join("open"));
     printed(&["snapshot", "restore", "--data-dir"], &[&guarded, &file]);
-    let copy = Server::start_on(guarded).await;
+    let copy = start_on(guarded).await;
     assert!(!save(&copy.url(), &[]) && save(&copy.url(), &["--user=root:a:b"]));
 
     // The way back in after a lost password.
@@ -243,7 +230,7 @@ async fn users_guard_a_snapshot_come_back_with_it_and_stay_behind_on_request() {
     assert_eq!(number(&printed(&["export", "etcd", "--data-dir"], &[&server.data(), &file]), "revision"), 2);
     assert!(std::fs::read(server.data().join("base.redb")).expect("the database file") == before);
     printed(&["import", "etcd", "--without-auth", "--data-dir"], &[&open, &file]);
-    let copy = Server::start_on(open).await;
+    let copy = start_on(open).await;
     assert_eq!(everything(&copy.channel(), 2).await.expect("no user is needed").kvs.len(), 1);
 }
 
@@ -272,13 +259,11 @@ async fn alarms_fail_the_health_command_and_are_not_imported() {
     }
 }
 
-impl Server {
-    /// A server on a directory that is there.
-    async fn start_on(data: std::path::PathBuf) -> Server {
-        let mut server = Server::prepare(SMALL).on(data);
-        server.start_again().await;
-        server
-    }
+/// A server on a directory that is there.
+async fn start_on(data: std::path::PathBuf) -> Server {
+    let mut server = Server::prepare(SMALL).on(data);
+    server.start_again().await;
+    server
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -3,22 +3,19 @@
 #![allow(unreachable_pub, clippy::unwrap_used, reason = "a test that panics has failed")]
 
 mod client;
-#[path = "../../support/pki.rs"]
-pub(crate) mod pki;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-use client::{Target, channel, page, shown};
-use pki::{Authority, Pair, expired};
+use kit::pki::{self, Authority, Pair, expired};
+use kit::support::client::{Duplex, unary};
+use kit::support::server::{Server, free_port, program};
+use kit::wire::*;
 use tonic::transport::Channel;
 
-use crate::model::wire::*;
-use crate::model::wire_more::*;
-use crate::support::client::{Duplex, unary};
-use crate::support::server::{Server, free_port};
+use client::{Target, channel, page, shown};
 
 /// A server that also listens with TLS, and the files that it reads.
 struct Secured {
@@ -223,7 +220,7 @@ async fn a_snapshot_is_saved_over_tls() {
     let directory = secured.server.scratch().to_owned();
     let url = secured.target.url();
     let save = |arguments: &str| {
-        let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_sternpost"));
+        let mut command = std::process::Command::new(program());
         command.args(["snapshot", "save", "saved", "--endpoints", &url]).args(arguments.split_whitespace());
         let output = command.current_dir(&directory).output().expect("it runs");
         (output.status.code(), String::from_utf8([output.stdout, output.stderr].concat()).expect("text"))
@@ -266,8 +263,8 @@ type Watch = Duplex<WatchRequest, WatchResponse>;
 /// A watch on everything, which is open.
 async fn watch(channel: &Channel) -> Watch {
     let mut watch = Watch::open(channel, "/etcdserverpb.Watch/Watch");
-    let create = WatchCreate { key: vec![0], range_end: vec![0], ..Default::default() };
-    watch.send(WatchRequest { union: Some(WatchUnion::Create(create)) });
+    let create = WatchCreateRequest { key: vec![0], range_end: vec![0], ..Default::default() };
+    watch.send(WatchRequest { request_union: Some(WatchUnion::CreateRequest(create)) });
     assert!(watch.next().await.expect("a message").expect("no error").created);
     watch
 }
@@ -310,7 +307,7 @@ async fn a_revocation_ends_the_open_watch_of_that_client_alone() {
     let secured = Secured::start(WITH_LIST).await;
     let [mut revoked, mut other] = [8, 9].map(|serial| {
         let channel = secured.channel(Some(&secured.authority.numbered("alice", serial)));
-        crate::support::client::Duplex::<WatchRequest, WatchResponse>::open(&channel, "/etcdserverpb.Watch/Watch")
+        kit::support::client::Duplex::<WatchRequest, WatchResponse>::open(&channel, "/etcdserverpb.Watch/Watch")
     });
     // A request to watch the key `a`.
     let create = || prost::Message::decode(&b"\x0a\x03\x0a\x01a"[..]).expect("a request");

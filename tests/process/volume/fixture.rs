@@ -5,14 +5,14 @@ use std::io::{ErrorKind, Write};
 use std::path::PathBuf;
 use std::process::Command;
 
+use kit::support::server::Server;
 use storage::fs::{FileSystem, RealFs};
 use tempfile::TempDir;
 
-use crate::model::rng::setting;
-use crate::support::server::Server;
-
 /// Names a directory on a volume to use instead.
 const NAMED: &str = "STERNPOST_TEST_VOLUME";
+/// The size of the tmpfs.
+const VOLUME_MIB: u64 = 64;
 
 /// A mounted volume; dropping it unmounts it.
 pub struct Volume {
@@ -33,12 +33,11 @@ impl Volume {
             volume.empty();
             return volume;
         }
-        let mib = setting("STERNPOST_TEST_VOLUME_MIB", 64);
         let mount = TempDir::new().expect("a directory");
         let mut command = Command::new("mount");
-        command.args(["-t", "tmpfs", "-o", &format!("size={mib}m"), "sternpost-test"]).arg(mount.path());
+        command.args(["-t", "tmpfs", "-o", &format!("size={VOLUME_MIB}m"), "sternpost-test"]).arg(mount.path());
         let status = command.status().expect("mount is there");
-        assert!(status.success(), "a tmpfs of {mib} MiB cannot be mounted");
+        assert!(status.success(), "a tmpfs of {VOLUME_MIB} MiB cannot be mounted");
         Volume { path: mount.path().to_owned(), mount: Some(mount) }
     }
 

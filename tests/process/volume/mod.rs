@@ -1,7 +1,6 @@
 //! A small volume fills up under a real server, again and again, and writes come back each time without hands.
 //!
-//! `STERNPOST_TEST_VOLUME_CYCLES` says how often; it takes root, for a tmpfs of `STERNPOST_TEST_VOLUME_MIB`. `STERNPOST_TEST_VOLUME` names a
-//! directory on a volume of another kind instead, which is emptied. Without the first the library does the same on a simulated disk.
+//! The volume is a tmpfs, which takes root. `STERNPOST_TEST_VOLUME` names a directory on a volume of another kind instead, which is emptied.
 
 mod fixture;
 mod simulated;
@@ -10,17 +9,16 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use kit::support::bulk::MIB;
+use kit::support::client::unary;
+use kit::support::server::Server;
+use kit::wire::*;
+use kit::{size, skip};
 use tokio::task::JoinSet;
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 
-use crate::model::rng::size;
-use crate::model::wire::*;
-use crate::model::wire_more::{LeaseGrantRequest, LeaseGrantResponse, LeaseIdRequest};
 use crate::shrinking::{compact, disk_bytes, revision};
-use crate::support::bulk::MIB;
-use crate::support::client::unary;
-use crate::support::server::Server;
 use fixture::Volume;
 
 /// Puts of 1 KiB that each cycle must take: a fortieth of a volume of 64 MiB, and more than an alarm that flaps would let through.
@@ -31,21 +29,15 @@ const BATCH: u64 = 8;
 /// How long writes may take to come back.
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// How often; `None` if the real thing is not asked for, or cannot be had.
+/// How often; `None` and a skipped test at the small size, or without a volume.
 fn cycles() -> Option<u64> {
-    let cycles = size("STERNPOST_TEST_VOLUME_CYCLES", 0, 50);
-    let why_not = match cycles {
-        0 => "STERNPOST_TEST_VOLUME_CYCLES is not set",
-        _ if Volume::can_be_made() => return Some(cycles),
+    let why_not = match size(0, 15, 200) {
+        0 => "it needs STERNPOST_TEST_SIZE=long",
+        cycles if Volume::can_be_made() => return Some(cycles),
         _ => "only root mounts a tmpfs",
     };
-    println!("NOT RUN on a real volume: {why_not}. The simulated form runs instead.");
+    skip(why_not);
     None
-}
-
-/// The library's calls are waited for here, which a task of the runtime must not do.
-async fn in_small(work: impl FnOnce() + Send + 'static) {
-    tokio::task::spawn_blocking(work).await.expect("it ends in order");
 }
 
 fn put(key: String, bytes: usize) -> PutRequest {
@@ -60,7 +52,7 @@ async fn fill(server: &Server) -> u64 {
         let (channel, puts) = (server.channel(), puts.clone());
         clients.spawn(async move {
             for batch in 0_u64.. {
-                let put = |n| TxnOp::Put(put(format!("/fill/{client:02}/{:08}", batch * BATCH + n), 1024));
+                let put = |n| TxnOp::RequestPut(put(format!("/fill/{client:02}/{:08}", batch * BATCH + n), 1024));
                 let success = (0..BATCH).map(|n| RequestOp { request: Some(put(n)) }).collect();
                 let txn = TxnRequest { success, ..Default::default() };
                 match unary::<_, TxnResponse>(&channel, "/etcdserverpb.KV/Txn", txn).await {
@@ -142,7 +134,8 @@ async fn run(volume: &Volume, server: &mut Server, cycles: u64, between: impl As
         delete(&channel, cycle % 10 == 9).await;
         let upto = revision(&channel).await;
         let request = CompactionRequest { revision: upto, physical: false };
-        let _: HeaderResponse = unary(&channel, "/etcdserverpb.KV/Compact", request).await.expect("it is compacted");
+        let _: CompactionResponse =
+            unary(&channel, "/etcdserverpb.KV/Compact", request).await.expect("it is compacted");
         slowest = slowest.max(writes_come_back(server, &channel).await);
         (least, most, total) = (least.min(puts), most.max(puts), total + puts);
     }
@@ -155,7 +148,7 @@ async fn run(volume: &Volume, server: &mut Server, cycles: u64, between: impl As
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_full_volume_takes_writes_again_after_each_deletion() {
-    let Some(cycles) = cycles() else { return in_small(|| simulated::cycles(false)).await };
+    let Some(cycles) = cycles() else { return };
     let volume = Volume::new();
     let mut server = volume.server(&[]).await;
     run(&volume, &mut server, cycles, async |_, _| ()).await;
@@ -177,7 +170,7 @@ async fn others_take_the_rest(volume: &Volume, server: &Server) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn it_does_so_too_while_others_take_whatever_is_free() {
-    let Some(cycles) = cycles() else { return in_small(|| simulated::cycles(true)).await };
+    let Some(cycles) = cycles() else { return };
     let volume = Volume::new();
     let mut server = volume.server(&[]).await;
     run(&volume, &mut server, cycles, async |volume, server| others_take_the_rest(volume, server).await).await;
@@ -193,15 +186,15 @@ async fn lease(channel: Channel, number: u64) -> Result<(), Status> {
     let attached = PutRequest { lease: granted.id, ..put(format!("/leases/{number}"), 200) };
     let _: PutResponse = unary(&channel, "/etcdserverpb.KV/Put", attached).await?;
     if !number.is_multiple_of(8) {
-        let request = LeaseIdRequest { id: granted.id };
-        let _: HeaderResponse = unary(&channel, "/etcdserverpb.Lease/LeaseRevoke", request).await?;
+        let request = LeaseRevokeRequest { id: granted.id };
+        let _: LeaseRevokeResponse = unary(&channel, "/etcdserverpb.Lease/LeaseRevoke", request).await?;
     }
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_day_of_leases_that_come_and_go_never_fills_the_volume() {
-    let Some(cycles) = cycles() else { return in_small(simulated::leases).await };
+    let Some(cycles) = cycles() else { return };
     // A hundred cycles stand for a day of a lease a second.
     let leases = 864 * cycles;
     let volume = Volume::new();

@@ -4,13 +4,12 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use kit::support::bulk::MIB;
 use storage::fs::{FileSystem, OpenMode, SimFs};
 use storage::{
     DeleteRange, Environment, Error, Key, KeyRange, Keyspace, Options, Put, PutLease, PutValue, SystemClock,
     SystemEntropy,
 };
-
-use crate::support::bulk::MIB;
 
 const VOLUME: u64 = 32 * MIB;
 const PUTS_MIN: u64 = 1000;
@@ -49,7 +48,17 @@ fn wait_for(what: &str, mut holds: impl FnMut() -> bool) {
     }
 }
 
-pub fn cycles(others: bool) {
+#[test]
+fn a_full_disk_takes_writes_again_after_each_deletion() {
+    cycles(false);
+}
+
+#[test]
+fn it_does_so_too_while_others_take_whatever_is_free() {
+    cycles(true);
+}
+
+fn cycles(others: bool) {
     let (disk, keyspace) = open();
     if others {
         fill_the_rest(&disk);
@@ -72,7 +81,8 @@ pub fn cycles(others: bool) {
     }
 }
 
-pub fn leases() {
+#[test]
+fn leases_that_come_and_go_never_fill_the_disk() {
     let (disk, keyspace) = open();
     fill_the_rest(&disk);
     for number in 0..LEASES {

@@ -1,12 +1,12 @@
 //! The JSON gateway: calls, streams, websockets, tokens and origins.
 
+use kit::support::page::{Metrics, ask_with};
+use kit::support::server::Server;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 use super::connected;
 use super::users::guarded;
-use crate::support::page::{Metrics, ask_with};
-use crate::support::server::Server;
 
 const KEY: &str = r#"{"key":"YQ=="}"#;
 

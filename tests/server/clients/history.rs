@@ -4,10 +4,10 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::process::Stdio;
 
 use etcd_client::{Client, CompactionOptions, DeleteOptions, GetOptions, Txn, TxnOp};
+use kit::support::server::Server;
 
 use super::users::guarded;
 use super::{connected, refused};
-use crate::support::server::Server;
 
 /// Puts each `key=value`, and deletes each prefix without a value. Returns the last revision.
 async fn write(client: &mut Client, changes: &[&str]) -> i64 {

@@ -3,12 +3,12 @@
 use etcd_client::{
     Compare, CompareOp, DeleteOptions, GetOptions, PutOptions, SortOrder, SortTarget, Txn, TxnOp, TxnOpResponse,
 };
+use kit::support::client::{server_streaming, unary};
+use kit::wire;
+use kit::wire::{PutRequest, RangeRequest, RangeResponse, RangeStreamResponse, RequestOp, TxnRequest};
 use tonic::Code;
 
 use super::{as_refused, connected, refused};
-use crate::model::wire;
-use crate::model::wire::{PutRequest, RangeRequest, RangeResponse, RangeStreamResponse, RequestOp, TxnRequest};
-use crate::support::client::{server_streaming, unary};
 
 #[tokio::test]
 async fn a_key_is_put_read_and_deleted() {
@@ -133,7 +133,7 @@ async fn a_streamed_list_is_the_list_in_chunks() {
             value: vec![b'v'; 2000],
             ..Default::default()
         });
-        let success = puts.map(|put| RequestOp { request: Some(wire::TxnOp::Put(put)) }).collect();
+        let success = puts.map(|put| RequestOp { request: Some(wire::TxnOp::RequestPut(put)) }).collect();
         let _: wire::TxnResponse =
             unary(&channel, "/etcdserverpb.KV/Txn", TxnRequest { success, ..Default::default() }).await.unwrap();
     }

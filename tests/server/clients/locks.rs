@@ -1,9 +1,9 @@
 //! Locks and elections with contenders that wait, leave and lose their leases.
 
 use etcd_client::{Client, LockOptions, ProclaimOptions, ResignOptions};
+use kit::support::page::Metrics;
 
 use super::{connected, refused};
-use crate::support::page::Metrics;
 
 const WATCHES: &str = "etcd_debugging_mvcc_watcher_total";
 

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use etcd_client::{AlarmAction, AlarmType, Client, CompactionOptions, GetOptions, Txn, TxnOp, WatchOptions};
+use kit::support::page::{Metrics, ask};
+use kit::support::server::reference;
 
 use super::connected;
-use crate::support::page::{Metrics, ask};
-use crate::support::server::reference;
 
 /// Every family that we share with etcd: name, type, labels, the first and the last bound of its buckets.
 #[rustfmt::skip]

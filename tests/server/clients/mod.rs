@@ -14,8 +14,7 @@ mod users;
 mod watches;
 
 use etcd_client::{Client, Error};
-
-use crate::support::server::Server;
+use kit::support::server::Server;
 
 /// A server and a client of it.
 async fn connected() -> (Server, Client) {

@@ -1,12 +1,11 @@
 //! The calls of operators and their tools: status, members, alarms, hashes.
 
 use etcd_client::{AlarmAction, AlarmType, CompactionOptions};
+use kit::support::client::unary;
+use kit::wire::{AuthStatusRequest, AuthStatusResponse, DefragmentRequest, DefragmentResponse};
 use tonic::Code;
 
 use super::{as_refused, connected, refused};
-use crate::model::wire::{Header, HeaderResponse};
-use crate::model::wire_more::Empty;
-use crate::support::client::unary;
 
 #[tokio::test]
 async fn the_status_is_that_of_a_leader_with_data() {
@@ -83,27 +82,16 @@ async fn the_hash_over_no_keys_is_that_of_etcd_over_the_same_history() {
 #[tokio::test]
 async fn a_method_that_nobody_knows_is_unimplemented() {
     let (server, mut client) = connected().await;
-    let outcome = unary::<_, HeaderResponse>(&server.channel(), "/etcdserverpb.KV/NoSuch", Empty {}).await;
+    let outcome = unary::<_, ()>(&server.channel(), "/etcdserverpb.KV/NoSuch", ()).await;
     assert_eq!(outcome.expect_err("it is unknown").code(), Code::Unimplemented);
     client.put("a", "1", None).await.unwrap();
-}
-
-/// What is said about users and roles: that they are not in use.
-#[derive(Clone, PartialEq, prost::Message)]
-struct AuthStatus {
-    #[prost(message, optional, tag = "1")]
-    header: Option<Header>,
-    #[prost(bool, tag = "2")]
-    enabled: bool,
-    #[prost(uint64, tag = "3")]
-    auth_revision: u64,
 }
 
 #[tokio::test]
 async fn users_and_roles_are_not_in_use() {
     let (server, mut client) = connected().await;
-    let status: AuthStatus =
-        unary(&server.channel(), "/etcdserverpb.Auth/AuthStatus", Empty {}).await.expect("an answer");
+    let status: AuthStatusResponse =
+        unary(&server.channel(), "/etcdserverpb.Auth/AuthStatus", AuthStatusRequest {}).await.expect("an answer");
     assert!(!status.enabled && status.header.is_some_and(|header| header.revision == 1));
     assert_eq!(refused(client.auth_enable().await), as_refused(Code::FailedPrecondition, "root user does not exist"));
 }
@@ -120,7 +108,7 @@ async fn defragmenting_changes_nothing_but_the_file_and_is_answered_without_a_he
     client.alarm(AlarmAction::Activate, AlarmType::Nospace, None).await.unwrap();
     client.defragment().await.unwrap();
     let path = "/etcdserverpb.Maintenance/Defragment";
-    let answer: HeaderResponse = unary(&server.channel(), path, Empty {}).await.expect("an answer");
+    let answer: DefragmentResponse = unary(&server.channel(), path, DefragmentRequest {}).await.expect("an answer");
     assert_eq!(answer.header, None);
     assert_eq!(client.hash_kv(20).await.unwrap().hash(), before);
     assert_eq!(client.get("a", None).await.unwrap().kvs()[0].value(), b"19");
@@ -142,7 +130,7 @@ async fn the_hash_follows_keys_leases_and_users() {
 
 #[tokio::test]
 async fn a_request_of_32_mib_is_stored_and_survives_a_kill() {
-    let mut server = crate::support::server::Server::start(&["--max-request-bytes=33554432"]).await;
+    let mut server = kit::support::server::Server::start(&["--max-request-bytes=33554432"]).await;
     let connect = async |url| {
         etcd_client::Client::connect([url], None).await.unwrap().kv_client().max_decoding_message_size(usize::MAX)
     };

@@ -1,9 +1,9 @@
 //! The pages about health, as probes ask for them.
 
 use etcd_client::{AlarmAction, AlarmOptions, AlarmType};
+use kit::support::page::ask;
 
 use super::connected;
-use crate::support::page::ask;
 
 /// Lines without their order, which is not promised.
 fn sorted(body: &str) -> Vec<&str> {

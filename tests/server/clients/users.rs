@@ -1,12 +1,12 @@
 //! Users and roles on open connections and streams.
 
 use etcd_client::{Client, ConnectOptions, Permission, WatchStream};
+use kit::support::client::raw;
+use kit::support::page::ask;
+use kit::support::server::Server;
 use tonic::Code;
 
 use super::{as_refused, refused};
-use crate::support::client::raw;
-use crate::support::page::ask;
-use crate::support::server::Server;
 
 /// A server on which `ann` may use `/ann/`, with clients for root and her.
 pub(super) async fn guarded(flags: &[&str]) -> (Server, Client, Client) {

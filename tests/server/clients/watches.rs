@@ -5,9 +5,9 @@ use std::time::Duration;
 use etcd_client::{
     Client, EventType, PutOptions, Txn, TxnOp, WatchFilterType, WatchOptions, WatchResponse, WatchStream,
 };
+use kit::support::server::Server;
 
 use super::connected;
-use crate::support::server::Server;
 
 async fn next(watch: &mut WatchStream) -> WatchResponse {
     let message = tokio::time::timeout(Duration::from_secs(20), watch.message());

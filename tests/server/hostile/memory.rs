@@ -1,10 +1,10 @@
 //! A client that never reads costs the server a bounded amount of memory, and nobody else any time.
 
+use kit::support::client::{Duplex, unary};
+use kit::support::server::Server;
+use kit::wire::*;
+
 use super::put;
-use crate::model::wire::*;
-use crate::model::wire_more::*;
-use crate::support::client::{Duplex, unary};
-use crate::support::server::Server;
 
 const MIB: u64 = 1 << 20;
 
@@ -15,8 +15,8 @@ async fn a_client_that_never_reads_is_bounded_and_gets_everything_when_it_does()
     let lazy = server.channel();
     let mut watch = Duplex::<WatchRequest, WatchResponse>::open(&lazy, "/etcdserverpb.Watch/Watch");
     for _ in 0..20 {
-        let create = WatchCreate { key: vec![0], range_end: vec![0], prev_kv: true, ..Default::default() };
-        watch.send(WatchRequest { union: Some(WatchUnion::Create(create)) });
+        let create = WatchCreateRequest { key: vec![0], range_end: vec![0], prev_kv: true, ..Default::default() };
+        watch.send(WatchRequest { request_union: Some(WatchUnion::CreateRequest(create)) });
     }
     for _ in 0..20 {
         assert!(watch.next().await.expect("a message").expect("no error").created);

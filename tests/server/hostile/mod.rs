@@ -7,10 +7,9 @@ mod requests;
 mod streams;
 mod transactions;
 
+use kit::support::client::unary;
+use kit::wire::*;
 use tonic::transport::Channel;
-
-use crate::model::wire::*;
-use crate::support::client::unary;
 
 async fn put(channel: &Channel, key: &str, value: Vec<u8>) -> Result<PutResponse, tonic::Status> {
     unary(channel, "/etcdserverpb.KV/Put", PutRequest { key: key.into(), value, ..Default::default() }).await

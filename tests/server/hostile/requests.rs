@@ -1,14 +1,14 @@
 //! Requests that are too large, too deep, or no requests at all.
 
 use bytes::Bytes;
+use kit::support::client::{raw, unary};
+use kit::support::server::Server;
+use kit::wire::*;
 use prost::Message;
 use prost::encoding::{encode_varint, encoded_len_varint};
 use tonic::Code;
 
 use super::{others_are_served, put};
-use crate::model::wire::*;
-use crate::support::client::{raw, unary};
-use crate::support::server::Server;
 
 #[tokio::test]
 async fn a_request_above_the_limit_is_refused_and_one_below_is_not() {
@@ -103,13 +103,16 @@ async fn fields_that_nobody_knows_are_ignored() {
 async fn random_bytes_end_no_server() {
     let server = Server::start(&[]).await;
     let channel = server.channel();
-    let seed = crate::model::rng::seed();
-    println!("seed={seed}");
-    let mut rng = crate::model::rng::Rng::new(seed);
+    let seed = kit::seed();
+    let mut rng = kit::Rng::new(seed);
     let valid = TxnRequest {
         compare: vec![Compare { key: b"a".to_vec(), ..Default::default() }],
         success: vec![RequestOp {
-            request: Some(TxnOp::Put(PutRequest { key: b"a".to_vec(), value: vec![b'v'; 40], ..Default::default() })),
+            request: Some(TxnOp::RequestPut(PutRequest {
+                key: b"a".to_vec(),
+                value: vec![b'v'; 40],
+                ..Default::default()
+            })),
         }],
         failure: Vec::new(),
     };
@@ -119,7 +122,7 @@ async fn random_bytes_end_no_server() {
         let mut bytes = valid.clone();
         for _ in 0..=rng.below(4) {
             let at = rng.below(bytes.len());
-            bytes[at] = rng.next() as u8;
+            bytes[at] = rng.number() as u8;
         }
         match raw(&channel, "/etcdserverpb.KV/Txn", vec![bytes.into()]).await {
             Ok(_) => taken += 1,

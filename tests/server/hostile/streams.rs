@@ -2,17 +2,18 @@
 
 use std::time::{Duration, Instant};
 
+use kit::support::client::Duplex;
+use kit::support::server::Server;
+use kit::wire::*;
+
 use super::{others_are_served, put};
-use crate::model::wire_more::*;
-use crate::support::client::Duplex;
-use crate::support::server::Server;
 
 type Watch = Duplex<WatchRequest, WatchResponse>;
 
 const PATH: &str = "/etcdserverpb.Watch/Watch";
 
-fn create(create: WatchCreate) -> WatchRequest {
-    WatchRequest { union: Some(WatchUnion::Create(create)) }
+fn create(create: WatchCreateRequest) -> WatchRequest {
+    WatchRequest { request_union: Some(WatchUnion::CreateRequest(create)) }
 }
 
 async fn next(watch: &mut Watch) -> WatchResponse {
@@ -25,7 +26,7 @@ async fn a_watch_goes_on_when_the_client_has_no_more_to_say() {
     let server = Server::start(&[]).await;
     let channel = server.channel();
     let mut watch = Watch::open(&channel, PATH);
-    watch.send(create(WatchCreate { key: b"a".to_vec(), ..Default::default() }));
+    watch.send(create(WatchCreateRequest { key: b"a".to_vec(), ..Default::default() }));
     assert!(next(&mut watch).await.created);
     watch.half_close();
     for _ in 0..3 {
@@ -38,10 +39,10 @@ async fn a_watch_goes_on_when_the_client_has_no_more_to_say() {
 async fn empty_watch_requests_are_ignored() {
     let server = Server::start(&[]).await;
     let mut watch = Watch::open(&server.channel(), PATH);
-    watch.send(WatchRequest { union: None });
-    watch.send(WatchRequest { union: Some(WatchUnion::Cancel(LeaseIdRequest { id: 5 })) });
-    watch.send(WatchRequest { union: Some(WatchUnion::Progress(Empty {})) });
-    watch.send(create(WatchCreate { key: b"a".to_vec(), ..Default::default() }));
+    watch.send(WatchRequest { request_union: None });
+    watch.send(WatchRequest { request_union: Some(WatchUnion::CancelRequest(WatchCancelRequest { watch_id: 5 })) });
+    watch.send(WatchRequest { request_union: Some(WatchUnion::ProgressRequest(WatchProgressRequest {})) });
+    watch.send(create(WatchCreateRequest { key: b"a".to_vec(), ..Default::default() }));
     let first = next(&mut watch).await;
     assert!(first.created && first.watch_id == 0, "{first:?}");
 }
@@ -54,7 +55,7 @@ async fn ten_thousand_watches_on_a_stream_each_get_their_event() {
     let begun = Instant::now();
     let mut watch = Watch::open(&channel, PATH);
     for _ in 0..WATCHES {
-        watch.send(create(WatchCreate { key: b"a".to_vec(), range_end: b"b".to_vec(), ..Default::default() }));
+        watch.send(create(WatchCreateRequest { key: b"a".to_vec(), range_end: b"b".to_vec(), ..Default::default() }));
     }
     for id in 0..WATCHES {
         let created = next(&mut watch).await;
@@ -77,22 +78,24 @@ async fn streams_that_are_reset_leave_nothing_behind() {
     let channel = server.channel();
     for _ in 0..200 {
         let mut watch = Watch::open(&channel, PATH);
-        watch.send(create(WatchCreate { key: b"a".to_vec(), ..Default::default() }));
+        watch.send(create(WatchCreateRequest { key: b"a".to_vec(), ..Default::default() }));
         assert!(next(&mut watch).await.created);
     }
     others_are_served(&channel).await;
     let mut watch = Watch::open(&channel, PATH);
-    watch.send(create(WatchCreate { key: b"a".to_vec(), ..Default::default() }));
+    watch.send(create(WatchCreateRequest { key: b"a".to_vec(), ..Default::default() }));
     assert_eq!(next(&mut watch).await.watch_id, 0);
 }
 
 #[tokio::test]
 async fn a_keep_alive_of_nothing_is_answered_and_a_half_closed_stream_ends_in_order() {
     let server = Server::start(&[]).await;
-    let mut stream =
-        Duplex::<LeaseIdRequest, LeaseKeepAliveResponse>::open(&server.channel(), "/etcdserverpb.Lease/LeaseKeepAlive");
+    let mut stream = Duplex::<LeaseKeepAliveRequest, LeaseKeepAliveResponse>::open(
+        &server.channel(),
+        "/etcdserverpb.Lease/LeaseKeepAlive",
+    );
     for id in [0, 1, -1, i64::MIN] {
-        stream.send(LeaseIdRequest { id });
+        stream.send(LeaseKeepAliveRequest { id });
     }
     stream.half_close();
     for id in [0, 1, -1, i64::MIN] {

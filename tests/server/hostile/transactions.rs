@@ -1,11 +1,11 @@
 //! Transactions that ask for more than others can wait for, or memory can hold.
 
+use kit::support::client::unary;
+use kit::support::server::Server;
+use kit::wire::*;
 use tonic::{Code, Status};
 
 use super::{others_are_served, put};
-use crate::model::wire::*;
-use crate::support::client::unary;
-use crate::support::server::Server;
 
 const KEYS: usize = 100;
 const VALUE: usize = 100_000;
@@ -29,7 +29,7 @@ fn op(request: TxnOp) -> RequestOp {
 }
 
 fn write() -> RequestOp {
-    op(TxnOp::Put(PutRequest { key: b"written".to_vec(), ..Default::default() }))
+    op(TxnOp::RequestPut(PutRequest { key: b"written".to_vec(), ..Default::default() }))
 }
 
 async fn txn(server: &Server, request: TxnRequest) -> Result<TxnResponse, Status> {
@@ -49,13 +49,13 @@ async fn check_refused(server: &Server, request: TxnRequest, code: Code, text: &
 #[tokio::test]
 async fn a_transaction_that_writes_and_reads_too_much_is_refused_and_leaves_nothing() {
     let mut server = filled().await;
-    let reads = |count| (0..count).map(|_| op(TxnOp::Range(all()))).chain([write()]).collect();
+    let reads = |count| (0..count).map(|_| op(TxnOp::RequestRange(all()))).chain([write()]).collect();
     let request = TxnRequest { success: reads(40), ..Default::default() };
     check_refused(&server, request, Code::ResourceExhausted, "the answer of a request that writes").await;
     // Less of it comes as a whole.
     let reply = txn(&server, TxnRequest { success: reads(3), ..Default::default() }).await.expect("an answer");
     let found = reply.responses.iter().filter_map(|op| match &op.response {
-        Some(TxnReply::Range(range)) => Some(range.kvs.iter().map(|kv| kv.value.len()).sum::<usize>()),
+        Some(TxnReply::ResponseRange(range)) => Some(range.kvs.iter().map(|kv| kv.value.len()).sum::<usize>()),
         _ => None,
     });
     assert_eq!(found.collect::<Vec<_>>(), [KEYS * VALUE + 1; 3]);
@@ -70,7 +70,7 @@ async fn conditions_that_look_at_too_much_are_refused() {
         result: 3,
         target: 3,
         key: vec![0],
-        union: Some(Union::Value(b"another".to_vec())),
+        target_union: Some(TargetUnion::Value(b"another".to_vec())),
         range_end: vec![0],
     };
     let request =
@@ -83,9 +83,9 @@ async fn conditions_that_look_at_too_much_are_refused() {
 async fn all_operations_of_nested_transactions_are_counted() {
     let server = Server::start(&[]).await;
     let nested = |lists: usize| {
-        let gets = (0..100).map(|_| op(TxnOp::Range(RangeRequest { key: b"a".to_vec(), ..Default::default() })));
+        let gets = (0..100).map(|_| op(TxnOp::RequestRange(RangeRequest { key: b"a".to_vec(), ..Default::default() })));
         let within = TxnRequest { success: gets.collect(), ..Default::default() };
-        let success = (0..lists).map(|_| op(TxnOp::Txn(within.clone()))).chain([write()]).collect();
+        let success = (0..lists).map(|_| op(TxnOp::RequestTxn(within.clone()))).chain([write()]).collect();
         TxnRequest { success, ..Default::default() }
     };
     check_refused(&server, nested(11), Code::InvalidArgument, "too many operations in txn request").await;

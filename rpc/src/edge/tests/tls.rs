@@ -8,6 +8,7 @@ use std::time::Duration;
 use axum::Extension;
 use axum::routing::post;
 use http::HeaderMap;
+use kit::pki::{Authority, expired};
 use rustls::pki_types::ServerName;
 use rustls::version::{TLS12, TLS13};
 use rustls::{ClientConfig, HandshakeKind};
@@ -17,7 +18,6 @@ use tokio_rustls::client::TlsStream;
 
 use super::client::{Client, Stream, connect, exchange, message};
 use super::*;
-use crate::edge::pki::{Authority, expired};
 use crate::edge::tls::ClientName;
 use crate::edge::tls::tests::{settings, write};
 

@@ -5,6 +5,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::sync::Arc;
 
+use kit::pki::{Authority, Pair, der, expired};
 use rcgen::DnType;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, ServerName, UnixTime};
@@ -12,7 +13,6 @@ use rustls::server::danger::ClientCertVerifier;
 use webpki::EndEntityCert;
 
 use super::*;
-use crate::edge::pki::{Authority, Pair, der, expired};
 
 /// Settings that let any client in, with the files of a directory.
 pub(in crate::edge) fn settings(dir: &Path) -> TlsSettings {

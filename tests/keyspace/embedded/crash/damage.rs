@@ -3,9 +3,8 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
+use kit::Rng;
 use storage::fs::sim::SimFs;
-
-use crate::model::rng::Rng;
 
 const SECTOR: usize = 512;
 

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use kit::Rng;
 use storage::fs::sim::{CrashStyle, Fault, FaultKind, Op, SimFs};
 use storage::{Error, Key, Put, PutLease, PutValue};
 
@@ -10,7 +11,6 @@ use super::super::environment::HandClock;
 use super::life::{Life, new_disk, open, options};
 use super::run::Stop;
 use super::world::{World, Wrong};
-use crate::model::rng::Rng;
 
 const OPS: [Op; 15] = [
     Op::Write,
@@ -209,7 +209,7 @@ impl Case<'_> {
     /// The next process on the same machine, and what a power cut leaves of before and after it.
     fn look(&mut self, disk: &SimFs, allowed: &[Arc<World>]) -> Result<(), Wrong> {
         let styles = [CrashStyle::KeepNone, CrashStyle::Sectors, CrashStyle::HeaderBytes];
-        let cut = disk.crash(*self.rng.pick(&styles), self.rng.next());
+        let cut = disk.crash(*self.rng.pick(&styles), self.rng.number());
         let again = disk.restart();
         self.open(&cut, allowed).map_err(|wrong| wrong.within("after a power cut"))?;
         let found = self.open(&again, allowed).map_err(|wrong| wrong.within("after a restart"))?;
@@ -222,7 +222,7 @@ impl Case<'_> {
     }
 
     fn open(&mut self, disk: &SimFs, allowed: &[Arc<World>]) -> Result<Arc<World>, Wrong> {
-        let keyspace = open(disk, self.clock, self.rng.next(), options())?;
+        let keyspace = open(disk, self.clock, self.rng.number(), options())?;
         keyspace.rest();
         let world = World::find(allowed, &keyspace)?;
         world.check(&keyspace, &mut self.rng)?;

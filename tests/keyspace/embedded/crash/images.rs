@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
+use kit::Rng;
 use storage::Options;
 use storage::fs::FileSystem;
 use storage::fs::sim::{CrashStyle, SimFs, Tape};
@@ -14,7 +15,6 @@ use super::over::{Over, is_unsynced, moment};
 use super::restoring::Restore;
 use super::run::Stop;
 use super::world::{World, Wrong};
-use crate::model::rng::Rng;
 
 /// Lives of a history, each beginning in an image of the one before.
 const LIVES: u64 = 10;
@@ -90,12 +90,12 @@ impl<'a> History<'a> {
         for number in 0..LIVES {
             let in_life = |wrong| Stop::new(self.seed, self.next, format!("life {number}"), wrong);
             disk.record();
-            let mut life = Life::begin(&disk, &clock, &allowed, rng.next()).map_err(in_life)?;
+            let mut life = Life::begin(&disk, &clock, &allowed, rng.number()).map_err(in_life)?;
             life.clear_alarm().and_then(|()| life.steps(STEPS)).map_err(in_life)?;
             let restore = match rng.chance(25) {
                 true => {
                     let world = life.worlds.last().expect("there is one");
-                    Some(Restore::record(&life.keyspace, world, &clock, rng.next()).map_err(in_life)?)
+                    Some(Restore::record(&life.keyspace, world, &clock, rng.number()).map_err(in_life)?)
                 }
                 false => None,
             };
@@ -124,7 +124,7 @@ impl<'a> History<'a> {
         places.sort_unstable();
         let mut player = restore.tape.play();
         for place in places {
-            let (style, seed) = (*rng.pick(&STYLES), rng.next());
+            let (style, seed) = (*rng.pick(&STYLES), rng.number());
             player.advance_to(place);
             self.next += 1;
             if self.only.is_none_or(|only| only == self.next - 1) {
@@ -152,7 +152,7 @@ impl<'a> History<'a> {
         let mut player = over.tape.play();
         let mut next_life = None;
         for (index, place) in places.into_iter().enumerate() {
-            let (style, seed) = (style(is_unsynced(&over.tape, place), rng), rng.next());
+            let (style, seed) = (style(is_unsynced(&over.tape, place), rng), rng.number());
             let number = self.next;
             self.next += 1;
             player.advance_to(place);
@@ -201,7 +201,7 @@ impl Cut<'_> {
     /// What was opened goes on for a few steps, and is cut again: where a frame may have been torn, most often while the next one is written.
     fn go_on(&mut self, image: &SimFs, world: Arc<World>, torn: bool) -> Result<(), Wrong> {
         image.record();
-        let mut life = Life::begin(image, self.clock, std::slice::from_ref(&world), self.rng.next())?;
+        let mut life = Life::begin(image, self.clock, std::slice::from_ref(&world), self.rng.number())?;
         life.clear_alarm()?;
         life.steps(1 + self.rng.below(4))?;
         if self.rng.chance(30) {
@@ -215,7 +215,7 @@ impl Cut<'_> {
         player.advance_to(place);
         // Which sectors of the new frame, and which of the torn one, are there decides what the next start finds.
         for _ in 0..if first.is_some() { 6 } else { 1 } {
-            let cut = player.crash(style(first.is_some(), &mut self.rng), self.rng.next());
+            let cut = player.crash(style(first.is_some(), &mut self.rng), self.rng.number());
             self.tally.gone_on += 1;
             self.open(&cut, over.allowed(place))?;
         }
@@ -243,7 +243,7 @@ impl Cut<'_> {
         places.sort_unstable();
         for place in places {
             player.advance_to(place);
-            let (style, seed) = (*self.rng.pick(&STYLES), self.rng.next());
+            let (style, seed) = (*self.rng.pick(&STYLES), self.rng.number());
             // What the disk holds is decided: whatever is done to recovery, the same comes of it.
             self.examine(&player.crash(style, seed), std::slice::from_ref(&world), false, depth + 1)
                 .map_err(|wrong| wrong.within(&format!("recovery {}, {style:?} at step {place}", depth + 1)))?;
@@ -255,7 +255,7 @@ impl Cut<'_> {
     fn open(&mut self, image: &SimFs, allowed: &[Arc<World>]) -> Result<Arc<World>, Wrong> {
         // A small bound makes recovery bring parts to base.
         let options = Options { recent_changes: *self.rng.pick(&[6, 1_000_000]), ..options() };
-        let keyspace = open(image, self.clock, self.rng.next(), options)?;
+        let keyspace = open(image, self.clock, self.rng.number(), options)?;
         keyspace.rest();
         let world = World::find(allowed, &keyspace)?;
         world.check(&keyspace, &mut self.rng)?;

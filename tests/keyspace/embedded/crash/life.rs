@@ -4,6 +4,12 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kit::Rng;
+use kit::model::expected::Expected;
+use kit::model::generate::Generator;
+use kit::model::op::{Refusal, Reply, Request};
+use kit::model::state::Model;
+use kit::wire::{LeaseGrantRequest, PutRequest};
 use storage::fs::sim::SimFs;
 use storage::{Alarm, AlarmKind, Environment, Error, Keyspace, LeaseId, Options, Pending, Shrunk, Tuning};
 
@@ -11,13 +17,6 @@ use super::super::driver::{Failure, run, send};
 use super::super::environment::{HandClock, Seeded, never_flushing};
 use super::over::{Mark, Over};
 use super::world::{World, Wrong};
-use crate::model::expected::Expected;
-use crate::model::generate::Generator;
-use crate::model::op::{Refusal, Reply, Request};
-use crate::model::rng::Rng;
-use crate::model::state::Model;
-use crate::model::wire::PutRequest;
-use crate::model::wire_more::LeaseGrantRequest;
 
 /// Where it lives.
 pub const DIR: &str = "/keyspace";

@@ -3,11 +3,11 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use kit::Rng;
 use storage::fs::sim::{Deed, Step, Tape};
 
 use super::super::environment::HandClock;
 use super::world::World;
-use crate::model::rng::Rng;
 
 /// What a mark on the tape stands for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use kit::Rng;
 use storage::fs::sim::{SimFs, Tape};
 use storage::fs::{FileSystem, OpenMode};
 use storage::{Environment, Error, Keyspace, SnapshotFile};
@@ -10,7 +11,6 @@ use storage::{Environment, Error, Keyspace, SnapshotFile};
 use super::super::environment::{HandClock, Seeded};
 use super::life::{new_disk, options};
 use super::world::{World, Wrong};
-use crate::model::rng::Rng;
 
 const FILE: &str = "/snapshot";
 const RESTORED: &str = "/restored";
@@ -63,15 +63,15 @@ impl Restore {
         };
         // Without an identity there is nothing that a start could mistake for data.
         if !done && !named("identity") {
-            restore(image, &self.clock, rng.next())?;
+            restore(image, &self.clock, rng.number())?;
         }
         let open = |seed| Keyspace::open(Path::new(RESTORED), options(), environment(image, &self.clock, seed));
-        let keyspace = match open(rng.next()) {
+        let keyspace = match open(rng.number()) {
             Ok(keyspace) => keyspace,
             Err(error) if done => return Err(Wrong::Error(error)),
             Err(_) => {
-                restore(image, &self.clock, rng.next())?;
-                open(rng.next())?
+                restore(image, &self.clock, rng.number())?;
+                open(rng.number())?
             }
         };
         keyspace.rest();

@@ -6,6 +6,9 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::process::Command;
 use std::sync::Arc;
 
+use kit::Rng;
+use kit::model::state::{Change as Known, Record};
+use kit::wire::KeyValue;
 use storage::fs::sim::{CrashStyle, SimFs};
 use storage::{At, Change, ChangeKind, Error, KeyRange, Keyspace, RangeRequest, Revision};
 
@@ -15,9 +18,6 @@ use super::damage::{Files, kind_of};
 use super::life::{Life, new_disk, open, options};
 use super::run::Stop;
 use super::world::{World, Wrong, stored_changes};
-use crate::model::rng::Rng;
-use crate::model::state::{Change as Known, Record};
-use crate::model::wire::KeyValue;
 
 /// Steps of the history whose files are damaged.
 const STEPS: usize = 80;
@@ -158,7 +158,7 @@ fn damages(seed: u64, numbers: Range<u64>, mut report: impl FnMut(&str, End)) ->
     let files = Files::of(&image);
     for number in 0..numbers.end {
         let (path, damage) = files.damage(&mut rng);
-        let seed_of_case = rng.next();
+        let seed_of_case = rng.number();
         if number < numbers.start {
             continue;
         }
@@ -221,7 +221,7 @@ struct Case<'a> {
 impl Case<'_> {
     fn examine(&self, disk: &SimFs, rng: &mut Rng) -> Result<End, Wrong> {
         let before = disk.restart();
-        let opened = catch_unwind(AssertUnwindSafe(|| open(disk, self.clock, rng.next(), options())));
+        let opened = catch_unwind(AssertUnwindSafe(|| open(disk, self.clock, rng.number(), options())));
         let keyspace = match opened {
             Err(_) => return Ok(End::Stopped),
             Ok(Err(Error::Corrupt { .. } | Error::LogMismatch { .. } | Error::Io { .. })) => return Ok(End::Refused),
@@ -304,7 +304,7 @@ impl Case<'_> {
 
     /// What no read sees may still be met by a write: it may end the keyspace, but never make it serve anything wrong.
     fn go_on(&self, disk: &SimFs, rng: &mut Rng) -> Result<End, Wrong> {
-        let seed = rng.next();
+        let seed = rng.number();
         let worlds = std::slice::from_ref(self.world);
         let went = catch_unwind(AssertUnwindSafe(|| {
             let mut life = Life::begin(disk, self.clock, worlds, seed)?;

@@ -1,13 +1,13 @@
 //! Runs histories on two threads until enough was examined, and says how a failure is seen again.
 
 use std::fmt;
-use std::sync::Mutex;
-use std::sync::atomic::{AtomicU64, Ordering};
+
+use kit::{replay_command, skip};
 
 use super::world::Wrong;
 
 /// Threads that work on histories.
-const THREADS: usize = 2;
+const THREADS: u64 = 2;
 
 /// What is wrong, and where.
 #[derive(Debug)]
@@ -30,44 +30,40 @@ impl fmt::Display for Stop {
     }
 }
 
-/// Runs `history` for seeds from `first` on, in two threads, until `enough` says so. Panics at the first failure, with the command
+/// Runs `history` for seeds from `first` on, two at a time, until `enough` says so. Panics at the first failure, with the command
 /// that shows it again. `None` if that command was given, and nothing is wrong any more.
 pub fn until_enough<T: Default + Send>(
-    name: &str,
     first: u64,
     history: impl Fn(u64, Option<u64>, &mut T) -> Result<(), Stop> + Sync,
-    add: impl Fn(&mut T, &T) + Sync,
-    enough: impl Fn(&T) -> bool + Sync,
+    add: impl Fn(&mut T, &T),
+    enough: impl Fn(&T) -> bool,
 ) -> Option<T> {
-    let only = std::env::var("STERNPOST_TEST_NUMBER").ok().map(|text| text.parse().expect("a number"));
-    let (total, next, failure) = (Mutex::new(T::default()), AtomicU64::new(0), Mutex::new(None));
-    let work = || loop {
-        let number = next.fetch_add(1, Ordering::Relaxed);
-        let alone = only.is_some() && number > 0;
-        if alone || enough(&total.lock().unwrap()) || failure.lock().unwrap().is_some() {
-            return;
-        }
+    let run = |seed, only| {
         let mut tally = T::default();
-        let done = history(first.wrapping_add(number), only, &mut tally);
-        add(&mut total.lock().unwrap(), &tally);
-        if let Err(stop) = done {
-            failure.lock().unwrap().get_or_insert(stop);
-        }
+        history(seed, only, &mut tally).map(|()| tally)
     };
-    std::thread::scope(|scope| {
-        for _ in 0..THREADS {
-            scope.spawn(work);
-        }
-    });
-    if let Some(stop) = failure.into_inner().unwrap() {
-        let Stop { seed, number, .. } = stop;
-        panic!(
-            "{stop}\nto see it again: STERNPOST_TEST_SEED={seed} STERNPOST_TEST_NUMBER={number} cargo test --test keyspace {name}"
-        );
-    }
-    if let Some(only) = only {
-        println!("number {only} of seed {first}: nothing is wrong");
+    if let Ok(only) = std::env::var("STERNPOST_TEST_NUMBER") {
+        run(first, Some(only.parse().expect("a number"))).unwrap_or_else(|stop| fail(&stop));
+        skip(&format!("only number {only} of seed {first} was examined, and nothing is wrong with it"));
         return None;
     }
-    Some(total.into_inner().unwrap())
+    let mut total = T::default();
+    let mut next = first;
+    // In rounds, so that the speed of a thread does not decide which seeds are reached.
+    while !enough(&total) {
+        std::thread::scope(|scope| {
+            let seeds = (0..THREADS).map(|nth| next.wrapping_add(nth));
+            let threads: Vec<_> = seeds.map(|seed| scope.spawn(move || run(seed, None))).collect();
+            for thread in threads {
+                let tally = thread.join().expect("a history does not panic").unwrap_or_else(|stop| fail(&stop));
+                add(&mut total, &tally);
+            }
+        });
+        next = next.wrapping_add(THREADS);
+    }
+    Some(total)
+}
+
+fn fail(stop: &Stop) -> ! {
+    panic!("{stop}\nto see it again: STERNPOST_TEST_NUMBER={} {}", stop.number, replay_command("keyspace", stop.seed))
 }

@@ -1,43 +1,46 @@
-//! The suite: sized by environment variables, with small defaults; each test prints what it did, and how a failure is seen again.
+//! The suite: each test goes on until it has its size and has met every case, and prints what it did.
 
 use std::time::Instant;
 
+use kit::{seed, size};
+
 use super::run::until_enough;
-use crate::model::rng::{seed, size};
+
+/// A test that has not met every case after so many images, errors or damages never will.
+const TRIES_MAX: u64 = 10_000;
 
 #[test]
 fn after_a_power_cut_at_any_moment_everything_acknowledged_is_there() {
     use super::images::{History, Tally};
     let first = seed();
-    let images = size("STERNPOST_TEST_IMAGES", 600, 50_000);
-    let in_recovery = size("STERNPOST_TEST_RECOVERY_IMAGES", 120, 10_000);
-    println!("seed={first}");
+    let images = size(600, 10_000, 200_000);
+    let in_recovery = size(120, 2000, 40_000);
     let begun = Instant::now();
-    let Some(tally) = until_enough(
-        "after_a_power_cut",
-        first,
-        |seed, only, tally| History::new(seed, only, tally).run(),
-        Tally::add,
-        |tally| tally.images >= images && tally.in_recovery() >= in_recovery,
-    ) else {
-        return;
+    let missed = |tally: &Tally| {
+        let mut missed =
+            vec!["append", "creation", "recovery", "segment", "trim", "flush", "sweep", "rewrite", "restore"];
+        missed.extend((images >= 5000).then_some("carry"));
+        missed.retain(|activity| !tally.activities.contains_key(activity));
+        missed.extend((!tally.sectors.keys().eq(&[512, 4096])).then_some("both kinds of disks"));
+        missed.extend(tally.recoveries.contains(&0).then_some("recoveries of every depth"));
+        missed.extend((tally.survived == 0).then_some("a step that survived"));
+        missed
     };
+    let enough = |tally: &Tally| {
+        let is_sized = tally.images >= images && tally.in_recovery() >= in_recovery;
+        is_sized && (missed(tally).is_empty() || tally.images >= TRIES_MAX + images)
+    };
+    let history = |seed, only, tally: &mut Tally| History::new(seed, only, tally).run();
+    let Some(tally) = until_enough(first, history, Tally::add, enough) else { return };
     println!("seed={first}: {:?}: {tally:#?}", begun.elapsed());
-    for activity in ["append", "creation", "recovery", "segment", "trim", "flush", "sweep", "rewrite", "restore"] {
-        assert!(tally.activities.contains_key(activity), "no cut during {activity}");
-    }
-    assert!(images < 5000 || tally.activities.contains_key("carry"), "no cut while values were carried");
-    assert!(tally.sectors.keys().eq(&[512, 4096]), "both kinds of disks: {:?}", tally.sectors);
-    assert!(tally.images >= images && tally.in_recovery() >= in_recovery);
-    assert!(tally.recoveries.iter().all(|count| *count > 0) && tally.survived > 0);
+    assert!(missed(&tally).is_empty(), "never met: {:?}", missed(&tally));
 }
 
 #[test]
 fn what_happens_on_the_disk_follows_from_the_seed_and_not_from_the_threads() {
     let first = seed();
-    println!("seed={first}");
     let mut all = 0;
-    for seed in first..first + 8 {
+    for seed in (0..8).map(|nth| first.wrapping_add(nth)) {
         let record = || {
             let tape = super::images::record(seed).unwrap_or_else(|wrong| panic!("seed {seed}: {wrong}"));
             tape.steps().iter().map(|step| (step.path.clone(), step.deed.clone())).collect::<Vec<_>>()
@@ -54,17 +57,18 @@ fn what_happens_on_the_disk_follows_from_the_seed_and_not_from_the_threads() {
 #[test]
 fn an_error_of_any_operation_of_the_disk_tells_nobody_a_lie() {
     use super::errors::{Tally, every, script};
-    let (first, errors) = (seed(), size("STERNPOST_TEST_IO_ERRORS", 300, 5000));
+    let first = seed();
+    let errors = size(300, 2000, 20_000);
     let every = every(errors);
-    println!("seed={first}");
     let begun = Instant::now();
-    let enough = |tally: &Tally| tally.errors >= errors;
+    let is_covered = |tally: &Tally| {
+        tally.told.get("outcome unknown").is_some_and(|count| *count > 0) && tally.happened > 0 && tally.had_not > 0
+    };
+    let enough = |tally: &Tally| tally.errors >= errors && (is_covered(tally) || tally.errors >= TRIES_MAX);
     let script = |seed, only, tally: &mut Tally| script(seed, every, only, tally);
-    let name = "an_error_of_any_operation";
-    let Some(tally) = until_enough(name, first, script, Tally::add, enough) else { return };
+    let Some(tally) = until_enough(first, script, Tally::add, enough) else { return };
     println!("seed={first}: {:?}: {tally:#?}", begun.elapsed());
-    assert!(tally.errors >= errors);
-    assert!(tally.told["outcome unknown"] > 0 && tally.happened > 0 && tally.had_not > 0);
+    assert!(is_covered(&tally));
 }
 
 #[test]
@@ -73,12 +77,12 @@ fn rot_is_found_and_never_served() {
     if do_part() {
         return;
     }
-    let (first, flips) = (seed(), size("STERNPOST_TEST_FLIPS", 300, 3000));
-    println!("seed={first}");
+    let first = seed();
+    let flips = size(300, 1000, 12_000);
     let begun = Instant::now();
-    let enough = |tally: &Tally| tally.damages >= flips;
-    let Some(tally) = until_enough("rot_is_found", first, history, Tally::add, enough) else { return };
+    let is_covered = |tally: &Tally| ["Refused", "Read", "Harmless"].into_iter().all(|end| tally.ended(end) > 0);
+    let enough = |tally: &Tally| tally.damages >= flips && (is_covered(tally) || tally.damages >= TRIES_MAX);
+    let Some(tally) = until_enough(first, history, Tally::add, enough) else { return };
     println!("seed={first}: {:?}: {tally:#?}", begun.elapsed());
-    assert!(tally.damages >= flips);
-    assert!(tally.ended("Refused") > 0 && tally.ended("Read") > 0 && tally.ended("Harmless") > 0);
+    assert!(is_covered(&tally));
 }

@@ -4,16 +4,16 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
+use kit::Rng;
+use kit::model::expected::Expected;
+use kit::model::op::{Refusal, Request};
+use kit::model::state::Model;
+use kit::wire::KeyValue;
 use storage::{
     Alarm, At, Change, ChangeKind, Content, Digest, Error, Keyspace, LeaseId, RangeRequest as Range, Revision, Status,
 };
 
 use super::super::convert;
-use crate::model::expected::Expected;
-use crate::model::op::{Refusal, Request};
-use crate::model::rng::Rng;
-use crate::model::state::Model;
-use crate::model::wire::KeyValue;
 
 /// The state between two steps.
 #[derive(Clone, Debug)]
