@@ -2,17 +2,9 @@
 package main
 
 import (
-	"crypto/ecdsa"
-	"crypto/elliptic"
-	"crypto/rand"
 	"crypto/tls"
-	"crypto/x509"
-	"crypto/x509/pkix"
-	"encoding/pem"
-	"net"
 	"net/http"
 	"strings"
-	"time"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -20,36 +12,16 @@ import (
 	"sternpost/tests/etcd/servers"
 )
 
-// certificate issues a certificate for clients and servers, or without an issuer an authority.
-func (t *test) certificate(name string, issuer *tls.Certificate) *tls.Certificate {
-	key := reply(ecdsa.GenerateKey(elliptic.P256(), rand.Reader)).of(t)
-	template := &x509.Certificate{
-		Subject:   pkix.Name{CommonName: name, Organization: []string{"judge"}},
-		NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(time.Hour),
-		IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)}, BasicConstraintsValid: true, IsCA: issuer == nil,
-	}
-	if issuer == nil {
-		issuer = &tls.Certificate{Leaf: template, PrivateKey: key}
-	}
-	der := reply(x509.CreateCertificate(rand.Reader, template, issuer.Leaf, key.Public(), issuer.PrivateKey)).of(t)
-	return &tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key, Leaf: reply(x509.ParseCertificate(der)).of(t)}
-}
-
 func certificateNames(t *test) {
-	authority, roots := t.certificate("authority", nil), x509.NewCertPool()
-	roots.AddCert(authority.Leaf)
+	authority := servers.SelfSigned("authority", servers.AsAuthority)
 	named := func(name string) *tls.Config {
-		return &tls.Config{RootCAs: roots, Certificates: []tls.Certificate{*t.certificate(name, authority)}}
-	}
-	file := func(kind string, der []byte) string {
-		return t.file(pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: der}))
+		return authority.Issue(name, servers.ForLocalhost).ClientConfig(authority)
 	}
 	// The server's own name must not become the user of the gateway's calls.
-	own := t.certificate("root", authority)
+	own := authority.Issue("root", servers.ForLocalhost)
 	t.useServer(servers.StartURL(t.ctx, t.server.Kind, reply(servers.Binary(t.server.Kind)).of(t), t.scratch(),
 		"https://"+reply(servers.FreePort()).of(t), named("root"), "--bcrypt-cost=4", "--client-cert-auth",
-		"--trusted-ca-file", file("CERTIFICATE", authority.Leaf.Raw), "--cert-file", file("CERTIFICATE", own.Leaf.Raw),
-		"--key-file", file("PRIVATE KEY", reply(x509.MarshalPKCS8PrivateKey(own.PrivateKey)).of(t))))
+		"--trusted-ca-file", t.file(authority.ChainPEM()), "--cert-file", t.file(own.ChainPEM()), "--key-file", t.file(own.KeyPEM())))
 	as := func(name string) *clientv3.Client { return t.connectWith(clientv3.Config{TLS: named(name)}) }
 	t.client = as("root")
 	t.addUser("root")
