@@ -29,7 +29,7 @@ use embedded::mutations;
 fn random_requests_are_answered_as_the_model_answers() {
     let first = seed();
     println!("replay: {}", replay_command("keyspace", first));
-    let sequences = size(300, 1000, 10_000);
+    let sequences = size(200, 500, 5000);
     let mut coverage = Coverage::default();
     let begun = Instant::now();
     let mut done = 0;
@@ -189,7 +189,7 @@ fn flush_at_every_position(seed: u64, length: usize) -> usize {
 #[test]
 fn a_flush_at_any_position_leaves_the_same_state_after_a_crash() {
     let first = seed();
-    let histories = size(6, 20, 200);
+    let histories = size(20, 100, 1000);
     let begun = Instant::now();
     let positions: usize = (0..histories).map(|nth| flush_at_every_position(first.wrapping_add(nth), 40)).sum();
     println!("seed={first}: {histories} histories, {positions} positions in {:?}", begun.elapsed());

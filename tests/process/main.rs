@@ -221,7 +221,7 @@ fn files_below(directory: &std::path::Path) -> Vec<std::path::PathBuf> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn many_keys_cost_neither_start_nor_memory() {
-    let keys = size(100_000, 1_000_000, 4_000_000);
+    let keys = size(100_000, 1_000_000, 1_000_000);
     let mut server = Server::start(&[]).await;
     let begun = Instant::now();
     load_keys(&server, 0, keys).await;

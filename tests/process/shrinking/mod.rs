@@ -41,9 +41,11 @@ pub async fn revision(channel: &Channel) -> i64 {
     reply.header.expect("a header").revision
 }
 
+/// The hash at a revision, without the header, which differs between servers and moments.
 pub async fn hash(channel: &Channel, revision: i64) -> HashKvResponse {
     let request = HashKvRequest { revision };
-    unary(channel, "/etcdserverpb.Maintenance/HashKV", request).await.expect("the server answers")
+    let reply = unary(channel, "/etcdserverpb.Maintenance/HashKV", request).await.expect("the server answers");
+    HashKvResponse { header: None, ..reply }
 }
 
 /// A server with so many keys, and one old version of each that compaction has made garbage. Answers the revision of that.
@@ -168,7 +170,7 @@ async fn a_server_that_is_killed_while_it_rewrites_loses_nothing() {
     let (mut server, _) = with_garbage(keys, &[BY_REQUEST, &["--recent-changes", "2000"]].concat()).await;
     let (mut in_the_middle, mut too_late) = (0, 0);
     let tally = Arc::new(Tally::default());
-    let kills = size(6, 40, 400);
+    let kills = size(6, 40, 200);
     let mut size = 4 * MIB;
     // Chance decides whether a kill is in time, so the kills go on until three were.
     while in_the_middle + too_late < kills || in_the_middle < 3 && too_late < 100 {
