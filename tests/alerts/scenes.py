@@ -30,7 +30,9 @@ def field(number, value):
 
 
 def curl(*arguments, body=b""):
-    return subprocess.run(["curl", "-s", "--noproxy", "*", *arguments], input=body, capture_output=True).stdout.decode("latin-1")
+    return subprocess.run(["curl", "-s", "--noproxy", "*", *arguments], input=body, capture_output=True).stdout.decode(
+        "latin-1"
+    )
 
 
 def until(condition):
@@ -73,7 +75,9 @@ class Server:
     def call(self, method, message, *options):
         """True if the call succeeded."""
         options += ("-i", "--http2-prior-knowledge", "-H", "content-type: application/grpc", "--data-binary", "@-")
-        return "grpc-status: 0" in curl(*options, f"{self.url}/etcdserverpb.{method}", body=len(message).to_bytes(5, "big") + message)
+        return "grpc-status: 0" in curl(
+            *options, f"{self.url}/etcdserverpb.{method}", body=len(message).to_bytes(5, "big") + message
+        )
 
     def put(self, key, size):
         return self.call("KV/Put", field(1, str(key).encode()) + field(2, bytes(size)))
@@ -87,25 +91,34 @@ class Server:
         return {"up": 1} | {name: float(value) for name, value in lines}
 
 
-def expect(scene, page, alerts, growth={}):
+def expect(scene, page, alerts, growth=None):
     """Exactly `alerts` fire. `growth` gives the change per minute of gauges."""
     series = []
     for sample, value in page.items():
         name, _, labels = sample.rstrip("}").partition("{")
         repeats = name.endswith(("_bucket", "_handled_total", "_failed_total"))
-        step = growth.get(name, value if repeats else 0)
-        series.append({"series": f'{name}{{job="etcd",instance="a",{labels}}}', "values": f"{value:f}{step:+f}x{MINUTES}"})
+        step = (growth or {}).get(name, value if repeats else 0)
+        series.append(
+            {"series": f'{name}{{job="etcd",instance="a",{labels}}}', "values": f"{value:f}{step:+f}x{MINUTES}"}
+        )
     firing = {
         "expr": 'group by (alertname) (ALERTS{alertstate="firing"})',
         "eval_time": f"{MINUTES}m",
         "exp_samples": [{"labels": f'{{alertname="{alert}"}}', "value": 1} for alert in alerts],
     }
     with tempfile.NamedTemporaryFile("w") as file:
-        json.dump({"rule_files": RULES, "tests": [{"interval": "1m", "input_series": series, "promql_expr_test": [firing]}]}, file)
+        json.dump(
+            {"rule_files": RULES, "tests": [{"interval": "1m", "input_series": series, "promql_expr_test": [firing]}]},
+            file,
+        )
         file.flush()
         run = subprocess.run(["promtool", "test", "rules", file.name], capture_output=True, text=True)
     results.append(run.returncode == 0)
-    print(f"{scene}: {', '.join(alerts) or 'silent'} ...", "ok" if results[-1] else f"FAILED\n{run.stdout}{run.stderr}", flush=True)
+    print(
+        f"{scene}: {', '.join(alerts) or 'silent'} ...",
+        "ok" if results[-1] else f"FAILED\n{run.stdout}{run.stderr}",
+        flush=True,
+    )
 
 
 def filling():
@@ -157,12 +170,16 @@ def slow_disk():
         assert server.put("a", 1)
         server.line("slow sync of the log")
         server.line("request took too long")
-        expect("slow disk", server.page(), ["etcdHighFsyncDurations", "etcdHighCommitDurations", "etcdGRPCRequestsSlow"])
+        expect(
+            "slow disk", server.page(), ["etcdHighFsyncDurations", "etcdHighCommitDurations", "etcdGRPCRequestsSlow"]
+        )
 
 
 filling()
 fragmenting()
 slow_disk()
 expect("down", {"up": 0}, ["etcdMembersDown", "etcdInsufficientMembers"])
-print(f"test result: {'ok' if all(results) else 'FAILED'}. {results.count(True)} passed; {results.count(False)} failed;")
+print(
+    f"test result: {'ok' if all(results) else 'FAILED'}. {results.count(True)} passed; {results.count(False)} failed;"
+)
 sys.exit(not all(results))
