@@ -54,9 +54,7 @@ impl Tuning {
     /// The values of the server.
     ///
     /// The sweep drops versions that are scattered over the pages of both tables, and each step writes the pages that
-    /// it changes. So a few large steps write far less than many small ones. 100,000 keys drawn at random, compacted
-    /// every 150,000 puts, a cache of 64 MiB: the sweep writes 8.2 kB for each put with steps of 4,000 rows, 2.4 with
-    /// 64,000, 1.5 with 128,000 (flushes: 1.4).
+    /// it changes. So a few large steps write far less than many small ones.
     pub const STANDARD: Tuning = Tuning { sweep_rows: 4000..=128_000, by_turns: false };
 }
 

@@ -1,16 +1,8 @@
 //! Writes a part to the tables, `index` in key order and `history` in revision order, and drops compacted versions.
 //!
-//! Measured on two cores with random puts of 256 bytes, nothing dropped:
-//!
-//! | puts | keys | cache | written per put | time per put |
-//! |---|---|---|---|---|
-//! | 50,000 | 200,000 | | 2.1 KiB; 1.2 if the cache holds all dirty pages | 10 µs |
-//! | 50,000 | 1,000,000 | 64 MiB | 5.0 KiB | 24 µs |
-//! | 50,000 | 1,000,000 | 256 MiB | 4.0 KiB | 13 µs |
-//! | 200,000 | 1,000,000 | 256 MiB | 2.3 KiB | 10 µs |
-//!
-//! Old versions are scattered in `history`, so each dropped version adds 3 KiB if the cache holds all dirty pages, and
-//! 6 to 9 KiB otherwise. The byte counts are repeatable; the times are rough, as the machine was partly busy.
+//! A flush writes each page that it changes, so larger parts and a cache that holds all dirty pages write less per put.
+//! Old versions are scattered in `history`, so a dropped version often costs a page of its own. `docs/performance.md`
+//! has the bytes written per put.
 
 use std::sync::Arc;
 

@@ -15,7 +15,7 @@ use crate::api::change::{Change, ChangeKind};
 use crate::api::error::Error;
 use crate::api::types::{LeaseId, Revision, RevisionPair};
 
-/// Rows of one key that a scan steps over before it seeks. A seek costs about twenty steps (measured: 7 and 0.3 µs).
+/// Rows of one key that a scan steps over before it seeks. A seek costs as much as many steps.
 /// This limit keeps the worst case close to an immediate seek, and avoids the seek for keys with few versions.
 pub(super) const SEEK_AFTER_ROWS: usize = 8;
 

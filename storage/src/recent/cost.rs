@@ -9,20 +9,8 @@ pub(crate) const CUT_MIN_BYTES: usize = 512;
 /// Values up to this size lie in `index`, larger ones in `history`. Not part of the format: each row says where its
 /// value is.
 ///
-/// Measured by `flushes_reads_and_opens_on_the_real_disk`: 200,000 keys, parts of 50,000 random puts, a cache of 64
-/// MiB, two cores, one run each, other work going on. Puts while nothing is dropped, and while compaction drops as many
-/// versions as are written:
-///
-/// | value | limit | a put | with drops | list with values | keys only | get |
-/// |---|---|---|---|---|---|---|
-/// | 128 B | 64 | 1.5 KiB, 5 µs | 5.4 KiB, 15 µs | 2.8 µs a key | 0.3 µs a key | 4.8 µs |
-/// | 128 B | 256 | 3.5 KiB, 10 µs | 5.5 KiB, 15 µs | 0.5 µs a key | 0.5 µs a key | 2.6 µs |
-/// | 256 B | 64 | 1.6 KiB, 5 µs | 6.8 KiB, 16 µs | 2.6 µs a key | 0.3 µs a key | 4.9 µs |
-/// | 256 B | 256 | 5.3 KiB, 11 µs | 7.2 KiB, 19 µs | 0.9 µs a key | 0.9 µs a key | 3.0 µs |
-/// | 1000 B | 64 | 3.4 KiB, 8 µs | 11.5 KiB, 31 µs | 4.1 µs a key | 0.2 µs a key | 7.3 µs |
-/// | 1000 B | 1024 | 12.1 KiB, 27 µs | 14.4 KiB, 36 µs | 3.0 µs a key | 3.0 µs a key | 5.1 µs |
-///
-/// Writes and counts gain more than lists lose, so the limit stays low.
+/// A value in `index` saves gets and lists a lookup. It also spreads `index` over more pages, which random puts rewrite
+/// and lists of keys read. Writes and counts gain more from a low limit than lists lose.
 pub(crate) const INLINE_MAX_BYTES: usize = 64;
 
 /// The bytes of a page that are available for rows.

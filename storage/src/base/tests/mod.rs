@@ -16,14 +16,12 @@ mod compaction;
 mod cutting;
 mod disk;
 mod faults;
-mod measure;
 mod model;
 mod packing;
 mod refusals;
 mod rewrite;
 mod scrubbing;
 mod sweeping;
-mod written;
 
 use disk::MemoryDisk;
 

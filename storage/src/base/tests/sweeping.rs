@@ -85,14 +85,3 @@ fn a_step_visits_as_many_rows_as_it_may_and_the_rest_of_a_revision() {
     // Two revisions, two, and the last two: that of the compacted revision is not left alone, and visited again each time.
     assert_eq!(visited, [6, 6, 6, 3]);
 }
-
-#[test]
-#[ignore = "a measurement: takes minutes and gigabytes of memory"]
-fn a_sweep_of_a_million_revisions() {
-    for live in [100_000, 10_000_000] {
-        let began = std::time::Instant::now();
-        let did = sweep_after(&MemoryDisk::new(), live, 1_000_000);
-        println!("{live} live keys: {did:?}, {:?} with the filling", began.elapsed());
-        assert_eq!(did.versions_dropped, 1_000_000);
-    }
-}

@@ -31,19 +31,9 @@ use crate::log::local::sectors::{BLOCK, BLOCK_BYTES, Layout, SECTOR, SECTOR_BYTE
 
 /// A write that reaches allocated but unwritten blocks is extended with zeros to the next multiple of this.
 ///
-/// The first write to an allocated block makes the file system commit its journal at the next sync, about 12 KiB.
+/// The first write to an allocated block makes the file system commit its journal at the next sync.
 /// Zeroing in steps makes only one append of many pay for that, but writes each byte twice. Frames bypass the page
-/// cache, which would write whole 4 KiB pages. The table shows the median time of write plus sync, and the bytes that
-/// the disk wrote per append. Measured by `ways_to_lay_a_segment_down` on a dedicated ext4 volume on a virtual disk,
-/// with two busy cores.
-///
-/// | frame | plain append | allocated | allocated, steps | zeros written first | steps, through the page cache |
-/// |---|---|---|---|---|---|
-/// | 512 B | 421 µs, 19.7 kB | 105 µs, 2.5 kB | 103 µs, 1.2 kB | 112 µs, 1.1 kB | 111 µs, 4.7 kB |
-/// | 2 KiB | 249 µs, 25.1 kB | 217 µs, 9.2 kB | 109 µs, 4.5 kB | 111 µs, 4.2 kB | 106 µs, 6.4 kB |
-/// | 8 KiB | 371 µs, 32.8 kB | 247 µs, 20.5 kB | 109 µs, 16.9 kB | 99 µs, 16.6 kB | 152 µs, 16.9 kB |
-/// | 32 KiB | 278 µs, 57.4 kB | 244 µs, 45.1 kB | 55.3 kB | 65.6 kB | 339 µs, 55.3 kB |
-/// | 256 KiB | 339 µs, 287 kB | 347 µs, 275 kB | 322 µs, 275 kB | 200 µs, 525 kB | 365 µs, 275 kB |
+/// cache, which would write whole 4 KiB pages.
 ///
 /// Zeroing the whole segment first is faster for large frames, but doubles the bytes and stalls segment creation.
 pub(super) const AHEAD: u64 = 64 * 1024;

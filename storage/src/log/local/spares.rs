@@ -1,15 +1,7 @@
 //! Files that were segments, kept to become segments again.
 //!
 //! Overwriting used blocks changes no file system metadata, so a sync waits only for the disk. Writing new blocks, even
-//! allocated ones, forces a journal commit, which waits for other pending writes such as a flush of base. The table
-//! shows the median and mean time of a direct write plus sync while another file on the volume is written and synced.
-//! Measured on a dedicated ext4 volume on a virtual disk, as in `syncs_over_new_and_used_blocks_beside_a_flush`:
-//!
-//! | frame | allocated | used before | allocated, nothing beside | used before, nothing beside |
-//! |---|---|---|---|---|
-//! | 24 KiB | 8.7 ms, 8.2 ms | 0.2 ms, 0.9 ms | 0.8 ms | 0.2 ms |
-//! | 100 KiB | 9.8 ms, 8.0 ms | 0.3 ms, 0.8 ms | 1.0 ms | 0.4 ms |
-//! | 1 MiB | 14.6 ms, 13.6 ms | 2.1 ms, 4.9 ms | 3.2 ms | 2.1 ms |
+//! allocated ones, forces a journal commit, which waits for other pending writes such as a flush of base.
 
 use std::io;
 use std::path::{Path, PathBuf};

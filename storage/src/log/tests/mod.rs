@@ -7,7 +7,6 @@ mod damage;
 mod faults;
 mod frame;
 mod local;
-mod measure;
 mod memory;
 mod neighbours;
 mod physical;
