@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::cast_possible_truncation, reason = "tests")]
 
+use kit::Rng;
 use serde_json::{Value, json};
 
 use crate::protobuf::{MAGIC, bytes_field as field, integer_field as integer};
@@ -30,13 +31,6 @@ fn readable(json: &Value) -> ReadableValue {
 
 fn lines(old: &ReadableValue, new: &ReadableValue) -> Vec<String> {
     ValueChanges::between(Some(old), new).fields.iter().flat_map(FieldChange::lines).collect()
-}
-
-fn numbers(mut state: u64) -> impl FnMut(usize) -> usize {
-    move |bound| {
-        state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-        (state >> 33) as usize % bound
-    }
 }
 
 #[test]
@@ -107,9 +101,9 @@ fn yaml_reads_back_as_the_same_text() {
         "a", "no", "1", "\n", "\n", " ", ":", "#", "- ", "---", "\t", "\r", "\x1b", "\u{85}", "\u{2028}", "\"", "\\",
         "*", "é",
     ];
-    let mut below = numbers(1);
+    let mut rng = Rng::new(kit::seed());
     for _ in 0..5000 {
-        let text: String = (0..below(6)).map(|_| parts[below(parts.len())]).collect();
+        let text: String = (0..rng.below(6)).map(|_| *rng.pick(&parts)).collect();
         let value = json!({"list": [text, [text], {&text: text}, {}], "map": {"text": text}});
         let yaml = readable(&value).yaml() + "\n";
         assert_eq!(escaped_text(&yaml), yaml);
@@ -119,10 +113,12 @@ fn yaml_reads_back_as_the_same_text() {
 
 #[test]
 fn damaged_and_deep_objects_are_still_printed() {
-    let (mut below, sound, mut objects) = (numbers(2), deployment("a", 3), 0);
+    let mut rng = Rng::new(2);
+    let sound = deployment("a", 3);
+    let mut objects = 0;
     for _ in 0..30_000 {
         let mut bytes = sound.clone();
-        (0..=below(3)).for_each(|_| bytes[below(sound.len())] = below(256) as u8);
+        (0..=rng.below(3)).for_each(|_| bytes[rng.below(sound.len())] = rng.below(256) as u8);
         let value = ReadableValue::of(&bytes);
         objects += usize::from(value.object().is_some() && edited(&bytes, ObjectEdit::default()).is_some());
         assert_eq!(escaped_text(value.text()), value.text());

@@ -16,6 +16,8 @@ use crate::{Departure, MemberChange, MemberRow, MemberTable, NodeSettings, RaftS
 
 const ELECTION_TICKS: usize = 10;
 const SEGMENT_BYTES: u64 = 12 << 10;
+/// The number of clusters in a small run.
+const CLUSTERS_SMALL: u64 = 300;
 
 struct SimMember {
     disk: SimFs,
@@ -244,18 +246,24 @@ fn live(seed: u64, seen: &mut BTreeMap<&'static str, u64>) {
     (1..cluster.network.leaders.len()).for_each(|_| cluster.count("changes of the leader"));
 }
 
+/// The command of the small run that includes the cluster of `seed`.
+fn replay_command(seed: u64) -> String {
+    let run = seed / CLUSTERS_SMALL;
+    format!(
+        "STERNPOST_TEST_SIZE=small STERNPOST_TEST_SEED={run} cargo test --workspace --lib members_agree_and_remember"
+    )
+}
+
 #[test]
 fn members_agree_and_remember_whatever_network_and_power_do() {
-    let number = |name| std::env::var(name).ok().map(|number| number.parse::<u64>().unwrap());
-    let seeds =
-        number("STERNPOST_TEST_CLUSTERS").or(number("STERNPOST_TEST_LONG").map(|times| times * 10_000)).unwrap_or(300);
-    let first = number("STERNPOST_TEST_SEED").unwrap_or(0);
+    let seeds = kit::size(CLUSTERS_SMALL, 10_000, 100_000);
+    let first = kit::seed().wrapping_mul(seeds);
     let cores = std::thread::available_parallelism().unwrap().get();
     let share = |core| {
         let mut seen = BTreeMap::new();
-        for seed in (first..first + seeds).skip(core).step_by(cores) {
+        for seed in (0..seeds).skip(core).step_by(cores).map(|number| first.wrapping_add(number)) {
             let lived = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| live(seed, &mut seen)));
-            assert!(lived.is_ok(), "STERNPOST_TEST_SEED={seed}");
+            assert!(lived.is_ok(), "cluster {seed} failed; to replay it: {}", replay_command(seed));
         }
         seen
     };

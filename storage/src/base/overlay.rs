@@ -150,7 +150,7 @@ mod tests {
         kept.write_at(0, &original).unwrap();
         changed.write_at(0, &original).unwrap();
         let overlay = Overlay::new(kept).unwrap();
-        let mut rng = Prng::new(1);
+        let mut rng = Prng::new(kit::seed());
         for _ in 0..2000 {
             let len = changed.len().unwrap();
             let (offset, bytes) =

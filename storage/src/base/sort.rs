@@ -237,10 +237,10 @@ mod tests {
     #[test]
     fn whatever_fits_into_memory_the_order_is_right_and_no_file_is_left() {
         let (mut files, mut sorted_records) = (0, 0);
-        for seed in 0..40 {
+        for (seed, max_bytes) in crate::tests::seeds(40).zip([1000, 20_000, 1 << 20].into_iter().cycle()) {
             let mut rng = Prng::new(seed);
             let disk = SimFs::new();
-            let mut sorter = sorter(&disk, [1000, 20_000, 1 << 20].into_iter().cycle().nth(seed as usize).unwrap());
+            let mut sorter = sorter(&disk, max_bytes);
             let mut expected = Vec::new();
             for n in 0..rng.below(2000) {
                 let key: Vec<u8> = (0..rng.below(20)).map(|_| rng.below(256) as u8).chain(n.to_be_bytes()).collect();

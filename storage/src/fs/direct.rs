@@ -203,6 +203,9 @@ mod tests {
         std::fs::write(&path, "another").unwrap();
         assert!(!direct.write(&file, 0, page).unwrap());
         assert_eq!(std::fs::read(&path).unwrap(), b"another");
+        if !works {
+            kit::skip("the file system has no direct I/O");
+        }
     }
 
     #[test]
@@ -230,5 +233,8 @@ mod tests {
         assert_eq!((direct.holds(&file, 100, &data[..5000]), direct.holds(&file, 4096, &data)), (works, false));
         file.write_all_at(&[2], 5000).unwrap();
         assert_eq!((direct.holds(&file, 0, &data[..5000]), direct.holds(&file, 0, &data)), (works, false));
+        if !works {
+            kit::skip("the file system has no direct I/O");
+        }
     }
 }

@@ -11,6 +11,7 @@ use crate::base::Base;
 use crate::fs::sim::Prng;
 use crate::fs::{FileSystem, SimFs};
 use crate::read::tally::RangeCounts;
+use crate::tests::seeds;
 
 /// Every change so far, and the same in base, a frozen part and the active one.
 struct World {
@@ -197,7 +198,7 @@ impl World {
 
 #[test]
 fn three_sources_read_like_one_list() {
-    for seed in 1..=12 {
+    for seed in seeds(12) {
         let mut world = World::new(seed);
         for _ in 0..300 {
             world.check_get();
@@ -211,7 +212,7 @@ fn three_sources_read_like_one_list() {
 
 #[test]
 fn a_walk_backwards_visits_the_changes_that_a_compaction_leaves() {
-    for seed in 0..60 {
+    for seed in seeds(60) {
         let mut world = World::new(seed);
         let (compacted, max_bytes) = (world.place().main, 1 << world.random.below(16));
         let is_left = |change: &&Change| {

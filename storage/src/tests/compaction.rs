@@ -11,7 +11,7 @@ fn picture(keyspace: &Keyspace, revision: i64) -> Vec<KeyValue> {
 #[test]
 fn what_can_be_read_survives_every_mix_of_compaction_sweep_flush_and_reopening() {
     let (mut pictures, mut sweeps, mut reopenings) = (0, 0, 0);
-    for seed in 1..=12 {
+    for seed in seeds(12) {
         let mut random = fs::sim::Prng::new(seed);
         let mut machine = Machine::new(seed);
         let mut keyspace = machine.open().unwrap();

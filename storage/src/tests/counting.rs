@@ -111,7 +111,7 @@ mod slow {
 
     #[test]
     fn kept_counts_equal_counting() {
-        for seed in 0..4 {
+        for seed in seeds(4) {
             let mut machine = Machine::new(seed);
             let mut random = Prng::new(seed);
             let mut keyspace = machine.open().unwrap();

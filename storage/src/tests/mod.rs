@@ -14,14 +14,10 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
+use kit::size;
 
 use crate::fs::SimFs;
 use crate::*;
-
-/// The size of a test: `long` if `STERNPOST_TEST_LONG` is set.
-pub(crate) fn size<T>(quick: T, long: T) -> T {
-    if std::env::var_os("STERNPOST_TEST_LONG").is_some() { long } else { quick }
-}
 
 mod access;
 mod answering;
@@ -58,6 +54,12 @@ mod snapshots;
 mod snapshots_more;
 mod verifying;
 mod watching;
+
+/// `count` seeds that follow from the seed of this run. A run with another seed gets none of them.
+pub(crate) fn seeds(count: u64) -> impl Iterator<Item = u64> {
+    let first = kit::seed() * count;
+    (first..first + count).inspect(|seed| println!("seed {seed}"))
+}
 
 /// A clock that moves when told to.
 #[derive(Debug, Default)]

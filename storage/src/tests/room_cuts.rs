@@ -46,7 +46,7 @@ mod slow {
     #[test]
     fn a_power_cut_while_the_ballast_is_given_up_or_filled_again_loses_nothing() {
         let (mut images, mut keys) = (0, 0);
-        let rounds = size(15, 51);
+        let rounds = size(15, 51, 51);
         for round in 0..rounds {
             let (machine, options) = volume(round);
             let keyspace = open(&machine, &options);

@@ -278,7 +278,7 @@ mod slow {
 
     #[test]
     fn whatever_is_damaged_no_wrong_byte_comes_along_and_what_is_missing_is_named() {
-        let runs = size(120, 400);
+        let runs = size(120, 400, 400);
         let originals: Vec<Original> = (0..3).map(Original::new).collect();
         let (mut whole, mut partly, mut refused, mut lost, mut kept, mut to_the_end) = (0, 0, 0, 0, 0, 0);
         for run in 0..runs {

@@ -338,7 +338,7 @@ mod slow {
                     (0..image.len() - HIT.len()).filter(|at| image[*at..].starts_with(HIT.as_bytes())).collect();
                 assert!(places.len() >= 2, "in index and in history");
                 for at in places {
-                    for byte in (at - 40..at + HIT.len() + 40).step_by(size(9, 3)) {
+                    for byte in (at - 40..at + HIT.len() + 40).step_by(size(9, 3, 3)) {
                         let machine = Machine { disk: before.machine.disk.restart(), ..before.machine.clone() };
                         machine.disk.flip_bit(&file, byte as u64 * 8 + 3).unwrap();
                         let Ok(Salvage { report, answers }) = std::panic::catch_unwind(|| Salvage::of(machine)) else {

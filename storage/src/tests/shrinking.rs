@@ -293,7 +293,7 @@ mod slow {
     fn an_error_of_the_copy_is_harmless_and_one_of_the_names_is_final() {
         let (mut harmless, mut fatal, mut operations) = (0, 0, 0);
         for kind in [FaultKind::Io, FaultKind::NoSpace] {
-            for nth in (1..).step_by(size(3, 1)) {
+            for nth in (1..).step_by(size(3, 1, 1)) {
                 let machine = Machine::new(7);
                 let keyspace = with_garbage(&machine);
                 keyspace.flush().unwrap();
@@ -341,7 +341,7 @@ mod slow {
             }
         }
         println!("{operations} runs, {harmless} harmless faults, {fatal} final ones");
-        assert!(harmless >= size(20, 60) && fatal == 2);
+        assert!(harmless >= size(20, 60, 60) && fatal == 2);
     }
 
     #[test]

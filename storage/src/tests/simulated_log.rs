@@ -10,7 +10,7 @@ fn open(machine: &Machine, log: &MemoryLog) -> Result<Keyspace, Error> {
 #[test]
 fn lost_answers_copies_and_delays_neither_lose_nor_repeat_a_write() {
     let (mut writes, mut restarts) = (0, 0);
-    for seed in 1..=30 {
+    for seed in seeds(30) {
         let machine = Machine::new(seed);
         let log = MemoryLog::new(LogId(7));
         log.chaos(seed, 40);

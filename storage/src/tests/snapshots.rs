@@ -303,7 +303,8 @@ mod slow {
 
     #[test]
     fn the_largest_value_comes_back() {
-        let value = Bytes::from(vec![7; size(17 << 20, LARGE_COMMAND_BYTES_MAX - 100)]);
+        let largest = LARGE_COMMAND_BYTES_MAX - 100;
+        let value = Bytes::from(vec![7; size(17 << 20, largest, largest)]);
         let keyspace = Machine::new(1).open().unwrap();
         keyspace.allow_commands_up_to(LARGE_COMMAND_BYTES_MAX);
         keyspace.put(put("large", value.clone())).wait().unwrap();

@@ -210,27 +210,23 @@ mod tests {
 
     #[test]
     fn a_key_is_found_in_exactly_the_ranges_that_hold_it() {
-        let mut seed = 7_u64;
-        let mut random = move |below: u64| {
-            seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-            (seed >> 33) % below
-        };
+        let mut rng = kit::Rng::new(kit::seed());
         let mut tree = RangeTree::default();
         let mut kept: Vec<(KeyRange, u64)> = Vec::new();
         let mut hits = 0;
         for item in 0..2000 {
-            let byte = |n: u64| Bytes::from(vec![u8::try_from(n).unwrap_or(0)]);
-            let start = Key::new(byte(1 + random(60))).expect("one byte");
-            let end = if random(5) == 0 { RangeEnd::Open } else { RangeEnd::Before(byte(1 + random(60))) };
+            let byte = |n: usize| Bytes::from(vec![u8::try_from(n).unwrap_or(0)]);
+            let start = Key::new(byte(1 + rng.below(60))).expect("one byte");
+            let end = if rng.below(5) == 0 { RangeEnd::Open } else { RangeEnd::Before(byte(1 + rng.below(60))) };
             let range = KeyRange { start, end };
             tree.insert(&range, item);
             kept.push((range, item));
-            if random(2) == 0 {
-                let index = usize::try_from(random(kept.len() as u64)).expect("small");
+            if rng.below(2) == 0 {
+                let index = rng.below(kept.len());
                 let (range, item) = kept.swap_remove(index);
                 tree.remove(&range, &item);
             }
-            let key = byte(random(64));
+            let key = byte(rng.below(64));
             let mut found = Vec::new();
             tree.stab(&key, &mut |items| found.extend(items.iter().copied()));
             let mut expected: Vec<u64> =

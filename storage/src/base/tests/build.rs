@@ -138,8 +138,8 @@ fn rows_in_order_fill_their_pages() {
     let disk = MemoryDisk::new();
     let base = new_base(&disk);
     let mut order: Vec<usize> = (0..20_000).collect();
-    let mut rng = Rng(1);
-    (1..order.len()).for_each(|n| order.swap(n, rng.below(n as u64 + 1) as usize));
+    let mut rng = Rng::new(1);
+    (1..order.len()).for_each(|n| order.swap(n, rng.below(n + 1)));
     for (step, keys) in order.chunks(2000).enumerate() {
         let first = 2 + 2000 * step as i64;
         let changes = keys.iter().zip(first..).map(|(n, main)| put(&format!("key {n:05}"), main, vec![7; 200]));

@@ -20,11 +20,11 @@ fn history(base: &Base) -> Vec<Row> {
 
 #[test]
 fn the_fill_of_the_last_page_is_what_redb_has_there() {
-    let mut rng = Rng(5);
+    let mut rng = Rng::new(5);
     for _ in 0..20 {
         let base = new_base(&MemoryDisk::new());
         for step in 0..30_u64 {
-            let sizes: Vec<usize> = (0..=rng.below(9)).map(|_| rng.below(6000) as usize).collect();
+            let sizes: Vec<usize> = (0..=rng.below(9)).map(|_| rng.below(6000)).collect();
             let first = step as i64 * 100 + 2;
             let changes = sizes.iter().zip(first..).map(|(len, main)| put("k", main, value(*len, 0)));
             base.flush(&part(step + 1, -1, changes.collect()), Garbage::Drop).unwrap();

@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use kit::Rng;
 
 use super::*;
 use crate::api::change::{Change, ChangeKind};
@@ -91,21 +92,4 @@ fn what_every_put_asks_for_is_answered_while_a_commit_is_made() {
     let before = base.totals();
     let within = base.commit(|_, meta| Ok((*meta, (base.totals(), base.swept())))).unwrap();
     assert_eq!(within, (before, base.swept()));
-}
-
-/// A generator that yields the same numbers for the same seed.
-struct Rng(u64);
-
-impl Rng {
-    fn next(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9E37_79B9_7F4A_7C15);
-        let mut z = self.0;
-        z = (z ^ (z >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94D0_49BB_1331_11EB);
-        z ^ (z >> 31)
-    }
-
-    fn below(&mut self, limit: u64) -> u64 {
-        self.next() % limit
-    }
 }

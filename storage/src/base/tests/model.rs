@@ -31,18 +31,18 @@ pub(super) struct Model {
     stored: BTreeMap<Bytes, Vec<Arc<Change>>>,
     dropped: u64,
     /// So many keys are written.
-    keys: u64,
+    keys: usize,
     /// One change of so many is a deletion.
-    deletions: u64,
+    deletions: usize,
 }
 
 impl Model {
     /// With every other seed few keys get many versions.
     pub(super) fn new(seed: u64) -> Model {
         let applied = Applied { revision: Revision::FIRST, compacted: Revision(-1), ..Applied::default() };
-        let (keys, deletions) = if seed.is_multiple_of(2) { (KEYS.len() as u64, 3) } else { (3, 50) };
+        let (keys, deletions) = if seed.is_multiple_of(2) { (KEYS.len(), 3) } else { (3, 50) };
         let (all, stored) = (BTreeMap::new(), BTreeMap::new());
-        Model { rng: Rng(seed), applied, all, stored, dropped: 0, keys, deletions }
+        Model { rng: Rng::new(seed), applied, all, stored, dropped: 0, keys, deletions }
     }
 
     fn newest(&self, key: &[u8], at: RevisionPair) -> Option<&Arc<Change>> {
@@ -51,7 +51,7 @@ impl Model {
 
     /// One change; deletions only of living keys.
     fn change(&mut self, at: RevisionPair) -> Option<Change> {
-        let key = Bytes::from_static(KEYS[self.rng.below(self.keys) as usize]);
+        let key = Bytes::from_static(KEYS[self.rng.below(self.keys)]);
         let old = self.newest(&key, RevisionPair::MAX).map(|change| change.kind.clone());
         let kind = match (old, self.rng.below(self.deletions)) {
             (Some(ChangeKind::Put { .. }), 0) => ChangeKind::Tombstone,
@@ -62,9 +62,9 @@ impl Model {
                     _ => (at.main, 1),
                 };
                 let sizes = [0, 1, 63, 64, 65, 65, 200, 200, 700, 1300, 5000];
-                let size = sizes[self.rng.below(sizes.len() as u64) as usize];
-                let value = Bytes::from(vec![self.rng.next() as u8; size]);
-                let lease = if self.rng.below(4) == 0 { self.rng.next().cast_signed() } else { 0 };
+                let size = *self.rng.pick(&sizes);
+                let value = Bytes::from(vec![self.rng.number() as u8; size]);
+                let lease = if self.rng.below(4) == 0 { self.rng.number().cast_signed() } else { 0 };
                 ChangeKind::Put { create, version, lease, value }
             }
         };
@@ -101,10 +101,10 @@ impl Model {
         }
         let (old, new) = (self.applied.compacted.0.max(0), self.applied.revision.0);
         if self.rng.below(2) == 0 {
-            self.applied.compacted = Revision(old + self.rng.below((new - old + 1).cast_unsigned()).cast_signed());
+            self.applied.compacted = Revision(self.rng.between(old, new));
         }
         self.applied.position = self.applied.position.next();
-        self.applied.time_ms += self.rng.below(1000);
+        self.applied.time_ms += self.rng.below(1000) as u64;
         let mut part = part(0, 0, changes);
         part.applied = self.applied;
         part
@@ -127,7 +127,7 @@ impl Model {
         let compacted = self.applied.compacted;
         let mut dropped = 0;
         loop {
-            let rows_max = 1 + self.rng.below(20) as usize;
+            let rows_max = 1 + self.rng.below(20);
             assert_eq!(base.reserve_sweep(rows_max).unwrap(), rows_max);
             let report = base.sweep(compacted, rows_max).unwrap();
             base.snapshot().unwrap().verify().unwrap();
@@ -166,17 +166,18 @@ impl Model {
     }
 
     fn check_revision(&mut self, snapshot: &Snapshot, main: Revision) -> u64 {
-        let sub = if self.rng.below(2) == 0 { i64::MAX } else { self.rng.below(4).cast_signed() };
+        let sub = if self.rng.below(2) == 0 { i64::MAX } else { self.rng.between(0, 3) };
         // Within the compacted revision only the whole of it is promised.
         let sub = if main <= self.applied.compacted { i64::MAX } else { sub };
         let at = RevisionPair { main, sub };
-        let (start, end) = (KEYS[self.rng.below(14) as usize], KEYS[self.rng.below(14) as usize]);
+        let start = *self.rng.pick(&KEYS);
+        let end = *self.rng.pick(&KEYS);
         let end = (self.rng.below(4) != 0).then_some(end);
         let limit = 1 + self.rng.below(10);
         let mut found = Vec::new();
         let mut visit = |key: Bytes, at, version| {
             found.push((key, at, version));
-            (found.len() as u64) < limit
+            found.len() < limit
         };
         snapshot.scan(start, end, at, &mut visit).unwrap();
         let mut expected = Vec::new();
@@ -188,20 +189,20 @@ impl Model {
                 expected.extend(got.map(|(at, version)| (key.clone(), at, version)));
             }
         }
-        expected.truncate(limit as usize);
+        expected.truncate(limit);
         assert_eq!(found, expected, "scan of {start:?}..{end:?} at {at:?}");
         self.all.len() as u64
     }
 
     fn check_changes(&mut self, snapshot: &Snapshot) {
         let lowest = self.applied.compacted.0.max(2);
-        let span = (self.applied.revision.0 - lowest + 2).max(1).cast_unsigned();
-        let from = Revision(lowest + self.rng.below(span).cast_signed());
-        let upto = Revision(from.0 + self.rng.below(span).cast_signed());
+        let span = (self.applied.revision.0 - lowest + 2).max(1);
+        let from = Revision(lowest + self.rng.between(0, span - 1));
+        let upto = Revision(from.0 + self.rng.between(0, span - 1));
         let mut expected: Vec<_> =
             self.all.values().flatten().filter(|c| c.at.main >= from && c.at.main <= upto).cloned().collect();
         expected.sort_by_key(|change| change.at);
-        let max_bytes = self.rng.below(3000) as usize;
+        let max_bytes = self.rng.below(3000);
         let (mut got, mut next) = (Vec::new(), from);
         loop {
             let chunk = snapshot.changes(next, upto, max_bytes).unwrap();
@@ -345,38 +346,61 @@ fn versions_of_a_hot_key_share_rows_until_they_are_compacted() {
 mod slow {
     use super::*;
 
+    /// How much the lives of bases have exercised.
+    #[derive(Debug, Default)]
+    struct Coverage {
+        flushes: u64,
+        answers: u64,
+        dropped: u64,
+        swept: u64,
+        crashes: u64,
+    }
+
+    fn check_life(seed: u64, seen: &mut Coverage) {
+        let disk = MemoryDisk::new();
+        let mut base = new_base(&disk);
+        let mut model = Model::new(seed);
+        for _ in 0..20 {
+            let part = model.part();
+            base.reserve(&part, Garbage::Drop).unwrap();
+            let written_before = base.bytes_written();
+            base.flush(&part, Garbage::Drop).unwrap();
+            assert!(base.bytes_written() > written_before);
+            seen.flushes += 1;
+            if model.rng.below(4) == 0 {
+                if model.rng.below(2) == 0 {
+                    base.halt();
+                    seen.crashes += 1;
+                }
+                drop(base);
+                base = reopen(&disk);
+            }
+            seen.answers += model.check(&base);
+            if model.rng.below(3) == 0 {
+                seen.swept += model.sweep(&base);
+                seen.answers += model.check(&base);
+            }
+        }
+        seen.dropped += model.dropped;
+    }
+
+    /// The seeds are fixed, because others may miss the coverage.
     #[test]
     fn random_flushes_read_as_a_model_that_keeps_everything() {
-        let (mut flushes, mut answers, mut dropped, mut swept, mut crashes) = (0, 0, 0, 0, 0);
+        let mut seen = Coverage::default();
         for seed in 0..60 {
             println!("seed {seed}");
-            let disk = MemoryDisk::new();
-            let mut base = new_base(&disk);
-            let mut model = Model::new(seed);
-            for _ in 0..20 {
-                let part = model.part();
-                base.reserve(&part, Garbage::Drop).unwrap();
-                let written_before = base.bytes_written();
-                base.flush(&part, Garbage::Drop).unwrap();
-                assert!(base.bytes_written() > written_before);
-                flushes += 1;
-                if model.rng.below(4) == 0 {
-                    if model.rng.below(2) == 0 {
-                        base.halt();
-                        crashes += 1;
-                    }
-                    drop(base);
-                    base = reopen(&disk);
-                }
-                answers += model.check(&base);
-                if model.rng.below(3) == 0 {
-                    swept += model.sweep(&base);
-                    answers += model.check(&base);
-                }
-            }
-            dropped += model.dropped;
+            check_life(seed, &mut seen);
         }
-        println!("{flushes} flushes, {answers} answers, {dropped} versions dropped, {swept} swept, {crashes} crashes");
-        assert!(flushes >= 1200 && answers >= 200_000 && dropped >= 10_000 && swept >= 1000 && crashes >= 30);
+        println!("{seen:?}");
+        assert!(seen.flushes >= 1200 && seen.answers >= 200_000 && seen.crashes >= 30);
+        assert!(seen.dropped >= 10_000 && seen.swept >= 1000);
+    }
+
+    #[test]
+    fn flushes_from_the_seed_of_the_run_read_as_the_model() {
+        for seed in crate::tests::seeds(kit::size(10, 60, 600)) {
+            check_life(seed, &mut Coverage::default());
+        }
     }
 }

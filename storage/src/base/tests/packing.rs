@@ -36,7 +36,7 @@ fn a_copy_of_what_a_sweep_left_is_packed_again() {
         let disk = MemoryDisk::new();
         let count = 2 * ((12 << 20) / len);
         let (base, _) = filled(&disk, &[len], count, 400);
-        let mut rng = Rng(3);
+        let mut rng = Rng::new(3);
         // Deletes about half of the keys, here and there, and with them what was written.
         let gone = (0..count as i64).filter(|_| rng.below(2) == 0).collect::<Vec<_>>();
         let first = count as i64 + 2;

@@ -32,7 +32,7 @@ fn no_false_alarm_among_random_flushes_sweeps_and_rewrites() {
                 }
                 1 => {
                     let compacted = base.meta().applied.compacted;
-                    swept += base.sweep(compacted, 1 + model.rng.below(50) as usize).unwrap().versions_dropped;
+                    swept += base.sweep(compacted, 1 + model.rng.below(50)).unwrap().versions_dropped;
                     changed = true;
                 }
                 2 if model.rng.below(4) == 0 => {
@@ -55,7 +55,7 @@ fn no_false_alarm_among_random_flushes_sweeps_and_rewrites() {
                     rewrites += 1;
                 }
                 _ => {
-                    let did = base.scrub_step([1, 300, 20_000][model.rng.below(3) as usize]).unwrap();
+                    let did = base.scrub_step(*model.rng.pick(&[1, 300, 20_000])).unwrap();
                     assert_eq!(did.damage, []);
                     rows += did.rows;
                     if did.done {
@@ -150,7 +150,7 @@ mod slow {
 
     #[test]
     fn no_flipped_bit_that_changes_what_is_read_is_passed_over_while_writes_go_on() {
-        let flips = crate::tests::size(400, 3000);
+        let flips = kit::size(400, 3000, 3000);
         let (mut rng, mut kinds) = (Prng::new(11), BTreeMap::<&str, u64>::new());
         let sound = MemoryDisk::new();
         let base = large_base(&sound);

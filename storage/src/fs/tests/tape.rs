@@ -41,7 +41,7 @@ fn change(disk: &SimFs, random: &mut Prng) {
 
 #[test]
 fn every_cut_of_a_recording_is_one_of_the_disk_that_was_recorded() {
-    for seed in 0..20 {
+    for seed in crate::tests::seeds(20) {
         let (disk, mut random) = (SimFs::new(), Prng::new(seed));
         disk.create_dir(Path::new(ROOT)).unwrap();
         (0..20).for_each(|_| change(&disk, &mut random));

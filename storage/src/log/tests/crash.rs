@@ -205,7 +205,7 @@ mod slow {
             let mut bench = Bench::with(&[3000, 3000, 3000]);
             bench.disk.inject(Fault::new(FaultKind::Freeze, nth));
             bench.append(3000).unwrap_err();
-            for half_made in images(&bench.disk, crate::tests::size(15, 50)) {
+            for half_made in images(&bench.disk, kit::size(15, 50, 50)) {
                 for again in 1.. {
                     let process = half_made.restart();
                     process.inject(Fault::new(FaultKind::Freeze, again));
@@ -221,6 +221,6 @@ mod slow {
             }
         }
         println!("{tried} images of making a segment opened");
-        assert!(tried > crate::tests::size(1500, 5000));
+        assert!(tried > kit::size(1500, 5000, 5000));
     }
 }

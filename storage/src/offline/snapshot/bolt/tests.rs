@@ -162,22 +162,16 @@ fn damage_is_named_with_its_page() {
 #[test]
 fn no_shorter_file_and_no_flipped_bits_make_it_panic_or_go_on_for_ever() {
     let sound = file(512, &content());
-    let mut seed = 0x9E37_79B9_7F4A_7C15_u64;
-    let mut random = move |below: usize| {
-        seed ^= seed << 13;
-        seed ^= seed >> 7;
-        seed ^= seed << 17;
-        (seed % below as u64) as usize
-    };
+    let mut rng = kit::Rng::new(1);
     for len in 0..sound.len() {
         assert!(read_all(&sound[..len]).is_err(), "{len} bytes");
     }
     let (mut errors, mut right) = (0, 0);
     for _ in 0..20_000 {
         let mut damaged = sound.clone();
-        for _ in 0..=random(4) {
-            let at = random(damaged.len());
-            damaged[at] = if random(2) == 0 { damaged[at] ^ (1 << random(8)) } else { random(256) as u8 };
+        for _ in 0..=rng.below(4) {
+            let at = rng.below(damaged.len());
+            damaged[at] = if rng.below(2) == 0 { damaged[at] ^ (1 << rng.below(8)) } else { rng.below(256) as u8 };
         }
         match read_all(&damaged) {
             Ok(_) => right += 1,
@@ -190,11 +184,10 @@ fn no_shorter_file_and_no_flipped_bits_make_it_panic_or_go_on_for_ever() {
 
 #[test]
 fn a_written_file_has_the_announced_length_and_every_entry_in_either_order() {
-    let mut rng = crate::fs::sim::Prng::new(1);
+    let mut rng = kit::Rng::new(kit::seed());
     for entries in 0..200_u32 {
-        let most = [1, 100, 2100, 9000][rng.below(4) as usize];
-        let mut rows: Vec<_> =
-            (0..entries).map(|n| (n.to_be_bytes().to_vec(), vec![7; rng.below(most) as usize])).collect();
+        let most = *rng.pick(&[1, 100, 2100, 9000]);
+        let mut rows: Vec<_> = (0..entries).map(|n| (n.to_be_bytes().to_vec(), vec![7; rng.below(most)])).collect();
         if rng.below(2) == 0 {
             rows.reverse();
         }
