@@ -17,6 +17,8 @@ pub(crate) struct Usage {
     pub(crate) read: u64,
     /// Bytes that it read by system calls, from the page cache or the disk; what is mapped is not among them.
     pub(crate) read_calls: u64,
+    /// Bytes that it wrote by system calls.
+    pub(crate) write_calls: u64,
 }
 
 /// Linux counts CPU time in hundredths of a second.
@@ -38,6 +40,7 @@ impl Usage {
             written: number_after(&io, "write_bytes:"),
             read: number_after(&io, "read_bytes:"),
             read_calls: number_after(&io, "rchar:"),
+            write_calls: number_after(&io, "wchar:"),
         }
     }
 }

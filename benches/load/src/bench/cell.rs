@@ -6,7 +6,8 @@ use crate::bench::certificates::Certificates;
 use crate::bench::figures::{Figures, Meter, note, note_latencies};
 use crate::bench::phases::{Client, Drive, Phase};
 use crate::bench::place::Place;
-use crate::bench::server::{Kind, Server, Transport};
+use crate::bench::server::{Binaries, Kind, Server, Transport};
+use crate::beside::Beside;
 use crate::drive::{self, workers};
 use crate::worker::{Order, Work};
 use crate::{Common, Failure};
@@ -27,6 +28,7 @@ const LOOK: Duration = Duration::from_millis(10);
 pub(crate) struct Cell<'a> {
     pub(crate) server: Server,
     pub(crate) place: &'a Place,
+    pub(crate) binaries: &'a Binaries,
     /// 1 is the documented size.
     pub(crate) scale: f64,
     pub(crate) seed: u64,
@@ -125,6 +127,17 @@ impl Cell<'_> {
         }
         self.server.tls = tls.then(|| Certificates::make(&self.place.path())).transpose()?;
         self.rest().await
+    }
+
+    /// Has clients make `common.count` requests, beside the compactions and readers that `common` asks for.
+    pub(crate) async fn counted(&self, common: &Common, work: Work) -> Result<Figures, Failure> {
+        let workers = workers(common, work).await?;
+        let beside = Beside::begin(common).await?;
+        let meter = Meter::begin(self.server.pid());
+        drive::drive(workers, common).await?;
+        let figures = meter.end().figures(common.count);
+        beside.end()?;
+        Ok(figures)
     }
 
     /// Has clients work for the warm-up and the measured time, at `rate` a second or without limit. Answers the figures and the requests

@@ -166,6 +166,7 @@ async fn measure_cell(
     let mut cell = server.map(|server| Cell {
         server,
         place,
+        binaries: &arguments.binaries,
         scale: arguments.scale,
         seed: arguments.seed,
         measured: Duration::from_secs_f64(arguments.seconds * arguments.scale).max(LEAST),

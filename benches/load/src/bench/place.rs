@@ -1,7 +1,7 @@
 //! Where a server keeps its data: a file system of its own on a loop device, or a directory.
 
 use std::fs::{self, File};
-use std::io::Write as _;
+use std::io::{ErrorKind, Write as _};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -84,7 +84,12 @@ impl Place {
         let (mut directories, mut bytes) = (vec![self.path()], 0);
         while let Some(directory) = directories.pop() {
             for entry in fs::read_dir(directory)? {
-                let (entry, found) = entry.and_then(|entry| entry.metadata().map(|found| (entry, found)))?;
+                let entry = entry?;
+                let found = match entry.metadata() {
+                    // A running server deletes files.
+                    Err(error) if error.kind() == ErrorKind::NotFound => continue,
+                    found => found?,
+                };
                 if found.is_dir() {
                     directories.push(entry.path());
                 } else if names.iter().any(|name| entry.file_name().to_string_lossy().ends_with(name)) {

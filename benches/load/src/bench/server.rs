@@ -78,7 +78,7 @@ pub(crate) struct Server {
     command: Vec<String>,
     child: Option<Child>,
     output: PathBuf,
-    peer_url: String,
+    pub(crate) peer_url: String,
     /// The other members of its cluster, if it has any.
     colleagues: Vec<Server>,
 }
@@ -124,19 +124,8 @@ impl Server {
         (data, apart): (&Path, &Path),
         flags: &[&str],
     ) -> Result<Server, Failure> {
-        let new = |data: PathBuf| Server::new(kind, binaries, &data, flags);
-        let (mut a, mut b, mut c) = (new(data.join("server"))?, new(apart.join("b"))?, new(apart.join("c"))?);
-        let all = format!("--initial-cluster=a={},b={},c={}", a.peer_url, b.peer_url, c.peer_url);
-        for (name, member) in [("a", &mut a), ("b", &mut b), ("c", &mut c)] {
-            let url = &member.peer_url;
-            member.command.extend([
-                format!("--name={name}"),
-                format!("--initial-advertise-peer-urls={url}"),
-                all.clone(),
-            ]);
-            member.command.extend((kind == Kind::Sternpost).then(|| format!("--listen-peer-urls={url}")));
-        }
-        tokio::try_join!(a.run(), b.run(), c.run())?;
+        let data = [data.join("server"), apart.join("b"), apart.join("c")];
+        let [mut a, b, c] = Server::found(kind, binaries, data, flags).await?;
         a.colleagues = vec![b, c];
         // A leader hands over when it stops.
         a.stop().await?;
@@ -144,7 +133,37 @@ impl Server {
         Ok(a)
     }
 
-    fn new(kind: Kind, binaries: &Binaries, data: &Path, flags: &[&str]) -> Result<Server, Failure> {
+    /// Starts the three members of a new cluster.
+    pub(crate) async fn found(
+        kind: Kind,
+        binaries: &Binaries,
+        data: [PathBuf; 3],
+        flags: &[&str],
+    ) -> Result<[Server; 3], Failure> {
+        let [a, b, c] = data.map(|data| Server::new(kind, binaries, &data, flags));
+        let [mut a, mut b, mut c] = [a?, b?, c?];
+        let all = format!("a={},b={},c={}", a.peer_url, b.peer_url, c.peer_url);
+        for (name, member) in [("a", &mut a), ("b", &mut b), ("c", &mut c)] {
+            member.make_member(name, &all, "new");
+        }
+        tokio::try_join!(a.run(), b.run(), c.run())?;
+        Ok([a, b, c])
+    }
+
+    /// From the next start on it is the member `name` of `cluster`, which is `new` or `existing`.
+    pub(crate) fn make_member(&mut self, name: &str, cluster: &str, state: &str) {
+        let url = &self.peer_url;
+        self.command.extend([
+            format!("--name={name}"),
+            format!("--initial-advertise-peer-urls={url}"),
+            format!("--initial-cluster={cluster}"),
+            format!("--initial-cluster-state={state}"),
+        ]);
+        self.command.extend((self.kind == Kind::Sternpost).then(|| format!("--listen-peer-urls={url}")));
+    }
+
+    /// One that does not run yet.
+    pub(crate) fn new(kind: Kind, binaries: &Binaries, data: &Path, flags: &[&str]) -> Result<Server, Failure> {
         let path = |path: &Path| path.to_str().map(str::to_owned).ok_or("a path is not UTF-8");
         let mut command = binaries.under.clone();
         command.push(path(&binaries.of(kind)?)?);
@@ -248,10 +267,15 @@ impl Server {
         self.end(Signal::KILL).await
     }
 
+    /// Sends a signal, and does not wait.
+    pub(crate) fn signal(&self, signal: Signal) -> Result<(), Failure> {
+        let Some(child) = &self.child else { return Ok(()) };
+        Ok(kill_process(Pid::from_child(child), signal)?)
+    }
+
     async fn end(&mut self, signal: Signal) -> Result<(), Failure> {
+        self.signal(signal)?;
         let Some(mut child) = self.child.take() else { return Ok(()) };
-        let pid = Pid::from_raw(i32::try_from(child.id())?).ok_or("no process has the number 0")?;
-        kill_process(pid, signal)?;
         let began = Instant::now();
         while child.try_wait()?.is_none() {
             if began.elapsed() > PATIENCE {

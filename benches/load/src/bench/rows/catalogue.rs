@@ -4,7 +4,10 @@ use crate::bench::goals::Bound::{
     AboveFloor, AboveSync, AtLeast, AtLeastApart, AtLeastOf, AtMost, AtMostOf, Below, ByCpu, OfFloor,
 };
 use crate::bench::goals::goal;
-use crate::bench::rows::{Group, Row, apiserver, cluster, lease, life, put, read, space, tool, users, watch};
+use crate::bench::rows::{
+    Group, Row, apiserver, cluster, growth, history, lease, life, members, put, read, snapshot, space, tool, users,
+    watch,
+};
 use crate::bench::server::Kind;
 use crate::bench::server::Transport::{Clear, MutualTls};
 use crate::worker::{Order, Work};
@@ -24,6 +27,11 @@ const LARGE_MIB: u64 = 28 * 1024;
 const fn alone(servers: &'static [Kind], rows: &'static [Row; 1]) -> Group {
     let [row] = rows;
     Group { name: row.name, servers, flags: &[], disk_mib: 14 * 1024, rows }
+}
+
+/// A group of one in which Sternpost keeps no history.
+const fn without_history(servers: &'static [Kind], rows: &'static [Row; 1]) -> Group {
+    Group { flags: &["--history-retention=0"], ..alone(servers, rows) }
 }
 
 pub(super) const GROUPS: &[Group] = &[
@@ -354,18 +362,15 @@ pub(super) const GROUPS: &[Group] = &[
             goals: &[goal("p99_ms", Below(5.0))],
         }],
     ),
-    Group {
-        name: "compaction",
-        servers: BOTH,
-        flags: &["--history-retention=0"],
-        disk_mib: 14 * 1024,
-        rows: &[Row {
+    without_history(
+        BOTH,
+        &[Row {
             name: "compaction",
             about: "1,000,000 superseded revisions are compacted while 16 clients put 1000 times a second",
             work: |cell| Box::pin(space::compaction(cell)),
             goals: &[goal("p99_ms", AtMostOf(1.2, "before_p99_ms")), goal("max_ms", Below(50.0))],
         }],
-    },
+    ),
     Group {
         name: "shrink",
         servers: BOTH,
@@ -383,6 +388,132 @@ pub(super) const GROUPS: &[Group] = &[
             ],
         }],
     },
+    without_history(
+        BOTH,
+        &[Row {
+            name: "overwrite",
+            about: "size of the files after 10,000,000 overwrites of 100,000 keys of 256 B",
+            work: |cell| Box::pin(growth::overwrite(cell, 0)),
+            goals: &[],
+        }],
+    ),
+    without_history(
+        BOTH,
+        &[Row {
+            name: "overwrite-readers",
+            about: "the same beside 100 slow readers",
+            work: |cell| Box::pin(growth::overwrite(cell, 100)),
+            goals: &[],
+        }],
+    ),
+    without_history(
+        BOTH,
+        &[Row {
+            name: "bytes-5k",
+            about: "300,000 puts of 256 B, 64 clients, 5000 keys, compaction every 30 s",
+            work: |cell| Box::pin(growth::bytes_per_put(cell, 5000, 64)),
+            goals: &[],
+        }],
+    ),
+    without_history(
+        BOTH,
+        &[Row {
+            name: "bytes-100k",
+            about: "the same with 100,000 keys",
+            work: |cell| Box::pin(growth::bytes_per_put(cell, 100_000, 64)),
+            goals: &[],
+        }],
+    ),
+    without_history(
+        BOTH,
+        &[Row {
+            name: "bytes-100k-256",
+            about: "the same with 100,000 keys and 256 clients",
+            work: |cell| Box::pin(growth::bytes_per_put(cell, 100_000, 256)),
+            goals: &[],
+        }],
+    ),
+    without_history(
+        BOTH,
+        &[Row {
+            name: "bytes-3m",
+            about: "the same with 3,000,000 keys and 64 clients",
+            work: |cell| Box::pin(growth::bytes_per_put(cell, 3_000_000, 64)),
+            goals: &[],
+        }],
+    ),
+    without_history(
+        &[Kind::Sternpost],
+        &[Row {
+            name: "carrying",
+            about: "100,000 new objects of 10 KiB among 300,000 updates of 2000 others",
+            work: |cell| Box::pin(growth::carrying(cell)),
+            goals: &[],
+        }],
+    ),
+    alone(
+        &[Kind::Sternpost],
+        &[Row {
+            name: "history",
+            about: "CPU time of lists and of the Kubernetes mix, with kept history and without",
+            work: |cell| Box::pin(history::cost(cell)),
+            goals: &[],
+        }],
+    ),
+    alone(
+        BOTH,
+        &[Row {
+            name: "snapshot-10k",
+            about: "a snapshot of 97,700 values of 10 KiB, written in scattered order",
+            work: |cell| Box::pin(snapshot::save(cell, 97_700, 10 * 1024, Order::Scattered)),
+            goals: &[],
+        }],
+    ),
+    alone(
+        BOTH,
+        &[Row {
+            name: "snapshot-1k",
+            about: "the same of 1,000,000 values of 1000 B",
+            work: |cell| Box::pin(snapshot::save(cell, 1_000_000, 1000, Order::Scattered)),
+            goals: &[],
+        }],
+    ),
+    alone(
+        BOTH,
+        &[Row {
+            name: "snapshot-sorted",
+            about: "the same, written in key order",
+            work: |cell| Box::pin(snapshot::save(cell, 1_000_000, 1000, Order::Ascending)),
+            goals: &[],
+        }],
+    ),
+    alone(
+        BOTH,
+        &[Row {
+            name: "snapshot-256",
+            about: "the same of 2,000,000 values of 256 B, written in scattered order",
+            work: |cell| Box::pin(snapshot::save(cell, 2_000_000, 256, Order::Scattered)),
+            goals: &[],
+        }],
+    ),
+    alone(
+        BOTH,
+        &[Row {
+            name: "members",
+            about: "three members: puts and gets of 256 B, and the silence when the leader is lost",
+            work: |cell| Box::pin(members::speed(cell)),
+            goals: &[],
+        }],
+    ),
+    alone(
+        BOTH,
+        &[Row {
+            name: "member-refill",
+            about: "a new member replaces a follower with 1 GB",
+            work: |cell| Box::pin(members::refill(cell)),
+            goals: &[],
+        }],
+    ),
     alone(
         BOTH,
         &[Row {

@@ -3,18 +3,18 @@
 use tokio::task::JoinSet;
 
 use crate::bench::cell::{Cell, Size};
-use crate::bench::figures::{Figures, Meter, note};
+use crate::bench::figures::{Figures, note};
 use crate::bench::phases::Drive;
 use crate::bench::place::output;
 use crate::beside::Beside;
-use crate::drive::{connect, drive, workers};
+use crate::drive::{connect, workers};
 use crate::keys::{PREFIX, end};
 use crate::watch::WatchStream;
 use crate::worker::{Order, Work};
 use crate::{Common, Failure};
 
 /// Of 313 clients with 16 keys each two share eight of the hot keys, so that some updates find that they are late.
-const CLUSTER: Size = Size { clients: 313, connections: 16, keys: 5000, value_bytes: 512 };
+pub(super) const CLUSTER: Size = Size { clients: 313, connections: 16, keys: 5000, value_bytes: 512 };
 const WATCHES: usize = 10;
 const COMPACT_EVERY_S: u64 = 30;
 /// Times as long as other rows: compaction is a part of it.
@@ -65,19 +65,21 @@ pub(crate) async fn node_leases(cell: &mut Cell<'_>) -> Result<Figures, Failure>
     paced(cell, &common, Work::Cas, 0).await
 }
 
-async fn paced(cell: &mut Cell<'_>, common: &Common, work: Work, watches: usize) -> Result<Figures, Failure> {
+/// Makes `common.count` requests over filled keys, with the bytes from rest to rest.
+pub(super) async fn paced(
+    cell: &mut Cell<'_>,
+    common: &Common,
+    work: Work,
+    watches: usize,
+) -> Result<Figures, Failure> {
     cell.fill(common.keys, common.value_bytes).await?;
     cell.rest().await?;
     let mut watches = watch_all(common, watches).await?;
-    let (workers, beside) = (workers(common, work).await?, Beside::begin(common).await?);
     let before = cell.place.written(cell.server.pid())?;
-    let meter = Meter::begin(cell.server.pid());
-    drive(workers, common).await?;
-    let mut figures = meter.end().figures(common.count);
+    let mut figures = cell.counted(common, work).await?;
     if watches.try_join_next().is_some() {
         return Err("a watch ended".into());
     }
-    beside.end()?;
     drop(watches);
     note(&mut figures, "written_bytes", (cell.written_at_rest().await? - before) as f64 / common.count as f64);
     Ok(figures)

@@ -3,10 +3,14 @@
 mod apiserver;
 mod catalogue;
 mod cluster;
+mod growth;
+mod history;
 mod lease;
 mod life;
+mod members;
 mod put;
 mod read;
+mod snapshot;
 mod space;
 mod tool;
 mod users;

@@ -74,7 +74,7 @@ async fn defragment(channel: Channel) -> Result<(), Failure> {
 }
 
 /// Bytes that the database file and the former segments with its values take.
-fn file_bytes(cell: &Cell<'_>) -> Result<u64, Failure> {
+pub(super) fn file_bytes(cell: &Cell<'_>) -> Result<u64, Failure> {
     let found = cell.place.bytes_of(&["base.redb", ".val", "db"])?;
     if found == 0 { Err("there is no database file".into()) } else { Ok(found) }
 }

@@ -1,0 +1,161 @@
+//! Three members: writes and reads, the loss of the leader, and the replacement of a follower.
+
+use std::time::{Duration, Instant};
+
+use rustix::process::Signal;
+use tokio::time::{sleep, timeout};
+use tonic::{Code, Status};
+
+use crate::bench::cell::{Cell, Size};
+use crate::bench::figures::{Figures, note};
+use crate::bench::server::Server;
+use crate::drive::{connect, workers};
+use crate::pb::etcdserverpb as pb;
+use crate::process::Usage;
+use crate::worker::{Order, Work, Worker};
+use crate::{Common, Failure};
+
+const PUT: Work = Work::Put { batch: 1, order: Order::Ascending };
+const GET: Work = Work::Get { serializable: false };
+const SIZE: Size = Size { clients: 1, connections: 1, keys: 50_000, value_bytes: 256 };
+/// How long a put may take while the leader is lost, before the next one is tried.
+const TRY: Duration = Duration::from_millis(100);
+/// How long a cluster may stay unavailable.
+const PATIENCE: Duration = Duration::from_secs(60);
+const LOOK: Duration = Duration::from_millis(5);
+
+/// Three light loads, 1000 clients, and three ways to lose the leader. The usual figures are the leader's under the 1000 clients.
+pub(crate) async fn speed(cell: &mut Cell<'_>) -> Result<Figures, Failure> {
+    let mut followers = found(cell).await?;
+    cell.fill(cell.scaled(SIZE.keys), SIZE.value_bytes).await?;
+    let [second, third] = &followers;
+    let all = [&cell.server, second, third];
+    let put_rate = rate(cell, &[&cell.server], PUT).await?;
+    let get_rate = rate(cell, &[second], GET).await?;
+    let three_rate = rate(cell, &all, PUT).await?;
+    let (mut figures, _) = cell.steady_with(spread(cell, &all, 1000, PUT).await?, 0).await?;
+    note(&mut figures, "leader_put_us", 1e6 / put_rate);
+    note(&mut figures, "follower_get_us", 1e6 / get_rate);
+    note(&mut figures, "three_clients_rate", three_rate);
+    note(&mut figures, "after_mib", cell.server.pid().map(Usage::of).unwrap_or_default().resident_kib as f64 / 1024.0);
+    for (name, signal) in [("killed_ms", Signal::KILL), ("frozen_ms", Signal::STOP), ("stopped_ms", Signal::TERM)] {
+        note(&mut figures, name, silence(cell, &mut followers, signal).await?.as_secs_f64() * 1000.0);
+    }
+    Ok(figures)
+}
+
+/// A follower with 1 GB is lost: the time until a new member in its place has all keys.
+pub(crate) async fn refill(cell: &mut Cell<'_>) -> Result<Figures, Failure> {
+    let [_follower, mut lost] = found(cell).await?;
+    let keys = cell.scaled(1_000_000);
+    cell.fill(keys, 1000).await?;
+    let id = status(cell, &lost).await?.header.ok_or("an answer without header")?.member_id;
+    let cluster = pb::cluster_client::ClusterClient::new(connect(&cell.common(SIZE)).await?);
+    let mut new = Server::new(lost.kind, cell.binaries, &cell.place.path().join("d"), &[])?;
+    lost.kill().await?;
+    let began = Instant::now();
+    let left = once_available(|| {
+        let mut cluster = cluster.clone();
+        async move { cluster.member_remove(pb::MemberRemoveRequest { id }).await }
+    });
+    let left = left.await?.into_inner().members;
+    once_available(|| {
+        let mut cluster = cluster.clone();
+        let request = pb::MemberAddRequest { peer_ur_ls: vec![new.peer_url.clone()], ..Default::default() };
+        async move { cluster.member_add(request).await }
+    })
+    .await?;
+    let named: String = left.iter().map(|member| format!(",{}={}", member.name, member.peer_ur_ls.concat())).collect();
+    new.make_member("d", &format!("d={}{named}", new.peer_url), "existing");
+    new.run().await?;
+    let counted = client(cell, &new, Work::Counts).await?.once(0).await?.items;
+    if counted != keys {
+        return Err(format!("the new member has {counted} of {keys} keys").into());
+    }
+    Ok(Figures::from([("back_after_s".to_owned(), began.elapsed().as_secs_f64())]))
+}
+
+/// Replaces the cell's server by the leader of three new members, all on the cell's disk. Answers the followers.
+async fn found(cell: &mut Cell<'_>) -> Result<[Server; 2], Failure> {
+    let data = ["a", "b", "c"].map(|name| cell.place.path().join(name));
+    let [first, mut followers @ ..] = Server::found(cell.server.kind, cell.binaries, data, &[]).await?;
+    cell.server = first;
+    take_leader(cell, &mut followers).await?;
+    Ok(followers)
+}
+
+/// Rotates the members until the cell's server is the leader.
+async fn take_leader(cell: &mut Cell<'_>, [second, third]: &mut [Server; 2]) -> Result<(), Failure> {
+    let began = Instant::now();
+    while began.elapsed() < PATIENCE {
+        let status = status(cell, &cell.server).await?;
+        if status.header.is_some_and(|header| header.member_id == status.leader) {
+            return Ok(());
+        }
+        std::mem::swap(&mut cell.server, second);
+        std::mem::swap(second, third);
+        sleep(LOOK).await;
+    }
+    Err(format!("no leader after {PATIENCE:?}").into())
+}
+
+/// Signals the leader, and answers the longest time between two puts through a follower. The leader is restarted afterwards.
+async fn silence(cell: &mut Cell<'_>, followers: &mut [Server; 2], signal: Signal) -> Result<Duration, Failure> {
+    take_leader(cell, followers).await?;
+    let mut client = client(cell, &followers[0], PUT).await?;
+    cell.server.signal(signal)?;
+    let mut longest = Duration::ZERO;
+    for turn in 0..cell.scaled(500) {
+        let began = Instant::now();
+        while !matches!(timeout(TRY, client.once(turn)).await, Ok(Ok(_))) {
+            if began.elapsed() > PATIENCE {
+                return Err(format!("no put was answered within {PATIENCE:?}").into());
+            }
+        }
+        longest = longest.max(began.elapsed());
+    }
+    cell.server.kill().await?;
+    cell.server.run().await?;
+    Ok(longest)
+}
+
+/// Requests a second of one client at each of `members`.
+async fn rate(cell: &Cell<'_>, members: &[&Server], work: Work) -> Result<f64, Failure> {
+    let (figures, _) = cell.steady_with(spread(cell, members, members.len(), work).await?, 0).await?;
+    Ok(*figures.get("rate").ok_or("no rate was measured")?)
+}
+
+/// `clients` spread over `members`, with one connection to each.
+async fn spread(cell: &Cell<'_>, members: &[&Server], clients: usize, work: Work) -> Result<Vec<Worker>, Failure> {
+    let mut all = Vec::new();
+    for (number, member) in members.iter().enumerate() {
+        let common = Common { clients: (clients + number) / members.len(), ..common(cell, member) };
+        all.extend(workers(&common, work).await?);
+    }
+    Ok(all)
+}
+
+async fn client(cell: &Cell<'_>, member: &Server, work: Work) -> Result<Worker, Failure> {
+    Ok(spread(cell, &[member], 1, work).await?.pop().ok_or("no client")?)
+}
+
+async fn status(cell: &Cell<'_>, member: &Server) -> Result<pb::StatusResponse, Failure> {
+    let mut client = pb::maintenance_client::MaintenanceClient::new(connect(&common(cell, member)).await?);
+    Ok(client.status(pb::StatusRequest {}).await?.into_inner())
+}
+
+fn common(cell: &Cell<'_>, member: &Server) -> Common {
+    Common { endpoint: member.endpoint(), keys: cell.scaled(SIZE.keys), ..cell.common(SIZE) }
+}
+
+/// Repeats a change of members while it is refused: etcd accepts none until its members were connected for five seconds.
+async fn once_available<T, F: Future<Output = Result<T, Status>>>(change: impl Fn() -> F) -> Result<T, Status> {
+    let began = Instant::now();
+    loop {
+        match change().await {
+            Err(status) if status.code() == Code::Unavailable && began.elapsed() < PATIENCE => {}
+            result => return result,
+        }
+        sleep(LOOK).await;
+    }
+}
