@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use super::gate::{Gate, GatedFs};
 use super::salvaging::{everything, out, roomy, salvaged};
 use super::*;
 use crate::fs::FileSystem;
 use crate::fs::sim::{CrashStyle, Prng};
+use crate::tests::gate::{Gate, GatedFs};
 
 const HIT: &str = "the key that is hit";
 const LEASE: LeaseId = LeaseId(7);

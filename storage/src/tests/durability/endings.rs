@@ -1,9 +1,9 @@
 //! However a keyspace ends, nobody is left waiting, and what was published stays readable.
 
-use super::gate::{Gate, GatedFs, Meets, within};
 use super::*;
 use crate::engine::lease_clock::KeepAlive;
 use crate::log::MemoryLog;
+use crate::tests::gate::{Gate, GatedFs, Meets, within};
 
 /// Reads come from the disk.
 fn uncached() -> Options {

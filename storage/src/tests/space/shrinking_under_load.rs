@@ -2,10 +2,10 @@
 
 use std::sync::atomic::AtomicBool;
 
-use super::gate::{Gate, GatedFs, within};
 use super::*;
 use crate::fs::FileSystem;
 use crate::fs::sim::{CrashStyle, Fault, FaultKind};
+use crate::tests::gate::{Gate, GatedFs, within};
 
 /// What was acknowledged: revision and value.
 type Acknowledged = Vec<(Revision, String)>;

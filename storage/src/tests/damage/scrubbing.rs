@@ -1,8 +1,8 @@
 //! The scrub of an open keyspace: it finds what the disk lost, is not misled by what goes on, and writes nothing.
 
-use super::gate::within;
-use super::shrinking::Busy;
 use super::*;
+use crate::tests::gate::within;
+use crate::tests::space::shrinking::Busy;
 
 /// What a whole scrub did.
 fn scrub(keyspace: &Keyspace, bytes_max: usize) -> Result<ScrubStep, Error> {

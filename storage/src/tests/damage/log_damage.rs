@@ -1,10 +1,10 @@
 //! A log that is damaged where base has been: the start says so and goes on. Above, it stops.
 
-use super::gate::{Gate, GatedFs, Meets};
 use super::*;
 use crate::fs::sim::{CrashStyle, Prng};
 use crate::log::frame::{FrameBuffer, FrameHeader};
 use crate::log::{LocalLog, Log, LogScrub};
+use crate::tests::gate::{Gate, GatedFs, Meets};
 
 /// Small segments that base holds in part: `flushed` puts in base, `more` in the log alone.
 fn after_a_crash(seed: u64, flushed: i64, more: i64) -> (Machine, Vec<KeyValue>) {

@@ -3,11 +3,11 @@
 
 use std::sync::atomic::AtomicUsize;
 
-use super::gate::within;
 use super::*;
 use crate::engine::lease_clock::KeepAlive;
 use crate::log::frame::FrameBuffer;
 use crate::log::{AppendError, Log, MemoryLog, StoredFrame, Trick};
+use crate::tests::gate::within;
 
 /// A log whose appends can be held up, and are counted.
 #[derive(Debug)]

@@ -1,9 +1,9 @@
 //! Base is rewritten: nothing that can be seen changes, no write or reader waits for it, and whatever happens on the way nothing is lost.
 
-use super::gate::within;
 use super::*;
 use crate::fs::sim::{CrashStyle, Fault, FaultKind, Op as DiskOp, Prng};
 use crate::fs::{FileSystem, OpenMode};
+use crate::tests::gate::within;
 
 /// Everything that can be seen of a keyspace.
 #[derive(Debug, PartialEq)]
@@ -34,17 +34,17 @@ fn see(keyspace: &Keyspace) -> Seen {
 }
 
 /// Random changes of every table: puts of small and large values, deletions, leases, alarms, compaction.
-pub(super) struct Busy {
+pub(in crate::tests) struct Busy {
     random: Prng,
     leases: Vec<LeaseId>,
 }
 
 impl Busy {
-    pub(super) fn new(seed: u64) -> Busy {
+    pub(in crate::tests) fn new(seed: u64) -> Busy {
         Busy { random: Prng::new(seed), leases: Vec::new() }
     }
 
-    pub(super) fn work(&mut self, machine: &Machine, keyspace: &Keyspace, steps: u64) {
+    pub(in crate::tests) fn work(&mut self, machine: &Machine, keyspace: &Keyspace, steps: u64) {
         for _ in 0..steps {
             let name = format!("key {}", self.random.below(40));
             machine.clock.advance(self.random.below(300));

@@ -1,7 +1,7 @@
 //! Catching up: fair, once only, and never below the floor.
 
-use super::gate::{Gate, GatedFs, Meets};
 use super::*;
+use crate::tests::gate::{Gate, GatedFs, Meets};
 
 fn everything(from: i64) -> WatchSpec {
     WatchSpec { start: StartAt::Revision(from), ..WatchSpec::new(KeyRange::all()) }

@@ -1,0 +1,7 @@
+//! What was acknowledged stays, however the disk fails or the keyspace ends.
+
+use super::*;
+
+mod endings;
+mod failures;
+mod logged_values;

@@ -1,0 +1,8 @@
+//! What a keyspace answers without a change: counts, listings and metrics.
+
+use super::*;
+
+mod counting;
+mod listing;
+mod metering;
+mod permits;

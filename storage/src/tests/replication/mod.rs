@@ -1,0 +1,6 @@
+//! Keyspaces on a log that is shared or far away.
+
+use super::*;
+
+mod members;
+mod simulated_log;

@@ -1,0 +1,11 @@
+//! Requests that change a keyspace: their rights, sizes, leases and races.
+
+use super::*;
+
+mod access;
+mod answering;
+mod hostile;
+mod large_commands;
+mod leases;
+mod misuse;
+mod races;

@@ -1,0 +1,10 @@
+//! Disk space and memory: running out of them, and giving them back.
+
+use super::*;
+
+mod kept_room;
+mod letting_go;
+mod room;
+mod room_cuts;
+pub(super) mod shrinking;
+mod shrinking_under_load;

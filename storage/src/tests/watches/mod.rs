@@ -1,0 +1,6 @@
+//! Watches, both up to date and behind.
+
+use super::*;
+
+mod catching_up;
+mod watching;
