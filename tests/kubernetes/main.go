@@ -24,7 +24,7 @@ func main() {
 	backend := flag.String("backend", "sternpost", "what the apiserver stores in: `sternpost|etcd`")
 	list := flag.String("checks", "", "`numbers` and ranges, such as 1-3,7; without it all that are not long")
 	keep := flag.Bool("keep", false, "leave logs and data, and print where")
-	seed := flag.Uint64("seed", uint64(time.Now().UnixNano()), "draws what is random")
+	seed := flag.Uint64("seed", servers.DefaultSeed(), "draws what is random")
 	scale := flag.Float64("scale", 1, "`part` of the sizes of the long checks")
 	flag.Parse()
 	kind := servers.Kind(*backend)

@@ -9,7 +9,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync/atomic"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
@@ -77,11 +76,11 @@ func watches(t *test) {
 // change makes the random changes, and at last creates what tells the watches that it was all.
 func (p *part) change(clients ...*api) int {
 	const writers = 16
-	path, made := p.t.configMaps(), atomic.Int64{}
+	path := p.t.configMaps()
 	seed := p.t.random.Uint64()
 	err := each(writers, func(i int) error {
 		random, there := rand.New(rand.NewPCG(seed, uint64(i))), map[string]bool{}
-		for made.Add(1) <= watchedChanges {
+		for range watchedChanges / writers {
 			name, client := fmt.Sprintf("w%02d-%02d", i, random.IntN(30)), clients[random.IntN(len(clients))]
 			method, target, kind := "PATCH", path+"/"+name, "application/merge-patch+json"
 			var body any = object{"data": object{"v": strconv.FormatUint(random.Uint64(), 36)}}

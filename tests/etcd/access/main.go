@@ -19,7 +19,7 @@ const (
 )
 
 var (
-	seed    = flag.Uint64("seed", uint64(time.Now().Unix()), "seed of the first program")
+	seed    = flag.Uint64("seed", servers.DefaultSeed(), "seed of the first program")
 	steps   = flag.Int("steps", 4000, "steps of each program")
 	only    = flag.String("only", "", "run one `part`: gateway, tokens, or program for the program of the seed")
 	verbose = flag.Bool("v", false, "print every call with etcd's answer")
