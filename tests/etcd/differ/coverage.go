@@ -16,7 +16,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 )
 
-// Counts are the totals of a run, over all its workers.
+// Counts are the totals of one worker, or of all.
 type Counts struct {
 	requests, watches, streams, events, restarts atomic.Int64
 
@@ -26,6 +26,21 @@ type Counts struct {
 }
 
 func newCounts() *Counts { return &Counts{hits: map[string]int{}, texts: map[string]int{}} }
+
+// add takes in the counts of a worker that is not running.
+func (c *Counts) add(other *Counts) {
+	c.requests.Add(other.requests.Load())
+	c.watches.Add(other.watches.Load())
+	c.streams.Add(other.streams.Load())
+	c.events.Add(other.events.Load())
+	c.restarts.Add(other.restarts.Load())
+	for name, count := range other.hits {
+		c.hits[name] += count
+	}
+	for name, count := range other.texts {
+		c.texts[name] += count
+	}
+}
 
 func (c *Counts) hit(name string) {
 	c.lock.Lock()
@@ -254,8 +269,17 @@ var expectedTexts = []string{
 	"watch: etcdserver: mvcc: required revision has been compacted",
 }
 
-// table prints all counts and returns the names of those that are zero but must not be.
-func (c *Counts) table() (missing []string) {
+// missing names the options and error texts that have not come up.
+func (c *Counts) missing() []string {
+	c.lock.Lock()
+	defer c.lock.Unlock()
+	return slices.DeleteFunc(slices.Concat(expectedOptions(), expectedTexts), func(name string) bool {
+		return c.hits[name]+c.texts[name] > 0
+	})
+}
+
+// table prints all counts.
+func (c *Counts) table() {
 	c.lock.Lock()
 	defer c.lock.Unlock()
 	for _, part := range []struct {
@@ -273,10 +297,8 @@ func (c *Counts) table() (missing []string) {
 			mark := ""
 			if part.counts[name] == 0 {
 				mark = "   <- never"
-				missing = append(missing, name)
 			}
 			fmt.Printf("%9d  %s%s\n", part.counts[name], brief(name), mark)
 		}
 	}
-	return missing
 }

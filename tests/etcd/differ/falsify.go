@@ -67,10 +67,10 @@ var falsifications = []struct {
 	}},
 	{name: "an error's text", answer: func(a *Answer) bool {
 		a.Text += "."
-		return a.Code != codes.OK
+		return a.Code != codes.OK && !noMessage(a.Text) // that text is left open
 	}},
 	{name: "an error's code", answer: func(a *Answer) bool {
-		if a.Code == codes.OK {
+		if a.Code == codes.OK || a.Code == codes.Unknown {
 			return false
 		}
 		a.Code = codes.Unknown
@@ -163,8 +163,9 @@ func onRange(a *Answer, alter func(*pb.RangeResponse) bool) bool {
 	return false
 }
 
+// onKey passes over a list that a limit has cut: leaveTies may leave its keys open.
 func onKey(a *Answer, alter func(*mvccpb.KeyValue) bool) bool {
-	return onRange(a, func(r *pb.RangeResponse) bool { return len(r.Kvs) > 0 && alter(r.Kvs[0]) })
+	return onRange(a, func(r *pb.RangeResponse) bool { return len(r.Kvs) > 0 && !r.More && alter(r.Kvs[0]) })
 }
 
 // answer alters an answer to a call, once.
@@ -192,6 +193,13 @@ func (f *Falsifier) watch(r *pb.WatchResponse) {
 			proto.Merge(r, altered)
 		}
 	}
+}
+
+// applied is true once an answer has been altered.
+func (f *Falsifier) applied() bool {
+	f.lock.Lock()
+	defer f.lock.Unlock()
+	return f.done
 }
 
 // now applies at most once, after the number that is let pass.

@@ -91,7 +91,7 @@ func (d *Difference) sort() string {
 }
 
 // report writes the sequence to a file, shrinks it, and prints what a person needs to go on.
-func report(ctx context.Context, seed int64, history []Step, found *Difference) {
+func report(ctx context.Context, seed uint64, history []Step, found *Difference) {
 	fmt.Printf("\nDIFFERENCE (seed %d)\n%v\n", seed, found)
 	path := filepath.Join(os.TempDir(), fmt.Sprintf("differ-%d-%d.json", seed, os.Getpid()))
 	save := func(steps []Step) {

@@ -224,7 +224,7 @@ func walk(m protoreflect.Message, visit func(protoreflect.Message, protoreflect.
 
 // Sequence is what a file of a failure holds.
 type Sequence struct {
-	Seed  int64  `json:"seed"`
+	Seed  uint64 `json:"seed"`
 	Steps []Step `json:"steps"`
 }
 

@@ -177,13 +177,16 @@ func (w *watchSide) await(limit time.Duration, what string, ready func() bool) e
 
 // awaitBoth is await on both sides; a failure of one is a difference.
 func (w *watchStream) awaitBoth(what string, ready func(*watchSide) bool) error {
-	limit := 20 * time.Second
-	if w.falsify != nil {
-		limit = 2 * time.Second
-	}
 	var errs [2]error
 	both(func(side int) {
-		errs[side] = w.sides[side].await(limit, what, func() bool { return ready(w.sides[side]) })
+		isReady := func() bool { return ready(w.sides[side]) }
+		if w.falsify != nil {
+			// What a falsification has dropped never comes. Until there is one, a slow server has the whole limit.
+			if errs[side] = w.sides[side].await(2*time.Second, what, isReady); errs[side] == nil || w.falsify.applied() {
+				return
+			}
+		}
+		errs[side] = w.sides[side].await(20*time.Second, what, isReady)
 	})
 	if errors.Join(errs[:]...) == nil {
 		return nil
