@@ -6,6 +6,8 @@ import (
 	"maps"
 	"os"
 	"strings"
+
+	"sternpost/tests/etcd/servers"
 )
 
 const streamedObjects = 2000
@@ -13,6 +15,10 @@ const streamedObjects = 2000
 func streams(t *test) {
 	c, server := t.alone(options{})
 	knows := !strings.HasPrefix(os.Getenv("KUBERNETES_VERSION"), "v1.34")
+	means := "by streams"
+	if !knows {
+		means = "without streams"
+	}
 	path := t.configMaps()
 	want := map[string]version{}
 	count := func(p *part) int64 { return p.called(c.store, "RangeStream") }
@@ -22,7 +28,7 @@ func streams(t *test) {
 		p.holds(maps.Equal(list, want), "%s lists %d objects, want %d", s.name, len(list), len(want))
 		return count(p) - before
 	}
-	t.part("caches are filled by streams", func(p *part) {
+	t.part("caches are filled "+means, func(p *part) {
 		p.must(fill(p, server.admin, path, "streamed", streamedObjects, 1), "objects")
 		want, _ = p.listed(server.admin, path)
 		p.holds(len(want) == streamedObjects, "%d objects", len(want))
@@ -35,7 +41,7 @@ func streams(t *test) {
 		p.holds((after > before) == knows, "%d calls before, %d after", before, after)
 		p.sees("%d calls of RangeStream for one start of %s", after-before, server.version)
 	})
-	t.part("lists past a cache are streamed", func(p *part) {
+	t.part("lists past a cache are made "+means, func(p *part) {
 		past, err := c.serve(p.ctx, "uncached", "--watch-cache=false")
 		p.must(err, "without a watch cache")
 		streamed := ask(p, past)
@@ -44,6 +50,7 @@ func streams(t *test) {
 		p.sees("%d calls for a list of %d objects", streamed, len(want))
 	})
 	if !knows {
+		servers.Skipped("check 17, streams on and switched off", "Kubernetes 1.34 does not call RangeStream")
 		return
 	}
 	t.part("switched off, lists come in pages", func(p *part) {

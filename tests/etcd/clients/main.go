@@ -129,6 +129,10 @@ var three = flag.Bool("members", false, "ask a follower of three members instead
 func main() {
 	filter := flag.String("only", "", "run only scenarios whose name contains this `text`")
 	flag.Parse()
+	if !slices.ContainsFunc(scenarios, func(s scenario) bool { return strings.Contains(s.name, *filter) }) {
+		fmt.Fprintf(os.Stderr, "clients: -only %s: no scenario has that in its name\n", *filter)
+		os.Exit(2)
+	}
 	began := time.Now()
 	ctx, cancel := context.WithTimeout(context.Background(), wallLimit)
 	defer cancel()
@@ -203,6 +207,9 @@ func runOne(ctx context.Context, kind servers.Kind, server *servers.Server, s sc
 	}()
 	for _, cleanup := range slices.Backward(t.cleanups) {
 		cleanup()
+	}
+	if t.checks.Load() <= 1 && len(t.failed) == 0 {
+		t.failed = []string{"nothing was checked but the connection"}
 	}
 	verdict := "ok"
 	if len(t.failed) > 0 {

@@ -3,13 +3,17 @@ package main
 
 import (
 	"context"
+	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
 	"go.uber.org/zap"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -219,4 +223,10 @@ func memberSettings(t *test) {
 	t.must(t.server.Run(t.ctx), "restart")
 	t.ok(member().PeerURLs[0] == byKind(t, url, before.PeerURLs[0]), "peer URLs after a restart")
 	t.ok(downgrading() == byKind(t, true, false), "downgrade after a restart")
+
+	// This comes last: etcd then has no quorum, and calls the new member's port.
+	peer := reply(net.Listen("tcp", "127.0.0.1:0")).of(t)
+	t.cleanups = slices.Insert(t.cleanups, 0, func() { _ = peer.Close() })
+	_, err := t.client.MemberAdd(t.ctx, []string{"https://" + peer.Addr().String()})
+	t.ok(status.Code(err) == byKind(t, codes.OK, codes.Unimplemented), "a member added to a single node: %v", err)
 }

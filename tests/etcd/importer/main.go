@@ -24,30 +24,28 @@ const limit = 240 * time.Second
 
 func main() {
 	versions := flag.String("versions", "3.4,3.5,3.7", "the etcds to use; 3.6 is known too, and takes minutes to build")
-	perhaps := flag.String("perhaps", "", "those of them that may be missing where no package of theirs can be fetched: named, and left out")
 	requests := flag.Int("requests", 500, "requests before each file is taken")
-	seed := flag.Uint64("seed", uint64(time.Now().UnixNano()), "what the histories follow from")
+	seed := flag.Uint64("seed", servers.DefaultSeed(), "what the histories follow from")
 	cache := flag.String("cache", os.Getenv("ETCD_CACHE"), "where the etcds are kept")
 	falsify := flag.String("falsify", "", "change answers before they are compared: ranges, hashes, leases or events; the run must fail")
 	flag.Parse()
-	if err := run(strings.Split(*versions, ","), strings.Split(*perhaps, ","), *requests, *seed, *cache, *falsify); err != nil {
+	if err := run(strings.Split(*versions, ","), *requests, *seed, *cache, *falsify); err != nil {
 		fmt.Fprintln(os.Stderr, "importer:", err)
 		os.Exit(1)
 	}
 }
 
-func run(names, perhaps []string, requests int, seed uint64, cache, falsify string) error {
+func run(names []string, requests int, seed uint64, cache, falsify string) error {
 	if cache == "" {
 		return fmt.Errorf("ETCD_CACHE is not set: start this through tests/etcd/run")
 	}
-	fmt.Printf("seed=%d requests=%d\n", seed, requests)
+	if !slices.Contains([]string{"", "ranges", "hashes", "leases", "events"}, falsify) {
+		return fmt.Errorf("-falsify %s: there are ranges, hashes, leases and events", falsify)
+	}
+	fmt.Printf("importer: seed %d, %d requests\n", seed, requests)
 	var found []version
 	for _, name := range names {
 		v, err := obtain(name, cache)
-		if err != nil && slices.Contains(perhaps, name) {
-			fmt.Printf("NOT COMPARED: %v\n", err)
-			continue
-		}
 		if err != nil {
 			return err
 		}
@@ -61,6 +59,7 @@ func run(names, perhaps []string, requests int, seed uint64, cache, falsify stri
 		return err
 	}
 	defer os.RemoveAll(dir)
+	compared := 0
 	for _, v := range found {
 		counts := &counts{}
 		j := &judge{v: v, dir: filepath.Join(dir, v.name), counts: counts, rng: rand.New(rand.NewPCG(seed, 1)), falsify: falsify}
@@ -78,8 +77,9 @@ func run(names, perhaps []string, requests int, seed uint64, cache, falsify stri
 		if counts.files != files || counts.revisions < files*200 || counts.hashes < files*10 || counts.events < files*100 || counts.leases < 10 || counts.attached < 10 {
 			return fmt.Errorf("etcd %s: that is too little", v.name)
 		}
+		compared += counts.files
 	}
-	fmt.Printf("%d of %d versions, %.1f s\n", len(found), len(names), time.Since(begun).Seconds())
+	servers.Result(int64(compared), 0, time.Since(begun))
 	return nil
 }
 

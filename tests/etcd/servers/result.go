@@ -14,3 +14,6 @@ func Result(passed, failed int64, took time.Duration) {
 	}
 	fmt.Printf("test result: %s. %d passed; %d failed; finished in %.1f s\n", verdict, passed, failed, took.Seconds())
 }
+
+// Skipped names a check that cannot run here. It counts neither as passed nor as failed.
+func Skipped(name, reason string) { fmt.Printf("SKIPPED %s: %s\n", name, reason) }

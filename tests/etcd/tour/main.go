@@ -38,6 +38,7 @@ func main() {
 	record := flag.String("record", "", "write all outputs into files of this `directory`")
 	falsify := flag.Bool("falsify", false, "alter one output of Sternpost: the run must fail")
 	filter := flag.String("only", "", "run only the groups whose name contains this `text`")
+	seed := flag.Uint64("seed", servers.DefaultSeed(), "draws the output that the proof and -falsify alter")
 	flag.Parse()
 	tour = slices.DeleteFunc(tour, func(g group) bool { return !strings.Contains(g.name, *filter) })
 	if *three {
@@ -46,19 +47,26 @@ func main() {
 		for i, g := range tour {
 			tour[i].steps = slices.DeleteFunc(g.steps, func(s step) bool { return ofMembers.MatchString(s.line) })
 		}
-		formats, notYet = []string{"json"}, nil
+		formats = []string{"json"}
 	}
+	if len(tour) == 0 {
+		fmt.Fprintf(os.Stderr, "tour: -only %s: no group has that in its name\n", *filter)
+		os.Exit(2)
+	}
+	fmt.Println("tour: seed", *seed)
+	random := rand.New(rand.NewPCG(*seed, 0))
 	began := time.Now()
 	ctx, cancel := context.WithTimeout(context.Background(), wallLimit)
 	defer cancel()
-	all, failures, err := runAll(ctx)
+	all, err := runAll(ctx)
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "tour:", err)
 		os.Exit(1)
 	}
 	if *falsify {
-		alter(&all[rand.IntN(len(all))])
+		alter(random, &all[random.IntN(len(all))])
 	}
+	failures := 0
 	for _, c := range all {
 		if difference := differs(c); difference != "" {
 			failures++
@@ -80,8 +88,7 @@ func main() {
 		}
 		fmt.Printf("tour: %-22s %3d steps, %4d comparisons\n", g.name, len(g.steps), count)
 	}
-	fmt.Printf("tour: %d commands are not there yet, and say so\n", len(notYet))
-	if !prove(all) {
+	if !prove(random, all) {
 		failures++
 	}
 	if *filter == "" && !*three && len(all) < floor {
@@ -94,29 +101,28 @@ func main() {
 	}
 }
 
-// runAll takes the whole tour once per format, each time with fresh servers. failures counts the rows of notYet that
-// did not hold, which are printed.
-func runAll(ctx context.Context) (all []compared, failures int, err error) {
+// runAll takes the whole tour once per format, each time with fresh servers.
+func runAll(ctx context.Context) (all []compared, err error) {
 	dir, err := servers.Scratch()
 	if err != nil {
-		return nil, 0, err
+		return nil, err
 	}
 	defer os.RemoveAll(dir)
 	for _, format := range formats {
-		got, failed, err := runFormat(ctx, filepath.Join(dir, format), format)
+		got, err := runFormat(ctx, filepath.Join(dir, format), format)
 		if err != nil {
-			return nil, 0, fmt.Errorf("format %s: %w", format, err)
+			return nil, fmt.Errorf("format %s: %w", format, err)
 		}
-		all, failures = append(all, got...), failures+failed
+		all = append(all, got...)
 	}
-	return all, failures, nil
+	return all, nil
 }
 
-func runFormat(ctx context.Context, dir, format string) (all []compared, failures int, err error) {
+func runFormat(ctx context.Context, dir, format string) (all []compared, err error) {
 	var sides [2]*side
 	for i, kind := range []servers.Kind{servers.Etcd, servers.Sternpost} {
 		if sides[i], err = newSide(ctx, kind, dir); err != nil {
-			return nil, 0, err
+			return nil, err
 		}
 		defer sides[i].stop()
 	}
@@ -136,15 +142,12 @@ func runFormat(ctx context.Context, dir, format string) (all []compared, failure
 				c.sides[i], err = sides[i].run(ctx, st, format)
 				return err
 			}); err != nil {
-				return nil, 0, fmt.Errorf("%s: %w", c.name, err)
+				return nil, fmt.Errorf("%s: %w", c.name, err)
 			}
 			all = append(all, c)
 		}
 	}
-	if format == simple[0] {
-		failures, err = runNotYet(ctx, sides[1])
-	}
-	return all, failures, err
+	return all, nil
 }
 
 // both runs a function for each side at the same time.
@@ -158,22 +161,6 @@ func both(run func(i int) error) error {
 	return second
 }
 
-// runNotYet asserts that what is missing says so.
-func runNotYet(ctx context.Context, s *side) (failures int, err error) {
-	for _, line := range notYet {
-		got, err := s.run(ctx, step{line: line}, "simple")
-		if err != nil {
-			return failures, err
-		}
-		const want = "code = Unimplemented"
-		if got.exit == 0 || !strings.Contains(got.stderr, want) {
-			failures++
-			fmt.Printf("NOT AS LISTED: etcdctl %s: want %q and a failure; if it works now, remove its row of notYet\n%s\n", line, want, got)
-		}
-	}
-	return failures, nil
-}
-
 // differs is empty if both sides are equal, or shows both.
 func differs(c compared) string {
 	if c.sides[0] == c.sides[1] {
@@ -182,28 +169,28 @@ func differs(c compared) string {
 	return fmt.Sprintf("DIFFERENT: %s\n=== etcd: %s\n=== sternpost: %s\n", c.name, c.sides[0], c.sides[1])
 }
 
-func alter(c *compared) {
+func alter(random *rand.Rand, c *compared) {
 	r := &c.sides[1]
-	switch rand.IntN(3) {
+	switch random.IntN(3) {
 	case 0:
 		r.exit++
 	case 1:
 		r.stderr += "x"
 	default:
-		at := rand.IntN(len(r.stdout) + 1)
+		at := random.IntN(len(r.stdout) + 1)
 		r.stdout = r.stdout[:at] + "\x01" + r.stdout[at:]
 	}
 }
 
 // prove alters one output and sees whether that is noticed.
-func prove(all []compared) bool {
+func prove(random *rand.Rand, all []compared) bool {
 	if len(all) == 0 {
 		return false
 	}
-	c := all[rand.IntN(len(all))]
+	c := all[random.IntN(len(all))]
 	c.sides[1] = c.sides[0]
 	before := differs(c)
-	alter(&c)
+	alter(random, &c)
 	noticed := before == "" && differs(c) != ""
 	fmt.Printf("tour: proof: one altered output (%s) was noticed: %v\n", c.name, noticed)
 	return noticed

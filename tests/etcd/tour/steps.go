@@ -138,6 +138,3 @@ var tour = []group{
 		"get a --command-timeout=1x", "del --help", "downgrade", "member add", "member remove", "member promote", "member update",
 	))},
 }
-
-// notYet lists the commands that answer Unimplemented. Move a command into a group above once it works.
-var notYet = []string{"member add other --peer-urls=https://{second}"}
