@@ -4,6 +4,7 @@ use std::fs::File;
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
@@ -315,7 +316,17 @@ impl Drop for Server {
     }
 }
 
-/// A loopback address with an unused port.
+/// A loopback address with an unused port. The port lies below those that the system gives to connections: one of those could take
+/// it while a server restarts.
 pub(crate) fn free_address() -> Result<String, Failure> {
-    Ok(TcpListener::bind("127.0.0.1:0")?.local_addr()?.to_string())
+    const FIRST_PORT: u32 = 12_000;
+    const PORTS: u32 = 20_000;
+    static TRIED: AtomicU32 = AtomicU32::new(0);
+    // Processes that run at the same time begin at different ports.
+    let offset = std::process::id().wrapping_mul(101);
+    (0..PORTS)
+        .map(|_| FIRST_PORT + offset.wrapping_add(TRIED.fetch_add(1, Ordering::Relaxed)) % PORTS)
+        .map(|port| format!("127.0.0.1:{port}"))
+        .find(|address| TcpListener::bind(address).is_ok())
+        .ok_or_else(|| "no port is free".into())
 }
