@@ -121,7 +121,18 @@ impl Volume {
             assert!(why.contains("busy") && begun.elapsed() < Duration::from_secs(30), "{why}");
             std::thread::sleep(Duration::from_millis(5));
         }
+        // A mount namespace that was made meanwhile has a copy of the mount. While that lives, mounting returns the dead file system.
+        while self.is_attached() {
+            assert!(begun.elapsed() < Duration::from_secs(30), "another mount namespace holds {:?}", self.path());
+            std::thread::sleep(Duration::from_millis(5));
+        }
         self.mount().unwrap_or_else(|why| panic!("{why}"));
+    }
+
+    /// True while the image has a loop device, which goes with its last mount.
+    fn is_attached(&self) -> bool {
+        let devices = run(Command::new("losetup").arg("--associated").arg(self.image()));
+        !devices.unwrap_or_else(|why| panic!("{why}")).is_empty()
     }
 }
 
