@@ -47,7 +47,7 @@ def choose(table: list[Entry], words: list[str]) -> list[Entry]:
             drawn = selection.drawn(table, checkout.commit_of("HEAD"))
             return selection.marked(table, Run.FIRST, Run.GATE) + drawn
         case ["quick"]:
-            return selection.marked(table, Run.QUICK)
+            return selection.one_by_one(selection.marked(table, Run.QUICK))
         case ["full"]:
             return selection.marked(table, Run.FIRST, Run.GATE, Run.LONG)
         case ["soak"]:
@@ -61,7 +61,7 @@ def choose(table: list[Entry], words: list[str]) -> list[Entry]:
         case ["quick" | "full" | "soak" as mode, *_]:
             raise UsageError(f"{mode} takes no further word")
         case _:
-            return selection.named(table, words)
+            return selection.one_by_one(selection.named(table, words))
 
 
 def given_seed() -> int | None:

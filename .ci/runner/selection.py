@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import hashlib
+from dataclasses import replace
 
 from .table import Entry, Run, UsageError
 
@@ -12,6 +13,11 @@ DRAW_BUDGET_S = 300
 
 def marked(table: list[Entry], *runs: Run) -> list[Entry]:
     return [entry for entry in table if entry.runs & set(runs)]
+
+
+def one_by_one(entries: list[Entry]) -> list[Entry]:
+    """For a run that may lack the entry which another is meant to run behind."""
+    return [replace(entry, runs=entry.runs - {Run.BEHIND}) for entry in entries]
 
 
 def drawn(table: list[Entry], commit: str) -> list[Entry]:
