@@ -1,50 +1,124 @@
 //! Finds the tool that made a change, in the `managedFields` of the new version.
 
+use std::collections::{HashMap, HashSet};
+
 use serde_json::{Map, Value};
 
 use crate::changes::PathStep;
 
-/// The manager that owns a field. Several may own its parents, so the deepest claim wins. A tie names nobody.
-pub(crate) fn owner(object: &Value, path: &[PathStep<'_>]) -> Option<String> {
-    let claims: Vec<_> =
-        entries(object).filter_map(|entry| Some((claim(entry.get("fieldsV1")?, path)?, entry))).collect();
-    let deepest = claims.iter().map(|(depth, _)| *depth).max().filter(|depth| *depth > 0)?;
-    only_name(claims.into_iter().filter(|(depth, _)| *depth == deepest).map(|(_, entry)| entry))
+/// Kubernetes selects the items of a list by one set of a few short fields. Selectors beyond these limits name nobody.
+const SELECTOR_BYTES_MAX: usize = 4096;
+const SELECTOR_SHAPES_MAX: usize = 16;
+
+/// The number of an entry of `managedFields`, and its set of fields at some path.
+type Claim<'a> = (usize, &'a Map<String, Value>);
+
+/// The claims on one path. A comparison takes them along, so that it reads each part of `managedFields` once.
+#[derive(Default)]
+pub(crate) struct PathClaims<'a> {
+    claims: Vec<Claim<'a>>,
+    /// The owner of a parent as a whole.
+    inherited: Option<usize>,
+}
+
+/// The claims on the parts of a value.
+#[derive(Default)]
+pub(crate) struct InnerClaims<'a> {
+    fields: HashMap<&'a str, Vec<Claim<'a>>>,
+    /// By the names in a selector such as `k:{"name":"nginx"}`, then by its values.
+    items: HashMap<Vec<String>, HashMap<Vec<Value>, Vec<Claim<'a>>>>,
+    inherited: Option<usize>,
+}
+
+impl<'a> PathClaims<'a> {
+    pub(crate) fn of(object: Option<&'a Value>) -> PathClaims<'a> {
+        let sets = object.into_iter().flat_map(entries).map(|entry| entry.get("fieldsV1")?.as_object());
+        let claims = sets.enumerate().filter_map(|(nth, set)| Some((nth, set.filter(|set| !set.is_empty())?)));
+        PathClaims { claims: claims.collect(), inherited: None }
+    }
+
+    /// The entry that owns the path. Several may own its parents, so the deepest claim wins. A tie names nobody.
+    pub(crate) fn owner(&self) -> Option<usize> {
+        self.only(self.claims.iter())
+    }
+
+    fn only<'b>(&self, claims: impl Iterator<Item = &'b Claim<'b>>) -> Option<usize> {
+        let mut entries = claims.map(|(entry, _)| *entry);
+        let Some(first) = entries.next() else { return self.inherited };
+        entries.all(|other| other == first).then_some(first)
+    }
+
+    pub(crate) fn inner(&self) -> InnerClaims<'a> {
+        // An empty set owns all below it.
+        let inherited = self.only(self.claims.iter().filter(|(_, set)| set.is_empty()));
+        let mut inner = InnerClaims { inherited, ..InnerClaims::default() };
+        for &(entry, set) in &self.claims {
+            for (selector, set) in set {
+                if let Some(set) = set.as_object()
+                    && let Some(claims) = inner.selected_by(selector)
+                {
+                    claims.push((entry, set));
+                }
+            }
+        }
+        inner
+    }
+}
+
+impl<'a> InnerClaims<'a> {
+    fn selected_by(&mut self, selector: &'a str) -> Option<&mut Vec<Claim<'a>>> {
+        if let Some(name) = selector.strip_prefix("f:") {
+            return Some(self.fields.entry(name).or_default());
+        }
+        let json = selector.strip_prefix("k:").filter(|json| json.len() <= SELECTOR_BYTES_MAX)?;
+        let fields = serde_json::from_str::<Map<_, _>>(json).ok().filter(|fields| fields.values().all(is_scalar))?;
+        let (names, values): (Vec<_>, Vec<_>) = fields.into_iter().unzip();
+        let has_room = self.items.len() < SELECTOR_SHAPES_MAX || self.items.contains_key(&names);
+        has_room.then(|| self.items.entry(names).or_default().entry(values).or_default())
+    }
+
+    /// Removes the claims on one part. Of two items that a selector means, the first gets them.
+    pub(crate) fn take(&mut self, step: &PathStep<'_>) -> PathClaims<'a> {
+        let claims = match step {
+            PathStep::Field(name) => self.fields.remove(*name).unwrap_or_default(),
+            PathStep::Item(_, item) => {
+                let value = |name: &String| item.get(name).filter(|value| is_scalar(value)).cloned();
+                let selected = self.items.iter_mut().filter_map(|(names, by_values)| {
+                    by_values.remove(&names.iter().map(value).collect::<Option<Vec<_>>>()?)
+                });
+                selected.flatten().collect()
+            }
+        };
+        PathClaims { claims, inherited: self.inherited }
+    }
+}
+
+fn is_scalar(value: &Value) -> bool {
+    !value.is_object() && !value.is_array()
+}
+
+/// The managers of some entries.
+pub(crate) fn names(object: &Value, owners: &HashSet<usize>) -> Vec<String> {
+    entries(object).enumerate().filter(|(nth, _)| owners.contains(nth)).filter_map(|(_, entry)| name(entry)).collect()
 }
 
 /// The one manager that is new or has a new time. A removed field has no owner, so only this can name its remover.
 pub(crate) fn only_active(old: Option<&Value>, new: &Value) -> Option<String> {
-    let same = |one: &Value, other: &Value| {
-        ["manager", "subresource", "time"].iter().all(|name| one.get(name) == other.get(name))
-    };
-    only_name(entries(new).filter(|entry| !old.into_iter().flat_map(entries).any(|old| same(old, entry))))
+    fn activity(entry: &Value) -> [Option<&Value>; 3] {
+        ["manager", "subresource", "time"].map(|name| entry.get(name))
+    }
+    let known: HashSet<_> = old.into_iter().flat_map(entries).map(activity).collect();
+    let mut active = entries(new).filter(|entry| !known.contains(&activity(entry)));
+    name(active.next().filter(|_| active.next().is_none())?)
 }
 
 fn entries(object: &Value) -> impl Iterator<Item = &Value> {
     object.pointer("/metadata/managedFields").and_then(Value::as_array).into_iter().flatten()
 }
 
-fn only_name<'a>(mut entries: impl Iterator<Item = &'a Value>) -> Option<String> {
-    let entry = entries.next().filter(|_| entries.next().is_none())?;
+fn name(entry: &Value) -> Option<String> {
     let manager = entry.get("manager")?.as_str()?;
     Some(
         entry.get("subresource").and_then(Value::as_str).map_or(manager.to_owned(), |part| format!("{manager}/{part}")),
     )
-}
-
-/// The number of steps that a set of fields follows; `None` if it turns elsewhere. An empty set owns all below it.
-fn claim(set: &Value, path: &[PathStep<'_>]) -> Option<usize> {
-    let set = set.as_object()?;
-    let Some((step, rest)) = path.split_first().filter(|_| !set.is_empty()) else { return Some(0) };
-    let inner = match step {
-        PathStep::Field(name) => set.get(&format!("f:{name}"))?,
-        PathStep::Item(_, item) => set.iter().find(|(selector, _)| selects(selector, item))?.1,
-    };
-    Some(claim(inner, rest)? + 1)
-}
-
-/// True if a selector such as `k:{"name":"nginx"}` means this item.
-fn selects(selector: &str, item: &Value) -> bool {
-    let fields = selector.strip_prefix("k:").and_then(|json| serde_json::from_str::<Map<_, _>>(json).ok());
-    fields.is_some_and(|fields| fields.iter().all(|(name, value)| item.get(name) == Some(value)))
 }

@@ -1,18 +1,21 @@
 //! The fields in which two values differ.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::time::Duration;
 
 use serde_json::Value;
 use similar::TextDiff;
 
-use crate::authors;
+use crate::authors::{self, PathClaims};
+use crate::limits::{Allowance, CHANGES_BYTES_MAX, DIFF_LINES_MAX, length_and_hash, tree_bytes};
 use crate::text::{escaped_json, escaped_line, escaped_text};
 use crate::value::ReadableValue;
 
 /// These only repeat other changes, and are shown only if there are none.
 const ECHOES: [&str; 2] =
     ["metadata.generation", "metadata.annotations.kubectl.kubernetes.io/last-applied-configuration"];
+/// The bytes in memory of a changed field, without its path and its values.
+const FIELD_BYTES: usize = 256;
 /// After this time a diff of texts is still right, but no longer the shortest.
 const PATIENCE: Duration = Duration::from_millis(200);
 
@@ -30,14 +33,13 @@ pub struct FieldChange {
 /// The difference between two versions.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ValueChanges {
-    /// Never `managedFields`.
+    /// Never `managedFields`. Of too many fields, the last entry has the number, and the length and hash of both versions.
     pub fields: Vec<FieldChange>,
     /// The field managers that own the changed fields: names of tools, with their subresource.
     pub authors: Vec<String>,
 }
 
 /// A step into a value: a field, or an item of a list with its label.
-#[derive(Clone)]
 pub(crate) enum PathStep<'a> {
     Field(&'a str),
     Item(String, &'a Value),
@@ -48,17 +50,7 @@ impl ValueChanges {
     pub fn between(old: Option<&ReadableValue>, new: &ReadableValue) -> ValueChanges {
         let mut changes = ValueChanges::default();
         if let Some(old) = old {
-            compare(
-                &mut Vec::new(),
-                Some(&old.without_managers()),
-                Some(&new.without_managers()),
-                &mut |path, field| {
-                    changes
-                        .authors
-                        .extend(new.object().filter(|_| field.new.is_some()).and_then(|new| authors::owner(new, path)));
-                    changes.fields.push(field);
-                },
-            );
+            changes = Comparison::of(old, new);
             // Equal JSON may differ in its spaces, or in digits that a float loses.
             if let (ReadableValue::Json(_, old), ReadableValue::Json(_, new), []) = (old, new, &*changes.fields) {
                 return ValueChanges::between(
@@ -86,29 +78,77 @@ impl ValueChanges {
     }
 }
 
-fn compare<'a>(
-    path: &mut Vec<PathStep<'a>>,
-    old: Option<&'a Value>,
-    new: Option<&'a Value>,
-    found: &mut dyn FnMut(&[PathStep<'a>], FieldChange),
-) {
-    if old == new {
-        return;
+/// A walk through two values.
+struct Comparison<'a> {
+    path: Vec<PathStep<'a>>,
+    skips_managers: bool,
+    allowance: Allowance,
+    fields: Vec<FieldChange>,
+    /// The changed fields that exceeded the allowance.
+    more: usize,
+    /// The entries of `managedFields` that own changed fields.
+    owners: HashSet<usize>,
+}
+
+impl<'a> Comparison<'a> {
+    fn of(old: &ReadableValue, new: &ReadableValue) -> ValueChanges {
+        let skips_managers = old.object().is_some() && new.object().is_some();
+        let [was, is] = [old, new].map(|side| if skips_managers { side.tree() } else { side.tree_without_managers() });
+        let mut walk = Comparison {
+            path: Vec::new(),
+            skips_managers,
+            allowance: Allowance::new(CHANGES_BYTES_MAX),
+            fields: Vec::new(),
+            more: 0,
+            owners: HashSet::new(),
+        };
+        walk.compare(Some(&*was), Some(&*is), &PathClaims::of(new.object()));
+        if walk.more > 0 {
+            let [old, new] = [&*was, &*is].map(|side| Some(summary(side)));
+            let noun = if walk.more == 1 { "field" } else { "fields" };
+            walk.fields.push(FieldChange { path: format!("({} more {noun})", walk.more), old, new });
+        }
+        let authors = new.object().map(|new| authors::names(new, &walk.owners)).unwrap_or_default();
+        ValueChanges { fields: walk.fields, authors }
     }
-    let inner = inner_pairs(old, new);
-    if inner.is_empty() {
-        let spelt = path.iter().enumerate().map(|(depth, step)| match step {
-            PathStep::Field(name) if depth == 0 => (*name).to_owned(),
-            PathStep::Field(name) => format!(".{name}"),
-            PathStep::Item(label, _) => format!("[{label}]"),
+
+    fn compare(&mut self, old: Option<&'a Value>, new: Option<&'a Value>, claims: &PathClaims<'_>) {
+        let is_managers = matches!(self.path[..], [PathStep::Field("metadata"), PathStep::Field("managedFields")]);
+        if is_managers && self.skips_managers || old == new {
+            return;
+        }
+        let inner = inner_pairs(old, new);
+        if inner.is_empty() {
+            self.owners.extend(claims.owner().filter(|_| new.is_some() && !self.path.is_empty()));
+            return self.note(old, new);
+        }
+        let mut claims = claims.inner();
+        for (step, old, new) in inner {
+            let claims = claims.take(&step);
+            self.path.push(step);
+            self.compare(old, new, &claims);
+            self.path.pop();
+        }
+    }
+
+    fn note(&mut self, old: Option<&Value>, new: Option<&Value>) {
+        let parts = self.path.iter().enumerate().flat_map(|(depth, step)| match step {
+            PathStep::Field(name) => [if depth == 0 { "" } else { "." }, *name, ""],
+            PathStep::Item(label, _) => ["[", label.as_str(), "]"],
         });
-        found(path, FieldChange { path: spelt.collect(), old: old.cloned(), new: new.cloned() });
+        let allowance = &mut self.allowance;
+        if self.more > 0 || allowance.spend(FIELD_BYTES + parts.clone().map(str::len).sum::<usize>()).is_none() {
+            self.more += 1;
+            return;
+        }
+        let fits = allowance.spend(old.into_iter().chain(new).map(tree_bytes).sum()).is_some();
+        let [old, new] = [old, new].map(|side| side.map(|side| if fits { side.clone() } else { summary(side) }));
+        self.fields.push(FieldChange { path: parts.collect(), old, new });
     }
-    for (step, old, new) in inner {
-        path.push(step);
-        compare(path, old, new, found);
-        path.pop();
-    }
+}
+
+fn summary(value: &Value) -> Value {
+    value.as_str().map_or_else(|| length_and_hash(value.to_string()), length_and_hash).into()
 }
 
 /// The parts of two values that belong together; none if the values are compared as wholes.
@@ -164,11 +204,15 @@ impl FieldChange {
         })
     }
 
-    /// The escaped lines of a unified diff, if the field is a text of several lines.
+    /// The escaped lines of a unified diff, if the field is a text of several lines. Of very many lines it has length
+    /// and hash.
     pub fn text_diff(&self) -> Option<Vec<String>> {
         let [old, new] = [&self.old, &self.new].map(|side| side.as_ref().map_or(Some(""), Value::as_str));
         let (old, new) =
             old.zip(new).filter(|(old, new)| old.trim_end().contains('\n') || new.trim_end().contains('\n'))?;
+        if old.lines().count() + new.lines().count() > DIFF_LINES_MAX {
+            return Some(vec![format!("-{}", length_and_hash(old)), format!("+{}", length_and_hash(new))]);
+        }
         let (old, new) = (escaped_text(old), escaped_text(new));
         let diff = TextDiff::configure().timeout(PATIENCE).diff_lines(&old, &new);
         let diff = diff.unified_diff().context_radius(1).missing_newline_hint(false).to_string();

@@ -4,6 +4,8 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 use jiff::Timestamp;
 use serde_json::{Map, Value, json};
 
+use crate::json;
+use crate::limits::{Allowance, ITEM_BYTES, MAP_BYTES, MEMBER_BYTES};
 use crate::protobuf::{MAGIC, OBJECT, WireField, WireMessage};
 use crate::schema::{MESSAGES, SchemaField};
 
@@ -11,26 +13,26 @@ use crate::schema::{MESSAGES, SchemaField};
 const DEPTH_MAX: usize = 100;
 
 /// The `apiVersion` and `kind` of a `runtime.Unknown`.
-pub(crate) fn type_of(envelope: &WireMessage<'_>) -> Option<[String; 2]> {
-    let names = envelope.inner(1)?;
+pub(crate) fn type_of(envelope: &WireMessage<'_>, allowance: &mut Allowance) -> Option<[String; 2]> {
+    let names = envelope.inner(1, allowance)?;
     Some([1, 2].map(|number| string(names.get(number))))
 }
 
-pub(crate) fn object(stored: &[u8]) -> Option<Value> {
-    let envelope = WireMessage::parse(stored.strip_prefix(MAGIC)?)?;
-    let names = type_of(&envelope)?;
-    let mut object = message(&names.join("."), &envelope.inner(OBJECT)?, 0)?;
+pub(crate) fn object(stored: &[u8], allowance: &mut Allowance) -> Option<Value> {
+    let envelope = WireMessage::parse(stored.strip_prefix(MAGIC)?, allowance)?;
+    let names = type_of(&envelope, allowance)?;
+    let mut object = message(&names.join("."), &envelope.inner(OBJECT, allowance)?, 0, allowance)?;
     object.extend(["apiVersion", "kind"].map(str::to_owned).into_iter().zip(names.map(Value::from)));
     Some(object.into())
 }
 
-fn message(name: &str, wire: &WireMessage<'_>, depth: usize) -> Option<Map<String, Value>> {
+fn message(name: &str, wire: &WireMessage<'_>, depth: usize, allowance: &mut Allowance) -> Option<Map<String, Value>> {
     let (fields, mut object) = (MESSAGES.get(name).filter(|_| depth < DEPTH_MAX)?, Map::new());
     for field in fields {
         if field.omits_empty && wire.all(field.number).next().is_none() {
             continue;
         }
-        match field_value(field, wire, depth + 1)? {
+        match field_value(field, wire, depth + 1, allowance)? {
             Value::Object(embedded) if field.name.is_empty() => object.extend(embedded),
             value if field.name.is_empty() || is_left_out(field, &value) => {}
             value => drop(object.insert(field.name.to_owned(), value)),
@@ -39,22 +41,31 @@ fn message(name: &str, wire: &WireMessage<'_>, depth: usize) -> Option<Map<Strin
     // A field of another release stays visible, and makes `kubectl replace` refuse the object instead of losing it.
     let unknown = wire.0.iter().filter(|found| fields.iter().all(|field| field.number != found.number));
     for found in unknown.filter(|found| found.integer != 0 || !found.bytes.is_empty()) {
+        allowance.spend(2 * MEMBER_BYTES)?;
         let values = object.entry(format!("unknownField{}", found.number)).or_insert(json!([]));
         values.as_array_mut()?.push(BASE64_STANDARD.encode(found.encoded).into());
     }
+    allowance.spend(if object.is_empty() { 0 } else { MAP_BYTES + object.len() * MEMBER_BYTES })?;
     Some(object)
 }
 
-fn field_value(field: &SchemaField, wire: &WireMessage<'_>, depth: usize) -> Option<Value> {
-    let (found, one) = (wire.all(field.number), |found| item(&field.item, found, depth));
+fn field_value(field: &SchemaField, wire: &WireMessage<'_>, depth: usize, allowance: &mut Allowance) -> Option<Value> {
+    let found = wire.all(field.number);
     match field.form {
-        "[]" => found.map(one).collect(),
-        "{}" => {
-            let entries = found.map(|entry| WireMessage::parse(entry.bytes));
-            entries.map(|entry| entry.and_then(|entry| Some((string(entry.get(1)), one(entry.get(2))?)))).collect()
+        "[]" => {
+            let one = |found| allowance.spend(ITEM_BYTES).and_then(|()| item(&field.item, found, depth, allowance));
+            found.map(one).collect()
         }
-        "*" => found.last().map_or(Some(Value::Null), one),
-        _ => one(wire.get(field.number)),
+        "{}" => {
+            let entry = |(nth, entry): (usize, WireField<'_>)| {
+                allowance.spend(MEMBER_BYTES + if nth == 0 { MAP_BYTES } else { 0 })?;
+                let entry = WireMessage::parse(entry.bytes, allowance)?;
+                Some((string(entry.get(1)), item(&field.item, entry.get(2), depth, allowance)?))
+            };
+            found.enumerate().map(entry).collect()
+        }
+        "*" => found.last().map_or(Some(Value::Null), |found| item(&field.item, found, depth, allowance)),
+        _ => item(&field.item, wire.get(field.number), depth, allowance),
     }
 }
 
@@ -66,7 +77,7 @@ fn is_left_out(field: &SchemaField, value: &Value) -> bool {
         && (field.omits_empty && is_scalar && is_empty || field.omits_zero && (value.is_null() || *value == json!({})))
 }
 
-fn item(kind: &str, found: WireField<'_>, depth: usize) -> Option<Value> {
+fn item(kind: &str, found: WireField<'_>, depth: usize, allowance: &mut Allowance) -> Option<Value> {
     Some(match kind {
         "string" => string(found).into(),
         "bytes" => BASE64_STANDARD.encode(found.bytes).into(),
@@ -74,11 +85,11 @@ fn item(kind: &str, found: WireField<'_>, depth: usize) -> Option<Value> {
         "int" => found.integer.into(),
         // Through text, so that 5.0 becomes 5.
         "float" => f64::from_le_bytes(found.bytes.try_into().unwrap_or_default()).to_string().parse().ok()?,
-        _ => nested(kind, &WireMessage::parse(found.bytes)?, depth)?,
+        _ => nested(kind, &WireMessage::parse(found.bytes, allowance)?, depth, allowance)?,
     })
 }
 
-fn nested(kind: &str, wire: &WireMessage<'_>, depth: usize) -> Option<Value> {
+fn nested(kind: &str, wire: &WireMessage<'_>, depth: usize, allowance: &mut Allowance) -> Option<Value> {
     let first = wire.get(1);
     let time = || Timestamp::new(first.integer, wire.get(2).integer.try_into().ok()?).ok();
     Some(match kind {
@@ -89,13 +100,13 @@ fn nested(kind: &str, wire: &WireMessage<'_>, depth: usize) -> Option<Value> {
         "quantity" => string(first).into(),
         "intorstring" if first.integer == 0 => wire.get(2).integer.into(),
         "intorstring" => string(wire.get(3)).into(),
-        "json" => serde_json::from_slice(first.bytes).unwrap_or_else(|_| BASE64_STANDARD.encode(first.bytes).into()),
+        "json" => json::tree(first.bytes, allowance).unwrap_or_else(|| BASE64_STANDARD.encode(first.bytes).into()),
         "strings" => wire.all(1).map(string).collect(),
         _ if kind.contains(".JSONSchemaPropsOr") => {
-            let mut either = message(kind, wire, depth)?;
+            let mut either = message(kind, wire, depth, allowance)?;
             either.remove("Schema").filter(Value::is_object).or_else(|| either.into_values().next())?
         }
-        _ => message(kind, wire, depth)?.into(),
+        _ => message(kind, wire, depth, allowance)?.into(),
     })
 }
 

@@ -1,8 +1,8 @@
 //! Prepares an old version of a Kubernetes object for being stored again.
 
-use serde_json::{Map, Value};
-
 use crate::decode::type_of;
+use crate::json::ObjectText;
+use crate::limits::Allowance;
 use crate::protobuf::{MAGIC, OBJECT, WireMessage, bytes_field, integer_field};
 use crate::schema::MESSAGES;
 
@@ -11,6 +11,8 @@ const METADATA: u32 = 1;
 const GENERATION: u32 = 7;
 const IDENTITY: [(u32, &str); 2] = [(5, "uid"), (8, "creationTimestamp")];
 const DELETION: [(u32, &str); 2] = [(9, "deletionTimestamp"), (10, "deletionGracePeriodSeconds")];
+/// The memory for the fields of both objects and of their metadata.
+const FIELDS_BYTES_MAX: usize = 32 << 20;
 
 /// The changes to an old version. Its marks of deletion are always removed.
 #[derive(Clone, Copy, Debug, Default)]
@@ -27,45 +29,47 @@ pub fn edited(stored: &[u8], edit: ObjectEdit<'_>) -> Option<Vec<u8>> {
 }
 
 fn in_protobuf(envelope: &[u8], edit: ObjectEdit<'_>) -> Option<Vec<u8>> {
-    let envelope = WireMessage::parse(envelope)?;
+    let allowance = &mut Allowance::new(FIELDS_BYTES_MAX);
+    let envelope = WireMessage::parse(envelope, allowance)?;
     let (object, generation) =
-        (envelope.inner(OBJECT)?, edit.generation.map(|number| integer_field(GENERATION, number)));
+        (envelope.inner(OBJECT, allowance)?, edit.generation.map(|number| integer_field(GENERATION, number)));
     let (mut of_metadata, mut of_object) = (DELETION.map(|(number, _)| (number, &[][..])).to_vec(), Vec::new());
     of_metadata.extend(generation.as_deref().map(|field| (GENERATION, field)));
     if let Some(living) = edit.living {
-        let living = WireMessage::parse(living.strip_prefix(MAGIC)?)?;
-        let kind = type_of(&living).filter(|kind| Some(kind) == type_of(&envelope).as_ref())?.join(".");
-        let living = living.inner(OBJECT)?;
-        let metadata = living.inner(METADATA)?;
+        let living = WireMessage::parse(living.strip_prefix(MAGIC)?, allowance)?;
+        let kind =
+            type_of(&living, allowance).filter(|kind| Some(kind) == type_of(&envelope, allowance).as_ref())?.join(".");
+        let living = living.inner(OBJECT, allowance)?;
+        let metadata = living.inner(METADATA, allowance)?;
         of_metadata.extend(IDENTITY.map(|(number, _)| (number, metadata.get(number).encoded)));
         let status = MESSAGES.get(kind.as_str())?.iter().find(|field| field.name == "status");
         of_object.extend(status.map(|field| (field.number, living.get(field.number).encoded)));
     }
-    let metadata = bytes_field(METADATA, &object.inner(METADATA)?.with(&of_metadata));
+    let metadata = bytes_field(METADATA, &object.inner(METADATA, allowance)?.with(&of_metadata));
     of_object.push((METADATA, &metadata));
     Some([MAGIC, &envelope.with(&[(OBJECT, &bytes_field(OBJECT, &object.with(&of_object)))])].concat())
 }
 
+/// Works on the text, so that every other member keeps its bytes, at any depth.
 fn in_json(stored: &[u8], edit: ObjectEdit<'_>) -> Option<Vec<u8>> {
-    let old: Map<String, Value> = serde_json::from_slice(stored).ok()?;
-    let mut object = old.clone();
-    let metadata = object.get_mut("metadata")?.as_object_mut()?;
-    metadata.retain(|name, _| DELETION.iter().all(|(_, mark)| mark != name));
-    metadata.extend(edit.generation.map(|number| ("generation".to_owned(), number.into())));
+    let text = str::from_utf8(stored).ok()?;
+    let object = ObjectText::parse(text)?;
+    let generation = edit.generation.map(|number| number.to_string());
+    let mut of_metadata = DELETION.map(|(_, name)| (name, None)).to_vec();
+    of_metadata.extend(generation.as_deref().map(|number| ("generation", Some(number))));
+    let mut of_object = Vec::new();
     if let Some(living) = edit.living {
-        let living: Value = serde_json::from_slice(living).ok()?;
-        if ["apiVersion", "kind"].into_iter().any(|name| living.get(name) != old.get(name)) {
+        let living = ObjectText::parse(str::from_utf8(living).ok()?)?;
+        let word = |object: ObjectText<'_>, name| serde_json::from_str::<String>(object.get(name)?).ok();
+        if ["apiVersion", "kind"].into_iter().any(|name| word(living, name) != word(object, name)) {
             return None;
         }
-        for (_, name) in IDENTITY {
-            take_over(metadata, living.get("metadata")?, name);
-        }
-        take_over(&mut object, &living, "status");
+        let metadata = living.inner("metadata")?;
+        of_metadata.extend(IDENTITY.map(|(_, name)| (name, metadata.get(name))));
+        of_object.push(("status", living.get("status")));
     }
-    Some(if object == old { stored.to_vec() } else { format!("{}\n", Value::from(object)).into_bytes() })
-}
-
-fn take_over(object: &mut Map<String, Value>, from: &Value, name: &str) {
-    object.remove(name);
-    object.extend(from.get(name).map(|value| (name.to_owned(), value.clone())));
+    let metadata = object.inner("metadata")?.with(&of_metadata);
+    of_object.push(("metadata", Some(&metadata)));
+    let written = object.with(&of_object);
+    Some(if written == text.trim() { stored.to_vec() } else { (written + "\n").into_bytes() })
 }

@@ -1,9 +1,13 @@
-//! Stored values as people read them: Kubernetes objects, JSON and text. No value is an error.
+//! Stored values as people read them: Kubernetes objects, JSON and text. No value is an error, and none takes
+//! memory or time without bound.
 
 mod authors;
 mod changes;
 mod decode;
 mod edit;
+mod json;
+mod limits;
+mod outline;
 mod protobuf;
 mod schema;
 #[cfg(test)]
@@ -14,5 +18,6 @@ mod yaml;
 
 pub use changes::{FieldChange, ValueChanges};
 pub use edit::{ObjectEdit, edited};
+pub use limits::{length_and_hash, memory_needed};
 pub use text::{escaped_json, escaped_line, escaped_text};
 pub use value::ReadableValue;

@@ -2,6 +2,8 @@
 
 use prost::encoding::{WireType, decode_key, decode_varint, encode_key, encode_varint};
 
+use crate::limits::Allowance;
+
 /// The first bytes of a Kubernetes object in protobuf. A `runtime.Unknown` follows.
 pub(crate) const MAGIC: &[u8] = b"k8s\0";
 /// The field of `runtime.Unknown` that holds the object.
@@ -23,9 +25,10 @@ pub(crate) struct WireField<'a> {
 pub(crate) struct WireMessage<'a>(pub(crate) Vec<WireField<'a>>);
 
 impl<'a> WireMessage<'a> {
-    pub(crate) fn parse(mut rest: &'a [u8]) -> Option<WireMessage<'a>> {
+    pub(crate) fn parse(mut rest: &'a [u8], allowance: &mut Allowance) -> Option<WireMessage<'a>> {
         let mut fields = Vec::new();
         while !rest.is_empty() {
+            allowance.spend(size_of::<WireField<'_>>())?;
             let start = rest;
             let (number, kind) = decode_key(&mut rest).ok()?;
             let (integer, len) = match kind {
@@ -49,8 +52,8 @@ impl<'a> WireMessage<'a> {
         self.all(number).last().unwrap_or_default()
     }
 
-    pub(crate) fn inner(&self, number: u32) -> Option<WireMessage<'a>> {
-        WireMessage::parse(self.get(number).bytes)
+    pub(crate) fn inner(&self, number: u32, allowance: &mut Allowance) -> Option<WireMessage<'a>> {
+        WireMessage::parse(self.get(number).bytes, allowance)
     }
 
     /// The message with some fields replaced by encoded ones, in the order of their numbers, as Kubernetes writes it.

@@ -2,6 +2,8 @@
 
 use serde_json::Value;
 
+use crate::limits::can_be_indented;
+
 /// Control characters, separators of lines, marks of direction, and the characters that YAML forbids.
 pub(crate) fn is_unsafe(letter: char) -> bool {
     letter.is_control()
@@ -34,10 +36,10 @@ fn escaped(bytes: &[u8], kept: &str) -> String {
     out
 }
 
-/// JSON, on one line or indented, with every unsafe character as `\uXXXX`.
+/// JSON, on one line or indented, with every unsafe character as `\uXXXX`. Megabytes of indentation are left out.
 pub fn escaped_json(value: &Value, indented: bool) -> String {
     let mut out = String::new();
-    for letter in if indented { format!("{value:#}") } else { value.to_string() }.chars() {
+    for letter in if indented && can_be_indented(value) { format!("{value:#}") } else { value.to_string() }.chars() {
         if is_unsafe(letter) && letter != '\n' {
             out.push_str(&format!("\\u{:04x}", u32::from(letter)));
         } else {

@@ -1,41 +1,55 @@
 //! Tells what a stored value is, and prints it.
 
-use serde_json::Value;
-use sha2::{Digest, Sha256};
+use std::borrow::Cow;
 
+use serde_json::Value;
+
+use crate::limits::{Allowance, BytesSummary};
 use crate::text::escaped_text;
-use crate::{decode, yaml};
+use crate::{decode, json, outline, yaml};
 
 /// A stored value in its most readable form.
 #[derive(Clone, Debug, PartialEq)]
 pub enum ReadableValue {
-    /// A Kubernetes object, stored as protobuf or JSON.
+    /// A Kubernetes object, stored as protobuf or JSON. Parts of JSON that are too large or too deep are replaced by
+    /// their length and hash, and `apiVersion` then ends with `(abridged)`.
     Object(Value),
     /// Another JSON object or list, and its text.
     Json(Value, String),
-    /// UTF-8.
+    /// UTF-8, also JSON that is too large or too deep for a tree.
     Text(String),
-    /// The length and the SHA-256 of any other bytes.
+    /// The length and the SHA-256 of any other bytes, and of protobuf that is too large for a tree.
     Opaque(String),
 }
 
 impl ReadableValue {
     /// Reads any bytes.
     pub fn of(stored: &[u8]) -> ReadableValue {
-        if let Some(object) = decode::object(stored) {
+        let mut allowance = Allowance::for_tree(stored);
+        if let Some(object) = decode::object(stored, &mut allowance).filter(|_| !allowance.was_exceeded) {
             return ReadableValue::Object(object);
         }
-        let Ok(text) = str::from_utf8(stored) else {
-            let hash: String = Sha256::digest(stored).iter().map(|byte| format!("{byte:02x}")).collect();
+        let Some(text) = str::from_utf8(stored).ok().filter(|_| !allowance.was_exceeded) else {
+            // An undo must know an object for one, also if it cannot edit it.
+            if let Some(object) =
+                stored.starts_with(b"{").then(|| outline::object(&String::from_utf8_lossy(stored))).flatten()
+            {
+                return ReadableValue::Object(object);
+            }
+            let mut summary = BytesSummary::default();
+            summary.add(stored);
             let encrypted = if stored.starts_with(b"k8s:enc:") { "encrypted, " } else { "" };
-            return ReadableValue::Opaque(format!("({encrypted}{} bytes, sha256 {hash})", stored.len()));
+            return ReadableValue::Opaque(format!("({encrypted}{})", summary.text()));
         };
-        match serde_json::from_str::<Value>(text) {
-            Ok(json) if ["/apiVersion", "/kind", "/metadata/name"].iter().all(|path| json.pointer(path).is_some()) => {
+        match json::tree(stored, &mut allowance) {
+            Some(json)
+                if ["/apiVersion", "/kind", "/metadata/name"].iter().all(|path| json.pointer(path).is_some()) =>
+            {
                 ReadableValue::Object(json)
             }
-            Ok(json @ (Value::Object(_) | Value::Array(_))) => ReadableValue::Json(json, text.to_owned()),
-            _ => ReadableValue::Text(text.to_owned()),
+            Some(json @ (Value::Object(_) | Value::Array(_))) => ReadableValue::Json(json, text.to_owned()),
+            Some(_) => ReadableValue::Text(text.to_owned()),
+            None => outline::object(text).map_or_else(|| ReadableValue::Text(text.to_owned()), ReadableValue::Object),
         }
     }
 
@@ -46,15 +60,12 @@ impl ReadableValue {
 
     /// The value as JSON; text becomes a string.
     pub fn json(&self) -> Value {
-        match self {
-            ReadableValue::Object(json) | ReadableValue::Json(json, _) => json.clone(),
-            ReadableValue::Text(text) | ReadableValue::Opaque(text) => text.as_str().into(),
-        }
+        self.tree().into_owned()
     }
 
     /// The same as YAML. Like kubectl, it leaves `managedFields` out.
     pub fn yaml(&self) -> String {
-        yaml::document(&self.without_managers())
+        yaml::document(&self.tree_without_managers())
     }
 
     /// An object as YAML, and any other value as escaped text.
@@ -67,11 +78,20 @@ impl ReadableValue {
         }
     }
 
-    pub(crate) fn without_managers(&self) -> Value {
-        let mut json = self.json();
-        if let (Some(_), Some(Value::Object(metadata))) = (self.object(), json.get_mut("metadata")) {
+    pub(crate) fn tree(&self) -> Cow<'_, Value> {
+        match self {
+            ReadableValue::Object(json) | ReadableValue::Json(json, _) => Cow::Borrowed(json),
+            ReadableValue::Text(text) | ReadableValue::Opaque(text) => Cow::Owned(text.as_str().into()),
+        }
+    }
+
+    pub(crate) fn tree_without_managers(&self) -> Cow<'_, Value> {
+        let mut tree = self.tree();
+        if self.object().is_some_and(|object| object.pointer("/metadata/managedFields").is_some())
+            && let Some(Value::Object(metadata)) = tree.to_mut().get_mut("metadata")
+        {
             metadata.remove("managedFields");
         }
-        json
+        tree
     }
 }

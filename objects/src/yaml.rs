@@ -2,44 +2,76 @@
 
 use serde_json::Value;
 
+use crate::limits::can_be_indented;
 use crate::text::{escaped_json, is_unsafe};
 
 /// YAML 1.1, which kubectl reads, takes these for booleans and null.
 const RESERVED: [&str; 9] = ["y", "n", "yes", "no", "on", "off", "true", "false", "null"];
 
 pub(crate) fn document(value: &Value) -> String {
-    lines(value).join("\n")
+    if !can_be_indented(value) {
+        // JSON is YAML too.
+        return escaped_json(value, false);
+    }
+    let mut out = String::new();
+    write(&mut out, value, 0);
+    out
 }
 
-fn lines(value: &Value) -> Vec<String> {
-    let indented = |line: String| if line.is_empty() { line } else { format!("  {line}") };
-    let behind = |head: String, value| {
-        let mut lines = lines(value).into_iter();
-        lines.next().map(|first| head + &first).into_iter().chain(lines.map(indented)).collect::<Vec<_>>()
-    };
+/// Writes a value from the end of `out` on. `depth` is the indentation of its further lines.
+fn write(out: &mut String, value: &Value, depth: usize) {
     match value {
-        Value::Array(items) if !items.is_empty() => items.iter().flat_map(|item| behind("- ".into(), item)).collect(),
-        Value::Object(fields) if !fields.is_empty() => {
-            let mut out = Vec::new();
-            for (name, value) in fields {
-                let head = word(name) + ":";
-                match value {
-                    Value::Array(items) if !items.is_empty() => out.extend([head].into_iter().chain(lines(value))),
-                    Value::Object(inner) if !inner.is_empty() => {
-                        out.extend([head].into_iter().chain(lines(value).into_iter().map(indented)));
-                    }
-                    Value::String(text) if fits_a_block(text) => {
-                        out.push(head + if text.ends_with('\n') { " |" } else { " |-" });
-                        out.extend(text.lines().map(|line| indented(line.to_owned())));
-                    }
-                    _ => out.extend(behind(head + " ", value)),
+        Value::Array(items) if !items.is_empty() => {
+            for (nth, item) in items.iter().enumerate() {
+                if nth > 0 {
+                    begin_line(out, depth);
                 }
+                out.push_str("- ");
+                write(out, item, depth + 1);
             }
-            out
         }
-        Value::String(text) => vec![word(text)],
-        other => vec![other.to_string()],
+        Value::Object(fields) if !fields.is_empty() => {
+            for (nth, (name, value)) in fields.iter().enumerate() {
+                if nth > 0 {
+                    begin_line(out, depth);
+                }
+                out.push_str(&word(name));
+                out.push(':');
+                write_field(out, value, depth);
+            }
+        }
+        Value::String(text) => out.push_str(&word(text)),
+        other => out.push_str(&other.to_string()),
     }
+}
+
+fn write_field(out: &mut String, value: &Value, depth: usize) {
+    match value {
+        Value::Array(items) if !items.is_empty() => {
+            begin_line(out, depth);
+            write(out, value, depth);
+        }
+        Value::Object(fields) if !fields.is_empty() => {
+            begin_line(out, depth + 1);
+            write(out, value, depth + 1);
+        }
+        Value::String(text) if fits_a_block(text) => {
+            out.push_str(if text.ends_with('\n') { " |" } else { " |-" });
+            for line in text.lines() {
+                begin_line(out, if line.is_empty() { 0 } else { depth + 1 });
+                out.push_str(line);
+            }
+        }
+        _ => {
+            out.push(' ');
+            write(out, value, depth);
+        }
+    }
+}
+
+fn begin_line(out: &mut String, depth: usize) {
+    out.push('\n');
+    out.extend(std::iter::repeat_n("  ", depth));
 }
 
 fn fits_a_block(text: &str) -> bool {

@@ -2,6 +2,8 @@
 
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::cast_possible_truncation, reason = "tests")]
 
+mod bounds;
+
 use kit::Rng;
 use serde_json::{Value, json};
 
@@ -141,7 +143,7 @@ fn the_sample_of_every_kind_decodes_to_its_json() {
         if path.extension().unwrap() == "pb" && expected.object().is_some() {
             let found = ReadableValue::of(&std::fs::read(&path).unwrap());
             wrong.extend((found != expected).then(|| (path, lines(&expected, &found))));
-            assert_eq!(serde_saphyr::from_str::<Value>(&found.yaml()).unwrap(), found.without_managers());
+            assert_eq!(serde_saphyr::from_str::<Value>(&found.yaml()).unwrap(), *found.tree_without_managers());
             kinds += 1;
         }
     }
