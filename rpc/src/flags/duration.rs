@@ -1,72 +1,65 @@
-//! Durations as Go writes them: `100ms`, `1h2m`, `1.5s`, `0`.
+//! Durations as Go and people write them: `100ms`, `1h2m`, `1.5s`, `7d`, `10 minutes`, `0`.
 
 use std::time::Duration;
 
-/// The units, longest name first where one is the beginning of another, with their nanoseconds.
-const UNITS: [(&str, u128); 8] = [
-    ("ns", 1),
-    ("us", 1_000),
-    ("µs", 1_000),
-    ("μs", 1_000),
-    ("ms", 1_000_000),
-    ("s", 1_000_000_000),
-    ("m", 60_000_000_000),
-    ("h", 3_600_000_000_000),
+use super::amount;
+
+const SECOND: u128 = 1_000_000_000;
+
+/// The names of each unit, and its nanoseconds. A day has 24 hours.
+const UNITS: [(&[&str], u128); 8] = [
+    (&["ns", "nanosecond", "nanoseconds"], 1),
+    (&["us", "µs", "μs", "microsecond", "microseconds"], 1_000),
+    (&["ms", "millisecond", "milliseconds"], 1_000_000),
+    (&["s", "sec", "secs", "second", "seconds"], SECOND),
+    (&["m", "min", "mins", "minute", "minutes"], 60 * SECOND),
+    (&["h", "hr", "hrs", "hour", "hours"], 3_600 * SECOND),
+    (&["d", "day", "days"], 86_400 * SECOND),
+    (&["w", "week", "weeks"], 604_800 * SECOND),
 ];
 
 /// Reads a duration that is not negative.
-pub(super) fn parse(text: &str) -> Result<Duration, String> {
-    let mut rest = text.strip_prefix('+').unwrap_or(text);
-    if rest == "0" {
-        return Ok(Duration::ZERO);
-    }
-    if rest.is_empty() {
-        return Err(wrong(text));
-    }
-    let mut nanoseconds = 0_u128;
-    while !rest.is_empty() {
-        let (part, after) = component(rest).ok_or_else(|| wrong(text))?;
-        nanoseconds = nanoseconds.checked_add(part).ok_or_else(|| wrong(text))?;
-        rest = after;
-    }
+pub(crate) fn parse(text: &str) -> Result<Duration, String> {
+    let nanoseconds = nanoseconds(text).ok_or_else(|| wrong(text))?;
     // Go's durations are 64-bit, so a longer one is a mistake there too.
     i64::try_from(nanoseconds)
         .map(|nanoseconds| Duration::from_nanos(nanoseconds.unsigned_abs()))
-        .map_err(|_| wrong(text))
+        .map_err(|_| format!("{text:?} is longer than 292 years"))
+}
+
+/// Reads a duration of any length; what is below a millisecond is dropped.
+pub(crate) fn milliseconds(text: &str) -> Option<u64> {
+    (nanoseconds(text)? / 1_000_000).try_into().ok()
+}
+
+/// For a flag that counts `unit`s: reads a plain number of them, or a duration.
+pub(super) fn in_units(text: &str, unit: Duration) -> Result<u64, String> {
+    super::number::parse(text).or_else(|_: String| {
+        let nanoseconds = parse(text)?.as_nanos();
+        let whole =
+            u64::try_from(nanoseconds / unit.as_nanos()).ok().filter(|_| nanoseconds.is_multiple_of(unit.as_nanos()));
+        whole.ok_or_else(|| format!("{text:?} is not a multiple of {unit:?}"))
+    })
+}
+
+fn nanoseconds(text: &str) -> Option<u128> {
+    let text = text.trim().to_ascii_lowercase();
+    let mut rest = text.strip_prefix('+').unwrap_or(&text);
+    if rest == "0" {
+        return Some(0);
+    }
+    let mut sum = 0_u128;
+    loop {
+        let scale = |unit: &str| UNITS.iter().find(|(names, _)| names.contains(&unit)).map(|(_, scale)| *scale);
+        sum = sum.checked_add(amount::split_off(&mut rest, scale)?)?;
+        if rest.is_empty() {
+            return Some(sum);
+        }
+    }
 }
 
 fn wrong(text: &str) -> String {
-    let days = text.strip_suffix('d').and_then(|days| days.parse::<u32>().ok());
-    match days.and_then(|days| days.checked_mul(24)) {
-        Some(hours) => format!("{text:?} is not a duration; write {hours}h"),
-        None => format!("{text:?} is not a duration such as 100ms, 5s or 1h30m"),
-    }
-}
-
-/// Reads one number with its unit; returns its nanoseconds and the remaining text.
-fn component(text: &str) -> Option<(u128, &str)> {
-    let number_end = text.find(|c: char| !c.is_ascii_digit() && c != '.')?;
-    let (number, rest) = text.split_at_checked(number_end)?;
-    let unit_end = rest.find(|c: char| c.is_ascii_digit() || c == '.').unwrap_or(rest.len());
-    let (unit, after) = rest.split_at_checked(unit_end)?;
-    let scale = UNITS.iter().find(|(name, _)| *name == unit)?.1;
-    let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
-    if whole.is_empty() && fraction.is_empty() {
-        return None;
-    }
-    let whole: u128 = if whole.is_empty() { 0 } else { whole.parse().ok()? };
-    whole.checked_mul(scale)?.checked_add(fraction_of(fraction, scale)?).map(|sum| (sum, after))
-}
-
-/// `0.fraction` of `scale`, rounded down.
-fn fraction_of(fraction: &str, scale: u128) -> Option<u128> {
-    let mut place = scale;
-    let mut sum = 0;
-    for digit in fraction.chars() {
-        place /= 10;
-        sum += u128::from(digit.to_digit(10)?) * place;
-    }
-    Some(sum)
+    format!("{text:?} is not a duration such as 100ms, 5s, 1h30m or 7d")
 }
 
 #[cfg(test)]
@@ -95,9 +88,40 @@ mod tests {
     }
 
     #[test]
+    fn days_weeks_words_and_capitals_are_read_too() {
+        check("7d", Some(604_800_000));
+        check("1W", Some(604_800_000));
+        check("5 s", Some(5_000));
+        check("1 Hour 30 minutes", Some(5_400_000));
+        let in_seconds = ["300", "0x10", "5m", "1500ms"].map(|text| in_units(text, Duration::from_secs(1)).ok());
+        assert_eq!(in_seconds, [Some(300), Some(16), Some(300), None]);
+    }
+
+    #[test]
     fn what_is_not_a_duration_is_refused() {
-        for text in ["", "+", "5", "s", ".s", "5x", "5 s", "-5s", "1h2", "1.2.3s", "9999999999999h"] {
+        for text in ["", "+", "5", "s", ".s", "5x", "5 5s", "-5s", "1h2", "1.2.3s", "1 month", "9999999999999h"] {
             check(text, None);
+        }
+    }
+
+    #[test]
+    fn a_duration_is_the_sum_of_its_parts_and_a_stray_sign_spoils_it() {
+        let mut rng = kit::Rng::new(kit::seed());
+        for _ in 0..5000 {
+            let mut text = String::new();
+            let mut sum = 0;
+            for _ in 0..=rng.below(3) {
+                let (names, scale) = rng.pick(&UNITS);
+                let name = rng.pick(names);
+                let hundredths = rng.below(100_000);
+                let space = " ".repeat(rng.below(2));
+                text += &format!("{}.{:02}{space}{name}{space}", hundredths / 100, hundredths % 100);
+                sum += hundredths as u128 * scale / 100;
+            }
+            assert_eq!(parse(&text.to_ascii_uppercase()).map(|read| read.as_nanos()), Ok(sum), "{text}");
+            let (at, _) = text.char_indices().nth(rng.below(text.chars().count())).expect("a letter");
+            text.insert(at, *rng.pick(&['é', '-', ':', '_']));
+            check(&text, None);
         }
     }
 }

@@ -95,6 +95,8 @@ fn set(shown: &str, flag: &str, value: Value, given: &mut Given) -> Result<(), S
         let hint = nearest(flag).map_or_else(String::new, |nearest| format!("; {nearest} is a similar one"));
         return Err(format!("unknown key {shown}{hint}"));
     };
+    // Only members parse this flag, so its kind is text.
+    let kind = if name == "corrupt-check-time" { Kind::Duration } else { kind };
     let text = written(value, kind).ok_or_else(|| format!("{shown}: one value, or a list of values, is expected"))?;
     if !text.is_empty() && given.insert(name.to_owned(), text).is_some() {
         return Err(format!("{shown}: set twice, under two names of --{name}"));
@@ -154,6 +156,7 @@ mod tests {
     #[test]
     fn a_duration_is_a_number_of_nanoseconds_or_written_out() {
         check("grpc-keepalive-timeout: 20000000000\n", &[("grpc-keepalive-timeout", "20000000000ns")]);
+        check("corrupt-check-time: 5000\n", &[("corrupt-check-time", "5000ns")]);
         check("grpc-keepalive-timeout: 20s\n", &[("grpc-keepalive-timeout", "20s")]);
         check(
             "experimental-watch-progress-notify-interval: 5000000000\n",

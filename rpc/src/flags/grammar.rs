@@ -1,6 +1,7 @@
 //! Go's flag grammar on top of clap: one dash or two, `=` or a separate value, switches without a value.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use clap::builder::{PossibleValuesParser, ValueParser};
 use clap::error::{ContextKind, ContextValue};
@@ -8,7 +9,7 @@ use clap::{Arg, ArgAction, ArgMatches, Command};
 
 use super::ignored::{INERT, INERT_SWITCHES, REFUSED};
 use super::table::{EFFECTIVE, Flag, Kind};
-use super::{ABOUT, AFTER_HELP, duration, number};
+use super::{ABOUT, AFTER_HELP, duration, number, size};
 use crate::commands::{self, Stop};
 
 /// The values given, by flag name.
@@ -133,8 +134,11 @@ fn parser(kind: Kind) -> ValueParser {
     match kind {
         Kind::Text => ValueParser::string(),
         Kind::Switch => ValueParser::new(switch),
-        Kind::Integer => ValueParser::new(|text: &str| number::parse::<i64>(text)),
         Kind::Count => ValueParser::new(|text: &str| number::parse::<u64>(text)),
+        Kind::Size => ValueParser::new(|text: &str| size::parse::<u64>(text)),
+        Kind::SignedSize => ValueParser::new(|text: &str| size::parse::<i64>(text)),
+        Kind::Milliseconds => ValueParser::new(|text: &str| duration::in_units(text, Duration::from_millis(1))),
+        Kind::Seconds => ValueParser::new(|text: &str| duration::in_units(text, Duration::from_secs(1))),
         Kind::Duration => ValueParser::new(duration::parse),
         Kind::Choice(words) => PossibleValuesParser::new(words).into(),
     }

@@ -1,7 +1,8 @@
 //! The command line and the environment become one `Settings`, under etcd's names.
 
 mod access;
-mod duration;
+mod amount;
+pub(crate) mod duration;
 mod environment;
 mod file;
 mod grammar;
@@ -12,6 +13,7 @@ mod manual;
 mod members;
 mod number;
 mod settings;
+mod size;
 mod table;
 #[cfg(test)]
 mod tests;

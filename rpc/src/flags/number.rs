@@ -1,11 +1,8 @@
 //! Whole numbers as Go writes them: `1000`, `1_000`, `0x3e8`.
 
-/// Reads a number. For a size with a unit, the error gives the number of bytes to write.
+/// Reads a number.
 pub(super) fn parse<N: TryFrom<i128>>(text: &str) -> Result<N, String> {
-    let number = read(text).ok_or_else(|| match in_bytes(text) {
-        Some(bytes) => format!("{text:?} is not a whole number; write {bytes}"),
-        None => format!("{text:?} is not a whole number"),
-    })?;
+    let number = read(text).ok_or_else(|| format!("{text:?} is not a whole number"))?;
     N::try_from(number).map_err(|_| format!("{text:?} is out of range"))
 }
 
@@ -29,20 +26,6 @@ fn read(text: &str) -> Option<i128> {
     i128::from_str_radix(&bare, radix).ok().map(|number| sign * number)
 }
 
-/// A size such as `8G` or `512MiB`, in bytes.
-fn in_bytes(text: &str) -> Option<u64> {
-    let unit_at = text.find(|c: char| !c.is_ascii_digit())?;
-    let (number, unit) = text.split_at_checked(unit_at)?;
-    let shift = match unit.trim().to_ascii_lowercase().as_str() {
-        "k" | "kb" | "kib" | "ki" => 10,
-        "m" | "mb" | "mib" | "mi" => 20,
-        "g" | "gb" | "gib" | "gi" => 30,
-        "t" | "tb" | "tib" | "ti" => 40,
-        _ => return None,
-    };
-    number.parse::<u64>().ok()?.checked_mul(1 << shift)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -56,12 +39,5 @@ mod tests {
             parse::<i64>(text).expect_err(text);
         }
         parse::<u64>("-1").expect_err("a count is not negative");
-    }
-
-    #[test]
-    fn a_size_with_a_unit_is_answered_in_bytes() {
-        assert!(parse::<i64>("8G").expect_err("a unit").ends_with("write 8589934592"));
-        assert!(parse::<i64>("512MiB").expect_err("a unit").ends_with("write 536870912"));
-        assert!(parse::<i64>("8 apples").expect_err("a unit").ends_with("is not a whole number"));
     }
 }

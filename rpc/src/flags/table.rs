@@ -7,12 +7,18 @@ pub(super) enum Kind {
     Text,
     /// True or false; the name alone means true.
     Switch,
-    /// A whole number, with a sign where that means something.
-    Integer,
     /// A whole number that is not negative.
     Count,
-    /// A duration in Go's notation.
+    /// A number of bytes, or a size with a unit.
+    Size,
+    /// The same, or a negative number.
+    SignedSize,
+    /// A duration with units.
     Duration,
+    /// A number of milliseconds, or a duration.
+    Milliseconds,
+    /// A number of seconds, or a duration.
+    Seconds,
     /// One of a few words.
     Choice(&'static [&'static str]),
 }
@@ -70,9 +76,9 @@ pub(super) const EFFECTIVE: &[Flag] = &[
         "Where other members reach this one"),
     flag(MEMBER, "initial-cluster-state", Kind::Choice(&["new", "existing"]), "STATE", "new",
         "With existing, an empty data directory joins the other members; a single node refuses it"),
-    flag(MEMBER, "heartbeat-interval", Kind::Count, "MS", "100",
+    flag(MEMBER, "heartbeat-interval", Kind::Milliseconds, "MS", "100",
         "Heartbeat in milliseconds; at most a fifth of the election timeout"),
-    flag(MEMBER, "election-timeout", Kind::Count, "MS", "1000",
+    flag(MEMBER, "election-timeout", Kind::Milliseconds, "MS", "1000",
         "Election timeout in milliseconds; one and a half times it, in whole seconds, is the shortest lease TTL"),
     flag(MEMBER, "initial-cluster", Kind::Text, "MEMBERS", "",
         "All members as NAME=PEER_URL, comma-separated; only an empty data directory reads it"),
@@ -92,11 +98,11 @@ pub(super) const EFFECTIVE: &[Flag] = &[
     flag(CLUSTER, "peer-cert-allowed-cn", Kind::Text, "NAMES", "", "Only members whose certificate has one of these common names"),
     flag(CLUSTER, "peer-cert-allowed-hostname", Kind::Text, "HOSTS", "", "Only members whose certificate is for one of these hosts"),
     flag(CLUSTER, "peer-auto-tls", Kind::Switch, "BOOL", "false", "Encrypt with a self-signed certificate, and accept any"),
-    flag(LIMITS, "quota-backend-bytes", Kind::Integer, "BYTES", "0",
+    flag(LIMITS, "quota-backend-bytes", Kind::SignedSize, "BYTES", "0",
         "Pages in use at which puts are refused; 0 means 2 GiB, a negative number no quota"),
     flag(LIMITS, "sticky-nospace-alarm", Kind::Switch, "BOOL", "false",
         "Leave it to an operator to clear the NOSPACE alarm, as etcd does"),
-    flag(LIMITS, "max-request-bytes", Kind::Count, "BYTES", "1572864", "Largest request that changes something, at most 128 MiB"),
+    flag(LIMITS, "max-request-bytes", Kind::Size, "BYTES", "1572864", "Largest request that changes something, at most 128 MiB"),
     flag(LIMITS, "max-txn-ops", Kind::Count, "N", "128", "Operations allowed in each list of a transaction"),
     flag(LIMITS, "max-concurrent-streams", Kind::Count, "N", "4294967295", "HTTP/2 streams allowed on a connection"),
     flag(LIMITS, "grpc-keepalive-interval", Kind::Duration, "DURATION", "2h",
@@ -129,7 +135,7 @@ pub(super) const EFFECTIVE: &[Flag] = &[
         "Cipher suites for TLS 1.2, comma-separated, by Go's names [default: all that are offered]"),
     flag(ACCESS, "auth-token", Kind::Text, "KIND", "simple",
         "Tokens: simple, or jwt,sign-method=METHOD,priv-key=FILE[,pub-key=FILE][,ttl=5m]"),
-    flag(ACCESS, "auth-token-ttl", Kind::Count, "SECONDS", "300", "Time after its last use at which a simple token expires"),
+    flag(ACCESS, "auth-token-ttl", Kind::Seconds, "SECONDS", "300", "Time after its last use at which a simple token expires"),
     flag(ACCESS, "bcrypt-cost", Kind::Count, "N", "10", "Cost of hashing a new password, from 4 to 31"),
     flag(ACCESS, "enable-grpc-gateway", Kind::Switch, "BOOL", "true", "Serve the API as JSON under /v3/"),
     flag(ACCESS, "cors", Kind::Text, "ORIGINS", "", "Origins of web pages that may call the server, comma-separated, or * [default: none]"),
@@ -142,16 +148,16 @@ pub(super) const EFFECTIVE: &[Flag] = &[
     flag(LOGGING, "metrics", Kind::Text, "DETAIL", "basic", "With extensive, /metrics has a histogram of durations for each gRPC method"),
     flag(HISTORY, "history-retention", Kind::Duration, "DURATION", "24h",
         "How long compacted versions stay readable for `sternpost history` and `undo`, deleted Secrets too; 0 keeps none"),
-    flag(HISTORY, "history-max-bytes", Kind::Count, "BYTES", "", "Size of old versions at which the oldest go [default: 1/8 of the quota, less on a small volume]"),
+    flag(HISTORY, "history-max-bytes", Kind::Size, "BYTES", "", "Size of old versions at which the oldest go [default: 1/8 of the quota, less on a small volume]"),
     flag(HISTORY, "history-skip", Kind::Text, "PREFIXES", "/registry/leases/,/registry/masterleases/,/registry/events/",
         "Keys that keep no compacted versions, comma-separated"),
     flag(HISTORY, "listen-ui-urls", Kind::Text, "URLS", "", "Serve the page for browsers here, as in http://127.0.0.1:2378 [default: nowhere]"),
     flag(HISTORY, "ui-write", Kind::Switch, "BOOL", "false", "Let the page restore versions"),
-    flag(MEMORY, "cache-bytes", Kind::Count, "BYTES", "", "Page cache of the database file [default: 64 MiB]"),
-    flag(MEMORY, "recent-bytes", Kind::Count, "BYTES", "", "Memory for changes that are not yet in the database file [default: 64 MiB, or 1/32 of the volume]"),
+    flag(MEMORY, "cache-bytes", Kind::Size, "BYTES", "", "Page cache of the database file [default: 64 MiB]"),
+    flag(MEMORY, "recent-bytes", Kind::Size, "BYTES", "", "Memory for changes that are not yet in the database file [default: 64 MiB, or 1/32 of the volume]"),
     flag(MEMORY, "recent-changes", Kind::Count, "N", "", "How many such changes there may be [default: 400000, or one per 32 KiB of the volume]"),
-    flag(MEMORY, "segment-bytes", Kind::Count, "BYTES", "", "Size of a log segment [default: 4 MiB, or 1/64 of a small volume]"),
-    flag(MEMORY, "ballast-bytes", Kind::Count, "BYTES", "", "Disk held back for what makes room [default: 64 MiB, or half of the volume]"),
+    flag(MEMORY, "segment-bytes", Kind::Size, "BYTES", "", "Size of a log segment [default: 4 MiB, or 1/64 of a small volume]"),
+    flag(MEMORY, "ballast-bytes", Kind::Size, "BYTES", "", "Disk held back for what makes room [default: 64 MiB, or half of the volume]"),
     flag(MEMORY, "shrink-interval", Kind::Duration, "DURATION", "10s",
         "How often to see whether rewriting the database file is worth it, or releasing the log; 0 means only when asked"),
     flag(MEMORY, "scrub-interval", Kind::Duration, "DURATION", "24h",
