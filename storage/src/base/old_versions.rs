@@ -1,4 +1,6 @@
-//! Walks all versions in `index`, and weighs the old ones. No value is read.
+//! Walks all versions, by key or by revision, and weighs the old ones. No value is fetched.
+
+use std::ops::Bound;
 
 use bytes::Bytes;
 
@@ -9,7 +11,7 @@ use super::tables::TableId;
 use super::usage::VERSION_BYTES;
 use super::{Snapshot, layout};
 use crate::api::error::Error;
-use crate::api::types::Revision;
+use crate::api::types::{Revision, RevisionPair};
 
 /// A floor is chosen among this many revisions.
 const CANDIDATES: u64 = 4096;
@@ -39,6 +41,30 @@ impl Snapshot {
             }
         }
         Ok(())
+    }
+
+    /// Visits the places and keys within `window` in the order of revisions, until `visit` returns false. Returns false
+    /// in that case. Errors: `Io`, `Corrupt`.
+    pub(crate) fn each_in_order(
+        &self,
+        window: (Bound<RevisionPair>, Bound<RevisionPair>),
+        newest_first: bool,
+        visit: &mut dyn FnMut(RevisionPair, &[u8]) -> bool,
+    ) -> Result<bool, Error> {
+        let bounds = [window.0, window.1].map(|bound| bound.map(layout::history_key));
+        let [low, high] = bounds.each_ref().map(|bound| bound.as_ref().map(|key| key.as_slice()));
+        let mut rows = self.history.range::<&[u8]>((low, high)).in_table("history")?;
+        while let Some(row) = if newest_first { rows.next_back() } else { rows.next() } {
+            let (place, row) = row.in_table("history")?;
+            if layout::is_piece(place.value()) {
+                continue;
+            }
+            let key = layout::read_history_row(place.value(), row.value())?.key;
+            if !visit(layout::read_history_key(place.value())?, key) {
+                return Ok(false);
+            }
+        }
+        Ok(true)
     }
 
     /// Visits each old version with the lowest floor that drops it, and the bytes of its key and value.

@@ -196,6 +196,58 @@ impl HistoryView {
         Ok(first.into_sorted_vec().into_iter().map(|(at, key)| (rank(at), key)).collect())
     }
 
+    /// Visits the first `limit` changes of all keys within `window`, in the order of revisions. `get` tells whether a
+    /// version is still readable. Returns the place of the last change, unless there were fewer.
+    pub fn changes_in_order(
+        &self,
+        window: (Bound<RevisionPair>, Bound<RevisionPair>),
+        newest_first: bool,
+        limit: usize,
+        visit: &mut dyn FnMut(RevisionPair, &[u8]),
+    ) -> Result<Option<RevisionPair>, Error> {
+        let mut left = limit;
+        let mut last = None;
+        let mut meet = |at: RevisionPair, key: &[u8]| {
+            if left > 0 && at.main <= self.current {
+                visit(at, key);
+                left -= 1;
+                last = Some(at);
+            }
+            left > 0
+        };
+        // `None` stands for base, which has the oldest changes.
+        let mut sources: Vec<_> = self.sources.parts().map(Some).chain([None]).collect();
+        if !newest_first {
+            sources.reverse();
+        }
+        for source in sources {
+            let goes_on = match source {
+                None => self.sources.base.each_in_order(window, newest_first, &mut meet)?,
+                Some(part) => {
+                    let changes = &part.read().changes;
+                    let begin = changes.partition_point(|change| !(window.0, Bound::Unbounded).contains(&change.at));
+                    let end = changes.partition_point(|change| (Bound::Unbounded, window.1).contains(&change.at));
+                    let mut within =
+                        changes.get(begin..end).unwrap_or_default().iter().map(|change| (change.at, &change.key));
+                    let meet = |(at, key): (RevisionPair, &Bytes)| meet(at, key);
+                    if newest_first { within.rev().all(meet) } else { within.all(meet) }
+                }
+            };
+            if !goes_on {
+                break;
+            }
+        }
+        Ok(last.filter(|_| left == 0))
+    }
+
+    /// The key that changed at a place, if that version is still stored.
+    pub fn key_at(&self, at: RevisionPair) -> Result<Option<Bytes>, Error> {
+        let mut found = None;
+        let window = (Bound::Included(at), Bound::Included(at));
+        self.changes_in_order(window, true, 1, &mut |_, key| found = Some(Bytes::copy_from_slice(key)))?;
+        Ok(found)
+    }
+
     /// The last revision that replaced or deleted a version in a range; `None` if the range has no old version.
     pub fn last_replaced(&self, range: &KeyRange, permit: &dyn ReadPermit) -> Result<Option<Revision>, Error> {
         let (mut next, end, mut last) = (Some(range.start.bytes().clone()), end_of(range), None);

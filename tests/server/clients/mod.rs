@@ -5,6 +5,7 @@
 mod gateway;
 mod history;
 mod kv;
+mod large_history;
 mod leases;
 mod locks;
 mod metrics;

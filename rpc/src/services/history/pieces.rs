@@ -1,8 +1,10 @@
 //! Cuts the long answers of the history into pieces, by key or by revision.
 
+use std::cell::Cell;
 use std::ops::Bound::{self, Excluded, Included};
 
 use bytes::Bytes;
+use memchr::memmem::Finder;
 use prost::Message;
 use storage::{Error, HistoryView, Key, KeyRange, PastVersion, ReadPermit, Revision, RevisionPair};
 
@@ -13,8 +15,10 @@ use crate::wire::pb::mvccpb::KeyValue;
 /// A piece ends at this size, or after this many keys were looked at.
 const PIECE_BYTES: usize = 256 << 10;
 const PIECE_KEYS: usize = 512;
-/// The versions that one walk of the index finds. Their keys wait in memory.
+/// The versions that one walk of the index finds. Their places wait in memory.
 const PLACES_MAX: usize = 20_000;
+/// The versions that one step in the order of revisions looks at.
+const STEP_VERSIONS: usize = 4096;
 
 /// The keys of a request.
 pub(super) struct KeyFilter {
@@ -23,8 +27,10 @@ pub(super) struct KeyFilter {
 }
 
 impl KeyFilter {
-    fn passes(&self, key: &[u8]) -> bool {
-        self.contains.is_empty() || key.windows(self.contains.len()).any(|part| part == self.contains)
+    /// The test for `contains`, in linear time.
+    fn test(&self) -> impl Fn(&[u8]) -> bool {
+        let finder = Finder::new(&self.contains);
+        move |key| finder.find(key).is_some()
     }
 }
 
@@ -110,7 +116,8 @@ impl ChangePieces for KeyWalk {
             view.scan(&KeyRange { start: Key::new(from)?, ..keys.range.clone() }, self.at, PIECE_KEYS)?;
         self.from = next;
         let mut piece = GrowingPiece::default();
-        for found in found.iter().filter(|found| keys.passes(found.key())) {
+        let passes = keys.test();
+        for found in found.iter().filter(|found| passes(found.key())) {
             let key = found.key().clone();
             if piece.bytes >= PIECE_BYTES {
                 self.from = Some(key);
@@ -125,15 +132,25 @@ impl ChangePieces for KeyWalk {
 }
 
 /// Walks the changes between two revisions.
+///
+/// There are two ways to the next versions. A walk of the index reads all versions of the range, so many walks take
+/// quadratic time. Reading on in the order of revisions passes the versions of all other keys too. After a first walk
+/// the second way is taken for as long as it is the cheaper one.
 pub(super) struct VersionWalk {
     /// The revisions that must stay readable.
     needed: Vec<Revision>,
     /// The places that are still to be searched; `None` after the last.
-    window: Option<(Bound<RevisionPair>, Bound<RevisionPair>)>,
-    found: std::vec::IntoIter<(RevisionPair, Bytes)>,
+    window: Option<PlaceWindow>,
+    found: std::vec::IntoIter<RevisionPair>,
+    /// The versions that a walk of the index reads.
+    walk_cost: usize,
+    /// The versions that may be read in order until a walk would have been cheaper.
+    credit: usize,
     newest_first: bool,
     left: u64,
 }
+
+type PlaceWindow = (Bound<RevisionPair>, Bound<RevisionPair>);
 
 impl VersionWalk {
     pub(super) fn new(request: &pb::VersionsRequest, upto: Revision) -> VersionWalk {
@@ -144,9 +161,51 @@ impl VersionWalk {
                 Included(RevisionPair::last_of(upto)),
             )),
             found: Vec::new().into_iter(),
+            walk_cost: 0,
+            credit: 0,
             newest_first: request.newest_first,
             left: if request.limit == 0 { u64::MAX } else { request.limit },
         }
+    }
+
+    /// Fills `found`. Returns the last place that was searched, unless the window is done.
+    fn walk_index(
+        &mut self,
+        view: &HistoryView,
+        keys: &KeyFilter,
+        window: PlaceWindow,
+        permit: &dyn ReadPermit,
+    ) -> Result<Option<RevisionPair>, Error> {
+        let passes = keys.test();
+        let cost = Cell::new(0);
+        let wanted = |key: &[u8]| {
+            cost.set(cost.get() + 1);
+            passes(key)
+        };
+        let limit = usize::try_from(self.left).unwrap_or(usize::MAX).clamp(PIECE_KEYS, PLACES_MAX);
+        let found = view.places(&keys.range, &wanted, window, self.newest_first, limit, permit)?;
+        self.walk_cost = self.walk_cost.max(cost.get());
+        self.credit = self.walk_cost;
+        self.found = found.iter().map(|(at, _)| *at).collect::<Vec<_>>().into_iter();
+        Ok(found.get(limit - 1).map(|(last, _)| *last))
+    }
+
+    /// The same, in the order of revisions.
+    fn read_on(
+        &mut self,
+        view: &HistoryView,
+        keys: &KeyFilter,
+        window: PlaceWindow,
+    ) -> Result<Option<RevisionPair>, Error> {
+        let passes = keys.test();
+        let mut found = Vec::new();
+        let last = view.changes_in_order(window, self.newest_first, STEP_VERSIONS, &mut |at, key| {
+            found.extend((keys.range.contains(key) && passes(key)).then_some(at));
+        })?;
+        let saved = found.len() * self.walk_cost / PLACES_MAX;
+        self.credit = (self.credit + saved).saturating_sub(STEP_VERSIONS).min(self.walk_cost);
+        self.found = found.into_iter();
+        Ok(last)
     }
 }
 
@@ -162,15 +221,16 @@ impl ChangePieces for VersionWalk {
         }
         if self.found.len() == 0 {
             let Some((low, high)) = self.window else { return Ok(None) };
-            let found =
-                view.places(&keys.range, &|key| keys.passes(key), (low, high), self.newest_first, PLACES_MAX, permit)?;
-            let last = found.get(PLACES_MAX - 1).map(|(last, _)| Excluded(*last));
-            self.window = last.map(|last| if self.newest_first { (low, last) } else { (last, high) });
-            self.found = found.into_iter();
+            let last = match self.credit {
+                0 => self.walk_index(view, keys, (low, high), permit)?,
+                _ => self.read_on(view, keys, (low, high))?,
+            };
+            self.window = last.map(Excluded).map(|last| if self.newest_first { (low, last) } else { (last, high) });
         }
         self.needed.iter().try_for_each(|revision| view.check(*revision))?;
         let mut piece = GrowingPiece::default();
-        for (at, key) in self.found.by_ref().take(PIECE_KEYS) {
+        for at in self.found.by_ref().take(PIECE_KEYS) {
+            let Some(key) = view.key_at(at)? else { continue };
             let Some(version) = view.get(&key, at)?.filter(|version| version.place() == at) else { continue };
             let previous = view.get(&key, RevisionPair::last_of(Revision(at.main.0 - 1)))?;
             let (before, after) = (fetched(view, previous.as_ref())?, fetched(view, Some(&version))?);

@@ -63,6 +63,21 @@ impl PastModel {
             listed.extend(readable.map(|(at, key)| (at.main.0, key)));
         }
         listed.reverse();
+        for newest_first in [false, true] {
+            let mut in_order = Vec::new();
+            let mut window = Some((Unbounded, Unbounded));
+            while let Some((low, high)) = window {
+                let mut visit = |at, key: &[u8]| in_order.push((at, Bytes::copy_from_slice(key)));
+                let last = view.changes_in_order((low, high), newest_first, 9, &mut visit).unwrap().map(Excluded);
+                window = last.map(|last| if newest_first { (low, last) } else { (last, high) });
+            }
+            if newest_first {
+                in_order.reverse();
+            }
+            in_order.retain(|(at, key)| view.get(key, *at).unwrap().is_some());
+            assert!(in_order.iter().all(|(at, key)| view.key_at(*at).unwrap().as_ref() == Some(key)));
+            assert_eq!(in_order.into_iter().map(|(at, key)| (at.main.0, key)).collect::<Vec<_>>(), listed);
+        }
         assert_eq!(listed, self.kept(floor));
         for ((revision, _), (_, time_ms)) in self.changes.range((floor, "")..) {
             assert!(time_ms - view.time_of(Revision(*revision)).unwrap().unwrap() < 1000);
