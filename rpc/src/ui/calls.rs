@@ -5,15 +5,21 @@ use bytes::Bytes;
 use objects::{FieldChange, ReadableValue, escaped_line};
 use serde::Deserialize;
 use serde_json::{Value, json};
+use tonic::Status;
 
 use super::UiSettings;
+use super::work::PageTurn;
 use crate::past::when::When;
 use crate::past::{ChangeStory, KeySelection, KubeRegistry, PastClient, PastError, UndoPlan, UndoScope, one_key, pb};
 use crate::wire::pb::etcdserverpb as etcd;
 
-/// An answer ends after this many versions, or this many bytes of values.
+/// An answer ends after this many versions, or this many bytes of values or changes.
 const VERSIONS_MAX: u64 = 30;
 const VERSIONS_BYTES: usize = 2 << 20;
+/// The lines of the changes of one version. Further fields have a note instead.
+const LINES_MAX: usize = 20_000;
+/// A name of a level is sent in base64, and twice as escaped text.
+const NAME_COPIES: usize = 24;
 
 #[derive(Default, Deserialize)]
 #[serde(try_from = "String")]
@@ -73,7 +79,13 @@ impl PageCall {
         matches!(self, PageCall::Restore { .. })
     }
 
-    pub(super) async fn answer(self, mut client: PastClient, settings: &UiSettings) -> Result<Value, PastError> {
+    /// Only calls that read keys await `turn`.
+    pub(super) async fn answer(
+        self,
+        mut client: PastClient,
+        settings: &UiSettings,
+        turn: impl Future<Output = Result<PageTurn, Status>>,
+    ) -> Result<Value, PastError> {
         match self {
             PageCall::Login { name, password } => {
                 client.log_in(etcd::AuthenticateRequest { name, password }).await?;
@@ -88,12 +100,17 @@ impl PageCall {
                 .await
             }
             PageCall::Level { prefix, from, revision, with_deleted } => {
-                level(&client, pb::LevelRequest { prefix: prefix.0, from: from.0, revision, with_deleted }).await
+                level(&client, turn.await?, pb::LevelRequest { prefix: prefix.0, from: from.0, revision, with_deleted })
+                    .await
             }
-            PageCall::Value { key, revision, reveal } => value(&client, is_veiled(&key, reveal), key.0, revision).await,
-            PageCall::Versions { key, upto, reveal } => versions(&client, is_veiled(&key, reveal), key.0, upto).await,
+            PageCall::Value { key, revision, reveal } => {
+                value(&client, turn.await?, is_veiled(&key, reveal), key.0, revision).await
+            }
+            PageCall::Versions { key, upto, reveal } => {
+                versions(&client, turn.await?, is_veiled(&key, reveal), key.0, upto).await
+            }
             PageCall::Restore { key, revision, reveal, shown } => {
-                restore(&client, is_veiled(&key, reveal), key.0, revision, shown).await
+                restore(&client, turn.await?, is_veiled(&key, reveal), key.0, revision, shown).await
             }
         }
     }
@@ -104,15 +121,29 @@ fn moment(moment: Option<pb::Moment>) -> Value {
 }
 
 fn fields(fields: &[FieldChange], veiled: bool) -> Value {
+    let mut lines_left = LINES_MAX;
     let field = |field: &FieldChange| {
         let lines = (!veiled).then(|| {
-            let [old, new] = field.sides();
-            let sides = [field.old.as_ref().map(|_| format!("-{old}")), field.new.as_ref().map(|_| format!("+{new}"))];
-            field.text_diff().unwrap_or_else(|| sides.into_iter().flatten().collect())
+            let lines = if lines_left > 0 { lines(field) } else { Vec::new() };
+            let fits = lines_left > 0 && lines.len() <= lines_left;
+            lines_left = lines_left.saturating_sub(lines.len());
+            if fits {
+                lines
+            } else {
+                vec![" (too many lines for the page: `sternpost history` prints them)".to_owned()]
+            }
         });
         json!({"path": escaped_line(&field.path), "lines": lines})
     };
     fields.iter().map(field).collect()
+}
+
+fn lines(field: &FieldChange) -> Vec<String> {
+    field.text_diff().unwrap_or_else(|| {
+        let [old, new] = field.sides();
+        let sides = [field.old.as_ref().map(|_| format!("-{old}")), field.new.as_ref().map(|_| format!("+{new}"))];
+        sides.into_iter().flatten().collect()
+    })
 }
 
 async fn status(client: &PastClient, when: Option<When>, settings: &UiSettings) -> Result<Value, PastError> {
@@ -125,9 +156,10 @@ async fn status(client: &PastClient, when: Option<When>, settings: &UiSettings) 
     }))
 }
 
-async fn level(client: &PastClient, request: pb::LevelRequest) -> Result<Value, PastError> {
+async fn level(client: &PastClient, turn: PageTurn, request: pb::LevelRequest) -> Result<Value, PastError> {
     let folder_len = request.prefix.iter().rposition(|byte| *byte == b'/').map_or(0, |slash| slash + 1);
     let level: pb::LevelResponse = client.call("/sternpost.v1.History/Level", request).await?;
+    let _reserved = turn.reserve(NAME_COPIES * prost::Message::encoded_len(&level))?;
     let name = |name: &pb::Name| {
         json!({
             "id": BASE64_STANDARD.encode(&name.path), "path": escaped_line(&name.path), "name": escaped_line(name.path.slice(folder_len..)),
@@ -142,39 +174,70 @@ fn selection(key: Bytes) -> KeySelection {
     KeySelection::key(KubeRegistry::new(KubeRegistry::STANDARD), key)
 }
 
-async fn value(client: &PastClient, veiled: bool, key: Bytes, revision: i64) -> Result<Value, PastError> {
+async fn value(
+    client: &PastClient,
+    turn: PageTurn,
+    veiled: bool,
+    key: Bytes,
+    revision: i64,
+) -> Result<Value, PastError> {
     let gaps =
         client.resolve(pb::ResolveRequest { keys: Some(one_key(key.clone())), ..Default::default() }).await?.gaps;
     let found = client.get(key.clone(), revision).await?;
-    Ok(json!({
-        "veiled": veiled, "notes": selection(key).gap_notes(&gaps, 0), "revision": found.as_ref().map(|kv| kv.mod_revision),
-        "text": found.filter(|_| !veiled).map(|kv| ReadableValue::of(&kv.value).text()),
-    }))
+    let revision = found.as_ref().map(|kv| kv.mod_revision);
+    let mut text = None;
+    if let Some(mut found) = found.filter(|_| !veiled) {
+        let bytes = turn.afford(&mut found.value);
+        text = Some(turn.run(bytes, move || ReadableValue::of(&found.value).text()).await?);
+    }
+    Ok(json!({"veiled": veiled, "notes": selection(key).gap_notes(&gaps, 0), "revision": revision, "text": text}))
 }
 
-async fn versions(client: &PastClient, veiled: bool, key: Bytes, upto: i64) -> Result<Value, PastError> {
+async fn versions(
+    client: &PastClient,
+    turn: PageTurn,
+    veiled: bool,
+    key: Bytes,
+    upto: i64,
+) -> Result<Value, PastError> {
     let request =
         pb::VersionsRequest { keys: Some(one_key(key)), from: 0, upto, limit: VERSIONS_MAX + 1, newest_first: true };
-    let (mut reader, mut changes, mut bytes, mut next) =
-        (client.versions(request).await?, Vec::<pb::Change>::new(), 0, None);
-    while let Some(change) = reader.next().await? {
-        if changes.len() as u64 == VERSIONS_MAX || bytes > VERSIONS_BYTES {
+    let mut reader = client.versions(request).await?;
+    let mut versions = Vec::new();
+    let mut bytes = 0;
+    let mut last = None::<pb::Moment>;
+    let mut next = None;
+    while let Some(mut change) = reader.next().await? {
+        if versions.len() as u64 == VERSIONS_MAX || bytes > VERSIONS_BYTES {
             // The next version itself may lie below the floor.
-            next = changes.last().and_then(|last| Some(last.moment?.revision - 1));
+            next = last.map(|last| last.revision - 1);
             break;
         }
-        bytes += prost::Message::encoded_len(&change);
-        changes.push(change);
+        last = change.moment;
+        let stored_bytes = prost::Message::encoded_len(&change);
+        let sides = change.before.iter_mut().chain(&mut change.after);
+        let needed = sides.map(|side| turn.afford(&mut side.value)).sum();
+        let (told_bytes, told) = turn.run(needed, move || version(&ChangeStory::new(change), veiled)).await?;
+        bytes += stored_bytes.max(told_bytes);
+        versions.push(told);
     }
-    let version = move |story: ChangeStory| json!({"at": moment(story.change.moment), "verb": story.verb, "headline": story.headline(), "fields": fields(&story.changes.fields, veiled)});
-    // Long texts take too long to compare for a thread that serves clients.
-    let told =
-        tokio::task::spawn_blocking(move || changes.into_iter().map(ChangeStory::new).map(version).collect::<Value>());
-    Ok(json!({"versions": told.await.map_err(|error| error.to_string())?, "next": next}))
+    let mut answer = json!({"next": next});
+    // `json!` would copy the versions.
+    answer.as_object_mut().expect("an object").insert("versions".to_owned(), versions.into());
+    Ok(answer)
+}
+
+/// One entry of the list of versions, after its length as JSON.
+fn version(story: &ChangeStory, veiled: bool) -> (usize, Value) {
+    let fields = fields(&story.changes.fields, veiled);
+    let version =
+        json!({"at": moment(story.change.moment), "verb": story.verb, "headline": story.headline(), "fields": fields});
+    (version.to_string().len(), version)
 }
 
 async fn restore(
     client: &PastClient,
+    turn: PageTurn,
     veiled: bool,
     key: Bytes,
     to: i64,
@@ -182,6 +245,13 @@ async fn restore(
 ) -> Result<Value, PastError> {
     let resolved = client.resolve(pb::ResolveRequest { when: shown.map(When::Revision), ..Default::default() }).await?;
     let now = resolved.asked.unwrap_or_default().revision;
+    let mut needed = 0;
+    for revision in [to, now] {
+        let value = client.get(key.clone(), revision).await?.unwrap_or_default().value;
+        let too_large = || "this value is too large for the page: `sternpost undo` restores it".to_owned();
+        needed += turn.price(&value).ok_or_else(too_large)?;
+    }
+    let _reserved = turn.reserve(needed)?;
     let scope = UndoScope { selection: selection(key), to, now, changed: true, delete_new: false };
     let mut plan = UndoPlan::new(client, &scope).await?;
     let Some(step) = plan.steps.first() else {

@@ -1,25 +1,31 @@
 //! The page of `--listen-ui-urls`. Its calls go through the gate like any client's, so users and roles count.
 
 mod calls;
+mod work;
 
 use std::convert::Infallible;
 use std::sync::{Arc, LazyLock};
 
 use axum::Router;
-use axum::body::{Body, to_bytes};
+use axum::body::Body;
 use axum::response::{IntoResponse, Response};
 use base64::prelude::{BASE64_STANDARD, Engine};
-use http::header::{AUTHORIZATION, CONTENT_TYPE, ORIGIN};
+use futures_util::StreamExt;
+use http::header::{AUTHORIZATION, CONTENT_LENGTH, CONTENT_TYPE, ORIGIN};
 use http::{Method, Request, StatusCode};
 use serde_json::json;
 use sha2::{Digest, Sha256};
 
 use crate::edge::{ClientName, Grpc, authority, host_name};
+use crate::memory::MemoryAccount;
 use crate::past::{PastClient, PastError};
 use crate::wire::status;
+use work::{PageTurn, charged_body, unless_reclaimed};
 
 const PAGE: &str = include_str!("page.html");
 const REQUEST_BYTES_MAX: usize = 256 << 10;
+/// The memory of a call that waits, without its request.
+const CALL_BYTES: usize = 16 << 10;
 
 /// Allows the page's own script and style, by their hashes, and no other source.
 static POLICY: LazyLock<String> = LazyLock::new(|| {
@@ -74,17 +80,35 @@ async fn answer(grpc: Grpc, settings: &UiSettings, request: Request<Body>) -> Re
         return Ok(([(CONTENT_TYPE, "text/html; charset=utf-8")], PAGE).into_response());
     }
     check_call(&request)?;
+    let budget = Arc::clone(&grpc.memory);
+    let memory = budget.open();
     let client = client(grpc, &request);
-    let body = to_bytes(request.into_body(), REQUEST_BYTES_MAX)
-        .await
-        .map_err(|error| (StatusCode::PAYLOAD_TOO_LARGE, error.to_string()))?;
-    let call: calls::PageCall =
-        serde_json::from_slice(&body).map_err(|error| (StatusCode::BAD_REQUEST, error.to_string()))?;
+    let call = unless_reclaimed(&memory, read_call(request.into_body(), &memory)).await.map_err(refused)??;
     demand(settings.may_write || !call.writes(), StatusCode::FORBIDDEN, "the page is read-only without --ui-write")?;
-    match call.answer(client, settings).await {
-        Ok(answer) => Ok(([(CONTENT_TYPE, JSON)], answer.to_string()).into_response()),
-        Err(error) => Err((code_of(&error), error.to_string())),
+    let answer = call.answer(client, settings, PageTurn::wait(&budget, &memory)).await.map_err(refused)?.to_string();
+    // By the length a client can tell an answer that broke off.
+    let headers = [(CONTENT_TYPE, JSON.to_owned()), (CONTENT_LENGTH, answer.len().to_string())];
+    Ok((headers, charged_body(answer, memory).map_err(refused)?).into_response())
+}
+
+async fn read_call(body: Body, memory: &MemoryAccount) -> Result<calls::PageCall, Refusal> {
+    let charge = |bytes| memory.take(bytes).map_err(|_| refused(status::no_memory()));
+    charge(CALL_BYTES)?;
+    let mut pieces = body.into_data_stream();
+    let mut json = Vec::new();
+    while let Some(piece) = pieces.next().await {
+        let piece = piece.map_err(|error| (StatusCode::BAD_REQUEST, error.to_string()))?;
+        demand(json.len() + piece.len() <= REQUEST_BYTES_MAX, StatusCode::PAYLOAD_TOO_LARGE, "the call is too long")?;
+        // The buffer grows by doubling.
+        charge(2 * piece.len())?;
+        json.extend_from_slice(&piece);
     }
+    serde_json::from_slice(&json).map_err(|error| (StatusCode::BAD_REQUEST, error.to_string()))
+}
+
+fn refused(error: impl Into<PastError>) -> Refusal {
+    let error = error.into();
+    (code_of(&error), error.to_string())
 }
 
 /// Another site can send neither this origin nor this type.

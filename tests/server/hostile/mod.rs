@@ -6,6 +6,7 @@ mod memory;
 mod requests;
 mod streams;
 mod transactions;
+mod values;
 
 use kit::support::client::unary;
 use kit::wire::*;

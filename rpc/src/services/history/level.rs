@@ -5,7 +5,9 @@ use storage::{Error, HistoryView, Key, KeyRange, RangeEnd, ReadPermit, Revision,
 
 use super::pb;
 
+/// An answer ends after this many names, or this many bytes of them.
 const NAMES_MAX: usize = 1000;
+const NAMES_BYTES: usize = 256 << 10;
 const STEP_KEYS: usize = 1024;
 /// After this many keys, a folder is counted only up to the end of a step.
 const COUNTED_KEYS_MAX: usize = 500_000;
@@ -22,6 +24,7 @@ pub(super) fn names(
     let at = if request.revision == 0 { view.current() } else { Revision(request.revision) };
     view.check(at)?;
     let (range, mut names, mut counted) = (below(&request.prefix), Vec::<pb::Name>::new(), 0);
+    let mut bytes = 0;
     let mut from = Some(range.start.bytes().max(&request.from).clone());
     while let Some(start) = from {
         permit.go_on(0)?;
@@ -34,10 +37,11 @@ pub(super) fn names(
             let then = if is_newer { older.as_ref() } else { Some(newest) };
             let Some(then) = then.filter(|then| request.with_deleted || !then.is_deletion()) else { continue };
             if !names.last().is_some_and(|name| name.is_folder && key.starts_with(&name.path)) {
-                if names.len() == NAMES_MAX {
+                if names.len() == NAMES_MAX || bytes > NAMES_BYTES {
                     return Ok(pb::LevelResponse { names, next: key.clone() });
                 }
                 permit.go_on(key.len())?;
+                bytes += key.len();
                 names.push(name_of(key, request.prefix.len()));
             }
             let name = names.last_mut().expect("the key's name is the last");

@@ -1,0 +1,119 @@
+//! Bounds the page's work: few calls at once, each charged to the memory budget, and answers that can be reclaimed.
+
+use std::convert::Infallible;
+use std::future::poll_fn;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::body::Body;
+use bytes::Bytes;
+use futures_util::stream;
+use objects::{length_and_hash, memory_needed};
+use tokio::sync::{Semaphore, SemaphorePermit, mpsc};
+use tokio::time::timeout;
+use tonic::Status;
+
+use crate::memory::{MemoryAccount, MemoryBudget};
+use crate::wire::status;
+
+/// The calls that read keys and values at the same time. Further calls wait.
+static TURNS: Semaphore = Semaphore::const_new(2);
+
+/// A larger value is shown as length and hash.
+const VALUE_BYTES_MAX: usize = 4 << 20;
+/// An answer leaves its account in pieces of this size.
+const PIECE_BYTES: usize = 8 << 10;
+/// An answer of which the client reads nothing for so long breaks off.
+const READER_PATIENCE: Duration = Duration::from_secs(30);
+
+/// The turn of one call. Its work keeps the turn to the end, also if the client has left.
+pub(super) struct PageTurn {
+    budget: Arc<MemoryBudget>,
+    permit: Arc<SemaphorePermit<'static>>,
+}
+
+impl PageTurn {
+    /// Waits for a turn. Errors: the budget reclaimed the call's account meanwhile.
+    pub(super) async fn wait(budget: &Arc<MemoryBudget>, call: &MemoryAccount) -> Result<PageTurn, Status> {
+        let permit = unless_reclaimed(call, TURNS.acquire()).await?.map_err(|_| status::stopped())?;
+        Ok(PageTurn { budget: Arc::clone(budget), permit: Arc::new(permit) })
+    }
+
+    /// The memory for work on a value; `None` if the page cannot afford two such values.
+    pub(super) fn price(&self, value: &[u8]) -> Option<usize> {
+        let (budget_bytes, _) = self.budget.bytes();
+        (value.len() <= VALUE_BYTES_MAX).then(|| memory_needed(value)).filter(|bytes| *bytes <= budget_bytes / 5 * 2)
+    }
+
+    /// Like `price`, but replaces a value that is too large by its length and hash.
+    pub(super) fn afford(&self, value: &mut Bytes) -> usize {
+        self.price(value).unwrap_or_else(|| {
+            *value = length_and_hash(&value).into();
+            memory_needed(value)
+        })
+    }
+
+    /// Memory that stays reserved until the result is dropped.
+    pub(super) fn reserve(&self, bytes: usize) -> Result<MemoryAccount, Status> {
+        let account = self.budget.open();
+        account.pin(true).and_then(|()| account.take(bytes)).map_err(|_| status::no_memory())?;
+        Ok(account)
+    }
+
+    /// Runs work that needs `bytes` of memory, and too much time for a thread that serves clients.
+    pub(super) async fn run<T: Send + 'static>(
+        &self,
+        bytes: usize,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T, Status> {
+        let held = (self.reserve(bytes)?, Arc::clone(&self.permit));
+        let task = tokio::task::spawn_blocking(move || {
+            let _held = held;
+            work()
+        });
+        task.await.map_err(|_| status::stopped())
+    }
+}
+
+pub(super) async fn unless_reclaimed<T>(memory: &MemoryAccount, wait: impl Future<Output = T>) -> Result<T, Status> {
+    tokio::select! {
+        () = poll_fn(|task| memory.poll_call(task)) => Err(status::no_memory()),
+        done = wait => Ok(done),
+    }
+}
+
+/// A body that is charged until it is sent, and that breaks off if the budget needs its memory. A task holds the text,
+/// because nobody polls the body of a client that does not read.
+pub(super) fn charged_body(text: String, memory: MemoryAccount) -> Result<Body, Status> {
+    if text.len() <= PIECE_BYTES {
+        return Ok(text.into());
+    }
+    memory.take(text.capacity()).map_err(|_| status::no_memory())?;
+    let (sender, mut pieces) = mpsc::channel(1);
+    tokio::spawn(async move {
+        for piece in text.as_bytes().chunks(PIECE_BYTES) {
+            let Ok(Ok(Ok(place))) = unless_reclaimed(&memory, timeout(READER_PATIENCE, sender.reserve())).await else {
+                return;
+            };
+            place.send(Ok::<_, Infallible>(Bytes::copy_from_slice(piece)));
+        }
+    });
+    Ok(Body::from_stream(stream::poll_fn(move |task| pieces.poll_recv(task))))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::memory::Memory;
+
+    #[tokio::test]
+    async fn an_unread_answer_gives_its_memory_to_a_smaller_request() {
+        let budget = Memory::of(400_000).requests;
+        let body = charged_body("a".repeat(250_000), budget.open()).expect("there is room");
+        let smaller = budget.open();
+        smaller.take(100_000).expect("the answer is reclaimed");
+        tokio::task::yield_now().await;
+        assert_eq!(budget.bytes(), (300_000, 100_000));
+        assert!(axum::body::to_bytes(body, usize::MAX).await.expect("an end").len() <= PIECE_BYTES);
+    }
+}
