@@ -52,7 +52,8 @@ func undoing(t *test) {
 		p.holds(fmt.Sprint(p.get(a, t.in("configmaps/web-1"))["data"]) == before, "the data differ")
 	})
 	t.part("a deleted and compacted namespace comes back, and its pods are made again", func(p *part) {
-		paths := []string{t.deployments(), t.in("configmaps"), t.in("secrets"), t.in("services")}
+		replicaSets := strings.TrimSuffix(t.deployments(), "deployments") + "replicasets"
+		paths := []string{t.deployments(), replicaSets, t.in("configmaps"), t.in("secrets"), t.in("services")}
 		before, to := p.essence(a, paths...), p.awaitQuiet(c)
 		kubectl(p, "", "scale deploy/web-2 --replicas=2")
 		highest := p.get(a, t.deployments()+"/web-2").number("metadata", "generation")
@@ -61,7 +62,7 @@ func undoing(t *test) {
 		plan := p.sternpost(c, "undo --yes"+n+"--to "+to.Format(time.RFC3339Nano))
 		p.awaitRest(a)
 		p.awaitQuiet(c)
-		p.holds(len(before) >= 4*shops && maps.Equal(before, p.essence(a, paths...)), "the objects differ after\n%s", plan)
+		p.holds(len(before) >= 5*shops && maps.Equal(before, p.essence(a, paths...)), "the objects differ after\n%s", plan)
 		p.holds(p.get(a, t.deployments()+"/web-2").number("metadata", "generation") > highest, "a generation went back")
 		p.sees("%d restored, %d left out", strings.Count(plan, "restore "), strings.Count(plan, "left out "))
 	})

@@ -1,63 +1,64 @@
-//! Connects to a running server, in the clear or with TLS.
+//! Opens a connection to one endpoint, in the clear or with TLS.
 
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use clap::{Arg, ArgMatches, value_parser};
-use http::Uri;
+use axum::body::{Body, to_bytes};
+use bytes::Bytes;
+use http::{StatusCode, Uri};
 use hyper_util::rt::TokioIo;
 use rustls::crypto::ring;
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, RootCertStore};
-use tokio::net::TcpStream;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::net::{TcpStream, UnixStream};
 use tokio_rustls::TlsConnector;
-use tokio_rustls::client::TlsStream;
 use tonic::transport::{Channel, Endpoint};
+use tower::{BoxError, ServiceExt};
 
+use crate::commands::handshake_failure;
 use crate::edge::Named;
 
-/// How long a server may take to accept the connection, and to answer a ping.
-const PATIENCE: Duration = Duration::from_secs(10);
+/// How long a server may take to accept a later connection, and to answer a ping.
+const PING_PATIENCE: Duration = Duration::from_secs(10);
+/// The longest page that is read, in bytes.
+const PAGE_BYTES_MAX: usize = 4096;
+/// The preface of HTTP/2, and empty settings.
+const GREETING: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
 
 /// What a connection with TLS goes by.
 #[derive(Clone, Debug)]
-pub(crate) struct Trust {
+pub(super) struct Trust {
     /// Authorities, one of which must have issued the server's certificate.
-    pub(crate) cacert: Option<PathBuf>,
+    pub(super) cacert: Option<PathBuf>,
     /// Our own certificate and its key, for servers that ask for one.
-    pub(crate) own: Option<(PathBuf, PathBuf)>,
+    pub(super) own: Option<(PathBuf, PathBuf)>,
 }
 
-impl Trust {
-    /// The flags, with etcdctl's names and variables.
-    pub(super) fn arguments() -> [Arg; 3] {
-        let file = |name: &'static str, variable: &'static str| {
-            Arg::new(name)
-                .long(name)
-                .env(variable)
-                .hide_env_values(true)
-                .value_name("FILE")
-                .value_parser(value_parser!(PathBuf))
-        };
-        [
-            file("cacert", "ETCDCTL_CACERT")
-                .help("Authorities that the server's certificate may be from, in PEM; needed with https"),
-            file("cert", "ETCDCTL_CERT").requires("key").help("Certificate to show to the server, in PEM"),
-            file("key", "ETCDCTL_KEY").requires("cert").help("The private key of that certificate, in PEM"),
-        ]
-    }
+trait Duplex: AsyncRead + AsyncWrite + Send + Unpin {}
 
-    pub(super) fn of(matches: &ArgMatches) -> Trust {
-        let path = |name: &str| matches.get_one::<PathBuf>(name).cloned();
-        Trust { cacert: path("cacert"), own: path("cert").zip(path("key")) }
-    }
+impl<S: AsyncRead + AsyncWrite + Send + Unpin> Duplex for S {}
+
+/// An endpoint, and the way to it.
+#[derive(Clone)]
+pub(super) struct Target {
+    /// The URL, for messages.
+    pub(super) name: String,
+    /// Always `http://`: the connector encrypts, unknown to the library above it.
+    uri: Uri,
+    socket: Option<PathBuf>,
+    tls: Option<Arc<ClientConfig>>,
+    trust: Trust,
 }
 
-pub(super) fn endpoint_argument() -> Arg {
-    let flag = Arg::new("endpoints").long("endpoints").value_name("URL").default_value("http://127.0.0.1:2379");
-    flag.help("Where the server listens: http:// or https://")
+/// A page, and the connection that brought it.
+pub(super) struct FirstAnswer {
+    pub(super) channel: Channel,
+    pub(super) status: StatusCode,
+    /// Empty if the page is too long or incomplete.
+    pub(super) body: Bytes,
 }
 
 /// A runtime for one connection.
@@ -65,40 +66,116 @@ pub(super) fn runtime() -> Result<tokio::runtime::Runtime, String> {
     tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(|error| format!("cannot start: {error}"))
 }
 
-/// Connects; a URL without scheme is in the clear. The error is one line.
-pub(crate) async fn dial(endpoint: &str, trust: &Trust) -> Result<Channel, String> {
-    let (url, tls) = match endpoint.split_once("://") {
-        None => (format!("http://{endpoint}"), false),
-        Some(("http", _)) => (endpoint.to_owned(), false),
-        // The connector encrypts; to the library above it the connection is an ordinary one.
-        Some(("https", rest)) => (format!("http://{rest}"), true),
-        Some((scheme, _)) => return Err(format!("{endpoint}: {scheme} is not supported, http and https are")),
-    };
-    let address = Endpoint::from_shared(url).map_err(|error| format!("{endpoint}: {error}"))?;
-    let address = address.connect_timeout(PATIENCE).http2_keep_alive_interval(PATIENCE).keep_alive_timeout(PATIENCE);
-    let connected = if tls {
-        let config = Arc::new(config(endpoint, trust)?);
-        let connector = tower::service_fn(move |uri: Uri| {
-            let config = Arc::clone(&config);
-            async move { shake(&uri, config).await.map(TokioIo::new) }
+impl Target {
+    /// Reads an endpoint as etcdctl does: without a scheme, and with `unix:`, a certificate means TLS.
+    pub(super) fn new(endpoint: &str, trust: &Trust) -> Result<Target, String> {
+        let has_certificate = trust.cacert.is_some() || trust.own.is_some();
+        let name = match endpoint.split_once(':') {
+            Some((scheme, rest)) if rest.starts_with("//") || ["unix", "unixs"].contains(&scheme) => {
+                endpoint.to_owned()
+            }
+            _ if has_certificate => format!("https://{endpoint}"),
+            _ => format!("http://{endpoint}"),
+        };
+        let (scheme, rest) = name.split_once(':').unwrap_or_default();
+        let rest = rest.strip_prefix("//").unwrap_or(rest);
+        let (encrypts, socket) = match scheme {
+            "http" => (false, None),
+            "https" => (true, None),
+            "unix" => (has_certificate, Some(PathBuf::from(rest))),
+            "unixs" => (true, Some(PathBuf::from(rest))),
+            _ => return Err(format!("{name}: {scheme} is not supported; http, https, unix and unixs are")),
+        };
+        let authority = if socket.is_some() { host_of_socket(rest) } else { rest };
+        let uri = format!("http://{authority}").parse().map_err(|error| format!("{name}: {error}; write HOST:PORT"))?;
+        let tls = encrypts.then(|| config(&name, trust).map(Arc::new)).transpose()?;
+        Ok(Target { name, uri, socket, tls, trust: trust.clone() })
+    }
+
+    /// Connects and asks for a page. Any answer shows that the server has accepted us. The error is one line.
+    pub(super) async fn ask(&self, page: &'static str, patience: Duration) -> Result<FirstAnswer, String> {
+        let asked = async {
+            let channel = self.channel().await.map_err(|error| innermost(&error))?;
+            let request = http::Request::get(page).body(tonic::body::Body::empty()).expect("the path is valid");
+            let (head, body) = match channel.clone().oneshot(request).await {
+                Ok(answer) => answer.into_parts(),
+                Err(error) => return Err(self.why_closed().await.unwrap_or_else(|| innermost(&error))),
+            };
+            let body = to_bytes(Body::new(body), PAGE_BYTES_MAX).await.unwrap_or_default();
+            Ok(FirstAnswer { channel, status: head.status, body })
+        };
+        let silent = || format!("no answer within {} seconds: see whether the server runs there", patience.as_secs());
+        let answer = tokio::time::timeout(patience, asked).await.unwrap_or_else(|_| Err(silent()));
+        answer.map_err(|why| format!("{}: {why}", self.name))
+    }
+
+    async fn channel(&self) -> Result<Channel, tonic::transport::Error> {
+        let target = self.clone();
+        let connector = tower::service_fn(move |_: Uri| {
+            let target = target.clone();
+            async move { target.open().await.map(TokioIo::new).map_err(BoxError::from) }
         });
-        address.connect_with_connector(connector).await
-    } else {
-        address.connect().await
-    };
-    connected.map_err(|error| format!("{endpoint}: {}", innermost(&error)))
+        let endpoint = Endpoint::from(self.uri.clone()).connect_timeout(PING_PATIENCE);
+        let endpoint = endpoint.http2_keep_alive_interval(PING_PATIENCE).keep_alive_timeout(PING_PATIENCE);
+        endpoint.connect_with_connector(connector).await
+    }
+
+    async fn open(&self) -> Result<Box<dyn Duplex>, String> {
+        let host = self.uri.host().unwrap_or_default().trim_matches(['[', ']']);
+        let stream = self.open_socket(host).await;
+        let stream = stream.map_err(|error| format!("{error}: check --endpoints, and whether the server runs"))?;
+        let Some(config) = &self.tls else { return Ok(stream) };
+        let name = ServerName::try_from(host.to_owned()).map_err(|error| format!("{host}: {error}"))?;
+        match TlsConnector::from(Arc::clone(config)).connect(name, stream).await {
+            Ok(stream) => Ok(Box::new(stream)),
+            Err(error) => Err(handshake_failure::explain(&error, &self.trust)),
+        }
+    }
+
+    async fn open_socket(&self, host: &str) -> io::Result<Box<dyn Duplex>> {
+        if let Some(path) = &self.socket {
+            return Ok(Box::new(UnixStream::connect(path).await?));
+        }
+        let port = self.uri.port_u16().unwrap_or(if self.tls.is_some() { 443 } else { 80 });
+        let stream = TcpStream::connect((host, port)).await?;
+        stream.set_nodelay(true)?;
+        Ok(Box::new(stream))
+    }
+
+    /// Connects once more and reads the server's first bytes, which the HTTP/2 library does not show.
+    /// Under TLS 1.3 the refusal of our certificate arrives only then.
+    async fn why_closed(&self) -> Option<String> {
+        let mut stream = self.open().await.ok()?;
+        // A server that has closed already may have said why.
+        drop(stream.write_all(GREETING).await);
+        drop(stream.flush().await);
+        let mut first = [0; 4];
+        match (stream.read_exact(&mut first).await, first) {
+            (Err(error), _) if self.tls.is_some() => Some(handshake_failure::explain(&error, &self.trust)),
+            (Err(_), _) => {
+                Some("the server closed the connection: if it uses TLS, write https:// and give --cacert".into())
+            }
+            (_, [0x15, 3, ..]) => Some("the server uses TLS: write https:// and give --cacert".into()),
+            (_, [_, _, _, 4]) => None,
+            _ => Some("the server does not speak gRPC: check that --endpoints names its client port".into()),
+        }
+    }
 }
 
-async fn shake(uri: &Uri, config: Arc<ClientConfig>) -> io::Result<TlsStream<TcpStream>> {
-    let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
-    let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
-    let stream = TcpStream::connect((host, uri.port_u16().unwrap_or(443))).await?;
-    TlsConnector::from(config).connect(name, stream).await
+/// The name that the certificate must have. etcd's sockets are files with names like `localhost:2379`.
+fn host_of_socket(path: &str) -> &str {
+    let file = path.rsplit('/').next().unwrap_or(path);
+    file.split_once(':').map(|(host, _)| host).filter(|host| ServerName::try_from(*host).is_ok()).unwrap_or("localhost")
 }
 
 fn config(endpoint: &str, trust: &Trust) -> Result<ClientConfig, String> {
     let path = trust.cacert.as_deref();
-    let ca = Named { flag: "cacert", path: path.ok_or_else(|| format!("{endpoint}: https needs --cacert"))? };
+    let ca = Named {
+        flag: "cacert",
+        path: path.ok_or_else(|| {
+            format!("{endpoint}: https needs --cacert or ETCDCTL_CACERT, the authority of the server's certificate")
+        })?,
+    };
     let mut roots = RootCertStore::empty();
     for certificate in ca.certificates()? {
         roots.add(certificate).map_err(|error| ca.refuse(format_args!("a certificate cannot be read: {error}")))?;

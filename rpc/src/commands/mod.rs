@@ -1,4 +1,4 @@
-//! The commands beside the server: the first word of a command line may name one.
+//! The commands beside the server: the first word of a command line that is no client's flag may name one.
 
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -7,9 +7,11 @@ use clap::{ArgMatches, Command};
 use storage::fs::RealFs;
 use storage::{Environment, SystemClock, SystemEntropy};
 
-pub(crate) mod dial;
-pub(crate) mod download;
+mod connection;
+mod dial;
+mod download;
 mod export;
+mod handshake_failure;
 mod health;
 mod import;
 mod past;
@@ -45,10 +47,34 @@ const COMMANDS: &[CommandEntry] = &[
 /// Carries out the command that a command line, without the program's name, begins with. `None` if it names none: then it is the
 /// server's.
 pub(crate) fn run(arguments: &[String]) -> Option<ExitCode> {
-    let name = arguments.first()?;
+    let arguments = &command_first(arguments)?;
+    let (name, rest) = arguments.split_first()?;
+    if name == "help" || name == "version" {
+        let with_flag = [rest, &[format!("--{name}")]].concat();
+        return run(&with_flag).or_else(|| crate::flags::from_process(&with_flag).err().map(Stop::report));
+    }
     let entry = COMMANDS.iter().find(|entry| (entry.arguments)().get_name() == name)?;
     let outcome = parse(entry, arguments).and_then(|matches| (entry.run)(&matches).map_err(Stop::refused));
     Some(outcome.map_or_else(Stop::report, |text| Stop::Print(text).report()))
+}
+
+/// Moves the command in front of the flags that etcdctl and kubectl take before theirs. The server has none of these flags.
+fn command_first(arguments: &[String]) -> Option<Vec<String>> {
+    let of_connection = connection::arguments().map(|flag| format!("--{}", flag.get_id()));
+    let takes_value =
+        |flag: &str| of_connection.iter().any(|known| known == flag) || ["-n", "--namespace"].contains(&flag);
+    let mut at = 0;
+    loop {
+        at += match arguments.get(at)?.as_str() {
+            "-A" | "--all-namespaces" => 1,
+            flag if takes_value(flag) => 2,
+            flag if flag.split_once('=').is_some_and(|(flag, _)| takes_value(flag)) => 1,
+            _ => break,
+        };
+    }
+    let mut arguments = arguments.to_vec();
+    arguments.get_mut(..=at)?.rotate_right(1);
+    Some(arguments)
 }
 
 fn parse(entry: &CommandEntry, arguments: &[String]) -> Result<ArgMatches, Stop> {
@@ -77,7 +103,10 @@ pub(crate) fn summary() -> String {
             command.get_about().map(ToString::to_string).unwrap_or_default()
         )
     };
-    format!("Commands (each has its --help):\n{}", COMMANDS.iter().map(line).collect::<String>())
+    format!(
+        "Commands (each has its --help, or `sternpost help COMMAND`):\n{}",
+        COMMANDS.iter().map(line).collect::<String>()
+    )
 }
 
 #[cfg(test)]

@@ -7,8 +7,7 @@ use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
 use storage::fs::RealFs;
 use storage::{Options, SnapshotFile, SnapshotInfo};
 
-use crate::commands::dial::{self, Trust};
-use crate::commands::download::{self, Login};
+use crate::commands::{connection, download};
 
 /// The default revision bump of a restore. No cluster writes this many revisions between a snapshot and its loss.
 const BUMP: &str = "1000000000";
@@ -20,10 +19,7 @@ anew instead of going on with a revision that means something else now. Keys kee
 pub(super) fn arguments() -> Command {
     let save = Command::new("save")
         .about("Save the data of a running server in FILE")
-        .arg(path("FILE").help("Snapshot to write; what has this name is replaced once the new one is complete"))
-        .arg(dial::endpoint_argument())
-        .args(Trust::arguments())
-        .args(Login::arguments());
+        .arg(path("FILE").help("Snapshot to write; what has this name is replaced once the new one is complete"));
     let status =
         Command::new("status").about("Check all of FILE and say what it holds").arg(path("FILE").help("Snapshot")).arg(
             Arg::new("write-out")
@@ -56,6 +52,7 @@ pub(super) fn arguments() -> Command {
         .about("Save, check or restore a snapshot")
         .subcommand_required(true)
         .disable_help_subcommand(true)
+        .args(connection::arguments().map(|flag| flag.global(true)))
         .subcommands([save, status, restore])
 }
 
@@ -73,7 +70,7 @@ pub(super) fn run(matches: &ArgMatches) -> Result<String, String> {
     let path = |name: &str| matches.get_one::<PathBuf>(name).expect("clap requires it");
     let text = |name: &str| matches.get_one::<String>(name).expect("it has a default");
     match name {
-        "save" => save(path("FILE"), text("endpoints"), &Trust::of(matches), Login::of(matches)?),
+        "save" => save(path("FILE"), matches),
         "status" => status(path("FILE"), text("write-out") == "json"),
         _ => {
             let bump = *matches.get_one::<i64>("bump-revision").expect("it has a default");
@@ -83,9 +80,9 @@ pub(super) fn run(matches: &ArgMatches) -> Result<String, String> {
     }
 }
 
-fn save(file: &Path, endpoint: &str, trust: &Trust, login: Option<Login>) -> Result<String, String> {
+fn save(file: &Path, matches: &ArgMatches) -> Result<String, String> {
     let begun = Instant::now();
-    let info = download::snapshot(endpoint, trust, login, file)?;
+    let info = download::snapshot(matches, file)?;
     Ok(format!("saved {} seconds={:.1}", line(&info), begun.elapsed().as_secs_f64()))
 }
 

@@ -1,24 +1,33 @@
 //! Calls a server, over a connection or within this process.
 
 use std::fmt;
+use std::sync::{Mutex, PoisonError};
 
 use bytes::Bytes;
+use futures_util::future::try_join_all;
 use http::uri::PathAndQuery;
 use prost::Message;
 use tonic::body::Body;
 use tonic::client::Grpc;
-use tonic::metadata::AsciiMetadataValue;
+use tonic::metadata::{AsciiMetadataValue, MetadataMap};
 use tonic::{Request, Status, Streaming};
 use tower::ServiceExt;
 use tower::util::BoxCloneSyncService;
 
 use super::{pb, when};
 use crate::wire::codec::EtcdCodec;
-use crate::wire::pb::etcdserverpb::{AuthenticateRequest, AuthenticateResponse};
+use crate::wire::pb::etcdserverpb::{AuthenticateRequest, AuthenticateResponse, TxnRequest, TxnResponse};
 use crate::wire::pb::mvccpb::KeyValue;
-use crate::wire::status;
+use crate::wire::{UNDO_HEADER, status};
 
 type Transport = BoxCloneSyncService<http::Request<Body>, http::Response<Body>, Status>;
+
+/// The logins that one call may cause. Each change of users or roles ends a signed token, also a new one.
+const LOGINS_MAX: usize = 3;
+/// The reads that are under way at the same time.
+const READS_AT_ONCE: usize = 16;
+/// The most versions that one call of a backward walk asks for.
+const PAGE_VERSIONS_MAX: u64 = 256;
 
 /// Why a request has no answer. It prints as one escaped line.
 #[derive(Debug)]
@@ -55,10 +64,15 @@ pub(crate) fn one_key(key: impl Into<Bytes>) -> pb::Keys {
     pb::Keys { key: key.into(), ..pb::Keys::default() }
 }
 
-/// The calls of one user.
+/// The calls of one user. A stream that is dropped before its end is reset, and after many resets HTTP/2 closes the
+/// connection: a call that is made for each key reads its answer to the end.
 pub(crate) struct PastClient {
     transport: Transport,
     pub(crate) token: Option<AsciiMetadataValue>,
+    /// Name and password, for the time when the token has ended.
+    login: Option<AuthenticateRequest>,
+    /// Replaces `token` after another login.
+    renewed: Mutex<Option<AsciiMetadataValue>>,
 }
 
 impl PastClient {
@@ -71,42 +85,85 @@ impl PastClient {
         PastClient {
             transport: Transport::new(service.map_err(|error| status::of_transport(error.into()))),
             token: None,
+            login: None,
+            renewed: Mutex::new(None),
         }
     }
 
-    /// Gets a token, unless the server has no authentication.
+    /// Gets a token, unless the server has no authentication. Later calls log in again when they have to.
     pub(crate) async fn log_in(&mut self, login: AuthenticateRequest) -> Result<(), Status> {
-        match self.call::<_, AuthenticateResponse>("/etcdserverpb.Auth/Authenticate", login).await {
-            Err(refusal) if refusal.message() == status::auth_not_enabled().message() => {}
-            reply => self.token = reply?.token.parse().ok(),
-        }
+        self.token = self.authenticate(&login).await?;
+        self.login = Some(login);
         Ok(())
     }
 
-    pub(crate) async fn stream<Q, R>(&self, path: &'static str, message: Q) -> Result<Streaming<R>, Status>
+    async fn authenticate(&self, login: &AuthenticateRequest) -> Result<Option<AsciiMetadataValue>, Status> {
+        match self.send("/etcdserverpb.Auth/Authenticate", Request::new(login.clone())).await {
+            Err(refusal) if refusal.message() == status::auth_not_enabled().message() => Ok(None),
+            replies => Ok(only_reply::<AuthenticateResponse>(replies?).await?.token.parse().ok()),
+        }
+    }
+
+    async fn send<Q, R>(&self, path: &'static str, request: Request<Q>) -> Result<Streaming<R>, Status>
     where
         Q: Message + 'static,
         R: Message + Default + 'static,
     {
-        let mut request = Request::new(message);
-        if let Some(token) = &self.token {
-            request.metadata_mut().insert("token", token.clone());
-        }
         let mut grpc = Grpc::new(self.transport.clone()).max_decoding_message_size(usize::MAX);
         grpc.ready().await?;
         Ok(grpc.server_streaming(request, PathAndQuery::from_static(path), EtcdCodec::default()).await?.into_inner())
     }
 
-    /// On the wire a unary call is a stream of one message.
-    pub(crate) async fn call<Q: Message + 'static, R: Message + Default + 'static>(
+    /// A call that is refused for its token has had no effect, so it is repeated after a login.
+    async fn send_as_user<Q, R>(
+        &self,
+        path: &'static str,
+        message: Q,
+        headers: MetadataMap,
+    ) -> Result<Streaming<R>, Status>
+    where
+        Q: Message + Clone + 'static,
+        R: Message + Default + 'static,
+    {
+        let mut logins = 0;
+        loop {
+            let mut request = Request::new(message.clone());
+            *request.metadata_mut() = headers.clone();
+            let renewed = self.renewed.lock().unwrap_or_else(PoisonError::into_inner).clone();
+            if let Some(token) = renewed.or_else(|| self.token.clone()) {
+                request.metadata_mut().insert("token", token);
+            }
+            let login = match (self.send(path, request).await, &self.login) {
+                (Err(refusal), Some(login)) if status::asks_for_login(&refusal) && logins < LOGINS_MAX => login,
+                (outcome, _) => return outcome,
+            };
+            let token = self.authenticate(login).await?;
+            *self.renewed.lock().unwrap_or_else(PoisonError::into_inner) = token;
+            logins += 1;
+        }
+    }
+
+    pub(crate) async fn stream<Q, R>(&self, path: &'static str, message: Q) -> Result<Streaming<R>, Status>
+    where
+        Q: Message + Clone + 'static,
+        R: Message + Default + 'static,
+    {
+        self.send_as_user(path, message, MetadataMap::new()).await
+    }
+
+    pub(crate) async fn call<Q: Message + Clone + 'static, R: Message + Default + 'static>(
         &self,
         path: &'static str,
         message: Q,
     ) -> Result<R, Status> {
-        let mut replies = self.stream(path, message).await?;
-        let reply = replies.message().await?;
-        replies.trailers().await?;
-        reply.ok_or_else(status::stopped)
+        only_reply(self.stream(path, message).await?).await
+    }
+
+    /// A transaction that the server logs as part of an undo to this revision.
+    pub(super) async fn undo(&self, txn: TxnRequest, to: i64) -> Result<TxnResponse, Status> {
+        let mut headers = MetadataMap::new();
+        headers.insert(UNDO_HEADER, to.into());
+        only_reply(self.send_as_user("/etcdserverpb.KV/Txn", txn, headers).await?).await
     }
 
     pub(crate) async fn resolve(&self, request: pb::ResolveRequest) -> Result<pb::ResolveResponse, Status> {
@@ -117,9 +174,10 @@ impl PastClient {
         self.stream("/sternpost.v1.History/Versions", request).await.map(ChangeReader::new)
     }
 
-    /// All changes of these keys up to a revision, newest first.
-    pub(super) async fn back_from(&self, keys: pb::Keys, upto: i64) -> Result<ChangeReader, Status> {
-        self.versions(pb::VersionsRequest { keys: Some(keys), from: 0, upto, limit: 0, newest_first: true }).await
+    /// The changes of a key up to a revision, newest first.
+    pub(super) fn back_from(&self, key: Bytes, upto: i64) -> BackwardWalk<'_> {
+        let request = pb::VersionsRequest { keys: Some(one_key(key)), from: 0, upto, limit: 1, newest_first: true };
+        BackwardWalk { client: self, request: Some(request), page: Vec::new().into_iter() }
     }
 
     pub(crate) async fn differences(&self, keys: &pb::Keys, from: i64, to: i64) -> Result<ChangeReader, Status> {
@@ -139,7 +197,56 @@ impl PastClient {
     }
 
     pub(crate) async fn get(&self, key: Bytes, revision: i64) -> Result<Option<KeyValue>, Status> {
-        Ok(self.range(one_key(key), revision).await?.next().await?.and_then(|found| found.after))
+        Ok(self.range(one_key(key), revision).await?.all().await?.pop().and_then(|found| found.after))
+    }
+
+    /// What `read` makes of each key's value; an empty value stands for a missing key.
+    pub(super) async fn read_each<T>(
+        &self,
+        keys: &[Bytes],
+        revision: i64,
+        read: fn(&[u8]) -> T,
+    ) -> Result<Vec<T>, Status> {
+        let mut all = Vec::new();
+        for some in keys.chunks(READS_AT_ONCE) {
+            let reads: Vec<_> = some.iter().map(|key| self.get(key.clone(), revision)).collect();
+            all.extend(try_join_all(reads).await?.into_iter().map(|found| read(&found.unwrap_or_default().value)));
+        }
+        Ok(all)
+    }
+}
+
+/// On the wire a unary call is a stream of one message.
+async fn only_reply<R>(mut replies: Streaming<R>) -> Result<R, Status> {
+    let reply = replies.message().await?;
+    replies.trailers().await?;
+    reply.ok_or_else(status::stopped)
+}
+
+/// Reads a key's changes in whole pages of growing size, so that it can be dropped at any point.
+pub(super) struct BackwardWalk<'a> {
+    client: &'a PastClient,
+    /// `None` after the last page.
+    request: Option<pb::VersionsRequest>,
+    page: std::vec::IntoIter<pb::Change>,
+}
+
+impl BackwardWalk<'_> {
+    pub(super) async fn next(&mut self) -> Result<Option<pb::Change>, Status> {
+        if self.page.len() == 0
+            && let Some(request) = self.request.take()
+        {
+            let page = match self.client.versions(request.clone()).await?.all().await {
+                // The walk has passed the floor.
+                Err(refusal) if request.limit > 1 && status::floor_in(&refusal).is_some() => Vec::new(),
+                page => page?,
+            };
+            let oldest = page.last().filter(|_| page.len() as u64 == request.limit).and_then(|last| last.moment);
+            let limit = (request.limit * 4).min(PAGE_VERSIONS_MAX);
+            self.request = oldest.map(|oldest| pb::VersionsRequest { upto: oldest.revision - 1, limit, ..request });
+            self.page = page.into_iter();
+        }
+        Ok(self.page.next())
     }
 }
 
@@ -160,5 +267,13 @@ impl ChangeReader {
             self.piece = piece.changes.into_iter();
         }
         Ok(self.piece.next())
+    }
+
+    async fn all(mut self) -> Result<Vec<pb::Change>, Status> {
+        let mut all = Vec::new();
+        while let Some(change) = self.next().await? {
+            all.push(change);
+        }
+        Ok(all)
     }
 }

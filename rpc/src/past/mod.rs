@@ -1,6 +1,9 @@
 //! A client of the history, for the commands and the page: times, names of objects, and plans that undo changes.
 
 mod client;
+mod disown;
+mod generations;
+mod naming;
 mod plan;
 mod registry;
 mod relations;
@@ -10,7 +13,8 @@ pub(crate) mod when;
 
 pub(crate) use crate::wire::pb::sternpost::v1 as pb;
 pub(crate) use client::{PastClient, PastError, one_key};
+pub(crate) use naming::TypedName;
 pub(crate) use plan::{UndoPlan, UndoScope};
 pub(crate) use registry::KubeRegistry;
 pub(crate) use selection::KeySelection;
-pub(crate) use story::ChangeStory;
+pub(crate) use story::{ChangeStory, is_secret};

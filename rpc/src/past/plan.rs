@@ -6,8 +6,8 @@ use bytes::Bytes;
 use objects::{FieldChange, ObjectEdit, ReadableValue, ValueChanges, edited, escaped_line};
 
 use super::registry::{DEFINITIONS, KubeRegistry, NAMESPACES};
-use super::relations::{self, ObjectFacts};
-use super::{KeySelection, PastClient, PastError, one_key, pb};
+use super::relations::{self, ObjectFacts, UndoAction};
+use super::{KeySelection, PastClient, PastError, generations, is_secret, pb};
 use crate::wire::pb::etcdserverpb as etcd;
 use crate::wire::pb::mvccpb::KeyValue;
 
@@ -47,14 +47,22 @@ pub(crate) struct UndoStep {
     guard: i64,
     /// The step replaces a terminating object.
     stops_deletion: bool,
-    stage: UndoStage,
+    /// The `create_revision` of the deleted or terminating key that the step brings back.
+    pub(super) revives: Option<i64>,
+    /// The uid that the object has after the step.
+    pub(super) uid: String,
+    pub(super) stage: UndoStage,
+    /// An owner and its dependents have one number, and share a transaction if they fit.
+    pub(super) family: usize,
+    /// The value that the step replaces.
+    replaced: Option<Bytes>,
     /// The changes to a living key.
     pub(crate) fields: Vec<FieldChange>,
 }
 
 /// The order of writes. Deletions come last, and their stages in reverse.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum UndoStage {
+pub(super) enum UndoStage {
     /// A namespace and what it has of `MADE_AT_ONCE`, which share a transaction.
     Namespace(String),
     Definition,
@@ -94,52 +102,73 @@ pub(crate) struct UndoPlan {
     pub(crate) spared_new: usize,
     /// The steps that are written.
     pub(crate) written: usize,
+    /// The revision that the plan goes back to.
+    to: i64,
 }
 
 impl UndoPlan {
     pub(crate) async fn new(client: &PastClient, scope: &UndoScope) -> Result<UndoPlan, PastError> {
-        let (mut plan, selection) = (UndoPlan::default(), &scope.selection);
-        let mut differences = client.differences(&selection.keys, scope.to, scope.now).await?;
-        // Read to the end first: a stream that waits could use up the connection's window, and block the calls below.
-        let mut selected = Vec::new();
+        UndoPlan::with_progress(client, scope, |_| {}).await
+    }
+
+    /// Tells `progress` how many keys it has compared.
+    pub(crate) async fn with_progress(
+        client: &PastClient,
+        scope: &UndoScope,
+        mut progress: impl FnMut(usize),
+    ) -> Result<UndoPlan, PastError> {
+        let mut plan = UndoPlan { to: scope.to, ..UndoPlan::default() };
+        let mut differences = client.differences(&scope.selection.keys, scope.to, scope.now).await?;
+        let mut compared = 0;
         while let Some(change) = differences.next().await? {
-            selected.extend(selection.has(&change.key).then_some(change));
+            if scope.selection.has(&change.key) {
+                plan.add(scope, change);
+                compared += 1;
+                progress(compared);
+            }
         }
-        for change in selected {
-            plan.add(client, scope, change).await?;
-        }
+        generations::revive(client, scope, &mut plan.steps).await?;
         relations::leave_orphans_out(client, scope, &mut plan).await?;
+        plan.steps.retain_mut(UndoStep::compare);
         relations::warn_of_volumes(client, scope, &mut plan).await?;
-        plan.steps.sort_by(|one, other| one.stage.cmp(&other.stage));
+        plan.steps.sort_by(|one, other| (&one.stage, one.family).cmp(&(&other.stage, other.family)));
         Ok(plan)
     }
 
-    async fn add(&mut self, client: &PastClient, scope: &UndoScope, change: pb::Change) -> Result<(), PastError> {
+    fn add(&mut self, scope: &UndoScope, change: pb::Change) {
         let pb::Change { key, before, after, .. } = change;
         let [old, new] =
             [&before, &after].map(|side| side.as_ref().map(|kv| ObjectFacts::of(&kv.value)).unwrap_or_default());
-        let folder = scope.selection.registry.parse(&key).map_or("", |object| object.folder);
+        let folder = scope.selection.registry.folder(&key);
         let living = after.as_ref().filter(|_| !(new.is_terminating && new.uid == old.uid));
-        let value = match (&before, living, old.why_left_out(folder).or_else(|| new.why_left_out(folder))) {
-            (.., Some(why)) => Err(why),
-            (None, ..) => Ok(None),
-            (Some(before), None, _) => Ok(Some(revived(client, scope, before, &old).await?)),
-            (Some(before), Some(living), _) => reverted((before, &old), (living, &new), folder).map(Some),
+        let (action, value) = match (&before, living) {
+            (None, _) => (UndoAction::Delete, Ok(None)),
+            (Some(before), None) => (UndoAction::Revive, Ok(Some(before.value.clone()))),
+            (Some(before), Some(living)) => {
+                (UndoAction::Revert, reverted((before, &old), (living, &new), folder).map(Some))
+            }
         };
-        let mut fields = Vec::new();
-        if let (Ok(Some(value)), Some(after)) = (&value, &after) {
-            fields = ValueChanges::between(Some(&ReadableValue::of(&after.value)), &ReadableValue::of(value)).fields;
-            if fields.iter().all(|field| old.is_object && field.path == "metadata.generation") {
-                return Ok(());
-            }
+        let objection = old.why_left_out(folder, action).or_else(|| new.why_left_out(folder, action));
+        let value = match &objection {
+            Some(why) if !scope.selection.names(&key) => Err(why.clone()),
+            _ => value,
+        };
+        if let (Ok(Some(value)), Some(living)) = (&value, living)
+            && changed_fields(&living.value, value, &old).is_none()
+        {
+            return;
         }
-        match value {
-            _ if before.is_none() && !scope.delete_new => self.spared_new += usize::from(value.is_ok()),
-            _ if before.is_some() && living.is_some() && !scope.changed => {
-                self.spared_changed += usize::from(value.is_ok())
+        match (action, value) {
+            (UndoAction::Delete, value) if !scope.delete_new => self.spared_new += usize::from(value.is_ok()),
+            (UndoAction::Revert, value) if !scope.changed => {
+                self.spared_changed += usize::from(value.is_ok());
+                if relations::holds_data(folder) && old.uid != new.uid {
+                    self.warnings.push((key, "it was deleted and made anew; the new one stays".to_owned()));
+                }
             }
-            Err(why) => self.left_out.push((key, why)),
-            Ok(value) => {
+            (_, Err(why)) => self.left_out.push((key, why)),
+            (_, Ok(value)) => {
+                let revives = before.as_ref().filter(|_| action == UndoAction::Revive).map(|kv| kv.create_revision);
                 let warnings = [
                     (
                         after.is_none() && before.is_some_and(|kv| kv.lease != 0),
@@ -154,26 +183,47 @@ impl UndoPlan {
                         "a controller is still deleting it: run the undo once more afterwards",
                     ),
                     (value.is_none() && new.has_finalizers, "its finalizers do not run"),
+                    (objection.is_some(), "Kubernetes maintains it, and may change it again"),
+                    (
+                        revives.is_some() && folder == "jobs" && old.has_work_left,
+                        "the Job had not finished then, so it will run again",
+                    ),
+                    (
+                        after.is_none() && folder == "cronjobs" && old.has_work_left,
+                        "if a run of the CronJob was due since then, it starts at once",
+                    ),
                 ];
                 self.warnings.extend(
                     warnings.iter().filter(|(holds, _)| *holds).map(|(_, text)| (key.clone(), (*text).to_owned())),
                 );
                 self.steps.push(UndoStep {
                     stage: UndoStage::of(&scope.selection.registry, &key, &old, value.is_none()),
+                    family: 0,
                     stops_deletion: new.is_terminating,
+                    uid: if action == UndoAction::Revert { new.uid } else { old.uid.clone() },
+                    revives,
                     key,
                     value,
                     facts: old,
-                    guard: after.map_or(0, |kv| kv.mod_revision),
-                    fields,
+                    guard: after.as_ref().map_or(0, |kv| kv.mod_revision),
+                    replaced: after.map(|kv| kv.value),
+                    fields: Vec::new(),
                 });
             }
         }
-        Ok(())
     }
 
     /// Writes the steps until a transaction fails. Returns the revision of the last one.
     pub(crate) async fn write(&mut self, client: &PastClient) -> Result<i64, PastError> {
+        self.write_with_progress(client, |_| {}).await
+    }
+
+    /// Tells `progress` how many keys it has written.
+    pub(crate) async fn write_with_progress(
+        &mut self,
+        client: &PastClient,
+        mut progress: impl FnMut(usize),
+    ) -> Result<i64, PastError> {
         let namespaces = self.steps.iter().take_while(|step| matches!(step.stage, UndoStage::Namespace(_)));
         let pause_at = namespaces.clone().any(|step| step.stops_deletion).then(|| namespaces.count());
         let mut revision = 0;
@@ -185,7 +235,7 @@ impl UndoPlan {
             let steps = first_txn(self.steps.get(self.written..end).unwrap_or_default());
             let (mut txn, count) = (etcd::TxnRequest::default(), steps.len());
             steps.iter().for_each(|step| step.add_to(&mut txn));
-            let reply: etcd::TxnResponse = client.call("/etcdserverpb.KV/Txn", txn).await?;
+            let reply = client.undo(txn, self.to).await?;
             revision = reply.header.unwrap_or_default().revision;
             if !reply.succeeded {
                 return Err(format!(
@@ -195,6 +245,7 @@ impl UndoPlan {
                 .into());
             }
             self.written += count;
+            progress(self.written);
         }
         Ok(revision)
     }
@@ -209,20 +260,44 @@ impl UndoPlan {
     }
 }
 
-/// The first steps that fit into one transaction.
+/// The first steps that fit into one transaction. Steps that belong together are parted only if they alone are too many.
 fn first_txn(steps: &[UndoStep]) -> &[UndoStep] {
-    let (mut count, mut bytes) = (0, 0);
-    for group in steps.chunk_by(|one, next| matches!(one.stage, UndoStage::Namespace(_)) && one.stage == next.stage) {
-        bytes += group.iter().map(UndoStep::bytes).sum::<usize>();
-        if count > 0 && (bytes > TXN_BYTES || count + group.len() > TXN_KEYS) {
-            break;
+    let mut bytes = 0;
+    let fits = |step: &&UndoStep| {
+        bytes += step.bytes();
+        bytes <= TXN_BYTES
+    };
+    let fitting = steps.iter().take(TXN_KEYS).take_while(fits).count().max(1);
+    let parts_nothing = |end: &usize| match steps.get(end - 1..=*end) {
+        Some([last, next]) if last.stage == next.stage => {
+            !matches!(last.stage, UndoStage::Namespace(_)) && last.family != next.family
         }
-        count += group.len();
-    }
-    steps.get(..count).unwrap_or_default()
+        _ => true,
+    };
+    steps.get(..(1..=fitting).rfind(parts_nothing).unwrap_or(fitting)).unwrap_or_default()
+}
+
+/// The fields that a write changes; `None` if it would only raise an object's generation.
+fn changed_fields(now: &[u8], written: &[u8], facts: &ObjectFacts) -> Option<Vec<FieldChange>> {
+    let fields = ValueChanges::between(Some(&ReadableValue::of(now)), &ReadableValue::of(written)).fields;
+    fields.iter().any(|field| !facts.is_object || field.path != "metadata.generation").then_some(fields)
 }
 
 impl UndoStep {
+    /// Fills `fields` in. False if the step changes nothing.
+    fn compare(&mut self) -> bool {
+        let Some((now, written)) = self.replaced.as_ref().zip(self.value.as_ref()) else { return true };
+        changed_fields(now, written, &self.facts).map(|fields| self.fields = fields).is_some()
+    }
+
+    /// True if the fields are those of a Secret.
+    pub(crate) fn is_secret(&self) -> bool {
+        [&self.value, &self.replaced]
+            .into_iter()
+            .flatten()
+            .any(|value| is_secret(&self.key, Some(&ReadableValue::of(value))))
+    }
+
     fn bytes(&self) -> usize {
         STEP_BYTES + 2 * self.key.len() + self.value.as_ref().map_or(0, Bytes::len)
     }
@@ -261,35 +336,6 @@ impl UndoStep {
         };
         txn.success.push(etcd::RequestOp { request: Some(request) });
     }
-}
-
-/// The value for a deleted or terminating key. An object that was terminating already comes back as it was before that.
-/// Its generation goes above every later one that a client may have seen.
-async fn revived(
-    client: &PastClient,
-    scope: &UndoScope,
-    old: &KeyValue,
-    facts: &ObjectFacts,
-) -> Result<Bytes, PastError> {
-    if facts.generation == 0 && !facts.is_terminating {
-        return Ok(old.value.clone());
-    }
-    let (mut value, mut generation, mut highest) = (old.value.clone(), facts.generation, 0);
-    let mut versions = client.back_from(one_key(old.key.clone()), scope.now).await?;
-    while let Some(change) = versions.next().await? {
-        let Some(version) = change.after else { continue };
-        let seen = ObjectFacts::of(&version.value);
-        highest = highest.max(seen.generation);
-        if version.mod_revision <= old.mod_revision
-            && version.create_revision == old.create_revision
-            && !seen.is_terminating
-        {
-            (value, generation) = (version.value, seen.generation);
-            break;
-        }
-    }
-    let edit = ObjectEdit { generation: (highest > generation).then_some(highest.saturating_add(1)), living: None };
-    Ok(edited(&value, edit).ok_or_else(|| format!("{} cannot be edited", escaped_line(&old.key)))?.into())
 }
 
 /// The value for a living key, or the reason to leave the key out.

@@ -44,6 +44,11 @@ impl KubeRegistry {
         pb::Keys { contains: text.to_owned().into(), ..with_prefix(self.0.clone().into()) }
     }
 
+    /// Empty for a key that is no object's.
+    pub(super) fn folder<'a>(&self, key: &'a [u8]) -> &'a str {
+        self.parse(key).map_or("", |object| object.folder)
+    }
+
     pub(super) fn parse<'a>(&self, key: &'a [u8]) -> Option<ObjectKey<'a>> {
         let path = str::from_utf8(key).ok()?.strip_prefix(&self.0)?;
         let (first, mut rest) = path.split_once('/')?;

@@ -6,8 +6,26 @@ use bytes::Bytes;
 use objects::{ReadableValue, escaped_line};
 use serde_json::Value;
 
-use super::plan::UndoStep;
-use super::{PastClient, PastError, UndoPlan, UndoScope, one_key};
+use super::disown::without_owners;
+use super::plan::{UndoStage, UndoStep};
+use super::{PastClient, PastError, UndoPlan, UndoScope};
+
+/// What an undo does to a key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum UndoAction {
+    /// The key is deleted or terminating.
+    Revive,
+    Revert,
+    Delete,
+}
+
+/// The objects that a controller makes again without loss.
+const MADE_AGAIN: [&str; 3] = ["pods", "endpointslices", "services/endpoints"];
+
+/// True for the objects whose content is lost if a controller makes them anew.
+pub(super) fn holds_data(folder: &str) -> bool {
+    ["persistentvolumeclaims", "persistentvolumes", "secrets"].contains(&folder)
+}
 
 /// The metadata that decide about an object. A value that is no object has the defaults.
 #[derive(Debug, Default)]
@@ -22,6 +40,8 @@ pub(super) struct ObjectFacts {
     pub(super) owners: Vec<Value>,
     /// The name of the PersistentVolume that it is or claims.
     volume: Option<String>,
+    /// As a Job or a CronJob, it is neither finished nor suspended.
+    pub(super) has_work_left: bool,
 }
 
 fn text<'a>(object: &'a Value, path: &str) -> &'a str {
@@ -38,7 +58,11 @@ impl ObjectFacts {
             let is_sealed = [&b"k8s\0"[..], b"k8s:enc:", b"\xd9\xd9\xf7"].iter().any(|magic| stored.starts_with(magic));
             return ObjectFacts { is_sealed, ..ObjectFacts::default() };
         };
+        let mut conditions = object.pointer("/status/conditions").and_then(Value::as_array).into_iter().flatten();
+        let is_finished = conditions
+            .any(|one| ["Complete", "Failed"].contains(&text(one, "/type")) && text(one, "/status") == "True");
         ObjectFacts {
+            has_work_left: !is_finished && object.pointer("/spec/suspend") != Some(&Value::Bool(true)),
             is_object: true,
             is_sealed: false,
             is_terminating: !text(&object, "/metadata/deletionTimestamp").is_empty(),
@@ -54,12 +78,15 @@ impl ObjectFacts {
         }
     }
 
-    pub(super) fn why_left_out(&self, folder: &str) -> Option<String> {
+    /// The reason to leave the object to Kubernetes, unless the user names it.
+    pub(super) fn why_left_out(&self, folder: &str, action: UndoAction) -> Option<String> {
         let controller = self.owners.iter().find(|owner| owner.get("controller") == Some(&Value::Bool(true)));
         match folder {
             "events" => Some("an event".to_owned()),
             "leases" | "masterleases" | "peerserverleases" => Some("a lease".to_owned()),
             "ranges" => Some("the apiserver repairs it".to_owned()),
+            _ if action == UndoAction::Revive && !MADE_AGAIN.contains(&folder) => None,
+            _ if action == UndoAction::Revert && holds_data(folder) => None,
             _ => controller.map(|owner| format!("{} controls it", owner_name(owner))),
         }
     }
@@ -81,12 +108,18 @@ pub(super) async fn leave_orphans_out(
                 gone.insert(container.clone(), is_gone(client, &container, scope.now).await?);
             }
             if gone.get(&container) == Some(&true) {
-                plan.left_out.push((step.key, format!("it needs {}, which is deleted", escaped_line(container))));
+                plan.left_out.push((
+                    step.key,
+                    format!("it needs {}, which is deleted: undo that first", escaped_line(container)),
+                ));
                 continue 'steps;
             }
         }
         waiting.push(step);
     }
+    // A workload that arrives before its claim or Secret would get an empty one.
+    // An object that cannot be read may have any other as its owner.
+    waiting.sort_by_key(|step| (step.facts.is_sealed, !holds_data(scope.selection.registry.folder(&step.key))));
     let mut present = living_owners(client, scope, &waiting).await?;
     // An object waits for all owners that come back. Only when nothing else moves is one owner enough.
     let mut one_is_enough = false;
@@ -100,19 +133,55 @@ pub(super) async fn leave_orphans_out(
             break;
         }
         one_is_enough = ready.is_empty();
-        present.extend(ready.iter().filter_map(|step| Some(ObjectFacts::of(step.value.as_ref()?).uid)));
+        present.extend(ready.iter().filter(|step| step.value.is_some()).map(|step| step.uid.clone()));
         plan.steps.extend(ready);
     }
     for orphan in waiting {
-        let owners: Vec<String> = orphan.facts.owners.iter().map(owner_name).collect();
-        plan.left_out.push((orphan.key, format!("its owner is gone: {}", owners.join(", "))));
+        settle_orphan(scope, plan, orphan);
+    }
+    join_families(&mut plan.steps);
+    let written: HashSet<&Bytes> = plan.steps.iter().map(|step| &step.key).collect();
+    plan.warnings.retain(|(key, _)| written.contains(key) || !planned.contains(key));
+    for (key, why) in &plan.left_out {
+        if holds_data(scope.selection.registry.folder(key)) && planned.contains(key) {
+            plan.warnings.push((key.clone(), format!("it is left out, and no controller brings its data back: {why}")));
+        }
     }
     Ok(())
 }
 
+/// An object that the user names comes back without its owners, for whose absence the garbage collector would delete it.
+fn settle_orphan(scope: &UndoScope, plan: &mut UndoPlan, mut orphan: UndoStep) {
+    let owners: Vec<String> = orphan.facts.owners.iter().map(owner_name).collect();
+    let why = format!("its owner is gone: {}", owners.join(", "));
+    match orphan.value.as_deref().filter(|_| scope.selection.names(&orphan.key)).and_then(without_owners) {
+        Some(value) => {
+            plan.warnings.push((orphan.key.clone(), format!("{why}; it comes back without ownerReferences")));
+            orphan.value = Some(value.into());
+            plan.steps.push(orphan);
+        }
+        None => plan.left_out.push((orphan.key, why)),
+    }
+}
+
+/// Puts each object, which follows its owners already, into the stage and family of its last owner.
+/// A controller that saw the owner alone would make the object anew.
+fn join_families(steps: &mut [UndoStep]) {
+    let mut places = HashMap::<String, (UndoStage, usize)>::new();
+    for (nth, step) in steps.iter_mut().enumerate() {
+        let last_owner = step.facts.owners.iter().filter_map(|owner| places.get(text(owner, "/uid"))).max();
+        step.family = nth;
+        if let Some((stage, family)) = last_owner.filter(|(stage, _)| *stage >= step.stage) {
+            step.stage = stage.clone();
+            step.family = *family;
+        }
+        places.insert(step.uid.clone(), (step.stage.clone(), step.family));
+    }
+}
+
 /// True if a key was deleted or is terminating. A key that never existed is not gone.
 async fn is_gone(client: &PastClient, key: &Bytes, now: i64) -> Result<bool, PastError> {
-    let last = client.back_from(one_key(key.clone()), now).await?.next().await?;
+    let last = client.back_from(key.clone(), now).next().await?;
     Ok(last.is_some_and(|last| last.after.is_none_or(|kv| ObjectFacts::of(&kv.value).is_terminating)))
 }
 
@@ -124,20 +193,17 @@ async fn living_owners(
 ) -> Result<HashSet<String>, PastError> {
     let names: HashSet<&str> =
         steps.iter().flat_map(|step| &step.facts.owners).map(|owner| text(owner, "/name")).collect();
-    let (registry, mut keys, mut uids) = (&scope.selection.registry, Vec::new(), HashSet::new());
+    let registry = &scope.selection.registry;
+    let mut keys = Vec::new();
     if !names.is_empty() {
         let mut known = client.known(registry.containing("")).await?;
         while let Some(found) = known.next().await? {
-            keys.extend(
-                registry.parse(&found.key).is_some_and(|object| names.contains(object.name)).then_some(found.key),
-            );
+            let has_name = registry.parse(&found.key).is_some_and(|object| names.contains(object.name));
+            keys.extend((has_name && found.after.is_some()).then_some(found.key));
         }
     }
-    for key in keys {
-        let facts = client.get(key, scope.now).await?.map(|kv| ObjectFacts::of(&kv.value));
-        uids.extend(facts.filter(|facts| !facts.is_terminating).map(|facts| facts.uid));
-    }
-    Ok(uids)
+    let owners = client.read_each(&keys, scope.now, ObjectFacts::of).await?;
+    Ok(owners.into_iter().filter(|facts| facts.is_object && !facts.is_terminating).map(|facts| facts.uid).collect())
 }
 
 /// Warns of each volume, restored or claimed again, that was to be deleted with its claim.
@@ -146,11 +212,16 @@ pub(super) async fn warn_of_volumes(
     scope: &UndoScope,
     plan: &mut UndoPlan,
 ) -> Result<(), PastError> {
-    for step in &plan.steps {
-        let Some(name) = step.facts.volume.as_ref().filter(|_| !step.replaces_object()) else { continue };
-        let volume =
-            client.get(scope.selection.registry.key("persistentvolumes", name), scope.to).await?.unwrap_or_default();
-        if text(&ReadableValue::of(&volume.value).json(), "/spec/persistentVolumeReclaimPolicy") == "Delete" {
+    let restored = plan.steps.iter().filter(|step| !step.replaces_object());
+    let volumes: Vec<(&UndoStep, &String)> =
+        restored.filter_map(|step| Some((step, step.facts.volume.as_ref()?))).collect();
+    let keys: Vec<Bytes> =
+        volumes.iter().map(|(_, name)| scope.selection.registry.key("persistentvolumes", name)).collect();
+    let is_deleted =
+        |volume: &[u8]| text(&ReadableValue::of(volume).json(), "/spec/persistentVolumeReclaimPolicy") == "Delete";
+    let verdicts = client.read_each(&keys, scope.to, is_deleted).await?;
+    for ((step, name), is_deleted) in volumes.into_iter().zip(verdicts) {
+        if is_deleted {
             let warning =
                 format!("the volume {} had the reclaim policy Delete: its data does not come back", escaped_line(name));
             plan.warnings.push((step.key.clone(), warning));
@@ -163,7 +234,8 @@ impl UndoScope {
     /// The last revision at which the selection was whole, if it is deleted and `to` misses its life.
     pub(crate) async fn before_deletion(&self, client: &PastClient) -> Result<Option<i64>, PastError> {
         let key = self.selection.container.as_ref().unwrap_or(&self.selection.keys.key);
-        let (mut versions, mut whole) = (client.back_from(one_key(key.clone()), self.now).await?, None);
+        let mut versions = client.back_from(key.clone(), self.now);
+        let mut whole = None;
         while let Some(change) = versions.next().await? {
             if let Some(sound) = change.after.filter(|kv| !ObjectFacts::of(&kv.value).is_terminating) {
                 return Ok(whole.filter(|whole| sound.create_revision > self.to || *whole < self.to));

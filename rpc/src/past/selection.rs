@@ -1,7 +1,7 @@
-//! The keys that a user means: one key, a prefix, a namespace, or an object by kubectl's name.
+//! The keys that a user means: one key, a prefix, or a namespace or definition with its objects.
 
 use bytes::Bytes;
-use objects::{ReadableValue, escaped_line};
+use objects::escaped_line;
 use storage::{Key, KeyRange, RangeEnd};
 
 use super::registry::{DEFINITIONS, KubeRegistry, NAMESPACES, ObjectKey};
@@ -31,6 +31,11 @@ impl KeySelection {
         KeySelection { keys: with_prefix(prefix.to_owned().into()), registry, container: None }
     }
 
+    /// All objects.
+    pub(crate) fn registry(registry: KubeRegistry) -> KeySelection {
+        KeySelection { keys: registry.containing(""), registry, container: None }
+    }
+
     pub(crate) fn namespace(registry: KubeRegistry, name: &str) -> KeySelection {
         KeySelection::key(registry.clone(), registry.key(NAMESPACES, name)).with_contents()
     }
@@ -45,40 +50,13 @@ impl KeySelection {
         KeySelection { keys: self.registry.containing(&common), container: Some(self.keys.key), ..self }
     }
 
-    /// Takes a word for a key if that key has a history, and otherwise for TYPE/NAME.
-    pub(crate) async fn find(
-        client: &PastClient,
-        registry: KubeRegistry,
-        word: &str,
-        namespace: Option<&str>,
-    ) -> Result<KeySelection, PastError> {
-        let literal = KeySelection::key(registry.clone(), word.to_owned().into());
-        let Some((kind, name)) = word.split_once('/').filter(|(kind, _)| !kind.is_empty()) else { return Ok(literal) };
-        if namespace.is_none() && literal.is_known(client).await.unwrap_or(false) {
-            return Ok(literal);
-        }
-        let (mut known, mut found) = (client.known(registry.containing(&format!("/{name}"))).await?, Vec::new());
-        let (kind, namespace) = (kind.to_lowercase(), namespace.unwrap_or("default"));
-        while let Some(pb::Change { key, .. }) = known.next().await? {
-            let is_named =
-                |object: &ObjectKey<'_>| object.name == name && object.namespace.is_none_or(|own| own == namespace);
-            let Some(object) = registry.parse(&key).filter(is_named) else { continue };
-            if object.has_type(&kind) || is_defined_as(client, &registry, object, &kind).await? {
-                found.push(key);
-            }
-        }
-        match found.as_slice() {
-            [key] => Ok(KeySelection::key(registry, key.clone())),
-            [] => {
-                Err(format!("{word} has no history: not as a key, nor as an object in the namespace {namespace}")
-                    .into())
-            }
-            keys => Err(format!("{word} has several meanings: {}", escaped_line(keys.join(&b", "[..]))).into()),
-        }
-    }
-
     pub(crate) fn is_one_key(&self) -> bool {
         self.keys.range_end.is_empty()
+    }
+
+    /// True if the user named this very key.
+    pub(super) fn names(&self, key: &Bytes) -> bool {
+        self.is_one_key() || self.container.as_ref() == Some(key)
     }
 
     pub(crate) fn has(&self, key: &[u8]) -> bool {
@@ -118,19 +96,4 @@ impl KeySelection {
         };
         gaps.chunk_by(|one, other| one.begins == other.begins).filter_map(note).collect()
     }
-}
-
-/// True if the definition of a custom resource, deleted or not, has this singular or short name.
-async fn is_defined_as(
-    client: &PastClient,
-    registry: &KubeRegistry,
-    object: ObjectKey<'_>,
-    word: &str,
-) -> Result<bool, PastError> {
-    let Some(name) = object.definition() else { return Ok(false) };
-    let last = client.back_from(one_key(registry.key(DEFINITIONS, &name)), 0).await?.next().await?;
-    let definition =
-        ReadableValue::of(&last.and_then(|last| last.after.or(last.before)).unwrap_or_default().value).json();
-    let short = definition.pointer("/spec/names/shortNames").and_then(|names| names.as_array());
-    Ok(short.into_iter().flatten().chain(definition.pointer("/spec/names/singular")).any(|name| name == word))
 }

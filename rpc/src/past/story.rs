@@ -6,6 +6,12 @@ use serde_json::{Value, json};
 
 use super::{pb, when};
 
+/// True for a key below a folder `secrets`, and for a Secret of Kubernetes under any key.
+pub(crate) fn is_secret(key: &[u8], value: Option<&ReadableValue>) -> bool {
+    let kind = value.and_then(ReadableValue::object).and_then(|object| object.get("kind"));
+    key.split(|byte| *byte == b'/').any(|folder| folder == b"secrets") || kind.is_some_and(|kind| kind == "Secret")
+}
+
 /// A change with its values read and compared.
 #[derive(Debug)]
 pub(crate) struct ChangeStory {

@@ -14,6 +14,7 @@ use tracing::warn;
 
 use super::context::Context;
 use super::reading::WhileAwaited;
+use super::undo_line::UndoLine;
 use super::{range_reply, range_stream};
 use crate::auth::caller;
 use crate::metrics::Timed;
@@ -155,6 +156,7 @@ impl Kv for KvService {
     }
 
     async fn txn(&self, request: Request<pb::TxnRequest>) -> Result<Response<pb::TxnResponse>, Status> {
+        let undo = UndoLine::of(&request);
         let (caller, request) = (caller(&request), request.into_inner());
         let (size, serializable) = (Envelope::Txn.size(&request), is_serializable(&request));
         let txn = convert::txn(request, self.context.config.max_txn_ops).map_err(|error| status::of(&error))?;
@@ -178,7 +180,11 @@ impl Kv for KvService {
             let txn = self.context.keyspace.on_behalf_of(caller).commit_txn(txn, EFFORT_MAX);
             self.context.carried_out(txn, room, message).await
         };
-        self.context.timed(Timed::Txn, done).await
+        let reply = self.context.timed(Timed::Txn, done).await?;
+        if let Some(undo) = undo {
+            undo.log(reply.get_ref());
+        }
+        Ok(reply)
     }
 
     async fn compact(

@@ -18,6 +18,7 @@ mod range_stream;
 mod read_ahead;
 mod reading;
 mod snapshot;
+mod undo_line;
 mod waiting_line;
 mod watch;
 mod watch_loop;

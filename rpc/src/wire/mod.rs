@@ -15,5 +15,7 @@ pub(crate) mod status;
 pub(crate) const API_VERSION: &str = "3.7.3";
 /// The version of the storage format that clients are told, as etcd 3.7 names its own.
 pub(crate) const STORAGE_VERSION: &str = "3.7.0";
+/// The header that marks a transaction as part of an undo. It has the revision that the undo goes back to.
+pub(crate) const UNDO_HEADER: &str = "sternpost-undo-to";
 /// The services and the methods of each, for refusing unknown calls.
 pub(crate) const METHODS: &[(&str, &[&str])] = include!(concat!(env!("OUT_DIR"), "/methods.rs"));

@@ -165,9 +165,9 @@ async fn undo_follows_the_rules_of_kubernetes() {
         "left out  pods/shop/pod: K web controls it",
         "left out  configmaps/shop/orphan: its owner is gone: K nobody",
         "restore   namespaces/shop",
+        "restore   persistentvolumeclaims/shop/data",
         "restore   configmaps/shop/tenant",
         "restore   deployments/shop/web",
-        "restore   persistentvolumeclaims/shop/data",
         "restore   configmaps/shop/child",
         "warning: persistentvolumeclaims/shop/data: the volume disk had the reclaim policy Delete: its data does not come back",
         "wrote 5 keys, revision 16",
@@ -248,4 +248,164 @@ async fn users_read_and_undo_only_their_own_history() {
         told(&server, "undo --prefix /ann/ --to 3 -y --user ann:hunter2"),
         "restore   /ann/a|wrote 1 key, revision 5"
     );
+}
+
+/// The metadata of an object that the object with this name and uid controls.
+fn controlled_by(owner: &str) -> String {
+    format!(r#","ownerReferences":[{{"kind":"K","name":"{owner}","uid":"{owner}","controller":true}}]"#)
+}
+
+async fn stored(client: &mut Client, key: &str) -> Option<(i64, Vec<u8>)> {
+    let found = client.get(format!("/registry/{key}"), None).await.unwrap();
+    found.kvs().first().map(|kv| (kv.mod_revision(), kv.value().to_vec()))
+}
+
+#[tokio::test]
+async fn what_no_controller_makes_again_comes_back_in_the_transaction_of_its_owner() {
+    let (server, mut client) = connected().await;
+    let dependents = ["persistentvolumeclaims/pg/data", "secrets/pg/login", "replicasets/pg/old", "jobs/pg/busy"];
+    let mut before: Vec<String> = dependents.iter().map(|key| object(key, &controlled_by("db"), "")).collect();
+    // With these the family would straddle the first transaction's end.
+    before.extend((0..96).map(|nth| object(&format!("configmaps/pg/c{nth}"), "", "")));
+    before.extend([
+        object("statefulsets/pg/db", "", ""),
+        "/registry/secrets/pg/encrypted=k8s:enc:aescbc:v1:key:bytes".to_owned(),
+        object("pods/pg/db-0", &controlled_by("db"), ""),
+        object("jobs/pg/done", "", r#","status":{"conditions":[{"type":"Complete","status":"True"}]}"#),
+    ]);
+    let to = write(&mut client, &before.iter().map(String::as_str).collect::<Vec<_>>()).await;
+    write(&mut client, &["/registry/"]).await;
+    let plan = told(&server, &format!("undo -n pg --to {to} --yes"));
+    assert!(plan.contains("warning: /registry/jobs/pg/busy: the Job had not finished then, so it will run again"));
+    assert_eq!(plan.matches("will run again").count(), 1, "{plan}");
+    assert!(plan.contains("restore   /registry/secrets/pg/encrypted|warning: "), "{plan}");
+    let (revision, _) = stored(&mut client, "statefulsets/pg/db").await.unwrap();
+    for (key, was) in dependents.iter().zip(&before) {
+        assert_eq!(stored(&mut client, key).await, Some((revision, was.split_once('=').unwrap().1.into())), "{key}");
+    }
+    assert_eq!(stored(&mut client, "pods/pg/db-0").await, None);
+    assert!(told(&server, &format!("undo -n pg pod db-0 --to {to} --yes")).contains("wrote 1 key"));
+    let line = server.await_line("an undo wrote keys").await;
+    assert!(line.contains("keys=97") && line.contains(&format!("to={to}")), "{line}");
+}
+
+#[tokio::test]
+async fn a_named_object_whose_owner_is_gone_comes_back_without_it() {
+    let (server, mut client) = connected().await;
+    let field =
+        |number: u8, parts: &[&[u8]]| [&[(number << 3) | 2, parts.concat().len() as u8], &parts.concat()[..]].concat();
+    let secret = |owners: &[u8]| {
+        let metadata = field(1, &[&field(1, &[b"login"]), b"\x38\0", owners]);
+        let kind = field(1, &[&field(1, &[b"v1"]), &field(2, &[b"Secret"])]);
+        [&b"k8s\0"[..], &kind, &field(2, &[&metadata, &field(3, &[b"Opaque"])])].concat()
+    };
+    client.put("/registry/secrets/pg/login", secret(&field(13, &[&field(4, &[b"db"])])), None).await.unwrap();
+    write(&mut client, &[&object("persistentvolumeclaims/pg/data", &controlled_by("db"), "")]).await;
+    write(&mut client, &[&object("configmaps/pg/conf", "", ""), "/registry/"]).await;
+    let plan = told(&server, "undo -n pg --to 4 --yes");
+    assert_eq!(plan.matches("it is left out, and no controller brings its data back").count(), 2, "{plan}");
+    for name in ["secret/login", "pvc data"] {
+        assert!(told(&server, &format!("undo -n pg {name} --to 4 --yes")).contains("without ownerReferences"));
+    }
+    assert_eq!(stored(&mut client, "secrets/pg/login").await.unwrap().1, secret(b""));
+    assert!(server.run("show -n pg pvc/data").unwrap().ends_with("metadata:\n  name: data\n  uid: data\n"));
+}
+
+#[tokio::test]
+async fn an_undo_of_many_objects_raises_every_generation() {
+    let (server, mut client) = connected().await;
+    let count = kit::size(10_000, 100_000, 100_000);
+    let mut put_all = async |metadata: &str| {
+        let mut revision = 0;
+        for first in (0..count).step_by(100) {
+            let put = |nth: usize| {
+                let line = object(&format!("example.com/widgets/shop/w{nth}"), metadata, "");
+                let (key, value) = line.split_once('=').unwrap();
+                TxnOp::put(key, value, None)
+            };
+            let puts: Vec<_> = (first..first + 100).map(put).collect();
+            revision = client.txn(Txn::new().and_then(puts)).await.unwrap().header().unwrap().revision();
+        }
+        revision
+    };
+    let to = put_all(r#","generation":1"#).await;
+    put_all(r#","generation":2"#).await;
+    write(&mut client, &["/registry/"]).await;
+    let ended = server.client_command(&format!("undo -n shop widgets --to {to} --yes")).output().unwrap();
+    let progress = String::from_utf8(ended.stderr).unwrap();
+    assert!(ended.status.success() && progress.contains(&format!("wrote 10000 of {count} keys\n")), "{progress}");
+    assert_eq!(told(&server, &format!("diff -A --from {to}")).matches("metadata.generation: 1 -> 3").count(), count);
+}
+
+#[tokio::test]
+async fn an_object_that_was_terminating_already_comes_back_as_it_was_before() {
+    let (server, mut client) = connected().await;
+    write(&mut client, &[&object("deployments/a/web", r#","generation":1"#, r#","spec":"whole""#)]).await;
+    for generation in 2..30 {
+        let metadata = format!(r#","generation":{generation},"deletionTimestamp":"then""#);
+        write(&mut client, &[&object("deployments/a/web", &metadata, "")]).await;
+    }
+    write(&mut client, &["/registry/"]).await;
+    told(&server, "undo -n a deploy web --to 25 --yes");
+    assert!(told(&server, "diff -n a deploy web --from 2").ends_with("web|metadata.generation: 1 -> 30"));
+}
+
+#[tokio::test]
+async fn undo_logs_in_again_when_its_token_has_ended() {
+    let (server, mut root, _) = guarded(&[]).await;
+    write(&mut root, &["/ann/a=1", "/ann/a"]).await;
+    let mut undo = server.client_command("undo /ann/a --to 2 --user ann:hunter2");
+    let mut undo = undo.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
+    let mut printed = BufReader::new(undo.stdout.take().unwrap());
+    printed.skip_until(b'?').unwrap();
+    root.user_change_password("ann", "hunter2").await.unwrap();
+    undo.stdin.take().unwrap().write_all(b"y\n").unwrap();
+    assert!(undo.wait().unwrap().success());
+    assert_eq!(root.get("/ann/a", None).await.unwrap().count(), 1);
+    assert!(server.await_line("an undo wrote keys").await.contains("ann"));
+}
+
+#[tokio::test]
+async fn text_has_the_values_of_secrets_only_on_request() {
+    let (server, mut client) = connected().await;
+    for value in ["hunter1", "hunter2"] {
+        let secret = object("secrets/a/db", "", &format!(r#","data":{{"password":"{value}"}}"#));
+        let elsewhere = secret.replace("/registry/secrets/", "/copy/").replace(r#""K""#, r#""Secret""#);
+        write(&mut client, &[&secret, &elsewhere, &format!("/app/secrets/db={value}")]).await;
+    }
+    for line in ["history --prefix /", "diff --prefix / --from 4", "undo --prefix / --to 4 --changed --dry-run"] {
+        let text = told(&server, line);
+        assert!(!text.contains("hunter") && text.matches("data.password: changed").count() == 2, "{text}");
+        let shown = told(&server, &format!("{line} --show-secrets"));
+        assert_eq!(shown.matches("1 -> hunter2").count() + shown.matches("2 -> hunter1").count(), 3, "{shown}");
+    }
+    assert!(server.run("history -n a secret/db -o json").unwrap().contains("hunter1"));
+}
+
+#[tokio::test]
+async fn objects_have_the_names_that_kubectl_takes() {
+    let (server, mut client) = connected().await;
+    for key in ["configmaps/shop/conf", "configmaps/shopping/cart", "pods/shop/web", "minions/one"] {
+        write(&mut client, &[&object(key, "", "")]).await;
+    }
+    for (words, names) in [
+        ("-n shop cm conf", "conf"),
+        ("-n shop ConfigMaps", "conf"),
+        ("cm -A", "conf cart"),
+        ("-A cm cart", "cart"),
+        ("nodes", "one"),
+        ("-A", "conf cart one web"),
+    ] {
+        let lines = told(&server, &format!("diff --from 1 {words}"));
+        let found: Vec<_> = lines.split('|').map(|line| line.rsplit('/').next().unwrap()).collect();
+        assert_eq!(found.join(" "), names, "{words}");
+    }
+    assert!(told(&server, "-n shop history pods").ends_with("/registry/pods/shop/web  created"));
+    check_fails(&server, "history pods", "only outside the namespace default: give -n or -A");
+    check_fails(&server, "history cm conf", "try -n shop");
+    check_fails(&server, "history -n shop gadgets", "no object of a type gadgets");
+    check_fails(&server, "history plain", "plain has no history");
+    for command in ["show", "forget"] {
+        check_fails(&server, &format!("{command} -n shop cm"), "cm is a type: name one object");
+    }
 }

@@ -1,18 +1,23 @@
 //! `sternpost history` lists changes, and `sternpost diff` compares two moments.
 
 use clap::{Arg, ArgMatches, Command, value_parser};
-use objects::{escaped_json, escaped_line};
+use objects::{ReadableValue, escaped_json, escaped_line};
 
-use super::{Inquiry, Reach, after_help, command, output_argument, print, print_fields, switch, when_argument};
-use crate::past::{ChangeStory, PastError, pb, when};
+use super::{
+    Inquiry, Reach, after_help, command, output_argument, print, show_secrets_argument, switch, when_argument,
+};
+use crate::past::{ChangeStory, PastError, is_secret, pb, when};
 
 const HELP: &str = "The name after \"by\" is a tool, not a person: the field manager that owns the changed fields.
 Deleted values, Secrets too, stay readable for the server's --history-retention; `sternpost forget` ends that for a key.
-With -o json each change is one line, and the heading goes to stderr.";
+With -o json each change is one line, with the values of Secrets, and the heading goes to stderr.";
 
 fn listing(name: &'static str, own: [Arg; 2]) -> Command {
-    let common =
-        [switch("skip-status", "Leave out the status of Kubernetes objects"), output_argument(&["text", "json"])];
+    let common = [
+        switch("skip-status", "Leave out the status of Kubernetes objects"),
+        show_secrets_argument(),
+        output_argument(&["text", "json"]),
+    ];
     command(name, Reach::Namespace, own.into_iter().chain(common)).after_help(after_help(HELP))
 }
 
@@ -112,6 +117,9 @@ impl Inquiry<'_> {
         } else {
             print(format_args!("{}   {key}", story.verb))?;
         }
-        print_fields(&story.changes.fields)
+        self.print_fields(&story.changes.fields, || {
+            let old = story.change.before.as_ref().map(|kv| ReadableValue::of(&kv.value));
+            [&old, &story.value].into_iter().any(|value| is_secret(&story.change.key, value.as_ref()))
+        })
     }
 }

@@ -2,18 +2,19 @@
 
 pub(super) mod forget;
 pub(super) mod listing;
+mod progress;
 pub(super) mod show;
 pub(super) mod undo;
 
 use std::io::{self, ErrorKind, Write};
 
 use clap::{Arg, ArgAction, ArgGroup, ArgMatches, Command};
-use objects::FieldChange;
+use objects::{FieldChange, escaped_line};
 
-use crate::commands::dial::{self, Trust};
-use crate::commands::download::{Login, connect};
+use crate::commands::connection::{self, ChosenEndpoint};
+use crate::commands::dial;
 use crate::past::when::{self, When};
-use crate::past::{KeySelection, KubeRegistry, PastClient, PastError, pb};
+use crate::past::{KeySelection, KubeRegistry, PastClient, PastError, TypedName, pb};
 
 /// The keys that a command can work on.
 #[derive(Clone, Copy, PartialEq)]
@@ -29,20 +30,26 @@ fn command(name: &'static str, reach: Reach, own: impl IntoIterator<Item = Arg>)
     let (choices, of_namespace): (&[&str], _) = match reach {
         Reach::Key => (&["KEY"], "Namespace of the object"),
         Reach::Prefix => (&["KEY", "prefix"], "Namespace of the object"),
-        Reach::Namespace => {
-            (&["KEY", "prefix", "namespace"], "Namespace of the object; without one, the whole namespace")
-        }
+        Reach::Namespace => (
+            &["KEY", "prefix", "namespace", "all-namespaces"],
+            "Namespace of the object; without one, the whole namespace",
+        ),
+    };
+    let all_namespaces = switch("all-namespaces", "Objects of every namespace").short('A');
+    let of_key = match reach {
+        Reach::Namespace => "A key, a Kubernetes object as TYPE/NAME, or a TYPE",
+        Reach::Key | Reach::Prefix => "A key, a Kubernetes object as TYPE/NAME, or the TYPE before a NAME",
     };
     Command::new(name)
-        .arg(Arg::new("KEY").help("A key, or a Kubernetes object as TYPE/NAME"))
+        .arg(Arg::new("KEY").help(of_key))
+        .arg(Arg::new("NAME").help("The name of an object of that TYPE"))
         .arg(namespace.help(of_namespace))
         .args((reach != Reach::Key).then(|| prefix.conflicts_with_all(["KEY", "namespace"])))
+        .args((reach == Reach::Namespace).then(|| all_namespaces.conflicts_with_all(["prefix", "namespace"])))
         .group(ArgGroup::new("keys").args(choices).multiple(true).required(true))
         .args(own)
         .next_help_heading("Connection")
-        .arg(dial::endpoint_argument().env("ETCDCTL_ENDPOINTS").hide_env_values(true))
-        .args(Trust::arguments())
-        .args(Login::arguments())
+        .args(connection::arguments())
         .arg(
             Arg::new("etcd-prefix")
                 .long("etcd-prefix")
@@ -54,6 +61,10 @@ fn command(name: &'static str, reach: Reach, own: impl IntoIterator<Item = Arg>)
 
 fn switch(name: &'static str, help: &'static str) -> Arg {
     Arg::new(name).long(name).action(ArgAction::SetTrue).help(help)
+}
+
+fn show_secrets_argument() -> Arg {
+    switch("show-secrets", "Print the values of Secrets in text too")
 }
 
 fn when_argument(name: &'static str, help: &'static str) -> Arg {
@@ -73,23 +84,39 @@ fn after_help(text: &str) -> String {
 struct Inquiry<'a> {
     matches: &'a ArgMatches,
     client: PastClient,
+    endpoint: &'a ChosenEndpoint,
     selection: KeySelection,
 }
 
 /// Connects, finds the keys, and runs `work`, which prints as it goes.
 fn run(matches: &ArgMatches, work: impl AsyncFnOnce(Inquiry<'_>) -> Result<(), PastError>) -> Result<String, String> {
+    dial::runtime()?.block_on(async {
+        let (client, endpoint) = connection::connect(matches).await?;
+        let selection = select(matches, &client).await.map_err(|error| endpoint.explain(error))?;
+        let done = work(Inquiry { matches, client, endpoint: &endpoint, selection }).await;
+        done.map(|()| String::new()).map_err(|error| endpoint.explain(error))
+    })
+}
+
+async fn select(matches: &ArgMatches, client: &PastClient) -> Result<KeySelection, PastError> {
     let text = |name| matches.try_get_one::<String>(name).ok().flatten().map(String::as_str);
-    let done = dial::runtime()?.block_on(async {
-        let client = connect(text("endpoints").unwrap_or_default(), &Trust::of(matches), Login::of(matches)?).await?;
-        let registry = KubeRegistry::new(text("etcd-prefix").unwrap_or_default());
-        let selection = match (text("KEY"), text("namespace")) {
-            (Some(word), namespace) => KeySelection::find(&client, registry, word, namespace).await?,
-            (None, Some(namespace)) => KeySelection::namespace(registry, namespace),
-            (None, None) => KeySelection::prefix(registry, text("prefix").unwrap_or_default()),
-        };
-        work(Inquiry { matches, client, selection }).await
-    });
-    done.map(|()| String::new()).map_err(|error| error.to_string())
+    // Only the commands that take a whole type have this switch.
+    let switch = matches.try_get_one::<bool>("all-namespaces").ok().flatten();
+    let all_namespaces = switch == Some(&true);
+    let registry = KubeRegistry::new(text("etcd-prefix").unwrap_or_default());
+    match (text("KEY"), text("namespace")) {
+        (Some(word), namespace) => {
+            let typed = TypedName { word, name: text("NAME"), namespace, all_namespaces };
+            let selection = typed.find(client, registry).await?;
+            if switch.is_none() && !selection.is_one_key() {
+                return Err(format!("{word} is a type: name one object, as in {word}/NAME").into());
+            }
+            Ok(selection)
+        }
+        (None, Some(namespace)) => Ok(KeySelection::namespace(registry, namespace)),
+        (None, None) if all_namespaces => Ok(KeySelection::registry(registry)),
+        (None, None) => Ok(KeySelection::prefix(registry, text("prefix").unwrap_or_default())),
+    }
 }
 
 impl Inquiry<'_> {
@@ -104,6 +131,13 @@ impl Inquiry<'_> {
             pb::ResolveRequest { when, at_least_floor: flag == "since", keys: Some(self.selection.keys.clone()) };
         let resolved = self.client.resolve(request).await?;
         Ok((resolved.asked.unwrap_or_default(), resolved))
+    }
+
+    /// Prints changed fields. `is_secret` is asked only if there are any.
+    fn print_fields(&self, fields: &[FieldChange], is_secret: impl FnOnce() -> bool) -> Result<(), PastError> {
+        let hides = !fields.is_empty() && !self.matches.get_flag("show-secrets") && is_secret();
+        let lines = |field: &FieldChange| if hides { vec![without_values(field)] } else { field.lines() };
+        fields.iter().flat_map(lines).try_for_each(|line| print(format_args!("          {line}")))
     }
 
     /// Fails unless one of the keys has a history.
@@ -132,6 +166,13 @@ fn print(line: impl std::fmt::Display) -> Result<(), PastError> {
     write(format!("{line}\n").as_bytes())
 }
 
-fn print_fields(fields: &[FieldChange]) -> Result<(), PastError> {
-    fields.iter().flat_map(FieldChange::lines).try_for_each(|line| print(format_args!("          {line}")))
+/// Hides the values of metadata too: an annotation may repeat a Secret's data.
+fn without_values(field: &FieldChange) -> String {
+    let verb = match (&field.old, &field.new) {
+        (None, _) => "added",
+        (_, None) => "removed",
+        _ => "changed",
+    };
+    let path = if field.path.is_empty() { "value".to_owned() } else { escaped_line(&field.path) };
+    format!("{path}: {verb} (--show-secrets prints it)")
 }

@@ -3,10 +3,11 @@
 use clap::{ArgMatches, Command};
 use objects::escaped_line;
 
-use super::{Reach, after_help, command, print, print_fields, switch, when_argument, write};
+use super::progress::ProgressLine;
+use super::{Inquiry, Reach, after_help, command, print, show_secrets_argument, switch, when_argument, write};
 use crate::past::{PastClient, PastError, UndoPlan, UndoScope, when};
 
-const HELP: &str = "ns/NAME and crd/NAME include their objects. Events, leases and objects that a controller makes are left out.
+const HELP: &str = "ns/NAME and crd/NAME include their objects. Events, leases and the pods of a controller are left out, unless named.
 The writes are ordinary transactions. If a key has changed since the plan, the rest is not written: run the command again.";
 
 const ADMISSION: &str = "note: these writes pass no admission. For one object, `sternpost show KEY --at WHEN -o yaml | kubectl replace -f -` does.";
@@ -16,6 +17,7 @@ pub(crate) fn arguments() -> Command {
         when_argument("to", "The moment to go back to").required(true),
         switch("changed", "Also put living keys back to their old values"),
         switch("delete-new", "Also delete the keys that did not exist then"),
+        show_secrets_argument(),
         switch("dry-run", "Only print the plan"),
         switch("yes", "Do not ask").short('y'),
     ];
@@ -37,7 +39,8 @@ pub(crate) fn run(matches: &ArgMatches) -> Result<String, String> {
             changed: matches.get_flag("changed"),
             delete_new: matches.get_flag("delete-new"),
         };
-        let mut plan = UndoPlan::new(client, &scope).await?;
+        let mut progress = ProgressLine::new("compared");
+        let mut plan = UndoPlan::with_progress(client, &scope, move |done| progress.show(done, None)).await?;
         if plan.steps.is_empty() {
             let reasons = why_nothing(client, &scope, &plan).await?;
             return Err([vec![format!("nothing to undo as of {}", when::moment(to))], reasons, gaps]
@@ -46,7 +49,7 @@ pub(crate) fn run(matches: &ArgMatches) -> Result<String, String> {
                 .into());
         }
         print([vec![format!("as of {}", when::moment(to))], gaps].concat().join("\n"))?;
-        print_plan(&plan)?;
+        print_plan(&inquiry, &plan)?;
         let all = keys(plan.steps.len());
         if matches.get_flag("dry-run") {
             return print(format_args!("dry run: would write {all}"));
@@ -54,13 +57,16 @@ pub(crate) fn run(matches: &ArgMatches) -> Result<String, String> {
         if !matches.get_flag("yes") {
             confirm(&all).await?;
         }
-        match plan.write(client).await {
+        let mut progress = ProgressLine::new("wrote");
+        let count = plan.steps.len();
+        match plan.write_with_progress(client, move |done| progress.show(done, Some(count))).await {
             Ok(revision) => print(format_args!("wrote {all}, revision {revision}")),
             Err(error) => {
                 plan.steps
                     .iter()
                     .take(plan.written)
                     .try_for_each(|step| print(format_args!("written   {}", escaped_line(&step.key))))?;
+                let error = inquiry.endpoint.explain(error);
                 Err(format!("{error}; wrote {} of {all}: run the command again", plan.written).into())
             }
         }
@@ -88,11 +94,11 @@ async fn why_nothing(client: &PastClient, scope: &UndoScope, plan: &UndoPlan) ->
 }
 
 /// The writes and warnings come last, next to the question.
-fn print_plan(plan: &UndoPlan) -> Result<(), PastError> {
+fn print_plan(inquiry: &Inquiry<'_>, plan: &UndoPlan) -> Result<(), PastError> {
     plan.left_out.iter().try_for_each(|(key, why)| print(format_args!("left out  {}: {why}", escaped_line(key))))?;
     for step in &plan.steps {
         print(step.line())?;
-        print_fields(&step.fields)?;
+        inquiry.print_fields(&step.fields, || step.is_secret())?;
     }
     plan.warnings.iter().try_for_each(|(key, text)| print(format_args!("warning: {}: {text}", escaped_line(key))))?;
     spared(plan).try_for_each(|line| print(format_args!("note: {line} more")))?;

@@ -1,0 +1,128 @@
+//! The one way in which commands reach a server: etcdctl's flags and variables, the choice of an endpoint, and the login.
+
+use std::error::Error;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::parser::ValueSource;
+use clap::{Arg, ArgAction, ArgMatches};
+use storage::access::AccessError;
+
+use crate::commands::dial::{Target, Trust, innermost};
+use crate::past::{PastClient, PastError};
+use crate::wire::pb::etcdserverpb::AuthenticateRequest;
+use crate::wire::status;
+
+const DEFAULT_ENDPOINT: &str = "127.0.0.1:2379";
+/// The time that each endpoint gets for its first answer.
+pub(super) const PATIENCE: Duration = Duration::from_secs(5);
+
+pub(super) fn arguments() -> [Arg; 8] {
+    let flag = |name: &'static str, variable: &'static str, value: &'static str| {
+        Arg::new(name).long(name).env(variable).hide_env_values(true).value_name(value).help_heading("Connection")
+    };
+    [
+        flag("endpoints", "ETCDCTL_ENDPOINTS", "URL,...")
+            .action(ArgAction::Append)
+            .default_value(DEFAULT_ENDPOINT)
+            .help("Where the server listens; HOST:PORT means https if a certificate is given"),
+        flag("cacert", "ETCDCTL_CACERT", "FILE")
+            .help("Authorities that the server's certificate may be from, in PEM; needed with https"),
+        flag("cert", "ETCDCTL_CERT", "FILE").help("Certificate to show to the server, in PEM"),
+        flag("key", "ETCDCTL_KEY", "FILE").help("The private key of that certificate, in PEM"),
+        flag("user", "ETCDCTL_USER", "NAME[:PASSWORD]").help("The user, if the server has users"),
+        flag("password", "ETCDCTL_PASSWORD", "PASSWORD").help("The password; all of --user is then the name"),
+        flag("auth-jwt-token", "ETCDCTL_AUTH_JWT_TOKEN", "TOKEN").help("A token, in place of --user"),
+        // Known only to be refused: a command that ignored it would talk to another server than etcdctl does.
+        flag("discovery-srv", "ETCDCTL_DISCOVERY_SRV", "DOMAIN").hide(true),
+    ]
+}
+
+/// As in etcdctl, an empty value is none.
+fn text<'a>(matches: &'a ArgMatches, name: &str) -> Option<&'a str> {
+    matches.get_one::<String>(name).map(String::as_str).filter(|text| !text.is_empty())
+}
+
+/// The endpoints in their order; one at least.
+pub(super) fn targets(matches: &ArgMatches) -> Result<Vec<Target>, String> {
+    if text(matches, "discovery-srv").is_some() {
+        return Err("--discovery-srv and ETCDCTL_DISCOVERY_SRV are not supported: use --endpoints instead".to_owned());
+    }
+    let path = |name| text(matches, name).map(PathBuf::from);
+    let own = match (path("cert"), path("key")) {
+        (Some(_), None) => return Err("--cert needs --key or ETCDCTL_KEY".to_owned()),
+        (None, Some(_)) => return Err("--key needs --cert or ETCDCTL_CERT".to_owned()),
+        (cert, key) => cert.zip(key),
+    };
+    let trust = Trust { cacert: path("cacert"), own };
+    let lists = matches.get_many::<String>("endpoints").into_iter().flatten();
+    let mut endpoints: Vec<&str> =
+        lists.flat_map(|list| list.split(',')).map(str::trim).filter(|endpoint| !endpoint.is_empty()).collect();
+    if endpoints.is_empty() {
+        if matches.value_source("endpoints") == Some(ValueSource::CommandLine) {
+            return Err("--endpoints is empty: name a server, as in --endpoints https://HOST:2379".to_owned());
+        }
+        endpoints.push(DEFAULT_ENDPOINT);
+    }
+    endpoints.into_iter().map(|endpoint| Target::new(endpoint, &trust)).collect()
+}
+
+fn login(matches: &ArgMatches) -> Result<Option<AuthenticateRequest>, String> {
+    let Some(user) = text(matches, "user") else { return Ok(None) };
+    let login = text(matches, "password").map(|password| (user, password)).or_else(|| user.split_once(':'));
+    let (name, password) = login.ok_or("--user needs NAME:PASSWORD, --password or ETCDCTL_PASSWORD")?;
+    Ok(Some(AuthenticateRequest { name: name.into(), password: password.into() }))
+}
+
+/// The endpoint that a command talks to.
+pub(super) struct ChosenEndpoint(String);
+
+/// Connects to the first endpoint that answers, and logs in. The error is one line.
+pub(super) async fn connect(matches: &ArgMatches) -> Result<(PastClient, ChosenEndpoint), String> {
+    let login = login(matches)?;
+    let token = text(matches, "auth-jwt-token").map(str::parse).transpose();
+    let token = token.map_err(|_| "--auth-jwt-token has characters that no token has")?;
+    let mut failures = Vec::new();
+    for target in targets(matches)? {
+        let answer = target.ask("/version", PATIENCE).await;
+        let Ok(answer) = answer.map_err(|failure| failures.push(failure)) else { continue };
+        let endpoint = ChosenEndpoint(target.name);
+        let mut client = PastClient::new(answer.channel);
+        client.token = token;
+        if let Some(login) = login {
+            client.log_in(login).await.map_err(|refusal| endpoint.explain(refusal))?;
+        }
+        return Ok((client, endpoint));
+    }
+    Err(failures.join("; "))
+}
+
+impl ChosenEndpoint {
+    /// One line with the cause of a failure, and the next step if there is one.
+    pub(super) fn explain(&self, error: impl Into<PastError>) -> String {
+        let error = error.into();
+        let endpoint = &self.0;
+        let PastError::Refused(refusal) = &error else { return error.to_string() };
+        if refusal.source().is_some() {
+            return format!("{endpoint}: the connection broke ({}): see whether the server runs", innermost(refusal));
+        }
+        let is = |known: AccessError| status::refused(known).message() == refusal.message();
+        let advice = if refusal.message().starts_with("unknown service sternpost.") {
+            return format!(
+                "{endpoint} has no history service, so it is an etcd or a proxy: name a Sternpost server in --endpoints; \
+                 `sternpost import etcd` moves an etcd's data"
+            );
+        } else if is(AccessError::UserEmpty) {
+            "the server has users: give --user NAME:PASSWORD, or set ETCDCTL_USER"
+        } else if is(AccessError::Denied) {
+            "give a --user with the right to all of these keys; forget and snapshot save need the role root"
+        } else if status::asks_for_login(refusal) {
+            "log in with --user NAME:PASSWORD"
+        } else if refusal.message() == status::login_failed().message() {
+            "check --user and --password, or ETCDCTL_USER and ETCDCTL_PASSWORD"
+        } else {
+            return format!("{endpoint}: {error}");
+        };
+        format!("{endpoint}: {error}; {advice}")
+    }
+}

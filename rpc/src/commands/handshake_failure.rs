@@ -1,0 +1,85 @@
+//! Says why a command's TLS handshake failed, and what to change.
+
+use std::io;
+
+use rustls::{AlertDescription, CertificateError, Error};
+
+use crate::commands::dial::Trust;
+
+pub(super) fn explain(error: &io::Error, trust: &Trust) -> String {
+    match error.get_ref().and_then(|inner| inner.downcast_ref::<Error>()) {
+        Some(Error::InvalidCertificate(why)) => of_their_certificate(why, trust),
+        Some(Error::AlertReceived(alert)) => of_alert(*alert, trust),
+        Some(Error::InvalidMessage(_)) => "the server does not use TLS: write http://".to_owned(),
+        Some(other) => format!("the TLS handshake failed ({other}): compare with the server's TLS flags"),
+        None => "the server closed the connection in the TLS handshake: if it has no TLS, write http://; \
+                 if it has, its log says why it refuses our certificate"
+            .to_owned(),
+    }
+}
+
+fn of_their_certificate(error: &CertificateError, trust: &Trust) -> String {
+    let cacert = trust.cacert.clone().unwrap_or_default();
+    let why = match error {
+        CertificateError::UnknownIssuer | CertificateError::BadSignature => {
+            format!("no authority in --cacert={} issued it; give the file of the one that did", cacert.display())
+        }
+        CertificateError::Expired | CertificateError::ExpiredContext { .. } => {
+            "it has expired; renew the server's --cert-file".to_owned()
+        }
+        CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. } => {
+            "it is not valid yet; check the clocks".to_owned()
+        }
+        CertificateError::NotValidForNameContext { expected, presented } => {
+            // The library writes `DnsName("a")` and `IpAddress(10.0.0.1)`.
+            let bare = |name: &String| {
+                let inner = name.split_once('(').map_or(name.as_str(), |(_, inner)| inner);
+                objects::escaped_line(inner.trim_matches(['"', ')']))
+            };
+            let names = presented.iter().map(bare).collect::<Vec<_>>().join(", ");
+            format!(
+                "it is for [{names}], not for {}; use one of its names in --endpoints, or add this one to it",
+                expected.to_str()
+            )
+        }
+        CertificateError::InvalidPurpose | CertificateError::InvalidPurposeContext { .. } => {
+            "its extended key usage lacks serverAuth; replace the server's --cert-file".to_owned()
+        }
+        CertificateError::Other(other) if matches!(other.0.downcast_ref(), Some(webpki::Error::CaUsedAsEndEntity)) => {
+            "it is an authority's own (CA:TRUE); give the server a --cert-file that the authority issued".to_owned()
+        }
+        other => format!("{other}; replace the server's --cert-file"),
+    };
+    format!("the server's TLS certificate is refused: {why}")
+}
+
+fn of_alert(alert: AlertDescription, trust: &Trust) -> String {
+    use AlertDescription as Alert;
+    if matches!(alert, Alert::ProtocolVersion | Alert::InsufficientSecurity | Alert::NoApplicationProtocol) {
+        return "the server shares no TLS version or protocol with us: check that --endpoints names its client port"
+            .to_owned();
+    }
+    if alert == Alert::HandshakeFailure {
+        return "the server ended the TLS handshake: it wants another --cert, or shares no cipher or kind of key with us \
+                (P-521, which etcd's --auto-tls makes, is not supported); its log has the reason"
+            .to_owned();
+    }
+    let Some((cert, _)) = &trust.own else {
+        return match alert {
+            Alert::CertificateRequired | Alert::BadCertificate => {
+                "the server's TLS asks for a client certificate: give --cert and --key".to_owned()
+            }
+            _ => "the server ended the TLS handshake: give --cert and --key if it asks for a client certificate; \
+                  its log has the reason"
+                .to_owned(),
+        };
+    };
+    let why = match alert {
+        Alert::UnknownCA | Alert::CertificateRequired => "give one from an authority in its --trusted-ca-file",
+        Alert::CertificateExpired => "it has expired or is not valid yet; renew it",
+        Alert::CertificateRevoked => "it is revoked; get a new one",
+        Alert::UnsupportedCertificate => "give one whose extended key usage has clientAuth",
+        _ => "check its authority, dates and allowed names; the server's log has the reason",
+    };
+    format!("the server's TLS refuses the certificate --cert={}: {why}", cert.display())
+}

@@ -1,0 +1,154 @@
+//! Finds the keys that kubectl's words mean: `cm/conf`, `cm conf`, or a type alone.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use objects::{ReadableValue, escaped_line};
+
+use super::registry::{DEFINITIONS, KubeRegistry, ObjectKey};
+use super::{KeySelection, PastClient, PastError};
+
+/// What a user has typed.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct TypedName<'a> {
+    /// A key, TYPE/NAME or TYPE.
+    pub(crate) word: &'a str,
+    /// The NAME behind a TYPE.
+    pub(crate) name: Option<&'a str>,
+    pub(crate) namespace: Option<&'a str>,
+    pub(crate) all_namespaces: bool,
+}
+
+impl TypedName<'_> {
+    /// Takes the word for a key if that key has a history, and otherwise for objects.
+    pub(crate) async fn find(&self, client: &PastClient, registry: KubeRegistry) -> Result<KeySelection, PastError> {
+        let literal = KeySelection::key(registry.clone(), self.word.to_owned().into());
+        let (kind, name) = match (self.word.split_once('/'), self.name) {
+            (Some(_), Some(name)) => {
+                return Err(
+                    format!("{} {name}: name one key, or one object as TYPE NAME or TYPE/NAME", self.word).into()
+                );
+            }
+            (Some(("", _)), None) => return Ok(literal),
+            (Some((kind, name)), None) => (kind, Some(name)),
+            (None, name) => (self.word, name),
+        };
+        let may_be_key = self.name.is_none() && self.namespace.is_none() && !self.all_namespaces;
+        if may_be_key && literal.is_known(client).await.unwrap_or(false) {
+            return Ok(literal);
+        }
+        let found = match name {
+            Some(name) => self.object(client, registry, kind, name).await.map(Some),
+            None => self.objects_of_type(client, registry).await,
+        };
+        match found {
+            Ok(Some(selection)) => Ok(selection),
+            // The user need not have the right to read the registry.
+            Ok(None) | Err(PastError::Refused(_)) if may_be_key && name.is_none() => Ok(literal),
+            Ok(None) if literal.is_known(client).await? => Ok(literal),
+            Ok(None) => Err(format!(
+                "the history has no object of a type {kind}: name one type as kubectl does, and check --etcd-prefix"
+            )
+            .into()),
+            Err(error) => Err(error),
+        }
+    }
+
+    fn namespace(&self) -> Option<&str> {
+        (!self.all_namespaces).then(|| self.namespace.unwrap_or("default"))
+    }
+
+    fn reaches(&self, object: &ObjectKey<'_>) -> bool {
+        object.namespace.zip(self.namespace()).is_none_or(|(own, asked)| own == asked)
+    }
+
+    async fn object(
+        &self,
+        client: &PastClient,
+        registry: KubeRegistry,
+        kind: &str,
+        name: &str,
+    ) -> Result<KeySelection, PastError> {
+        let mut known = client.known(registry.containing(&format!("/{name}"))).await?;
+        let mut named = Vec::new();
+        while let Some(found) = known.next().await? {
+            named.extend(registry.parse(&found.key).is_some_and(|object| object.name == name).then_some(found.key));
+        }
+        let mut found = Vec::new();
+        let mut elsewhere = None;
+        for key in &named {
+            let Some(object) = registry.parse(key) else { continue };
+            match (has_type(client, &registry, object, kind).await?, self.reaches(&object)) {
+                (true, true) => found.push(key.clone()),
+                (true, false) => elsewhere = object.namespace,
+                (false, _) => {}
+            }
+        }
+        let place = self.namespace().map_or("any namespace".to_owned(), |name| format!("the namespace {name}"));
+        let hint = elsewhere.map(|name| format!("; try -n {name}")).unwrap_or_default();
+        match found.as_slice() {
+            [key] => Ok(KeySelection::key(registry.clone(), key.clone())),
+            [] => Err(format!("{kind}/{name} has no history: not as a key, nor as an object in {place}{hint}").into()),
+            keys => Err(format!("{kind}/{name} has several meanings: {}", escaped_line(keys.join(&b", "[..]))).into()),
+        }
+    }
+
+    /// `None` if no object anywhere has the type.
+    async fn objects_of_type(
+        &self,
+        client: &PastClient,
+        registry: KubeRegistry,
+    ) -> Result<Option<KeySelection>, PastError> {
+        // One key of each folder; one in the namespace if there is any.
+        let mut samples = BTreeMap::<String, Bytes>::new();
+        let mut known = client.known(registry.containing("")).await?;
+        while let Some(found) = known.next().await? {
+            if let Some(object) = registry.parse(&found.key)
+                && (self.reaches(&object) || !samples.contains_key(object.folder))
+            {
+                samples.insert(object.folder.to_owned(), found.key.clone());
+            }
+        }
+        let mut of_type = Vec::new();
+        for object in samples.values().filter_map(|key| registry.parse(key)) {
+            of_type.extend(has_type(client, &registry, object, self.word).await?.then_some(object));
+        }
+        let reached: Vec<_> = of_type.iter().filter(|object| self.reaches(object)).collect();
+        let prefix = |object: &ObjectKey<'_>| {
+            let namespace = object.namespace.and(self.namespace()).map(|name| format!("{name}/"));
+            escaped_line(registry.key(object.folder, &namespace.unwrap_or_default()))
+        };
+        match reached.as_slice() {
+            [object] => Ok(Some(KeySelection::prefix(registry.clone(), &prefix(object)))),
+            [] if of_type.is_empty() => Ok(None),
+            [] => {
+                let namespace = self.namespace().unwrap_or_default();
+                Err(format!("the history has {} only outside the namespace {namespace}: give -n or -A", self.word)
+                    .into())
+            }
+            several => {
+                let prefixes: Vec<String> = several.iter().map(|object| prefix(object)).collect();
+                Err(format!("{} has several meanings; give one as --prefix: {}", self.word, prefixes.join(", ")).into())
+            }
+        }
+    }
+}
+
+/// True if kubectl's TYPE means the object's type. The definition of a custom resource, deleted or not, has further names.
+async fn has_type(
+    client: &PastClient,
+    registry: &KubeRegistry,
+    object: ObjectKey<'_>,
+    kind: &str,
+) -> Result<bool, PastError> {
+    let kind = kind.to_lowercase();
+    if object.has_type(&kind) {
+        return Ok(true);
+    }
+    let Some(name) = object.definition() else { return Ok(false) };
+    let last = client.back_from(registry.key(DEFINITIONS, &name), 0).next().await?;
+    let definition =
+        ReadableValue::of(&last.and_then(|last| last.after.or(last.before)).unwrap_or_default().value).json();
+    let short = definition.pointer("/spec/names/shortNames").and_then(|names| names.as_array());
+    Ok(short.into_iter().flatten().chain(definition.pointer("/spec/names/singular")).any(|name| name == kind.as_str()))
+}

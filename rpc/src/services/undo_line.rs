@@ -1,0 +1,34 @@
+//! The log line for each transaction of an undo.
+
+use storage::access::Caller;
+use tonic::Request;
+use tracing::info;
+
+use crate::auth::caller;
+use crate::wire::UNDO_HEADER;
+use crate::wire::pb::etcdserverpb::{TxnRequest, TxnResponse};
+
+/// A transaction that says that it belongs to an undo.
+pub(super) struct UndoLine {
+    to: i64,
+    keys: usize,
+    caller: Caller,
+}
+
+impl UndoLine {
+    pub(super) fn of(request: &Request<TxnRequest>) -> Option<UndoLine> {
+        let to = request.metadata().get(UNDO_HEADER)?.to_str().ok()?.parse().ok()?;
+        Some(UndoLine { to, keys: request.get_ref().success.len(), caller: caller(request) })
+    }
+
+    pub(super) fn log(&self, reply: &TxnResponse) {
+        let user = match &self.caller {
+            Caller::Named(name) | Caller::LoggedIn(name, _) | Caller::Signed(name, _) => Some(&**name),
+            _ => None,
+        };
+        if reply.succeeded {
+            let revision = reply.header.as_ref().map(|header| header.revision);
+            info!(keys = self.keys, to = self.to, revision, user, "an undo wrote keys");
+        }
+    }
+}

@@ -1,0 +1,114 @@
+//! How the commands reach a server, and what they say if they cannot.
+
+use std::path::Path;
+use std::process::Command;
+
+use kit::pki::{Authority, Pair, expired};
+use kit::support::server::{Server, free_port, program};
+
+use super::connected;
+use super::users::guarded;
+
+/// The exit code, and all that was printed.
+fn ended(command: &mut Command) -> (i32, String) {
+    let output = command.output().unwrap();
+    (output.status.code().unwrap(), String::from_utf8([output.stdout, output.stderr].concat()).unwrap())
+}
+
+fn sternpost(directory: &Path, line: &str) -> Command {
+    let mut command = Command::new(program());
+    command.args(line.split(' ')).current_dir(directory).env_clear();
+    command
+}
+
+#[track_caller]
+fn check(directory: &Path, line: &str, code: i32, part: &str) {
+    let (found, said) = ended(&mut sternpost(directory, line));
+    assert!(found == code && said.contains(part) && (code != 1 || said.lines().count() == 1), "{line}: {said}");
+}
+
+fn save(directory: &Path, name: &str, pair: &Pair) {
+    std::fs::write(directory.join(format!("{name}.crt")), &pair.cert).unwrap();
+    std::fs::write(directory.join(format!("{name}.key")), &pair.key).unwrap();
+}
+
+#[tokio::test]
+async fn every_command_takes_endpoints_as_etcdctl_does() {
+    let (server, mut client) = connected().await;
+    client.put("a", "1", None).await.unwrap();
+    let here = server.scratch();
+    let url = server.url();
+    // It accepts connections and never answers.
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let absent = "unix://absent";
+    for (line, part) in [("snapshot save file", " keys=1 "), ("history a", "created"), ("health", "is healthy")] {
+        check(here, &format!("{line} --help"), 0, "[env: ETCDCTL_ENDPOINTS]");
+        let (code, said) = ended(sternpost(here, line).env("ETCDCTL_ENDPOINTS", &url));
+        assert!(code == 0 && said.contains(part), "{line}: {said}");
+        check(here, &format!("--endpoints {url} {line}"), 0, part);
+        check(here, &format!("--user=a:b --endpoints={} {line}", url.trim_start_matches("http://")), 0, part);
+        check(here, &format!("{line} --endpoints {absent},{url}"), i32::from(line == "health"), part);
+        check(here, &format!("{line} --endpoints {absent}"), 1, "unix://absent: No such file");
+        check(here, &format!("{line} --endpoints {url} --discovery-srv a"), 1, "not supported");
+    }
+    check(here, &format!("show a --endpoints {} --endpoints {url}", silent.local_addr().unwrap()), 0, "\n1");
+}
+
+#[tokio::test]
+async fn a_failure_of_tls_names_its_cause_and_the_next_step() {
+    let mut server = Server::prepare(&[]);
+    let here = &server.scratch().to_owned();
+    let authority = Authority::new("ours");
+    let stranger = Authority::new("theirs");
+    std::fs::write(here.join("ca"), &authority.pem).unwrap();
+    std::fs::write(here.join("other-ca"), &stranger.pem).unwrap();
+    save(here, "server", &authority.issue("server", &["127.0.0.1"], |_| {}));
+    save(here, "good", &authority.client("good"));
+    save(here, "old", &authority.issue("old", &[], expired));
+    save(here, "foreign", &stranger.client("foreign"));
+    for (flag, file) in [("cert-file", "server.crt"), ("key-file", "server.key"), ("trusted-ca-file", "ca")] {
+        server.give(&[&format!("--{flag}={}", here.join(file).display())]);
+    }
+    let port = free_port();
+    let secure = format!("127.0.0.1:{port}");
+    server.listen_too(format!("https://{secure}"));
+    server.start_again().await;
+    let clear = server.url().replace("http://", "");
+    let own = |name: &str| format!("{secure} --cacert ca --cert {name}.crt --key {name}.key");
+    check(here, &format!("snapshot save file --endpoints {}", own("good")), 0, "saved ");
+    for (flags, part) in [
+        (secure.clone(), "TLS"),
+        (format!("{clear} --cacert ca"), "write http://"),
+        (format!("{secure} --cacert ca"), "give --cert and --key"),
+        (format!("{secure} --cacert other-ca"), "no authority in --cacert=other-ca issued it"),
+        (format!("localhost:{port} --cacert ca"), "it is for [127.0.0.1], not for localhost"),
+        (own("old"), "--cert=old.crt: it has expired"),
+        (own("foreign"), "--cert=foreign.crt: give one from an authority in its --trusted-ca-file"),
+    ] {
+        for line in ["history a", "snapshot save file", "health"] {
+            let line = format!("{line} --endpoints {flags}");
+            check(here, &line, 1, part);
+            check(here, &line, 1, flags.split(' ').next().unwrap());
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_missing_or_wrong_login_names_the_flag() {
+    let (server, _, _) = guarded(&[]).await;
+    for line in ["history /ann/a", "snapshot save file"] {
+        let line = format!("{line} --endpoints {}", server.url());
+        check(server.scratch(), &line, 1, "give --user NAME:PASSWORD");
+        check(server.scratch(), &format!("{line} --user ann:wrong"), 1, "check --user and --password");
+    }
+}
+
+#[test]
+fn help_and_version_are_words_too() {
+    let here = tempfile::tempdir().unwrap();
+    for (word, flag) in [("help", "--help"), ("version", "--version"), ("help snapshot save", "snapshot save --help")] {
+        let [by_word, by_flag] = [word, flag].map(|line| ended(&mut sternpost(here.path(), line)));
+        assert!(by_word.0 == 0 && by_word == by_flag, "{by_word:?}");
+    }
+    check(here.path(), "help nonsense", 2, "nonsense");
+}
