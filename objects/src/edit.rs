@@ -10,6 +10,7 @@ use crate::schema::MESSAGES;
 const METADATA: u32 = 1;
 const GENERATION: u32 = 7;
 const IDENTITY: [(u32, &str); 2] = [(5, "uid"), (8, "creationTimestamp")];
+const OWNERS: (u32, &str) = (13, "ownerReferences");
 const DELETION: [(u32, &str); 2] = [(9, "deletionTimestamp"), (10, "deletionGracePeriodSeconds")];
 /// The memory for the fields of both objects and of their metadata.
 const FIELDS_BYTES_MAX: usize = 32 << 20;
@@ -26,6 +27,22 @@ pub struct ObjectEdit<'a> {
 /// The edited object. `None` if it cannot be read, or the living one has another encoding, version or kind.
 pub fn edited(stored: &[u8], edit: ObjectEdit<'_>) -> Option<Vec<u8>> {
     stored.strip_prefix(MAGIC).map_or_else(|| in_json(stored, edit), |envelope| in_protobuf(envelope, edit))
+}
+
+/// The object without its `ownerReferences`. `None` if it cannot be read.
+pub fn without_owners(stored: &[u8]) -> Option<Vec<u8>> {
+    let (number, name) = OWNERS;
+    let Some(envelope) = stored.strip_prefix(MAGIC) else {
+        let object = ObjectText::parse(str::from_utf8(stored).ok()?)?;
+        let metadata = object.inner("metadata")?.with(&[(name, None)]);
+        return Some((object.with(&[("metadata", Some(&metadata))]) + "\n").into_bytes());
+    };
+    let allowance = &mut Allowance::new(FIELDS_BYTES_MAX);
+    let envelope = WireMessage::parse(envelope, allowance)?;
+    let object = envelope.inner(OBJECT, allowance)?;
+    let metadata = bytes_field(METADATA, &object.inner(METADATA, allowance)?.with(&[(number, &[])]));
+    let object = bytes_field(OBJECT, &object.with(&[(METADATA, &metadata)]));
+    Some([MAGIC, &envelope.with(&[(OBJECT, &object)])].concat())
 }
 
 fn in_protobuf(envelope: &[u8], edit: ObjectEdit<'_>) -> Option<Vec<u8>> {

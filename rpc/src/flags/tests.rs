@@ -232,8 +232,8 @@ fn flags_that_etcd_has_dropped_are_accepted_where_they_ask_for_nothing() {
     check_refused("--enable-v2", &[], "version 2 of the API is not served");
     check_usage("--port=2379", "--listen-client-urls");
     check_usage("--initial-cluster-state=EXISTING", "existing");
-    check_usage("--quota-backend-bytes=8G", "write 8589934592");
-    check_usage("--grpc-keepalive-interval=1d", "write 24h");
+    check_usage("--quota-backend-bytes=8X", "is not a size");
+    check_usage("--grpc-keepalive-interval=1y", "is not a duration");
 }
 
 #[test]

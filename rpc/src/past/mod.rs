@@ -1,7 +1,6 @@
 //! A client of the history, for the commands and the page: times, names of objects, and plans that undo changes.
 
 mod client;
-mod disown;
 mod generations;
 mod naming;
 mod plan;

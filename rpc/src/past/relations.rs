@@ -6,7 +6,6 @@ use bytes::Bytes;
 use objects::{ReadableValue, escaped_line};
 use serde_json::Value;
 
-use super::disown::without_owners;
 use super::plan::{UndoStage, UndoStep};
 use super::{PastClient, PastError, UndoPlan, UndoScope};
 
@@ -154,7 +153,7 @@ pub(super) async fn leave_orphans_out(
 fn settle_orphan(scope: &UndoScope, plan: &mut UndoPlan, mut orphan: UndoStep) {
     let owners: Vec<String> = orphan.facts.owners.iter().map(owner_name).collect();
     let why = format!("its owner is gone: {}", owners.join(", "));
-    match orphan.value.as_deref().filter(|_| scope.selection.names(&orphan.key)).and_then(without_owners) {
+    match orphan.value.as_deref().filter(|_| scope.selection.names(&orphan.key)).and_then(objects::without_owners) {
         Some(value) => {
             plan.warnings.push((orphan.key.clone(), format!("{why}; it comes back without ownerReferences")));
             orphan.value = Some(value.into());

@@ -71,7 +71,7 @@ pub(super) enum PageCall {
 }
 
 fn is_veiled(key: &KeyId, reveal: bool) -> bool {
-    !reveal && key.0.split(|byte| *byte == b'/').any(|folder| folder == b"secrets")
+    !reveal && crate::past::is_secret(&key.0, None)
 }
 
 impl PageCall {

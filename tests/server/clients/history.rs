@@ -409,3 +409,14 @@ async fn objects_have_the_names_that_kubectl_takes() {
         check_fails(&server, &format!("{command} -n shop cm"), "cm is a type: name one object");
     }
 }
+
+#[tokio::test]
+async fn an_object_of_any_depth_keeps_its_uid_and_generation() {
+    let (server, mut client) = connected().await;
+    let deep = |leaf: u8| format!(r#","spec":{}{leaf}{}"#, "[".repeat(200), "]".repeat(200));
+    let [old, new] = [1, 5].map(|n| object("example.com/widgets/a/w", &format!(r#","generation":{n}"#), &deep(n)));
+    write(&mut client, &[&old, &new.replace(r#""uid":"w""#, r#""uid":"second""#)]).await;
+    told(&server, "undo -n a widget w --to 2 --changed --yes");
+    let value = String::from_utf8(stored(&mut client, "example.com/widgets/a/w").await.unwrap().1).unwrap();
+    assert!([r#""uid":"second""#, r#""generation":6"#, "[1]"].iter().all(|part| value.contains(part)), "{value}");
+}

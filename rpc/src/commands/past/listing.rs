@@ -63,10 +63,12 @@ pub(crate) fn history(matches: &ArgMatches) -> Result<String, String> {
         {
             match inquiry.story(change) {
                 Some(story) if limit.is_none() => inquiry.print_story(&story, &mut day)?,
-                story => newest.extend(story),
+                // A story holds decoded values, which are far larger than the stored ones.
+                story => newest.extend(story.map(|story| story.change)),
             }
         }
-        newest.iter().rev().try_for_each(|story| inquiry.print_story(story, &mut day))
+        let mut stories = newest.into_iter().rev().filter_map(|change| inquiry.story(change));
+        stories.try_for_each(|story| inquiry.print_story(&story, &mut day))
     })
 }
 
