@@ -35,6 +35,7 @@ pub(crate) use own_thread::on_own_thread;
 #[cfg(test)]
 pub(crate) use own_thread::while_threads_are_busy;
 pub(crate) use serve::serve;
+pub(crate) use tls::DialledStream;
 pub(crate) use tls::{Allowed, ClientCertificates, ClientName, Named, SelfSigned, Tls, TlsSettings, Versions, suites};
 pub(crate) use turn::Turn;
 pub(crate) use unknown::Methods;

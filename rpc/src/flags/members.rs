@@ -51,7 +51,7 @@ pub(super) fn build(matches: &ArgMatches, data_dir: &Path, limits: Limits) -> Re
         return Err(format!("--initial-cluster: {url:?} comes twice, or is no URL such as https://10.0.0.1:2380"));
     }
     let listen = url::listen(text(matches, "listen-peer-urls"), Serves::Pages)?;
-    let pair = |cert, key| path(matches, cert).zip(path(matches, key));
+    let pair = |cert, key| Some([(cert, path(matches, cert)?), (key, path(matches, key)?)]);
     let [heartbeat, election] =
         ["heartbeat-interval", "election-timeout"].map(|flag| Duration::from_millis(count(matches, flag).max(1)));
     let compare_interval =
@@ -63,6 +63,7 @@ pub(super) fn build(matches: &ArgMatches, data_dir: &Path, limits: Limits) -> Re
             accepts_any: is_given(matches, "peer-auto-tls"),
             own: pair("peer-client-cert-file", "peer-client-key-file")
                 .or_else(|| pair("peer-cert-file", "peer-key-file")),
+            rules: None,
         },
         name,
         initial_cluster,
@@ -122,5 +123,5 @@ fn listener_tls(
         }
     };
     let (versions, suites) = tls::versions_and_suites(matches, &mut Vec::new())?;
-    Ok(Some(TlsSettings { cert_file, key_file, self_signed, clients, versions, suites }))
+    Ok(Some(TlsSettings { flags: TlsSettings::PEER_FLAGS, cert_file, key_file, self_signed, clients, versions, suites }))
 }

@@ -19,13 +19,12 @@ use rustls::{ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme
 use storage::{Clock, SystemClock};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
-use tokio_rustls::client::TlsStream;
 use tonic::transport::{Channel, Endpoint};
 use tower::ServiceExt;
 
 use super::protocol::{MEDIA_TYPE, PATH, PacketStream, PeerGreeting, PeerQuestion};
 use super::settings::{MemberSettings, PeerTrust};
-use crate::edge::Named;
+use crate::edge::{DialledStream, Named};
 
 /// A connection that is made when it is needed, and again after it broke. A silent one breaks after three election
 /// timeouts: TCP alone would take minutes to find a healed network. Errors are one line.
@@ -78,13 +77,14 @@ fn cause(error: &dyn std::error::Error) -> String {
 }
 
 /// Reads the files for each connection, so that new certificates need no restart.
-async fn shake_hands(uri: Uri, trust: PeerTrust) -> io::Result<TokioIo<TlsStream<TcpStream>>> {
+async fn shake_hands(uri: Uri, trust: PeerTrust) -> io::Result<TokioIo<DialledStream>> {
     let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
     let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
     let stream = TcpStream::connect((host, uri.port_u16().unwrap_or(443))).await?;
     stream.set_nodelay(true)?;
     let config = trust.config().map_err(io::Error::other)?;
-    TlsConnector::from(Arc::new(config)).connect(name, stream).await.map(TokioIo::new)
+    let stream = TlsConnector::from(Arc::new(config)).connect(name, stream).await?;
+    DialledStream::judge(stream, trust.rules).await.map(TokioIo::new)
 }
 
 impl PeerTrust {
@@ -104,9 +104,8 @@ impl PeerTrust {
         };
         let mut config = match &self.own {
             None => builder.with_no_client_auth(),
-            Some((cert, key)) => {
-                let (cert, key) =
-                    (Named { flag: "peer-cert-file", path: cert }, Named { flag: "peer-key-file", path: key });
+            Some(files) => {
+                let [cert, key] = files.each_ref().map(|(flag, path)| Named { flag, path });
                 builder
                     .with_client_auth_cert(cert.certificates()?, key.private_key()?)
                     .map_err(|error| key.refuse(error))?

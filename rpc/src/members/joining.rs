@@ -30,7 +30,7 @@ const PATIENCE: Duration = Duration::from_secs(60);
 /// Opens the directory as a member's and serves the peer URLs until the process ends. Blocks; needs a runtime.
 pub(crate) fn start(
     (dir, options, environment): (&Path, Options, &Environment),
-    settings: MemberSettings,
+    mut settings: MemberSettings,
     tokens: TokenSettings,
     metrics: Arc<Metrics>,
     hash: fn(&Keyspace, i64) -> Option<KeysHash>,
@@ -38,6 +38,7 @@ pub(crate) fn start(
     let tail_bytes = 2 * options.recent_bytes as u64;
     let directory = MemberDirectory::lock(dir, options, environment)?;
     let tls = load_tls(&settings).map_err(Departure::Failed)?;
+    settings.trust.rules.clone_from(&tls);
     // A port in use must not leave a founded cluster behind. Others would wait at a port that is not served yet.
     let bind = || Handle::current().block_on(edge::bind(&settings.listen)).map_err(Departure::Failed);
     drop(bind()?);
@@ -73,8 +74,7 @@ fn load_tls(settings: &MemberSettings) -> Result<Option<Arc<Tls>>, String> {
     }
     let Some(tls) = settings.tls.clone() else { return Ok(None) };
     settings.trust.config()?;
-    let as_peer_flag = |why: String| why.replace("--client-crl", "--crl").replace("--", "--peer-");
-    Tls::load(tls).map(|tls| Some(Arc::new(tls))).map_err(as_peer_flag)
+    Tls::load(tls).map(|tls| Some(Arc::new(tls)))
 }
 
 /// Turns the last member of a cluster into a single node; with `force` any member. Blocks.

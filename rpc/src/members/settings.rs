@@ -2,12 +2,13 @@
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 use storage::MemberId;
 
-use crate::edge::{Endpoint, Limits, TlsSettings};
+use crate::edge::{Endpoint, Limits, Tls, TlsSettings};
 
 /// The settings of a member.
 #[derive(Clone, Debug)]
@@ -37,8 +38,11 @@ pub(crate) struct PeerTrust {
     pub(crate) authorities: Option<PathBuf>,
     /// Without authorities, any certificate is accepted: `--peer-auto-tls` encrypts and proves nothing.
     pub(crate) accepts_any: bool,
-    /// Certificate and key.
-    pub(crate) own: Option<(PathBuf, PathBuf)>,
+    /// Certificate and key, each with its flag.
+    pub(crate) own: Option<[(&'static str, PathBuf); 2]>,
+    /// The files of the peer URLs, once the start has loaded them. Their revocations and allowed names hold for dialled
+    /// members too.
+    pub(crate) rules: Option<Arc<Tls>>,
 }
 
 impl MemberSettings {

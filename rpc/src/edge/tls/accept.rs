@@ -4,6 +4,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use rustls::ServerConfig;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
@@ -11,6 +12,7 @@ use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 
 use super::name::{ClientName, common_name};
+use super::refusals::explained;
 use super::reload::Tls;
 use crate::edge::on_own_thread;
 
@@ -27,18 +29,19 @@ impl Tls {
     where
         S: AsyncRead + AsyncWrite + Unpin,
     {
-        let tls = Arc::clone(&self);
-        let handshake = async {
-            // A slow file system must not lock clients out: fall back to the loaded configuration.
-            let config = match timeout(patience / 2, on_own_thread(&LOOKS, move || tls.current())).await {
-                Ok(Ok(config)) => config,
-                _ => self.in_use(),
-            };
-            TlsAcceptor::from(config).accept(stream).await
-        };
-        let stream = timeout(patience, handshake).await??;
+        let handshake = async { TlsAcceptor::from(self.refreshed(patience / 2).await).accept(stream).await };
+        let stream = timeout(patience, handshake).await?.map_err(|error| explained(error, self.settings.flags))?;
         let client = self.client_name(&stream);
         Ok((stream, client))
+    }
+
+    /// Checks the files. A slow file system must not lock anybody out: after `patience`, the loaded configuration serves.
+    pub(super) async fn refreshed(self: &Arc<Self>, patience: Duration) -> Arc<ServerConfig> {
+        let tls = Arc::clone(self);
+        match timeout(patience, on_own_thread(&LOOKS, move || tls.current())).await {
+            Ok(Ok(config)) => config,
+            _ => self.in_use(),
+        }
     }
 
     fn client_name<S>(&self, stream: &TlsStream<S>) -> Option<ClientName> {

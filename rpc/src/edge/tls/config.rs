@@ -13,7 +13,7 @@ use tracing::warn;
 
 use super::files::Named;
 use super::revocation::RevocationList;
-use super::settings::{ClientCertificates, TlsSettings};
+use super::settings::{ClientCertificates, TlsFlags, TlsSettings};
 use super::verifier::Verifier;
 use super::x509::as_version_3;
 
@@ -48,7 +48,7 @@ impl TlsSettings {
         if self.self_signed.is_none() {
             return self.build(None).map(drop);
         }
-        self.clients.as_ref().map_or(Ok(()), |clients| verifier(clients, None).map(drop))
+        self.clients.as_ref().map_or(Ok(()), |clients| verifier(clients, self.flags, None).map(drop))
     }
 
     /// Reads every file; the error is one line. Key pair, authorities and revocations each fall back to their `old` value, so that one
@@ -64,7 +64,7 @@ impl TlsSettings {
             .with_protocol_versions(&versions)
             .map_err(|error| format!("--cipher-suites and the versions of TLS do not fit together: {error}"))?;
         let old_verifier = old.and_then(|old| old.verifier.as_deref());
-        let verifier = self.clients.as_ref().map(|clients| verifier(clients, old_verifier)).transpose()?;
+        let verifier = self.clients.as_ref().map(|clients| verifier(clients, self.flags, old_verifier)).transpose()?;
         let builder = match verifier.clone() {
             Some(verifier) => builder.with_client_cert_verifier(verifier),
             None => builder.with_no_client_auth(),
@@ -83,8 +83,8 @@ impl TlsSettings {
     }
 
     fn certified_key(&self, provider: &CryptoProvider) -> Result<CertifiedKey, String> {
-        let cert = Named { flag: "cert-file", path: &self.cert_file };
-        let key = Named { flag: "key-file", path: &self.key_file };
+        let cert = Named { flag: self.flags.cert_file, path: &self.cert_file };
+        let key = Named { flag: self.flags.key_file, path: &self.key_file };
         let chain = cert.certificates()?;
         let checked = CertifiedKey::from_der(chain.iter().map(as_version_3).collect(), key.private_key()?, provider);
         checked.map(|checked| CertifiedKey::new(chain, checked.key)).map_err(|error| match error {
@@ -107,20 +107,21 @@ fn or_old<T: Clone>(new: Result<T, String>, old: Option<&T>) -> Result<T, String
     new
 }
 
-fn verifier(clients: &ClientCertificates, old: Option<&Verifier>) -> Result<Arc<Verifier>, String> {
-    let authorities = or_old(authorities(&clients.trusted_ca_file), old.map(|old| &old.authorities))?;
+fn verifier(clients: &ClientCertificates, flags: &TlsFlags, old: Option<&Verifier>) -> Result<Arc<Verifier>, String> {
+    let trusted = Named { flag: flags.trusted_ca_file, path: &clients.trusted_ca_file };
+    let authorities = or_old(authorities(trusted), old.map(|old| &old.authorities))?;
     let in_use = old.map(|old| &old.revoked);
     let read = |path| {
-        let (file, in_use) = (Named { flag: "client-crl-file", path }, in_use.map(Vec::as_slice).unwrap_or_default());
-        let read = |list: &[u8]| RevocationList::read(list, &authorities, in_use).map_err(|why| file.refuse(why));
+        let (file, in_use) = (Named { flag: flags.crl_file, path }, in_use.map(Vec::as_slice).unwrap_or_default());
+        let read = |list: &[u8]| RevocationList::read(list, &authorities, in_use, flags).map_err(|why| file.refuse(why));
         file.revocation_lists()?.iter().map(|list| read(list)).collect()
     };
     let revoked = or_old(clients.crl_file.as_deref().map_or(Ok(Vec::new()), read), in_use)?;
     Ok(Arc::new(Verifier::new(authorities, revoked, clients.allowed.clone())))
 }
 
-fn authorities(path: &Path) -> Result<Vec<TrustAnchor<'static>>, String> {
-    let (ca, mut store) = (Named { flag: "trusted-ca-file", path }, RootCertStore::empty());
+fn authorities(ca: Named<'_>) -> Result<Vec<TrustAnchor<'static>>, String> {
+    let mut store = RootCertStore::empty();
     for certificate in ca.certificates()? {
         store.add(certificate).map_err(|error| ca.refuse(format_args!("a certificate cannot be read: {error}")))?;
     }

@@ -2,6 +2,7 @@
 
 mod accept;
 mod config;
+mod dialled;
 mod files;
 mod name;
 mod refusals;
@@ -16,6 +17,7 @@ pub(super) mod tests;
 mod verifier;
 mod x509;
 
+pub(crate) use dialled::DialledStream;
 pub(crate) use files::Named;
 pub(crate) use name::ClientName;
 pub(super) use refusals::tell;

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use rustls::ServerConfig;
 use rustls::pki_types::{CertificateDer, UnixTime};
-use rustls::server::danger::ClientCertVerifier;
 use tokio::sync::{Semaphore, watch};
 use tracing::{info, warn};
 
@@ -14,6 +13,7 @@ use super::files::{Stamp, stamp};
 use super::refusals::reason;
 use super::self_signed;
 use super::settings::TlsSettings;
+use super::verifier::Purpose;
 use crate::edge::on_own_thread;
 
 /// The pause between two checks of the files; a revoked client stays connected about this long.
@@ -33,7 +33,7 @@ impl Tls {
     /// Loads everything, and makes the certificate first if that was asked for. Blocks. The error is one line.
     pub(crate) fn load(settings: TlsSettings) -> Result<Tls, String> {
         if let Some(wanted) = &settings.self_signed {
-            self_signed::prepare(&settings.cert_file, &settings.key_file, wanted)?;
+            self_signed::prepare(&settings, wanted)?;
         }
         let stamps = stamps(&settings);
         let loaded = watch::Sender::new(Arc::new(settings.build(None)?));
@@ -73,7 +73,8 @@ impl Tls {
             let Some(verifier) = self.loaded.borrow().verifier.clone() else { return };
             let overdue = verifier.revoked.iter().filter_map(|list| list.overdue(UnixTime::now())).max();
             if let Some(next_update) = overdue.filter(|_| overdue != warned) {
-                warn!(%next_update, "the list of --client-crl-file has expired: newer revocations may be missing");
+                let flag = self.settings.flags.crl_file;
+                warn!(%next_update, "the list of --{flag} has expired: newer revocations may be missing");
             }
             warned = overdue;
             tokio::time::sleep(CHECK_INTERVAL).await;
@@ -83,23 +84,31 @@ impl Tls {
         }
     }
 
-    /// Waits until changed files refuse a client that was just accepted, and returns the reason. Validity is judged at the time of the
-    /// handshake, so a certificate that expires keeps its connection.
+    /// Waits until changed files refuse a client that was just accepted, and returns the reason.
     pub(in crate::edge) async fn until_refused(&self, chain: Vec<CertificateDer<'static>>) -> String {
-        let (mut loaded, accepted_at) = (self.loaded.subscribe(), UnixTime::now());
+        self.until_refused_as(Purpose::Client, &chain).await
+    }
+
+    /// Validity is judged at the time of the handshake, so a certificate that expires keeps its connection.
+    pub(super) async fn until_refused_as(&self, purpose: Purpose, chain: &[CertificateDer<'_>]) -> String {
+        let mut loaded = self.loaded.subscribe();
+        let accepted_at = UnixTime::now();
         // The first round covers a change during the handshake.
         loaded.mark_changed();
-        while let Some((own, intermediates)) = chain.split_first()
-            && loaded.changed().await.is_ok()
-        {
-            let verifier = loaded.borrow_and_update().verifier.clone();
-            if let Some(Err(error)) =
-                verifier.map(|verifier| verifier.verify_client_cert(own, intermediates, accepted_at))
-            {
-                return reason(&error);
+        while loaded.changed().await.is_ok() {
+            if let Some(why) = self.refusal(purpose, chain, accepted_at) {
+                return why;
             }
         }
         std::future::pending().await
+    }
+
+    /// Why the files that were loaded last refuse a chain, if they do.
+    pub(super) fn refusal(&self, purpose: Purpose, chain: &[CertificateDer<'_>], now: UnixTime) -> Option<String> {
+        let verifier = self.loaded.borrow().verifier.clone()?;
+        let (own, intermediates) = chain.split_first()?;
+        let error = verifier.check(purpose, own, intermediates, now).err()?;
+        Some(reason(&error, self.settings.flags))
     }
 }
 

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use der::{DateTime, Tag};
 use rustls::pki_types::{TrustAnchor, UnixTime};
 
+use super::settings::TlsFlags;
 use super::signatures::is_signed_by;
 use super::x509::{DerElement, SignedObject, elements};
 
@@ -24,13 +25,15 @@ impl RevocationList {
         bytes: &[u8],
         authorities: &[TrustAnchor<'_>],
         in_use: &[RevocationList],
+        flags: &TlsFlags,
     ) -> Result<RevocationList, String> {
         let parsed = SignedObject::parse(bytes).and_then(|object| Some((parse(object.body.content)?, object)));
         let (list, object) = parsed.ok_or("not a list of revoked certificates in DER or PEM")?;
         let signer = authorities.iter().find(|authority| is_signed_by(&object, authority));
-        let signer = signer.ok_or(
-            "no authority of --trusted-ca-file signed this list; that file must hold the certificate of its issuer",
-        )?;
+        let signer = signer.ok_or_else(|| {
+            let flag = flags.trusted_ca_file;
+            format!("no authority of --{flag} signed this list; that file must hold the certificate of its issuer")
+        })?;
         let list = RevocationList { signer: signer.subject_public_key_info.to_vec(), ..list };
         match in_use.iter().filter(|old| old.signer == list.signer).map(|old| old.issued).min() {
             Some(old) if list.issued < old => {

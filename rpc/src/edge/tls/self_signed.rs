@@ -13,13 +13,14 @@ use tracing::info;
 use webpki::{EndEntityCert, KeyUsage, anchor_from_trusted_cert};
 
 use super::files::Named;
-use super::settings::SelfSigned;
+use super::settings::{SelfSigned, TlsSettings};
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
 
 /// Makes certificate and key unless both are there and the certificate is still good. The error is one line.
-pub(super) fn prepare(cert_file: &Path, key_file: &Path, wanted: &SelfSigned) -> Result<(), String> {
-    if cert_file.exists() && key_file.exists() && !has_expired(cert_file)? {
+pub(super) fn prepare(settings: &TlsSettings, wanted: &SelfSigned) -> Result<(), String> {
+    let TlsSettings { cert_file, key_file, flags, .. } = settings;
+    if cert_file.exists() && key_file.exists() && !has_expired(Named { flag: flags.auto_tls, path: cert_file })? {
         return Ok(());
     }
     let (cert, key) = make(wanted).map_err(|error| format!("cannot make a certificate: {error}"))?;
@@ -31,8 +32,8 @@ pub(super) fn prepare(cert_file: &Path, key_file: &Path, wanted: &SelfSigned) ->
     Ok(())
 }
 
-fn has_expired(cert_file: &Path) -> Result<bool, String> {
-    let certificates = Named { flag: "auto-tls", path: cert_file }.certificates()?;
+fn has_expired(cert_file: Named<'_>) -> Result<bool, String> {
+    let certificates = cert_file.certificates()?;
     Ok(certificates
         .first()
         .is_some_and(|certificate| matches!(verify(certificate), Err(webpki::Error::CertExpired { .. }))))

@@ -8,6 +8,8 @@ use rustls::pki_types::ServerName;
 /// The values of the TLS flags.
 #[derive(Clone, Debug)]
 pub(crate) struct TlsSettings {
+    /// The flags that gave these values.
+    pub(crate) flags: &'static TlsFlags,
     /// The server's certificate and its intermediate certificates.
     pub(crate) cert_file: PathBuf,
     /// Its private key.
@@ -20,6 +22,40 @@ pub(crate) struct TlsSettings {
     pub(crate) versions: Versions,
     /// The cipher suites offered.
     pub(crate) suites: Vec<SupportedCipherSuite>,
+}
+
+/// The names that messages give to the flags, without dashes.
+#[derive(Debug)]
+pub(crate) struct TlsFlags {
+    pub(super) cert_file: &'static str,
+    pub(super) key_file: &'static str,
+    pub(super) trusted_ca_file: &'static str,
+    pub(super) crl_file: &'static str,
+    pub(super) auto_tls: &'static str,
+    /// The other side of a connection.
+    pub(super) partner: &'static str,
+}
+
+impl TlsSettings {
+    /// The flags for the URLs of clients.
+    pub(crate) const CLIENT_FLAGS: &TlsFlags = &TlsFlags {
+        cert_file: "cert-file",
+        key_file: "key-file",
+        trusted_ca_file: "trusted-ca-file",
+        crl_file: "client-crl-file",
+        auto_tls: "auto-tls",
+        partner: "client",
+    };
+
+    /// The flags for the URLs of members.
+    pub(crate) const PEER_FLAGS: &TlsFlags = &TlsFlags {
+        cert_file: "peer-cert-file",
+        key_file: "peer-key-file",
+        trusted_ca_file: "peer-trusted-ca-file",
+        crl_file: "peer-crl-file",
+        auto_tls: "peer-auto-tls",
+        partner: "member",
+    };
 }
 
 /// The settings of a self-signed certificate.

@@ -1,4 +1,4 @@
-//! Decides which clients are let in.
+//! Decides which clients are let in, and which members may be dialled.
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -18,11 +18,11 @@ use super::x509::{SignedObject, as_version_3, rsa_bits};
 
 /// Smaller keys are too weak; ring verifies no larger ones.
 const RSA_BITS: RangeInclusive<usize> = 2048..=8192;
-/// `clientAuth` and `anyExtendedKeyUsage`.
-const PURPOSES: [KeyPurposeId<'static>; 2] =
-    [KeyPurposeId::new(&[0x2b, 6, 1, 5, 5, 7, 3, 2]), KeyPurposeId::new(&[0x55, 0x1d, 0x25, 0])];
+const CLIENT_AUTH: KeyPurposeId<'static> = KeyPurposeId::new(&[0x2b, 6, 1, 5, 5, 7, 3, 2]);
+const SERVER_AUTH: KeyPurposeId<'static> = KeyPurposeId::new(&[0x2b, 6, 1, 5, 5, 7, 3, 1]);
+const ANY_PURPOSE: KeyPurposeId<'static> = KeyPurposeId::new(&[0x55, 0x1d, 0x25, 0]);
 
-/// Accepts a client certificate that a trusted authority issued, that is not revoked, and that has an allowed subject.
+/// Accepts a certificate that a trusted authority issued, that is not revoked, and that has an allowed subject.
 #[derive(Debug)]
 pub(super) struct Verifier {
     pub(super) authorities: Vec<TrustAnchor<'static>>,
@@ -66,17 +66,25 @@ fn chain_error(error: webpki::Error) -> Error {
     }
 }
 
-/// Accepts a certificate that names no purpose, or one of `PURPOSES`.
-struct ClientPurpose;
+/// The side of the connection that showed a certificate. One that names no purpose suits both.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Purpose {
+    Client,
+    Server,
+}
 
-impl ExtendedKeyUsageValidator for ClientPurpose {
+impl ExtendedKeyUsageValidator for Purpose {
     fn validate(&self, purposes: KeyPurposeIdIter<'_, '_>) -> Result<(), webpki::Error> {
         let purposes = purposes.collect::<Result<Vec<_>, _>>()?;
-        if purposes.is_empty() || purposes.iter().any(|purpose| PURPOSES.contains(purpose)) {
+        let (wanted, required) = match self {
+            Purpose::Client => (CLIENT_AUTH, webpki::KeyUsage::client_auth()),
+            Purpose::Server => (SERVER_AUTH, webpki::KeyUsage::server_auth()),
+        };
+        if purposes.is_empty() || purposes.contains(&wanted) || purposes.contains(&ANY_PURPOSE) {
             return Ok(());
         }
         let context =
-            webpki::RequiredEkuNotFoundContext { required: webpki::KeyUsage::client_auth(), present: Vec::new() };
+            webpki::RequiredEkuNotFoundContext { required, present: Vec::new() };
         Err(webpki::Error::RequiredEkuNotFoundContext(context))
     }
 }
@@ -98,9 +106,24 @@ impl Verifier {
         Verifier { authorities, hints, handshake, revoked, allowed }
     }
 
+    /// Checks chain, revocations and subject.
+    pub(super) fn check(
+        &self,
+        purpose: Purpose,
+        own: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        now: UnixTime,
+    ) -> Result<(), Error> {
+        self.check_chain(purpose, own, intermediates, now)?;
+        self.check_revoked(own)?;
+        intermediates.iter().try_for_each(|certificate| self.check_revoked(certificate))?;
+        self.check_allowed(&as_version_3(own))
+    }
+
     /// Checks key size, chain, signatures, times and purpose.
     fn check_chain(
         &self,
+        purpose: Purpose,
         original: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
@@ -116,7 +139,7 @@ impl Verifier {
         let (relabelled, original) = (body(&relabelled)?, body(original)?);
         let accepted: Vec<_> = algorithms().map(|algorithm| OverOriginal { algorithm, relabelled, original }).collect();
         let accepted: Vec<_> = accepted.iter().map(|one| one as &dyn SignatureVerificationAlgorithm).collect();
-        let path = parsed.verify_for_usage(&accepted, &self.authorities, intermediates, now, ClientPurpose, None, None);
+        let path = parsed.verify_for_usage(&accepted, &self.authorities, intermediates, now, purpose, None, None);
         path.map(drop).map_err(chain_error)
     }
 
@@ -162,11 +185,7 @@ impl ClientCertVerifier for Verifier {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        self.check_chain(end_entity, intermediates, now)?;
-        self.check_revoked(end_entity)?;
-        intermediates.iter().try_for_each(|certificate| self.check_revoked(certificate))?;
-        self.check_allowed(&as_version_3(end_entity))?;
-        Ok(ClientCertVerified::assertion())
+        self.check(Purpose::Client, end_entity, intermediates, now).map(|()| ClientCertVerified::assertion())
     }
 
     fn verify_tls12_signature(

@@ -1,0 +1,100 @@
+//! Judges the certificate of a dialled member by the rules for callers, for as long as the connection is open.
+
+use std::io::{self, IoSlice};
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
+use rustls::pki_types::UnixTime;
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::net::TcpStream;
+use tokio_rustls::client::TlsStream;
+use tracing::warn;
+
+use super::reload::Tls;
+use super::verifier::Purpose;
+
+/// How long a new connection waits for a look at the files.
+const LOOK_PATIENCE: Duration = Duration::from_millis(500);
+
+/// A connection whose reads and writes fail once changed files refuse the other side.
+pub(crate) struct DialledStream {
+    stream: TlsStream<TcpStream>,
+    verdict: Verdict,
+}
+
+enum Verdict {
+    /// The future resolves with the reason of a refusal.
+    Accepted(BoxFuture<'static, String>),
+    Refused(String),
+}
+
+impl DialledStream {
+    /// Takes a connection after its handshake, before any data is sent. Without `rules` it is never refused.
+    pub(crate) async fn judge(stream: TlsStream<TcpStream>, rules: Option<Arc<Tls>>) -> io::Result<DialledStream> {
+        let Some(rules) = rules else {
+            return Ok(DialledStream { stream, verdict: Verdict::Accepted(std::future::pending().boxed()) });
+        };
+        let (socket, session) = stream.get_ref();
+        let to = socket.peer_addr()?;
+        let chain = session.peer_certificates().unwrap_or_default().to_vec();
+        rules.refreshed(LOOK_PATIENCE).await;
+        if let Some(why) = rules.refusal(Purpose::Server, &chain, UnixTime::now()) {
+            return Err(io::Error::other(why));
+        }
+        let refusal = async move {
+            let why = rules.until_refused_as(Purpose::Server, &chain).await;
+            warn!(%to, why, "an open connection is closed");
+            why
+        };
+        Ok(DialledStream { stream, verdict: Verdict::Accepted(refusal.boxed()) })
+    }
+
+    /// The stream, unless it is refused. A later refusal wakes the task.
+    fn usable(&mut self, context: &mut Context<'_>) -> io::Result<Pin<&mut TlsStream<TcpStream>>> {
+        if let Verdict::Accepted(refusal) = &mut self.verdict
+            && let Poll::Ready(why) = refusal.poll_unpin(context)
+        {
+            self.verdict = Verdict::Refused(why);
+        }
+        match &self.verdict {
+            Verdict::Accepted(_) => Ok(Pin::new(&mut self.stream)),
+            Verdict::Refused(why) => Err(io::Error::other(why.clone())),
+        }
+    }
+}
+
+impl AsyncRead for DialledStream {
+    fn poll_read(self: Pin<&mut Self>, context: &mut Context<'_>, into: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        self.get_mut().usable(context)?.poll_read(context, into)
+    }
+}
+
+impl AsyncWrite for DialledStream {
+    fn poll_write(self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        self.get_mut().usable(context)?.poll_write(context, bytes)
+    }
+
+    fn poll_write_vectored(
+        self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        slices: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        self.get_mut().usable(context)?.poll_write_vectored(context, slices)
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        self.stream.is_write_vectored()
+    }
+
+    fn poll_flush(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.get_mut().usable(context)?.poll_flush(context)
+    }
+
+    fn poll_shutdown(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.get_mut().usable(context)?.poll_shutdown(context)
+    }
+}
