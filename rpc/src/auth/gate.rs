@@ -121,12 +121,13 @@ impl Credentials {
         Some(token.strip_prefix("Bearer ").unwrap_or(token))
     }
 
-    /// The caller as of now. A token goes before a certificate. Errors: `LoginVoid` for an unknown or expired token.
+    /// The caller as of now. A token goes before a certificate. Errors: `LoginVoid` for an unknown or expired token;
+    /// `OldRevision` for a JWT of other users and roles.
     pub(crate) fn caller(&self, tokens: &Tokens, access: &Access) -> Judged<Caller> {
         let Some(token) = self.token().filter(|_| access.is_enabled()) else {
             return Ok(self.certificate.clone().map_or(Caller::Nobody, Caller::Named));
         };
-        tokens.caller(token).ok_or(AccessError::LoginVoid)
+        tokens.caller_among(token, access)
     }
 }
 

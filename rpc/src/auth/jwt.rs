@@ -1,5 +1,8 @@
 //! JSON Web Tokens with etcd's claims, signed and verified by the libraries that TLS uses.
 //!
+//! One more claim, `login`, ties a token to the password that it was issued for. The revision alone cannot: it goes back
+//! with a restore, and then counts other changes.
+//!
 //! The flag alone chooses the algorithm. No part of a token is parsed before its signature is verified.
 
 use std::fmt;
@@ -9,6 +12,7 @@ use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD as BASE64;
 use der::Decode;
 use der::asn1::{AnyRef, BitStringRef, UintRef};
+use ring::digest::{SHA256, digest};
 use ring::hmac;
 use ring::signature::{self, UnparsedPublicKey, VerificationAlgorithm};
 use rustls::SignatureScheme;
@@ -16,7 +20,7 @@ use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, SubjectPublicKeyInfoDer};
 use rustls::sign::Signer;
 use serde_json::{Value, json};
-use storage::access::Caller;
+use storage::access::{Access, AccessError, Caller, Judged};
 
 /// A longer token is refused without being hashed.
 const TOKEN_BYTES_MAX: usize = 16 << 10;
@@ -31,6 +35,22 @@ enum KeyMaterial {
     Secret(hmac::Key),
     /// Without a signer, the server only accepts tokens that others sign.
     Pair(Option<Box<dyn Signer>>, UnparsedPublicKey<Vec<u8>>),
+}
+
+/// The content of a genuine token.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct TokenClaims {
+    pub(super) caller: Caller,
+    /// `None` in a simple token, and in the JWT of another issuer.
+    pub(super) login: Option<LoginMark>,
+}
+
+/// Stands for one setting of a password. It reveals nothing: the hash that it is made of has a secret, random salt.
+type LoginMark = [u8; 16];
+
+fn login_mark(access: &Access, user: &str) -> Option<LoginMark> {
+    let hash = access.user(user).ok()?.password.as_ref()?;
+    digest(&SHA256, &hash.0).as_ref().first_chunk().copied()
 }
 
 impl JwtKeys {
@@ -60,9 +80,10 @@ impl JwtKeys {
     }
 
     /// A token that expires at a time since 1970; `None` without a private key.
-    pub(super) fn sign(&self, user: &str, revision: u64, expires: Duration) -> Option<String> {
+    pub(super) fn sign(&self, user: &str, access: &Access, expires: Duration) -> Option<String> {
         let header = json!({"alg": self.method, "typ": "JWT"});
-        let claims = json!({"exp": expires.as_secs(), "revision": revision, "username": user});
+        let login = BASE64.encode(login_mark(access, user)?);
+        let claims = json!({"exp": expires.as_secs(), "login": login, "revision": access.revision(), "username": user});
         let signed = [header, claims].map(|part| BASE64.encode(part.to_string())).join(".");
         let signature = match &self.material {
             KeyMaterial::Secret(key) => hmac::sign(key, signed.as_bytes()).as_ref().to_vec(),
@@ -76,8 +97,8 @@ impl JwtKeys {
         Some(format!("{signed}.{}", BASE64.encode(signature)))
     }
 
-    /// The caller and the expiry of a token that is genuine and valid at `now`.
-    pub(super) fn verify(&self, token: &str, now: Duration) -> Option<(Caller, Duration)> {
+    /// The claims and the expiry of a token that is genuine and valid at `now`.
+    pub(super) fn verify(&self, token: &str, now: Duration) -> Option<(TokenClaims, Duration)> {
         let (signed, signature) = token.rsplit_once('.').filter(|_| token.len() <= TOKEN_BYTES_MAX)?;
         let signature = BASE64.decode(signature).ok()?;
         match &self.material {
@@ -93,7 +114,18 @@ impl JwtKeys {
         };
         let valid = time("nbf", Duration::ZERO)?..time("exp", Duration::MAX)?;
         let caller = Caller::Signed(claims.get("username")?.as_str()?.into(), claims.get("revision")?.as_u64()?);
-        (*header.get("alg")? == self.method && valid.contains(&now)).then_some((caller, valid.end))
+        let login = claims.get("login").and_then(|login| BASE64.decode(login.as_str()?).ok()?.try_into().ok());
+        (*header.get("alg")? == self.method && valid.contains(&now))
+            .then_some((TokenClaims { caller, login }, valid.end))
+    }
+
+    /// Refuses a token of users and roles that this store never had, or has no longer. A server that signs nothing
+    /// takes any later revision: its issuer need not know the count.
+    pub(super) fn check_origin(&self, claims: &TokenClaims, access: &Access) -> Judged<()> {
+        let signs = !matches!(self.material, KeyMaterial::Pair(None, _));
+        let is_ahead = signs && matches!(claims.caller, Caller::Signed(_, revision) if revision > access.revision());
+        let has_other_password = claims.login.is_some() && claims.login != login_mark(access, claims.caller.name());
+        if is_ahead || has_other_password { Err(AccessError::OldRevision) } else { Ok(()) }
     }
 }
 
@@ -145,8 +177,16 @@ impl fmt::Debug for JwtKeys {
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
+    use storage::access::{PasswordHash, User};
+
     use super::*;
+
+    /// The users `ann` and `bob`, both with this hash.
+    pub(in crate::auth) fn users(revision: u64, hash: &'static str) -> Access {
+        let user = User::new(Some(PasswordHash(hash.into())), Default::default());
+        Access::new(true, revision, ["ann", "bob"].map(|name| (name.to_owned(), user.clone())), [])
+    }
 
     #[test]
     fn the_public_key_accepts_a_token_until_it_expires_and_no_altered_one() {
@@ -156,9 +196,11 @@ mod tests {
             let (private, public) = (pair.serialize_pem(), pair.public_key_pem());
             let signing = JwtKeys::new(method, Some(private.as_bytes()), None).expect("keys");
             let verifying = JwtKeys::new(method, None, Some(public.as_bytes())).expect("keys");
-            let token = signing.sign("ann", 7, expires).expect("a token");
-            assert_eq!(verifying.verify(&token, now), Some((Caller::Signed("ann".into(), 7), expires)));
-            assert_eq!((verifying.verify(&token, expires), verifying.sign("ann", 7, expires)), (None, None));
+            let access = users(7, "hash");
+            let token = signing.sign("ann", &access, expires).expect("a token");
+            let claims = TokenClaims { caller: Caller::Signed("ann".into(), 7), login: login_mark(&access, "ann") };
+            assert_eq!(verifying.verify(&token, now), Some((claims, expires)));
+            assert_eq!((verifying.verify(&token, expires), verifying.sign("ann", &access, expires)), (None, None));
             for at in 0..token.len() {
                 let (head, tail) = token.split_at(at);
                 assert_eq!([head, &format!("{head}A{tail}")].map(|bad| verifying.verify(bad, now)), [None, None]);

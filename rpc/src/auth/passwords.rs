@@ -64,7 +64,7 @@ impl Passwords {
             let matches =
                 |hash: &Option<PasswordHash>| bcrypt::verify(&password, str::from_utf8(&hash.as_ref()?.0).ok()?).ok();
             match access.user(&name).ok().and_then(|user| matches(&user.password)) {
-                Some(true) => return tokens.issue(&name, access.revision()),
+                Some(true) => return tokens.issue(&name, &access),
                 Some(false) => {}
                 // Stored hashes may have another cost than the flag.
                 None if access.users().any(|(_, user)| std::hint::black_box(matches(&user.password)).is_some()) => {}

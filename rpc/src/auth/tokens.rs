@@ -7,10 +7,10 @@ use std::time::{Duration, Instant, SystemTime};
 
 use ring::rand::{SystemRandom, generate};
 use storage::MemberId;
-use storage::access::Caller;
+use storage::access::{Access, AccessError, Caller, Judged};
 use tonic::Status;
 
-use super::jwt::JwtKeys;
+use super::jwt::{JwtKeys, TokenClaims};
 use crate::wire::status;
 
 /// The tokens that are kept. At the limit the user with the most tokens loses the older half.
@@ -34,7 +34,7 @@ pub(crate) struct Tokens {
 }
 
 struct KeptToken {
-    caller: Caller,
+    claims: TokenClaims,
     /// On the clock of `Tokens::now`.
     expires: Duration,
 }
@@ -44,24 +44,30 @@ impl Tokens {
         Tokens { settings, issuer, begun: Instant::now(), kept: Mutex::default() }
     }
 
-    /// A token for a user who gave the password at this revision of users and roles. Signing takes up to milliseconds.
-    pub(crate) fn issue(&self, user: &str, revision: u64) -> Result<String, Status> {
-        let now = self.now();
-        let expires = now.saturating_add(self.settings.ttl);
+    /// A token for a user who gave the password that these users and roles have. Signing takes up to milliseconds.
+    pub(crate) fn issue(&self, user: &str, access: &Access) -> Result<String, Status> {
         if let Some(keys) = &self.settings.jwt {
-            return keys.sign(user, revision, expires).ok_or_else(status::cannot_sign);
+            let expires = self.now().saturating_add(self.settings.ttl);
+            return keys.sign(user, access, expires).ok_or_else(status::cannot_sign);
         }
         let random: [u8; 16] = generate(&SystemRandom::new()).map_err(|_| status::stopped())?.expose();
         // etcd's shape: 16 letters, a dot, a number. The number tells other members whom to ask.
         let letters = random.map(|byte| char::from((b'A' + (byte >> 1) % 26) | (byte & 1) << 5));
         let token = format!("{}.{}", String::from_iter(letters), self.issuer.0);
-        self.keep(&token, KeptToken { caller: Caller::LoggedIn(user.into(), revision), expires }, now);
+        self.adopt(&token, Caller::LoggedIn(user.into(), access.revision()));
         Ok(token)
     }
 
     /// The caller of a token that is genuine and has not expired.
     pub(crate) fn caller(&self, token: &str) -> Option<Caller> {
-        self.caller_at(token, self.now())
+        self.claims_at(token, self.now()).map(|claims| claims.caller)
+    }
+
+    /// The same, if the token stems from these users and roles. Errors: `LoginVoid`, `OldRevision`.
+    pub(super) fn caller_among(&self, token: &str, access: &Access) -> Judged<Caller> {
+        let claims = self.claims_at(token, self.now()).ok_or(AccessError::LoginVoid)?;
+        self.settings.jwt.as_ref().map_or(Ok(()), |keys| keys.check_origin(&claims, access))?;
+        Ok(claims.caller)
     }
 
     /// True if this process has seen the token, and it has not expired here.
@@ -78,19 +84,20 @@ impl Tokens {
     /// Keeps a simple token that its issuer has confirmed.
     pub(crate) fn adopt(&self, token: &str, caller: Caller) {
         let now = self.now();
-        self.keep(token, KeptToken { caller, expires: now.saturating_add(self.settings.ttl) }, now);
+        let claims = TokenClaims { caller, login: None };
+        self.keep(token, KeptToken { claims, expires: now.saturating_add(self.settings.ttl) }, now);
     }
 
-    fn caller_at(&self, token: &str, now: Duration) -> Option<Caller> {
+    fn claims_at(&self, token: &str, now: Duration) -> Option<TokenClaims> {
         if let Some(kept) = self.lock().get_mut(token).filter(|kept| now < kept.expires) {
             if self.settings.jwt.is_none() {
                 kept.expires = now.saturating_add(self.settings.ttl);
             }
-            return Some(kept.caller.clone());
+            return Some(kept.claims.clone());
         }
-        let (caller, expires) = self.settings.jwt.as_ref()?.verify(token, now)?;
-        self.keep(token, KeptToken { caller: caller.clone(), expires }, now);
-        Some(caller)
+        let (claims, expires) = self.settings.jwt.as_ref()?.verify(token, now)?;
+        self.keep(token, KeptToken { claims: claims.clone(), expires }, now);
+        Some(claims)
     }
 
     fn keep(&self, token: &str, new: KeptToken, now: Duration) {
@@ -120,11 +127,11 @@ impl Tokens {
 
 fn evict(kept: &mut HashMap<Box<str>, KeptToken>) {
     let mut by_user: HashMap<&str, Vec<Duration>> = HashMap::new();
-    kept.values().for_each(|kept| by_user.entry(kept.caller.name()).or_default().push(kept.expires));
+    kept.values().for_each(|kept| by_user.entry(kept.claims.caller.name()).or_default().push(kept.expires));
     let Some((user, mut times)) = by_user.into_iter().max_by_key(|(_, times)| times.len()) else { return };
     let (user, middle) = (user.to_owned(), times.len() / 2);
     let (_, median, _) = times.select_nth_unstable(middle);
-    kept.retain(|_, kept| kept.expires > *median || kept.caller.name() != user);
+    kept.retain(|_, kept| kept.expires > *median || kept.claims.caller.name() != user);
 }
 
 impl fmt::Debug for Tokens {
@@ -136,6 +143,7 @@ impl fmt::Debug for Tokens {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::auth::jwt::tests::users;
 
     const TTL: Duration = Duration::from_secs(3600);
 
@@ -144,9 +152,9 @@ mod tests {
         let signed = Arc::new(JwtKeys::new("HS256", Some(b"secret"), None).expect("a key"));
         for (jwt, expected) in [(None, [true, true, false]), (Some(signed), [true, false, false])] {
             let tokens = Tokens::new(TokenSettings { jwt, ttl: TTL }, MemberId(1));
-            let (token, now) = (tokens.issue("ann", 7).expect("a token"), tokens.now());
+            let (token, now) = (tokens.issue("ann", &users(7, "hash")).expect("a token"), tokens.now());
             assert_eq!(
-                [3, 6, 11].map(|quarters| tokens.caller_at(&token, now + TTL / 4 * quarters).is_some()),
+                [3, 6, 11].map(|quarters| tokens.claims_at(&token, now + TTL / 4 * quarters).is_some()),
                 expected
             );
             assert_eq!(tokens.caller(&format!("x{token}")), None);
@@ -154,10 +162,22 @@ mod tests {
     }
 
     #[test]
+    fn a_jwt_holds_only_among_the_users_that_it_was_signed_for() {
+        let keys = Arc::new(JwtKeys::new("HS256", Some(b"secret"), None).expect("a key"));
+        let tokens = Tokens::new(TokenSettings { jwt: Some(keys), ttl: TTL }, MemberId(1));
+        let token = tokens.issue("ann", &users(7, "old")).expect("a token");
+        assert_eq!(tokens.caller_among(&token, &users(7, "old")), Ok(Caller::Signed("ann".into(), 7)));
+        for other in [users(6, "old"), users(6, "new"), users(7, "new"), Access::new(true, 7, [], [])] {
+            assert_eq!(tokens.caller_among(&token, &other), Err(AccessError::OldRevision));
+        }
+    }
+
+    #[test]
     fn a_user_with_endless_logins_logs_nobody_else_out() {
         let tokens = Tokens::new(TokenSettings { jwt: None, ttl: TTL }, MemberId(1));
-        let quiet = tokens.issue("ann", 7).expect("a token");
-        (0..KEPT_MAX + 10).for_each(|_| drop(tokens.issue("bob", 7)));
+        let access = users(7, "hash");
+        let quiet = tokens.issue("ann", &access).expect("a token");
+        (0..KEPT_MAX + 10).for_each(|_| drop(tokens.issue("bob", &access)));
         assert!(tokens.lock().len() < KEPT_MAX);
         assert_eq!(tokens.caller(&quiet), Some(Caller::LoggedIn("ann".into(), 7)));
     }

@@ -105,6 +105,12 @@ func (p *pair) exchangeTokens(method string, key any) {
 		if parsed, _, err := jwt.NewParser().ParseUnverified(token, claims); err == nil {
 			shown := object(maps.Clone(claims))
 			shown["exp"] = time.Until(time.Unix(int64(at[float64](shown, "exp")), 0)).Round(10 * time.Minute).String()
+			// Sternpost alone ties a token to its password.
+			if _, tied := shown["login"]; tied != (p.sides[i].Kind == servers.Sternpost) {
+				shown["login"] = fmt.Sprint("present at ", p.sides[i].Kind, ": ", tied)
+			} else {
+				delete(shown, "login")
+			}
 			contents[i] = object{"header": parsed.Header, "claims": shown}
 		}
 	}
