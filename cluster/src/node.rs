@@ -175,6 +175,9 @@ impl RaftNode {
         });
         self.holds = holds;
         let upto = self.holds.values().map(|(index, _)| *index).fold(self.raw.raft.raft_log.applied, u64::min);
+        // A member that answers gets its entries first: without them it would have to fetch the state.
+        let others = self.view.table.members.keys().filter(|id| self.leads() && self.is_alive(**id));
+        self.store.drop_erased(others.map(|id| self.matched(*id)).fold(upto, u64::min))?;
         self.store.trim(upto, self.settings.tail_bytes)
     }
 

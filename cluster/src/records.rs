@@ -125,6 +125,11 @@ impl RecordLog {
         }
     }
 
+    /// As `Log::erase`.
+    pub(crate) fn erase(&mut self, below: Position) -> Result<bool, Error> {
+        self.log.erase(below, self.digest)
+    }
+
     /// The records of some frames from `from` on, each with its frame's place.
     pub(crate) fn read(&mut self, from: Position) -> Result<Vec<(Position, RaftRecord)>, Error> {
         let mut records = Vec::new();

@@ -66,6 +66,10 @@ impl Log for SharedLog {
         Ok(false)
     }
 
+    fn erase(&mut self, below: Position, _: Digest) -> Result<bool, Error> {
+        self.store.erase(below)
+    }
+
     fn size_bytes(&self) -> u64 {
         self.store.disk_bytes()
     }

@@ -44,6 +44,10 @@ struct LogIndex {
     /// The last position in the database file.
     flushed: u64,
     disk_bytes: u64,
+    /// The entries below this position are to leave the disk.
+    erased_below: Position,
+    /// The first frame in a file that has never had those entries. No tail is kept before it.
+    erased_place: Position,
     /// A read for raft failed. Raft would ask again for ever.
     failure: Option<Error>,
 }
@@ -239,12 +243,45 @@ impl RaftStore {
         self.write(frame, hard)
     }
 
+    /// As `Log::erase`, for the entries below a position. `drop_erased` and `trim` do the work.
+    pub(crate) fn erase(&self, below: Position) -> Result<bool, Error> {
+        let mut records = self.records();
+        if self.index().erased_below < below {
+            let place = records.log.end();
+            records.erase(place)?;
+            let mut index = self.index();
+            index.erased_below = below;
+            index.erased_place = place;
+        }
+        let place = self.index().erased_place;
+        records.erase(place)
+    }
+
+    /// Forgets the entries in files that are to be erased, once all of them are flushed and none lies above `upto`.
+    pub(crate) fn drop_erased(&self, upto: u64) -> Result<(), Error> {
+        let last = {
+            let index = self.index();
+            let erased = index.slots.partition_point(|slot| slot.place < index.erased_place) as u64;
+            let last = index.point.index + erased;
+            match erased {
+                0 => Some(last).filter(|_| index.point_place < index.erased_place),
+                _ => Some(last).filter(|last| *last <= upto.min(index.flushed)),
+            }
+        };
+        let point = last.and_then(|last| self.point_at(Position(last)));
+        point.map_or(Ok(()), |point| self.write(vec![RaftRecord::Point(point, true)], self.hard()))
+    }
+
     /// Forgets flushed entries up to `upto`, but for the newest `tail_bytes` of the log. Frees one segment at most.
     pub(crate) fn trim(&self, upto: u64, tail_bytes: u64) -> Result<(), Error> {
         let (needed, gone) = {
             let index = self.index();
             index.failure.clone().map_or(Ok(()), Err)?;
-            let (Some(first), Some(last)) = (index.slots.front(), index.slots.back()) else { return Ok(()) };
+            let (Some(first), Some(last)) = (index.slots.front(), index.slots.back()) else {
+                let needed = index.point_place;
+                drop(index);
+                return self.records().log.trim(needed).map(drop);
+            };
             let goes = |slot: &EntrySlot| slot.index <= upto.min(index.flushed) && slot.upto + tail_bytes < last.upto;
             let gone = index.slot(index.point.index + index.slots.partition_point(goes) as u64);
             // A point costs a sync, so it must be worth one.

@@ -92,6 +92,7 @@ pub use base::Lost;
 pub use base::transfer::StatePieces;
 pub use keyspace::Keyspace;
 pub use keyspace::committed::Committed;
+pub use keyspace::erasing::{Erasure, FileKind, Remains};
 pub use keyspace::formats::OlderFormat;
 pub use keyspace::history_view::{HistoryView, PastVersion};
 pub use keyspace::listing::{Entry, Listing};

@@ -117,6 +117,7 @@ impl Membership {
                 let (keyspace, hash) = (keyspace.clone(), self.hash);
                 on_own_thread(&HASHING, move || hash(&keyspace, revision)).await.ok().flatten().map(PeerAnswer::Hash)
             }
+            PeerQuestion::Erase => Some(PeerAnswer::Erased(self.erase().await)),
             _ => None,
         };
         answer.unwrap_or(PeerAnswer::NotNow)

@@ -4,6 +4,7 @@ mod compare;
 mod dial;
 mod door;
 mod eager;
+mod erasing;
 mod gate;
 mod joining;
 mod membership;
@@ -11,6 +12,7 @@ mod peers;
 mod protocol;
 mod settings;
 
+pub(crate) use erasing::erase_here;
 pub(crate) use gate::MemberGate;
 pub(crate) use joining::{FETCH_STATE, leave_cluster, start};
 pub(crate) use membership::Membership;

@@ -47,6 +47,8 @@ pub(super) enum PeerQuestion {
     Token(String),
     /// The hash of the keys at a revision.
     Hash(i64),
+    /// Takes forgotten versions out of the files. A release without this question ends the request.
+    Erase,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -66,6 +68,8 @@ pub(super) enum PeerAnswer {
     Seconds(Option<i64>),
     Caller(Option<Caller>),
     Hash(KeysHash),
+    /// The files that were not erased, each with the reason.
+    Erased(Vec<String>),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

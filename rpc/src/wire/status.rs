@@ -282,6 +282,15 @@ pub(crate) fn leaderless() -> Status {
     Status::unavailable("etcdserver: no leader")
 }
 
+/// Versions were forgotten, but these files were not erased.
+pub(crate) fn not_erased(remains: &[String]) -> Status {
+    Status::failed_precondition(format!(
+        "sternpost: the old versions cannot be read any more, but their bytes may still be in {}; \
+         remove the cause and run forget again",
+        remains.join("; in ")
+    ))
+}
+
 /// A member is to be added to a single node.
 pub(crate) fn second_member() -> Status {
     Status::unimplemented("etcdserver: this server does not support MemberAdd yet: restart it with --replicated")

@@ -87,6 +87,7 @@ impl Committer {
             if self.shared.colleagues.get().is_some() {
                 self.follow(&mut Batch::default())?;
             }
+            self.erase_log();
             // Trim before taking commands, so that a failure leaves them unstarted.
             let patience = if self.trim()? { Some(Duration::ZERO) } else { self.patience() };
             match self.shared.queue.take(self.bounds.batch_bytes, patience) {

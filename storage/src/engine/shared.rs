@@ -116,6 +116,8 @@ pub(crate) struct Shared {
     pub(crate) pace: Pace,
     /// Requests for a step of a scrub, each with the bytes to read at most.
     pub(crate) scrubs: Requests<usize, ScrubStep>,
+    /// Requests to the committer for a step of `Log::erase`.
+    pub(crate) erasures: Requests<Position, bool>,
     base: Mutex<Arc<Base>>,
     failure: OnceLock<Error>,
     failed: Notify,
@@ -148,6 +150,7 @@ impl Shared {
             room,
             pace,
             scrubs: Requests::default(),
+            erasures: Requests::default(),
             base: Mutex::new(Arc::new(base)),
             failure: OnceLock::new(),
             failed: Notify::new(),

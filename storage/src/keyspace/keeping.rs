@@ -32,7 +32,8 @@ impl Keyspace {
 
     /// Ends the history of `range` below `upto`, or below the compacted revision if that is higher. To hide those
     /// versions from `range` and from watches too, it compacts up to `upto`: [`crate::HistoryView::last_replaced`] gives
-    /// the least revision that hides all old versions. `wait_swept` waits for their removal.
+    /// the least revision that hides all old versions. `wait_swept` waits for their removal, and
+    /// [`Keyspace::erase_forgotten`] takes their bytes out of the files.
     ///
     /// Begins when it is polled. Replies with the compacted revision. Errors: `Future`.
     pub fn forget(&self, range: KeyRange, upto: Revision) -> Pending<Revision> {

@@ -35,6 +35,7 @@ use crate::watch::hub::Hub;
 mod answer_size;
 pub(crate) mod committed;
 pub(crate) mod directory;
+pub(crate) mod erasing;
 pub(crate) mod formats;
 pub(crate) mod history_view;
 mod keeping;

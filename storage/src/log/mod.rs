@@ -104,6 +104,13 @@ pub trait Log: Send {
         let _ = (below, digest);
         Ok(false)
     }
+    /// Begins to remove every file that has ever had a frame below `below`: none is reused, and `trim` deletes them
+    /// once their frames are not needed. Returns true when none is left; call it until then. `digest` is the chain's
+    /// final value. Errors: `NoSpace`; `Io`, also from a log that cannot do this.
+    fn erase(&mut self, below: Position, digest: Digest) -> Result<bool, Error> {
+        let _ = (below, digest);
+        Err(Error::Io { doing: "erasing the log".into(), reason: "this kind of log cannot be erased".into() })
+    }
     /// The log's size on disk.
     fn size_bytes(&self) -> u64;
     /// The other members, if the log is shared.

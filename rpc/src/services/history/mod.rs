@@ -9,22 +9,17 @@ use futures_util::StreamExt;
 use futures_util::stream::{self, BoxStream};
 use storage::access::{Access, Caller};
 use storage::{Clock, Error, HistoryView, Key, KeyRange, RangeEnd, ReadPermit, Revision, SystemClock};
-use tokio::sync::Semaphore;
 use tonic::{Request, Response, Status};
 use tracing::info;
 
 use super::context::{Answered, Context};
 use crate::auth::caller;
-use crate::edge::on_own_thread;
-use crate::upkeep::rewrite::rewrite;
+use crate::members::erase_here;
 use crate::wire::pb::sternpost::v1 as pb;
 use crate::wire::pb::sternpost::v1::history_server::History;
 use crate::wire::pb::sternpost::v1::resolve_request::When;
 use crate::wire::status;
 use pieces::{ChangePieces, KeyFilter, KeyWalk, VersionWalk, WalkKind};
-
-/// The permit for the thread that waits until forgotten versions are swept.
-static FORGETTING: Semaphore = Semaphore::const_new(1);
 
 type ChangeStream = BoxStream<'static, Result<pb::Changes, Status>>;
 
@@ -82,17 +77,19 @@ impl History for HistoryService {
         let (caller, pb::ForgetRequest { key, range_end }) = (caller(&request), request.into_inner());
         let range = self.admit(&caller, Some(pb::Keys { key, range_end, ..pb::Keys::default() })).await?.range;
         let (last, range) = self.read(|view, permit| Ok((view.last_replaced(&range, permit)?, range))).await?;
-        let keyspace = self.0.keyspace.clone();
+        let keyspace = &self.0.keyspace;
         let compacted = last.filter(|last| *last > keyspace.status().compacted).unwrap_or_default().0;
         let begins = self.0.judged(keyspace.on_behalf_of(caller).forget(range, last.unwrap_or(Revision(-1)))).await?;
-        if last.is_some() {
-            let swept = on_own_thread(&FORGETTING, move || keyspace.wait_swept(begins)).await;
-            swept.unwrap_or(Err(Error::Stopped)).map_err(|error| status::of(&error))?;
-            info!(revision = %begins, "forgot the old versions of a range");
-            // Free pages still have the bytes. A rewrite logs its own failure.
-            drop(rewrite(&self.0.keyspace, &self.0.config.metrics, "versions were forgotten").await);
+        info!(revision = %begins, "forgot the old versions of a range");
+        // Also without a version here: free pages and the log outlive a compaction, and another member may keep more.
+        let remains = match &self.0.config.member {
+            Some(member) => member.erase_everywhere().await,
+            None => erase_here(keyspace, &self.0.config.metrics).await,
+        };
+        if !remains.is_empty() {
+            return Err(status::not_erased(&remains));
         }
-        Ok(Response::new(pb::ForgetResponse { had_versions: last.is_some(), compacted }))
+        Ok(Response::new(pb::ForgetResponse { had_versions: last.is_some(), compacted, erased: true }))
     }
 }
 

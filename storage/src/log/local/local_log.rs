@@ -51,6 +51,8 @@ pub struct LocalLog {
     spares: Vec<Spare>,
     /// True if files are reused on this file system.
     keeps_spares: bool,
+    /// A segment that begins before this position is not reused.
+    erased_below: Position,
     /// The disk's physical sector size.
     sector_bytes: u64,
     end: Position,
@@ -134,6 +136,7 @@ impl LocalLog {
         LocalLog {
             keeps_spares: fs.writes_in_place(dir),
             sector_bytes: fs.sector_bytes(dir),
+            erased_below: Position(0),
             spares,
             fs,
             dir: dir.to_owned(),
@@ -188,7 +191,11 @@ impl LocalLog {
 
     /// True if the oldest segment is to be used again.
     fn keeps_oldest(&self) -> bool {
-        self.keeps_spares && self.size_bytes() <= KEPT * self.segment_bytes
+        self.keeps_spares && !self.has_erased_segments() && self.size_bytes() <= KEPT * self.segment_bytes
+    }
+
+    fn has_erased_segments(&self) -> bool {
+        self.segments.first().is_some_and(|oldest| oldest.header.first < self.erased_below)
     }
 
     /// How many zeros to write behind a frame that reaches untouched blocks.
@@ -338,6 +345,22 @@ impl Log for LocalLog {
             Err(NoSegment::Full) => Ok(false),
             Ok(()) => Ok(true),
         }
+    }
+
+    fn erase(&mut self, below: Position, digest: Digest) -> Result<bool, Error> {
+        self.usable()?;
+        if self.erased_below < below {
+            // A reused file has old frames behind its new ones, so the log goes on in a file that was never used.
+            while let Some(spare) = self.spares.pop() {
+                spare.remove(&*self.fs).or_else(|error| self.fail(error))?;
+            }
+            match self.begin_segment(self.segment_bytes, digest) {
+                Err(NoSegment::Failed(error)) => return self.fail(error),
+                Err(NoSegment::Full) => return Err(Error::NoSpace),
+                Ok(()) => self.erased_below = self.end,
+            }
+        }
+        Ok(!self.has_erased_segments())
     }
 
     fn size_bytes(&self) -> u64 {

@@ -103,6 +103,16 @@ impl ValueFiles {
         lost.map_or(Ok(()), |(segment, _)| Err(missing(&self.path(*segment, true))))
     }
 
+    /// The retired files that are on the disk now. Errors: `Io`.
+    pub(crate) fn retired_files(&self) -> Result<Vec<PathBuf>, Error> {
+        let names = match self.fs.list(&self.dir) {
+            Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
+            names => names.map_err(|error| error_at("listing", &self.dir, &error))?,
+        };
+        let paths = names.into_iter().map(|name| self.dir.join(name));
+        Ok(paths.filter(|path| path.extension().is_some_and(|extension| extension == RETIRED)).collect())
+    }
+
     /// Removes the files that nobody pins. The next start finds a file that a crash brings back. Errors: `Io`.
     pub(crate) fn remove_unpinned(&self) -> Result<bool, Error> {
         let mut retired = Vec::new();
