@@ -48,10 +48,15 @@ impl Fleet {
         for _ in 0..3 {
             fleet.prepare(scheme, arguments).await;
         }
-        let all = fleet.initial_cluster();
-        fleet.servers.iter_mut().for_each(|server| server.give(&[&all]));
-        fleet.start(&[0, 1, 2]).await;
+        fleet.start_founders().await;
         fleet
+    }
+
+    /// Starts three prepared servers as a new cluster.
+    pub(super) async fn start_founders(&mut self) {
+        let all = self.initial_cluster();
+        self.servers.iter_mut().for_each(|server| server.give(&[&all]));
+        self.start(&[0, 1, 2]).await;
     }
 
     /// Starts members together, and waits until they answer.

@@ -5,5 +5,7 @@
 mod changes;
 mod faults;
 mod fleet;
+mod forgetting;
 mod relay;
+mod rights;
 mod serving;
