@@ -123,5 +123,13 @@ fn listener_tls(
         }
     };
     let (versions, suites) = tls::versions_and_suites(matches, &mut Vec::new())?;
-    Ok(Some(TlsSettings { flags: TlsSettings::PEER_FLAGS, cert_file, key_file, self_signed, clients, versions, suites }))
+    Ok(Some(TlsSettings {
+        flags: TlsSettings::PEER_FLAGS,
+        cert_file,
+        key_file,
+        self_signed,
+        clients,
+        versions,
+        suites,
+    }))
 }

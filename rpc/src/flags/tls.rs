@@ -58,7 +58,15 @@ pub(super) fn build(
     for endpoint in endpoints.iter().filter(|endpoint| !endpoint.tls && endpoint.serves != Serves::Probes) {
         warnings.push(format!("connections to {endpoint} are in the clear, and no certificate is asked for there"));
     }
-    Ok(Some(TlsSettings { flags: TlsSettings::CLIENT_FLAGS, cert_file, key_file, self_signed, clients, versions, suites }))
+    Ok(Some(TlsSettings {
+        flags: TlsSettings::CLIENT_FLAGS,
+        cert_file,
+        key_file,
+        self_signed,
+        clients,
+        versions,
+        suites,
+    }))
 }
 
 fn text<'a>(matches: &'a ArgMatches, name: &str) -> Option<&'a str> {

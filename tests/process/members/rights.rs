@@ -4,17 +4,19 @@ use std::path::Path;
 use std::process::Command;
 
 use etcd_client::{Client, ConnectOptions, GetOptions};
-use futures_util::future::join_all;
 use kit::pki::{Authority, Pair};
 use kit::support::page::ask_with;
 use kit::support::server::{Server, program};
+use tokio::task::JoinSet;
 
 use super::fleet::{Fleet, eventually};
 
 /// Calls the JSON gateway.
-async fn post(server: &Server, path: &str, token: &str, body: &str) -> (u16, String) {
+fn post(server: &Server, path: &str, token: &str, body: &str) -> impl Future<Output = (u16, String)> + use<> {
+    let url = server.url();
+    let body = body.to_owned();
     let head = format!("POST /v3/{path} HTTP/1.0\r\nhost: a\r\nauthorization: {token}");
-    ask_with(&server.url(), &head, body).await
+    async move { ask_with(&url, &head, &body).await }
 }
 
 async fn token_of(server: &Server, name: &str, password: &str) -> String {
@@ -53,7 +55,7 @@ async fn a_member_that_lags_obeys_nobody_who_has_lost_the_role_root() {
         ("maintenance/downgrade", r#"{"action":"ENABLE","version":"3.6"}"#),
     ];
     for text in ["request timed out", "permission denied"] {
-        let answers = join_all(calls.map(|(path, body)| post(follower, path, &token, body))).await;
+        let answers = JoinSet::from_iter(calls.map(|(path, body)| post(follower, path, &token, body))).join_all().await;
         assert!(answers.iter().all(|(_, answer)| answer.contains(text)), "{answers:?}");
         assert_eq!(post(follower, "maintenance/status", &token, "{}").await.0, 200);
         fleet.cut(&[]);
@@ -105,9 +107,8 @@ fn give_pair(server: &mut Server, prefix: &str, pair: &Pair) {
 async fn no_write_is_sent_to_a_member_whose_certificate_is_refused() {
     let files = tempfile::tempdir().unwrap();
     let authority = Authority::new("peers");
-    let issue = |name, serial: u64| {
-        authority.issue(name, &["127.0.0.1"], |params| params.serial_number = Some(serial.into()))
-    };
+    let issue =
+        |name, serial: u64| authority.issue(name, &["127.0.0.1"], |params| params.serial_number = Some(serial.into()));
     let trusted = file_flag(files.path(), "peer-trusted-ca-file", &authority.pem);
     let revoked = file_flag(files.path(), "peer-crl-file", &authority.revoke(&[]));
     let mut fleet = Fleet::default();

@@ -113,7 +113,8 @@ fn verifier(clients: &ClientCertificates, flags: &TlsFlags, old: Option<&Verifie
     let in_use = old.map(|old| &old.revoked);
     let read = |path| {
         let (file, in_use) = (Named { flag: flags.crl_file, path }, in_use.map(Vec::as_slice).unwrap_or_default());
-        let read = |list: &[u8]| RevocationList::read(list, &authorities, in_use, flags).map_err(|why| file.refuse(why));
+        let read =
+            |list: &[u8]| RevocationList::read(list, &authorities, in_use, flags).map_err(|why| file.refuse(why));
         file.revocation_lists()?.iter().map(|list| read(list)).collect()
     };
     let revoked = or_old(clients.crl_file.as_deref().map_or(Ok(Vec::new()), read), in_use)?;

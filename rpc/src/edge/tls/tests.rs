@@ -119,7 +119,8 @@ fn cipher_suites_go_by_gos_names() {
 /// The verifier for clients of one authority.
 fn verifier_of(authority: &Authority, revoked: &[u64]) -> verifier::Verifier {
     let anchors = vec![webpki::anchor_from_trusted_cert(&der(&authority.pem)).expect("an authority").to_owned()];
-    let list = revocation::RevocationList::read(&list_of(authority, revoked), &anchors, &[], TlsSettings::CLIENT_FLAGS).expect("a list");
+    let list = revocation::RevocationList::read(&list_of(authority, revoked), &anchors, &[], TlsSettings::CLIENT_FLAGS)
+        .expect("a list");
     verifier::Verifier::new(anchors, vec![list], Allowed::Names(vec!["alice".to_owned()]))
 }
 
@@ -151,7 +152,8 @@ fn a_certificate_of_version_1_meets_every_check() {
         (&namesake, authority.client("alice"), "a signature is wrong"),
     ] {
         let verified = verifier.verify_client_cert(&version_1(signer, &pair).into(), &[], UnixTime::now());
-        let found = verified.map_or_else(|error| refusals::reason(&error, TlsSettings::CLIENT_FLAGS), |_| "accepted".to_owned());
+        let found = verified
+            .map_or_else(|error| refusals::reason(&error, TlsSettings::CLIENT_FLAGS), |_| "accepted".to_owned());
         assert!(found.contains(expected), "{expected}: {found}");
     }
 }
@@ -174,6 +176,9 @@ fn no_damaged_certificate_or_list_is_accepted() {
         assert!(verifier.verify_client_cert(&bytes, &[], UnixTime::now()).is_err(), "{bytes:?}");
     }
     for bytes in damaged(&list_of(&authority, &[7, 8])) {
-        assert!(revocation::RevocationList::read(&bytes, &verifier.authorities, &[], TlsSettings::CLIENT_FLAGS).is_err(), "{bytes:?}");
+        assert!(
+            revocation::RevocationList::read(&bytes, &verifier.authorities, &[], TlsSettings::CLIENT_FLAGS).is_err(),
+            "{bytes:?}"
+        );
     }
 }

@@ -83,8 +83,7 @@ impl ExtendedKeyUsageValidator for Purpose {
         if purposes.is_empty() || purposes.contains(&wanted) || purposes.contains(&ANY_PURPOSE) {
             return Ok(());
         }
-        let context =
-            webpki::RequiredEkuNotFoundContext { required, present: Vec::new() };
+        let context = webpki::RequiredEkuNotFoundContext { required, present: Vec::new() };
         Err(webpki::Error::RequiredEkuNotFoundContext(context))
     }
 }
