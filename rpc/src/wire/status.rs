@@ -285,7 +285,7 @@ pub(crate) fn leaderless() -> Status {
 /// Versions were forgotten, but these files were not erased.
 pub(crate) fn not_erased(remains: &[String]) -> Status {
     Status::failed_precondition(format!(
-        "sternpost: the old versions cannot be read any more, but their bytes may still be in {}; \
+        "the old versions cannot be read any more, but their bytes may still be in {}; \
          remove the cause and run forget again",
         remains.join("; in ")
     ))

@@ -85,7 +85,11 @@ async fn an_absent_member_forgets_too_and_a_new_one_gets_the_history() {
         fleet.put(2, key, value).await;
     }
     fleet.stop(2).await;
-    eventually(async || fleet.servers[0].run("forget secret")).await;
+    // The command fails, because it cannot erase the files of the absent member.
+    eventually(async || {
+        Some(fleet.servers[0].run("forget secret").unwrap_err()).filter(|line| line.contains("(m2)")).ok_or("not named")
+    })
+    .await;
     fleet.start(&[2]).await;
     fleet.grow(0).await;
     for server in &fleet.servers {
