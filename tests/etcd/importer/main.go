@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"go.etcd.io/bbolt"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
 
 	"sternpost/tests/etcd/servers"
@@ -167,11 +168,15 @@ func (j *judge) killed(ctx context.Context, requests int) error {
 	if err := j.etcd.Run(ctx); err != nil {
 		return err
 	}
-	return j.check(ctx, "killed", file, "without a SHA-256")
+	return j.check(ctx, "killed", file, "--wal-dir checks that")
 }
 
 func (j *judge) stopped(ctx context.Context, requests int) error {
 	if err := j.writer.load(ctx, requests/4); err != nil {
+		return err
+	}
+	// etcd 3.4 stores its index only with a change of a key.
+	if _, err := pb.NewKVClient(j.conn).Put(ctx, &pb.PutRequest{Key: []byte("last")}); err != nil {
 		return err
 	}
 	if err := j.etcd.Stop(); err != nil {
@@ -181,10 +186,35 @@ func (j *judge) stopped(ctx context.Context, requests int) error {
 	if err := j.copyDatabase(file); err != nil {
 		return err
 	}
+	if err := j.comparedWithLog(ctx); err != nil {
+		return err
+	}
 	if err := j.etcd.Run(ctx); err != nil {
 		return err
 	}
 	return j.check(ctx, "stopped", file, "without a SHA-256")
+}
+
+// comparedWithLog expects that the file of the stopped etcd has all writes of its log, and that the file from the kill does not.
+func (j *judge) comparedWithLog(ctx context.Context) error {
+	member := filepath.Join(j.etcd.DataDir, "member")
+	output, err := sternpost(ctx, filepath.Join(member, "snap", "db"), filepath.Join(j.dir, "in-place"))
+	if err != nil || !strings.Contains(output, "has all writes") {
+		return fmt.Errorf("the file beside its log: %v, %s", err, output)
+	}
+	old := filepath.Join(j.dir, "killed")
+	target := filepath.Join(j.dir, "lacking")
+	wal := "--wal-dir=" + filepath.Join(member, "wal")
+	if output, err = sternpost(ctx, old, target, wal); err == nil || !strings.Contains(output, "lacks the writes") {
+		return fmt.Errorf("a file that lacks writes: %v, %s", err, output)
+	}
+	if _, err := os.Stat(target); err == nil {
+		return fmt.Errorf("a refused import made %s", target)
+	}
+	if output, err = sternpost(ctx, old, target, wal, "--accept-lost-writes"); err != nil || !strings.Contains(output, "lacks the writes") {
+		return fmt.Errorf("lost writes accepted: %v, %s", err, output)
+	}
+	return nil
 }
 
 // auth expects that users and roles are left behind only if that was asked for.

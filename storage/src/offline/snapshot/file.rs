@@ -5,7 +5,7 @@ use std::path::Path;
 
 use super::blocks::{self, BlockFile};
 use super::contents::{FileContents, SnapshotInfo, wrong};
-use super::etcd::EtcdFile;
+use super::etcd::{EtcdFile, wal};
 use crate::access::Access;
 use crate::api::error::Error;
 use crate::api::options::{Environment, Options};
@@ -47,6 +47,9 @@ impl SnapshotFile {
     /// Like `open`, but also accepts the database file of a stopped etcd, which has no hash.
     pub fn open_database(fs: &dyn FileSystem, path: &Path, skip_hash_check: bool) -> Result<SnapshotFile, Error> {
         let doing = format!("reading {}", path.display());
+        if fs.metadata(path).is_ok_and(|found| found.is_some_and(|found| found.is_dir)) {
+            return Err(Error::Io { doing, reason: not_a_file(fs, path) });
+        }
         let file = fs.open(path, OpenMode::Read).map_err(|error| Error::io(&doing, &error))?;
         let lock = match fs.lock(path, "") {
             Err(error) if error.kind() == ErrorKind::WouldBlock => {
@@ -77,6 +80,15 @@ impl SnapshotFile {
     /// True if the file ends with a SHA-256.
     pub fn has_hash(&self) -> bool {
         self.contents.has_hash
+    }
+
+    /// The raft index of the first request in etcd's write-ahead log in `wal_dir` that this file lacks. There is none
+    /// after an orderly stop of etcd. Errors: `Io`, also if `wal_dir` holds no such log; `Corrupt`.
+    pub fn first_missing_request(&self, fs: &dyn FileSystem, wal_dir: &Path) -> Result<Option<u64>, Error> {
+        match &self.reader {
+            FormatReader::Etcd(file) => wal::first_missing(fs, wal_dir, file.applied_entries()?),
+            FormatReader::Blocks(_) => Err(wrong("it is no file of etcd")),
+        }
     }
 
     /// The number of revisions that have a change in the file.
@@ -138,6 +150,18 @@ impl SnapshotFile {
         import.set_access(self.contents.access.clone());
         import.finish(revision, &self.contents.leases)
     }
+}
+
+/// Tells which file to name in place of a directory.
+fn not_a_file(fs: &dyn FileSystem, dir: &Path) -> String {
+    let is_file =
+        |name: &&str| fs.metadata(&dir.join(name)).is_ok_and(|found| found.is_some_and(|found| !found.is_dir));
+    let advice = match ["member/snap/db", "snap/db", "db", "base.redb"].into_iter().find(is_file) {
+        Some("base.redb") => "`sternpost export etcd FILE --data-dir DIR` makes a snapshot of it".to_owned(),
+        Some(name) => format!("stop its etcd, and run `sternpost import etcd {}`", dir.join(name).display()),
+        None => "name the file that `etcdctl snapshot save` wrote".to_owned(),
+    };
+    format!("it is a directory, not a file; {advice}")
 }
 
 /// Adds the file's path to an error.

@@ -106,7 +106,7 @@ impl<'b> Cursor<'b> {
             Bucket::Page(id) => self.bolt.page(*id)?,
             Bucket::Inline { leaf, at } => {
                 // Copy the bucket, so that it does not keep the enclosing page in memory.
-                let page = Page::new(*at, Bytes::copy_from_slice(leaf))?;
+                let page = Page::new(*at, Bytes::copy_from_slice(leaf), None)?;
                 if !page.leaf {
                     return Err(format!("page {at}: a bucket within it has a branch"));
                 }

@@ -38,11 +38,13 @@ mod tests;
 mod write;
 
 use cursor::Cursor;
-use page::{HEADER_LEN, Page, number};
+use page::{HEADER_LEN, Page, PageRest, number};
 pub(super) use write::{BoltWriter, BucketSize};
 
 /// The size limit of a page with its overflow pages, in bytes. bbolt may keep four of the largest values in one.
 const PAGE_BYTES_MAX: u64 = 1 << 30;
+/// Of a longer page only so much stays in memory. It covers the 65,535 elements that a page can have.
+const PAGE_HEAD_BYTES: u64 = 2 << 20;
 /// The transaction of a file that `BoltWriter` wrote. Every commit of bbolt has a higher one.
 const WRITTEN_TXID: u64 = 1;
 const PAGE_SIZES: std::ops::RangeInclusive<u32> = 512..=1 << 16;
@@ -133,11 +135,12 @@ impl Bolt {
         if run > self.pages - id {
             return wrong(format!("{run} pages belong to it, the file has {}", self.pages));
         }
-        match usize::try_from(run * size) {
+        match usize::try_from(PAGE_HEAD_BYTES.min(run * size)) {
             Ok(len) if run * size <= PAGE_BYTES_MAX => {
                 let mut bytes = vec![0; len];
                 self.read(id, id * size, &mut bytes)?;
-                Page::new(id, bytes.into())
+                let rest = PageRest { file: Arc::clone(&self.file), page_at: id * size, page_len: run * size };
+                Page::new(id, bytes.into(), Some(rest))
             }
             _ => wrong(format!("it has {} bytes, {PAGE_BYTES_MAX} are allowed", run * size)),
         }

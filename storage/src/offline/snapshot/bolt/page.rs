@@ -1,6 +1,12 @@
 //! One branch or leaf page, with bounds-checked access to its elements.
 
+use std::ops::Range;
+use std::sync::Arc;
+
 use bytes::Bytes;
+
+use crate::apply::command::LARGE_COMMAND_BYTES_MAX;
+use crate::fs::File;
 
 /// The bytes before the elements.
 pub(super) const HEADER_LEN: usize = 16;
@@ -10,23 +16,36 @@ pub(super) const LEAF: u64 = 2;
 /// An element that is a bucket.
 pub(super) const BUCKET: u64 = 1;
 
+/// The limit for a key or a value that is read on its own: the largest change, and the numbers around it.
+const ITEM_BYTES_MAX: usize = LARGE_COMMAND_BYTES_MAX + 1024;
+
+/// Where to read the part of a page that is not in memory.
+#[derive(Debug)]
+pub(super) struct PageRest {
+    pub(super) file: Arc<dyn File>,
+    pub(super) page_at: u64,
+    pub(super) page_len: u64,
+}
+
 /// A page with its overflow pages.
 #[derive(Debug)]
 pub(super) struct Page {
     pub(super) id: u64,
     pub(super) leaf: bool,
     pub(super) count: usize,
+    /// The beginning of the page, with all elements.
     bytes: Bytes,
+    rest: Option<PageRest>,
 }
 
 impl Page {
     /// Checks kind and size. An error names the page, as all errors here.
-    pub(super) fn new(id: u64, bytes: Bytes) -> Result<Page, String> {
+    pub(super) fn new(id: u64, bytes: Bytes, rest: Option<PageRest>) -> Result<Page, String> {
         let (kind, count) = (number::<2>(&bytes, 8)?, number::<2>(&bytes, 10)?);
         if kind != BRANCH && kind != LEAF {
             return Err(format!("page {id}: kind {kind} where a branch or a leaf was expected"));
         }
-        let page = Page { id, leaf: kind == LEAF, count: usize::try_from(count).unwrap_or(usize::MAX), bytes };
+        let page = Page { id, leaf: kind == LEAF, count: usize::try_from(count).unwrap_or(usize::MAX), bytes, rest };
         if HEADER_LEN + page.count * ELEMENT_LEN > page.bytes.len() {
             return Err(format!("page {id}: {count} elements in {} bytes", page.bytes.len()));
         }
@@ -36,7 +55,7 @@ impl Page {
     /// The child page of a branch element. The element's key is unused, but must lie within the page.
     pub(super) fn child(&self, index: usize) -> Result<u64, String> {
         let at = HEADER_LEN + index * ELEMENT_LEN;
-        self.slice(index, number::<4>(&self.bytes, at)?, number::<4>(&self.bytes, at + 4)?)?;
+        self.place(index, number::<4>(&self.bytes, at)?, number::<4>(&self.bytes, at + 4)?)?;
         number::<8>(&self.bytes, at + 8)
     }
 
@@ -54,10 +73,26 @@ impl Page {
 
     /// The `len` bytes at `offset` from the start of element `index`.
     fn slice(&self, index: usize, offset: u64, len: u64) -> Result<Bytes, String> {
+        let wrong = |what: String| format!("page {}, element {index}: {what}", self.id);
+        let place = self.place(index, offset, len)?;
+        let Some(rest) = self.rest.as_ref().filter(|_| place.end > self.bytes.len()) else {
+            return Ok(self.bytes.slice(place));
+        };
+        if place.len() > ITEM_BYTES_MAX {
+            return Err(wrong(format!("{len} bytes, {ITEM_BYTES_MAX} are allowed")));
+        }
+        let mut bytes = vec![0; place.len()];
+        rest.file.read_at(rest.page_at + place.start as u64, &mut bytes).map_err(|error| wrong(error.to_string()))?;
+        Ok(bytes.into())
+    }
+
+    /// The place of those bytes, which must lie within the page.
+    fn place(&self, index: usize, offset: u64, len: u64) -> Result<Range<usize>, String> {
         let from = (HEADER_LEN + index * ELEMENT_LEN) as u64 + offset;
+        let page_len = self.rest.as_ref().map_or(self.bytes.len() as u64, |rest| rest.page_len);
         match (usize::try_from(from), usize::try_from(from + len)) {
-            (Ok(from), Ok(to)) if to <= self.bytes.len() => Ok(self.bytes.slice(from..to)),
-            _ => Err(format!("page {}, element {index}: {len} bytes at {from}, it has {}", self.id, self.bytes.len())),
+            (Ok(start), Ok(end)) if from + len <= page_len => Ok(start..end),
+            _ => Err(format!("page {}, element {index}: {len} bytes at {from}, it has {page_len}", self.id)),
         }
     }
 }

@@ -5,6 +5,7 @@ mod read;
 mod rows;
 #[cfg(test)]
 mod tests;
+pub(super) mod wal;
 mod write;
 
 pub(super) use read::EtcdFile;

@@ -7,6 +7,8 @@ const NUMBER: u8 = 0;
 const FIXED_64: u8 = 1;
 const BYTES: u8 = 2;
 const FIXED_32: u8 = 5;
+/// A field of two bytes takes 24 in memory. Only a role has many: one for each permission.
+const FIELDS_MAX: usize = 1 << 20;
 
 /// Appends a number, unless it is 0.
 pub(super) fn push_number(out: &mut Vec<u8>, field: u8, number: i64) {
@@ -49,6 +51,9 @@ impl<'a> StoredMessage<'a> {
     pub(super) fn read(bytes: &'a [u8]) -> Result<StoredMessage<'a>, String> {
         let (mut message, mut rest) = (StoredMessage::default(), Fields::new("a message", bytes));
         while !rest.is_empty() {
+            if message.numbers.len() + message.items.len() == FIELDS_MAX {
+                return Err(format!("a message with more than {FIELDS_MAX} fields"));
+            }
             message.read_field(&mut rest).map_err(|error| error.to_string())?;
         }
         Ok(message)

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use sha2::{Digest, Sha256};
 
 use super::rows::{self, KeyRecord};
+use super::wal::AppliedEntries;
 use crate::access::Access;
 use crate::api::change::Change;
 use crate::api::error::Error;
@@ -81,6 +82,21 @@ impl EtcdFile {
             [rows::MARK, time_ms @ ..] => take((number(time_ms)?, Revision(number(value)?.cast_signed()))),
             _ => Ok(()),
         })
+    }
+
+    /// How far the file has applied etcd's log. Errors: `Corrupt`.
+    pub(in crate::offline::snapshot) fn applied_entries(&self) -> Result<AppliedEntries, Error> {
+        let mut applied = AppliedEntries::default();
+        self.each("meta", |key, value| {
+            match key {
+                b"consistent_index" => applied.index = number(value)?,
+                // Since etcd 3.5.
+                b"term" => applied.counts_all = true,
+                _ => {}
+            }
+            Ok(())
+        })?;
+        Ok(applied)
     }
 
     fn read_compacted(&self) -> Result<Revision, Error> {
