@@ -1,5 +1,6 @@
 //! Recovery: `inspect` checks a log without changing it, and `RecoveryPlan::carry_out` repairs its end.
 
+use std::io::ErrorKind;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
@@ -67,7 +68,10 @@ fn find(fs: &dyn FileSystem, dir: &Path, log: LogId) -> Result<(Vec<Segment>, Op
 
 /// The positions that the directory's segment files are named after, in order. Other files are left alone.
 pub(super) fn list(fs: &dyn FileSystem, dir: &Path) -> Result<Vec<Position>, Error> {
-    let names = fs.list(dir).map_err(|error| error_at("listing", dir, &error))?;
+    let names = fs.list(dir).map_err(|error| match error.kind() {
+        ErrorKind::NotFound => Error::corrupt(dir.display().to_string(), "the directory of the log is missing"),
+        _ => error_at("listing", dir, &error),
+    })?;
     let parsed = names.iter().filter_map(|name| segment::parse_name(name)).collect::<Result<Vec<_>, _>>();
     let mut firsts = parsed.map_err(|reason| Error::corrupt(dir.display().to_string(), reason))?;
     firsts.sort_unstable();
