@@ -27,6 +27,8 @@ struct FileRoom {
     allocated_to: u64,
     /// The end of the highest write that was not a stray one.
     written_to: u64,
+    /// The bytes that may still be allocated ahead of the writes.
+    ahead_max: u64,
 }
 
 impl FileRoom {
@@ -58,7 +60,7 @@ impl Backend {
         let allocated_to = file.allocated_bytes()?.min(len);
         Ok(Backend(Arc::new(SharedFile {
             file,
-            room: Mutex::new(FileRoom { len, allocated_to, written_to: allocated_to }),
+            room: Mutex::new(FileRoom { len, allocated_to, written_to: allocated_to, ahead_max: u64::MAX }),
             halted: AtomicBool::new(false),
             read_only: AtomicBool::new(false),
             bytes_read: AtomicU64::new(0),
@@ -95,13 +97,22 @@ impl Backend {
         self.room().written_to
     }
 
-    /// Makes `allocated_to` at least `wanted`, rounded up to a step, but not more than the file's length.
+    /// Limits the allocations ahead to the free space that the next commit does not need. A step and the gap before it
+    /// may be several times as large as the commit.
+    pub(super) fn allow_ahead(&self, bytes: u64) {
+        self.room().ahead_max = bytes;
+    }
+
+    /// Makes `allocated_to` at least `wanted`, rounded up to a step, but not more than the file's length. If that is
+    /// not allowed, each write obtains its own blocks.
     fn allocate_to(&self, room: &mut FileRoom, wanted: u64) -> io::Result<()> {
         let step = room.step();
         let target = wanted.div_ceil(step).saturating_mul(step).min(room.len);
-        if target > room.allocated_to {
-            self.0.file.allocate(room.allocated_to, target - room.allocated_to)?;
+        let bytes = target.saturating_sub(room.allocated_to);
+        if (1..=room.ahead_max).contains(&bytes) {
+            self.0.file.allocate(room.allocated_to, bytes)?;
             room.allocated_to = target;
+            room.ahead_max -= bytes;
         }
         Ok(())
     }
@@ -123,7 +134,7 @@ impl Backend {
     fn before_write(&self, end: u64) -> io::Result<()> {
         let mut room = self.room();
         room.len = room.len.max(end);
-        if end > room.allocated_to.saturating_add(GAP_STEPS_MAX * room.step()) {
+        if end > room.allocated_to.max(room.written_to).saturating_add(GAP_STEPS_MAX * room.step()) {
             return Ok(());
         }
         self.allocate_to(&mut room, end)?;
@@ -148,7 +159,8 @@ impl redb::StorageBackend for Backend {
         self.check_change()?;
         let mut room = self.room();
         self.0.file.set_len(len)?;
-        *room = FileRoom { len, allocated_to: room.allocated_to.min(len), written_to: room.written_to.min(len) };
+        *room =
+            FileRoom { len, allocated_to: room.allocated_to.min(len), written_to: room.written_to.min(len), ..*room };
         Ok(())
     }
 

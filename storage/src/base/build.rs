@@ -133,7 +133,7 @@ impl Builder {
     }
 
     fn reserve(&self, worst_bytes: u64) -> Result<(), Error> {
-        open::reserve(&self.fs, &self.file, worst_bytes)
+        open::reserve(&self.fs, &self.file, &self.backend, worst_bytes)
     }
 
     fn commit_rows(&mut self) -> Result<(), Error> {

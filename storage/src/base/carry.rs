@@ -47,7 +47,7 @@ impl Base {
             step.old.push(key.to_vec());
             Ok(true)
         })?;
-        open::reserve(&self.fs, &self.file, 2 * bytes as u64 + COMMIT_BYTES)?;
+        open::reserve(&self.fs, &self.file, &self.backend, 2 * bytes as u64 + COMMIT_BYTES)?;
         Ok(step)
     }
 

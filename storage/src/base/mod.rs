@@ -42,7 +42,6 @@ mod layout;
 mod meta;
 mod old_versions;
 mod open;
-mod overlay;
 pub(crate) mod pacer;
 mod pieces;
 mod rewrite;
@@ -214,7 +213,9 @@ impl Base {
     pub(crate) fn reserve(&self, part: &PartData, garbage: Garbage) -> Result<Garbage, Error> {
         let (free, in_use) = (self.free_bytes()?, self.rewritten_bytes_max());
         let fits = |choice: &Garbage| flush::worst_flush_bytes(part, *choice, in_use) <= free;
-        [garbage, Garbage::Keep].into_iter().find(fits).ok_or(Error::NoSpace)
+        let garbage = [garbage, Garbage::Keep].into_iter().find(fits).ok_or(Error::NoSpace)?;
+        self.backend.allow_ahead(free - flush::worst_flush_bytes(part, garbage, in_use));
+        Ok(garbage)
     }
 
     /// Writes a part and its log position in one durable commit. `Garbage::Drop` also compacts the part's keys;
@@ -261,6 +262,7 @@ impl Base {
             }
             rows /= 2;
         }
+        self.backend.allow_ahead(free - usage::worst_sweep_bytes(rows, in_use));
         Ok(rows)
     }
 

@@ -12,10 +12,9 @@ use crate::api::error::Error;
 use crate::base::backend::Backend;
 use crate::base::fault::InTable;
 use crate::base::meta::Meta;
-use crate::base::overlay::Overlay;
 use crate::base::usage::Usage;
 use crate::base::{Base, Snapshot, layout, tables};
-use crate::fs::{File, FileSystem, OpenMode};
+use crate::fs::{File, FileSystem, OpenMode, Overlay};
 use crate::log::{Held, ValueFiles};
 use crate::recent::cost::PAGE_BYTES;
 use crate::recent::rows::Applied;
@@ -138,11 +137,12 @@ pub(super) fn base(
 }
 
 /// Checks that the volume has `worst_bytes` free. Nothing is allocated here, because redb controls the file's length.
-/// The backend allocates blocks a step ahead of redb's writes.
-pub(super) fn reserve(fs: &Arc<dyn FileSystem>, path: &Path, worst_bytes: u64) -> Result<(), Error> {
+/// The backend allocates blocks a step ahead of redb's writes, from the rest of the free space.
+pub(super) fn reserve(fs: &Arc<dyn FileSystem>, path: &Path, backend: &Backend, worst_bytes: u64) -> Result<(), Error> {
     let doing = || format!("looking for room for {}", path.display());
     let free = fs.volume(path).map_err(|error| Error::io(doing(), &error))?.free;
-    if free < worst_bytes { Err(Error::NoSpace) } else { Ok(()) }
+    backend.allow_ahead(free.checked_sub(worst_bytes).ok_or(Error::NoSpace)?);
+    Ok(())
 }
 
 fn no_room(doing: String, error: &std::io::Error) -> Error {

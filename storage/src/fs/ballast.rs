@@ -31,23 +31,33 @@ struct HeldBlocks {
     /// None as long as there is no file.
     file: Option<Arc<dyn File>>,
     bytes: u64,
+    has_holes: bool,
 }
 
 impl Ballast {
     /// Opens the ballast file if it exists, but does not create it. Errors: those of the file system.
     pub(crate) fn open(fs: &Arc<dyn FileSystem>, path: &Path, target: u64) -> io::Result<Ballast> {
-        let mut held = HeldBlocks { file: None, bytes: 0 };
+        Ballast::look(fs, path, target).inspect(Ballast::drop_holes)
+    }
+
+    /// The same without a change: a file with holes counts as empty. `drop_holes` must precede `restore`.
+    pub(crate) fn look(fs: &Arc<dyn FileSystem>, path: &Path, target: u64) -> io::Result<Ballast> {
+        let mut held = HeldBlocks { file: None, bytes: 0, has_holes: false };
         if fs.metadata(path)?.is_some() {
             let file = fs.open(path, OpenMode::ReadWrite)?;
-            let (len, blocks) = (file.len()?, file.allocated_bytes()?);
-            held.file = Some(file);
-            // Holes reserve nothing and their offsets are unknown, so a file with holes is emptied.
-            held.bytes = len;
-            if blocks < len && !held.cut(0) {
-                held.bytes = 0;
-            }
+            let len = file.len()?;
+            let has_holes = file.allocated_bytes()? < len;
+            held = HeldBlocks { file: Some(file), bytes: if has_holes { 0 } else { len }, has_holes };
         }
         Ok(Ballast { fs: fs.clone(), path: path.to_owned(), target, held: Mutex::new(held) })
+    }
+
+    /// Empties a file with holes: they reserve nothing, and their offsets are unknown.
+    pub(crate) fn drop_holes(&self) {
+        let mut held = self.held();
+        if std::mem::take(&mut held.has_holes) {
+            held.cut(0);
+        }
     }
 
     /// The reserved bytes.

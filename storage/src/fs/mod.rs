@@ -6,7 +6,9 @@ use std::path::Path;
 use std::sync::Arc;
 
 mod ballast;
+mod deferred;
 mod direct;
+mod overlay;
 mod real;
 pub mod sim;
 #[cfg(test)]
@@ -14,7 +16,9 @@ mod tests;
 mod write_back;
 
 pub(crate) use ballast::{Ballast, Ballasted};
+pub(crate) use deferred::Repairs;
 pub(crate) use direct::Aligned;
+pub(crate) use overlay::Overlay;
 pub use real::RealFs;
 pub use sim::SimFs;
 
@@ -50,7 +54,12 @@ pub struct Volume {
 }
 
 /// A held lock; dropping it releases the lock.
-pub trait HeldLock: Send + Sync + Debug {}
+pub trait HeldLock: Send + Sync + Debug {
+    /// Writes the note that [`FileSystem::lock_unsigned`] has held back.
+    fn sign(&self) -> io::Result<()> {
+        Ok(())
+    }
+}
 
 /// A file system: real in production, simulated in tests.
 pub trait FileSystem: Send + Sync + Debug + 'static {
@@ -72,6 +81,10 @@ pub trait FileSystem: Send + Sync + Debug + 'static {
     /// and the holder's note as the message. An empty `note` leaves the file unchanged and may share the lock with
     /// other readers; a missing file is then `NotFound`.
     fn lock(&self, path: &Path, note: &str) -> io::Result<Box<dyn HeldLock>>;
+    /// Like `lock` with a note, but may leave the file's content as it is until [`HeldLock::sign`].
+    fn lock_unsigned(&self, path: &Path, note: &str) -> io::Result<Box<dyn HeldLock>> {
+        self.lock(path, note)
+    }
     /// The size and the free bytes of the volume that holds `path`, which must exist.
     fn volume(&self, path: &Path) -> io::Result<Volume>;
     /// True if a unix socket is at `path`.

@@ -49,10 +49,19 @@ struct RealFile {
 /// The lock lives as long as the open file.
 #[derive(Debug)]
 struct RealLock {
-    _file: StdFile,
+    file: StdFile,
+    note: String,
 }
 
-impl HeldLock for RealLock {}
+impl HeldLock for RealLock {
+    fn sign(&self) -> io::Result<()> {
+        if self.note.is_empty() {
+            return Ok(());
+        }
+        self.file.set_len(0)?;
+        self.file.write_all_at(self.note.as_bytes(), 0)
+    }
+}
 
 impl FileSystem for RealFs {
     fn create_dir(&self, path: &Path) -> io::Result<()> {
@@ -120,6 +129,11 @@ impl FileSystem for RealFs {
     }
 
     fn lock(&self, path: &Path, note: &str) -> io::Result<Box<dyn HeldLock>> {
+        let held = self.lock_unsigned(path, note)?;
+        held.sign().map(|()| held)
+    }
+
+    fn lock_unsigned(&self, path: &Path, note: &str) -> io::Result<Box<dyn HeldLock>> {
         let (mut options, writes) = (OpenOptions::new(), !note.is_empty());
         // Not truncated: until the lock is held, the note in it is another process's.
         let file = options.read(true).write(writes).create(writes).truncate(false).mode(FILE_MODE).open(path)?;
@@ -133,11 +147,7 @@ impl FileSystem for RealFs {
             // A file system without locks: going on could mean two writers.
             Err(TryLockError::Error(error)) => return Err(error),
         }
-        if writes {
-            file.set_len(0)?;
-            file.write_all_at(note.as_bytes(), 0)?;
-        }
-        Ok(Box::new(RealLock { _file: file }))
+        Ok(Box::new(RealLock { file, note: note.to_owned() }))
     }
 
     fn volume(&self, path: &Path) -> io::Result<Volume> {

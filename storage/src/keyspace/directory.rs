@@ -1,7 +1,7 @@
 //! The data directory: its lock, its identity file, and the checks before opening it.
 //!
 //! ```text
-//! lock        held while a keyspace is open, or looked at; names the process that opened it last
+//! lock        held while a keyspace is open, or looked at; names the process that opened it last, or filled it
 //! identity    who this is: format, cluster, member, log id
 //! base.redb   the store of record
 //! base.new    its successor while it is being written; means nothing to a start, which removes it
@@ -20,14 +20,15 @@
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use crate::api::env::Entropy;
 use crate::api::error::Error;
 use crate::api::types::{LogId, MemberId};
 use crate::base;
 use crate::base::sort;
-use crate::fs::{FileSystem, HeldLock, OpenMode};
+use crate::fs::{FileSystem, HeldLock, OpenMode, Repairs};
+use crate::locks::lock;
 use crate::log::{LOG_DIRECTORY as LOG, Log};
 
 /// The format of the directory of a single node.
@@ -60,11 +61,13 @@ pub(crate) struct Directory {
     /// The directory still has to be filled and completed.
     pub(crate) fresh: bool,
     lock: Option<Box<dyn HeldLock>>,
+    /// The changes that wait for `accept`.
+    repairs: Mutex<Vec<Arc<Repairs>>>,
 }
 
 impl Directory {
-    /// Locks a directory, and initialises it if it is missing or empty. Changes nothing if the directory is locked,
-    /// foreign, damaged, too new, or an unfinished import.
+    /// Locks a directory, and initialises it if it is missing or holds the data of no store. Changes nothing if the
+    /// directory is locked, foreign, damaged, too new, or an unfinished import.
     pub(crate) fn open(fs: &Arc<dyn FileSystem>, path: &Path, entropy: &dyn Entropy) -> Result<Directory, Error> {
         let directory = Directory::open_any(fs, path, entropy)?;
         if directory.identity.replicated {
@@ -98,7 +101,7 @@ impl Directory {
         let names = names(fs, path)?;
         Ok(match read_identity(fs, path, &names)? {
             Some((_, state)) => state == CREATING,
-            None => names.iter().all(|name| name == LOCK),
+            None => obstacle(fs, path, &names).is_none(),
         })
     }
 
@@ -110,17 +113,16 @@ impl Directory {
     ) -> Result<Directory, Error> {
         let names = names(fs, path)?;
         let known = read_identity(fs, path, &names)?;
-        if known.is_none() && fs.metadata(&path.join(ETCD_FILE)).is_ok_and(|found| found.is_some()) {
-            let reason =
-                format!("it holds the data of an etcd; sternpost import etcd {}", path.join(ETCD_FILE).display());
-            return Err(refuse(path, &format!("{reason} --data-dir NEW makes a data directory of it")));
+        if let Some(reason) = known.is_none().then(|| obstacle(fs, path, &names)).flatten() {
+            return Err(refuse(path, &reason));
         }
-        if known.is_none() && !names.iter().all(|name| name == LOCK) {
-            return Err(refuse(path, "it holds other files and no identity: not a data directory"));
+        if known.is_none() && unfinished == FILLING && !names.iter().all(|name| name == LOCK) {
+            return Err(refuse(path, "it holds other files; choose a missing or empty directory"));
         }
         check_state(path, known, unfinished)?;
         fs.create_dir(path).map_err(|error| Error::io(format!("create {}", path.display()), &error))?;
-        let note = format!("{} was last opened by process {}\n", path.display(), std::process::id());
+        let deed = if unfinished == FILLING { FILLED } else { "was last opened by process" };
+        let note = format!("{} {deed} {}\n", path.display(), std::process::id());
         let lock = take_lock(fs, path, &note)?;
         // Read the identity again: it may have changed before the lock was taken.
         let known = read_identity(fs, path, &list_names(fs, path)?)?;
@@ -129,8 +131,16 @@ impl Directory {
             Some((identity, state)) => (identity, state != COMPLETE),
             None => (random_id(entropy), true),
         };
-        let directory = Directory { fs: fs.clone(), path: path.to_owned(), identity, fresh, lock: Some(lock) };
+        let directory = Directory {
+            fs: fs.clone(),
+            path: path.to_owned(),
+            identity,
+            fresh,
+            lock: Some(lock),
+            repairs: Mutex::default(),
+        };
         if fresh {
+            directory.sign()?;
             directory.write_identity(unfinished)?;
             directory.clear()?;
         }
@@ -147,7 +157,52 @@ impl Directory {
         };
         complete()?;
         let lock = if names(fs, path)?.iter().any(|name| name == LOCK) { Some(take_lock(fs, path, "")?) } else { None };
-        Ok(Directory { fs: fs.clone(), path: path.to_owned(), identity: complete()?, fresh: false, lock })
+        Ok(Directory {
+            fs: fs.clone(),
+            path: path.to_owned(),
+            identity: complete()?,
+            fresh: false,
+            lock,
+            repairs: Mutex::default(),
+        })
+    }
+
+    /// True if no keyspace has opened the directory since an import, restore or salvage filled it.
+    pub(crate) fn is_as_filled(&self) -> bool {
+        let note = self.fs.open(&self.path.join(LOCK), OpenMode::Read).and_then(|file| {
+            let mut note = vec![0; usize::try_from(file.len()?).unwrap_or(usize::MAX).min(NOTE_BYTES_MAX)];
+            file.read_at(0, &mut note).map(|()| note)
+        });
+        note.is_ok_and(|note| String::from_utf8_lossy(&note).contains(FILLED))
+    }
+
+    /// Opens a part of the directory. Its repairs wait for `accept`, or for the first change of that part.
+    pub(crate) fn open_unchanged<T>(
+        &self,
+        fs: &Arc<dyn FileSystem>,
+        open: impl FnOnce(Arc<dyn FileSystem>) -> Result<T, Error>,
+    ) -> Result<T, Error> {
+        let (opened, repairs) = Repairs::record(fs, open);
+        opened.inspect(|_| self.repair_later(repairs))
+    }
+
+    /// Leaves repairs to `accept`.
+    pub(crate) fn repair_later(&self, repairs: Arc<Repairs>) {
+        lock(&self.repairs).push(repairs);
+    }
+
+    /// Makes the changes that a refused start must not make.
+    pub(crate) fn accept(&self) -> Result<(), Error> {
+        self.sign()?;
+        self.remove_leftovers()?;
+        let repaired = lock(&self.repairs).drain(..).try_for_each(|repairs| repairs.carry_out());
+        repaired.map_err(|error| Error::io("recovering", &error))
+    }
+
+    /// Names this process in the lock file.
+    fn sign(&self) -> Result<(), Error> {
+        let signed = self.lock.iter().try_for_each(|lock| lock.sign());
+        signed.map_err(|error| Error::io(format!("lock {}", self.path.join(LOCK).display()), &error))
     }
 
     /// Binds the directory permanently to an external log. Errors: `LogMismatch` if it is bound to another log.
@@ -268,6 +323,48 @@ const IDENTITY_NEW: &str = "identity.new";
 const BASE: &str = "base.redb";
 const RECORDS: &str = "raft";
 const BALLAST: &str = "ballast";
+/// In the lock file, until the first start after an import, restore or salvage.
+const FILLED: &str = "was filled by process";
+const NOTE_BYTES_MAX: usize = 8192;
+
+/// Names that give a store away.
+const OTHER_STORES: [(&str, &str); 9] = [
+    ("member/snap", "an etcd"),
+    ("member/wal", "an etcd"),
+    ("snap/db", "an etcd"),
+    ("wal", "an etcd"),
+    ("state.db", "kine"),
+    ("version-2", "ZooKeeper"),
+    ("CURRENT", "LevelDB or RocksDB"),
+    ("PG_VERSION", "PostgreSQL"),
+    ("ibdata1", "MySQL"),
+];
+
+/// Why no keyspace may be created in a directory without an identity. It would hide other data, or overwrite it.
+fn obstacle(fs: &Arc<dyn FileSystem>, path: &Path, names: &[String]) -> Option<String> {
+    let exists = |file: &Path| fs.metadata(file).is_ok_and(|found| found.is_some());
+    let is_empty_dir = |dir: &Path| fs.list(dir).is_ok_and(|files| files.is_empty());
+    let has_content = |name: &str| exists(&path.join(name)) && !is_empty_dir(&path.join(name));
+    let homes = || std::iter::once(path.to_owned()).chain(names.iter().map(|name| path.join(name)));
+    if let Some(file) = homes().map(|home| home.join(ETCD_FILE)).find(|file| exists(file)) {
+        let command = format!("sternpost import etcd {} --data-dir NEW", file.display());
+        return Some(format!("it holds the data of an etcd; {command} makes a data directory of it"));
+    }
+    if let Some((name, store)) = OTHER_STORES.iter().find(|(name, _)| has_content(name)) {
+        return Some(format!("it holds {name}, the data of {store}; choose another directory"));
+    }
+    if let Some(inner) = homes().skip(1).find(|home| exists(&home.join(IDENTITY)) && exists(&home.join(BASE))) {
+        return Some(format!("it holds the data directory {}; start on that, or choose another", inner.display()));
+    }
+    let unfinished = base::unfinished(Path::new(BASE));
+    let is_ours = |name: &&String| match name.as_str() {
+        LOG | RECORDS => has_content(name),
+        BASE | BALLAST => true,
+        name => name.starts_with(sort::RUN_PREFIX) || Path::new(name) == unfinished,
+    };
+    let name = names.iter().find(is_ours)?;
+    Some(format!("it holds {name} and no {IDENTITY}; put that file back, or choose another directory"))
+}
 
 fn names(fs: &Arc<dyn FileSystem>, path: &Path) -> Result<Vec<String>, Error> {
     match fs.metadata(path) {
@@ -299,7 +396,7 @@ fn list_names(fs: &Arc<dyn FileSystem>, path: &Path) -> Result<Vec<String>, Erro
 }
 
 fn take_lock(fs: &Arc<dyn FileSystem>, path: &Path, note: &str) -> Result<Box<dyn HeldLock>, Error> {
-    fs.lock(&path.join(LOCK), note).map_err(|error| match error.kind() {
+    fs.lock_unsigned(&path.join(LOCK), note).map_err(|error| match error.kind() {
         ErrorKind::WouldBlock => refuse(path, &format!("another process holds it ({})", error.to_string().trim())),
         _ => Error::io(format!("lock {}", path.display()), &error),
     })

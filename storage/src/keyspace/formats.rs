@@ -41,6 +41,8 @@ impl Keyspace {
         let fs = &environment.fs;
         let Ok(directory) = Directory::open_read_only(fs, dir) else { return Vec::new() };
         let log = log_format(fs.as_ref(), &directory.log()).map(|found| ("log", (found.into(), LOG_FORMAT.into())));
+        // An import, restore or salvage leaves the format of the history to the first start.
+        let history = history.filter(|_| !directory.is_as_filled());
         let raised = |plain| history.map_or(plain, |_| base::FORMAT_WITH_HISTORY);
         let base =
             base::formats(fs, &directory.base()).ok().map(|(found, plain)| ("database file", (found, raised(plain))));

@@ -109,11 +109,16 @@ impl MemberDirectory {
         found.map(|_| Ok(base::reached(fs, &file)?.position)).transpose()
     }
 
-    /// Opens the log in `raft/`. It is empty unless the directory is a member's. Its id is random.
+    /// Opens the log in `raft/`. It is empty unless the directory is a member's. Its id is random. A torn frame is cut
+    /// before the first change of the log, or by `open`.
     pub fn open_records(&self) -> Result<LocalLog, Error> {
-        let open = if self.is_member() { LocalLog::open } else { LocalLog::create };
-        let (fs, id) = (Arc::clone(&self.environment.fs), self.directory.identity.log);
-        let log = open(fs, &self.directory.records(), id, self.options.segment_bytes)?;
+        let (fs, id) = (&self.environment.fs, self.directory.identity.log);
+        let dir = self.directory.records();
+        let log = if self.is_member() {
+            self.directory.open_unchanged(fs, |fs| LocalLog::open(fs, &dir, id, self.options.segment_bytes))?
+        } else {
+            LocalLog::create(Arc::clone(fs), &dir, id, self.options.segment_bytes)?
+        };
         Ok(log.timed(Arc::clone(&self.environment.clock), Arc::clone(&self.meters.log)))
     }
 
@@ -146,7 +151,7 @@ impl MemberDirectory {
     /// Opens the keyspace of a member on its shared log.
     pub fn open(self, log: Box<dyn Log>) -> Result<Keyspace, Error> {
         let MemberDirectory { directory, ballast, environment, options, meters } = self;
-        let base = Base::open(&environment.fs, &directory.base(), options.cache_bytes)?;
+        let base = open::open_base(&directory, &environment.fs, &options)?;
         let opened = open::start(directory, base, log, meters, (ScrubRun::default(), ballast), &options, &environment)?;
         Ok(Keyspace::new(opened, &environment))
     }

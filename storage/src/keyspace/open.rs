@@ -1,4 +1,6 @@
 //! Opens a keyspace: locks the directory, opens the log and base, and replays unflushed frames.
+//!
+//! The repairs of log and base wait until the replay has succeeded, so a refused start changes no byte.
 
 use std::ops::RangeInclusive;
 use std::path::Path;
@@ -21,7 +23,7 @@ use crate::engine::scrub::ScrubRun;
 use crate::engine::shared::{Published, Shared};
 use crate::engine::space::{self, Room};
 use crate::engine::spotting::ValueSpotter;
-use crate::fs::{Ballast, Ballasted, FileSystem};
+use crate::fs::{Ballast, Ballasted, FileSystem, Repairs};
 use crate::keyspace::directory::{Directory, Identity};
 use crate::keyspace::pending::block_on;
 use crate::keyspace::replay;
@@ -69,11 +71,10 @@ pub(crate) fn open(path: &Path, options: &Options, environment: &Environment) ->
         directory.complete()?;
         (log, base)
     } else {
-        // The log is read first: if it is damaged, base has not been touched.
         failpoint!(OpenLog, Err);
         let log = open_log(&directory, fs, options.segment_bytes)?;
         failpoint!(OpenBase, Err);
-        (log, Base::open(fs, &directory.base(), options.cache_bytes)?)
+        (log, open_base(&directory, fs, options)?)
     };
     let (log_bytes_read, damage) = (log.bytes_read(), log.recovery().damage.clone());
     let meters = Meters::default();
@@ -89,14 +90,29 @@ pub(crate) fn open(path: &Path, options: &Options, environment: &Environment) ->
 /// Opens the directory's own log. Tolerates damage in flushed frames; reads the position of base only in that case.
 fn open_log(directory: &Directory, fs: &Arc<dyn FileSystem>, segment_bytes: u64) -> Result<LocalLog, Error> {
     let (dir, id) = (directory.log(), directory.identity.log);
-    let damage = match LocalLog::open(fs.clone(), &dir, id, segment_bytes) {
+    let held = || base::reached(fs, &directory.base());
+    let (opened, repairs) = Repairs::record(fs, |fs| LocalLog::open(fs, &dir, id, segment_bytes));
+    let damage = match opened {
+        Ok(log) => match log.recovery().cut {
+            // A flushed frame was whole once, and base may point to its values.
+            Some((torn, _)) if held().is_ok_and(|held| torn <= held.position) => {
+                Error::corrupt(dir.display().to_string(), format!("the frame at position {torn} has lost a sector"))
+            }
+            _ => {
+                directory.repair_later(repairs);
+                return Ok(log);
+            }
+        },
         Err(damage @ Error::Corrupt { .. }) => damage,
-        opened => return opened,
+        Err(error) => return Err(error),
     };
-    match base::reached(fs, &directory.base()) {
-        Ok(held) => LocalLog::open_behind(fs.clone(), &dir, id, segment_bytes, (held, damage)),
-        Err(_) => Err(damage),
-    }
+    let Ok(held) = held() else { return Err(damage) };
+    directory.open_unchanged(fs, |fs| LocalLog::open_behind(fs, &dir, id, segment_bytes, (held, damage)))
+}
+
+/// Opens base. The file stays unchanged until the start is accepted, or until a commit.
+pub(super) fn open_base(directory: &Directory, fs: &Arc<dyn FileSystem>, options: &Options) -> Result<Base, Error> {
+    directory.open_unchanged(fs, |fs| Base::open(&fs, &directory.base(), options.cache_bytes))
 }
 
 /// Opens a data directory whose log is elsewhere, shared or simulated.
@@ -115,7 +131,7 @@ pub(crate) fn open_with_log(
         directory.complete()?;
         base
     } else {
-        Base::open(&environment.fs, &directory.base(), options.cache_bytes)?
+        open_base(&directory, &environment.fs, options)?
     };
     if !base.homes().is_empty() {
         // This log may be made of the same files, and would reuse them.
@@ -131,7 +147,7 @@ pub(super) fn ballast(
     environment: &Environment,
 ) -> Result<(Arc<Ballast>, Environment), Error> {
     let path = directory.ballast();
-    let ballast = Ballast::open(&environment.fs, &path, options.ballast_bytes);
+    let ballast = Ballast::look(&environment.fs, &path, options.ballast_bytes);
     let ballast = Arc::new(ballast.map_err(|error| Error::io(format!("opening {}", path.display()), &error))?);
     let fs = Arc::new(Ballasted::new(environment.fs.clone(), ballast.clone()));
     Ok((ballast, Environment { fs, ..environment.clone() }))
@@ -154,7 +170,6 @@ pub(super) fn start(
             return Err(error);
         }
     };
-    directory.remove_leftovers()?;
     let flushed = state.applied.position;
     let sources = Sources::of_base(snapshot);
     let member = directory.identity.member;
@@ -172,7 +187,12 @@ pub(super) fn start(
         changes: options.recent_changes,
         batch_bytes: options.batch_bytes.min(BATCH_BYTES_MAX),
     };
-    let frames_replayed = on_a_large_stack(|| replay::all(&shared, &mut state, log.as_mut(), bounds))??;
+    let replayed = on_a_large_stack(|| replay::all(&shared, &mut state, log.as_mut(), bounds));
+    let accepted = replayed.and_then(|replayed| replayed).and_then(|frames| {
+        shared.room.ballast.drop_holes();
+        directory.accept().map(|()| frames)
+    });
+    let frames_replayed = accepted.inspect_err(|_| shared.base().halt())?;
     space::measure(&shared)
         .map_err(|error| Error::io(format!("looking for room beside {}", shared.room.path.display()), &error))?;
     shared.lessor.start(&state.leases, state.applied.time_ms, environment.clock.monotonic());

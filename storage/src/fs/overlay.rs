@@ -3,18 +3,17 @@
 
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, PoisonError, RwLock, RwLockWriteGuard};
 
 use crate::fs::File;
-use crate::locks::lock;
 
 const PAGE: u64 = 4096;
 
 /// Holds the written pages in memory. They are few: a header and the state of redb's allocator.
 #[derive(Debug)]
-pub(super) struct Overlay {
+pub(crate) struct Overlay {
     file: Arc<dyn File>,
-    changes: Mutex<Changes>,
+    changes: RwLock<Changes>,
 }
 
 #[derive(Debug)]
@@ -26,13 +25,13 @@ struct Changes {
 }
 
 impl Overlay {
-    pub(super) fn new(file: Arc<dyn File>) -> io::Result<Overlay> {
+    pub(crate) fn new(file: Arc<dyn File>) -> io::Result<Overlay> {
         let len = file.len()?;
-        Ok(Overlay { file, changes: Mutex::new(Changes { len, from_file: len, pages: BTreeMap::new() }) })
+        Ok(Overlay { file, changes: RwLock::new(Changes { len, from_file: len, pages: BTreeMap::new() }) })
     }
 
-    fn changes(&self) -> MutexGuard<'_, Changes> {
-        lock(&self.changes)
+    fn changes(&self) -> RwLockWriteGuard<'_, Changes> {
+        self.changes.write().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// A page as the file holds it, zeros beyond.
@@ -65,7 +64,8 @@ impl File for Overlay {
     }
 
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<()> {
-        let changes = self.changes();
+        // A replay reads on several threads.
+        let changes = self.changes.read().unwrap_or_else(PoisonError::into_inner);
         if offset + buffer.len() as u64 > changes.len {
             return Err(ErrorKind::UnexpectedEof.into());
         }

@@ -1,0 +1,252 @@
+//! Holds back the repairs of a start until the start is accepted, so that a refused start changes no byte.
+//!
+//! Opening the log cuts a torn frame, and redb marks its file. Both happen before anybody knows whether the two fit.
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, OnceLock};
+
+use crate::fs::{Aligned, File, FileSystem, HeldLock, Metadata, OpenMode, Overlay, Volume};
+use crate::locks::lock;
+
+type Repair = Box<dyn FnOnce() -> io::Result<()> + Send>;
+
+/// Recorded changes of a file system. Dropping them leaves the disk as it was.
+pub(crate) struct Repairs {
+    /// Each with the path that it concerns, in their order.
+    waiting: Mutex<Vec<(PathBuf, Repair)>>,
+    recording: AtomicBool,
+    /// A failure stays: a sync is never repeated.
+    outcome: OnceLock<Result<(), (io::ErrorKind, String)>>,
+}
+
+impl Repairs {
+    /// Runs `open` on a file system that records writes, syncs and removals. Any later change through that file system
+    /// or its files carries the recorded ones out first.
+    ///
+    /// Until then, only the handle that made a `write_at`, `set_len` or `allocate` sees it. `open` must neither create
+    /// nor rename.
+    pub(crate) fn record<T>(
+        fs: &Arc<dyn FileSystem>,
+        open: impl FnOnce(Arc<dyn FileSystem>) -> T,
+    ) -> (T, Arc<Repairs>) {
+        let repairs = Repairs { waiting: Mutex::default(), recording: AtomicBool::new(true), outcome: OnceLock::new() };
+        let repairs = Arc::new(repairs);
+        let opened = open(Arc::new(DeferredFs { fs: Arc::clone(fs), repairs: Arc::clone(&repairs) }));
+        repairs.recording.store(false, Ordering::Release);
+        (opened, repairs)
+    }
+
+    /// Makes the recorded changes, once. An error names the file.
+    pub(crate) fn carry_out(&self) -> io::Result<()> {
+        if self.is_recording() {
+            return Err(io::Error::other("no file may be created or renamed before the start is accepted"));
+        }
+        let outcome = self.outcome.get_or_init(|| {
+            let waiting = std::mem::take(&mut *lock(&self.waiting));
+            waiting.into_iter().try_for_each(|(path, repair)| {
+                repair().map_err(|error| (error.kind(), format!("{}: {error}", path.display())))
+            })
+        });
+        outcome.clone().map_err(|(kind, reason)| io::Error::new(kind, reason))
+    }
+
+    fn is_recording(&self) -> bool {
+        self.recording.load(Ordering::Acquire)
+    }
+
+    fn are_carried_out(&self) -> bool {
+        self.outcome.get().is_some_and(Result::is_ok)
+    }
+
+    fn push(&self, path: &Path, repair: impl FnOnce() -> io::Result<()> + Send + 'static) {
+        lock(&self.waiting).push((path.to_owned(), Box::new(repair)));
+    }
+}
+
+impl std::fmt::Debug for Repairs {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Repairs").field("outcome", &self.outcome).finish_non_exhaustive()
+    }
+}
+
+#[derive(Debug)]
+struct DeferredFs {
+    fs: Arc<dyn FileSystem>,
+    repairs: Arc<Repairs>,
+}
+
+impl DeferredFs {
+    fn change(&self, path: &Path, change: fn(&dyn FileSystem, &Path) -> io::Result<()>) -> io::Result<()> {
+        if !self.repairs.is_recording() {
+            return self.repairs.carry_out().and_then(|()| change(&*self.fs, path));
+        }
+        let fs = Arc::clone(&self.fs);
+        let own = path.to_owned();
+        self.repairs.push(path, move || change(&*fs, &own));
+        Ok(())
+    }
+}
+
+impl FileSystem for DeferredFs {
+    fn create_dir(&self, path: &Path) -> io::Result<()> {
+        self.repairs.carry_out().and_then(|()| self.fs.create_dir(path))
+    }
+
+    fn list(&self, path: &Path) -> io::Result<Vec<String>> {
+        self.fs.list(path)
+    }
+
+    fn metadata(&self, path: &Path) -> io::Result<Option<Metadata>> {
+        self.fs.metadata(path)
+    }
+
+    fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>> {
+        if mode == OpenMode::CreateNew {
+            self.repairs.carry_out()?;
+        }
+        let file = self.fs.open(path, mode)?;
+        if mode == OpenMode::Read || self.repairs.are_carried_out() {
+            return Ok(file);
+        }
+        let repairs = Arc::clone(&self.repairs);
+        Ok(Arc::new(DeferredFile { file, path: path.to_owned(), overlay: OnceLock::new(), repairs }))
+    }
+
+    fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
+        self.repairs.carry_out().and_then(|()| self.fs.rename(from, to))
+    }
+
+    fn remove(&self, path: &Path) -> io::Result<()> {
+        self.change(path, |fs, path| fs.remove(path))
+    }
+
+    fn sync_dir(&self, path: &Path) -> io::Result<()> {
+        self.change(path, |fs, path| fs.sync_dir(path))
+    }
+
+    fn lock(&self, path: &Path, note: &str) -> io::Result<Box<dyn HeldLock>> {
+        self.repairs.carry_out().and_then(|()| self.fs.lock(path, note))
+    }
+
+    fn volume(&self, path: &Path) -> io::Result<Volume> {
+        self.fs.volume(path)
+    }
+
+    fn is_socket(&self, path: &Path) -> bool {
+        self.fs.is_socket(path)
+    }
+
+    fn writes_in_place(&self, path: &Path) -> bool {
+        self.fs.writes_in_place(path)
+    }
+
+    fn sector_bytes(&self, path: &Path) -> u64 {
+        self.fs.sector_bytes(path)
+    }
+}
+
+#[derive(Debug)]
+struct DeferredFile {
+    file: Arc<dyn File>,
+    path: PathBuf,
+    /// The file with its recorded changes, from the first one on.
+    overlay: OnceLock<Overlay>,
+    repairs: Arc<Repairs>,
+}
+
+impl DeferredFile {
+    /// The file as readers see it.
+    fn seen(&self) -> &dyn File {
+        match self.overlay.get() {
+            Some(overlay) if !self.repairs.are_carried_out() => overlay,
+            _ => &*self.file,
+        }
+    }
+
+    /// The real file, after the recorded changes.
+    fn repaired(&self) -> io::Result<&dyn File> {
+        self.repairs.carry_out().map(|()| &*self.file)
+    }
+
+    fn record(&self, change: impl FnOnce(&dyn File) -> io::Result<()> + Send + 'static) {
+        let file = Arc::clone(&self.file);
+        self.repairs.push(&self.path, move || change(&*file));
+    }
+
+    /// Makes a change, or records it and shows it to readers.
+    fn change(&self, change: impl Fn(&dyn File) -> io::Result<()> + Send + 'static) -> io::Result<()> {
+        if !self.repairs.is_recording() {
+            return change(self.repaired()?);
+        }
+        let unchanged = Overlay::new(Arc::clone(&self.file))?;
+        change(self.overlay.get_or_init(|| unchanged))?;
+        self.record(change);
+        Ok(())
+    }
+}
+
+impl File for DeferredFile {
+    fn len(&self) -> io::Result<u64> {
+        self.seen().len()
+    }
+
+    fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<()> {
+        self.seen().read_at(offset, buffer)
+    }
+
+    fn prefetch(&self, offset: u64, len: u64) {
+        self.file.prefetch(offset, len);
+    }
+
+    fn write_at(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+        if !self.repairs.is_recording() {
+            return self.repaired()?.write_at(offset, data);
+        }
+        let data = data.to_vec();
+        self.change(move |file| file.write_at(offset, &data))
+    }
+
+    fn write_direct(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+        if !self.repairs.is_recording() {
+            return self.repaired()?.write_direct(offset, data);
+        }
+        let mut sectors = Aligned::default();
+        sectors.fill(data.len(), |sectors| sectors.extend_from_slice(data));
+        self.record(move |file| file.write_direct(offset, &sectors));
+        Ok(())
+    }
+
+    fn is_on_disk(&self, offset: u64, data: &[u8]) -> bool {
+        self.file.is_on_disk(offset, data)
+    }
+
+    fn close_direct(&self) {
+        self.file.close_direct();
+    }
+
+    fn set_len(&self, len: u64) -> io::Result<()> {
+        self.change(move |file| file.set_len(len))
+    }
+
+    fn allocate(&self, offset: u64, len: u64) -> io::Result<()> {
+        self.change(move |file| file.allocate(offset, len))
+    }
+
+    fn write_back(&self, offset: u64, len: u64) -> io::Result<()> {
+        if self.repairs.is_recording() { Ok(()) } else { self.repaired()?.write_back(offset, len) }
+    }
+
+    fn sync(&self) -> io::Result<()> {
+        if !self.repairs.is_recording() {
+            return self.repaired()?.sync();
+        }
+        self.record(|file| file.sync());
+        Ok(())
+    }
+
+    fn allocated_bytes(&self) -> io::Result<u64> {
+        self.file.allocated_bytes()
+    }
+}
