@@ -1,5 +1,8 @@
 //! What the program refuses: directories that are not its own, and command lines.
 
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::time::{Duration, Instant};
 
 use kit::support::client::unary;
@@ -26,19 +29,19 @@ async fn a_second_server_on_the_same_directory_is_refused_and_harms_nothing() {
 }
 
 #[tokio::test]
-async fn a_directory_with_other_things_in_it_is_refused_and_left_alone() {
+async fn a_directory_with_the_data_of_another_store_is_refused_and_left_alone() {
     let server = Server::prepare(&[]);
     let data = server.scratch().join("foreign");
     std::fs::create_dir(&data).expect("a directory");
-    std::fs::write(data.join("letter.txt"), b"not ours").expect("a file");
+    std::fs::write(data.join("PG_VERSION"), b"not ours").expect("a file");
     let keep = tempfile::TempDir::new().expect("a directory");
     let elsewhere = keep.path().join("foreign");
     std::fs::rename(&data, &elsewhere).expect("it moves");
     refusal(server.on(elsewhere.clone())).await;
     let names: Vec<_> =
         std::fs::read_dir(&elsewhere).expect("it is there").map(|entry| entry.expect("an entry").file_name()).collect();
-    assert_eq!(names, ["letter.txt"]);
-    assert_eq!(std::fs::read(elsewhere.join("letter.txt")).expect("it is there"), b"not ours");
+    assert_eq!(names, ["PG_VERSION"]);
+    assert_eq!(std::fs::read(elsewhere.join("PG_VERSION")).expect("it is there"), b"not ours");
 }
 
 #[tokio::test]
@@ -61,7 +64,7 @@ async fn an_unknown_flag_is_refused() {
 fn a_command_ends_with_its_own_exit_code_and_touches_nothing_it_refuses() {
     let scratch = tempfile::TempDir::new().expect("a directory");
     let run = |line: &str| {
-        let mut command = std::process::Command::new(program());
+        let mut command = Command::new(program());
         let output = command.args(line.split(' ')).current_dir(&scratch).output().expect("it runs");
         let text = |bytes: Vec<u8>| String::from_utf8(bytes).expect("text");
         (output.status.code(), text(output.stdout), text(output.stderr))
@@ -114,9 +117,70 @@ async fn users_are_told_that_there_are_none() {
 
 #[test]
 fn a_reader_that_has_enough_ends_the_help_in_silence() {
-    use std::process::{Command, Stdio};
+    use std::process::Stdio;
     let (reader, writer) = std::io::pipe().expect("a pipe");
     drop(reader);
     let ended = Command::new(program()).arg("--help").stdout(writer).stderr(Stdio::piped()).output().expect("it runs");
     assert!(ended.status.success() && ended.stderr.is_empty(), "{ended:?}");
+}
+
+/// Runs a command in `dir`. Returns its exit code, and stdout followed by stderr.
+fn command_in(dir: &Path, line: &str) -> (Option<i32>, String) {
+    let output = Command::new(program()).args(line.split(' ')).current_dir(dir).output().expect("it runs");
+    (output.status.code(), String::from_utf8([output.stdout, output.stderr].concat()).expect("text"))
+}
+
+/// A server that has stored one key, and was stopped in order.
+async fn stopped() -> Server {
+    let mut server = Server::start(&["--segment-bytes=65536"]).await;
+    let put = PutRequest { key: b"a".to_vec(), ..Default::default() };
+    let _: PutResponse = unary(&server.channel(), "/etcdserverpb.KV/Put", put).await.expect("it serves");
+    server.terminate();
+    assert!(server.wait().await.success());
+    server
+}
+
+#[tokio::test]
+async fn a_directory_without_its_log_is_refused_unchanged_and_can_be_salvaged() {
+    let server = stopped().await;
+    let data = server.data();
+    std::fs::remove_dir_all(data.join("log")).expect("it is there");
+    std::fs::remove_file(data.join("ballast")).ok();
+    let files = || -> BTreeMap<PathBuf, Vec<u8>> {
+        let paths = std::fs::read_dir(&data).expect("it is there").map(|entry| entry.expect("an entry").path());
+        paths.map(|path| (path.clone(), std::fs::read(path).expect("a file"))).collect()
+    };
+    let before = files();
+    let said = refusal(Server::prepare(&[]).on(data.clone())).await;
+    assert!(said.contains("the directory of the log is missing"), "{said}");
+    assert!(files() == before, "not even the lock file changes");
+    let (_, said) = command_in(server.scratch(), &format!("verify --salvage out {}", data.display()));
+    assert!(said.contains("keys=1 "), "{said}");
+}
+
+#[tokio::test]
+async fn the_first_start_after_an_import_warns_of_no_earlier_release() {
+    let source = stopped().await;
+    let export = format!("export etcd snap --data-dir {}", source.data().display());
+    for line in [&export, "import etcd snap --data-dir imported", "snapshot restore snap --data-dir restored"] {
+        let (code, said) = command_in(source.scratch(), line);
+        assert_eq!(code, Some(0), "{said}");
+    }
+    for name in ["imported", "restored"] {
+        let mut server = Server::prepare(&[]).on(source.scratch().join(name));
+        server.start_again().await;
+        server.await_line("listening").await;
+        assert!(!server.log().contains("earlier release"), "{}", server.log());
+    }
+}
+
+#[test]
+fn an_import_of_a_directory_names_the_file_in_it() {
+    let scratch = tempfile::TempDir::new().expect("a directory");
+    std::fs::create_dir_all(scratch.path().join("old/member/snap")).expect("directories");
+    let (code, said) = command_in(scratch.path(), "import etcd old --data-dir new");
+    assert!(code == Some(1) && said.contains("is a directory") && said.contains("snapshot save"), "{said}");
+    std::fs::write(scratch.path().join("old/member/snap/db"), [0; 512]).expect("a file");
+    let (code, said) = command_in(scratch.path(), "import etcd old --data-dir new");
+    assert!(code == Some(1) && said.contains("sternpost import etcd old/member/snap/db"), "{said}");
 }

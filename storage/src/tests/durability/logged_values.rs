@@ -255,3 +255,46 @@ fn a_scrub_goes_on_behind_a_value_that_was_carried_meanwhile() {
     base.carry_all().unwrap();
     while !base.scrub_step(1 << 20).unwrap().done {}
 }
+
+#[test]
+fn a_step_of_carrying_needs_no_more_space_than_it_asks_for() {
+    let machine = Machine::new(1);
+    let options = Options { segment_bytes: 256 << 10, cache_bytes: 8 << 20, ..options() };
+    let keyspace = Keyspace::open(&dir(), options, machine.environment()).unwrap();
+    for first in (0..20 * KEYS).step_by(KEYS as usize) {
+        let write = |number: u64| Op::Put(put(&number.to_string(), value(number)));
+        for first in (first..first + KEYS).step_by(20) {
+            let success = (first..first + 20).map(write).collect();
+            keyspace.txn(Txn { success, ..Txn::default() }).wait().unwrap();
+        }
+        settle(&keyspace);
+    }
+    let base = keyspace.inner.shared.base();
+    assert!(base.homes().value_bytes() > 16 << 20);
+    while let Some((segment, _)) = { base.homes().clone() }.segments().next() {
+        let volume = machine.disk.volume(&dir()).unwrap();
+        let step = (8..64).find_map(|eighths| {
+            machine.disk.set_capacity(volume.total - volume.free + (eighths << 17));
+            base.plan_carry(segment).ok()
+        });
+        base.carry(&step.unwrap()).unwrap();
+    }
+}
+
+#[test]
+fn a_lost_sector_of_the_last_frame_costs_one_value_before_and_after_a_start() {
+    let machine = Machine::new(1);
+    let keyspace = open(&machine);
+    let success = (0..10).map(|number| Op::Put(put(&number.to_string(), value(number)))).collect();
+    keyspace.txn(Txn { success, ..Txn::default() }).wait().unwrap();
+    keyspace.freeze();
+    while keyspace.give_turn().is_some() {}
+    let machine = machine.after_power_cut(CrashStyle::KeepAll);
+    assert_eq!(format(&machine), 6);
+    let file = machine.disk.files().into_iter().rfind(|path| path.extension().is_some_and(|kind| kind == "log"));
+    machine.disk.zero(file.unwrap(), 4096 + 1024, 512).unwrap();
+    check(&salvaged(&machine), 1..10);
+    let keyspace = open(&machine);
+    assert_eq!(get(&keyspace, "9").unwrap().value, value(9));
+    check(&salvaged(&machine), 1..10);
+}

@@ -5,3 +5,4 @@ use super::*;
 mod endings;
 mod failures;
 mod logged_values;
+mod refused_starts;

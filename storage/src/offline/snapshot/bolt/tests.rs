@@ -211,3 +211,21 @@ fn a_bucket_above_its_bound_gives_no_file() {
     writer.end_bucket("b");
     assert!(writer.finish(1).is_err());
 }
+
+#[test]
+fn a_long_page_is_read_in_parts() {
+    let long = PAGE_HEAD_BYTES as usize + 5000;
+    let tree = Tree::from([(b"a".to_vec(), value(long)), (b"b".to_vec(), value(7))]);
+    assert!(text(&read_all(&file(4096, &tree)).unwrap()) == text(&tree));
+
+    // The root claims 1 GiB, and the file has only its beginning: to read all of it would fail.
+    let mut bytes = file(4096, &Tree::from([(b"a".to_vec(), value(7))]));
+    let root = open(&bytes).unwrap().root;
+    let at = root as usize * 4096;
+    bytes.resize(at + long, 0);
+    bytes[at + 12..][..4].copy_from_slice(&((1_u32 << 18) - 1).to_le_bytes());
+    let first = |bytes: &[u8]| Bolt { pages: 1 << 19, ..open(bytes).unwrap() }.page(root).unwrap().leaf(0);
+    assert_eq!(first(&bytes).unwrap().1.len(), 7);
+    bytes[at + HEADER_LEN + 12..][..4].copy_from_slice(&(1_u32 << 29).to_le_bytes());
+    assert!(first(&bytes).unwrap_err().contains("are allowed"));
+}
