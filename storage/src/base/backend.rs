@@ -243,6 +243,24 @@ mod tests {
     }
 
     #[test]
+    fn a_gap_gets_no_blocks_while_space_is_short() {
+        use redb::StorageBackend;
+
+        use crate::fs::{FileSystem, OpenMode, SimFs};
+
+        let disk = SimFs::new();
+        let file = disk.open("/base".as_ref(), OpenMode::CreateNew).expect("the disk is empty");
+        file.allocate(0, 16 << 20).expect("the disk is empty");
+        let backend = Backend::new(file).expect("the file is there");
+        backend.set_len(32 << 20).expect("that takes no blocks");
+        disk.set_capacity(18 << 20);
+        let behind_a_gap = || backend.write(19 << 20, &[1; 4096]);
+        assert_eq!(behind_a_gap().map_err(|error| error.kind()), Err(io::ErrorKind::StorageFull));
+        backend.allow_ahead(1 << 20);
+        behind_a_gap().expect("one page fits");
+    }
+
+    #[test]
     fn a_step_takes_a_few_stretches() {
         assert_eq!(pages([], SMALL), []);
         assert_eq!(pages([10, 20, 30, 50, 70, 90], SMALL), [(10, 51), (70, 91)]);

@@ -259,19 +259,19 @@ fn a_scrub_goes_on_behind_a_value_that_was_carried_meanwhile() {
 #[test]
 fn a_step_of_carrying_needs_no_more_space_than_it_asks_for() {
     let machine = Machine::new(1);
-    let options = Options { segment_bytes: 256 << 10, cache_bytes: 8 << 20, ..options() };
+    let options = Options { segment_bytes: 2400 << 10, cache_bytes: 64 << 20, recent_bytes: 16 << 20, ..options() };
     let keyspace = Keyspace::open(&dir(), options, machine.environment()).unwrap();
-    for first in (0..20 * KEYS).step_by(KEYS as usize) {
-        let write = |number: u64| Op::Put(put(&number.to_string(), value(number)));
-        for first in (first..first + KEYS).step_by(20) {
-            let success = (first..first + 20).map(write).collect();
-            keyspace.txn(Txn { success, ..Txn::default() }).wait().unwrap();
+    // Such values take redb's large pages, which it places behind gaps.
+    for number in 0..400 {
+        keyspace.put(put(&number.to_string(), vec![1; 100_000])).wait().unwrap();
+        if number % 46 == 45 {
+            settle(&keyspace);
         }
-        settle(&keyspace);
     }
     let base = keyspace.inner.shared.base();
     assert!(base.homes().value_bytes() > 16 << 20);
-    while let Some((segment, _)) = { base.homes().clone() }.segments().next() {
+    let oldest = || base.homes().segments().next();
+    while let Some((segment, _)) = oldest() {
         let volume = machine.disk.volume(&dir()).unwrap();
         let step = (8..64).find_map(|eighths| {
             machine.disk.set_capacity(volume.total - volume.free + (eighths << 17));
