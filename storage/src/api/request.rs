@@ -136,7 +136,7 @@ pub enum Content {
     /// Keys and values.
     #[default]
     Full,
-    /// Keys with their revisions and version, neither value nor lease.
+    /// Keys with their revisions, version and lease, without values.
     KeysOnly,
     /// The count alone.
     CountOnly,

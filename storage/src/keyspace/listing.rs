@@ -25,7 +25,6 @@ pub struct Listing {
     pub count: i64,
     found: std::vec::IntoIter<FoundVersion>,
     values: bool,
-    leases: bool,
     /// The revision that it was read at.
     at: Revision,
     /// The snapshot of base at that time, until `release`.
@@ -45,14 +44,14 @@ pub struct Entry<'a> {
     pub version: i64,
     /// The length of the value that comes with it, in bytes; 0 where only keys were asked for.
     pub value_len: usize,
-    /// The lease it is attached to; 0 if none, and where only keys were asked for.
+    /// The lease it is attached to; 0 if none.
     pub lease: i64,
 }
 
 impl Listing {
     pub(super) fn new(selected: Selected) -> Listing {
-        let Selected { revision, more, count, found, values, leases, at, base } = selected;
-        Listing { revision, more, count, found, values, leases, at, base }
+        let Selected { revision, more, count, found, values, at, base } = selected;
+        Listing { revision, more, count, found, values, at, base }
     }
 
     /// The entries that are not taken yet.
@@ -125,7 +124,7 @@ impl Listing {
             mod_revision: found.place().main.0,
             version: numbers.version,
             value_len: if self.values { numbers.value_len } else { 0 },
-            lease: if self.leases { numbers.lease } else { 0 },
+            lease: numbers.lease,
         }
     }
 }

@@ -46,7 +46,6 @@ pub(crate) struct Selected {
     pub(crate) count: i64,
     pub(crate) found: std::vec::IntoIter<FoundVersion>,
     pub(crate) values: bool,
-    pub(crate) leases: bool,
     /// The revision that it was read at.
     pub(crate) at: Revision,
     pub(crate) base: Option<Arc<Snapshot>>,
@@ -55,7 +54,7 @@ pub(crate) struct Selected {
 impl Selected {
     /// Builds the whole reply. Fetches the values in steps and checks `permit` between them.
     pub(crate) fn into_reply(self, permit: &dyn ReadPermit) -> Result<RangeReply, Error> {
-        let Selected { revision, more, count, values, leases, base, found, .. } = self;
+        let Selected { revision, more, count, values, base, found, .. } = self;
         let kvs = match base {
             Some(base) if values => fetched_in_steps(&base, found.as_slice(), permit)?,
             _ => {
@@ -63,7 +62,6 @@ impl Selected {
                 found.as_slice().iter().map(FoundVersion::without_value).collect()
             }
         };
-        let kvs = kvs.into_iter().map(|kv| if leases { kv } else { KeyValue { lease: 0, ..kv } }).collect();
         Ok(RangeReply { revision, more, count, kvs })
     }
 }
@@ -82,8 +80,6 @@ impl RangeReader<'_> {
             count: 0,
             found: Vec::new().into_iter(),
             values: request.content == Content::Full,
-            // etcd 3.7 reports lease 0 for keys-only reads, as its index has no leases, unless it sorts by value.
-            leases: request.content == Content::Full || by_value(request),
             at: self.at.main,
             base: Some(self.sources.base.clone()),
         };

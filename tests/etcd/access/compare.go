@@ -4,6 +4,7 @@ package main
 import (
 	"fmt"
 	"maps"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -13,6 +14,13 @@ import (
 var ownValues = []string{
 	"raft_term", "raftTerm", "raftIndex", "raftAppliedIndex", "dbSize", "dbSizeInUse", "storageVersion",
 	"token", "peerURLs", "blob",
+}
+
+var keysOnly = regexp.MustCompile(`"(keys_only|keysOnly)":\s*true`)
+
+// hasOwnLease is true for a key whose lease etcd leaves out: docs/differences.md, "a keys-only Range".
+func hasOwnLease(c call, name string, fields object) bool {
+	return name == "kvs" && fields["value"] == nil && keysOnly.MatchString(c.body)
 }
 
 func ownValue(c call, name string) bool {
@@ -30,6 +38,9 @@ func (s *side) normal(c call, name string, tree any) any {
 		fields := object{}
 		for name, value := range tree {
 			fields[name] = s.normal(c, name, value)
+		}
+		if hasOwnLease(c, name, tree) {
+			delete(fields, "lease")
 		}
 		return fields
 	case []any:
@@ -99,7 +110,11 @@ func falsified(c call, name string, tree any) (all []any) {
 			return copied
 		}
 		with("added", nil)
+		ownLease := hasOwnLease(c, name, tree)
 		for name, value := range tree {
+			if ownLease && name == "lease" {
+				continue
+			}
 			delete(with(name, nil), name)
 			for _, wrong := range falsified(c, name, value) {
 				with(name, wrong)

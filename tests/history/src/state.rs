@@ -63,7 +63,7 @@ impl State {
         } else {
             all.len()
         };
-        let plain = |kv: &&KeyValue| KeyValue { value: Blob::new(), lease: 0, ..(*kv).clone() };
+        let plain = |kv: &&KeyValue| KeyValue { value: Blob::new(), ..(*kv).clone() };
         let kvs = all[..shown].iter().map(|kv| if range.keys_only { plain(kv) } else { (*kv).clone() }).collect();
         Body::Range { kvs, count, more: !range.count_only && shown < all.len() }
     }

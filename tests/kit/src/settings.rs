@@ -44,6 +44,12 @@ pub fn seed() -> u64 {
     seed
 }
 
+/// The program to test instead of ours, to prove the tests right: an etcd, named by `STERNPOST_TEST_ETCD`.
+#[cfg(feature = "model")]
+pub fn reference() -> Option<String> {
+    std::env::var("STERNPOST_TEST_ETCD").ok()
+}
+
 /// Says that the test returns without a verdict. Call it once, on the test's own thread: `.ci/run` counts these lines.
 pub fn skip(reason: &str) {
     let thread = std::thread::current();

@@ -82,7 +82,11 @@ impl Tape {
         }
     }
 
-    async fn one(&self, channel: &Channel, number: u32, request: Request) -> (Request, Outcome) {
+    async fn one(&self, channel: &Channel, number: u32, mut request: Request) -> (Request, Outcome) {
+        if let Request::Range(range) = &mut request {
+            // The keys-only reads of etcd 3.7 lack their leases: docs/differences.md.
+            range.keys_only &= super::server::reference().is_none();
+        }
         let call = self.now();
         let answer = tokio::time::timeout(Duration::from_secs(20), ask(channel, &request)).await;
         let outcome = answer.unwrap_or(Outcome::Unknown);

@@ -13,6 +13,7 @@ use tonic::transport::{Channel, Endpoint};
 
 use super::client::unary;
 use super::tracer::{Traced, Trap};
+pub use crate::settings::reference;
 use crate::wire::{RangeRequest, RangeResponse};
 
 /// How long a start or an end may take.
@@ -365,11 +366,6 @@ pub fn program() -> PathBuf {
     let program = profile.join("sternpost");
     assert!(program.exists(), "{} is not built", program.display());
     program
-}
-
-/// The program to test instead of ours, to prove the tests right: an etcd, named by `STERNPOST_TEST_ETCD`.
-pub fn reference() -> Option<String> {
-    std::env::var("STERNPOST_TEST_ETCD").ok()
 }
 
 /// A port that nobody listens on, from a range that the system takes none of for connections: one of those could have it while a
