@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 mod changes;
 mod rights;
 mod role;
+mod words;
 
 pub use changes::AccessChange;
 pub use rights::{Caller, Rights};
