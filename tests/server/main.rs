@@ -1,6 +1,7 @@
 //! The server over gRPC: the model's test body, other clients, and input that is wrong.
 
 mod clients;
+mod entrances;
 mod hostile;
 
 use std::time::Instant;

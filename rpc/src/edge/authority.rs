@@ -1,13 +1,16 @@
-//! Replaces each `:authority` with a valid one: the HTTP/2 library resets a call over a bad value, although the server never reads it.
+//! Replaces an invalid `:authority` with a valid one: the HTTP/2 library resets a call over a bad value, although gRPC never reads it.
 //!
-//! Clients send `#initially=[127.0.0.1:2379]`, the path of a unix socket, or nothing. Their value is replaced while its frame is read. The new value has
-//! the same length, encoded and decoded. So frames keep their lengths, and both sides keep the same table of headers (RFC 7541).
+//! Clients send `#initially=[127.0.0.1:2379]`, a list of addresses, the path of a unix socket, or nothing. Their value is replaced while its frames
+//! are read. The new value has the same length, encoded and decoded. So frames keep their lengths, and both sides keep the same table of headers.
 
 use std::io;
+use std::ops::Range;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
 use tokio::io::{AsyncRead, ReadBuf};
+
+use super::hpack::HeaderTable;
 
 /// The first bytes of an HTTP/2 connection.
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
@@ -15,19 +18,21 @@ const FRAME_HEAD: usize = 9;
 /// The largest frame that the library accepts. It refuses longer ones itself.
 const PAYLOAD_MAX: usize = 16_384;
 
+/// A block of headers is held back until it is whole, or has this many bytes or frames.
+const HELD_BYTES_MAX: usize = 2 * PAYLOAD_MAX;
+const HELD_FRAMES_MAX: usize = 64;
+
 const HEADERS: u8 = 1;
+const CONTINUATION: u8 = 9;
+const END_HEADERS: u8 = 0x4;
 const PADDED: u8 = 0x8;
 const PRIORITY: u8 = 0x20;
-
-/// Numbers of names in HPACK's static table.
-const AUTHORITY: usize = 1;
-const LAST_PSEUDO: usize = 7;
 
 /// Reads a connection and replaces each `:authority`.
 #[derive(Debug, Default)]
 pub(super) struct TolerantReader {
     frames: Frames,
-    /// An incomplete HEADERS frame.
+    /// An incomplete block of headers.
     partial: Vec<u8>,
     /// Bytes for the reader, from `taken` on.
     ready: Vec<u8>,
@@ -86,10 +91,11 @@ struct Frames {
     other: bool,
     /// Remaining bytes of a frame that passes unchanged.
     skip: usize,
+    table: HeaderTable,
 }
 
 impl Frames {
-    /// Replaces each `:authority` in the next bytes. Returns how many bytes may be read now; an incomplete HEADERS frame is held back.
+    /// Replaces each `:authority` in the next bytes. Returns how many bytes may be read now; an incomplete block of headers is held back.
     fn pass(&mut self, bytes: &mut [u8]) -> usize {
         let mut at = 0;
         while !self.other && self.greeted < PREFACE.len() {
@@ -105,165 +111,80 @@ impl Frames {
             let skipped = self.skip.min(bytes.len() - at);
             self.skip -= skipped;
             at += skipped;
-            let Some([a, b, c, kind, flags, ..]) = bytes.get(at..).filter(|rest| rest.len() >= FRAME_HEAD) else {
-                return at;
-            };
-            let (kind, flags) = (*kind, *flags);
-            let length = usize::from(*a) << 16 | usize::from(*b) << 8 | usize::from(*c);
-            if kind != HEADERS || length > PAYLOAD_MAX {
-                (self.skip, at) = (length, at + FRAME_HEAD);
+            let Some(frame) = FrameHead::at(bytes, at) else { return at };
+            if frame.kind != HEADERS || frame.payload.len() > PAYLOAD_MAX {
+                self.skip = frame.payload.len();
+                at = frame.payload.start;
                 continue;
             }
-            let payload = at + FRAME_HEAD;
-            let Some(payload) = bytes.get_mut(payload..payload + length) else { return at };
-            // Pseudo-headers come first, so CONTINUATION frames need no look.
-            replace_authority(payload, flags);
-            at += FRAME_HEAD + length;
+            let Some(end) = self.mend_block(bytes, frame) else { return at };
+            at = end;
         }
     }
-}
 
-/// Finds the authority among the headers and replaces it. Headers that cannot be read are left to the library.
-fn replace_authority(payload: &mut [u8], flags: u8) -> Option<()> {
-    let padding = if flags & PADDED != 0 { usize::from(*payload.first()?) } else { 0 };
-    let mut at = usize::from(flags & PADDED != 0) + if flags & PRIORITY != 0 { 5 } else { 0 };
-    let end = payload.len().checked_sub(padding)?;
-    while at < end {
-        let (begin, kind) = (at, *payload.get(at)?);
-        let prefix = match kind {
-            0x80.. => 7,
-            0x40.. => 6,
-            0x20.. => 5,
-            _ => 4,
-        };
-        let name = integer(payload, &mut at, prefix)?;
-        if prefix == 7 || prefix == 5 {
-            continue;
+    /// Mends the block that begins with the frame `first`, and returns where it ends. `None` until it has arrived.
+    fn mend_block(&mut self, bytes: &mut [u8], first: FrameHead) -> Option<usize> {
+        let fragment = first.fragment(bytes.get(first.payload.clone())?);
+        if first.flags & END_HEADERS != 0 {
+            self.table.mend(bytes.get_mut(fragment)?);
+            return Some(first.payload.end);
         }
-        if name == 0 {
-            let length = integer(payload, &mut at, 7)?;
-            at += length;
-        }
-        let huffman = payload.get(at)? & 0x80 != 0;
-        let length = integer(payload, &mut at, 7)?;
-        if name == AUTHORITY {
-            let next = payload.get(at + length).copied().filter(|_| at + length < end);
-            return match payload.get_mut(at..at + length)? {
-                [] => hide_empty(payload.get_mut(begin..at)?, next),
-                value if huffman => refill(value),
-                value => {
-                    value.fill(b'x');
-                    Some(())
-                }
-            };
-        }
-        at += length;
-    }
-    Some(())
-}
-
-/// Reads an HPACK integer that starts in the low `prefix` bits of a byte.
-fn integer(bytes: &[u8], at: &mut usize, prefix: u32) -> Option<usize> {
-    let most = (1_usize << prefix) - 1;
-    let mut number = usize::from(*bytes.get(*at)?) & most;
-    *at += 1;
-    if number < most {
-        return Some(number);
-    }
-    for shift in [0, 7, 14, 21] {
-        let byte = *bytes.get(*at)?;
-        *at += 1;
-        number += usize::from(byte & 0x7f) << shift;
-        if byte & 0x80 == 0 {
-            return Some(number);
-        }
-    }
-    None
-}
-
-/// Turns an empty authority into an ignored header: an empty `user-agent` has the same size in the table. Fails if a pseudo-header such as
-/// `:path` follows, because regular headers must come last.
-fn hide_empty(header: &mut [u8], next: Option<u8>) -> Option<()> {
-    let name = match next {
-        Some(byte @ 0x80..) => usize::from(byte & 0x7f),
-        Some(byte @ 0x40..) => usize::from(byte & 0x3f),
-        Some(byte) => usize::from(byte & 0x0f),
-        None => 0,
-    };
-    let [kind, length] = header else { return None };
-    if (1..=LAST_PSEUDO).contains(&name) {
-        return None;
-    }
-    // `user-agent` is the 58th name; `accept-encoding: gzip, deflate` is the 16th header.
-    (*kind, *length) = if *kind & 0x40 != 0 { (0x40 | 58, 0) } else { (0x80 | 16, 0x80 | 16) };
-    Some(())
-}
-
-/// How many symbols have a Huffman code of each length from 5 bits on, without the end of a string (RFC 7541, appendix B). Codes of a length follow each
-/// other, and a longer one is never the beginning of another.
-const CODES: [usize; 26] = [10, 26, 32, 6, 0, 5, 3, 2, 6, 2, 3, 0, 0, 0, 3, 8, 13, 26, 29, 12, 4, 15, 19, 29, 0, 4];
-
-/// The number of symbols in a string, unless it is damaged.
-fn symbols(value: &[u8]) -> Option<usize> {
-    let mut bits = value.iter().flat_map(|byte| (0..8).rev().map(move |bit| usize::from(byte >> bit & 1)));
-    let mut count = 0;
-    loop {
-        // The code read so far, and the first one of its length.
-        let (mut code, mut first, mut length) = (0, 0, 0);
-        loop {
-            // The padding is the beginning of the longest code.
-            let Some(bit) = bits.next() else { return (length < 8).then_some(count) };
-            (code, first, length) = (code << 1 | bit, first << 1, length + 1);
-            if length < 5 {
-                continue;
-            }
-            let codes = *CODES.get(length - 5)?;
-            if code < first + codes {
+        let begin = first.payload.start;
+        let mut fragments = vec![fragment];
+        let mut last = first;
+        while last.flags & END_HEADERS == 0
+            && last.payload.end - begin < HELD_BYTES_MAX
+            && fragments.len() < HELD_FRAMES_MAX
+        {
+            let next = FrameHead::at(bytes, last.payload.end)?;
+            if next.kind != CONTINUATION || next.payload.len() > PAYLOAD_MAX {
                 break;
             }
-            first += codes;
+            bytes.get(next.payload.clone())?;
+            fragments.push(next.payload.clone());
+            last = next;
         }
-        count += 1;
+        let places = || fragments.iter().cloned().flatten();
+        let mut block: Vec<u8> = places().filter_map(|at| bytes.get(at).copied()).collect();
+        self.table.mend(&mut block);
+        for (at, byte) in places().zip(block) {
+            *bytes.get_mut(at)? = byte;
+        }
+        if last.flags & END_HEADERS == 0 {
+            self.table.forget();
+        }
+        Some(last.payload.end)
     }
 }
 
-/// Fills a string with letters: as many as before, in as many bytes.
-fn refill(value: &mut [u8]) -> Option<()> {
-    /// Letters with codes of 5 to 8 bits: a, b, j, X.
-    const LETTERS: [usize; 4] = [0x3, 0x23, 0x74, 0xfc];
-    let count = symbols(value)?;
-    let room = value.len() * 8;
-    if count * 8 + 7 < room {
-        // Only rare symbols have such long codes.
-        return None;
+/// The head of a frame.
+struct FrameHead {
+    kind: u8,
+    flags: u8,
+    /// The place of the payload, which may not have arrived.
+    payload: Range<usize>,
+}
+
+impl FrameHead {
+    fn at(bytes: &[u8], at: usize) -> Option<FrameHead> {
+        let [a, b, c, kind, flags, ..] = *bytes.get(at..)?.first_chunk::<FRAME_HEAD>()?;
+        let length = usize::from(a) << 16 | usize::from(b) << 8 | usize::from(c);
+        Some(FrameHead { kind, flags, payload: at + FRAME_HEAD..at + FRAME_HEAD + length })
     }
-    let mut spare = room.checked_sub(count * 5)?;
-    let (mut at, mut filled) = (0, 0);
-    value.fill(0xff);
-    let mut push = |code: usize, length: usize| {
-        for bit in (0..length).rev() {
-            let byte = value.get_mut(at / 8)?;
-            if code >> bit & 1 == 0 {
-                *byte &= !(0x80 >> (at % 8));
-            }
-            at += 1;
-        }
-        Some(())
-    };
-    while filled < count {
-        let longer = spare.min(3);
-        push(*LETTERS.get(longer)?, 5 + longer)?;
-        spare -= longer;
-        filled += 1;
+
+    /// The place of the headers in a HEADERS frame, between its priority and its padding. Empty if those do not fit.
+    fn fragment(&self, payload: &[u8]) -> Range<usize> {
+        let is_padded = self.flags & PADDED != 0;
+        let padding = payload.first().filter(|_| is_padded).map_or(0, |length| usize::from(*length));
+        let begin = self.payload.start + usize::from(is_padded) + if self.flags & PRIORITY != 0 { 5 } else { 0 };
+        let end = self.payload.end.saturating_sub(padding);
+        begin.min(end)..end
     }
-    Some(())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    const END_HEADERS: u8 = 0x4;
 
     /// A frame of headers with this block.
     fn frame(block: &[u8]) -> Vec<u8> {
@@ -286,22 +207,15 @@ mod tests {
     }
 
     #[test]
-    fn an_encoded_authority_keeps_both_lengths() {
-        // "www.example.com", from appendix C of RFC 7541.
-        let mut value = [0xf1, 0xe3, 0xc2, 0xe5, 0xf2, 0x3a, 0x6b, 0xa0, 0xab, 0x90, 0xf4, 0xff];
-        assert_eq!(symbols(&value), Some(15));
-        assert_eq!(refill(&mut value), Some(()));
-        assert_eq!(symbols(&value), Some(15));
-        // `#[#` takes 12, 13 and 12 bits.
-        assert_eq!(refill(&mut [0xff, 0xaf, 0xfd, 0xff, 0xaf]), None, "three letters take three bytes");
+    fn a_valid_authority_stays() {
+        let valid = frame(&[&[0x40, 10][..], b":authority", &[6], b"a:2379"].concat());
+        assert_eq!(passed(&valid), valid);
     }
 
     #[test]
     fn an_empty_authority_becomes_a_header_that_is_ignored() {
         assert_eq!(passed(&frame(&[0x83, 0x41, 0])), frame(&[0x83, 0x7a, 0]));
         assert_eq!(passed(&frame(&[0x83, 0x01, 0, 0x5f, 0])), frame(&[0x83, 0x90, 0x90, 0x5f, 0]));
-        let before_path = frame(&[0x83, 0x41, 0, 0x84]);
-        assert_eq!(passed(&before_path), before_path, "a header may not stand before the path");
     }
 
     #[test]

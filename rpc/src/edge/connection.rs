@@ -15,26 +15,28 @@ use hyper::body::Incoming;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
-use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::watch;
 use tracing::debug;
 
 use super::authority::TolerantReader;
 use super::front::Front;
-use super::gateway::WebsocketCall;
+use super::gateway::{Farewell, WebsocketSlot};
 use super::gathered::Gathered;
 use super::handlers::{Begun, Handlers};
 use super::limits::Limits;
 use super::listen::ReachedAddress;
 use super::places::ConnectionPlace;
+use super::strangers::{InputMeter, StrangerMemory};
 use super::tls::ClientName;
+use super::unsent::UnsentReplies;
 
 /// The greeting: HTTP/2's preface and the head of the SETTINGS frame after it. Clients connect ahead of their first request, so demanding a
 /// request too would close good connections.
 const GREETING_BYTES: usize = 24 + 9;
 
 /// Time for an evicted client to receive GOAWAY, which tells it which requests were not started.
-const GOODBYE: Duration = Duration::from_millis(100);
+pub(super) const GOODBYE: Duration = Duration::from_millis(100);
 
 /// Header lines of an HTTP/1 request; a request with more gets status 431.
 const HTTP1_HEADERS_MAX: usize = 1000;
@@ -88,8 +90,15 @@ where
     let begun = Begun::default();
     let (builder, mut handlers) = (builder(&limits, begun.clone()), Handlers::new(begun));
     let greeting = Greeting::default();
-    let stream = Gathered::new(Greeted { stream, reader: TolerantReader::default(), greeting: greeting.clone() });
-    let websocket = WebsocketCall::default();
+    let input = Arc::new(InputMeter::default());
+    let unsent = front.unsent_account().map(UnsentReplies::new);
+    let stream = Gathered::new(Greeted {
+        stream,
+        reader: TolerantReader::default(),
+        greeting: greeting.clone(),
+        input: Arc::clone(&input),
+    });
+    let websocket = WebsocketSlot::default();
     let service = service_fn(|request: Request<Incoming>| {
         greeting.complete();
         let front = front.clone();
@@ -106,16 +115,32 @@ where
         if request.version() == Version::HTTP_11 {
             request.extensions_mut().insert(websocket.clone());
         }
+        if request.version() < Version::HTTP_2 {
+            input.pause();
+        }
         let from = Arc::clone(place.occupant());
-        async move { Ok::<_, Infallible>(front.answer(request, &from).await) }
+        let unsent = unsent.clone();
+        async move {
+            let response = front.answer(request, &from).await;
+            Ok::<_, Infallible>(match unsent {
+                Some(unsent) => unsent.charge(response),
+                None => response,
+            })
+        }
     });
     let mut connection = pin!(builder.serve_connection_with_upgrades(TokioIo::new(stream.clone()), service));
     let mut late = pin!(greeting.overdue(&limits));
+    let mut cut_off = pin!(place.is_cut_off());
+    let mut stranger = StrangerMemory::new(front.stranger_account(), Arc::clone(&input));
     let (mut stopping, mut goodbye) = (false, false);
     loop {
         let turn = poll_fn(|context| {
             let polled = handlers.poll_with(context, connection.as_mut(), &stream);
             place.count_calls(handlers.count());
+            let is_called = unsent.as_ref().is_some_and(|unsent| unsent.poll_call(context).is_ready());
+            if is_called || !stranger.fits(place.occupant(), handlers.count(), context) {
+                return Poll::Ready(Err("no memory for its requests or replies".into()));
+            }
             polled
         });
         tokio::select! {
@@ -130,6 +155,10 @@ where
                 debug!("connection closed: no greeting in time");
                 return;
             }
+            () = &mut cut_off => {
+                debug!("connection closed: the memory of its unread reply is needed");
+                return;
+            }
             () = place.is_needed(), if !stopping => {
                 if place.is_unused() {
                     return;
@@ -141,8 +170,8 @@ where
                 if !place.is_in_use() {
                     return;
                 }
-                // A request was in flight; the connection closes after answering it.
-                goodbye = false;
+                // A request was in flight; the connection closes after answering it. A stranger's other requests may never end.
+                goodbye = !place.occupant().is_known();
             }
             _ = stop.wait_for(|stop| *stop), if !stopping => {
                 stopping = true;
@@ -151,11 +180,23 @@ where
         }
     }
     if let Some(call) = websocket.take() {
-        let mut call = pin!(async {
-            call.await;
-            stream.clone().shutdown().await
-        });
+        // A websocket has its own accounts.
+        drop(stranger);
+        let mut call = Box::pin(call.run(dismissal(place, stop, goodbye)));
         let _ = poll_fn(|context| handlers.poll_with(context, call.as_mut(), &stream)).await;
+    }
+}
+
+/// Resolves when an idle websocket must end. A call that is being answered notices a stop itself.
+async fn dismissal(place: &ConnectionPlace, mut stop: watch::Receiver<bool>, is_evicted: bool) -> Farewell {
+    let stopped = async {
+        drop(stop.wait_for(|stop| *stop).await);
+        !place.is_in_use()
+    };
+    tokio::select! {
+        () = std::future::ready(()), if is_evicted => Farewell::place_is_needed(),
+        () = place.is_needed() => Farewell::place_is_needed(),
+        true = stopped => Farewell::server_stops(),
     }
 }
 
@@ -183,11 +224,12 @@ impl Greeting {
     }
 }
 
-/// A stream that counts its first bytes.
+/// A stream that counts the bytes it reads.
 struct Greeted<S> {
     stream: S,
     reader: TolerantReader,
     greeting: Greeting,
+    input: Arc<InputMeter>,
 }
 
 impl<S: AsyncRead + Unpin> AsyncRead for Greeted<S> {
@@ -200,6 +242,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for Greeted<S> {
         let Greeted { stream, reader, .. } = &mut *self;
         let polled = reader.poll_read(stream, context, buffer);
         self.greeting.received(buffer.filled().len() - before);
+        self.input.add(buffer.filled().len() - before);
         polled
     }
 }

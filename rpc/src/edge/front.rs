@@ -16,9 +16,10 @@ use tracing::debug;
 use crate::edge::endpoint::{Endpoint, Serves};
 use crate::edge::origins::WebSettings;
 use crate::edge::places::Occupant;
+use crate::edge::strangers::{self, Logins, WorkBegun};
 use crate::edge::unknown::Methods;
-use crate::edge::{gateway, limit, meter, unknown};
-use crate::memory::MemoryBudget;
+use crate::edge::{gateway, limit, meter, unknown, unsent};
+use crate::memory::{MemoryAccount, MemoryBudget};
 use crate::metrics::Calls;
 use crate::wire::raw_reply;
 
@@ -38,6 +39,15 @@ struct Routers {
     /// Answers every other request.
     plain: Router,
     web: WebSettings,
+    /// True at a peer URL, whose requests never end and have no login.
+    serves_members: bool,
+    budgets: Option<ConnectionBudgets>,
+}
+
+#[derive(Clone, Debug)]
+struct ConnectionBudgets {
+    requests: Arc<MemoryBudget>,
+    unsent: Arc<MemoryBudget>,
 }
 
 /// Decides whether a call reaches its service.
@@ -58,6 +68,8 @@ pub(crate) struct Grpc {
     pub(crate) routes: Router,
     /// Every call passes it.
     pub(crate) gate: Arc<dyn Admission>,
+    /// Decides which connections keep their places.
+    pub(crate) logins: Arc<dyn Logins>,
     /// The known services and methods.
     pub(crate) methods: &'static Methods,
     /// The largest message; a request with a larger one is refused.
@@ -74,14 +86,24 @@ impl Front {
         Front { client: Some(client), ..self }
     }
 
+    /// The account for what a connection holds without a login; `None` at a peer URL.
+    pub(super) fn stranger_account(&self) -> Option<MemoryAccount> {
+        self.routers.budgets.as_ref().map(|budgets| budgets.requests.open())
+    }
+
+    /// The account for the unsent replies of a connection; `None` at a peer URL.
+    pub(super) fn unsent_account(&self) -> Option<MemoryAccount> {
+        self.routers.budgets.as_ref().map(|budgets| budgets.unsent.open())
+    }
+
     /// Answers one request of a connection.
     pub(super) async fn answer(&self, request: Request<Body>, from: &Arc<Occupant>) -> Response {
         debug!(method = %request.method(), path = request.uri().path(), "request");
         match &self.routers.grpc {
             Some(grpc) if is_grpc(&request) => {
-                if from.is_guest() {
+                if from.is_guest() || !from.is_known() {
                     // Boxed, so that this rare case does not enlarge the future of every request.
-                    Box::pin(from.settled()).await;
+                    return Box::pin(grpc.answer_newcomer(request, self.client, from)).await;
                 }
                 grpc.answer(request, self.client).await
             }
@@ -91,7 +113,13 @@ impl Front {
 
     /// Answers a request that is not gRPC.
     async fn answer_web(&self, request: Request<Body>, from: &Arc<Occupant>) -> Response {
-        let Routers { web, plain, gateway, .. } = &*self.routers;
+        let Routers { web, plain, gateway, serves_members, .. } = &*self.routers;
+        if *serves_members {
+            from.set_known(true);
+        } else if request.version() < Version::HTTP_2 {
+            // The previous request has ended, and its login with it.
+            from.set_known(false);
+        }
         if let Some(refusal) = web.refuse_host(&request) {
             return refusal;
         }
@@ -104,10 +132,10 @@ impl Front {
                     return refusal;
                 }
                 from.settled().await;
-                gateway::answer(grpc, request, self.client, from.begin_page()).await
+                gateway::answer(grpc, request, self.client, from).await
             }
             _ => {
-                let _answering = from.begin_page();
+                let (_answering, request) = WorkBegun::after_body(request, from);
                 oneshot(plain, request).await
             }
         };
@@ -117,6 +145,17 @@ impl Front {
 }
 
 impl Grpc {
+    /// Answers a call of a connection that may lack a regular place or a login.
+    pub(super) async fn answer_newcomer(
+        &self,
+        request: Request<Body>,
+        client: Option<SocketAddr>,
+        from: &Arc<Occupant>,
+    ) -> Response {
+        from.settled().await;
+        strangers::answer_call(request, from, &*self.logins, |request| self.answer(request, client)).await
+    }
+
     pub(crate) async fn answer(&self, mut request: Request<Body>, client: Option<SocketAddr>) -> Response {
         let refused = unknown::check(request.uri().path(), self.methods)
             .and_then(|()| limit::check_encoding(request.headers()))
@@ -164,13 +203,16 @@ pub(crate) struct Doors {
     pages: Router,
     probes: Router,
     ui: Router,
+    budgets: Option<ConnectionBudgets>,
     web: WebSettings,
 }
 
 impl Doors {
     /// `grpc` answers calls and `pages` everything else; `probes` has only the health and metrics pages.
     pub(crate) fn new(grpc: Grpc, pages: Router, probes: Router, web: WebSettings) -> Doors {
-        Doors { grpc: Some(grpc), pages, probes, ui: Router::new(), web }
+        let budgets =
+            Some(ConnectionBudgets { requests: Arc::clone(&grpc.memory), unsent: unsent::budget(&grpc.memory) });
+        Doors { budgets, grpc: Some(grpc), pages, probes, ui: Router::new(), web }
     }
 
     /// Adds the page for browsers.
@@ -180,7 +222,14 @@ impl Doors {
 
     /// Peer URLs serve these routes and nothing else.
     pub(crate) fn for_members(pages: Router) -> Doors {
-        Doors { grpc: None, pages, probes: Router::new(), ui: Router::new(), web: WebSettings::default() }
+        Doors {
+            budgets: None,
+            grpc: None,
+            pages,
+            probes: Router::new(),
+            ui: Router::new(),
+            web: WebSettings::default(),
+        }
     }
 
     /// The router for an endpoint of this kind.
@@ -197,6 +246,8 @@ impl Doors {
             web.hosts.clear();
         }
         let [grpc, gateway] = [grpc, web.gateway].map(|served| self.grpc.clone().filter(|_| served));
-        Front { routers: Arc::new(Routers { grpc, gateway, plain, web }), client: None }
+        let serves_members = self.grpc.is_none();
+        let budgets = self.budgets.clone();
+        Front { routers: Arc::new(Routers { grpc, gateway, plain, web, serves_members, budgets }), client: None }
     }
 }

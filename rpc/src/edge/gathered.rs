@@ -6,7 +6,7 @@
 use std::io::{self, IoSlice};
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::task::{Context, Poll, ready};
+use std::task::{Context, Poll, Waker, ready};
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
@@ -22,6 +22,9 @@ const WAITING_MAX: usize = 256 << 10;
 /// The largest capacity that an empty buffer keeps, in bytes.
 const KEPT_MAX: usize = 16 << 10;
 
+/// The bytes that are read while the socket takes no write. Each request leaves a reply in memory, and HTTP/2 does not limit small ones.
+const STALLED_READ_MAX: usize = 64 << 10;
+
 /// A stream that buffers writes until `send`; clones share it.
 pub(super) struct Gathered<S>(Arc<Mutex<Gathering<S>>>);
 
@@ -34,6 +37,15 @@ struct Gathering<S> {
     unflushed: bool,
     /// An error of `send`, returned by the next write.
     failure: Option<io::Error>,
+    /// Set while the socket takes no write.
+    stall: Option<Stall>,
+}
+
+#[derive(Default)]
+struct Stall {
+    read_bytes: usize,
+    /// The reader that waits for the end of the stall.
+    reader: Option<Waker>,
 }
 
 impl<S> Clone for Gathered<S> {
@@ -45,7 +57,8 @@ impl<S> Clone for Gathered<S> {
 impl<S: AsyncWrite + Unpin> Gathered<S> {
     /// Gathers for `stream`.
     pub(super) fn new(stream: S) -> Gathered<S> {
-        let gathering = Gathering { stream, waiting: Vec::new(), sent: 0, unflushed: false, failure: None };
+        let gathering =
+            Gathering { stream, waiting: Vec::new(), sent: 0, unflushed: false, failure: None, stall: None };
         Gathered(Arc::new(Mutex::new(gathering)))
     }
 
@@ -84,10 +97,21 @@ impl<S: AsyncWrite + Unpin> Gathering<S> {
         Poll::Ready(Ok(()))
     }
 
+    /// Begins or ends a stall, by the result of a write.
+    fn note(&mut self, written: Poll<io::Result<usize>>) -> Poll<io::Result<usize>> {
+        if written.is_pending() {
+            self.stall.get_or_insert_default();
+        } else if let Some(reader) = self.stall.take().and_then(|stall| stall.reader) {
+            reader.wake();
+        }
+        written
+    }
+
     /// Writes until the buffer is empty.
     fn poll_empty(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         while let Some(rest) = self.waiting.get(self.sent..).filter(|rest| !rest.is_empty()) {
-            let written = ready!(Pin::new(&mut self.stream).poll_write(context, rest))?;
+            let written = Pin::new(&mut self.stream).poll_write(context, rest);
+            let written = ready!(self.note(written))?;
             if written == 0 {
                 return Poll::Ready(Err(io::ErrorKind::WriteZero.into()));
             }
@@ -106,7 +130,8 @@ impl<S: AsyncWrite + Unpin> Gathering<S> {
         self.unflushed = true;
         if bytes >= DIRECT_MIN {
             ready!(self.poll_empty(context))?;
-            return Pin::new(&mut self.stream).poll_write_vectored(context, slices);
+            let written = Pin::new(&mut self.stream).poll_write_vectored(context, slices);
+            return self.note(written);
         }
         if self.waiting.len() + bytes > WAITING_MAX {
             ready!(self.poll_empty(context))?;
@@ -121,7 +146,16 @@ impl<S: AsyncWrite + Unpin> Gathering<S> {
 
 impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for Gathered<S> {
     fn poll_read(self: Pin<&mut Self>, context: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.lock().stream).poll_read(context, buffer)
+        let Gathering { stream, stall, .. } = &mut *self.lock();
+        let Some(stall) = stall else { return Pin::new(stream).poll_read(context, buffer) };
+        if stall.read_bytes >= STALLED_READ_MAX {
+            stall.reader = Some(context.waker().clone());
+            return Poll::Pending;
+        }
+        let before = buffer.filled().len();
+        let read = Pin::new(stream).poll_read(context, buffer);
+        stall.read_bytes += buffer.filled().len() - before;
+        read
     }
 }
 

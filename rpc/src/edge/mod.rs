@@ -9,6 +9,7 @@ mod gateway;
 mod gathered;
 mod gzip;
 mod handlers;
+mod hpack;
 mod limit;
 mod limits;
 mod listen;
@@ -17,12 +18,14 @@ mod origins;
 mod own_thread;
 mod places;
 mod serve;
+mod strangers;
 #[cfg(test)]
 mod tests;
 mod tls;
 mod turn;
 mod unix;
 mod unknown;
+mod unsent;
 
 pub(crate) use descriptors::connections_max;
 pub(crate) use endpoint::{Address, Endpoint, Serves};
@@ -35,7 +38,9 @@ pub(crate) use own_thread::on_own_thread;
 #[cfg(test)]
 pub(crate) use own_thread::while_threads_are_busy;
 pub(crate) use serve::serve;
-pub(crate) use tls::DialledStream;
-pub(crate) use tls::{Allowed, ClientCertificates, ClientName, Named, SelfSigned, Tls, TlsSettings, Versions, suites};
+pub(crate) use strangers::{LoginCheck, Logins};
+pub(crate) use tls::{
+    Allowed, ClientCertificates, ClientName, DialledStream, Named, SelfSigned, Tls, TlsSettings, Versions, suites,
+};
 pub(crate) use turn::Turn;
 pub(crate) use unknown::Methods;

@@ -1,7 +1,8 @@
 //! Places for connections: how many each address may have, and which connection is evicted for a new one.
 //!
 //! All addresses share the process's connection limit. Idle connections must not lock other clients out, so one is evicted when its place
-//! is needed: first those that never sent a request, then the longest idle. A connection with an open request or watch is never evicted.
+//! is needed: first those that never sent a request, then the longest idle. A connection with a login and an open request or watch is never
+//! evicted. A connection without a login is idle unless the server is working on a whole request of it (`strangers.rs`).
 //! Busy connections could still fill every place, so each client address has a reserved share. Each address also has one guest place beyond
 //! the limit. A guest may be a probe and gets pages at once; its gRPC calls wait for a regular place.
 
@@ -62,13 +63,18 @@ pub(super) struct Occupant {
     is_guest: AtomicBool,
     /// Calls that are not answered yet, open streams included.
     calls: AtomicUsize,
-    /// The same for pages.
+    /// The same for calls of the gateway.
+    gateway_calls: AtomicUsize,
+    /// Whole requests that the server is working on. They keep the place without a login.
     pages: AtomicUsize,
+    /// True once a call with a valid login was answered.
+    is_known: AtomicBool,
     has_asked: AtomicBool,
     /// The time of its arrival or last reply, in milliseconds.
     silent_since: AtomicU64,
     is_leaving: AtomicBool,
     leave: Notify,
+    cut: Notify,
 }
 
 /// The places of one address.
@@ -82,9 +88,13 @@ pub(super) struct AddressPlaces {
 #[derive(Debug)]
 pub(super) struct ConnectionPlace(Arc<Occupant>);
 
-/// A page that is being answered.
+/// A page, or a stranger's call, that is being answered.
 #[derive(Debug)]
 pub(super) struct PageAnswer(Arc<Occupant>);
+
+/// An open call of the gateway.
+#[derive(Debug)]
+pub(super) struct GatewayCall(Arc<Occupant>);
 
 /// Divides `most` places among the endpoints.
 pub(super) fn share<'a>(most: usize, endpoints: impl Iterator<Item = &'a Endpoint>) -> Vec<AddressPlaces> {
@@ -148,11 +158,14 @@ impl ConnectionPlaces {
             address,
             is_guest: AtomicBool::new(is_guest),
             calls: AtomicUsize::new(0),
+            gateway_calls: AtomicUsize::new(0),
             pages: AtomicUsize::new(0),
+            is_known: AtomicBool::new(false),
             has_asked: AtomicBool::new(false),
             silent_since: AtomicU64::new(self.now()),
             is_leaving: AtomicBool::new(false),
             leave: Notify::new(),
+            cut: Notify::new(),
         });
         taken.occupants.insert(occupant.number, Arc::clone(&occupant));
         Some(ConnectionPlace(occupant))
@@ -164,7 +177,7 @@ impl ConnectionPlaces {
         let may_leave =
             |other: &&Arc<Occupant>| !other.is_guest() && (other.address == address || above_share(other.address));
         let silent = taken.occupants.values().filter(may_leave).filter_map(|other| Some((other.silent_for()?, other)));
-        let first = silent.max_by_key(|(silent_for, other)| (!other.has_asked(), *silent_for));
+        let first = silent.max_by_key(|(silent_for, other)| (!other.has_asked(), other.has_calls(), *silent_for));
         let Some((silent_for, occupant)) = first else { return false };
         occupant.ask_to_leave();
         if let Some(unsaid) = CLOSED.is_due() {
@@ -239,9 +252,23 @@ impl Occupant {
         self.has_asked.load(Ordering::Relaxed)
     }
 
-    /// True while a request is being answered. A guest's waiting calls do not count.
+    pub(super) fn is_known(&self) -> bool {
+        self.is_known.load(Ordering::Relaxed)
+    }
+
+    /// Records whether the connection has a login.
+    pub(super) fn set_known(&self, is_known: bool) {
+        self.is_known.store(is_known, Ordering::Relaxed);
+        self.has_asked.fetch_or(is_known, Ordering::Relaxed);
+    }
+
+    fn has_calls(&self) -> bool {
+        self.calls.load(Ordering::Relaxed) > 0 || self.gateway_calls.load(Ordering::Relaxed) > 0
+    }
+
+    /// True while a request is being answered. The open calls of a guest or a stranger do not count.
     fn is_in_use(&self) -> bool {
-        self.pages.load(Ordering::Relaxed) > 0 || self.calls.load(Ordering::Relaxed) > 0 && !self.is_guest()
+        self.pages.load(Ordering::Relaxed) > 0 || self.has_calls() && self.is_known() && !self.is_guest()
     }
 
     /// The idle time, if the connection may be evicted and is not leaving yet.
@@ -266,6 +293,17 @@ impl Occupant {
         self.has_asked.store(true, Ordering::Relaxed);
         self.pages.fetch_add(1, Ordering::Relaxed);
         PageAnswer(Arc::clone(self))
+    }
+
+    /// Counts a call of the gateway until the result is dropped.
+    pub(super) fn begin_gateway_call(self: &Arc<Self>) -> GatewayCall {
+        self.gateway_calls.fetch_add(1, Ordering::Relaxed);
+        GatewayCall(Arc::clone(self))
+    }
+
+    /// Ends the connection, whatever it is doing.
+    pub(super) fn cut_off(&self) {
+        self.cut.notify_one();
     }
 
     /// Waits until the connection has a regular place.
@@ -311,6 +349,11 @@ impl ConnectionPlace {
         }
     }
 
+    /// Returns after `Occupant::cut_off`.
+    pub(super) async fn is_cut_off(&self) {
+        self.0.cut.notified().await;
+    }
+
     /// True if the client never sent a request, and so needs no GOAWAY.
     pub(super) fn is_unused(&self) -> bool {
         !self.0.has_asked()
@@ -331,6 +374,13 @@ impl Drop for ConnectionPlace {
 impl Drop for PageAnswer {
     fn drop(&mut self) {
         self.0.pages.fetch_sub(1, Ordering::Relaxed);
+        self.0.was_answered();
+    }
+}
+
+impl Drop for GatewayCall {
+    fn drop(&mut self) {
+        self.0.gateway_calls.fetch_sub(1, Ordering::Relaxed);
         self.0.was_answered();
     }
 }

@@ -15,7 +15,8 @@ fn places() -> Arc<ConnectionPlaces> {
 }
 
 fn enter(places: &Arc<ConnectionPlaces>, address: usize, count: usize) -> Vec<ConnectionPlace> {
-    (0..count).map(|_| places.look(address).expect("a place")).collect()
+    let entered = (0..count).map(|_| places.look(address).expect("a place"));
+    entered.inspect(|place| place.0.is_known.store(true, Ordering::Relaxed)).collect()
 }
 
 /// Lets connections be silent for a while, the first for the longest.

@@ -1,5 +1,7 @@
 //! The log flags: level, format, outputs.
 
+use std::path::PathBuf;
+
 use tracing::level_filters::LevelFilter;
 
 /// How and where to log.
@@ -13,6 +15,8 @@ pub(crate) struct LogSettings {
     pub(crate) to_stderr: bool,
     /// True if lines go to stdout.
     pub(crate) to_stdout: bool,
+    /// The files that lines are appended to.
+    pub(crate) files: Vec<PathBuf>,
 }
 
 /// How a log line looks.
@@ -26,8 +30,13 @@ pub(crate) enum LogFormat {
 
 /// Builds the settings from the three flags; the error is one line.
 pub(super) fn build(level: &str, format: &str, outputs: &str) -> Result<LogSettings, String> {
-    let mut settings =
-        LogSettings { level: LevelFilter::INFO, format: LogFormat::Console, to_stderr: false, to_stdout: false };
+    let mut settings = LogSettings {
+        level: LevelFilter::INFO,
+        format: LogFormat::Console,
+        to_stderr: false,
+        to_stdout: false,
+        files: Vec::new(),
+    };
     settings.level = match level.to_ascii_lowercase().as_str() {
         "debug" => LevelFilter::DEBUG,
         "warn" => LevelFilter::WARN,
@@ -40,9 +49,18 @@ pub(super) fn build(level: &str, format: &str, outputs: &str) -> Result<LogSetti
     }
     for output in outputs.split(',').map(str::trim) {
         match output {
-            "default" | "stderr" => settings.to_stderr = true,
+            // systemd passes a service's stderr to the journal.
+            "default" | "stderr" | "systemd/journal" => settings.to_stderr = true,
             "stdout" => settings.to_stdout = true,
-            _ => return Err(format!("--log-outputs: {output:?} is none of default, stderr, stdout")),
+            _ => {
+                let path = output.strip_prefix("file://").unwrap_or(output);
+                if path.is_empty() || path.contains("://") {
+                    return Err(format!("--log-outputs: {output:?} is none of default, stderr, stdout, a file's path"));
+                }
+                if !settings.files.contains(&path.into()) {
+                    settings.files.push(path.into());
+                }
+            }
         }
     }
     Ok(settings)

@@ -62,8 +62,13 @@ fn without_flags_every_option_has_its_default() {
     assert_eq!(settings.limits.keepalive_interval, Duration::from_secs(7_200));
     assert_eq!(settings.limits.keepalive_timeout, Duration::from_secs(20));
     assert_eq!(settings.limits.connections_max, CONNECTIONS);
-    let logging =
-        LogSettings { level: LevelFilter::INFO, format: LogFormat::Console, to_stderr: true, to_stdout: false };
+    let logging = LogSettings {
+        level: LevelFilter::INFO,
+        format: LogFormat::Console,
+        to_stderr: true,
+        to_stdout: false,
+        files: Vec::new(),
+    };
     assert_eq!(settings.logging, logging);
     assert_eq!((settings.without_effect_line(), settings.warnings.len()), (None, 0));
 }
@@ -194,7 +199,7 @@ fn values_that_do_not_fit_together_are_refused() {
     check_refused("--heartbeat-interval=0", &[], "above 0");
     check_refused("--max-concurrent-streams=4294967296", &[], "too large");
     check_refused("--advertise-client-urls=localhost", &[], "is not a URL");
-    check_refused("--log-outputs=/var/log/x", &[], "/var/log/x");
+    check_refused("--log-outputs=tcp://logs:514", &[], "tcp://logs:514");
 }
 
 #[test]

@@ -6,6 +6,7 @@ mod checks;
 mod chores;
 mod durations;
 mod family;
+mod key_count;
 mod keyspace;
 mod peers;
 mod process;
@@ -28,6 +29,7 @@ pub(crate) use checks::Checks;
 pub(crate) use chores::Chores;
 pub(crate) use durations::{Durations, Timed};
 use family::gauges;
+use key_count::KeyCount;
 pub(crate) use keyspace::data_limit;
 use peers::PeerMetrics;
 pub(crate) use rare_line::RareLine;
@@ -57,6 +59,8 @@ pub(crate) struct Metrics {
     pub(crate) chores: Chores,
     /// How long requests take.
     pub(crate) durations: Durations,
+    /// The number of keys.
+    pub(crate) keys: KeyCount,
     /// The memory budgets of requests.
     pub(crate) memory: Memory,
     /// Leadership and other members.
@@ -79,6 +83,7 @@ impl Metrics {
             checks: Checks::new(&registry),
             chores: Chores::new(&registry),
             durations: Durations::new(&registry),
+            keys: KeyCount::default(),
             memory,
             peers: PeerMetrics::new(&registry),
             state_log: StateLog::default(),
@@ -110,6 +115,7 @@ impl Metrics {
             self.chores.is_rewriting(),
         ));
         families.extend(keyspace::families(&status, &told));
+        families.extend(self.keys.family());
         families.extend(sternpost::families(&status, &told));
         families.push(sternpost::data_limit(limit));
         families.extend(sternpost::history(&keyspace.history()));

@@ -13,6 +13,7 @@ use std::sync::Arc;
 use axum::Router;
 use axum::response::Response;
 use axum::routing::any;
+use futures_util::future::BoxFuture;
 use http::{Method, Request, StatusCode};
 use storage::AlarmKind;
 
@@ -32,6 +33,10 @@ pub(crate) trait ServerView: Debug + Send + Sync + 'static {
     /// True for a member without a vote.
     fn is_learner(&self) -> bool {
         false
+    }
+    /// Updates the metrics that need the disk, and gives up soon.
+    fn refresh_metrics(&self) -> BoxFuture<'_, ()> {
+        Box::pin(std::future::ready(()))
     }
     /// The page for Prometheus.
     fn metrics(&self) -> String;
@@ -62,10 +67,10 @@ pub(crate) fn probes(subject: Arc<dyn ServerView>) -> Router {
             router = router.route(&path, get(move |query| checks::one(page, check, Arc::clone(&one), query)));
         }
     }
-    // Like etcd's, this page accepts any method. It needs no disk, so it answers while reads are blocked.
-    let metrics = any(move || {
-        let page = answer::text(StatusCode::OK, metrics::CONTENT_TYPE, subject.metrics());
-        std::future::ready(page)
+    // Like etcd's, this page accepts any method. It answers while reads are blocked.
+    let metrics = any(move || async move {
+        subject.refresh_metrics().await;
+        answer::text(StatusCode::OK, metrics::CONTENT_TYPE, subject.metrics())
     });
     router.route("/metrics", metrics).fallback(|| std::future::ready(answer::not_found()))
 }

@@ -33,7 +33,7 @@ pub(super) struct LineQueue {
 #[derive(Debug)]
 struct Queue {
     /// The output's name in the log.
-    name: &'static str,
+    name: String,
     waiting: Mutex<Waiting>,
     /// Something was added, or written.
     changed: Condvar,
@@ -52,9 +52,9 @@ struct Waiting {
 
 impl LineQueue {
     /// Writes to `output` from now on.
-    pub(super) fn start(name: &'static str, output: impl Write + Send + 'static) -> LineQueue {
+    pub(super) fn start(name: &str, output: impl Write + Send + 'static) -> LineQueue {
         let waiting = Waiting { text: Vec::new(), writing: false, taken_at: Instant::now(), unsaid: 0 };
-        let queue = Arc::new(Queue { name, waiting: Mutex::new(waiting), changed: Condvar::new() });
+        let queue = Arc::new(Queue { name: name.to_owned(), waiting: Mutex::new(waiting), changed: Condvar::new() });
         let writer = Arc::clone(&queue);
         // It ends with the process.
         let thread = thread::Builder::new().name("log".to_owned()).spawn(move || writer.write_on(output));
@@ -120,7 +120,7 @@ impl Queue {
             // The output works again and has caught up.
             let lines = std::mem::take(&mut waiting.unsaid);
             drop(waiting);
-            warn!(output = self.name, lines, "lines of the log were lost, as nobody took them");
+            warn!(output = self.name.as_str(), lines, "lines of the log were lost, as nobody took them");
             waiting = self.lock();
         }
         text.clear();
@@ -151,18 +151,6 @@ impl Waiting {
         let rest = self.text.iter().skip(half).position(|byte| *byte == b'\n').map(|end| half + end + 1);
         let lost = self.text.drain(..rest.unwrap_or(self.text.len())).filter(|byte| *byte == b'\n').count();
         self.lose(lost as u64);
-    }
-}
-
-/// Each write is one line, or a few whole ones.
-impl Write for &LineQueue {
-    fn write(&mut self, lines: &[u8]) -> io::Result<usize> {
-        self.add(lines);
-        Ok(lines.len())
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
     }
 }
 

@@ -25,8 +25,10 @@ use crate::server::wiring::Api;
 use crate::upkeep::{report, retention, rewrite, scrub};
 
 mod announce;
+mod json_lines;
 mod line_queue;
 pub(crate) mod logging;
+mod logins;
 mod opening;
 mod ready;
 mod signals;
@@ -67,7 +69,9 @@ pub(crate) fn run() -> ExitCode {
 }
 
 fn serve_until_the_end(settings: Settings) -> ExitCode {
-    logging::start(&settings.logging);
+    if let Err(why) = logging::start(&settings.logging) {
+        return refuse(why);
+    }
     let threads = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .thread_name("rpc")
@@ -96,7 +100,7 @@ fn end_at_a_panic() {
 
 /// Says in one line on stderr why the server does not start.
 fn refuse(why: impl std::fmt::Display) -> ExitCode {
-    logging::say(&format!("sternpost: {}", why.to_string().replace('\n', " ")));
+    logging::say_and_log(&format!("sternpost: {}", why.to_string().replace('\n', " ")));
     ExitCode::FAILURE
 }
 
@@ -168,11 +172,13 @@ async fn serve(
     let grpc = Grpc {
         routes: api.grpc.clone(),
         gate: api.gate.clone(),
+        logins: api.logins.clone(),
         methods: api.methods,
         message_bytes_max: settings.limits.message_bytes_max,
         calls: Arc::clone(&metrics.calls),
         memory: Arc::clone(&metrics.memory.requests),
     };
+    let limits = settings.limits.clone().within(metrics.memory.requests.bytes().0);
     let ui = crate::ui::routes(grpc.clone(), settings.ui.clone());
     let doors =
         Doors::new(grpc, pages::routes(Arc::clone(&subject)), pages::probes(subject), settings.web.clone()).with_ui(ui);
@@ -186,7 +192,7 @@ async fn serve(
         tokio::spawn(scrub::run(keyspace.clone(), interval, metrics, stopped.clone()));
     }
     let endpoints: Vec<_> = listeners.iter().map(Listener::endpoint).cloned().collect();
-    let server = tokio::spawn(edge::serve(listeners, doors, tls, settings.limits, stopped));
+    let server = tokio::spawn(edge::serve(listeners, doors, tls, limits, stopped));
     endpoints.iter().for_each(announce::listening);
     if let Err(error) = ready::tell("READY=1") {
         warn!(%error, "cannot tell the supervisor that the server is ready");

@@ -5,14 +5,16 @@ use std::sync::Arc;
 use axum::Router;
 use bytes::Bytes;
 use compaction::Progress;
+use futures_util::future::BoxFuture;
 use storage::{AlarmKind, Content, Key, KeyRange, Keyspace, RangeRequest};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tonic::service::Routes;
 
+use super::logins::UserLogins;
 use super::opening::OpenStore;
 use crate::auth::{AccessGate, Tokens};
-use crate::edge::{Admission, Methods};
+use crate::edge::{Admission, Logins, Methods};
 use crate::flags::Settings;
 use crate::members::{MemberGate, Membership};
 use crate::metrics::{Checks, Metrics};
@@ -41,6 +43,8 @@ pub(crate) struct Api {
     pub(crate) grpc: Router,
     /// Admits calls.
     pub(crate) gate: Arc<dyn Admission>,
+    /// Knows which calls have a login.
+    pub(crate) logins: Arc<dyn Logins>,
     /// Names the known methods.
     pub(crate) methods: &'static Methods,
     /// Sets the answer of gRPC health checks.
@@ -63,6 +67,7 @@ pub(crate) fn api(
         Some(member) => Arc::new(MemberGate(gate, Arc::clone(member))),
         None => Arc::new(gate),
     };
+    let logins = Arc::new(UserLogins { keyspace: keyspace.clone(), tokens: Arc::clone(&tokens) });
     let config = ServiceConfig {
         member: member.clone(),
         tokens,
@@ -81,7 +86,7 @@ pub(crate) fn api(
         shutdown: stop,
     };
     let (routes, health) = routes(keyspace.clone(), config);
-    Api { grpc: routes.prepare().into_axum_router(), gate, methods: METHODS, health }
+    Api { grpc: routes.prepare().into_axum_router(), gate, logins, methods: METHODS, health }
 }
 
 /// The quota in bytes; negative means none.
@@ -146,6 +151,10 @@ impl ServerView for Server {
 
     fn is_learner(&self) -> bool {
         self.member.as_ref().is_some_and(|member| member.is_learner())
+    }
+
+    fn refresh_metrics(&self) -> BoxFuture<'_, ()> {
+        Box::pin(self.metrics.keys.refresh(self.keyspace.clone()))
     }
 
     fn metrics(&self) -> String {

@@ -51,9 +51,10 @@ impl MaintenanceService {
             // Never 0: clients divide by it.
             db_size: signed(status.size_bytes).max(1),
             leader: standing.leader.map_or(0, |leader| leader.0),
-            raft_index: member.map_or(status.applied, |member| member.handle.store().committed()).0,
+            // Never 0: JSON leaves a zero out, and scripts expect both indexes.
+            raft_index: member.map_or(status.applied, |member| member.handle.store().committed()).0.max(1),
             raft_term: standing.term,
-            raft_applied_index: status.applied.0,
+            raft_applied_index: status.applied.0.max(1),
             errors: leaderless.into_iter().chain(status.alarms.iter().map(convert::alarm_text)).collect(),
             db_size_in_use: signed(status.used_bytes),
             is_learner: member.is_some_and(|member| member.is_learner()),

@@ -3,7 +3,7 @@
 use crate::api::error::Error;
 use crate::api::permit::{ReadPermit, ToTheEnd};
 use crate::api::reply::{OpReply, RangeReply, TxnReply};
-use crate::api::request::{At, Op, RangeRequest, Txn};
+use crate::api::request::{At, Content, KeyRange, Op, RangeRequest, Txn};
 use crate::api::types::{Revision, RevisionPair};
 use crate::apply::txn::{place, read_only};
 use crate::engine::shared::View;
@@ -103,9 +103,20 @@ impl Keyspace {
         self.select(request, permit).map(Listing::new)
     }
 
+    /// The number of keys. The first call blocks on the disk to read them all; the count is then kept up to date. It is no range in the
+    /// metrics. Errors: `Io`, `Corrupt`.
+    pub fn count_keys(&self) -> Result<i64, Error> {
+        let request = RangeRequest { content: Content::CountOnly, ..RangeRequest::new(KeyRange::all()) };
+        Ok(self.select_unmetered(&request, &ToTheEnd)?.count)
+    }
+
     fn select(&self, request: &RangeRequest, permit: &dyn ReadPermit) -> Result<Selected, Error> {
         failpoint!(Read, Err);
         self.inner.shared.meters.ranges.add(1);
+        self.select_unmetered(request, permit)
+    }
+
+    fn select_unmetered(&self, request: &RangeRequest, permit: &dyn ReadPermit) -> Result<Selected, Error> {
         let (view, question) = self.inner.shared.view_for(request)?;
         let known = question.as_ref().and_then(Question::known);
         let selected = RangeReader { known, ..self.reader(&view, request.at, permit) }.select(request);

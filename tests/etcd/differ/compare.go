@@ -83,8 +83,8 @@ func (p *Pair) normalise(side int, reply proto.Message) {
 	case *pb.LeaseTimeToLiveResponse:
 		slices.SortFunc(reply.Keys, bytes.Compare) // etcd's order is that of a map
 	case *pb.StatusResponse:
-		// Here an empty store uses none and has logged nothing: differences.md, "dbSizeInUse" and "raft_index".
-		reply.DbSizeInUse, reply.RaftIndex, reply.RaftAppliedIndex = 1, 1, 1
+		// Here an empty store uses none: differences.md, "dbSizeInUse".
+		reply.DbSizeInUse = 1
 		for i, text := range reply.Errors { // an alarm, printed with the member's id and spaces of random number
 			text = strings.ReplaceAll(text, strconv.FormatUint(p.members[side], 10), "MEMBER")
 			reply.Errors[i] = strings.Join(strings.Fields(text), " ")
@@ -104,7 +104,7 @@ func (p *Pair) leaveOpen(request, e, s proto.Message) {
 	switch e := e.(type) {
 	case *pb.RangeResponse:
 		if request, ok := request.(*pb.RangeRequest); ok {
-			leaveTies(request, e, s.(*pb.RangeResponse))
+			leaveOpenRange(request, e, s.(*pb.RangeResponse))
 		}
 	case *pb.RangeStreamResponse:
 		if s := s.(*pb.RangeStreamResponse); e.RangeResponse != nil && s.RangeResponse != nil {
@@ -139,12 +139,22 @@ func (p *Pair) leaveOpenTxn(request *pb.TxnRequest, e, s *pb.TxnResponse) {
 	for i, op := range ops {
 		er, sr := e.Responses[i], s.Responses[i]
 		if a, b := er.GetResponseRange(), sr.GetResponseRange(); a != nil && b != nil && op.GetRequestRange() != nil {
-			leaveTies(op.GetRequestRange(), a, b)
+			leaveOpenRange(op.GetRequestRange(), a, b)
 		}
 		if a, b := er.GetResponseTxn(), sr.GetResponseTxn(); a != nil && b != nil && op.GetRequestTxn() != nil {
 			p.leaveOpenTxn(op.GetRequestTxn(), a, b)
 		}
 	}
+}
+
+func leaveOpenRange(request *pb.RangeRequest, e, s *pb.RangeResponse) {
+	// etcd reports no lease here: differences.md, "a keys-only Range". The tests with the model check Sternpost's.
+	if request.KeysOnly && request.SortTarget != pb.RangeRequest_VALUE {
+		for _, kv := range s.Kvs {
+			kv.Lease = 0
+		}
+	}
+	leaveTies(request, e, s)
 }
 
 // leaveTies puts keys that are equal to a sort into key order: etcd's sort is not stable from 13 elements on.

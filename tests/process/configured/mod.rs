@@ -95,7 +95,7 @@ async fn a_configuration_file_is_all_that_counts() {
     let log = server.log();
     assert!(log.contains("ignored beside the configuration file conf: --data-dir, ETCD_NAME"), "{log}");
     let inert = "accepted, without effect: --peer-cert-file, --peer-client-cert-auth, --snapshot-count";
-    assert_eq!(log.matches(inert).count(), 1, "{log}");
+    assert_eq!(log.lines().filter(|line| line.contains(inert)).count(), 1, "{log}");
     assert!(log.contains("\"name\":\"filed\"") && log.contains("notify-interval=5000000000ns"), "{log}");
     server.stop();
     assert!(directory.path().join("here/base.redb").exists() && !directory.path().join("there").exists());

@@ -22,6 +22,7 @@ const SHARED: &[(&str, &str, &str, &str)] = &[
     ("etcd_debugging_mvcc_db_compaction_last", "gauge", "", ""),
     ("etcd_debugging_mvcc_db_compaction_total_duration_milliseconds", "histogram", "", "100 to 819200"),
     ("etcd_debugging_mvcc_events_total", "counter", "", ""),
+    ("etcd_debugging_mvcc_keys_total", "gauge", "", ""),
     ("etcd_debugging_mvcc_pending_events_total", "gauge", "", ""),
     ("etcd_debugging_mvcc_slow_watcher_total", "gauge", "", ""),
     ("etcd_debugging_mvcc_total_put_size_in_bytes", "gauge", "", ""),

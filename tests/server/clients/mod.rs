@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "a test that panics has failed")]
 
 mod connecting;
+mod dashboards;
 mod gateway;
 mod history;
 mod kv;

@@ -1,11 +1,14 @@
 //! The JSON gateway: turns an HTTP request into a gRPC call, which passes the same limits and gate as any other.
 
 mod charged;
+mod conversation;
 mod replies;
 mod requests;
 mod websocket;
 
+use std::future::poll_fn;
 use std::net::SocketAddr;
+use std::sync::Arc;
 
 use axum::body::Body;
 use axum::response::{IntoResponse, Response};
@@ -14,14 +17,17 @@ use futures_util::stream::{self, BoxStream, StreamExt, TryStreamExt};
 use http::header::{AUTHORIZATION, CONTENT_TYPE};
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Uri, Version};
 use serde_json::json;
+use tokio::task::JoinSet;
 use tonic::Status;
 
+pub(super) use self::conversation::Farewell;
 use self::replies::JsonReplies;
 use self::requests::JsonRequests;
-pub(super) use self::websocket::WebsocketCall;
+pub(super) use self::websocket::WebsocketSlot;
 use super::front::Grpc;
 use super::listen::ReachedAddress;
-use super::places::PageAnswer;
+use super::places::Occupant;
+use crate::memory::MemoryAccount;
 use crate::wire::json::{JsonRoute, ROUTES};
 use crate::wire::status;
 
@@ -31,31 +37,34 @@ pub(super) fn path(request: &Request<Body>) -> Option<&str> {
     path.strip_prefix("/v3beta").or_else(|| path.strip_prefix("/v3")).filter(|rest| rest.starts_with('/'))
 }
 
-/// Answers a request of the gateway. `busy` keeps the connection's place until the answer has ended.
+/// Answers a request of the gateway.
 pub(super) async fn answer(
     grpc: &Grpc,
     request: Request<Body>,
     client: Option<SocketAddr>,
-    busy: PageAnswer,
+    from: &Arc<Occupant>,
 ) -> Response {
+    let open = from.begin_gateway_call();
     let Some(route) = ROUTES.iter().find(|route| Some(route.path) == path(&request)) else {
         return refusal(&status::no_such_path(), false);
     };
     let call = JsonCall {
         grpc: grpc.clone(),
         client,
+        from: Arc::clone(from),
         reached: request.extensions().get().copied(),
         route,
         metadata: metadata(request.headers()),
     };
     if websocket::is_asked_for(&request) {
-        return websocket::accept(call, request, busy);
+        return websocket::accept(call, request, open);
     }
     if request.method() != Method::POST {
         return refusal(&status::only_post(), false);
     }
     let body = request.into_body().into_data_stream().map_err(status::bad_json).boxed();
-    let mut replies = match call.begin(body).await {
+    let memory = Arc::new(grpc.memory.open());
+    let mut replies = match call.begin(body, Arc::clone(&memory)).await {
         Ok(replies) => replies,
         Err(status) => return refusal(&status, false),
     };
@@ -67,15 +76,24 @@ pub(super) async fn answer(
     if replies.has_ended() {
         return json_response(first.into());
     }
-    let rest = stream::try_unfold((replies, busy), move |(mut replies, busy)| async move {
+    let held = (open, cut_off_on_call(memory, Arc::clone(from)));
+    let rest = stream::try_unfold((replies, held), move |(mut replies, held)| async move {
         let piece = match replies.next().await {
             Err(status) if route.streams_responses => Some(error_json(&status, true)),
             // Half an object is sent: an error breaks the connection off.
             piece => piece?,
         };
-        Ok::<_, Status>(piece.map(|piece| (piece, (replies, busy))))
+        Ok::<_, Status>(piece.map(|piece| (piece, (replies, held))))
     });
     json_response(Body::from_stream(stream::iter([Ok(first)]).chain(rest)))
+}
+
+/// Ends the connection if the memory of a reply is called back: nothing polls a reply that its client does not read. Dropping the result ends the task.
+fn cut_off_on_call(memory: Arc<MemoryAccount>, from: Arc<Occupant>) -> JoinSet<()> {
+    JoinSet::from_iter([async move {
+        poll_fn(|task| memory.poll_call(task)).await;
+        from.cut_off();
+    }])
 }
 
 /// A call that has not begun.
@@ -83,13 +101,18 @@ struct JsonCall {
     grpc: Grpc,
     reached: Option<ReachedAddress>,
     client: Option<SocketAddr>,
+    from: Arc<Occupant>,
     route: &'static JsonRoute,
     metadata: HeaderMap,
 }
 
 impl JsonCall {
     /// Errors: the only request of the call cannot be read.
-    async fn begin(self, json: BoxStream<'static, Result<Bytes, Status>>) -> Result<JsonReplies, Status> {
+    async fn begin(
+        self,
+        json: BoxStream<'static, Result<Bytes, Status>>,
+        memory: Arc<MemoryAccount>,
+    ) -> Result<JsonReplies, Status> {
         let requests = JsonRequests::new(json, self.route.request, &self.grpc);
         let body = if self.route.streams_requests { requests.all() } else { requests.first().await? };
         // A new request has no certificate's name: a browser would lend its certificate to any page.
@@ -99,7 +122,7 @@ impl JsonCall {
         if let Some(reached) = self.reached {
             call.extensions_mut().insert(reached);
         }
-        Ok(JsonReplies::new(self.grpc.answer(call, self.client).await, self.route, self.grpc.memory.open()))
+        Ok(JsonReplies::new(self.grpc.answer_newcomer(call, self.client, &self.from).await, self.route, memory))
     }
 }
 

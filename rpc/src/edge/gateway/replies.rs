@@ -2,6 +2,7 @@
 
 use std::future::poll_fn;
 use std::pin::Pin;
+use std::sync::Arc;
 
 use axum::body::Body;
 use axum::response::Response;
@@ -27,13 +28,13 @@ pub(super) struct JsonReplies {
     encoded: BytesMut,
     /// The message that is being written, and its remaining bytes.
     message: Option<(ObjectWriter, usize)>,
-    memory: MemoryAccount,
+    memory: Arc<MemoryAccount>,
     charged: usize,
     piece_bytes: usize,
 }
 
 impl JsonReplies {
-    pub(super) fn new(response: Response, route: &'static JsonRoute, memory: MemoryAccount) -> JsonReplies {
+    pub(super) fn new(response: Response, route: &'static JsonRoute, memory: Arc<MemoryAccount>) -> JsonReplies {
         let (refusal, body) = (status::failure_in(response.headers()), Some(response.into_body()));
         let piece_bytes = if route.streams_responses { usize::MAX } else { PIECE_BYTES };
         JsonReplies { route, body, refusal, encoded: BytesMut::new(), message: None, memory, charged: 0, piece_bytes }

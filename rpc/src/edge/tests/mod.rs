@@ -71,6 +71,7 @@ async fn start_all(endpoints: &[Endpoint], routes: Router, tls: Option<Arc<Tls>>
     let grpc = Grpc {
         routes,
         gate: Arc::new(OpenGate),
+        logins: Arc::new(OpenGate),
         methods: METHODS,
         message_bytes_max: limits.message_bytes_max,
         calls: Arc::clone(&metrics.calls),
@@ -96,6 +97,12 @@ fn loopback() -> Address {
 
 #[derive(Debug)]
 struct OpenGate;
+
+impl Logins for OpenGate {
+    fn check_of(&self, _: &http::Request<axum::body::Body>) -> LoginCheck {
+        Box::new(|| true)
+    }
+}
 
 impl super::Admission for OpenGate {
     fn admit(&self, _: &mut http::Request<axum::body::Body>) -> Result<(), tonic::Status> {

@@ -1,0 +1,41 @@
+//! The number of keys for the metrics page, which must not wait for the disk.
+//!
+//! The first count reads every key. The keyspace then keeps the number up to date, and a further count is a lookup.
+
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use prometheus::proto::MetricFamily;
+use storage::Keyspace;
+use tokio::sync::Semaphore;
+use tokio::time::timeout;
+
+use super::family::gauge;
+use crate::edge::on_own_thread;
+
+/// How long a page waits for a count. A slower count goes on, for the next page.
+const PATIENCE: Duration = Duration::from_millis(250);
+
+static COUNTING: Semaphore = Semaphore::const_new(1);
+
+/// The latest count; clones share it.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct KeyCount(Arc<Mutex<Option<i64>>>);
+
+impl KeyCount {
+    /// Counts again. A count that fails leaves the metric out.
+    pub(crate) async fn refresh(&self, keyspace: Keyspace) {
+        let KeyCount(latest) = self.clone();
+        let count = move || {
+            let keys = keyspace.count_keys().ok();
+            *latest.lock().unwrap_or_else(PoisonError::into_inner) = keys;
+        };
+        drop(timeout(PATIENCE, on_own_thread(&COUNTING, count)).await);
+    }
+
+    /// `None` until the first count has ended.
+    pub(super) fn family(&self) -> Option<MetricFamily> {
+        let keys = *self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        keys.map(|keys| gauge("etcd_debugging_mvcc_keys_total", "Keys that exist now.", keys))
+    }
+}

@@ -1,0 +1,29 @@
+//! Tells the edge which connections have a login.
+
+use std::sync::Arc;
+
+use axum::body::Body;
+use http::Request;
+use storage::Keyspace;
+
+use crate::auth::{Credentials, Tokens};
+use crate::edge::{LoginCheck, Logins};
+
+/// The users of a keyspace, and their tokens.
+#[derive(Clone, Debug)]
+pub(super) struct UserLogins {
+    pub(super) keyspace: Keyspace,
+    pub(super) tokens: Arc<Tokens>,
+}
+
+impl Logins for UserLogins {
+    fn check_of(&self, request: &Request<Body>) -> LoginCheck {
+        let credentials = Credentials::sent_with(request);
+        let UserLogins { keyspace, tokens } = self.clone();
+        Box::new(move || {
+            let access = keyspace.access();
+            !access.is_enabled()
+                || credentials.caller(&tokens, &access).and_then(|caller| access.check_named(&caller)).is_ok()
+        })
+    }
+}
