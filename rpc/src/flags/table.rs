@@ -143,7 +143,7 @@ pub(super) const EFFECTIVE: &[Flag] = &[
     flag(LOGGING, "log-level", Kind::Choice(&["debug", "info", "warn", "error", "dpanic", "panic", "fatal"]), "LEVEL", "info",
         "The least severe level that is logged"),
     flag(LOGGING, "log-format", Kind::Choice(&["console", "json"]), "FORMAT", "console", "How a log line looks"),
-    flag(LOGGING, "log-outputs", Kind::Text, "OUTPUTS", "default", "Where logs go, comma-separated: default (stderr), stderr, stdout"),
+    flag(LOGGING, "log-outputs", Kind::Text, "OUTPUTS", "default", "Where logs go, comma-separated: default (stderr), stderr, stdout, or the path of a file"),
     flag(LOGGING, "warning-apply-duration", Kind::Duration, "DURATION", "100ms", "A request that takes longer is logged; 0 means the default"),
     flag(LOGGING, "metrics", Kind::Text, "DETAIL", "basic", "With extensive, /metrics has a histogram of durations for each gRPC method"),
     flag(HISTORY, "history-retention", Kind::Duration, "DURATION", "24h",

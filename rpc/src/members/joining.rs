@@ -36,6 +36,10 @@ pub(crate) fn start(
     hash: fn(&Keyspace, i64) -> Option<KeysHash>,
 ) -> Result<Arc<Membership>, Departure> {
     let tail_bytes = 2 * options.recent_bytes as u64;
+    // The lock rewrites the directory of a single node, and a start that is refused must change nothing.
+    if !Keyspace::is_new(dir, environment)? && !MemberDirectory::exists(dir, environment)? {
+        check_conversion(&settings)?;
+    }
     let directory = MemberDirectory::lock(dir, options, environment)?;
     let tls = load_tls(&settings).map_err(Departure::Failed)?;
     settings.trust.rules.clone_from(&tls);
@@ -66,6 +70,25 @@ pub(crate) fn start(
         tokio::spawn(Arc::clone(&member).compare_every(interval));
     }
     Ok(member)
+}
+
+/// Every reason not to turn a single node into a member that can be known without its directory.
+fn check_conversion(settings: &MemberSettings) -> Result<(), Departure> {
+    check_alone(settings)?;
+    if let Some(tls) = &settings.tls {
+        tls.check().map_err(Departure::Failed)?;
+        settings.trust.config().map_err(Departure::Failed)?;
+    }
+    Handle::current().block_on(edge::bind(&settings.listen)).map(drop).map_err(Departure::Failed)
+}
+
+fn check_alone(settings: &MemberSettings) -> Result<(), Departure> {
+    if settings.initial_cluster.len() > 1 {
+        return Err(failed(
+            "it is the directory of a single node: start it alone with --replicated, then add the other members, each with an empty directory",
+        ));
+    }
+    Ok(())
 }
 
 fn load_tls(settings: &MemberSettings) -> Result<Option<Arc<Tls>>, String> {
@@ -168,11 +191,7 @@ impl<'a> MemberStart<'a> {
     }
 
     fn convert(&self) -> Result<(), Departure> {
-        if self.settings.initial_cluster.len() > 1 {
-            return Err(failed(
-                "it is the directory of a single node: start it alone with --replicated, then add the other members, each with an empty directory",
-            ));
-        }
+        check_alone(self.settings)?;
         let table = MemberTable::founding([(self.own.from, self.settings.peer_urls.clone())]);
         info!(
             "this single node becomes a cluster of one; earlier releases open its directory only after a start with --replicated=false"

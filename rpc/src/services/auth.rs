@@ -39,7 +39,7 @@ impl AuthService {
             .context
             .judged(self.context.keyspace.on_behalf_of(caller.clone()).change_access(change.clone()))
             .await?;
-        info!(by = ?caller.name(), ?change, "users and roles changed");
+        info!(by = caller.name(), %change, "users and roles changed");
         Ok(self.context.header(revision))
     }
 

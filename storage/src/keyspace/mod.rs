@@ -75,7 +75,7 @@ struct HeldParts {
 }
 
 impl Keyspace {
-    /// Opens the keyspace in `dir`, creating it if `dir` is missing or empty.
+    /// Opens the keyspace in `dir`, creating it if `dir` is missing or holds the data of no store.
     ///
     /// Errors, with nothing touched: `Io` if the directory is held by another process, foreign, unreadable or of a
     /// newer format; `Corrupt`, `LogMismatch` if it is damaged.
@@ -84,7 +84,7 @@ impl Keyspace {
         Ok(Keyspace::new(opened, &environment))
     }
 
-    /// True if `open` would create a keyspace in `dir`, because `dir` is missing or empty, or a creation there never
+    /// True if `open` would create a keyspace in `dir`, because `dir` is missing or holds the data of no store, or a creation there never
     /// ended. Changes nothing. Errors: `Io`, `Corrupt`.
     pub fn is_new(dir: &Path, environment: &Environment) -> Result<bool, Error> {
         Directory::is_new(&environment.fs, dir)

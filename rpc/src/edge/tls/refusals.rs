@@ -3,7 +3,7 @@
 use std::fmt::Display;
 use std::io;
 
-use rustls::CertificateError;
+use rustls::{AlertDescription, CertificateError};
 use tracing::{debug, warn};
 
 use super::settings::TlsFlags;
@@ -43,7 +43,21 @@ pub(in crate::edge) fn tell(error: &io::Error, from: impl Display) {
 
 /// The reason for a TLS error in plain words.
 pub(super) fn reason(error: &rustls::Error, flags: &TlsFlags) -> String {
-    let rustls::Error::InvalidCertificate(error) = error else { return error.to_string() };
+    let partner = flags.partner;
+    match error {
+        rustls::Error::InvalidCertificate(error) => refused_certificate(error, flags),
+        rustls::Error::InvalidMessage(_) => format!("the {partner} does not speak TLS; it needs an https:// URL"),
+        rustls::Error::PeerIncompatible(_) => {
+            format!("the {partner} shares no TLS version, cipher suite or signature scheme with this server")
+        }
+        rustls::Error::AlertReceived(AlertDescription::UnknownCA | AlertDescription::BadCertificate) => {
+            format!("the {partner} does not trust this server's certificate")
+        }
+        other => other.to_string(),
+    }
+}
+
+fn refused_certificate(error: &CertificateError, flags: &TlsFlags) -> String {
     let why: &dyn Display = match error {
         CertificateError::Expired => &"it has expired",
         CertificateError::NotValidYet => &"it is not valid yet",
