@@ -294,5 +294,5 @@ fn the_model_answers_as_the_reference_says() {
         assert_eq!(outcome.map_err(|refusal| refusal.text()), *expected, "{request:?}");
     }
     let floor = model.events(&[0], &[0], 3);
-    assert!(matches!(floor.as_slice(), [(3, events)] if events.len() == 1 && events[0].r#type == 1));
+    assert!(matches!(floor.as_slice(), [(3, events)] if matches!(events.as_slice(), [only] if only.r#type == 1)));
 }

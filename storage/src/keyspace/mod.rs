@@ -84,8 +84,8 @@ impl Keyspace {
         Ok(Keyspace::new(opened, &environment))
     }
 
-    /// True if `open` would create a keyspace in `dir`, because `dir` is missing or holds the data of no store, or a creation there never
-    /// ended. Changes nothing. Errors: `Io`, `Corrupt`.
+    /// True if `open` would create a keyspace in `dir`, because `dir` is missing or holds the data of no store, or a
+    /// creation there never ended. Changes nothing. Errors: `Io`, `Corrupt`.
     pub fn is_new(dir: &Path, environment: &Environment) -> Result<bool, Error> {
         Directory::is_new(&environment.fs, dir)
     }

@@ -200,8 +200,10 @@ mod tests {
         out.resize(out.len().next_multiple_of(8), 0);
     }
 
+    type Files = Vec<(usize, Vec<u8>)>;
+
     /// The files of a random log with their first indexes, and the first byte of the request at each index from 1 on.
-    fn random_log(rng: &mut Prng) -> (Vec<(usize, Vec<u8>)>, Vec<Option<u8>>) {
+    fn random_log(rng: &mut Prng) -> (Files, Vec<Option<u8>>) {
         let mut files = vec![(0, Vec::new())];
         let mut requests = Vec::new();
         for _ in 0..rng.below(30) {
