@@ -11,6 +11,8 @@ RESULT = re.compile(r"^test result: .*?(\d+) passed; (\d+) failed;", re.MULTILIN
 FAILED_NAMES = re.compile(r"^failures:\n((?:    \S.*\n)+)\ntest result: ", re.MULTILINE)
 # It may land in the middle of another thread's line.
 SKIPPED = re.compile(r"SKIPPED (\S+: .*)")
+# A frame of a backtrace, unless it names a line of ours. Dozens of them would push the message out of sight.
+FOREIGN_FRAME = re.compile(r"^(?: +\d+: .*| +at /.*|stack backtrace:)\n", re.MULTILINE)
 TELLING_LINE = re.compile(r"^FAILED|FAILED$|^error")
 EXCERPT_LINES = 12
 EXCERPT_COLUMNS = 240
@@ -63,7 +65,8 @@ def add_program(tally: Tally, program: str, text: str) -> None:
 
 def output_of_test(name: str, text: str) -> str:
     after_heading = text.partition(f"---- {name} stdout ----\n")[2]
-    return re.split(r"^(?:---- .* stdout ----|failures:)$", after_heading, flags=re.MULTILINE)[0].strip()
+    output = re.split(r"^(?:---- .* stdout ----|failures:)$", after_heading, flags=re.MULTILINE)[0]
+    return FOREIGN_FRAME.sub("", output).strip()
 
 
 def excerpt(output: str) -> list[str]:
