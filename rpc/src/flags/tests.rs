@@ -91,7 +91,10 @@ const EFFECTS: &[(&str, &str)] = &[
     ("--listen-peer-urls=http://127.0.0.1:77", "127.0.0.1:77"),
     ("--initial-cluster-token=t --force-new-cluster", "token: \"t\", joins: false, force_new_cluster: true"),
     ("--corrupt-check-time=1m", "compare_interval: Some(60s)"),
-    ("--peer-client-cert-file=/c --peer-client-key-file=/k", "own: Some((\"/c\", \"/k\"))"),
+    (
+        "--peer-client-cert-file=/c --peer-client-key-file=/k",
+        r#"own: Some([("peer-client-cert-file", "/c"), ("peer-client-key-file", "/k")])"#,
+    ),
     ("--peer-cert-file=/c", "no peer URL to listen on begins with https://"),
     ("--listen-peer-urls=https://localhost:1 --peer-auto-tls", "fixtures/peer/cert.pem"),
     ("--listen-peer-urls=https://localhost:1 --peer-client-cert-auth", "needs --peer-trusted-ca-file"),

@@ -72,13 +72,15 @@ async fn an_evicted_websocket_is_told_why_and_one_with_a_watch_stays() {
     let mut watch = websocket(&server, "/v3/watch").await;
     watch.write_all(&message(0x81, br#"{"create_request":{"key":"b3RoZXI="}}"#)).await.unwrap();
     next_message(&mut watch).await;
-    let mut idle = Vec::new();
+    // Several fall silent in the same millisecond, so any of them may be the first to go.
+    let mut farewells = tokio::task::JoinSet::new();
     for _ in 0..PLACES {
-        idle.push(websocket(&server, "/v3/kv/range").await);
+        let mut idle = websocket(&server, "/v3/kv/range").await;
+        farewells.spawn(async move { farewell(&mut idle).await });
     }
     others_are_served(&server.channel()).await;
     let reason = "another connection needs the place of this silent one".to_owned();
-    assert_eq!(farewell(&mut idle[0]).await, (1013, reason));
+    assert_eq!(farewells.join_next().await.unwrap().unwrap(), (1013, reason));
     assert!(String::from_utf8(next_message(&mut watch).await.1).unwrap().contains("events"));
 }
 
