@@ -13,6 +13,7 @@
 
 The seed comes from the commit; full, soak and hunt take it from the clock.
 STERNPOST_TEST_SEED replaces it everywhere but in the gate.
+Other variables, such as STERNPOST_BINARY, reach only named entries and hunts.
 """
 
 from __future__ import annotations
@@ -37,6 +38,7 @@ from .verdicts import Judge
 GATE_LIMIT_S = 5200
 SEED_BITS = 48
 SEEDS = 1 << SEED_BITS
+MODES = ("quick", "due", "full", "soak")
 OPTIONS = ("--list", "--fail-fast")
 
 
@@ -103,7 +105,7 @@ def start_hunt(table: list[Entry], words: list[str]) -> bool:
 
 
 def forget_the_callers_settings() -> None:
-    """The gate judges this checkout and nothing else, whatever the shell has exported."""
+    """Makes the run judge this checkout and nothing else, whatever the shell has exported."""
     for name in list(os.environ):
         if name.startswith(("STERNPOST_", "ETCD_", "ETCDCTL_", "KUBE_")):
             del os.environ[name]
@@ -129,20 +131,20 @@ def main(arguments: list[str]) -> bool:
     if "--list" in arguments:
         say(*(f"{entry.full_name:<22} {entry.command}" for entry in entries))
         return True
-    if words:
-        judge = make_judge(seed_for(words))
-    else:
+    judge = make_judge(seed_for(words), deadline=math.inf if words else time.monotonic() + GATE_LIMIT_S)
+    if not words or words[0] in MODES:
         forget_the_callers_settings()
-        judge = make_judge(seed_for(words), deadline=time.monotonic() + GATE_LIMIT_S)
     return run_entries(judge, entries, fail_fast="--fail-fast" in arguments)
 
 
 if __name__ == "__main__":
-    for ending_signal in (signal.SIGTERM, signal.SIGHUP):
+    # A shell starts a background job with SIGINT and SIGQUIT ignored, and the entries would inherit that. A handler is
+    # not inherited, so the judges can still interrupt their programs.
+    for ending_signal in (signal.SIGINT, signal.SIGQUIT, signal.SIGTERM, signal.SIGHUP):
         signal.signal(ending_signal, signal.default_int_handler)
     try:
         sys.exit(0 if main(sys.argv[1:]) else 1)
-    except UsageError as error:
+    except (UsageError, OSError) as error:
         print(f".ci/run: {error}", file=sys.stderr)
         sys.exit(2)
     except KeyboardInterrupt:

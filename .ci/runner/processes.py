@@ -24,10 +24,10 @@ class Command:
 
 @dataclass(frozen=True)
 class Ending:
-    """How a command ended. `problem` is empty for exit code 0."""
+    """How a command ended. `problem` is empty for exit code 0; a command that ran out of time has no `code`."""
 
     problem: str
-    out_of_time: bool
+    code: int | None
     seconds: float
     output: str
     log: Path
@@ -69,7 +69,7 @@ class Launcher:
             problem = f"out of time after {limit_s:.0f} s"
         else:
             problem = f"exit code {code}" if code else ""
-        return Ending(problem, code is None, time.monotonic() - began, log.read_text(errors="replace"), log)
+        return Ending(problem, code, time.monotonic() - began, log.read_text(errors="replace"), log)
 
     def wait(self, process: subprocess.Popen[bytes], deadline: float) -> int | None:
         while time.monotonic() < deadline and not self.interrupted.is_set():
@@ -79,9 +79,11 @@ class Launcher:
 
 
 def end_group(leader: subprocess.Popen[bytes]) -> None:
-    with contextlib.suppress(ProcessLookupError, subprocess.TimeoutExpired):
-        os.killpg(leader.pid, signal.SIGTERM)
-        leader.wait(timeout=GRACE_S)
-    with contextlib.suppress(ProcessLookupError):
-        os.killpg(leader.pid, signal.SIGKILL)
+    try:
+        with contextlib.suppress(ProcessLookupError, subprocess.TimeoutExpired):
+            os.killpg(leader.pid, signal.SIGTERM)
+            leader.wait(timeout=GRACE_S)
+    finally:
+        with contextlib.suppress(ProcessLookupError):
+            os.killpg(leader.pid, signal.SIGKILL)
     leader.wait()

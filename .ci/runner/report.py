@@ -37,8 +37,8 @@ def report_entry(verdict: Verdict) -> None:
         say(f"FLAKY {flake.name}: it passed alone. Its first output:")
         say(*indented(flake.first_output.splitlines()[-SHOWN_LINES:]))
     if verdict.problem:
-        failed_tests = [f"---- {test.name}\n{test.output}" for test in verdict.tally.failed_tests]
-        for output in failed_tests or [verdict.ending.output]:
+        failed_tests = verdict.tally.unfinished + verdict.tally.failed_tests
+        for output in [f"---- {test.name}\n{test.output}" for test in failed_tests] or [verdict.ending.output]:
             say(*indented(output.splitlines()[-SHOWN_LINES:]))
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from dataclasses import dataclass, replace
 from enum import Enum
 from fnmatch import fnmatchcase
@@ -120,6 +121,8 @@ def parse_row(line: str, groups: dict[str, tuple[str, ...]]) -> list[Entry]:
     )
     if entry.pieces < 1:
         raise ValueError("a row has at least one piece")
+    if entry.repeat is Repeat.TESTS and not re.fullmatch(r"cargo test[^;&|]* --no-fail-fast[^;&|]*", entry.command):
+        raise ValueError("`tests` needs one `cargo test` with --no-fail-fast, or a flake could hide a failure")
     if Run.LONG in entry.runs and not entry.paths:
         raise ValueError("a long entry without paths would never be due")
     return [replace(entry, piece=piece) for piece in range(1, entry.pieces + 1)]

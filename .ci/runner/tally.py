@@ -32,7 +32,7 @@ class Tally:
     skipped: list[str] = field(default_factory=list)
     failed_tests: list[FailedTest] = field(default_factory=list)
     # Programs that ended without a result line, for example by a signal.
-    unfinished: list[str] = field(default_factory=list)
+    unfinished: list[FailedTest] = field(default_factory=list)
 
 
 def count_tests(output: str) -> Tally:
@@ -54,7 +54,7 @@ def add_results(tally: Tally, text: str) -> None:
 def add_program(tally: Tally, program: str, text: str) -> None:
     add_results(tally, text)
     if not RESULT.search(text):
-        tally.unfinished.append(program)
+        tally.unfinished.append(FailedTest(program, "did not finish", text))
         return
     # Rust's harness takes a test that returns early for one that passed.
     tally.passed -= len(SKIPPED.findall(text))
@@ -71,11 +71,12 @@ def output_of_test(name: str, text: str) -> str:
 
 def excerpt(output: str) -> list[str]:
     """A few lines that tell most about a failure."""
-    failed_tests = count_tests(output).failed_tests
+    tally = count_tests(output)
+    failed_tests = tally.unfinished + tally.failed_tests
     lines: list[str] = []
     for test in failed_tests:
         lines.append(f"{test.program} {test.name}")
-        lines += telling_lines(test.output, re.compile(" panicked at "))[:3]
+        lines += telling_lines(test.output, re.compile(" panicked at |overflowed|has been running|^error"))[:3]
     if not failed_tests:
         lines = telling_lines(output, TELLING_LINE)
     return [line[:EXCERPT_COLUMNS] for line in lines[:EXCERPT_LINES]]

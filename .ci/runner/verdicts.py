@@ -12,6 +12,8 @@ from .repeatable import RepeatRules
 from .table import Entry, Repeat
 from .tally import Tally, count_tests
 
+CARGO_TEST_FAILED = 101
+
 
 @dataclass(frozen=True)
 class Flake:
@@ -34,6 +36,8 @@ class Verdict:
 
 
 def problem_of(entry: Entry, tally: Tally, exit_problem: str) -> str:
+    if tally.unfinished:
+        return f"the tests of {tally.unfinished[0].program} did not finish: {exit_problem}"
     if tally.failed:
         return f"{tally.failed} of its tests failed"
     if exit_problem:
@@ -82,17 +86,18 @@ class Judge:
 
     def repeat_whole(self, first: Verdict) -> Verdict:
         second = self.run(first.entry, f"{first.entry.full_name}.repeated")
-        second.seconds += first.seconds
         if second.problem:
-            second.problem += ", in the second run too" if second.problem == first.problem else ", in a second run"
-        else:
-            second.flakes.append(Flake(first.entry.full_name, first.ending.output))
+            first.problem += f"; a second run: {second.problem}"
+            first.seconds += second.seconds
+            return first
+        second.seconds += first.seconds
+        second.flakes.append(Flake(f"{first.entry.full_name} ({first.problem})", first.ending.output))
         return second
 
     def only_repeatable_tests_failed(self, verdict: Verdict) -> bool:
         tally = verdict.tally
         all_are_named = 0 < tally.failed == len(tally.failed_tests)
-        ran_to_its_end = not verdict.ending.out_of_time and not tally.unfinished
+        ran_to_its_end = verdict.ending.code == CARGO_TEST_FAILED and not tally.unfinished
         return all_are_named and ran_to_its_end and all(self.rules.allow(test) for test in tally.failed_tests)
 
     def repeat_tests(self, verdict: Verdict) -> Verdict:

@@ -175,6 +175,8 @@ def slow_disk():
         )
 
 
+# The servers have sessions of their own, so only leaving their `with` ends them.
+signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
 filling()
 fragmenting()
 slow_disk()

@@ -105,6 +105,11 @@ class Verdicts(Project):
         while subprocess.run(["grep", "--silent", "--no-messages", "sleep", command_line]).returncode == 0:
             self.assertLess(time.monotonic(), deadline, "the process lives on")
 
+    def test_entries_of_a_background_job_can_be_interrupted(self):
+        self.table("signal gate - - 9 - never ! bash -c 'kill -INT $$'")
+        job = subprocess.run(["bash", "-c", ".ci/run & wait $!"], cwd=self.root, capture_output=True, text=True)
+        self.assertEqual(job.returncode, 0, job.stdout)
+
     def test_an_entry_that_passes_its_repetition_is_flaky(self):
         self.table(f"slips gate - - 9 - whole {FAILS_ONCE}")
         self.assertRegex(self.run_ci(), r"FLAKY slips.*\n +said in run 1\n")
@@ -124,7 +129,7 @@ class RustTests(Project):
         self.write("Cargo.toml", '[workspace]\n[package]\nname = "demo"\nedition = "2024"\n')
         self.write("src/lib.rs", RUST_TESTS)
         self.write("src/model.rs", 'pub fn refuse() { panic!("a write is lost") }')
-        self.table(f"tests {runs} src/ - 120 1 tests cargo test --workspace --lib -- --exact {tests}")
+        self.table(f"tests {runs} src/ - 120 1 tests cargo test --workspace --lib --no-fail-fast -- --exact {tests}")
 
     def test_a_test_of_timing_is_repeated_alone(self):
         self.suite("steady timing_slips")
@@ -145,7 +150,7 @@ class RustTests(Project):
 
     def test_a_program_that_aborts_is_a_failure(self):
         self.suite("aborts timing_slips")
-        self.assertNotIn("FLAKY", self.run_ci(code=1))
+        self.assertIn("FAILED: the tests of demo did not finish", self.run_ci(code=1))
 
     def test_a_test_that_returns_early_is_skipped_and_fails_a_long_entry(self):
         self.suite("steady returns_early")
@@ -167,6 +172,12 @@ class Choices(Project):
         self.assertEqual(self.read("target/ci/seed.log"), f"{int(self.git('rev-parse', 'HEAD')[:12], 16)} small\n")
         self.run_ci("seed", STERNPOST_TEST_SEED="7")
         self.assertEqual(self.read("target/ci/seed.log"), "7 small\n")
+
+    def test_only_a_named_entry_judges_another_server(self):
+        self.table("which long src/ 1 9 - never echo ${STERNPOST_BINARY-ours}")
+        for word, server in (("full", "ours"), ("which", "other")):
+            self.run_ci(word, STERNPOST_BINARY="other")
+            self.assertEqual(self.read("target/ci/which.log").strip(), server)
 
     def test_a_piece_has_its_own_seed(self):
         self.table("cut*2 soak - - 9 - never echo $PIECE/$PIECES $STERNPOST_TEST_SEED $STERNPOST_TEST_SIZE")
