@@ -1,11 +1,13 @@
 //! `sternpost import etcd`: a new data directory with all that a snapshot of an etcd holds.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Instant;
 
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
 use storage::fs::RealFs;
 use storage::{AlarmKind, ImportReport, Options, SnapshotFile, SnapshotInfo};
+
+use super::etcd_wal;
 
 /// Memory for unflushed changes (half of it is used) and for the page cache. The limits are high, because an import
 /// runs alone and large parts write fewer pages.
@@ -27,14 +29,7 @@ pub(super) fn arguments() -> Command {
         .arg(path("FILE").help("Snapshot or database file"))
         .arg(path("data-dir").long("data-dir").value_name("DIR").help("Data directory to make: missing or empty"))
         .arg(switch("skip-hash-check", "Do not compare the file with the SHA-256 at its end"))
-        .arg(
-            path("wal-dir")
-                .required(false)
-                .long("wal-dir")
-                .value_name("DIR")
-                .help("etcd's write-ahead log, unless it is member/wal beside member/snap/db"),
-        )
-        .arg(switch("accept-lost-writes", "Import a database file that lacks writes of etcd's write-ahead log"))
+        .args(etcd_wal::arguments())
         .arg(switch("without-auth", "Leave users and roles behind: authentication is off afterwards"));
     Command::new("import")
         .about("Make a data directory from the data of another store")
@@ -86,7 +81,7 @@ fn prepare(file: &mut SnapshotFile, matches: &ArgMatches) -> Result<Vec<String>,
         if file.info().cluster != 0 && !matches.get_flag("skip-hash-check") {
             return Err("the snapshot is cut short: it ends without a SHA-256".into());
         }
-        warnings.push(format!("the file ends without a SHA-256: {}", compare_with_wal(file, matches)?));
+        warnings.push(format!("the file ends without a SHA-256: {}", etcd_wal::compare(file, matches)?));
     }
     if matches.get_flag("without-auth") {
         let access = file.take_access();
@@ -95,33 +90,4 @@ fn prepare(file: &mut SnapshotFile, matches: &ArgMatches) -> Result<Vec<String>,
     }
     warnings.extend((!alarms.is_empty()).then(|| "the NOSPACE alarm is left behind".into()));
     Ok(warnings)
-}
-
-/// Says what etcd's write-ahead log tells about a database file. A killed etcd has its last writes only in that log.
-fn compare_with_wal(file: &SnapshotFile, matches: &ArgMatches) -> Result<String, String> {
-    let named = |name: &str| matches.get_one::<PathBuf>(name);
-    let Some(wal) = named("wal-dir").cloned().or_else(|| wal_beside(named("FILE")?)) else {
-        return Ok("taken for the database file of an etcd that was stopped in order; --wal-dir checks that".into());
-    };
-    let lack = match file.first_missing_request(&RealFs, &wal) {
-        Ok(None) => return Ok(format!("it is a database file of etcd, and has all writes of {}", wal.display())),
-        Ok(Some(index)) => format!("it lacks the writes from raft index {index} on, which only {} has", wal.display()),
-        Err(error) => format!("it may lack writes, and etcd's write-ahead log cannot tell ({error})"),
-    };
-    if matches.get_flag("accept-lost-writes") {
-        return Ok(lack);
-    }
-    Err(format!(
-        "{lack}; start that etcd again, then import a snapshot of it or stop it with SIGTERM; \
-         --accept-lost-writes imports the file as it is"
-    ))
-}
-
-/// `member/wal` for a file in `member/snap`, if it exists. Either path may lead through a symbolic link.
-fn wal_beside(file: &Path) -> Option<PathBuf> {
-    let mut spellings = [std::path::absolute(file), file.canonicalize()].into_iter().flatten();
-    spellings.find_map(|file| {
-        let wal = file.parent().filter(|dir| dir.ends_with("snap"))?.with_file_name("wal");
-        wal.try_exists().unwrap_or(true).then_some(wal)
-    })
 }

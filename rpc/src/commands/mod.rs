@@ -10,6 +10,7 @@ use storage::{Environment, SystemClock, SystemEntropy};
 mod connection;
 mod dial;
 mod download;
+mod etcd_wal;
 mod export;
 mod handshake_failure;
 mod health;

@@ -7,7 +7,7 @@ use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
 use storage::fs::RealFs;
 use storage::{Options, SnapshotFile, SnapshotInfo};
 
-use crate::commands::{connection, download};
+use crate::commands::{connection, download, etcd_wal};
 
 /// The default revision bump of a restore. No cluster writes this many revisions between a snapshot and its loss.
 const BUMP: &str = "1000000000";
@@ -47,7 +47,8 @@ pub(super) fn arguments() -> Command {
             switch("no-bump", "Keep revision and history as they are: only if no client knows the lost server")
                 .conflicts_with("bump-revision"),
         )
-        .arg(switch("skip-hash-check", "Do not compare the file with the SHA-256 at its end"));
+        .arg(switch("skip-hash-check", "Do not compare the file with the SHA-256 at its end"))
+        .args(etcd_wal::arguments());
     Command::new("snapshot")
         .about("Save, check or restore a snapshot")
         .subcommand_required(true)
@@ -75,7 +76,7 @@ pub(super) fn run(matches: &ArgMatches) -> Result<String, String> {
         _ => {
             let bump = *matches.get_one::<i64>("bump-revision").expect("it has a default");
             let bump = if matches.get_flag("no-bump") { 0 } else { bump };
-            restore(path("FILE"), path("data-dir"), bump, matches.get_flag("skip-hash-check"))
+            restore(path("FILE"), path("data-dir"), bump, matches)
         }
     }
 }
@@ -92,10 +93,16 @@ fn status(file: &Path, json: bool) -> Result<String, String> {
     Ok(if json { as_json(info) } else { line(info) })
 }
 
-fn restore(file: &Path, dir: &Path, bump: i64, skip_hash_check: bool) -> Result<String, String> {
+fn restore(file: &Path, dir: &Path, bump: i64, matches: &ArgMatches) -> Result<String, String> {
     let begun = Instant::now();
     let environment = super::environment();
-    let snapshot = SnapshotFile::open(&RealFs, file, skip_hash_check).map_err(|error| error.to_string())?;
+    let snapshot = SnapshotFile::open(&RealFs, file, matches.get_flag("skip-hash-check"));
+    let snapshot = snapshot.map_err(|error| error.to_string())?;
+    // Only our own snapshots name a cluster.
+    if !snapshot.has_hash() && snapshot.info().cluster == 0 {
+        let finding = etcd_wal::compare(&snapshot, matches).map_err(|why| format!("{}: {why}", file.display()))?;
+        eprintln!("sternpost: the file ends without a SHA-256: {finding}");
+    }
     let restored = snapshot.restore(dir, bump, &Options::for_directory(environment.fs.as_ref(), dir), &environment);
     let report = restored.map_err(|error| error.to_string())?;
     let info = snapshot.info();

@@ -37,17 +37,16 @@ pub(crate) fn start(
 ) -> Result<Arc<Membership>, Departure> {
     let tail_bytes = 2 * options.recent_bytes as u64;
     // The lock rewrites the directory of a single node, and a start that is refused must change nothing.
-    if !Keyspace::is_new(dir, environment)? && !MemberDirectory::exists(dir, environment)? {
+    if MemberDirectory::is_single_node(dir, environment)? {
         check_conversion(&settings)?;
     }
     let directory = MemberDirectory::lock(dir, options, environment)?;
+    // A port in use must not leave a founded cluster or certificates behind. Others would wait at a port that is not served yet.
+    drop(bind(&settings)?);
     let tls = load_tls(&settings).map_err(Departure::Failed)?;
     settings.trust.rules.clone_from(&tls);
-    // A port in use must not leave a founded cluster behind. Others would wait at a port that is not served yet.
-    let bind = || Handle::current().block_on(edge::bind(&settings.listen)).map_err(Departure::Failed);
-    drop(bind()?);
     let MemberStart { directory, store, own, .. } = MemberStart::new(directory, &settings)?.prepare()?;
-    let listeners = bind()?;
+    let listeners = bind(&settings)?;
     let ticks = settings.election.as_micros() / (settings.heartbeat / TICKS_PER_HEARTBEAT).as_micros();
     let node = NodeSettings { id: own.from, election_ticks: usize::try_from(ticks).unwrap_or(usize::MAX), tail_bytes };
     let (id, (handle, known)) = (LogId(own.cluster), Default::default());
@@ -79,7 +78,11 @@ fn check_conversion(settings: &MemberSettings) -> Result<(), Departure> {
         tls.check().map_err(Departure::Failed)?;
         settings.trust.config().map_err(Departure::Failed)?;
     }
-    Handle::current().block_on(edge::bind(&settings.listen)).map(drop).map_err(Departure::Failed)
+    bind(settings).map(drop)
+}
+
+fn bind(settings: &MemberSettings) -> Result<Vec<edge::Listener>, Departure> {
+    Handle::current().block_on(edge::bind(&settings.listen)).map_err(Departure::Failed)
 }
 
 fn check_alone(settings: &MemberSettings) -> Result<(), Departure> {
@@ -305,7 +308,7 @@ impl<'a> MemberStart<'a> {
                 format!("{url} belongs to another cluster: compare --initial-cluster and --initial-cluster-token"),
             )),
             Ok((PeerAnswer::Refused(refusal), _)) => {
-                refusal.departure().map_or(Ok(Err(format!("it refuses this member: {refusal:?}"))), Err)
+                refusal.departure().map_or(Ok(Err(format!("it refuses this member: {refusal}"))), Err)
             }
             other => Ok(other),
         }

@@ -130,7 +130,7 @@ impl Peers {
         if let Some((handle, departure)) = self.handle.get().zip(refusal.departure()) {
             handle.depart(departure);
         }
-        Err(format!("it refuses this member: {refusal:?}"))
+        Err(format!("it refuses this member: {refusal}"))
     }
 
     /// The answer of a member; `NotNow` if it cannot be reached.

@@ -2,6 +2,8 @@
 //!
 //! A request has a greeting and a question. New questions and answers go last in their lists.
 
+use std::fmt;
+
 use axum::body::{Body, BodyDataStream};
 use bytes::Bytes;
 use cluster::{ChangeRefusal, LogPoint, MemberChange, MemberTable, PacketReader};
@@ -80,6 +82,17 @@ pub(super) enum PeerRefusal {
     Removed,
     /// The sender has run on another directory before.
     OtherDirectory,
+}
+
+impl fmt::Display for PeerRefusal {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            PeerRefusal::OtherCluster => "it belongs to another cluster; compare --initial-cluster and its token",
+            PeerRefusal::Stranger => "another member answers at that URL, or it does not know this one yet",
+            PeerRefusal::Removed => "this member was removed",
+            PeerRefusal::OtherDirectory => "this member has run on another data directory before",
+        })
+    }
 }
 
 /// The answer of `HashKV`. Two hashes compare if their compacted revisions are equal.

@@ -86,6 +86,12 @@ impl Directory {
         Ok(read_identity(fs, path, &names(fs, path)?)?.is_some_and(|(identity, _)| identity.replicated))
     }
 
+    /// True if it is the complete directory of a single node. Changes nothing.
+    pub(crate) fn is_single_node(fs: &Arc<dyn FileSystem>, path: &Path) -> Result<bool, Error> {
+        let known = read_identity(fs, path, &names(fs, path)?)?;
+        Ok(known.is_some_and(|(identity, state)| state == COMPLETE && !identity.replicated))
+    }
+
     /// Locks a directory for an import or restore. It must be missing, empty, or an unfinished import, which is erased.
     /// `open` refuses it until it is completed. Changes nothing if it is locked or holds anything else.
     pub(crate) fn open_for_import(

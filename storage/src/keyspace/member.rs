@@ -69,6 +69,11 @@ impl MemberDirectory {
         Directory::is_member(&environment.fs, dir)
     }
 
+    /// True if `dir` is the complete directory of a single node, which [`MemberDirectory::lock`] rewrites. Changes nothing.
+    pub fn is_single_node(dir: &Path, environment: &Environment) -> Result<bool, Error> {
+        Directory::is_single_node(&environment.fs, dir)
+    }
+
     /// Locks a directory: a new one, a member's, or that of a single node, which is flushed first.
     pub fn lock(dir: &Path, options: Options, environment: &Environment) -> Result<MemberDirectory, Error> {
         if !Keyspace::is_new(dir, environment)? && !MemberDirectory::exists(dir, environment)? {

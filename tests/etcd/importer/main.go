@@ -208,6 +208,10 @@ func (j *judge) comparedWithLog(ctx context.Context) error {
 	if output, err = sternpost(ctx, old, target, wal); err == nil || !strings.Contains(output, "lacks the writes") {
 		return fmt.Errorf("a file that lacks writes: %v, %s", err, output)
 	}
+	output, err = command(ctx, "snapshot", "restore", old, "--data-dir", target, "--skip-hash-check", wal)
+	if err == nil || !strings.Contains(output, "lacks the writes") {
+		return fmt.Errorf("a restore of a file that lacks writes: %v, %s", err, output)
+	}
 	if _, err := os.Stat(target); err == nil {
 		return fmt.Errorf("a refused import made %s", target)
 	}
@@ -289,11 +293,16 @@ func (j *judge) copyDatabase(to string) error {
 
 // sternpost runs an import; what it printed.
 func sternpost(ctx context.Context, file, dir string, flags ...string) (string, error) {
+	return command(ctx, append([]string{"import", "etcd", file, "--data-dir", dir}, flags...)...)
+}
+
+// command runs a command of Sternpost, and returns all that it said.
+func command(ctx context.Context, arguments ...string) (string, error) {
 	binary, err := servers.Binary(servers.Sternpost)
 	if err != nil {
 		return "", err
 	}
-	cmd := exec.CommandContext(ctx, binary, append([]string{"import", "etcd", file, "--data-dir", dir}, flags...)...)
+	cmd := exec.CommandContext(ctx, binary, arguments...)
 	output, err := cmd.CombinedOutput()
 	return string(output), err
 }

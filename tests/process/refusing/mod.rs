@@ -6,7 +6,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use kit::support::client::unary;
-use kit::support::server::{Server, program};
+use kit::support::server::{Server, free_port, program};
 use kit::wire::*;
 
 /// Starts a server that must refuse, and returns what it said.
@@ -89,8 +89,16 @@ async fn the_data_of_an_etcd_is_recognised() {
     let keep = tempfile::TempDir::new().expect("a directory");
     std::fs::create_dir_all(keep.path().join("member/snap")).expect("directories");
     std::fs::write(keep.path().join("member/snap/db"), [0; 32_768]).expect("a file");
-    let said = refusal(Server::prepare(&[]).on(keep.path().to_owned())).await;
-    assert!(said.contains("sternpost import etcd"), "{said}");
+    let [a, b] = [(); 2].map(|()| format!("http://127.0.0.1:{}", free_port()));
+    let as_member = [
+        format!("--initial-cluster=default={a},b={b}"),
+        format!("--listen-peer-urls={a}"),
+        format!("--initial-advertise-peer-urls={a}"),
+    ];
+    for flags in [&[][..], &as_member.each_ref().map(String::as_str)] {
+        let said = refusal(Server::prepare(flags).on(keep.path().to_owned())).await;
+        assert!(said.contains("sternpost import etcd"), "{said}");
+    }
 }
 
 #[tokio::test]
