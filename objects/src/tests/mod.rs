@@ -84,6 +84,14 @@ fn the_owner_of_the_changed_field_is_the_author() {
 }
 
 #[test]
+fn skipping_the_status_keeps_the_other_fields() {
+    let widget = |number| readable(&json!({"spec": number, "status": {"seen": number}, "statusText": number}));
+    let mut changes = ValueChanges::between(Some(&widget(1)), &widget(2));
+    changes.skip_status();
+    assert_eq!(changes.fields.iter().map(|field| field.path.as_str()).collect::<Vec<_>>(), ["spec", "statusText"]);
+}
+
+#[test]
 fn every_difference_has_a_line() {
     for (old, new, expected) in [
         ("red", "\x1b[2J\u{202e}", r"red -> \x1b[2J\xe2\x80\xae"),
