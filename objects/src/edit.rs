@@ -31,16 +31,34 @@ pub fn edited(stored: &[u8], edit: ObjectEdit<'_>) -> Option<Vec<u8>> {
 
 /// The object without its `ownerReferences`. `None` if it cannot be read.
 pub fn without_owners(stored: &[u8]) -> Option<Vec<u8>> {
+    with_owners(stored, None)
+}
+
+/// The object with the `ownerReferences` of another. `None` if one cannot be read, or they differ in their encoding.
+pub fn with_owners_of(stored: &[u8], other: &[u8]) -> Option<Vec<u8>> {
+    with_owners(stored, Some(other))
+}
+
+fn with_owners(stored: &[u8], other: Option<&[u8]>) -> Option<Vec<u8>> {
     let (number, name) = OWNERS;
     let Some(envelope) = stored.strip_prefix(MAGIC) else {
         let object = ObjectText::parse(str::from_utf8(stored).ok()?)?;
-        let metadata = object.inner("metadata")?.with(&[(name, None)]);
+        let owners = match other {
+            Some(other) => ObjectText::parse(str::from_utf8(other).ok()?)?.inner("metadata")?.get(name),
+            None => None,
+        };
+        let metadata = object.inner("metadata")?.with(&[(name, owners)]);
         return Some((object.with(&[("metadata", Some(&metadata))]) + "\n").into_bytes());
     };
     let allowance = &mut Allowance::new(FIELDS_BYTES_MAX);
     let envelope = WireMessage::parse(envelope, allowance)?;
     let object = envelope.inner(OBJECT, allowance)?;
-    let metadata = bytes_field(METADATA, &object.inner(METADATA, allowance)?.with(&[(number, &[])]));
+    let mut owners = Vec::<u8>::new();
+    if let Some(other) = other {
+        let other = WireMessage::parse(other.strip_prefix(MAGIC)?, allowance)?.inner(OBJECT, allowance)?;
+        owners.extend(other.inner(METADATA, allowance)?.all(number).flat_map(|field| field.encoded));
+    }
+    let metadata = bytes_field(METADATA, &object.inner(METADATA, allowance)?.with(&[(number, &owners)]));
     let object = bytes_field(OBJECT, &object.with(&[(METADATA, &metadata)]));
     Some([MAGIC, &envelope.with(&[(OBJECT, &object)])].concat())
 }

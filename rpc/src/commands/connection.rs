@@ -43,18 +43,28 @@ fn text<'a>(matches: &'a ArgMatches, name: &str) -> Option<&'a str> {
     matches.get_one::<String>(name).map(String::as_str).filter(|text| !text.is_empty())
 }
 
+/// Refuses flags that lack their partner, if the command connects.
+pub(super) fn check(matches: &ArgMatches) -> Result<(), &'static str> {
+    let matches = match matches.subcommand() {
+        Some(("save", inner)) => inner,
+        Some(_) => return Ok(()),
+        None => matches,
+    };
+    let is_given = |name| matches.try_get_one::<String>(name).ok().flatten().is_some_and(|path| !path.is_empty());
+    match ["cert", "key"].map(is_given) {
+        [true, false] => Err("--cert needs --key or ETCDCTL_KEY"),
+        [false, true] => Err("--key needs --cert or ETCDCTL_CERT"),
+        _ => Ok(()),
+    }
+}
+
 /// The endpoints in their order; one at least.
 pub(super) fn targets(matches: &ArgMatches) -> Result<Vec<Target>, String> {
     if text(matches, "discovery-srv").is_some() {
         return Err("--discovery-srv and ETCDCTL_DISCOVERY_SRV are not supported: use --endpoints instead".to_owned());
     }
     let path = |name| text(matches, name).map(PathBuf::from);
-    let own = match (path("cert"), path("key")) {
-        (Some(_), None) => return Err("--cert needs --key or ETCDCTL_KEY".to_owned()),
-        (None, Some(_)) => return Err("--key needs --cert or ETCDCTL_CERT".to_owned()),
-        (cert, key) => cert.zip(key),
-    };
-    let trust = Trust { cacert: path("cacert"), own };
+    let trust = Trust { cacert: path("cacert"), own: path("cert").zip(path("key")) };
     let lists = matches.get_many::<String>("endpoints").into_iter().flatten();
     let mut endpoints: Vec<&str> =
         lists.flat_map(|list| list.split(',')).map(str::trim).filter(|endpoint| !endpoint.is_empty()).collect();
@@ -75,33 +85,48 @@ fn login(matches: &ArgMatches) -> Result<Option<AuthenticateRequest>, String> {
 }
 
 /// The endpoint that a command talks to.
-pub(super) struct ChosenEndpoint(String);
+pub(super) struct ChosenEndpoint {
+    name: String,
+    has_leader: bool,
+}
 
-/// Connects to the first endpoint that answers, and logs in. The error is one line.
+/// Connects to the first endpoint that has a leader, or else to the first that answers, and logs in. The error is one line.
 pub(super) async fn connect(matches: &ArgMatches) -> Result<(PastClient, ChosenEndpoint), String> {
     let login = login(matches)?;
     let token = text(matches, "auth-jwt-token").map(str::parse).transpose();
     let token = token.map_err(|_| "--auth-jwt-token has characters that no token has")?;
     let mut failures = Vec::new();
+    let mut chosen = None;
     for target in targets(matches)? {
-        let answer = target.ask("/version", PATIENCE).await;
+        let answer = target.probe(PATIENCE).await;
         let Ok(answer) = answer.map_err(|failure| failures.push(failure)) else { continue };
-        let endpoint = ChosenEndpoint(target.name);
-        let mut client = PastClient::new(answer.channel);
-        client.token = token;
-        if let Some(login) = login {
-            client.log_in(login).await.map_err(|refusal| endpoint.explain(refusal))?;
+        let has_leader = answer.has_leader();
+        if has_leader || chosen.is_none() {
+            chosen = Some((answer.channel, ChosenEndpoint { name: target.name, has_leader }));
         }
-        return Ok((client, endpoint));
+        if has_leader {
+            break;
+        }
     }
-    Err(failures.join("; "))
+    let (channel, endpoint) = chosen.ok_or_else(|| failures.join("; "))?;
+    let mut client = PastClient::new(channel);
+    client.token = token;
+    if let Some(login) = login {
+        client.log_in(login).await.map_err(|refusal| endpoint.explain(refusal))?;
+    }
+    Ok((client, endpoint))
 }
 
 impl ChosenEndpoint {
+    /// The warning for data that a member has given without a majority.
+    pub(super) fn staleness(&self) -> Option<String> {
+        (!self.has_leader).then(|| format!("{} had no leader, so it may lack the newest writes", self.name))
+    }
+
     /// One line with the cause of a failure, and the next step if there is one.
     pub(super) fn explain(&self, error: impl Into<PastError>) -> String {
         let error = error.into();
-        let endpoint = &self.0;
+        let endpoint = &self.name;
         let PastError::Refused(refusal) = &error else { return error.to_string() };
         if refusal.source().is_some() {
             return format!("{endpoint}: the connection broke ({}): see whether the server runs", innermost(refusal));
@@ -120,6 +145,8 @@ impl ChosenEndpoint {
             "log in with --user NAME:PASSWORD"
         } else if refusal.message() == status::login_failed().message() {
             "check --user and --password, or ETCDCTL_USER and ETCDCTL_PASSWORD"
+        } else if !self.has_leader {
+            "it had no leader: start the other members, or name them in --endpoints"
         } else {
             return format!("{endpoint}: {error}");
         };

@@ -7,10 +7,12 @@ use std::time::Duration;
 
 use axum::body::{Body, to_bytes};
 use bytes::Bytes;
-use http::{StatusCode, Uri};
+use http::header::CONTENT_TYPE;
+use http::{HeaderMap, StatusCode, Uri};
 use hyper_util::rt::TokioIo;
 use rustls::crypto::ring;
 use rustls::pki_types::ServerName;
+use rustls::sign::SingleCertAndKey;
 use rustls::{ClientConfig, RootCertStore};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpStream, UnixStream};
@@ -20,6 +22,7 @@ use tower::{BoxError, ServiceExt};
 
 use crate::commands::handshake_failure;
 use crate::edge::Named;
+use crate::wire::status;
 
 /// How long a server may take to accept a later connection, and to answer a ping.
 const PING_PATIENCE: Duration = Duration::from_secs(10);
@@ -27,6 +30,9 @@ const PING_PATIENCE: Duration = Duration::from_secs(10);
 const PAGE_BYTES_MAX: usize = 4096;
 /// The preface of HTTP/2, and empty settings.
 const GREETING: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
+const GRPC: &str = "application/grpc";
+const EMPTY_MESSAGE: &[u8] = &[0; 5];
+const NO_GRPC: &str = "the server does not speak gRPC: check that --endpoints names its client port";
 
 /// What a connection with TLS goes by.
 #[derive(Clone, Debug)]
@@ -57,8 +63,17 @@ pub(super) struct Target {
 pub(super) struct FirstAnswer {
     pub(super) channel: Channel,
     pub(super) status: StatusCode,
+    headers: HeaderMap,
     /// Empty if the page is too long or incomplete.
     pub(super) body: Bytes,
+}
+
+impl FirstAnswer {
+    /// False if a member says that it has none, in its answer to `Target::probe`.
+    pub(super) fn has_leader(&self) -> bool {
+        tonic::Status::from_header_map(&self.headers)
+            .is_none_or(|said| said.message() != status::leaderless().message())
+    }
 }
 
 /// A runtime for one connection.
@@ -87,22 +102,42 @@ impl Target {
             _ => return Err(format!("{name}: {scheme} is not supported; http, https, unix and unixs are")),
         };
         let authority = if socket.is_some() { host_of_socket(rest) } else { rest };
-        let uri = format!("http://{authority}").parse().map_err(|error| format!("{name}: {error}; write HOST:PORT"))?;
+        let uri: Uri =
+            format!("http://{authority}").parse().map_err(|error| format!("{name}: {error}; write HOST:PORT"))?;
+        let has_port = uri.authority().is_some_and(|whole| !whole.as_str().ends_with(whole.host()));
+        if has_port && uri.port_u16().is_none() {
+            return Err(format!("{name}: the port is not a number up to 65535"));
+        }
         let tls = encrypts.then(|| config(&name, trust).map(Arc::new)).transpose()?;
         Ok(Target { name, uri, socket, tls, trust: trust.clone() })
     }
 
     /// Connects and asks for a page. Any answer shows that the server has accepted us. The error is one line.
     pub(super) async fn ask(&self, page: &'static str, patience: Duration) -> Result<FirstAnswer, String> {
+        self.send(http::Request::get(page).body(Body::empty()).expect("the path is valid"), patience).await
+    }
+
+    /// Like `ask`, with a call that only a client port answers, and that a member without a leader refuses at once.
+    pub(super) async fn probe(&self, patience: Duration) -> Result<FirstAnswer, String> {
+        let call = http::Request::post("/etcdserverpb.Maintenance/Status").header(CONTENT_TYPE, GRPC);
+        let call = call.header("te", "trailers").header("hasleader", "true").body(Body::from(EMPTY_MESSAGE));
+        let answer = self.send(call.expect("path and headers are valid"), patience).await?;
+        if answer.headers.get(CONTENT_TYPE).is_some_and(|kind| kind.as_bytes().starts_with(GRPC.as_bytes())) {
+            return Ok(answer);
+        }
+        Err(format!("{}: {NO_GRPC}", self.name))
+    }
+
+    async fn send(&self, request: http::Request<Body>, patience: Duration) -> Result<FirstAnswer, String> {
         let asked = async {
             let channel = self.channel().await.map_err(|error| innermost(&error))?;
-            let request = http::Request::get(page).body(tonic::body::Body::empty()).expect("the path is valid");
+            let request = request.map(tonic::body::Body::new);
             let (head, body) = match channel.clone().oneshot(request).await {
                 Ok(answer) => answer.into_parts(),
                 Err(error) => return Err(self.why_closed().await.unwrap_or_else(|| innermost(&error))),
             };
             let body = to_bytes(Body::new(body), PAGE_BYTES_MAX).await.unwrap_or_default();
-            Ok(FirstAnswer { channel, status: head.status, body })
+            Ok(FirstAnswer { channel, status: head.status, headers: head.headers, body })
         };
         let silent = || format!("no answer within {} seconds: see whether the server runs there", patience.as_secs());
         let answer = tokio::time::timeout(patience, asked).await.unwrap_or_else(|_| Err(silent()));
@@ -157,7 +192,7 @@ impl Target {
             }
             (_, [0x15, 3, ..]) => Some("the server uses TLS: write https:// and give --cacert".into()),
             (_, [_, _, _, 4]) => None,
-            _ => Some("the server does not speak gRPC: check that --endpoints names its client port".into()),
+            _ => Some(NO_GRPC.into()),
         }
     }
 }
@@ -188,8 +223,8 @@ fn config(endpoint: &str, trust: &Trust) -> Result<ClientConfig, String> {
         None => builder.with_no_client_auth(),
         Some((cert, key)) => {
             let (cert, key) = (Named { flag: "cert", path: cert }, Named { flag: "key", path: key });
-            let paired = builder.with_client_auth_cert(cert.certificates()?, key.private_key()?);
-            paired.map_err(|error| key.refuse(format_args!("not a key for the certificate: {error}")))?
+            let own = cert.with_key(key, &ring::default_provider())?;
+            builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(own)))
         }
     };
     config.alpn_protocols = vec![b"h2".to_vec()];

@@ -14,7 +14,7 @@ pub(super) fn snapshot(matches: &ArgMatches, file: &Path) -> Result<SnapshotInfo
     let runtime = dial::runtime()?;
     let (client, endpoint) = runtime.block_on(connection::connect(matches))?;
     let refused = |refusal: Status| endpoint.explain(refusal);
-    snapshot_file::write(file, |append| {
+    let saved = snapshot_file::write(file, |append| {
         runtime.block_on(async {
             let mut messages =
                 client.stream("/etcdserverpb.Maintenance/Snapshot", pb::SnapshotRequest {}).await.map_err(refused)?;
@@ -23,5 +23,9 @@ pub(super) fn snapshot(matches: &ArgMatches, file: &Path) -> Result<SnapshotInfo
             }
             Ok(())
         })
-    })
+    })?;
+    if let Some(warning) = endpoint.staleness() {
+        eprintln!("sternpost: warning: {warning}");
+    }
+    Ok(saved)
 }

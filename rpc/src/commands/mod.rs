@@ -45,6 +45,21 @@ const COMMANDS: &[CommandEntry] = &[
     CommandEntry { arguments: health::arguments, run: health::run },
 ];
 
+/// Flags of etcdctl that no command has, each with the number of its words.
+const ONLY_OF_ETCDCTL: [(&str, usize); 7] = [
+    ("--command-timeout", 2),
+    ("--dial-timeout", 2),
+    ("--keepalive-time", 2),
+    ("--keepalive-timeout", 2),
+    ("--insecure-discovery", 1),
+    ("--insecure-skip-tls-verify", 1),
+    ("--insecure-transport", 1),
+];
+
+fn only_of_etcdctl(argument: &str) -> Option<(&'static str, usize)> {
+    ONLY_OF_ETCDCTL.into_iter().find(|(flag, _)| argument.split('=').next() == Some(flag))
+}
+
 /// Carries out the command that a command line, without the program's name, begins with. `None` if it names none: then it is the
 /// server's.
 pub(crate) fn run(arguments: &[String]) -> Option<ExitCode> {
@@ -70,7 +85,12 @@ fn command_first(arguments: &[String]) -> Option<Vec<String>> {
             "-A" | "--all-namespaces" => 1,
             flag if takes_value(flag) => 2,
             flag if flag.split_once('=').is_some_and(|(flag, _)| takes_value(flag)) => 1,
-            _ => break,
+            flag if flag.starts_with("-n") && !flag.starts_with("-name") => 1,
+            flag => match only_of_etcdctl(flag) {
+                Some(_) if flag.contains('=') => 1,
+                Some((_, words)) => words,
+                None => break,
+            },
         };
     }
     let mut arguments = arguments.to_vec();
@@ -81,7 +101,13 @@ fn command_first(arguments: &[String]) -> Option<Vec<String>> {
 fn parse(entry: &CommandEntry, arguments: &[String]) -> Result<ArgMatches, Stop> {
     let command = (entry.arguments)();
     let bin_name = format!("sternpost {}", command.get_name());
-    command.bin_name(bin_name).try_get_matches_from(arguments).map_err(Stop::from)
+    let mut flags = arguments.iter().take_while(|argument| *argument != "--");
+    if let Some((flag, _)) = flags.find_map(|argument| only_of_etcdctl(argument)) {
+        return Err(Stop::usage(format!("the commands do not have etcdctl's {flag}: leave it out")));
+    }
+    let matches = command.bin_name(bin_name).try_get_matches_from(arguments)?;
+    connection::check(&matches).map_err(|why| Stop::usage(why.to_owned()))?;
+    Ok(matches)
 }
 
 /// The arguments of every command.

@@ -43,14 +43,13 @@ pub(super) fn in_units(text: &str, unit: Duration) -> Result<u64, String> {
 }
 
 fn nanoseconds(text: &str) -> Option<u128> {
-    let text = text.trim().to_ascii_lowercase();
-    let mut rest = text.strip_prefix('+').unwrap_or(&text);
+    let text = text.trim();
+    let mut rest = text.strip_prefix('+').unwrap_or(text);
     if rest == "0" {
         return Some(0);
     }
     let mut sum = 0_u128;
     loop {
-        let scale = |unit: &str| UNITS.iter().find(|(names, _)| names.contains(&unit)).map(|(_, scale)| *scale);
         sum = sum.checked_add(amount::split_off(&mut rest, scale)?)?;
         if rest.is_empty() {
             return Some(sum);
@@ -58,7 +57,16 @@ fn nanoseconds(text: &str) -> Option<u128> {
     }
 }
 
+fn scale(unit: &str) -> Option<u128> {
+    let found = UNITS.iter().find(|(names, _)| names.iter().any(|name| name.eq_ignore_ascii_case(unit)));
+    // Many people and programs mean months by it.
+    found.filter(|_| unit != "M").map(|(_, scale)| *scale)
+}
+
 fn wrong(text: &str) -> String {
+    if nanoseconds(&text.to_ascii_lowercase()).is_some() {
+        return format!("{text:?} is ambiguous: write m for minutes, and days for months, as in 90d");
+    }
     format!("{text:?} is not a duration such as 100ms, 5s, 1h30m or 7d")
 }
 
@@ -99,7 +107,7 @@ mod tests {
 
     #[test]
     fn what_is_not_a_duration_is_refused() {
-        for text in ["", "+", "5", "s", ".s", "5x", "5 5s", "-5s", "1h2", "1.2.3s", "1 month", "9999999999999h"] {
+        for text in ["", "+", "5", "s", ".s", "5x", "5 5s", "-5s", "1h2", "1.2.3s", "1 month", "3M", "9999999999999h"] {
             check(text, None);
         }
     }
@@ -112,13 +120,14 @@ mod tests {
             let mut sum = 0;
             for _ in 0..=rng.below(3) {
                 let (names, scale) = rng.pick(&UNITS);
-                let name = rng.pick(names);
+                let name = rng.pick(names).to_ascii_uppercase();
+                let name = if name == "M" { "m" } else { name.as_str() };
                 let hundredths = rng.below(100_000);
                 let space = " ".repeat(rng.below(2));
                 text += &format!("{}.{:02}{space}{name}{space}", hundredths / 100, hundredths % 100);
                 sum += hundredths as u128 * scale / 100;
             }
-            assert_eq!(parse(&text.to_ascii_uppercase()).map(|read| read.as_nanos()), Ok(sum), "{text}");
+            assert_eq!(parse(&text).map(|read| read.as_nanos()), Ok(sum), "{text}");
             let (at, _) = text.char_indices().nth(rng.below(text.chars().count())).expect("a letter");
             text.insert(at, *rng.pick(&['é', '-', ':', '_']));
             check(&text, None);

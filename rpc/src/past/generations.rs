@@ -51,7 +51,8 @@ async fn revive_one(client: &PastClient, scope: &UndoScope, step: &mut UndoStep,
     let Some(mut value) = step.value.clone() else { return Ok(()) };
     let mut generation = step.facts.generation;
     let mut highest = later.max(generation);
-    if step.facts.is_terminating {
+    let was_terminating = step.facts.is_terminating;
+    if was_terminating {
         let mut versions = client.back_from(step.key.clone(), scope.to);
         while let Some(version) = versions.next().await?.and_then(|change| change.after) {
             let seen = ObjectFacts::of(&version.value);
@@ -59,11 +60,12 @@ async fn revive_one(client: &PastClient, scope: &UndoScope, step: &mut UndoStep,
             if Some(version.create_revision) == step.revives && !seen.is_terminating {
                 value = version.value;
                 generation = seen.generation;
+                step.facts = seen;
                 break;
             }
         }
     }
-    if highest > generation || step.facts.is_terminating {
+    if highest > generation || was_terminating {
         let edit = ObjectEdit { generation: (highest > generation).then_some(highest.saturating_add(1)), living: None };
         step.value =
             Some(edited(&value, edit).ok_or_else(|| format!("{} cannot be edited", escaped_line(&step.key)))?.into());

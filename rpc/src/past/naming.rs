@@ -17,6 +17,8 @@ pub(crate) struct TypedName<'a> {
     pub(crate) name: Option<&'a str>,
     pub(crate) namespace: Option<&'a str>,
     pub(crate) all_namespaces: bool,
+    /// A name without a history stands for its likeliest key: files may still hold its values.
+    pub(crate) may_have_vanished: bool,
 }
 
 impl TypedName<'_> {
@@ -33,7 +35,7 @@ impl TypedName<'_> {
             (Some((kind, name)), None) => (kind, Some(name)),
             (None, name) => (self.word, name),
         };
-        let may_be_key = self.name.is_none() && self.namespace.is_none() && !self.all_namespaces;
+        let may_be_key = self.may_be_key();
         if may_be_key && literal.is_known(client).await.unwrap_or(false) {
             return Ok(literal);
         }
@@ -46,12 +48,19 @@ impl TypedName<'_> {
             // The user need not have the right to read the registry.
             Ok(None) | Err(PastError::Refused(_)) if may_be_key && name.is_none() => Ok(literal),
             Ok(None) if literal.is_known(client).await? => Ok(literal),
+            Ok(None) if kind == "all" || kind.contains(',') => {
+                Err(format!("{kind} means several types: name one, or none for the whole namespace").into())
+            }
             Ok(None) => Err(format!(
                 "the history has no object of a type {kind}: name one type as kubectl does, and check --etcd-prefix"
             )
             .into()),
             Err(error) => Err(error),
         }
+    }
+
+    fn may_be_key(&self) -> bool {
+        self.name.is_none() && self.namespace.is_none() && !self.all_namespaces
     }
 
     fn namespace(&self) -> Option<&str> {
@@ -69,6 +78,9 @@ impl TypedName<'_> {
         kind: &str,
         name: &str,
     ) -> Result<KeySelection, PastError> {
+        if kind.contains(',') && !self.may_be_key() {
+            return Err(format!("{kind} means several types: name one").into());
+        }
         let mut known = client.known(registry.containing(&format!("/{name}"))).await?;
         let mut named = Vec::new();
         while let Some(found) = known.next().await? {
@@ -88,6 +100,16 @@ impl TypedName<'_> {
         let hint = elsewhere.map(|name| format!("; try -n {name}")).unwrap_or_default();
         match found.as_slice() {
             [key] => Ok(KeySelection::key(registry.clone(), key.clone())),
+            [] if self.may_have_vanished => {
+                let key = match (KubeRegistry::folder_of(kind), self.may_be_key()) {
+                    (None, true) => self.word.to_owned().into(),
+                    (folder, _) => {
+                        let namespace = self.namespace().unwrap_or_default();
+                        registry.key(folder.unwrap_or(kind), &format!("{namespace}/{name}"))
+                    }
+                };
+                Ok(KeySelection::key(registry.clone(), key))
+            }
             [] => Err(format!("{kind}/{name} has no history: not as a key, nor as an object in {place}{hint}").into()),
             keys => Err(format!("{kind}/{name} has several meanings: {}", escaped_line(keys.join(&b", "[..]))).into()),
         }

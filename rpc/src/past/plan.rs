@@ -5,13 +5,15 @@ use std::time::Duration;
 use bytes::Bytes;
 use objects::{FieldChange, ObjectEdit, ReadableValue, ValueChanges, edited, escaped_line};
 
+use super::families::{self, StepGroup};
 use super::registry::{DEFINITIONS, KubeRegistry, NAMESPACES};
 use super::relations::{self, ObjectFacts, UndoAction};
-use super::{KeySelection, PastClient, PastError, generations, is_secret, pb};
+use super::{Dependents, KeySelection, PastClient, PastError, dependents, generations, is_secret, pb};
 use crate::wire::pb::etcdserverpb as etcd;
 use crate::wire::pb::mvccpb::KeyValue;
+use crate::wire::status;
 
-/// The limits of one transaction. A larger value has a transaction of its own.
+/// The limits of one transaction, unless the server has lower ones. A larger value has a transaction of its own.
 const TXN_KEYS: usize = 100;
 const TXN_BYTES: usize = 1 << 20;
 /// The bytes of a guard and a put, beside key and value.
@@ -34,6 +36,7 @@ pub(crate) struct UndoScope {
     pub(crate) changed: bool,
     /// Also delete keys that did not exist.
     pub(crate) delete_new: bool,
+    pub(crate) dependents: Dependents,
 }
 
 /// One write.
@@ -52,12 +55,12 @@ pub(crate) struct UndoStep {
     /// The uid that the object has after the step.
     pub(super) uid: String,
     pub(super) stage: UndoStage,
-    /// An owner and its dependents have one number, and share a transaction if they fit.
-    pub(super) family: usize,
+    /// An owner and its dependents.
+    pub(super) family: StepGroup,
+    /// Within a family, a workload and the data that it owns.
+    pub(super) branch: StepGroup,
     /// The value that the step replaces.
-    replaced: Option<Bytes>,
-    /// The changes to a living key.
-    pub(crate) fields: Vec<FieldChange>,
+    pub(super) replaced: Option<Bytes>,
 }
 
 /// The order of writes. Deletions come last, and their stages in reverse.
@@ -102,6 +105,8 @@ pub(crate) struct UndoPlan {
     pub(crate) spared_new: usize,
     /// The steps that are written.
     pub(crate) written: usize,
+    /// The keys that the server refused for their size.
+    pub(crate) too_large: Vec<Bytes>,
     /// The revision that the plan goes back to.
     to: i64,
 }
@@ -127,15 +132,46 @@ impl UndoPlan {
                 progress(compared);
             }
         }
+        dependents::add(client, scope, &mut plan).await?;
         generations::revive(client, scope, &mut plan.steps).await?;
+        plan.review_revived(scope);
         relations::leave_orphans_out(client, scope, &mut plan).await?;
-        plan.steps.retain_mut(UndoStep::compare);
+        plan.steps.retain(UndoStep::changes_something);
         relations::warn_of_volumes(client, scope, &mut plan).await?;
-        plan.steps.sort_by(|one, other| (&one.stage, one.family).cmp(&(&other.stage, other.family)));
+        families::sort(&scope.selection.registry, &mut plan.steps);
         Ok(plan)
     }
 
-    fn add(&mut self, scope: &UndoScope, change: pb::Change) {
+    /// Judges the objects that come back by the version that is written, which may be earlier than `scope.to`.
+    fn review_revived(&mut self, scope: &UndoScope) {
+        self.steps.retain(|step| {
+            let folder = scope.selection.registry.folder(&step.key);
+            if step.revives.is_none() {
+                return true;
+            }
+            if let Some(why) = step.facts.why_left_out(folder, UndoAction::Revive)
+                && !scope.selection.names(&step.key)
+            {
+                self.warnings.retain(|(key, _)| *key != step.key);
+                self.left_out.push((step.key.clone(), why));
+                return false;
+            }
+            let warning = match folder {
+                "jobs" if step.facts.has_work_left => "the Job had not finished then, so it will run again",
+                "cronjobs" if step.facts.has_work_left && step.guard == 0 => {
+                    "if a run of the CronJob was due since then, it starts at once"
+                }
+                "statefulsets" if scope.dependents == Dependents::Unchecked => {
+                    "claims that were deleted with it do not come back: `sternpost undo` restores both"
+                }
+                _ => return true,
+            };
+            self.warnings.push((step.key.clone(), warning.to_owned()));
+            true
+        });
+    }
+
+    pub(super) fn add(&mut self, scope: &UndoScope, change: pb::Change) {
         let pb::Change { key, before, after, .. } = change;
         let [old, new] =
             [&before, &after].map(|side| side.as_ref().map(|kv| ObjectFacts::of(&kv.value)).unwrap_or_default());
@@ -184,21 +220,14 @@ impl UndoPlan {
                     ),
                     (value.is_none() && new.has_finalizers, "its finalizers do not run"),
                     (objection.is_some(), "Kubernetes maintains it, and may change it again"),
-                    (
-                        revives.is_some() && folder == "jobs" && old.has_work_left,
-                        "the Job had not finished then, so it will run again",
-                    ),
-                    (
-                        after.is_none() && folder == "cronjobs" && old.has_work_left,
-                        "if a run of the CronJob was due since then, it starts at once",
-                    ),
                 ];
                 self.warnings.extend(
                     warnings.iter().filter(|(holds, _)| *holds).map(|(_, text)| (key.clone(), (*text).to_owned())),
                 );
                 self.steps.push(UndoStep {
                     stage: UndoStage::of(&scope.selection.registry, &key, &old, value.is_none()),
-                    family: 0,
+                    family: StepGroup::default(),
+                    branch: StepGroup::default(),
                     stops_deletion: new.is_terminating,
                     uid: if action == UndoAction::Revert { new.uid } else { old.uid.clone() },
                     revives,
@@ -207,7 +236,6 @@ impl UndoPlan {
                     facts: old,
                     guard: after.as_ref().map_or(0, |kv| kv.mod_revision),
                     replaced: after.map(|kv| kv.value),
-                    fields: Vec::new(),
                 });
             }
         }
@@ -227,15 +255,28 @@ impl UndoPlan {
         let namespaces = self.steps.iter().take_while(|step| matches!(step.stage, UndoStage::Namespace(_)));
         let pause_at = namespaces.clone().any(|step| step.stops_deletion).then(|| namespaces.count());
         let mut revision = 0;
+        let mut keys_max = TXN_KEYS;
         while self.written < self.steps.len() {
             if pause_at == Some(self.written) {
                 tokio::time::sleep(HEAD_START).await;
             }
             let end = pause_at.filter(|at| *at > self.written).unwrap_or(self.steps.len());
-            let steps = first_txn(self.steps.get(self.written..end).unwrap_or_default());
+            let steps = first_txn(self.steps.get(self.written..end).unwrap_or_default(), keys_max);
             let (mut txn, count) = (etcd::TxnRequest::default(), steps.len());
             steps.iter().for_each(|step| step.add_to(&mut txn));
-            let reply = client.undo(txn, self.to).await?;
+            let reply = match client.undo(txn, self.to).await {
+                Err(refusal) if count > 1 && (is_too_large(&refusal) || has_too_many_keys(&refusal)) => {
+                    keys_max = count / 2;
+                    continue;
+                }
+                Err(refusal) if is_too_large(&refusal) => {
+                    if self.skip_too_large() {
+                        continue;
+                    }
+                    break;
+                }
+                reply => reply?,
+            };
             revision = reply.header.unwrap_or_default().revision;
             if !reply.succeeded {
                 return Err(format!(
@@ -247,7 +288,28 @@ impl UndoPlan {
             self.written += count;
             progress(self.written);
         }
-        Ok(revision)
+        if self.too_large.is_empty() {
+            return Ok(revision);
+        }
+        Err(format!(
+            "too large for a guarded write: {}; raise the server's --max-request-bytes, or write it unguarded with \
+             `sternpost show KEY --at {} -o raw | etcdctl put KEY`",
+            escaped_line(self.too_large.join(&b", "[..])),
+            self.to
+        )
+        .into())
+    }
+
+    /// Notes that the next step cannot be written, and drops it. False if later steps need it.
+    fn skip_too_large(&mut self) -> bool {
+        let Some([step, later @ ..]) = self.steps.get(self.written..) else { return false };
+        self.too_large.push(step.key.clone());
+        let is_owner = later.iter().flat_map(|later| later.facts.owner_uids()).any(|owner| owner == step.uid);
+        let is_needed = is_owner || step.stage != UndoStage::Content || step.branch.has_data();
+        if !is_needed {
+            self.steps.remove(self.written);
+        }
+        !is_needed
     }
 
     async fn first_changed(&self, client: &PastClient, revision: i64) -> Result<String, PastError> {
@@ -260,21 +322,33 @@ impl UndoPlan {
     }
 }
 
+fn is_too_large(refusal: &tonic::Status) -> bool {
+    refusal.message() == status::of(&storage::Error::RequestTooLarge { size: 0, limit: 0 }).message()
+        || refusal.message().starts_with("grpc: received message larger than max")
+}
+
+fn has_too_many_keys(refusal: &tonic::Status) -> bool {
+    refusal.message() == status::of(&storage::Error::TooManyOps { found: 0, limit: 0 }).message()
+}
+
 /// The first steps that fit into one transaction. Steps that belong together are parted only if they alone are too many.
-fn first_txn(steps: &[UndoStep]) -> &[UndoStep] {
+fn first_txn(steps: &[UndoStep], keys_max: usize) -> &[UndoStep] {
     let mut bytes = 0;
     let fits = |step: &&UndoStep| {
         bytes += step.bytes();
         bytes <= TXN_BYTES
     };
-    let fitting = steps.iter().take(TXN_KEYS).take_while(fits).count().max(1);
+    let fitting = steps.iter().take(keys_max).take_while(fits).count().max(1);
     let parts_nothing = |end: &usize| match steps.get(end - 1..=*end) {
         Some([last, next]) if last.stage == next.stage => {
             !matches!(last.stage, UndoStage::Namespace(_)) && last.family != next.family
         }
         _ => true,
     };
-    steps.get(..(1..=fitting).rfind(parts_nothing).unwrap_or(fitting)).unwrap_or_default()
+    let parts_no_branch =
+        |end: &usize| !matches!(steps.get(end - 1..=*end), Some([last, next]) if last.branch == next.branch);
+    let end = (1..=fitting).rfind(parts_nothing).or_else(|| (1..=fitting).rfind(parts_no_branch));
+    steps.get(..end.unwrap_or(fitting)).unwrap_or_default()
 }
 
 /// The fields that a write changes; `None` if it would only raise an object's generation.
@@ -284,10 +358,16 @@ fn changed_fields(now: &[u8], written: &[u8], facts: &ObjectFacts) -> Option<Vec
 }
 
 impl UndoStep {
-    /// Fills `fields` in. False if the step changes nothing.
-    fn compare(&mut self) -> bool {
-        let Some((now, written)) = self.replaced.as_ref().zip(self.value.as_ref()) else { return true };
-        changed_fields(now, written, &self.facts).map(|fields| self.fields = fields).is_some()
+    /// Only an object can have been edited since `add` compared it.
+    fn changes_something(&self) -> bool {
+        let values = self.replaced.as_ref().zip(self.value.as_ref()).filter(|_| self.facts.is_object);
+        values.is_none_or(|(now, written)| changed_fields(now, written, &self.facts).is_some())
+    }
+
+    /// The changes to a living key. A plan does not keep them: they can be far larger than the values.
+    pub(crate) fn fields(&self) -> Vec<FieldChange> {
+        let values = self.replaced.as_ref().zip(self.value.as_ref());
+        values.and_then(|(now, written)| changed_fields(now, written, &self.facts)).unwrap_or_default()
     }
 
     /// True if the fields are those of a Secret.

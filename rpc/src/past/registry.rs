@@ -14,7 +14,7 @@ const ALIASES: &str = "certificatesigningrequests csr, configmaps cm, controller
     horizontalpodautoscalers hpa, ingress ing ingresses, ipaddresses ip, limitranges limits, minions no nodes, namespaces ns, \
     networkpolicies netpol, persistentvolumeclaims pvc, persistentvolumes pv, poddisruptionbudgets pdb, pods po, \
     priorityclasses pc, replicasets rs, resourcequotas quota, serviceaccounts sa, services/endpoints ep, \
-    services/specs svc services, statefulsets sts, storageclasses sc, volumeattributesclasses vac";
+    secrets secret, services/specs svc services, statefulsets sts, storageclasses sc, volumeattributesclasses vac";
 
 /// The apiserver's `--etcd-prefix`, with a slash at its end.
 #[derive(Clone, Debug)]
@@ -44,6 +44,12 @@ impl KubeRegistry {
         pb::Keys { contains: text.to_owned().into(), ..with_prefix(self.0.clone().into()) }
     }
 
+    /// The folder of a built-in type that has further names.
+    pub(super) fn folder_of(kind: &str) -> Option<&'static str> {
+        let mut folders = ALIASES.split(", ").filter_map(|line| line.split(' ').next());
+        folders.find(|folder| ObjectKey { folder, namespace: None, name: "" }.has_type(&kind.to_lowercase()))
+    }
+
     /// Empty for a key that is no object's.
     pub(super) fn folder<'a>(&self, key: &'a [u8]) -> &'a str {
         self.parse(key).map_or("", |object| object.folder)
@@ -69,10 +75,14 @@ impl ObjectKey<'_> {
             .map(|(group, plural)| format!("{plural}.{group}"))
     }
 
-    /// True if kubectl's TYPE, in lower case, means this folder: `cm`, `configmap`, `widgets.example.com`.
+    /// True if kubectl's TYPE, in lower case, means this folder: `cm`, `configmap`, `widgets.v1.example.com`.
     pub(super) fn has_type(&self, asked: &str) -> bool {
         let (word, asked_group) = asked.split_once('.').unwrap_or((asked, ""));
         let (group, plural) = self.folder.split_once('/').unwrap_or(("", self.folder));
+        let asked_group = match asked_group.split_once('.') {
+            Some((version, rest)) if is_version(version) && !group.starts_with(asked_group) => rest,
+            _ => asked_group,
+        };
         // The keys of built-in types have no group.
         let is_built_in = !asked_group.contains('.') || asked_group.ends_with(".k8s.io");
         let aliases = ALIASES.split(", ").find_map(|line| line.strip_prefix(self.folder)?.strip_prefix(' '));
@@ -82,6 +92,11 @@ impl ObjectKey<'_> {
         names.any(|name| spellings.iter().any(|spelling| spelling == name))
             && if group.contains('.') { group.starts_with(asked_group) } else { is_built_in }
     }
+}
+
+/// True for `v1` and `v2beta1`.
+fn is_version(word: &str) -> bool {
+    word.strip_prefix('v').is_some_and(|rest| rest.starts_with(|letter: char| letter.is_ascii_digit()))
 }
 
 #[cfg(test)]

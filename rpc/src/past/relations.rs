@@ -6,7 +6,7 @@ use bytes::Bytes;
 use objects::{ReadableValue, escaped_line};
 use serde_json::Value;
 
-use super::plan::{UndoStage, UndoStep};
+use super::plan::UndoStep;
 use super::{PastClient, PastError, UndoPlan, UndoScope};
 
 /// What an undo does to a key.
@@ -77,6 +77,10 @@ impl ObjectFacts {
         }
     }
 
+    pub(super) fn owner_uids(&self) -> impl Iterator<Item = &str> {
+        self.owners.iter().map(|owner| text(owner, "/uid"))
+    }
+
     /// The reason to leave the object to Kubernetes, unless the user names it.
     pub(super) fn why_left_out(&self, folder: &str, action: UndoAction) -> Option<String> {
         let controller = self.owners.iter().find(|owner| owner.get("controller") == Some(&Value::Bool(true)));
@@ -116,15 +120,12 @@ pub(super) async fn leave_orphans_out(
         }
         waiting.push(step);
     }
-    // A workload that arrives before its claim or Secret would get an empty one.
-    // An object that cannot be read may have any other as its owner.
-    waiting.sort_by_key(|step| (step.facts.is_sealed, !holds_data(scope.selection.registry.folder(&step.key))));
     let mut present = living_owners(client, scope, &waiting).await?;
     // An object waits for all owners that come back. Only when nothing else moves is one owner enough.
     let mut one_is_enough = false;
     loop {
         let is_ready = |step: &mut UndoStep| {
-            let found = step.facts.owners.iter().filter(|owner| present.contains(text(owner, "/uid"))).count();
+            let found = step.facts.owner_uids().filter(|owner| present.contains(*owner)).count();
             found == step.facts.owners.len() || (one_is_enough && found > 0)
         };
         let ready: Vec<UndoStep> = waiting.extract_if(.., is_ready).collect();
@@ -138,7 +139,6 @@ pub(super) async fn leave_orphans_out(
     for orphan in waiting {
         settle_orphan(scope, plan, orphan);
     }
-    join_families(&mut plan.steps);
     let written: HashSet<&Bytes> = plan.steps.iter().map(|step| &step.key).collect();
     plan.warnings.retain(|(key, _)| written.contains(key) || !planned.contains(key));
     for (key, why) in &plan.left_out {
@@ -149,8 +149,16 @@ pub(super) async fn leave_orphans_out(
     Ok(())
 }
 
-/// An object that the user names comes back without its owners, for whose absence the garbage collector would delete it.
+/// The garbage collector would delete an object whose owners are gone. So a living object keeps the owners that it has now,
+/// and one that the user names comes back without any.
 fn settle_orphan(scope: &UndoScope, plan: &mut UndoPlan, mut orphan: UndoStep) {
+    if let (Some(old), Some(living), None) = (&orphan.value, &orphan.replaced, orphan.revives)
+        && let Some(value) = objects::with_owners_of(old, living)
+    {
+        orphan.facts.owners = ObjectFacts::of(living).owners;
+        orphan.value = Some(value.into());
+        return plan.steps.push(orphan);
+    }
     let owners: Vec<String> = orphan.facts.owners.iter().map(owner_name).collect();
     let why = format!("its owner is gone: {}", owners.join(", "));
     match orphan.value.as_deref().filter(|_| scope.selection.names(&orphan.key)).and_then(objects::without_owners) {
@@ -160,21 +168,6 @@ fn settle_orphan(scope: &UndoScope, plan: &mut UndoPlan, mut orphan: UndoStep) {
             plan.steps.push(orphan);
         }
         None => plan.left_out.push((orphan.key, why)),
-    }
-}
-
-/// Puts each object, which follows its owners already, into the stage and family of its last owner.
-/// A controller that saw the owner alone would make the object anew.
-fn join_families(steps: &mut [UndoStep]) {
-    let mut places = HashMap::<String, (UndoStage, usize)>::new();
-    for (nth, step) in steps.iter_mut().enumerate() {
-        let last_owner = step.facts.owners.iter().filter_map(|owner| places.get(text(owner, "/uid"))).max();
-        step.family = nth;
-        if let Some((stage, family)) = last_owner.filter(|(stage, _)| *stage >= step.stage) {
-            step.stage = stage.clone();
-            step.family = *family;
-        }
-        places.insert(step.uid.clone(), (step.stage.clone(), step.family));
     }
 }
 

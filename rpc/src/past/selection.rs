@@ -56,7 +56,21 @@ impl KeySelection {
 
     /// True if the user named this very key.
     pub(super) fn names(&self, key: &Bytes) -> bool {
-        self.is_one_key() || self.container.as_ref() == Some(key)
+        (self.is_one_key() && self.keys.key == key) || self.container.as_ref() == Some(key)
+    }
+
+    /// Like `has`, for a key that the server has not chosen by `keys`.
+    pub(super) fn covers(&self, key: &Bytes) -> bool {
+        let pb::Keys { key: first, range_end, .. } = &self.keys;
+        (key == first || (key > first && (key < range_end || range_end[..] == [0]))) && self.has(key)
+    }
+
+    /// True for a namespace, and for all objects.
+    pub(super) fn has_all_dependents(&self) -> bool {
+        match &self.container {
+            Some(container) => self.registry.folder(container) == NAMESPACES,
+            None => self.covers(&self.registry.containing("").key) && !self.is_one_key(),
+        }
     }
 
     pub(crate) fn has(&self, key: &[u8]) -> bool {

@@ -18,20 +18,25 @@ pub(crate) fn parse(text: &str) -> Result<When, String> {
 }
 
 fn parse_at(text: &str, now: &ZonedDateTime) -> Option<When> {
-    let text = text.split_whitespace().collect::<Vec<_>>().join(" ").to_ascii_lowercase();
+    let typed = text.split_whitespace().collect::<Vec<_>>().join(" ");
+    let text = typed.to_ascii_lowercase();
     if text == "now" {
         return Some(When::AgoMs(0));
     }
     if text.bytes().all(|byte| byte.is_ascii_digit()) {
         return text.parse().ok().map(When::Revision);
     }
-    if let Some(ago_ms) = duration::milliseconds(text.strip_suffix(" ago").unwrap_or(&text)) {
+    if let Some(ago_ms) = duration::milliseconds(typed.get(..text.strip_suffix(" ago").unwrap_or(&text).len())?) {
         return Some(When::AgoMs(ago_ms));
     }
-    // `full` puts a space before the offset.
-    let exact = text.replace(" +", "+").replace(" -", "-").parse().ok();
+    let exact = with_close_offset(&text).parse().ok();
     let time = exact.or_else(|| in_named_zone(&text, now)).or_else(|| local(&text, now))?;
     Some(When::TimeMs(time.as_millisecond().try_into().unwrap_or(0)))
+}
+
+/// `full` puts a space before the offset.
+fn with_close_offset(text: &str) -> String {
+    text.replace(" +", "+").replace(" -", "-")
 }
 
 /// A time that ends with its zone. The space before an offset, `z` or `[name]` may be missing.
@@ -69,8 +74,12 @@ fn local(text: &str, now: &ZonedDateTime) -> Option<Timestamp> {
     }
     match clock(text) {
         Some(time) => today(time).filter(|today| *today <= now.timestamp()).or_else(|| yesterday(time)),
-        // The parser would drop a zone in brackets that is not known.
-        None => zoned(text.parse().ok().filter(|_| !text.contains('['))?),
+        // The parser would drop a zone in brackets that is not known, and an offset that disagrees with the zone.
+        None => {
+            let text = with_close_offset(text);
+            let time = zoned(text.parse().ok().filter(|_| !text.contains('['))?)?;
+            text.parse::<Timestamp>().ok().is_none_or(|exact| exact == time).then_some(time)
+        }
     }
 }
 
@@ -148,6 +157,8 @@ mod tests {
             "2026-10-20T10:05[Nowhere/City]",
             "10:05 EST",
             "5m UTC",
+            "3M",
+            "2026-10-20T10:05+02:00 UTC",
             "99999999999999999999",
             "999999999999999d",
         ];

@@ -10,7 +10,9 @@ use tonic::Status;
 use super::UiSettings;
 use super::work::PageTurn;
 use crate::past::when::When;
-use crate::past::{ChangeStory, KeySelection, KubeRegistry, PastClient, PastError, UndoPlan, UndoScope, one_key, pb};
+use crate::past::{
+    ChangeStory, Dependents, KeySelection, KubeRegistry, PastClient, PastError, UndoPlan, UndoScope, one_key, pb,
+};
 use crate::wire::pb::etcdserverpb as etcd;
 
 /// An answer ends after this many versions, or this many bytes of values or changes.
@@ -110,7 +112,7 @@ impl PageCall {
                 versions(&client, turn.await?, is_veiled(&key, reveal), key.0, upto).await
             }
             PageCall::Restore { key, revision, reveal, shown } => {
-                restore(&client, turn.await?, is_veiled(&key, reveal), key.0, revision, shown).await
+                restore(client, turn.await?, is_veiled(&key, reveal), key.0, revision, shown).await
             }
         }
     }
@@ -236,7 +238,7 @@ fn version(story: &ChangeStory, veiled: bool) -> (usize, Value) {
 }
 
 async fn restore(
-    client: &PastClient,
+    client: PastClient,
     turn: PageTurn,
     veiled: bool,
     key: Bytes,
@@ -251,9 +253,19 @@ async fn restore(
         let too_large = || "this value is too large for the page: `sternpost undo` restores it".to_owned();
         needed += turn.price(&value).ok_or_else(too_large)?;
     }
-    let _reserved = turn.reserve(needed)?;
-    let scope = UndoScope { selection: selection(key), to, now, changed: true, delete_new: false };
-    let mut plan = UndoPlan::new(client, &scope).await?;
+    let reserved = turn.reserve(needed)?;
+    let dependents = Dependents::Unchecked;
+    let scope = UndoScope { selection: selection(key), to, now, changed: true, delete_new: false, dependents };
+    let planning = async move {
+        let mut plan = UndoPlan::new(&client, &scope).await?;
+        let preview = preview(&mut plan, now, veiled)?;
+        Ok::<_, PastError>((client, plan, preview, reserved))
+    };
+    let (client, mut plan, preview, _reserved) = turn.run_waiting(planning).await??;
+    if shown.is_some() { Ok(json!({"written": plan.write(&client).await?})) } else { Ok(preview) }
+}
+
+fn preview(plan: &mut UndoPlan, now: i64, veiled: bool) -> Result<Value, PastError> {
     let Some(step) = plan.steps.first() else {
         return Err(plan
             .left_out
@@ -261,10 +273,7 @@ async fn restore(
             .map_or("restoring this version would change nothing".to_owned(), |(_, why)| format!("left out: {why}"))
             .into());
     };
-    if shown.is_some() {
-        return Ok(json!({"written": plan.write(client).await?}));
-    }
     let admission = step.replaces_object().then_some("this write passes no admission");
     let warnings: Value = plan.warnings.iter().map(|(_, text)| text.as_str()).chain(admission).collect();
-    Ok(json!({"shown": now, "line": step.line(), "fields": fields(&step.fields, veiled), "warnings": warnings}))
+    Ok(json!({"shown": now, "line": step.line(), "fields": fields(&step.fields(), veiled), "warnings": warnings}))
 }

@@ -9,7 +9,8 @@ use axum::body::Body;
 use bytes::Bytes;
 use futures_util::stream;
 use objects::{length_and_hash, memory_needed};
-use tokio::sync::{Semaphore, SemaphorePermit, mpsc};
+use tokio::runtime::Handle;
+use tokio::sync::{Semaphore, SemaphorePermit, mpsc, oneshot};
 use tokio::time::timeout;
 use tonic::Status;
 
@@ -72,6 +73,23 @@ impl PageTurn {
             work()
         });
         task.await.map_err(|_| status::stopped())
+    }
+
+    /// Like `run`, for work that also waits. It ends when the caller leaves, and its memory is the caller's to reserve.
+    pub(super) async fn run_waiting<T: Send + 'static>(
+        &self,
+        work: impl Future<Output = T> + Send + 'static,
+    ) -> Result<T, Status> {
+        let (_caller, left) = oneshot::channel::<()>();
+        let runtime = Handle::current();
+        let unless_left = async move {
+            tokio::select! {
+                biased;
+                _ = left => None,
+                done = work => Some(done),
+            }
+        };
+        self.run(0, move || runtime.block_on(unless_left)).await?.ok_or_else(status::stopped)
     }
 }
 

@@ -112,3 +112,18 @@ fn help_and_version_are_words_too() {
     }
     check(here.path(), "help nonsense", 2, "nonsense");
 }
+
+#[tokio::test]
+async fn wrong_flags_and_ports_are_named() {
+    let metrics = format!("http://127.0.0.1:{}", free_port());
+    let server = Server::start(&[&format!("--listen-metrics-urls={metrics}")]).await;
+    let here = server.scratch();
+    let url = server.url();
+    check(here, &format!("history a --endpoints {metrics}"), 1, "names its client port");
+    // The second endpoint is refused in any case, so nothing is dialled.
+    check(here, "health --endpoints 127.0.0.1:99999,wrong://a", 1, "the port is not a number up to 65535");
+    for line in ["history a", "snapshot save file", "health"] {
+        check(here, &format!("{line} --endpoints {url} --cert a"), 2, "--cert needs --key");
+        check(here, &format!("--command-timeout 5s --endpoints {url} {line}"), 2, "etcdctl's --command-timeout");
+    }
+}

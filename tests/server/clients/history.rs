@@ -266,7 +266,7 @@ async fn what_no_controller_makes_again_comes_back_in_the_transaction_of_its_own
     let dependents = ["persistentvolumeclaims/pg/data", "secrets/pg/login", "replicasets/pg/old", "jobs/pg/busy"];
     let mut before: Vec<String> = dependents.iter().map(|key| object(key, &controlled_by("db"), "")).collect();
     // With these the family would straddle the first transaction's end.
-    before.extend((0..96).map(|nth| object(&format!("configmaps/pg/c{nth}"), "", "")));
+    before.extend((0..96).map(|nth| object(&format!("secrets/pg/c{nth}"), "", "")));
     before.extend([
         object("statefulsets/pg/db", "", ""),
         "/registry/secrets/pg/encrypted=k8s:enc:aescbc:v1:key:bytes".to_owned(),
@@ -286,7 +286,7 @@ async fn what_no_controller_makes_again_comes_back_in_the_transaction_of_its_own
     assert_eq!(stored(&mut client, "pods/pg/db-0").await, None);
     assert!(told(&server, &format!("undo -n pg pod db-0 --to {to} --yes")).contains("wrote 1 key"));
     let line = server.await_line("an undo wrote keys").await;
-    assert!(line.contains("keys=97") && line.contains(&format!("to={to}")), "{line}");
+    assert!(line.contains("keys=96") && line.contains(&format!("to={to}")), "{line}");
 }
 
 #[tokio::test]
@@ -419,4 +419,120 @@ async fn an_object_of_any_depth_keeps_its_uid_and_generation() {
     told(&server, "undo -n a widget w --to 2 --changed --yes");
     let value = String::from_utf8(stored(&mut client, "example.com/widgets/a/w").await.unwrap().1).unwrap();
     assert!([r#""uid":"second""#, r#""generation":6"#, "[1]"].iter().all(|part| value.contains(part)), "{value}");
+}
+
+async fn write_all(client: &mut Client, changes: &[String]) -> i64 {
+    write(client, &changes.iter().map(String::as_str).collect::<Vec<_>>()).await
+}
+
+#[tokio::test]
+async fn a_named_object_comes_back_with_its_dependents_and_a_key_warns_of_them() {
+    let (server, mut client) = connected().await;
+    let before = [
+        object("statefulsets/pg/db", "", ""),
+        object("persistentvolumeclaims/pg/data", &controlled_by("db"), ""),
+        object("configmaps/pg/of-data", &controlled_by("data"), ""),
+        object("pods/pg/db-0", &controlled_by("db"), ""),
+        object("secrets/pg/other", &controlled_by("stranger"), ""),
+    ];
+    let to = write_all(&mut client, &before).await;
+    write(&mut client, &["/registry/"]).await;
+    let plan = told(&server, &format!("undo /registry/statefulsets/pg/db --to {to} --dry-run"));
+    assert!(plan.contains("claims/pg/data: its owner comes back without it") && plan.ends_with("1 key"), "{plan}");
+    assert_eq!(
+        told(&server, &format!("undo -n pg sts/db --to {to} --yes")).replace("restore   /registry/", ""),
+        "statefulsets/pg/db|persistentvolumeclaims/pg/data|configmaps/pg/of-data|wrote 3 keys, revision 8"
+    );
+}
+
+#[tokio::test]
+async fn no_workload_is_written_before_its_claim_and_no_claim_before_its_owner() {
+    let (server, mut client) = connected().await;
+    let mut before = vec![object("example.com/clusters/pg/z", "", ""), object("statefulsets/pg/free", "", "")];
+    before.push(object("persistentvolumeclaims/pg/of-z", &controlled_by("z"), ""));
+    for nth in 0..60 {
+        before.push(object(&format!("configmaps/pg/c{nth}"), &controlled_by("z"), ""));
+        before.push(object(&format!("statefulsets/pg/s{nth}"), &controlled_by("z"), ""));
+        before.push(object(&format!("persistentvolumeclaims/pg/d{nth}"), &controlled_by(&format!("s{nth}")), ""));
+    }
+    before.push(object("secrets/pg/odd", &controlled_by("z"), ""));
+    let to = write_all(&mut client, &before).await;
+    write(&mut client, &["/registry/"]).await;
+    told(&server, &format!("undo -n pg --to {to} --yes"));
+    let mut txn_of = async |key: &str| stored(&mut client, key).await.unwrap().0;
+    let of_z = txn_of("persistentvolumeclaims/pg/of-z").await;
+    assert!(txn_of("example.com/clusters/pg/z").await == of_z && of_z <= txn_of("statefulsets/pg/free").await);
+    for nth in 0..60 {
+        let claim = txn_of(&format!("persistentvolumeclaims/pg/d{nth}")).await;
+        assert_eq!(txn_of(&format!("statefulsets/pg/s{nth}")).await, claim, "{nth}");
+    }
+}
+
+#[tokio::test]
+async fn a_terminating_object_is_judged_by_the_version_that_is_written() {
+    let (server, mut client) = connected().await;
+    let terminating = r#","deletionTimestamp":"then""#;
+    let before = [
+        object("jobs/a/j", "", ""),
+        object("jobs/a/j", terminating, r#","status":{"conditions":[{"type":"Complete","status":"True"}]}"#),
+        object("secrets/a/s", &controlled_by("nobody"), ""),
+        object("secrets/a/s", terminating, ""),
+    ];
+    let to = write_all(&mut client, &before).await;
+    write(&mut client, &["/registry/"]).await;
+    let plan = told(&server, &format!("undo -n a --to {to} --yes"));
+    assert!(plan.contains("will run again") && plan.contains("secrets/a/s: its owner is gone"), "{plan}");
+}
+
+#[tokio::test]
+async fn a_living_object_keeps_its_owner_if_the_old_one_is_gone() {
+    let (server, mut client) = connected().await;
+    let secret = |owner, data| object("secrets/a/s", &controlled_by(owner), &format!(r#","data":"{data}""#));
+    write(&mut client, &[&secret("first", "old"), &secret("second", "new")]).await;
+    told(&server, "undo -n a --changed --to 2 --yes");
+    let value = String::from_utf8(stored(&mut client, "secrets/a/s").await.unwrap().1).unwrap();
+    assert!(value.contains("old") && value.contains("second") && !value.contains("first"), "{value}");
+    check_fails(&server, "undo -n a --changed --to 2 --yes", "nothing to undo");
+}
+
+#[tokio::test]
+async fn undo_keeps_to_the_limits_of_the_server_and_names_a_key_that_is_too_large() {
+    let mut server = Server::start(&[]).await;
+    let mut client = Client::connect([server.url()], None).await.unwrap();
+    let mut before: Vec<String> = (10..40).map(|nth| format!("/{nth}=1")).collect();
+    before.push(format!("/15={}", "x".repeat(600_000)));
+    let to = write_all(&mut client, &before).await;
+    write(&mut client, &["/"]).await;
+    server.kill();
+    server.give(&["--max-txn-ops=8", "--max-request-bytes=500000"]);
+    server.start_again().await;
+    let complaint = server.run(&format!("undo --prefix / --to {to} --yes")).unwrap_err();
+    assert!(complaint.contains("guarded write: /15;") && complaint.contains("wrote 29 of 30 keys"), "{complaint}");
+    assert!(!complaint.contains("again"), "{complaint}");
+}
+
+#[tokio::test]
+async fn forget_erases_a_key_without_a_history_however_it_is_named() {
+    for (key, words) in [("app/password", "app/password"), ("/registry/secrets/shop/db", "-n shop secret/db")] {
+        let server = Server::start(&["--history-retention=0"]).await;
+        let mut client = Client::connect([server.url()], None).await.unwrap();
+        write_and_compact(&mut client, &[&format!("{key}=hunter1"), key, "x=y"]).await;
+        check_fails(&server, &format!("forget {words}"), &format!("{key} has no history; if it ever had a value, no"));
+    }
+}
+
+#[tokio::test]
+async fn ambiguous_words_are_refused_and_a_type_may_have_its_version() {
+    let (server, mut client) = connected().await;
+    write(&mut client, &[&object("deployments/a/web", "", ""), &object("example.com/widgets/a/w", "", "")]).await;
+    for name in ["deployments.v1.apps/web", "widgets.v1beta1.example.com/w"] {
+        assert!(told(&server, &format!("-na history {name}")).contains("created"));
+    }
+    for types in ["all", "deploy,widgets"] {
+        check_fails(&server, &format!("history -n a {types}"), "means several types");
+    }
+    for when in ["3M", "2026-01-01T10:05+02:00 UTC"] {
+        let ended = server.client_command("show x").args(["--at", when]).output().unwrap();
+        assert!(String::from_utf8(ended.stderr).unwrap().contains("not one of"), "{when}");
+    }
 }

@@ -15,7 +15,7 @@ pub(crate) fn arguments() -> Command {
 }
 
 pub(crate) fn run(matches: &ArgMatches) -> Result<String, String> {
-    super::run(matches, async |inquiry| {
+    super::run_on(matches, true, async |inquiry| {
         let (pb::Keys { key, range_end, .. }, label) = (inquiry.selection.keys.clone(), inquiry.selection.label());
         // Asked in any case: another member may keep more than this one.
         let reply: pb::ForgetResponse =

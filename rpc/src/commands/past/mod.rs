@@ -90,15 +90,24 @@ struct Inquiry<'a> {
 
 /// Connects, finds the keys, and runs `work`, which prints as it goes.
 fn run(matches: &ArgMatches, work: impl AsyncFnOnce(Inquiry<'_>) -> Result<(), PastError>) -> Result<String, String> {
+    run_on(matches, false, work)
+}
+
+/// Like `run`; for `may_have_vanished` see `TypedName`.
+fn run_on(
+    matches: &ArgMatches,
+    may_have_vanished: bool,
+    work: impl AsyncFnOnce(Inquiry<'_>) -> Result<(), PastError>,
+) -> Result<String, String> {
     dial::runtime()?.block_on(async {
         let (client, endpoint) = connection::connect(matches).await?;
-        let selection = select(matches, &client).await.map_err(|error| endpoint.explain(error))?;
+        let selection = select(matches, &client, may_have_vanished).await.map_err(|error| endpoint.explain(error))?;
         let done = work(Inquiry { matches, client, endpoint: &endpoint, selection }).await;
         done.map(|()| String::new()).map_err(|error| endpoint.explain(error))
     })
 }
 
-async fn select(matches: &ArgMatches, client: &PastClient) -> Result<KeySelection, PastError> {
+async fn select(matches: &ArgMatches, client: &PastClient, may_have_vanished: bool) -> Result<KeySelection, PastError> {
     let text = |name| matches.try_get_one::<String>(name).ok().flatten().map(String::as_str);
     // Only the commands that take a whole type have this switch.
     let switch = matches.try_get_one::<bool>("all-namespaces").ok().flatten();
@@ -106,7 +115,7 @@ async fn select(matches: &ArgMatches, client: &PastClient) -> Result<KeySelectio
     let registry = KubeRegistry::new(text("etcd-prefix").unwrap_or_default());
     match (text("KEY"), text("namespace")) {
         (Some(word), namespace) => {
-            let typed = TypedName { word, name: text("NAME"), namespace, all_namespaces };
+            let typed = TypedName { word, name: text("NAME"), namespace, all_namespaces, may_have_vanished };
             let selection = typed.find(client, registry).await?;
             if switch.is_none() && !selection.is_one_key() {
                 return Err(format!("{word} is a type: name one object, as in {word}/NAME").into());

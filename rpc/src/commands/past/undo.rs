@@ -5,9 +5,10 @@ use objects::escaped_line;
 
 use super::progress::ProgressLine;
 use super::{Inquiry, Reach, after_help, command, print, show_secrets_argument, switch, when_argument, write};
-use crate::past::{PastClient, PastError, UndoPlan, UndoScope, when};
+use crate::past::{Dependents, PastClient, PastError, UndoPlan, UndoScope, when};
 
-const HELP: &str = "ns/NAME and crd/NAME include their objects. Events, leases and the pods of a controller are left out, unless named.
+const HELP: &str = "ns/NAME and crd/NAME include their objects, and TYPE/NAME its deleted dependents.
+Events, leases and the pods of a controller are left out, unless named.
 The writes are ordinary transactions. If a key has changed since the plan, the rest is not written: run the command again.";
 
 const ADMISSION: &str = "note: these writes pass no admission. For one object, `sternpost show KEY --at WHEN -o yaml | kubectl replace -f -` does.";
@@ -26,7 +27,8 @@ pub(crate) fn arguments() -> Command {
 
 pub(crate) fn run(matches: &ArgMatches) -> Result<String, String> {
     super::run(matches, async |mut inquiry| {
-        if inquiry.selection.is_one_key() && inquiry.selection.keys.key != inquiry.text("KEY") {
+        let names_objects = !inquiry.text("KEY").is_empty() && inquiry.selection.keys.key != inquiry.text("KEY");
+        if names_objects && inquiry.selection.is_one_key() {
             inquiry.selection = inquiry.selection.with_contents();
         }
         let (to, resolved) = inquiry.resolve("to").await?;
@@ -38,6 +40,7 @@ pub(crate) fn run(matches: &ArgMatches) -> Result<String, String> {
             now: resolved.now.unwrap_or_default().revision,
             changed: matches.get_flag("changed"),
             delete_new: matches.get_flag("delete-new"),
+            dependents: if names_objects { Dependents::Restore } else { Dependents::Warn },
         };
         let mut progress = ProgressLine::new("compared");
         let mut plan = UndoPlan::with_progress(client, &scope, move |done| progress.show(done, None)).await?;
@@ -67,7 +70,8 @@ pub(crate) fn run(matches: &ArgMatches) -> Result<String, String> {
                     .take(plan.written)
                     .try_for_each(|step| print(format_args!("written   {}", escaped_line(&step.key))))?;
                 let error = inquiry.endpoint.explain(error);
-                Err(format!("{error}; wrote {} of {all}: run the command again", plan.written).into())
+                let again = if plan.too_large.is_empty() { ": run the command again" } else { "" };
+                Err(format!("{error}; wrote {} of {all}{again}", plan.written).into())
             }
         }
     })
@@ -98,7 +102,7 @@ fn print_plan(inquiry: &Inquiry<'_>, plan: &UndoPlan) -> Result<(), PastError> {
     plan.left_out.iter().try_for_each(|(key, why)| print(format_args!("left out  {}: {why}", escaped_line(key))))?;
     for step in &plan.steps {
         print(step.line())?;
-        inquiry.print_fields(&step.fields, || step.is_secret())?;
+        inquiry.print_fields(&step.fields(), || step.is_secret())?;
     }
     plan.warnings.iter().try_for_each(|(key, text)| print(format_args!("warning: {}: {text}", escaped_line(key))))?;
     spared(plan).try_for_each(|line| print(format_args!("note: {line} more")))?;

@@ -85,12 +85,20 @@ impl TlsSettings {
     fn certified_key(&self, provider: &CryptoProvider) -> Result<CertifiedKey, String> {
         let cert = Named { flag: self.flags.cert_file, path: &self.cert_file };
         let key = Named { flag: self.flags.key_file, path: &self.key_file };
-        let chain = cert.certificates()?;
+        cert.with_key(key, provider)
+    }
+}
+
+impl Named<'_> {
+    /// The certificates in this file, also of version 1, and their private key.
+    pub(crate) fn with_key(&self, key: Named<'_>, provider: &CryptoProvider) -> Result<CertifiedKey, String> {
+        let chain = self.certificates()?;
         let checked = CertifiedKey::from_der(chain.iter().map(as_version_3).collect(), key.private_key()?, provider);
         checked.map(|checked| CertifiedKey::new(chain, checked.key)).map_err(|error| match error {
-            Error::InconsistentKeys(InconsistentKeys::KeyMismatch) => key
-                .refuse(format_args!("the private key is not that of the certificate in {}", self.cert_file.display())),
-            Error::InvalidCertificate(error) => cert.refuse(format_args!("the certificate cannot be read: {error}")),
+            Error::InconsistentKeys(InconsistentKeys::KeyMismatch) => {
+                key.refuse(format_args!("the private key is not that of the certificate in {}", self.path.display()))
+            }
+            Error::InvalidCertificate(error) => self.refuse(format_args!("the certificate cannot be read: {error}")),
             _ => key.refuse(
                 "the private key is damaged or of a kind that is not supported: RSA of 2048 to 4096 bits, \
                  ECDSA on P-256 or P-384, Ed25519",
