@@ -229,7 +229,10 @@ async fn a_snapshot_is_saved_over_tls() {
         ("", "https needs --cacert"),
         ("--cacert missing", "--cacert=missing: No such file"),
         ("--cacert ca", "https://127.0.0.1"),
-        ("--cacert ca --cert own.cert --key key", "--key=key: not a key for the certificate"),
+        (
+            "--cacert ca --cert own.cert --key key",
+            "--key=key: the private key is not that of the certificate in own.cert",
+        ),
     ] {
         let (code, said) = save(arguments);
         assert!(code == Some(1) && said.contains(part) && said.lines().count() == 1, "{arguments}: {said}");
