@@ -9,7 +9,6 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use axum::body::Body;
 use http::{Request, Version};
 use hyper::body::Incoming;
 use hyper::service::service_fn;
@@ -17,7 +16,7 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::watch;
-use tracing::debug;
+use tracing::{debug, warn};
 
 use super::authority::TolerantReader;
 use super::front::Front;
@@ -90,19 +89,20 @@ where
     let begun = Begun::default();
     let (builder, mut handlers) = (builder(&limits, begun.clone()), Handlers::new(begun));
     let greeting = Greeting::default();
-    let input = Arc::new(InputMeter::default());
-    let unsent = front.unsent_account().map(UnsentReplies::new);
+    let input = Arc::new(InputMeter::new(limits.header_bytes_max as usize));
+    let unsent = front.unsent_replies();
     let stream = Gathered::new(Greeted {
         stream,
         reader: TolerantReader::default(),
         greeting: greeting.clone(),
         input: Arc::clone(&input),
+        unsent: unsent.clone(),
     });
     let websocket = WebsocketSlot::default();
     let service = service_fn(|request: Request<Incoming>| {
         greeting.complete();
         let front = front.clone();
-        let mut request = request.map(Body::new);
+        let mut request = input.follow(request);
         if let Some(client) = &client {
             request.extensions_mut().insert(client.clone());
         }
@@ -115,31 +115,32 @@ where
         if request.version() == Version::HTTP_11 {
             request.extensions_mut().insert(websocket.clone());
         }
-        if request.version() < Version::HTTP_2 {
-            input.pause();
-        }
         let from = Arc::clone(place.occupant());
         let unsent = unsent.clone();
         async move {
-            let response = front.answer(request, &from).await;
             Ok::<_, Infallible>(match unsent {
-                Some(unsent) => unsent.charge(response),
-                None => response,
+                Some(unsent) => unsent.answer(request, |request| front.answer(request, &from)).await,
+                None => front.answer(request, &from).await,
             })
         }
     });
     let mut connection = pin!(builder.serve_connection_with_upgrades(TokioIo::new(stream.clone()), service));
     let mut late = pin!(greeting.overdue(&limits));
     let mut cut_off = pin!(place.is_cut_off());
+    let mut stalled = pin!(async {
+        match &unsent {
+            Some(unsent) => unsent.stalled().await,
+            None => std::future::pending().await,
+        }
+    });
     let mut stranger = StrangerMemory::new(front.stranger_account(), Arc::clone(&input));
     let (mut stopping, mut goodbye) = (false, false);
     loop {
         let turn = poll_fn(|context| {
             let polled = handlers.poll_with(context, connection.as_mut(), &stream);
             place.count_calls(handlers.count());
-            let is_called = unsent.as_ref().is_some_and(|unsent| unsent.poll_call(context).is_ready());
-            if is_called || !stranger.fits(place.occupant(), handlers.count(), context) {
-                return Poll::Ready(Err("no memory for its requests or replies".into()));
+            if !stranger.fits(place.occupant(), handlers.count(), context) {
+                return Poll::Ready(Err("no memory for its requests".into()));
             }
             polled
         });
@@ -157,6 +158,10 @@ where
             }
             () = &mut cut_off => {
                 debug!("connection closed: the memory of its unread reply is needed");
+                return;
+            }
+            () = &mut stalled => {
+                warn!("a connection is closed: its client has stopped reading, and the memory of its replies is needed");
                 return;
             }
             () = place.is_needed(), if !stopping => {
@@ -224,12 +229,22 @@ impl Greeting {
     }
 }
 
-/// A stream that counts the bytes it reads.
+/// A stream that counts the bytes it reads and writes.
 struct Greeted<S> {
     stream: S,
     reader: TolerantReader,
     greeting: Greeting,
     input: Arc<InputMeter>,
+    unsent: Option<Arc<UnsentReplies>>,
+}
+
+impl<S> Greeted<S> {
+    fn count(&self, written: Poll<io::Result<usize>>) -> Poll<io::Result<usize>> {
+        if let (Some(unsent), Poll::Ready(Ok(bytes))) = (&self.unsent, &written) {
+            unsent.wrote(*bytes);
+        }
+        written
+    }
 }
 
 impl<S: AsyncRead + Unpin> AsyncRead for Greeted<S> {
@@ -249,7 +264,8 @@ impl<S: AsyncRead + Unpin> AsyncRead for Greeted<S> {
 
 impl<S: AsyncWrite + Unpin> AsyncWrite for Greeted<S> {
     fn poll_write(mut self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.stream).poll_write(context, bytes)
+        let written = Pin::new(&mut self.stream).poll_write(context, bytes);
+        self.count(written)
     }
 
     fn poll_write_vectored(
@@ -257,7 +273,8 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Greeted<S> {
         context: &mut Context<'_>,
         slices: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.stream).poll_write_vectored(context, slices)
+        let written = Pin::new(&mut self.stream).poll_write_vectored(context, slices);
+        self.count(written)
     }
 
     fn is_write_vectored(&self) -> bool {

@@ -18,7 +18,8 @@ use crate::edge::origins::WebSettings;
 use crate::edge::places::Occupant;
 use crate::edge::strangers::{self, Logins, WorkBegun};
 use crate::edge::unknown::Methods;
-use crate::edge::{gateway, limit, meter, unknown, unsent};
+use crate::edge::unsent::{UnsentBudget, UnsentReplies};
+use crate::edge::{gateway, limit, meter, unknown};
 use crate::memory::{MemoryAccount, MemoryBudget};
 use crate::metrics::Calls;
 use crate::wire::raw_reply;
@@ -47,7 +48,7 @@ struct Routers {
 #[derive(Clone, Debug)]
 struct ConnectionBudgets {
     requests: Arc<MemoryBudget>,
-    unsent: Arc<MemoryBudget>,
+    unsent: Arc<UnsentBudget>,
 }
 
 /// Decides whether a call reaches its service.
@@ -91,9 +92,9 @@ impl Front {
         self.routers.budgets.as_ref().map(|budgets| budgets.requests.open())
     }
 
-    /// The account for the unsent replies of a connection; `None` at a peer URL.
-    pub(super) fn unsent_account(&self) -> Option<MemoryAccount> {
-        self.routers.budgets.as_ref().map(|budgets| budgets.unsent.open())
+    /// Counts the unsent replies of a connection; `None` at a peer URL.
+    pub(super) fn unsent_replies(&self) -> Option<Arc<UnsentReplies>> {
+        self.routers.budgets.as_ref().map(|budgets| UnsentReplies::new(Arc::clone(&budgets.unsent)))
     }
 
     /// Answers one request of a connection.
@@ -211,7 +212,7 @@ impl Doors {
     /// `grpc` answers calls and `pages` everything else; `probes` has only the health and metrics pages.
     pub(crate) fn new(grpc: Grpc, pages: Router, probes: Router, web: WebSettings) -> Doors {
         let budgets =
-            Some(ConnectionBudgets { requests: Arc::clone(&grpc.memory), unsent: unsent::budget(&grpc.memory) });
+            Some(ConnectionBudgets { requests: Arc::clone(&grpc.memory), unsent: UnsentBudget::beside(&grpc.memory) });
         Doors { budgets, grpc: Some(grpc), pages, probes, ui: Router::new(), web }
     }
 

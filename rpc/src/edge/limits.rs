@@ -2,9 +2,6 @@
 
 use std::time::Duration;
 
-/// The memory of one open call without its messages.
-pub(super) const CALL_BYTES: usize = 16 << 10;
-
 /// The limits of connections.
 #[derive(Clone, Debug)]
 pub(crate) struct Limits {
@@ -34,12 +31,4 @@ pub(crate) struct Limits {
     pub(crate) keepalive_timeout: Duration,
     /// The largest message; a request with a larger one ends with ResourceExhausted.
     pub(crate) message_bytes_max: usize,
-}
-
-impl Limits {
-    /// Lowers the number of streams, so that the calls of one connection fit into `memory_bytes`.
-    pub(crate) fn within(self, memory_bytes: usize) -> Limits {
-        let fitting = u32::try_from(memory_bytes / CALL_BYTES).unwrap_or(u32::MAX);
-        Limits { streams_max: self.streams_max.min(fitting), ..self }
-    }
 }

@@ -1,79 +1,162 @@
-//! Charges the replies of a connection from the moment that they leave their service until the socket has them.
+//! Slows a connection down while the replies that wait for their sockets exceed their budget.
 //!
 //! The HTTP library buffers a piece for each stream, and a client may open thousands of streams and read none.
+//! No reply is refused: a connection waits for its own client, and is closed only if that client stops reading.
 
+use std::future::poll_fn;
 use std::pin::Pin;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::task::{Context, Poll, ready};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::{Context, Poll, Waker, ready};
+use std::time::Duration;
 
 use axum::body::Body;
 use axum::response::Response;
 use bytes::Bytes;
-use http::HeaderMap;
-use http::header::CONTENT_TYPE;
+use http::{Method, Request};
 use http_body::{Body as HttpBody, Frame, SizeHint};
+use tokio::sync::{Notify, Semaphore};
 
-use crate::memory::{Memory, MemoryAccount, MemoryBudget};
-use crate::wire::status;
+use crate::memory::MemoryBudget;
 
-/// Smaller pieces are part of a call's own memory, which the number of streams limits.
+/// Smaller pieces are not counted.
 const PIECE_BYTES_MIN: usize = 2 << 10;
-/// The most that a piece is charged. Its service has charged a larger one.
-const PIECE_BYTES_MAX: usize = 4 << 20;
-/// The unsent bytes of a connection that the budget ignores.
+/// A connection with at most so many unsent bytes never waits, whatever the others hold.
 const FREE_BYTES: usize = 64 << 10;
 /// The smallest budget of all connections.
 const BUDGET_BYTES_MIN: usize = 64 << 20;
+/// The reads of one connection that are worked on at once. A reply counts only when it is made, so these may exceed the budget.
+const READS_MAX: usize = 256;
+/// How often a connection with unsent replies is checked.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// After so many checks without progress a connection is stalled.
+const CHECKS_MAX: usize = 5;
+/// The written bytes that count as progress. Answers to pings are fewer.
+const PROGRESS_BYTES: usize = 4 << 10;
 
-/// The budget for all unsent replies. It is as large as that of `requests`, which pays for the pieces of long replies too.
-pub(super) fn budget(requests: &MemoryBudget) -> Arc<MemoryBudget> {
-    // Requests get 75 % of a `Memory`.
-    Memory::of(requests.bytes().0.max(BUDGET_BYTES_MIN) / 3 * 4).requests
+/// The unsent replies of all connections.
+#[derive(Debug)]
+pub(super) struct UnsentBudget {
+    bytes_max: usize,
+    bytes: AtomicUsize,
+}
+
+impl UnsentBudget {
+    /// A budget as large as that of `requests`.
+    pub(super) fn beside(requests: &MemoryBudget) -> Arc<UnsentBudget> {
+        Arc::new(UnsentBudget { bytes_max: requests.bytes().0.max(BUDGET_BYTES_MIN), bytes: AtomicUsize::new(0) })
+    }
 }
 
 /// The unsent replies of one connection.
 pub(super) struct UnsentReplies {
-    memory: MemoryAccount,
+    budget: Arc<UnsentBudget>,
     bytes: AtomicUsize,
+    /// The bytes that the socket took since the last progress.
+    written: AtomicUsize,
+    /// Signals that `bytes` rose above `FREE_BYTES`.
+    backlog: Notify,
+    waiting: Mutex<Vec<Waker>>,
+    reads: Semaphore,
 }
 
 impl UnsentReplies {
-    pub(super) fn new(memory: MemoryAccount) -> Arc<UnsentReplies> {
-        Arc::new(UnsentReplies { memory, bytes: AtomicUsize::new(0) })
+    pub(super) fn new(budget: Arc<UnsentBudget>) -> Arc<UnsentReplies> {
+        Arc::new(UnsentReplies {
+            budget,
+            bytes: AtomicUsize::new(0),
+            written: AtomicUsize::new(0),
+            backlog: Notify::new(),
+            waiting: Mutex::default(),
+            reads: Semaphore::new(READS_MAX),
+        })
     }
 
-    /// Charges the pieces of `response`. A piece without room ends its reply.
-    pub(super) fn charge(self: Arc<Self>, response: Response) -> Response {
-        let is_grpc = response.headers().get(CONTENT_TYPE).is_some_and(|kind| kind == "application/grpc");
-        response.map(|body| Body::new(ChargedReply { body, unsent: self, is_grpc }))
+    /// Answers `request` once there is room, and counts the pieces of the reply.
+    pub(super) async fn answer<F: Future<Output = Response>>(
+        self: Arc<Self>,
+        request: Request<Body>,
+        answer: impl FnOnce(Request<Body>) -> F,
+    ) -> Response {
+        let path = request.uri().path();
+        let is_read = request.method() == Method::GET || path.ends_with("/Range") || path.ends_with("/range");
+        let permit = if is_read { self.reads.acquire().await.ok() } else { None };
+        poll_fn(|task| self.poll_room(task)).await;
+        let response = answer(request).await;
+        drop(permit);
+        response.map(|body| Body::new(CountedReply { body, unsent: self, has_begun: false }))
     }
 
-    /// Ready once another connection needs the memory. This one must then end.
-    pub(super) fn poll_call(&self, task: &mut Context<'_>) -> Poll<()> {
-        self.memory.poll_call(task)
+    /// Records that the socket took `bytes`.
+    pub(super) fn wrote(&self, bytes: usize) {
+        self.written.fetch_add(bytes, Ordering::Relaxed);
     }
 
-    fn hold(self: &Arc<Self>, data: Bytes) -> Option<Bytes> {
+    /// Resolves when the budget is exceeded and the client has stopped reading. The connection must then end.
+    pub(super) async fn stalled(&self) {
+        loop {
+            self.backlog.notified().await;
+            let mut checks = 0;
+            while self.has_backlog() {
+                tokio::time::sleep(CHECK_INTERVAL).await;
+                checks += 1;
+                if self.written.load(Ordering::Relaxed) >= PROGRESS_BYTES {
+                    self.written.store(0, Ordering::Relaxed);
+                    checks = 0;
+                }
+                if !self.must_wait() {
+                    // Other connections may have made room.
+                    self.wake_waiting();
+                } else if checks >= CHECKS_MAX {
+                    return;
+                }
+            }
+        }
+    }
+
+    fn has_backlog(&self) -> bool {
+        self.bytes.load(Ordering::Relaxed) > FREE_BYTES
+    }
+
+    fn must_wait(&self) -> bool {
+        self.has_backlog() && self.budget.bytes.load(Ordering::Relaxed) > self.budget.bytes_max
+    }
+
+    /// Needs no lock around the check: the calls, the pieces and `stalled` all belong to the connection's task.
+    fn poll_room(&self, task: &Context<'_>) -> Poll<()> {
+        if !self.must_wait() {
+            return Poll::Ready(());
+        }
+        self.waiting().push(task.waker().clone());
+        Poll::Pending
+    }
+
+    fn wake_waiting(&self) {
+        let waiting = std::mem::take(&mut *self.waiting());
+        waiting.into_iter().for_each(Waker::wake);
+    }
+
+    fn waiting(&self) -> MutexGuard<'_, Vec<Waker>> {
+        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn hold(self: &Arc<Self>, data: Bytes) -> Bytes {
         if data.len() < PIECE_BYTES_MIN {
-            return Some(data);
+            return data;
         }
-        let bytes = self.bytes.fetch_add(data.len(), Ordering::Relaxed) + data.len();
-        let mut piece = HeldPiece { data, unsent: Arc::clone(self), charged: 0 };
-        if bytes > FREE_BYTES {
-            let charged = piece.data.len().min(PIECE_BYTES_MAX);
-            self.memory.take(charged).ok()?;
-            piece.charged = charged;
+        self.budget.bytes.fetch_add(data.len(), Ordering::Relaxed);
+        let before = self.bytes.fetch_add(data.len(), Ordering::Relaxed);
+        if before <= FREE_BYTES && self.has_backlog() {
+            self.backlog.notify_one();
         }
-        Some(Bytes::from_owner(piece))
+        Bytes::from_owner(HeldPiece { data, unsent: Arc::clone(self) })
     }
 }
 
-/// Gives its memory back when the library drops it.
+/// Counts until the library drops it.
 struct HeldPiece {
     data: Bytes,
     unsent: Arc<UnsentReplies>,
-    charged: usize,
 }
 
 impl AsRef<[u8]> for HeldPiece {
@@ -84,41 +167,31 @@ impl AsRef<[u8]> for HeldPiece {
 
 impl Drop for HeldPiece {
     fn drop(&mut self) {
-        self.unsent.bytes.fetch_sub(self.data.len(), Ordering::Relaxed);
-        if self.charged > 0 {
-            self.unsent.memory.give_back(self.charged);
+        self.unsent.budget.bytes.fetch_sub(self.data.len(), Ordering::Relaxed);
+        let before = self.unsent.bytes.fetch_sub(self.data.len(), Ordering::Relaxed);
+        if before > FREE_BYTES && !self.unsent.has_backlog() {
+            self.unsent.wake_waiting();
         }
     }
 }
 
-struct ChargedReply {
+struct CountedReply {
     body: Body,
     unsent: Arc<UnsentReplies>,
-    is_grpc: bool,
+    /// The first piece does not wait: it is usually in memory already, and must be counted.
+    has_begun: bool,
 }
 
-impl ChargedReply {
-    /// The end of a reply without room: a status for gRPC, a broken reply otherwise.
-    fn refuse(&mut self) -> Result<Frame<Bytes>, axum::Error> {
-        self.body = Body::empty();
-        let mut trailers = HeaderMap::new();
-        if self.is_grpc && status::no_memory().add_header(&mut trailers).is_ok() {
-            return Ok(Frame::trailers(trailers));
-        }
-        Err(axum::Error::new(status::no_memory()))
-    }
-}
-
-impl HttpBody for ChargedReply {
+impl HttpBody for CountedReply {
     type Data = Bytes;
     type Error = axum::Error;
 
     fn poll_frame(mut self: Pin<&mut Self>, task: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
-        let Some(frame) = ready!(Pin::new(&mut self.body).poll_frame(task)?) else { return Poll::Ready(None) };
-        Poll::Ready(Some(match frame.into_data() {
-            Ok(data) => self.unsent.hold(data).map(Frame::data).map_or_else(|| self.refuse(), Ok),
-            Err(trailers) => Ok(trailers),
-        }))
+        if std::mem::replace(&mut self.has_begun, true) {
+            ready!(self.unsent.poll_room(task));
+        }
+        let frame = ready!(Pin::new(&mut self.body).poll_frame(task)?);
+        Poll::Ready(frame.map(|frame| Ok(frame.map_data(|data| self.unsent.hold(data)))))
     }
 
     fn is_end_stream(&self) -> bool {

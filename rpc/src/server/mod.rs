@@ -178,7 +178,6 @@ async fn serve(
         calls: Arc::clone(&metrics.calls),
         memory: Arc::clone(&metrics.memory.requests),
     };
-    let limits = settings.limits.clone().within(metrics.memory.requests.bytes().0);
     let ui = crate::ui::routes(grpc.clone(), settings.ui.clone());
     let doors =
         Doors::new(grpc, pages::routes(Arc::clone(&subject)), pages::probes(subject), settings.web.clone()).with_ui(ui);
@@ -192,7 +191,7 @@ async fn serve(
         tokio::spawn(scrub::run(keyspace.clone(), interval, metrics, stopped.clone()));
     }
     let endpoints: Vec<_> = listeners.iter().map(Listener::endpoint).cloned().collect();
-    let server = tokio::spawn(edge::serve(listeners, doors, tls, limits, stopped));
+    let server = tokio::spawn(edge::serve(listeners, doors, tls, settings.limits, stopped));
     endpoints.iter().for_each(announce::listening);
     if let Err(error) = ready::tell("READY=1") {
         warn!(%error, "cannot tell the supervisor that the server is ready");
