@@ -20,7 +20,9 @@ mod pages;
 mod past;
 mod server;
 mod services;
+mod threads;
 mod ui;
+mod units;
 mod upkeep;
 mod wire;
 

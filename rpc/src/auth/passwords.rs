@@ -8,7 +8,7 @@ use tokio::sync::Semaphore;
 use tonic::Status;
 
 use super::tokens::Tokens;
-use crate::edge::on_own_thread;
+use crate::threads::on_own_thread;
 use crate::wire::status;
 
 /// bcrypt reads no more of a password.

@@ -71,8 +71,7 @@ pub(super) struct FirstAnswer {
 impl FirstAnswer {
     /// False if a member says that it has none, in its answer to `Target::probe`.
     pub(super) fn has_leader(&self) -> bool {
-        tonic::Status::from_header_map(&self.headers)
-            .is_none_or(|said| said.message() != status::leaderless().message())
+        status::failure_in(&self.headers).is_none_or(|said| said.message() != status::leaderless().message())
     }
 }
 

@@ -60,15 +60,22 @@ fn only_of_etcdctl(argument: &str) -> Option<(&'static str, usize)> {
     ONLY_OF_ETCDCTL.into_iter().find(|(flag, _)| argument.split('=').next() == Some(flag))
 }
 
+/// Turns the words `help` and `version` into their flags: `help undo` becomes `undo --help`.
+pub(crate) fn help_as_flag(arguments: Vec<String>) -> Vec<String> {
+    match command_first(&arguments).as_deref() {
+        Some([word, rest @ ..]) if word == "help" || word == "version" => {
+            let command = rest.iter().take_while(|argument| !argument.starts_with('-'));
+            command.cloned().chain([format!("--{word}")]).collect()
+        }
+        _ => arguments,
+    }
+}
+
 /// Carries out the command that a command line, without the program's name, begins with. `None` if it names none: then it is the
 /// server's.
 pub(crate) fn run(arguments: &[String]) -> Option<ExitCode> {
     let arguments = &command_first(arguments)?;
-    let (name, rest) = arguments.split_first()?;
-    if name == "help" || name == "version" {
-        let with_flag = [rest, &[format!("--{name}")]].concat();
-        return run(&with_flag).or_else(|| crate::flags::from_process(&with_flag).err().map(Stop::report));
-    }
+    let name = arguments.first()?;
     let entry = COMMANDS.iter().find(|entry| (entry.arguments)().get_name() == name)?;
     let outcome = parse(entry, arguments).and_then(|matches| (entry.run)(&matches).map_err(Stop::refused));
     Some(outcome.map_or_else(Stop::report, |text| Stop::Print(text).report()))

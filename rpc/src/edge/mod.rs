@@ -15,7 +15,6 @@ mod limits;
 mod listen;
 mod meter;
 mod origins;
-mod own_thread;
 mod places;
 mod serve;
 mod strangers;
@@ -34,9 +33,6 @@ pub(crate) use front::{Admission, Grpc};
 pub(crate) use limits::Limits;
 pub(crate) use listen::{Listener, ReachedAddress, bind};
 pub(crate) use origins::{WebSettings, authority, host_name};
-pub(crate) use own_thread::on_own_thread;
-#[cfg(test)]
-pub(crate) use own_thread::while_threads_are_busy;
 pub(crate) use serve::serve;
 pub(crate) use strangers::{LoginCheck, Logins};
 pub(crate) use tls::{

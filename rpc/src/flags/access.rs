@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use clap::ArgMatches;
 
-use super::duration;
 use super::settings::{count, text};
 use crate::auth::{JwtKeys, Passwords, TokenSettings};
 use crate::edge::WebSettings;
+use crate::units::duration;
 
 const TTL_STANDARD: Duration = Duration::from_secs(300);
 const COST_STANDARD: u32 = 10;

@@ -9,8 +9,9 @@ use clap::{Arg, ArgAction, ArgMatches, Command};
 
 use super::ignored::{INERT, INERT_SWITCHES, REFUSED};
 use super::table::{EFFECTIVE, Flag, Kind};
-use super::{ABOUT, AFTER_HELP, duration, number, size};
+use super::{ABOUT, AFTER_HELP};
 use crate::commands::{self, Stop};
+use crate::units::{duration, number, size};
 
 /// The values given, by flag name.
 pub(super) type Given = BTreeMap<String, String>;

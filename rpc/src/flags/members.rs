@@ -8,10 +8,11 @@ use clap::ArgMatches;
 
 use super::settings::{count, text};
 use super::tls::{self, is_given, list, path};
-use super::{duration, url};
+use super::url;
 use crate::edge::{ClientCertificates, Endpoint, Limits, Serves, TlsSettings};
 use crate::members::{MemberSettings, PeerTrust};
 use crate::services::is_peer_url;
+use crate::units::duration;
 
 /// Each member needs two connections, and one for a state.
 const CONNECTIONS_MAX: usize = 64;

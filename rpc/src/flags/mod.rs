@@ -1,8 +1,6 @@
 //! The command line and the environment become one `Settings`, under etcd's names.
 
 mod access;
-mod amount;
-pub(crate) mod duration;
 mod environment;
 mod file;
 mod grammar;
@@ -11,9 +9,7 @@ mod ignored;
 mod log;
 mod manual;
 mod members;
-mod number;
 mod settings;
-mod size;
 mod table;
 #[cfg(test)]
 mod tests;

@@ -271,7 +271,7 @@ fn retention(matches: &ArgMatches) -> Result<Policy, String> {
     }
     let period = match number {
         Some(hours) => Duration::from_secs(3600 * u64::from(hours)),
-        None => super::duration::parse(keep).map_err(|_| refused())?,
+        None => crate::units::duration::parse(keep).map_err(|_| refused())?,
     };
     Ok(if period.is_zero() { Policy::KeepAll } else { Policy::Age(period) })
 }

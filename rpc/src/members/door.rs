@@ -22,7 +22,7 @@ use super::membership::Membership;
 use super::protocol::{
     LARGE_BYTES, MEDIA_TYPE, PATH, PacketStream, PeerAnswer, PeerGreeting, PeerQuestion, PeerRefusal, SMALL_BYTES,
 };
-use crate::edge::on_own_thread;
+use crate::threads::on_own_thread;
 
 /// States that are being sent. Each pins pages of the database file.
 static SENDING: Semaphore = Semaphore::const_new(2);

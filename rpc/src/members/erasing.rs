@@ -11,8 +11,8 @@ use tracing::{info, warn};
 
 use super::membership::Membership;
 use super::protocol::{PeerAnswer, PeerQuestion};
-use crate::edge::on_own_thread;
 use crate::metrics::Metrics;
+use crate::threads::on_own_thread;
 
 static ERASING: Semaphore = Semaphore::const_new(1);
 /// How long a member may take. Most of it is the rewrite of its database file.

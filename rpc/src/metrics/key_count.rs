@@ -11,7 +11,7 @@ use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
 use super::family::gauge;
-use crate::edge::on_own_thread;
+use crate::threads::on_own_thread;
 
 /// How long a page waits for a count. A slower count goes on, for the next page.
 const PATIENCE: Duration = Duration::from_millis(250);

@@ -11,7 +11,7 @@ use storage::AlarmKind;
 use tokio::sync::Semaphore;
 
 use super::{Query, ServerView, answer};
-use crate::edge::on_own_thread;
+use crate::threads::on_own_thread;
 
 /// How long a check may take: as long as etcd gives a request.
 const PATIENCE: Duration = Duration::from_secs(7);

@@ -8,9 +8,9 @@ use storage::AlarmKind;
 use tower::ServiceExt;
 
 use super::*;
-use crate::edge::while_threads_are_busy;
 use crate::memory::Memory;
 use crate::metrics::Metrics;
+use crate::threads::while_threads_are_busy;
 
 #[derive(Debug)]
 struct Fake {

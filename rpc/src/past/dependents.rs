@@ -2,10 +2,9 @@
 
 use std::collections::{HashMap, HashSet};
 
-use tonic::Code;
-
 use super::relations::{ObjectFacts, UndoAction, holds_data};
 use super::{PastClient, PastError, UndoPlan, UndoScope, pb};
+use crate::wire::status;
 
 /// What an undo does about them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,7 +36,7 @@ pub(super) async fn add(client: &PastClient, scope: &UndoScope, plan: &mut UndoP
         _ => String::new(),
     };
     let mut by_owner = match lost_objects(client, scope, &registry.containing(&common)).await {
-        Err(PastError::Refused(refusal)) if refusal.code() == Code::PermissionDenied => {
+        Err(PastError::Refused(refusal)) if status::denies_permission(&refusal) => {
             let warning = "its dependents are not checked: that needs the right to read all objects";
             plan.warnings.push((scope.selection.keys.key.clone(), warning.to_owned()));
             return Ok(());

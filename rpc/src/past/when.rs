@@ -7,7 +7,7 @@ use jiff::{Timestamp, ZonedDateTime};
 
 use super::pb::Moment;
 pub(crate) use super::pb::resolve_request::When;
-use crate::flags::duration;
+use crate::units::duration;
 
 /// The spellings, for help and errors.
 pub(crate) const FORMS: &str = "now; a revision; 90s, 1.5h, 2h30m, 1w or 10 minutes [ago]; 10:05[:30]; today or yesterday [10:05]; \

@@ -13,7 +13,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 use tracing::{error, info, warn};
 
 use crate::commands;
-use crate::edge::{self, Doors, Grpc, Listener, Tls, TlsSettings, on_own_thread};
+use crate::edge::{self, Doors, Grpc, Listener, Tls, TlsSettings};
 use crate::flags::{self, Settings};
 use crate::members::Membership;
 use crate::memory::Memory;
@@ -22,6 +22,7 @@ use crate::pages;
 use crate::server::opening::OpenStore;
 use crate::server::signals::{Signal, Signals};
 use crate::server::wiring::Api;
+use crate::threads::on_own_thread;
 use crate::upkeep::{report, retention, rewrite, scrub};
 
 mod announce;
@@ -53,7 +54,7 @@ static CLOSING: Semaphore = Semaphore::const_new(1);
 /// Runs a command or the server and gives the exit code of the process.
 pub(crate) fn run() -> ExitCode {
     end_at_a_panic();
-    let settings = match flags::arguments() {
+    let settings = match flags::arguments().map(commands::help_as_flag) {
         Ok(arguments) => match commands::run(&arguments) {
             Some(code) => return code,
             None => flags::from_process(&arguments),

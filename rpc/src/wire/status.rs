@@ -127,6 +127,11 @@ pub(crate) fn asks_for_login(status: &Status) -> bool {
         .any(|error| refused(error).message() == status.message())
 }
 
+/// True if the caller lacks a right.
+pub(crate) fn denies_permission(status: &Status) -> bool {
+    status.code() == Code::PermissionDenied
+}
+
 /// A client wants to log in, and there are no users.
 pub(crate) fn auth_not_enabled() -> Status {
     Status::failed_precondition("etcdserver: authentication is not enabled")

@@ -14,7 +14,7 @@ use tokio_rustls::server::TlsStream;
 use super::name::{ClientName, common_name};
 use super::refusals::explained;
 use super::reload::Tls;
-use crate::edge::on_own_thread;
+use crate::threads::on_own_thread;
 
 /// Limits the handshakes that check the files at the same time.
 static LOOKS: Semaphore = Semaphore::const_new(2);

@@ -14,7 +14,7 @@ use super::refusals::reason;
 use super::self_signed;
 use super::settings::TlsSettings;
 use super::verifier::Purpose;
-use crate::edge::on_own_thread;
+use crate::threads::on_own_thread;
 
 /// The pause between two checks of the files; a revoked client stays connected about this long.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);

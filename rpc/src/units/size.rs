@@ -3,7 +3,7 @@
 use super::{amount, number};
 
 /// Reads a size in bytes.
-pub(super) fn parse<N: TryFrom<i128>>(text: &str) -> Result<N, String> {
+pub(crate) fn parse<N: TryFrom<i128>>(text: &str) -> Result<N, String> {
     let bytes = number::parse::<i128>(text).ok().or_else(|| with_unit(text));
     let bytes = bytes.ok_or_else(|| format!("{text:?} is not a size such as 1048576, 64MiB or 1.5G"))?;
     N::try_from(bytes).map_err(|_| format!("{text:?} is out of range"))

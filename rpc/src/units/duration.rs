@@ -33,7 +33,7 @@ pub(crate) fn milliseconds(text: &str) -> Option<u64> {
 }
 
 /// For a flag that counts `unit`s: reads a plain number of them, or a duration.
-pub(super) fn in_units(text: &str, unit: Duration) -> Result<u64, String> {
+pub(crate) fn in_units(text: &str, unit: Duration) -> Result<u64, String> {
     super::number::parse(text).or_else(|_: String| {
         let nanoseconds = parse(text)?.as_nanos();
         let whole =
