@@ -9,13 +9,13 @@ use clap::{Arg, ArgAction, ArgMatches};
 use storage::access::AccessError;
 
 use crate::commands::dial::{Target, Trust, innermost};
-use crate::past::{PastClient, PastError};
+use crate::history_client::{PastClient, PastError};
 use crate::wire::pb::etcdserverpb::AuthenticateRequest;
 use crate::wire::status;
 
 const DEFAULT_ENDPOINT: &str = "127.0.0.1:2379";
 /// The time that each endpoint gets for its first answer.
-pub(super) const PATIENCE: Duration = Duration::from_secs(5);
+pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(super) fn arguments() -> [Arg; 8] {
     let flag = |name: &'static str, variable: &'static str, value: &'static str| {
@@ -98,7 +98,7 @@ pub(super) async fn connect(matches: &ArgMatches) -> Result<(PastClient, ChosenE
     let mut failures = Vec::new();
     let mut chosen = None;
     for target in targets(matches)? {
-        let answer = target.probe(PATIENCE).await;
+        let answer = target.probe(CONNECT_TIMEOUT).await;
         let Ok(answer) = answer.map_err(|failure| failures.push(failure)) else { continue };
         let has_leader = answer.has_leader();
         if has_leader || chosen.is_none() {

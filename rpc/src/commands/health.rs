@@ -3,7 +3,7 @@
 use clap::{ArgMatches, Command};
 use futures_util::future::join_all;
 
-use crate::commands::connection::{self, PATIENCE};
+use crate::commands::connection::{self, CONNECT_TIMEOUT};
 use crate::commands::dial::{self, Target};
 
 pub(super) fn arguments() -> Command {
@@ -21,7 +21,7 @@ pub(super) fn run(matches: &ArgMatches) -> Result<String, String> {
 }
 
 async fn ask(target: &Target) -> Result<String, String> {
-    let answer = target.ask("/health", PATIENCE).await?;
+    let answer = target.ask("/health", CONNECT_TIMEOUT).await?;
     let endpoint = &target.name;
     let page: serde_json::Value = serde_json::from_slice(&answer.body).unwrap_or_default();
     match ["health", "reason"].map(|field| page.get(field).and_then(|text| text.as_str())) {

@@ -14,8 +14,8 @@ mod etcd_wal;
 mod export;
 mod handshake_failure;
 mod health;
+mod history;
 mod import;
-mod past;
 mod snapshot;
 mod snapshot_file;
 mod stop;
@@ -33,11 +33,11 @@ struct CommandEntry {
 
 /// Every command, in the order of the help.
 const COMMANDS: &[CommandEntry] = &[
-    CommandEntry { arguments: past::listing::history_arguments, run: past::listing::history },
-    CommandEntry { arguments: past::show::arguments, run: past::show::run },
-    CommandEntry { arguments: past::listing::diff_arguments, run: past::listing::diff },
-    CommandEntry { arguments: past::undo::arguments, run: past::undo::run },
-    CommandEntry { arguments: past::forget::arguments, run: past::forget::run },
+    CommandEntry { arguments: history::listing::history_arguments, run: history::listing::history },
+    CommandEntry { arguments: history::show::arguments, run: history::show::run },
+    CommandEntry { arguments: history::listing::diff_arguments, run: history::listing::diff },
+    CommandEntry { arguments: history::undo::arguments, run: history::undo::run },
+    CommandEntry { arguments: history::forget::arguments, run: history::forget::run },
     CommandEntry { arguments: snapshot::arguments, run: snapshot::run },
     CommandEntry { arguments: import::arguments, run: import::run },
     CommandEntry { arguments: export::arguments, run: export::run },

@@ -19,16 +19,16 @@ use tokio::sync::watch;
 use tracing::{debug, warn};
 
 use super::authority::TolerantReader;
+use super::connection_slots::ConnectionPlace;
 use super::front::Front;
 use super::gateway::{Farewell, WebsocketSlot};
-use super::gathered::Gathered;
 use super::handlers::{Begun, Handlers};
 use super::limits::Limits;
 use super::listen::ReachedAddress;
-use super::places::ConnectionPlace;
+use super::reply_budget::UnsentReplies;
 use super::strangers::{InputMeter, StrangerMemory};
 use super::tls::ClientName;
-use super::unsent::UnsentReplies;
+use super::write_buffer::Gathered;
 
 /// The greeting: HTTP/2's preface and the head of the SETTINGS frame after it. Clients connect ahead of their first request, so demanding a
 /// request too would close good connections.

@@ -13,13 +13,14 @@ use tonic::Status;
 use tower::ServiceExt;
 use tracing::debug;
 
+use crate::edge::connection_slots::Occupant;
 use crate::edge::endpoint::{Endpoint, Serves};
+use crate::edge::message_size;
 use crate::edge::origins::WebSettings;
-use crate::edge::places::Occupant;
+use crate::edge::reply_budget::{UnsentBudget, UnsentReplies};
 use crate::edge::strangers::{self, Logins, WorkBegun};
 use crate::edge::unknown::Methods;
-use crate::edge::unsent::{UnsentBudget, UnsentReplies};
-use crate::edge::{gateway, limit, meter, unknown};
+use crate::edge::{gateway, meter, unknown};
 use crate::memory::{MemoryAccount, MemoryBudget};
 use crate::metrics::Calls;
 use crate::wire::raw_reply;
@@ -159,8 +160,8 @@ impl Grpc {
 
     pub(crate) async fn answer(&self, mut request: Request<Body>, client: Option<SocketAddr>) -> Response {
         let refused = unknown::check(request.uri().path(), self.methods)
-            .and_then(|()| limit::check_encoding(request.headers()))
-            .and_then(|()| limit::check_client_version(request.headers()));
+            .and_then(|()| message_size::check_encoding(request.headers()))
+            .and_then(|()| message_size::check_client_version(request.headers()));
         if let Err(status) = refused {
             return status.into_http();
         }
@@ -173,7 +174,7 @@ impl Grpc {
             return self.route(admitted, request).await;
         };
         let (method, bytes_max, memory) = (Arc::clone(call.method()), self.message_bytes_max, Arc::clone(&self.memory));
-        let request = limit::checked(request, bytes_max, method, memory);
+        let request = message_size::checked(request, bytes_max, method, memory);
         meter::count(call.of_client(client), self.route(admitted, request).await)
     }
 

@@ -11,7 +11,7 @@ use flate2::bufread::MultiGzDecoder;
 use http_body::{Body as HttpBody, Frame};
 use tonic::Status;
 
-use super::limit::{Checked, PREFIX_BYTES};
+use super::message_size::{Checked, PREFIX_BYTES};
 use crate::memory::{MemoryAccount, MemoryBudget};
 use crate::wire::status;
 

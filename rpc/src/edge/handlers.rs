@@ -13,8 +13,8 @@ use futures_util::stream::FuturesUnordered;
 use hyper::rt::Executor;
 use tokio::io::AsyncWrite;
 
-use super::gathered::Gathered;
 use super::turn::Turn;
+use super::write_buffer::Gathered;
 
 /// How many times wake-ups may extend a turn before the task yields.
 const ROUNDS_MAX: usize = 16;

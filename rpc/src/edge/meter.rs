@@ -9,7 +9,7 @@ use bytes::Bytes;
 use http::HeaderMap;
 use http_body::{Body as HttpBody, Frame, SizeHint};
 
-use super::limit::Messages;
+use super::message_size::Messages;
 use crate::metrics::Call;
 
 /// The body of a reply, with the call that it answers.

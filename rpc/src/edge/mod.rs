@@ -2,20 +2,20 @@
 
 mod authority;
 mod connection;
+mod connection_slots;
 mod descriptors;
 mod endpoint;
 mod front;
 mod gateway;
-mod gathered;
 mod gzip;
 mod handlers;
 mod hpack;
-mod limit;
 mod limits;
 mod listen;
+mod message_size;
 mod meter;
 mod origins;
-mod places;
+mod reply_budget;
 mod serve;
 mod strangers;
 #[cfg(test)]
@@ -24,7 +24,7 @@ mod tls;
 mod turn;
 mod unix;
 mod unknown;
-mod unsent;
+mod write_buffer;
 
 pub(crate) use descriptors::connections_max;
 pub(crate) use endpoint::{Address, Endpoint, Serves};

@@ -11,10 +11,10 @@ use tokio::task::JoinSet;
 use tracing::warn;
 
 use super::connection::{self, Protocol};
+use super::connection_slots::{self, AddressPlaces, ConnectionPlace};
 use super::front::Doors;
 use super::limits::Limits;
 use super::listen::{Accepted, Listener, ReachedAddress};
-use super::places::{self, AddressPlaces, ConnectionPlace};
 use super::tls::{self, Tls};
 
 /// How long accepting pauses after an error that the next attempt would meet again, such as no file descriptor left.
@@ -31,7 +31,7 @@ pub(crate) async fn serve(
     stop: watch::Receiver<bool>,
 ) {
     let limits = Arc::new(limits);
-    let places = places::share(limits.connections_max, listeners.iter().map(Listener::endpoint));
+    let places = connection_slots::share(limits.connections_max, listeners.iter().map(Listener::endpoint));
     let mut addresses = JoinSet::new();
     for (listener, places) in listeners.into_iter().zip(places) {
         let endpoint = listener.endpoint();

@@ -14,7 +14,7 @@ use http::Request;
 use http_body::{Body as HttpBody, Frame, SizeHint};
 use hyper::body::Incoming;
 
-use super::places::{Occupant, PageAnswer};
+use super::connection_slots::{Occupant, PageAnswer};
 use crate::memory::MemoryAccount;
 
 /// The memory of one open call without its messages.

@@ -19,7 +19,7 @@ use crate::auth::Tokens;
 use crate::wire::status;
 
 /// A call waits this long for a majority, and two election timeouts more, as in etcd.
-const PATIENCE: Duration = Duration::from_secs(5);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A running member.
 #[derive(Debug)]
@@ -58,7 +58,9 @@ impl Membership {
 
     /// Limits the wait for a majority. A write that times out may still happen.
     pub(crate) async fn in_time<T>(&self, work: impl Future<Output = T>) -> Result<T, storage::Error> {
-        timeout(PATIENCE + 2 * self.peers.settings.election, work).await.map_err(|_| storage::Error::OutcomeUnknown)
+        timeout(REQUEST_TIMEOUT + 2 * self.peers.settings.election, work)
+            .await
+            .map_err(|_| storage::Error::OutcomeUnknown)
     }
 
     /// Renews a lease at the leader. Answers its TTL; `None` if there is no such lease.

@@ -13,8 +13,8 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
 use tracing::warn;
 
+use super::connection_tasks::{EagerHandle, EagerTasks};
 use super::dial;
-use super::eager::{EagerHandle, EagerTasks};
 use super::protocol::{LARGE_BYTES, PeerAnswer, PeerGreeting, PeerQuestion, PeerRefusal};
 use super::settings::MemberSettings;
 use crate::metrics::Metrics;

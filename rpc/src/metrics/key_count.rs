@@ -14,7 +14,7 @@ use super::family::gauge;
 use crate::threads::on_own_thread;
 
 /// How long a page waits for a count. A slower count goes on, for the next page.
-const PATIENCE: Duration = Duration::from_millis(250);
+const COUNT_TIMEOUT: Duration = Duration::from_millis(250);
 
 static COUNTING: Semaphore = Semaphore::const_new(1);
 
@@ -30,7 +30,7 @@ impl KeyCount {
             let keys = keyspace.count_keys().ok();
             *latest.lock().unwrap_or_else(PoisonError::into_inner) = keys;
         };
-        drop(timeout(PATIENCE, on_own_thread(&COUNTING, count)).await);
+        drop(timeout(COUNT_TIMEOUT, on_own_thread(&COUNTING, count)).await);
     }
 
     /// `None` until the first count has ended.

@@ -14,7 +14,7 @@ use super::{Query, ServerView, answer};
 use crate::threads::on_own_thread;
 
 /// How long a check may take: as long as etcd gives a request.
-const PATIENCE: Duration = Duration::from_secs(7);
+const CHECK_TIMEOUT: Duration = Duration::from_secs(7);
 
 /// Limits concurrent checks. A check that hangs on the disk keeps its permit, so later checks time out too.
 static CHECKS: Semaphore = Semaphore::const_new(4);
@@ -105,7 +105,7 @@ async fn run(page: &CheckPage, checks: &[&'static Check], subject: Arc<dyn Serve
 pub(super) async fn timed<T: Send + 'static>(
     ask: impl FnOnce() -> Result<T, String> + Send + 'static,
 ) -> Result<T, String> {
-    match tokio::time::timeout(PATIENCE, on_own_thread(&CHECKS, ask)).await {
+    match tokio::time::timeout(CHECK_TIMEOUT, on_own_thread(&CHECKS, ask)).await {
         Ok(Ok(outcome)) => outcome,
         Ok(Err(error)) => Err(error.to_string()),
         Err(_) => Err("etcdserver: request timed out".to_owned()),

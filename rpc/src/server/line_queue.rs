@@ -18,7 +18,7 @@ const WAITING_MAX: usize = 1 << 20;
 /// The buffer capacity kept between writes, in bytes.
 const KEPT_MAX: usize = 64 << 10;
 /// How long the exit waits for unwritten lines. It does not wait for an output that has already been blocked this long.
-pub(super) const PATIENCE: Duration = Duration::from_secs(2);
+pub(super) const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 /// The pause before retrying a write to a full non-blocking output.
 const PAUSE: Duration = Duration::from_millis(5);
 
@@ -96,7 +96,7 @@ impl Queue {
     fn finish(&self, end: Instant) {
         let mut waiting = self.lock();
         while !waiting.is_done() {
-            let left = end.min(waiting.taken_at + PATIENCE).saturating_duration_since(Instant::now());
+            let left = end.min(waiting.taken_at + DRAIN_TIMEOUT).saturating_duration_since(Instant::now());
             if left.is_zero() {
                 return;
             }

@@ -16,7 +16,7 @@ use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{Layer, fmt, registry};
 
 use super::json_lines::JsonLines;
-use super::line_queue::{LineQueue, PATIENCE};
+use super::line_queue::{DRAIN_TIMEOUT, LineQueue};
 use crate::flags::{LogFormat, LogSettings};
 
 static STDERR: OnceLock<LineQueue> = OnceLock::new();
@@ -47,7 +47,7 @@ pub(crate) fn say_and_log(text: &str) {
 
 /// Writes the queued lines before the exit. Does not wait for a blocked output.
 pub(crate) fn finish() {
-    let end = Instant::now() + PATIENCE;
+    let end = Instant::now() + DRAIN_TIMEOUT;
     STDERR.get().into_iter().chain(others()).for_each(|lines| lines.finish(end));
 }
 

@@ -24,7 +24,7 @@ type Room = Option<Arc<MemoryAccount>>;
 impl Context {
     /// Reserves memory for the reply of a writing transaction. Errors, with nothing written: the reply is too large, or
     /// memory is short.
-    pub(super) async fn make_room(self: &Arc<Self>, caller: &Caller, txn: Txn) -> Result<(Txn, Room), Status> {
+    pub(super) async fn reserve_for_reply(self: &Arc<Self>, caller: &Caller, txn: Txn) -> Result<(Txn, Room), Status> {
         let (mut keys, mut is_long) = (0, false);
         count_reads(&txn, &mut keys, &mut is_long);
         if !is_long && keys <= KEYS_UNSEEN {
@@ -47,8 +47,8 @@ impl Context {
         Box::pin(self.reading(find)).await?
     }
 
-    /// Like `make_room`, for a deletion that returns the deleted keys.
-    pub(super) async fn make_room_for_deleted(
+    /// Like `reserve_for_reply`, for a deletion that returns the deleted keys.
+    pub(super) async fn reserve_for_deleted(
         self: &Arc<Self>,
         caller: &Caller,
         delete: DeleteRange,
@@ -57,7 +57,7 @@ impl Context {
             return Ok((delete, None));
         }
         let txn = Txn { success: vec![Op::DeleteRange(delete)], ..Txn::default() };
-        let (mut txn, room) = self.make_room(caller, txn).await?;
+        let (mut txn, room) = self.reserve_for_reply(caller, txn).await?;
         match txn.success.pop() {
             Some(Op::DeleteRange(delete)) => Ok((delete, room)),
             _ => unreachable!("it is the one that was put there"),

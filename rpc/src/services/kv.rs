@@ -148,7 +148,7 @@ impl Kv for KvService {
         let message =
             |context: &Context, reply: DeleteRangeReply| convert::delete_reply(context.header(reply.revision), reply);
         let deleted = async {
-            let (delete, room) = self.context.make_room_for_deleted(&caller, delete).await?;
+            let (delete, room) = self.context.reserve_for_deleted(&caller, delete).await?;
             let delete = self.context.keyspace.on_behalf_of(caller).commit_delete_range(delete);
             self.context.carried_out(delete, room, message).await
         };
@@ -176,7 +176,7 @@ impl Kv for KvService {
         self.context.check_sized(size)?;
         let message = |context: &Context, reply: TxnReply| convert::txn_reply(context.header(reply.revision), reply);
         let done = async {
-            let (txn, room) = self.context.make_room(&caller, txn).await?;
+            let (txn, room) = self.context.reserve_for_reply(&caller, txn).await?;
             let txn = self.context.keyspace.on_behalf_of(caller).commit_txn(txn, EFFORT_MAX);
             self.context.carried_out(txn, room, message).await
         };

@@ -9,8 +9,8 @@ use tonic::Status;
 
 use super::UiSettings;
 use super::work::PageTurn;
-use crate::past::when::When;
-use crate::past::{
+use crate::history_client::when::When;
+use crate::history_client::{
     ChangeStory, Dependents, KeySelection, KubeRegistry, PastClient, PastError, UndoPlan, UndoScope, one_key, pb,
 };
 use crate::wire::pb::etcdserverpb as etcd;
@@ -73,7 +73,7 @@ pub(super) enum PageCall {
 }
 
 fn is_veiled(key: &KeyId, reveal: bool) -> bool {
-    !reveal && crate::past::is_secret(&key.0, None)
+    !reveal && crate::history_client::is_secret(&key.0, None)
 }
 
 impl PageCall {

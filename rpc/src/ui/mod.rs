@@ -17,8 +17,8 @@ use serde_json::json;
 use sha2::{Digest, Sha256};
 
 use crate::edge::{ClientName, Grpc, authority, host_name};
+use crate::history_client::{PastClient, PastError};
 use crate::memory::MemoryAccount;
-use crate::past::{PastClient, PastError};
 use crate::wire::status;
 use work::{PageTurn, charged_body, unless_reclaimed};
 

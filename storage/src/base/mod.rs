@@ -23,61 +23,38 @@ use crate::log::ValueFiles;
 use crate::recent::PartData;
 use crate::recent::rows::{AlarmRow, Applied, LeaseRow, WriterRow};
 
-mod access_rows;
-mod backend;
-mod backward;
-mod build;
-mod carry;
-pub(crate) mod contain;
-mod cut;
-mod damaged;
-mod extract;
-mod fault;
-mod flush;
-pub(crate) mod hollow;
-mod homes;
-mod kept;
-mod key_rows;
-mod layout;
-mod meta;
-mod old_versions;
+pub(crate) mod copy;
+pub(crate) mod file;
 mod open;
-pub(crate) mod pacer;
-mod pieces;
-mod rewrite;
-mod rows;
+mod read;
 mod salvage;
-mod scan;
+pub(crate) mod schema;
 mod scrub;
-mod small;
-pub(crate) mod sort;
-mod sweep;
-mod tables;
 #[cfg(test)]
 mod tests;
-pub(crate) mod transfer;
 mod usage;
+mod write;
 
-use backend::Backend;
-pub(crate) use backward::{BackwardReader, ChangeHead};
-pub(crate) use build::Builder;
-pub(crate) use damaged::Damaged;
-pub(crate) use extract::NextVersion;
-use fault::InTable;
-pub(crate) use flush::{Garbage, LargeValues};
-use homes::ValueHomes;
-pub(crate) use kept::KeptHistory;
-pub(crate) use layout::FORMAT_WITH_HISTORY;
-use meta::Meta;
+pub(crate) use copy::builder::Builder;
+pub(crate) use copy::rewrite::{Rewrite, RewriteStep, unfinished};
+use file::backend::Backend;
+use file::errors::InTable;
 pub(crate) use open::check_pages;
 pub(crate) use open::{formats, reached};
-pub(crate) use rewrite::{Rewrite, RewriteStep, unfinished};
-use rows::BaseTxn;
+pub(crate) use read::backward_reader::{BackwardReader, ChangeHead};
+pub(crate) use read::index_extract::NextVersion;
 pub use salvage::Lost;
+pub(crate) use salvage::damaged_file::Damaged;
 pub(crate) use salvage::{SalvageTarget, Salvaged, salvage};
-pub(crate) use tables::TableId;
+pub(crate) use schema::kept_history::KeptHistory;
+pub(crate) use schema::layout::FORMAT_WITH_HISTORY;
+use schema::meta::Meta;
+use schema::rows::BaseTxn;
+pub(crate) use schema::tables::TableId;
+use schema::value_files::ValueHomes;
 use usage::Usage;
 pub(crate) use usage::{COMMIT_BYTES, worst_part_bytes};
+pub(crate) use write::flush::{Garbage, LargeValues};
 
 /// The contents of the small tables, loaded into memory at startup.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -174,9 +151,9 @@ pub(crate) struct Base {
 
 /// Base at one commit, for reading. Cheap to share; pins pages while it lives.
 pub(crate) struct Snapshot {
-    index: scan::ScannedRows,
-    history: scan::ScannedRows,
-    lease_keys: scan::ScannedRows,
+    index: read::scan::ScannedRows,
+    history: read::scan::ScannedRows,
+    lease_keys: read::scan::ScannedRows,
     txn: ReadTransaction,
     meta: Meta,
     kept: Option<KeptHistory>,
@@ -212,9 +189,9 @@ impl Base {
     /// is short, because dropping versions needs extra space at first. Errors: `NoSpace`, with nothing written; `Io`.
     pub(crate) fn reserve(&self, part: &PartData, garbage: Garbage) -> Result<Garbage, Error> {
         let (free, in_use) = (self.free_bytes()?, self.rewritten_bytes_max());
-        let fits = |choice: &Garbage| flush::worst_flush_bytes(part, *choice, in_use) <= free;
+        let fits = |choice: &Garbage| write::flush::worst_flush_bytes(part, *choice, in_use) <= free;
         let garbage = [garbage, Garbage::Keep].into_iter().find(fits).ok_or(Error::NoSpace)?;
-        self.backend.allow_ahead(free - flush::worst_flush_bytes(part, garbage, in_use));
+        self.backend.allow_ahead(free - write::flush::worst_flush_bytes(part, garbage, in_use));
         Ok(garbage)
     }
 
@@ -241,7 +218,7 @@ impl Base {
             if values == LargeValues::Leave {
                 txn.homes.borrow_mut().admit(part, &self.files);
             }
-            flush::write(txn, meta, part, garbage, values)
+            write::flush::write(txn, meta, part, garbage, values)
         };
         let report = self.following_usage(|| self.commit(write).inspect(|_| self.wrote(part)))?;
         if values == LargeValues::Leave {
@@ -269,7 +246,7 @@ impl Base {
     /// Runs one sweep step in one durable commit. Visits the next `rows_max` or so versions up to `compacted` and drops
     /// those below the floors of their keys. Errors, all fatal: `Io`, `Corrupt`.
     pub(crate) fn sweep(&self, compacted: Revision, rows_max: usize) -> Result<SweepReport, Error> {
-        self.following_usage(|| self.commit(|txn, meta| sweep::step(txn, meta, compacted, rows_max.max(1))))
+        self.following_usage(|| self.commit(|txn, meta| write::sweep::step(txn, meta, compacted, rows_max.max(1))))
     }
 
     /// Runs `work` in one durable commit. `work` receives the previous `meta` and returns the new one.
@@ -277,7 +254,7 @@ impl Base {
         let _commits = lock(&self.commits);
         let before = *self.meta();
         let scrub = lock(&self.scrub);
-        let (after, homes, report) = rows::durably(&self.database, |redb| {
+        let (after, homes, report) = schema::rows::durably(&self.database, |redb| {
             let mut txn = BaseTxn { redb, scrub: scrub.as_ref(), homes: self.homes().clone().into() };
             let (mut after, report) = work(&txn, &before)?;
             txn.homes.get_mut().write(redb, &mut after)?;
@@ -358,7 +335,7 @@ impl Snapshot {
         files: &Arc<ValueFiles>,
     ) -> Result<Snapshot, Error> {
         let txn = database.begin_read().in_table("begin")?;
-        let table = txn.open_table(tables::META).in_table("meta")?;
+        let table = txn.open_table(schema::tables::META).in_table("meta")?;
         let meta = Meta::read(&table)?;
         let (kept, homes) = (KeptHistory::read(&table, &meta)?, ValueHomes::read(&table, &meta, files)?);
         Ok(Snapshot { kept, homes, ..Snapshot::with(database, files, txn, meta)? })
@@ -393,7 +370,7 @@ impl Snapshot {
         })
     }
 
-    fn open_table(&self, id: TableId) -> Result<scan::ScannedRows, Error> {
+    fn open_table(&self, id: TableId) -> Result<read::scan::ScannedRows, Error> {
         self.txn.open_table(id.definition()).in_table(id.name())
     }
 

@@ -9,11 +9,13 @@ use std::sync::{Arc, Mutex};
 use redb::{BackendError, ConcurrencyMode, Database, ReadOnlyDatabase, ReadableDatabase};
 
 use crate::api::error::Error;
-use crate::base::backend::Backend;
-use crate::base::fault::InTable;
-use crate::base::meta::Meta;
+use crate::base::file::backend::Backend;
+use crate::base::file::errors::InTable;
+use crate::base::schema::layout;
+use crate::base::schema::meta::Meta;
+use crate::base::schema::tables;
 use crate::base::usage::Usage;
-use crate::base::{Base, Snapshot, layout, tables};
+use crate::base::{Base, Snapshot};
 use crate::fs::{File, FileSystem, OpenMode, Overlay};
 use crate::log::{Held, ValueFiles};
 use crate::recent::cost::PAGE_BYTES;

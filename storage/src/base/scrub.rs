@@ -18,14 +18,16 @@ use redb::ReadableTable;
 
 use crate::api::error::Error;
 use crate::api::types::RevisionPair;
-use crate::base::fault::InTable;
-use crate::base::layout::{HistoryValue, Indexed, Placed, Stored};
+use crate::base::file::errors::InTable;
+use crate::base::file::pacer::Pacer;
 use crate::base::open::beside;
-use crate::base::pacer::Pacer;
-use crate::base::pieces::PieceCheck;
-use crate::base::scan::ScannedRows;
-use crate::base::tables::{Sum, TableId};
-use crate::base::{Base, Snapshot, Totals, Version, layout, scan};
+use crate::base::read::pieces::PieceCheck;
+use crate::base::read::scan;
+use crate::base::read::scan::ScannedRows;
+use crate::base::schema::layout;
+use crate::base::schema::layout::{HistoryValue, Indexed, Placed, Stored};
+use crate::base::schema::tables::{Sum, TableId};
+use crate::base::{Base, Snapshot, Totals, Version};
 use crate::locks::lock;
 
 /// The most rows per step, regardless of size, because a flush has to wait for the step.

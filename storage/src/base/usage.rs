@@ -7,9 +7,10 @@
 use redb::ReadableTableMetadata;
 
 use crate::api::error::Error;
-use crate::base::fault::InTable;
-use crate::base::tables::{META, TableId};
-use crate::base::{Base, Snapshot, cut};
+use crate::base::file::errors::InTable;
+use crate::base::schema::tables::{META, TableId};
+use crate::base::write::value_rows;
+use crate::base::{Base, Snapshot};
 use crate::recent::PartData;
 use crate::recent::cost::{SMALL_ROW_BYTES, split_bytes};
 
@@ -17,7 +18,7 @@ use crate::recent::cost::{SMALL_ROW_BYTES, split_bytes};
 const COUNTED_BYTES_MAX: u64 = 256 << 20;
 
 /// The size of a redb page.
-pub(super) const PAGE_BYTES: u64 = cut::PAGE_BYTES as u64;
+pub(super) const PAGE_BYTES: u64 = value_rows::PAGE_BYTES as u64;
 /// redb's own tables, and ours while they are empty.
 pub(super) const EMPTY_BYTES: u64 = 256 << 10;
 /// The bytes that a deletion occupies until it is swept, for a key of typical length.

@@ -82,7 +82,7 @@ impl Published {
 /// Errors: `NoSpace`, with nothing written; `Io`, `Corrupt`.
 pub(super) fn follow(shared: &Shared) -> Result<(), Error> {
     let (view, policy, surplus) = {
-        let head = shared.head();
+        let head = shared.published();
         (head.view(), head.floor_demands.policy.clone(), head.surplus_bytes())
     };
     let (old, compacted, now) = (view.sources.base.kept(), view.compacted, shared.clock.monotonic());

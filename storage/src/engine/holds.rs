@@ -10,7 +10,7 @@ use crate::engine::shared::Published;
 use crate::locks::lock;
 
 /// A snapshot that delays a compaction ends after this time without a step.
-const PATIENCE: Duration = Duration::from_secs(30);
+const HOLD_IDLE_MAX: Duration = Duration::from_secs(30);
 
 /// Keeps a revision stored. Dropping it releases the revision.
 #[derive(Debug)]
@@ -42,7 +42,7 @@ impl Published {
     pub(crate) fn end_holds(&mut self, now: Duration) {
         let scarce = self.puts_lack_space();
         let stays = |hold: Arc<RevisionHold>| {
-            hold.revision >= self.compacted || (!scarce && now < *lock(&hold.last_step) + PATIENCE)
+            hold.revision >= self.compacted || (!scarce && now < *lock(&hold.last_step) + HOLD_IDLE_MAX)
         };
         self.holds.retain(|hold| hold.upgrade().is_some_and(stays));
     }

@@ -10,7 +10,7 @@ use crate::api::error::Error;
 use crate::api::types::Position;
 use crate::apply::command::Command;
 use crate::apply::unread::Settled;
-use crate::base::pacer::Pacer;
+use crate::base::file::pacer::Pacer;
 use crate::locks::{CountedCondvar, lock};
 use crate::log::frame::RECORD_HEAD_LEN;
 
@@ -268,7 +268,7 @@ mod tests {
     use std::cell::Cell;
 
     use super::*;
-    use crate::base::pacer::GATHER_FROM as MANY;
+    use crate::base::file::pacer::GATHER_FROM as MANY;
 
     const FRAME: usize = 1000;
 

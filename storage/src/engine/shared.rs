@@ -19,10 +19,10 @@ use crate::engine::budget::Budget;
 use crate::engine::floor::FloorDemands;
 use crate::engine::holds::RevisionHold;
 use crate::engine::lease_clock::LeaseClock;
-use crate::engine::pace::Pace;
+use crate::engine::maintain::pace::Pace;
+use crate::engine::maintain::requests::Requests;
 use crate::engine::queue::{Queue, QueueEnd};
-use crate::engine::requests::Requests;
-use crate::engine::space::Room;
+use crate::engine::space::DataVolume;
 use crate::locks::{CountedCondvar, lock};
 use crate::log::{Colleagues, Standing};
 use crate::meters::Meters;
@@ -105,13 +105,13 @@ pub(crate) struct Shared {
     /// Wakes reads that wait for a position.
     applied: Notify,
     pub(crate) queue: Queue,
-    pub(crate) lessor: LeaseClock,
+    pub(crate) lease_clock: LeaseClock,
     pub(crate) counts: RangeCounts,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) meters: Meters,
     /// Requests to rewrite base. Each names the position that base must have reached first.
     pub(crate) rewrites: Requests<Position, Shrunk>,
-    pub(crate) room: Room,
+    pub(crate) room: DataVolume,
     /// When the maintenance thread works.
     pub(crate) pace: Pace,
     /// Requests for a step of a scrub, each with the bytes to read at most.
@@ -130,7 +130,7 @@ impl Shared {
         queue: Queue,
         clock: Arc<dyn Clock>,
         meters: Meters,
-        room: Room,
+        room: DataVolume,
         base: Base,
         pace: Pace,
     ) -> Shared {
@@ -142,7 +142,7 @@ impl Shared {
             colleagues: OnceLock::new(),
             applied: Notify::new(),
             queue,
-            lessor: LeaseClock::default(),
+            lease_clock: LeaseClock::default(),
             counts: RangeCounts::default(),
             clock,
             meters,
@@ -167,7 +167,7 @@ impl Shared {
     pub(crate) fn replace_base(&self, copy: Base, snapshot: Arc<Snapshot>) {
         let copy = Arc::new(copy);
         let old = {
-            let mut head = self.head();
+            let mut head = self.published();
             head.take_base(snapshot, &copy);
             std::mem::replace(&mut *lock(&self.base), copy)
         };
@@ -179,13 +179,13 @@ impl Shared {
     }
 
     /// Locks the published state. Hold the guard only briefly.
-    pub(crate) fn head(&self) -> MutexGuard<'_, Published> {
+    pub(crate) fn published(&self) -> MutexGuard<'_, Published> {
         lock(&self.head)
     }
 
     /// Publishes the effects of a frame.
     pub(crate) fn publish_frame(&self, change: impl FnOnce(&mut Published)) {
-        let mut head = self.head();
+        let mut head = self.published();
         let compacted = head.compacted;
         change(&mut head);
         let compacts = head.compacted > compacted;
@@ -215,7 +215,7 @@ impl Shared {
 
     /// Publishes a change to the parts or to base.
     pub(crate) fn publish_base(&self, change: impl FnOnce(&mut Published)) {
-        change(&mut self.head());
+        change(&mut self.published());
         self.base_changed.notify_all();
     }
 
@@ -235,7 +235,7 @@ impl Shared {
         patience: Duration,
         mut done: impl FnMut(&Published) -> Option<T>,
     ) -> Option<T> {
-        let head = self.head();
+        let head = self.published();
         if let Some(result) = done(&head) {
             return Some(result);
         }
@@ -244,7 +244,7 @@ impl Shared {
     }
 
     fn wait<T>(&self, signal: &CountedCondvar, mut done: impl FnMut(&Published) -> Option<T>) -> T {
-        let mut head = self.head();
+        let mut head = self.published();
         loop {
             if let Some(result) = done(&head) {
                 return result;
@@ -255,14 +255,14 @@ impl Shared {
 
     /// Waits until `patience` is over or a part has to be flushed or the end has come.
     pub(crate) fn rest(&self, patience: Duration) {
-        let head = self.head();
+        let head = self.published();
         let busy = |head: &mut Published| head.sources.frozen.is_none() && self.over().is_none();
         drop(self.base_changed.wait_while(head, Some(patience), busy));
     }
 
     /// Asks for a flush of everything that is published. Returns the position that base will reach.
     pub(crate) fn request_flush(&self) -> Position {
-        let upto = self.head().position;
+        let upto = self.published().position;
         self.queue.request_flush(upto);
         upto
     }
@@ -270,7 +270,7 @@ impl Shared {
     /// Wakes all waiting threads to recheck their conditions.
     pub(crate) fn nudge(&self) {
         // Taking the lock orders this after a waiter's look at its condition.
-        drop(self.head());
+        drop(self.published());
         self.published.notify_all();
         self.applied.notify_waiters();
         self.base_changed.notify_all();
@@ -278,7 +278,7 @@ impl Shared {
 
     /// The newest view. Published data stays readable after the keyspace has failed.
     pub(crate) fn view(&self) -> View {
-        self.head().view()
+        self.published().view()
     }
 
     /// A view for reading at a revision. Errors: `Compacted`, `Future`.
@@ -291,7 +291,7 @@ impl Shared {
     /// A view for a request, with a count lookup if the request needs a count at the current revision. Errors:
     /// `Compacted`, `Future`.
     pub(crate) fn view_for(&self, request: &RangeRequest) -> Result<(View, Option<Question>), Error> {
-        let mut head = self.head();
+        let mut head = self.published();
         check_at(request.at, head.compacted, head.revision)?;
         Ok((head.view(), head.ask_count(request)))
     }
@@ -299,7 +299,7 @@ impl Shared {
     /// Caches the count that a reader found, if the reader holds a ticket.
     pub(crate) fn settle(&self, question: &Question, counted: Option<i64>) {
         if let Answer::Count(ticket) = question.answer {
-            self.head().tallies.settle(&question.start, question.end.as_ref(), ticket, counted);
+            self.published().tallies.settle(&question.start, question.end.as_ref(), ticket, counted);
         }
     }
 
@@ -309,7 +309,7 @@ impl Shared {
             self.base().refuse_changes();
         }
         self.queue.end(QueueEnd::Abrupt);
-        self.lessor.end();
+        self.lease_clock.end();
         self.nudge();
         self.failed.notify_waiters();
     }
@@ -323,7 +323,7 @@ impl Shared {
     /// Records that the committer has exited. Only the maintenance thread may still write to base.
     pub(crate) fn stop(&self) {
         self.stopped.store(true, Ordering::Release);
-        self.lessor.end();
+        self.lease_clock.end();
         self.nudge();
     }
 
@@ -341,7 +341,7 @@ impl Shared {
     pub(crate) async fn applied_up_to(&self, position: Position) -> Result<(), Error> {
         loop {
             let notified = self.applied.notified();
-            if self.head().position >= position {
+            if self.published().position >= position {
                 return Ok(());
             }
             self.over().map_or(Ok(()), Err)?;
@@ -352,7 +352,7 @@ impl Shared {
     /// True if this member is alone, or leads the term that was applied last.
     pub(crate) fn keeps_time(&self) -> bool {
         self.colleagues.get().is_none_or(|colleagues| {
-            let own = Standing { term: self.head().term, leader: Some(self.room.member) };
+            let own = Standing { term: self.published().term, leader: Some(self.room.member) };
             colleagues.standing() == own
         })
     }

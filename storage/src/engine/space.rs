@@ -25,7 +25,7 @@ use crate::log::LONG;
 
 /// The volume to measure and the limits that apply to it.
 #[derive(Debug)]
-pub(crate) struct Room {
+pub(crate) struct DataVolume {
     /// Reports the ballast as free space.
     pub(crate) fs: Arc<dyn FileSystem>,
     pub(crate) ballast: Arc<Ballast>,
@@ -37,16 +37,16 @@ pub(crate) struct Room {
     pub(crate) member: MemberId,
 }
 
-impl Room {
+impl DataVolume {
     pub(crate) fn new(
         fs: &Arc<dyn FileSystem>,
         path: PathBuf,
         member: MemberId,
         ballast: Arc<Ballast>,
         options: &Options,
-    ) -> Room {
+    ) -> DataVolume {
         let (limits, sticky) = (Limits::new(options), options.sticky_no_space);
-        Room { fs: fs.clone(), ballast, path, limits, sticky, member }
+        DataVolume { fs: fs.clone(), ballast, path, limits, sticky, member }
     }
 }
 
@@ -73,7 +73,7 @@ pub(crate) fn measure(shared: &Shared) -> io::Result<()> {
 
 fn publish(shared: &Shared, volume: Volume) {
     let deletions = shared.base().deletion_bytes();
-    let mut head = shared.head();
+    let mut head = shared.published();
     let (base, log, in_use) = (head.base_bytes.saturating_add(head.beside_bytes), head.log_bytes, head.in_use);
     let measured = Measured { total: volume.total, free: volume.free, base, log, in_use, deletions };
     head.budget = Budget::new(&shared.room.limits, &measured);
@@ -84,17 +84,17 @@ fn publish(shared: &Shared, volume: Volume) {
 /// rewrite's copy or the replaced base. Errors: `Io`, `Corrupt`.
 pub(crate) fn update(shared: &Shared, beside: u64) -> Result<(), Error> {
     let room = &shared.room;
-    shared.head().beside_bytes = beside;
+    shared.published().beside_bytes = beside;
     // If the measurement fails, the previous one stays valid.
     let Ok(volume) = room.fs.volume(&room.path) else { return Ok(()) };
     let free = volume.free.saturating_sub(room.ballast.bytes());
     room.ballast.restore(free);
     publish(shared, volume);
-    if shared.head().wants_count() {
+    if shared.published().wants_count() {
         // The upper bound of the pages in use is near a limit, so get a better figure.
-        let (base, snapshot) = (shared.base(), shared.head().sources.base.clone());
+        let (base, snapshot) = (shared.base(), shared.published().sources.base.clone());
         base.learn_usage(&snapshot)?;
-        shared.head().learn(&base);
+        shared.published().learn(&base);
         publish(shared, volume);
     }
     clear_if_there_is_room(shared)
@@ -103,7 +103,7 @@ pub(crate) fn update(shared: &Shared, beside: u64) -> Result<(), Error> {
 fn clear_if_there_is_room(shared: &Shared) -> Result<(), Error> {
     let room = &shared.room;
     let (flush, clear) = {
-        let head = shared.head();
+        let head = shared.published();
         if !head.out_of_room_alarm {
             return Ok(());
         }

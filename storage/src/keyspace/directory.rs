@@ -26,7 +26,7 @@ use crate::api::env::Entropy;
 use crate::api::error::Error;
 use crate::api::types::{LogId, MemberId};
 use crate::base;
-use crate::base::sort;
+use crate::base::copy::sort;
 use crate::fs::{FileSystem, HeldLock, OpenMode, Repairs};
 use crate::locks::lock;
 use crate::log::{LOG_DIRECTORY as LOG, Log};

@@ -63,7 +63,7 @@ impl PastVersion {
 impl Keyspace {
     /// A view of the history. Without `keep_history` its floor is the compacted revision.
     pub fn history(&self) -> HistoryView {
-        let head = self.inner.shared.head();
+        let head = self.inner.shared.published();
         let mut floors = head.kept().map_or(KeyFloors::even(head.compacted), |kept| kept.floors(head.compacted));
         floors.gaps.extend(head.sources.parts().flat_map(|part| part.read().forgotten.clone()));
         floors.floor = floors.floor.max(Revision::FIRST);

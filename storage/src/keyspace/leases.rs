@@ -63,7 +63,7 @@ impl Keyspace {
                         return Err(Error::OutcomeUnknown);
                     }
                 }
-                match keyspace.inner.shared.lessor.keep_alive(id, keyspace.inner.shared.clock.monotonic()) {
+                match keyspace.inner.shared.lease_clock.keep_alive(id, keyspace.inner.shared.clock.monotonic()) {
                     KeepAlive::Unknown => return Ok(None),
                     KeepAlive::Ended => return Err(Error::Stopped),
                     KeepAlive::Renewed(ttl) => {
@@ -91,7 +91,7 @@ impl Keyspace {
     pub fn lease_time_to_live(&self, id: LeaseId, keys: bool) -> Result<Option<LeaseTimeToLive>, Error> {
         let shared = &self.inner.shared;
         let view = shared.view();
-        let Some((granted_ttl, left_ms)) = shared.lessor.time_to_live(id, shared.clock.monotonic()) else {
+        let Some((granted_ttl, left_ms)) = shared.lease_clock.time_to_live(id, shared.clock.monotonic()) else {
             return Ok(None);
         };
         let keys = if keys { view.sources.lease_keys(id)? } else { Vec::new() };
@@ -100,7 +100,7 @@ impl Keyspace {
 
     /// The ids of all leases, earliest deadline first.
     pub fn leases(&self) -> Vec<LeaseId> {
-        self.inner.shared.lessor.ids()
+        self.inner.shared.lease_clock.ids()
     }
 
     /// A positive id that nobody can guess.

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use crate::api::error::Error;
 use crate::api::options::{Environment, Options};
 use crate::api::types::{MemberId, Position, WriterId};
-use crate::base::transfer::{self, StatePieces};
+use crate::base::copy::transfer::{self, StatePieces};
 use crate::base::{self, Base, Garbage};
-use crate::engine::scrub::ScrubRun;
+use crate::engine::maintain::scrub::ScrubRun;
 use crate::fs::Ballast;
 use crate::keyspace::directory::Directory;
 use crate::keyspace::pending::{Pending, block_on};
@@ -183,7 +183,7 @@ impl Keyspace {
     /// Closes, and fails unless the database file has everything: the log is about to be deleted.
     fn close_flushed(self) -> Result<(), Error> {
         self.close()?;
-        let head = self.inner.shared.head();
+        let head = self.inner.shared.published();
         if head.sources.base.applied().position == head.position { Ok(()) } else { Err(Error::NoSpace) }
     }
 }

@@ -35,10 +35,10 @@ use crate::watch::hub::Hub;
 mod answer_size;
 pub(crate) mod committed;
 pub(crate) mod directory;
-pub(crate) mod erasing;
+pub(crate) mod erasure;
 pub(crate) mod formats;
+mod history_policy;
 pub(crate) mod history_view;
-mod keeping;
 pub(crate) mod leases;
 pub(crate) mod listing;
 pub(crate) mod member;
@@ -148,7 +148,7 @@ impl Keyspace {
     /// version that they need.
     pub fn compact(&self, revision: i64) -> Pending<Revision> {
         let done = |reply| if let Reply::Done(revision, _) = reply { Some(revision) } else { None };
-        let published = self.inner.shared.head().revision;
+        let published = self.inner.shared.published().revision;
         let needed = Revision(revision).min(published);
         if self.inner.hub.reached() >= needed {
             return self.send(Command::Compact(revision), done);
@@ -196,7 +196,7 @@ impl Keyspace {
 
     /// The current revision.
     pub fn revision(&self) -> Revision {
-        self.inner.shared.head().revision
+        self.inner.shared.published().revision
     }
 
     /// A new stream of watches.
@@ -226,7 +226,7 @@ impl Keyspace {
 
     /// The current state.
     pub fn status(&self) -> Status {
-        let head = self.inner.shared.head();
+        let head = self.inner.shared.published();
         Status {
             revision: head.revision,
             compacted: head.compacted,
@@ -264,7 +264,7 @@ impl Keyspace {
     /// Errors, with the file unchanged: `NoRoomToShrink`, `ShrinkFailed`, `Stopped`; the error that ended the keyspace.
     pub fn defragment(&self) -> Pending<Shrunk> {
         let shared = &self.inner.shared;
-        let asked = shared.rewrites.add(shared.head().position);
+        let asked = shared.rewrites.add(shared.published().position);
         shared.request_flush();
         shared.nudge();
         if let Some(error) = shared.over() {
@@ -329,7 +329,7 @@ impl Keyspace {
         let shared = &self.inner.shared;
         let queued = shared.queue.bytes() as u64;
         let ask = || {
-            let head = shared.head();
+            let head = shared.published();
             let remaining = head.remaining(queued);
             let fits = !head.out_of_room && command_bytes(bytes as u64) <= remaining;
             // The committer waits until history has made room.
@@ -359,7 +359,7 @@ impl Keyspace {
             return Ok(());
         }
         // Check this after the outcome: a command is published before its reply is sent.
-        if shared.head().alarms.iter().any(|alarm| alarm.kind == AlarmKind::NoSpace) {
+        if shared.published().alarms.iter().any(|alarm| alarm.kind == AlarmKind::NoSpace) {
             return Ok(());
         }
         let command = Command::OutOfRoom(self.inner.identity.member, true);

@@ -15,14 +15,14 @@ use crate::api::reply::OpenReport;
 use crate::api::types::{Digest, Position, WriterId};
 use crate::apply::State;
 use crate::base::{self, Base, Snapshot};
-use crate::engine::committer::{self, Committer, Writer};
-use crate::engine::maintenance;
-use crate::engine::pace::Pace;
+use crate::engine::commit::value_spans::ValueSpotter;
+use crate::engine::commit::{self, Committer, Writer};
+use crate::engine::maintain;
+use crate::engine::maintain::pace::Pace;
+use crate::engine::maintain::scrub::ScrubRun;
 use crate::engine::queue::Queue;
-use crate::engine::scrub::ScrubRun;
 use crate::engine::shared::{Published, Shared};
-use crate::engine::space::{self, Room};
-use crate::engine::spotting::ValueSpotter;
+use crate::engine::space::{self, DataVolume};
 use crate::fs::{Ballast, Ballasted, FileSystem, Repairs};
 use crate::keyspace::directory::{Directory, Identity};
 use crate::keyspace::pending::block_on;
@@ -176,7 +176,7 @@ pub(super) fn start(
     let head = Published::new(&state, member, sources, log.size_bytes(), &base);
     let pace = Pace::new(options.tuning.by_turns);
     let queue = Queue::new(options.queue_commands, options.queue_bytes);
-    let mut room = Room::new(&environment.fs, directory.base(), directory.identity.member, ballast, options);
+    let mut room = DataVolume::new(&environment.fs, directory.base(), directory.identity.member, ballast, options);
     if log.colleagues().is_some() {
         // A shared log keeps as much again for members that lag.
         room.limits.log = room.limits.log.saturating_mul(2);
@@ -195,13 +195,13 @@ pub(super) fn start(
     let frames_replayed = accepted.inspect_err(|_| shared.base().halt())?;
     space::measure(&shared)
         .map_err(|error| Error::io(format!("looking for room beside {}", shared.room.path.display()), &error))?;
-    shared.lessor.start(&state.leases, state.applied.time_ms, environment.clock.monotonic());
+    shared.lease_clock.start(&state.leases, state.applied.time_ms, environment.clock.monotonic());
     let hub = Arc::new(Hub::new(state.applied.revision, options.watch_queue_bytes));
     let mut writer = new_writer(&state, directory.identity, environment);
     if let Some(colleagues) = log.colleagues() {
         // A frame of the previous process may still be committed, so the state alone does not tell its generation.
         writer.generation = writer.generation.max(colleagues.starts());
-        shared.lessor.share();
+        shared.lease_clock.share();
         let waking = Arc::downgrade(&shared);
         shared
             .colleagues
@@ -320,7 +320,7 @@ impl Threads {
         self.others.push(spawn(
             "maintenance",
             shared,
-            move || maintenance::run(&for_base, &base_ended, scrub, &sweep_rows),
+            move || maintain::run(&for_base, &base_ended, scrub, &sweep_rows),
             |shared| {
                 shared.pace.end();
                 let error = shared.over().unwrap_or(Error::Stopped);
@@ -328,7 +328,7 @@ impl Threads {
                 shared.rewrites.answer_all(&Err(error));
             },
         )?);
-        self.committer = Some(spawn("committer", shared, move || committer.run(), committer::leave)?);
+        self.committer = Some(spawn("committer", shared, move || committer.run(), commit::leave)?);
         Ok(())
     }
 

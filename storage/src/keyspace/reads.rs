@@ -54,7 +54,7 @@ impl Keyspace {
         let shared = &self.inner.shared;
         // Counts belong to the view, so they are asked for before the branch is known.
         let (view, mut questions) = {
-            let mut head = shared.head();
+            let mut head = shared.published();
             let ops = txn.success.iter().chain(&txn.failure);
             let reads = ops.filter_map(|op| if let Op::Range(read) = op { Some(read) } else { None });
             let questions: Vec<_> = reads.filter_map(|read| Some((read, head.ask_count(read)?, None))).collect();

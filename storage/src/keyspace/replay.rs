@@ -15,8 +15,8 @@ use crate::api::types::{Position, RevisionPair};
 use crate::apply::command::Command;
 use crate::apply::{Incoming, State};
 use crate::base::{Garbage, LargeValues, Snapshot};
-use crate::engine::committer::decode;
-use crate::engine::maintenance;
+use crate::engine::commit::decode;
+use crate::engine::maintain;
 use crate::engine::shared::{Published, Shared};
 use crate::keyspace::open::COMMITTER_STACK;
 use crate::log::frame::Frame;
@@ -110,14 +110,14 @@ impl ReplayStep {
         failpoint!(Replay, Err);
         let (end, bytes) = (last.position.next(), frames.iter().map(|frame| frame.bytes.len()).sum());
         let frames = frames.into_iter().map(|stored| decoded(log, stored)).collect::<Result<Vec<_>, _>>()?;
-        let base = shared.head().sources.base.clone();
+        let base = shared.published().sources.base.clone();
         let known = Arc::new(look_up(&base, &frames)?);
         Ok(Some(ReplayStep { frames, known, base, end, bytes }))
     }
 
     fn apply(self, shared: &Shared, state: &mut State, bounds: Bounds) -> Result<u64, Error> {
         for frame in &self.frames {
-            let now = shared.head().sources.clone();
+            let now = shared.published().sources.clone();
             // A flush invalidates the prefetched versions.
             let counts = Arc::ptr_eq(&now.base, &self.base);
             let sources = Sources { known: counts.then(|| self.known.clone()), ..now };
@@ -135,9 +135,8 @@ impl ReplayStep {
 /// flushes. A third part requires flushing the first. On a full disk all changes stay in memory, which has room for the
 /// whole log: a start must not need more disk space.
 fn make_way(shared: &Shared, state: &State) -> Result<(), Error> {
-    let sources = shared.head().sources.clone();
-    let full =
-        sources.frozen.as_ref().map(|part| maintenance::flush_part(shared, part, Garbage::Drop, LargeValues::Copy));
+    let sources = shared.published().sources.clone();
+    let full = sources.frozen.as_ref().map(|part| maintain::flush_part(shared, part, Garbage::Drop, LargeValues::Copy));
     match full {
         Some(Err(Error::NoSpace)) => {
             shared.publish_base(|head| head.out_of_room = true);
@@ -154,7 +153,7 @@ fn make_way(shared: &Shared, state: &State) -> Result<(), Error> {
 /// Flushes all replayed changes. Errors: `NoSpace`; `Io`, `Corrupt`.
 pub(crate) fn settle(shared: &Shared, state: &State) -> Result<(), Error> {
     loop {
-        let sources = shared.head().sources.clone();
+        let sources = shared.published().sources.clone();
         let part = match sources.frozen {
             Some(part) => part,
             None if state.applied.position > sources.base.applied().position => {
@@ -164,7 +163,7 @@ pub(crate) fn settle(shared: &Shared, state: &State) -> Result<(), Error> {
             }
             None => return Ok(()),
         };
-        maintenance::flush_part(shared, &part, Garbage::Keep, LargeValues::Copy)?;
+        maintain::flush_part(shared, &part, Garbage::Keep, LargeValues::Copy)?;
     }
 }
 

@@ -33,7 +33,7 @@ impl Keyspace {
     /// True if a part waits to be flushed.
     #[doc(hidden)]
     pub fn part_waits(&self) -> bool {
-        self.inner.shared.head().sources.frozen.is_some()
+        self.inner.shared.published().sources.frozen.is_some()
     }
 
     /// Holds or releases the queue. Commands that arrive while it is held form one frame.

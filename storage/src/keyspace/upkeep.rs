@@ -37,7 +37,7 @@ impl Keyspace {
 impl Keyspace {
     /// The limit at which puts are refused: the quota, or less if the volume is small or full.
     pub fn data_limit(&self) -> DataLimit {
-        self.inner.shared.head().data_limit()
+        self.inner.shared.published().data_limit()
     }
 
     /// The metrics. Looks at every stream of watches.
@@ -46,7 +46,7 @@ impl Keyspace {
         let (queued_commands, queued_bytes) = shared.queue.waiting();
         let (written, written_elsewhere) = meters.traffic.read();
         let (active, frozen) = {
-            let head = shared.head();
+            let head = shared.published();
             (head.sources.active.clone(), head.sources.frozen.clone())
         };
         Metrics {

@@ -10,13 +10,13 @@ use crate::api::error::Error;
 use crate::api::options::{Environment, Options};
 use crate::api::types::{Digest, MemberId, Position, Revision, RevisionPair};
 use crate::apply::State;
-use crate::base::hollow::Hollow;
+use crate::base::schema::hollow_versions::Hollow;
 use crate::base::{self, Base, Damaged, Garbage, Lost, SalvageTarget, Salvaged};
-use crate::engine::committer;
-use crate::engine::pace::Pace;
+use crate::engine::commit;
+use crate::engine::maintain::pace::Pace;
 use crate::engine::queue::Queue;
 use crate::engine::shared::{Published, Shared};
-use crate::engine::space::Room;
+use crate::engine::space::DataVolume;
 use crate::fs::Ballast;
 use crate::keyspace::directory::Directory;
 use crate::keyspace::open::on_a_large_stack;
@@ -198,7 +198,7 @@ impl SalvageWork<'_> {
         let (path, member) = (directory.ballast(), directory.identity.member);
         let none = Ballast::open(&self.environment.fs, &path, 0);
         let none = none.map_err(|error| Error::io(format!("opening {}", path.display()), &error))?;
-        let room = Room::new(&self.environment.fs, directory.base(), member, Arc::new(none), self.options);
+        let room = DataVolume::new(&self.environment.fs, directory.base(), member, Arc::new(none), self.options);
         let head = Published::new(&state, room.member, sources, log.size_bytes(), &base);
         let queue = Queue::new(self.options.queue_commands, self.options.queue_bytes);
         let clock = self.environment.clock.clone();
@@ -234,7 +234,7 @@ fn behind(revision: Revision) -> (Revision, Revision) {
 fn first_undecodable(log: &mut LocalLog, from: Position) -> Result<Option<(Position, Error)>, Error> {
     for frame in frames(log, from, Position(u64::MAX)) {
         let frame = frame?;
-        if let Err(error) = committer::decode(&frame) {
+        if let Err(error) = commit::decode(&frame) {
             return Ok(Some((frame.position, error)));
         }
     }

@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use crate::api::error::Error;
 use crate::api::types::{Position, Revision};
-use crate::base::contain::catch_redb_panic;
+use crate::base::file::panics::catch_redb_panic;
 use crate::base::{self, Snapshot};
-use crate::engine::committer;
+use crate::engine::commit;
 use crate::fs::FileSystem;
 use crate::keyspace::directory::Directory;
 use crate::keyspace::open::{check_log, on_a_large_stack};
@@ -96,7 +96,7 @@ fn verify_base(
 }
 
 /// The log. If its beginning is damaged, the part that the database file lacks.
-pub(super) fn look(
+pub(crate) fn look(
     fs: &Arc<dyn FileSystem>,
     directory: &Directory,
     applied: Option<Applied>,
@@ -123,7 +123,7 @@ fn walk(mut log: LocalLog, applied: Option<Applied>) -> Result<u64, Error> {
     let mut ahead = 0;
     for frame in frames(&mut log, next, Position(u64::MAX)) {
         let frame = frame?;
-        committer::decode(&frame).map_err(|error| undecodable(frame.position, error))?;
+        commit::decode(&frame).map_err(|error| undecodable(frame.position, error))?;
         ahead += 1;
     }
     Ok(ahead)

@@ -10,7 +10,7 @@ use crate::api::error::Error;
 use crate::api::permit::ReadPermit;
 use crate::api::reply::KeyValue;
 use crate::api::types::{LeaseId, Revision, RevisionPair};
-use crate::base::hollow::Hollow;
+use crate::base::schema::hollow_versions::Hollow;
 use crate::base::{BackwardReader, ChangeHead, NextVersion, Snapshot, ValuePlace, Version};
 use crate::recent::{Part, Scanned};
 

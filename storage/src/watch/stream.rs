@@ -26,7 +26,7 @@ impl WatchStream {
     pub fn create(&self, spec: WatchSpec) {
         let mut all = self.hub.lock();
         // Read under the hub's lock: nothing above `reached` is delivered between this and the registration.
-        let current = self.shared.head().revision;
+        let current = self.shared.published().revision;
         let mut inner = self.mailbox.lock();
         if inner.ended {
             return;
@@ -48,7 +48,7 @@ impl WatchStream {
     /// Ends a watch; answered by `Canceled` on the stream; an unknown id is ignored.
     pub fn cancel(&self, id: WatchId) {
         let mut all = self.hub.lock();
-        let revision = self.shared.head().revision;
+        let revision = self.shared.published().revision;
         let mut inner = self.mailbox.lock();
         if let Some(watch) = inner.watches.remove(&id) {
             all.registry.remove(&watch.spec.range, self.mailbox.watcher(id, &watch.spec));
@@ -61,7 +61,7 @@ impl WatchStream {
     /// revision.
     pub fn request_progress(&self) {
         let all = self.hub.lock();
-        let current = self.shared.head().revision;
+        let current = self.shared.published().revision;
         self.mailbox.request_progress(all.reached, current);
     }
 

@@ -17,7 +17,7 @@ use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 
 use super::JsonCall;
 use super::conversation::{Farewell, converse};
-use crate::edge::places::GatewayCall;
+use crate::edge::connection_slots::GatewayCall;
 
 /// RFC 6455 appends this to the client's key.
 const KEY_SUFFIX: &[u8] = b"258EAFA5-E914-47DA-95CA-C5AB0DC85B11";

@@ -3,9 +3,9 @@
 use std::iter;
 
 use super::*;
-use crate::base::flush::VersionSummary;
-use crate::base::key_rows::{self, KeyRow};
-use crate::base::rows::{BaseTxn, Rows};
+use crate::base::schema::rows::{BaseTxn, Rows};
+use crate::base::write::flush::VersionSummary;
+use crate::base::write::key_rows::{self, KeyRow};
 use crate::base::{Snapshot, Totals};
 
 /// Keys in one commit.

@@ -5,9 +5,9 @@ use std::iter::Peekable;
 use super::rebuilt::RebuiltKind;
 use super::*;
 use crate::api::change::{Change, ChangeKind};
-use crate::base::layout::{HistoryValue, Stored};
-use crate::base::pieces::PieceCheck;
-use crate::base::sort::{SortRecord, Sorted};
+use crate::base::copy::sort::{SortRecord, Sorted};
+use crate::base::read::pieces::PieceCheck;
+use crate::base::schema::layout::{HistoryValue, Stored};
 
 /// The result of joining `index` and `history`. Uses memory only for damaged versions and for sorting.
 #[derive(Debug, Default)]

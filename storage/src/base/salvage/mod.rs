@@ -6,12 +6,13 @@
 //! surviving row identifies the lost key and revision.
 //!
 //! Replaying the log needs all versions, but rarely their values. So a version that certainly existed and lacks known
-//! fields is kept temporarily as *hollow* (`crate::base::hollow`). This covers a version without its value, and a
+//! fields is kept temporarily as *hollow* (`crate::base::schema::hollow_versions`). This covers a version without its value, and a
 //! version found only in a complete `history`. Hollow versions are removed after the replay.
 //!
 //! If any version is missing, the history is incomplete, so the current revision becomes the compacted revision. A key
 //! that lost its newest version is left out entirely, because an older version would appear to be current.
 
+pub(super) mod damaged_file;
 mod hollow;
 mod join;
 mod rebuilt;
@@ -26,18 +27,18 @@ use bytes::Bytes;
 use self::join::Join;
 use self::rebuilt::Rebuilt;
 use self::small::Small;
-use super::build::Builder;
-use super::cut::{self, Page};
-use super::damaged::{Damaged, Met};
-use super::layout::{self, Indexed, Placed};
-use super::meta::Meta;
-use super::pieces::PieceCheck;
-use super::tables::{Sum, TableId};
+use super::copy::builder::Builder;
+use super::read::pieces::PieceCheck;
+use super::salvage::damaged_file::{Damaged, Met};
+use super::schema::layout::{self, Indexed, Placed};
+use super::schema::meta::Meta;
+use super::schema::tables::{Sum, TableId};
+use super::write::value_rows::{self, Page};
 use super::{Base, ValuePlace, Version};
 use crate::api::error::Error;
 use crate::api::types::{Digest, Position, Revision, RevisionPair};
-use crate::base::hollow::{Hollow, Unknown};
-use crate::base::sort::Sorter;
+use crate::base::copy::sort::Sorter;
+use crate::base::schema::hollow_versions::{Hollow, Unknown};
 use crate::fs::FileSystem;
 use crate::recent::rows::Applied;
 
@@ -227,7 +228,7 @@ impl Copy<'_> {
             }
             if let Some(value) = layout::pointer(&place, &row) {
                 let (key, mut rows) = (layout::read_history_row(&place, &row)?.key, Vec::new());
-                cut::push_value(at, key, &reader.read(value)?, &mut page, &mut rows);
+                value_rows::push_value(at, key, &reader.read(value)?, &mut page, &mut rows);
                 return rows.iter().try_for_each(|(place, row)| builder.append(TableId::History, place, row));
             }
             chain.get_or_insert_with(PieceCheck::default).pass(&place, &row)?;

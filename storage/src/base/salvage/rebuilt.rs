@@ -1,7 +1,7 @@
 //! Rebuilds versions that lost their index rows from `history`, as far as possible.
 
 use super::*;
-use crate::base::layout::HistoryValue;
+use crate::base::schema::layout::HistoryValue;
 
 /// The versions to rebuild, by key. Used only if `history` is complete, so that the set of versions is certain.
 #[derive(Debug, Default)]

@@ -3,8 +3,8 @@
 use super::*;
 use crate::access::Access;
 use crate::api::types::LeaseId;
-use crate::base::access_rows;
-use crate::base::small::{read_alarm, read_lease, read_mark, read_writer};
+use crate::base::schema::access_rows;
+use crate::base::schema::small_tables::{read_alarm, read_lease, read_mark, read_writer};
 use crate::base::usage::SMALL;
 
 /// A summary of the readable rows of the small tables.

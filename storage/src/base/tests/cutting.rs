@@ -3,10 +3,10 @@
 use redb::ReadableTableMetadata;
 
 use super::build::everything;
-use super::cut::{CUT_MIN_BYTES, PAGE_BYTES, Page, Row, push_rows};
-use super::fault::InTable;
-use super::pieces::PieceCheck;
 use super::*;
+use crate::base::file::errors::InTable;
+use crate::base::read::pieces::PieceCheck;
+use crate::base::write::value_rows::{CUT_MIN_BYTES, PAGE_BYTES, Page, Row, push_rows};
 use crate::fs::SimFs;
 
 pub(super) fn value(len: usize, seed: usize) -> Vec<u8> {

@@ -9,7 +9,7 @@ fn changes(from: i64, count: i64) -> Vec<Change> {
 #[test]
 fn after_a_failed_call_base_refuses_and_the_file_holds_one_part_or_both() {
     // As the thread that flushes does: before a sync pages are written back.
-    crate::base::pacer::Pacer::enter_background();
+    crate::base::file::pacer::Pacer::enter_background();
     let (mut failed, mut old, mut new) = (0, 0, 0);
     for calls in 0..200 {
         let disk = MemoryDisk::new();

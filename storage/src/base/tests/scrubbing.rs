@@ -1,10 +1,10 @@
 //! A scrub in steps: no false alarm whatever goes on between them, and no damage that changes an answer is passed over.
 
 use super::build::{Row, everything, try_everything};
-use super::fault::InTable;
 use super::model::Model;
 use super::*;
-use crate::base::contain::catch_redb_panic;
+use crate::base::file::errors::InTable;
+use crate::base::file::panics::catch_redb_panic;
 use crate::fs::SimFs;
 use crate::fs::sim::Prng;
 

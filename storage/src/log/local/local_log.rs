@@ -219,7 +219,7 @@ impl LocalLog {
         if frame.len() > limit {
             return Err(AppendError::TooLarge { size: frame.len(), limit });
         }
-        self.make_room(frame.len(), digest)?;
+        self.roll_if_full(frame.len(), digest)?;
         let (position, offset, layout) = (self.end, self.offset, self.active().header.layout);
         let need = layout.stretch(frame.len());
         let zeros = self.zeros_ahead(need as u64);
@@ -416,7 +416,7 @@ impl LocalLog {
     }
 
     /// Ensures that a frame of `len` bytes fits into the last segment. Writes nothing of the frame.
-    fn make_room(&mut self, len: usize, digest: Digest) -> Result<(), AppendError> {
+    fn roll_if_full(&mut self, len: usize, digest: Digest) -> Result<(), AppendError> {
         let active = self.active().header;
         let (layout, fits) = (self.layout(), self.offset + active.layout.stretch(len) as u64 <= active.len);
         // A large frame begins its segment: only there does a start expect so long a torn tail.

@@ -87,12 +87,12 @@ fn a_scrub_reads_the_files_and_writes_nothing() {
 /// Puts a value that is in the log and not in base: a flush that was asked for before has ended.
 fn put_in_log_alone(keyspace: &Keyspace, value: &'static str) {
     loop {
-        let position = |keyspace: &Keyspace| keyspace.inner.shared.head().sources.base.applied().position;
+        let position = |keyspace: &Keyspace| keyspace.inner.shared.published().sources.base.applied().position;
         let before = position(keyspace);
         for n in 0..4 {
             keyspace.put(put(&format!("last {n}"), value)).wait().unwrap();
         }
-        if position(keyspace) == before && keyspace.inner.shared.head().sources.frozen.is_none() {
+        if position(keyspace) == before && keyspace.inner.shared.published().sources.frozen.is_none() {
             return;
         }
         keyspace.flush().unwrap();

@@ -117,8 +117,8 @@ fn a_keep_alive_that_waits_for_an_expiry_is_answered_at_the_end() {
     let keyspace = Machine::new(1).open().unwrap();
     keyspace.lease_grant(Some(LeaseId(5)), 10).wait().unwrap();
     // The committer sleeps: it does not know yet that the clock has moved.
-    let lessor = &keyspace.inner.shared.lessor;
-    let KeepAlive::Expiring(outcome) = lessor.keep_alive(LeaseId(5), Duration::from_secs(11)) else {
+    let lease_clock = &keyspace.inner.shared.lease_clock;
+    let KeepAlive::Expiring(outcome) = lease_clock.keep_alive(LeaseId(5), Duration::from_secs(11)) else {
         panic!("the lease has run out")
     };
     keyspace.close().unwrap();

@@ -217,7 +217,8 @@ fn values_leave_the_log_before_anybody_else_gets_it() {
     base::Snapshot::of_file(&fs, &dir().join("base.redb"), 1 << 20).unwrap().verify().unwrap();
 
     let sender = machine.after_power_cut(CrashStyle::KeepAll).open().unwrap();
-    base::transfer::receive(&fs, Path::new("/received"), 1 << 20, sender.state_pieces(Position(1)).unwrap()).unwrap();
+    base::copy::transfer::receive(&fs, Path::new("/received"), 1 << 20, sender.state_pieces(Position(1)).unwrap())
+        .unwrap();
 
     let environment = machine.environment();
     let id = keyspace::directory::Directory::open_read_only(&environment.fs, &dir()).unwrap().identity.log;

@@ -111,7 +111,7 @@ fn a_keep_alive_that_finds_a_lease_run_out_while_its_renewal_is_logged_is_answer
     };
     let outcome = slow.during_an_append(first, |keyspace| {
         slow.machine.clock.advance(2);
-        match keyspace.inner.shared.lessor.keep_alive(id, keyspace.inner.shared.clock.monotonic()) {
+        match keyspace.inner.shared.lease_clock.keep_alive(id, keyspace.inner.shared.clock.monotonic()) {
             KeepAlive::Expiring(outcome) => outcome,
             other => panic!("{other:?}"),
         }
@@ -198,7 +198,7 @@ fn a_request_that_an_earlier_flush_fulfils_leaves_later_writes_in_memory() {
     let asked = shared.request_flush();
     keyspace.put(put("later", "2")).wait().unwrap();
     assert_eq!(keyspace.give_turn(), Some("flush"));
-    assert_eq!(shared.head().sources.base.applied().position, asked);
+    assert_eq!(shared.published().sources.base.applied().position, asked);
     assert!(!keyspace.part_waits());
     keyspace.freeze();
     assert!(keyspace.part_waits());

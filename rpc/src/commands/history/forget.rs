@@ -1,0 +1,42 @@
+//! `sternpost forget`: removes the old versions of keys.
+
+use clap::{ArgMatches, Command};
+
+use super::{Reach, command, print};
+use crate::history_client::pb;
+
+const HELP: &str =
+    "A living key keeps its value. If etcd's calls could still read an old version, the store is compacted past it;
+other keys keep their history. Every member then replaces its log and its database file; the command fails and names
+the files if one cannot. Snapshots that were saved before still have the value. Needs the role root.";
+
+pub(crate) fn arguments() -> Command {
+    command("forget", Reach::Prefix, []).about("Remove the old versions of a key, for good").after_help(HELP)
+}
+
+pub(crate) fn run(matches: &ArgMatches) -> Result<String, String> {
+    super::run_on(matches, true, async |inquiry| {
+        let (pb::Keys { key, range_end, .. }, label) = (inquiry.selection.keys.clone(), inquiry.selection.label());
+        // Asked in any case: another member may keep more than this one.
+        let reply: pb::ForgetResponse =
+            inquiry.client.call("/sternpost.v1.History/Forget", pb::ForgetRequest { key, range_end }).await?;
+        let outcome = match (reply.had_versions, reply.compacted) {
+            (true, 0) => format!("forgot the old versions of {label}"),
+            (true, to) => format!("forgot the old versions of {label}; compacted the store to revision {to} for that"),
+            _ if inquiry.selection.is_known(&inquiry.client).await? => format!("{label} has no old versions"),
+            // Most likely a typing error. But a key that was deleted and compacted looks the same.
+            _ if reply.erased => {
+                return Err(format!("{label} has no history; if it ever had a value, no file has it any more").into());
+            }
+            _ => format!("{label} has no history"),
+        };
+        if !reply.erased {
+            return Err(format!(
+                "{outcome}, but old values may still be in base.redb and the log: the server runs an earlier \
+                 release; upgrade it and run forget again"
+            )
+            .into());
+        }
+        print(format_args!("{outcome}; no file has an old value any more"))
+    })
+}

@@ -1,0 +1,127 @@
+//! `sternpost history` lists changes, and `sternpost diff` compares two moments.
+
+use clap::{Arg, ArgMatches, Command, value_parser};
+use objects::{ReadableValue, escaped_json, escaped_line};
+
+use super::{
+    Inquiry, Reach, after_help, command, output_argument, print, show_secrets_argument, switch, when_argument,
+};
+use crate::history_client::{ChangeStory, PastError, is_secret, pb, when};
+
+const HELP: &str = "The name after \"by\" is a tool, not a person: the field manager that owns the changed fields.
+Deleted values, Secrets too, stay readable for the server's --history-retention; `sternpost forget` ends that for a key.
+With -o json each change is one line, with the values of Secrets, and the heading goes to stderr.";
+
+fn listing(name: &'static str, own: [Arg; 2]) -> Command {
+    let common = [
+        switch("skip-status", "Leave out the status of Kubernetes objects"),
+        show_secrets_argument(),
+        output_argument(&["text", "json"]),
+    ];
+    command(name, Reach::Namespace, own.into_iter().chain(common)).after_help(after_help(HELP))
+}
+
+pub(crate) fn history_arguments() -> Command {
+    let limit = Arg::new("limit").long("limit").value_name("N").value_parser(value_parser!(u32).range(1..));
+    listing("history", [when_argument("since", "Only later changes"), limit.help("Only the newest N changes")])
+        .about("List who changed what and when")
+}
+
+pub(crate) fn diff_arguments() -> Command {
+    listing(
+        "diff",
+        [
+            when_argument("from", "The old side").required(true),
+            when_argument("to", "The new side").default_value("now"),
+        ],
+    )
+    .about("Compare keys at two moments")
+}
+
+pub(crate) fn history(matches: &ArgMatches) -> Result<String, String> {
+    super::run(matches, async |inquiry| {
+        let (since, resolved) = inquiry.resolve("since").await?;
+        let (now, limit) =
+            (resolved.now.unwrap_or_default(), matches.get_one::<u32>("limit").map(|limit| *limit as usize));
+        inquiry.check_known(&resolved).await?;
+        inquiry.print_heading(
+            format!("as of {}; since {}", when::moment(now), when::moment(since)),
+            &resolved,
+            since.revision,
+        )?;
+        // Without --since the list begins with the version that each key had at the floor.
+        let from = if matches.contains_id("since") { since.revision + 1 } else { 0 };
+        if from > now.revision {
+            return Ok(());
+        }
+        let keys = Some(inquiry.selection.keys.clone());
+        let request = pb::VersionsRequest { keys, from, upto: now.revision, limit: 0, newest_first: limit.is_some() };
+        let (mut versions, mut newest) = (inquiry.client.versions(request).await?, Vec::new());
+        let mut day = when::spelt(now.time_ms, "%F");
+        while Some(newest.len()) != limit
+            && let Some(change) = versions.next().await?
+        {
+            match inquiry.story(change) {
+                Some(story) if limit.is_none() => inquiry.print_story(&story, &mut day)?,
+                // A story holds decoded values, which are far larger than the stored ones.
+                story => newest.extend(story.map(|story| story.change)),
+            }
+        }
+        let mut stories = newest.into_iter().rev().filter_map(|change| inquiry.story(change));
+        stories.try_for_each(|story| inquiry.print_story(&story, &mut day))
+    })
+}
+
+pub(crate) fn diff(matches: &ArgMatches) -> Result<String, String> {
+    super::run(matches, async |inquiry| {
+        let ((from, resolved), (to, _)) = (inquiry.resolve("from").await?, inquiry.resolve("to").await?);
+        inquiry.check_known(&resolved).await?;
+        let heading = format!("as of {}; compared with {}", when::moment(from), when::moment(to));
+        inquiry.print_heading(heading, &resolved, from.revision.min(to.revision))?;
+        let mut differences = inquiry.client.differences(&inquiry.selection.keys, from.revision, to.revision).await?;
+        while let Some(change) = differences.next().await? {
+            let story =
+                inquiry.story(change).filter(|story| story.verb != "changed" || !story.changes.fields.is_empty());
+            story.iter().try_for_each(|story| inquiry.print_story(story, &mut None))?;
+        }
+        Ok(())
+    })
+}
+
+impl Inquiry<'_> {
+    fn story(&self, change: pb::Change) -> Option<ChangeStory> {
+        let story = self.selection.has(&change.key).then(|| ChangeStory::new(change))?;
+        if self.matches.get_flag("skip-status") { story.without_status() } else { Some(story) }
+    }
+
+    fn print_heading(&self, heading: String, resolved: &pb::ResolveResponse, from: i64) -> Result<(), PastError> {
+        let heading = [vec![heading], self.selection.gap_notes(&resolved.gaps, from)].concat().join("\n");
+        if self.text("output") == "json" {
+            eprintln!("{heading}");
+            return Ok(());
+        }
+        print(heading)
+    }
+
+    /// `day` is the date of the line before; another date gets a line of its own.
+    fn print_story(&self, story: &ChangeStory, day: &mut Option<String>) -> Result<(), PastError> {
+        if self.text("output") == "json" {
+            return print(escaped_json(&story.json(), false));
+        }
+        let key = escaped_line(&story.change.key);
+        if let Some(pb::Moment { revision, time_ms }) = story.change.moment {
+            if let Some(date) = when::spelt(time_ms, "%F").filter(|date| Some(date) != day.as_ref()) {
+                print(day.insert(date))?;
+            }
+            let time = when::spelt(time_ms, "%T").unwrap_or_else(|| "earlier ".to_owned());
+            let key = if self.selection.is_one_key() { String::new() } else { key + "  " };
+            print(format_args!("{time}  rev {revision}  {key}{}", story.headline()))?;
+        } else {
+            print(format_args!("{}   {key}", story.verb))?;
+        }
+        self.print_fields(&story.changes.fields, || {
+            let old = story.change.before.as_ref().map(|kv| ReadableValue::of(&kv.value));
+            [&old, &story.value].into_iter().any(|value| is_secret(&story.change.key, value.as_ref()))
+        })
+    }
+}

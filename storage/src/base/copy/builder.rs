@@ -1,0 +1,180 @@
+//! A new base, written row by row in key order: for a rewrite of base, and for a restore.
+//!
+//! Rows arrive table by table in ascending key order, which packs pages as full as possible. They are written in
+//! several commits of bounded size. The file has no `meta` until `finish`, so `open` refuses an unfinished file, and it
+//! is safe to remove one.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use crate::api::error::Error;
+use crate::api::types::RevisionPair;
+use crate::base::file::backend::Backend;
+use crate::base::schema::layout;
+use crate::base::schema::meta::Meta;
+use crate::base::schema::rows;
+use crate::base::schema::rows::{BaseTxn, Rows};
+use crate::base::schema::tables::TableId;
+use crate::base::usage::COMMIT_BYTES;
+use crate::base::write::flush;
+use crate::base::write::flush::{Garbage, worst_flush_bytes};
+use crate::base::write::value_rows::Row;
+use crate::base::{Base, Database, KeptHistory, open};
+use crate::fs::FileSystem;
+use crate::recent::PartData;
+use crate::recent::rows::Applied;
+
+/// Bytes of keys and rows per commit: enough to amortise the commit, few enough not to delay a log sync for long.
+const COMMIT_BYTES_MAX: usize = 4 << 20;
+/// Less than this is not worth a commit.
+const COMMIT_BYTES_MIN: usize = 1 << 10;
+
+/// Bytes of rows per commit. The commit's dirty pages should fit easily into the cache.
+pub(crate) fn commit_bytes(cache_bytes: usize) -> usize {
+    small!((cache_bytes / 16).clamp(COMMIT_BYTES_MIN, COMMIT_BYTES_MAX), 1)
+}
+
+/// Writes a new base. After an error it is of no further use, and the file should be removed.
+pub(crate) struct Builder {
+    database: Database,
+    backend: Backend,
+    fs: Arc<dyn FileSystem>,
+    file: PathBuf,
+    cache_bytes: usize,
+    /// The `meta` of the rows written so far.
+    meta: Meta,
+    /// The history that the new base keeps.
+    pub(crate) kept: Option<KeptHistory>,
+    table: TableId,
+    waiting: Vec<Row>,
+    waiting_bytes: usize,
+    /// The key that the last row of `index` belongs to, escaped: the first row of a key is its newest version.
+    last_prefix: Vec<u8>,
+}
+
+impl Builder {
+    /// Creates the file, which must not exist. Errors: `NoSpace`; `Io`, also if it exists.
+    pub(crate) fn create(fs: &Arc<dyn FileSystem>, file: &Path, cache_bytes: usize) -> Result<Builder, Error> {
+        let (database, backend) = open::create_file(fs, file, cache_bytes)?;
+        Ok(Builder {
+            database,
+            backend,
+            fs: Arc::clone(fs),
+            file: file.to_owned(),
+            cache_bytes,
+            meta: Meta::NEW,
+            kept: None,
+            table: TableId::Index,
+            waiting: Vec::new(),
+            waiting_bytes: 0,
+            last_prefix: Vec::new(),
+        })
+    }
+
+    /// Appends a row in the format of `layout.rs`, checksum included. Errors: `Corrupt` if the row fails its checksum,
+    /// cannot be decoded or is out of order; `NoSpace`; `Io`.
+    pub(crate) fn append(&mut self, table: TableId, key: &[u8], row: &[u8]) -> Result<(), Error> {
+        if table != self.table {
+            self.commit_rows()?;
+            self.table = table;
+        }
+        if table == TableId::Index {
+            self.count(key, row)?;
+        } else if table == TableId::History && layout::pointer(key, row).is_some() {
+            return Err(Error::corrupt("history", "a new file cannot point into a log"));
+        } else {
+            layout::unseal(table.name(), key, row)?;
+        }
+        self.waiting.push((key.to_vec(), row.to_vec()));
+        self.waiting_bytes += key.len() + row.len();
+        if self.waiting_bytes >= commit_bytes(self.cache_bytes) { self.commit_rows() } else { Ok(()) }
+    }
+
+    /// Adds the changes of `part` and drops no version. All earlier versions must have been written. `history` holds
+    /// the changes' history rows, copied from another base. Errors: `NoSpace`; `Io`, `Corrupt`.
+    ///
+    /// # Panics
+    ///
+    /// If the part does not follow the rows already written.
+    pub(crate) fn flush(&mut self, part: &PartData, history: &[Row]) -> Result<(), Error> {
+        self.commit_rows()?;
+        self.reserve(worst_flush_bytes(part, Garbage::Keep, self.backend.written_to()))?;
+        let before = self.meta;
+        let work = |txn: &_| flush::write_changes(&BaseTxn::unseen(txn), &before, part, history);
+        self.meta = rows::durably(&self.database, work)?;
+        Ok(())
+    }
+
+    /// Writes `meta` with the log position and the sweep cursor, and makes the file and its name durable. Counts, sums
+    /// and totals come from the rows written. Errors: `NoSpace`; `Io`, `Corrupt`.
+    pub(crate) fn finish(mut self, applied: Applied, cursor: RevisionPair) -> Result<Base, Error> {
+        self.commit_rows()?;
+        let meta = Meta { applied, cursor, keeps_history: self.kept.is_some(), ..self.meta };
+        rows::durably(&self.database, |txn| {
+            let txn = &BaseTxn::unseen(txn);
+            for id in meta.sums.tables() {
+                Rows::open(txn, id, &meta.sums)?;
+            }
+            self.kept.iter().try_for_each(|kept| kept.write(txn.redb))?;
+            meta.write(txn.redb)
+        })?;
+        let Builder { database, backend, fs, file, cache_bytes, .. } = self;
+        open::sync_directory(&fs, &file)?;
+        open::base(&fs, &file, database, backend, cache_bytes)
+    }
+
+    /// Makes all further I/O fail, so that dropping the builder writes nothing.
+    pub(crate) fn halt(&self) {
+        self.backend.halt();
+    }
+
+    /// The file's size on disk; 0 if unknown.
+    pub(crate) fn size_bytes(&self) -> u64 {
+        self.backend.allocated_bytes().unwrap_or(0)
+    }
+
+    fn reserve(&self, worst_bytes: u64) -> Result<(), Error> {
+        open::reserve(&self.fs, &self.file, &self.backend, worst_bytes)
+    }
+
+    fn commit_rows(&mut self) -> Result<(), Error> {
+        if self.waiting.is_empty() {
+            return Ok(());
+        }
+        // A row slightly larger than half a page occupies a whole page.
+        self.reserve(2 * self.waiting_bytes as u64 + COMMIT_BYTES)?;
+        let (id, mut sums, rows) = (self.table, self.meta.sums, std::mem::take(&mut self.waiting));
+        self.meta.sums = rows::durably(&self.database, |txn| {
+            let txn = &BaseTxn::unseen(txn);
+            let mut table = Rows::open(txn, id, &sums)?;
+            table.append(&rows)?;
+            table.close(&mut sums);
+            Ok(sums)
+        })?;
+        self.waiting_bytes = 0;
+        Ok(())
+    }
+
+    /// Adds an index row to the totals. A version is live if it is the newest of its key and a put.
+    fn count(&mut self, key: &[u8], row: &[u8]) -> Result<(), Error> {
+        let (prefix, _) = layout::split_index_key(key)?;
+        let mut newest = self.last_prefix != prefix;
+        if newest {
+            prefix.clone_into(&mut self.last_prefix);
+        }
+        let key_bytes = layout::unescape(prefix)?.len() as u64;
+        let totals = &mut self.meta.totals;
+        for version in layout::read_index_row(key, row)? {
+            let (_, version) = version?;
+            let live = std::mem::take(&mut newest) && !version.is_tombstone();
+            *if live { &mut totals.live_bytes } else { &mut totals.dead_bytes } += key_bytes + version.value_len();
+        }
+        Ok(())
+    }
+}
+
+impl std::fmt::Debug for Builder {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Builder").field("file", &self.file).field("meta", &self.meta).finish_non_exhaustive()
+    }
+}

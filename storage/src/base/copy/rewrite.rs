@@ -1,0 +1,279 @@
+//! Copies base to a new file without its unused pages, in steps, while flushes continue.
+//!
+//! During a rewrite neither the sweep nor flushes drop versions. Versions are only added, so those up to a revision R
+//! never change. Each step can therefore take a new snapshot, and no snapshot pins pages for long. There are three
+//! passes:
+//!
+//! 1. The rows of `index` and `history` up to R, in key order. R is the revision of base when the rewrite began.
+//! 2. The changes flushed since R, in revision order, until none is left. Their history rows are also copied unchanged,
+//!    because cutting the values again would give different pieces.
+//! 3. The small tables and `meta`. No flush may run between pass 2 and the end of this pass.
+//!
+//! The third pass reads as many rows as there are leases and keys attached to them: about two million a second.
+//!
+//! The copy then has the same rows, position and digest. To verify this, the counts, checksum sums and totals that base
+//! has maintained since its creation must equal those computed while writing the copy. Replaying the log would add
+//! nothing: it would compare one digest, while the sums cover every row.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use super::builder::{Builder, commit_bytes};
+use crate::api::change::Change;
+use crate::api::error::Error;
+use crate::api::types::{Revision, RevisionPair};
+use crate::base::schema::layout;
+use crate::base::schema::tables::TableId;
+use crate::base::usage::{COMMIT_BYTES, EMPTY_BYTES, SMALL};
+use crate::base::write::value_rows::Row;
+use crate::base::{Base, Snapshot, open};
+use crate::fs::FileSystem;
+use crate::recent::PartData;
+
+/// A step of pass 2 copies this many times the bytes of a step of pass 1. Its changes are scattered over the keys like
+/// those of a part, so large batches pay off.
+const CHANGES_SHARE: usize = 4;
+
+/// The path of the copy, next to base. A leftover file with this name is safe to remove.
+pub(crate) fn unfinished(base: &Path) -> PathBuf {
+    base.with_extension("new")
+}
+
+/// A rewrite in progress. Its errors affect only the copy; base stays unchanged.
+#[derive(Debug)]
+pub(crate) struct Rewrite {
+    base: Arc<Base>,
+    builder: Builder,
+    pass: Pass,
+    /// Base's revision when the copy began.
+    upto: Revision,
+}
+
+#[derive(Debug)]
+enum Pass {
+    /// The rows of this table after this key.
+    Rows(TableId, Vec<u8>),
+    /// Changes from this revision on.
+    Changes(Revision),
+}
+
+/// The result of a step.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum RewriteStep {
+    /// The step visited this many rows; a version with several pieces counts once.
+    Went(u64),
+    /// Nothing is left to copy. `finish` may follow, unless a flush runs first.
+    CaughtUp,
+}
+
+impl Rewrite {
+    /// Starts a rewrite. Sweep first: all stored versions are copied. No value may lie in the log.
+    /// Errors: `NoRoomToShrink`, `ShrinkFailed`.
+    pub(crate) fn begin(base: &Arc<Base>) -> Result<Rewrite, Error> {
+        failpoint!(RewriteBegin, |error| Err(concerns_the_copy(error)));
+        let free = base.free_bytes().map_err(concerns_the_copy)?;
+        let needed = base.room_to_rewrite();
+        if free < needed {
+            return Err(Error::NoRoomToShrink { needed, free });
+        }
+        let file = unfinished(&base.file);
+        remove(&base.fs, &file).map_err(concerns_the_copy)?;
+        let builder = Builder::create(&base.fs, &file, base.cache_bytes).map_err(concerns_the_copy);
+        let builder = builder.inspect_err(|_| drop(remove(&base.fs, &file)))?;
+        let pass = Pass::Rows(TableId::Index, Vec::new());
+        Ok(Rewrite { base: Arc::clone(base), builder, pass, upto: base.meta().applied.revision })
+    }
+
+    /// Copies one bounded batch. Errors: `NoRoomToShrink`, `ShrinkFailed`; the copy is then unusable.
+    pub(crate) fn step(&mut self) -> Result<RewriteStep, Error> {
+        let went = match &self.pass {
+            Pass::Rows(table, behind) => self.copy_rows(*table, &behind.clone()),
+            Pass::Changes(from) => self.copy_changes(*from),
+        };
+        went.map_err(|error| self.explain(error))
+    }
+
+    fn copy_rows(&mut self, table: TableId, behind: &[u8]) -> Result<RewriteStep, Error> {
+        failpoint!(RewriteRows, Err);
+        let (snapshot, upto, builder) = (self.base.snapshot()?, self.upto, &mut self.builder);
+        let step_bytes = commit_bytes(self.base.cache_bytes);
+        let (mut visited, mut bytes) = (0, 0);
+        let last = snapshot.rows_behind(table, behind, |key, row| {
+            if table == TableId::Index {
+                copy_versions(builder, key, row, RevisionPair::last_of(upto))?;
+            } else if layout::read_place(key)?.0 <= RevisionPair::last_of(upto) {
+                builder.append(table, key, row)?;
+            } else {
+                return Ok(false);
+            }
+            visited += u64::from(!table.is_piece(key));
+            bytes += key.len() + row.len();
+            Ok(bytes < step_bytes)
+        })?;
+        self.pass = match (last, table) {
+            (Some(last), _) if bytes >= step_bytes => Pass::Rows(table, last),
+            (_, TableId::Index) => Pass::Rows(TableId::History, Vec::new()),
+            _ => Pass::Changes(upto.next()),
+        };
+        Ok(RewriteStep::Went(visited))
+    }
+
+    fn copy_changes(&mut self, from: Revision) -> Result<RewriteStep, Error> {
+        failpoint!(RewriteChanges, Err);
+        let snapshot = self.base.snapshot()?;
+        let max_bytes = CHANGES_SHARE * commit_bytes(self.base.cache_bytes);
+        let changes = snapshot.changes(from, snapshot.applied().revision, max_bytes)?;
+        let Some(last) = changes.last().map(|change| change.at.main) else { return Ok(RewriteStep::CaughtUp) };
+        let visited = changes.len() as u64;
+        let mut part = PartData::default();
+        changes.iter().for_each(|change| part.push(Change::clone(change)));
+        // The position is written at the end, with `meta`.
+        part.applied.revision = last;
+        self.builder.flush(&part, &rows_of(&snapshot, from, last)?)?;
+        self.pass = Pass::Changes(last.next());
+        Ok(RewriteStep::Went(visited))
+    }
+
+    /// Completes the copy under its temporary name. The last step must have returned `CaughtUp`. Errors:
+    /// `NoRoomToShrink`, `ShrinkFailed`; the file is then removed.
+    pub(crate) fn finish(mut self) -> Result<Base, Error> {
+        let snapshot = self.base.snapshot();
+        let copied = snapshot.and_then(|snapshot| {
+            failpoint!(RewriteFinish, Err);
+            // The small tables have no revisions, so copy their current state.
+            for table in SMALL {
+                snapshot.each_row(table, |key, row| self.builder.append(table, key, row))?;
+            }
+            self.builder.kept.clone_from(&snapshot.kept);
+            Ok(snapshot)
+        });
+        let snapshot = match copied {
+            Ok(snapshot) => snapshot,
+            Err(error) => {
+                let error = self.explain(error);
+                self.abandon();
+                return Err(error);
+            }
+        };
+        let Rewrite { base, builder, .. } = self;
+        let (fs, file) = (Arc::clone(&base.fs), unfinished(&base.file));
+        let made =
+            builder.finish(snapshot.meta.applied, snapshot.meta.cursor).and_then(|copy| compare(copy, &snapshot));
+        made.map_err(|error| {
+            drop(remove(&fs, &file));
+            base.shrink_error(error)
+        })
+    }
+
+    /// Abandons the copy and removes its file. If removal fails, the next rewrite or start removes it.
+    pub(crate) fn abandon(self) {
+        let Rewrite { base, builder, .. } = self;
+        builder.halt();
+        drop(builder);
+        drop(remove(&base.fs, &unfinished(&base.file)));
+    }
+
+    /// The bytes of disk that the copy takes.
+    pub(crate) fn size_bytes(&self) -> u64 {
+        self.builder.size_bytes()
+    }
+
+    fn explain(&self, error: Error) -> Error {
+        self.base.shrink_error(error)
+    }
+}
+
+/// Copies a row of `index` as it was at a revision: flushes have added versions since.
+fn copy_versions(builder: &mut Builder, key: &[u8], row: &[u8], upto: RevisionPair) -> Result<(), Error> {
+    let (_, oldest) = layout::split_index_key(key)?;
+    let mut versions = layout::versions_of(key, row)?;
+    if versions.last().is_some_and(|(newest, _)| *newest <= upto) {
+        return builder.append(TableId::Index, key, row);
+    }
+    if oldest > upto {
+        return Ok(());
+    }
+    versions.retain(|(at, _)| *at <= upto);
+    builder.append(TableId::Index, key, &layout::index_row(key, &versions))
+}
+
+impl Base {
+    /// Renames a finished copy over `old`. A crash leaves either file under that name; both have the same position.
+    /// Errors: `Io`, fatal.
+    pub(crate) fn take_name_of(&mut self, old: &Base) -> Result<(), Error> {
+        let doing = || format!("renaming {} to {}", self.file.display(), old.file.display());
+        failpoint!(Rename, Err);
+        self.fs.rename(&self.file, &old.file).map_err(|error| Error::io(doing(), &error))?;
+        self.file.clone_from(&old.file);
+        failpoint!(Renamed, Err);
+        self.take_over_scrub(old);
+        self.files = Arc::clone(&old.files);
+        open::sync_directory(&self.fs, &self.file)
+    }
+
+    /// The error of a rewrite that met `error`.
+    pub(crate) fn shrink_error(&self, error: Error) -> Error {
+        match error {
+            Error::NoSpace => {
+                Error::NoRoomToShrink { needed: self.room_to_rewrite(), free: self.free_bytes().unwrap_or_default() }
+            }
+            other => concerns_the_copy(other),
+        }
+    }
+
+    /// True if no snapshot is left, so the file can be closed.
+    pub(crate) fn is_unused(&self) -> bool {
+        Arc::strong_count(&self.database) == 1
+    }
+
+    /// The estimated size of this base after a rewrite.
+    pub(crate) fn bytes_if_rewritten(&self) -> u64 {
+        // Pages are not quite full.
+        (self.row_bytes() / 8 * 9 + EMPTY_BYTES).min(self.size_bytes())
+    }
+
+    /// The free space that a rewrite needs. The estimate is doubled, because older formats have rows just above half a
+    /// page, which waste the other half. It is capped at the file size, or the counted pages in use, plus blocks
+    /// allocated ahead.
+    pub(crate) fn room_to_rewrite(&self) -> u64 {
+        let copy = self.rewritten_bytes_max();
+        (2 * self.bytes_if_rewritten()).min(copy + copy / 8) + COMMIT_BYTES
+    }
+
+    /// The bytes that are free where the file is. Errors: `Io`.
+    pub(crate) fn free_bytes(&self) -> Result<u64, Error> {
+        let doing = || format!("looking for room for {}", self.file.display());
+        self.fs.volume(&self.file).map(|volume| volume.free).map_err(|error| Error::io(doing(), &error))
+    }
+}
+
+/// The rows that `history` has of these revisions.
+fn rows_of(snapshot: &Snapshot, from: Revision, upto: Revision) -> Result<Vec<Row>, Error> {
+    let mut rows = Vec::new();
+    let behind = layout::piece_key(RevisionPair::last_of(Revision(from.0 - 1)), u32::MAX);
+    snapshot.rows_behind(TableId::History, &behind, |key, row| {
+        let wanted = layout::read_place(key)?.0.main <= upto;
+        rows.extend(wanted.then(|| (key.to_vec(), row.to_vec())));
+        Ok(wanted)
+    })?;
+    Ok(rows)
+}
+
+/// Checks that the copy neither lost nor gained a row: its fresh sums must equal the running sums of the original.
+fn compare(copy: Base, original: &Snapshot) -> Result<Base, Error> {
+    let found = *copy.meta();
+    if found == original.meta {
+        return Ok(copy);
+    }
+    copy.halt();
+    Err(Error::corrupt("base", format!("its copy has {found:?}, it says {:?}", original.meta)))
+}
+
+fn remove(fs: &Arc<dyn FileSystem>, file: &Path) -> Result<(), Error> {
+    let fail = |error| Error::io(format!("removing {}", file.display()), &error);
+    if fs.metadata(file).map_err(fail)?.is_some() { fs.remove(file).map_err(fail) } else { Ok(()) }
+}
+
+fn concerns_the_copy(error: Error) -> Error {
+    Error::ShrinkFailed { reason: error.to_string() }
+}

@@ -1,0 +1,106 @@
+//! Base as a sequence of pieces, for a member that lacks the log up to it. The receiver gets exactly the same rows.
+//!
+//! ```text
+//! piece       table u8 · per row: key length u64 · key · row length u64 · row
+//! last piece  255 · format u32 · applied · cursor · per table: rows u64 · sum of checksums u64 · kept history, if any
+//! ```
+
+use std::path::Path;
+use std::sync::Arc;
+
+use super::builder::Builder;
+use crate::api::error::Error;
+use crate::api::fields::Fields;
+use crate::api::types::{Position, Revision, RevisionPair};
+use crate::base::schema::layout;
+use crate::base::schema::meta::{push_applied, read_applied};
+use crate::base::schema::tables::TableId;
+use crate::base::{KeptHistory, Snapshot};
+use crate::fs::FileSystem;
+
+const PIECE_BYTES: usize = 1 << 20;
+const LAST: u8 = 255;
+
+/// The pieces of a database file at one position. Until it is dropped, it pins the pages of that state.
+#[derive(Debug)]
+pub struct StatePieces {
+    snapshot: Arc<Snapshot>,
+    /// The number of the table, and the last key that was sent of it; `None` after the end.
+    next: Option<(usize, Vec<u8>)>,
+}
+
+impl StatePieces {
+    pub(crate) fn new(snapshot: Arc<Snapshot>) -> StatePieces {
+        StatePieces { snapshot, next: Some((0, Vec::new())) }
+    }
+
+    /// The last frame that the state includes.
+    pub fn position(&self) -> Position {
+        self.snapshot.applied().position
+    }
+}
+
+impl Iterator for StatePieces {
+    type Item = Result<Vec<u8>, Error>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        let (number, behind) = self.next.take()?;
+        let Some(table) = self.snapshot.meta.sums.tables().nth(number) else {
+            return Some(Ok(last_piece(&self.snapshot)));
+        };
+        let mut piece = vec![table as u8];
+        let stopped = self.snapshot.rows_behind(table, &behind, |key, row| {
+            for bytes in [key, row] {
+                piece.extend((bytes.len() as u64).to_be_bytes());
+                piece.extend_from_slice(bytes);
+            }
+            Ok(piece.len() < PIECE_BYTES)
+        });
+        Some(stopped.map(|stopped| {
+            self.next = Some(stopped.map_or((number + 1, Vec::new()), |key| (number, key)));
+            piece
+        }))
+    }
+}
+
+fn last_piece(Snapshot { meta, kept, .. }: &Snapshot) -> Vec<u8> {
+    let mut piece = vec![LAST];
+    piece.extend(layout::FORMAT_WITH_HISTORY.to_be_bytes());
+    push_applied(&mut piece, &meta.applied);
+    piece.extend([meta.cursor.main.0, meta.cursor.sub].into_iter().flat_map(i64::to_be_bytes));
+    piece.extend(meta.sums.0.iter().flat_map(|sum| [sum.rows, sum.checksums]).flat_map(u64::to_be_bytes));
+    kept.iter().for_each(|kept| kept.encode(&mut piece));
+    piece
+}
+
+/// Makes a durable base of the pieces. Errors: `Corrupt` if a row is wrong or missing; `NoSpace`, `Io`.
+pub(crate) fn receive(
+    fs: &Arc<dyn FileSystem>,
+    file: &Path,
+    cache_bytes: usize,
+    pieces: impl Iterator<Item = Result<impl AsRef<[u8]>, Error>>,
+) -> Result<Position, Error> {
+    const PLACE: &str = "the state of another member";
+    let mut builder = Builder::create(fs, file, cache_bytes)?;
+    for piece in pieces {
+        let piece = piece?;
+        let mut fields = Fields::new(PLACE, piece.as_ref());
+        let Some(table) = TableId::ALL.get(usize::from(fields.u8()?)) else {
+            let (_format, applied) = (fields.u32()?, read_applied(&mut fields)?);
+            let cursor = RevisionPair { main: Revision(fields.i64()?), sub: fields.i64()? };
+            let _sums = fields.take(16 * TableId::ALL.len() as u64)?;
+            builder.kept = (!fields.is_empty()).then(|| KeptHistory::decode(&mut fields)).transpose()?;
+            let base = builder.finish(applied, cursor)?;
+            let is_whole = last_piece(&*base.snapshot()?) == piece.as_ref();
+            base.halt();
+            return is_whole
+                .then_some(applied.position)
+                .ok_or_else(|| Error::corrupt(PLACE, "its format or its sums differ"));
+        };
+        while !fields.is_empty() {
+            let mut take = || fields.u64().and_then(|len| fields.take(len));
+            builder.append(*table, take()?, take()?)?;
+        }
+    }
+    Err(Error::corrupt(PLACE, "it ends early"))
+}

@@ -1,0 +1,151 @@
+//! The pacer decides who waits for whom when processors, disk or memory are short.
+//!
+//! Clients come first. The maintenance thread works in the background, and while nothing is urgent:
+//!
+//! - It yields the processor after every few rows. Otherwise a thread that is woken to answer a client may wait until
+//!   the time slice is over. Measured on two cores, 1000 puts a second while a million versions are swept: p99 3 ms,
+//!   and 7 ms without yielding.
+//! - It writes pages of the database file back in small steps before each sync, as [`WriteBackStep`] says.
+//! - It rests after each step of a sweep or a rewrite, as long as the step took, unless a part waits to be flushed.
+//!
+//! When memory fills faster than it is flushed, clients begin to wait. The fill is that of the active part while
+//! another one is flushed:
+//!
+//! | fill | effect |
+//! |---|---|
+//! | 25 % | flushing is urgent: the maintenance thread does not yield, and writes back in larger steps |
+//! | 75 % | each frame is delayed, by 5 ms at most |
+//! | 100 % | frames wait for the flush |
+//!
+//! While puts are refused or wait for lack of space, all work of the maintenance thread is urgent.
+//!
+//! The committer also waits for clients: when many commands are queued, it lets ready threads run first, because they
+//! are about to add more.
+//!
+//! All keyspaces of a process share its processors and mostly its disk, so they share the pacer.
+
+use std::cell::Cell;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::time::Duration;
+
+/// Rows between two yields.
+const ROWS: u32 = 4;
+/// The fill from which a flush is urgent.
+const URGENT_FROM: f64 = 0.25;
+/// The fill from which frames are delayed.
+const DELAY_FROM: f64 = 0.75;
+/// The longest delay of a frame.
+const DELAY_MAX: Duration = Duration::from_millis(5);
+/// A frame may wait for more commands once this many are queued.
+pub(crate) const GATHER_FROM: usize = 32;
+
+static URGENT: AtomicBool = AtomicBool::new(false);
+
+thread_local! {
+    static BACKGROUND: Cell<bool> = const { Cell::new(false) };
+    static AWAITED: Cell<bool> = const { Cell::new(false) };
+    static PASSED: Cell<u32> = const { Cell::new(0) };
+}
+
+/// The limits of one write-back step before a sync: a number of contiguous stretches and a number of bytes.
+///
+/// A plain sync sends all dirty pages to the disk at once, and log syncs queue behind them. Measured with two minimal
+/// programs on a dedicated ext4 volume. One appends 1 KiB and syncs every millisecond. The other changes 4 MiB of pages
+/// scattered over 1 GiB, syncs, and sleeps 50 ms. Sync latency of the first program:
+///
+/// | pages written back at once | p90 | p99 | the other's syncs |
+/// |---|---|---|---|
+/// | nobody else writes | 0.4 ms | 0.6 ms | |
+/// | all | 2.9 ms | 5.8 ms | 41 ms |
+/// | 64 | 2.8 ms | 4.7 ms | 45 ms |
+/// | 16 | 1.0 ms | 2.2 ms | 54 ms |
+/// | 4 | 0.5 ms | 2.3 ms | 80 ms |
+/// | 1 | 0.5 ms | 1.3 ms | 141 ms |
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct WriteBackStep {
+    pub(crate) stretches: usize,
+    pub(crate) bytes: u64,
+}
+
+impl WriteBackStep {
+    /// The normal step, which keeps client latency low.
+    pub(crate) const SMALL: WriteBackStep = WriteBackStep { stretches: 4, bytes: 64 << 10 };
+    /// While a flush is urgent. All pages at once would delay the log as much, and be hardly faster.
+    pub(crate) const LARGE: WriteBackStep = WriteBackStep { stretches: 64, bytes: 1 << 20 };
+}
+
+/// Decides who waits for whom.
+pub(crate) struct Pacer;
+
+impl Pacer {
+    /// Marks the calling thread as one that works in the background.
+    pub(crate) fn enter_background() {
+        BACKGROUND.set(true);
+    }
+
+    /// Records how full the active part is while the other is flushed; 0 if no flush runs.
+    pub(crate) fn set_fill(fill: f64) {
+        Pacer::set_urgent(fill >= URGENT_FROM);
+    }
+
+    /// Records whether a flush is urgent.
+    pub(crate) fn set_urgent(urgent: bool) {
+        URGENT.store(urgent, Relaxed);
+    }
+
+    /// Records whether puts depend on the space that the calling thread makes.
+    pub(crate) fn set_awaited(awaited: bool) {
+        AWAITED.set(awaited);
+    }
+
+    fn is_urgent() -> bool {
+        AWAITED.get() || URGENT.load(Relaxed)
+    }
+
+    /// How long the next frame waits at this fill; `None` until the flush is done.
+    pub(crate) fn frame_delay(fill: f64) -> Option<Duration> {
+        let share = ((fill - DELAY_FROM) / (1.0 - DELAY_FROM)).max(0.0);
+        (share < 1.0).then(|| DELAY_MAX.mul_f64(share))
+    }
+
+    /// True if a frame should wait for more commands: the queue is long and grew by 50 % since the last check.
+    pub(crate) fn gathers(before: Option<usize>, queued: usize) -> bool {
+        queued >= GATHER_FROM && before.is_none_or(|before| queued >= before + before / 2)
+    }
+
+    /// May yield the processor. Called after each row or page, so every few microseconds.
+    pub(crate) fn yield_to_others() {
+        let passed = PASSED.get() + 1;
+        PASSED.set(passed % ROWS);
+        if passed == ROWS && BACKGROUND.get() && !Pacer::is_urgent() {
+            std::thread::yield_now();
+        }
+    }
+
+    /// The write-back step of this thread; `None` if it uses a plain sync.
+    pub(crate) fn write_back_step() -> Option<WriteBackStep> {
+        let step = if Pacer::is_urgent() { WriteBackStep::LARGE } else { WriteBackStep::SMALL };
+        BACKGROUND.get().then_some(step)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_thread_that_puts_wait_for_writes_back_in_large_steps() {
+        Pacer::enter_background();
+        Pacer::set_awaited(true);
+        assert_eq!(Pacer::write_back_step().map(|step| step.bytes), Some(WriteBackStep::LARGE.bytes));
+        Pacer::set_awaited(false);
+        BACKGROUND.set(false);
+    }
+
+    #[test]
+    fn frames_are_delayed_more_and_more_until_they_wait() {
+        let delays = [0.0, 0.5, 0.75, 0.875, 1.0, 2.0].map(Pacer::frame_delay);
+        let [none, half] = [Duration::ZERO, DELAY_MAX / 2].map(Some);
+        assert_eq!(delays, [none, none, none, half, None, None]);
+    }
+}

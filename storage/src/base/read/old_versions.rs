@@ -1,0 +1,116 @@
+//! Walks all versions, by key or by revision, and weighs the old ones. No value is fetched.
+
+use std::ops::Bound;
+
+use bytes::Bytes;
+
+use crate::api::error::Error;
+use crate::api::types::{Revision, RevisionPair};
+use crate::base::Snapshot;
+use crate::base::file::errors::InTable;
+use crate::base::file::pacer::Pacer;
+use crate::base::schema::layout;
+use crate::base::schema::tables::TableId;
+use crate::base::usage::VERSION_BYTES;
+use crate::base::write::flush::VersionSummary;
+
+/// A floor is chosen among this many revisions.
+const CANDIDATES: u64 = 4096;
+
+impl Snapshot {
+    /// Visits the versions of the keys in [start, end), in key order and newest first. Errors: `Io`, `Corrupt`, those
+    /// of `visit`.
+    pub(crate) fn each_version(
+        &self,
+        start: &[u8],
+        end: Option<&[u8]>,
+        visit: &mut dyn FnMut(&Bytes, VersionSummary) -> Result<(), Error>,
+    ) -> Result<(), Error> {
+        let (mut rows, end) = (self.index_from(&layout::key_prefix(start))?, end.map(layout::key_prefix));
+        while let Some((place, row)) = rows.next().in_table("index")? {
+            if end.as_deref().is_some_and(|end| place.value() >= end) {
+                break;
+            }
+            Pacer::yield_to_others();
+            let key = layout::unescape(layout::split_index_key(place.value())?.0)?;
+            for version in layout::read_index_row(place.value(), row.value())? {
+                let (at, version) = version?;
+                visit(
+                    &key,
+                    VersionSummary { at, tombstone: version.is_tombstone(), value_bytes: version.value_len() },
+                )?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Visits the places and keys within `window` in the order of revisions, until `visit` returns false. Returns false
+    /// in that case. Errors: `Io`, `Corrupt`.
+    pub(crate) fn each_in_order(
+        &self,
+        window: (Bound<RevisionPair>, Bound<RevisionPair>),
+        newest_first: bool,
+        visit: &mut dyn FnMut(RevisionPair, &[u8]) -> bool,
+    ) -> Result<bool, Error> {
+        let bounds = [window.0, window.1].map(|bound| bound.map(layout::history_key));
+        let [low, high] = bounds.each_ref().map(|bound| bound.as_ref().map(|key| key.as_slice()));
+        let mut rows = self.history.range::<&[u8]>((low, high)).in_table("history")?;
+        while let Some(row) = if newest_first { rows.next_back() } else { rows.next() } {
+            let (place, row) = row.in_table("history")?;
+            if layout::is_piece(place.value()) {
+                continue;
+            }
+            let key = layout::read_history_row(place.value(), row.value())?.key;
+            if !visit(layout::read_history_key(place.value())?, key) {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    /// Visits each old version with the lowest floor that drops it, and the bytes of its key and value.
+    fn each_old(&self, mut visit: impl FnMut(Revision, u64)) -> Result<(), Error> {
+        let mut newer: Option<(Bytes, Revision)> = None;
+        self.each_version(&[], None, &mut |key, version| {
+            let replaced = newer.replace((key.clone(), version.at.main)).filter(|(newer, _)| newer == key);
+            if let Some(ended) = if version.tombstone { Some(version.at.main) } else { replaced.map(|(_, at)| at) } {
+                visit(ended.max(version.at.main.next()), key.len() as u64 + version.value_bytes);
+            }
+            Ok(())
+        })
+    }
+
+    /// The bytes of all old versions, with their overhead.
+    pub(crate) fn old_bytes(&self) -> u64 {
+        let versions = self.changes_stored().saturating_sub(self.meta.sums.of(TableId::Index).rows);
+        self.meta.totals.dead_bytes + versions * VERSION_BYTES
+    }
+
+    /// The number and the data bytes of the versions that `compacted` hides. Errors: `Io`, `Corrupt`.
+    pub(crate) fn hidden_by(&self, compacted: Revision) -> Result<(u64, u64), Error> {
+        let mut hidden = (0, 0);
+        self.each_old(|floor, bytes| {
+            if floor <= compacted {
+                hidden = (hidden.0 + 1, hidden.1 + bytes);
+            }
+        })?;
+        Ok(hidden)
+    }
+
+    /// The lowest floor above `floor` that drops `wanted` bytes, or else `compacted`. Errors: `Io`, `Corrupt`.
+    pub(crate) fn floor_freeing(&self, wanted: u64, floor: Revision, compacted: Revision) -> Result<Revision, Error> {
+        let width = (compacted.0.abs_diff(floor.0) / CANDIDATES + 1).cast_signed();
+        let mut freed = std::collections::BTreeMap::<i64, u64>::new();
+        self.each_old(|needed, bytes| {
+            if needed > floor && needed <= compacted {
+                *freed.entry(needed.0 + (compacted.0 - needed.0) % width).or_default() += bytes + VERSION_BYTES;
+            }
+        })?;
+        let mut sum = 0;
+        let enough = freed.into_iter().find(|(_, bytes)| {
+            sum += bytes;
+            sum >= wanted
+        });
+        Ok(enough.map_or(compacted, |(candidate, _)| Revision(candidate)))
+    }
+}

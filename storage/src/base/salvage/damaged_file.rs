@@ -1,0 +1,226 @@
+//! Reads the readable rows of a damaged base.
+//!
+//! A walk reads a table until it hits damage. It then finds a readable key after the damage, reads backwards from there
+//! to the damage, and continues forwards. So a damaged page loses only its own rows. Each batch reopens the file on its
+//! own thread, because redb may panic.
+
+use std::ops::Bound;
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex};
+
+use crate::api::error::Error;
+use crate::base::file::errors::InTable;
+use crate::base::file::panics::catch_redb_panic;
+use crate::base::schema::layout;
+use crate::base::schema::meta::Meta;
+use crate::base::schema::tables::TableId;
+use crate::base::{Snapshot, open};
+use crate::fs::FileSystem;
+use crate::locks::lock;
+use crate::log::ValueFiles;
+
+/// Bytes read per batch.
+const PIECE_BYTES: usize = 4 << 20;
+/// The most rows that a backward read buffers to deliver them in ascending order.
+const BACK_ROWS: usize = 500_000;
+/// A walk gives up on a table after this many damaged places.
+const GAPS_MAX: usize = 1000;
+
+/// A key and a row.
+type DamagedRow = (Vec<u8>, Vec<u8>);
+
+/// One item of a walk. Items come in ascending key order.
+#[derive(Debug)]
+pub(crate) enum Met {
+    /// A row that matches its checksum.
+    Row(Vec<u8>, Vec<u8>),
+    /// A row that fails its checksum or points to a damaged value; the damage may be in its key.
+    Altered(Vec<u8>, Vec<u8>, Error),
+    /// Rows between these two keys, if there are any, cannot be read; no key means the end of the table.
+    Gap(Option<Vec<u8>>, Option<Vec<u8>>, Error),
+}
+
+/// A database file that no process has open.
+#[derive(Clone, Debug)]
+pub(crate) struct Damaged {
+    fs: Arc<dyn FileSystem>,
+    file: PathBuf,
+    cache_bytes: usize,
+}
+
+/// How a batch ended.
+enum ReadEnd {
+    More,
+    Over,
+    Broken(Error),
+}
+
+impl Damaged {
+    pub(crate) fn new(fs: &Arc<dyn FileSystem>, file: PathBuf, cache_bytes: usize) -> Damaged {
+        Damaged { fs: Arc::clone(fs), file, cache_bytes }
+    }
+
+    pub(crate) fn value_files(&self) -> Arc<ValueFiles> {
+        ValueFiles::beside(&self.fs, &self.file)
+    }
+
+    /// Reads `meta`, which holds the expected count and sum of each table. Errors: `Corrupt`, `Io`.
+    pub(crate) fn meta(&self) -> Result<Meta, Error> {
+        let Damaged { fs, file, cache_bytes } = self.clone();
+        catch_redb_panic(move || Ok(open::read_only(&fs, &file, cache_bytes)?.meta))?
+    }
+
+    /// True if the file is known to lack the table.
+    pub(crate) fn lacks(&self, table: TableId) -> bool {
+        let missing = move |snapshot: &Snapshot| {
+            Ok(matches!(snapshot.txn.open_table(table.definition()), Err(redb::TableError::TableDoesNotExist(_))))
+        };
+        self.read(missing).unwrap_or(false)
+    }
+
+    /// True if tables can be opened at all.
+    pub(crate) fn is_readable(&self) -> bool {
+        self.read(|_| Ok(())).is_ok()
+    }
+
+    fn read<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&Snapshot) -> Result<T, Error> + Send + 'static,
+    ) -> Result<T, Error> {
+        let Damaged { fs, file, cache_bytes } = self.clone();
+        catch_redb_panic(move || work(&open::read_tables(&fs, &file, cache_bytes)?))?
+    }
+
+    /// Visits every row and gap of a table. Errors: those of `visit`.
+    pub(crate) fn walk(&self, table: TableId, mut visit: impl FnMut(Met) -> Result<(), Error>) -> Result<(), Error> {
+        let files = self.value_files();
+        let mut reader = files.reader();
+        let mut judged = |key: Vec<u8>, row: Vec<u8>| {
+            let checked = match layout::pointer(&key, &row).filter(|_| table == TableId::History) {
+                Some(value) => reader.read(value).map(drop),
+                None => layout::unseal(table.name(), &key, &row).map(drop),
+            };
+            match checked {
+                Ok(()) => Met::Row(key, row),
+                Err(error) => Met::Altered(key, row, error),
+            }
+        };
+        let mut last: Option<Vec<u8>> = None;
+        let mut from = Bound::Unbounded;
+        for gaps in 0.. {
+            let broken = loop {
+                let (rows, end) = self.forward(table, from.clone(), last.clone());
+                for (key, row) in rows {
+                    last = Some(key.clone());
+                    visit(judged(key, row))?;
+                }
+                from = last.clone().map_or(Bound::Unbounded, Bound::Excluded);
+                match end {
+                    ReadEnd::More => {}
+                    ReadEnd::Over => return Ok(()),
+                    ReadEnd::Broken(error) => break error,
+                }
+            };
+            let on = if gaps < GAPS_MAX { self.readable_behind(table, last.as_deref()) } else { None };
+            let near = self.back(table, last.clone(), on.clone());
+            let before = near.first().map(|(key, _)| key.clone()).or_else(|| on.clone());
+            visit(Met::Gap(last.clone(), before, broken))?;
+            for (key, row) in near {
+                last = Some(key.clone());
+                visit(judged(key, row))?;
+            }
+            let Some(on) = on else { return Ok(()) };
+            from = Bound::Included(on);
+        }
+        Ok(())
+    }
+
+    /// Reads one batch of rows starting at `from`. Stops at a row that is out of order.
+    fn forward(&self, table: TableId, from: Bound<Vec<u8>>, last: Option<Vec<u8>>) -> (Vec<DamagedRow>, ReadEnd) {
+        let rows = Arc::new(Mutex::new(Vec::new()));
+        let found = Arc::clone(&rows);
+        let read = self.read(move |snapshot| {
+            let (mut last, mut bytes) = (last, 0);
+            let from = from.as_ref().map(Vec::as_slice);
+            for row in snapshot.open_table(table)?.range::<&[u8]>((from, Bound::Unbounded)).in_table(table.name())? {
+                let (key, row) = row.in_table(table.name())?;
+                let (key, row) = (key.value().to_vec(), row.value().to_vec());
+                if last.as_ref().is_some_and(|last| key <= *last) {
+                    return Err(layout::out_of_order(table.name(), &key));
+                }
+                bytes += key.len() + row.len();
+                last = Some(key.clone());
+                lock(&found).push((key, row));
+                if bytes >= PIECE_BYTES {
+                    return Ok(true);
+                }
+            }
+            Ok(false)
+        });
+        let rows = std::mem::take(&mut *lock(&rows));
+        match read {
+            Ok(true) => (rows, ReadEnd::More),
+            Ok(false) => (rows, ReadEnd::Over),
+            Err(error) => (rows, ReadEnd::Broken(error)),
+        }
+    }
+
+    /// Reads backwards from `below` until `above` or damage. Returns the rows in ascending order.
+    fn back(&self, table: TableId, above: Option<Vec<u8>>, below: Option<Vec<u8>>) -> Vec<DamagedRow> {
+        let rows = Arc::new(Mutex::new(Vec::new()));
+        let found = Arc::clone(&rows);
+        // The error is ignored: rows that were not reached count as missing.
+        let _ = self.read(move |snapshot| {
+            let above = above.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
+            let upto = below.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
+            let mut last: Option<Vec<u8>> = None;
+            for row in snapshot.open_table(table)?.range::<&[u8]>((above, upto)).in_table(table.name())?.rev() {
+                let (key, row) = row.in_table(table.name())?;
+                let (key, row) = (key.value().to_vec(), row.value().to_vec());
+                let within = above_bound(above, &key) && below_bound(upto, &key);
+                if !within || last.as_ref().is_some_and(|last| key >= *last) || lock(&found).len() >= BACK_ROWS {
+                    return Ok(());
+                }
+                last = Some(key.clone());
+                lock(&found).push((key, row));
+            }
+            Ok(())
+        });
+        let mut rows = std::mem::take(&mut *lock(&rows));
+        rows.reverse();
+        rows
+    }
+
+    /// Finds a readable key after `last` by probing at growing distances.
+    fn readable_behind(&self, table: TableId, last: Option<&[u8]>) -> Option<Vec<u8>> {
+        let last = last.unwrap_or_default();
+        let within = (0..last.len()).rev().flat_map(|at| {
+            let (head, byte) = (last.get(..at).unwrap_or_default(), last.get(at).copied().unwrap_or(u8::MAX));
+            // Try doubling steps in each byte of the key, last byte first.
+            [1, 2, 4, 8, 16, 32, 64, 128]
+                .iter()
+                .filter_map(move |step: &u8| Some([head, &[byte.checked_add(*step)?]].concat()))
+        });
+        let anywhere = last.is_empty().then(|| (0..=u8::MAX).map(|byte| vec![byte])).into_iter().flatten();
+        within.chain(anywhere).find_map(|candidate| {
+            let found = self.read({
+                let candidate = candidate.clone();
+                move |snapshot| {
+                    let rows = snapshot.open_table(table)?;
+                    let mut range = rows.range::<&[u8]>(candidate.as_slice()..).in_table(table.name())?;
+                    let first = range.next().transpose().in_table(table.name())?;
+                    Ok(first.map(|(key, _)| key.value().to_vec()))
+                }
+            });
+            found.ok().flatten().filter(|key| *key >= candidate && key.as_slice() > last)
+        })
+    }
+}
+
+fn above_bound(bound: Bound<&[u8]>, key: &[u8]) -> bool {
+    !matches!(bound, Bound::Excluded(above) if key <= above)
+}
+
+fn below_bound(bound: Bound<&[u8]>, key: &[u8]) -> bool {
+    !matches!(bound, Bound::Excluded(below) if key >= below)
+}

@@ -1,0 +1,147 @@
+//! The row `kept` of `meta`: the floor of the history, its gaps and its policy. A file with this row has format 5.
+//!
+//! ```text
+//! kept  floor i64 · gaps swept i64 · seconds u64 · nanoseconds u32 · has a limit u8 · limit u64 ·
+//!       number u64 · skipped prefixes · gaps
+//! gap   begins i64 · start · end as on etcd's wire                       (a key is its length u64 and its bytes)
+//! ```
+//!
+//! Flush and sweep take the floor from this row, so the floor is durable before a version below it is dropped. The row
+//! has the policy too: a program that opens the directory without naming one drops no history.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use redb::{ReadableTable, WriteTransaction};
+
+use super::layout;
+use super::meta::{Meta, read_row};
+use super::tables::META;
+use crate::api::error::Error;
+use crate::api::fields::Fields;
+use crate::api::history::{HistoryGap, HistoryPolicy, KeyFloors};
+use crate::api::request::{Key, KeyRange, RangeEnd};
+use crate::api::types::Revision;
+use crate::base::Base;
+use crate::base::file::errors::InTable;
+
+const NAME: &str = "kept";
+/// A flush compares each key with every gap. Beyond this number the oldest swept gaps are no longer named.
+const GAPS_MAX: usize = 256;
+
+/// The history that base keeps below the compacted revision.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct KeptHistory {
+    pub(crate) policy: HistoryPolicy,
+    /// Never decreases, and never exceeds a compacted revision that is in the log.
+    pub(crate) floor: Revision,
+    /// The second cursor of the sweep. It runs ahead of the floor, and visits only skipped and forgotten keys.
+    pub(crate) gaps_swept: Revision,
+    /// Forgotten ranges and prefixes that are skipped no longer, oldest first.
+    gaps: Vec<HistoryGap>,
+}
+
+impl KeptHistory {
+    /// The row after a change of the policy. No history comes back: the old floors stay.
+    pub(crate) fn with_policy(old: Option<&KeptHistory>, policy: HistoryPolicy, compacted: Revision) -> KeptHistory {
+        let KeyFloors { floor, mut gaps } = old.map_or(KeyFloors::even(compacted), |old| old.floors(compacted));
+        let is_skipped = |range: &KeyRange| policy.skip.iter().any(|skip| KeyRange::prefix(skip.clone()) == *range);
+        gaps.retain(|gap| gap.begins > floor && !is_skipped(&gap.range));
+        KeptHistory { policy, floor, gaps_swept: Revision(0), gaps }
+    }
+
+    pub(crate) fn raise_floor(&mut self, to: Revision) {
+        self.floor = self.floor.max(to);
+        self.gaps.retain(|gap| gap.begins > self.floor);
+    }
+
+    /// Adds gaps, and sends the second cursor back to sweep them.
+    pub(crate) fn forget(&mut self, gaps: &[HistoryGap]) {
+        let surplus = self.gaps.len().saturating_sub(GAPS_MAX);
+        self.gaps.extract_if(..surplus, |gap| gap.begins <= self.gaps_swept).for_each(drop);
+        self.gaps.extend_from_slice(gaps);
+        self.gaps_swept = Revision(0);
+    }
+
+    /// The floor of each key at a compacted revision.
+    pub(crate) fn floors(&self, compacted: Revision) -> KeyFloors {
+        let skipped = |prefix: &Key| HistoryGap { range: KeyRange::prefix(prefix.clone()), begins: compacted };
+        let gaps = self.gaps.iter().cloned().chain(self.policy.skip.iter().map(skipped));
+        KeyFloors { floor: self.floor, gaps: gaps.collect() }
+    }
+
+    pub(crate) fn read(
+        table: &impl ReadableTable<&'static [u8], &'static [u8]>,
+        meta: &Meta,
+    ) -> Result<Option<KeptHistory>, Error> {
+        meta.keeps_history.then(|| read_row(table, NAME, KeptHistory::decode)).transpose()
+    }
+
+    pub(crate) fn read_in(txn: &WriteTransaction, meta: &Meta) -> Result<Option<KeptHistory>, Error> {
+        KeptHistory::read(&txn.open_table(META).in_table("meta")?, meta)
+    }
+
+    pub(crate) fn write(&self, txn: &WriteTransaction) -> Result<(), Error> {
+        let row = layout::seal(NAME.as_bytes(), |out| self.encode(out));
+        txn.open_table(META).in_table("meta")?.insert(NAME.as_bytes(), row.as_slice()).in_table("meta").map(drop)
+    }
+
+    pub(crate) fn encode(&self, out: &mut Vec<u8>) {
+        let HistoryPolicy { retention, bytes_max, skip } = &self.policy;
+        out.extend([self.floor.0, self.gaps_swept.0].into_iter().flat_map(i64::to_be_bytes));
+        out.extend(retention.as_secs().to_be_bytes());
+        out.extend(retention.subsec_nanos().to_be_bytes());
+        out.push(bytes_max.is_some().into());
+        out.extend([bytes_max.unwrap_or(0), skip.len() as u64].into_iter().flat_map(u64::to_be_bytes));
+        skip.iter().for_each(|prefix| push_bytes(out, prefix.bytes()));
+        for HistoryGap { range, begins } in &self.gaps {
+            out.extend(begins.0.to_be_bytes());
+            push_bytes(out, range.start.bytes());
+            match &range.end {
+                RangeEnd::SingleKey => push_bytes(out, &[]),
+                RangeEnd::Open => push_bytes(out, &[0]),
+                RangeEnd::Before(end) => push_bytes(out, end),
+            }
+        }
+    }
+
+    pub(crate) fn decode(fields: &mut Fields<'_>) -> Result<KeptHistory, Error> {
+        let (floor, gaps_swept) = (Revision(fields.i64()?), Revision(fields.i64()?));
+        let retention = Duration::from_secs(fields.u64()?).saturating_add(Duration::from_nanos(fields.u32()?.into()));
+        let bytes_max = (fields.u8()? != 0).then_some(fields.u64()?);
+        let skip = (0..fields.u64()?).map(|_| read_key(fields)).collect::<Result<_, _>>()?;
+        let mut gaps = Vec::new();
+        while !fields.is_empty() {
+            let begins = Revision(fields.i64()?);
+            gaps.push(HistoryGap { range: KeyRange::from_wire(read_key(fields)?, read_bytes(fields)?), begins });
+        }
+        Ok(KeptHistory { policy: HistoryPolicy { retention, bytes_max, skip }, floor, gaps_swept, gaps })
+    }
+}
+
+fn push_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
+    out.extend((bytes.len() as u64).to_be_bytes());
+    out.extend_from_slice(bytes);
+}
+
+fn read_bytes(fields: &mut Fields<'_>) -> Result<Bytes, Error> {
+    fields.u64().and_then(|len| fields.take(len)).map(Bytes::copy_from_slice)
+}
+
+fn read_key(fields: &mut Fields<'_>) -> Result<Key, Error> {
+    Key::new(read_bytes(fields)?).map_err(|_| Error::corrupt("meta", "the kept history names an empty key"))
+}
+
+impl Base {
+    /// Writes or removes the row in one durable commit. Errors, all fatal: `Io`, `Corrupt`.
+    pub(crate) fn set_kept(&self, kept: Option<&KeptHistory>) -> Result<(), Error> {
+        self.commit(|txn, before| {
+            match kept {
+                Some(kept) => kept.write(txn.redb)?,
+                None => drop(txn.redb.open_table(META).in_table("meta")?.remove(NAME.as_bytes()).in_table("meta")?),
+            }
+            let meta = Meta { keeps_history: kept.is_some(), ..*before };
+            meta.write(txn.redb).map(|()| (meta, ()))
+        })
+    }
+}

@@ -1,0 +1,149 @@
+//! Writing rows: each table's count and sum stay exact, and each commit is durable.
+
+use std::cell::RefCell;
+use std::ops::Bound;
+
+use redb::{CursorError, Database, Durability, Table, WriteTransaction};
+
+use crate::api::error::Error;
+use crate::api::types::RevisionPair;
+use crate::base::file::errors::{InTable, fault};
+use crate::base::file::pacer::Pacer;
+use crate::base::read::pieces::PieceCheck;
+use crate::base::schema::layout;
+use crate::base::schema::tables::{Sum, Sums, TableId};
+use crate::base::schema::value_files::ValueHomes;
+use crate::base::scrub::Scrub;
+use crate::base::write::value_rows::Row;
+
+/// A table open for writing.
+pub(crate) struct Rows<'t> {
+    id: TableId,
+    pub(crate) table: Table<'t, &'static [u8], &'static [u8]>,
+    sum: Sum,
+    txn: &'t BaseTxn<'t>,
+}
+
+impl<'t> Rows<'t> {
+    /// Opens a table, creating it if it is missing, and goes on counting from `sums`.
+    pub(crate) fn open(txn: &'t BaseTxn<'t>, id: TableId, sums: &Sums) -> Result<Rows<'t>, Error> {
+        let table = txn.redb.open_table(id.definition()).in_table(id.name())?;
+        Ok(Rows { id, table, sum: sums.of(id), txn })
+    }
+
+    /// Writes a sealed row, over an older one if there is one.
+    pub(crate) fn put(&mut self, key: &[u8], row: &[u8]) -> Result<(), Error> {
+        let old = self.table.insert(key, row).in_table(self.id.name())?;
+        self.sum.add(self.id, key, row);
+        if let Some(old) = &old {
+            self.sum.subtract(self.id, key, old.value());
+        }
+        self.txn.changed(self.id, key, old.as_ref().map(|old| old.value()), Some(row));
+        Ok(())
+    }
+
+    /// Appends sealed rows in ascending key order, packing pages. Errors: `Corrupt` if a row does not sort after all
+    /// others; `Io`.
+    pub(crate) fn append(&mut self, rows: &[Row]) -> Result<(), Error> {
+        self.insert_run(Bound::Unbounded, rows)
+    }
+
+    /// The same for rows that belong between two adjacent stored rows.
+    pub(crate) fn fill_gap(&mut self, rows: &[Row]) -> Result<(), Error> {
+        rows.first().map_or(Ok(()), |(first, _)| self.insert_run(Bound::Included(first), rows))
+    }
+
+    fn insert_run(&mut self, behind: Bound<&[u8]>, rows: &[Row]) -> Result<(), Error> {
+        let name = self.id.name();
+        let mut end = self.table.upper_bound_mut(behind).in_table(name)?;
+        for (key, row) in rows {
+            end.insert_before(key.as_slice(), row.as_slice()).map_err(|error| match error {
+                CursorError::UnorderedKey => layout::out_of_order(name, key),
+                other => fault(name, other.into()),
+            })?;
+            self.sum.add(self.id, key, row);
+            self.txn.changed(self.id, key, None, Some(row));
+        }
+        end.close().in_table(name)
+    }
+
+    /// Removes a row; false if there is none.
+    pub(crate) fn remove(&mut self, key: &[u8]) -> Result<bool, Error> {
+        let Rows { id, table, sum, txn } = self;
+        let old = table.remove(key).in_table(id.name())?;
+        if let Some(old) = &old {
+            sum.subtract(*id, key, old.value());
+            txn.changed(*id, key, Some(old.value()), None);
+        }
+        Ok(old.is_some())
+    }
+
+    /// Removes a row that must exist, because another row refers to it.
+    pub(crate) fn remove_known(&mut self, key: &[u8]) -> Result<(), Error> {
+        if self.remove(key)? { Ok(()) } else { Err(layout::missing(self.id.name(), key)) }
+    }
+
+    /// Removes a version from `history`, however many rows it has. Errors: `Corrupt` if one is missing.
+    pub(crate) fn remove_version(&mut self, at: RevisionPair) -> Result<(), Error> {
+        let (place, last) = (layout::history_key(at), layout::piece_key(at, u32::MAX));
+        let Rows { id, table, sum, txn } = self;
+        let mut chain = PieceCheck::default();
+        let range = place.as_slice()..=last.as_slice();
+        for row in table.extract_from_if::<&[u8], _>(range, |_, _| true).in_table(id.name())? {
+            let (key, row) = row.in_table(id.name())?;
+            // A bad checksum is harmless here: the version can no longer be read.
+            chain.pass(key.value(), row.value())?;
+            sum.subtract(*id, key.value(), row.value());
+            txn.changed(*id, key.value(), Some(row.value()), None);
+        }
+        if chain.is_empty() { Err(layout::missing(id.name(), &place)) } else { chain.end() }
+    }
+
+    /// Stores the new count and sum in `sums`.
+    pub(crate) fn close(self, sums: &mut Sums) {
+        sums.set(self.id, self.sum);
+    }
+}
+
+/// A write transaction that reports its changes to the homes of values, and to the running scrub.
+pub(crate) struct BaseTxn<'a> {
+    pub(crate) redb: &'a WriteTransaction,
+    pub(crate) scrub: Option<&'a RefCell<Scrub>>,
+    pub(crate) homes: RefCell<ValueHomes>,
+}
+
+impl<'a> BaseTxn<'a> {
+    /// A transaction on a file that no scrub walks over.
+    pub(crate) fn unseen(redb: &'a WriteTransaction) -> BaseTxn<'a> {
+        BaseTxn { redb, scrub: None, homes: RefCell::default() }
+    }
+
+    /// A row was written, replaced or removed.
+    pub(crate) fn changed(&self, table: TableId, key: &[u8], old: Option<&[u8]>, new: Option<&[u8]>) {
+        Pacer::yield_to_others();
+        if table == TableId::History {
+            self.homes.borrow_mut().changed(key, old, new);
+        }
+        if let Some(scrub) = self.scrub {
+            scrub.borrow_mut().changed(table, key, old, new);
+        }
+    }
+}
+
+/// Runs `work` in a transaction and commits it. If `work` fails nothing is written.
+///
+/// Quick repair is mandatory: after one commit without it, opening after a crash walks the whole file. A failed commit
+/// may or may not have taken effect, so its error is fatal for the caller.
+pub(crate) fn durably<T>(
+    database: &Database,
+    work: impl FnOnce(&WriteTransaction) -> Result<T, Error>,
+) -> Result<T, Error> {
+    let mut txn = database.begin_write().in_table("begin")?;
+    txn.set_durability(Durability::Immediate).map_err(redb::Error::from).in_table("begin")?;
+    txn.set_quick_repair(true);
+    let done = work(&txn)?;
+    failpoint!(Commit, Err);
+    txn.commit().in_table("commit")?;
+    failpoint!(Committed, Err);
+    Ok(done)
+}

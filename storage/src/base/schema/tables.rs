@@ -1,0 +1,109 @@
+//! The tables of base, and their sums.
+
+use redb::TableDefinition;
+
+use crate::base::schema::layout;
+
+/// Tables map raw bytes to raw bytes, so keys sort by memcmp and the encoding does not depend on redb.
+pub(crate) type Definition = TableDefinition<'static, &'static [u8], &'static [u8]>;
+
+pub(crate) const META: Definition = TableDefinition::new("meta");
+
+/// A table with a count and a sum in `meta`; the numbers are the order in which `meta` holds them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum TableId {
+    Index = 0,
+    History = 1,
+    Leases = 2,
+    LeaseKeys = 3,
+    Alarms = 4,
+    Writers = 5,
+    Marks = 6,
+    /// Exists only in a file that has rows for it.
+    Access = 7,
+}
+
+impl TableId {
+    pub(crate) const ALL: [TableId; 8] = [
+        TableId::Index,
+        TableId::History,
+        TableId::Leases,
+        TableId::LeaseKeys,
+        TableId::Alarms,
+        TableId::Writers,
+        TableId::Marks,
+        TableId::Access,
+    ];
+
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            TableId::Index => "index",
+            TableId::History => "history",
+            TableId::Leases => "leases",
+            TableId::LeaseKeys => "lease_keys",
+            TableId::Alarms => "alarms",
+            TableId::Writers => "writers",
+            TableId::Marks => "marks",
+            TableId::Access => "access",
+        }
+    }
+
+    /// True for a row that continues the value of the previous row.
+    pub(crate) fn is_piece(self, key: &[u8]) -> bool {
+        self == TableId::History && layout::is_piece(key)
+    }
+
+    pub(crate) fn definition(self) -> Definition {
+        TableDefinition::new(self.name())
+    }
+}
+
+/// A table's number of rows (for `history`, of versions) and the wrapping sum of all row checksums. Neither depends on
+/// the order of writing.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Sum {
+    pub(crate) rows: u64,
+    pub(crate) checksums: u64,
+}
+
+impl Sum {
+    pub(crate) fn add(&mut self, table: TableId, key: &[u8], row: &[u8]) {
+        self.rows = self.rows.wrapping_add(counted(table, key));
+        self.checksums = self.checksums.wrapping_add(layout::carried_checksum(row));
+    }
+
+    pub(crate) fn subtract(&mut self, table: TableId, key: &[u8], row: &[u8]) {
+        self.rows = self.rows.wrapping_sub(counted(table, key));
+        self.checksums = self.checksums.wrapping_sub(layout::carried_checksum(row));
+    }
+}
+
+fn counted(table: TableId, key: &[u8]) -> u64 {
+    u64::from(!table.is_piece(key))
+}
+
+/// The sum of each table, in the order of `TableId::ALL`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Sums(pub(crate) [Sum; TableId::ALL.len()]);
+
+impl Sums {
+    /// True if a file with these sums has the table.
+    pub(crate) fn has(&self, table: TableId) -> bool {
+        table != TableId::Access || self.of(table).rows > 0
+    }
+
+    /// The tables of a file with these sums.
+    pub(crate) fn tables(&self) -> impl Iterator<Item = TableId> {
+        TableId::ALL.into_iter().filter(|table| self.has(*table))
+    }
+
+    pub(crate) fn of(&self, table: TableId) -> Sum {
+        self.0.get(table as usize).copied().unwrap_or_default()
+    }
+
+    pub(crate) fn set(&mut self, table: TableId, sum: Sum) {
+        if let Some(slot) = self.0.get_mut(table as usize) {
+            *slot = sum;
+        }
+    }
+}

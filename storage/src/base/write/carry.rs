@@ -1,0 +1,79 @@
+//! Carries the values that are left in a log segment into `history`, so that the segment's file can go.
+//!
+//! A value is carried once at most. So it is never written more often than if the flush had copied it.
+
+use super::value_rows::{self, Page, Row};
+use crate::api::error::Error;
+use crate::api::types::{Position, Revision, RevisionPair};
+use crate::base::copy::builder::commit_bytes;
+use crate::base::schema::layout::{self, HistoryRow, HistoryValue};
+use crate::base::schema::rows::Rows;
+use crate::base::schema::tables::TableId;
+use crate::base::usage::COMMIT_BYTES;
+use crate::base::{Base, open};
+
+/// One step: adjacent rows of `history` and their replacements. Rows between two pointers are written again too, which
+/// keeps the pages full.
+#[derive(Debug)]
+pub(crate) struct CarryStep {
+    segment: Position,
+    old: Vec<Vec<u8>>,
+    new: Vec<Row>,
+    /// The revision at which the next step begins, if one is needed.
+    next: Option<Revision>,
+}
+
+impl Base {
+    /// Reads the next values of a segment, and changes nothing. Errors: `NoSpace`, `Corrupt`, `Io`.
+    pub(crate) fn plan_carry(&self, segment: Position) -> Result<CarryStep, Error> {
+        let snapshot = self.snapshot()?;
+        let mut step = CarryStep { segment, old: Vec::new(), new: Vec::new(), next: None };
+        let Some(home) = snapshot.homes.0.get(&segment) else { return Ok(step) };
+        let (mut reader, mut page, mut bytes) = (snapshot.files.reader(), Page::EMPTY, 0);
+        let behind = layout::piece_key(RevisionPair::last_of(Revision(home.oldest.0 - 1)), u32::MAX);
+        snapshot.rows_behind(TableId::History, &behind, |key, row| {
+            let (at, piece) = layout::read_place(key)?;
+            if at.main > home.newest || (piece == 0 && bytes >= commit_bytes(self.cache_bytes)) {
+                step.next = Some(at.main).filter(|next| *next <= home.newest);
+                return Ok(false);
+            }
+            bytes += match (piece == 0).then(|| layout::read_history_row(key, row)).transpose()? {
+                Some(HistoryRow { key, value: HistoryValue::Logged(value) }) if value.spot.segment == segment => {
+                    value_rows::push_value(at, key, &reader.read(value)?, &mut page, &mut step.new)
+                }
+                _ if step.old.is_empty() => return Ok(true),
+                _ => page.push((key.to_vec(), row.to_vec()), &mut step.new),
+            };
+            step.old.push(key.to_vec());
+            Ok(true)
+        })?;
+        open::reserve(&self.fs, &self.file, &self.backend, 2 * bytes as u64 + COMMIT_BYTES)?;
+        Ok(step)
+    }
+
+    /// Commits a step; no commit may lie between its plan and this. Errors, all fatal: `Io`, `Corrupt`.
+    pub(crate) fn carry(&self, step: &CarryStep) -> Result<(), Error> {
+        self.commit(|txn, before| {
+            let (mut meta, mut history) = (*before, Rows::open(txn, TableId::History, &before.sums)?);
+            step.old.iter().try_for_each(|key| history.remove_known(key))?;
+            history.fill_gap(&step.new)?;
+            history.close(&mut meta.sums);
+            let homes = &mut txn.homes.borrow_mut().0;
+            match (homes.get_mut(&step.segment), step.next) {
+                (Some(home), Some(next)) => home.oldest = next,
+                _ => drop(homes.remove(&step.segment)),
+            }
+            meta.write(txn.redb).map(|()| (meta, ()))
+        })
+    }
+
+    /// Carries all values, in a base that no keyspace uses yet. Errors: `NoSpace`, `Corrupt`, `Io`.
+    pub(crate) fn carry_all(&self) -> Result<(), Error> {
+        self.files.find_retired()?;
+        loop {
+            self.files.remove_unpinned()?;
+            let Some((segment, _)) = self.homes().segments().next() else { return Ok(()) };
+            self.carry(&self.plan_carry(segment)?)?;
+        }
+    }
+}

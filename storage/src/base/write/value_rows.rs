@@ -1,0 +1,156 @@
+//! Cuts values into rows of `history` that fill redb's pages: a value that overflows a page continues in the next.
+//!
+//! redb gives a row above 4 KiB its own page, rounded up to a power of two. It also starts a new page when a row does
+//! not fit into the current one. Uncut, a 10 KiB value would occupy 16 KiB, a 4 KiB value 8 KiB, and a page would hold
+//! only three 1 KiB values.
+
+use std::ops::Bound;
+use std::ptr;
+
+use redb::{ReadableTable, Table};
+
+use crate::api::change::{Change, ChangeKind};
+use crate::api::error::Error;
+use crate::api::types::RevisionPair;
+use crate::base::file::errors::InTable;
+use crate::base::schema::layout;
+pub(crate) use crate::recent::cost::{CUT_MIN_BYTES, PAGE_BYTES};
+
+// A value in `index` has no pieces.
+const _: () = assert!(CUT_MIN_BYTES > layout::INLINE_MAX_BYTES, "values that lie in `index` would be cut");
+/// The smallest piece worth placing at the end of a page.
+const PIECE_MIN_BYTES: usize = 256;
+
+/// The largest page for pieces is 4 KiB times two to the power of this.
+const LARGEST_PAGE_ORDER: u32 = 4;
+
+/// redb's overhead: a header per page, and the end offsets of key and value per row.
+const HEADER_BYTES: usize = 4;
+const ROW_BYTES: usize = 8;
+
+/// A key and a row.
+pub(crate) type Row = (Vec<u8>, Vec<u8>);
+
+/// The page that redb fills while rows are appended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Page {
+    used: usize,
+}
+
+impl Page {
+    pub(crate) const EMPTY: Page = Page { used: HEADER_BYTES };
+
+    /// A page with so many bytes in use.
+    #[cfg(test)]
+    pub(crate) fn with(used: usize) -> Page {
+        Page { used }
+    }
+
+    /// Measures the last page of a table. The rows of one page are adjacent in memory and those of different pages are
+    /// not, so a break in the addresses marks the start of the page.
+    pub(crate) fn last_of(table: &Table<'_, &'static [u8], &'static [u8]>) -> Result<Page, Error> {
+        let mut end = table.upper_bound(Bound::<&[u8]>::Unbounded).in_table("history")?;
+        let (mut page, mut behind) = (Page::EMPTY, None);
+        while let Some((key, row)) = end.prev().in_table("history")? {
+            let (place, bytes) = (row.value().as_ptr_range(), row.value().len());
+            if behind.is_some_and(|behind| !ptr::eq(place.end, behind)) {
+                break;
+            }
+            page.used += ROW_BYTES + key.value().len() + bytes;
+            behind = Some(place.start);
+        }
+        Ok(page)
+    }
+
+    /// True if ending the append here leaves the previous page unchanged. redb rebalances the last two pages if the
+    /// last is less than a third full.
+    pub(crate) fn is_settled(self) -> bool {
+        self.used >= PAGE_BYTES / 3
+    }
+
+    /// The bytes left for a row with a key of this length.
+    pub(crate) fn room(self, key_len: usize) -> usize {
+        let page = small!(PAGE_BYTES, 256);
+        page.saturating_sub(self.used + ROW_BYTES + key_len)
+    }
+
+    fn fits(self, key_len: usize, row_len: usize) -> bool {
+        row_len <= self.room(key_len)
+    }
+
+    pub(crate) fn push(&mut self, (key, row): Row, rows: &mut Vec<Row>) -> usize {
+        if !self.fits(key.len(), row.len()) {
+            *self = Page::EMPTY;
+        }
+        let bytes = key.len() + row.len();
+        self.used += ROW_BYTES + bytes;
+        rows.push((key, row));
+        bytes
+    }
+}
+
+/// Adds the rows of a change to `rows`, continuing in `page`. Returns their size in bytes.
+pub(crate) fn push_rows(change: &Change, page: &mut Page, rows: &mut Vec<Row>) -> usize {
+    let place = layout::history_key(change.at);
+    match &change.kind {
+        ChangeKind::Put { value, .. } if value.len() > layout::INLINE_MAX_BYTES => {
+            push_value(change.at, &change.key, value, page, rows)
+        }
+        _ => page.push((place.to_vec(), layout::history_row(&place, change)), rows),
+    }
+}
+
+/// The same for a value that does not lie in `index`.
+pub(crate) fn push_value(
+    at: RevisionPair,
+    user_key: &[u8],
+    value: &[u8],
+    page: &mut Page,
+    rows: &mut Vec<Row>,
+) -> usize {
+    let place = layout::history_key(at);
+    let Some(first) = first_piece(user_key, value, page, place.len()) else {
+        return page.push((place.to_vec(), layout::value_row(&place, user_key, value)), rows);
+    };
+    let (piece, mut rest) = value.split_at(first);
+    let row = layout::cut_row(&place, user_key, value.len(), piece);
+    let mut bytes = page.push((place.to_vec(), row), rows);
+    let mut number = 0;
+    while !rest.is_empty() {
+        number += 1;
+        let key = layout::piece_key(at, number);
+        let (piece, behind) = rest.split_at(piece_len(rest.len(), key.len()));
+        bytes += page.push((key.to_vec(), layout::piece_row(&key, piece)), rows);
+        rest = behind;
+    }
+    bytes
+}
+
+/// The length of the next piece: enough for the largest page that `rest` can fill, or all of `rest` if it fills none.
+/// Each page costs one read, so large pages are cheaper.
+fn piece_len(rest: usize, key_len: usize) -> usize {
+    let page = small!(PAGE_BYTES, 256);
+    let room = |order: u32| (page << order) - HEADER_BYTES - ROW_BYTES - key_len - layout::CHECKSUM_BYTES;
+    (0..=LARGEST_PAGE_ORDER).rev().map(room).find(|room| *room <= rest).unwrap_or(rest)
+}
+
+/// The length of the value's first piece; `None` if the value is not cut.
+fn first_piece(user_key: &[u8], value: &[u8], page: &Page, key_len: usize) -> Option<usize> {
+    if value.len() < small!(CUT_MIN_BYTES, layout::INLINE_MAX_BYTES + 1) {
+        return None;
+    }
+    let least = small!(PIECE_MIN_BYTES, 16);
+    let whole = layout::head_len(user_key, None) + value.len();
+    let head = layout::head_len(user_key, Some(value.len()));
+    for page in [*page, Page::EMPTY] {
+        let piece = page.room(key_len).saturating_sub(head);
+        if page.fits(key_len, whole) {
+            return None;
+        }
+        if piece >= least {
+            return Some(piece);
+        }
+    }
+    // The key is too long to leave room even in an empty page.
+    Some(least)
+}

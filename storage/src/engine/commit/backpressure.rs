@@ -1,0 +1,130 @@
+//! Keeps memory and the log within their limits: the committer freezes parts for flushing and trims flushed frames.
+
+use std::time::Duration;
+
+use crate::api::error::Error;
+use crate::api::types::Position;
+use crate::base::file::pacer::Pacer;
+use crate::base::worst_part_bytes;
+use crate::engine::commit::Committer;
+use crate::engine::shared::Published;
+use crate::read::Sources;
+
+/// Flushing a part should need at most `1 / FREE_SHARE` of the free space.
+const FREE_SHARE: u64 = 2;
+
+impl Committer {
+    /// Slows down near the limit of `recent` and waits at the limit. Returns false if memory and disk are both full.
+    pub(super) fn wait_for_flushes(&mut self) -> Result<bool, Error> {
+        loop {
+            let (flushing, out_of_room, fill) = {
+                let head = self.shared.published();
+                let (flushing, fill) = (head.sources.frozen.is_some(), self.bounds.fill(&head.sources.active));
+                Pacer::set_fill(if flushing { fill } else { 0.0 });
+                (flushing, head.out_of_room, fill)
+            };
+            if !flushing {
+                return Ok(true);
+            }
+            if let Some(delay) = Pacer::frame_delay(fill) {
+                if !delay.is_zero() {
+                    self.shared.queue.pause(delay);
+                }
+                return Ok(true);
+            }
+            // The flush may need the space that trimming frees.
+            if self.trim()? {
+                continue;
+            }
+            if out_of_room {
+                return Ok(false);
+            }
+            if self.shared.queue.pause(Duration::from_secs(1)) {
+                return self.shared.failure().map_or(Ok(true), Err);
+            }
+        }
+    }
+
+    /// Hands the active part to the maintenance thread if the part is full or base has not reached the `asked` position.
+    /// The previous part must be flushed first, and may fulfil the request.
+    pub(super) fn freeze_if(&mut self, asked: Option<Position>) {
+        let sources = self.shared.published().sources.clone();
+        if sources.frozen.is_some() {
+            if let Some(upto) = asked {
+                self.shared.queue.request_flush(upto);
+                self.shared.queue.pause(Duration::from_millis(100));
+            }
+            return;
+        }
+        let flushed = sources.base.applied().position;
+        let full = self.bounds.reached(&sources.active) || self.is_tight(&sources);
+        if full || asked.is_some_and(|upto| upto > flushed) {
+            failpoint!(Freeze);
+            self.state.seal(&sources.active);
+            self.shared.publish_base(Published::freeze);
+        } else if asked.is_some() && self.state.applied.position == flushed {
+            self.at_rest = true;
+            self.shared.nudge();
+        }
+    }
+
+    /// True if flushing the active part may need a large share of the free space. Parts thus shrink as the disk fills,
+    /// so that the next one also fits.
+    fn is_tight(&self, sources: &Sources) -> bool {
+        let head = self.shared.published();
+        let part = sources.active.read();
+        let worst = worst_part_bytes(part.keys.len(), part.weight).min(2 * head.base_bytes + part.page_bytes);
+        !part.changes.is_empty() && worst > head.budget.free / FREE_SHARE
+    }
+
+    /// Trims one flushed segment from the log, or releases the log's spare disk space. Returns true if more remains.
+    pub(super) fn trim(&mut self) -> Result<bool, Error> {
+        let (flushed, scarce) = {
+            let head = self.shared.published();
+            (head.sources.base.applied().position.next(), head.out_of_room || head.out_of_room_alarm)
+        };
+        let releases = scarce || self.at_rest;
+        if flushed <= self.trimmed && !releases {
+            return Ok(false);
+        }
+        failpoint!(Trim, Err);
+        let more = self.log.trim(flushed)? || (releases && self.log.release(flushed, self.state.applied.digest)?);
+        self.shared.published().log_bytes = self.log.size_bytes();
+        if !more {
+            self.trimmed = flushed;
+            self.at_rest = false;
+        }
+        Ok(more)
+    }
+
+    /// Answers the requests to erase the log. If the log has failed, the next trim ends the keyspace.
+    pub(super) fn erase_log(&mut self) {
+        while let Some(request) = self.shared.erasures.take_first() {
+            let is_erased = self.log.erase(request.wanted, self.state.applied.digest);
+            // The segment that was written to may be flushed already.
+            self.trimmed = Position(0);
+            request.answer(is_erased);
+        }
+    }
+
+    /// Flushes all changes in memory during an orderly shutdown.
+    pub(super) fn finish(&mut self) -> Result<(), Error> {
+        failpoint!(Finish, Err);
+        if self.flushed() {
+            self.freeze_if(Some(self.state.applied.position));
+            self.flushed();
+        }
+        while self.trim()? {}
+        Ok(())
+    }
+
+    /// Waits until the frozen part, if any, is flushed. Returns false if it cannot be.
+    fn flushed(&self) -> bool {
+        self.shared.wait_for_base(|head| {
+            let given_up = head.out_of_room || self.shared.failure().is_some();
+            let flushing = head.sources.frozen.is_some();
+            Pacer::set_urgent(flushing);
+            if flushing { given_up.then_some(false) } else { Some(true) }
+        })
+    }
+}

@@ -1,0 +1,472 @@
+//! The committer thread. It writes all commands queued during the last sync as one frame and syncs once. Then it
+//! applies the frame, publishes it and wakes the callers.
+//!
+//! One thread is enough: with 1000 clients a put takes 5.7 µs here and 25 µs in the whole server. A second thread for
+//! apply would cost a lone client one more wake-up per put.
+
+mod backpressure;
+mod conditions;
+mod shared_log;
+pub(crate) mod value_spans;
+mod wait_for_space;
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use crate::api::error::Error;
+use crate::api::types::{LeaseId, MemberId, Position, Revision, WriterId};
+use crate::apply::command::Command;
+use crate::apply::unread::{Settled, Unread};
+use crate::apply::{Effects, Incoming, Outcome, State};
+use crate::engine::commit::conditions::Verdict;
+use crate::engine::commit::value_spans::ValueSpotter;
+use crate::engine::lease_clock::{Due, EXPIRIES_PER_FRAME};
+use crate::engine::queue::{QueueEnd, Queued, Wake};
+use crate::engine::shared::Shared;
+use crate::log::frame::{Frame, FrameBuffer, FrameHeader, MAX_FRAME_LEN, RECORD_HEAD_LEN};
+use crate::log::{AppendError, Log, READ_BYTES, StoredFrame};
+use crate::read::tally::Turnover;
+use crate::recent::Bounds;
+
+/// Identifies this process in frame headers.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Writer {
+    pub(crate) member: MemberId,
+    pub(crate) generation: u64,
+    pub(crate) id: WriterId,
+    /// The number of the last frame written.
+    pub(crate) number: u64,
+}
+
+/// The one thread that appends, applies and publishes.
+pub(crate) struct Committer {
+    pub(crate) shared: Arc<Shared>,
+    pub(crate) log: Box<dyn Log>,
+    pub(crate) state: State,
+    pub(crate) bounds: Bounds,
+    pub(crate) writer: Writer,
+    pub(crate) spotter: ValueSpotter,
+    /// The log is trimmed up to this position. All earlier frames are in base.
+    pub(crate) trimmed: Position,
+    /// Expiries could not be logged for lack of room: they are tried again after a while.
+    pub(crate) held_back: bool,
+    /// When the last frame was applied, or the keyspace opened, on the monotonic clock.
+    pub(crate) time_kept: Duration,
+    /// The store is idle, so the log may release the disk space that it keeps for speed.
+    pub(crate) at_rest: bool,
+    /// Blocks until watches that are up to date have all events up to a revision.
+    pub(crate) await_delivery: Box<dyn Fn(Revision) + Send>,
+    /// Moves the hub on to a published revision if nobody watches. False if the hub has work.
+    pub(crate) pass_unwatched: Box<dyn Fn(Revision) -> bool + Send>,
+    /// The first frame from this time on wakes the maintenance thread.
+    pub(crate) next_look: Duration,
+}
+
+/// The most attempts to append a frame while the log reports an unknown outcome. Then the keyspace fails.
+const ATTEMPTS: usize = 20;
+/// How long to wait for room in the log for a frame that may be in it already.
+const AGAIN: Duration = Duration::from_millis(10);
+/// The shortest interval between two frames that only record the time.
+const TIME_KEPT_MIN: Duration = Duration::from_secs(1);
+/// The delay before retrying expiries that could not be logged.
+const HELD_BACK: Duration = Duration::from_millis(100);
+/// While frames arrive, the maintenance thread measures free space this often. Doing so after each frame would cost a
+/// lone put 4 % of its CPU time.
+const LOOK_INTERVAL: Duration = Duration::from_millis(20);
+
+/// A command of more bytes than this shares its frame with no expiry.
+const LARGE: usize = 1 << 20;
+
+impl Committer {
+    /// Runs until the end; an error that ends the keyspace is published.
+    pub(crate) fn run(mut self) {
+        if let Err(error) = self.serve() {
+            self.shared.fail(error);
+        }
+    }
+
+    fn serve(&mut self) -> Result<(), Error> {
+        loop {
+            self.keep_time(false)?;
+            if self.shared.colleagues.get().is_some() {
+                self.follow(&mut Batch::default())?;
+            }
+            self.erase_log();
+            // Trim before taking commands, so that a failure leaves them unstarted.
+            let patience = if self.trim()? { Some(Duration::ZERO) } else { self.patience() };
+            match self.shared.queue.take(self.bounds.batch_bytes, patience) {
+                Wake::End(QueueEnd::Abrupt) => return Ok(()),
+                Wake::End(QueueEnd::Orderly) => {
+                    self.keep_time(true)?;
+                    return self.finish();
+                }
+                Wake::Work { commands, flush } => {
+                    // Next to a command that nearly fills a frame of its own there is no room for anything else.
+                    let large = commands.iter().any(|queued| queued.bytes > LARGE);
+                    let limit = if large || !self.shared.keeps_time() { 0 } else { small!(EXPIRIES_PER_FRAME, 1) };
+                    failpoint!(Due);
+                    let due = self.shared.lease_clock.due(self.shared.clock.monotonic(), limit);
+                    if !commands.is_empty() || !due.is_empty() {
+                        let mut rest = self.batch(commands, &due)?;
+                        while !rest.is_empty() {
+                            rest = self.batch(rest, &[])?;
+                        }
+                    }
+                    self.freeze_if(flush);
+                }
+            }
+        }
+    }
+
+    /// How long to wait for commands: until a lease expires or the time must be logged. A finished flush wakes the
+    /// committer by a poke.
+    fn patience(&self) -> Option<Duration> {
+        let deadline = self.shared.lease_clock.next_deadline().filter(|_| self.shared.keeps_time())?;
+        // Add a millisecond, because a wait that ends early would spin. During a mass expiry the pause also lets
+        // clients in: without it, puts take 50 % longer and the leases expire only 0.1 s sooner.
+        let now = self.shared.clock.monotonic();
+        let wait = deadline.saturating_sub(now).min(self.time_kept_until(deadline).saturating_sub(now))
+            + Duration::from_millis(1);
+        Some(if self.held_back { wait.max(HELD_BACK) } else { wait })
+    }
+
+    /// When an idle committer must next log the time. A restart treats the last frame's time as the end of the previous
+    /// process. So a crash extends a lease by at most 12.5 % of the time to the next expiry, or one second.
+    fn time_kept_until(&self, deadline: Duration) -> Duration {
+        if self.shared.colleagues.get().is_some() {
+            return Duration::MAX;
+        }
+        self.time_kept + (deadline.saturating_sub(self.time_kept) / 8).max(TIME_KEPT_MIN)
+    }
+
+    /// Writes a frame that changes nothing but the time, if leases need it.
+    fn keep_time(&mut self, ending: bool) -> Result<(), Error> {
+        let Some(deadline) = self.shared.lease_clock.next_deadline() else { return Ok(()) };
+        let now = self.shared.clock.monotonic();
+        let due = if ending { now > self.time_kept } else { now >= self.time_kept_until(deadline) };
+        // Tests that schedule by turns expect no spontaneous writes.
+        if !due || self.shared.colleagues.get().is_some() || self.shared.pace.is_by_turns() {
+            return Ok(());
+        }
+        // No lease has this id.
+        let command = Command::LeaseExpire(LeaseId(0), Position(0));
+        let bytes = command.bytes()?;
+        self.time_kept = now;
+        self.batch(vec![Queued { command, bytes, effort_max: 0, reply: None }], &[]).map(drop)
+    }
+
+    /// Commits one frame. Returns the commands that must wait for the next frame.
+    fn batch(&mut self, mut commands: Vec<Queued>, mut due: &[Due]) -> Result<Vec<Queued>, Error> {
+        if !self.wait_for_flushes()? {
+            self.hold_back(due);
+            due = &[];
+            let (taken, refused) = commands.into_iter().partition(|queued| queued.command.needs_no_memory());
+            commands = taken;
+            let refused: Vec<Queued> = refused;
+            self.shared.meters.failed.add(refused.len() as u64);
+            refused.into_iter().for_each(|queued| answer(queued, Err(Error::NoSpace)));
+        }
+        self.await_room(&mut commands)?;
+        let rest = self.decide(&mut commands)?;
+        if commands.is_empty() && due.is_empty() {
+            return Ok(rest);
+        }
+        let expiries: Vec<Command> = due.iter().map(|due| Command::LeaseExpire(due.id, due.mark)).collect();
+        let header = self.header();
+        let bytes = commands.iter().map(|queued| queued.bytes + RECORD_HEAD_LEN).sum();
+        self.at_rest = false;
+        let mut frame = FrameBuffer::with_capacity(&header, bytes);
+        self.spotter.fill(&mut frame, commands.iter().map(|queued| &queued.command).chain(&expiries));
+        let revision = self.state.applied.revision;
+        let mut batch = Batch { commands, expiries, outcomes: None, unread: Vec::new() };
+        match self.append(&header, &mut frame, &mut batch) {
+            Ok(()) => self.held_back = false,
+            Err(Refused::Full) => {
+                self.hold_back(due);
+                self.shared.meters.failed.add(batch.commands.len() as u64);
+                batch.refuse(&Error::NoSpace);
+                return Ok(rest);
+            }
+            Err(Refused::Alone(error)) => {
+                self.shared.meters.failed.add(batch.commands.len() as u64);
+                batch.refuse(&error);
+                return Ok(rest);
+            }
+            Err(Refused::Final(error)) => {
+                self.shared.meters.failed.add(batch.commands.len() as u64);
+                batch.refuse(&Error::OutcomeUnknown);
+                return Err(error);
+            }
+        }
+        failpoint!(Answer);
+        batch.answer();
+        if self.spotter.has_values(&frame) {
+            self.note_values(&frame, revision);
+        }
+        Ok(rest)
+    }
+
+    /// Tells the active part where the values of the changes after `revision` lie in the frame that was just applied.
+    fn note_values(&self, frame: &FrameBuffer, revision: Revision) {
+        let Some((start, segment_len)) = self.shared.base().value_files().take_appended() else { return };
+        let active = self.shared.published().sources.active.clone();
+        let first = active.read().changes.partition_point(|change| change.at.main <= revision);
+        let spots = self.spotter.find(frame.bytes(), start, &active.read(), first);
+        let mut part = active.write();
+        part.spots.extend(spots);
+        part.segment_lens.insert(start.segment, segment_len);
+    }
+
+    /// Decides the branches of transactions and replies to refused ones. Returns the commands for the next frame.
+    fn decide(&self, commands: &mut Vec<Queued>) -> Result<Vec<Queued>, Error> {
+        let sources = self.shared.published().sources.clone();
+        let verdicts = conditions::decide(&sources, self.state.applied.revision, commands)?;
+        if verdicts.is_empty() {
+            return Ok(Vec::new());
+        }
+        let rest = commands.split_off(verdicts.len());
+        for (mut queued, verdict) in std::mem::take(commands).into_iter().zip(verdicts) {
+            match (verdict, queued.command.action_mut()) {
+                (Verdict::Refused(error), _) => {
+                    self.shared.meters.failed.add(1);
+                    answer(queued, Err(error));
+                    continue;
+                }
+                (Verdict::Decided(branches), Command::Txn(_, decided)) => *decided = Some(branches),
+                _ => {}
+            }
+            commands.push(queued);
+        }
+        Ok(rest)
+    }
+
+    fn hold_back(&mut self, due: &[Due]) {
+        self.held_back |= !due.is_empty();
+        self.shared.lease_clock.put_back(due, &Error::NoSpace);
+    }
+
+    fn header(&self) -> FrameHeader {
+        FrameHeader {
+            member: self.writer.member,
+            generation: self.writer.generation,
+            writer: self.writer.id,
+            number: self.writer.number + 1,
+            applied: self.state.applied.position,
+            applied_digest: self.state.applied.digest,
+            time_ms: self.shared.clock.wall_ms(),
+        }
+    }
+
+    /// Appends the frame and applies it, after any earlier unapplied frames in the log. A crash during the append may
+    /// lose the frame, but no caller has a reply yet. After the append, the next start replays the frame.
+    fn append(&mut self, header: &FrameHeader, frame: &mut FrameBuffer, batch: &mut Batch) -> Result<(), Refused> {
+        if let Some(colleagues) = self.shared.colleagues.get().cloned() {
+            return self.propose(colleagues.as_ref(), frame, batch);
+        }
+        let mut begun = false;
+        failpoint!(Append, |_| Err(Refused::Full));
+        for _ in 0..ATTEMPTS {
+            let append = if frame.len() > MAX_FRAME_LEN { Log::append_large } else { Log::append };
+            match append(self.log.as_mut(), frame, self.state.applied.digest) {
+                Ok(position) if position == self.state.applied.position.next() => {
+                    let digest = self.state.applied.digest.chain(frame.bytes());
+                    let commands: Vec<Command> = batch.take_commands();
+                    let len = self.log.frame_bytes(frame.len());
+                    self.apply(&Incoming { header, position, digest, commands: &commands, len }, batch)?;
+                    return batch.settled(position);
+                }
+                Ok(position) => {
+                    self.catch_up(batch)?;
+                    return batch.settled(position);
+                }
+                Err(AppendError::Unknown) => {
+                    begun = true;
+                    self.catch_up(batch)?;
+                }
+                // Never refuse a frame that may be in the log: it could reappear with the same number as the next
+                // frame.
+                Err(AppendError::Full) if begun => {
+                    self.shared.queue.pause(AGAIN);
+                    self.catch_up(batch)?;
+                }
+                Err(AppendError::Full) => return Err(Refused::Full),
+                Err(AppendError::TooLarge { size, limit }) if size > MAX_FRAME_LEN && !begun => {
+                    return Err(Refused::Alone(Error::RequestTooLarge { size, limit }));
+                }
+                Err(AppendError::TooLarge { size, limit }) => {
+                    let reason = format!("a frame of {size} bytes, {limit} allowed");
+                    return Err(Refused::Final(Error::Io { doing: "append to the log".into(), reason }));
+                }
+                Err(AppendError::Final(error)) => return Err(Refused::Final(error)),
+            }
+            if batch.outcomes.is_some() {
+                return Ok(());
+            }
+        }
+        Err(Refused::Final(Error::OutcomeUnknown))
+    }
+
+    /// Applies the log's frames after the applied position.
+    fn catch_up(&mut self, batch: &mut Batch) -> Result<(), Error> {
+        loop {
+            let frames = self.log.read(self.state.applied.position.next(), small!(READ_BYTES, 1))?;
+            if frames.is_empty() {
+                return Ok(());
+            }
+            for stored in frames {
+                self.apply_stored(&stored, batch)?;
+            }
+        }
+    }
+
+    pub(super) fn apply_stored(&mut self, stored: &StoredFrame, batch: &mut Batch) -> Result<(), Error> {
+        let (frame, commands) = decode(stored)?;
+        for command in &commands {
+            // The writer has waited for its own watches only.
+            if let Command::Compact(upto) | Command::Forget(_, upto) = command.action() {
+                (self.await_delivery)(Revision(*upto).min(self.state.applied.revision));
+            }
+        }
+        let digest = self.state.applied.digest.chain(&stored.bytes);
+        let (header, position, len) = (&frame.header, stored.position, self.log.frame_bytes(stored.bytes.len()));
+        self.apply(&Incoming { header, position, digest, commands: &commands, len }, batch)
+    }
+
+    /// Applies a frame and publishes it. Callers get their replies afterwards.
+    fn apply(&mut self, incoming: &Incoming<'_>, batch: &mut Batch) -> Result<(), Error> {
+        failpoint!(Apply, Err);
+        let sources = self.shared.published().sources.clone();
+        let before = sources.active.read().changes.len();
+        let begun = self.shared.clock.monotonic();
+        self.time_kept = begun;
+        let effects = self.state.apply(&sources, incoming)?;
+        let took = self.shared.clock.monotonic().saturating_sub(begun);
+        let turnover = {
+            let part = sources.active.read();
+            let changes = part.changes.get(before..).unwrap_or_default();
+            self.shared.meters.applied(incoming.commands, &effects, changes, took);
+            Turnover::of(changes)
+        };
+        self.publish(&effects, &turnover);
+        let header = incoming.header;
+        let ours = (header.member, header.writer, header.number)
+            == (self.writer.member, self.writer.id, self.writer.number + 1);
+        if ours && !effects.outcomes.is_empty() {
+            self.writer.number += 1;
+            batch.outcomes = Some(effects.outcomes);
+            batch.unread = effects.unread;
+        }
+        Ok(())
+    }
+
+    fn publish(&mut self, effects: &Effects, turnover: &Turnover) {
+        failpoint!(Publish);
+        let log_bytes = self.log.size_bytes();
+        let now = self.shared.clock.monotonic();
+        self.shared.publish_frame(|head| {
+            let compacted = head.compacted;
+            head.take_over(&self.state, self.writer.member);
+            failpoint!(PublishHalf);
+            if head.compacted > compacted {
+                self.shared.meters.compacted_at_ms.store(self.state.applied.time_ms, Ordering::Relaxed);
+            }
+            head.tallies.learn(turnover);
+            head.log_bytes = log_bytes;
+            self.shared.publish_access(&self.state);
+            // In the same step: nobody sees a lease without its keys, or keys of a lease that is gone.
+            self.shared.lease_clock.learn(&effects.leases, now);
+        });
+        if !(self.pass_unwatched)(self.state.applied.revision) {
+            self.shared.wake_hub();
+        }
+        if now >= self.next_look {
+            self.next_look = now + LOOK_INTERVAL;
+            self.shared.wake_maintenance();
+        }
+    }
+}
+
+/// Runs when the committer exits or panics. Refuses all queued commands, so that no caller is left waiting.
+pub(crate) fn leave(shared: &Shared) {
+    shared.queue.end(QueueEnd::Orderly);
+    shared.queue.drain().into_iter().for_each(|queued| answer(queued, Err(Error::Stopped)));
+    shared.stop();
+}
+
+/// A frame from the log with its commands.
+pub(crate) fn decode(stored: &StoredFrame) -> Result<(Frame, Vec<Command>), Error> {
+    let frame = Frame::decode(&stored.bytes)?;
+    let commands =
+        frame.records.iter().map(|record| Command::decode(record.kind, &record.payload)).collect::<Result<_, _>>()?;
+    Ok((frame, commands))
+}
+
+/// Why a batch was not committed.
+pub(super) enum Refused {
+    Full,
+    /// The batch fails and the keyspace does not: its only command is too large, or the keyspace closes meanwhile.
+    Alone(Error),
+    Final(Error),
+}
+
+impl From<Error> for Refused {
+    fn from(error: Error) -> Refused {
+        Refused::Final(error)
+    }
+}
+
+/// The commands of one frame and their outcomes.
+#[derive(Default)]
+pub(super) struct Batch {
+    pub(super) commands: Vec<Queued>,
+    pub(super) expiries: Vec<Command>,
+    pub(super) outcomes: Option<Vec<Outcome>>,
+    /// The deferred reads of the outcomes, each with the index of its command, in order.
+    pub(super) unread: Vec<(usize, Box<Unread>)>,
+}
+
+impl Batch {
+    /// Moves the commands out for apply, leaving placeholders.
+    pub(super) fn take_commands(&mut self) -> Vec<Command> {
+        let mut commands = Vec::with_capacity(self.commands.len() + self.expiries.len());
+        for queued in &mut self.commands {
+            commands.push(std::mem::replace(&mut queued.command, Command::Compact(0)));
+        }
+        commands.append(&mut self.expiries);
+        commands
+    }
+
+    /// Checks that the logged and applied frame took effect. If not, a later process writes as the same member.
+    pub(super) fn settled(&self, position: Position) -> Result<(), Refused> {
+        if self.outcomes.is_some() {
+            return Ok(());
+        }
+        let reason = "another process writes as this member".to_owned();
+        Err(Refused::Final(Error::LogMismatch { position, reason }))
+    }
+
+    pub(super) fn answer(self) {
+        let outcomes = self.outcomes.unwrap_or_default();
+        let mut unread = self.unread.into_iter().peekable();
+        for (number, (queued, outcome)) in self.commands.into_iter().zip(outcomes).enumerate() {
+            let unread = unread.next_if(|(of, _)| *of == number).map(|(_, unread)| unread);
+            settle(queued, Settled { outcome, unread });
+        }
+    }
+
+    pub(super) fn refuse(self, error: &Error) {
+        self.commands.into_iter().for_each(|queued| answer(queued, Err(error.clone())));
+    }
+}
+
+pub(super) fn answer(queued: Queued, outcome: Outcome) {
+    settle(queued, Settled { outcome, unread: None });
+}
+
+fn settle(queued: Queued, settled: Settled) {
+    if let Some(reply) = queued.reply {
+        // The caller may have gone. The command takes effect regardless.
+        drop(reply.send(settled));
+    }
+}

@@ -1,0 +1,309 @@
+//! The maintenance thread flushes frozen parts to base. Between flushes it sweeps, carries, rewrites and scrubs.
+
+pub(crate) mod pace;
+pub(crate) mod requests;
+pub(crate) mod rewrite;
+pub(crate) mod scrub;
+mod value_files;
+
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::api::error::Error;
+use crate::api::types::{Position, Revision};
+use crate::base::file::pacer::Pacer;
+use crate::base::{Garbage, LargeValues};
+use crate::engine::maintain::rewrite::RewriteRun;
+use crate::engine::maintain::scrub::ScrubRun;
+use crate::engine::maintain::value_files::CarryFailures;
+use crate::engine::shared::{Published, Shared};
+use crate::engine::{floor, space};
+use crate::recent::Part;
+
+/// The next task of the maintenance thread. A flush normally has priority.
+enum Next {
+    Flush(Arc<Part>),
+    /// Up to this compacted revision.
+    Sweep(Revision),
+    /// Store the policy of the history, or raise its floor.
+    Floor,
+    /// Carry values out of this segment.
+    Carry(Position),
+    /// Begin to rewrite base.
+    Begin,
+    /// A step of the running rewrite.
+    Rewrite,
+    /// A step of a scrub.
+    Scrub,
+    /// Check whether the replaced base still has readers.
+    LookAgain,
+    End,
+}
+
+/// The interval between checks of free space. They also run while idle, because other programs use the disk too.
+const RETRY: Duration = Duration::from_millis(500);
+/// The shorter interval while the alarm is raised and may clear itself.
+const RETRY_SOON: Duration = Duration::from_millis(50);
+
+/// Runs until the keyspace ends. `sweep_rows` bounds the rows that one sweep step visits.
+pub(crate) fn run(shared: &Shared, ended: &dyn Fn() -> bool, scrub: ScrubRun, sweep_rows: &RangeInclusive<usize>) {
+    Pacer::enter_background();
+    let (rewrite, rows) = (RewriteRun::default(), *sweep_rows.start());
+    let mut thread = Maintenance {
+        shared,
+        rewrite,
+        scrub,
+        sweep_rows,
+        rows,
+        stuck: false,
+        carry: CarryFailures::default(),
+        flushed_parts: Vec::new(),
+    };
+    if let Err(error) = thread.serve(ended) {
+        shared.fail(error);
+    }
+    thread.rewrite.abandon(shared, Error::Stopped);
+}
+
+struct Maintenance<'a> {
+    shared: &'a Shared,
+    rewrite: RewriteRun,
+    carry: CarryFailures,
+    scrub: ScrubRun,
+    sweep_rows: &'a RangeInclusive<usize>,
+    /// The number of rows for the next sweep step.
+    rows: usize,
+    /// The last flush failed for lack of space, and no space has been freed since.
+    stuck: bool,
+    /// Flushed parts that still have readers.
+    flushed_parts: Vec<Arc<Part>>,
+}
+
+impl Maintenance<'_> {
+    fn serve(&mut self, ended: &dyn Fn() -> bool) -> Result<(), Error> {
+        self.update_space()?;
+        loop {
+            if self.shared.queue.is_ending() {
+                self.rewrite.abandon(self.shared, Error::Stopped);
+            }
+            self.free_parts();
+            if !self.shared.pace.is_by_turns() {
+                self.remove_value_files()?;
+            }
+            self.shared.published().end_holds(self.shared.clock.monotonic());
+            let let_go = self.rewrite.let_go(self.shared);
+            if let_go && self.shared.published().beside_bytes > self.rewrite.bytes() {
+                // The old base's space is free now. Refill the ballast before other programs take it.
+                self.update_space()?;
+            }
+            let patience = if self.shared.published().out_of_room_alarm { RETRY_SOON } else { RETRY };
+            let next = self.shared.wait_for_base_at_most(patience, |head| self.next(head, let_go, ended));
+            Pacer::set_awaited(self.shared.published().puts_lack_space());
+            let piece = next.as_ref().and_then(Next::piece);
+            let done = match next {
+                Some(Next::End) => return Ok(()),
+                Some(next) => self.work(next),
+                None => self.look_around(),
+            };
+            match done {
+                Ok(()) => {}
+                Err(Error::NoSpace) => self.wait_for_room()?,
+                Err(error) => return Err(error),
+            }
+            if piece.is_some() {
+                self.shared.pace.done(piece);
+            }
+        }
+    }
+
+    fn next(&self, head: &Published, let_go: bool, ended: &dyn Fn() -> bool) -> Option<Next> {
+        let next = match &head.sources.frozen {
+            _ if ended() || self.shared.failure().is_some() => return Some(Next::End),
+            Some(part) if !self.stuck && !self.rewrite.comes_first() => Some(Next::Flush(part.clone())),
+            _ if self.rewrite.comes_first() => Some(Next::Rewrite),
+            _ if !self.shared.scrubs.is_empty() => return Some(Next::Scrub),
+            _ if head.floor_demands.policy.is_some() && !head.out_of_room => Some(Next::Floor),
+            _ if self.rewrite.is_running() => Some(Next::Rewrite),
+            _ if head.sweep_is_due() => Some(Next::Sweep(head.droppable())),
+            _ if head.floor_demands.policy.is_some() || head.floor_is_due(self.shared.clock.monotonic()) => {
+                Some(Next::Floor)
+            }
+            _ => {
+                let begins = let_go && (self.rewrite.is_due(self.shared, head) || self.rewrite.saves_room(head));
+                let carry = self.carry.next(self.shared, head, begins).map(Next::Carry);
+                carry.or(begins.then_some(Next::Begin)).or((!let_go).then_some(Next::LookAgain))
+            }
+        };
+        self.shared.pace.admit(next)
+    }
+
+    fn work(&mut self, next: Next) -> Result<(), Error> {
+        self.remove_value_files()?;
+        match next {
+            Next::Flush(part) => {
+                let held = {
+                    let head = self.shared.published();
+                    head.droppable() < head.compacted
+                };
+                let garbage = if held { Garbage::Keep } else { self.rewrite.garbage() };
+                let rewrites = self.rewrite.is_running() || !self.shared.rewrites.is_empty();
+                let leaves = !rewrites && value_files::may_leave_values(self.shared, &self.shared.published());
+                let values = if leaves { LargeValues::Leave } else { LargeValues::Copy };
+                let flushed = flush_part(self.shared, &part, garbage, values);
+                self.stuck = flushed == Err(Error::NoSpace) && !self.shared.pace.is_by_turns();
+                flushed?;
+                self.rewrite.flushed(part.read().changes.len());
+                self.flushed_parts.push(part);
+            }
+            Next::Sweep(compacted) => {
+                sweep(self.shared, compacted, self.sweep_rows, &mut self.rows)?;
+                self.stuck = false;
+            }
+            Next::Floor => floor::follow(self.shared)?,
+            Next::Carry(segment) => self.carry_step(segment)?,
+            Next::Begin => {
+                let obstacle = self.carry.take_reason(&self.shared.published());
+                self.rewrite.begin(self.shared, obstacle);
+            }
+            Next::Rewrite => {
+                self.rewrite.step(self.shared)?;
+                self.stuck &= self.rewrite.is_running();
+            }
+            Next::Scrub => return self.scrub.step(self.shared),
+            Next::LookAgain | Next::End => return Ok(()),
+        }
+        self.update_space()
+    }
+
+    /// Carries one step, then pauses as long as the step took.
+    fn carry_step(&mut self, segment: Position) -> Result<(), Error> {
+        let begun = self.shared.clock.monotonic();
+        self.rewrite.note_size(self.shared);
+        if self.carry.step(self.shared, segment)? {
+            publish(self.shared, |_| {})?;
+            self.stuck = false;
+            self.shared.rest(self.shared.clock.monotonic().saturating_sub(begun));
+        }
+        Ok(())
+    }
+
+    fn remove_value_files(&self) -> Result<(), Error> {
+        if self.shared.base().value_files().remove_unpinned()? { self.update_space() } else { Ok(()) }
+    }
+
+    /// Frees the flushed parts that have no readers left. Each takes tens of milliseconds, too long for the committer,
+    /// which would often drop the last reference.
+    fn free_parts(&mut self) {
+        let free = self.flushed_parts.extract_if(.., |part| Arc::strong_count(part) == 1);
+        free.filter_map(Arc::into_inner).for_each(|part| part.free(Pacer::yield_to_others));
+    }
+
+    /// Rechecks free space after an idle period. Skipped when running by turns, which must not depend on time.
+    fn look_around(&mut self) -> Result<(), Error> {
+        if self.shared.pace.is_by_turns() {
+            return Ok(());
+        }
+        self.stuck = false;
+        self.update_space()
+    }
+
+    fn update_space(&self) -> Result<(), Error> {
+        space::update(self.shared, self.rewrite.bytes())
+    }
+
+    /// Handles a full disk. Abandons a running rewrite, since its copy may hold the missing space. A sweep, a later
+    /// rewrite or another program may then free more.
+    fn wait_for_room(&mut self) -> Result<(), Error> {
+        let shared = self.shared;
+        self.rewrite.abandon_for_room(shared);
+        shared.publish_base(|head| head.out_of_room = true);
+        shared.queue.poke();
+        self.update_space()?;
+        if !self.stuck && !shared.pace.is_by_turns() {
+            std::thread::park_timeout(RETRY);
+        }
+        Ok(())
+    }
+}
+
+impl Next {
+    /// The task's name for `Pace`; `None` if the task needs no turn.
+    fn piece(&self) -> Option<&'static str> {
+        match self {
+            Next::Flush(_) => Some("flush"),
+            Next::Sweep(_) => Some("sweep"),
+            Next::Floor => Some("floor"),
+            Next::Carry(_) => Some("carry"),
+            Next::Begin | Next::Rewrite => Some("rewrite"),
+            Next::Scrub | Next::LookAgain | Next::End => None,
+        }
+    }
+}
+
+/// Flushes a part in one durable commit. Then publishes the new base and removes the part, both under the views' lock.
+/// After a crash before the commit, the part is replayed from the log. After the commit, its frames are no longer
+/// needed.
+pub(crate) fn flush_part(shared: &Shared, part: &Part, garbage: Garbage, values: LargeValues) -> Result<(), Error> {
+    failpoint!(Reserve, |_| Err(Error::NoSpace));
+    let (base, data) = (shared.base(), part.read());
+    let garbage = base.reserve(&data, garbage)?;
+    failpoint!(Flush, Err);
+    let begun = shared.clock.monotonic();
+    let report = base.flush_with(&data, garbage, values)?;
+    let took = shared.clock.monotonic().saturating_sub(begun);
+    shared.meters.flushed(data.changes.len(), report, took);
+    drop(data);
+    failpoint!(FlushPublish, Err);
+    publish(shared, |head| head.sources.frozen = None)?;
+    shared.queue.poke();
+    Ok(())
+}
+
+/// Sweeps one bounded step, then pauses as long as the step took. A crash leaves the cursor of this step or the
+/// previous one. Either is safe, even while a replay is at a lower compacted revision: the state never depends on swept
+/// versions.
+fn sweep(shared: &Shared, compacted: Revision, within: &RangeInclusive<usize>, rows: &mut usize) -> Result<(), Error> {
+    let (base, begun) = (shared.base(), shared.clock.monotonic());
+    failpoint!(Sweep, Err);
+    // Where room is scarce a smaller step may fit.
+    *rows = base.reserve_sweep(*rows)?;
+    let report = base.sweep(compacted, *rows)?;
+    shared.meters.swept(compacted, report, begun, shared.clock.monotonic(), shared.clock.wall_ms());
+    publish(shared, |_| {})?;
+    *rows = next_rows(*rows, within, shared.published().sources.frozen.is_some());
+    shared.rest(shared.clock.monotonic().saturating_sub(begun));
+    Ok(())
+}
+
+/// The size of the next sweep step: half if a part had to wait for this step, otherwise double.
+fn next_rows(rows: usize, within: &RangeInclusive<usize>, a_part_waits: bool) -> usize {
+    let next = if a_part_waits { rows / 2 } else { rows * 2 };
+    next.clamp(*within.start(), *within.end())
+}
+
+fn publish(shared: &Shared, and: impl FnOnce(&mut Published)) -> Result<(), Error> {
+    let base = shared.base();
+    let snapshot = base.snapshot()?;
+    shared.publish_base(|head| {
+        head.take_base(snapshot, &base);
+        head.out_of_room = false;
+        and(head);
+    });
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn steps_of_the_sweep_grow_until_a_part_waits() {
+        let within = 4000..=128_000;
+        assert_eq!(
+            [4000, 64_000, 100_000, 128_000].map(|rows| next_rows(rows, &within, false)),
+            [8000, 128_000, 128_000, 128_000]
+        );
+        assert_eq!([4000, 5000, 128_000].map(|rows| next_rows(rows, &within, true)), [4000, 4000, 64_000]);
+    }
+}

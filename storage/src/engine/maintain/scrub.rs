@@ -1,0 +1,85 @@
+//! The scrub rereads base and the log from disk to find damage, one step per request.
+//!
+//! The maintenance thread scrubs between flushes, so no commit runs meanwhile. The caller sets the pace.
+//!
+//! Damage that a reader of base would not notice ends the keyspace, like any error of base. Other damage is only
+//! reported:
+//!
+//! - A row that is altered but in its place: every read of the row fails.
+//! - A flushed frame of the log: only values that base points to are read again, and base's scrub checks those.
+//! - An unflushed frame: its changes are still in memory, so the scrub requests a flush. Until the next start
+//!   no value is left in the log.
+
+use crate::api::error::Error;
+use crate::api::reply::ScrubStep;
+use crate::api::types::Position;
+use crate::engine::shared::Shared;
+use crate::log::{LogDamage, LogScrub};
+
+/// The maintenance thread's scrub state.
+#[derive(Debug, Default)]
+pub(crate) struct ScrubRun {
+    /// None if the log is not on this disk.
+    log: Option<LogScrub>,
+    /// Base is finished; the next step reads the log.
+    at_log: bool,
+}
+
+impl ScrubRun {
+    pub(crate) fn new(log: Option<LogScrub>) -> ScrubRun {
+        ScrubRun { log, at_log: false }
+    }
+
+    /// Serves the oldest request. Errors, final: `Corrupt` and `Io` of base.
+    pub(crate) fn step(&mut self, shared: &Shared) -> Result<(), Error> {
+        let Some(request) = shared.scrubs.take_first() else { return Ok(()) };
+        let bytes_max = request.wanted;
+        let done = if self.at_log { Ok(self.log_step(shared, bytes_max)) } else { self.base_step(shared, bytes_max) };
+        let fatal = done.as_ref().err().cloned();
+        request.answer(done);
+        fatal.map_or(Ok(()), Err)
+    }
+
+    fn base_step(&mut self, shared: &Shared, bytes_max: usize) -> Result<ScrubStep, Error> {
+        let did = shared.base().scrub_step(bytes_max)?;
+        self.at_log = did.done && self.log.is_some();
+        Ok(ScrubStep {
+            rows: did.rows,
+            frames: 0,
+            bytes_read: did.bytes_read,
+            damage: did.damage,
+            done: did.done && !self.at_log,
+        })
+    }
+
+    /// Scrubs one step of the log. Damage is not fatal, because this process has already applied those frames.
+    fn log_step(&mut self, shared: &Shared, bytes_max: usize) -> ScrubStep {
+        let (published, flushed) = {
+            let head = shared.published();
+            (head.position, head.sources.base.applied().position)
+        };
+        let Some(log) = &mut self.log else { return ScrubStep { done: true, ..ScrubStep::default() } };
+        let did = log.step(published, bytes_max);
+        self.at_log = !did.done;
+        if did.damage.iter().any(|damage| damage.upto > flushed) {
+            shared.base().value_files().close();
+            shared.request_flush();
+        }
+        let has_homes = !shared.base().homes().is_empty();
+        let damage = did.damage.into_iter().map(|damage| explained(damage, flushed, has_homes)).collect();
+        ScrubStep { rows: 0, frames: did.frames, bytes_read: did.bytes_read, damage, done: did.done }
+    }
+}
+
+/// Adds the damaged positions to the error, and whether base already holds them.
+fn explained(damage: LogDamage, flushed: Position, has_homes: bool) -> Error {
+    let LogDamage { from, upto, error } = damage;
+    let held = if has_homes { "base has all of that, except for large values" } else { "base has all of that" };
+    let means = if upto <= flushed { held } else { "it is brought to base from memory" };
+    match error {
+        Error::Corrupt { place, reason } => {
+            Error::Corrupt { place, reason: format!("{reason} (positions {from} to {upto}: {means})") }
+        }
+        other => other,
+    }
+}
