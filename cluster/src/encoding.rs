@@ -50,7 +50,8 @@ impl PacketReader {
     pub fn take<T: DeserializeOwned>(&mut self, bytes_max: usize) -> Result<Option<T>, Error> {
         const PLACE: &str = "a packet of another member";
         let Some((mut head, rest)) = self.0.split_at_checked(HEAD_LEN) else { return Ok(None) };
-        let (len, checksum) = (head.get_u32_le() as usize, head.get_u32_le());
+        let len = head.get_u32_le() as usize;
+        let checksum = head.get_u32_le();
         if len > bytes_max {
             return Err(Error::corrupt(PLACE, format!("{len} bytes, {bytes_max} allowed")));
         }

@@ -72,7 +72,8 @@ impl ClusterHandle {
         send: impl FnMut(MemberId, Vec<PeerMessage>) -> bool + Send + 'static,
     ) -> Result<ClusterHandle, Departure> {
         let node = RaftNode::new(settings, store.clone())?;
-        let (view, (inputs, received)) = (watch::Sender::new(node.view.clone()), mpsc::channel(INPUTS_MAX));
+        let view = watch::Sender::new(node.view.clone());
+        let (inputs, received) = mpsc::channel(INPUTS_MAX);
         let told = Arc::new(Told { store, view, departure: watch::Sender::new(None), wake: OnceLock::new() });
         let around = ThreadSurroundings { told: Arc::clone(&told), send: Box::new(send), committed: Position(0) };
         let seat = Arc::new(NodeSeat { node: Mutex::new(Some((node, around))), queued: AtomicUsize::new(0) });
@@ -212,7 +213,8 @@ impl Colleagues for ClusterHandle {
     }
 
     fn read_index(&self) -> ReadIndex {
-        let (handle, (reply, index)) = (self.clone(), oneshot::channel());
+        let handle = self.clone();
+        let (reply, index) = oneshot::channel();
         Box::pin(async move {
             handle.give(NodeInput::Read(reply)).await;
             index.await.map_err(|_| Error::Stopped)

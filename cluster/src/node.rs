@@ -99,7 +99,8 @@ pub(crate) struct RaftNode {
 
 impl RaftNode {
     pub(crate) fn new(settings: NodeSettings, store: RaftStore) -> Result<RaftNode, Departure> {
-        let (table, hard) = (store.table(), store.hard());
+        let table = store.table();
+        let hard = store.hard();
         check_table(&table, settings.id)?;
         let config = Config {
             id: settings.id.0,
@@ -122,7 +123,10 @@ impl RaftNode {
             raw.campaign()?;
         }
         let view = ClusterView { standing: Standing { term: hard.term, leader: None }, table: Arc::new(table) };
-        let (reads, (heard, changes, holds)) = (PendingReads::new(settings.id, hard.starts), Default::default());
+        let reads = PendingReads::new(settings.id, hard.starts);
+        let heard = Default::default();
+        let changes = Default::default();
+        let holds = Default::default();
         Ok(RaftNode { raw, view, store, settings, reads, ticks: 0, confirmed: None, heard, changes, holds })
     }
 
@@ -185,7 +189,8 @@ impl RaftNode {
         let message = message.into_raft(from, self.settings.id).filter(|_| !self.view.table.removed.contains(&from));
         let Some(mut message) = message else { return Ok(()) };
         self.heard.insert(from, self.ticks);
-        let (log, is_current) = (&self.raw.raft.raft_log, message.term >= self.raw.raft.term);
+        let log = &self.raw.raft.raft_log;
+        let is_current = message.term >= self.raw.raft.term;
         match message.msg_type {
             // Passed on, they would lose their sender. The sender asks the new leader itself.
             MessageType::MsgPropose | MessageType::MsgReadIndex if !self.leads() => return Ok(()),
@@ -226,14 +231,14 @@ impl RaftNode {
             }
             // Each notice of a commit makes raft repeat its confirmation. If the first was lost, a heartbeat follows.
             self.raw.raft.msgs.retain(|message| {
-                let (confirms, place) = (
-                    message.msg_type == MessageType::MsgAppendResponse && !message.reject,
-                    (message.term, message.index),
-                );
+                let confirms = message.msg_type == MessageType::MsgAppendResponse && !message.reject;
+                let place = (message.term, message.index);
                 !confirms || self.confirmed.replace(place) != Some(place)
             });
-            let (mut ready, mut unreached) = (self.raw.ready(), Vec::new());
-            let (raft, stored) = (&self.raw.raft, self.store.hard());
+            let mut ready = self.raw.ready();
+            let mut unreached = Vec::new();
+            let raft = &self.raw.raft;
+            let stored = self.store.hard();
             let hard = HardRecord { term: raft.term, vote: raft.vote, commit: raft.raft_log.committed, ..stored };
             // A leader sends while it syncs, unless its term is not durable: an only voter elects itself at once.
             if hard.term == stored.term && survivor.is_none() {
@@ -325,7 +330,8 @@ impl RaftNode {
 
     /// Refuses a change after which the cluster could lack a majority. The step from one voter to two has no other way.
     fn check_health(&self, id: MemberId, change: &MemberChange, next: &MemberTable) -> Result<(), ChangeRefusal> {
-        let (table, last) = (&self.view.table, self.raw.raft.raft_log.last_index());
+        let table = &self.view.table;
+        let last = self.raw.raft.raft_log.last_index();
         let started = next.majority(|id| next.published(id).is_some() || self.is_alive(id));
         Err(match change {
             MemberChange::Add(_) if !started && table.voters().count() > 1 => ChangeRefusal::TooFewStarted,

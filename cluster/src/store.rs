@@ -89,7 +89,8 @@ impl LogIndex {
                 self.forget_from(if keeps_rest { u64::MAX } else { 0 });
                 self.slots.drain(..self.slots.partition_point(|slot| slot.index <= point.index));
                 self.tables.retain(|index, _| *index > point.index);
-                (self.point, self.point_place) = (point, place);
+                self.point = point;
+                self.point_place = place;
             }
         }
         Ok(())
@@ -126,7 +127,9 @@ impl LogIndex {
 impl RaftStore {
     /// Reads all records.
     pub fn open(log: LocalLog) -> Result<RaftStore, Error> {
-        let (mut next, mut records, mut index) = (log.first(), RecordLog::new(log), LogIndex::default());
+        let mut next = log.first();
+        let mut records = RecordLog::new(log);
+        let mut index = LogIndex::default();
         while let Some(read) = Some(records.read(next)?).filter(|read| !read.is_empty()) {
             for (place, record) in read {
                 index.learn(place, record)?;
@@ -149,13 +152,15 @@ impl RaftStore {
 
     /// Goes on from the state of another member. Votes stay, and so do later entries that this member may have confirmed.
     pub fn go_on_from(&self, point: LogPoint) -> Result<(), Error> {
-        let (mut hard, keeps_rest) = (self.hard(), self.index().term(point.index) == Some(point.term));
+        let mut hard = self.hard();
+        let keeps_rest = self.index().term(point.index) == Some(point.term);
         if !keeps_rest && point.index <= hard.commit {
             let reason = format!("the state does not fit the log, which is committed up to {}", hard.commit);
             return Err(Error::LogMismatch { position: Position(point.index), reason });
         }
         if point.term > hard.term {
-            (hard.term, hard.vote) = (point.term, 0);
+            hard.term = point.term;
+            hard.vote = 0;
         }
         hard.commit = hard.commit.max(point.index);
         self.write(vec![RaftRecord::Point(point, keeps_rest)], hard)
@@ -164,7 +169,9 @@ impl RaftStore {
     /// Makes this member the only one, and answers the last position. Every entry here counts as committed: its write
     /// may have been acknowledged.
     pub fn force_alone(&self, id: MemberId) -> Result<Position, Error> {
-        let (hard, index, mut content) = (self.hard(), self.index().last() + 1, Vec::new());
+        let hard = self.hard();
+        let index = self.index().last() + 1;
+        let mut content = Vec::new();
         encode(&self.index().table_at(index).cut_down_to(id), &mut content);
         let entry = LogEntry { index, term: hard.term + 1, is_table: true, content: content.into() };
         self.append(vec![entry], HardRecord { term: hard.term + 1, vote: id.0, commit: index, ..hard })?;
@@ -228,7 +235,8 @@ impl RaftStore {
 
     /// Syncs entries and the hard state. No frame claims a commit beyond its own entries.
     pub(crate) fn append(&self, entries: Vec<LogEntry>, hard: HardRecord) -> Result<(), Error> {
-        let (mut frame, mut bytes) = (Vec::new(), 0);
+        let mut frame = Vec::new();
+        let mut bytes = 0;
         for entry in entries {
             if bytes > 0 && bytes + weight(&entry) > FRAME_BYTES {
                 self.write(
@@ -295,7 +303,9 @@ impl RaftStore {
 
     /// The entries from `low` up to `high`, which is excluded, of about `max_bytes`; one at least.
     pub(crate) fn read(&self, low: u64, high: u64, max_bytes: u64) -> Result<Vec<LogEntry>, Error> {
-        let (mut entries, mut bytes, mut on_disk) = (Vec::new(), 0, Vec::new().into_iter());
+        let mut entries = Vec::new();
+        let mut bytes = 0;
+        let mut on_disk = Vec::new().into_iter();
         for wanted in low..high {
             let missing = || Error::corrupt(PLACE, format!("entry {wanted} is missing"));
             let place = self.index().slot(wanted).ok_or_else(missing)?.place;
@@ -379,9 +389,11 @@ impl raft::Storage for RaftStore {
 
     /// Only a notice: the follower fetches the state itself.
     fn snapshot(&self, _: u64, _: u64) -> raft::Result<Snapshot> {
-        let (mut snapshot, point) = (Snapshot::default(), &self.index().point);
+        let mut snapshot = Snapshot::default();
+        let point = &self.index().point;
         let metadata = snapshot.mut_metadata();
-        (metadata.index, metadata.term) = (point.index, point.term);
+        metadata.index = point.index;
+        metadata.term = point.term;
         Ok(snapshot)
     }
 }

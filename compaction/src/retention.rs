@@ -99,7 +99,8 @@ mod tests {
     fn proposals(policy: Policy, minutes: u64) -> Vec<(u64, i64)> {
         let mut retention = Retention::new(policy, Duration::ZERO);
         let Some(interval) = retention.interval() else { return Vec::new() };
-        let (mut now, mut all) = (Duration::ZERO, Vec::new());
+        let mut now = Duration::ZERO;
+        let mut all = Vec::new();
         while now <= Duration::from_secs(minutes * 60) {
             let minute = now.as_secs() / 60;
             let current = Revision(i64::try_from(minute * 10).unwrap_or(i64::MAX));

@@ -131,7 +131,8 @@ impl Shrinking {
             let share = u128::from(difference) * u128::from(rewritten.min(self.estimate));
             u64::try_from(share.checked_div(u128::from(self.estimate)).unwrap_or_default()).unwrap_or(u64::MAX)
         };
-        let (above, below) = (self.left.saturating_sub(self.estimate), self.estimate.saturating_sub(self.left));
+        let above = self.left.saturating_sub(self.estimate);
+        let below = self.estimate.saturating_sub(self.left);
         rewritten.saturating_add(share(above)).saturating_sub(share(below))
     }
 }
@@ -167,7 +168,8 @@ mod tests {
     /// Looks every ten seconds from `from` on, at a fixed rate of revisions. Returns the first proposal and its time.
     fn first(shrinking: &mut Shrinking, from: u64, revisions: i64, sizes: Sizes) -> Option<(u64, Proposal)> {
         (1..=100).find_map(|look: u64| {
-            let (now, revision) = (from + 10 * look, sizes.revision + look.cast_signed() * revisions);
+            let now = from + 10 * look;
+            let revision = sizes.revision + look.cast_signed() * revisions;
             shrinking.propose(seconds(now), Sizes { revision, ..sizes }).map(|proposal| (now, proposal))
         })
     }

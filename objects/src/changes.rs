@@ -213,7 +213,8 @@ impl FieldChange {
         if old.lines().count() + new.lines().count() > DIFF_LINES_MAX {
             return Some(vec![format!("-{}", length_and_hash(old)), format!("+{}", length_and_hash(new))]);
         }
-        let (old, new) = (escaped_text(old), escaped_text(new));
+        let old = escaped_text(old);
+        let new = escaped_text(new);
         let diff = TextDiff::configure().timeout(PATIENCE).diff_lines(&old, &new);
         let diff = diff.unified_diff().context_radius(1).missing_newline_hint(false).to_string();
         Some(diff.lines().map(str::to_owned).collect())

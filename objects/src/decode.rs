@@ -27,7 +27,8 @@ pub(crate) fn object(stored: &[u8], allowance: &mut Allowance) -> Option<Value> 
 }
 
 fn message(name: &str, wire: &WireMessage<'_>, depth: usize, allowance: &mut Allowance) -> Option<Map<String, Value>> {
-    let (fields, mut object) = (MESSAGES.get(name).filter(|_| depth < DEPTH_MAX)?, Map::new());
+    let fields = MESSAGES.get(name).filter(|_| depth < DEPTH_MAX)?;
+    let mut object = Map::new();
     for field in fields {
         if field.omits_empty && wire.all(field.number).next().is_none() {
             continue;
@@ -117,8 +118,10 @@ fn string(found: WireField<'_>) -> String {
 /// Nanoseconds in Go's notation.
 pub(crate) fn duration(nanos: i64) -> String {
     const MINUTE: u64 = 60_000_000_000;
-    let (sign, nanos) = (if nanos < 0 { "-" } else { "" }, nanos.unsigned_abs());
-    let (minutes, seconds) = (nanos / MINUTE, (nanos % MINUTE) as f64 / 1e9);
+    let sign = if nanos < 0 { "-" } else { "" };
+    let nanos = nanos.unsigned_abs();
+    let minutes = nanos / MINUTE;
+    let seconds = (nanos % MINUTE) as f64 / 1e9;
     match minutes {
         0 if nanos == 0 => "0s".to_owned(),
         0 => format!("{sign}{:?}", std::time::Duration::from_nanos(nanos)),

@@ -66,9 +66,10 @@ fn with_owners(stored: &[u8], other: Option<&[u8]>) -> Option<Vec<u8>> {
 fn in_protobuf(envelope: &[u8], edit: ObjectEdit<'_>) -> Option<Vec<u8>> {
     let allowance = &mut Allowance::new(FIELDS_BYTES_MAX);
     let envelope = WireMessage::parse(envelope, allowance)?;
-    let (object, generation) =
-        (envelope.inner(OBJECT, allowance)?, edit.generation.map(|number| integer_field(GENERATION, number)));
-    let (mut of_metadata, mut of_object) = (DELETION.map(|(number, _)| (number, &[][..])).to_vec(), Vec::new());
+    let object = envelope.inner(OBJECT, allowance)?;
+    let generation = edit.generation.map(|number| integer_field(GENERATION, number));
+    let mut of_metadata = DELETION.map(|(number, _)| (number, &[][..])).to_vec();
+    let mut of_object = Vec::new();
     of_metadata.extend(generation.as_deref().map(|field| (GENERATION, field)));
     if let Some(living) = edit.living {
         let living = WireMessage::parse(living.strip_prefix(MAGIC)?, allowance)?;

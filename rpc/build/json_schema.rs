@@ -8,13 +8,15 @@ use protox::prost_reflect::{DescriptorPool, FieldDescriptor, Kind, MessageDescri
 
 /// The source code that `wire/json/schema.rs` includes.
 pub(crate) fn source(pool: &DescriptorPool) -> Result<String, Box<dyn Error>> {
-    let (mut out, mut wanted) = (String::from("pub(crate) static ROUTES: &[JsonRoute] = &[\n"), BTreeMap::new());
+    let mut out = String::from("pub(crate) static ROUTES: &[JsonRoute] = &[\n");
+    let mut wanted = BTreeMap::new();
     for service in pool.services() {
         for method in service.methods() {
             for path in paths(&method) {
                 let call = format!("/{}/{}", service.full_name(), method.name());
                 let [request, response] = [method.input(), method.output()].map(|message| want(message, &mut wanted));
-                let (requests, responses) = (method.is_client_streaming(), method.is_server_streaming());
+                let requests = method.is_client_streaming();
+                let responses = method.is_server_streaming();
                 writeln!(
                     out,
                     "JsonRoute {{ path: {path:?}, call: {call:?}, request: &{request}, response: &{response},"
@@ -63,7 +65,10 @@ fn field(field: &FieldDescriptor, wanted: &mut BTreeMap<String, MessageDescripto
         Kind::Message(message) => format!("Message(&{})", want(message, wanted)),
         other => return Err(format!("{}: the gateway does not know the type {other:?}", field.full_name())),
     };
-    let (number, name, camel_name, repeated) = (field.number(), field.name(), field.json_name(), field.is_list());
+    let number = field.number();
+    let name = field.name();
+    let camel_name = field.json_name();
+    let repeated = field.is_list();
     let slot = field.containing_oneof().and_then(|oneof| oneof.fields().next()).map_or(number, |first| first.number());
     Ok(format!(
         "FieldSchema {{ number: {number}, name: {name:?}, camel_name: {camel_name:?}, kind: FieldKind::{kind}, \

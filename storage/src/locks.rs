@@ -69,9 +69,11 @@ mod tests {
     fn threads_that_take_turns_miss_no_notification() {
         const THREADS: usize = 3;
         const TURNS: usize = 30_000;
-        let (shared, (done, ended)) = (Arc::new((Mutex::new(0), CountedCondvar::default())), mpsc::channel());
+        let shared = Arc::new((Mutex::new(0), CountedCondvar::default()));
+        let (done, ended) = mpsc::channel();
         for first in 0..THREADS {
-            let (shared, done) = (Arc::clone(&shared), done.clone());
+            let shared = Arc::clone(&shared);
+            let done = done.clone();
             std::thread::spawn(move || {
                 let (turn, changed) = &*shared;
                 for own in (first..TURNS).step_by(THREADS) {

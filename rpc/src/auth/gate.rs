@@ -84,7 +84,8 @@ impl Admission for AccessGate {
 
 impl AccessGate {
     fn judge(&self, request: &mut Request<Body>) -> Judged<()> {
-        let (rule, access) = (rule(request.uri().path()).ok_or(AccessError::Denied)?, self.keyspace.access());
+        let rule = rule(request.uri().path()).ok_or(AccessError::Denied)?;
+        let access = self.keyspace.access();
         if rule == GateRule::EachMessage {
             let credentials = Credentials::sent_with(request);
             request.extensions_mut().insert(credentials);

@@ -107,7 +107,8 @@ impl JwtKeys {
         }
         let parse = |part: &str| serde_json::from_slice::<Value>(&BASE64.decode(part).ok()?).ok();
         let (header, claims) = signed.split_once('.')?;
-        let (header, claims) = (parse(header)?, parse(claims)?);
+        let header = parse(header)?;
+        let claims = parse(claims)?;
         let time = |name: &str, absent| match claims.get(name) {
             Some(seconds) => Duration::try_from_secs_f64(seconds.as_f64()?).ok(),
             None => Some(absent),
@@ -190,10 +191,12 @@ pub(super) mod tests {
 
     #[test]
     fn the_public_key_accepts_a_token_until_it_expires_and_no_altered_one() {
-        let (now, expires) = (Duration::from_secs(10), Duration::from_secs(20));
+        let now = Duration::from_secs(10);
+        let expires = Duration::from_secs(20);
         for (method, algorithm) in [("ES256", &rcgen::PKCS_ECDSA_P256_SHA256), ("EdDSA", &rcgen::PKCS_ED25519)] {
             let [pair, other] = [(); 2].map(|()| rcgen::KeyPair::generate_for(algorithm).expect("a key"));
-            let (private, public) = (pair.serialize_pem(), pair.public_key_pem());
+            let private = pair.serialize_pem();
+            let public = pair.public_key_pem();
             let signing = JwtKeys::new(method, Some(private.as_bytes()), None).expect("keys");
             let verifying = JwtKeys::new(method, None, Some(public.as_bytes())).expect("keys");
             let access = users(7, "hash");

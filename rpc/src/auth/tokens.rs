@@ -129,7 +129,8 @@ fn evict(kept: &mut HashMap<Box<str>, KeptToken>) {
     let mut by_user: HashMap<&str, Vec<Duration>> = HashMap::new();
     kept.values().for_each(|kept| by_user.entry(kept.claims.caller.name()).or_default().push(kept.expires));
     let Some((user, mut times)) = by_user.into_iter().max_by_key(|(_, times)| times.len()) else { return };
-    let (user, middle) = (user.to_owned(), times.len() / 2);
+    let user = user.to_owned();
+    let middle = times.len() / 2;
     let (_, median, _) = times.select_nth_unstable(middle);
     kept.retain(|_, kept| kept.expires > *median || kept.claims.caller.name() != user);
 }
@@ -152,7 +153,8 @@ mod tests {
         let signed = Arc::new(JwtKeys::new("HS256", Some(b"secret"), None).expect("a key"));
         for (jwt, expected) in [(None, [true, true, false]), (Some(signed), [true, false, false])] {
             let tokens = Tokens::new(TokenSettings { jwt, ttl: TTL }, MemberId(1));
-            let (token, now) = (tokens.issue("ann", &users(7, "hash")).expect("a token"), tokens.now());
+            let token = tokens.issue("ann", &users(7, "hash")).expect("a token");
+            let now = tokens.now();
             assert_eq!(
                 [3, 6, 11].map(|quarters| tokens.claims_at(&token, now + TTL / 4 * quarters).is_some()),
                 expected

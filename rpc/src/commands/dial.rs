@@ -221,7 +221,8 @@ fn config(endpoint: &str, trust: &Trust) -> Result<ClientConfig, String> {
     let mut config = match &trust.own {
         None => builder.with_no_client_auth(),
         Some((cert, key)) => {
-            let (cert, key) = (Named { flag: "cert", path: cert }, Named { flag: "key", path: key });
+            let cert = Named { flag: "cert", path: cert };
+            let key = Named { flag: "key", path: key };
             let own = cert.with_key(key, &ring::default_provider())?;
             builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(own)))
         }

@@ -42,7 +42,8 @@ pub(super) fn arguments() -> Command {
 pub(super) fn run(matches: &ArgMatches) -> Result<String, String> {
     let (_, matches) = matches.subcommand().expect("clap requires one");
     let path = |name: &str| matches.get_one::<PathBuf>(name).expect("clap requires it").clone();
-    let (begun, dir) = (Instant::now(), path("data-dir"));
+    let begun = Instant::now();
+    let dir = path("data-dir");
     let file = SnapshotFile::open_database(&RealFs, &path("FILE"), matches.get_flag("skip-hash-check"));
     let mut file = file.map_err(|error| error.to_string())?;
     let warnings = prepare(&mut file, matches).map_err(|why| format!("{}: {why}", path("FILE").display()))?;
@@ -63,7 +64,8 @@ pub(super) fn run(matches: &ArgMatches) -> Result<String, String> {
             "sternpost: {used_bytes} bytes of data, the quota is {quota}: start with a larger --quota-backend-bytes"
         );
     }
-    let (SnapshotInfo { revision, compacted, leases, .. }, revisions) = (file.info(), file.revisions());
+    let SnapshotInfo { revision, compacted, leases, .. } = file.info();
+    let revisions = file.revisions();
     Ok(format!(
         "imported revision={revision} compacted={compacted} revisions={revisions} keys={keys} versions={versions} \
          leases={leases} bytes={size_bytes} seconds={:.1}",
@@ -73,7 +75,8 @@ pub(super) fn run(matches: &ArgMatches) -> Result<String, String> {
 
 /// Removes the data that is not imported. Returns warnings, or the reason to refuse the file.
 fn prepare(file: &mut SnapshotFile, matches: &ArgMatches) -> Result<Vec<String>, String> {
-    let (mut warnings, alarms) = (Vec::new(), file.take_alarms());
+    let mut warnings = Vec::new();
+    let alarms = file.take_alarms();
     if alarms.contains(&AlarmKind::Corrupt) {
         return Err("a CORRUPT alarm is raised: its members disagree, and this may be the wrong one".into());
     }
@@ -85,7 +88,8 @@ fn prepare(file: &mut SnapshotFile, matches: &ArgMatches) -> Result<Vec<String>,
     }
     if matches.get_flag("without-auth") {
         let access = file.take_access();
-        let (users, roles) = (access.users().count(), access.roles().count());
+        let users = access.users().count();
+        let roles = access.roles().count();
         warnings.extend((users + roles > 0).then(|| format!("{users} users and {roles} roles are left behind")));
     }
     warnings.extend((!alarms.is_empty()).then(|| "the NOSPACE alarm is left behind".into()));

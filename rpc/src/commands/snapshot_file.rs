@@ -41,7 +41,8 @@ fn write_part(part: &Path, fill: impl FnOnce(AppendBytes<'_>) -> Result<(), Stri
     if RealFs.metadata(part).map_err(writing)?.is_some() {
         RealFs.remove(part).map_err(writing)?;
     }
-    let (file, mut offset) = (RealFs.open(part, OpenMode::CreateNew).map_err(writing)?, 0);
+    let file = RealFs.open(part, OpenMode::CreateNew).map_err(writing)?;
+    let mut offset = 0;
     fill(&mut |bytes| {
         file.write_at(offset, bytes).map_err(writing)?;
         offset += bytes.len() as u64;

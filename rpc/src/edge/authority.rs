@@ -54,7 +54,8 @@ impl TolerantReader {
                 self.taken += piece.len();
                 return Poll::Ready(Ok(()));
             }
-            (self.taken, self.ready) = (0, Vec::new());
+            self.taken = 0;
+            self.ready = Vec::new();
             let before = buffer.filled().len();
             ready!(Pin::new(&mut *stream).poll_read(context, buffer))?;
             let read = buffer.filled_mut().get_mut(before..).unwrap_or_default();
@@ -225,7 +226,9 @@ mod tests {
         let mut other = b"GET / HTTP/1.1\r\n".to_vec();
         assert_eq!(Frames::default().pass(&mut other), other.len());
         let whole = [PREFACE, &data, &frame(&[0x41, 1, b'#']), &data].concat();
-        let (mut frames, mut left, mut read) = (Frames::default(), Vec::new(), Vec::new());
+        let mut frames = Frames::default();
+        let mut left = Vec::new();
+        let mut read = Vec::new();
         for byte in &whole {
             left.push(*byte);
             let ready = frames.pass(&mut left);

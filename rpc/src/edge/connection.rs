@@ -87,7 +87,8 @@ where
 {
     let Protocol { front, limits, mut stop, reached } = protocol;
     let begun = Begun::default();
-    let (builder, mut handlers) = (builder(&limits, begun.clone()), Handlers::new(begun));
+    let builder = builder(&limits, begun.clone());
+    let mut handlers = Handlers::new(begun);
     let greeting = Greeting::default();
     let input = Arc::new(InputMeter::new(limits.header_bytes_max as usize));
     let unsent = front.unsent_replies();
@@ -134,7 +135,8 @@ where
         }
     });
     let mut stranger = StrangerMemory::new(front.stranger_account(), Arc::clone(&input));
-    let (mut stopping, mut goodbye) = (false, false);
+    let mut stopping = false;
+    let mut goodbye = false;
     loop {
         let turn = poll_fn(|context| {
             let polled = handlers.poll_with(context, connection.as_mut(), &stream);
@@ -168,7 +170,8 @@ where
                 if place.is_unused() {
                     return;
                 }
-                (stopping, goodbye) = (true, true);
+                stopping = true;
+                goodbye = true;
                 connection.as_mut().graceful_shutdown();
             }
             () = tokio::time::sleep(GOODBYE), if goodbye => {

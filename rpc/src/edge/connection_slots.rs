@@ -182,7 +182,8 @@ impl ConnectionPlaces {
         occupant.ask_to_leave();
         if let Some(unsaid) = CLOSED.is_due() {
             let endpoint = taken.addresses.get(occupant.address).map(|share| share.endpoint.to_string());
-            let (endpoint, places) = (endpoint.unwrap_or_default(), self.most);
+            let endpoint = endpoint.unwrap_or_default();
+            let places = self.most;
             warn!(endpoint, ?silent_for, places, unsaid, "a silent connection is closed: another one needs its place");
         }
         true

@@ -173,7 +173,9 @@ impl Grpc {
         let Some(call) = self.calls.begin(request.uri().path(), version) else {
             return self.route(admitted, request).await;
         };
-        let (method, bytes_max, memory) = (Arc::clone(call.method()), self.message_bytes_max, Arc::clone(&self.memory));
+        let method = Arc::clone(call.method());
+        let bytes_max = self.message_bytes_max;
+        let memory = Arc::clone(&self.memory);
         let request = message_size::checked(request, bytes_max, method, memory);
         meter::count(call.of_client(client), self.route(admitted, request).await)
     }

@@ -49,7 +49,8 @@ impl InflatedBody {
     fn inflate(&mut self, message: Bytes) -> Result<Bytes, Status> {
         self.held = self.memory.open();
         let [1, _, _, _, _, compressed @ ..] = &*message else { return Ok(message) };
-        let (mut decoder, mut plain) = (MultiGzDecoder::new(compressed), vec![0; PREFIX_BYTES]);
+        let mut decoder = MultiGzDecoder::new(compressed);
+        let mut plain = vec![0; PREFIX_BYTES];
         loop {
             let read = decoder.by_ref().take(STEP_BYTES).read_to_end(&mut plain).map_err(status::damaged_gzip)?;
             let length = plain.len() - PREFIX_BYTES;

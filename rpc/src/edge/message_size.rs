@@ -66,7 +66,8 @@ pub(super) fn checked(
     let header_bytes = request.headers().iter().map(|(name, value)| name.as_str().len() + value.len() + 32).sum();
     let headers = (header_bytes > FREE_HEADER_BYTES).then(|| memory.open());
     let refusal = headers.as_ref().and_then(|account| account.take(header_bytes).err()).map(|_| status::no_memory());
-    let (messages, inflating) = (Messages { gzip, ..Messages::new(bytes_max) }, gzip.then(|| Arc::clone(&memory)));
+    let messages = Messages { gzip, ..Messages::new(bytes_max) };
+    let inflating = gzip.then(|| Arc::clone(&memory));
     request.map(|body| {
         let body = Checked { body, messages, refusal, method, memory, half: None, headers };
         match inflating {

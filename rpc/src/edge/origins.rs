@@ -31,7 +31,8 @@ impl WebSettings {
     pub(super) fn refuse_origin(&self, request: &Request<Body>) -> Option<Response> {
         let origin = request.headers().get(ORIGIN)?.to_str().unwrap_or_default();
         // Websocket libraries name the server as their origin. A page can do so only with a name that it can rebind.
-        let (authority, host) = (authority(request), host_name(authority(request)));
+        let authority = authority(request);
+        let host = host_name(authority);
         let is_own = origin.split_once("://").is_some_and(|(_, rest)| rest == authority)
             && (host == "localhost" || host.parse::<IpAddr>().is_ok());
         let refused = !is_own && !is_listed(&self.origins, origin);

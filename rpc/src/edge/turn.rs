@@ -82,8 +82,10 @@ mod tests {
 
     #[test]
     fn the_runtime_hears_of_what_comes_between_turns_and_only_once() {
-        let (task, turn) = (Arc::new(Task::default()), Arc::new(Turn::default()));
-        let (outer, inner) = (Waker::from(Arc::clone(&task)), Waker::from(Arc::clone(&turn)));
+        let task = Arc::new(Task::default());
+        let turn = Arc::new(Turn::default());
+        let outer = Waker::from(Arc::clone(&task));
+        let inner = Waker::from(Arc::clone(&turn));
         let woken = || task.0.load(Ordering::SeqCst);
         turn.begin(&outer);
         turn.go_on();

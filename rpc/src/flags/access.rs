@@ -36,7 +36,8 @@ fn jwt<'a>(parts: impl Iterator<Item = &'a str>, warnings: &mut Vec<String>) -> 
     }
     let mut take = |name| options.remove(name).filter(|value| !value.is_empty());
     let read = |path: &str| std::fs::read(path).map_err(|error| format!("cannot read {path}: {error}"));
-    let (private, public) = (take("priv-key").map(read).transpose()?, take("pub-key").map(read).transpose()?);
+    let private = take("priv-key").map(read).transpose()?;
+    let public = take("pub-key").map(read).transpose()?;
     let keys = JwtKeys::new(take("sign-method").unwrap_or_default(), private.as_deref(), public.as_deref())?;
     let ttl = take("ttl").map_or(Ok(TTL_STANDARD), duration::parse)?;
     warnings.extend(options.keys().map(|name| format!("--auth-token: the option {name} is unknown")));

@@ -60,7 +60,8 @@ pub(super) fn parse(text: &str) -> Result<Given, String> {
     let options = serde_saphyr::options! { with_snippet: false };
     let top: Option<BTreeMap<String, Value>> =
         serde_saphyr::from_str_with_options(text, options).map_err(|error| error.to_string().replace('\n', " "))?;
-    let (mut given, mut wrong) = (Given::new(), Vec::new());
+    let mut given = Given::new();
+    let mut wrong = Vec::new();
     for (key, value) in top.unwrap_or_default() {
         match (BLOCKS.iter().find(|(block, _)| *block == key), value) {
             (_, Value::Nothing) => {}

@@ -38,10 +38,11 @@ pub(super) fn build(matches: &ArgMatches, data_dir: &Path, limits: Limits) -> Re
             return Err(format!("a member of a cluster works only with --{flag}={only}"));
         }
     }
-    let (name, mut peer_urls) =
-        (text(matches, "name").to_owned(), url::advertised(text(matches, "initial-advertise-peer-urls"))?);
+    let name = text(matches, "name").to_owned();
+    let mut peer_urls = url::advertised(text(matches, "initial-advertise-peer-urls"))?;
     peer_urls.sort();
-    let (mut initial_cluster, mut seen) = (initial_cluster(matches), BTreeSet::new());
+    let mut initial_cluster = initial_cluster(matches);
+    let mut seen = BTreeSet::new();
     if let Some(pair) = list(matches, "initial-cluster").into_iter().find(|pair| !pair.contains('=')) {
         return Err(format!("--initial-cluster: {pair:?} is not NAME=URL"));
     }

@@ -98,7 +98,8 @@ pub(super) fn build(
     // The listen URLs are advertised by default.
     let advertise = matches.get_one::<String>("advertise-client-urls").map(String::as_str);
     let advertise_client_urls = url::advertised(advertise.unwrap_or_else(|| text(matches, "listen-client-urls")))?;
-    let (data_dir, listen) = (data_dir(matches, &name), endpoints(matches)?);
+    let data_dir = data_dir(matches, &name);
+    let listen = endpoints(matches)?;
     Ok(Settings {
         storage: storage_options(matches, own(&data_dir))?,
         history: history::policy(matches),
@@ -243,7 +244,8 @@ fn max_request_bytes(matches: &ArgMatches) -> Result<usize, String> {
 
 /// A lease must outlive an election, so etcd's shortest TTL is 1.5 election timeouts, rounded up to seconds.
 fn min_lease_ttl_seconds(matches: &ArgMatches) -> Result<i64, String> {
-    let (heartbeat_ms, election_ms) = (count(matches, "heartbeat-interval"), count(matches, "election-timeout"));
+    let heartbeat_ms = count(matches, "heartbeat-interval");
+    let election_ms = count(matches, "election-timeout");
     if heartbeat_ms == 0 {
         return Err("--heartbeat-interval must be above 0".to_owned());
     }
@@ -260,7 +262,8 @@ fn min_lease_ttl_seconds(matches: &ArgMatches) -> Result<i64, String> {
 
 /// A plain number is hours, or revisions in that mode.
 fn retention(matches: &ArgMatches) -> Result<Policy, String> {
-    let (mode, keep) = (text(matches, "auto-compaction-mode"), text(matches, "auto-compaction-retention"));
+    let mode = text(matches, "auto-compaction-mode");
+    let keep = text(matches, "auto-compaction-retention");
     let refused = || format!("--auto-compaction-retention={keep}: not what --auto-compaction-mode={mode} counts");
     let number = keep.parse::<u32>().ok();
     if number == Some(0) || keep.is_empty() {

@@ -93,7 +93,8 @@ pub(super) fn versions_and_suites(
     matches: &ArgMatches,
     warnings: &mut Vec<String>,
 ) -> Result<(Versions, Vec<rustls::SupportedCipherSuite>), String> {
-    let (oldest, newest) = (version(matches, "tls-min-version", 2)?, version(matches, "tls-max-version", 3)?);
+    let oldest = version(matches, "tls-min-version", 2)?;
+    let newest = version(matches, "tls-max-version", 3)?;
     if oldest > newest {
         return Err(format!("--tls-min-version=TLS1.{oldest} is above --tls-max-version=TLS1.{newest}"));
     }

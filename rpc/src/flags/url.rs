@@ -23,7 +23,8 @@ pub(super) fn check_apart(endpoints: &[Endpoint]) -> Result<(), String> {
     let chosen_by_the_system = |endpoint: &Endpoint| matches!(endpoint.address, Address::Tcp(at) if at.port() == 0);
     for (index, one) in endpoints.iter().enumerate().filter(|(_, one)| !chosen_by_the_system(one)) {
         if let Some(other) = endpoints.iter().skip(index + 1).find(|other| other.address == one.address) {
-            let (here, there) = (one.serves, other.serves);
+            let here = one.serves;
+            let there = other.serves;
             return Err(format!("one address cannot be listened on twice: {one} ({here}) and {other} ({there})"));
         }
     }

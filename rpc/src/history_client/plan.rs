@@ -262,7 +262,8 @@ impl UndoPlan {
             }
             let end = pause_at.filter(|at| *at > self.written).unwrap_or(self.steps.len());
             let steps = first_txn(self.steps.get(self.written..end).unwrap_or_default(), keys_max);
-            let (mut txn, count) = (etcd::TxnRequest::default(), steps.len());
+            let mut txn = etcd::TxnRequest::default();
+            let count = steps.len();
             steps.iter().for_each(|step| step.add_to(&mut txn));
             let reply = match client.undo(txn, self.to).await {
                 Err(refusal) if count > 1 && (is_too_large(&refusal) || has_too_many_keys(&refusal)) => {
@@ -400,7 +401,8 @@ impl UndoStep {
     fn add_to(&self, txn: &mut etcd::TxnRequest) {
         use etcd::compare::{CompareTarget, TargetUnion};
         use etcd::request_op::Request::{RequestDeleteRange, RequestPut};
-        let (key, target_union) = (self.key.clone(), Some(TargetUnion::ModRevision(self.guard)));
+        let key = self.key.clone();
+        let target_union = Some(TargetUnion::ModRevision(self.guard));
         txn.compare.push(etcd::Compare {
             key: key.clone(),
             target: CompareTarget::Mod.into(),

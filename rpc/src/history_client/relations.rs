@@ -103,7 +103,8 @@ pub(super) async fn leave_orphans_out(
     plan: &mut UndoPlan,
 ) -> Result<(), PastError> {
     let planned: HashSet<Bytes> = plan.steps.iter().map(|step| step.key.clone()).collect();
-    let (mut gone, mut waiting) = (HashMap::new(), Vec::new());
+    let mut gone = HashMap::new();
+    let mut waiting = Vec::new();
     'steps: for step in std::mem::take(&mut plan.steps) {
         let containers = scope.selection.containers_of(&step.key).into_iter();
         for container in containers.filter(|key| step.value.is_some() && !planned.contains(key)) {

@@ -59,7 +59,8 @@ impl ChangeStory {
     pub(crate) fn json(&self) -> Value {
         let fields =
             self.changes.fields.iter().map(|field| json!({"path": field.path, "old": field.old, "new": field.new}));
-        let (key, moment) = (&self.change.key, self.change.moment);
+        let key = &self.change.key;
+        let moment = self.change.moment;
         json!({
             "key": str::from_utf8(key).map_or_else(|_| escaped_line(key), str::to_owned),
             "key_base64": BASE64_STANDARD.encode(key),

@@ -36,7 +36,9 @@ impl Membership {
     pub(super) async fn compare_every(self: Arc<Self>, interval: Duration) {
         loop {
             tokio::time::sleep(interval).await;
-            let (revision, table, member) = (self.keyspace.revision().0, self.view().table, self.id());
+            let revision = self.keyspace.revision().0;
+            let table = self.view().table;
+            let member = self.id();
             let hashes = join_all(table.members.keys().map(|id| self.hash_of(*id, revision))).await;
             let hashes: BTreeMap<_, _> = hashes.into_iter().flatten().collect();
             match hashes.get(&member).map(|own| compare(*own, &hashes, &table)) {

@@ -100,7 +100,8 @@ mod tests {
     #[tokio::test]
     async fn given_work_runs_on_the_thread_of_the_giver_and_other_work_in_the_runtime() {
         let tasks = EagerTasks::new(Handle::current());
-        let ((work, mut waiting), (done, mut threads)) = (mpsc::unbounded_channel(), mpsc::unbounded_channel());
+        let (work, mut waiting) = mpsc::unbounded_channel();
+        let (done, mut threads) = mpsc::unbounded_channel();
         let handle = tasks.handle();
         handle.execute(Box::pin(async move {
             while let Some(yields) = waiting.recv().await {
@@ -115,7 +116,8 @@ mod tests {
             let give = || handle.run_after(|| work.send(yields).map(|()| thread::current().id()));
             thread::scope(|scope| scope.spawn(give).join().expect("no panic"))
         };
-        let (giver, runtime) = (give(0).expect("the task listens"), thread::current().id());
+        let giver = give(0).expect("the task listens");
+        let runtime = thread::current().id();
         assert_eq!(threads.try_recv(), Ok(giver));
         work.send(0).expect("the task listens");
         assert_eq!(threads.recv().await, Some(runtime));

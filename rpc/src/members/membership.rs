@@ -91,7 +91,8 @@ impl Membership {
 
     /// Asks until a leader answers. A leader that hangs is given up shortly after the next election begins.
     async fn ask_leader<T>(&self, question: PeerQuestion, pick: impl Fn(PeerAnswer) -> Option<T>) -> T {
-        let (mut view, heartbeat) = (self.view.clone(), self.peers.settings.heartbeat);
+        let mut view = self.view.clone();
+        let heartbeat = self.peers.settings.heartbeat;
         loop {
             let standing = view.borrow().standing;
             let asked = async {
@@ -114,7 +115,8 @@ impl Membership {
 
     /// Waits for a majority, catches up, and publishes name and client URLs. The error is one line.
     pub(crate) async fn arrive(&self, client_urls: Vec<String>) -> Result<(), String> {
-        let (name, directory) = (self.peers.settings.name.clone(), self.peers.own.directory);
+        let name = self.peers.settings.name.clone();
+        let directory = self.peers.own.directory;
         let own = Publication { name, client_urls, directory, log_version: LOG_VERSION };
         // Reads fail once the member has departed, and the departure has the better words.
         let arrival = async {

@@ -56,7 +56,8 @@ impl Membership {
     }
 
     fn refusal(&self, greeting: &PeerGreeting) -> Option<PeerRefusal> {
-        let (table, from) = (self.view().table, greeting.from);
+        let table = self.view().table;
+        let from = greeting.from;
         let heard = self.peers.known().get(&from).and_then(|known| Some(known.greeting.as_ref()?.directory));
         let directory = table.published(from).map(|own| own.directory).or(heard);
         let is_known = table.members.contains_key(&from) || greeting.edition > table.edition;
@@ -71,7 +72,8 @@ impl Membership {
 
     /// Delivers a member's messages until its stream ends, or it is no member any more.
     async fn listen(&self, greeting: PeerGreeting, mut packets: PacketStream) -> PeerAnswer {
-        let (from, mut view) = (greeting.from, self.view.clone());
+        let from = greeting.from;
+        let mut view = self.view.clone();
         let apart_ms = SystemClock::new().wall_ms().abs_diff(greeting.wall_ms);
         if apart_ms > CLOCKS_APART_MS {
             warn!(
@@ -82,7 +84,8 @@ impl Membership {
         {
             let mut known = self.peers.known();
             let known = known.entry(from).or_default();
-            (known.greeting, known.failure) = (Some(greeting.clone()), String::new());
+            known.greeting = Some(greeting.clone());
+            known.failure = String::new();
         }
         let received = self.peers.metrics.peers.received(from);
         while let Ok(message) = packets.next(LARGE_BYTES).await {
@@ -101,7 +104,8 @@ impl Membership {
         let keyspace = &self.keyspace;
         let answer = match question {
             PeerQuestion::Members => {
-                let (leader, table) = (self.view().standing.leader, self.handle.store().table());
+                let leader = self.view().standing.leader;
+                let table = self.handle.store().table();
                 Some(PeerAnswer::Members { cluster: self.peers.own.cluster, leader, table })
             }
             PeerQuestion::Change(id, change) => Some(self.handle.change(id, change).await)
@@ -114,7 +118,8 @@ impl Membership {
                 .map(|lease| PeerAnswer::Seconds(lease.map(|lease| lease.ttl))),
             PeerQuestion::Token(token) => Some(PeerAnswer::Caller(self.tokens.caller(&token))),
             PeerQuestion::Hash(revision) if keyspace.caught_up().await.is_ok() => {
-                let (keyspace, hash) = (keyspace.clone(), self.hash);
+                let keyspace = keyspace.clone();
+                let hash = self.hash;
                 on_own_thread(&HASHING, move || hash(&keyspace, revision)).await.ok().flatten().map(PeerAnswer::Hash)
             }
             PeerQuestion::Erase => Some(PeerAnswer::Erased(self.erase().await)),
@@ -125,7 +130,8 @@ impl Membership {
 
     async fn state(self: Arc<Self>, to: MemberId) -> Body {
         self.handle.hold_for(to).await;
-        let ((packets, waiting), runtime) = (mpsc::channel(2), Handle::current());
+        let (packets, waiting) = mpsc::channel(2);
+        let runtime = Handle::current();
         tokio::spawn(on_own_thread(&SENDING, move || {
             let send = |answer| {
                 runtime

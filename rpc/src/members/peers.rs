@@ -75,11 +75,13 @@ impl Peers {
 
     /// The function by which raft sends. It opens a stream to a member that has none.
     pub(super) fn sender(self: Arc<Self>) -> impl FnMut(MemberId, Vec<PeerMessage>) -> bool + Send + use<> {
-        let (runtime, mut links) = (Handle::current(), BTreeMap::<_, PeerLink>::new());
+        let runtime = Handle::current();
+        let mut links = BTreeMap::<_, PeerLink>::new();
         move |to, messages| {
             links.retain(|_, link| !link.task.is_finished());
             let link = links.entry(to).or_insert_with(|| {
-                let ((queue, waiting), tasks) = (mpsc::channel(WAITING_MAX), EagerTasks::new(runtime.clone()));
+                let (queue, waiting) = mpsc::channel(WAITING_MAX);
+                let tasks = EagerTasks::new(runtime.clone());
                 let connection = tasks.handle();
                 PeerLink { queue, connection, task: runtime.spawn(Arc::clone(&self).link(to, waiting, tasks)) }
             });
@@ -113,7 +115,8 @@ impl Peers {
         waiting: mpsc::Receiver<PeerMessage>,
         tasks: EagerHandle,
     ) -> Result<std::convert::Infallible, String> {
-        let ((url, greeting), sent) = (self.address(to)?, self.metrics.peers.sent(to));
+        let (url, greeting) = self.address(to)?;
+        let sent = self.metrics.peers.sent(to);
         let packets = ReceiverStream::new(waiting).ready_chunks(TOGETHER_MAX).filter_map(move |messages| {
             let bytes = messages.iter().map(cluster::packet).reduce(|mut all, mut next| {
                 all.append(&mut next);
@@ -148,7 +151,8 @@ impl Peers {
 
     /// A URL of a member, and the greeting for it.
     fn address(&self, to: MemberId) -> Result<(String, PeerGreeting), String> {
-        let (table, known) = (self.store.table(), self.known());
+        let table = self.store.table();
+        let known = self.known();
         let listed = |id| table.members.get(&id).map(|row| row.peer_urls.clone()).unwrap_or_default();
         let newer =
             known.get(&to).and_then(|known| known.greeting.as_ref()).filter(|told| told.edition > table.edition);

@@ -50,12 +50,15 @@ pub(crate) fn start(
     let listeners = bind(&settings)?;
     let ticks = settings.election.as_micros() / (settings.heartbeat / TICKS_PER_HEARTBEAT).as_micros();
     let node = NodeSettings { id: own.from, election_ticks: usize::try_from(ticks).unwrap_or(usize::MAX), tail_bytes };
-    let (id, (handle, known)) = (LogId(own.cluster), Default::default());
+    let id = LogId(own.cluster);
+    let handle = Default::default();
+    let known = Default::default();
     let peers = Arc::new(Peers { settings, own, store: store.clone(), metrics, handle, known });
     let handle = ClusterHandle::start(node, store.clone(), Arc::clone(&peers).sender())?;
     peers.handle.get_or_init(|| handle.clone());
     let keyspace = directory.open(Box::new(SharedLog { id, store, member: Some(handle.clone()) }))?;
-    let (tokens, limits) = (Arc::new(Tokens::new(tokens, node.id)), peers.settings.limits.clone());
+    let tokens = Arc::new(Tokens::new(tokens, node.id));
+    let limits = peers.settings.limits.clone();
     let member = Arc::new(Membership { keyspace, view: handle.view(), handle, tokens, peers, hash });
     for listener in &listeners {
         info!(address = %listener.endpoint(), member = format_args!("{:x}", node.id.0), "waiting for a majority of members");
@@ -112,7 +115,8 @@ pub(crate) fn leave_cluster(
     force: bool,
 ) -> Result<(), Departure> {
     let directory = MemberDirectory::lock(dir, options, environment)?;
-    let (store, (cluster, id)) = (RaftStore::open(directory.open_records()?)?, directory.ids());
+    let store = RaftStore::open(directory.open_records()?)?;
+    let (cluster, id) = directory.ids();
     if !force && !store.table().members.keys().eq([&id]) {
         return Err(failed("--replicated=false: the cluster has other members; remove them first"));
     }
@@ -142,7 +146,8 @@ impl<'a> MemberStart<'a> {
             }
             other => other.into(),
         };
-        let (log, (cluster, from)) = (directory.open_records().map_err(advice)?, directory.ids());
+        let log = directory.open_records().map_err(advice)?;
+        let (cluster, from) = directory.ids();
         let own = PeerGreeting { cluster, from, directory: log.id().0, ..PeerGreeting::default() };
         Ok(MemberStart { settings, directory, store: RaftStore::open(log).map_err(advice)?, own })
     }
@@ -186,7 +191,8 @@ impl<'a> MemberStart<'a> {
         let table = MemberTable::founding(
             settings.initial_cluster.values().map(|urls| (settings.founder_id(urls), urls.clone())),
         );
-        (self.own.cluster, self.own.from) = (cluster_id(table.voters()), settings.founder_id(&settings.peer_urls));
+        self.own.cluster = cluster_id(table.voters());
+        self.own.from = settings.founder_id(&settings.peer_urls);
         for (to, url) in self.others(&table) {
             // The others may start later.
             drop(self.ask(to, &url, &PeerQuestion::Members, settings.election)?);
@@ -204,14 +210,16 @@ impl<'a> MemberStart<'a> {
     }
 
     fn join(&mut self) -> Result<(), Departure> {
-        let (own, mut reasons) = (&self.settings.peer_urls, Vec::new());
+        let own = &self.settings.peer_urls;
+        let mut reasons = Vec::new();
         self.own.cluster = 0;
         for url in self.settings.initial_cluster.values().flatten().filter(|url| !own.contains(url)) {
             let why = match self.ask(MemberId(0), url, &PeerQuestion::Members, 3 * self.settings.election)? {
                 Ok((PeerAnswer::Members { cluster, table, .. }, _)) => {
                     match table.members.iter().find(|(_, row)| row.peer_urls == *own) {
                         Some((id, _)) => {
-                            (self.own.cluster, self.own.from) = (cluster, *id);
+                            self.own.cluster = cluster;
+                            self.own.from = *id;
                             return self.fetch(table, JOIN_TIMEOUT);
                         }
                         None => {
@@ -234,7 +242,8 @@ impl<'a> MemberStart<'a> {
 
     /// Fetches the state, from the leader if it answers: only the leader can keep the log meanwhile.
     fn fetch(&self, mut table: MemberTable, patience: Duration) -> Result<(), Departure> {
-        let (begun, mut why) = (Instant::now(), "there is no other member".to_owned());
+        let begun = Instant::now();
+        let mut why = "there is no other member".to_owned();
         loop {
             let mut first = None;
             for (to, url) in self.others(&table) {
@@ -242,7 +251,8 @@ impl<'a> MemberStart<'a> {
                     self.ask(to, &url, &PeerQuestion::Members, self.settings.election)?
                     && told.edition >= table.edition
                 {
-                    (first, table) = (leader.or(first), told);
+                    first = leader.or(first);
+                    table = told;
                 }
             }
             let mut others = self.others(&table);

@@ -70,7 +70,8 @@ impl MemoryBudget {
 
     /// Opens an empty account.
     pub(crate) fn open(self: &Arc<Self>) -> MemoryAccount {
-        let (mut takers, call) = (self.lock(), Arc::<GiveBackCall>::default());
+        let mut takers = self.lock();
+        let call = Arc::<GiveBackCall>::default();
         takers.came += 1;
         let number = takers.came;
         takers.open.insert(number, Taker { bytes: 0, pinned: false, call: Arc::clone(&call) });
@@ -87,7 +88,8 @@ impl MemoryAccount {
     /// large as this one would become. Errors: there is no such account, too much reclaimed memory is still held, or
     /// this account is being reclaimed.
     pub(crate) fn take(&self, bytes: usize) -> Result<(), NoMemory> {
-        let (mut takers, bytes_max) = (self.budget.lock(), self.budget.bytes_max);
+        let mut takers = self.budget.lock();
+        let bytes_max = self.budget.bytes_max;
         if self.must_give_back() {
             return Err(NoMemory);
         }

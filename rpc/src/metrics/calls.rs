@@ -170,7 +170,8 @@ impl Call {
         if std::mem::replace(&mut self.ended, true) {
             return;
         }
-        let (method, took) = (&self.method, self.begun.elapsed());
+        let method = &self.method;
+        let took = self.begun.elapsed();
         let code = code.filter(|code| *code < CODE_NAMES.len()).unwrap_or(UNKNOWN);
         if let Some(handled) = method.handled.get(code) {
             handled.inc();
@@ -182,8 +183,9 @@ impl Call {
         if let Some(expected) = method.slow_after.filter(|expected| took > *expected)
             && let Some(unsaid) = method.slow_line.is_due()
         {
-            let (code, from, reply_bytes) =
-                (CODE_NAMES.get(code), self.client.map(tracing::field::display), self.reply_bytes);
+            let code = CODE_NAMES.get(code);
+            let from = self.client.map(tracing::field::display);
+            let reply_bytes = self.reply_bytes;
             warn!(method = method.path, ?took, ?expected, code, from, reply_bytes, unsaid, "request took too long");
         }
     }

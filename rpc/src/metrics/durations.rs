@@ -50,8 +50,10 @@ impl Durations {
             registry.register(Box::new(histogram.clone())).expect("a new name");
             histogram
         };
-        let (requests, ranges) = ("etcd_server_request_duration_seconds", "etcd_server_range_duration_seconds");
-        let (hash, snapshot) = ("etcd_mvcc_hash_rev_duration_seconds", "etcd_disk_backend_snapshot_duration_seconds");
+        let requests = "etcd_server_request_duration_seconds";
+        let ranges = "etcd_server_range_duration_seconds";
+        let hash = "etcd_mvcc_hash_rev_duration_seconds";
+        let snapshot = "etcd_disk_backend_snapshot_duration_seconds";
         Durations {
             requests: vec(opts(requests, "From a request to its answer, by kind.", 0.001, 14), &["success", "type"]),
             by_kind: [const { [const { OnceLock::new() }; 2] }; NAMES.len()],

@@ -93,7 +93,8 @@ impl Metrics {
 
     /// Renders the page, in a few milliseconds. A negative `quota_bytes` means no quota; `retention` is the state of automatic compaction.
     pub(crate) fn page(&self, keyspace: &Keyspace, quota_bytes: i64, retention: &Progress) -> String {
-        let (status, mut told) = (keyspace.status(), keyspace.metrics());
+        let status = keyspace.status();
+        let mut told = keyspace.metrics();
         if keyspace.access().is_enabled() {
             // Everybody may read this page, and prefixes are parts of keys.
             for (_, written) in std::mem::take(&mut told.written) {

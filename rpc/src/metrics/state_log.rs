@@ -15,9 +15,12 @@ impl StateLog {
     /// Logs the changes since the last look. The first look logs the alarms that survived a restart.
     pub(crate) fn look(&self, keyspace: &Keyspace, quota_bytes: i64) {
         let mut last = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let (now, limit) = (keyspace.status(), data_limit(keyspace, quota_bytes));
+        let now = keyspace.status();
+        let limit = data_limit(keyspace, quota_bytes);
         let before = last.take().unwrap_or_else(|| Status { alarms: Vec::new(), ..now.clone() });
-        let (used_bytes, limit_bytes, limit) = (now.used_bytes, limit.bytes, limit_source(limit));
+        let used_bytes = now.used_bytes;
+        let limit_bytes = limit.bytes;
+        let limit = limit_source(limit);
         if now.compacted > before.compacted {
             info!(revision = %now.compacted, current = %now.revision, used_bytes, "compacted");
         }

@@ -80,7 +80,8 @@ pub(super) async fn one(
 }
 
 async fn run(page: &CheckPage, checks: &[&'static Check], subject: Arc<dyn ServerView>, verbose: bool) -> Response {
-    let (mut lines, mut well) = (String::new(), true);
+    let mut lines = String::new();
+    let mut well = true;
     for check in checks {
         let asked = Arc::clone(&subject);
         let run = check.run;

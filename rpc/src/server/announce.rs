@@ -33,7 +33,8 @@ pub(super) fn starting(settings: &Settings) {
 
 /// Warns about each format that the start will raise.
 pub(super) async fn older_formats(settings: &Settings, announced: &Once) {
-    let (dir, history) = (settings.data_dir.clone(), settings.history.clone());
+    let dir = settings.data_dir.clone();
+    let history = settings.history.clone();
     let found = tokio::task::spawn_blocking(move || {
         Keyspace::older_formats_with(&dir, &crate::commands::environment(), history.as_ref())
     });
@@ -51,12 +52,14 @@ pub(super) async fn older_formats(settings: &Settings, announced: &Once) {
 
 /// Logs the state of the opened data directory.
 pub(super) fn opened(directory: &Path, keyspace: &Keyspace) {
-    let (status, path) = (keyspace.status(), directory.display());
+    let status = keyspace.status();
+    let path = directory.display();
     info!(%path, created = status.opened.created, size_bytes = status.size_bytes, "data directory");
     if let Some(mode) = mode_with(directory, GROUP_WRITES | OTHERS_WRITE) {
         warn!(%path, %mode, "other users may write to the data directory and replace its files; use chmod 700");
     }
-    let (frames_replayed, bytes_read) = (status.opened.frames_replayed, status.opened.bytes_read);
+    let frames_replayed = status.opened.frames_replayed;
+    let bytes_read = status.opened.bytes_read;
     info!(revision = %status.revision, compacted = %status.compacted, frames_replayed, bytes_read, "recovered");
     for error in &status.opened.damage {
         warn!(%error, "the log is damaged where it is not needed any more: the database file has what was there");

@@ -105,7 +105,8 @@ impl Queue {
     }
 
     fn write_on(&self, mut output: impl Write) {
-        let (mut text, mut lost) = (Vec::new(), 0);
+        let mut text = Vec::new();
+        let mut lost = 0;
         loop {
             self.take(&mut text, lost);
             lost = write(&mut output, &text);

@@ -21,7 +21,8 @@ pub(super) type OpenStore = (Keyspace, Option<Arc<Membership>>);
 
 /// A member returns once it has caught up with a majority, so that no client sees it go back in time.
 pub(super) async fn open(settings: &Settings, metrics: &Arc<Metrics>) -> Result<OpenStore, Departure> {
-    let (own, metrics) = (settings.clone(), Arc::clone(metrics));
+    let own = settings.clone();
+    let metrics = Arc::clone(metrics);
     let opening = tokio::task::spawn_blocking(move || {
         let policy = own.history.clone();
         let store = open_directory(own, metrics)?;
@@ -43,7 +44,8 @@ pub(super) async fn open(settings: &Settings, metrics: &Arc<Metrics>) -> Result<
 
 fn open_directory(settings: Settings, metrics: Arc<Metrics>) -> Result<OpenStore, Departure> {
     let environment = crate::commands::environment();
-    let (dir, options) = (settings.data_dir.as_path(), settings.storage);
+    let dir = settings.data_dir.as_path();
+    let options = settings.storage;
     let is_member = MemberDirectory::exists(dir, &environment)?;
     if settings.replicated.unwrap_or(is_member) {
         metrics.peers.begin_as_member();

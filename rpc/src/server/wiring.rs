@@ -101,7 +101,8 @@ pub(crate) fn subject(
     metrics: &Arc<Metrics>,
     retention: watch::Receiver<Progress>,
 ) -> Arc<dyn ServerView> {
-    let (keyspace, metrics) = (keyspace.clone(), Arc::clone(metrics));
+    let keyspace = keyspace.clone();
+    let metrics = Arc::clone(metrics);
     Arc::new(Server {
         keyspace,
         member: member.clone(),

@@ -25,7 +25,8 @@ impl Context {
     /// Reserves memory for the reply of a writing transaction. Errors, with nothing written: the reply is too large, or
     /// memory is short.
     pub(super) async fn reserve_for_reply(self: &Arc<Self>, caller: &Caller, txn: Txn) -> Result<(Txn, Room), Status> {
-        let (mut keys, mut is_long) = (0, false);
+        let mut keys = 0;
+        let mut is_long = false;
         count_reads(&txn, &mut keys, &mut is_long);
         if !is_long && keys <= KEYS_UNSEEN {
             return Ok((txn, None));

@@ -53,7 +53,8 @@ impl AuthService {
 #[tonic::async_trait]
 impl Auth for AuthService {
     async fn auth_status(&self, _: Request<pb::AuthStatusRequest>) -> Answered<pb::AuthStatusResponse> {
-        let (access, header) = (self.access().await?, self.context.header_now());
+        let access = self.access().await?;
+        let header = self.context.header_now();
         Ok(Response::new(pb::AuthStatusResponse {
             header,
             enabled: access.is_enabled(),
@@ -62,7 +63,8 @@ impl Auth for AuthService {
     }
 
     async fn authenticate(&self, request: Request<pb::AuthenticateRequest>) -> Answered<pb::AuthenticateResponse> {
-        let (access, config) = (self.access().await?, &self.context.config);
+        let access = self.access().await?;
+        let config = &self.context.config;
         if !access.is_enabled() {
             // Clients with a user in their configuration go on without one after this answer.
             return Err(status::auth_not_enabled());
@@ -95,7 +97,9 @@ impl Auth for AuthService {
     }
 
     async fn user_get(&self, request: Request<pb::AuthUserGetRequest>) -> Answered<pb::AuthUserGetResponse> {
-        let (access, caller, name) = (self.access().await?, caller(&request), request.into_inner().name);
+        let access = self.access().await?;
+        let caller = caller(&request);
+        let name = request.into_inner().name;
         if caller.name() != name {
             access.check_root(&caller).map_err(status::refused)?;
         }
@@ -162,7 +166,9 @@ impl Auth for AuthService {
     }
 
     async fn role_get(&self, request: Request<pb::AuthRoleGetRequest>) -> Answered<pb::AuthRoleGetResponse> {
-        let (access, caller, name) = (self.access().await?, caller(&request), request.into_inner().role);
+        let access = self.access().await?;
+        let caller = caller(&request);
+        let name = request.into_inner().role;
         if !access.user(caller.name()).is_ok_and(|user| user.roles.contains(&name)) {
             access.check_root(&caller).map_err(status::refused)?;
         }

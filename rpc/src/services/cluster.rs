@@ -125,7 +125,8 @@ impl Cluster for ClusterService {
     }
 
     async fn member_add(&self, request: Request<pb::MemberAddRequest>) -> Answered<pb::MemberAddResponse> {
-        let (request, id) = (request.into_inner(), SystemEntropy.next_u64().max(1));
+        let request = request.into_inner();
+        let id = SystemEntropy.next_u64().max(1);
         let row = MemberRow {
             peer_urls: checked_urls(&request.peer_ur_ls)?,
             is_learner: request.is_learner,

@@ -222,7 +222,8 @@ impl Context {
         S: Stream<Item = Result<T, Status>>,
         C: Fn(&Access, &Caller) -> Judged<()>,
     {
-        let (keyspace, caller) = (self.keyspace.clone(), caller.admitted());
+        let keyspace = self.keyspace.clone();
+        let caller = caller.admitted();
         pieces.map(move |piece| check(&keyspace.access(), &caller).map_err(status::refused).and(piece))
     }
 }

@@ -163,7 +163,8 @@ mod tests {
 
     #[test]
     fn the_revision_is_between_the_compacted_and_the_current_one() {
-        let (current, compacted) = (Revision(9), Revision(4));
+        let current = Revision(9);
+        let compacted = Revision(4);
         assert_eq!(resolve(0, current, compacted), Ok(Revision(9)));
         assert_eq!(resolve(4, current, compacted), Ok(Revision(4)));
         assert_eq!(resolve(9, current, compacted), Ok(Revision(9)));

@@ -88,7 +88,8 @@ impl Kv for KvService {
     type RangeStreamStream = Pin<Box<dyn Stream<Item = Result<pb::RangeStreamResponse, Status>> + Send>>;
 
     async fn range(&self, request: Request<pb::RangeRequest>) -> Result<Response<pb::RangeResponse>, Status> {
-        let (caller, request) = (caller(&request), request.into_inner());
+        let caller = caller(&request);
+        let request = request.into_inner();
         let serializable = request.serializable;
         let request = convert::range(request).map_err(|error| status::of(&error))?;
         let range = request.range.clone();
@@ -113,7 +114,8 @@ impl Kv for KvService {
         &self,
         request: Request<pb::RangeRequest>,
     ) -> Result<Response<Self::RangeStreamStream>, Status> {
-        let (caller, request) = (caller(&request), request.into_inner());
+        let caller = caller(&request);
+        let request = request.into_inner();
         let serializable = request.serializable;
         let request = convert::range_stream(request)?;
         let range = request.range.clone();
@@ -128,7 +130,8 @@ impl Kv for KvService {
     }
 
     async fn put(&self, request: Request<pb::PutRequest>) -> Result<Response<pb::PutResponse>, Status> {
-        let (caller, request) = (caller(&request), request.into_inner());
+        let caller = caller(&request);
+        let request = request.into_inner();
         let size = Envelope::Put.size(&request);
         let put = convert::put(request).map_err(|error| status::of(&error))?;
         self.context.check_sized(size)?;
@@ -141,7 +144,8 @@ impl Kv for KvService {
         &self,
         request: Request<pb::DeleteRangeRequest>,
     ) -> Result<Response<pb::DeleteRangeResponse>, Status> {
-        let (caller, request) = (caller(&request), request.into_inner());
+        let caller = caller(&request);
+        let request = request.into_inner();
         let size = Envelope::DeleteRange.size(&request);
         let delete = convert::delete_range(request).map_err(|error| status::of(&error))?;
         self.context.check_sized(size)?;
@@ -157,8 +161,10 @@ impl Kv for KvService {
 
     async fn txn(&self, request: Request<pb::TxnRequest>) -> Result<Response<pb::TxnResponse>, Status> {
         let undo = UndoLine::of(&request);
-        let (caller, request) = (caller(&request), request.into_inner());
-        let (size, serializable) = (Envelope::Txn.size(&request), is_serializable(&request));
+        let caller = caller(&request);
+        let request = request.into_inner();
+        let size = Envelope::Txn.size(&request);
+        let serializable = is_serializable(&request);
         let txn = convert::txn(request, self.context.config.max_txn_ops).map_err(|error| status::of(&error))?;
         if txn.is_read_only() {
             if !serializable {
@@ -191,7 +197,8 @@ impl Kv for KvService {
         &self,
         request: Request<pb::CompactionRequest>,
     ) -> Result<Response<pb::CompactionResponse>, Status> {
-        let (caller, request) = (caller(&request), request.into_inner());
+        let caller = caller(&request);
+        let request = request.into_inner();
         self.context.check_size(Envelope::Compaction, &request)?;
         let compact = self.context.keyspace.on_behalf_of(caller).compact(request.revision);
         let compacted = self.context.timed(Timed::Compaction, self.context.in_time(compact)).await;

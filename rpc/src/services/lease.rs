@@ -41,7 +41,8 @@ impl Lease for LeaseService {
         &self,
         request: Request<pb::LeaseGrantRequest>,
     ) -> Result<Response<pb::LeaseGrantResponse>, Status> {
-        let (caller, request) = (caller(&request), request.into_inner());
+        let caller = caller(&request);
+        let request = request.into_inner();
         self.context.check_size(Envelope::LeaseGrant, &request)?;
         let ttl_min = self.context.config.min_lease_ttl_seconds;
         let (id, ttl) = convert::lease_grant(&request, ttl_min);
@@ -55,7 +56,8 @@ impl Lease for LeaseService {
         &self,
         request: Request<pb::LeaseRevokeRequest>,
     ) -> Result<Response<pb::LeaseRevokeResponse>, Status> {
-        let (caller, request) = (caller(&request), request.into_inner());
+        let caller = caller(&request);
+        let request = request.into_inner();
         self.context.check_size(Envelope::LeaseRevoke, &request)?;
         let revoke = self.context.keyspace.on_behalf_of(caller).lease_revoke(LeaseId(request.id));
         let revision = self.context.timed(Timed::LeaseRevoke, self.context.judged(revoke)).await?;
@@ -66,7 +68,8 @@ impl Lease for LeaseService {
         &self,
         request: Request<Streaming<pb::LeaseKeepAliveRequest>>,
     ) -> Result<Response<Self::LeaseKeepAliveStream>, Status> {
-        let (context, credentials) = (Arc::clone(&self.context), Credentials::of(&request));
+        let context = Arc::clone(&self.context);
+        let credentials = Credentials::of(&request);
         // Read the next request only after this reply is taken, so that replies cannot pile up for a stalled client.
         let answers = |requests| {
             stream::unfold(Some((context, credentials, requests)), |state| async move {
@@ -121,7 +124,8 @@ impl Lease for LeaseService {
     ) -> Result<Response<pb::LeaseLeasesResponse>, Status> {
         self.context.barrier().await?;
         let header = self.context.header_now();
-        let (caller, mut leases) = (caller(&request), self.context.keyspace.leases());
+        let caller = caller(&request);
+        let mut leases = self.context.keyspace.leases();
         if !self.context.keyspace.keeps_time() {
             // Only the leader knows the order of expiry.
             leases.sort_unstable();

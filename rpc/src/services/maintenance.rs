@@ -43,7 +43,8 @@ impl MaintenanceService {
         let config = &self.context.config;
         let enabled = self.downgrading.load(Ordering::Relaxed);
         let target_version = if enabled { format!("3.{DOWNGRADE_MINOR}.0") } else { String::new() };
-        let (standing, member) = (self.context.standing(), config.member.as_ref());
+        let standing = self.context.standing();
+        let member = config.member.as_ref();
         let leaderless = standing.leader.is_none().then(|| status::leaderless().message().to_owned());
         pb::StatusResponse {
             header: self.context.header(status.revision),
@@ -129,7 +130,8 @@ impl Maintenance for MaintenanceService {
     }
 
     async fn alarm(&self, request: Request<pb::AlarmRequest>) -> Result<Response<pb::AlarmResponse>, Status> {
-        let (caller, request) = (caller(&request), request.into_inner());
+        let caller = caller(&request);
+        let request = request.into_inner();
         if request.action != AlarmAction::Get as i32 {
             self.context.keyspace.access().check_root(&caller).map_err(status::refused)?;
         }
@@ -161,7 +163,8 @@ impl Maintenance for MaintenanceService {
 
     /// Hashes the keys' history, leases, alarms, users and roles. Only equal states of Sternpost have equal hashes.
     async fn hash(&self, _: Request<pb::HashRequest>) -> Answered<pb::HashResponse> {
-        let (keys, keyspace) = (self.hash_at(0).await?, &self.context.keyspace);
+        let keys = self.hash_at(0).await?;
+        let keyspace = &self.context.keyspace;
         let mut leases = keyspace.leases();
         leases.sort_unstable();
         let alarms = keyspace.status().alarms.into_iter().map(|alarm| alarm.kind as i64);

@@ -53,7 +53,8 @@ struct Part {
 
 impl Part {
     fn new(header: Option<pb::ResponseHeader>, listing: Listing) -> Part {
-        let (head, tail) = (convert::range_head(header), convert::range_tail(listing.more, listing.count));
+        let head = convert::range_head(header);
+        let tail = convert::range_tail(listing.more, listing.count);
         let len = head.len() + convert::entries_len(&listing) + tail.len();
         Part { head: head.into(), listing: Some(listing), tail, len }
     }
@@ -109,7 +110,8 @@ pub(super) fn range(
 
 /// Like `range`, for a read-only transaction.
 pub(super) fn txn(context: &Context, txn: &Txn, permit: &WhileAwaited) -> Result<Result<AnswerStep, Status>, Error> {
-    let (mut parts, mut len) = (VecDeque::new(), 0);
+    let mut parts = VecDeque::new();
+    let mut len = 0;
     let listed = context.keyspace.list_txn(txn, permit, &mut |listing| {
         let part = Part::in_txn(listing);
         len += part.len;
@@ -219,7 +221,8 @@ impl Releasing {
             };
             at_rest(&parts, listings).await;
         };
-        let (parts, memory) = (Arc::clone(&answer.parts), Arc::clone(&answer.memory));
+        let parts = Arc::clone(&answer.parts);
+        let memory = Arc::clone(&answer.memory);
         let clear = async move {
             poll_fn(|context| memory.poll_call(context)).await;
             at_rest(&parts, VecDeque::clear).await;
@@ -293,7 +296,8 @@ mod tests {
 
     /// A keyspace with more in memory than the first piece holds.
     fn filled(directory: &std::path::Path) -> Keyspace {
-        let (clock, entropy) = (Arc::new(SystemClock::new()), Arc::new(SystemEntropy));
+        let clock = Arc::new(SystemClock::new());
+        let entropy = Arc::new(SystemEntropy);
         let environment = Environment { fs: Arc::new(RealFs), clock, entropy };
         let keyspace = Keyspace::open(directory, Options::standard(), environment).expect("a new directory");
         for number in 0..8_u8 {
@@ -344,7 +348,8 @@ mod tests {
     }
 
     async fn begun(keyspace: &Keyspace, listing: Listing, memory: &Arc<MemoryBudget>) -> (Bytes, LongAnswer) {
-        let (keyspace, parts) = (keyspace.clone(), VecDeque::from([Part::new(None, listing)]));
+        let keyspace = keyspace.clone();
+        let parts = VecDeque::from([Part::new(None, listing)]);
         let begun = Reading::begin(memory, move |permit| begin(&keyspace, Vec::new(), parts, permit)).await;
         let (first, answer) = begun.expect("it is read").expect("it is not too long");
         let answer = answer.expect("more than a piece");
@@ -431,7 +436,8 @@ mod tests {
     #[tokio::test]
     async fn pieces_from_memory_end_when_their_memory_is_reclaimed() {
         let directory = tempfile::tempdir().expect("a directory");
-        let (keyspace, memory) = (filled(directory.path()), Memory::of(4 << 20).requests);
+        let keyspace = filled(directory.path());
+        let memory = Memory::of(4 << 20).requests;
         let (_, answer) = begun(&keyspace, list_all(&keyspace), &memory).await;
         let others = [(); 3].map(|()| memory.open());
         others.iter().for_each(|other| other.take(800 << 10).expect("it has less"));

@@ -199,7 +199,8 @@ mod tests {
         }
         assert!(request.limit > 0, "every piece is bounded");
         found.truncate(usize::try_from(request.limit).expect("positive"));
-        let (keys, last) = (i64::try_from(found.len()).expect("few"), found.last().cloned());
+        let keys = i64::try_from(found.len()).expect("few");
+        let last = found.last().cloned();
         let read = Read { revision: Revision(9), count, keys, bytes: found.len() * (bytes + 20), last };
         (found, read)
     }

@@ -57,9 +57,11 @@ struct SnapshotStages {
 
 impl SnapshotStages {
     fn begin(context: &Arc<Context>) -> SnapshotStages {
-        let ((to_hash, read), (to_send, hashed)) = (mpsc::channel(PIECES_AHEAD), mpsc::channel(PIECES_AHEAD));
+        let (to_hash, read) = mpsc::channel(PIECES_AHEAD);
+        let (to_send, hashed) = mpsc::channel(PIECES_AHEAD);
         let mut tasks = JoinSet::new();
-        let (of_reading, of_hashing) = (Arc::clone(context), Arc::clone(context));
+        let of_reading = Arc::clone(context);
+        let of_hashing = Arc::clone(context);
         tasks.spawn(async move { end_with(read_all(&of_reading, &to_hash).await, &to_hash).await });
         tasks.spawn(async move { end_with(hash_all(&of_hashing, read, &to_send).await, &to_send).await });
         SnapshotStages { hashed, _tasks: tasks }

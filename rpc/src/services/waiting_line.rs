@@ -65,7 +65,8 @@ impl Contender {
         lease: i64,
         value: Option<Bytes>,
     ) -> Result<(PlaceInLine, Revision, Revision), Status> {
-        let (line, lease) = (line(&name), self.lease(lease).await?);
+        let line = line(&name);
+        let lease = self.lease(lease).await?;
         self.context.check(&self.caller, |rights| rights.check_read(&line))?;
         let key = key_in(&name, &format!("{}{:x}", if lease.0 < 0 { "-" } else { "" }, lease.0.unsigned_abs()));
         let admitted = Contender { caller: self.caller.clone().admitted(), ..self.clone() };
@@ -203,12 +204,14 @@ impl PlaceInLine {
     }
 
     fn put(&self, value: Bytes) -> Txn {
-        let (value, lease) = (PutValue::Set(value), PutLease::Attach(self.lease));
+        let value = PutValue::Set(value);
+        let lease = PutLease::Attach(self.lease);
         self.guarded(Op::Put(Put { key: self.key.clone(), value, lease, prev_kv: false }))
     }
 
     fn guarded(&self, op: Op) -> Txn {
-        let (range, target) = (KeyRange::single(self.key.clone()), CompareTarget::Create(self.created));
+        let range = KeyRange::single(self.key.clone());
+        let target = CompareTarget::Create(self.created);
         Txn {
             compares: vec![Compare { range, result: CompareResult::Equal, target }],
             success: vec![op],

@@ -42,7 +42,8 @@ impl Watch for WatchService {
             fragment_bytes: self.context.config.max_message_bytes(),
         };
         let session = Session::new(answer, self.context.config.metrics.memory.watches.open());
-        let (context, credentials) = (Arc::clone(&self.context), Credentials::of(&request));
+        let context = Arc::clone(&self.context);
+        let credentials = Credentials::of(&request);
         let stream = Arc::new(ClientWatches { stream: context.keyspace.watch_stream(), context, credentials });
         let progress = self.context.config.progress_interval;
         let running = |requests| WatchLoop::new(stream, requests, session, progress, self.context.stopping()).answers();

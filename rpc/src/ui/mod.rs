@@ -133,7 +133,8 @@ fn code_of(error: &PastError) -> StatusCode {
 fn client(grpc: Grpc, browser: &Request<Body>) -> PastClient {
     let name = browser.extensions().get::<ClientName>().cloned();
     let mut client = PastClient::new(tower::service_fn(move |call: Request<tonic::body::Body>| {
-        let (grpc, mut call) = (grpc.clone(), call.map(Body::new));
+        let grpc = grpc.clone();
+        let mut call = call.map(Body::new);
         if let Some(name) = &name {
             call.extensions_mut().insert(name.clone());
         }

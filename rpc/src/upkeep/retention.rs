@@ -23,7 +23,8 @@ pub(crate) async fn run(
     let Some(interval) = retention.interval() else { return };
     let mut ticks = tokio::time::interval(interval);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let (mut look, mut look_at) = (LOOK, begun);
+    let mut look = LOOK;
+    let mut look_at = begun;
     loop {
         let sweeping = progress.borrow().sweeping().is_some();
         let sample = tokio::select! {

@@ -17,7 +17,8 @@ pub(crate) async fn rewrite(
     metrics: &Arc<Metrics>,
     reason: &'static str,
 ) -> Result<Shrunk, Error> {
-    let (keyspace, metrics) = (keyspace.clone(), Arc::clone(metrics));
+    let keyspace = keyspace.clone();
+    let metrics = Arc::clone(metrics);
     let task = tokio::spawn(async move {
         let begun = Instant::now();
         info!(reason, bytes = keyspace.status().base_bytes, "rewriting the database file");

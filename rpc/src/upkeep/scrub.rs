@@ -37,7 +37,10 @@ pub(crate) async fn run(
 /// One whole scrub; false if it was stopped. Errors: those of a step.
 async fn scrub(keyspace: &Keyspace, metrics: &Metrics, stop: &mut watch::Receiver<bool>) -> Result<bool, Error> {
     let begun = Instant::now();
-    let (mut rows, mut frames, mut bytes_read, mut damaged) = (0, 0, 0, 0_usize);
+    let mut rows = 0;
+    let mut frames = 0;
+    let mut bytes_read = 0;
+    let mut damaged = 0_usize;
     loop {
         let step_begun = Instant::now();
         let step: ScrubStep = keyspace.scrub_step(Scrubbing::STEP_BYTES).await?;

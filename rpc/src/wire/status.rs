@@ -415,7 +415,8 @@ mod tests {
 
     #[test]
     fn a_rewrite_that_is_given_up_says_so() {
-        let (needed, free) = (2, 1);
+        let needed = 2;
+        let free = 1;
         let no_room = "sternpost: no room to rewrite the database file";
         check(Error::NoRoomToShrink { needed, free }, Code::ResourceExhausted, no_room);
         let failed = Error::ShrinkFailed { reason: "gone".to_owned() };

@@ -336,7 +336,8 @@ impl Txn {
 
     /// This transaction and all that are nested in either branch.
     pub(crate) fn with_nested(&self) -> impl Iterator<Item = &Txn> {
-        let (mut first, mut open) = (Some(self), Vec::new());
+        let mut first = Some(self);
+        let mut open = Vec::new();
         std::iter::from_fn(move || {
             let txn = first.take().or_else(|| open.pop())?;
             let ops = txn.success.iter().chain(&txn.failure);

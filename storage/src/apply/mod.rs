@@ -157,7 +157,8 @@ impl State {
             let as_decided = frame.header.applied.next() == frame.position;
             for (number, command) in frame.commands.iter().enumerate() {
                 failpoint!(ApplyCommand, Err);
-                let (before, mut owed) = (self.applied.revision, Vec::new());
+                let before = self.applied.revision;
+                let mut owed = Vec::new();
                 let outcome = self.command(sources, command, as_decided, &mut effects.leases, &mut owed);
                 if let Err(error) = &outcome
                     && error.is_final()

@@ -128,7 +128,8 @@ pub(crate) fn choose(reader: &RangeReader<'_>, txn: &Txn, effort: &mut Effort) -
 }
 
 fn choose_into(reader: &RangeReader<'_>, txn: &Txn, effort: &mut Effort, branches: &mut Branches) -> Result<(), Error> {
-    let (mut succeeded, mut open) = (true, None);
+    let mut succeeded = true;
+    let mut open = None;
     for compare in &txn.compares {
         if !holds(reader, compare, effort, &mut open)? {
             succeeded = false;
@@ -154,7 +155,8 @@ fn holds(
     effort: &mut Effort,
     open: &mut Option<FoundVersion>,
 ) -> Result<bool, Error> {
-    let (mut any, mut all) = (false, true);
+    let mut any = false;
+    let mut all = true;
     let needs_value = matches!(compare.target, CompareTarget::Value(_));
     reader.visit_in_steps(&compare.range, small!(STEP, 2), &mut |found| {
         any = true;

@@ -94,7 +94,8 @@ impl<'a> RequestWriter<'a> {
             0 => RevisionPair::last_of(self.base),
             subs => RevisionPair { main: self.base.next(), sub: subs - 1 },
         };
-        let (at, current) = (place(request.at, newest), self.revision());
+        let at = place(request.at, newest);
+        let current = self.revision();
         self.answer_later(Some(LateRead::Range { request: request.clone(), at, current }));
         RangeReply::default()
     }

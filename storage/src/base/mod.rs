@@ -188,7 +188,8 @@ impl Base {
     /// Checks that the disk has space for the worst case of flushing this part. Returns `garbage`, or `Keep` if space
     /// is short, because dropping versions needs extra space at first. Errors: `NoSpace`, with nothing written; `Io`.
     pub(crate) fn reserve(&self, part: &PartData, garbage: Garbage) -> Result<Garbage, Error> {
-        let (free, in_use) = (self.free_bytes()?, self.rewritten_bytes_max());
+        let free = self.free_bytes()?;
+        let in_use = self.rewritten_bytes_max();
         let fits = |choice: &Garbage| write::flush::worst_flush_bytes(part, *choice, in_use) <= free;
         let garbage = [garbage, Garbage::Keep].into_iter().find(fits).ok_or(Error::NoSpace)?;
         self.backend.allow_ahead(free - write::flush::worst_flush_bytes(part, garbage, in_use));
@@ -231,7 +232,8 @@ impl Base {
     /// Returns how many rows a sweep step may visit: `rows_max`, or fewer if disk space is short.
     /// Errors: `NoSpace`, with nothing written; `Io`.
     pub(crate) fn reserve_sweep(&self, rows_max: usize) -> Result<usize, Error> {
-        let (free, in_use) = (self.free_bytes()?, self.rewritten_bytes_max());
+        let free = self.free_bytes()?;
+        let in_use = self.rewritten_bytes_max();
         let mut rows = rows_max.max(1);
         while usage::worst_sweep_bytes(rows, in_use) > free {
             if rows == 1 {
@@ -337,7 +339,8 @@ impl Snapshot {
         let txn = database.begin_read().in_table("begin")?;
         let table = txn.open_table(schema::tables::META).in_table("meta")?;
         let meta = Meta::read(&table)?;
-        let (kept, homes) = (KeptHistory::read(&table, &meta)?, ValueHomes::read(&table, &meta, files)?);
+        let kept = KeptHistory::read(&table, &meta)?;
+        let homes = ValueHomes::read(&table, &meta, files)?;
         Ok(Snapshot { kept, homes, ..Snapshot::with(database, files, txn, meta)? })
     }
 

@@ -57,7 +57,8 @@ pub(super) fn read_only(fs: &Arc<dyn FileSystem>, path: &Path, cache_bytes: usiz
 
 /// Verifies redb's checksum of every page, including pages that no read touches. Errors: `Corrupt`; `Io`.
 pub(crate) fn check_pages(fs: &Arc<dyn FileSystem>, path: &Path, cache_bytes: usize) -> Result<(), Error> {
-    let (expected, file) = (read_only(fs, path, cache_bytes)?.meta, file_of_redb(fs, path, OpenMode::Read)?);
+    let expected = read_only(fs, path, cache_bytes)?.meta;
+    let file = file_of_redb(fs, path, OpenMode::Read)?;
     let doing = format!("checking the pages of {}", path.display());
     let overlay = Overlay::new(file).map_err(|error| Error::io(&doing, &error))?;
     let backend = Backend::new(Arc::new(overlay)).map_err(|error| Error::io(&doing, &error))?;
@@ -130,8 +131,10 @@ pub(super) fn base(
         backend.halt();
     }
     let (meta, homes) = opened.map(|opened| (Mutex::new(opened.meta), Mutex::new(opened.homes)))?;
-    let (fs, file) = (Arc::clone(fs), path.to_owned());
-    let (usage, scrub) = (Mutex::new(Usage::default()), Mutex::default());
+    let fs = Arc::clone(fs);
+    let file = path.to_owned();
+    let usage = Mutex::new(Usage::default());
+    let scrub = Mutex::default();
     let base =
         Base { database, backend, commits: Mutex::new(()), meta, scrub, usage, homes, files, fs, file, cache_bytes };
     base.guess_usage();

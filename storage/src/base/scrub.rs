@@ -228,7 +228,8 @@ fn locate(snapshot: &Snapshot, table: TableId) -> Result<String, Error> {
         TableId::History => TableId::Index,
         _ => return Ok("a row is missing, or is one too many".to_owned()),
     };
-    let (mut looked_at, mut missing) = (0, None);
+    let mut looked_at = 0;
+    let mut missing = None;
     let mut look = |key: &[u8], row: &[u8]| {
         looked_at += 1;
         if other.is_piece(key) {
@@ -236,7 +237,8 @@ fn locate(snapshot: &Snapshot, table: TableId) -> Result<String, Error> {
         }
         missing = match table {
             TableId::Index => {
-                let (user_key, at) = (layout::read_history_row(key, row)?.key, layout::read_history_key(key)?);
+                let user_key = layout::read_history_row(key, row)?.key;
+                let at = layout::read_history_key(key)?;
                 let there = snapshot.indexed(user_key, at, |_| Ok(()));
                 there.err().map(|_| layout::index_key(&layout::key_prefix(user_key), at))
             }
@@ -334,7 +336,8 @@ impl Base {
 
     fn scrub_on(&self, scrub: &mut Scrub, bytes_max: usize) -> Result<Scrubbed, Error> {
         let (snapshot, backend) = beside(&self.fs, &self.file, CACHE_BYTES)?;
-        let (found, written) = (snapshot.meta, *self.meta());
+        let found = snapshot.meta;
+        let written = *self.meta();
         if found != written {
             return Err(Error::corrupt("meta", format!("found {found:?}, the last commit wrote {written:?}")));
         }
@@ -393,7 +396,8 @@ impl Snapshot {
 
     /// The versions in `index`, and their totals.
     fn count_versions(&self) -> Result<(u64, Totals), Error> {
-        let (mut versions, mut totals) = (0, Totals::default());
+        let mut versions = 0;
+        let mut totals = Totals::default();
         let mut last: (Vec<u8>, Option<RevisionPair>) = (Vec::new(), None);
         self.each_row(TableId::Index, |key, row| {
             let (prefix, _) = layout::split_index_key(key)?;

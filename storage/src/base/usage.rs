@@ -75,7 +75,8 @@ impl Base {
         // Values in the log count as the pages that they would take.
         let bound = snapshot.table_bytes()? + split_bytes(snapshot.homes.value_bytes()) + EMPTY_BYTES;
         let mut usage = self.usage();
-        (usage.bound, usage.counted) = (bound, true);
+        usage.bound = bound;
+        usage.counted = true;
         Ok(())
     }
 
@@ -83,13 +84,15 @@ impl Base {
     pub(crate) fn guess_usage(&self) {
         let data = self.row_bytes();
         let mut usage = self.usage();
-        let (pages, written) = (u128::from(usage.written_pages), u128::from(usage.written_data));
+        let pages = u128::from(usage.written_pages);
+        let written = u128::from(usage.written_data);
         let guess = if written > u128::from(TELLING_BYTES) {
             u64::try_from(u128::from(data) * pages / written).unwrap_or(u64::MAX)
         } else {
             data / 3 * 4
         };
-        (usage.bound, usage.counted) = (guess.clamp(data, 2 * data) + EMPTY_BYTES, false);
+        usage.bound = guess.clamp(data, 2 * data) + EMPTY_BYTES;
+        usage.counted = false;
     }
 
     /// Runs a commit that may drop versions. Re-estimates a large file afterwards, because nothing else lowers its bound.

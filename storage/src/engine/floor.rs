@@ -60,7 +60,8 @@ impl Published {
         if self.sweep_is_due() || self.droppable() < self.compacted {
             return 0;
         }
-        let (old, limit) = (self.sources.base.old_bytes(), self.history_bytes_max());
+        let old = self.sources.base.old_bytes();
+        let limit = self.history_bytes_max();
         let lacking = if self.uncounted { 0 } else { self.lacking_bytes() };
         match old.saturating_sub(limit).max(lacking) {
             0 => 0,
@@ -85,7 +86,9 @@ pub(super) fn follow(shared: &Shared) -> Result<(), Error> {
         let head = shared.published();
         (head.view(), head.floor_demands.policy.clone(), head.surplus_bytes())
     };
-    let (old, compacted, now) = (view.sources.base.kept(), view.compacted, shared.clock.monotonic());
+    let old = view.sources.base.kept();
+    let compacted = view.compacted;
+    let now = shared.clock.monotonic();
     let mut kept = old.cloned();
     if let Some(policy) = &policy {
         kept = policy.clone().map(|policy| KeptHistory::with_policy(old, policy, compacted));
@@ -97,7 +100,8 @@ pub(super) fn follow(shared: &Shared) -> Result<(), Error> {
         }
         kept.raise_floor(aged.unwrap_or(kept.floor).min(compacted));
     }
-    let (base, mut snapshot) = (shared.base(), None);
+    let base = shared.base();
+    let mut snapshot = None;
     if kept.as_ref() != old {
         base.reserve_sweep(1)?;
         base.set_kept(kept.as_ref())?;

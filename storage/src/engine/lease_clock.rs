@@ -117,7 +117,8 @@ impl LeaseClock {
             waiting.push(sender);
             return KeepAlive::Expiring(receiver);
         }
-        let (ttl, logged) = (timer.ttl, timer.logged);
+        let ttl = timer.ttl;
+        let logged = timer.logged;
         if logged || inner.shared {
             inner.set_deadline(id, now + seconds(ttl));
             KeepAlive::Renewed(ttl)

@@ -45,7 +45,8 @@ impl DataVolume {
         ballast: Arc<Ballast>,
         options: &Options,
     ) -> DataVolume {
-        let (limits, sticky) = (Limits::new(options), options.sticky_no_space);
+        let limits = Limits::new(options);
+        let sticky = options.sticky_no_space;
         DataVolume { fs: fs.clone(), ballast, path, limits, sticky, member }
     }
 }
@@ -74,7 +75,9 @@ pub(crate) fn measure(shared: &Shared) -> io::Result<()> {
 fn publish(shared: &Shared, volume: Volume) {
     let deletions = shared.base().deletion_bytes();
     let mut head = shared.published();
-    let (base, log, in_use) = (head.base_bytes.saturating_add(head.beside_bytes), head.log_bytes, head.in_use);
+    let base = head.base_bytes.saturating_add(head.beside_bytes);
+    let log = head.log_bytes;
+    let in_use = head.in_use;
     let measured = Measured { total: volume.total, free: volume.free, base, log, in_use, deletions };
     head.budget = Budget::new(&shared.room.limits, &measured);
 }
@@ -92,7 +95,8 @@ pub(crate) fn update(shared: &Shared, beside: u64) -> Result<(), Error> {
     publish(shared, volume);
     if shared.published().wants_count() {
         // The upper bound of the pages in use is near a limit, so get a better figure.
-        let (base, snapshot) = (shared.base(), shared.published().sources.base.clone());
+        let base = shared.base();
+        let snapshot = shared.published().sources.base.clone();
         base.learn_usage(&snapshot)?;
         shared.published().learn(&base);
         publish(shared, volume);

@@ -102,7 +102,8 @@ impl Direct {
         let begin = offset - offset % direct.unit;
         let end = (offset + data.len() as u64).next_multiple_of(direct.unit);
         let (Ok(len), Ok(skip)) = (usize::try_from(end - begin), usize::try_from(offset - begin)) else { return false };
-        let (mut found, mut read) = (Aligned::default(), false);
+        let mut found = Aligned::default();
+        let mut read = false;
         found.fill(len, |memory| {
             let start = memory.len();
             memory.resize(start + len, 0);
@@ -189,7 +190,8 @@ mod tests {
         let data = pages(2);
         let page = &data[..PAGE];
         let dir = scratch();
-        let (path, other) = (dir.path().join("a"), dir.path().join("b"));
+        let path = dir.path().join("a");
+        let other = dir.path().join("b");
         let file = File::create_new(&path).unwrap();
         let direct = Direct::new(path.clone());
         assert!(!direct.write(&file, 1, page).unwrap());
@@ -210,21 +212,24 @@ mod tests {
 
     #[test]
     fn a_write_that_was_accepted_says_nothing_of_one_that_begins_elsewhere() {
-        let (dir, data) = (scratch(), pages(1));
+        let dir = scratch();
+        let data = pages(1);
         let path = dir.path().join("a");
         let file = File::create_new(&path).unwrap();
         let way = |unit| Direct {
             path: path.clone(),
             way: Mutex::new(DirectWay::Open(DirectFile { file: file.try_clone().unwrap(), unit })),
         };
-        let (small, large) = (way(512), way(4096));
+        let small = way(512);
+        let large = way(4096);
         assert!(small.write(&file, 0, &data).unwrap() && large.write(&file, 0, &data).unwrap());
         assert!(small.write(&file, 512, &data[..512]).unwrap() && !large.write(&file, 512, &data[..512]).unwrap());
     }
 
     #[test]
     fn the_disk_is_asked_for_what_it_holds() {
-        let (dir, data) = (scratch(), pages(2));
+        let dir = scratch();
+        let data = pages(2);
         let path = dir.path().join("a");
         std::fs::write(&path, &*data).unwrap();
         let file = OpenOptions::new().read(true).write(true).open(&path).unwrap();

@@ -49,7 +49,8 @@ impl Overlay {
 fn parts(offset: u64, len: usize) -> impl Iterator<Item = (u64, usize, std::ops::Range<usize>)> {
     let end = offset + len as u64;
     (offset / PAGE..end.div_ceil(PAGE)).map(move |number| {
-        let (from, upto) = (offset.max(number * PAGE), end.min((number + 1) * PAGE));
+        let from = offset.max(number * PAGE);
+        let upto = end.min((number + 1) * PAGE);
         (number, to_usize(from - number * PAGE), to_usize(from - offset)..to_usize(upto - offset))
     })
 }
@@ -146,15 +147,16 @@ mod tests {
         let disk = SimFs::new();
         let file = |name: &str| disk.open(Path::new(name), OpenMode::CreateNew).unwrap();
         let original: Vec<u8> = (0..20_000_u32).map(|n| n.to_le_bytes()[0]).collect();
-        let (kept, changed) = (file("/kept"), file("/changed"));
+        let kept = file("/kept");
+        let changed = file("/changed");
         kept.write_at(0, &original).unwrap();
         changed.write_at(0, &original).unwrap();
         let overlay = Overlay::new(kept).unwrap();
         let mut rng = Prng::new(kit::seed());
         for _ in 0..2000 {
             let len = changed.len().unwrap();
-            let (offset, bytes) =
-                (rng.below(len + 100), vec![rng.below(256).to_le_bytes()[0]; to_usize(rng.below(9000))]);
+            let offset = rng.below(len + 100);
+            let bytes = vec![rng.below(256).to_le_bytes()[0]; to_usize(rng.below(9000))];
             match rng.below(9) {
                 0 => [changed.as_ref(), &overlay].iter().for_each(|file| file.set_len(rng_len(offset)).unwrap()),
                 _ if offset <= len && offset < 60_000 && !bytes.is_empty() => {
@@ -167,7 +169,8 @@ mod tests {
             assert_eq!(overlay.len().unwrap(), len);
             let from = rng.below(len + 1);
             let upto = from + rng.below(len - from + 1);
-            let (mut one, mut other) = (vec![0; to_usize(upto - from)], vec![1; to_usize(upto - from)]);
+            let mut one = vec![0; to_usize(upto - from)];
+            let mut other = vec![1; to_usize(upto - from)];
             changed.read_at(from, &mut one).unwrap();
             overlay.read_at(from, &mut other).unwrap();
             assert_eq!(one, other, "{from}..{upto} of {len}");

@@ -134,7 +134,8 @@ impl FileSystem for RealFs {
     }
 
     fn lock_unsigned(&self, path: &Path, note: &str) -> io::Result<Box<dyn HeldLock>> {
-        let (mut options, writes) = (OpenOptions::new(), !note.is_empty());
+        let mut options = OpenOptions::new();
+        let writes = !note.is_empty();
         // Not truncated: until the lock is held, the note in it is another process's.
         let file = options.read(true).write(writes).create(writes).truncate(false).mode(FILE_MODE).open(path)?;
         // Readers take a shared lock, because NFS grants an exclusive lock only on a file open for writing.
@@ -237,7 +238,8 @@ impl RealFile {
     /// The system reads ahead only forwards, and a snapshot walks backwards. So reads that descend in small steps announce
     /// the stretch before them.
     fn read_behind(&self, offset: u64, len: u64) {
-        let (last, stretch) = (self.last_read.swap(offset, Relaxed), offset / ADVICE_BYTES);
+        let last = self.last_read.swap(offset, Relaxed);
+        let stretch = offset / ADVICE_BYTES;
         if offset < last && last - offset <= 2 * len && self.announced.swap(stretch, Relaxed) != stretch {
             self.prefetch(stretch.saturating_sub(2) * ADVICE_BYTES, 3 * ADVICE_BYTES);
         }

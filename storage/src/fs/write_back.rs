@@ -10,7 +10,8 @@ use std::os::fd::AsRawFd;
 /// Errors: those of the disk. The kernel reports them only once, so a later sync may succeed although data is lost.
 pub(super) fn write_back(file: &File, offset: u64, len: u64) -> io::Result<()> {
     let number = |bytes: u64| i64::try_from(bytes).map_err(|_| io::Error::from(ErrorKind::InvalidInput));
-    let (offset, len) = (number(offset)?, number(len)?);
+    let offset = number(offset)?;
+    let len = number(len)?;
     let all = libc::SYNC_FILE_RANGE_WAIT_BEFORE | libc::SYNC_FILE_RANGE_WRITE | libc::SYNC_FILE_RANGE_WAIT_AFTER;
     // SAFETY: no memory is passed, and the file is open for as long as it is borrowed.
     let call = |flags| unsafe { libc::sync_file_range(file.as_raw_fd(), offset, len, flags) } == 0;

@@ -61,7 +61,8 @@ impl AnswerSize<'_> {
     fn add(&mut self, range: &KeyRange, at: At, values: bool, mut wanted: usize) -> Result<(), Error> {
         let AnswerSize { view, permit, limit, bytes } = self;
         let at = place(at, RevisionPair::last_of(view.current));
-        let (sources, current) = (&view.sources, view.current);
+        let sources = &view.sources;
+        let current = view.current;
         let reader = RangeReader { sources, at, current, counts: None, known: None, permit: *permit };
         reader.visit(range, &mut |found| {
             let value_len = if values { found.numbers().value_len } else { 0 };

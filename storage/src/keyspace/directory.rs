@@ -302,7 +302,8 @@ impl Directory {
     }
 
     fn write_identity(&self, state: u32) -> Result<(), Error> {
-        let (temporary, path) = (self.path.join(IDENTITY_NEW), self.path.join(IDENTITY));
+        let temporary = self.path.join(IDENTITY_NEW);
+        let path = self.path.join(IDENTITY);
         let write = || {
             if self.fs.metadata(&temporary)?.is_some() {
                 self.fs.remove(&temporary)?;

@@ -53,7 +53,8 @@ impl Keyspace {
 
 /// The format of the newest segment.
 fn log_format(fs: &dyn FileSystem, dir: &Path) -> Option<u16> {
-    let (newest, mut header) = (fs.list(dir).ok()?.into_iter().rfind(|name| name.ends_with(".log"))?, [0; 10]);
+    let newest = fs.list(dir).ok()?.into_iter().rfind(|name| name.ends_with(".log"))?;
+    let mut header = [0; 10];
     fs.open(&dir.join(newest), OpenMode::Read).ok()?.read_at(0, &mut header).ok()?;
     let [_tag, magic @ .., low, high] = header;
     (magic == LOG_MAGIC).then_some(u16::from_le_bytes([low, high]))
@@ -70,7 +71,8 @@ mod tests {
 
     #[test]
     fn a_new_log_has_the_format_that_is_announced() {
-        let (disk, dir) = (SimFs::new(), Path::new("/log"));
+        let disk = SimFs::new();
+        let dir = Path::new("/log");
         LocalLog::create(Arc::new(disk.clone()), dir, LogId(1), 1 << 16).expect("the disk is empty");
         assert_eq!(log_format(&disk, dir), Some(LOG_FORMAT));
     }

@@ -143,7 +143,8 @@ impl HistoryView {
 
     /// Hides versions that are stored only until the sweep arrives. `found` is the newest version at `at`.
     fn readable(&self, found: FoundVersion, at: Revision) -> Result<Option<PastVersion>, Error> {
-        let (floor, place) = (self.floor_of(found.key()), found.place());
+        let floor = self.floor_of(found.key());
+        let place = found.place();
         let at_floor = || self.sources.get(found.key(), RevisionPair::last_of(floor));
         let stays = place.main >= floor
             || !found.is_tombstone() && (at > floor || at_floor()?.is_some_and(|seen| seen.place() == place));
@@ -181,7 +182,8 @@ impl HistoryView {
             }
             permit.go_on(if counts && is_new { key.len() + size_of::<(RevisionPair, Bytes)>() } else { 0 })
         };
-        let (start, end) = (range.start.bytes(), end_of(range));
+        let start = range.start.bytes();
+        let end = end_of(range);
         self.sources.base.each_version(start, end.as_deref(), &mut |key, version| meet(key, version.at))?;
         for part in self.sources.parts() {
             let mut next = Some(start.clone());
@@ -250,7 +252,9 @@ impl HistoryView {
 
     /// The last revision that replaced or deleted a version in a range; `None` if the range has no old version.
     pub fn last_replaced(&self, range: &KeyRange, permit: &dyn ReadPermit) -> Result<Option<Revision>, Error> {
-        let (mut next, end, mut last) = (Some(range.start.bytes().clone()), end_of(range), None);
+        let mut next = Some(range.start.bytes().clone());
+        let end = end_of(range);
+        let mut last = None;
         while let Some(start) = next {
             permit.go_on(0)?;
             let chunk = self.sources.scan(&start, end.as_deref(), RevisionPair::last_of(self.current), STEP_KEYS)?;

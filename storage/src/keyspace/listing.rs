@@ -87,7 +87,8 @@ impl Listing {
                 return Err(Error::corrupt("history", reason));
             }
         }
-        let (mut pages, mut pieces) = (pages.iter(), Vec::new());
+        let mut pages = pages.iter();
+        let mut pieces = Vec::new();
         for found in next {
             pieces.clear();
             match found.value_in_history().and_then(|_| pages.next()) {

@@ -109,7 +109,8 @@ impl MemberDirectory {
 
     /// The last frame in the database file; `None` if there is no such file.
     pub fn flushed(&self) -> Result<Option<Position>, Error> {
-        let (fs, file) = (&self.environment.fs, self.directory.base());
+        let fs = &self.environment.fs;
+        let file = self.directory.base();
         let found = fs.metadata(&file).map_err(|error| Error::io(format!("look at {}", file.display()), &error))?;
         found.map(|_| Ok(base::reached(fs, &file)?.position)).transpose()
     }
@@ -117,7 +118,8 @@ impl MemberDirectory {
     /// Opens the log in `raft/`. It is empty unless the directory is a member's. Its id is random. A torn frame is cut
     /// before the first change of the log, or by `open`.
     pub fn open_records(&self) -> Result<LocalLog, Error> {
-        let (fs, id) = (&self.environment.fs, self.directory.identity.log);
+        let fs = &self.environment.fs;
+        let id = self.directory.identity.log;
         let dir = self.directory.records();
         let log = if self.is_member() {
             self.directory.open_unchanged(fs, |fs| LocalLog::open(fs, &dir, id, self.options.segment_bytes))?
@@ -134,7 +136,8 @@ impl MemberDirectory {
         pieces: impl Iterator<Item = Result<impl AsRef<[u8]>, Error>>,
         arrived: impl FnOnce(Position) -> Result<(), Error>,
     ) -> Result<(), Error> {
-        let (fs, file) = (&self.environment.fs, self.directory.base());
+        let fs = &self.environment.fs;
+        let file = self.directory.base();
         self.directory.remove_leftovers()?;
         let new = base::unfinished(&file);
         arrived(transfer::receive(fs, &new, self.options.cache_bytes, pieces)?)?;
@@ -148,7 +151,9 @@ impl MemberDirectory {
             Base::create(&self.environment.fs, &self.directory.base(), self.options.cache_bytes)?.halt();
         }
         let identity = &mut self.directory.identity;
-        (identity.cluster, identity.member, identity.replicated) = (cluster, member, true);
+        identity.cluster = cluster;
+        identity.member = member;
+        identity.replicated = true;
         self.directory.complete()?;
         self.directory.clear_unused_log()
     }
@@ -163,7 +168,8 @@ impl MemberDirectory {
 
     /// Applies all of `log`, and makes the directory that of a single node.
     pub fn become_single(self, log: Box<dyn Log>) -> Result<(), Error> {
-        let (path, options) = (self.directory.path().to_owned(), self.options.clone());
+        let path = self.directory.path().to_owned();
+        let options = self.options.clone();
         let Environment { fs, entropy, .. } = self.environment.clone();
         self.open(log)?.close_flushed()?;
         let mut directory = Directory::open_any(&fs, &path, entropy.as_ref())?;
@@ -172,7 +178,8 @@ impl MemberDirectory {
         let applied = base.snapshot()?.applied();
         base.halt();
         directory.identity.replicated = false;
-        let (dir, id) = (directory.log(), directory.identity.log);
+        let dir = directory.log();
+        let id = directory.identity.log;
         LocalLog::create_at(fs, &dir, id, options.segment_bytes, applied.position.next(), applied.digest)?;
         directory.complete()?;
         directory.clear_unused_log()

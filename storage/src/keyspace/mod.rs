@@ -373,7 +373,8 @@ impl Keyspace {
 
 impl fmt::Debug for Keyspace {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (identity, revision) = (self.inner.identity, self.revision());
+        let identity = self.inner.identity;
+        let revision = self.revision();
         f.debug_struct("Keyspace").field("identity", &identity).field("revision", &revision).finish_non_exhaustive()
     }
 }

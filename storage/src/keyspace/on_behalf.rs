@@ -77,7 +77,8 @@ impl OnBehalf<'_> {
 
     /// Sends a command that compacts, once watches that are up to date have their events.
     fn send_delivered(self, upto: i64, command: Command) -> Pending<Judged<Revision>> {
-        let (keyspace, caller) = (self.keyspace.clone(), self.caller);
+        let keyspace = self.keyspace.clone();
+        let caller = self.caller;
         Pending::new(async move {
             keyspace.inner.hub.wait_for(Revision(upto).min(keyspace.revision())).await;
             keyspace.on_behalf_of(caller).send(command, revision).await
@@ -104,7 +105,8 @@ impl OnBehalf<'_> {
 
     /// Checks that the caller may renew a lease, which needs the right to write all of its keys. Blocks on the disk.
     pub fn check_keep_alive(self, id: LeaseId) -> Result<Judged<()>, Error> {
-        let (sources, access) = (self.keyspace.inner.shared.view().sources, self.keyspace.access());
+        let sources = self.keyspace.inner.shared.view().sources;
+        let access = self.keyspace.access();
         match access.check_named(&self.caller) {
             Ok(()) => judge::lease_writable(&access, &sources, &self.caller, id),
             refused => Ok(refused),
@@ -132,7 +134,8 @@ impl OnBehalf<'_> {
         if early.is_ok() {
             return self.queue(command, effort_max, pick);
         }
-        let (keyspace, caller) = (self.keyspace.clone(), self.caller);
+        let keyspace = self.keyspace.clone();
+        let caller = self.caller;
         Pending::new(async move {
             // Another member may just have granted the permission.
             keyspace.caught_up().await?;

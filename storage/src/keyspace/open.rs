@@ -63,7 +63,9 @@ pub(crate) fn open(path: &Path, options: &Options, environment: &Environment) ->
     let mut directory = Directory::open(&environment.fs, path, environment.entropy.as_ref())?;
     let (ballast, environment) = ballast(&directory, options, environment)?;
     let environment = &environment;
-    let (fs, id, created) = (&environment.fs, directory.identity.log, directory.fresh);
+    let fs = &environment.fs;
+    let id = directory.identity.log;
+    let created = directory.fresh;
     let (log, base) = if created {
         let log = LocalLog::create(fs.clone(), &directory.log(), id, options.segment_bytes)?;
         let base = Base::create(fs, &directory.base(), options.cache_bytes)?;
@@ -76,7 +78,8 @@ pub(crate) fn open(path: &Path, options: &Options, environment: &Environment) ->
         failpoint!(OpenBase, Err);
         (log, open_base(&directory, fs, options)?)
     };
-    let (log_bytes_read, damage) = (log.bytes_read(), log.recovery().damage.clone());
+    let log_bytes_read = log.bytes_read();
+    let damage = log.recovery().damage.clone();
     let meters = Meters::default();
     let log = log.timed(environment.clock.clone(), meters.log.clone()).keeping(base.value_files());
     let scrub = ScrubRun::new(Some(LogScrub::new(fs.clone(), &directory.log(), id)));
@@ -89,7 +92,8 @@ pub(crate) fn open(path: &Path, options: &Options, environment: &Environment) ->
 
 /// Opens the directory's own log. Tolerates damage in flushed frames; reads the position of base only in that case.
 fn open_log(directory: &Directory, fs: &Arc<dyn FileSystem>, segment_bytes: u64) -> Result<LocalLog, Error> {
-    let (dir, id) = (directory.log(), directory.identity.log);
+    let dir = directory.log();
+    let id = directory.identity.log;
     let held = || base::reached(fs, &directory.base());
     let (opened, repairs) = Repairs::record(fs, |fs| LocalLog::open(fs, &dir, id, segment_bytes));
     let damage = match opened {
@@ -208,7 +212,8 @@ pub(super) fn start(
             .get_or_init(|| colleagues)
             .on_change(Box::new(move || waking.upgrade().iter().for_each(|shared| shared.queue.poke())));
     }
-    let (delivering, passing) = (Arc::clone(&hub), Arc::clone(&hub));
+    let delivering = Arc::clone(&hub);
+    let passing = Arc::clone(&hub);
     let committer = Committer {
         shared: shared.clone(),
         log,
@@ -311,12 +316,16 @@ impl Threads {
             let ended = ended.clone();
             move || ended.load(Ordering::Acquire)
         };
-        let (for_hub, of_hub, hub_ended) = (hub.clone(), shared.clone(), has_ended(&self.ended));
+        let for_hub = hub.clone();
+        let of_hub = shared.clone();
+        let hub_ended = has_ended(&self.ended);
         self.others.push(spawn("hub", shared, move || for_hub.run(&of_hub, &hub_ended), {
             let hub = hub.clone();
             move |_| hub.end()
         })?);
-        let (for_base, base_ended, sweep_rows) = (shared.clone(), has_ended(&self.ended), sweep_rows.clone());
+        let for_base = shared.clone();
+        let base_ended = has_ended(&self.ended);
+        let sweep_rows = sweep_rows.clone();
         self.others.push(spawn(
             "maintenance",
             shared,

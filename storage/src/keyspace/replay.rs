@@ -108,7 +108,8 @@ impl ReplayStep {
         let frames = log.read(from, small!(READ_BYTES, 1))?;
         let Some(last) = frames.last() else { return Ok(None) };
         failpoint!(Replay, Err);
-        let (end, bytes) = (last.position.next(), frames.iter().map(|frame| frame.bytes.len()).sum());
+        let end = last.position.next();
+        let bytes = frames.iter().map(|frame| frame.bytes.len()).sum();
         let frames = frames.into_iter().map(|stored| decoded(log, stored)).collect::<Result<Vec<_>, _>>()?;
         let base = shared.published().sources.base.clone();
         let known = Arc::new(look_up(&base, &frames)?);
@@ -185,7 +186,8 @@ fn decoded(log: &dyn Log, stored: StoredFrame) -> Result<Decoded, Error> {
 fn apply(state: &mut State, sources: &Sources, decoded: &Decoded) -> Result<(), Error> {
     let Decoded { stored, frame, commands, len } = decoded;
     let digest = state.applied.digest.chain(&stored.bytes);
-    let (header, position) = (&frame.header, stored.position);
+    let header = &frame.header;
+    let position = stored.position;
     state.apply(sources, &Incoming { header, position, digest, commands, len: *len })?;
     Ok(())
 }

@@ -42,7 +42,8 @@ impl Keyspace {
 
     /// The metrics. Looks at every stream of watches.
     pub fn metrics(&self) -> Metrics {
-        let (shared, meters) = (&self.inner.shared, &self.inner.shared.meters);
+        let shared = &self.inner.shared;
+        let meters = &self.inner.shared.meters;
         let (queued_commands, queued_bytes) = shared.queue.waiting();
         let (written, written_elsewhere) = meters.traffic.read();
         let (active, frozen) = {

@@ -44,7 +44,8 @@ pub trait Colleagues: Debug + Send + Sync {
 impl FrameHeader {
     /// The header of the empty frame that begins a term. Applying it renews all leases; repeating it does nothing.
     pub fn of_term(term: u64) -> FrameHeader {
-        let (applied, applied_digest) = (Position(0), Digest::default());
+        let applied = Position(0);
+        let applied_digest = Digest::default();
         FrameHeader {
             member: TERM_WRITER,
             generation: term,

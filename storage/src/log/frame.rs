@@ -243,7 +243,8 @@ pub(super) fn decode_head(bytes: &[u8]) -> Result<FrameHead, String> {
         return Err("no frame begins here".to_owned());
     }
     debug_assert_eq!(covered.len(), HEADER_CRC_AT);
-    let (stored, computed) = (u32::from_le_bytes(*crc), crc32fast::hash(covered));
+    let stored = u32::from_le_bytes(*crc);
+    let computed = crc32fast::hash(covered);
     if stored != computed {
         return Err(format!("the header's checksum is {computed:08x}, {stored:08x} is stored"));
     }
@@ -304,7 +305,8 @@ fn body<'a>(bytes: &'a [u8], head: &FrameHead) -> Result<&'a [u8], String> {
         return Err(format!("{} bytes, the header says {}", bytes.len(), head.len));
     }
     let (covered, crc) = bytes.split_last_chunk::<CRC_LEN>().ok_or("no checksum")?;
-    let (stored, computed) = (u32::from_le_bytes(*crc), crc32fast::hash(covered));
+    let stored = u32::from_le_bytes(*crc);
+    let computed = crc32fast::hash(covered);
     if stored != computed {
         return Err(format!("the frame's checksum is {computed:08x}, {stored:08x} is stored"));
     }

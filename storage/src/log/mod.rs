@@ -30,7 +30,9 @@ pub(crate) fn frames(
     from: Position,
     to: Position,
 ) -> impl Iterator<Item = Result<StoredFrame, Error>> {
-    let (mut next, mut read, mut failed) = (from, Vec::new().into_iter(), false);
+    let mut next = from;
+    let mut read = Vec::new().into_iter();
+    let mut failed = false;
     std::iter::from_fn(move || {
         if read.as_slice().is_empty() && next <= to && !failed {
             match log.read(next, READ_BYTES) {

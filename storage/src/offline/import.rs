@@ -117,7 +117,8 @@ impl Import {
     /// Drop the import after an error.
     pub fn add(&mut self, change: Change) -> Result<(), Error> {
         self.check(&change)?;
-        let (size, limit) = (change.data_bytes(), LARGE_COMMAND_BYTES_MAX);
+        let size = change.data_bytes();
+        let limit = LARGE_COMMAND_BYTES_MAX;
         if size > limit {
             return Err(Error::RequestTooLarge { size, limit });
         }
@@ -197,7 +198,8 @@ impl Import {
     /// Errors: `Corrupt` for an invalid revision or lease; `NoSpace`, `Io`.
     pub fn finish(mut self, revision: Revision, leases: &[ImportedLease]) -> Result<ImportReport, Error> {
         if revision < self.last.main || revision < self.compacted {
-            let (last, compacted) = (self.last.main, self.compacted);
+            let last = self.last.main;
+            let compacted = self.compacted;
             return Err(wrong(format!("revision {revision} after {last}, compacted revision {compacted}")));
         }
         let unfinished = Applied { compacted: self.compacted, ..UNFINISHED };
@@ -217,9 +219,11 @@ impl Import {
             self.part.marks.insert(now_ms, revision);
         }
         self.digest = self.digest.chain(&numbers(&[revision.0, self.compacted.0]));
-        let (compacted, digest) = (self.compacted, self.digest);
+        let compacted = self.compacted;
+        let digest = self.digest;
         self.flush(Applied { position: POSITION, digest, revision, compacted, time_ms: now_ms })?;
-        let (fs, log) = (&self.environment.fs, self.directory.identity.log);
+        let fs = &self.environment.fs;
+        let log = self.directory.identity.log;
         let log =
             LocalLog::create_at(fs.clone(), &self.directory.log(), log, self.segment_bytes, POSITION.next(), digest)?;
         failpoint!(ImportFinish, Err);

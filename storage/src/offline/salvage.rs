@@ -95,7 +95,8 @@ impl SalvageWork<'_> {
         }
         let snapshot = base.snapshot()?;
         let Applied { position, digest, revision, compacted, .. } = snapshot.applied();
-        let (fs, id) = (&self.environment.fs, directory.identity.log);
+        let fs = &self.environment.fs;
+        let id = directory.identity.log;
         LocalLog::create_at(fs.clone(), &directory.log(), id, self.options.segment_bytes, position.next(), digest)?;
         let mut keys = 0;
         snapshot.scan(b"", None, RevisionPair::MAX, &mut |_, _, version| {
@@ -110,7 +111,8 @@ impl SalvageWork<'_> {
 
     /// Salvages base. Returns an empty base if no table is readable but the log still starts at position 1.
     fn base(&self, directory: &Directory) -> Result<Salvaged, Error> {
-        let (fs, cache_bytes) = (&self.environment.fs, self.options.cache_bytes);
+        let fs = &self.environment.fs;
+        let cache_bytes = self.options.cache_bytes;
         let target = SalvageTarget {
             fs,
             dir: directory.path(),
@@ -137,7 +139,9 @@ impl SalvageWork<'_> {
 
     /// Opens the intact part of the log after `held`. Also returns the damage that ends this part, if any.
     fn look(&self, held: Held) -> Result<(LocalLog, Option<Error>), Error> {
-        let (fs, dir, id) = (&self.environment.fs, self.source.log(), self.source.identity.log);
+        let fs = &self.environment.fs;
+        let dir = self.source.log();
+        let id = self.source.identity.log;
         if self.source.identity.replicated {
             return Err(Error::LogMismatch {
                 position: held.position,
@@ -176,7 +180,8 @@ impl SalvageWork<'_> {
             lose(format!("frames from position {} on: {error}", log.end()));
         }
         if !whole && log.end() > position.next() {
-            let (first, last) = (position.next(), log.end().0 - 1);
+            let first = position.next();
+            let last = log.end().0 - 1;
             lose(format!("frames {first} to {last} are sound, and not applied: what they build on is missing"));
         }
         Ok(Some(log))
@@ -195,7 +200,8 @@ impl SalvageWork<'_> {
         let mut state = State::new(base.small_tables()?);
         let before = state.applied.position;
         let sources = Sources { hollow: Some(Arc::clone(hollow)), ..Sources::of_base(base.snapshot()?) };
-        let (path, member) = (directory.ballast(), directory.identity.member);
+        let path = directory.ballast();
+        let member = directory.identity.member;
         let none = Ballast::open(&self.environment.fs, &path, 0);
         let none = none.map_err(|error| Error::io(format!("opening {}", path.display()), &error))?;
         let room = DataVolume::new(&self.environment.fs, directory.base(), member, Arc::new(none), self.options);
@@ -214,7 +220,9 @@ impl SalvageWork<'_> {
             (Err(Error::Corrupt { .. }), Some(needed)) => {
                 // The earlier commands of the failing frame were applied.
                 state.applied.position = state.applied.position.next();
-                let (first, last, revision) = (state.applied.position, log.end().0 - 1, state.applied.revision);
+                let first = state.applied.position;
+                let last = log.end().0 - 1;
+                let revision = state.applied.revision;
                 let what = format!("frames {first} to {last} are sound, and not applied from there on: {needed}");
                 lost.push(Lost { table: "log", keys: None, revisions: Some(behind(revision)), what });
             }

@@ -72,8 +72,12 @@ fn verify_base(
     file: PathBuf,
     cache_bytes: usize,
 ) -> Option<Applied> {
-    let (of_meta, of_rows, of_pages) = (Arc::clone(fs), Arc::clone(fs), Arc::clone(fs));
-    let (path, rows_path, pages_path) = (file.clone(), file.clone(), file);
+    let of_meta = Arc::clone(fs);
+    let of_rows = Arc::clone(fs);
+    let of_pages = Arc::clone(fs);
+    let path = file.clone();
+    let rows_path = file.clone();
+    let pages_path = file;
     let numbers = catch_redb_panic(move || {
         let snapshot = Snapshot::of_file(&of_meta, &path, cache_bytes)?;
         Ok((snapshot.applied(), (snapshot.changes_stored(), snapshot.rows())))
@@ -85,8 +89,10 @@ fn verify_base(
             return None;
         }
     };
-    (report.revision, report.compacted) = (applied.revision, applied.compacted);
-    (report.versions, report.rows) = (versions, rows);
+    report.revision = applied.revision;
+    report.compacted = applied.compacted;
+    report.versions = versions;
+    report.rows = rows;
     let rows = catch_redb_panic(move || Snapshot::of_file(&of_rows, &rows_path, cache_bytes)?.verify());
     let pages =
         || catch_redb_panic(move || base::check_pages(&of_pages, &pages_path, cache_bytes)).and_then(|done| done);
@@ -101,7 +107,8 @@ pub(crate) fn look(
     directory: &Directory,
     applied: Option<Applied>,
 ) -> Result<LocalLog, Error> {
-    let (dir, id) = (directory.log(), directory.identity.log);
+    let dir = directory.log();
+    let id = directory.identity.log;
     let log = LocalLog::look(Arc::clone(fs), &dir, id);
     match (log, applied) {
         (Err(damage @ Error::Corrupt { .. }), Some(Applied { position, digest, .. })) => {

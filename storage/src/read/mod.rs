@@ -109,7 +109,8 @@ impl Sources {
             (Some(next), _) => Some(next.as_ref()),
             (None, end) => end,
         };
-        let (mut visited, mut cut) = (0, None);
+        let mut visited = 0;
+        let mut cut = None;
         let mut recent = recent.into_iter().peekable();
         let mut found: Vec<FoundVersion> = Vec::with_capacity(recent.len());
         let mut visit = |key: Bytes, place, version| {
@@ -242,8 +243,8 @@ impl Sources {
         if base.kept().is_some() && base.swept() < compacted && base.old_bytes() > sizes.data_bytes / 32 {
             // The sizes are upper bounds, and the snapshot's own reads report damage.
             let (versions, bytes) = base.hidden_by(compacted).unwrap_or_default();
-            (sizes.versions, sizes.data_bytes) =
-                (sizes.versions.saturating_sub(versions), sizes.data_bytes.saturating_sub(bytes));
+            sizes.versions = sizes.versions.saturating_sub(versions);
+            sizes.data_bytes = sizes.data_bytes.saturating_sub(bytes);
         }
         for part in self.parts().map(|part| part.read()) {
             sizes.versions += part.changes.len() as u64;

@@ -146,7 +146,8 @@ impl RangeReader<'_> {
         let known = self.known.and_then(|known| usize::try_from(known).ok()).unwrap_or(0);
         let mut found = Vec::with_capacity(wanted.min(known).min(ROOM_MAX));
         let step = wanted.saturating_add(1).min(small!(STEP, 2));
-        let (mut visited, mut bytes) = (0, 0);
+        let mut visited = 0;
+        let mut bytes = 0;
         self.visit_in_steps(range, step, &mut |next| {
             visited += 1;
             if passes(&request.filters, &next) {

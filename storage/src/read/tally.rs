@@ -189,7 +189,8 @@ impl RangeCounts {
             return;
         }
         // Copied, because the key of a request holds all of the request in memory.
-        let (start, end) = (Bytes::copy_from_slice(&start), end.map(|end| Bytes::copy_from_slice(end)));
+        let start = Bytes::copy_from_slice(&start);
+        let end = end.map(|end| Bytes::copy_from_slice(end));
         let mut inner = lock(&self.inner);
         let place = (start, end, revision);
         if inner.known.insert(place.clone(), count).is_none() {

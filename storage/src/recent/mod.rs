@@ -297,7 +297,8 @@ mod tests {
     fn a_part_weighs_what_is_in_it_and_knows_the_keys_of_each_lease() {
         let (part, weight) = part(&[(2, 0), (3, 0)]);
         assert_eq!(part.read().weight, 2 * weight);
-        let (a, b) = (Bytes::from("a"), Bytes::from("bb"));
+        let a = Bytes::from("a");
+        let b = Bytes::from("bb");
         part.write().set_lease(LeaseId(1), None);
         part.write().set_lease_key(LeaseId(1), &b, true);
         part.write().set_lease_key(LeaseId(1), &a, false);

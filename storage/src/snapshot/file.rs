@@ -59,7 +59,8 @@ impl SnapshotFile {
             // Continue without a lock if the file system has none.
             lock => lock.ok(),
         };
-        let (len, mut magic) = (file.len().map_err(|error| Error::io(&doing, &error))?, [0; 8]);
+        let len = file.len().map_err(|error| Error::io(&doing, &error))?;
+        let mut magic = [0; 8];
         if len >= magic.len() as u64 {
             file.read_at(0, &mut magic).map_err(|error| Error::io(&doing, &error))?;
         }

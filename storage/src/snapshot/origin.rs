@@ -29,7 +29,8 @@ pub(super) enum SnapshotOrigin {
 
 impl SnapshotOrigin {
     pub(super) fn open(keyspace: &Keyspace) -> (SnapshotOrigin, SavedState, Sources) {
-        let (shared, status) = (&keyspace.inner.shared, keyspace.status());
+        let shared = &keyspace.inner.shared;
+        let status = keyspace.status();
         // Leases, users and roles change only under this lock, together with the revision.
         let mut head = shared.published();
         let state = SavedState {
@@ -88,7 +89,8 @@ impl SnapshotOrigin {
         match self {
             SnapshotOrigin::Closed { sources, .. } => Ok((sources.clone(), state.compacted)),
             SnapshotOrigin::Open(keyspace, hold) => {
-                let (now, head) = (keyspace.inner.shared.clock.monotonic(), keyspace.inner.shared.published());
+                let now = keyspace.inner.shared.clock.monotonic();
+                let head = keyspace.inner.shared.published();
                 if !hold.as_ref().is_some_and(|hold| head.renew(hold, now)) {
                     return Err(Error::Compacted { asked: state.revision.0, floor: head.compacted.0 });
                 }

@@ -151,8 +151,11 @@ impl SnapshotStream {
     }
 
     fn changes(&mut self) -> Result<SaveStage, Error> {
-        let ((sources, compacted), revision) = (self.origin.view(&self.state)?, self.state.revision);
-        let (writer, is_empty, before) = (&mut self.writer, &mut self.is_empty, self.changes.below);
+        let (sources, compacted) = self.origin.view(&self.state)?;
+        let revision = self.state.revision;
+        let writer = &mut self.writer;
+        let is_empty = &mut self.is_empty;
+        let before = self.changes.below;
         // Compacted versions that await the sweep stay out. They may have gaps, and etcd numbers versions by counting.
         let goes_on = sources.step_back(&mut self.changes, (compacted, self.step_bytes), |change| {
             if std::mem::take(is_empty) && change.at.main < revision {

@@ -86,7 +86,8 @@ impl WatchStream {
         let mut dead = Vec::new();
         for (id, watch) in &mut inner.watches {
             if watch.behind && watch.next < compacted {
-                (watch.behind, watch.dead) = (false, true);
+                watch.behind = false;
+                watch.dead = true;
                 dead.push(*id);
             }
         }

@@ -186,7 +186,8 @@ impl<T: Copy + Ord> RangeTree<T> {
         let node = &self.nodes[index];
         match order((start, end), (&node.start, &node.end)) {
             std::cmp::Ordering::Equal => {
-                let (left, right) = (node.left, node.right);
+                let left = node.left;
+                let right = node.right;
                 return self.merge(left, right);
             }
             std::cmp::Ordering::Less => {

@@ -16,7 +16,8 @@ pub(crate) fn arguments() -> Command {
 
 pub(crate) fn run(matches: &ArgMatches) -> Result<String, String> {
     super::run_on(matches, true, async |inquiry| {
-        let (pb::Keys { key, range_end, .. }, label) = (inquiry.selection.keys.clone(), inquiry.selection.label());
+        let pb::Keys { key, range_end, .. } = inquiry.selection.keys.clone();
+        let label = inquiry.selection.label();
         // Asked in any case: another member may keep more than this one.
         let reply: pb::ForgetResponse =
             inquiry.client.call("/sternpost.v1.History/Forget", pb::ForgetRequest { key, range_end }).await?;

@@ -41,8 +41,8 @@ pub(crate) fn diff_arguments() -> Command {
 pub(crate) fn history(matches: &ArgMatches) -> Result<String, String> {
     super::run(matches, async |inquiry| {
         let (since, resolved) = inquiry.resolve("since").await?;
-        let (now, limit) =
-            (resolved.now.unwrap_or_default(), matches.get_one::<u32>("limit").map(|limit| *limit as usize));
+        let now = resolved.now.unwrap_or_default();
+        let limit = matches.get_one::<u32>("limit").map(|limit| *limit as usize);
         inquiry.check_known(&resolved).await?;
         inquiry.print_heading(
             format!("as of {}; since {}", when::moment(now), when::moment(since)),
@@ -56,7 +56,8 @@ pub(crate) fn history(matches: &ArgMatches) -> Result<String, String> {
         }
         let keys = Some(inquiry.selection.keys.clone());
         let request = pb::VersionsRequest { keys, from, upto: now.revision, limit: 0, newest_first: limit.is_some() };
-        let (mut versions, mut newest) = (inquiry.client.versions(request).await?, Vec::new());
+        let mut versions = inquiry.client.versions(request).await?;
+        let mut newest = Vec::new();
         let mut day = when::spelt(now.time_ms, "%F");
         while Some(newest.len()) != limit
             && let Some(change) = versions.next().await?
@@ -74,7 +75,8 @@ pub(crate) fn history(matches: &ArgMatches) -> Result<String, String> {
 
 pub(crate) fn diff(matches: &ArgMatches) -> Result<String, String> {
     super::run(matches, async |inquiry| {
-        let ((from, resolved), (to, _)) = (inquiry.resolve("from").await?, inquiry.resolve("to").await?);
+        let (from, resolved) = inquiry.resolve("from").await?;
+        let (to, _) = inquiry.resolve("to").await?;
         inquiry.check_known(&resolved).await?;
         let heading = format!("as of {}; compared with {}", when::moment(from), when::moment(to));
         inquiry.print_heading(heading, &resolved, from.revision.min(to.revision))?;

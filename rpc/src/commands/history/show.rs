@@ -19,13 +19,15 @@ pub(crate) fn arguments() -> Command {
 
 pub(crate) fn run(matches: &ArgMatches) -> Result<String, String> {
     super::run(matches, async |inquiry| {
-        let ((at, resolved), selection) = (inquiry.resolve("at").await?, &inquiry.selection);
+        let (at, resolved) = inquiry.resolve("at").await?;
+        let selection = &inquiry.selection;
         let heading = format!("as of {}", when::moment(at));
         let Some(found) = inquiry.client.get(selection.keys.key.clone(), at.revision).await? else {
             let gap = selection.gap_notes(&resolved.gaps, at.revision).pop();
             return Err(gap.unwrap_or_else(|| format!("{} did not exist {heading}", selection.label())).into());
         };
-        let (value, output) = (ReadableValue::of(&found.value), inquiry.text("output"));
+        let value = ReadableValue::of(&found.value);
+        let output = inquiry.text("output");
         if matches!(output, "json" | "raw") {
             eprintln!("{heading}");
         }

@@ -33,7 +33,8 @@ pub(crate) fn run(matches: &ArgMatches) -> Result<String, String> {
         }
         let (to, resolved) = inquiry.resolve("to").await?;
         inquiry.check_known(&resolved).await?;
-        let (client, gaps) = (&inquiry.client, inquiry.selection.gap_notes(&resolved.gaps, to.revision));
+        let client = &inquiry.client;
+        let gaps = inquiry.selection.gap_notes(&resolved.gaps, to.revision);
         let scope = UndoScope {
             selection: inquiry.selection.clone(),
             to: to.revision,

@@ -117,8 +117,10 @@ impl JsonCall {
         let body = if self.route.streams_requests { requests.all() } else { requests.first().await? };
         // A new request has no certificate's name: a browser would lend its certificate to any page.
         let mut call = Request::new(body);
-        (*call.method_mut(), *call.version_mut()) = (Method::POST, Version::HTTP_2);
-        (*call.uri_mut(), *call.headers_mut()) = (Uri::from_static(self.route.call), self.metadata);
+        *call.method_mut() = Method::POST;
+        *call.version_mut() = Version::HTTP_2;
+        *call.uri_mut() = Uri::from_static(self.route.call);
+        *call.headers_mut() = self.metadata;
         if let Some(reached) = self.reached {
             call.extensions_mut().insert(reached);
         }

@@ -35,7 +35,8 @@ pub(super) struct JsonReplies {
 
 impl JsonReplies {
     pub(super) fn new(response: Response, route: &'static JsonRoute, memory: Arc<MemoryAccount>) -> JsonReplies {
-        let (refusal, body) = (status::failure_in(response.headers()), Some(response.into_body()));
+        let refusal = status::failure_in(response.headers());
+        let body = Some(response.into_body());
         let piece_bytes = if route.streams_responses { usize::MAX } else { PIECE_BYTES };
         JsonReplies { route, body, refusal, encoded: BytesMut::new(), message: None, memory, charged: 0, piece_bytes }
     }

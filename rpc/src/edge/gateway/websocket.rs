@@ -56,7 +56,8 @@ pub(super) fn is_asked_for(request: &Request<Body>) -> bool {
 
 /// Answers the handshake, and leaves the call with the connection.
 pub(super) fn accept(mut call: JsonCall, mut request: Request<Body>, open: GatewayCall) -> Response {
-    let (upgrade, headers) = (hyper::upgrade::on(&mut request), request.headers());
+    let upgrade = hyper::upgrade::on(&mut request);
+    let headers = request.headers();
     let key = headers
         .get(SEC_WEBSOCKET_KEY)
         .filter(|_| headers.get(SEC_WEBSOCKET_VERSION).is_some_and(|version| version == "13"));

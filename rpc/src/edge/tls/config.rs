@@ -120,7 +120,8 @@ fn verifier(clients: &ClientCertificates, flags: &TlsFlags, old: Option<&Verifie
     let authorities = or_old(authorities(trusted), old.map(|old| &old.authorities))?;
     let in_use = old.map(|old| &old.revoked);
     let read = |path| {
-        let (file, in_use) = (Named { flag: flags.crl_file, path }, in_use.map(Vec::as_slice).unwrap_or_default());
+        let file = Named { flag: flags.crl_file, path };
+        let in_use = in_use.map(Vec::as_slice).unwrap_or_default();
         let read =
             |list: &[u8]| RevocationList::read(list, &authorities, in_use, flags).map_err(|why| file.refuse(why));
         file.revocation_lists()?.iter().map(|list| read(list)).collect()

@@ -57,7 +57,9 @@ impl RevocationList {
 fn parse(body: &[u8]) -> Option<RevocationList> {
     let mut fields = elements(body)?.into_iter().peekable();
     let _version = fields.next_if(|field| field.tag == Tag::Integer);
-    let (_algorithm, _issuer, issued) = (fields.next()?, fields.next()?, fields.next()?.time()?);
+    let _algorithm = fields.next()?;
+    let _issuer = fields.next()?;
+    let issued = fields.next()?.time()?;
     let next_update = fields.next_if(|field| matches!(field.tag, Tag::UtcTime | Tag::GeneralizedTime));
     let entries = fields.next_if(|field| field.tag == Tag::Sequence).map(|field| field.content);
     let serial = |entry: &DerElement<'_>| Some(elements(entry.content)?.first()?.content.to_vec());

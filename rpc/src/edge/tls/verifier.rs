@@ -135,7 +135,8 @@ impl Verifier {
         }
         let body =
             |bytes| SignedObject::parse(bytes).map(|object| object.body.whole).ok_or(CertificateError::BadEncoding);
-        let (relabelled, original) = (body(&relabelled)?, body(original)?);
+        let relabelled = body(&relabelled)?;
+        let original = body(original)?;
         let accepted: Vec<_> = algorithms().map(|algorithm| OverOriginal { algorithm, relabelled, original }).collect();
         let accepted: Vec<_> = accepted.iter().map(|one| one as &dyn SignatureVerificationAlgorithm).collect();
         let path = parsed.verify_for_usage(&accepted, &self.authorities, intermediates, now, purpose, None, None);

@@ -31,7 +31,8 @@ impl<'a> DerElement<'a> {
 
 /// The consecutive values in `bytes`.
 pub(super) fn elements(bytes: &[u8]) -> Option<Vec<DerElement<'_>>> {
-    let (mut reader, mut found) = (SliceReader::new(bytes).ok()?, Vec::new());
+    let mut reader = SliceReader::new(bytes).ok()?;
+    let mut found = Vec::new();
     while !reader.is_finished() {
         let whole = reader.tlv_bytes().ok()?;
         let value = AnyRef::from_der(whole).ok()?;

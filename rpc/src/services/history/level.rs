@@ -23,16 +23,20 @@ pub(super) fn names(
 ) -> Result<pb::LevelResponse, Error> {
     let at = if request.revision == 0 { view.current() } else { Revision(request.revision) };
     view.check(at)?;
-    let (range, mut names, mut counted) = (below(&request.prefix), Vec::<pb::Name>::new(), 0);
+    let range = below(&request.prefix);
+    let mut names = Vec::<pb::Name>::new();
+    let mut counted = 0;
     let mut bytes = 0;
     let mut from = Some(range.start.bytes().max(&request.from).clone());
     while let Some(start) = from {
         permit.go_on(0)?;
         let (found, next) =
             view.scan(&KeyRange { start: Key::new(start)?, ..range.clone() }, view.current(), STEP_KEYS)?;
-        (from, counted) = (next, counted + found.len());
+        from = next;
+        counted = counted + found.len();
         for newest in &found {
-            let (key, is_newer) = (newest.key(), newest.place().main > at);
+            let key = newest.key();
+            let is_newer = newest.place().main > at;
             let older = if is_newer { view.get(key, RevisionPair::last_of(at))? } else { None };
             let then = if is_newer { older.as_ref() } else { Some(newest) };
             let Some(then) = then.filter(|then| request.with_deleted || !then.is_deletion()) else { continue };
@@ -56,7 +60,8 @@ pub(super) fn names(
             && from.as_ref().is_some_and(|from| from.starts_with(&folder.path))
             && let RangeEnd::Before(end) = below(&folder.path).end
         {
-            (folder.is_partial, from) = (true, Some(end));
+            folder.is_partial = true;
+            from = Some(end);
         }
     }
     Ok(pb::LevelResponse { names, next: Bytes::new() })

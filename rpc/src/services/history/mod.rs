@@ -34,7 +34,8 @@ impl History for HistoryService {
     type DifferencesStream = ChangeStream;
 
     async fn resolve(&self, request: Request<pb::ResolveRequest>) -> Answered<pb::ResolveResponse> {
-        let (caller, request) = (caller(&request), request.into_inner());
+        let caller = caller(&request);
+        let request = request.into_inner();
         let range = match &request.keys {
             None => self.0.barrier().await.map(|()| None)?,
             keys => Some(self.admit(&caller, keys.clone()).await?.range),
@@ -43,21 +44,23 @@ impl History for HistoryService {
     }
 
     async fn versions(&self, request: Request<pb::VersionsRequest>) -> Answered<ChangeStream> {
-        let (caller, request) = (caller(&request), request.into_inner());
+        let caller = caller(&request);
+        let request = request.into_inner();
         let keys = self.admit(&caller, request.keys.clone()).await?;
         Ok(self.stream(caller, keys, VersionWalk::new(&request, self.revision(request.upto))))
     }
 
     async fn range(&self, request: Request<pb::RangeRequest>) -> Answered<ChangeStream> {
-        let (caller, pb::RangeRequest { keys, revision, keys_only, with_deleted }) =
-            (caller(&request), request.into_inner());
+        let caller = caller(&request);
+        let pb::RangeRequest { keys, revision, keys_only, with_deleted } = request.into_inner();
         let keys = self.admit(&caller, keys).await?;
         let walk = KeyWalk::new(&keys, self.revision(revision), WalkKind::Range { keys_only, with_deleted });
         Ok(self.stream(caller, keys, walk))
     }
 
     async fn differences(&self, request: Request<pb::DifferencesRequest>) -> Answered<ChangeStream> {
-        let (caller, request) = (caller(&request), request.into_inner());
+        let caller = caller(&request);
+        let request = request.into_inner();
         let keys = self.admit(&caller, request.keys).await?;
         let [from, to] = [request.from, request.to].map(|asked| self.revision(asked));
         let walk =
@@ -66,7 +69,8 @@ impl History for HistoryService {
     }
 
     async fn level(&self, request: Request<pb::LevelRequest>) -> Answered<pb::LevelResponse> {
-        let (caller, request) = (caller(&request), request.into_inner());
+        let caller = caller(&request);
+        let request = request.into_inner();
         self.0.barrier().await?;
         let range = level::below(&request.prefix);
         let read = self.read(move |view, permit| level::names(view, &request, permit));
@@ -74,7 +78,8 @@ impl History for HistoryService {
     }
 
     async fn forget(&self, request: Request<pb::ForgetRequest>) -> Answered<pb::ForgetResponse> {
-        let (caller, pb::ForgetRequest { key, range_end }) = (caller(&request), request.into_inner());
+        let caller = caller(&request);
+        let pb::ForgetRequest { key, range_end } = request.into_inner();
         let range = self.admit(&caller, Some(pb::Keys { key, range_end, ..pb::Keys::default() })).await?.range;
         let (last, range) = self.read(|view, permit| Ok((view.last_replaced(&range, permit)?, range))).await?;
         let keyspace = &self.0.keyspace;
@@ -142,8 +147,8 @@ fn resolve(
     request: &pb::ResolveRequest,
     range: Option<&KeyRange>,
 ) -> Result<pb::ResolveResponse, Error> {
-    let (floor, now) =
-        (moment(view, view.floor())?, pb::Moment { revision: view.current().0, time_ms: SystemClock::new().wall_ms() });
+    let floor = moment(view, view.floor())?;
+    let now = pb::Moment { revision: view.current().0, time_ms: SystemClock::new().wall_ms() };
     let at =
         |time_ms| view.revision_at(time_ms).map(|found| pb::Moment { revision: found.unwrap_or_default().0, time_ms });
     let asked = match request.when {

@@ -94,7 +94,8 @@ impl KeyWalk {
                 if old.is_none() && older < view.floor_of(found.key()) {
                     return Ok(None);
                 }
-                let (old, new) = (fetched(view, old.as_ref())?, fetched(view, Some(found))?);
+                let old = fetched(view, old.as_ref())?;
+                let new = fetched(view, Some(found))?;
                 (old != new).then_some(if backwards { [new, old] } else { [old, new] })
             }
         })
@@ -233,7 +234,8 @@ impl ChangePieces for VersionWalk {
             let Some(key) = view.key_at(at)? else { continue };
             let Some(version) = view.get(&key, at)?.filter(|version| version.place() == at) else { continue };
             let previous = view.get(&key, RevisionPair::last_of(Revision(at.main.0 - 1)))?;
-            let (before, after) = (fetched(view, previous.as_ref())?, fetched(view, Some(&version))?);
+            let before = fetched(view, previous.as_ref())?;
+            let after = fetched(view, Some(&version))?;
             piece.push(pb::Change { key, before, after, moment: Some(moment(view, at.main)?) }, permit)?;
             self.left -= 1;
             if self.left == 0 || piece.bytes >= PIECE_BYTES {

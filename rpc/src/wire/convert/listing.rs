@@ -127,7 +127,8 @@ mod tests {
 
     /// Encodes a key both ways; a message of it and the length announced must be equal.
     fn check(key: &'static [u8], numbers: [i64; 4], value: &'static [u8]) {
-        let (key, [create_revision, mod_revision, version, lease]) = (Bytes::from_static(key), numbers);
+        let key = Bytes::from_static(key);
+        let [create_revision, mod_revision, version, lease] = numbers;
         let entry = Entry { key: &key, create_revision, mod_revision, version, lease, value_len: value.len() };
         let mut out = range_head(None);
         let (first, second) = value.split_at(value.len() / 3);

@@ -13,7 +13,8 @@ const LISTS: usize = 8;
 
 /// Converts a transaction and checks its lengths, keys and fields. The keyspace checks for overlapping writes.
 pub(crate) fn txn(request: pb::TxnRequest, ops_max: usize) -> Result<Txn, Error> {
-    let (found, limit) = (size(&request), ops_max.saturating_mul(LISTS));
+    let found = size(&request);
+    let limit = ops_max.saturating_mul(LISTS);
     if found > limit {
         return Err(Error::TooManyOps { found, limit });
     }

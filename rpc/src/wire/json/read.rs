@@ -32,7 +32,8 @@ impl<'de> Visitor<'de> for &'static MessageSchema {
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Vec<u8>, A::Error> {
-        let (mut out, mut slots) = (Vec::new(), Vec::new());
+        let mut out = Vec::new();
+        let mut slots = Vec::new();
         while let Some(name) = map.next_key::<String>()? {
             let Some(field) = self.0.iter().find(|field| name == field.name || name == field.camel_name) else {
                 map.next_value::<IgnoredAny>()?;

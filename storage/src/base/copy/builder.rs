@@ -143,7 +143,9 @@ impl Builder {
         }
         // A row slightly larger than half a page occupies a whole page.
         self.reserve(2 * self.waiting_bytes as u64 + COMMIT_BYTES)?;
-        let (id, mut sums, rows) = (self.table, self.meta.sums, std::mem::take(&mut self.waiting));
+        let id = self.table;
+        let mut sums = self.meta.sums;
+        let rows = std::mem::take(&mut self.waiting);
         self.meta.sums = rows::durably(&self.database, |txn| {
             let txn = &BaseTxn::unseen(txn);
             let mut table = Rows::open(txn, id, &sums)?;

@@ -95,9 +95,12 @@ impl Rewrite {
 
     fn copy_rows(&mut self, table: TableId, behind: &[u8]) -> Result<RewriteStep, Error> {
         failpoint!(RewriteRows, Err);
-        let (snapshot, upto, builder) = (self.base.snapshot()?, self.upto, &mut self.builder);
+        let snapshot = self.base.snapshot()?;
+        let upto = self.upto;
+        let builder = &mut self.builder;
         let step_bytes = commit_bytes(self.base.cache_bytes);
-        let (mut visited, mut bytes) = (0, 0);
+        let mut visited = 0;
+        let mut bytes = 0;
         let last = snapshot.rows_behind(table, behind, |key, row| {
             if table == TableId::Index {
                 copy_versions(builder, key, row, RevisionPair::last_of(upto))?;
@@ -156,7 +159,8 @@ impl Rewrite {
             }
         };
         let Rewrite { base, builder, .. } = self;
-        let (fs, file) = (Arc::clone(&base.fs), unfinished(&base.file));
+        let fs = Arc::clone(&base.fs);
+        let file = unfinished(&base.file);
         let made =
             builder.finish(snapshot.meta.applied, snapshot.meta.cursor).and_then(|copy| compare(copy, &snapshot));
         made.map_err(|error| {

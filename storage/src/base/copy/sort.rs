@@ -52,7 +52,8 @@ impl Drop for RunFile {
 impl Sorter {
     /// Sorts in about `max_bytes` of memory. Run files are created in `dir`, with `name` in their names.
     pub(crate) fn new(fs: &Arc<dyn FileSystem>, dir: &Path, name: &'static str, max_bytes: usize) -> Sorter {
-        let (fs, dir) = (Arc::clone(fs), dir.to_owned());
+        let fs = Arc::clone(fs);
+        let dir = dir.to_owned();
         Sorter { fs, dir, name, max_bytes, waiting: Vec::new(), bytes: 0, runs: Vec::new() }
     }
 
@@ -203,8 +204,8 @@ impl RunReader {
 
 fn push_record(out: &mut Vec<u8>, key: &[u8], value: &[u8]) -> Result<(), Error> {
     let too_large = |_| Error::corrupt("a record to be sorted", "4 GiB or more");
-    let (key_len, value_len) =
-        (u32::try_from(key.len()).map_err(too_large)?, u32::try_from(value.len()).map_err(too_large)?);
+    let key_len = u32::try_from(key.len()).map_err(too_large)?;
+    let value_len = u32::try_from(value.len()).map_err(too_large)?;
     let mut hasher = crc32fast::Hasher::new();
     hasher.update(key);
     hasher.update(value);
@@ -236,7 +237,8 @@ mod tests {
 
     #[test]
     fn whatever_fits_into_memory_the_order_is_right_and_no_file_is_left() {
-        let (mut files, mut sorted_records) = (0, 0);
+        let mut files = 0;
+        let mut sorted_records = 0;
         for (seed, max_bytes) in crate::tests::seeds(40).zip([1000, 20_000, 1 << 20].into_iter().cycle()) {
             let mut rng = Prng::new(seed);
             let disk = SimFs::new();

@@ -86,7 +86,8 @@ pub(crate) fn receive(
         let piece = piece?;
         let mut fields = Fields::new(PLACE, piece.as_ref());
         let Some(table) = TableId::ALL.get(usize::from(fields.u8()?)) else {
-            let (_format, applied) = (fields.u32()?, read_applied(&mut fields)?);
+            let _format = fields.u32()?;
+            let applied = read_applied(&mut fields)?;
             let cursor = RevisionPair { main: Revision(fields.i64()?), sub: fields.i64()? };
             let _sums = fields.take(16 * TableId::ALL.len() as u64)?;
             builder.kept = (!fields.is_empty()).then(|| KeptHistory::decode(&mut fields)).transpose()?;

@@ -211,7 +211,8 @@ impl WriteBack {
 /// The byte range of the next step. The gaps between its stretches contain no dirty pages.
 fn next(written: &mut Peekable<impl Iterator<Item = (u64, u64)>>, most: WriteBackStep) -> Option<(u64, u64)> {
     let (begin, mut end) = written.next()?;
-    let (mut stretches, mut bytes) = (1, end - begin);
+    let mut stretches = 1;
+    let mut bytes = end - begin;
     while let Some((from, to)) =
         written.next_if(|(from, _)| bytes < most.bytes && (*from <= end || stretches < most.stretches))
     {

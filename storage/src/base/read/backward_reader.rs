@@ -53,7 +53,9 @@ impl BackwardReader {
         if self.extract.step(base, self.below)? {
             return Ok(true);
         }
-        let (mut bytes, mut reader, mut room) = (0, base.files.reader(), BytesMut::new());
+        let mut bytes = 0;
+        let mut reader = base.files.reader();
+        let mut room = BytesMut::new();
         let end = layout::history_key(self.below);
         let mut rows = base.history.upper_bound(Bound::Excluded(end.as_slice())).in_table("history")?;
         while let Some(stored) = PinnedValue::previous(&mut rows)? {
@@ -62,7 +64,8 @@ impl BackwardReader {
                 self.extract.begin_pass(base);
                 return Ok(true);
             }
-            let (row, extracted) = (stored.row()?, self.extract.take(at)?);
+            let row = stored.row()?;
+            let extracted = self.extract.take(at)?;
             let is_tombstone = row.value == layout::HistoryValue::Tombstone;
             let mut passed = stored.row_bytes();
             if wanted(ChangeHead { key: row.key, at, is_tombstone, next: extracted.map(|(_, next)| next) })? {
@@ -75,7 +78,8 @@ impl BackwardReader {
                 passed = change.weight();
                 visit(&change);
             }
-            (self.below, bytes) = (at, bytes + passed);
+            self.below = at;
+            bytes = bytes + passed;
             if bytes >= max_bytes {
                 break;
             }

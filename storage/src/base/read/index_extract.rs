@@ -80,8 +80,11 @@ impl IndexExtract {
     /// Takes a step of the pass, for the versions below a place. False if no pass is under way. Errors: `Io`, `Corrupt`.
     pub(crate) fn step(&mut self, base: &Snapshot, below: RevisionPair) -> Result<bool, Error> {
         let Some(start) = self.pass.take() else { return Ok(false) };
-        let (mut rows, mut walked) = (base.index_from(&start)?, 0);
-        let (mut key, mut newer, mut encoded) = (Vec::new(), None, Vec::new());
+        let mut rows = base.index_from(&start)?;
+        let mut walked = 0;
+        let mut key = Vec::new();
+        let mut newer = None;
+        let mut encoded = Vec::new();
         while let Some((place, row)) = rows.next().in_table("index")? {
             let (prefix, _) = layout::split_index_key(place.value())?;
             if prefix != key {
@@ -162,7 +165,8 @@ fn memory_of(records: &Vec<u8>) -> usize {
 
 /// The records of a group in ascending order. A record whose numbers exceed 32 bits is left out.
 fn sorted(records: &[u8]) -> Result<Vec<RecordAt>, Error> {
-    let (mut rest, mut sorted) = (Fields::new("index", records), Vec::new());
+    let mut rest = Fields::new("index", records);
+    let mut sorted = Vec::new();
     while !rest.is_empty() {
         let numbers = [rest.varint()?, rest.varint()?, (records.len() - rest.peek().len()) as u64];
         if let [Ok(within), Ok(sub), Ok(offset)] = numbers.map(u32::try_from) {

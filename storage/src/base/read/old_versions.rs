@@ -26,7 +26,8 @@ impl Snapshot {
         end: Option<&[u8]>,
         visit: &mut dyn FnMut(&Bytes, VersionSummary) -> Result<(), Error>,
     ) -> Result<(), Error> {
-        let (mut rows, end) = (self.index_from(&layout::key_prefix(start))?, end.map(layout::key_prefix));
+        let mut rows = self.index_from(&layout::key_prefix(start))?;
+        let end = end.map(layout::key_prefix);
         while let Some((place, row)) = rows.next().in_table("index")? {
             if end.as_deref().is_some_and(|end| place.value() >= end) {
                 break;

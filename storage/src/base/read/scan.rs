@@ -144,7 +144,8 @@ impl Snapshot {
     /// Like `values`, but pins the pages instead of copying. The values must be stored in `history`. Errors: as
     /// `value`.
     pub(crate) fn on_pages(&self, places: &[RevisionPair]) -> Result<Vec<PinnedValue<'_>>, Error> {
-        let (mut last, mut reader) = (None, self.files.reader());
+        let mut last = None;
+        let mut reader = self.files.reader();
         in_disk_order(places, |at| {
             let version = self.version_behind(&mut last, at)?.fetched(&mut reader)?;
             if version.row()?.value.len().is_some() { Ok(version) } else { Err(disagree(at)) }
@@ -154,7 +155,8 @@ impl Snapshot {
     /// The values of the puts at these places. Reads them in disk order and returns them in the order given.
     /// Errors: as `value`.
     pub(crate) fn values(&self, places: &[RevisionPair]) -> Result<Vec<Bytes>, Error> {
-        let (mut last, mut reader) = (None, self.files.reader());
+        let mut last = None;
+        let mut reader = self.files.reader();
         in_disk_order(places, |at| self.value_of(&self.version_behind(&mut last, at)?.fetched(&mut reader)?))
     }
 
@@ -167,7 +169,9 @@ impl Snapshot {
         }
         let start = layout::history_key(RevisionPair { main: from, sub: 0 });
         let mut rows = self.history.lower_bound(Bound::Included(start.as_slice())).in_table("history")?;
-        let (mut bytes, mut last, mut reader) = (0, None, self.files.reader());
+        let mut bytes = 0;
+        let mut last = None;
+        let mut reader = self.files.reader();
         let wanted = |at: RevisionPair, bytes: usize, last: Option<Revision>| {
             at.main <= upto && (bytes < max_bytes || last.is_none_or(|last| last == at.main))
         };
@@ -196,7 +200,8 @@ impl Snapshot {
 
     /// The lowest and the highest key of a lease. Errors: `Io`, `Corrupt`.
     pub(crate) fn lease_bounds(&self, lease: LeaseId) -> Result<Vec<Bytes>, Error> {
-        let (prefix, next) = (lease.0.to_be_bytes(), lease.0.cast_unsigned().checked_add(1).map(u64::to_be_bytes));
+        let prefix = lease.0.to_be_bytes();
+        let next = lease.0.cast_unsigned().checked_add(1).map(u64::to_be_bytes);
         let end = next.as_ref().map_or(Bound::Unbounded, |next| Bound::Excluded(next.as_slice()));
         let mut rows =
             self.lease_keys.range::<&[u8]>((Bound::Included(prefix.as_slice()), end)).in_table("lease_keys")?;
@@ -225,7 +230,8 @@ impl Snapshot {
 
 /// A version in history with its numbers. Key and value lie in the spare capacity of `room` as far as they fit.
 pub(crate) fn joined(stored: &PinnedValue<'_>, version: Indexed<'_>, room: &mut BytesMut) -> Result<Change, Error> {
-    let (at, HistoryRow { key, value: in_history }) = (stored.at, stored.row()?);
+    let at = stored.at;
+    let HistoryRow { key, value: in_history } = stored.row()?;
     let key = copy_into(room, key);
     let kind = match (version, in_history) {
         (Indexed::Tombstone, HistoryValue::Tombstone) => ChangeKind::Tombstone,

@@ -140,11 +140,13 @@ impl Damaged {
         let rows = Arc::new(Mutex::new(Vec::new()));
         let found = Arc::clone(&rows);
         let read = self.read(move |snapshot| {
-            let (mut last, mut bytes) = (last, 0);
+            let mut last = last;
+            let mut bytes = 0;
             let from = from.as_ref().map(Vec::as_slice);
             for row in snapshot.open_table(table)?.range::<&[u8]>((from, Bound::Unbounded)).in_table(table.name())? {
                 let (key, row) = row.in_table(table.name())?;
-                let (key, row) = (key.value().to_vec(), row.value().to_vec());
+                let key = key.value().to_vec();
+                let row = row.value().to_vec();
                 if last.as_ref().is_some_and(|last| key <= *last) {
                     return Err(layout::out_of_order(table.name(), &key));
                 }
@@ -176,7 +178,8 @@ impl Damaged {
             let mut last: Option<Vec<u8>> = None;
             for row in snapshot.open_table(table)?.range::<&[u8]>((above, upto)).in_table(table.name())?.rev() {
                 let (key, row) = row.in_table(table.name())?;
-                let (key, row) = (key.value().to_vec(), row.value().to_vec());
+                let key = key.value().to_vec();
+                let row = row.value().to_vec();
                 let within = above_bound(above, &key) && below_bound(upto, &key);
                 if !within || last.as_ref().is_some_and(|last| key >= *last) || lock(&found).len() >= BACK_ROWS {
                     return Ok(());
@@ -195,7 +198,8 @@ impl Damaged {
     fn readable_behind(&self, table: TableId, last: Option<&[u8]>) -> Option<Vec<u8>> {
         let last = last.unwrap_or_default();
         let within = (0..last.len()).rev().flat_map(|at| {
-            let (head, byte) = (last.get(..at).unwrap_or_default(), last.get(at).copied().unwrap_or(u8::MAX));
+            let head = last.get(..at).unwrap_or_default();
+            let byte = last.get(at).copied().unwrap_or(u8::MAX);
             // Try doubling steps in each byte of the key, last byte first.
             [1, 2, 4, 8, 16, 32, 64, 128]
                 .iter()

@@ -27,7 +27,8 @@ impl Base {
     /// Removes hollow versions, and the whole key if its newest version is hollow. If anything is removed, the current
     /// revision becomes the compacted revision. Returns the losses. Errors: `Io`, `Corrupt`.
     pub(crate) fn take_out(&self, hollow: &Hollow) -> Result<Vec<Lost>, Error> {
-        let (snapshot, mut lost) = (self.snapshot()?, Vec::new());
+        let snapshot = self.snapshot()?;
+        let mut lost = Vec::new();
         let mut keys = hollow.by_key().into_iter().peekable();
         while keys.peek().is_some() {
             let mut doomed = Vec::new();
@@ -86,8 +87,9 @@ fn take_out(txn: &BaseTxn<'_>, before: &Meta, doomed: Vec<Doomed>) -> Result<Met
     let applied = Applied { compacted: revision, ..before.applied };
     let mut meta = Meta { applied, cursor: Meta::NEW.cursor, ..*before };
     let open = |table| Rows::open(txn, table, &before.sums);
-    let (mut index, mut history, mut attached) =
-        (open(TableId::Index)?, open(TableId::History)?, open(TableId::LeaseKeys)?);
+    let mut index = open(TableId::Index)?;
+    let mut history = open(TableId::History)?;
+    let mut attached = open(TableId::LeaseKeys)?;
     let mut places = Vec::new();
     for Doomed { key, rows, gone, lease, left_out } in doomed {
         let Totals { live_bytes, dead_bytes } = &mut meta.totals;

@@ -117,7 +117,8 @@ pub(crate) fn salvage(source: &Damaged, target: &SalvageTarget<'_>) -> Result<Sa
 fn applied(join: &Join, meta: Option<&Meta>, whole: bool, now_ms: u64) -> (Applied, RevisionPair) {
     let Some(meta) = meta else {
         let revision = join.newest.max(Revision::FIRST);
-        let (position, digest) = (Position(1), Digest::default().chain(&revision.0.to_le_bytes()));
+        let position = Position(1);
+        let digest = Digest::default().chain(&revision.0.to_le_bytes());
         return (Applied { position, digest, revision, compacted: revision, time_ms: now_ms }, Meta::NEW.cursor);
     };
     let revision = meta.applied.revision.max(join.newest);
@@ -138,7 +139,8 @@ struct Copy<'a> {
 
 impl Copy<'_> {
     fn index(&mut self, source: &Damaged) -> Result<(), Error> {
-        let (mut last, mut sound) = (Vec::new(), Vec::new());
+        let mut last = Vec::new();
+        let mut sound = Vec::new();
         let mut rebuilt = self.join.rebuilt.keys().peekable();
         source.walk(TableId::Index, |met| {
             let Met::Row(key, row) = met else { return Ok(()) };
@@ -203,12 +205,15 @@ impl Copy<'_> {
 
     /// Writes the intact history rows and those reconstructed from `index`.
     fn history(&mut self, source: &Damaged) -> Result<(), Error> {
-        let (join, builder) = (self.join, &mut *self.builder);
+        let join = self.join;
+        let builder = &mut *self.builder;
         let mut made = join.made.iter().peekable();
         let left_out =
             |place: &[u8], row: &[u8]| layout::read_history_row(place, row).map(|row| join.is_left_out(row.key));
         let files = source.value_files();
-        let (mut chain, mut reader, mut page) = (None, files.reader(), Page::EMPTY);
+        let mut chain = None;
+        let mut reader = files.reader();
+        let mut page = Page::EMPTY;
         source.walk(TableId::History, |met| {
             let Met::Row(place, row) = met else { return Ok(()) };
             if layout::is_piece(&place) {
@@ -227,7 +232,8 @@ impl Copy<'_> {
                 return Ok(());
             }
             if let Some(value) = layout::pointer(&place, &row) {
-                let (key, mut rows) = (layout::read_history_row(&place, &row)?.key, Vec::new());
+                let key = layout::read_history_row(&place, &row)?.key;
+                let mut rows = Vec::new();
                 value_rows::push_value(at, key, &reader.read(value)?, &mut page, &mut rows);
                 return rows.iter().try_for_each(|(place, row)| builder.append(TableId::History, place, row));
             }

@@ -29,7 +29,8 @@ const USER: u8 = b'u';
 /// Makes the table equal to `access`. Only rows that differ are written.
 pub(crate) fn write(txn: &BaseTxn<'_>, sums: &mut Sums, access: &Access) -> Result<(), Error> {
     let mut table = Rows::open(txn, TableId::Access, sums)?;
-    let (mut new, mut gone) = (rows(access), Vec::new());
+    let mut new = rows(access);
+    let mut gone = Vec::new();
     for old in table.table.iter().in_table("access")? {
         let (key, old) = old.in_table("access")?;
         match new.get(key.value()) {

@@ -106,7 +106,8 @@ impl KeptHistory {
     }
 
     pub(crate) fn decode(fields: &mut Fields<'_>) -> Result<KeptHistory, Error> {
-        let (floor, gaps_swept) = (Revision(fields.i64()?), Revision(fields.i64()?));
+        let floor = Revision(fields.i64()?);
+        let gaps_swept = Revision(fields.i64()?);
         let retention = Duration::from_secs(fields.u64()?).saturating_add(Duration::from_nanos(fields.u32()?.into()));
         let bytes_max = (fields.u8()? != 0).then_some(fields.u64()?);
         let skip = (0..fields.u64()?).map(|_| read_key(fields)).collect::<Result<_, _>>()?;

@@ -85,7 +85,8 @@ impl<'t> Rows<'t> {
 
     /// Removes a version from `history`, however many rows it has. Errors: `Corrupt` if one is missing.
     pub(crate) fn remove_version(&mut self, at: RevisionPair) -> Result<(), Error> {
-        let (place, last) = (layout::history_key(at), layout::piece_key(at, u32::MAX));
+        let place = layout::history_key(at);
+        let last = layout::piece_key(at, u32::MAX);
         let Rows { id, table, sum, txn } = self;
         let mut chain = PieceCheck::default();
         let range = place.as_slice()..=last.as_slice();

@@ -72,7 +72,8 @@ impl ValueHomes {
         }
         for (&segment, &len) in &part.segment_lens {
             if bytes.get(&segment).is_some_and(|bytes| *bytes >= len / FILL_SHARE) && self.0.len() < HOMES_MAX {
-                let (oldest, newest) = (Revision(i64::MAX), Revision(0));
+                let oldest = Revision(i64::MAX);
+                let newest = Revision(0);
                 self.0.entry(segment).or_insert_with(|| ValueHome {
                     len,
                     bytes: 0,
@@ -94,7 +95,8 @@ impl ValueHomes {
             && let Ok(at) = layout::read_history_key(key)
         {
             home.bytes += u64::from(value.len);
-            (home.oldest, home.newest) = (home.oldest.min(at.main), home.newest.max(at.main));
+            home.oldest = home.oldest.min(at.main);
+            home.newest = home.newest.max(at.main);
         }
     }
 
@@ -102,8 +104,8 @@ impl ValueHomes {
     pub(crate) fn pointer_row(&self, change: &Change, spot: LogSpot) -> Option<Row> {
         let ChangeKind::Put { value, .. } = &change.kind else { return None };
         let len = u32::try_from(value.len()).ok().filter(|_| self.0.contains_key(&spot.segment))?;
-        let (place, value) =
-            (layout::history_key(change.at), LoggedValue { spot, len, checksum: crc32fast::hash(value) });
+        let place = layout::history_key(change.at);
+        let value = LoggedValue { spot, len, checksum: crc32fast::hash(value) };
         Some((place.to_vec(), layout::pointer_row(&place, &change.key, value)))
     }
 
@@ -122,8 +124,11 @@ impl ValueHomes {
         if meta.has_homes {
             read_row(table, NAME, |fields| {
                 while !fields.is_empty() {
-                    let (segment, len, bytes) = (Position(fields.u64()?), fields.u64()?, fields.u64()?);
-                    let (oldest, newest) = (Revision(fields.i64()?), Revision(fields.i64()?));
+                    let segment = Position(fields.u64()?);
+                    let len = fields.u64()?;
+                    let bytes = fields.u64()?;
+                    let oldest = Revision(fields.i64()?);
+                    let newest = Revision(fields.i64()?);
                     homes.0.insert(segment, ValueHome { len, bytes, oldest, newest, pin: files.pin(segment) });
                 }
                 Ok(())
@@ -178,7 +183,8 @@ impl Snapshot {
         let mut left = self.homes.clone();
         self.each_row(TableId::History, |key, row| {
             let Some(value) = layout::pointer(key, row) else { return Ok(()) };
-            let (at, home) = (layout::read_history_key(key)?.main, left.0.get(&value.spot.segment));
+            let at = layout::read_history_key(key)?.main;
+            let home = left.0.get(&value.spot.segment);
             if !home.is_some_and(|home| (home.oldest..=home.newest).contains(&at) && home.bytes >= value.len.into()) {
                 return Err(Error::corrupt("meta", format!("the value of revision {at} has no home")));
             }

@@ -29,7 +29,9 @@ impl Base {
         let snapshot = self.snapshot()?;
         let mut step = CarryStep { segment, old: Vec::new(), new: Vec::new(), next: None };
         let Some(home) = snapshot.homes.0.get(&segment) else { return Ok(step) };
-        let (mut reader, mut page, mut bytes) = (snapshot.files.reader(), Page::EMPTY, 0);
+        let mut reader = snapshot.files.reader();
+        let mut page = Page::EMPTY;
+        let mut bytes = 0;
         let behind = layout::piece_key(RevisionPair::last_of(Revision(home.oldest.0 - 1)), u32::MAX);
         snapshot.rows_behind(TableId::History, &behind, |key, row| {
             let (at, piece) = layout::read_place(key)?;
@@ -54,7 +56,8 @@ impl Base {
     /// Commits a step; no commit may lie between its plan and this. Errors, all fatal: `Io`, `Corrupt`.
     pub(crate) fn carry(&self, step: &CarryStep) -> Result<(), Error> {
         self.commit(|txn, before| {
-            let (mut meta, mut history) = (*before, Rows::open(txn, TableId::History, &before.sums)?);
+            let mut meta = *before;
+            let mut history = Rows::open(txn, TableId::History, &before.sums)?;
             step.old.iter().try_for_each(|key| history.remove_known(key))?;
             history.fill_gap(&step.new)?;
             history.close(&mut meta.sums);

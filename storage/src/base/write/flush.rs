@@ -110,7 +110,8 @@ pub(crate) fn write_changes(txn: &BaseTxn<'_>, before: &Meta, part: &PartData, h
 
 /// Asserts that the part follows base and lists each change both by key and in revision order.
 fn assert_continues(before: &Meta, part: &PartData) {
-    let (old, new) = (&before.applied, &part.applied);
+    let old = &before.applied;
+    let new = &part.applied;
     assert!(new.position >= old.position, "a part ends at {}, base is at {}", new.position, old.position);
     assert!(new.compacted >= old.compacted, "the compacted revision goes back");
     if let Some(first) = part.changes.first() {
@@ -166,7 +167,8 @@ fn write_history(
         history.remove_version(at)?;
     }
     let mut page = Page::last_of(&history.table)?;
-    let (mut rows, mut bytes) = (Vec::new(), 0);
+    let mut rows = Vec::new();
+    let mut bytes = 0;
     let mut spots = part.spots.iter().take_while(|_| values == LargeValues::Leave).peekable();
     for (number, change) in part.changes.iter().enumerate() {
         let spot = spots.next_if(|(of, _)| *of == number);

@@ -114,7 +114,8 @@ fn to_visit(history: &Rows<'_>, cursor: RevisionPair, upto: Revision, rows_max: 
     if cursor.main > upto {
         return Ok(visits);
     }
-    let (start, end) = (layout::history_key(cursor), layout::history_key(RevisionPair::last_of(upto)));
+    let start = layout::history_key(cursor);
+    let end = layout::history_key(RevisionPair::last_of(upto));
     for row in history.table.range::<&[u8]>(start.as_slice()..=end.as_slice()).in_table("history")? {
         Pacer::yield_to_others();
         let (place, row) = row.in_table("history")?;
@@ -141,13 +142,15 @@ fn outdated(
     visit: &Visit,
     compacted: Revision,
 ) -> Result<(Vec<KeyRow>, Vec<VersionSummary>), Error> {
-    let (start, end) = (layout::index_key(prefix, visit.at), layout::after_key(prefix));
+    let start = layout::index_key(prefix, visit.at);
+    let end = layout::after_key(prefix);
     let goes = |at: RevisionPair| match at.cmp(&visit.at) {
         Ordering::Greater => false,
         Ordering::Equal => visit.tombstone && at.main < compacted,
         Ordering::Less => at.main < visit.at.main || at.main < compacted,
     };
-    let (mut rows, mut outdated) = (Vec::new(), Vec::new());
+    let mut rows = Vec::new();
+    let mut outdated = Vec::new();
     for row in index.table.range::<&[u8]>(start.as_slice()..end.as_slice()).in_table("index")? {
         let (place, row) = row.in_table("index")?;
         let row = KeyRow::read(place.value(), row.value())?;

@@ -50,9 +50,11 @@ impl Page {
     /// not, so a break in the addresses marks the start of the page.
     pub(crate) fn last_of(table: &Table<'_, &'static [u8], &'static [u8]>) -> Result<Page, Error> {
         let mut end = table.upper_bound(Bound::<&[u8]>::Unbounded).in_table("history")?;
-        let (mut page, mut behind) = (Page::EMPTY, None);
+        let mut page = Page::EMPTY;
+        let mut behind = None;
         while let Some((key, row)) = end.prev().in_table("history")? {
-            let (place, bytes) = (row.value().as_ptr_range(), row.value().len());
+            let place = row.value().as_ptr_range();
+            let bytes = row.value().len();
             if behind.is_some_and(|behind| !ptr::eq(place.end, behind)) {
                 break;
             }

@@ -19,7 +19,8 @@ impl Committer {
         loop {
             let (flushing, out_of_room, fill) = {
                 let head = self.shared.published();
-                let (flushing, fill) = (head.sources.frozen.is_some(), self.bounds.fill(&head.sources.active));
+                let flushing = head.sources.frozen.is_some();
+                let fill = self.bounds.fill(&head.sources.active);
                 Pacer::set_fill(if flushing { fill } else { 0.0 });
                 (flushing, head.out_of_room, fill)
             };

@@ -39,7 +39,9 @@ pub(super) fn decide(sources: &Sources, current: Revision, commands: &[Queued]) 
         return Ok(Vec::new());
     }
     let mut verdicts = Vec::with_capacity(commands.len());
-    let (mut written, mut spent, mut left) = (WrittenKeys::default(), 0, 0);
+    let mut written = WrittenKeys::default();
+    let mut spent = 0;
+    let mut left = 0;
     for queued in commands {
         let verdict = match conditional(&queued.command) {
             None => Verdict::AsItIs,
@@ -176,7 +178,8 @@ mod tests {
     use crate::fs::sim::SimFs;
 
     fn put(key: &str) -> Op {
-        let (key, value) = (Key::new(key.to_owned()).unwrap(), PutValue::Set("value".into()));
+        let key = Key::new(key.to_owned()).unwrap();
+        let value = PutValue::Set("value".into());
         Op::Put(Put { key, value, lease: PutLease::Detach, prev_kv: false })
     }
 

@@ -329,7 +329,9 @@ impl Committer {
             }
         }
         let digest = self.state.applied.digest.chain(&stored.bytes);
-        let (header, position, len) = (&frame.header, stored.position, self.log.frame_bytes(stored.bytes.len()));
+        let header = &frame.header;
+        let position = stored.position;
+        let len = self.log.frame_bytes(stored.bytes.len());
         self.apply(&Incoming { header, position, digest, commands: &commands, len }, batch)
     }
 

@@ -44,9 +44,11 @@ impl Committer {
     ) -> Result<(), Refused> {
         let bytes = Bytes::copy_from_slice(frame.stamp(self.log.id(), Position(0)));
         let again = PROPOSE_AGAIN.saturating_mul(u32::try_from(1 + bytes.len() / AGAIN_BYTES).unwrap_or(u32::MAX));
-        let (begun, mut proposed) = (self.shared.clock.monotonic(), None);
+        let begun = self.shared.clock.monotonic();
+        let mut proposed = None;
         while !self.shared.queue.is_cut_off() {
-            let (standing, now) = (colleagues.standing(), self.shared.clock.monotonic());
+            let standing = colleagues.standing();
+            let now = self.shared.clock.monotonic();
             if proposed.is_none_or(|(then, at)| then != standing || now >= at + again) {
                 colleagues.propose(bytes.clone());
                 proposed = Some((standing, now));

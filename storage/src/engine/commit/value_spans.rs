@@ -47,7 +47,8 @@ impl ValueSpotter {
     /// Finds the values of the part's changes, from `first` on, in the frame that begins at `start`. It compares their
     /// bytes, so it needs to know nothing about commands and their outcomes.
     pub(super) fn find(&self, frame: &[u8], start: LogSpot, part: &PartData, first: usize) -> Vec<(usize, LogSpot)> {
-        let (mut found, mut spans) = (Vec::new(), self.spans.iter());
+        let mut found = Vec::new();
+        let mut spans = self.spans.iter();
         for (number, change) in part.changes.iter().enumerate().skip(first) {
             let mut rest = spans.clone();
             if let ChangeKind::Put { value, .. } = &change.kind

@@ -49,7 +49,8 @@ const RETRY_SOON: Duration = Duration::from_millis(50);
 /// Runs until the keyspace ends. `sweep_rows` bounds the rows that one sweep step visits.
 pub(crate) fn run(shared: &Shared, ended: &dyn Fn() -> bool, scrub: ScrubRun, sweep_rows: &RangeInclusive<usize>) {
     Pacer::enter_background();
-    let (rewrite, rows) = (RewriteRun::default(), *sweep_rows.start());
+    let rewrite = RewriteRun::default();
+    let rows = *sweep_rows.start();
     let mut thread = Maintenance {
         shared,
         rewrite,
@@ -246,7 +247,8 @@ impl Next {
 /// needed.
 pub(crate) fn flush_part(shared: &Shared, part: &Part, garbage: Garbage, values: LargeValues) -> Result<(), Error> {
     failpoint!(Reserve, |_| Err(Error::NoSpace));
-    let (base, data) = (shared.base(), part.read());
+    let base = shared.base();
+    let data = part.read();
     let garbage = base.reserve(&data, garbage)?;
     failpoint!(Flush, Err);
     let begun = shared.clock.monotonic();
@@ -264,7 +266,8 @@ pub(crate) fn flush_part(shared: &Shared, part: &Part, garbage: Garbage, values:
 /// previous one. Either is safe, even while a replay is at a lower compacted revision: the state never depends on swept
 /// versions.
 fn sweep(shared: &Shared, compacted: Revision, within: &RangeInclusive<usize>, rows: &mut usize) -> Result<(), Error> {
-    let (base, begun) = (shared.base(), shared.clock.monotonic());
+    let base = shared.base();
+    let begun = shared.clock.monotonic();
     failpoint!(Sweep, Err);
     // Where room is scarce a smaller step may fit.
     *rows = base.reserve_sweep(*rows)?;

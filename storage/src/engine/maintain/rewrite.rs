@@ -175,7 +175,8 @@ impl RewriteRun {
     /// Abandons the running copy and refuses all rewrite requests, because a flush or sweep needs the disk space.
     pub(crate) fn abandon_for_room(&mut self, shared: &Shared) {
         let base = shared.base();
-        let (needed, free) = (base.room_to_rewrite(), base.free_bytes().unwrap_or_default());
+        let needed = base.room_to_rewrite();
+        let free = base.free_bytes().unwrap_or_default();
         if let Some(running) = self.running.take() {
             running.rewrite.abandon();
         }

@@ -77,7 +77,8 @@ impl SimFile {
             lock(&self.node).write(offset, &data.get(..taken).unwrap_or(data).into(), way);
             return Err(fault::error_of(FaultKind::Partial));
         }
-        let (data, mut node) = (data.into(), lock(&self.node));
+        let data = data.into();
+        let mut node = lock(&self.node);
         node.write(offset, &data, way);
         state.record_way(&self.path, node.id, way, || Deed::Write(offset, data));
         Ok(())

@@ -220,7 +220,9 @@ impl LocalLog {
             return Err(AppendError::TooLarge { size: frame.len(), limit });
         }
         self.roll_if_full(frame.len(), digest)?;
-        let (position, offset, layout) = (self.end, self.offset, self.active().header.layout);
+        let position = self.end;
+        let offset = self.offset;
+        let layout = self.active().header.layout;
         let need = layout.stretch(frame.len());
         let zeros = self.zeros_ahead(need as u64);
         self.sectors.fill(need + zeros, |sectors| {
@@ -418,7 +420,8 @@ impl LocalLog {
     /// Ensures that a frame of `len` bytes fits into the last segment. Writes nothing of the frame.
     fn roll_if_full(&mut self, len: usize, digest: Digest) -> Result<(), AppendError> {
         let active = self.active().header;
-        let (layout, fits) = (self.layout(), self.offset + active.layout.stretch(len) as u64 <= active.len);
+        let layout = self.layout();
+        let fits = self.offset + active.layout.stretch(len) as u64 <= active.len;
         // A large frame begins its segment: only there does a start expect so long a torn tail.
         let fits = fits && (len <= MAX_FRAME_LEN || (self.offset == FRAMES_AT && active.layout.serves_as(layout)));
         if fits && active.layout.serves_as(layout) {
@@ -456,7 +459,9 @@ impl LocalLog {
         let fits = self.spares.iter().enumerate().filter(|(_, spare)| spare.len >= len);
         let spare = fits.min_by_key(|(_, spare)| spare.len).map(|(number, _)| number);
         let spare = spare.map(|number| self.spares.swap_remove(number));
-        let (log, first, fs) = (self.id, self.end, &*self.fs);
+        let log = self.id;
+        let first = self.end;
+        let fs = &*self.fs;
         let header = Header::of_new_file(log, first, digest, len, self.sector_bytes);
         // An active segment without frames has the new segment's name, so it is replaced.
         let in_place = self.segments.last().is_some_and(|active| active.header.first == first);

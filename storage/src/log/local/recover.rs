@@ -170,7 +170,8 @@ impl LogWalk {
                 Err(reason) => return Ok(reason),
             };
             if found.head.log != self.log || found.head.position != self.position {
-                let (log, position) = (found.head.log, found.head.position);
+                let log = found.head.log;
+                let position = found.head.position;
                 let reason = format!("frame {position} of log {log}, expected {} of {}", self.position, self.log);
                 return Err(Error::corrupt(place(&segment.path, self.offset), reason));
             }
@@ -298,13 +299,15 @@ impl RecoveryPlan {
         let Some(active) = self.segments.last() else { return Ok(spares) };
         failpoint!(CutTail, Err);
         if let Some(range) = &self.cut {
-            let (mut zeros, len) = (Aligned::default(), usize::try_from(range.end - range.start).unwrap_or(0));
+            let mut zeros = Aligned::default();
+            let len = usize::try_from(range.end - range.start).unwrap_or(0);
             zeros.fill(len, |zeros| zeros.resize(zeros.len() + len, 0));
             let cut = active.file.write_direct(range.start, &zeros);
             cut.map_err(|error| error_at("cutting a torn frame from", &active.path, &error))?;
         }
         let Some((offset, frame)) = &self.last else { return active.confirm_header().map(|()| spares) };
-        let (mut sectors, layout) = (Aligned::default(), active.header.layout);
+        let mut sectors = Aligned::default();
+        let layout = active.header.layout;
         sectors.fill(layout.stretch(frame.len()), |sectors| layout.spread(frame, sectors));
         let filled = sectors.get(..layout.filled(frame.len())).unwrap_or_default();
         let is_there = active.file.is_on_disk(*offset, filled);

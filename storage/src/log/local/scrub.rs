@@ -158,7 +158,8 @@ impl LogScrub {
                 return Ok(Walked::Pause(at));
             }
             let found = window.frame(at.offset)?.and_then(|found| {
-                let (log, position) = (found.head.log, found.head.position);
+                let log = found.head.log;
+                let position = found.head.position;
                 let right = log == self.id && position == at.next;
                 if right { Ok(found) } else { Err(format!("frame {position} of log {log}, expected {}", at.next)) }
             });

@@ -173,7 +173,8 @@ impl Layout {
 
     /// Encodes a frame as sectors and appends them to `out`.
     pub(super) fn spread(self, frame: &[u8], out: &mut Vec<u8>) {
-        let (begin, mut tag) = (out.len(), TAG_FIRST);
+        let begin = out.len();
+        let mut tag = TAG_FIRST;
         for piece in frame.chunks(self.room()) {
             let start = out.len();
             match self {
@@ -234,7 +235,8 @@ pub(super) fn stretch_of_data(offset: u64, len: usize) -> (u64, usize) {
 
 /// Those bytes, out of those sectors.
 pub(super) fn data_in(sectors: &[u8], offset: u64, len: usize) -> Vec<u8> {
-    let (mut data, mut skip) = (Vec::with_capacity(len), within_sector(offset));
+    let mut data = Vec::with_capacity(len);
+    let mut skip = within_sector(offset);
     for sector in sectors.chunks(SECTOR) {
         let piece = sector.get(LEAD + std::mem::take(&mut skip)..).unwrap_or_default();
         data.extend_from_slice(piece.get(..len - data.len()).unwrap_or(piece));

@@ -198,7 +198,8 @@ fn decode(sector: &[u8]) -> Result<HeaderSector, Error> {
     let Some(layout) = layout.filter(|_| is_zero(padding)) else {
         return damaged("it has what no header has");
     };
-    let (log, first) = (LogId(rest.le_u64()?), Position(rest.le_u64()?));
+    let log = LogId(rest.le_u64()?);
+    let first = Position(rest.le_u64()?);
     Ok(HeaderSector::Valid(Header { log, first, digest: Digest(rest.array()?), len: rest.le_u64()?, layout }))
 }
 

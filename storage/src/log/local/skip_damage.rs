@@ -55,7 +55,8 @@ pub(super) fn inspect(fs: &dyn FileSystem, dir: &Path, log: LogId, held: Held, d
     let (needed, unfinished, unreadable) = needed(fs, dir, log, names.get(older..).unwrap_or_default())?;
     let mut walk = LogWalk::new(log, next, held.digest);
     let mut begin = Begin { first: next, digest: held.digest, segment: next, offset: FRAMES_AT };
-    let (mut tail, mut stop) = (Tail::Clean, None);
+    let mut tail = Tail::Clean;
+    let mut stop = None;
     let nexts = needed.iter().skip(1).map(Some).chain([None]);
     for (number, (segment, after)) in needed.iter().zip(nexts).enumerate() {
         let walked = match number {

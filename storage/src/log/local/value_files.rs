@@ -50,7 +50,9 @@ pub(crate) struct ValueFiles {
 impl ValueFiles {
     /// Those of a database file.
     pub(crate) fn beside(fs: &Arc<dyn FileSystem>, base: &Path) -> Arc<ValueFiles> {
-        let (pins, appended, closed) = Default::default();
+        let pins = Default::default();
+        let appended = Default::default();
+        let closed = Default::default();
         Arc::new(ValueFiles { fs: Arc::clone(fs), dir: base.with_file_name(LOG_DIRECTORY), pins, appended, closed })
     }
 

@@ -165,7 +165,8 @@ impl Window {
 
     /// The offset of the first sector from `offset` on that is not blank.
     pub(super) fn first_written(&mut self, offset: u64) -> Result<Option<u64>, Error> {
-        let (layout, mut at) = (self.layout, offset);
+        let layout = self.layout;
+        let mut at = offset;
         while let Some(sector) = self.get(at, SECTOR)? {
             if layout.kind(sector) != SectorKind::Blank {
                 return Ok(Some(at));

@@ -157,7 +157,10 @@ impl BlockHeader {
     /// Reads the fields of a block header. Errors: `Corrupt`.
     pub(super) fn decode(bytes: [u8; BLOCK_HEADER_LEN]) -> Result<BlockHeader, Error> {
         let mut fields = Fields::new("snapshot", &bytes);
-        let (kind, number, len, checksum) = (fields.le_u32()?, fields.le_u32()?, fields.le_u32()?, fields.le_u32()?);
+        let kind = fields.le_u32()?;
+        let number = fields.le_u32()?;
+        let len = fields.le_u32()?;
+        let checksum = fields.le_u32()?;
         let len = usize::try_from(len).unwrap_or(usize::MAX);
         if len > CONTENT_MAX {
             return Err(wrong(format!("a block of {len} bytes, {CONTENT_MAX} at most")));
@@ -243,9 +246,13 @@ fn read_changes(fields: &mut Fields<'_>, content: &Bytes, found: &mut SnapshotEn
         let whole = fields.peek();
         let at = RevisionPair { main: Revision(fields.le_i64()?), sub: fields.le_i64()? };
         let [kind] = fields.array()?;
-        let (key_len, value_len) = (fields.le_u32()?, fields.le_u32()?);
-        let (create, version, lease) = (Revision(fields.le_i64()?), fields.le_i64()?, fields.le_i64()?);
-        let (key, value) = (fields.take(key_len.into())?, fields.take(value_len.into())?);
+        let key_len = fields.le_u32()?;
+        let value_len = fields.le_u32()?;
+        let create = Revision(fields.le_i64()?);
+        let version = fields.le_i64()?;
+        let lease = fields.le_i64()?;
+        let key = fields.take(key_len.into())?;
+        let value = fields.take(value_len.into())?;
         let kind = match kind {
             0 if (create.0, version, lease) == (0, 0, 0) && value.is_empty() => ChangeKind::Tombstone,
             1 => ChangeKind::Put { create, version, lease, value: content.slice_ref(value) },

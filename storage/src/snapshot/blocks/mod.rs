@@ -46,7 +46,8 @@ impl BlockFile {
         let mut walk = SnapshotWalk::default();
         let info = walk.all(&Source { file: &*file, len }, skip_hash_check)?;
         let SnapshotWalk { format, leases, alarms, mark_blocks, blocks, revisions, .. } = walk;
-        let (leases, has_hash) = (leases.into_iter().map(imported).collect(), !len.is_multiple_of(ALIGNMENT));
+        let leases = leases.into_iter().map(imported).collect();
+        let has_hash = !len.is_multiple_of(ALIGNMENT);
         let contents = FileContents { info, revisions, has_hash, leases, alarms, ..FileContents::default() };
         Ok((BlockFile { file, info, format, mark_blocks, blocks }, contents))
     }

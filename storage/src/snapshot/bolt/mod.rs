@@ -127,7 +127,8 @@ impl Bolt {
         let size = u64::from(self.page_size);
         let mut head = [0; HEADER_LEN];
         self.read(id, id * size, &mut head)?;
-        let (own, overflow) = (number::<8>(&head, 0)?, number::<4>(&head, 12)?);
+        let own = number::<8>(&head, 0)?;
+        let overflow = number::<4>(&head, 12)?;
         if own != id {
             return wrong(format!("it says that it is page {own}"));
         }

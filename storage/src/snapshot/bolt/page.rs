@@ -41,7 +41,8 @@ pub(super) struct Page {
 impl Page {
     /// Checks kind and size. An error names the page, as all errors here.
     pub(super) fn new(id: u64, bytes: Bytes, rest: Option<PageRest>) -> Result<Page, String> {
-        let (kind, count) = (number::<2>(&bytes, 8)?, number::<2>(&bytes, 10)?);
+        let kind = number::<2>(&bytes, 8)?;
+        let count = number::<2>(&bytes, 10)?;
         if kind != BRANCH && kind != LEAF {
             return Err(format!("page {id}: kind {kind} where a branch or a leaf was expected"));
         }
@@ -63,11 +64,15 @@ impl Page {
     pub(super) fn leaf(&self, index: usize) -> Result<(Bytes, Bytes, bool), String> {
         let at = HEADER_LEN + index * ELEMENT_LEN;
         let field = |number_at: usize| number::<4>(&self.bytes, at + number_at);
-        let (flags, offset, key_len, value_len) = (field(0)?, field(4)?, field(8)?, field(12)?);
+        let flags = field(0)?;
+        let offset = field(4)?;
+        let key_len = field(8)?;
+        let value_len = field(12)?;
         if flags > BUCKET {
             return Err(format!("page {}, element {index}: flags {flags}", self.id));
         }
-        let (key, value) = (self.slice(index, offset, key_len)?, self.slice(index, offset + key_len, value_len)?);
+        let key = self.slice(index, offset, key_len)?;
+        let value = self.slice(index, offset + key_len, value_len)?;
         Ok((key, value, flags == BUCKET))
     }
 

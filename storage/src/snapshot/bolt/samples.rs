@@ -71,11 +71,14 @@ impl Writer {
     /// As many elements a page as fit, one at least.
     fn split<'a>(&self, elements: &'a [Element]) -> Vec<&'a [Element]> {
         let size = |element: &Element| 16 + element.1.len() + element.2.len();
-        let (mut runs, mut from, mut used) = (Vec::new(), 0, HEADER_LEN);
+        let mut runs = Vec::new();
+        let mut from = 0;
+        let mut used = HEADER_LEN;
         for (index, element) in elements.iter().enumerate() {
             if index > from && used + size(element) > self.page_size {
                 runs.push(&elements[from..index]);
-                (from, used) = (index, HEADER_LEN);
+                from = index;
+                used = HEADER_LEN;
             }
             used += size(element);
         }

@@ -187,7 +187,8 @@ impl BoltWriter {
 
     /// Writes the header of a page and returns the page's number.
     fn begin_page(&mut self, kind: u64, elements: usize, data_len: usize) -> u64 {
-        let (page, run) = (self.next_page, (HEADER_LEN + elements * ELEMENT_LEN + data_len).div_ceil(PAGE_LEN));
+        let page = self.next_page;
+        let run = (HEADER_LEN + elements * ELEMENT_LEN + data_len).div_ceil(PAGE_LEN);
         self.out.reserve(run * PAGE_LEN);
         self.out.extend(page.to_le_bytes());
         self.out.extend([narrow(kind), narrow(elements)].map(u16::to_le_bytes).as_flattened());

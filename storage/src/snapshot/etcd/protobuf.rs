@@ -49,7 +49,8 @@ pub(super) struct StoredMessage<'a> {
 
 impl<'a> StoredMessage<'a> {
     pub(super) fn read(bytes: &'a [u8]) -> Result<StoredMessage<'a>, String> {
-        let (mut message, mut rest) = (StoredMessage::default(), Fields::new("a message", bytes));
+        let mut message = StoredMessage::default();
+        let mut rest = Fields::new("a message", bytes);
         while !rest.is_empty() {
             if message.numbers.len() + message.items.len() == FIELDS_MAX {
                 return Err(format!("a message with more than {FIELDS_MAX} fields"));

@@ -35,7 +35,8 @@ impl EtcdFile {
         size_bytes: u64,
         skip_hash_check: bool,
     ) -> Result<(EtcdFile, FileContents), Error> {
-        let (len, hash_len) = (size_bytes - size_bytes % ALIGNMENT, size_bytes % ALIGNMENT);
+        let len = size_bytes - size_bytes % ALIGNMENT;
+        let hash_len = size_bytes % ALIGNMENT;
         if len == 0 || ![0, HASH_LEN as u64].contains(&hash_len) {
             return Err(wrong(format!(
                 "{size_bytes} bytes: neither a snapshot nor a database file of etcd, or it is cut short"
@@ -58,7 +59,8 @@ impl EtcdFile {
                 .alarms
                 .push(RaisedAlarm { member: Some(alarm.member).filter(|id| Some(*id) != own), kind: alarm.kind });
         }
-        (contents.info.leases, contents.info.alarms) = (contents.leases.len() as u64, contents.alarms.len() as u64);
+        contents.info.leases = contents.leases.len() as u64;
+        contents.info.alarms = contents.alarms.len() as u64;
         etcd.checksum = etcd.count_changes(&mut contents, own.is_none())?;
         Ok((etcd, contents))
     }
@@ -100,7 +102,8 @@ impl EtcdFile {
     }
 
     fn read_compacted(&self) -> Result<Revision, Error> {
-        let (mut finished, mut scheduled) = (None, None);
+        let mut finished = None;
+        let mut scheduled = None;
         self.each("meta", |key, value| {
             match key {
                 b"storageVersion" => check_version(value)?,
@@ -114,7 +117,8 @@ impl EtcdFile {
     }
 
     fn read_access(&self) -> Result<Access, Error> {
-        let (mut enabled, mut revision) = (false, 0);
+        let mut enabled = false;
+        let mut revision = 0;
         self.each("auth", |key, value| {
             match key {
                 b"authEnabled" => enabled = value == [1],
@@ -134,7 +138,9 @@ impl EtcdFile {
     /// Reads the bucket `sternpost` and returns the member that wrote the file. Once an etcd has served the file, only
     /// the marks are still true.
     fn read_own(&self, contents: &mut FileContents) -> Result<Option<MemberId>, Error> {
-        let (info, leases, mut member) = (&mut contents.info, &mut contents.leases, None);
+        let info = &mut contents.info;
+        let leases = &mut contents.leases;
+        let mut member = None;
         self.each("sternpost", |key, value| match value.first_chunk().map(|format| u64::from_be_bytes(*format)) {
             Some(format) if key == [rows::SUMMARY] && format > rows::FORMAT => Err(newer(format, rows::FORMAT)),
             _ => Ok(()),
@@ -151,8 +157,10 @@ impl EtcdFile {
                 }
                 [rows::SUMMARY] => {
                     let [_, cluster, id, created_ms, keys] = rows::read_numbers(value).map_err(wrong)?;
-                    (info.cluster, info.created_ms, info.keys, member) =
-                        (cluster, created_ms, keys, Some(MemberId(id)));
+                    info.cluster = cluster;
+                    info.created_ms = created_ms;
+                    info.keys = keys;
+                    member = Some(MemberId(id));
                 }
                 _ => return Err(wrong(format!("unknown entry {}", rows::shown(key)))),
             }
@@ -163,7 +171,9 @@ impl EtcdFile {
 
     /// Counts the changes and returns their checksum. Counting keys takes 20 to 40 bytes of memory for each.
     fn count_changes(&self, contents: &mut FileContents, count_keys: bool) -> Result<u32, Error> {
-        let (info, mut living, mut last) = (&mut contents.info, HashSet::new(), Revision(0));
+        let info = &mut contents.info;
+        let mut living = HashSet::new();
+        let mut last = Revision(0);
         info.revision = info.compacted.max(Revision::FIRST);
         let checksum = self.each_record(|record| {
             let change = match record {
@@ -226,13 +236,15 @@ fn number(bytes: &[u8]) -> Result<u64, Error> {
 /// The SHA-256 of the first `len` bytes. `compare` demands that the same hash follows them.
 fn hash(file: &dyn File, len: u64, compare: bool) -> Result<[u8; HASH_LEN], Error> {
     let read = |at, part: &mut [u8]| file.read_at(at, part).map_err(|error| Error::io("reading a snapshot", &error));
-    let (mut hasher, mut buffer) = (Sha256::new(), Vec::new());
+    let mut hasher = Sha256::new();
+    let mut buffer = Vec::new();
     for at in (0..len).step_by(HASH_STEP) {
         buffer.resize(usize::try_from(len - at).unwrap_or(HASH_STEP).min(HASH_STEP), 0);
         read(at, &mut buffer)?;
         hasher.update(&buffer);
     }
-    let (found, mut carried): ([u8; HASH_LEN], _) = (hasher.finalize().into(), [0; HASH_LEN]);
+    let found: [u8; HASH_LEN] = hasher.finalize().into();
+    let mut carried = [0; HASH_LEN];
     if compare {
         read(len, &mut carried)?;
         if found != carried {
@@ -249,7 +261,8 @@ fn compacted(finished: Option<i64>, scheduled: Option<i64>) -> Revision {
 }
 
 fn check_version(value: &[u8]) -> Result<(), Error> {
-    let (text, shown) = (String::from_utf8_lossy(value), rows::shown(value));
+    let text = String::from_utf8_lossy(value);
+    let shown = rows::shown(value);
     let mut numbers = text.split('.').map(str::parse::<u64>);
     match (numbers.next(), numbers.next()) {
         (Some(Ok(major)), Some(Ok(minor))) if (major, minor) <= STORAGE_VERSION => Ok(()),

@@ -126,7 +126,9 @@ pub(super) fn push_lease(out: &mut Vec<u8>, lease: &ImportedLease) {
 
 pub(super) fn read_lease(key: &[u8], value: &[u8]) -> Result<ImportedLease, String> {
     let stored = StoredMessage::read(value)?;
-    let (id, ttl, left) = (LeaseId(stored.number(1)), stored.number(2).max(1), stored.number(3));
+    let id = LeaseId(stored.number(1));
+    let ttl = stored.number(2).max(1);
+    let left = stored.number(3);
     if key != id.0.to_be_bytes() {
         return Err(format!("lease {id} under another id"));
     }
@@ -164,7 +166,8 @@ pub(super) fn auth(access: &Access) -> Vec<BucketRow> {
 }
 
 pub(super) fn user((name, user): (&str, &User)) -> BucketRow {
-    let (mut value, mut options) = (Vec::new(), Vec::new());
+    let mut value = Vec::new();
+    let mut options = Vec::new();
     push_bytes(&mut value, 1, name.as_bytes());
     push_bytes(&mut value, 2, user.password.as_ref().map_or(&[], |hash| &hash.0));
     user.roles.iter().for_each(|role| push_item(&mut value, 3, role.as_bytes()));

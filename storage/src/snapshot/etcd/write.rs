@@ -41,8 +41,10 @@ impl EtcdWriter {
             ("members", Vec::new()),
             ("members_removed", Vec::new()),
         ];
-        let (records, leases) = (stored.versions + 1, state.leases.len() as u64);
-        let (own, overhead) = (leases + stored.marks + 1, rows::change_overhead_max(state.revision));
+        let records = stored.versions + 1;
+        let leases = state.leases.len() as u64;
+        let own = leases + stored.marks + 1;
+        let overhead = rows::change_overhead_max(state.revision);
         let later = [
             BucketSize {
                 entries: records,
