@@ -1,11 +1,23 @@
 //! The etcd v3 API over a keyspace: flags, the edge and the services, with [`run`] to start them.
 //!
-//! - `flags` turns the command line and the environment into one `Settings`; nothing below it reads either.
-//! - `edge` owns sockets, HTTP limits and what is answered before a service is reached.
-//! - `run` reads top-down: settings, runtime, bind, open, serve, wait, drain with a deadline.
-//! - `pages` are what is not gRPC, `metrics` what one of them tells.
-//! - `services` answer the calls; `convert` is the one place where wire types and storage types meet, `status` the one that
-//!   knows gRPC codes, `codec` the one that turns bytes into messages.
+//! A room imports only from rooms below it in this list.
+//!
+//! - `server`: the life of the process. It reads top-down: settings, bind, open, serve, drain.
+//! - `flags`: the command line and the environment as one `Settings`.
+//! - `commands`: everything but the server, such as `snapshot`, `import` and `undo`.
+//! - `ui`: the page for browsers.
+//! - `history_client`: a client of the kept history, for that page and the commands.
+//! - `services`: the calls of the API.
+//! - `upkeep`: automatic compaction, rewriting and scrubbing.
+//! - `pages`: health, metrics and the version over plain HTTP.
+//! - `members`: the seam between a single node and a member; a member's start and its connections.
+//! - `auth`: the gate for every call, tokens and passwords.
+//! - `edge`: sockets, TLS, connections and the JSON gateway.
+//! - `metrics`: the figures for Prometheus.
+//! - `memory`: the memory budget of requests.
+//! - `wire`: messages, their conversion, and gRPC codes.
+//! - `threads`: threads for short blocking calls.
+//! - `units`: the grammar of numbers, durations and sizes.
 
 use std::process::ExitCode;
 

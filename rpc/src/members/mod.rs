@@ -1,4 +1,4 @@
-//! A server as one member of several: its connections to the others, and the calls that need the leader.
+//! A server alone or as one member of several: its start, its connections to the others, and the calls that need the leader.
 
 mod comparison;
 mod connection_tasks;
@@ -6,15 +6,21 @@ mod dial;
 mod erasure;
 mod gate;
 mod membership;
+mod node;
 mod peer_server;
 mod peers;
 mod protocol;
 mod settings;
+mod single;
+mod start_error;
 mod startup;
 
 pub(crate) use erasure::erase_here;
 pub(crate) use gate::MemberGate;
 pub(crate) use membership::Membership;
+pub(crate) use node::Node;
 pub(crate) use protocol::KeysHash;
 pub(crate) use settings::{MemberSettings, PeerTrust};
-pub(crate) use startup::{FETCH_STATE, leave_cluster, start};
+pub(crate) use single::SingleNode;
+pub(crate) use start_error::StartError;
+pub(crate) use startup::{FETCH_STATE, Opening, leave_cluster, start};

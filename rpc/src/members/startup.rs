@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use cluster::{ClusterHandle, Departure, MemberTable, NodeSettings, RaftStore, SharedLog, TICKS_PER_HEARTBEAT};
+use cluster::{ClusterHandle, MemberTable, NodeSettings, RaftStore, SharedLog, TICKS_PER_HEARTBEAT};
 use futures_util::stream;
 use storage::log::Log;
 use storage::{Environment, Error, Keyspace, LogId, MemberDirectory, MemberId, Options, Position};
@@ -19,6 +19,7 @@ use super::peer_server;
 use super::peers::Peers;
 use super::protocol::{KeysHash, LARGE_BYTES, PacketStream, PeerAnswer, PeerGreeting, PeerQuestion, PeerRefusal};
 use super::settings::{MemberSettings, cluster_id};
+use super::start_error::StartError;
 use crate::auth::{TokenSettings, Tokens};
 use crate::edge::{self, Doors, Tls};
 use crate::metrics::Metrics;
@@ -28,14 +29,20 @@ pub(crate) const FETCH_STATE: &str = "STERNPOST_FETCH_STATE";
 /// How long a member asks for the state before it gives up, and how long each piece may take.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(60);
 
+/// What a start needs beside the settings of a member.
+pub(crate) struct Opening<'a> {
+    pub(crate) dir: &'a Path,
+    pub(crate) options: Options,
+    pub(crate) environment: &'a Environment,
+    pub(crate) tokens: TokenSettings,
+    pub(crate) metrics: Arc<Metrics>,
+    /// Hashes the keys at a revision. Blocks.
+    pub(crate) hash: fn(&Keyspace, i64) -> Option<KeysHash>,
+}
+
 /// Opens the directory as a member's and serves the peer URLs until the process ends. Blocks; needs a runtime.
-pub(crate) fn start(
-    (dir, options, environment): (&Path, Options, &Environment),
-    mut settings: MemberSettings,
-    tokens: TokenSettings,
-    metrics: Arc<Metrics>,
-    hash: fn(&Keyspace, i64) -> Option<KeysHash>,
-) -> Result<Arc<Membership>, Departure> {
+pub(crate) fn start(opening: Opening<'_>, mut settings: MemberSettings) -> Result<Arc<Membership>, StartError> {
+    let Opening { dir, options, environment, tokens, metrics, hash } = opening;
     let tail_bytes = 2 * options.recent_bytes as u64;
     // The lock rewrites the directory of a single node, and a start that is refused must change nothing.
     if MemberDirectory::is_single_node(dir, environment)? {
@@ -44,7 +51,7 @@ pub(crate) fn start(
     let directory = MemberDirectory::lock(dir, options, environment)?;
     // A port in use must not leave a founded cluster or certificates behind. Others would wait at a port that is not served yet.
     drop(bind(&settings)?);
-    let tls = load_tls(&settings).map_err(Departure::Failed)?;
+    let tls = load_tls(&settings).map_err(StartError::Refused)?;
     settings.trust.rules.clone_from(&tls);
     let MemberStart { directory, store, own, .. } = MemberStart::new(directory, &settings)?.prepare()?;
     let listeners = bind(&settings)?;
@@ -76,22 +83,22 @@ pub(crate) fn start(
 }
 
 /// Every reason not to turn a single node into a member that can be known without its directory.
-fn check_conversion(settings: &MemberSettings) -> Result<(), Departure> {
+fn check_conversion(settings: &MemberSettings) -> Result<(), StartError> {
     check_alone(settings)?;
     if let Some(tls) = &settings.tls {
-        tls.check().map_err(Departure::Failed)?;
-        settings.trust.config().map_err(Departure::Failed)?;
+        tls.check().map_err(StartError::Refused)?;
+        settings.trust.config().map_err(StartError::Refused)?;
     }
     bind(settings).map(drop)
 }
 
-fn bind(settings: &MemberSettings) -> Result<Vec<edge::Listener>, Departure> {
-    Handle::current().block_on(edge::bind(&settings.listen)).map_err(Departure::Failed)
+fn bind(settings: &MemberSettings) -> Result<Vec<edge::Listener>, StartError> {
+    Handle::current().block_on(edge::bind(&settings.listen)).map_err(StartError::Refused)
 }
 
-fn check_alone(settings: &MemberSettings) -> Result<(), Departure> {
+fn check_alone(settings: &MemberSettings) -> Result<(), StartError> {
     if settings.initial_cluster.len() > 1 {
-        return Err(failed(
+        return Err(StartError::refused(
             "it is the directory of a single node: start it alone with --replicated, then add the other members, each with an empty directory",
         ));
     }
@@ -108,27 +115,18 @@ fn load_tls(settings: &MemberSettings) -> Result<Option<Arc<Tls>>, String> {
 }
 
 /// Turns the last member of a cluster into a single node; with `force` any member. Blocks.
-pub(crate) fn leave_cluster(
-    dir: &Path,
-    options: Options,
-    environment: &Environment,
-    force: bool,
-) -> Result<(), Departure> {
-    let directory = MemberDirectory::lock(dir, options, environment)?;
+pub(crate) fn leave_cluster(opening: &Opening<'_>, force: bool) -> Result<(), StartError> {
+    let directory = MemberDirectory::lock(opening.dir, opening.options.clone(), opening.environment)?;
     let store = RaftStore::open(directory.open_records()?)?;
     let (cluster, id) = directory.ids();
     if !force && !store.table().members.keys().eq([&id]) {
-        return Err(failed("--replicated=false: the cluster has other members; remove them first"));
+        return Err(StartError::refused("--replicated=false: the cluster has other members; remove them first"));
     }
-    store.start_at(directory.flushed()?.ok_or_else(|| failed("base.redb is missing"))?)?;
+    store.start_at(directory.flushed()?.ok_or_else(|| StartError::refused("base.redb is missing"))?)?;
     store.force_alone(id)?;
     directory.become_single(Box::new(SharedLog { id: LogId(cluster), store, member: None }))?;
     info!("this member is a single node from now on");
     Ok(())
-}
-
-fn failed(why: impl Into<String>) -> Departure {
-    Departure::Failed(why.into())
 }
 
 struct MemberStart<'a> {
@@ -139,10 +137,10 @@ struct MemberStart<'a> {
 }
 
 impl<'a> MemberStart<'a> {
-    fn new(directory: MemberDirectory, settings: &'a MemberSettings) -> Result<Self, Departure> {
+    fn new(directory: MemberDirectory, settings: &'a MemberSettings) -> Result<Self, StartError> {
         let advice = |error| match error {
             Error::Corrupt { .. } => {
-                failed(format!("{error}; remove the member, and add it again with an empty directory"))
+                StartError::refused(format!("{error}; remove the member, and add it again with an empty directory"))
             }
             other => other.into(),
         };
@@ -152,7 +150,7 @@ impl<'a> MemberStart<'a> {
         Ok(MemberStart { settings, directory, store: RaftStore::open(log).map_err(advice)?, own })
     }
 
-    fn prepare(mut self) -> Result<Self, Departure> {
+    fn prepare(mut self) -> Result<Self, StartError> {
         let is_behind = std::env::var_os(FETCH_STATE).is_some();
         let can_go_on = self.directory.flushed()?.is_some_and(|flushed| flushed >= self.store.trimmed());
         if !self.directory.is_member() {
@@ -165,7 +163,7 @@ impl<'a> MemberStart<'a> {
         } else if is_behind || !can_go_on {
             match self.fetch(self.store.table(), if can_go_on { Duration::ZERO } else { JOIN_TIMEOUT }) {
                 // The others may need this member's vote. The leader will say again that it is behind.
-                Err(Departure::Failed(why)) if self.directory.flushed()? >= Some(self.store.trimmed()) => {
+                Err(StartError::Refused(why)) if self.directory.flushed()? >= Some(self.store.trimmed()) => {
                     warn!("{why}")
                 }
                 fetched => fetched?,
@@ -179,12 +177,12 @@ impl<'a> MemberStart<'a> {
         Ok(self)
     }
 
-    fn found(&mut self) -> Result<(), Departure> {
+    fn found(&mut self) -> Result<(), StartError> {
         let settings = self.settings;
         if settings.initial_cluster.get(&settings.name) != Some(&settings.peer_urls) {
             let own =
                 settings.peer_urls.iter().map(|url| format!("{}={url}", settings.name)).collect::<Vec<_>>().join(",");
-            return Err(failed(format!(
+            return Err(StartError::refused(format!(
                 "--initial-cluster must name this member as --name and --initial-advertise-peer-urls do: {own}"
             )));
         }
@@ -200,16 +198,18 @@ impl<'a> MemberStart<'a> {
         Ok(self.store.found(Position(0), table)?)
     }
 
-    fn convert(&self) -> Result<(), Departure> {
+    fn convert(&self) -> Result<(), StartError> {
         check_alone(self.settings)?;
         let table = MemberTable::founding([(self.own.from, self.settings.peer_urls.clone())]);
         info!(
             "this single node becomes a cluster of one; earlier releases open its directory only after a start with --replicated=false"
         );
-        Ok(self.store.found(self.directory.flushed()?.ok_or_else(|| failed("base.redb is missing"))?, table)?)
+        Ok(self
+            .store
+            .found(self.directory.flushed()?.ok_or_else(|| StartError::refused("base.redb is missing"))?, table)?)
     }
 
-    fn join(&mut self) -> Result<(), Departure> {
+    fn join(&mut self) -> Result<(), StartError> {
         let own = &self.settings.peer_urls;
         let mut reasons = Vec::new();
         self.own.cluster = 0;
@@ -237,11 +237,13 @@ impl<'a> MemberStart<'a> {
         } else {
             reasons.join("; ")
         };
-        Err(failed(format!("it holds no keyspace, and --initial-cluster-state=existing cannot join: {why}")))
+        Err(StartError::refused(format!(
+            "it holds no keyspace, and --initial-cluster-state=existing cannot join: {why}"
+        )))
     }
 
     /// Fetches the state, from the leader if it answers: only the leader can keep the log meanwhile.
-    fn fetch(&self, mut table: MemberTable, patience: Duration) -> Result<(), Departure> {
+    fn fetch(&self, mut table: MemberTable, patience: Duration) -> Result<(), StartError> {
         let begun = Instant::now();
         let mut why = "there is no other member".to_owned();
         loop {
@@ -258,7 +260,9 @@ impl<'a> MemberStart<'a> {
             let mut others = self.others(&table);
             others.sort_by_key(|(id, _)| Some(*id) != first);
             for (to, url) in &others {
-                match self.ask(*to, url, &PeerQuestion::State, JOIN_TIMEOUT)?.and_then(|answers| self.receive(answers))
+                match self
+                    .ask(*to, url, &PeerQuestion::State, JOIN_TIMEOUT)?
+                    .and_then(|(first, rest)| self.receive(first, rest))
                 {
                     Ok(()) => {
                         info!(from = url, position = %self.store.trimmed(), "fetched the state of another member");
@@ -268,13 +272,13 @@ impl<'a> MemberStart<'a> {
                 }
             }
             if others.is_empty() || begun.elapsed() >= patience {
-                return Err(failed(format!("no member sends its state: {why}")));
+                return Err(StartError::refused(format!("no member sends its state: {why}")));
             }
             std::thread::sleep(self.settings.election / 2);
         }
     }
 
-    fn receive(&self, (first, mut rest): (PeerAnswer, PacketStream)) -> Result<(), String> {
+    fn receive(&self, first: PeerAnswer, mut rest: PacketStream) -> Result<(), String> {
         let point = match first {
             PeerAnswer::Point(point)
                 if point.index >= self.store.committed().0 && point.table.members.contains_key(&self.own.from) =>
@@ -308,7 +312,7 @@ impl<'a> MemberStart<'a> {
         url: &str,
         question: &PeerQuestion,
         patience: Duration,
-    ) -> Result<Result<(PeerAnswer, PacketStream), String>, Departure> {
+    ) -> Result<Result<(PeerAnswer, PacketStream), String>, StartError> {
         let answer = within(patience, async {
             let greeting = PeerGreeting { to, ..self.own.clone() };
             let mut answers =
@@ -316,12 +320,15 @@ impl<'a> MemberStart<'a> {
             Ok((answers.next(LARGE_BYTES).await?, answers))
         });
         match answer {
-            Ok((PeerAnswer::Refused(PeerRefusal::OtherCluster), _)) if !self.directory.is_member() => Err(failed(
-                format!("{url} belongs to another cluster: compare --initial-cluster and --initial-cluster-token"),
-            )),
-            Ok((PeerAnswer::Refused(refusal), _)) => {
-                refusal.departure().map_or(Ok(Err(format!("it refuses this member: {refusal}"))), Err)
+            Ok((PeerAnswer::Refused(PeerRefusal::OtherCluster), _)) if !self.directory.is_member() => {
+                Err(StartError::refused(format!(
+                    "{url} belongs to another cluster: compare --initial-cluster and --initial-cluster-token"
+                )))
             }
+            Ok((PeerAnswer::Refused(refusal), _)) => refusal
+                .departure()
+                .map(StartError::from)
+                .map_or(Ok(Err(format!("it refuses this member: {refusal}"))), Err),
             other => Ok(other),
         }
     }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use cluster::Departure;
 use compaction::Progress;
-use storage::{Keyspace, MemberDirectory};
+use storage::MemberDirectory;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::{Instant, timeout, timeout_at};
 use tracing::{error, info, warn};
@@ -15,11 +15,10 @@ use tracing::{error, info, warn};
 use crate::commands;
 use crate::edge::{self, Doors, Grpc, Listener, Tls, TlsSettings};
 use crate::flags::{self, Settings};
-use crate::members::Membership;
+use crate::members::{Node, StartError};
 use crate::memory::Memory;
 use crate::metrics::Metrics;
 use crate::pages;
-use crate::server::opening::OpenStore;
 use crate::server::signals::{Signal, Signals};
 use crate::server::wiring::Api;
 use crate::threads::on_own_thread;
@@ -139,9 +138,9 @@ async fn start(mut settings: Settings) -> ExitCode {
         // Interrupting the open is as safe as a crash, so the exit does not wait for it.
         signal = signals.next() => return signal.exit_code(),
     };
-    let store = match opened {
-        Ok(store) => store,
-        Err(Departure::Behind) => return refuse(opening::start_again_behind()),
+    let node = match opened {
+        Ok(node) => node,
+        Err(StartError::Departed(Departure::Behind)) => return refuse(opening::start_again_behind()),
         Err(why) => return refuse(format_args!("cannot open {}: {why}", settings.data_dir.display())),
     };
     // A self-signed certificate is kept in the data directory, which is locked from here on.
@@ -150,8 +149,8 @@ async fn start(mut settings: Settings) -> ExitCode {
         Err(why) => return refuse(why),
     };
     announced.call_once(|| announce::starting(&settings));
-    announce::opened(&settings.data_dir, &store.0);
-    serve(settings, listeners, tls, store, metrics, signals).await
+    announce::opened(&settings.data_dir, node.keyspace());
+    serve(settings, listeners, tls, node, metrics, signals).await
 }
 
 /// Serves until a signal or a final error, then ends.
@@ -159,17 +158,17 @@ async fn serve(
     settings: Settings,
     listeners: Vec<Listener>,
     tls: Option<Arc<Tls>>,
-    store: OpenStore,
+    node: Node,
     metrics: Arc<Metrics>,
     mut signals: Signals,
 ) -> ExitCode {
     let (stop, stopped) = watch::channel(false);
-    let (keyspace, member) = store.clone();
+    let keyspace = node.keyspace().clone();
     metrics.state_log.look(&keyspace, wiring::quota_bytes(&settings));
     tokio::spawn(report::run(keyspace.clone(), wiring::quota_bytes(&settings), Arc::clone(&metrics), stopped.clone()));
-    let api = wiring::api(&store, &settings, &metrics, stopped.clone());
+    let api = wiring::api(&node, &settings, &metrics, stopped.clone());
     let (progress, retained) = watch::channel(Progress::default());
-    let subject = wiring::subject(&store, &settings, &metrics, retained);
+    let subject = wiring::subject(&node, &settings, &metrics, retained);
     let grpc = Grpc {
         routes: api.grpc.clone(),
         gate: api.gate.clone(),
@@ -197,22 +196,20 @@ async fn serve(
     if let Err(error) = ready::tell("READY=1") {
         warn!(%error, "cannot tell the supervisor that the server is ready");
     }
-    let watched = keyspace.clone();
-    let mut ending = Ending { keyspace: ManuallyDrop::new(keyspace), member: member.clone(), api, stop, server };
+    let mut ending = Ending { node: ManuallyDrop::new(node.clone()), api, stop, server };
     tokio::select! {
         // A departure fails the keyspace too, and has the better words.
         biased;
-        Some(departure) = async { Some(member?.handle.departed().await) } => ending.after_departure(departure).await,
+        departure = node.departed() => ending.after_departure(departure).await,
         signal = signals.next() => ending.in_order(signal, &mut signals).await,
-        error = watched.failed() => ending.after_failure(&error).await,
+        error = keyspace.failed() => ending.after_failure(&error).await,
     }
 }
 
 /// The shutdown, in this order: requests, the keyspace, the process.
 struct Ending {
     /// Never dropped: a destructor that waits for the disk must not delay the exit.
-    keyspace: ManuallyDrop<Keyspace>,
-    member: Option<Arc<Membership>>,
+    node: ManuallyDrop<Node>,
     api: Api,
     stop: watch::Sender<bool>,
     server: tokio::task::JoinHandle<()>,
@@ -224,7 +221,7 @@ impl Ending {
         info!(%signal, "stopping");
         // A supervisor that misses this message still waits for the exit.
         let _ = ready::tell("STOPPING=1");
-        let keyspace = Keyspace::clone(&self.keyspace);
+        let keyspace = self.node.keyspace().clone();
         tokio::select! {
             code = self.drain_and_close() => code,
             signal = signals.next() => {
@@ -237,15 +234,13 @@ impl Ending {
 
     async fn drain_and_close(&mut self) -> ExitCode {
         let end = Instant::now() + STOP;
-        if let Some(member) = &self.member {
-            member.step_down().await;
-        }
+        self.node.step_down().await;
         self.refuse_new_work().await;
         if timeout(DRAIN, &mut self.server).await.is_err() {
             warn!(after = ?DRAIN, "requests cut off");
             self.server.abort();
         }
-        let keyspace = Keyspace::clone(&self.keyspace);
+        let keyspace = self.node.keyspace().clone();
         // Abandoned reads may still hold all blocking threads of the runtime.
         match timeout_at(end, on_own_thread(&CLOSING, move || keyspace.close())).await {
             Ok(Ok(Ok(()))) => info!("stopped"),

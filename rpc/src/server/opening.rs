@@ -4,11 +4,11 @@ use std::os::unix::process::CommandExt;
 use std::process::Command;
 use std::sync::Arc;
 
-use cluster::Departure;
+use cluster::{Departure, MemberRow, Publication};
 use storage::{Keyspace, MemberDirectory, ToTheEnd};
 
 use crate::flags::Settings;
-use crate::members::{self, FETCH_STATE, KeysHash, Membership};
+use crate::members::{self, FETCH_STATE, KeysHash, Node, Opening, SingleNode, StartError};
 use crate::metrics::Metrics;
 use crate::services::hash_kv;
 
@@ -16,54 +16,47 @@ use crate::services::hash_kv;
 const NOTHING_EXISTS: &str = "it holds no keyspace, and --initial-cluster-state=existing says that there is one; \
                               is its volume mounted? With --initial-cluster-state=new an empty one is created";
 
-/// The keyspace, and the member if it is one.
-pub(super) type OpenStore = (Keyspace, Option<Arc<Membership>>);
-
 /// A member returns once it has caught up with a majority, so that no client sees it go back in time.
-pub(super) async fn open(settings: &Settings, metrics: &Arc<Metrics>) -> Result<OpenStore, Departure> {
+pub(super) async fn open(settings: &Settings, metrics: &Arc<Metrics>) -> Result<Node, StartError> {
     let own = settings.clone();
     let metrics = Arc::clone(metrics);
     let opening = tokio::task::spawn_blocking(move || {
         let policy = own.history.clone();
-        let store = open_directory(own, metrics)?;
-        match store.0.keep_history(policy) {
+        let node = open_directory(own, metrics)?;
+        match node.keyspace().keep_history(policy) {
             // A full disk must not stop the start: the policy follows when there is room.
-            Ok(()) | Err(storage::Error::NoSpace) => Ok(store),
-            Err(error) => Err(Departure::from(error)),
+            Ok(()) | Err(storage::Error::NoSpace) => Ok(node),
+            Err(error) => Err(StartError::from(error)),
         }
     });
-    let (keyspace, member) = opening.await.map_err(|panic| Departure::Failed(panic.to_string()))??;
-    if let Some(member) = &member {
+    let node = opening.await.map_err(|panic| StartError::Refused(panic.to_string()))??;
+    if let Node::Member(member) = &node {
         tokio::select! {
-            departure = member.handle.departed() => return Err(departure),
-            arrived = member.arrive(settings.advertise_client_urls.clone()) => arrived.map_err(Departure::Failed)?,
+            departure = member.handle.departed() => return Err(departure.into()),
+            arrived = member.arrive(settings.advertise_client_urls.clone()) => arrived.map_err(StartError::Refused)?,
         }
     }
-    Ok((keyspace, member))
+    Ok(node)
 }
 
-fn open_directory(settings: Settings, metrics: Arc<Metrics>) -> Result<OpenStore, Departure> {
-    let environment = crate::commands::environment();
+fn open_directory(settings: Settings, metrics: Arc<Metrics>) -> Result<Node, StartError> {
+    let environment = &crate::commands::environment();
     let dir = settings.data_dir.as_path();
-    let options = settings.storage;
-    let is_member = MemberDirectory::exists(dir, &environment)?;
+    let opening = Opening { dir, options: settings.storage, environment, tokens: settings.tokens, metrics, hash };
+    let is_member = MemberDirectory::exists(dir, environment)?;
     if settings.replicated.unwrap_or(is_member) {
-        metrics.peers.begin_as_member();
-        let own = settings.member.map_err(Departure::Failed)?;
-        let member = members::start((dir, options, &environment), own, settings.tokens, metrics, hash)?;
-        return Ok((member.keyspace.clone(), Some(member)));
+        opening.metrics.peers.begin_as_member();
+        return members::start(opening, settings.member.map_err(StartError::Refused)?).map(Node::Member);
     }
     if is_member {
-        members::leave_cluster(
-            dir,
-            options.clone(),
-            &environment,
-            settings.member.is_ok_and(|own| own.force_new_cluster),
-        )?;
-    } else if settings.must_exist && Keyspace::is_new(dir, &environment)? {
-        return Err(Departure::Failed(NOTHING_EXISTS.to_owned()));
+        members::leave_cluster(&opening, settings.member.is_ok_and(|own| own.force_new_cluster))?;
+    } else if settings.must_exist && Keyspace::is_new(dir, environment)? {
+        return Err(StartError::refused(NOTHING_EXISTS));
     }
-    Ok((Keyspace::open(dir, options, environment)?, None))
+    let keyspace = Keyspace::open(dir, opening.options, environment.clone())?;
+    let own = Publication { name: settings.name, client_urls: settings.advertise_client_urls, ..Default::default() };
+    let row = MemberRow { peer_urls: settings.advertise_peer_urls, is_learner: false, published: Some(own) };
+    Ok(Node::Single(Arc::new(SingleNode::new(keyspace, opening.tokens, row))))
 }
 
 fn hash(keyspace: &Keyspace, revision: i64) -> Option<KeysHash> {

@@ -12,11 +12,9 @@ use tokio::sync::watch;
 use tonic::service::Routes;
 
 use super::logins::UserLogins;
-use super::opening::OpenStore;
-use crate::auth::{AccessGate, Tokens};
 use crate::edge::{Admission, Logins, Methods};
 use crate::flags::Settings;
-use crate::members::{MemberGate, Membership};
+use crate::members::Node;
 use crate::metrics::{Checks, Metrics};
 use crate::pages::ServerView;
 use crate::services::config::ServiceConfig;
@@ -52,29 +50,17 @@ pub(crate) struct Api {
 }
 
 /// The services over a keyspace; their streams end when `stop` turns true.
-pub(crate) fn api(
-    (keyspace, member): &OpenStore,
-    settings: &Settings,
-    metrics: &Arc<Metrics>,
-    stop: watch::Receiver<bool>,
-) -> Api {
+pub(crate) fn api(node: &Node, settings: &Settings, metrics: &Arc<Metrics>, stop: watch::Receiver<bool>) -> Api {
+    let keyspace = node.keyspace();
     // A request may take a third more in the log than on the wire.
     keyspace.allow_commands_up_to(settings.max_request_bytes / 3 * 4);
-    let own_tokens = || Arc::new(Tokens::new(settings.tokens.clone(), keyspace.status().member));
-    let tokens = member.as_ref().map_or_else(own_tokens, |member| Arc::clone(&member.tokens));
-    let gate = AccessGate { keyspace: keyspace.clone(), tokens: Arc::clone(&tokens) };
-    let gate: Arc<dyn Admission> = match member {
-        Some(member) => Arc::new(MemberGate(gate, Arc::clone(member))),
-        None => Arc::new(gate),
-    };
+    let tokens = Arc::clone(node.tokens());
     let logins = Arc::new(UserLogins { keyspace: keyspace.clone(), tokens: Arc::clone(&tokens) });
     let config = ServiceConfig {
-        member: member.clone(),
+        node: node.clone(),
+        member: if let Node::Member(member) = node { Some(Arc::clone(member)) } else { None },
         tokens,
         passwords: settings.passwords,
-        name: settings.name.clone(),
-        advertise_client_urls: settings.advertise_client_urls.clone(),
-        advertise_peer_urls: settings.advertise_peer_urls.clone(),
         max_request_bytes: settings.max_request_bytes,
         max_txn_ops: settings.max_txn_ops,
         min_lease_ttl_seconds: settings.min_lease_ttl_seconds,
@@ -86,7 +72,7 @@ pub(crate) fn api(
         shutdown: stop,
     };
     let (routes, health) = routes(keyspace.clone(), config);
-    Api { grpc: routes.prepare().into_axum_router(), gate, logins, methods: METHODS, health }
+    Api { grpc: routes.prepare().into_axum_router(), gate: node.gate(), logins, methods: METHODS, health }
 }
 
 /// The quota in bytes; negative means none.
@@ -96,16 +82,14 @@ pub(super) fn quota_bytes(settings: &Settings) -> i64 {
 
 /// The view of the server that the pages report.
 pub(crate) fn subject(
-    (keyspace, member): &OpenStore,
+    node: &Node,
     settings: &Settings,
     metrics: &Arc<Metrics>,
     retention: watch::Receiver<Progress>,
 ) -> Arc<dyn ServerView> {
-    let keyspace = keyspace.clone();
     let metrics = Arc::clone(metrics);
     Arc::new(Server {
-        keyspace,
-        member: member.clone(),
+        node: node.clone(),
         runtime: Handle::current(),
         metrics,
         quota_bytes: quota_bytes(settings),
@@ -115,9 +99,8 @@ pub(crate) fn subject(
 
 #[derive(Debug)]
 struct Server {
-    member: Option<Arc<Membership>>,
+    node: Node,
     runtime: Handle,
-    keyspace: Keyspace,
     metrics: Arc<Metrics>,
     quota_bytes: i64,
     retention: watch::Receiver<Progress>,
@@ -125,7 +108,7 @@ struct Server {
 
 impl ServerView for Server {
     fn alarms(&self) -> Vec<AlarmKind> {
-        self.keyspace.status().alarms.iter().map(|alarm| alarm.kind).collect()
+        self.node.keyspace().status().alarms.iter().map(|alarm| alarm.kind).collect()
     }
 
     fn read(&self, serializable: bool) -> Result<(), String> {
@@ -133,34 +116,32 @@ impl ServerView for Server {
             return Err(status::leaderless().message().to_owned());
         }
         let read = || {
-            match &self.member {
-                _ if serializable => {}
-                Some(member) => self.runtime.block_on(member.in_time(self.keyspace.caught_up()))??,
-                None => self.keyspace.barrier()?,
+            if !serializable {
+                self.runtime.block_on(self.node.barrier())?;
             }
             // One key, there or not: the cheapest read that touches all that reads need.
             let key = Key::new(Bytes::from_static(&[0]))?;
             let content = Content::KeysOnly;
-            self.keyspace.range(&RangeRequest { content, ..RangeRequest::new(KeyRange::single(key)) })
+            self.node.keyspace().range(&RangeRequest { content, ..RangeRequest::new(KeyRange::single(key)) })
         };
         read().map(drop).map_err(|error| status::of(&error).message().to_owned())
     }
 
     fn has_leader(&self) -> bool {
-        self.member.as_ref().is_none_or(|member| member.standing().leader.is_some())
+        self.node.standing().leader.is_some()
     }
 
     fn is_learner(&self) -> bool {
-        self.member.as_ref().is_some_and(|member| member.is_learner())
+        self.node.is_learner()
     }
 
     fn refresh_metrics(&self) -> BoxFuture<'_, ()> {
-        Box::pin(self.metrics.keys.refresh(self.keyspace.clone()))
+        Box::pin(self.metrics.keys.refresh(self.node.keyspace().clone()))
     }
 
     fn metrics(&self) -> String {
         let retention = self.retention.borrow().clone();
-        self.metrics.page(&self.keyspace, self.quota_bytes, &retention)
+        self.metrics.page(self.node.keyspace(), self.quota_bytes, &retention)
     }
 
     fn checks(&self) -> &Checks {

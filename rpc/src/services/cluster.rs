@@ -3,13 +3,13 @@
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
-use cluster::{ChangeRefusal, MemberChange, MemberRow, MemberTable, Publication};
+use cluster::{MemberChange, MemberRow, MemberTable, Publication};
 use storage::{Entropy, MemberId, Revision, SystemEntropy};
-use tokio::sync::watch;
 use tonic::{Request, Response, Status};
 
 use super::context::{Answered, Context};
 use crate::edge::ReachedAddress;
+use crate::members::Node;
 use crate::wire::pb::etcdserverpb as pb;
 use crate::wire::pb::etcdserverpb::cluster_server::Cluster;
 use crate::wire::status;
@@ -18,33 +18,17 @@ use crate::wire::status;
 #[derive(Debug)]
 pub(crate) struct ClusterService {
     context: Arc<Context>,
-    /// Of a single node: those of the flag, until `MemberUpdate` replaces them.
-    peer_urls: watch::Sender<Vec<String>>,
 }
 
 impl ClusterService {
     /// The service over a keyspace.
     pub(crate) fn new(context: Arc<Context>) -> ClusterService {
-        ClusterService { peer_urls: watch::Sender::new(context.config.advertise_peer_urls.clone()), context }
+        ClusterService { context }
     }
 
     /// Membership is not part of the keyspace: its answers carry no revision.
     fn header(&self) -> Option<pb::ResponseHeader> {
         self.context.header(Revision(0))
-    }
-
-    fn table(&self) -> MemberTable {
-        let config = &self.context.config;
-        if let Some(member) = &config.member {
-            return member.handle.store().table();
-        }
-        let own = Publication {
-            name: config.name.clone(),
-            client_urls: config.advertise_client_urls.clone(),
-            ..Default::default()
-        };
-        let row = MemberRow { peer_urls: self.peer_urls.borrow().clone(), is_learner: false, published: Some(own) };
-        MemberTable { members: [(self.context.member, row)].into(), ..MemberTable::default() }
     }
 
     /// `reached` is the address that the client came to.
@@ -63,22 +47,7 @@ impl ClusterService {
 
     /// Answers the members after the change.
     async fn change(&self, id: u64, change: MemberChange) -> Result<Vec<pb::Member>, Status> {
-        if let Some(member) = &self.context.config.member {
-            return Ok(self.listed(member.change(MemberId(id), change).await?, None));
-        }
-        Err(status::refused_change(match change {
-            MemberChange::Add(new) if self.peer_urls.borrow().iter().any(|own| new.peer_urls.contains(own)) => {
-                ChangeRefusal::UrlsTaken
-            }
-            MemberChange::Add(_) => return Err(status::second_member()),
-            _ if id != self.context.member.0 => ChangeRefusal::NotFound,
-            MemberChange::Move(urls) => {
-                self.peer_urls.send_replace(urls);
-                return Ok(self.listed(self.table(), None));
-            }
-            MemberChange::Promote => ChangeRefusal::NoLearner,
-            _ => ChangeRefusal::TooFewStarted,
-        }))
+        Ok(self.listed(self.context.config.node.change(MemberId(id), change).await?, None))
     }
 }
 
@@ -121,7 +90,8 @@ impl Cluster for ClusterService {
         if request.into_inner().linearizable {
             self.context.barrier().await?;
         }
-        Ok(Response::new(pb::MemberListResponse { header: self.header(), members: self.listed(self.table(), reached) }))
+        let members = self.listed(self.context.config.node.table(), reached);
+        Ok(Response::new(pb::MemberListResponse { header: self.header(), members }))
     }
 
     async fn member_add(&self, request: Request<pb::MemberAddRequest>) -> Answered<pb::MemberAddResponse> {
@@ -145,7 +115,10 @@ impl Cluster for ClusterService {
     async fn member_update(&self, request: Request<pb::MemberUpdateRequest>) -> Answered<pb::MemberUpdateResponse> {
         let pb::MemberUpdateRequest { id, peer_ur_ls: urls } = request.into_inner();
         // Nobody dials the URLs of a single node, and etcd accepts any.
-        let urls = if self.context.config.member.is_some() { checked_urls(&urls)? } else { urls };
+        let urls = match self.context.config.node {
+            Node::Single(_) => urls,
+            Node::Member(_) => checked_urls(&urls)?,
+        };
         let members = self.change(id, MemberChange::Move(urls)).await?;
         Ok(Response::new(pb::MemberUpdateResponse { header: self.header(), members }))
     }

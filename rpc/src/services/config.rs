@@ -6,20 +6,16 @@ use std::time::Duration;
 use tokio::sync::watch;
 
 use crate::auth::{Passwords, Tokens};
-use crate::members::Membership;
+use crate::members::{Membership, Node};
 use crate::metrics::Metrics;
 
 /// Settings of the services; the flags and the edge fill them in.
 #[derive(Clone, Debug)]
 pub(crate) struct ServiceConfig {
+    /// The single node or member that serves.
+    pub(crate) node: Node,
     /// `None` for a single node.
     pub(crate) member: Option<Arc<Membership>>,
-    /// The member's name, as `MemberList` shows it.
-    pub(crate) name: String,
-    /// The addresses that clients are told to use.
-    pub(crate) advertise_client_urls: Vec<String>,
-    /// The addresses that members would use.
-    pub(crate) advertise_peer_urls: Vec<String>,
     /// The largest change, in bytes of its envelope.
     pub(crate) max_request_bytes: usize,
     /// The longest list of a transaction, and the budget that nested ones share.

@@ -24,9 +24,6 @@ use crate::wire::status;
 /// The most pieces read ahead, across all replies. Further replies read each piece on demand.
 const AHEAD: usize = 8;
 
-/// The term of a single node, which is always its own leader.
-const TERM: u64 = 2;
-
 /// The state that the services share.
 #[derive(Debug)]
 pub(crate) struct Context {
@@ -57,19 +54,12 @@ impl Context {
     }
 
     pub(super) fn standing(&self) -> Standing {
-        self.config
-            .member
-            .as_ref()
-            .map_or(Standing { term: TERM, leader: Some(self.member) }, |member| member.standing())
+        self.config.node.standing()
     }
 
     /// Waits for work that may need a majority of members.
     pub(super) async fn in_time<T>(&self, work: Pending<T>) -> Result<T, Error> {
-        match &self.config.member {
-            // Boxed, so that the timer does not enlarge the futures of a single node.
-            Some(member) => Box::pin(member.in_time(work)).await?,
-            None => work.await,
-        }
+        self.config.node.in_time(work).await
     }
 
     /// The outcome of a write that users and roles may refuse.
@@ -79,11 +69,7 @@ impl Context {
 
     /// Makes every acknowledged write visible, grants of permissions included.
     pub(super) async fn barrier(&self) -> Result<(), Status> {
-        let passed = match self.config.member {
-            Some(_) => self.in_time(self.keyspace.caught_up()).await,
-            None => self.keyspace.barrier(),
-        };
-        passed.map_err(|error| status::of(&error))
+        self.config.node.barrier().await.map_err(|error| status::of(&error))
     }
 
     /// Answers a stream of requests. If the client needs a leader, the stream ends when this member has none.
@@ -92,10 +78,11 @@ impl Context {
         request: Request<R>,
         answer: impl FnOnce(R) -> S,
     ) -> Response<BoxStream<'static, S::Item>> {
-        let member = self.config.member.clone().filter(|_| MemberGate::needs_leader(request.metadata().as_ref()));
+        let leaderless =
+            self.config.node.leaderless().filter(|_| MemberGate::needs_leader(request.metadata().as_ref()));
         let answers = answer(request.into_inner()).boxed();
-        let Some(member) = member else { return Response::new(answers) };
-        let answers = answers.take_until(Box::pin(async move { member.leaderless().await }));
+        let Some(leaderless) = leaderless else { return Response::new(answers) };
+        let answers = answers.take_until(Box::pin(leaderless));
         let answers = stream::unfold(answers, |mut answers| async move {
             let next = answers.next().await.or_else(|| answers.take_result().map(|()| Err(status::leaderless())))?;
             Some((next, answers))

@@ -96,8 +96,9 @@ impl Lease for LeaseService {
         let mut lease =
             self.context.blocking(move |context| context.keyspace.lease_time_to_live(LeaseId(id), keys)).await?;
         lease.iter().try_for_each(|lease| check_readable(&self.context, &caller, &lease.keys))?;
-        if let Some(member) = self.context.config.member.as_ref().filter(|_| lease.is_some()) {
-            lease = lease.zip(member.time_to_live(LeaseId(id)).await?).map(|(mut lease, ttl)| {
+        if let Some(counted_here) = lease.as_ref().map(|lease| lease.ttl) {
+            let ttl = self.context.config.node.time_to_live(LeaseId(id), counted_here).await?;
+            lease = lease.zip(ttl).map(|(mut lease, ttl)| {
                 lease.ttl = ttl;
                 lease
             });
@@ -178,10 +179,7 @@ async fn renew(
         let check = move |context: &Context| context.keyspace.on_behalf_of(caller).check_keep_alive(LeaseId(id));
         context.short(check).await?.map_err(status::refused)?;
     }
-    let ttl = match &context.config.member {
-        Some(member) => Box::pin(member.renew(LeaseId(id))).await?,
-        None => context.keyspace.lease_keep_alive(LeaseId(id)).await.map_err(|error| status::of(&error))?,
-    };
+    let ttl = context.config.node.renew(LeaseId(id)).await?;
     Ok(pb::LeaseKeepAliveResponse { header, id, ttl: ttl.unwrap_or(0) })
 }
 

@@ -44,7 +44,6 @@ impl MaintenanceService {
         let enabled = self.downgrading.load(Ordering::Relaxed);
         let target_version = if enabled { format!("3.{DOWNGRADE_MINOR}.0") } else { String::new() };
         let standing = self.context.standing();
-        let member = config.member.as_ref();
         let leaderless = standing.leader.is_none().then(|| status::leaderless().message().to_owned());
         pb::StatusResponse {
             header: self.context.header(status.revision),
@@ -53,12 +52,12 @@ impl MaintenanceService {
             db_size: signed(status.size_bytes).max(1),
             leader: standing.leader.map_or(0, |leader| leader.0),
             // Never 0: JSON leaves a zero out, and scripts expect both indexes.
-            raft_index: member.map_or(status.applied, |member| member.handle.store().committed()).0.max(1),
+            raft_index: config.node.committed(status.applied).0.max(1),
             raft_term: standing.term,
             raft_applied_index: status.applied.0.max(1),
             errors: leaderless.into_iter().chain(status.alarms.iter().map(convert::alarm_text)).collect(),
             db_size_in_use: signed(status.used_bytes),
-            is_learner: member.is_some_and(|member| member.is_learner()),
+            is_learner: config.node.is_learner(),
             storage_version: config.storage_version.to_owned(),
             db_size_quota: signed(data_limit(&self.context.keyspace, config.quota_bytes).bytes),
             downgrade_info: Some(pb::DowngradeInfo { enabled, target_version }),
@@ -177,12 +176,7 @@ impl Maintenance for MaintenanceService {
     }
 
     async fn move_leader(&self, request: Request<pb::MoveLeaderRequest>) -> Answered<pb::MoveLeaderResponse> {
-        let target = MemberId(request.get_ref().target_id);
-        match &self.context.config.member {
-            Some(member) => member.move_leader(target).await?,
-            None if target == self.context.member => {}
-            None => return Err(status::bad_transferee()),
-        }
+        self.context.config.node.move_leader(MemberId(request.get_ref().target_id)).await?;
         Ok(Response::new(pb::MoveLeaderResponse::default()))
     }
 

@@ -285,7 +285,8 @@ mod tests {
     use super::super::config::ServiceConfig;
     use super::super::reading::Reading;
     use super::*;
-    use crate::auth::{Passwords, TokenSettings, Tokens};
+    use crate::auth::{Passwords, TokenSettings};
+    use crate::members::{Node, SingleNode};
     use crate::memory::{Memory, MemoryBudget};
     use crate::metrics::Metrics;
     use futures_util::FutureExt;
@@ -326,12 +327,10 @@ mod tests {
 
     /// Replies read only the budget of memory from the settings.
     fn context(keyspace: &Keyspace) -> Arc<Context> {
-        let tokens = Tokens::new(TokenSettings { jwt: None, ttl: Duration::ZERO }, keyspace.status().member);
+        let tokens = TokenSettings { jwt: None, ttl: Duration::ZERO };
+        let node = Node::Single(Arc::new(SingleNode::new(keyspace.clone(), tokens, cluster::MemberRow::default())));
         let config = ServiceConfig {
             member: None,
-            name: String::new(),
-            advertise_client_urls: Vec::new(),
-            advertise_peer_urls: Vec::new(),
             max_request_bytes: 0,
             max_txn_ops: 0,
             min_lease_ttl_seconds: 0,
@@ -340,7 +339,8 @@ mod tests {
             version: "",
             storage_version: "",
             metrics: Arc::new(Metrics::new(Memory::of(400 << 20))),
-            tokens: Arc::new(tokens),
+            tokens: Arc::clone(node.tokens()),
+            node,
             passwords: Passwords { cost: 0 },
             shutdown: tokio::sync::watch::channel(false).1,
         };

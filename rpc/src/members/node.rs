@@ -1,0 +1,161 @@
+//! The one seam between a single node and a member: every call that differs between the two.
+
+use std::future::pending;
+use std::sync::Arc;
+
+use cluster::{Departure, MemberChange, MemberTable};
+use storage::log::Standing;
+use storage::{Error, Keyspace, LeaseId, MemberId, Pending, Position};
+use tonic::Status;
+
+use super::erasure::erase_here;
+use super::gate::MemberGate;
+use super::membership::Membership;
+use super::single::SingleNode;
+use crate::auth::{AccessGate, Tokens};
+use crate::edge::Admission;
+use crate::metrics::Metrics;
+use crate::wire::status;
+
+/// An open server; clones share it.
+///
+/// On the paths of common calls a member's futures are boxed, so that their timers do not enlarge those of a single node.
+#[derive(Clone, Debug)]
+pub(crate) enum Node {
+    /// It decides alone, on its own log.
+    Single(Arc<SingleNode>),
+    /// It shares a log with others, or is ready to.
+    Member(Arc<Membership>),
+}
+
+impl Node {
+    pub(crate) fn keyspace(&self) -> &Keyspace {
+        match self {
+            Node::Single(single) => &single.keyspace,
+            Node::Member(member) => &member.keyspace,
+        }
+    }
+
+    pub(crate) fn tokens(&self) -> &Arc<Tokens> {
+        match self {
+            Node::Single(single) => &single.tokens,
+            Node::Member(member) => &member.tokens,
+        }
+    }
+
+    /// The gate that every call passes.
+    pub(crate) fn gate(&self) -> Arc<dyn Admission> {
+        let gate = AccessGate { keyspace: self.keyspace().clone(), tokens: Arc::clone(self.tokens()) };
+        match self {
+            Node::Single(_) => Arc::new(gate),
+            Node::Member(member) => Arc::new(MemberGate(gate, Arc::clone(member))),
+        }
+    }
+
+    /// Term and leader now.
+    pub(crate) fn standing(&self) -> Standing {
+        match self {
+            Node::Single(single) => single.standing(),
+            Node::Member(member) => member.standing(),
+        }
+    }
+
+    /// True for a member without a vote.
+    pub(crate) fn is_learner(&self) -> bool {
+        matches!(self, Node::Member(member) if member.is_learner())
+    }
+
+    /// The members, as far as this server knows.
+    pub(crate) fn table(&self) -> MemberTable {
+        match self {
+            Node::Single(single) => single.table(),
+            Node::Member(member) => member.handle.store().table(),
+        }
+    }
+
+    /// The last committed position, given the last applied one.
+    pub(crate) fn committed(&self, applied: Position) -> Position {
+        match self {
+            Node::Single(_) => applied,
+            Node::Member(member) => member.handle.store().committed(),
+        }
+    }
+
+    /// Waits for work that may need a majority. A write that times out may still happen.
+    pub(crate) async fn in_time<T>(&self, work: Pending<T>) -> Result<T, Error> {
+        match self {
+            Node::Single(_) => work.await,
+            Node::Member(member) => Box::pin(member.in_time(work)).await?,
+        }
+    }
+
+    /// Makes every acknowledged write visible here.
+    pub(crate) async fn barrier(&self) -> Result<(), Error> {
+        match self {
+            Node::Single(single) => single.keyspace.barrier(),
+            Node::Member(member) => self.in_time(member.keyspace.caught_up()).await,
+        }
+    }
+
+    /// Renews a lease. Answers its TTL; `None` if there is no such lease.
+    pub(crate) async fn renew(&self, id: LeaseId) -> Result<Option<i64>, Status> {
+        match self {
+            Node::Single(single) => single.keyspace.lease_keep_alive(id).await.map_err(|error| status::of(&error)),
+            Node::Member(member) => Box::pin(member.renew(id)).await,
+        }
+    }
+
+    /// The seconds that a lease has left, given those that this server counts. Only a leader's count is right.
+    pub(crate) async fn time_to_live(&self, id: LeaseId, counted_here: i64) -> Result<Option<i64>, Status> {
+        match self {
+            Node::Single(_) => Ok(Some(counted_here)),
+            Node::Member(member) => member.time_to_live(id).await,
+        }
+    }
+
+    /// Changes a member, and answers the new table.
+    pub(crate) async fn change(&self, id: MemberId, change: MemberChange) -> Result<MemberTable, Status> {
+        match self {
+            Node::Single(single) => single.change(id, change),
+            Node::Member(member) => member.change(id, change).await,
+        }
+    }
+
+    /// Hands the leadership to a member, and waits until it leads.
+    pub(crate) async fn move_leader(&self, to: MemberId) -> Result<(), Status> {
+        match self {
+            Node::Single(single) if to == single.id => Ok(()),
+            Node::Single(_) => Err(status::bad_transferee()),
+            Node::Member(member) => member.move_leader(to).await,
+        }
+    }
+
+    /// Erases forgotten versions from the files of every member. Returns a text for each file that may still have them.
+    pub(crate) async fn erase(&self, metrics: &Arc<Metrics>) -> Vec<String> {
+        match self {
+            Node::Single(single) => erase_here(&single.keyspace, metrics).await,
+            Node::Member(member) => member.erase_everywhere().await,
+        }
+    }
+
+    /// Resolves when the streams that ask for a leader must end; `None` if that cannot happen.
+    pub(crate) fn leaderless(&self) -> Option<impl Future<Output = ()> + Send + use<>> {
+        let Node::Member(member) = self.clone() else { return None };
+        Some(async move { member.leaderless().await })
+    }
+
+    /// Hands the leadership on before a stop.
+    pub(crate) async fn step_down(&self) {
+        if let Node::Member(member) = self {
+            member.step_down().await;
+        }
+    }
+
+    /// Resolves when the server cannot go on as what it is.
+    pub(crate) async fn departed(&self) -> Departure {
+        match self {
+            Node::Single(_) => pending().await,
+            Node::Member(member) => member.handle.departed().await,
+        }
+    }
+}

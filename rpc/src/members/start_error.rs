@@ -1,0 +1,44 @@
+//! Why a server does not come to serve.
+
+use std::fmt;
+
+use cluster::Departure;
+
+/// Why a start ends, for a single node and a member alike. Each reason is one line.
+#[derive(Debug)]
+pub(crate) enum StartError {
+    /// The flags, the directory or another member forbid the start.
+    Refused(String),
+    /// The directory cannot be read or written.
+    Storage(storage::Error),
+    /// A member has learnt that it cannot go on.
+    Departed(Departure),
+}
+
+impl StartError {
+    pub(crate) fn refused(why: impl Into<String>) -> StartError {
+        StartError::Refused(why.into())
+    }
+}
+
+impl From<storage::Error> for StartError {
+    fn from(error: storage::Error) -> StartError {
+        StartError::Storage(error)
+    }
+}
+
+impl From<Departure> for StartError {
+    fn from(departure: Departure) -> StartError {
+        StartError::Departed(departure)
+    }
+}
+
+impl fmt::Display for StartError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            StartError::Refused(why) => f.write_str(why),
+            StartError::Storage(error) => error.fmt(f),
+            StartError::Departed(departure) => departure.fmt(f),
+        }
+    }
+}
