@@ -15,9 +15,7 @@ mod single;
 mod start_error;
 mod startup;
 
-pub(crate) use erasure::erase_here;
 pub(crate) use gate::MemberGate;
-pub(crate) use membership::Membership;
 pub(crate) use node::Node;
 pub(crate) use protocol::KeysHash;
 pub(crate) use settings::{MemberSettings, PeerTrust};

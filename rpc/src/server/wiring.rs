@@ -58,7 +58,6 @@ pub(crate) fn api(node: &Node, settings: &Settings, metrics: &Arc<Metrics>, stop
     let logins = Arc::new(UserLogins { keyspace: keyspace.clone(), tokens: Arc::clone(&tokens) });
     let config = ServiceConfig {
         node: node.clone(),
-        member: if let Node::Member(member) = node { Some(Arc::clone(member)) } else { None },
         tokens,
         passwords: settings.passwords,
         max_request_bytes: settings.max_request_bytes,

@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 
 use crate::auth::{Passwords, Tokens};
-use crate::members::{Membership, Node};
+use crate::members::Node;
 use crate::metrics::Metrics;
 
 /// Settings of the services; the flags and the edge fill them in.
@@ -14,8 +14,6 @@ use crate::metrics::Metrics;
 pub(crate) struct ServiceConfig {
     /// The single node or member that serves.
     pub(crate) node: Node,
-    /// `None` for a single node.
-    pub(crate) member: Option<Arc<Membership>>,
     /// The largest change, in bytes of its envelope.
     pub(crate) max_request_bytes: usize,
     /// The longest list of a transaction, and the budget that nested ones share.

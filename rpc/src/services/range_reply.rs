@@ -330,7 +330,6 @@ mod tests {
         let tokens = TokenSettings { jwt: None, ttl: Duration::ZERO };
         let node = Node::Single(Arc::new(SingleNode::new(keyspace.clone(), tokens, cluster::MemberRow::default())));
         let config = ServiceConfig {
-            member: None,
             max_request_bytes: 0,
             max_txn_ops: 0,
             min_lease_ttl_seconds: 0,

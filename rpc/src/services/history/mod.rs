@@ -14,7 +14,6 @@ use tracing::info;
 
 use super::context::{Answered, Context};
 use crate::auth::caller;
-use crate::members::erase_here;
 use crate::wire::pb::sternpost::v1 as pb;
 use crate::wire::pb::sternpost::v1::history_server::History;
 use crate::wire::pb::sternpost::v1::resolve_request::When;
@@ -87,10 +86,7 @@ impl History for HistoryService {
         let begins = self.0.judged(keyspace.on_behalf_of(caller).forget(range, last.unwrap_or(Revision(-1)))).await?;
         info!(revision = %begins, "forgot the old versions of a range");
         // Also without a version here: free pages and the log outlive a compaction, and another member may keep more.
-        let remains = match &self.0.config.member {
-            Some(member) => member.erase_everywhere().await,
-            None => erase_here(keyspace, &self.0.config.metrics).await,
-        };
+        let remains = self.0.config.node.erase(&self.0.config.metrics).await;
         if !remains.is_empty() {
             return Err(status::not_erased(&remains));
         }
