@@ -6,7 +6,7 @@ use std::fmt;
 
 use axum::body::{Body, BodyDataStream};
 use bytes::Bytes;
-use cluster::{ChangeRefusal, LogPoint, MemberChange, MemberTable, PacketReader};
+use cluster::{ChangeRefusal, LogPoint, MemberChange, MemberTable, PacketReader, PeerMessage};
 use futures_util::StreamExt;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -51,6 +51,21 @@ pub(super) enum PeerQuestion {
     Hash(i64),
     /// Takes forgotten versions out of the files. A release without this question ends the request.
     Erase,
+    /// Measures a round trip, and asks how the receiver fares.
+    Probe,
+    /// The receiver cannot call the sender, and is to send raft's messages in the answer, as `PeerAnswer::Messages`.
+    Collect(Lane),
+    /// Bytes that the receiver interprets.
+    Extension(Bytes),
+}
+
+/// One of the two connections that carry raft's messages to a member.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(super) enum Lane {
+    /// Heartbeats, votes, confirmations and reads: small messages that must not wait.
+    Signals,
+    /// Entries and proposals, in their order.
+    Entries,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -72,6 +87,22 @@ pub(super) enum PeerAnswer {
     Hash(KeysHash),
     /// The files that were not erased, each with the reason.
     Erased(Vec<String>),
+    Probed(ProbeReport),
+    Messages(Vec<PeerMessage>),
+    /// Bytes that the receiver interprets.
+    Extension(Bytes),
+}
+
+/// The answer to a probe.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct ProbeReport {
+    /// The clock of the machine.
+    pub(super) wall_ms: u64,
+    pub(super) committed: u64,
+    /// Why this member cannot call the one that asks.
+    pub(super) cannot_call: Option<String>,
+    /// True if every member that answers this one can also call it.
+    pub(super) is_callable: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -102,6 +102,8 @@ impl Metrics {
                 told.written_elsewhere.bytes += written.bytes;
             }
         }
+        told.failed += self.peers.timed_out_writes();
+        self.peers.set_applied(status.applied.0);
         let mut families = self.registry.gather();
         let limit = data_limit(keyspace, quota_bytes);
         families.extend(server(status.member.0));
