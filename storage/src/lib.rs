@@ -91,6 +91,7 @@ pub use api::types::*;
 pub use apply::command::{COMMAND_BYTES_MAX, LARGE_COMMAND_BYTES_MAX};
 pub use base::Lost;
 pub use base::copy::transfer::StatePieces;
+pub use engine::fingerprints::Fingerprint;
 pub use keyspace::Keyspace;
 pub use keyspace::committed::Committed;
 pub use keyspace::erasure::{Erasure, FileKind, Remains};

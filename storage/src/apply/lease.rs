@@ -29,14 +29,14 @@ impl State {
         // A shared log records no renewal, so every lease counts as renewed.
         let row = LeaseRow { ttl, remaining_ms, since_ms: self.applied.time_ms, mark, renewed: self.term() > 0 };
         self.store(sources, id, row);
+        self.leases_sum += checksum(id, ttl);
         news.push(LeaseEvent::Granted(id, ttl, mark));
         Ok(Reply::LeaseGrant(LeaseGrantReply { revision: self.applied.revision, id, ttl }))
     }
 
     pub(super) fn lease_revoke(&mut self, sources: &Sources, id: LeaseId, news: &mut Vec<LeaseEvent>) -> Outcome {
-        if self.leases.remove(&id).is_none() {
-            return Err(Error::LeaseNotFound(id));
-        }
+        let row = self.leases.remove(&id).ok_or(Error::LeaseNotFound(id))?;
+        self.leases_sum -= checksum(id, row.ttl);
         let mut nothing = Vec::new();
         let mut run = RequestWriter::new(sources, self.applied.revision, &mut nothing);
         for key in sources.lease_keys(id)? {
@@ -110,6 +110,11 @@ impl State {
         self.leases.insert(id, row);
         sources.active.write().set_lease(id, Some(row));
     }
+}
+
+/// The share of one lease in `State::leases_sum`.
+pub(super) fn checksum(id: LeaseId, ttl: i64) -> u64 {
+    crc32fast::hash([id.0, ttl].map(i64::to_be_bytes).as_flattened()).into()
 }
 
 impl LeaseRow {

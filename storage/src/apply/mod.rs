@@ -3,7 +3,7 @@
 //! Apply uses no clock and no randomness; the time comes from the frame. A bad request yields an outcome, not an error.
 //! Only the disk can cause an error, and an error ends the keyspace.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use crate::access::{Access, AccessChange, AccessError};
@@ -67,12 +67,12 @@ pub(crate) enum LeaseEvent {
 pub(crate) struct State {
     pub(crate) applied: Applied,
     pub(crate) leases: BTreeMap<LeaseId, LeaseRow>,
+    /// A sum over the ids and TTLs of `leases`.
+    pub(crate) leases_sum: u64,
     pub(crate) alarms: BTreeSet<(MemberId, AlarmRow)>,
     pub(crate) writers: BTreeMap<MemberId, WriterRow>,
     pub(crate) access: Arc<Access>,
     last_mark_ms: u64,
-    /// On a shared log, the digests before the last frames, newest first.
-    earlier_digests: VecDeque<Digest>,
 }
 
 /// The results of applying a frame.
@@ -108,12 +108,12 @@ impl State {
         };
         State {
             applied,
+            leases_sum: tables.leases.iter().map(|(id, row)| lease::checksum(*id, row.ttl)).sum(),
             leases: tables.leases,
             alarms: tables.alarms.into_iter().collect(),
             writers: tables.writers,
             access: Arc::new(tables.access),
             last_mark_ms: tables.last_mark_ms,
-            earlier_digests: VecDeque::new(),
         }
     }
 
@@ -153,8 +153,9 @@ impl State {
                 self.renew_all_leases(sources, &mut effects.leases);
             }
             self.applied.time_ms = self.applied.time_ms.max(frame.header.time_ms);
-            // Logged branches are valid only if no other frame was applied since the writer decided them.
-            let as_decided = frame.header.applied.next() == frame.position;
+            // Logged branches are valid only in the very state in which the writer decided them.
+            let as_decided =
+                frame.header.applied == self.applied.position && frame.header.applied_digest == self.applied.digest;
             for (number, command) in frame.commands.iter().enumerate() {
                 failpoint!(ApplyCommand, Err);
                 let before = self.applied.revision;
@@ -174,48 +175,53 @@ impl State {
                 }
             }
         }
-        if self.term() > 0 {
-            self.earlier_digests.truncate(DIGESTS_KEPT);
-            self.earlier_digests.push_front(self.applied.digest);
-        }
         self.applied.position = frame.position;
         self.applied.digest = frame.digest;
         Ok(effects)
     }
 
-    /// The log must continue the history that its writer and this state have in common.
+    /// The log must continue this state, and so must the writer on a single node.
+    ///
+    /// On a shared log a writer with another history is the one that is wrong, and must not end the others. Its commands
+    /// are sound, so they apply, with their conditions evaluated again.
     fn check_history(&self, frame: &Incoming<'_>) -> Result<(), Error> {
         let mismatch = |reason: String| Err(Error::LogMismatch { position: frame.position, reason });
         if frame.position != self.applied.position.next() {
             return mismatch(format!("the frame after {} was expected", self.applied.position));
         }
-        let header = frame.header;
-        let back = self.applied.position.0.checked_sub(header.applied.0).and_then(|back| usize::try_from(back).ok());
-        let ours = back.and_then(|back| [&self.applied.digest].into_iter().chain(&self.earlier_digests).nth(back));
-        let differs = ours != Some(&header.applied_digest);
-        if let Some(ours) = ours.filter(|_| differs) {
-            let theirs = header.applied_digest;
-            return mismatch(format!("its writer had digest {theirs:?} at {}, here it is {ours:?}", header.applied));
+        let theirs = frame.header.applied_digest;
+        let ours = self.applied.digest;
+        if self.term() == 0 && frame.header.applied == self.applied.position && theirs != ours {
+            return mismatch(format!(
+                "its writer had digest {theirs:?} at {}, here it is {ours:?}",
+                self.applied.position
+            ));
         }
         Ok(())
     }
 
-    /// True if the frame is new. A frame of a closed writer or one applied already is a no-op; a gap is a fault.
+    /// The generation that has closed the writer of a frame, if there is one. The frame then never takes effect.
+    pub(crate) fn closer_of(&self, header: &FrameHeader) -> Option<u64> {
+        let last = self.writers.get(&header.member)?;
+        let is_rival = header.generation == last.generation && header.writer != last.writer;
+        (header.generation < last.generation || is_rival).then_some(last.generation)
+    }
+
+    /// True if the frame is new. A frame of a closed writer or one applied already is a no-op. A gap in a writer's numbers
+    /// is a fault on a single node. On a shared log it means that the writer has another history, and the frame is a no-op.
     fn admit(&mut self, sources: &Sources, frame: &Incoming<'_>) -> Result<bool, Error> {
         let header = frame.header;
-        let last = self.writers.get(&header.member).copied();
-        let expected = match last {
-            Some(last) if header.generation < last.generation => return Ok(false),
-            Some(last) if header.generation == last.generation && header.writer != last.writer => return Ok(false),
-            Some(last) if header.generation == last.generation => last.number + 1,
-            _ => 1,
-        };
-        if header.number < expected {
+        if self.closer_of(header).is_some() {
             return Ok(false);
         }
-        if header.number > expected {
+        let last = self.writers.get(&header.member).filter(|last| last.generation == header.generation);
+        let expected = last.map_or(1, |last| last.number + 1);
+        if header.number > expected && self.term() == 0 {
             let reason = format!("frame {} of writer {}, {expected} expected", header.number, header.writer);
             return Err(Error::LogMismatch { position: frame.position, reason });
+        }
+        if header.number != expected {
+            return Ok(false);
         }
         if expected == 1 && self.term() == 0 {
             self.restart_leases(sources, header.time_ms);
@@ -347,6 +353,3 @@ impl State {
 
 /// Frames in a log on a disk begin at multiples of this, in bytes.
 const LOG_SECTOR: usize = 512;
-
-/// A frame of a writer that lags by more frames than this is not compared.
-const DIGESTS_KEPT: usize = 4096;

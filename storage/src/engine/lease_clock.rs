@@ -154,6 +154,13 @@ impl LeaseClock {
         }
     }
 
+    /// Gives every lease its whole TTL again. No expiry may be on its way.
+    pub(crate) fn renew_all(&self, now: Duration) {
+        let mut inner = self.lock();
+        let marks: Vec<_> = inner.leases.iter().map(|(id, timer)| (*id, timer.mark)).collect();
+        marks.into_iter().for_each(|(id, mark)| inner.renewed(id, mark, now));
+    }
+
     /// Stops the clock and releases all waiting keep-alives.
     pub(crate) fn end(&self) {
         let mut inner = self.lock();

@@ -2,11 +2,13 @@
 
 pub(crate) mod budget;
 pub(crate) mod commit;
+pub(crate) mod fingerprints;
 pub(crate) mod floor;
 pub(crate) mod holds;
 pub(crate) mod lease_clock;
 pub(crate) mod maintain;
 mod meter_updates;
 pub(crate) mod queue;
+pub(crate) mod sequencer;
 pub(crate) mod shared;
 pub(crate) mod space;

@@ -25,6 +25,13 @@ pub(crate) struct Queued {
     pub(crate) reply: Option<oneshot::Sender<Settled>>,
 }
 
+impl Queued {
+    /// True if its caller no longer waits for the outcome.
+    pub(crate) fn is_abandoned(&self) -> bool {
+        self.reply.as_ref().is_some_and(oneshot::Sender::is_closed)
+    }
+}
+
 /// How the keyspace ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum QueueEnd {
@@ -240,6 +247,15 @@ impl Queue {
     /// The position of a flush that was requested since the last look.
     pub(crate) fn take_flush_request(&self) -> Option<Position> {
         self.lock().flush.take()
+    }
+
+    /// Drops the commands whose callers are gone, and returns their number.
+    pub(crate) fn drop_abandoned(&self) -> usize {
+        let mut inner = self.lock();
+        let before = inner.waiting.len();
+        inner.waiting.retain(|queued| !queued.is_abandoned());
+        inner.bytes = inner.waiting.iter().map(|queued| queued.bytes).sum();
+        before - inner.waiting.len()
     }
 
     /// Empties the queue.

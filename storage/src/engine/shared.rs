@@ -9,6 +9,7 @@ use tokio::sync::{Notify, watch};
 use crate::access::Access;
 use crate::api::env::Clock;
 use crate::api::error::Error;
+use crate::api::options::Options;
 use crate::api::reply::{Alarm, ScrubStep, Shrunk};
 use crate::api::request::{At, RangeRequest};
 use crate::api::types::{Digest, MemberId, Position, Revision, RevisionPair};
@@ -22,9 +23,9 @@ use crate::engine::lease_clock::LeaseClock;
 use crate::engine::maintain::pace::Pace;
 use crate::engine::maintain::requests::Requests;
 use crate::engine::queue::{Queue, QueueEnd};
+use crate::engine::sequencer::Sequencer;
 use crate::engine::space::DataVolume;
 use crate::locks::{CountedCondvar, lock};
-use crate::log::{Colleagues, Standing};
 use crate::meters::Meters;
 use crate::read::Sources;
 use crate::read::range::bounds;
@@ -100,8 +101,7 @@ pub(crate) struct Shared {
     base_changed: CountedCondvar,
     /// Users and roles. They change under the lock of `head`: no view is newer than a later look here.
     pub(crate) access: watch::Sender<Arc<Access>>,
-    /// The other members, if the log is shared.
-    pub(crate) colleagues: OnceLock<Arc<dyn Colleagues>>,
+    pub(crate) sequencer: Sequencer,
     /// Wakes reads that wait for a position.
     applied: Notify,
     pub(crate) queue: Queue,
@@ -127,28 +127,28 @@ pub(crate) struct Shared {
 impl Shared {
     pub(crate) fn new(
         head: Published,
-        queue: Queue,
+        options: &Options,
+        sequencer: Sequencer,
         clock: Arc<dyn Clock>,
         meters: Meters,
         room: DataVolume,
         base: Base,
-        pace: Pace,
     ) -> Shared {
         Shared {
             head: Mutex::new(head),
             published: CountedCondvar::default(),
             base_changed: CountedCondvar::default(),
             access: watch::Sender::default(),
-            colleagues: OnceLock::new(),
+            sequencer,
             applied: Notify::new(),
-            queue,
+            queue: Queue::new(options.queue_commands, options.queue_bytes),
             lease_clock: LeaseClock::default(),
             counts: RangeCounts::default(),
             clock,
             meters,
             rewrites: Requests::default(),
             room,
-            pace,
+            pace: Pace::new(options.tuning.by_turns),
             scrubs: Requests::default(),
             erasures: Requests::default(),
             base: Mutex::new(Arc::new(base)),
@@ -351,10 +351,7 @@ impl Shared {
 
     /// True if this member is alone, or leads the term that was applied last.
     pub(crate) fn keeps_time(&self) -> bool {
-        self.colleagues.get().is_none_or(|colleagues| {
-            let own = Standing { term: self.published().term, leader: Some(self.room.member) };
-            colleagues.standing() == own
-        })
+        self.sequencer.keeps_time(self.room.member, || self.published().term)
     }
 
     /// Waits until something ends the keyspace.

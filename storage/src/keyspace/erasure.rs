@@ -60,7 +60,7 @@ impl Keyspace {
             return Erasure { rewritten: Err(error.clone()), remains: vec![Remains { files: FileKind::All, error }] };
         }
         let shared = &self.inner.shared;
-        let log = if shared.colleagues.get().is_some() { FileKind::SharedLog } else { FileKind::Log };
+        let log = if shared.sequencer.is_shared() { FileKind::SharedLog } else { FileKind::Log };
         let log_erased = self.erase_log();
         let retired = shared.base().value_files().retired_files();
         let rewritten = self.defragment().wait();

@@ -56,7 +56,7 @@ impl Keyspace {
                 if let Some(error) = keyspace.inner.shared.over() {
                     return Err(error);
                 }
-                if keyspace.inner.shared.colleagues.get().is_some() {
+                if keyspace.inner.shared.sequencer.is_shared() {
                     // A term that is not applied after this began after the call, and gives the lease its whole TTL.
                     keyspace.caught_up().await?;
                     if !keyspace.keeps_time() {

@@ -23,8 +23,8 @@ impl Keyspace {
     pub fn caught_up(&self) -> Pending<()> {
         let shared = Arc::clone(&self.inner.shared);
         Pending::new(async move {
-            if let Some(colleagues) = shared.colleagues.get() {
-                shared.applied_up_to(colleagues.read_index().await?).await?;
+            if let Some(position) = shared.sequencer.read_barrier().await? {
+                shared.applied_up_to(position).await?;
             }
             shared.failure().map_or(Ok(()), Err)
         })

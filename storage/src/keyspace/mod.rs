@@ -42,6 +42,7 @@ pub(crate) mod history_view;
 pub(crate) mod leases;
 pub(crate) mod listing;
 pub(crate) mod member;
+mod member_checks;
 pub(crate) mod on_behalf;
 pub(crate) mod open;
 pub(crate) mod pending;
@@ -188,7 +189,7 @@ impl Keyspace {
     /// Makes every write that was acknowledged before this call visible to later reads. Costs nothing on a local log.
     /// Errors: the error that ended the keyspace.
     pub fn barrier(&self) -> Result<(), Error> {
-        if self.inner.shared.colleagues.get().is_some() {
+        if self.inner.shared.sequencer.is_shared() {
             return self.caught_up().wait();
         }
         self.inner.shared.failure().map_or(Ok(()), Err)

@@ -18,9 +18,8 @@ use crate::base::{self, Base, Snapshot};
 use crate::engine::commit::value_spans::ValueSpotter;
 use crate::engine::commit::{self, Committer, Writer};
 use crate::engine::maintain;
-use crate::engine::maintain::pace::Pace;
 use crate::engine::maintain::scrub::ScrubRun;
-use crate::engine::queue::Queue;
+use crate::engine::sequencer::Sequencer;
 use crate::engine::shared::{Published, Shared};
 use crate::engine::space::{self, DataVolume};
 use crate::fs::{Ballast, Ballasted, FileSystem, Repairs};
@@ -178,14 +177,13 @@ pub(super) fn start(
     let sources = Sources::of_base(snapshot);
     let member = directory.identity.member;
     let head = Published::new(&state, member, sources, log.size_bytes(), &base);
-    let pace = Pace::new(options.tuning.by_turns);
-    let queue = Queue::new(options.queue_commands, options.queue_bytes);
+    let sequencer = Sequencer::of(log.as_ref());
     let mut room = DataVolume::new(&environment.fs, directory.base(), directory.identity.member, ballast, options);
-    if log.colleagues().is_some() {
+    if sequencer.is_shared() {
         // A shared log keeps as much again for members that lag.
         room.limits.log = room.limits.log.saturating_mul(2);
     }
-    let shared = Arc::new(Shared::new(head, queue, environment.clock.clone(), meters, room, base, pace));
+    let shared = Arc::new(Shared::new(head, options, sequencer, environment.clock.clone(), meters, room, base));
     let bounds = Bounds {
         bytes: options.recent_bytes,
         changes: options.recent_changes,
@@ -201,20 +199,10 @@ pub(super) fn start(
         .map_err(|error| Error::io(format!("looking for room beside {}", shared.room.path.display()), &error))?;
     shared.lease_clock.start(&state.leases, state.applied.time_ms, environment.clock.monotonic());
     let hub = Arc::new(Hub::new(state.applied.revision, options.watch_queue_bytes));
-    let mut writer = new_writer(&state, directory.identity, environment);
-    if let Some(colleagues) = log.colleagues() {
-        // A frame of the previous process may still be committed, so the state alone does not tell its generation.
-        writer.generation = writer.generation.max(colleagues.starts());
-        shared.lease_clock.share();
-        let waking = Arc::downgrade(&shared);
-        shared
-            .colleagues
-            .get_or_init(|| colleagues)
-            .on_change(Box::new(move || waking.upgrade().iter().for_each(|shared| shared.queue.poke())));
-    }
+    let writer = new_writer(&state, directory.identity, environment);
     let delivering = Arc::clone(&hub);
     let passing = Arc::clone(&hub);
-    let committer = Committer {
+    let mut committer = Committer {
         shared: shared.clone(),
         log,
         state,
@@ -229,6 +217,9 @@ pub(super) fn start(
         pass_unwatched: Box::new(move |revision| passing.pass_unwatched(revision)),
         next_look: Duration::ZERO,
     };
+    if let Some(agreement) = shared.sequencer.agreement() {
+        committer.join(agreement);
+    }
     failpoint!(Start, Err);
     let threads = Threads::spawn(committer, scrub, &shared, &hub, small!(&options.tuning.sweep_rows, &(3..=3)))?;
     let report = OpenReport { frames_replayed, ..OpenReport::default() };

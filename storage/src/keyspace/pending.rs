@@ -9,7 +9,8 @@ use std::thread::Thread;
 
 use crate::api::error::Error;
 
-/// The outcome of a command: await it, or call `wait`. Dropping it does not cancel a queued write.
+/// The outcome of a command: await it, or call `wait`. Dropping it does not cancel a queued write. A member of a
+/// cluster, however, gives a write up if it has waited a second and its outcome was dropped.
 ///
 /// Writes are queued when the call returns. A keep-alive, or a compaction that waits for watches, begins when it is
 /// polled.

@@ -13,8 +13,7 @@ use crate::apply::State;
 use crate::base::schema::hollow_versions::Hollow;
 use crate::base::{self, Base, Damaged, Garbage, Lost, SalvageTarget, Salvaged};
 use crate::engine::commit;
-use crate::engine::maintain::pace::Pace;
-use crate::engine::queue::Queue;
+use crate::engine::sequencer::Sequencer;
 use crate::engine::shared::{Published, Shared};
 use crate::engine::space::DataVolume;
 use crate::fs::Ballast;
@@ -206,9 +205,8 @@ impl SalvageWork<'_> {
         let none = none.map_err(|error| Error::io(format!("opening {}", path.display()), &error))?;
         let room = DataVolume::new(&self.environment.fs, directory.base(), member, Arc::new(none), self.options);
         let head = Published::new(&state, room.member, sources, log.size_bytes(), &base);
-        let queue = Queue::new(self.options.queue_commands, self.options.queue_bytes);
         let clock = self.environment.clock.clone();
-        let shared = Shared::new(head, queue, clock, Meters::default(), room, base, Pace::default());
+        let shared = Shared::new(head, self.options, Sequencer::Local, clock, Meters::default(), room, base);
         let bounds = Bounds {
             bytes: self.options.recent_bytes,
             changes: self.options.recent_changes,

@@ -71,7 +71,8 @@ async fn inflated(body: &[u8], piece: usize, memory_bytes: usize) -> Option<Byte
     let pieces: Vec<std::io::Result<Vec<u8>>> = body.chunks(piece).map(|piece| Ok(piece.to_vec())).collect();
     let body = axum::body::Body::from_stream(futures_util::stream::iter(pieces));
     let request = http::Request::builder().header("grpc-encoding", "gzip").body(body).expect("a request");
-    let request = super::message_size::checked(request, 64 << 20, call.method().clone(), metrics.memory.requests.clone());
+    let request =
+        super::message_size::checked(request, 64 << 20, call.method().clone(), metrics.memory.requests.clone());
     axum::body::to_bytes(request.into_body(), usize::MAX).await.ok()
 }
 

@@ -1,6 +1,6 @@
 //! The tables of base and the bytes of their rows.
 
-pub(super) mod access_rows;
+pub(crate) mod access_rows;
 pub(crate) mod hollow_versions;
 pub(super) mod kept_history;
 pub(super) mod layout;

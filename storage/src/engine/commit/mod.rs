@@ -6,6 +6,7 @@
 
 mod backpressure;
 mod conditions;
+mod local_log;
 mod shared_log;
 pub(crate) mod value_spans;
 mod wait_for_space;
@@ -15,7 +16,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use crate::api::error::Error;
-use crate::api::types::{LeaseId, MemberId, Position, Revision, WriterId};
+use crate::api::types::{MemberId, Position, Revision, WriterId};
 use crate::apply::command::Command;
 use crate::apply::unread::{Settled, Unread};
 use crate::apply::{Effects, Incoming, Outcome, State};
@@ -23,9 +24,10 @@ use crate::engine::commit::conditions::Verdict;
 use crate::engine::commit::value_spans::ValueSpotter;
 use crate::engine::lease_clock::{Due, EXPIRIES_PER_FRAME};
 use crate::engine::queue::{QueueEnd, Queued, Wake};
+use crate::engine::sequencer::Sequencer;
 use crate::engine::shared::Shared;
-use crate::log::frame::{Frame, FrameBuffer, FrameHeader, MAX_FRAME_LEN, RECORD_HEAD_LEN};
-use crate::log::{AppendError, Log, READ_BYTES, StoredFrame};
+use crate::log::frame::{Frame, FrameBuffer, FrameHeader, RECORD_HEAD_LEN};
+use crate::log::{Log, StoredFrame};
 use crate::read::tally::Turnover;
 use crate::recent::Bounds;
 
@@ -35,7 +37,7 @@ pub(crate) struct Writer {
     pub(crate) member: MemberId,
     pub(crate) generation: u64,
     pub(crate) id: WriterId,
-    /// The number of the last frame written.
+    /// The number of the last frame of this generation.
     pub(crate) number: u64,
 }
 
@@ -63,12 +65,6 @@ pub(crate) struct Committer {
     pub(crate) next_look: Duration,
 }
 
-/// The most attempts to append a frame while the log reports an unknown outcome. Then the keyspace fails.
-const ATTEMPTS: usize = 20;
-/// How long to wait for room in the log for a frame that may be in it already.
-const AGAIN: Duration = Duration::from_millis(10);
-/// The shortest interval between two frames that only record the time.
-const TIME_KEPT_MIN: Duration = Duration::from_secs(1);
 /// The delay before retrying expiries that could not be logged.
 const HELD_BACK: Duration = Duration::from_millis(100);
 /// While frames arrive, the maintenance thread measures free space this often. Doing so after each frame would cost a
@@ -87,10 +83,11 @@ impl Committer {
     }
 
     fn serve(&mut self) -> Result<(), Error> {
+        let shared = Arc::clone(&self.shared);
         loop {
-            self.keep_time(false)?;
-            if self.shared.colleagues.get().is_some() {
-                self.follow(&mut Batch::default())?;
+            match &shared.sequencer {
+                Sequencer::Local => self.log_time_if_due()?,
+                Sequencer::Shared(agreement) => self.follow_between_frames(agreement)?,
             }
             self.erase_log();
             // Trim before taking commands, so that a failure leaves them unstarted.
@@ -98,7 +95,9 @@ impl Committer {
             match self.shared.queue.take(self.bounds.batch_bytes, patience) {
                 Wake::End(QueueEnd::Abrupt) => return Ok(()),
                 Wake::End(QueueEnd::Orderly) => {
-                    self.keep_time(true)?;
+                    if !shared.sequencer.is_shared() {
+                        self.log_last_time()?;
+                    }
                     return self.finish();
                 }
                 Wake::Work { commands, flush } => {
@@ -106,7 +105,9 @@ impl Committer {
                     let large = commands.iter().any(|queued| queued.bytes > LARGE);
                     let limit = if large || !self.shared.keeps_time() { 0 } else { small!(EXPIRIES_PER_FRAME, 1) };
                     failpoint!(Due);
-                    let due = self.shared.lease_clock.due(self.shared.clock.monotonic(), limit);
+                    let now = shared.clock.monotonic();
+                    let due = shared.lease_clock.due(now, limit);
+                    shared.sequencer.agreement().iter().for_each(|agreement| agreement.note_taken(now));
                     if !commands.is_empty() || !due.is_empty() {
                         let mut rest = self.batch(commands, &due)?;
                         while !rest.is_empty() {
@@ -126,34 +127,12 @@ impl Committer {
         // Add a millisecond, because a wait that ends early would spin. During a mass expiry the pause also lets
         // clients in: without it, puts take 50 % longer and the leases expire only 0.1 s sooner.
         let now = self.shared.clock.monotonic();
-        let wait = deadline.saturating_sub(now).min(self.time_kept_until(deadline).saturating_sub(now))
-            + Duration::from_millis(1);
+        let next = match self.shared.sequencer {
+            Sequencer::Local => deadline.min(self.time_kept_until(deadline)),
+            Sequencer::Shared(_) => deadline,
+        };
+        let wait = next.saturating_sub(now) + Duration::from_millis(1);
         Some(if self.held_back { wait.max(HELD_BACK) } else { wait })
-    }
-
-    /// When an idle committer must next log the time. A restart treats the last frame's time as the end of the previous
-    /// process. So a crash extends a lease by at most 12.5 % of the time to the next expiry, or one second.
-    fn time_kept_until(&self, deadline: Duration) -> Duration {
-        if self.shared.colleagues.get().is_some() {
-            return Duration::MAX;
-        }
-        self.time_kept + (deadline.saturating_sub(self.time_kept) / 8).max(TIME_KEPT_MIN)
-    }
-
-    /// Writes a frame that changes nothing but the time, if leases need it.
-    fn keep_time(&mut self, ending: bool) -> Result<(), Error> {
-        let Some(deadline) = self.shared.lease_clock.next_deadline() else { return Ok(()) };
-        let now = self.shared.clock.monotonic();
-        let due = if ending { now > self.time_kept } else { now >= self.time_kept_until(deadline) };
-        // Tests that schedule by turns expect no spontaneous writes.
-        if !due || self.shared.colleagues.get().is_some() || self.shared.pace.is_by_turns() {
-            return Ok(());
-        }
-        // No lease has this id.
-        let command = Command::LeaseExpire(LeaseId(0), Position(0));
-        let bytes = command.bytes()?;
-        self.time_kept = now;
-        self.batch(vec![Queued { command, bytes, effort_max: 0, reply: None }], &[]).map(drop)
     }
 
     /// Commits one frame. Returns the commands that must wait for the next frame.
@@ -168,6 +147,9 @@ impl Committer {
             refused.into_iter().for_each(|queued| answer(queued, Err(Error::NoSpace)));
         }
         self.await_room(&mut commands)?;
+        if let Some(agreement) = self.shared.sequencer.agreement() {
+            self.drop_late(agreement, &mut commands);
+        }
         let rest = self.decide(&mut commands)?;
         if commands.is_empty() && due.is_empty() {
             return Ok(rest);
@@ -180,13 +162,17 @@ impl Committer {
         self.spotter.fill(&mut frame, commands.iter().map(|queued| &queued.command).chain(&expiries));
         let revision = self.state.applied.revision;
         let mut batch = Batch { commands, expiries, outcomes: None, unread: Vec::new() };
-        match self.append(&header, &mut frame, &mut batch) {
+        match self.commit(&header, &mut frame, &mut batch) {
             Ok(()) => self.held_back = false,
             Err(Refused::Full) => {
                 self.hold_back(due);
                 self.shared.meters.failed.add(batch.commands.len() as u64);
                 batch.refuse(&Error::NoSpace);
                 return Ok(rest);
+            }
+            Err(Refused::Void) => {
+                self.shared.lease_clock.put_back(due, &Error::OutcomeUnknown);
+                return Ok(batch.undecided().chain(rest).collect());
             }
             Err(Refused::Alone(error)) => {
                 self.shared.meters.failed.add(batch.commands.len() as u64);
@@ -258,65 +244,11 @@ impl Committer {
         }
     }
 
-    /// Appends the frame and applies it, after any earlier unapplied frames in the log. A crash during the append may
-    /// lose the frame, but no caller has a reply yet. After the append, the next start replays the frame.
-    fn append(&mut self, header: &FrameHeader, frame: &mut FrameBuffer, batch: &mut Batch) -> Result<(), Refused> {
-        if let Some(colleagues) = self.shared.colleagues.get().cloned() {
-            return self.propose(colleagues.as_ref(), frame, batch);
-        }
-        let mut begun = false;
-        failpoint!(Append, |_| Err(Refused::Full));
-        for _ in 0..ATTEMPTS {
-            let append = if frame.len() > MAX_FRAME_LEN { Log::append_large } else { Log::append };
-            match append(self.log.as_mut(), frame, self.state.applied.digest) {
-                Ok(position) if position == self.state.applied.position.next() => {
-                    let digest = self.state.applied.digest.chain(frame.bytes());
-                    let commands: Vec<Command> = batch.take_commands();
-                    let len = self.log.frame_bytes(frame.len());
-                    self.apply(&Incoming { header, position, digest, commands: &commands, len }, batch)?;
-                    return batch.settled(position);
-                }
-                Ok(position) => {
-                    self.catch_up(batch)?;
-                    return batch.settled(position);
-                }
-                Err(AppendError::Unknown) => {
-                    begun = true;
-                    self.catch_up(batch)?;
-                }
-                // Never refuse a frame that may be in the log: it could reappear with the same number as the next
-                // frame.
-                Err(AppendError::Full) if begun => {
-                    self.shared.queue.pause(AGAIN);
-                    self.catch_up(batch)?;
-                }
-                Err(AppendError::Full) => return Err(Refused::Full),
-                Err(AppendError::TooLarge { size, limit }) if size > MAX_FRAME_LEN && !begun => {
-                    return Err(Refused::Alone(Error::RequestTooLarge { size, limit }));
-                }
-                Err(AppendError::TooLarge { size, limit }) => {
-                    let reason = format!("a frame of {size} bytes, {limit} allowed");
-                    return Err(Refused::Final(Error::Io { doing: "append to the log".into(), reason }));
-                }
-                Err(AppendError::Final(error)) => return Err(Refused::Final(error)),
-            }
-            if batch.outcomes.is_some() {
-                return Ok(());
-            }
-        }
-        Err(Refused::Final(Error::OutcomeUnknown))
-    }
-
-    /// Applies the log's frames after the applied position.
-    fn catch_up(&mut self, batch: &mut Batch) -> Result<(), Error> {
-        loop {
-            let frames = self.log.read(self.state.applied.position.next(), small!(READ_BYTES, 1))?;
-            if frames.is_empty() {
-                return Ok(());
-            }
-            for stored in frames {
-                self.apply_stored(&stored, batch)?;
-            }
+    /// Puts the frame into the log and applies it.
+    fn commit(&mut self, header: &FrameHeader, frame: &mut FrameBuffer, batch: &mut Batch) -> Result<(), Refused> {
+        match self.shared.sequencer.agreement().cloned() {
+            None => self.append(header, frame, batch),
+            Some(agreement) => self.propose(&agreement, header, frame, batch),
         }
     }
 
@@ -348,6 +280,7 @@ impl Committer {
             let part = sources.active.read();
             let changes = part.changes.get(before..).unwrap_or_default();
             self.shared.meters.applied(incoming.commands, &effects, changes, took);
+            self.shared.sequencer.note_applied(incoming.header, &self.state, changes);
             Turnover::of(changes)
         };
         self.publish(&effects, &turnover);
@@ -407,6 +340,8 @@ pub(crate) fn decode(stored: &StoredFrame) -> Result<(Frame, Vec<Command>), Erro
 /// Why a batch was not committed.
 pub(super) enum Refused {
     Full,
+    /// The frame has not taken effect on a shared log, and never will. Its commands need a new one.
+    Void,
     /// The batch fails and the keyspace does not: its only command is too large, or the keyspace closes meanwhile.
     Alone(Error),
     Final(Error),
@@ -446,6 +381,16 @@ impl Batch {
         }
         let reason = "another process writes as this member".to_owned();
         Err(Refused::Final(Error::LogMismatch { position, reason }))
+    }
+
+    /// The commands, without the branches that were chosen for this frame.
+    fn undecided(self) -> impl Iterator<Item = Queued> {
+        self.commands.into_iter().map(|mut queued| {
+            if let Command::Txn(_, decided) = queued.command.action_mut() {
+                *decided = None;
+            }
+            queued
+        })
     }
 
     pub(super) fn answer(self) {

@@ -261,3 +261,89 @@ fn a_power_cut_at_any_step_from_single_to_member_and_back_loses_nothing() {
         }
     }
 }
+
+#[test]
+fn late_writes_of_callers_that_are_gone_never_apply_and_the_others_do() {
+    let (log, machines, [member, other, _]) = three();
+    let mut in_frame = None;
+    let late = log.intercept(|| in_frame = Some(member.put(put("in frame", ""))));
+    let queued = member.put(put("queued", ""));
+    let patient = member.put(put("patient", ""));
+    drop((in_frame, queued));
+    machines[0].clock.advance(20_000);
+    member.poke();
+    patient.wait().unwrap();
+    log.propose(late);
+    assert_eq!(["in frame", "queued", "patient"].map(|name| version(&other, name)), [0, 0, 1]);
+}
+
+#[test]
+fn a_frame_that_overtakes_its_fence_applies_once() {
+    let (log, machines, [member, other, _]) = three();
+    let mut outcome = None;
+    let frame = log.intercept(|| outcome = Some(member.put(put("first", ""))));
+    let fence = log.intercept(|| {
+        drop(outcome);
+        machines[0].clock.advance(2000);
+        member.poke();
+    });
+    log.propose(frame.clone());
+    member.put(put("second", "")).wait().unwrap();
+    log.propose(fence);
+    log.propose(frame);
+    member.put(put("second", "")).wait().unwrap();
+    assert_eq!([version(&other, "first"), version(&other, "second")], [1, 2]);
+}
+
+#[test]
+fn the_commands_of_a_void_frame_are_decided_again() {
+    let (log, _, [member, other, _]) = three();
+    let absent =
+        Compare { range: KeyRange::single(key("a")), result: CompareResult::Equal, target: CompareTarget::Version(0) };
+    let create = Txn { compares: vec![absent], success: vec![Op::Put(put("a", ""))], failure: Vec::new() };
+    let mut outcome = None;
+    log.intercept(|| outcome = Some(member.txn(create)));
+    other.put(put("a", "")).wait().unwrap();
+    // A frame that this member wrote before its directory went back.
+    let header = FrameHeader { member: MemberId(1), generation: 1 << 40, ..FrameHeader::of_term(0) };
+    log.commit(FrameBuffer::new(&header));
+    assert!(!outcome.unwrap().wait().unwrap().succeeded);
+    assert_eq!(version(&other, "a"), 1);
+}
+
+#[test]
+fn frames_of_another_history_end_no_member_and_raise_doubt() {
+    let (log, _, members) = three();
+    let applied = Position(log.end().0 - 1);
+    let odd = FrameHeader { member: MemberId(9), applied, applied_digest: Digest([9; 16]), ..FrameHeader::of_term(1) };
+    log.commit(FrameBuffer::new(&odd));
+    log.commit(FrameBuffer::new(&FrameHeader { number: 7, ..odd }));
+    for member in &members {
+        member.other_history_seen().wait().unwrap();
+        member.put(put("a", "")).wait().unwrap();
+    }
+}
+
+#[test]
+fn fingerprints_agree_after_a_restart_and_show_keys_leases_and_users() {
+    let (log, machines, [first, ..]) = three();
+    let now = |member: &Keyspace| {
+        member.barrier().unwrap();
+        member.fingerprint(member.status().applied).unwrap()
+    };
+    let empty = now(&first);
+    let begun = first.status().applied;
+    let [gone, _] = [5, 6].map(|ttl| first.lease_grant(None, ttl).wait().unwrap().id);
+    first.lease_revoke(gone).wait().unwrap();
+    let role = crate::access::AccessChange::AddRole("reader".into());
+    first.on_behalf_of(crate::access::Caller::Nobody).change_access(role).wait().unwrap().unwrap();
+    assert_eq!(first.changes_sum(begun, first.status().applied), Some(0));
+    first.put(put("a", "")).wait().unwrap();
+    assert!(first.changes_sum(begun, first.status().applied).unwrap() > 0);
+    let filled = now(&first);
+    assert!(filled.leases != empty.leases && filled.access != empty.access);
+    first.flush().unwrap();
+    let restarted = log.start(&machines[0].after_power_cut(CrashStyle::KeepNone), 0);
+    assert_eq!(now(&restarted), filled);
+    assert_eq!(restarted.fingerprint(begun), None);
+}

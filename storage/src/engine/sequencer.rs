@@ -1,0 +1,106 @@
+//! The seam between a single node and a member: who puts the frames in order.
+
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use tokio::sync::Notify;
+
+use crate::api::change::Change;
+use crate::api::error::Error;
+use crate::api::types::{MemberId, Position};
+use crate::apply::State;
+use crate::engine::fingerprints::Fingerprints;
+use crate::locks::lock;
+use crate::log::frame::FrameHeader;
+use crate::log::{Colleagues, Log, Standing};
+
+/// Chosen when the keyspace opens. The committer's two sides are `commit/local_log.rs` and `commit/shared_log.rs`.
+#[derive(Debug)]
+pub(crate) enum Sequencer {
+    /// The committer appends to a log of its own.
+    Local,
+    /// The members agree on the order.
+    Shared(Arc<Agreement>),
+}
+
+/// A member's part in the agreement on one log.
+#[derive(Debug)]
+pub(crate) struct Agreement {
+    pub(crate) colleagues: Arc<dyn Colleagues>,
+    pub(crate) fingerprints: Mutex<Fingerprints>,
+    /// Signalled by a frame whose writer had another history than this member.
+    pub(crate) other_history: Notify,
+    /// Committed frames wait, because memory and disk are full.
+    pub(crate) lacks_room: AtomicBool,
+    /// When the committer last took commands from the queue, in milliseconds of the monotonic clock.
+    taken_ms: AtomicU64,
+}
+
+/// A command that has waited so long is dropped if its caller is gone: the client may have gone on at another member.
+const LATE: Duration = Duration::from_secs(1);
+
+impl Sequencer {
+    pub(crate) fn of(log: &dyn Log) -> Sequencer {
+        let Some(colleagues) = log.colleagues() else { return Sequencer::Local };
+        Sequencer::Shared(Arc::new(Agreement {
+            colleagues,
+            fingerprints: Mutex::default(),
+            other_history: Notify::new(),
+            lacks_room: AtomicBool::new(false),
+            taken_ms: AtomicU64::new(0),
+        }))
+    }
+
+    /// `None` on a single node.
+    pub(crate) fn agreement(&self) -> Option<&Arc<Agreement>> {
+        match self {
+            Sequencer::Local => None,
+            Sequencer::Shared(agreement) => Some(agreement),
+        }
+    }
+
+    pub(crate) fn is_shared(&self) -> bool {
+        self.agreement().is_some()
+    }
+
+    /// The position that a read which begins now must have seen. On a single node every published state will do.
+    pub(crate) async fn read_barrier(&self) -> Result<Option<Position>, Error> {
+        match self {
+            Sequencer::Local => Ok(None),
+            Sequencer::Shared(agreement) => agreement.colleagues.read_index().await.map(Some),
+        }
+    }
+
+    /// True if `member` renews and expires leases: it is alone, or leads the term that it has applied last.
+    pub(crate) fn keeps_time(&self, member: MemberId, applied_term: impl FnOnce() -> u64) -> bool {
+        match self {
+            Sequencer::Local => true,
+            Sequencer::Shared(agreement) => {
+                let leading = Standing { term: applied_term(), leader: Some(member) };
+                agreement.colleagues.standing() == leading
+            }
+        }
+    }
+
+    /// Takes a member's fingerprint after a frame.
+    pub(crate) fn note_applied(&self, header: &FrameHeader, state: &State, changes: &[Arc<Change>]) {
+        let Sequencer::Shared(agreement) = self else { return };
+        let mut fingerprints = lock(&agreement.fingerprints);
+        if fingerprints.contradict(header) {
+            agreement.other_history.notify_one();
+        }
+        fingerprints.record(state, changes);
+    }
+}
+
+impl Agreement {
+    pub(crate) fn note_taken(&self, now: Duration) {
+        self.taken_ms.store(u64::try_from(now.as_millis()).unwrap_or(u64::MAX), Ordering::Relaxed);
+    }
+
+    /// True if the commands that were taken last, and those behind them in the queue, may have waited too long.
+    pub(crate) fn is_late(&self, now: Duration) -> bool {
+        now >= Duration::from_millis(self.taken_ms.load(Ordering::Relaxed)) + LATE
+    }
+}
