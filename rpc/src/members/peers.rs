@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
-use cluster::{ClusterHandle, Departure, PeerMessage, RaftStore};
+use cluster::{ClusterHandle, Departure, MemberTable, PeerMessage, RaftStore};
 use futures_util::{StreamExt, stream};
 use storage::MemberId;
 use tokio::runtime::Handle;
@@ -13,6 +13,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
 use tracing::warn;
 
+use super::cluster_clock::ClusterClock;
 use super::connection_tasks::{EagerHandle, EagerTasks};
 use super::dial;
 use super::protocol::{LARGE_BYTES, PeerAnswer, PeerGreeting, PeerQuestion, PeerRefusal};
@@ -42,7 +43,8 @@ pub(super) struct Peers {
     pub(super) store: RaftStore,
     pub(super) handle: OnceLock<ClusterHandle>,
     pub(super) metrics: Arc<Metrics>,
-    pub(super) known: Mutex<BTreeMap<MemberId, KnownPeer>>,
+    pub(super) clock: Arc<ClusterClock>,
+    known: Mutex<BTreeMap<MemberId, KnownPeer>>,
 }
 
 /// The facts about a member that are not in the table.
@@ -57,6 +59,16 @@ pub(super) struct KnownPeer {
     questions: Option<(String, Channel)>,
 }
 
+impl MemberSettings {
+    /// As `Peers::label`, for a member that has not started yet.
+    pub(super) fn label(&self, table: &MemberTable, id: MemberId) -> String {
+        let Some(row) = table.members.get(&id) else { return format!("{:x}", id.0) };
+        let listed = || self.initial_cluster.iter().find(|(_, urls)| **urls == row.peer_urls).map(|(name, _)| name);
+        let name = row.published.as_ref().map(|own| &own.name).or_else(listed).map_or("unstarted", String::as_str);
+        format!("{:x} ({name} at {})", id.0, row.peer_urls.join(","))
+    }
+}
+
 impl PeerRefusal {
     /// The end of this member, if the refusal is final.
     pub(super) fn departure(self) -> Option<Departure> {
@@ -69,6 +81,21 @@ impl PeerRefusal {
 }
 
 impl Peers {
+    pub(super) fn new(
+        settings: MemberSettings,
+        own: PeerGreeting,
+        store: RaftStore,
+        metrics: Arc<Metrics>,
+        clock: Arc<ClusterClock>,
+    ) -> Peers {
+        Peers { settings, own, store, handle: OnceLock::new(), metrics, clock, known: Mutex::default() }
+    }
+
+    /// A member for a line of the log: its id, its name if that is known, and its peer URLs.
+    pub(super) fn label(&self, id: MemberId) -> String {
+        self.settings.label(&self.store.table(), id)
+    }
+
     pub(super) fn known(&self) -> MutexGuard<'_, BTreeMap<MemberId, KnownPeer>> {
         self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
