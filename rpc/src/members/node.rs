@@ -93,7 +93,9 @@ impl Node {
     pub(crate) async fn barrier(&self) -> Result<(), Error> {
         match self {
             Node::Single(single) => single.keyspace.barrier(),
-            Node::Member(member) => self.in_time(member.keyspace.caught_up()).await,
+            Node::Member(member) => {
+                member.peers.metrics.peers.catch_up(self.in_time(member.keyspace.caught_up())).await
+            }
         }
     }
 

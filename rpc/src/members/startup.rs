@@ -13,6 +13,7 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 use tracing::{info, warn};
 
+use super::cluster_clock::ClusterClock;
 use super::dial;
 use super::membership::Membership;
 use super::peer_server;
@@ -48,6 +49,8 @@ pub(crate) fn start(opening: Opening<'_>, mut settings: MemberSettings) -> Resul
     if MemberDirectory::is_single_node(dir, environment)? {
         check_conversion(&settings)?;
     }
+    let clock = Arc::new(ClusterClock::new(Arc::clone(&environment.clock)));
+    let environment = &Environment { clock: clock.clone(), ..environment.clone() };
     let directory = MemberDirectory::lock(dir, options, environment)?;
     // A port in use must not leave a founded cluster or certificates behind. Others would wait at a port that is not served yet.
     drop(bind(&settings)?);
@@ -58,9 +61,7 @@ pub(crate) fn start(opening: Opening<'_>, mut settings: MemberSettings) -> Resul
     let ticks = settings.election.as_micros() / (settings.heartbeat / TICKS_PER_HEARTBEAT).as_micros();
     let node = NodeSettings { id: own.from, election_ticks: usize::try_from(ticks).unwrap_or(usize::MAX), tail_bytes };
     let id = LogId(own.cluster);
-    let handle = Default::default();
-    let known = Default::default();
-    let peers = Arc::new(Peers { settings, own, store: store.clone(), metrics, handle, known });
+    let peers = Arc::new(Peers::new(settings, own, store.clone(), metrics, clock));
     let handle = ClusterHandle::start(node, store.clone(), Arc::clone(&peers).sender())?;
     peers.handle.get_or_init(|| handle.clone());
     let keyspace = directory.open(Box::new(SharedLog { id, store, member: Some(handle.clone()) }))?;

@@ -64,7 +64,11 @@ impl Context {
 
     /// The outcome of a write that users and roles may refuse.
     pub(super) async fn judged<T>(&self, write: Pending<Judged<T>>) -> Result<T, Status> {
-        self.in_time(write).await.map_err(|error| status::of(&error))?.map_err(status::refused)
+        let outcome = self.in_time(write).await;
+        if matches!((&self.config.node, &outcome), (crate::members::Node::Member(_), Err(Error::OutcomeUnknown))) {
+            self.config.metrics.peers.write_timed_out();
+        }
+        outcome.map_err(|error| status::of(&error))?.map_err(status::refused)
     }
 
     /// Makes every acknowledged write visible, grants of permissions included.
