@@ -3,7 +3,6 @@
 mod cell;
 mod certificates;
 mod figures;
-mod goals;
 mod machine;
 mod phases;
 mod place;

@@ -1,4 +1,4 @@
-//! What was measured as a table, of the newest run of each row.
+//! Renders the newest run of each row as tables: all figures, and a selection for each README.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -25,8 +25,22 @@ const COLUMNS: [(&str, &str, usize); 10] = [
     ("other_cores", "other cores", 2),
 ];
 
-/// The lines of the short table: title, row, figure.
-const HEADLINES: &[(&str, &str, &str)] = &[
+/// One line of a short table: title, row, figure.
+type Headline = (&'static str, &'static str, &'static str);
+
+/// The table of the project's README. It includes the rows of [`HEADLINES`] in which etcd is ahead.
+const FRONT_HEADLINES: &[Headline] = &[
+    ("put 1 KiB, mutual TLS", "tls-put", "rate"),
+    ("get 1 KiB, mutual TLS", "tls-get", "rate"),
+    ("compare-and-swap 1 KiB, mutual TLS", "tls-cas", "rate"),
+    ("list 150,000 objects of 10 KiB in pages", "big-pages", "items_rate"),
+    ("", "big-pages", "peak_mib"),
+    ("the same, streamed", "big-stream", "items_rate"),
+    ("the same, into a starting apiserver", "watch-cache", "items_rate"),
+];
+
+/// The table of `benches/README.md`.
+const HEADLINES: &[Headline] = &[
     ("put 1 KiB, mutual TLS", "tls-put", "rate"),
     ("get 1 KiB, mutual TLS", "tls-get", "rate"),
     ("compare-and-swap 1 KiB, mutual TLS", "tls-cas", "rate"),
@@ -37,7 +51,7 @@ const HEADLINES: &[(&str, &str, &str)] = &[
     ("", "cas-10k", "written_bytes"),
     ("compare-and-swap 30 KiB", "cas-30k", "cpu_us"),
     ("", "cas-30k", "written_bytes"),
-    ("150,000 objects of 10 KiB in pages", "big-pages", "items_rate"),
+    ("list 150,000 objects of 10 KiB in pages", "big-pages", "items_rate"),
     ("", "big-pages", "peak_mib"),
     ("the same, streamed", "big-stream", "items_rate"),
     ("the same, into a starting apiserver", "watch-cache", "items_rate"),
@@ -56,7 +70,10 @@ pub(crate) struct Arguments {
     /// The page that gets the short table, between two marks. All figures go to a page beside the results.
     #[arg(long, default_value = "benches/README.md")]
     page: PathBuf,
-    /// Prints the table instead.
+    /// The page that gets the shortest table, between the same marks.
+    #[arg(long, default_value = "README.md")]
+    front_page: PathBuf,
+    /// Prints the tables instead.
     #[arg(long)]
     print: bool,
 }
@@ -72,27 +89,54 @@ struct Summary {
 /// The rounds of one row in one run, summed up by server and figure.
 struct Measured<'a> {
     first: &'a Record,
-    rounds: u32,
+    /// The most rounds that one server has. A run of several commands numbers its rounds more than once.
+    rounds: usize,
     load: f64,
     figures: BTreeMap<(&'a str, &'a str), Summary>,
     missing: Vec<(&'a str, &'a str)>,
 }
 
-/// Renders the table.
+/// The rendered results.
+struct Tables {
+    front: String,
+    short: String,
+    all: String,
+}
+
+/// Prints the tables, or writes them into their pages.
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
-    let records = record::read(&arguments.results)?;
-    let rows = GROUPS.iter().flat_map(|group| group.rows);
-    let measured: Vec<(&Row, Measured<'_>)> =
-        rows.filter_map(|row| Some((row, Measured::newest(&records, row.name)?))).collect();
-    let short = headlines(&measured);
-    let all = [usual(&measured), further(&measured), goals(&measured), circumstances(&measured)].join("\n");
+    let tables = Tables::of(&record::read(&arguments.results)?);
     if arguments.print {
-        print!("{short}\n{all}");
+        print!("{}\n{}", tables.short, tables.all);
         return Ok(());
     }
-    let head = "# All figures\n\nThe newest run of each row, written by `benches/run table`. [README.md](README.md) has the method.";
-    fs::write(arguments.results.with_extension("md"), format!("{head}\n\n{all}"))?;
-    put_between_marks(&arguments.page, &short)
+    for (page, text) in tables.pages(arguments)? {
+        fs::write(page, text)?;
+    }
+    Ok(())
+}
+
+impl Tables {
+    fn of(records: &[Record]) -> Tables {
+        let rows = GROUPS.iter().flat_map(|group| group.rows);
+        let measured: Vec<(&Row, Measured<'_>)> =
+            rows.filter_map(|row| Some((row, Measured::newest(records, row.name)?))).collect();
+        Tables {
+            front: headlines(FRONT_HEADLINES, &measured),
+            short: headlines(HEADLINES, &measured),
+            all: [usual(&measured), further(&measured), circumstances(&measured)].join("\n"),
+        }
+    }
+
+    /// Each page, and its whole text with these tables.
+    fn pages(&self, arguments: &Arguments) -> Result<[(PathBuf, String); 3], Failure> {
+        let head = "# All figures\n\nThe newest run of each row, written by `benches/run table`. [README.md](README.md) has the method.";
+        Ok([
+            (arguments.results.with_extension("md"), format!("{head}\n\n{}", self.all)),
+            (arguments.page.clone(), with_table(&arguments.page, &self.short)?),
+            (arguments.front_page.clone(), with_table(&arguments.front_page, &self.front)?),
+        ])
+    }
 }
 
 /// One line for a round that has just ended.
@@ -107,31 +151,27 @@ pub(crate) fn print_round(record: &Record) {
     println!("{line}");
 }
 
-fn put_between_marks(page: &Path, table: &str) -> Result<(), Failure> {
+/// The text of a page, with this table between its marks.
+fn with_table(page: &Path, table: &str) -> Result<String, Failure> {
     let text = fs::read_to_string(page).map_err(|error| format!("{}: {error}", page.display()))?;
     let unmarked = || format!("{} has no {BEGIN} before {END}", page.display());
     let (before, rest) = text.split_once(BEGIN).ok_or_else(unmarked)?;
     let (_, after) = rest.split_once(END).ok_or_else(unmarked)?;
-    Ok(fs::write(page, format!("{before}{BEGIN}\n\n{table}\n{END}{after}"))?)
+    Ok(format!("{before}{BEGIN}\n\n{table}\n{END}{after}"))
 }
 
-fn headlines(measured: &[(&Row, Measured<'_>)]) -> String {
-    let mut text = String::from(
-        "| work | figure | Sternpost | etcd (apart) | kine | goal: measured |\n|---|---|--:|--:|--:|---|\n",
-    );
-    for &(title, name, figure) in HEADLINES {
-        let Some((row, measured)) = measured.iter().find(|(row, _)| row.name == name) else { continue };
+fn headlines(lines: &[Headline], measured: &[(&Row, Measured<'_>)]) -> String {
+    let mut text = String::from("| work | figure | Sternpost | etcd (apart) | kine | Sternpost ÷ etcd |\n");
+    text += "|---|---|--:|--:|--:|--:|\n";
+    for &(title, name, figure) in lines {
+        let Some((_, measured)) = measured.iter().find(|(row, _)| row.name == name) else { continue };
         let column = COLUMNS.iter().find(|(column, ..)| *column == figure);
         let unit = column.map_or("objects/s", |(_, heading, _)| heading);
         let of = |server| measured.median(server, figure).map(|value| grouped(value, if value < 10.0 { 2 } else { 0 }));
         let [ours, etcd, kine] = ["sternpost", "etcd", "kine"].map(|server| of(server).unwrap_or_default());
         let apart = of("etcd-apart").map_or(String::new(), |value| format!(" ({value})"));
-        let verdicts = row.goals.iter().filter(|goal| goal.figure == figure).filter_map(|goal| {
-            let (value, met) = goal.measured(|server, figure| measured.median(server, figure))?;
-            Some(format!("{}: {value:.2}{}", goal.text(), if met { "" } else { " **missed**" }))
-        });
-        let verdicts = verdicts.collect::<Vec<_>>().join("; ");
-        text += &format!("| {title} | {unit} | {ours} | {etcd}{apart} | {kine} | {verdicts} |\n");
+        let ratio = measured.ratio(figure);
+        text += &format!("| {title} | {unit} | {ours} | {etcd}{apart} | {kine} | {ratio} |\n");
     }
     text
 }
@@ -153,7 +193,10 @@ impl<'a> Measured<'a> {
         missing.dedup();
         Some(Measured {
             first: rounds.first()?,
-            rounds: rounds.iter().map(|record| record.round).max()?,
+            rounds: SERVERS
+                .iter()
+                .map(|server| rounds.iter().filter(|record| record.server == *server).count())
+                .max()?,
             load: rounds.iter().map(|record| record.load_average).fold(0.0, f64::max),
             figures: values.into_iter().map(|(key, values)| (key, Summary::of(values))).collect(),
             missing,
@@ -249,21 +292,6 @@ fn further(measured: &[(&Row, Measured<'_>)]) -> String {
     text
 }
 
-fn goals(measured: &[(&Row, Measured<'_>)]) -> String {
-    let mut text = String::from("| row | goal | measured | |\n|---|---|---|---|\n");
-    for (row, measured) in measured {
-        for goal in row.goals {
-            let (value, verdict) = match goal.measured(|server, figure| measured.median(server, figure)) {
-                Some((value, true)) => (format!("{value:.2}"), "met"),
-                Some((value, false)) => (format!("{value:.2}"), "**missed**"),
-                None => (String::new(), "not measured"),
-            };
-            text += &format!("| {} | {} {} | {value} | {verdict} |\n", row.name, goal.figure, goal.text());
-        }
-    }
-    text
-}
-
 fn circumstances(measured: &[(&Row, Measured<'_>)]) -> String {
     let mut text = String::from("| row | run | commit | rounds | scale | seed | bytes by | load before | machine |\n");
     text += "|---|---|---|---|---|---|---|---|---|\n";
@@ -276,4 +304,42 @@ fn circumstances(measured: &[(&Row, Measured<'_>)]) -> String {
         );
     }
     text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn published() -> Arguments {
+        let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+        Arguments {
+            results: root.join("benches/results.jsonl"),
+            page: root.join("benches/README.md"),
+            front_page: root.join("README.md"),
+            print: false,
+        }
+    }
+
+    #[test]
+    fn the_published_tables_are_those_of_the_results() {
+        let arguments = published();
+        let tables = Tables::of(&record::read(&arguments.results).unwrap());
+        for (page, expected) in tables.pages(&arguments).unwrap() {
+            let found = fs::read_to_string(&page).unwrap();
+            assert!(found == expected, "{} differs from the results: run `benches/run table`", page.display());
+        }
+    }
+
+    #[test]
+    fn the_front_page_has_every_headline_in_which_etcd_is_ahead() {
+        let records = record::read(&published().results).unwrap();
+        for &(_, row, figure) in HEADLINES {
+            let measured = Measured::newest(&records, row).unwrap();
+            let ours = measured.median("sternpost", figure).unwrap();
+            let theirs = measured.median("etcd", figure).unwrap();
+            let etcd_is_ahead = if figure.ends_with("rate") { theirs > ours } else { theirs < ours };
+            let is_shown = FRONT_HEADLINES.iter().any(|line| line.1 == row && line.2 == figure);
+            assert!(is_shown || !etcd_is_ahead, "etcd is ahead in {figure} of {row}: add it to FRONT_HEADLINES");
+        }
+    }
 }

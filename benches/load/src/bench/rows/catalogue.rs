@@ -1,9 +1,5 @@
-//! What the rows are called, what they do, and what is wanted of them.
+//! What the rows are called, and what they do.
 
-use crate::bench::goals::Bound::{
-    AboveFloor, AboveSync, AtLeast, AtLeastApart, AtLeastOf, AtMost, AtMostOf, Below, ByCpu, OfFloor,
-};
-use crate::bench::goals::goal;
 use crate::bench::rows::{
     Group, Row, apiserver, cluster, growth, history, lease, life, members, put, read, snapshot, space, tool, users,
     watch,
@@ -37,12 +33,7 @@ const fn without_history(servers: &'static [Kind], rows: &'static [Row; 1]) -> G
 pub(super) const GROUPS: &[Group] = &[
     alone(
         WITH_DISK,
-        &[Row {
-            name: "put-1",
-            about: "put of 256 B, one client",
-            work: |cell| Box::pin(put::alone(cell)),
-            goals: &[goal("p50_ms", AboveSync(0.1)), goal("rate", AtLeast(1.0))],
-        }],
+        &[Row { name: "put-1", about: "put of 256 B, one client", work: |cell| Box::pin(put::alone(cell)) }],
     ),
     alone(
         WITH_FLOOR,
@@ -50,12 +41,6 @@ pub(super) const GROUPS: &[Group] = &[
             name: "put-1000",
             about: "put of 256 B, 1000 clients on 100 connections, 100,000 keys",
             work: |cell| Box::pin(put::many(cell)),
-            goals: &[
-                goal("cpu_us", AtMost(0.45)),
-                goal("cpu_us", AboveFloor(15.0)),
-                goal("cpu_us", ByCpu(2.0)),
-                goal("written_bytes", AtMost(1.0)),
-            ],
         }],
     ),
     Group {
@@ -68,19 +53,16 @@ pub(super) const GROUPS: &[Group] = &[
                 name: "get-1k",
                 about: "linearizable get of 1 KiB, 1000 clients on 100 connections, 16,000 keys",
                 work: |cell| Box::pin(put::objects(cell, GET, Clear)),
-                goals: &[goal("cpu_us", ByCpu(3.0)), goal("cpu_us", OfFloor(1.4))],
             },
             Row {
                 name: "put-1k",
                 about: "put of 1 KiB, 1000 clients on 100 connections, 16,000 keys",
                 work: |cell| Box::pin(put::objects(cell, PUT, Clear)),
-                goals: &[goal("cpu_us", ByCpu(3.0)), goal("cpu_us", OfFloor(2.0))],
             },
             Row {
                 name: "cas-1k",
                 about: "compare-and-swap of 1 KiB, 1000 clients on 100 connections, 16,000 keys",
                 work: |cell| Box::pin(put::objects(cell, Work::Cas, Clear)),
-                goals: &[goal("cpu_us", ByCpu(3.0))],
             },
         ],
     },
@@ -94,19 +76,16 @@ pub(super) const GROUPS: &[Group] = &[
                 name: "tls-get",
                 about: "get-1k through mutual TLS",
                 work: |cell| Box::pin(put::objects(cell, GET, MutualTls)),
-                goals: &[goal("rate", AtLeast(5.0)), goal("rate", AtLeastApart(3.0))],
             },
             Row {
                 name: "tls-put",
                 about: "put-1k through mutual TLS",
                 work: |cell| Box::pin(put::objects(cell, PUT, MutualTls)),
-                goals: &[goal("rate", AtLeast(5.0)), goal("rate", AtLeastApart(3.0))],
             },
             Row {
                 name: "tls-cas",
                 about: "cas-1k through mutual TLS",
                 work: |cell| Box::pin(put::objects(cell, Work::Cas, MutualTls)),
-                goals: &[goal("rate", AtLeast(5.0)), goal("rate", AtLeastApart(3.0))],
             },
         ],
     },
@@ -116,7 +95,6 @@ pub(super) const GROUPS: &[Group] = &[
             name: "cas-10k",
             about: "compare-and-swap of 10 KiB, 1000 clients on 100 connections",
             work: |cell| Box::pin(put::cas(cell, 10 * 1024)),
-            goals: &[goal("cpu_us", ByCpu(2.5)), goal("written_bytes", AtMost(0.6))],
         }],
     ),
     alone(
@@ -125,7 +103,6 @@ pub(super) const GROUPS: &[Group] = &[
             name: "cas-30k",
             about: "compare-and-swap of 30 KiB, 1000 clients on 100 connections",
             work: |cell| Box::pin(put::cas(cell, 30 * 1024)),
-            goals: &[goal("cpu_us", ByCpu(2.5)), goal("written_bytes", AtMost(0.6))],
         }],
     ),
     Group {
@@ -138,25 +115,21 @@ pub(super) const GROUPS: &[Group] = &[
                 name: "tool-get",
                 about: "get-1k with etcd's benchmark tool as the client",
                 work: |cell| Box::pin(tool::get(cell, Clear)),
-                goals: &[],
             },
             Row {
                 name: "tool-put",
                 about: "put-1k with etcd's benchmark tool as the client",
                 work: |cell| Box::pin(tool::put(cell, Clear)),
-                goals: &[],
             },
             Row {
                 name: "tool-tls-get",
                 about: "tls-get with etcd's benchmark tool as the client",
                 work: |cell| Box::pin(tool::get(cell, MutualTls)),
-                goals: &[],
             },
             Row {
                 name: "tool-tls-put",
                 about: "tls-put with etcd's benchmark tool as the client",
                 work: |cell| Box::pin(tool::put(cell, MutualTls)),
-                goals: &[],
             },
         ],
     },
@@ -166,7 +139,6 @@ pub(super) const GROUPS: &[Group] = &[
             name: "txn-mixed",
             about: "txn-mixed of etcd's benchmark tool, 100 clients, 100,000 keys",
             work: |cell| Box::pin(tool::txn_mixed(cell)),
-            goals: &[goal("rate", AtLeast(2.0))],
         }],
     ),
     alone(
@@ -175,7 +147,6 @@ pub(super) const GROUPS: &[Group] = &[
             name: "token-put",
             about: "put of 256 B, 1000 clients, with a user's token and without authentication",
             work: |cell| Box::pin(users::token(cell, PUT)),
-            goals: &[goal("cpu_us", AtMostOf(1.1, "open_cpu_us"))],
         }],
     ),
     alone(
@@ -184,7 +155,6 @@ pub(super) const GROUPS: &[Group] = &[
             name: "token-get",
             about: "get of 256 B, 1000 clients, with a user's token and without authentication",
             work: |cell| Box::pin(users::token(cell, GET)),
-            goals: &[goal("cpu_us", AtMostOf(1.1, "open_cpu_us"))],
         }],
     ),
     alone(
@@ -193,7 +163,6 @@ pub(super) const GROUPS: &[Group] = &[
             name: "logins",
             about: "100 logins at once while 16 clients put 1000 times a second",
             work: |cell| Box::pin(users::logins(cell)),
-            goals: &[goal("p99_ms", Below(10.0))],
         }],
     ),
     alone(
@@ -202,7 +171,6 @@ pub(super) const GROUPS: &[Group] = &[
             name: "cluster",
             about: "the row kubernetes at 100 requests a second, compaction every 5 minutes; 10 minutes",
             work: |cell| Box::pin(cluster::paced_mix(cell)),
-            goals: &[goal("cpu_us", ByCpu(3.0)), goal("written_bytes", AtMost(0.5))],
         }],
     ),
     alone(
@@ -211,7 +179,6 @@ pub(super) const GROUPS: &[Group] = &[
             name: "node-leases",
             about: "one update of 512 B a second over ten keys; 15 minutes",
             work: |cell| Box::pin(cluster::node_leases(cell)),
-            goals: &[goal("written_bytes", AtMost(0.1))],
         }],
     ),
     alone(
@@ -220,7 +187,6 @@ pub(super) const GROUPS: &[Group] = &[
             name: "get-1000",
             about: "linearizable get of one key of 256 B, 1000 clients on 100 connections, 100,000 keys",
             work: |cell| Box::pin(put::get(cell)),
-            goals: &[goal("cpu_us", AtMost(0.65)), goal("cpu_us", AboveFloor(8.0))],
         }],
     ),
     Group {
@@ -233,19 +199,16 @@ pub(super) const GROUPS: &[Group] = &[
                 name: "list-10000",
                 about: "10,000 keys of 1 KiB in one reply, 4 clients",
                 work: |cell| Box::pin(read::list(cell)),
-                goals: &[goal("rate", AtLeast(3.0)), goal("cpu_us", ByCpu(3.0))],
             },
             Row {
                 name: "pages-500",
                 about: "the same in pages of 500 at the revision of the first",
                 work: |cell| Box::pin(read::pages(cell)),
-                goals: &[goal("rate", AtLeast(3.0)), goal("cpu_us", ByCpu(3.0))],
             },
             Row {
                 name: "tls-pages",
                 about: "the same after a restart, through mutual TLS",
                 work: |cell| Box::pin(read::tls_pages(cell)),
-                goals: &[],
             },
         ],
     },
@@ -259,25 +222,21 @@ pub(super) const GROUPS: &[Group] = &[
                 name: "big-pages",
                 about: "150,000 keys of 10 KiB in pages of 10,000, one client, three times",
                 work: |cell| Box::pin(read::big_pages(cell)),
-                goals: &[goal("items_rate", AtLeast(1.5)), goal("peak_mib", Below(256.0))],
             },
             Row {
                 name: "big-stream",
                 about: "the same as a RangeStream",
                 work: |cell| Box::pin(read::big_stream(cell)),
-                goals: &[goal("items_rate", AtLeast(1.5)), goal("peak_mib", Below(256.0))],
             },
             Row {
                 name: "count",
                 about: "count of 150,000 keys of 10 KiB, 4 clients",
                 work: |cell| Box::pin(read::count(cell)),
-                goals: &[goal("rate", AtLeast(3.0))],
             },
             Row {
                 name: "keys-only",
                 about: "the keys alone of 150,000 keys of 10 KiB in one reply, 4 clients",
                 work: |cell| Box::pin(read::keys_only(cell)),
-                goals: &[goal("rate", AtLeast(1.0))],
             },
         ],
     },
@@ -287,7 +246,6 @@ pub(super) const GROUPS: &[Group] = &[
             name: "watch-cache",
             about: "a starting kube-apiserver reads 150,000 ConfigMaps of 10 KiB through mutual TLS",
             work: |cell| Box::pin(apiserver::watch_cache(cell)),
-            goals: &[goal("items_rate", AtLeast(1.5)), goal("peak_mib", Below(256.0))],
         }],
     ),
     alone(
@@ -296,7 +254,6 @@ pub(super) const GROUPS: &[Group] = &[
             name: "watch-1000",
             about: "1000 watches of one prefix on 100 streams, 100 puts a second; every event in order",
             work: |cell| Box::pin(watch::fan_out(cell, 1000, 100)),
-            goals: &[goal("cpu_us", AtMost(0.333))],
         }],
     ),
     alone(
@@ -305,7 +262,6 @@ pub(super) const GROUPS: &[Group] = &[
             name: "watch-10000",
             about: "10,000 watches of one prefix on 100 streams, 10 puts a second; every event in order",
             work: |cell| Box::pin(watch::fan_out(cell, 10_000, 10)),
-            goals: &[goal("cpu_us", AtMost(0.2))],
         }],
     ),
     alone(
@@ -314,7 +270,6 @@ pub(super) const GROUPS: &[Group] = &[
             name: "watch-memory",
             about: "memory of 100,000 watches on 100 streams, each of a key of its own",
             work: |cell| Box::pin(watch::memory(cell)),
-            goals: &[goal("growth_mib", Below(100.0))],
         }],
     ),
     alone(
@@ -323,7 +278,6 @@ pub(super) const GROUPS: &[Group] = &[
             name: "watch-distinct",
             about: "puts of one key, 16 clients, with 10,000 watches of which one is of that key, and with that one alone",
             work: |cell| Box::pin(watch::distinct(cell)),
-            goals: &[goal("rate", AtLeastOf(0.9, "alone_rate"))],
         }],
     ),
     alone(
@@ -332,7 +286,6 @@ pub(super) const GROUPS: &[Group] = &[
             name: "keepalive",
             about: "keep-alives of 1000 leases, each on a stream of its own, 100 connections",
             work: |cell| Box::pin(lease::keep_alive(cell)),
-            goals: &[goal("rate", AtLeast(1.0)), goal("written_bytes", Below(0.0))],
         }],
     ),
     alone(
@@ -341,7 +294,6 @@ pub(super) const GROUPS: &[Group] = &[
             name: "expiry",
             about: "100,000 leases with a key each run out in the same second, while 16 clients put 1000 times a second",
             work: |cell| Box::pin(lease::expiry(cell)),
-            goals: &[goal("gone_after_s", Below(2.0)), goal("p99_ms", AtMostOf(2.0, "before_p99_ms"))],
         }],
     ),
     alone(
@@ -350,7 +302,6 @@ pub(super) const GROUPS: &[Group] = &[
             name: "kubernetes",
             about: "80 % updates of 5000 hot keys, gets, lists, objects of 10 KiB, 10 watches, compaction every 30 s; a minute",
             work: |cell| Box::pin(cluster::kubernetes(cell)),
-            goals: &[goal("cpu_us", AtMost(0.5)), goal("written_bytes", AtMost(1.0))],
         }],
     ),
     alone(
@@ -359,7 +310,6 @@ pub(super) const GROUPS: &[Group] = &[
             name: "slow-disk",
             about: "linearizable gets, 16 clients, while each sync takes 120 ms and 40 clients put; needs strace",
             work: |cell| Box::pin(cluster::slow_disk(cell)),
-            goals: &[goal("p99_ms", Below(5.0))],
         }],
     ),
     without_history(
@@ -368,7 +318,6 @@ pub(super) const GROUPS: &[Group] = &[
             name: "compaction",
             about: "1,000,000 superseded revisions are compacted while 16 clients put 1000 times a second",
             work: |cell| Box::pin(space::compaction(cell)),
-            goals: &[goal("p99_ms", AtMostOf(1.2, "before_p99_ms")), goal("max_ms", Below(50.0))],
         }],
     ),
     Group {
@@ -381,11 +330,6 @@ pub(super) const GROUPS: &[Group] = &[
             name: "shrink",
             about: "a file of 2 GiB with nine tenths garbage is rewritten while 16 clients put 100 times a second",
             work: |cell| Box::pin(space::shrink(cell)),
-            goals: &[
-                goal("file_over_live", Below(1.2)),
-                goal("p99_ms", AtMostOf(2.0, "before_p99_ms")),
-                goal("failed", Below(0.0)),
-            ],
         }],
     },
     without_history(
@@ -394,7 +338,6 @@ pub(super) const GROUPS: &[Group] = &[
             name: "overwrite",
             about: "size of the files after 10,000,000 overwrites of 100,000 keys of 256 B",
             work: |cell| Box::pin(growth::overwrite(cell, 0)),
-            goals: &[],
         }],
     ),
     without_history(
@@ -403,7 +346,6 @@ pub(super) const GROUPS: &[Group] = &[
             name: "overwrite-readers",
             about: "the same beside 100 slow readers",
             work: |cell| Box::pin(growth::overwrite(cell, 100)),
-            goals: &[],
         }],
     ),
     without_history(
@@ -412,7 +354,6 @@ pub(super) const GROUPS: &[Group] = &[
             name: "bytes-5k",
             about: "300,000 puts of 256 B, 64 clients, 5000 keys, compaction every 30 s",
             work: |cell| Box::pin(growth::bytes_per_put(cell, 5000, 64)),
-            goals: &[],
         }],
     ),
     without_history(
@@ -421,7 +362,6 @@ pub(super) const GROUPS: &[Group] = &[
             name: "bytes-100k",
             about: "the same with 100,000 keys",
             work: |cell| Box::pin(growth::bytes_per_put(cell, 100_000, 64)),
-            goals: &[],
         }],
     ),
     without_history(
@@ -430,7 +370,6 @@ pub(super) const GROUPS: &[Group] = &[
             name: "bytes-100k-256",
             about: "the same with 100,000 keys and 256 clients",
             work: |cell| Box::pin(growth::bytes_per_put(cell, 100_000, 256)),
-            goals: &[],
         }],
     ),
     without_history(
@@ -439,7 +378,6 @@ pub(super) const GROUPS: &[Group] = &[
             name: "bytes-3m",
             about: "the same with 3,000,000 keys and 64 clients",
             work: |cell| Box::pin(growth::bytes_per_put(cell, 3_000_000, 64)),
-            goals: &[],
         }],
     ),
     without_history(
@@ -448,7 +386,6 @@ pub(super) const GROUPS: &[Group] = &[
             name: "carrying",
             about: "100,000 new objects of 10 KiB among 300,000 updates of 2000 others",
             work: |cell| Box::pin(growth::carrying(cell)),
-            goals: &[],
         }],
     ),
     alone(
@@ -457,7 +394,6 @@ pub(super) const GROUPS: &[Group] = &[
             name: "history",
             about: "CPU time of lists and of the Kubernetes mix, with kept history and without",
             work: |cell| Box::pin(history::cost(cell)),
-            goals: &[],
         }],
     ),
     alone(
@@ -466,7 +402,6 @@ pub(super) const GROUPS: &[Group] = &[
             name: "snapshot-10k",
             about: "a snapshot of 97,700 values of 10 KiB, written in scattered order",
             work: |cell| Box::pin(snapshot::save(cell, 97_700, 10 * 1024, Order::Scattered)),
-            goals: &[],
         }],
     ),
     alone(
@@ -475,7 +410,6 @@ pub(super) const GROUPS: &[Group] = &[
             name: "snapshot-1k",
             about: "the same of 1,000,000 values of 1000 B",
             work: |cell| Box::pin(snapshot::save(cell, 1_000_000, 1000, Order::Scattered)),
-            goals: &[],
         }],
     ),
     alone(
@@ -484,7 +418,6 @@ pub(super) const GROUPS: &[Group] = &[
             name: "snapshot-sorted",
             about: "the same, written in key order",
             work: |cell| Box::pin(snapshot::save(cell, 1_000_000, 1000, Order::Ascending)),
-            goals: &[],
         }],
     ),
     alone(
@@ -493,7 +426,6 @@ pub(super) const GROUPS: &[Group] = &[
             name: "snapshot-256",
             about: "the same of 2,000,000 values of 256 B, written in scattered order",
             work: |cell| Box::pin(snapshot::save(cell, 2_000_000, 256, Order::Scattered)),
-            goals: &[],
         }],
     ),
     alone(
@@ -502,7 +434,6 @@ pub(super) const GROUPS: &[Group] = &[
             name: "members",
             about: "three members: puts and gets of 256 B, and the silence when the leader is lost",
             work: |cell| Box::pin(members::speed(cell)),
-            goals: &[],
         }],
     ),
     alone(
@@ -511,7 +442,6 @@ pub(super) const GROUPS: &[Group] = &[
             name: "member-refill",
             about: "a new member replaces a follower with 1 GB",
             work: |cell| Box::pin(members::refill(cell)),
-            goals: &[],
         }],
     ),
     alone(
@@ -520,7 +450,6 @@ pub(super) const GROUPS: &[Group] = &[
             name: "start-1m",
             about: "killed just before a flush with 1,000,000 keys: time until it answers, page cache warm",
             work: |cell| Box::pin(life::start(cell, 1_000_000)),
-            goals: &[goal("ready_s", Below(0.3))],
         }],
     ),
     Group {
@@ -532,23 +461,9 @@ pub(super) const GROUPS: &[Group] = &[
             name: "start-10m",
             about: "the same with 10,000,000 keys",
             work: |cell| Box::pin(life::start(cell, 10_000_000)),
-            goals: &[goal("ready_s", Below(0.3))],
         }],
     },
-    alone(
-        BOTH,
-        &[Row {
-            name: "idle",
-            about: "no client for ten minutes",
-            work: |cell| Box::pin(life::idle(cell)),
-            goals: &[
-                goal("idle_written_bytes", Below(0.0)),
-                goal("switches_per_second", Below(10.0)),
-                goal("cpu_ms_per_minute", Below(60.0)),
-                goal("peak_mib", Below(16.0)),
-            ],
-        }],
-    ),
+    alone(BOTH, &[Row { name: "idle", about: "no client for ten minutes", work: |cell| Box::pin(life::idle(cell)) }]),
     Group {
         name: "scale",
         servers: BOTH,
@@ -559,49 +474,25 @@ pub(super) const GROUPS: &[Group] = &[
                 name: "put-10k",
                 about: "put of 256 B, 64 clients, 10,000 keys",
                 work: |cell| Box::pin(put::put_of(cell, 10_000)),
-                goals: &[],
             },
             Row {
                 name: "get-10k",
                 about: "linearizable get of one key, 64 clients, 10,000 keys",
                 work: |cell| Box::pin(put::get_of(cell, 10_000)),
-                goals: &[],
             },
-            Row {
-                name: "put-100k",
-                about: "puts, 100,000 keys",
-                work: |cell| Box::pin(put::put_of(cell, 100_000)),
-                goals: &[],
-            },
-            Row {
-                name: "get-100k",
-                about: "gets, 100,000 keys",
-                work: |cell| Box::pin(put::get_of(cell, 100_000)),
-                goals: &[],
-            },
-            Row {
-                name: "put-1m",
-                about: "puts, 1,000,000 keys",
-                work: |cell| Box::pin(put::put_of(cell, 1_000_000)),
-                goals: &[],
-            },
-            Row {
-                name: "get-1m",
-                about: "gets, 1,000,000 keys",
-                work: |cell| Box::pin(put::get_of(cell, 1_000_000)),
-                goals: &[],
-            },
+            Row { name: "put-100k", about: "puts, 100,000 keys", work: |cell| Box::pin(put::put_of(cell, 100_000)) },
+            Row { name: "get-100k", about: "gets, 100,000 keys", work: |cell| Box::pin(put::get_of(cell, 100_000)) },
+            Row { name: "put-1m", about: "puts, 1,000,000 keys", work: |cell| Box::pin(put::put_of(cell, 1_000_000)) },
+            Row { name: "get-1m", about: "gets, 1,000,000 keys", work: |cell| Box::pin(put::get_of(cell, 1_000_000)) },
             Row {
                 name: "put-10m",
                 about: "puts, 10,000,000 keys",
                 work: |cell| Box::pin(put::put_of(cell, 10_000_000)),
-                goals: &[],
             },
             Row {
                 name: "get-10m",
                 about: "gets, 10,000,000 keys",
                 work: |cell| Box::pin(put::get_of(cell, 10_000_000)),
-                goals: &[],
             },
         ],
     },

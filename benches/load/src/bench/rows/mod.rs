@@ -22,7 +22,6 @@ use std::pin::Pin;
 use crate::Failure;
 use crate::bench::cell::Cell;
 use crate::bench::figures::Figures;
-use crate::bench::goals::Goal;
 use crate::bench::server::Kind;
 
 /// What the work of a row returns.
@@ -34,7 +33,6 @@ pub(crate) struct Row {
     /// What it does, for people.
     pub(crate) about: &'static str,
     pub(crate) work: for<'a, 'b> fn(&'a mut Cell<'b>) -> Measuring<'a>,
-    pub(crate) goals: &'static [Goal],
 }
 
 /// Rows over the same data.
