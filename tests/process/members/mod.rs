@@ -9,3 +9,4 @@ mod forgetting;
 mod relay;
 mod rights;
 mod serving;
+mod upgrade;
