@@ -2,6 +2,7 @@
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::sync::Arc;
 use std::time::Duration;
 
 use rustix::net::sockopt;
@@ -17,11 +18,11 @@ const BACKLOG: u32 = 1024;
 /// hours.
 const PROBE_AFTER: Duration = Duration::from_secs(30);
 
-/// A socket that listens at an endpoint.
-#[derive(Debug)]
+/// A socket that listens at an endpoint; clones share it, and the last one closes it.
+#[derive(Clone, Debug)]
 pub(crate) struct Listener {
     endpoint: Endpoint,
-    socket: Socket,
+    socket: Arc<Socket>,
 }
 
 #[derive(Debug)]
@@ -83,7 +84,7 @@ async fn bind_one(mut endpoint: Endpoint) -> io::Result<Listener> {
         }
         Address::Unix(path) => Socket::Unix(UnixSocket::bind(path).await?),
     };
-    Ok(Listener { endpoint, socket })
+    Ok(Listener { endpoint, socket: Arc::new(socket) })
 }
 
 fn bind_tcp(address: SocketAddr) -> io::Result<TcpListener> {
@@ -125,7 +126,7 @@ impl Listener {
 
     /// The next connection. Dropping the future loses none.
     pub(super) async fn accept(&self) -> io::Result<Accepted> {
-        match &self.socket {
+        match &*self.socket {
             Socket::Tcp(listener) => {
                 let (stream, from) = listener.accept().await?;
                 prepare_tcp(&stream)?;

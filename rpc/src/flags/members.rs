@@ -5,21 +5,45 @@ use std::path::Path;
 use std::time::Duration;
 
 use clap::ArgMatches;
+use clap::parser::ValueSource;
 
 use super::settings::{count, text};
 use super::tls::{self, is_given, list, path};
 use super::url;
 use crate::edge::{ClientCertificates, Endpoint, Limits, Serves, TlsSettings};
-use crate::members::{MemberSettings, PeerTrust};
+use crate::members::{MemberSettings, NodeFlags, PeerTrust};
 use crate::services::is_peer_url;
 use crate::units::duration;
 
 /// Each member needs two connections, and one for a state.
 const CONNECTIONS_MAX: usize = 64;
 
-/// True or false if the flags say whether this is a member; otherwise the directory decides.
-pub(super) fn replicated(matches: &ArgMatches) -> Option<bool> {
-    matches.get_one("replicated").copied().or((initial_cluster(matches).len() > 1).then_some(true))
+/// etcd's default for `--initial-cluster`. It stands for this member, whatever its name.
+const DEFAULT_CLUSTER: &str = "default=http://localhost:2380";
+
+pub(super) fn node_flags(matches: &ArgMatches, data_dir: &Path, limits: Limits) -> NodeFlags {
+    let is_set = |flag| matches.value_source(flag) == Some(ValueSource::CommandLine);
+    let has_peer_urls = is_set("listen-peer-urls") || is_set("initial-advertise-peer-urls");
+    NodeFlags {
+        replicated: matches.get_one("replicated").copied().or((initial_cluster(matches).len() > 1).then_some(true)),
+        must_exist: text(matches, "initial-cluster-state") == "existing",
+        has_peer_urls,
+        unlisted: unlisted(matches).filter(|_| has_peer_urls),
+        member: build(matches, data_dir, limits),
+    }
+}
+
+/// The refusal of a list that names members, but not this one.
+fn unlisted(matches: &ArgMatches) -> Option<String> {
+    let name = text(matches, "name");
+    let listed = initial_cluster(matches);
+    let entries = list(matches, "initial-cluster").join(",");
+    (!listed.is_empty() && !listed.contains_key(name) && entries != DEFAULT_CLUSTER).then(|| {
+        format!(
+            "--initial-cluster={entries} lacks this member, which --name calls {name:?}; \
+             to join those members, list it too and add --initial-cluster-state=existing"
+        )
+    })
 }
 
 fn initial_cluster(matches: &ArgMatches) -> BTreeMap<String, Vec<String>> {
@@ -32,7 +56,7 @@ fn initial_cluster(matches: &ArgMatches) -> BTreeMap<String, Vec<String>> {
 }
 
 /// The error is one line, and counts only for a member.
-pub(super) fn build(matches: &ArgMatches, data_dir: &Path, limits: Limits) -> Result<MemberSettings, String> {
+fn build(matches: &ArgMatches, data_dir: &Path, limits: Limits) -> Result<MemberSettings, String> {
     for (flag, only) in [("pre-vote", true), ("strict-reconfig-check", true), ("unsafe-no-fsync", false)] {
         if matches.get_one::<String>(flag).is_some_and(|value| super::grammar::switch(value) != Ok(only)) {
             return Err(format!("a member of a cluster works only with --{flag}={only}"));

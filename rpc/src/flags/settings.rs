@@ -11,7 +11,7 @@ use super::table::{EFFECTIVE, Flag, is_for_members};
 use super::{access, history, members, tls, url};
 use crate::auth::{Passwords, TokenSettings};
 use crate::edge::{Endpoint, Limits, Serves, TlsSettings, WebSettings};
-use crate::members::MemberSettings;
+use crate::members::NodeFlags;
 use crate::metrics::CallTiming;
 use crate::ui::UiSettings;
 
@@ -32,12 +32,8 @@ pub(crate) struct Settings {
     pub(crate) name: String,
     /// Where the keyspace lives.
     pub(crate) data_dir: PathBuf,
-    /// True if a keyspace must be there already: an empty directory may be a volume that is not mounted.
-    pub(crate) must_exist: bool,
-    /// Whether this is a member of a cluster; `None` leaves that to the directory.
-    pub(crate) replicated: Option<bool>,
-    /// The error stops only a member.
-    pub(crate) member: Result<MemberSettings, String>,
+    /// Whether this is a single node or a member.
+    pub(crate) node: NodeFlags,
     /// The endpoints to listen on.
     pub(crate) listen: Vec<Endpoint>,
     /// `None` if no endpoint uses TLS.
@@ -105,13 +101,11 @@ pub(super) fn build(
         history: history::policy(matches),
         ui: history::ui(matches, &listen, &advertise_client_urls)?,
         tls: tls::build(matches, &data_dir, &listen, &advertise_client_urls, &mut warnings)?,
-        replicated: members::replicated(matches),
-        member: members::build(matches, &data_dir, limits(matches, connections_max)?),
+        node: members::node_flags(matches, &data_dir, limits(matches, connections_max)?),
         data_dir,
         tokens: access::tokens(matches, &mut warnings)?,
         passwords: access::passwords(matches, &mut warnings),
         web: access::web(matches),
-        must_exist: text(matches, "initial-cluster-state") == "existing",
         name,
         listen,
         advertise_client_urls,
@@ -298,9 +292,9 @@ fn summary(matches: &ArgMatches) -> String {
 }
 
 impl Settings {
-    /// Corrects `without_effect` if the flags or the directory make this a member.
+    /// Corrects `without_effect` if the flags or the directory make this a member, or a node that can grow.
     pub(crate) fn learn_directory(&mut self, is_member: bool) {
-        if self.replicated.unwrap_or(is_member) {
+        if self.node.replicated.unwrap_or(is_member) || self.node.listens_alone() {
             self.without_effect.retain(|flag| !is_for_members(flag.trim_start_matches('-')));
         }
     }

@@ -10,8 +10,10 @@ use tonic::Status;
 
 use super::erasure::erase_here;
 use super::gate::MemberGate;
+use super::growth::Growth;
 use super::membership::Membership;
 use super::single::SingleNode;
+use super::start_error::StartError;
 use crate::auth::{AccessGate, Tokens};
 use crate::edge::Admission;
 use crate::metrics::Metrics;
@@ -92,7 +94,7 @@ impl Node {
     /// Makes every acknowledged write visible here.
     pub(crate) async fn barrier(&self) -> Result<(), Error> {
         match self {
-            Node::Single(single) => single.keyspace.barrier(),
+            Node::Single(single) => single.barrier(),
             Node::Member(member) => {
                 member.peers.metrics.peers.catch_up(self.in_time(member.keyspace.caught_up())).await
             }
@@ -118,7 +120,7 @@ impl Node {
     /// Changes a member, and answers the new table.
     pub(crate) async fn change(&self, id: MemberId, change: MemberChange) -> Result<MemberTable, Status> {
         match self {
-            Node::Single(single) => single.change(id, change),
+            Node::Single(single) => single.change(id, change).await,
             Node::Member(member) => member.change(id, change).await,
         }
     }
@@ -146,6 +148,38 @@ impl Node {
         Some(async move { member.leaderless().await })
     }
 
+    /// Resolves when a member has caught up with a majority, so that no client sees it go back in time.
+    pub(crate) async fn arrive(&self, client_urls: Vec<String>) -> Result<(), StartError> {
+        let Node::Member(member) = self else { return Ok(()) };
+        tokio::select! {
+            biased;
+            departure = member.handle.departed() => Err(departure.into()),
+            arrived = member.arrive(client_urls) => arrived.map_err(StartError::Refused),
+        }
+    }
+
+    /// The peer URLs that other members have named in their calls.
+    pub(crate) fn heard_urls(&self) -> Vec<String> {
+        let Node::Member(member) = self else { return Vec::new() };
+        let known = member.peers.known();
+        known.values().flat_map(|known| &known.greeting).flat_map(|greeting| greeting.peer_urls.clone()).collect()
+    }
+
+    /// Resolves when a single node is asked to add a member.
+    pub(crate) async fn growth(&self) -> Growth {
+        match self {
+            Node::Single(single) => single.growth().await,
+            Node::Member(_) => pending().await,
+        }
+    }
+
+    /// Prepares a single node for being opened again as a member.
+    pub(crate) async fn retire(&self) {
+        if let Node::Single(single) = self {
+            single.retire().await;
+        }
+    }
+
     /// Hands the leadership on before a stop.
     pub(crate) async fn step_down(&self) {
         if let Node::Member(member) = self {
@@ -156,7 +190,7 @@ impl Node {
     /// Resolves when the server cannot go on as what it is.
     pub(crate) async fn departed(&self) -> Departure {
         match self {
-            Node::Single(_) => pending().await,
+            Node::Single(single) => Departure::Failed(single.displaced().await),
             Node::Member(member) => member.handle.departed().await,
         }
     }

@@ -10,6 +10,28 @@ use storage::MemberId;
 
 use crate::edge::{Endpoint, Limits, Tls, TlsSettings};
 
+/// The flags that decide between a single node and a member.
+#[derive(Clone, Debug)]
+pub(crate) struct NodeFlags {
+    /// Whether this is a member of a cluster; `None` leaves that to the directory.
+    pub(crate) replicated: Option<bool>,
+    /// True if a keyspace must be there already: an empty directory may be a volume that is not mounted.
+    pub(crate) must_exist: bool,
+    /// True if a flag gives this server's peer URLs.
+    pub(crate) has_peer_urls: bool,
+    /// Why a new directory is refused, if `--initial-cluster` names only somebody else.
+    pub(crate) unlisted: Option<String>,
+    /// The error stops only a member.
+    pub(crate) member: Result<MemberSettings, String>,
+}
+
+impl NodeFlags {
+    /// True if a single node serves its peer URLs, and can grow.
+    pub(crate) fn listens_alone(&self) -> bool {
+        self.has_peer_urls && self.replicated != Some(false)
+    }
+}
+
 /// The settings of a member.
 #[derive(Clone, Debug)]
 pub(crate) struct MemberSettings {
@@ -46,6 +68,17 @@ pub(crate) struct PeerTrust {
 }
 
 impl MemberSettings {
+    /// This member as `--initial-cluster` should list it.
+    pub(super) fn own_entries(&self) -> String {
+        self.peer_urls.iter().map(|url| format!("{}={url}", self.name)).collect::<Vec<_>>().join(",")
+    }
+
+    /// Each name and URL of `--initial-cluster`, but for this member's.
+    pub(super) fn listed_others(&self) -> impl Iterator<Item = (&String, &String)> {
+        let listed = self.initial_cluster.iter().flat_map(|(name, urls)| urls.iter().map(move |url| (name, url)));
+        listed.filter(|(_, url)| !self.peer_urls.contains(url))
+    }
+
     /// The id of a founding member, as etcd computes it.
     pub(super) fn founder_id(&self, peer_urls: &[String]) -> MemberId {
         MemberId(short_hash((peer_urls.concat() + &self.token).as_bytes()))

@@ -1,62 +1,60 @@
-//! Opens the data directory, as a single node or as a member of a cluster.
+//! Opens the data directory on a blocking thread, and keeps log and supervisor informed while a start takes long.
 
-use std::os::unix::process::CommandExt;
-use std::process::Command;
-use std::sync::Arc;
+use std::convert::Infallible;
+use std::sync::{Arc, Once};
+use std::time::Duration;
 
-use cluster::{Departure, MemberRow, Publication};
-use storage::{Keyspace, MemberDirectory, ToTheEnd};
+use cluster::{MemberRow, Publication};
+use storage::{Keyspace, ToTheEnd};
+use tracing::info;
 
+use super::{announce, ready};
 use crate::flags::Settings;
-use crate::members::{self, FETCH_STATE, KeysHash, Node, Opening, SingleNode, StartError};
+use crate::members::{Inheritance, KeysHash, Node, Opening, StartError, StartProgress, StartStage};
 use crate::metrics::Metrics;
 use crate::services::hash_kv;
 
-/// Why `--initial-cluster-state=existing` does not start.
-const NOTHING_EXISTS: &str = "it holds no keyspace, and --initial-cluster-state=existing says that there is one; \
-                              is its volume mounted? With --initial-cluster-state=new an empty one is created";
+/// How long a start may take before the log says that it is under way.
+const QUIET_START: Duration = Duration::from_secs(1);
+/// How often systemd is asked for more time, and for how much.
+const EXTENSION_INTERVAL: Duration = Duration::from_secs(2);
+const EXTENSION: Duration = Duration::from_secs(90);
 
-/// A member returns once it has caught up with a majority, so that no client sees it go back in time.
-pub(super) async fn open(settings: &Settings, metrics: &Arc<Metrics>) -> Result<Node, StartError> {
-    let own = settings.clone();
-    let metrics = Arc::clone(metrics);
-    let opening = tokio::task::spawn_blocking(move || {
-        let policy = own.history.clone();
-        let node = open_directory(own, metrics)?;
+/// The keyspace of a member may still be behind.
+pub(super) async fn open(
+    settings: &Settings,
+    metrics: &Arc<Metrics>,
+    progress: &StartProgress,
+    inheritance: Option<Inheritance>,
+) -> Result<Node, StartError> {
+    let opening = Opening {
+        dir: settings.data_dir.clone(),
+        options: settings.storage.clone(),
+        environment: crate::commands::environment(),
+        tokens: settings.tokens.clone(),
+        metrics: Arc::clone(metrics),
+        progress: progress.clone(),
+        hash,
+        inheritance,
+    };
+    let flags = settings.node.clone();
+    let row = own_row(settings);
+    let policy = settings.history.clone();
+    let opened = tokio::task::spawn_blocking(move || {
+        let node = opening.open(flags, row)?;
         match node.keyspace().keep_history(policy) {
             // A full disk must not stop the start: the policy follows when there is room.
             Ok(()) | Err(storage::Error::NoSpace) => Ok(node),
             Err(error) => Err(StartError::from(error)),
         }
     });
-    let node = opening.await.map_err(|panic| StartError::Refused(panic.to_string()))??;
-    if let Node::Member(member) = &node {
-        tokio::select! {
-            departure = member.handle.departed() => return Err(departure.into()),
-            arrived = member.arrive(settings.advertise_client_urls.clone()) => arrived.map_err(StartError::Refused)?,
-        }
-    }
-    Ok(node)
+    opened.await.map_err(|panic| StartError::Refused(panic.to_string()))?
 }
 
-fn open_directory(settings: Settings, metrics: Arc<Metrics>) -> Result<Node, StartError> {
-    let environment = &crate::commands::environment();
-    let dir = settings.data_dir.as_path();
-    let opening = Opening { dir, options: settings.storage, environment, tokens: settings.tokens, metrics, hash };
-    let is_member = MemberDirectory::exists(dir, environment)?;
-    if settings.replicated.unwrap_or(is_member) {
-        opening.metrics.peers.begin_as_member();
-        return members::start(opening, settings.member.map_err(StartError::Refused)?).map(Node::Member);
-    }
-    if is_member {
-        members::leave_cluster(&opening, settings.member.is_ok_and(|own| own.force_new_cluster))?;
-    } else if settings.must_exist && Keyspace::is_new(dir, environment)? {
-        return Err(StartError::refused(NOTHING_EXISTS));
-    }
-    let keyspace = Keyspace::open(dir, opening.options, environment.clone())?;
-    let own = Publication { name: settings.name, client_urls: settings.advertise_client_urls, ..Default::default() };
-    let row = MemberRow { peer_urls: settings.advertise_peer_urls, is_learner: false, published: Some(own) };
-    Ok(Node::Single(Arc::new(SingleNode::new(keyspace, opening.tokens, row))))
+fn own_row(settings: &Settings) -> MemberRow {
+    let name = settings.name.clone();
+    let own = Publication { name, client_urls: settings.advertise_client_urls.clone(), ..Publication::default() };
+    MemberRow { peer_urls: settings.advertise_peer_urls.clone(), is_learner: false, published: Some(own) }
 }
 
 fn hash(keyspace: &Keyspace, revision: i64) -> Option<KeysHash> {
@@ -64,13 +62,16 @@ fn hash(keyspace: &Keyspace, revision: i64) -> Option<KeysHash> {
     Some(KeysHash { compacted: hashed.compacted.0, hash: hashed.hash })
 }
 
-/// Starts the program again in this process, to fetch the state. For the files that is a crash, which they survive.
-/// Returns only with an error.
-pub(super) fn start_again_behind() -> std::io::Error {
-    tracing::warn!("{}", Departure::Behind);
-    super::logging::finish();
-    // The file may have been replaced by an upgrade.
-    let program = std::env::current_exe().ok().filter(|path| path.exists()).unwrap_or_else(|| "/proc/self/exe".into());
-    let mut arguments = std::env::args_os();
-    Command::new(program).arg0(arguments.next().unwrap_or_default()).args(arguments).env(FETCH_STATE, "1").exec()
+/// Runs beside a start. A replay, a copy or the wait for a majority may outlast any timeout of a unit.
+pub(super) async fn report_while_slow(settings: &Settings, progress: &StartProgress, announced: &Once) -> Infallible {
+    tokio::time::sleep(QUIET_START).await;
+    // The wait of a new directory for callers is short, and may end in a refusal, which is to be one line.
+    progress.left(StartStage::AwaitingCallers).await;
+    announced.call_once(|| announce::starting(settings));
+    info!(path = %settings.data_dir.display(), "opening the data directory; clients wait");
+    loop {
+        // Without this message the supervisor keeps its own timeout.
+        drop(ready::tell(&format!("EXTEND_TIMEOUT_USEC={}", EXTENSION.as_micros())));
+        tokio::time::sleep(EXTENSION_INTERVAL).await;
+    }
 }

@@ -5,6 +5,7 @@ mod auth;
 mod cluster;
 pub(crate) mod config;
 mod context;
+pub(crate) mod early_status;
 pub(crate) mod hash_kv;
 mod health;
 mod history;

@@ -140,7 +140,9 @@ impl MemberDirectory {
         let file = self.directory.base();
         self.directory.remove_leftovers()?;
         let new = base::unfinished(&file);
-        arrived(transfer::receive(fs, &new, self.options.cache_bytes, pieces)?)?;
+        let received = transfer::receive(fs, &new, self.options.cache_bytes, pieces).and_then(arrived);
+        // Half a copy would fill the volume until the next try. The error of the copy says more than a second one.
+        received.inspect_err(|_| drop(self.directory.remove_leftovers()))?;
         fs.rename(&new, &file).map_err(|error| Error::io(format!("rename {}", new.display()), &error))?;
         self.directory.remove_leftovers()
     }

@@ -1,0 +1,83 @@
+//! `--force-new-cluster`: it removes the other members once, and only if their majority is lost.
+
+use std::collections::BTreeSet;
+
+use cluster::MemberTable;
+use tracing::warn;
+
+use super::Bootstrap;
+use super::inquiry::Inquiry;
+use crate::members::notes::DirectoryNote;
+use crate::members::start_error::StartError;
+
+const SPENT: &str = "--force-new-cluster has been used, and has no effect while this file exists.\n\
+                     A start without the flag deletes the file.\n";
+
+/// Refuses if other members answer that are a majority together with this one.
+pub(in crate::members) fn check_majority_is_lost(
+    inquiry: &Inquiry<'_>,
+    own_table: &MemberTable,
+) -> Result<(), StartError> {
+    let mut answering = BTreeSet::new();
+    let mut table = own_table.clone();
+    let mut asked = BTreeSet::new();
+    // An answer may name members that this one has not heard of.
+    while let Some(other) = inquiry.others(&table).into_iter().find(|other| asked.insert(other.url.clone())) {
+        let Ok(report) = inquiry.report_of(&other)? else { continue };
+        answering.insert(other.id);
+        if report.table.edition > table.edition {
+            table = report.table;
+        }
+    }
+    if answering.is_empty() || !table.majority(|id| id == inquiry.own.from || answering.contains(&id)) {
+        return Ok(());
+    }
+    let labels: Vec<_> = answering.iter().map(|id| inquiry.settings.label(&table, *id)).collect();
+    Err(StartError::Refused(format!(
+        "--force-new-cluster is refused while a majority answers: this member and {}; start without the flag",
+        labels.join(", ")
+    )))
+}
+
+impl Bootstrap<'_> {
+    /// True if this start is to remove the other members. Errors: `Refused` if it is asked to and must not.
+    pub(super) fn must_force(&self) -> Result<bool, StartError> {
+        if !self.settings.force_new_cluster {
+            return Ok(false);
+        }
+        if DirectoryNote::Forced.read(self.dir)?.is_some() {
+            let note = DirectoryNote::Forced.path(self.dir);
+            warn!(
+                "--force-new-cluster is left from an earlier start and has no effect: drop the flag; \
+                 to use it again, delete {}",
+                note.display()
+            );
+            return Ok(false);
+        }
+        if !self.records.can_go_on()? {
+            return Err(StartError::refused(
+                "--force-new-cluster needs this member's state, and base.redb is missing or older than the log; \
+                 use another survivor, or start without the flag to fetch the state",
+            ));
+        }
+        check_majority_is_lost(&self.inquiry(), &self.records.store.table())?;
+        Ok(true)
+    }
+
+    pub(super) fn force(&self) -> Result<(), StartError> {
+        let position = self.records.store.force_alone(self.records.own.from)?;
+        // After a crash in between, the next start cuts down a cluster that has one member already.
+        self.spend_force()?;
+        self.report_identity();
+        warn!(
+            %position,
+            "--force-new-cluster: all other members are removed, and writes after this position are lost; drop the flag"
+        );
+        Ok(())
+    }
+
+    /// Takes the effect from the flag until a start lacks it. Silence cannot tell a lost majority from one that boots.
+    pub(super) fn spend_force(&self) -> Result<(), StartError> {
+        Ok(DirectoryNote::Forced.write(self.dir, SPENT)?)
+    }
+}

@@ -1,0 +1,77 @@
+//! Small text files in the data directory, in which one start leaves a fact for later ones.
+
+use std::collections::BTreeSet;
+use std::fs::{self, File};
+use std::io::{self, ErrorKind, Write};
+use std::path::{Path, PathBuf};
+
+use storage::{Error, MemberId};
+
+/// A file that exists while its fact holds. Every method may fail with `Io` or `NoSpace`.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum DirectoryNote {
+    /// The ids that were removed from the cluster that this single node was, in hex, one per line.
+    RemovedMembers,
+    /// Every start since the last use of `--force-new-cluster` has had that flag.
+    Forced,
+    /// A cluster expects one of its members at this node's peer URLs. The text says so to the operator.
+    Displaced,
+}
+
+impl DirectoryNote {
+    pub(super) fn path(self, dir: &Path) -> PathBuf {
+        dir.join(match self {
+            DirectoryNote::RemovedMembers => "removed-members",
+            DirectoryNote::Forced => "forced",
+            DirectoryNote::Displaced => "displaced",
+        })
+    }
+
+    pub(super) fn read(self, dir: &Path) -> Result<Option<String>, Error> {
+        match fs::read_to_string(self.path(dir)) {
+            Ok(text) => Ok(Some(text)),
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+            Err(error) => Err(self.failure("read", dir, &error)),
+        }
+    }
+
+    /// A crash leaves the old text or the new one.
+    pub(super) fn write(self, dir: &Path, text: &str) -> Result<(), Error> {
+        let path = self.path(dir);
+        let unfinished = path.with_extension("new");
+        let write = || {
+            let mut file = File::create(&unfinished)?;
+            file.write_all(text.as_bytes())?;
+            file.sync_all()?;
+            fs::rename(&unfinished, &path)?;
+            File::open(dir)?.sync_all()
+        };
+        write().map_err(|error| self.failure("write", dir, &error))
+    }
+
+    pub(super) fn remove(self, dir: &Path) -> Result<(), Error> {
+        if self.read(dir)?.is_none() {
+            return Ok(());
+        }
+        let removed = fs::remove_file(self.path(dir)).and_then(|()| File::open(dir)?.sync_all());
+        removed.map_err(|error| self.failure("remove", dir, &error))
+    }
+
+    fn failure(self, verb: &str, dir: &Path, error: &io::Error) -> Error {
+        Error::io(format!("{verb} {}", self.path(dir).display()), error)
+    }
+}
+
+/// Keeps the removed members while the directory has no table of members.
+pub(super) fn keep_removed(dir: &Path, removed: &BTreeSet<MemberId>) -> Result<(), Error> {
+    let lines: Vec<_> = removed.iter().map(|id| format!("{:x}\n", id.0)).collect();
+    DirectoryNote::RemovedMembers.write(dir, &lines.concat())
+}
+
+/// The members that `keep_removed` kept. Errors: also `Corrupt`.
+pub(super) fn removed(dir: &Path) -> Result<BTreeSet<MemberId>, Error> {
+    let note = DirectoryNote::RemovedMembers;
+    let no_id = |line| Error::corrupt(note.path(dir).display().to_string(), format!("{line:?} is no id of a member"));
+    let text = note.read(dir)?.unwrap_or_default();
+    text.lines().map(|line| u64::from_str_radix(line, 16).map(MemberId).map_err(|_| no_id(line))).collect()
+}

@@ -1,0 +1,211 @@
+//! The peer URLs of a single node, at which it hears whether a cluster expects a member in its place.
+//!
+//! The first member of a cluster often keeps flags that list only itself. If it comes back with an empty volume, the
+//! calls of the others are the only sign that its empty keyspace must not be served.
+
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, OnceLock};
+use std::time::{Duration, Instant};
+
+use axum::Router;
+use axum::body::Body;
+use axum::response::{IntoResponse, Response};
+use cluster::{MemberTable, packet};
+use http::header::CONTENT_TYPE;
+use http::{Request, StatusCode};
+use storage::{Keyspace, Revision};
+use tokio::runtime::Handle;
+use tokio::sync::watch;
+use tokio::time::timeout;
+use tracing::{error, warn};
+
+use super::notes::{self, DirectoryNote};
+use super::protocol::{
+    MEDIA_TYPE, PATH, PacketStream, PeerAnswer, PeerGreeting, PeerQuestion, PeerRefusal, SMALL_BYTES,
+};
+use super::settings::MemberSettings;
+use super::start_error::StartError;
+use crate::edge::{self, Doors, Tls};
+use crate::metrics::RareLine;
+
+/// The revision of a keyspace to which no key was ever written.
+const UNWRITTEN: Revision = Revision(1);
+/// A keyspace that began empty gives way to a cluster for so long. Later a stray call must not end it.
+const NEW_FOR: Duration = Duration::from_secs(3600);
+/// The longest wait for a call before a new directory serves.
+const CALL_WAIT_MAX: Duration = Duration::from_secs(10);
+/// A request that brings no greeting is ended after this time.
+const GREETING_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long closing waits for connections. The ports are free at its beginning.
+const CLOSE_TIMEOUT: Duration = Duration::from_millis(500);
+
+static STRAY_CALL: RareLine = RareLine::new();
+
+/// The served peer URLs. Dropping it closes them.
+#[derive(Debug)]
+pub(super) struct PeerPort {
+    state: Arc<PortState>,
+    stop: watch::Sender<bool>,
+}
+
+#[derive(Debug, Default)]
+struct PortState {
+    /// Unset while a new directory waits for calls.
+    node: OnceLock<ListeningNode>,
+    /// Why this node must not serve, once a cluster has called.
+    displaced: watch::Sender<Option<String>>,
+}
+
+#[derive(Debug)]
+struct ListeningNode {
+    keyspace: Keyspace,
+    dir: PathBuf,
+    cluster: u64,
+    /// It has only this node, and those that were removed.
+    table: MemberTable,
+    /// `None` if the keyspace had keys at the start.
+    began_empty: Option<Instant>,
+    was_member: bool,
+}
+
+impl PeerPort {
+    /// Blocks; needs a runtime. The error is one line.
+    pub(super) fn open(settings: &MemberSettings) -> Result<PeerPort, String> {
+        if settings.listen.is_empty() {
+            return Err("--listen-peer-urls is empty".to_owned());
+        }
+        let listeners = Handle::current().block_on(edge::bind(&settings.listen))?;
+        let tls = settings.tls.clone().map(Tls::load).transpose()?.map(Arc::new);
+        let state = Arc::new(PortState::default());
+        let serving = Arc::clone(&state);
+        let routes = Router::new().route(PATH, axum::routing::post(move |request| Arc::clone(&serving).serve(request)));
+        let (stop, stopped) = watch::channel(false);
+        tokio::spawn(edge::serve(listeners, Doors::for_members(routes), tls, settings.limits.clone(), stopped));
+        Ok(PeerPort { state, stop })
+    }
+
+    /// Blocks until a cluster that lists these URLs would have called. Errors: `Refused` if one did.
+    pub(super) fn await_calls(&self, settings: &MemberSettings) -> Result<(), StartError> {
+        // A leader calls with each heartbeat. Without a leader, somebody asks for votes within 1.5 election timeouts.
+        let silence = (settings.election * 3 / 2 + 2 * settings.heartbeat).min(CALL_WAIT_MAX);
+        let called = Handle::current().block_on(timeout(silence, self.displaced()));
+        called.map_or(Ok(()), |why| Err(StartError::Refused(why)))
+    }
+
+    /// Answers for this node from now on. `table` has its row. Errors: those of reading the notes.
+    pub(super) fn answer_for(&self, keyspace: &Keyspace, dir: &Path, table: MemberTable) -> Result<(), StartError> {
+        let removed = notes::removed(dir)?;
+        let node = ListeningNode {
+            keyspace: keyspace.clone(),
+            dir: dir.to_owned(),
+            cluster: keyspace.status().cluster,
+            table: MemberTable { removed, ..table },
+            began_empty: (keyspace.revision() <= UNWRITTEN).then(Instant::now),
+            // A conversion leaves this folder behind, empty.
+            was_member: dir.join("raft").exists(),
+        };
+        self.state.node.get_or_init(|| node);
+        Ok(())
+    }
+
+    /// Resolves, with one line, when this node must stop serving.
+    pub(super) async fn displaced(&self) -> String {
+        let mut displaced = self.state.displaced.subscribe();
+        let why = displaced.wait_for(Option::is_some).await.ok().and_then(|why| why.clone());
+        why.expect("`self` has the sender")
+    }
+
+    /// Frees the ports.
+    pub(super) async fn close(&self) {
+        self.stop.send_replace(true);
+        drop(timeout(CLOSE_TIMEOUT, self.stop.closed()).await);
+    }
+}
+
+/// Refuses a directory that has given way to a cluster before.
+pub(super) fn check_not_displaced(dir: &Path) -> Result<(), StartError> {
+    DirectoryNote::Displaced.read(dir)?.map_or(Ok(()), |why| Err(StartError::refused(why.trim())))
+}
+
+impl PortState {
+    async fn serve(self: Arc<Self>, request: Request<Body>) -> Response {
+        if request.headers().get(CONTENT_TYPE).is_none_or(|kind| kind != MEDIA_TYPE) {
+            return StatusCode::UNSUPPORTED_MEDIA_TYPE.into_response();
+        }
+        let mut packets = PacketStream::new(request.into_body());
+        let Ok(Ok((greeting, question))) = timeout(GREETING_TIMEOUT, packets.next(SMALL_BYTES)).await else {
+            return StatusCode::BAD_REQUEST.into_response();
+        };
+        // A note may have to be synced.
+        let answer = tokio::task::spawn_blocking(move || self.answer(&greeting, &question)).await;
+        ([(CONTENT_TYPE, MEDIA_TYPE)], packet(&answer.unwrap_or(PeerAnswer::NotNow))).into_response()
+    }
+
+    fn answer(&self, greeting: &PeerGreeting, question: &PeerQuestion) -> PeerAnswer {
+        let node = self.node.get();
+        if greeting.cluster == 0 {
+            // A new member that was started too early learns that it has to be added.
+            let members = |node: &ListeningNode| PeerAnswer::Members {
+                cluster: node.cluster,
+                leader: node.table.voters().next(),
+                table: node.table.clone(),
+            };
+            return node.map_or(PeerAnswer::NotNow, members);
+        }
+        let of_own_cluster = node.filter(|node| node.cluster == greeting.cluster);
+        if of_own_cluster.is_some_and(|node| node.table.removed.contains(&greeting.from)) {
+            return PeerAnswer::Refused(PeerRefusal::Removed);
+        }
+        // Founders ask for the members before their cluster exists. The refusal ends their start.
+        if !matches!(question, PeerQuestion::Members) {
+            self.hear(greeting);
+        }
+        PeerAnswer::Refused(if of_own_cluster.is_some() { PeerRefusal::Stranger } else { PeerRefusal::OtherCluster })
+    }
+
+    /// Reacts to the call of a running cluster.
+    fn hear(&self, greeting: &PeerGreeting) {
+        let call = format!(
+            "member {:x} at {} of cluster {:x} expects its member {:x} at this node's peer URLs",
+            greeting.from.0,
+            greeting.peer_urls.join(",").escape_debug(),
+            greeting.cluster,
+            greeting.to.0
+        );
+        let node = self.node.get();
+        if node.is_some_and(|node| !node.gives_way_to(greeting)) {
+            if STRAY_CALL.is_due().is_some() {
+                warn!("{call}; this node has a keyspace of its own and serves on");
+            }
+            return;
+        }
+        let mut why = format!(
+            "{call}, and this directory lacks that member's data; mount its volume, or remove the member, add it \
+             again, and start it with an empty directory and --initial-cluster-state=existing"
+        );
+        self.displaced.send_if_modified(|displaced| {
+            if displaced.is_some() {
+                return false;
+            }
+            if let Some(ListeningNode { dir, .. }) = node {
+                let note = DirectoryNote::Displaced;
+                why += &format!("; to serve this directory anyway, delete {}", note.path(dir).display());
+                if let Err(error) = note.write(dir, &why) {
+                    error!(%error, "the next start may serve this directory again");
+                }
+            }
+            *displaced = Some(why);
+            true
+        });
+    }
+}
+
+impl ListeningNode {
+    fn gives_way_to(&self, greeting: &PeerGreeting) -> bool {
+        if greeting.cluster == self.cluster {
+            // The cluster has grown from this directory, which is therefore an old copy.
+            return !self.was_member;
+        }
+        self.keyspace.revision() <= UNWRITTEN || self.began_empty.is_some_and(|began| began.elapsed() < NEW_FOR)
+    }
+}

@@ -1,0 +1,30 @@
+//! The certificates of the client URLs, loaded once for everybody who serves them.
+
+use std::sync::{Arc, OnceLock};
+
+use crate::edge::{Tls, TlsSettings};
+
+/// Clones share the loaded files.
+#[derive(Clone, Debug)]
+pub(super) struct ClientTls {
+    settings: Option<TlsSettings>,
+    loaded: Arc<OnceLock<Result<Arc<Tls>, String>>>,
+}
+
+impl ClientTls {
+    pub(super) fn new(settings: Option<TlsSettings>) -> ClientTls {
+        ClientTls { settings, loaded: Arc::default() }
+    }
+
+    /// True if loading creates a certificate in the data directory, which must be known to be ours first.
+    pub(super) fn creates_files(&self) -> bool {
+        self.settings.as_ref().is_some_and(|tls| tls.self_signed.is_some() && !tls.cert_file.exists())
+    }
+
+    /// `None` if no URL uses TLS. The error is one line.
+    pub(super) fn load(&self) -> Result<Option<Arc<Tls>>, String> {
+        let load =
+            |settings: &TlsSettings| self.loaded.get_or_init(|| Tls::load(settings.clone()).map(Arc::new)).clone();
+        self.settings.as_ref().map(load).transpose()
+    }
+}

@@ -1,0 +1,234 @@
+//! Answers at the client URLs while the server starts: probes, metrics and `Status`, and nothing from the keyspace.
+//!
+//! A call waits if this server is the only one, and is refused at once if the client can turn to another member. Once
+//! the server is ready, the lobby passes the calls of its remaining connections on.
+
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use axum::Router;
+use axum::body::Body;
+use axum::response::Response;
+use futures_util::future::BoxFuture;
+use http::Request;
+use storage::AlarmKind;
+use tokio::sync::watch;
+use tokio::task::JoinHandle;
+use tokio::time::{sleep, timeout};
+use tonic::Status;
+use tower::ServiceExt;
+
+use super::client_tls::ClientTls;
+use crate::edge::{self, Admission, Doors, Grpc, Listener, LoginCheck, Logins, Serves};
+use crate::flags::Settings;
+use crate::members::{StartProgress, StartStage};
+use crate::metrics::{Checks, Metrics};
+use crate::pages::{self, ServerView};
+use crate::services::early_status;
+use crate::wire::{METHODS, status};
+
+/// Most starts end within this time. Their clients wait to be accepted, and need no second connection.
+const OPENS_AFTER: Duration = Duration::from_millis(250);
+/// How long a call waits for a server that is alone: as long as etcd gives a request.
+const CALL_PATIENCE: Duration = Duration::from_secs(7);
+/// How long a failed start waits for the lobby's connections.
+const CLOSE_TIMEOUT: Duration = Duration::from_millis(200);
+
+const STATUS: &str = "/etcdserverpb.Maintenance/Status";
+const MEMBER_LIST: &str = "/etcdserverpb.Cluster/MemberList";
+
+/// The services and pages of an open keyspace.
+#[derive(Clone, Debug)]
+pub(super) struct OpenServices {
+    pub(super) grpc: Grpc,
+    pub(super) view: Arc<dyn ServerView>,
+}
+
+/// The lobby of one start.
+pub(super) struct Lobby {
+    desk: Arc<LobbyDesk>,
+    stop: watch::Sender<bool>,
+    task: JoinHandle<()>,
+}
+
+/// What the lobby answers from.
+#[derive(Debug)]
+struct LobbyDesk {
+    progress: StartProgress,
+    metrics: Arc<Metrics>,
+    /// Set when the keyspace is open. A member's may still be behind.
+    open: OnceLock<OpenServices>,
+    is_ready: watch::Sender<bool>,
+}
+
+impl Lobby {
+    /// Needs a runtime.
+    pub(super) fn open(
+        listeners: &[Listener],
+        settings: &Settings,
+        tls: ClientTls,
+        metrics: &Arc<Metrics>,
+        progress: &StartProgress,
+    ) -> Lobby {
+        let desk = Arc::new(LobbyDesk {
+            progress: progress.clone(),
+            metrics: Arc::clone(metrics),
+            open: OnceLock::new(),
+            is_ready: watch::Sender::new(false),
+        });
+        let doors = Arc::clone(&desk).doors(settings);
+        // Browsers wait.
+        let listeners = listeners.iter().filter(|listener| listener.endpoint().serves != Serves::Ui).cloned().collect();
+        let limits = settings.limits.clone();
+        let progress = progress.clone();
+        let (stop, mut stopped) = watch::channel(false);
+        let task = tokio::spawn(async move {
+            let due = async {
+                sleep(OPENS_AFTER).await;
+                if tls.creates_files() {
+                    progress.left(StartStage::Beginning).await;
+                }
+            };
+            tokio::select! {
+                _ = stopped.wait_for(|stop| *stop) => return,
+                () = due => {}
+            }
+            // The start reports certificates that cannot be loaded.
+            if let Ok(tls) = tls.load() {
+                edge::serve(listeners, doors, tls, limits, stopped).await;
+            }
+        });
+        Lobby { desk, stop, task }
+    }
+
+    /// Lets the open keyspace answer `Status`, `MemberList` and the pages.
+    pub(super) fn learn(&self, services: OpenServices) {
+        self.desk.open.get_or_init(|| services);
+    }
+
+    /// Lets all calls pass, and accepts no further connection. The task ends with the last connection.
+    pub(super) fn admit_all(self) -> JoinHandle<()> {
+        self.desk.is_ready.send_replace(true);
+        self.stop.send_replace(true);
+        self.task
+    }
+
+    /// Lets go of the addresses after a failed start.
+    pub(super) async fn close(self) {
+        self.stop.send_replace(true);
+        drop(timeout(CLOSE_TIMEOUT, self.task).await);
+    }
+}
+
+impl LobbyDesk {
+    fn doors(self: Arc<Self>, settings: &Settings) -> Doors {
+        let desk = Arc::clone(&self);
+        let grpc = Grpc {
+            routes: Router::new().fallback(move |request| Arc::clone(&desk).route(request)),
+            gate: self.clone(),
+            logins: self.clone(),
+            methods: METHODS,
+            message_bytes_max: settings.limits.message_bytes_max,
+            calls: Arc::clone(&self.metrics.calls),
+            memory: Arc::clone(&self.metrics.memory.requests),
+        };
+        Doors::new(grpc, pages::routes(self.clone()), pages::probes(self), settings.web.clone())
+    }
+
+    /// The services that may answer a call now.
+    fn services_for(&self, path: &str) -> Option<&Grpc> {
+        let passes = *self.is_ready.borrow() || [STATUS, MEMBER_LIST].contains(&path);
+        self.open.get().filter(|_| passes).map(|open| &open.grpc)
+    }
+
+    async fn route(self: Arc<Self>, request: Request<Body>) -> Response {
+        match self.open.get().filter(|_| request.extensions().get::<AnsweredEarly>().is_none()) {
+            Some(open) => open.grpc.routes.clone().oneshot(request).await.unwrap_or_else(|never| match never {}),
+            None => early_status::answer(request, self.progress.report()).await,
+        }
+    }
+
+    fn not_ready(&self) -> Status {
+        status::not_ready(self.progress.report().stage)
+    }
+
+    fn view(&self) -> Option<&dyn ServerView> {
+        self.open.get().map(|open| open.view.as_ref())
+    }
+}
+
+/// Marks a call that was admitted before users and roles were known. It must not reach the services.
+#[derive(Clone, Copy)]
+struct AnsweredEarly;
+
+impl Admission for LobbyDesk {
+    fn prepare(&self, request: &mut Request<Body>) -> Option<BoxFuture<'static, ()>> {
+        if let Some(services) = self.services_for(request.uri().path()) {
+            return services.gate.prepare(request);
+        }
+        if request.uri().path() == STATUS || self.progress.report().has_colleagues {
+            return None;
+        }
+        // A server that is alone is up to date when it is ready, so the call needs no further preparation.
+        let mut is_ready = self.is_ready.subscribe();
+        Some(Box::pin(async move { drop(timeout(CALL_PATIENCE, is_ready.wait_for(|ready| *ready)).await) }))
+    }
+
+    fn admit(&self, request: &mut Request<Body>) -> Result<(), Status> {
+        if let Some(services) = self.services_for(request.uri().path()) {
+            return services.gate.admit(request);
+        }
+        if request.uri().path() == STATUS {
+            request.extensions_mut().insert(AnsweredEarly);
+            return Ok(());
+        }
+        Err(if is_write_of_etcds_client(request) { status::not_begun() } else { self.not_ready() })
+    }
+}
+
+/// etcd's Go client repeats a read after any `Unavailable`, but a write only after one certain text.
+fn is_write_of_etcds_client(request: &Request<Body>) -> bool {
+    let method = request.uri().path().strip_prefix("/etcdserverpb.KV/");
+    request.headers().contains_key("client-api-version")
+        && matches!(method, Some("Put" | "DeleteRange" | "Txn" | "Compact"))
+}
+
+impl Logins for LobbyDesk {
+    fn check_of(&self, request: &Request<Body>) -> LoginCheck {
+        self.open.get().map_or_else(|| Box::new(|| false) as LoginCheck, |open| open.grpc.logins.check_of(request))
+    }
+}
+
+impl ServerView for LobbyDesk {
+    fn alarms(&self) -> Vec<AlarmKind> {
+        self.view().map(ServerView::alarms).unwrap_or_default()
+    }
+
+    /// The serializable read is the test for life, and a start is alive.
+    fn read(&self, serializable: bool) -> Result<(), String> {
+        if !serializable && !*self.is_ready.borrow() {
+            return Err(self.not_ready().message().to_owned());
+        }
+        self.view().map_or(Ok(()), |view| view.read(serializable))
+    }
+
+    fn has_leader(&self) -> bool {
+        self.view().is_none_or(ServerView::has_leader)
+    }
+
+    fn is_learner(&self) -> bool {
+        self.view().is_some_and(ServerView::is_learner)
+    }
+
+    fn refresh_metrics(&self) -> BoxFuture<'_, ()> {
+        self.view().map_or_else(|| Box::pin(std::future::ready(())) as BoxFuture<'_, ()>, ServerView::refresh_metrics)
+    }
+
+    fn metrics(&self) -> String {
+        self.view().map_or_else(|| self.metrics.early_page(), ServerView::metrics)
+    }
+
+    fn checks(&self) -> &Checks {
+        &self.metrics.checks
+    }
+}

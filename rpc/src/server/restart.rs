@@ -1,0 +1,41 @@
+//! The restart in place, by which a member that is too far behind comes to fetch the state.
+
+use std::ffi::OsString;
+use std::os::unix::ffi::OsStrExt;
+use std::os::unix::process::CommandExt;
+use std::path::Path;
+use std::process::Command;
+use std::time::Duration;
+
+use cluster::Departure;
+
+use crate::members::FetchOrder;
+
+/// The running program, even if an upgrade has put another at its path.
+const OWN_PROGRAM: &str = "/proc/self/exe";
+/// After so much service, the restarts before it do not lengthen the next pause.
+const RECOVERED_AFTER: Duration = Duration::from_secs(60);
+
+/// Starts the program again in this process. For the files that is a crash, which they survive. `served` is how long
+/// this process has served. Returns only with an error.
+pub(super) fn start_again_behind(heard_urls: Vec<String>, served: Duration) -> std::io::Error {
+    tracing::warn!("{}", Departure::Behind);
+    super::logging::finish();
+    let earlier = FetchOrder::of_this_process().filter(|_| served < RECOVERED_AFTER).unwrap_or_default();
+    let order = FetchOrder { restarts: earlier.restarts.saturating_add(1), heard_urls };
+    Command::new(OWN_PROGRAM).arg0(first_argument()).args(std::env::args_os().skip(1)).envs(order.variables()).exec()
+}
+
+/// Gives a restarted process its name back: the system calls it `exe`, after the path that it was started by.
+pub(super) fn restore_name() {
+    if FetchOrder::of_this_process().is_some()
+        && let Some(name) = Path::new(&first_argument()).file_name()
+    {
+        // Only `ps` and its kind notice a failure.
+        drop(std::fs::write("/proc/self/comm", name.as_bytes()));
+    }
+}
+
+fn first_argument() -> OsString {
+    std::env::args_os().next().unwrap_or_default()
+}

@@ -1,0 +1,201 @@
+//! An open node: its services, its upkeep, and the ways in which it ends.
+
+use std::mem::ManuallyDrop;
+use std::process::ExitCode;
+use std::sync::Arc;
+use std::time::Duration;
+
+use cluster::Departure;
+use compaction::Progress;
+use tokio::sync::{Semaphore, watch};
+use tokio::task::JoinHandle;
+use tokio::time::{Instant, timeout, timeout_at};
+use tracing::{error, info, warn};
+
+use super::lobby::OpenServices;
+use super::signals::{Signal, Signals};
+use super::{ready, refuse, restart, wiring};
+use crate::edge::{self, Doors, Grpc, Listener, Tls};
+use crate::flags::Settings;
+use crate::members::Node;
+use crate::metrics::Metrics;
+use crate::pages;
+use crate::services::HealthHandle;
+use crate::threads::on_own_thread;
+use crate::upkeep::{report, retention, rewrite, scrub};
+
+/// How long requests may take to finish after a stop signal.
+const DRAIN: Duration = Duration::from_secs(3);
+/// The deadline of an orderly stop. Changes not flushed by then are safe in the log.
+const STOP: Duration = Duration::from_millis(4_500);
+/// How long clients may take to hear that the keyspace failed.
+const DRAIN_AFTER_FAILURE: Duration = Duration::from_millis(500);
+
+/// The permit for the thread that closes the keyspace.
+static CLOSING: Semaphore = Semaphore::const_new(1);
+
+/// A node with its services, which no address serves yet.
+pub(super) struct WiredNode {
+    pub(super) node: Node,
+    pub(super) services: OpenServices,
+    health: HealthHandle,
+    stop: watch::Sender<bool>,
+    retention: watch::Sender<Progress>,
+}
+
+impl WiredNode {
+    pub(super) fn new(node: Node, settings: &Settings, metrics: &Arc<Metrics>) -> WiredNode {
+        let (stop, stopped) = watch::channel(false);
+        let api = wiring::api(&node, settings, metrics, stopped);
+        let (retention, retained) = watch::channel(Progress::default());
+        let view = wiring::subject(&node, settings, metrics, retained);
+        let grpc = Grpc {
+            routes: api.grpc,
+            gate: api.gate,
+            logins: api.logins,
+            methods: api.methods,
+            message_bytes_max: settings.limits.message_bytes_max,
+            calls: Arc::clone(&metrics.calls),
+            memory: Arc::clone(&metrics.memory.requests),
+        };
+        WiredNode { node, services: OpenServices { grpc, view }, health: api.health, stop, retention }
+    }
+
+    /// Begins the upkeep and serves the addresses. `lobby` ends with the last connection that was made during the start.
+    pub(super) fn serve(
+        self,
+        settings: &Settings,
+        metrics: &Arc<Metrics>,
+        listeners: Vec<Listener>,
+        tls: Option<Arc<Tls>>,
+        lobby: JoinHandle<()>,
+    ) -> ServingNode {
+        let WiredNode { node, services: OpenServices { grpc, view }, health, stop, retention } = self;
+        let keyspace = node.keyspace();
+        let quota_bytes = wiring::quota_bytes(settings);
+        metrics.state_log.look(keyspace, quota_bytes);
+        tokio::spawn(report::run(keyspace.clone(), quota_bytes, Arc::clone(metrics), stop.subscribe()));
+        tokio::spawn(retention::run(keyspace.clone(), settings.retention, retention, stop.subscribe()));
+        if let Some(interval) = settings.shrink_interval {
+            let segment_bytes = settings.storage.segment_bytes;
+            tokio::spawn(rewrite::run(
+                keyspace.clone(),
+                interval,
+                segment_bytes,
+                Arc::clone(metrics),
+                stop.subscribe(),
+            ));
+        }
+        if let Some(interval) = settings.scrub_interval {
+            tokio::spawn(scrub::run(keyspace.clone(), interval, Arc::clone(metrics), stop.subscribe()));
+        }
+        let ui = crate::ui::routes(grpc.clone(), settings.ui.clone());
+        let doors = Doors::new(grpc, pages::routes(Arc::clone(&view)), pages::probes(view), settings.web.clone());
+        let connections = edge::serve(listeners, doors.with_ui(ui), tls, settings.limits.clone(), stop.subscribe());
+        let connections = tokio::spawn(async move {
+            connections.await;
+            drop(lobby.await);
+        });
+        ServingNode { node: ManuallyDrop::new(node), health, stop, connections, since: Instant::now() }
+    }
+}
+
+/// A node that serves. It ends in this order: requests, the keyspace, the process.
+pub(super) struct ServingNode {
+    /// Never dropped at an exit: a destructor that waits for the disk must not delay it.
+    pub(super) node: ManuallyDrop<Node>,
+    health: HealthHandle,
+    stop: watch::Sender<bool>,
+    connections: JoinHandle<()>,
+    since: Instant,
+}
+
+impl ServingNode {
+    /// Finishes open requests, flushes, and returns 0; a second signal returns at once.
+    pub(super) async fn end_in_order(&mut self, signal: Signal, signals: &mut Signals) -> ExitCode {
+        info!(%signal, "stopping");
+        // A supervisor that misses this message still waits for the exit.
+        let _ = ready::tell("STOPPING=1");
+        let keyspace = self.node.keyspace().clone();
+        tokio::select! {
+            code = self.drain_and_close() => code,
+            signal = signals.next() => {
+                warn!(%signal, "stopping at once");
+                signal.exit_code()
+            }
+            error = keyspace.failed() => self.end_after_failure(&error).await,
+        }
+    }
+
+    async fn drain_and_close(&mut self) -> ExitCode {
+        let end = Instant::now() + STOP;
+        self.node.step_down().await;
+        self.refuse_new_work();
+        if timeout(DRAIN, &mut self.connections).await.is_err() {
+            warn!(after = ?DRAIN, "requests cut off");
+            self.connections.abort();
+        }
+        match timeout_at(end, self.close_keyspace()).await {
+            Ok(Ok(())) => info!("stopped"),
+            Ok(Err(code)) => return code,
+            Err(_) => warn!("stopped without a complete flush; the next start replays the log"),
+        }
+        ExitCode::SUCCESS
+    }
+
+    async fn close_keyspace(&self) -> Result<(), ExitCode> {
+        let keyspace = self.node.keyspace().clone();
+        // Abandoned reads may still hold all blocking threads of the runtime.
+        let error = match on_own_thread(&CLOSING, move || keyspace.close()).await {
+            Ok(Ok(())) => return Ok(()),
+            Ok(Err(error)) => error.to_string(),
+            Err(error) => error.to_string(),
+        };
+        error!(%error, "the keyspace could not be closed in order");
+        Err(ExitCode::FAILURE)
+    }
+
+    /// Frees the directory and the peer URLs of a single node that is to become a member. Its connections end by
+    /// themselves: one of them still waits for the answer to `MemberAdd`.
+    pub(super) async fn make_way(self) -> Result<(), ExitCode> {
+        info!("a member is being added; clients wait while this single node becomes a member");
+        self.stop.send_replace(true);
+        self.node.retire().await;
+        self.close_keyspace().await?;
+        drop(ManuallyDrop::into_inner(self.node));
+        Ok(())
+    }
+
+    /// Tells clients and ends with 1. The keyspace is left as it is: nothing more must be written to a disk that failed.
+    pub(super) async fn end_after_failure(&mut self, error: &storage::Error) -> ExitCode {
+        error!(%error, "the keyspace failed; the server ends");
+        self.hang_up().await;
+        ExitCode::FAILURE
+    }
+
+    /// A removed member ends with 0, so that its supervisor does not start it again.
+    pub(super) async fn end_after_departure(&mut self, departure: Departure) -> ExitCode {
+        self.hang_up().await;
+        match departure {
+            Departure::Behind => refuse(restart::start_again_behind(self.node.heard_urls(), self.since.elapsed())),
+            Departure::Removed => {
+                warn!("{departure}");
+                ExitCode::SUCCESS
+            }
+            _ => refuse(departure),
+        }
+    }
+
+    async fn hang_up(&mut self) {
+        self.refuse_new_work();
+        if !self.connections.is_finished() && timeout(DRAIN_AFTER_FAILURE, &mut self.connections).await.is_err() {
+            self.connections.abort();
+        }
+    }
+
+    /// Health checks fail first, so that no client is sent here while connections end.
+    fn refuse_new_work(&self) {
+        self.health.set_serving(false);
+        self.stop.send_replace(true);
+    }
+}

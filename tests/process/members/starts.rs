@@ -1,0 +1,217 @@
+//! Starts with empty directories, old flags and absent colleagues.
+
+use std::net::{TcpListener, TcpStream};
+use std::os::unix::net::UnixDatagram;
+use std::time::Duration;
+
+use etcd_client::{ConnectOptions, MemberAddOptions};
+use kit::support::page::ask;
+use kit::support::server::{Server, free_port};
+
+use super::fleet::{Fleet, check_refusal, eventually};
+
+/// Shortens the wait of a new directory for callers.
+const QUICK: &[&str] = &["--election-timeout=500", "--heartbeat-interval=50"];
+
+/// A single node with peer URLs and the key `a`.
+async fn seed() -> Fleet {
+    let mut fleet = Fleet::default();
+    fleet.prepare("http", QUICK).await;
+    fleet.start(&[0]).await;
+    fleet.put(0, "a", "1").await;
+    fleet
+}
+
+async fn member_count(fleet: &Fleet, nth: usize) -> usize {
+    eventually(async || fleet.client(nth).await.member_list().await).await.members().len()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_single_node_becomes_a_member_within_the_call_and_keeps_writes_and_logins() {
+    let fleet = seed().await;
+    let mut client = fleet.client(0).await;
+    client.user_add("root", "secret", None).await.unwrap();
+    client.user_grant_role("root", "root").await.unwrap();
+    client.auth_enable().await.unwrap();
+    let login = ConnectOptions::new().with_user("root", "secret");
+    let mut client = etcd_client::Client::connect([fleet.servers[0].url()], Some(login)).await.unwrap();
+    let id = client.status().await.unwrap().header().unwrap().member_id();
+
+    let mut writer = client.clone();
+    let (stop, stopped) = tokio::sync::watch::channel(false);
+    let writing = tokio::spawn(async move {
+        let mut acknowledged = Vec::new();
+        for key in (0..).map(|number| format!("k{number}")).take_while(|_| !*stopped.borrow()) {
+            if writer.put(key.as_str(), "", None).await.is_ok() {
+                acknowledged.push(key);
+            }
+        }
+        acknowledged
+    });
+    eventually(async || client.get("k3", None).await.unwrap().kvs().first().map(drop).ok_or("not yet")).await;
+    let unstarted = TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = format!("http://{}", unstarted.local_addr().unwrap());
+    let added = client.member_add([url], Some(MemberAddOptions::new().with_is_learner())).await.unwrap();
+    stop.send_replace(true);
+
+    assert_eq!(added.member_list().len(), 2);
+    assert_eq!(client.status().await.unwrap().header().unwrap().member_id(), id);
+    assert_eq!(client.member_list().await.unwrap().members().len(), 2);
+    check_refusal(client.member_promote(added.member().unwrap().id()).await, "in sync with leader");
+    for key in writing.await.unwrap() {
+        assert_eq!(client.get(key.as_str(), None).await.unwrap().count(), 1, "{key}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_first_member_does_not_serve_an_empty_volume() {
+    let mut fleet = seed().await;
+    fleet.grow(0).await;
+    fleet.grow(0).await;
+    fleet.stop(0).await;
+    std::fs::remove_dir_all(fleet.servers[0].data()).unwrap();
+    fleet.put(1, "b", "2").await;
+    fleet.servers[0].give(&["--election-timeout=5000"]);
+    for flags in [&[][..], &["--replicated"]] {
+        fleet.servers[0].give(flags);
+        fleet.check_no_start(0, "expects its member").await;
+        assert!(!fleet.servers[0].data().exists());
+    }
+    assert_eq!(fleet.get(2, "a").await.unwrap(), "1");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_new_directory_that_is_called_late_stops_for_good() {
+    let mut fleet = seed().await;
+    fleet.grow(0).await;
+    fleet.servers.iter_mut().for_each(Server::kill);
+    std::fs::remove_dir_all(fleet.servers[0].data()).unwrap();
+    fleet.start(&[0]).await;
+    fleet.put(0, "b", "2").await;
+    fleet.servers[1].spawn();
+    assert_eq!(fleet.servers[0].wait().await.code(), Some(1));
+    fleet.servers[1].kill();
+    fleet.check_no_start(0, "expects its member").await;
+    std::fs::remove_file(fleet.servers[0].data().join("displaced")).unwrap();
+    fleet.start(&[0]).await;
+    assert_eq!(fleet.get(0, "b").await.unwrap(), "2");
+
+    // By now it is a node with a keyspace of its own.
+    fleet.servers[1].spawn();
+    fleet.servers[0].await_line("serves on").await;
+    fleet.put(0, "c", "3").await;
+}
+
+#[tokio::test]
+async fn a_new_directory_refuses_a_list_without_its_name() {
+    let mut fleet = Fleet::default();
+    let url = fleet.prepare("http", &[]).await;
+    fleet.servers[0].give(&[&format!("--initial-cluster=other={url}")]);
+    fleet.check_no_start(0, "lacks this member").await;
+    assert!(!fleet.servers[0].data().exists());
+}
+
+#[tokio::test]
+async fn a_single_node_serves_without_its_peer_port_and_says_why_it_cannot_grow() {
+    let taken = TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = format!("http://{}", taken.local_addr().unwrap());
+    let server = Server::start(&["--listen-peer-urls", &url]).await;
+    let mut client = etcd_client::Client::connect([server.url()], None).await.unwrap();
+    check_refusal(client.member_add([url.as_str()], None).await, "cannot listen on");
+
+    let address = format!("127.0.0.1:{}", free_port());
+    let _server = Server::start(&["--listen-peer-urls", &format!("http://{address}"), "--replicated=false"]).await;
+    assert!(TcpStream::connect(address).is_err());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_member_without_a_majority_is_alive_and_not_ready() {
+    let mut fleet = Fleet::found("http", &[]).await;
+    fleet.put(0, "a", "1").await;
+    let id = fleet.id(0).await;
+    fleet.servers.iter_mut().for_each(Server::kill);
+    let socket = fleet.servers[0].scratch().join("notify");
+    let supervisor = UnixDatagram::bind(&socket).unwrap();
+    supervisor.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
+    fleet.servers[0].limit(Some(format!("export NOTIFY_SOCKET={}", socket.display())));
+    fleet.servers[0].spawn();
+    fleet.servers[0].await_line("waiting for a majority").await;
+
+    let url = fleet.servers[0].url();
+    for page in ["/livez", "/health?serializable=true"] {
+        assert_eq!(ask(&url, "GET", page).await.0, 200, "{page}");
+    }
+    assert!(ask(&url, "GET", "/metrics").await.1.contains("\netcd_server_has_leader 0\n"));
+    let (code, text) = ask(&url, "GET", "/readyz").await;
+    assert!(code == 503 && text.contains("not ready: the server waits for a majority"), "{text}");
+    assert_eq!(fleet.id(0).await, id);
+    let serializable = etcd_client::GetOptions::new().with_serializable();
+    check_refusal(fleet.client(0).await.get("a", Some(serializable)).await, "not ready");
+    let mut message = [0; 64];
+    supervisor.recv(&mut message).unwrap();
+    assert!(message.starts_with(b"EXTEND_TIMEOUT_USEC="));
+
+    fleet.start(&[1]).await;
+    assert_eq!(fleet.get(0, "a").await.unwrap(), "1");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn force_is_refused_beside_a_majority_and_without_a_state() {
+    let mut fleet = Fleet::found("http", &[]).await;
+    fleet.stop(0).await;
+    fleet.servers[0].give(&["--force-new-cluster"]);
+    fleet.check_no_start(0, "refused while a majority answers").await;
+    fleet.servers[0].give(&["--replicated=false"]);
+    fleet.check_no_start(0, "refused while a majority answers").await;
+    std::fs::remove_file(fleet.servers[0].data().join("base.redb")).unwrap();
+    fleet.servers[0].give(&["--replicated"]);
+    fleet.check_no_start(0, "base.redb is missing").await;
+    assert_eq!(member_count(&fleet, 1).await, 3);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn force_left_in_the_flags_spares_a_cluster_that_has_grown_again() {
+    let mut fleet = seed().await;
+    fleet.grow(0).await;
+    fleet.servers.iter_mut().for_each(Server::kill);
+    fleet.servers[0].give(&["--force-new-cluster"]);
+    fleet.start(&[0]).await;
+    fleet.grow(0).await;
+    fleet.servers.iter_mut().for_each(Server::kill);
+    fleet.servers[0].spawn();
+    fleet.servers[0].await_line("left from an earlier start").await;
+    fleet.start(&[2]).await;
+    assert_eq!(member_count(&fleet, 0).await, 2);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_removed_member_stays_out_after_the_way_to_a_single_node_and_back() {
+    let mut fleet = seed().await;
+    fleet.grow(0).await;
+    fleet.servers.iter_mut().for_each(Server::kill);
+    fleet.servers[0].give(&["--force-new-cluster", "--replicated=false"]);
+    fleet.start(&[0]).await;
+    fleet.stop(0).await;
+    fleet.servers[0].give(&["--force-new-cluster=false", "--replicated"]);
+    fleet.start(&[0]).await;
+    fleet.check_no_start(1, "was removed from the cluster").await;
+    assert_eq!(fleet.get(0, "a").await.unwrap(), "1");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn founders_may_spell_their_urls_otherwise_and_a_late_one_is_told_to_join() {
+    let mut fleet = Fleet::default();
+    let mut entries = Vec::new();
+    for nth in 0..3 {
+        entries.push(format!("m{nth}={}", fleet.prepare("http", QUICK).await.replace("127.0.0.1", "localhost")));
+    }
+    for (nth, listed) in [(0, 2), (1, 2), (2, 3)] {
+        fleet.servers[nth].give(&[&format!("--initial-cluster={}", entries[..listed].join(","))]);
+    }
+    fleet.start(&[0, 1]).await;
+    let mut client = fleet.client(0).await;
+    eventually(async || client.member_add([entries[2].trim_start_matches("m2=")], None).await).await;
+    fleet.check_no_start(2, "start with --initial-cluster-state=existing").await;
+    fleet.servers[2].give(&["--initial-cluster-state=existing"]);
+    fleet.start(&[2]).await;
+}
