@@ -5,6 +5,7 @@ mod calls;
 mod checks;
 mod chores;
 mod durations;
+mod early_page;
 mod family;
 mod key_count;
 mod keyspace;

@@ -296,9 +296,24 @@ pub(crate) fn not_erased(remains: &[String]) -> Status {
     ))
 }
 
-/// A member is to be added to a single node.
-pub(crate) fn second_member() -> Status {
-    Status::unimplemented("etcdserver: this server does not support MemberAdd yet: restart it with --replicated")
+/// A member is to be added to a single node that does not serve its peer URLs.
+pub(crate) fn second_member(why: &str) -> Status {
+    Status::unimplemented(format!("etcdserver: this server serves no peer URL, so it cannot add a member: {why}"))
+}
+
+/// A single node could not become a member.
+pub(crate) fn not_grown(why: &str) -> Status {
+    Status::failed_precondition(format!("etcdserver: this single node cannot become a member: {why}"))
+}
+
+/// The server is starting. `stage` says what it does.
+pub(crate) fn not_ready(stage: impl std::fmt::Display) -> Status {
+    Status::unavailable(format!("etcdserver: not ready: the server {stage}"))
+}
+
+/// A write was refused before it began. etcd's Go client sends a write to another endpoint only after this very text.
+pub(crate) fn not_begun() -> Status {
+    Status::unavailable("there is no connection available")
 }
 
 /// The leadership is to go to an unknown member.

@@ -9,4 +9,5 @@ mod forgetting;
 mod relay;
 mod rights;
 mod serving;
+mod starts;
 mod upgrade;
