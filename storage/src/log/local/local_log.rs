@@ -417,6 +417,12 @@ impl LocalLog {
         Ok(LocalLog::assemble(fs, dir, id, segment_bytes, parts, Vec::new()))
     }
 
+    /// Ensures that frames of `len` bytes in all need no new file. `digest` is as for `append`.
+    pub fn make_room(&mut self, len: usize, digest: Digest) -> Result<(), AppendError> {
+        self.usable().map_err(AppendError::Final)?;
+        self.roll_if_full(len, digest)
+    }
+
     /// Ensures that a frame of `len` bytes fits into the last segment. Writes nothing of the frame.
     fn roll_if_full(&mut self, len: usize, digest: Digest) -> Result<(), AppendError> {
         let active = self.active().header;
