@@ -1,10 +1,13 @@
-//! Base: the store of record in redb, one durable commit per part.
+//! Base, the database file: its tables in redb, and the types that its folders share.
 //!
 //! `flush` writes every table and the log position in one commit, so after a crash base contains a part completely or
 //! not at all. redb frees a snapshot's pages only when the snapshot is dropped, so readers and flushes never wait for
 //! each other.
 //!
 //! The *place* of a version is its `RevisionPair`: the revision, and the number of the change within that revision.
+//!
+//! Each of these imports only from the ones before it: `file`, `schema`, `usage`, `read`, `open`, `scrub`, `write`,
+//! `copy`, `salvage`.
 
 use std::any::Any;
 use std::collections::BTreeMap;
@@ -45,13 +48,15 @@ pub(crate) use read::backward_reader::{BackwardReader, ChangeHead};
 pub(crate) use read::index_extract::NextVersion;
 pub use salvage::Lost;
 pub(crate) use salvage::damaged_file::Damaged;
+pub(crate) use salvage::hollow_versions::Hollow;
+pub(crate) use salvage::sort::SORT_FILE_PREFIX;
 pub(crate) use salvage::{SalvageTarget, Salvaged, salvage};
 pub(crate) use schema::kept_history::KeptHistory;
 pub(crate) use schema::layout::FORMAT_WITH_HISTORY;
 use schema::meta::Meta;
-use schema::rows::BaseTxn;
 pub(crate) use schema::tables::TableId;
-use schema::value_files::ValueHomes;
+use schema::transaction::{BaseTxn, RowObserver};
+use schema::value_files::UsedValueFiles;
 use usage::Usage;
 pub(crate) use usage::{COMMIT_BYTES, worst_part_bytes};
 pub(crate) use write::flush::{Garbage, LargeValues};
@@ -87,13 +92,13 @@ pub(crate) enum Version {
         /// The lease; 0 if none.
         lease: i64,
         /// The value, or where it is.
-        value: ValuePlace,
+        value: IndexValue,
     },
 }
 
-/// Where the value of a put is kept.
+/// The value of a put, as its row of `index` has it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum ValuePlace {
+pub(crate) enum IndexValue {
     /// Beside the key.
     Inline(Bytes),
     /// In `history` at the version's revision; its length.
@@ -141,8 +146,8 @@ pub(crate) struct Base {
     /// The scrub in progress, if any.
     scrub: Mutex<scrub::ScrubState>,
     usage: Mutex<Usage>,
-    /// The homes of the last commit.
-    homes: Mutex<ValueHomes>,
+    /// The value files that the last commit points into.
+    used_files: Mutex<UsedValueFiles>,
     files: Arc<ValueFiles>,
     fs: Arc<dyn FileSystem>,
     file: PathBuf,
@@ -157,7 +162,7 @@ pub(crate) struct Snapshot {
     txn: ReadTransaction,
     meta: Meta,
     kept: Option<KeptHistory>,
-    homes: ValueHomes,
+    used_files: UsedValueFiles,
     files: Arc<ValueFiles>,
     /// Keeps the database alive: dropping it would fail its readers. Declared last, so that it is dropped last.
     _database: Arc<dyn Any + Send + Sync>,
@@ -207,7 +212,7 @@ impl Base {
         self.flush_with(part, garbage, LargeValues::Copy)
     }
 
-    /// The same, with a choice for the values whose spots in the log are known.
+    /// The same, with a choice for the values whose places in the log are known.
     pub(crate) fn flush_with(
         &self,
         part: &PartData,
@@ -217,7 +222,7 @@ impl Base {
         let values = if self.files.is_closed() { LargeValues::Copy } else { values };
         let write = |txn: &BaseTxn<'_>, meta: &Meta| {
             if values == LargeValues::Leave {
-                txn.homes.borrow_mut().admit(part, &self.files);
+                txn.used_files.borrow_mut().admit(part, &self.files);
             }
             write::flush::write(txn, meta, part, garbage, values)
         };
@@ -256,14 +261,15 @@ impl Base {
         let _commits = lock(&self.commits);
         let before = *self.meta();
         let scrub = lock(&self.scrub);
-        let (after, homes, report) = schema::rows::durably(&self.database, |redb| {
-            let mut txn = BaseTxn { redb, scrub: scrub.as_ref(), homes: self.homes().clone().into() };
+        let scrub = scrub.as_ref().map(|scrub| scrub as &dyn RowObserver);
+        let (after, used_files, report) = schema::transaction::durably(&self.database, |redb| {
+            let mut txn = BaseTxn { redb, scrub, used_files: self.homes().clone().into() };
             let (mut after, report) = work(&txn, &before)?;
-            txn.homes.get_mut().write(redb, &mut after)?;
-            Ok((after, txn.homes.into_inner(), report))
+            txn.used_files.get_mut().write(redb, &mut after)?;
+            Ok((after, txn.used_files.into_inner(), report))
         })?;
         *self.meta() = after;
-        *self.homes() = homes;
+        *self.homes() = used_files;
         Ok(report)
     }
 
@@ -271,8 +277,8 @@ impl Base {
         lock(&self.meta)
     }
 
-    pub(crate) fn homes(&self) -> MutexGuard<'_, ValueHomes> {
-        lock(&self.homes)
+    pub(crate) fn homes(&self) -> MutexGuard<'_, UsedValueFiles> {
+        lock(&self.used_files)
     }
 
     pub(crate) fn value_files(&self) -> &Arc<ValueFiles> {
@@ -293,7 +299,7 @@ impl Base {
         self.meta().totals
     }
 
-    /// The size on disk of the file, 0 if unknown, and of the homes of its values.
+    /// The size on disk of the file, 0 if unknown, and of its value files.
     pub(crate) fn size_bytes(&self) -> u64 {
         self.backend.allocated_bytes().unwrap_or(0) + self.homes().file_bytes()
     }
@@ -340,8 +346,8 @@ impl Snapshot {
         let table = txn.open_table(schema::tables::META).in_table("meta")?;
         let meta = Meta::read(&table)?;
         let kept = KeptHistory::read(&table, &meta)?;
-        let homes = ValueHomes::read(&table, &meta, files)?;
-        Ok(Snapshot { kept, homes, ..Snapshot::with(database, files, txn, meta)? })
+        let used_files = UsedValueFiles::read(&table, &meta, files)?;
+        Ok(Snapshot { kept, used_files, ..Snapshot::with(database, files, txn, meta)? })
     }
 
     /// Opens the tables without reading `meta`, which may be missing or wrong.
@@ -366,7 +372,7 @@ impl Snapshot {
             lease_keys: open(TableId::LeaseKeys)?,
             meta,
             kept: None,
-            homes: ValueHomes::default(),
+            used_files: UsedValueFiles::default(),
             files: Arc::clone(files),
             txn,
             _database: Arc::<D>::clone(database),

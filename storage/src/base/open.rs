@@ -1,4 +1,4 @@
-//! Creates and opens base, and checks free space.
+//! Opens the database file: a new one, for writing, or read-only. Also checks its pages and the free space.
 
 use std::io;
 use std::io::ErrorKind;
@@ -130,13 +130,24 @@ pub(super) fn base(
         // A refused base must stay untouched, so block the commit that redb makes on drop.
         backend.halt();
     }
-    let (meta, homes) = opened.map(|opened| (Mutex::new(opened.meta), Mutex::new(opened.homes)))?;
+    let (meta, used_files) = opened.map(|opened| (Mutex::new(opened.meta), Mutex::new(opened.used_files)))?;
     let fs = Arc::clone(fs);
     let file = path.to_owned();
     let usage = Mutex::new(Usage::default());
     let scrub = Mutex::default();
-    let base =
-        Base { database, backend, commits: Mutex::new(()), meta, scrub, usage, homes, files, fs, file, cache_bytes };
+    let base = Base {
+        database,
+        backend,
+        commits: Mutex::new(()),
+        meta,
+        scrub,
+        usage,
+        used_files,
+        files,
+        fs,
+        file,
+        cache_bytes,
+    };
     base.guess_usage();
     Ok(base)
 }

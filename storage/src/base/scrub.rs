@@ -1,4 +1,4 @@
-//! The scrub checks the database file on disk, in steps between flushes, sweeps and rewrites.
+//! Looks for damage in the database file: the scrub in steps between other work, and `verify` all at once.
 //!
 //! Each step reopens the file with its own small cache. So it bypasses redb's main cache, evicts nothing that requests
 //! use, and pins no page. No commit runs during a step, because the same caller runs both.
@@ -11,7 +11,6 @@
 //! A rewritten base holds the same rows, so a scrub continues there from the same key.
 
 use std::cell::RefCell;
-use std::ops::Bound;
 
 use bytes::Bytes;
 use redb::ReadableTable;
@@ -19,14 +18,14 @@ use redb::ReadableTable;
 use crate::api::error::Error;
 use crate::api::types::RevisionPair;
 use crate::base::file::errors::InTable;
-use crate::base::file::pacer::Pacer;
 use crate::base::open::beside;
-use crate::base::read::pieces::PieceCheck;
 use crate::base::read::scan;
 use crate::base::read::scan::ScannedRows;
 use crate::base::schema::layout;
 use crate::base::schema::layout::{HistoryValue, Indexed, Placed, Stored};
+use crate::base::schema::piece_check::PieceCheck;
 use crate::base::schema::tables::{Sum, TableId};
+use crate::base::schema::transaction::RowObserver;
 use crate::base::{Base, Snapshot, Totals, Version};
 use crate::locks::lock;
 
@@ -65,9 +64,15 @@ pub(super) struct Scrub {
     altered: [u64; TableId::ALL.len()],
 }
 
+impl RowObserver for RefCell<Scrub> {
+    fn changed(&self, table: TableId, key: &[u8], old: Option<&[u8]>, new: Option<&[u8]>) {
+        self.borrow_mut().changed(table, key, old, new);
+    }
+}
+
 impl Scrub {
     /// A row was written, replaced or removed.
-    pub(super) fn changed(&mut self, table: TableId, key: &[u8], old: Option<&[u8]>, new: Option<&[u8]>) {
+    fn changed(&mut self, table: TableId, key: &[u8], old: Option<&[u8]>, new: Option<&[u8]>) {
         let number = table as usize;
         let behind = number < self.table || (number == self.table && !self.behind.is_empty() && *key <= *self.behind);
         let Some(passed) = self.passed.get_mut(number).filter(|_| behind) else { return };
@@ -369,7 +374,7 @@ impl Snapshot {
         }
         let ahead = self.meta.cursor.main > self.meta.applied.revision;
         expect_equal("meta", "the sweep is ahead of what it sweeps", &ahead, &false)?;
-        self.verify_homes()?;
+        self.verify_value_files()?;
         let (versions, totals) = self.count_versions()?;
         expect_equal("history", "versions as in index", &self.changes_stored(), &versions)?;
         expect_equal("index", "totals", &totals, &self.meta.totals)
@@ -419,41 +424,6 @@ impl Snapshot {
             Ok(())
         })?;
         Ok((versions, totals))
-    }
-
-    /// Visits the rows after the key `behind`, in order, until `visit` returns false. Returns the key at which it
-    /// stopped; `None` at the end of the table.
-    pub(super) fn rows_behind(
-        &self,
-        table: TableId,
-        behind: &[u8],
-        mut visit: impl FnMut(&[u8], &[u8]) -> Result<bool, Error>,
-    ) -> Result<Option<Vec<u8>>, Error> {
-        let bounds = (Bound::Excluded(behind), Bound::Unbounded);
-        for row in self.open_table(table)?.range::<&[u8]>(bounds).in_table(table.name())? {
-            Pacer::yield_to_others();
-            let (key, row) = row.in_table(table.name())?;
-            if !visit(key.value(), row.value())? {
-                return Ok(Some(key.value().to_vec()));
-            }
-        }
-        Ok(None)
-    }
-
-    /// Every row of a table, in key order, stopping at the first error.
-    pub(super) fn each_row(
-        &self,
-        table: TableId,
-        mut visit: impl FnMut(&[u8], &[u8]) -> Result<(), Error>,
-    ) -> Result<(), Error> {
-        if !self.meta.sums.has(table) {
-            return Ok(());
-        }
-        for row in self.open_table(table)?.iter().in_table(table.name())? {
-            let (key, row) = row.in_table(table.name())?;
-            visit(key.value(), row.value())?;
-        }
-        Ok(())
     }
 }
 

@@ -9,16 +9,15 @@ use redb::ReadableTableMetadata;
 use crate::api::error::Error;
 use crate::base::file::errors::InTable;
 use crate::base::schema::tables::{META, TableId};
-use crate::base::write::value_rows;
 use crate::base::{Base, Snapshot};
 use crate::recent::PartData;
-use crate::recent::cost::{SMALL_ROW_BYTES, split_bytes};
+use crate::recent::cost::{self, SMALL_ROW_BYTES, split_bytes};
 
 /// The pages of a larger file are not counted.
 const COUNTED_BYTES_MAX: u64 = 256 << 20;
 
 /// The size of a redb page.
-pub(super) const PAGE_BYTES: u64 = value_rows::PAGE_BYTES as u64;
+pub(super) const PAGE_BYTES: u64 = cost::PAGE_BYTES as u64;
 /// redb's own tables, and ours while they are empty.
 pub(super) const EMPTY_BYTES: u64 = 256 << 10;
 /// The bytes that a deletion occupies until it is swept, for a key of typical length.
@@ -73,7 +72,7 @@ impl Base {
             return Ok(());
         }
         // Values in the log count as the pages that they would take.
-        let bound = snapshot.table_bytes()? + split_bytes(snapshot.homes.value_bytes()) + EMPTY_BYTES;
+        let bound = snapshot.table_bytes()? + split_bytes(snapshot.used_files.value_bytes()) + EMPTY_BYTES;
         let mut usage = self.usage();
         usage.bound = bound;
         usage.counted = true;
@@ -99,9 +98,9 @@ impl Base {
     /// Values that go from the log leave no pages behind, so they lower the bound of a small file too.
     pub(super) fn following_usage<T>(&self, commit: impl FnOnce() -> Result<T, Error>) -> Result<T, Error> {
         let size = self.size_bytes();
-        let logged = self.homes().value_bytes();
+        let in_files = self.homes().value_bytes();
         let report = commit()?;
-        let gone = logged.saturating_sub(self.homes().value_bytes());
+        let gone = in_files.saturating_sub(self.homes().value_bytes());
         if size.max(self.size_bytes()) > COUNTED_BYTES_MAX {
             self.guess_usage();
         } else {

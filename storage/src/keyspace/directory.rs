@@ -26,7 +26,6 @@ use crate::api::env::Entropy;
 use crate::api::error::Error;
 use crate::api::types::{LogId, MemberId};
 use crate::base;
-use crate::base::copy::sort;
 use crate::fs::{FileSystem, HeldLock, OpenMode, Repairs};
 use crate::locks::lock;
 use crate::log::{LOG_DIRECTORY as LOG, Log};
@@ -295,7 +294,7 @@ impl Directory {
         if self.fs.metadata(&self.base()).map_err(fail)?.is_some() {
             self.fs.remove(&self.base()).map_err(fail)?;
         }
-        for run in list_names(&self.fs, &self.path)?.iter().filter(|name| name.starts_with(sort::RUN_PREFIX)) {
+        for run in list_names(&self.fs, &self.path)?.iter().filter(|name| name.starts_with(base::SORT_FILE_PREFIX)) {
             self.fs.remove(&self.path.join(run)).map_err(fail)?;
         }
         self.sync()
@@ -367,7 +366,7 @@ fn obstacle(fs: &Arc<dyn FileSystem>, path: &Path, names: &[String]) -> Option<S
     let is_ours = |name: &&String| match name.as_str() {
         LOG | RECORDS => has_content(name),
         BASE | BALLAST => true,
-        name => name.starts_with(sort::RUN_PREFIX) || Path::new(name) == unfinished,
+        name => name.starts_with(base::SORT_FILE_PREFIX) || Path::new(name) == unfinished,
     };
     let name = names.iter().find(is_ours)?;
     Some(format!("it holds {name} and no {IDENTITY}; put that file back, or choose another directory"))

@@ -10,8 +10,7 @@ use crate::api::error::Error;
 use crate::api::permit::ReadPermit;
 use crate::api::reply::KeyValue;
 use crate::api::types::{LeaseId, Revision, RevisionPair};
-use crate::base::schema::hollow_versions::Hollow;
-use crate::base::{BackwardReader, ChangeHead, NextVersion, Snapshot, ValuePlace, Version};
+use crate::base::{BackwardReader, ChangeHead, Hollow, IndexValue, NextVersion, Snapshot, Version};
 use crate::recent::{Part, Scanned};
 
 pub(crate) mod range;
@@ -328,8 +327,8 @@ impl FoundVersion {
             FoundVersion::Base(found) => match &found.version {
                 Version::Put { create, version, lease, value } => {
                     let value_len = match value {
-                        ValuePlace::Inline(value) => value.len(),
-                        ValuePlace::History(len) => usize::try_from(*len).unwrap_or(usize::MAX),
+                        IndexValue::Inline(value) => value.len(),
+                        IndexValue::History(len) => usize::try_from(*len).unwrap_or(usize::MAX),
                     };
                     VersionNumbers { create: *create, version: *version, lease: *lease, value_len }
                 }
@@ -341,7 +340,7 @@ impl FoundVersion {
     pub(crate) fn value_in_history(&self) -> Option<RevisionPair> {
         match self {
             FoundVersion::Base(found) => match found.version {
-                Version::Put { value: ValuePlace::History(_), .. } => Some(found.at),
+                Version::Put { value: IndexValue::History(_), .. } => Some(found.at),
                 _ => None,
             },
             FoundVersion::Recent(_) => None,
@@ -356,7 +355,7 @@ impl FoundVersion {
                 ChangeKind::Tombstone => None,
             },
             FoundVersion::Base(found) => match &found.version {
-                Version::Put { value: ValuePlace::Inline(value), .. } => Some(value),
+                Version::Put { value: IndexValue::Inline(value), .. } => Some(value),
                 _ => None,
             },
         }

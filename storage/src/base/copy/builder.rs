@@ -1,4 +1,4 @@
-//! A new base, written row by row in key order: for a rewrite of base, and for a restore.
+//! Writes a new base row by row, in key order. Every kind of copy ends here.
 //!
 //! Rows arrive table by table in ascending key order, which packs pages as full as possible. They are written in
 //! several commits of bounded size. The file has no `meta` until `finish`, so `open` refuses an unfinished file, and it
@@ -11,28 +11,19 @@ use crate::api::error::Error;
 use crate::api::types::RevisionPair;
 use crate::base::file::backend::Backend;
 use crate::base::schema::layout;
+use crate::base::schema::layout::Row;
 use crate::base::schema::meta::Meta;
-use crate::base::schema::rows;
-use crate::base::schema::rows::{BaseTxn, Rows};
 use crate::base::schema::tables::TableId;
+use crate::base::schema::transaction;
+use crate::base::schema::transaction::{BaseTxn, Rows};
 use crate::base::usage::COMMIT_BYTES;
+use crate::base::write::commit_size::commit_bytes;
 use crate::base::write::flush;
 use crate::base::write::flush::{Garbage, worst_flush_bytes};
-use crate::base::write::value_rows::Row;
 use crate::base::{Base, Database, KeptHistory, open};
 use crate::fs::FileSystem;
 use crate::recent::PartData;
 use crate::recent::rows::Applied;
-
-/// Bytes of keys and rows per commit: enough to amortise the commit, few enough not to delay a log sync for long.
-const COMMIT_BYTES_MAX: usize = 4 << 20;
-/// Less than this is not worth a commit.
-const COMMIT_BYTES_MIN: usize = 1 << 10;
-
-/// Bytes of rows per commit. The commit's dirty pages should fit easily into the cache.
-pub(crate) fn commit_bytes(cache_bytes: usize) -> usize {
-    small!((cache_bytes / 16).clamp(COMMIT_BYTES_MIN, COMMIT_BYTES_MAX), 1)
-}
 
 /// Writes a new base. After an error it is of no further use, and the file should be removed.
 pub(crate) struct Builder {
@@ -71,7 +62,7 @@ impl Builder {
         })
     }
 
-    /// Appends a row in the format of `layout.rs`, checksum included. Errors: `Corrupt` if the row fails its checksum,
+    /// Appends a row in the format of `schema::layout`, checksum included. Errors: `Corrupt` if the row fails its checksum,
     /// cannot be decoded or is out of order; `NoSpace`; `Io`.
     pub(crate) fn append(&mut self, table: TableId, key: &[u8], row: &[u8]) -> Result<(), Error> {
         if table != self.table {
@@ -101,7 +92,7 @@ impl Builder {
         self.reserve(worst_flush_bytes(part, Garbage::Keep, self.backend.written_to()))?;
         let before = self.meta;
         let work = |txn: &_| flush::write_changes(&BaseTxn::unseen(txn), &before, part, history);
-        self.meta = rows::durably(&self.database, work)?;
+        self.meta = transaction::durably(&self.database, work)?;
         Ok(())
     }
 
@@ -110,7 +101,7 @@ impl Builder {
     pub(crate) fn finish(mut self, applied: Applied, cursor: RevisionPair) -> Result<Base, Error> {
         self.commit_rows()?;
         let meta = Meta { applied, cursor, keeps_history: self.kept.is_some(), ..self.meta };
-        rows::durably(&self.database, |txn| {
+        transaction::durably(&self.database, |txn| {
             let txn = &BaseTxn::unseen(txn);
             for id in meta.sums.tables() {
                 Rows::open(txn, id, &meta.sums)?;
@@ -146,7 +137,7 @@ impl Builder {
         let id = self.table;
         let mut sums = self.meta.sums;
         let rows = std::mem::take(&mut self.waiting);
-        self.meta.sums = rows::durably(&self.database, |txn| {
+        self.meta.sums = transaction::durably(&self.database, |txn| {
             let txn = &BaseTxn::unseen(txn);
             let mut table = Rows::open(txn, id, &sums)?;
             table.append(&rows)?;

@@ -1,6 +1,5 @@
-//! Whole copies of base: for a rewrite, a restore or another member.
+//! New database files, built row by row: for a rewrite, an import, a restore, a salvage or another member.
 
 pub(super) mod builder;
 pub(super) mod rewrite;
-pub(crate) mod sort;
 pub(crate) mod transfer;

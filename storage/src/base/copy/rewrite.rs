@@ -1,4 +1,4 @@
-//! Copies base to a new file without its unused pages, in steps, while flushes continue.
+//! A rewrite (`defrag`): copies base to a new file without its unused pages, in steps, while flushes continue.
 //!
 //! During a rewrite neither the sweep nor flushes drop versions. Versions are only added, so those up to a revision R
 //! never change. Each step can therefore take a new snapshot, and no snapshot pins pages for long. There are three
@@ -18,14 +18,15 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use super::builder::{Builder, commit_bytes};
+use super::builder::Builder;
 use crate::api::change::Change;
 use crate::api::error::Error;
 use crate::api::types::{Revision, RevisionPair};
 use crate::base::schema::layout;
+use crate::base::schema::layout::Row;
 use crate::base::schema::tables::TableId;
 use crate::base::usage::{COMMIT_BYTES, EMPTY_BYTES, SMALL};
-use crate::base::write::value_rows::Row;
+use crate::base::write::commit_size::commit_bytes;
 use crate::base::{Base, Snapshot, open};
 use crate::fs::FileSystem;
 use crate::recent::PartData;

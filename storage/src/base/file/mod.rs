@@ -1,4 +1,4 @@
-//! The database file below redb: its storage backend, its errors, and the pace of its writes.
+//! The edge to redb: the file below it, its errors and panics, and the pace of background work.
 
 pub(super) mod backend;
 pub(super) mod errors;

@@ -6,8 +6,8 @@ use bytes::BytesMut;
 use redb::ReadableTable;
 
 use super::index_extract::{IndexExtract, NextVersion};
-use super::pieces::PinnedValue;
 use super::scan::joined;
+use super::value_pieces::PinnedValue;
 use crate::api::change::Change;
 use crate::api::error::Error;
 use crate::api::types::RevisionPair;

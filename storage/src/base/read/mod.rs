@@ -1,7 +1,8 @@
-//! Reads of base: by key, by range and by revision.
+//! Reads of base. `scan` serves requests; the other files serve snapshots, kept history, checks and copies.
 
 pub(super) mod backward_reader;
 pub(super) mod index_extract;
 pub(super) mod old_versions;
-pub(super) mod pieces;
+mod raw_rows;
 pub(super) mod scan;
+pub(super) mod value_pieces;

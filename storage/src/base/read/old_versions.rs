@@ -4,18 +4,45 @@ use std::ops::Bound;
 
 use bytes::Bytes;
 
+use crate::api::change::{Change, ChangeKind};
 use crate::api::error::Error;
 use crate::api::types::{Revision, RevisionPair};
-use crate::base::Snapshot;
 use crate::base::file::errors::InTable;
 use crate::base::file::pacer::Pacer;
-use crate::base::schema::layout;
+use crate::base::schema::layout::{self, Placed};
 use crate::base::schema::tables::TableId;
 use crate::base::usage::VERSION_BYTES;
-use crate::base::write::flush::VersionSummary;
+use crate::base::{IndexValue, Snapshot, Version};
 
 /// A floor is chosen among this many revisions.
 const CANDIDATES: u64 = 4096;
+
+/// A version of a key, as far as compaction and totals are concerned.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct VersionSummary {
+    pub(crate) at: RevisionPair,
+    pub(crate) tombstone: bool,
+    pub(crate) value_bytes: u64,
+}
+
+impl VersionSummary {
+    pub(crate) fn of(change: &Change) -> VersionSummary {
+        let value_bytes = match &change.kind {
+            ChangeKind::Put { value, .. } => value.len() as u64,
+            ChangeKind::Tombstone => 0,
+        };
+        VersionSummary { at: change.at, tombstone: change.is_tombstone(), value_bytes }
+    }
+
+    pub(crate) fn of_version((at, version): &Placed) -> VersionSummary {
+        let value_bytes = match version {
+            Version::Tombstone => 0,
+            Version::Put { value: IndexValue::Inline(value), .. } => value.len() as u64,
+            Version::Put { value: IndexValue::History(len), .. } => *len,
+        };
+        VersionSummary { at: *at, tombstone: *version == Version::Tombstone, value_bytes }
+    }
+}
 
 impl Snapshot {
     /// Visits the versions of the keys in [start, end), in key order and newest first. Errors: `Io`, `Corrupt`, those

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::{Bytes, BytesMut};
 use redb::{Cursor, ReadOnlyTable, ReadableTable};
 
-use super::pieces::PinnedValue;
+use super::value_pieces::PinnedValue;
 use crate::api::change::{Change, ChangeKind};
 use crate::api::error::Error;
 use crate::api::types::{LeaseId, Revision, RevisionPair};
@@ -110,7 +110,7 @@ impl Snapshot {
 
     fn value_of(&self, version: &PinnedValue<'_>) -> Result<Bytes, Error> {
         match version.row()?.value {
-            HistoryValue::Here(_) | HistoryValue::Cut { .. } | HistoryValue::Logged(_) => Ok(version.value()),
+            HistoryValue::Here(_) | HistoryValue::Cut { .. } | HistoryValue::InValueFile(_) => Ok(version.value()),
             HistoryValue::Tombstone => Err(Error::corrupt("history", "a deletion where a put was expected")),
             HistoryValue::InIndex => match self.change(version)?.kind {
                 ChangeKind::Put { value, .. } => Ok(value),

@@ -2,12 +2,12 @@
 
 use std::iter::Peekable;
 
-use super::rebuilt::RebuiltKind;
+use super::rebuilt_index::RebuiltKind;
+use super::sort::{SortRecord, Sorted};
 use super::*;
 use crate::api::change::{Change, ChangeKind};
-use crate::base::copy::sort::{SortRecord, Sorted};
-use crate::base::read::pieces::PieceCheck;
 use crate::base::schema::layout::{HistoryValue, Stored};
+use crate::base::schema::piece_check::PieceCheck;
 
 /// The result of joining `index` and `history`. Uses memory only for damaged versions and for sorting.
 #[derive(Debug, Default)]
@@ -226,7 +226,7 @@ impl Join {
     /// Keeps a version by reconstructing its history row from `index`. A value stored in `history` is lost.
     fn keep(&mut self, key: &Bytes, at: RevisionPair, version: Indexed<'_>, missing: &str) {
         let kind = match hollowed(version.to_version()) {
-            Version::Put { create, version, lease, value: ValuePlace::Inline(value) } => {
+            Version::Put { create, version, lease, value: IndexValue::Inline(value) } => {
                 ChangeKind::Put { create, version, lease, value }
             }
             _ => ChangeKind::Tombstone,

@@ -1,4 +1,4 @@
-//! A new base with everything that is intact in a damaged one.
+//! A salvage: builds a new base from everything that is intact in a damaged one.
 //!
 //! Each version has two rows. `index` holds its numbers and a small value. `history` holds its key and a large value,
 //! possibly continued in further rows. A salvage joins the readable rows of both tables. It copies a version if all its
@@ -6,17 +6,19 @@
 //! surviving row identifies the lost key and revision.
 //!
 //! Replaying the log needs all versions, but rarely their values. So a version that certainly existed and lacks known
-//! fields is kept temporarily as *hollow* (`crate::base::schema::hollow_versions`). This covers a version without its value, and a
-//! version found only in a complete `history`. Hollow versions are removed after the replay.
+//! fields is kept temporarily as *hollow* (`hollow_versions.rs`). This covers a version without its value, and a version
+//! found only in a complete `history`. Hollow versions are removed after the replay.
 //!
 //! If any version is missing, the history is incomplete, so the current revision becomes the compacted revision. A key
 //! that lost its newest version is left out entirely, because an older version would appear to be current.
 
 pub(super) mod damaged_file;
-mod hollow;
+mod hollow_removal;
+pub(super) mod hollow_versions;
 mod join;
-mod rebuilt;
-mod small;
+mod rebuilt_index;
+mod small_tables;
+pub(super) mod sort;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -24,21 +26,21 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use self::hollow_versions::{Hollow, Unknown};
 use self::join::Join;
-use self::rebuilt::Rebuilt;
-use self::small::Small;
+use self::rebuilt_index::Rebuilt;
+use self::small_tables::Small;
+use self::sort::Sorter;
 use super::copy::builder::Builder;
-use super::read::pieces::PieceCheck;
 use super::salvage::damaged_file::{Damaged, Met};
 use super::schema::layout::{self, Indexed, Placed};
 use super::schema::meta::Meta;
+use super::schema::piece_check::PieceCheck;
 use super::schema::tables::{Sum, TableId};
-use super::write::value_rows::{self, Page};
-use super::{Base, ValuePlace, Version};
+use super::write::history_rows::{self, Page};
+use super::{Base, IndexValue, Version};
 use crate::api::error::Error;
 use crate::api::types::{Digest, Position, Revision, RevisionPair};
-use crate::base::copy::sort::Sorter;
-use crate::base::schema::hollow_versions::{Hollow, Unknown};
 use crate::fs::FileSystem;
 use crate::recent::rows::Applied;
 
@@ -234,7 +236,7 @@ impl Copy<'_> {
             if let Some(value) = layout::pointer(&place, &row) {
                 let key = layout::read_history_row(&place, &row)?.key;
                 let mut rows = Vec::new();
-                value_rows::push_value(at, key, &reader.read(value)?, &mut page, &mut rows);
+                history_rows::push_value(at, key, &reader.read(value)?, &mut page, &mut rows);
                 return rows.iter().try_for_each(|(place, row)| builder.append(TableId::History, place, row));
             }
             chain.get_or_insert_with(PieceCheck::default).pass(&place, &row)?;
@@ -251,8 +253,8 @@ impl Copy<'_> {
 /// Replaces a value stored in `history` with an empty inline value.
 fn hollowed(version: Version) -> Version {
     match version {
-        Version::Put { create, version, lease, value: ValuePlace::History(_) } => {
-            Version::Put { create, version, lease, value: ValuePlace::Inline(Bytes::new()) }
+        Version::Put { create, version, lease, value: IndexValue::History(_) } => {
+            Version::Put { create, version, lease, value: IndexValue::Inline(Bytes::new()) }
         }
         other => other,
     }

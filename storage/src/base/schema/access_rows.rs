@@ -15,8 +15,8 @@ use bytes::Bytes;
 use redb::ReadableTable;
 
 use super::layout;
-use super::rows::{BaseTxn, Rows};
 use super::tables::{Sums, TableId};
+use super::transaction::{BaseTxn, Rows};
 use crate::access::{Access, PasswordHash, Permission, Role, User};
 use crate::api::error::Error;
 use crate::api::fields::Fields;

@@ -1,11 +1,11 @@
-//! The small tables: leases and their keys, alarms, writers, marks.
+//! Writes and reads the small tables: leases and their keys, alarms, writers, marks.
 
 use redb::ReadableTable;
 
 use super::access_rows;
 use super::layout;
-use super::rows::{BaseTxn, Rows};
 use super::tables::{Sums, TableId};
+use super::transaction::{BaseTxn, Rows};
 use crate::api::error::Error;
 use crate::api::fields::Fields;
 use crate::api::request::AlarmKind;

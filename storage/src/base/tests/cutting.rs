@@ -5,8 +5,9 @@ use redb::ReadableTableMetadata;
 use super::build::everything;
 use super::*;
 use crate::base::file::errors::InTable;
-use crate::base::read::pieces::PieceCheck;
-use crate::base::write::value_rows::{CUT_MIN_BYTES, PAGE_BYTES, Page, Row, push_rows};
+use crate::base::schema::layout::Row;
+use crate::base::schema::piece_check::PieceCheck;
+use crate::base::write::history_rows::{CUT_MIN_BYTES, PAGE_BYTES, Page, push_rows};
 use crate::fs::SimFs;
 
 pub(super) fn value(len: usize, seed: usize) -> Vec<u8> {
@@ -135,7 +136,7 @@ fn mixed(fs: &Arc<dyn FileSystem>, old: impl Fn(i64) -> bool) -> Base {
     base.flush(&part(1, -1, changes.clone()), Garbage::Drop).unwrap();
     base.commit(|txn, before| {
         let mut meta = *before;
-        let mut table = rows::Rows::open(txn, TableId::History, &meta.sums)?;
+        let mut table = transaction::Rows::open(txn, TableId::History, &meta.sums)?;
         for change in changes.iter().filter(|change| old(change.at.main.0)) {
             table.remove_version(change.at)?;
             let place = layout::history_key(change.at);
@@ -218,7 +219,7 @@ type Alter<'a> = Box<dyn FnOnce(&mut Table<'_>) + 'a>;
 /// Does something to a row of `history`, behind the back of what counts them.
 fn with(disk: &MemoryDisk, alter: impl FnOnce(&mut Table<'_>)) -> Base {
     let base = reopen(disk);
-    rows::durably(&base.database, |txn| {
+    transaction::durably(&base.database, |txn| {
         alter(&mut txn.open_table(TableId::History.definition()).in_table("history")?);
         Ok(())
     })

@@ -11,7 +11,7 @@ use kit::Rng;
 use super::*;
 use crate::api::change::{Change, ChangeKind};
 use crate::api::types::{Position, RevisionPair};
-use crate::base::schema::{layout, rows, tables};
+use crate::base::schema::{layout, tables, transaction};
 
 mod build;
 mod compaction;

@@ -248,8 +248,8 @@ fn same(snapshot: &Snapshot, wanted: Option<&Arc<Change>>, got: Option<(Revision
         ) => {
             assert_eq!((create, version, lease), (c, v, l));
             let found = match kept {
-                ValuePlace::Inline(value) => value.clone(),
-                ValuePlace::History(len) => {
+                IndexValue::Inline(value) => value.clone(),
+                IndexValue::History(len) => {
                     let found = snapshot.value(at).unwrap();
                     assert_eq!(snapshot.on_pages(&[at]).unwrap()[0].value(), found);
                     assert_eq!(*len, found.len() as u64);

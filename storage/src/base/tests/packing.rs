@@ -5,7 +5,7 @@ use redb::ReadableTableMetadata;
 use super::build::everything;
 use super::cutting::value;
 use super::*;
-use crate::base::write::value_rows::PAGE_BYTES;
+use crate::base::write::history_rows::PAGE_BYTES;
 
 /// What redb keeps per row, and what a row has besides the user's key and value if it is not cut.
 const ROW_BYTES: usize = 8 + 16 + 4 + 2;

@@ -15,7 +15,7 @@ fn altered(alter: impl FnOnce(&redb::WriteTransaction)) -> MemoryDisk {
     let disk = MemoryDisk::new();
     let base = new_base(&disk);
     base.flush(&part(1, -1, (2..500).map(|main| put("k", main, vec![2; 500])).collect()), Garbage::Drop).unwrap();
-    rows::durably(&base.database, |txn| {
+    transaction::durably(&base.database, |txn| {
         alter(txn);
         Ok(())
     })

@@ -2,13 +2,13 @@
 //!
 //! A value is carried once at most. So it is never written more often than if the flush had copied it.
 
-use super::value_rows::{self, Page, Row};
+use super::commit_size::commit_bytes;
+use super::history_rows::{self, Page};
 use crate::api::error::Error;
 use crate::api::types::{Position, Revision, RevisionPair};
-use crate::base::copy::builder::commit_bytes;
-use crate::base::schema::layout::{self, HistoryRow, HistoryValue};
-use crate::base::schema::rows::Rows;
+use crate::base::schema::layout::{self, HistoryRow, HistoryValue, Row};
 use crate::base::schema::tables::TableId;
+use crate::base::schema::transaction::Rows;
 use crate::base::usage::COMMIT_BYTES;
 use crate::base::{Base, open};
 
@@ -28,20 +28,20 @@ impl Base {
     pub(crate) fn plan_carry(&self, segment: Position) -> Result<CarryStep, Error> {
         let snapshot = self.snapshot()?;
         let mut step = CarryStep { segment, old: Vec::new(), new: Vec::new(), next: None };
-        let Some(home) = snapshot.homes.0.get(&segment) else { return Ok(step) };
+        let Some(file) = snapshot.used_files.0.get(&segment) else { return Ok(step) };
         let mut reader = snapshot.files.reader();
         let mut page = Page::EMPTY;
         let mut bytes = 0;
-        let behind = layout::piece_key(RevisionPair::last_of(Revision(home.oldest.0 - 1)), u32::MAX);
+        let behind = layout::piece_key(RevisionPair::last_of(Revision(file.oldest.0 - 1)), u32::MAX);
         snapshot.rows_behind(TableId::History, &behind, |key, row| {
             let (at, piece) = layout::read_place(key)?;
-            if at.main > home.newest || (piece == 0 && bytes >= commit_bytes(self.cache_bytes)) {
-                step.next = Some(at.main).filter(|next| *next <= home.newest);
+            if at.main > file.newest || (piece == 0 && bytes >= commit_bytes(self.cache_bytes)) {
+                step.next = Some(at.main).filter(|next| *next <= file.newest);
                 return Ok(false);
             }
             bytes += match (piece == 0).then(|| layout::read_history_row(key, row)).transpose()? {
-                Some(HistoryRow { key, value: HistoryValue::Logged(value) }) if value.spot.segment == segment => {
-                    value_rows::push_value(at, key, &reader.read(value)?, &mut page, &mut step.new)
+                Some(HistoryRow { key, value: HistoryValue::InValueFile(value) }) if value.spot.segment == segment => {
+                    history_rows::push_value(at, key, &reader.read(value)?, &mut page, &mut step.new)
                 }
                 _ if step.old.is_empty() => return Ok(true),
                 _ => page.push((key.to_vec(), row.to_vec()), &mut step.new),
@@ -61,10 +61,10 @@ impl Base {
             step.old.iter().try_for_each(|key| history.remove_known(key))?;
             history.fill_gap(&step.new)?;
             history.close(&mut meta.sums);
-            let homes = &mut txn.homes.borrow_mut().0;
-            match (homes.get_mut(&step.segment), step.next) {
-                (Some(home), Some(next)) => home.oldest = next,
-                _ => drop(homes.remove(&step.segment)),
+            let used_files = &mut txn.used_files.borrow_mut().0;
+            match (used_files.get_mut(&step.segment), step.next) {
+                (Some(file), Some(next)) => file.oldest = next,
+                _ => drop(used_files.remove(&step.segment)),
             }
             meta.write(txn.redb).map(|()| (meta, ()))
         })

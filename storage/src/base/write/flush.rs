@@ -9,25 +9,26 @@ use std::sync::Arc;
 use bytes::Bytes;
 use redb::ReadableTable;
 
-use crate::api::change::{Change, ChangeKind};
+use crate::api::change::Change;
 use crate::api::error::Error;
 use crate::api::history::KeyFloors;
 use crate::api::types::{Revision, RevisionPair};
 use crate::base::file::errors::InTable;
+use crate::base::read::old_versions::VersionSummary;
 use crate::base::read::scan::SEEK_AFTER_ROWS;
 use crate::base::schema::access_rows;
 use crate::base::schema::layout;
-use crate::base::schema::layout::Placed;
+use crate::base::schema::layout::Row;
 use crate::base::schema::meta::Meta;
-use crate::base::schema::rows::{BaseTxn, Rows};
 use crate::base::schema::small_tables;
 use crate::base::schema::tables::{Sums, TableId};
+use crate::base::schema::transaction::{BaseTxn, Rows};
 use crate::base::usage::scattered_bytes;
-use crate::base::write::key_rows;
-use crate::base::write::key_rows::KeyRow;
-use crate::base::write::value_rows;
-use crate::base::write::value_rows::{Page, Row};
-use crate::base::{FlushReport, KeptHistory, Totals, ValuePlace, Version};
+use crate::base::write::history_rows;
+use crate::base::write::history_rows::Page;
+use crate::base::write::index_rows;
+use crate::base::write::index_rows::KeyRow;
+use crate::base::{FlushReport, KeptHistory, Totals};
 use crate::recent::PartData;
 
 /// Old versions that a flush may remove per change of the part. The limit keeps the flush within its reserved space.
@@ -169,13 +170,13 @@ fn write_history(
     let mut page = Page::last_of(&history.table)?;
     let mut rows = Vec::new();
     let mut bytes = 0;
-    let mut spots = part.spots.iter().take_while(|_| values == LargeValues::Leave).peekable();
+    let mut starts = part.spots.iter().take_while(|_| values == LargeValues::Leave).peekable();
     for (number, change) in part.changes.iter().enumerate() {
-        let spot = spots.next_if(|(of, _)| *of == number);
+        let start = starts.next_if(|(of, _)| *of == number);
         if skipped.binary_search(&change.at).is_err() {
-            bytes += match spot.and_then(|(_, spot)| txn.homes.borrow().pointer_row(change, *spot)) {
+            bytes += match start.and_then(|(_, start)| txn.used_files.borrow().pointer_row(change, *start)) {
                 Some(row) => page.push(row, &mut rows),
-                None => value_rows::push_rows(change, &mut page, &mut rows),
+                None => history_rows::push_rows(change, &mut page, &mut rows),
             };
         }
         if bytes >= APPEND_BYTES && page.is_settled() {
@@ -213,7 +214,7 @@ impl FlushWork<'_> {
         gone.sort_unstable();
         let stays = |change: &&Arc<Change>| plan.write.binary_search_by_key(&change.at, |version| version.at).is_ok();
         let added = changes.iter().filter(stays).map(|change| layout::placed(change));
-        key_rows::change(&mut self.index, &prefix, base.rows, &gone, added)?;
+        index_rows::change(&mut self.index, &prefix, base.rows, &gone, added)?;
         self.drops_left = self.drops_left.saturating_sub(plan.remove.len());
         self.removed.extend(gone);
         self.skipped.extend(plan.skip.iter().map(|version| version.at));
@@ -237,33 +238,6 @@ impl FlushWork<'_> {
         }
         self.report.versions_written += plan.write.len() as u64;
         self.report.versions_dropped += (plan.skip.len() + plan.remove.len()) as u64;
-    }
-}
-
-/// A version of a key, as far as compaction and totals are concerned.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct VersionSummary {
-    pub(crate) at: RevisionPair,
-    pub(crate) tombstone: bool,
-    pub(crate) value_bytes: u64,
-}
-
-impl VersionSummary {
-    pub(crate) fn of(change: &Change) -> VersionSummary {
-        let value_bytes = match &change.kind {
-            ChangeKind::Put { value, .. } => value.len() as u64,
-            ChangeKind::Tombstone => 0,
-        };
-        VersionSummary { at: change.at, tombstone: change.is_tombstone(), value_bytes }
-    }
-
-    pub(crate) fn of_version((at, version): &Placed) -> VersionSummary {
-        let value_bytes = match version {
-            Version::Tombstone => 0,
-            Version::Put { value: ValuePlace::Inline(value), .. } => value.len() as u64,
-            Version::Put { value: ValuePlace::History(len), .. } => *len,
-        };
-        VersionSummary { at: *at, tombstone: *version == Version::Tombstone, value_bytes }
     }
 }
 

@@ -11,17 +11,17 @@ use std::collections::BTreeMap;
 
 use redb::ReadableTable;
 
-use super::flush::VersionSummary;
-use super::key_rows::{self, KeyRow};
+use super::index_rows::{self, KeyRow};
 use crate::api::error::Error;
 use crate::api::history::KeyFloors;
 use crate::api::types::{Revision, RevisionPair};
 use crate::base::file::errors::InTable;
 use crate::base::file::pacer::Pacer;
+use crate::base::read::old_versions::VersionSummary;
 use crate::base::schema::layout::{self, HistoryValue};
 use crate::base::schema::meta::Meta;
-use crate::base::schema::rows::{BaseTxn, Rows};
 use crate::base::schema::tables::TableId;
+use crate::base::schema::transaction::{BaseTxn, Rows};
 use crate::base::{KeptHistory, SweepReport, Totals};
 
 /// Bytes of keys at which a step ends early.
@@ -90,7 +90,7 @@ fn advance(
         }
         let mut gone: Vec<RevisionPair> = outdated.iter().map(|version| version.at).collect();
         gone.sort_unstable();
-        key_rows::change(&mut index, &prefix, rows, &gone, std::iter::empty())?;
+        index_rows::change(&mut index, &prefix, rows, &gone, std::iter::empty())?;
         removed.extend(gone);
     }
     removed.sort_unstable();

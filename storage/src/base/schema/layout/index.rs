@@ -7,7 +7,7 @@ use crate::api::change::{Change, ChangeKind};
 use crate::api::error::Error;
 use crate::api::fields::Fields;
 use crate::api::types::{Revision, RevisionPair};
-use crate::base::{ValuePlace, Version};
+use crate::base::{IndexValue, Version};
 
 /// Several versions in one row, newest first.
 const RUN: u8 = 3;
@@ -48,8 +48,8 @@ impl Indexed<'_> {
     fn of(version: &Version) -> Indexed<'_> {
         let Version::Put { create, version, lease, value } = version else { return Indexed::Tombstone };
         let value = match value {
-            ValuePlace::Inline(value) => Stored::Inline(value),
-            ValuePlace::History(len) => Stored::History(*len),
+            IndexValue::Inline(value) => Stored::Inline(value),
+            IndexValue::History(len) => Stored::History(*len),
         };
         Indexed::Put { create: *create, version: *version, lease: *lease, value }
     }
@@ -81,8 +81,8 @@ impl Indexed<'_> {
             Indexed::Tombstone => Version::Tombstone,
             Indexed::Put { create, version, lease, value } => {
                 let value = match value {
-                    Stored::Inline(value) => ValuePlace::Inline(Bytes::copy_from_slice(value)),
-                    Stored::History(len) => ValuePlace::History(len),
+                    Stored::Inline(value) => IndexValue::Inline(Bytes::copy_from_slice(value)),
+                    Stored::History(len) => IndexValue::History(len),
                 };
                 Version::Put { create, version, lease, value }
             }
@@ -100,7 +100,7 @@ pub(crate) fn placed(change: &Change) -> Placed {
         ChangeKind::Put { create, version, lease, value } => {
             let inline = value.len() <= INLINE_MAX_BYTES;
             let value =
-                if inline { ValuePlace::Inline(value.clone()) } else { ValuePlace::History(value.len() as u64) };
+                if inline { IndexValue::Inline(value.clone()) } else { IndexValue::History(value.len() as u64) };
             Version::Put { create: *create, version: *version, lease: *lease, value }
         }
     };
@@ -114,8 +114,8 @@ pub(crate) fn begins_row(version: &Version) -> bool {
         Version::Tombstone => false,
         Version::Put { version, value, .. } => {
             let most = match value {
-                ValuePlace::Inline(_) => small!(RUN_PUTS_INLINE, 3),
-                ValuePlace::History(_) => small!(RUN_PUTS, 4),
+                IndexValue::Inline(_) => small!(RUN_PUTS_INLINE, 3),
+                IndexValue::History(_) => small!(RUN_PUTS, 4),
             };
             *version == 1 || version % most == 0
         }
@@ -203,12 +203,12 @@ fn push_of_run(out: &mut Vec<u8>, oldest: RevisionPair, newer: Option<&Placed>, 
             push_varint(out, lease.cast_unsigned());
         }
         match value {
-            ValuePlace::Inline(value) => {
+            IndexValue::Inline(value) => {
                 push_varint(out, value.len() as u64);
                 out.extend_from_slice(value);
             }
-            ValuePlace::History(len) if newer.is_some_and(|newer| newer.length == Some(*len)) => flags |= SAME_LENGTH,
-            ValuePlace::History(len) => push_varint(out, *len),
+            IndexValue::History(len) if newer.is_some_and(|newer| newer.length == Some(*len)) => flags |= SAME_LENGTH,
+            IndexValue::History(len) => push_varint(out, *len),
         }
     }
     out.iter_mut().skip(start).take(1).for_each(|first| *first |= flags);
@@ -228,7 +228,7 @@ fn numbers(version: &Version) -> RowNumbers {
     match version {
         Version::Tombstone => RowNumbers { create: 0, version: 0, lease: 0, length: None },
         Version::Put { create, version, lease, value } => {
-            let length = if let ValuePlace::History(len) = value { Some(*len) } else { None };
+            let length = if let IndexValue::History(len) = value { Some(*len) } else { None };
             RowNumbers { create: create.0, version: *version, lease: *lease, length }
         }
     }

@@ -1,4 +1,4 @@
-//! The byte layout of every row in base, in one place.
+//! The bytes of the rows of base: the checksum of every row, and the rows of `index` and `history`.
 //!
 //! Every row value begins with a CRC-32 over the row's key and the payload behind it:
 //!
@@ -24,7 +24,7 @@
 //! writers        member u64              → generation u64 · writer u64 · number u64
 //! marks          milliseconds u64        → revision i64
 //! access         a kind · a name         → see `access_rows.rs`
-//! meta           a name                  → see `meta.rs`, `kept.rs` and `homes.rs`
+//! meta           a name                  → see `meta.rs`, `kept_history.rs` and `value_files.rs`
 //! ```
 //!
 //! Fixed-width numbers are big-endian, so that the order of bytes is the order of numbers; inverting a revision puts
@@ -71,12 +71,15 @@ const TOMBSTONE: u8 = 0;
 const INLINE: u8 = 1;
 const IN_HISTORY: u8 = 2;
 const CUT: u8 = 3;
-const LOGGED: u8 = 4;
+const IN_VALUE_FILE: u8 = 4;
 
 /// The size of each row's checksum.
 pub(crate) const CHECKSUM_BYTES: usize = 4;
 /// The initial buffer for a row of unknown length; most rows fit.
 const SMALL_ROW_BYTES: usize = 64;
+
+/// A key and a row.
+pub(crate) type Row = (Vec<u8>, Vec<u8>);
 
 /// The value field of a history row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -84,7 +87,7 @@ pub(crate) enum HistoryValue<'a> {
     Tombstone,
     InIndex,
     Here(&'a [u8]),
-    Logged(LoggedValue),
+    InValueFile(LoggedValue),
     /// The first piece of a value of `len` bytes; the following rows hold the rest.
     Cut {
         len: u64,
@@ -99,14 +102,14 @@ impl<'a> HistoryValue<'a> {
             HistoryValue::Tombstone | HistoryValue::InIndex => None,
             HistoryValue::Here(value) => Some(value.len() as u64),
             HistoryValue::Cut { len, .. } => Some(*len),
-            HistoryValue::Logged(value) => Some(value.len.into()),
+            HistoryValue::InValueFile(value) => Some(value.len.into()),
         }
     }
 
     /// The part of the value that this row holds.
     pub(crate) fn piece(&self) -> &'a [u8] {
         match self {
-            HistoryValue::Tombstone | HistoryValue::InIndex | HistoryValue::Logged(_) => &[],
+            HistoryValue::Tombstone | HistoryValue::InIndex | HistoryValue::InValueFile(_) => &[],
             HistoryValue::Here(piece) | HistoryValue::Cut { piece, .. } => piece,
         }
     }
@@ -140,7 +143,7 @@ pub(crate) fn value_row(key: &[u8], user_key: &[u8], value: &[u8]) -> Vec<u8> {
 /// The history row of a value that lies in the log.
 pub(crate) fn pointer_row(key: &[u8], user_key: &[u8], value: LoggedValue) -> Vec<u8> {
     sealed(key, SMALL_ROW_BYTES + user_key.len(), |out| {
-        push_head(out, LOGGED, user_key);
+        push_head(out, IN_VALUE_FILE, user_key);
         push_varint(out, value.spot.segment.0);
         push_varint(out, value.spot.offset);
         out.extend([value.len, value.checksum].into_iter().flat_map(u32::to_be_bytes));
@@ -149,10 +152,10 @@ pub(crate) fn pointer_row(key: &[u8], user_key: &[u8], value: LoggedValue) -> Ve
 
 /// The value that an intact history row points to. Cheap for other rows.
 pub(crate) fn pointer(key: &[u8], row: &[u8]) -> Option<LoggedValue> {
-    if is_piece(key) || row.get(CHECKSUM_BYTES) != Some(&LOGGED) {
+    if is_piece(key) || row.get(CHECKSUM_BYTES) != Some(&IN_VALUE_FILE) {
         return None;
     }
-    if let HistoryValue::Logged(value) = read_history_row(key, row).ok()?.value { Some(value) } else { None }
+    if let HistoryValue::InValueFile(value) = read_history_row(key, row).ok()?.value { Some(value) } else { None }
 }
 
 /// The first history row of a cut value; `len` is the length of the whole value.
@@ -199,9 +202,9 @@ fn history_payload(mut reader: Fields<'_>) -> Result<HistoryRow<'_>, Error> {
         TOMBSTONE => HistoryValue::Tombstone,
         INLINE => HistoryValue::InIndex,
         IN_HISTORY => HistoryValue::Here(reader.rest()),
-        LOGGED => {
+        IN_VALUE_FILE => {
             let spot = LogSpot { segment: Position(reader.varint()?), offset: reader.varint()? };
-            HistoryValue::Logged(LoggedValue { spot, len: reader.u32()?, checksum: reader.u32()? })
+            HistoryValue::InValueFile(LoggedValue { spot, len: reader.u32()?, checksum: reader.u32()? })
         }
         CUT => HistoryValue::Cut { len: reader.varint()?, piece: reader.rest() },
         other => return Err(Error::corrupt("history", format!("unknown kind {other}"))),

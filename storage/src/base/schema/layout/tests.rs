@@ -7,7 +7,7 @@ use bytes::Bytes;
 use super::*;
 use crate::api::fields::Fields;
 use crate::api::types::{Revision, RevisionPair};
-use crate::base::{ValuePlace, Version};
+use crate::base::{IndexValue, Version};
 
 fn at(main: i64, sub: i64) -> RevisionPair {
     RevisionPair { main: Revision(main), sub }
@@ -93,21 +93,21 @@ const INLINE_HISTORY: &str = "8817b40701026b00";
 const LARGE_HISTORY: &str = "1903c50902026b00";
 const FORMAT_ROW: &str = "ee4e22b600000003";
 
-fn version(at: RevisionPair, create: i64, version: i64, lease: i64, value: ValuePlace) -> Placed {
+fn version(at: RevisionPair, create: i64, version: i64, lease: i64, value: IndexValue) -> Placed {
     (at, Version::Put { create: Revision(create), version, lease, value })
 }
 
 /// Versions that make use of everything that a run can say.
 fn run() -> Vec<Placed> {
-    let small = |bytes: &'static [u8]| ValuePlace::Inline(Bytes::from_static(bytes));
+    let small = |bytes: &'static [u8]| IndexValue::Inline(Bytes::from_static(bytes));
     vec![
-        version(at(2, 1), 2, 1, 0, ValuePlace::History(300)),
-        version(at(5, 0), 2, 2, 0, ValuePlace::History(300)),
-        version(at(5, 3), 2, 3, 7, ValuePlace::History(301)),
+        version(at(2, 1), 2, 1, 0, IndexValue::History(300)),
+        version(at(5, 0), 2, 2, 0, IndexValue::History(300)),
+        version(at(5, 3), 2, 3, 7, IndexValue::History(301)),
         version(at(300, 0), 2, 4, 7, small(b"v")),
         version(at(301, 0), 2, 6, 7, small(b"")),
         (at(302, 0), Version::Tombstone),
-        version(at(303, 0), 303, 1, -1, ValuePlace::History(65)),
+        version(at(303, 0), 303, 1, -1, IndexValue::History(65)),
     ]
 }
 
@@ -142,7 +142,7 @@ const RUN_INDEX: &str = concat!(
 #[test]
 fn hot_keys_take_a_few_bytes_a_version() {
     let versions: Vec<_> = (0..64)
-        .map(|n| version(at(1000 + 5000 * n, 0), 1000, n + 64, 0x1234_5678, ValuePlace::History(1100)))
+        .map(|n| version(at(1000 + 5000 * n, 0), 1000, n + 64, 0x1234_5678, IndexValue::History(1100)))
         .collect();
     let row = index_row(&index_key(&key_prefix(b"k"), versions[0].0), &versions);
     assert!(row.len() <= 64 * 4 + 20, "{} bytes", row.len());
@@ -150,10 +150,10 @@ fn hot_keys_take_a_few_bytes_a_version() {
 
 #[test]
 fn rows_do_not_depend_on_where_parts_end() {
-    let begins = |number, value: &ValuePlace| begins_row(&version(at(2, 0), 2, number, 0, value.clone()).1);
-    let inline = ValuePlace::Inline(Bytes::new());
-    let at_border = |value: &ValuePlace| (1..=200).filter(|number| begins(*number, value)).collect::<Vec<_>>();
-    assert_eq!(at_border(&ValuePlace::History(100)), [1, 64, 128, 192]);
+    let begins = |number, value: &IndexValue| begins_row(&version(at(2, 0), 2, number, 0, value.clone()).1);
+    let inline = IndexValue::Inline(Bytes::new());
+    let at_border = |value: &IndexValue| (1..=200).filter(|number| begins(*number, value)).collect::<Vec<_>>();
+    assert_eq!(at_border(&IndexValue::History(100)), [1, 64, 128, 192]);
     assert_eq!(at_border(&inline), [1, 16, 32, 48, 64, 80, 96, 112, 128, 144, 160, 176, 192]);
     assert!(!begins_row(&Version::Tombstone));
 }

@@ -3,8 +3,8 @@
 use crate::api::error::Error;
 use crate::api::types::RevisionPair;
 use crate::base::schema::layout::{self, Placed};
-use crate::base::schema::rows::Rows;
 use crate::base::schema::tables::TableId;
+use crate::base::schema::transaction::Rows;
 
 /// A decoded index row, stored or about to be stored.
 #[derive(Clone, Debug, PartialEq, Eq)]

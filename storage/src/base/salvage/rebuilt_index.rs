@@ -93,7 +93,7 @@ impl Rebuilt {
                     let unknown = Unknown { value: len.is_none(), numbers: numbers.is_none(), lease: lease.is_none() };
                     hollow.insert(key, at, unknown, unknown.to_string());
                     let (create, version) = numbers.unwrap_or((at.main, 1));
-                    let value = len.map_or(ValuePlace::Inline(Bytes::new()), ValuePlace::History);
+                    let value = len.map_or(IndexValue::Inline(Bytes::new()), IndexValue::History);
                     Version::Put { create, version, lease: lease.unwrap_or(0), value }
                 }
             };

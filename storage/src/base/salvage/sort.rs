@@ -9,7 +9,7 @@ use crate::api::error::Error;
 use crate::fs::{File, FileSystem, OpenMode};
 
 /// The name prefix of run files. They are useless once the process has exited.
-pub(crate) const RUN_PREFIX: &str = "sort-";
+pub(crate) const SORT_FILE_PREFIX: &str = "sort-";
 
 /// Bytes per read or write.
 const CHUNK_BYTES: usize = 256 << 10;
@@ -68,7 +68,7 @@ impl Sorter {
         let mut records = std::mem::take(&mut self.waiting);
         self.bytes = 0;
         records.sort_unstable_by(|one, other| one.0.cmp(&other.0));
-        let path = self.dir.join(format!("{RUN_PREFIX}{}-{}", self.name, self.runs.len()));
+        let path = self.dir.join(format!("{SORT_FILE_PREFIX}{}-{}", self.name, self.runs.len()));
         let failed = |error| no_room(&path, &error);
         let file = self.fs.open(&path, OpenMode::CreateNew).map_err(failed)?;
         let mut run = RunFile { fs: Arc::clone(&self.fs), path: path.clone(), file, len: 0 };

@@ -3,9 +3,9 @@
 use std::iter;
 
 use super::*;
-use crate::base::schema::rows::{BaseTxn, Rows};
-use crate::base::write::flush::VersionSummary;
-use crate::base::write::key_rows::{self, KeyRow};
+use crate::base::read::old_versions::VersionSummary;
+use crate::base::schema::transaction::{BaseTxn, Rows};
+use crate::base::write::index_rows::{self, KeyRow};
 use crate::base::{Snapshot, Totals};
 
 /// Keys in one commit.
@@ -99,7 +99,7 @@ fn take_out(txn: &BaseTxn<'_>, before: &Meta, doomed: Vec<Doomed>) -> Result<Met
             *bytes = bytes.saturating_sub(key.len() as u64 + version.value_bytes);
         }
         let gone: Vec<RevisionPair> = gone.iter().rev().map(|version| version.at).collect();
-        key_rows::change(&mut index, &layout::key_prefix(&key), rows, &gone, iter::empty())?;
+        index_rows::change(&mut index, &layout::key_prefix(&key), rows, &gone, iter::empty())?;
         places.extend(gone);
         // The row may be absent: the key may already be detached from this lease.
         attached.remove(&[&lease.to_be_bytes(), key.as_ref()].concat())?;

@@ -1,4 +1,4 @@
-//! Writing rows: each table's count and sum stay exact, and each commit is durable.
+//! A write transaction on base: it keeps the count and sum of each table exact, and its commit is durable.
 
 use std::cell::RefCell;
 use std::ops::Bound;
@@ -9,12 +9,11 @@ use crate::api::error::Error;
 use crate::api::types::RevisionPair;
 use crate::base::file::errors::{InTable, fault};
 use crate::base::file::pacer::Pacer;
-use crate::base::read::pieces::PieceCheck;
 use crate::base::schema::layout;
+use crate::base::schema::layout::Row;
+use crate::base::schema::piece_check::PieceCheck;
 use crate::base::schema::tables::{Sum, Sums, TableId};
-use crate::base::schema::value_files::ValueHomes;
-use crate::base::scrub::Scrub;
-use crate::base::write::value_rows::Row;
+use crate::base::schema::value_files::UsedValueFiles;
 
 /// A table open for writing.
 pub(crate) struct Rows<'t> {
@@ -106,27 +105,33 @@ impl<'t> Rows<'t> {
     }
 }
 
-/// A write transaction that reports its changes to the homes of values, and to the running scrub.
+/// Learns of each row that a transaction changes.
+pub(crate) trait RowObserver {
+    /// A row was written, replaced or removed.
+    fn changed(&self, table: TableId, key: &[u8], old: Option<&[u8]>, new: Option<&[u8]>);
+}
+
+/// A write transaction that reports its changes to the list of value files, and to the running scrub.
 pub(crate) struct BaseTxn<'a> {
     pub(crate) redb: &'a WriteTransaction,
-    pub(crate) scrub: Option<&'a RefCell<Scrub>>,
-    pub(crate) homes: RefCell<ValueHomes>,
+    pub(crate) scrub: Option<&'a dyn RowObserver>,
+    pub(crate) used_files: RefCell<UsedValueFiles>,
 }
 
 impl<'a> BaseTxn<'a> {
     /// A transaction on a file that no scrub walks over.
     pub(crate) fn unseen(redb: &'a WriteTransaction) -> BaseTxn<'a> {
-        BaseTxn { redb, scrub: None, homes: RefCell::default() }
+        BaseTxn { redb, scrub: None, used_files: RefCell::default() }
     }
 
     /// A row was written, replaced or removed.
     pub(crate) fn changed(&self, table: TableId, key: &[u8], old: Option<&[u8]>, new: Option<&[u8]>) {
         Pacer::yield_to_others();
         if table == TableId::History {
-            self.homes.borrow_mut().changed(key, old, new);
+            self.used_files.borrow_mut().changed(key, old, new);
         }
         if let Some(scrub) = self.scrub {
-            scrub.borrow_mut().changed(table, key, old, new);
+            scrub.changed(table, key, old, new);
         }
     }
 }

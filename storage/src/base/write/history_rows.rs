@@ -13,7 +13,7 @@ use crate::api::change::{Change, ChangeKind};
 use crate::api::error::Error;
 use crate::api::types::RevisionPair;
 use crate::base::file::errors::InTable;
-use crate::base::schema::layout;
+use crate::base::schema::layout::{self, Row};
 pub(crate) use crate::recent::cost::{CUT_MIN_BYTES, PAGE_BYTES};
 
 // A value in `index` has no pieces.
@@ -27,9 +27,6 @@ const LARGEST_PAGE_ORDER: u32 = 4;
 /// redb's overhead: a header per page, and the end offsets of key and value per row.
 const HEADER_BYTES: usize = 4;
 const ROW_BYTES: usize = 8;
-
-/// A key and a row.
-pub(crate) type Row = (Vec<u8>, Vec<u8>);
 
 /// The page that redb fills while rows are appended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
