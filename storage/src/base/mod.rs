@@ -43,7 +43,7 @@ pub(crate) use copy::rewrite::{Rewrite, RewriteStep, unfinished};
 use file::backend::Backend;
 use file::errors::InTable;
 pub(crate) use open::check_pages;
-pub(crate) use open::{formats, reached};
+pub(crate) use open::{reached, stored_format};
 pub(crate) use read::backward_reader::{BackwardReader, ChangeHead};
 pub(crate) use read::index_extract::NextVersion;
 pub use salvage::Lost;
@@ -51,8 +51,8 @@ pub(crate) use salvage::damaged_file::Damaged;
 pub(crate) use salvage::hollow_versions::Hollow;
 pub(crate) use salvage::sort::SORT_FILE_PREFIX;
 pub(crate) use salvage::{SalvageTarget, Salvaged, salvage};
+pub(crate) use schema::features::{Feature, Features};
 pub(crate) use schema::kept_history::KeptHistory;
-pub(crate) use schema::layout::FORMAT_WITH_HISTORY;
 use schema::meta::Meta;
 pub(crate) use schema::tables::TableId;
 use schema::transaction::{BaseTxn, RowObserver};
@@ -132,6 +132,12 @@ pub(crate) struct Totals {
     pub(crate) live_bytes: u64,
     /// Bytes of keys and values of all other versions, deletions included.
     pub(crate) dead_bytes: u64,
+}
+
+impl std::fmt::Display for Totals {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{} current and {} old bytes", self.live_bytes, self.dead_bytes)
+    }
 }
 
 /// An open base.

@@ -11,7 +11,7 @@ use redb::{BackendError, ConcurrencyMode, Database, ReadOnlyDatabase, ReadableDa
 use crate::api::error::Error;
 use crate::base::file::backend::Backend;
 use crate::base::file::errors::InTable;
-use crate::base::schema::layout;
+use crate::base::schema::features::StoredFormat;
 use crate::base::schema::meta::Meta;
 use crate::base::schema::tables;
 use crate::base::usage::Usage;
@@ -71,7 +71,9 @@ pub(crate) fn check_pages(fs: &Arc<dyn FileSystem>, path: &Path, cache_bytes: us
     if found == expected {
         return Ok(());
     }
-    Err(Error::corrupt(path.display().to_string(), format!("of the commits {expected:?} and {found:?} one is damaged")))
+    let reason =
+        format!("one of the last two commits is damaged; a repair finds {}", found.differences_from(&expected));
+    Err(Error::corrupt(path.display().to_string(), reason))
 }
 
 /// Like `read_only`, but ignores `meta`, which may be damaged.
@@ -222,10 +224,16 @@ pub(crate) fn reached(fs: &Arc<dyn FileSystem>, path: &Path) -> Result<Held, Err
     Ok(Held { position, digest })
 }
 
-/// The format of a base that no process has open, and the lowest one that a commit writes. Errors: `Corrupt`, `Io`.
-pub(crate) fn formats(fs: &Arc<dyn FileSystem>, path: &Path) -> Result<(u32, u32), Error> {
-    let (snapshot, _) = beside(fs, path, 1 << 20)?;
-    Ok((Meta::format(&snapshot.txn.open_table(tables::META).in_table("meta")?)?, layout::FORMAT))
+/// The format of a base that no process has open. Errors: `Corrupt`, `Io`.
+pub(crate) fn stored_format(fs: &Arc<dyn FileSystem>, path: &Path) -> Result<u32, Error> {
+    Ok(beside(fs, path, 1 << 20)?.0.stored_format()?.number)
+}
+
+impl Snapshot {
+    /// Reads only the rows of `meta` that announce features. Errors: `Corrupt`, `Io`.
+    pub(super) fn stored_format(&self) -> Result<StoredFormat, Error> {
+        StoredFormat::read(&self.txn.open_table(tables::META).in_table("meta")?)
+    }
 }
 
 /// A read-only backend that grants every lock.

@@ -12,17 +12,16 @@
 
 use std::cell::RefCell;
 
-use bytes::Bytes;
 use redb::ReadableTable;
 
 use crate::api::error::Error;
-use crate::api::types::RevisionPair;
+use crate::api::types::{LeaseId, RevisionPair};
 use crate::base::file::errors::InTable;
 use crate::base::open::beside;
 use crate::base::read::scan;
 use crate::base::read::scan::ScannedRows;
 use crate::base::schema::layout;
-use crate::base::schema::layout::{HistoryValue, Indexed, Placed, Stored};
+use crate::base::schema::layout::{HistoryValue, Indexed, Placed, Quoted, Stored};
 use crate::base::schema::piece_check::PieceCheck;
 use crate::base::schema::tables::{Sum, TableId};
 use crate::base::schema::transaction::RowObserver;
@@ -158,7 +157,7 @@ impl Scrub {
         let expected = snapshot.meta.sums.of(table);
         if found.rows != expected.rows || (found.checksums != expected.checksums && !altered(table)) {
             let place = locate(snapshot, table)?;
-            return Err(Error::corrupt(table.name(), format!("found {found:?}, expected {expected:?}: {place}")));
+            return Err(Error::corrupt(table.name(), format!("it has {found} instead of {expected}: {place}")));
         }
         let [index, history] = self.versions;
         if table == TableId::History && index != history && !altered(TableId::Index) && !altered(TableId::History) {
@@ -173,7 +172,7 @@ impl Scrub {
 fn of_version(error: Error, key: &[u8], row: &[u8]) -> Error {
     match (error, layout::read_history_key(key), layout::read_history_row(key, row)) {
         (Error::Corrupt { place, reason }, Ok(at), Ok(row)) => {
-            Error::corrupt(place, format!("{reason} (key {:?}, revision {})", Bytes::copy_from_slice(row.key), at.main))
+            Error::corrupt(place, format!("{reason} (key {}, revision {})", Quoted(row.key), at.main))
         }
         (error, ..) => error,
     }
@@ -257,7 +256,8 @@ fn locate(snapshot: &Snapshot, table: TableId) -> Result<String, Error> {
     Ok(match (missing, ends) {
         (Some(place), _) => layout::missing(table.name(), &place).to_string(),
         (None, (Some((first, _)), Some((last, _)))) => {
-            format!("somewhere from {} to {}", layout::Hex(first.value()), layout::Hex(last.value()))
+            let name = |key| layout::row_name(table.name(), key);
+            format!("somewhere from {} to {}", name(first.value()), name(last.value()))
         }
         _ => "it has no row".to_owned(),
     })
@@ -344,7 +344,10 @@ impl Base {
         let found = snapshot.meta;
         let written = *self.meta();
         if found != written {
-            return Err(Error::corrupt("meta", format!("found {found:?}, the last commit wrote {written:?}")));
+            return Err(Error::corrupt(
+                "meta",
+                format!("it differs from the last commit: {}", found.differences_from(&written)),
+            ));
         }
         let did = scrub.step(&snapshot, bytes_max)?;
         Ok(Scrubbed { bytes_read: did.bytes_read + backend.bytes_read(), ..did })
@@ -372,12 +375,24 @@ impl Snapshot {
                 break;
             }
         }
-        let ahead = self.meta.cursor.main > self.meta.applied.revision;
-        expect_equal("meta", "the sweep is ahead of what it sweeps", &ahead, &false)?;
+        let swept = self.meta.cursor.main;
+        let revision = self.meta.applied.revision;
+        if swept > revision {
+            return Err(Error::corrupt(
+                "meta",
+                format!("the sweep is at revision {swept}, the file only at {revision}"),
+            ));
+        }
         self.verify_value_files()?;
         let (versions, totals) = self.count_versions()?;
-        expect_equal("history", "versions as in index", &self.changes_stored(), &versions)?;
-        expect_equal("index", "totals", &totals, &self.meta.totals)
+        let stored = self.changes_stored();
+        if stored != versions {
+            return Err(Error::corrupt("history", format!("it has {stored} versions, index has {versions}")));
+        }
+        if totals != self.meta.totals {
+            return Err(Error::corrupt("index", format!("it has totals of {totals} instead of {}", self.meta.totals)));
+        }
+        Ok(())
     }
 
     /// The rows of all tables.
@@ -389,14 +404,17 @@ impl Snapshot {
     /// key may name a lease that it is detached from.
     fn check_attached(&self, leases: &ScannedRows, row_key: &[u8]) -> Result<(), Error> {
         let (id, key) = row_key.split_first_chunk().ok_or_else(|| Error::corrupt("lease_keys", "a short key"))?;
-        let lease = i64::from_be_bytes(*id);
-        let exists = leases.get(id.as_slice()).in_table("leases")?.is_some();
-        expect_equal("lease_keys", &format!("lease {lease:016x} exists"), &exists, &true)?;
-        let attached = match self.get(key, RevisionPair::MAX)? {
-            Some((_, Version::Put { lease, .. })) => lease,
-            _ => 0,
-        };
-        expect_equal("lease_keys", &format!("the lease of {:?}", Bytes::copy_from_slice(key)), &attached, &lease)
+        let lease = LeaseId(i64::from_be_bytes(*id));
+        let wrong = |why: &str| Error::corrupt("lease_keys", format!("key {} is on lease {lease}, {why}", Quoted(key)));
+        if leases.get(id.as_slice()).in_table("leases")?.is_none() {
+            return Err(wrong("which does not exist"));
+        }
+        match self.get(key, RevisionPair::MAX)? {
+            Some((_, Version::Put { lease: named, .. })) if named == lease.0 => Ok(()),
+            Some((_, Version::Put { lease: 0, .. })) => Err(wrong("but names no lease")),
+            Some((_, Version::Put { lease: named, .. })) => Err(wrong(&format!("but names lease {}", LeaseId(named)))),
+            _ => Err(wrong("but the key does not exist")),
+        }
     }
 
     /// The versions in `index`, and their totals.
@@ -425,16 +443,4 @@ impl Snapshot {
         })?;
         Ok((versions, totals))
     }
-}
-
-fn expect_equal<T: PartialEq + std::fmt::Debug>(
-    table: &'static str,
-    what: &str,
-    found: &T,
-    expected: &T,
-) -> Result<(), Error> {
-    if found == expected {
-        return Ok(());
-    }
-    Err(Error::corrupt(table, format!("{what}: found {found:?}, expected {expected:?}")))
 }

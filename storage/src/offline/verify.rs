@@ -6,7 +6,7 @@ use std::sync::Arc;
 use crate::api::error::Error;
 use crate::api::types::{Position, Revision};
 use crate::base::file::panics::catch_redb_panic;
-use crate::base::{self, Snapshot};
+use crate::base::{self, Damaged, Snapshot};
 use crate::engine::commit;
 use crate::fs::FileSystem;
 use crate::keyspace::directory::Directory;
@@ -41,9 +41,12 @@ pub struct VerifyReport {
 /// of digests, and the commands that a start would apply.
 ///
 /// Cost: three reads of the database file, one of the log, and a lookup per row. Damage is in the report. Errors if the
-/// directory cannot be checked: `Io`, also if another process holds it; `Corrupt` for its identity.
+/// directory cannot be checked: `Io`, also if another process holds it or a newer release wrote its database file;
+/// `Corrupt` for its identity.
 pub fn verify(dir: &Path, fs: &Arc<dyn FileSystem>, cache_bytes: usize) -> Result<VerifyReport, Error> {
     let directory = Directory::open_read_only(fs, dir)?;
+    // The file of a newer release is not damaged.
+    Damaged::new(fs, directory.base(), cache_bytes).features()?;
     let mut report = VerifyReport::default();
     let applied = verify_base(&mut report, fs, directory.base(), cache_bytes);
     // The records of a member have positions of their own, and no commands.

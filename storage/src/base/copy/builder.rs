@@ -20,7 +20,7 @@ use crate::base::usage::COMMIT_BYTES;
 use crate::base::write::commit_size::commit_bytes;
 use crate::base::write::flush;
 use crate::base::write::flush::{Garbage, worst_flush_bytes};
-use crate::base::{Base, Database, KeptHistory, open};
+use crate::base::{Base, Database, Feature, Features, KeptHistory, open};
 use crate::fs::FileSystem;
 use crate::recent::PartData;
 use crate::recent::rows::Applied;
@@ -36,6 +36,8 @@ pub(crate) struct Builder {
     meta: Meta,
     /// The history that the new base keeps.
     pub(crate) kept: Option<KeptHistory>,
+    /// The features of the original. `finish` corrects those that depend on what was copied.
+    pub(crate) features: Features,
     table: TableId,
     waiting: Vec<Row>,
     waiting_bytes: usize,
@@ -55,6 +57,7 @@ impl Builder {
             cache_bytes,
             meta: Meta::NEW,
             kept: None,
+            features: Features::NONE,
             table: TableId::Index,
             waiting: Vec::new(),
             waiting_bytes: 0,
@@ -100,7 +103,12 @@ impl Builder {
     /// and totals come from the rows written. Errors: `NoSpace`; `Io`, `Corrupt`.
     pub(crate) fn finish(mut self, applied: Applied, cursor: RevisionPair) -> Result<Base, Error> {
         self.commit_rows()?;
-        let meta = Meta { applied, cursor, keeps_history: self.kept.is_some(), ..self.meta };
+        let features = self
+            .features
+            .with(Feature::Access, false)
+            .with(Feature::KeptHistory, self.kept.is_some())
+            .with(Feature::ValueFiles, false);
+        let meta = Meta { applied, cursor, features, ..self.meta };
         transaction::durably(&self.database, |txn| {
             let txn = &BaseTxn::unseen(txn);
             for id in meta.sums.tables() {

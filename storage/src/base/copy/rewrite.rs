@@ -149,6 +149,7 @@ impl Rewrite {
                 snapshot.each_row(table, |key, row| self.builder.append(table, key, row))?;
             }
             self.builder.kept.clone_from(&snapshot.kept);
+            self.builder.features = snapshot.meta.features;
             Ok(snapshot)
         });
         let snapshot = match copied {
@@ -271,7 +272,7 @@ fn compare(copy: Base, original: &Snapshot) -> Result<Base, Error> {
         return Ok(copy);
     }
     copy.halt();
-    Err(Error::corrupt("base", format!("its copy has {found:?}, it says {:?}", original.meta)))
+    Err(Error::corrupt("base", format!("its copy has {}", found.differences_from(&original.meta))))
 }
 
 fn remove(fs: &Arc<dyn FileSystem>, file: &Path) -> Result<(), Error> {

@@ -1,9 +1,12 @@
 //! Base as a sequence of pieces, for a member that lacks the log up to it. The receiver gets exactly the same rows.
 //!
 //! ```text
-//! piece       table u8 · per row: key length u64 · key · row length u64 · row
-//! last piece  255 · format u32 · applied · cursor · per table: rows u64 · sum of checksums u64 · kept history, if any
+//! first piece  254 · format u32 · names of the features, as in `schema/features.rs`        (only from format 7 on)
+//! piece        table u8 · per row: key length u64 · key · row length u64 · row
+//! last piece   255 · format u32 · applied · cursor · per table: rows u64 · sum of checksums u64 · kept history, if any
 //! ```
+//!
+//! The features come first, so that a receiver refuses an unknown one by its name before it meets its rows.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -12,26 +15,31 @@ use super::builder::Builder;
 use crate::api::error::Error;
 use crate::api::fields::Fields;
 use crate::api::types::{Position, Revision, RevisionPair};
-use crate::base::schema::layout;
+use crate::base::schema::features::{NAMED_FORMAT, StoredFormat};
 use crate::base::schema::meta::{push_applied, read_applied};
 use crate::base::schema::tables::TableId;
 use crate::base::{KeptHistory, Snapshot};
 use crate::fs::FileSystem;
 
 const PIECE_BYTES: usize = 1 << 20;
+const FEATURES: u8 = 254;
 const LAST: u8 = 255;
+/// The least format in a last piece. Earlier releases expect it whatever the state holds.
+const FORMAT_MIN: u32 = 5;
 
 /// The pieces of a database file at one position. Until it is dropped, it pins the pages of that state.
 #[derive(Debug)]
 pub struct StatePieces {
     snapshot: Arc<Snapshot>,
+    /// The piece with the features, if the format has one and it is not sent yet.
+    first: Option<Vec<u8>>,
     /// The number of the table, and the last key that was sent of it; `None` after the end.
     next: Option<(usize, Vec<u8>)>,
 }
 
 impl StatePieces {
     pub(crate) fn new(snapshot: Arc<Snapshot>) -> StatePieces {
-        StatePieces { snapshot, next: Some((0, Vec::new())) }
+        StatePieces { first: first_piece(&snapshot), snapshot, next: Some((0, Vec::new())) }
     }
 
     /// The last frame that the state includes.
@@ -44,6 +52,9 @@ impl Iterator for StatePieces {
     type Item = Result<Vec<u8>, Error>;
 
     fn next(&mut self) -> Option<Self::Item> {
+        if let Some(piece) = self.first.take() {
+            return Some(Ok(piece));
+        }
         let (number, behind) = self.next.take()?;
         let Some(table) = self.snapshot.meta.sums.tables().nth(number) else {
             return Some(Ok(last_piece(&self.snapshot)));
@@ -63,9 +74,19 @@ impl Iterator for StatePieces {
     }
 }
 
+fn first_piece(snapshot: &Snapshot) -> Option<Vec<u8>> {
+    let features = snapshot.meta.all_features();
+    (features.format() >= NAMED_FORMAT).then(|| {
+        let mut piece = vec![FEATURES];
+        piece.extend(features.format().to_be_bytes());
+        features.push_names(&mut piece);
+        piece
+    })
+}
+
 fn last_piece(Snapshot { meta, kept, .. }: &Snapshot) -> Vec<u8> {
     let mut piece = vec![LAST];
-    piece.extend(layout::FORMAT_WITH_HISTORY.to_be_bytes());
+    piece.extend(meta.all_features().format().max(FORMAT_MIN).to_be_bytes());
     push_applied(&mut piece, &meta.applied);
     piece.extend([meta.cursor.main.0, meta.cursor.sub].into_iter().flat_map(i64::to_be_bytes));
     piece.extend(meta.sums.0.iter().flat_map(|sum| [sum.rows, sum.checksums]).flat_map(u64::to_be_bytes));
@@ -73,7 +94,8 @@ fn last_piece(Snapshot { meta, kept, .. }: &Snapshot) -> Vec<u8> {
     piece
 }
 
-/// Makes a durable base of the pieces. Errors: `Corrupt` if a row is wrong or missing; `NoSpace`, `Io`.
+/// Makes a durable base of the pieces. Errors: `Corrupt` if a row is wrong or missing; `NoSpace`; `Io`, also
+/// for an unknown feature.
 pub(crate) fn receive(
     fs: &Arc<dyn FileSystem>,
     file: &Path,
@@ -85,7 +107,13 @@ pub(crate) fn receive(
     for piece in pieces {
         let piece = piece?;
         let mut fields = Fields::new(PLACE, piece.as_ref());
-        let Some(table) = TableId::ALL.get(usize::from(fields.u8()?)) else {
+        let kind = fields.u8()?;
+        if kind == FEATURES {
+            let format = StoredFormat::with_names(fields.u32()?, &mut fields)?;
+            builder.features = format.features(&format!("receiving {PLACE}"))?;
+            continue;
+        }
+        let Some(table) = TableId::ALL.get(usize::from(kind)) else {
             let _format = fields.u32()?;
             let applied = read_applied(&mut fields)?;
             let cursor = RevisionPair { main: Revision(fields.i64()?), sub: fields.i64()? };

@@ -14,7 +14,7 @@ use crate::base::file::panics::catch_redb_panic;
 use crate::base::schema::layout;
 use crate::base::schema::meta::Meta;
 use crate::base::schema::tables::TableId;
-use crate::base::{Snapshot, open};
+use crate::base::{Features, Snapshot, open};
 use crate::fs::FileSystem;
 use crate::locks::lock;
 use crate::log::ValueFiles;
@@ -68,6 +68,15 @@ impl Damaged {
     pub(crate) fn meta(&self) -> Result<Meta, Error> {
         let Damaged { fs, file, cache_bytes } = self.clone();
         catch_redb_panic(move || Ok(open::read_only(&fs, &file, cache_bytes)?.meta))?
+    }
+
+    /// The features of the file; none if damage hides them. Errors: `Io` for a newer format or an unknown feature, which
+    /// is no damage.
+    pub(crate) fn features(&self) -> Result<Features, Error> {
+        match self.read(Snapshot::stored_format) {
+            Ok(format) => format.features(&format!("reading {}", self.file.display())),
+            Err(_) => Ok(Features::NONE),
+        }
     }
 
     /// True if the file is known to lack the table.

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use crate::api::error::Error;
 use crate::api::request::{CompareTarget, Put, PutLease, PutValue};
 use crate::api::types::RevisionPair;
+use crate::base::schema::layout::Quoted;
 use crate::locks::lock;
 
 /// The lost fields of a put.
@@ -82,7 +83,7 @@ impl Hollow {
 
     /// Records that a condition depends on a lost field, so its frame cannot be applied.
     pub(crate) fn need(&self, key: &Bytes, at: RevisionPair) -> Error {
-        let what = format!("a transaction depends on what is missing of key {key:?}, revision {}", at.main);
+        let what = format!("a transaction depends on what is missing of key {}, revision {}", Quoted(key), at.main);
         *lock(&self.needed) = Some(what.clone());
         Error::corrupt("history", what)
     }

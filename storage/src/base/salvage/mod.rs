@@ -33,7 +33,7 @@ use self::small_tables::Small;
 use self::sort::Sorter;
 use super::copy::builder::Builder;
 use super::salvage::damaged_file::{Damaged, Met};
-use super::schema::layout::{self, Indexed, Placed};
+use super::schema::layout::{self, Indexed, Placed, Quoted};
 use super::schema::meta::Meta;
 use super::schema::piece_check::PieceCheck;
 use super::schema::tables::{Sum, TableId};
@@ -88,8 +88,10 @@ impl SalvageTarget<'_> {
     }
 }
 
-/// Makes a new base. Errors: `Corrupt` if no table can be opened; `NoSpace`, `Io` of the new one.
+/// Makes a new base. Errors: `Corrupt` if no table can be opened; `Io` for a newer format or an unknown feature;
+/// `NoSpace`, `Io` of the new one.
 pub(crate) fn salvage(source: &Damaged, target: &SalvageTarget<'_>) -> Result<Salvaged, Error> {
+    let features = source.features()?;
     let meta = source.meta();
     if let Err(error) = &meta
         && !source.is_readable()
@@ -105,6 +107,7 @@ pub(crate) fn salvage(source: &Damaged, target: &SalvageTarget<'_>) -> Result<Sa
     lost.append(&mut of_small);
     let whole = join.whole && meta.is_ok();
     let mut builder = Builder::create(target.fs, target.file, target.cache_bytes)?;
+    builder.features = features;
     let mut copy = Copy { join: &join, builder: &mut builder, attached: target.sorter("leases"), small: &small };
     copy.index(source)?;
     copy.history(source)?;
@@ -285,8 +288,8 @@ impl std::fmt::Display for Lost {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "{}", self.table)?;
         match &self.keys {
-            Some((first, last)) if first == last => write!(f, ", key {first:?}")?,
-            Some((first, last)) => write!(f, ", keys from {first:?} to {last:?}")?,
+            Some((first, last)) if first == last => write!(f, ", key {}", Quoted(first))?,
+            Some((first, last)) => write!(f, ", keys from {} to {}", Quoted(first), Quoted(last))?,
             None => {}
         }
         match self.revisions {

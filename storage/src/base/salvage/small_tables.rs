@@ -39,7 +39,9 @@ impl Small {
                         sum.add(table, &key, &row);
                         small.learn(table, &key, &row)?;
                     }
-                    Met::Row(key, _) => drop(first.get_or_insert(format!("row {}", layout::Hex(&key)))),
+                    Met::Row(key, _) => {
+                        first.get_or_insert(format!("{} cannot be decoded", layout::row_name(table.name(), &key)));
+                    }
                     Met::Altered(_, _, error) | Met::Gap(_, _, error) => drop(first.get_or_insert(error.to_string())),
                 }
                 Ok(())

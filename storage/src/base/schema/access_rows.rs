@@ -1,4 +1,4 @@
-//! The table `access`: users and roles as rows. A file has the table, and format 4, once there was a user or a role.
+//! The table `access`: users and roles as rows. A file has the table once there was a user or a role.
 //!
 //! ```text
 //! "a"          → revision u64 · enabled u8 · revision when enabled u64
@@ -106,7 +106,7 @@ pub(crate) fn read_into(access: &mut Access, key: &[u8], row: &[u8]) -> Result<(
             }
             access.users.insert(text(name)?.into(), Arc::new(User { password, roles, password_at }));
         }
-        _ => return Err(Error::corrupt("access", format!("unknown row {}", layout::Hex(key)))),
+        _ => return Err(Error::corrupt("access", format!("{} is of no known kind", layout::row_name("access", key)))),
     }
     fields.end()
 }

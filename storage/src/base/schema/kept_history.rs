@@ -1,4 +1,4 @@
-//! The row `kept` of `meta`: the floor of the history, its gaps and its policy. A file with this row has format 5.
+//! Kept history: its floor, its gaps and its policy. They are the row `kept` of `meta`.
 //!
 //! ```text
 //! kept  floor i64 · gaps swept i64 · seconds u64 · nanoseconds u32 · has a limit u8 · limit u64 ·
@@ -14,8 +14,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use redb::{ReadableTable, WriteTransaction};
 
-use super::layout;
-use super::meta::{Meta, read_row};
+use super::features::Feature;
+use super::meta::Meta;
+use super::meta_rows::{read_row, remove_row, write_row};
 use super::tables::META;
 use crate::api::error::Error;
 use crate::api::fields::Fields;
@@ -74,7 +75,7 @@ impl KeptHistory {
         table: &impl ReadableTable<&'static [u8], &'static [u8]>,
         meta: &Meta,
     ) -> Result<Option<KeptHistory>, Error> {
-        meta.keeps_history.then(|| read_row(table, NAME, KeptHistory::decode)).transpose()
+        meta.features.has(Feature::KeptHistory).then(|| read_row(table, NAME, KeptHistory::decode)).transpose()
     }
 
     pub(crate) fn read_in(txn: &WriteTransaction, meta: &Meta) -> Result<Option<KeptHistory>, Error> {
@@ -82,8 +83,7 @@ impl KeptHistory {
     }
 
     pub(crate) fn write(&self, txn: &WriteTransaction) -> Result<(), Error> {
-        let row = layout::seal(NAME.as_bytes(), |out| self.encode(out));
-        txn.open_table(META).in_table("meta")?.insert(NAME.as_bytes(), row.as_slice()).in_table("meta").map(drop)
+        write_row(&mut txn.open_table(META).in_table("meta")?, NAME, |out| self.encode(out))
     }
 
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
@@ -139,9 +139,9 @@ impl Base {
         self.commit(|txn, before| {
             match kept {
                 Some(kept) => kept.write(txn.redb)?,
-                None => drop(txn.redb.open_table(META).in_table("meta")?.remove(NAME.as_bytes()).in_table("meta")?),
+                None => remove_row(&mut txn.redb.open_table(META).in_table("meta")?, NAME)?,
             }
-            let meta = Meta { keeps_history: kept.is_some(), ..*before };
+            let meta = Meta { features: before.features.with(Feature::KeptHistory, kept.is_some()), ..*before };
             meta.write(txn.redb).map(|()| (meta, ()))
         })
     }

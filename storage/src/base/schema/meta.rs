@@ -1,8 +1,9 @@
-//! The `meta` table: format, log position, totals, sweep cursor and sums. Every commit writes all of them.
+//! The rows of the table `meta` that every commit writes: features, log position, totals, sweep cursor and sums.
 
 use redb::{ReadableTable, WriteTransaction};
 
-use super::layout;
+use super::features::{Feature, Features, StoredFormat};
+use super::meta_rows::{read_row, write_row};
 use super::tables::{META, Sum, Sums, TableId};
 use crate::api::error::Error;
 use crate::api::fields::Fields;
@@ -11,7 +12,7 @@ use crate::base::Totals;
 use crate::base::file::errors::InTable;
 use crate::recent::rows::Applied;
 
-/// Everything in `meta` but the rows of `kept.rs` and `homes.rs`.
+/// Everything in `meta` but the rows of `kept_history.rs` and `value_files.rs`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Meta {
     pub(crate) applied: Applied,
@@ -19,10 +20,8 @@ pub(crate) struct Meta {
     /// Where the sweep resumes.
     pub(crate) cursor: RevisionPair,
     pub(crate) sums: Sums,
-    /// The file has the row of `kept.rs`.
-    pub(crate) keeps_history: bool,
-    /// The file has the row of `homes.rs`. The format then does not tell `keeps_history`; the row `keeps` does.
-    pub(crate) has_homes: bool,
+    /// The features in use, but for `Access`, which follows from `sums`.
+    pub(crate) features: Features,
 }
 
 impl Meta {
@@ -38,15 +37,12 @@ impl Meta {
         totals: Totals { live_bytes: 0, dead_bytes: 0 },
         cursor: RevisionPair { main: Revision(0), sub: 0 },
         sums: Sums([Sum { rows: 0, checksums: 0 }; TableId::ALL.len()]),
-        keeps_history: false,
-        has_homes: false,
+        features: Features::NONE,
     };
 
-    /// Checks the format, then reads the rest. Errors: `Corrupt`; `Io` for a format newer than this release.
+    /// Checks the format, then reads the rest. Errors: `Corrupt`; `Io` for a newer format or an unknown feature.
     pub(crate) fn read(table: &impl ReadableTable<&'static [u8], &'static [u8]>) -> Result<Meta, Error> {
-        let format = Meta::format(table)?;
-        check_format(format)?;
-        let has_homes = format == layout::FORMAT_WITH_HOMES;
+        let features = StoredFormat::read(table)?.features("opening base")?;
         Ok(Meta {
             applied: read_row(table, "applied", read_applied)?,
             totals: read_row(table, "totals", |reader| {
@@ -56,67 +52,58 @@ impl Meta {
                 Ok(RevisionPair { main: Revision(reader.i64()?), sub: reader.i64()? })
             })?,
             sums: read_row(table, "sums", read_sums)?,
-            keeps_history: format == layout::FORMAT_WITH_HISTORY
-                || (has_homes && read_row(table, "keeps", |reader| reader.u8())? != 0),
-            has_homes,
+            features: features.with(Feature::Access, false),
         })
     }
 
-    pub(crate) fn format(table: &impl ReadableTable<&'static [u8], &'static [u8]>) -> Result<u32, Error> {
-        read_row(table, "format", |reader| reader.u32())
+    /// All features in use.
+    pub(crate) fn all_features(&self) -> Features {
+        self.features.with(Feature::Access, self.sums.has(TableId::Access))
     }
 
-    /// Writes all fields, and the format number of this release.
+    /// Writes all fields, with the lowest format that announces the features.
     pub(crate) fn write(&self, txn: &WriteTransaction) -> Result<(), Error> {
-        let mut table = txn.open_table(META).in_table("meta")?;
-        let mut put = |name: &str, fill: &dyn Fn(&mut Vec<u8>)| {
-            let row = layout::seal(name.as_bytes(), fill);
-            table.insert(name.as_bytes(), row.as_slice()).in_table("meta").map(drop)
-        };
-        let format = match (self.keeps_history, self.sums.has(TableId::Access)) {
-            _ if self.has_homes => layout::FORMAT_WITH_HOMES,
-            (true, _) => layout::FORMAT_WITH_HISTORY,
-            (false, true) => layout::FORMAT_WITH_ACCESS,
-            (false, false) => layout::FORMAT,
-        };
-        put("format", &|out| out.extend(format.to_be_bytes()))?;
-        if self.has_homes {
-            put("keeps", &|out| out.push(self.keeps_history.into()))?;
-        }
-        put("applied", &|out| push_applied(out, &self.applied))?;
-        put("totals", &|out| push_u64s(out, [self.totals.live_bytes, self.totals.dead_bytes]))?;
-        put("cursor", &|out| push_u64s(out, [self.cursor.main.0, self.cursor.sub].map(i64::cast_unsigned)))?;
-        put("sums", &|out| {
-            self.sums
-                .tables()
-                .map(|table| self.sums.of(table))
-                .for_each(|sum| push_u64s(out, [sum.rows, sum.checksums]))
+        let table = &mut txn.open_table(META).in_table("meta")?;
+        self.all_features().write(table)?;
+        write_row(table, "applied", |out| push_applied(out, &self.applied))?;
+        write_row(table, "totals", |out| push_u64s(out, [self.totals.live_bytes, self.totals.dead_bytes]))?;
+        write_row(table, "cursor", |out| {
+            push_u64s(out, [self.cursor.main.0, self.cursor.sub].map(i64::cast_unsigned))
+        })?;
+        write_row(table, "sums", |out| {
+            for sum in self.sums.tables().map(|table| self.sums.of(table)) {
+                push_u64s(out, [sum.rows, sum.checksums]);
+            }
         })
     }
-}
 
-fn check_format(found: u32) -> Result<(), Error> {
-    match found {
-        1..=layout::FORMAT_WITH_HOMES => Ok(()),
-        0 => Err(Error::corrupt("meta", "format 0 never existed")),
-        newer => Err(Error::Io {
-            doing: "opening base".into(),
-            reason: format!("it has format {newer}, this release reads formats up to {}", layout::FORMAT_WITH_HOMES),
-        }),
+    /// The fields that differ from `expected`, for a message: `revision 7 instead of 9`.
+    pub(crate) fn differences_from(&self, expected: &Meta) -> String {
+        let pairs = self.described().into_iter().zip(expected.described());
+        let differences: Vec<String> = pairs
+            .filter(|(found, expected)| found != expected)
+            .map(|((name, found), (_, expected))| format!("{name} {found} instead of {expected}"))
+            .collect();
+        differences.join("; ")
     }
-}
 
-pub(crate) fn read_row<T>(
-    table: &impl ReadableTable<&'static [u8], &'static [u8]>,
-    name: &str,
-    read: impl FnOnce(&mut Fields<'_>) -> Result<T, Error>,
-) -> Result<T, Error> {
-    let row = table.get(name.as_bytes()).in_table("meta")?;
-    let row = row.ok_or_else(|| Error::corrupt("meta", format!("{name} is missing")))?;
-    let mut reader = layout::unseal("meta", name.as_bytes(), row.value())?;
-    let found = read(&mut reader)?;
-    reader.end()?;
-    Ok(found)
+    /// Each field's name and value.
+    fn described(&self) -> Vec<(String, String)> {
+        let Meta { applied, totals, cursor, sums, features } = self;
+        let Applied { position, digest, revision, compacted, time_ms } = applied;
+        let fields = [
+            ("position", position.to_string()),
+            ("digest", format!("{:032x}", u128::from_be_bytes(digest.0))),
+            ("revision", revision.to_string()),
+            ("compacted revision", compacted.to_string()),
+            ("time", format!("{time_ms} ms")),
+            ("totals of", totals.to_string()),
+            ("sweep cursor", format!("{}.{}", cursor.main, cursor.sub)),
+            ("features", features.to_string()),
+        ];
+        let tables = TableId::ALL.map(|table| (format!("in {}", table.name()), sums.of(table).to_string()));
+        fields.into_iter().map(|(name, value)| (name.to_owned(), value)).chain(tables).collect()
+    }
 }
 
 fn push_u64s<const N: usize>(out: &mut Vec<u8>, numbers: [u64; N]) {

@@ -1,5 +1,7 @@
 //! The tables of base, and their sums.
 
+use std::fmt;
+
 use redb::TableDefinition;
 
 use crate::base::schema::layout;
@@ -75,6 +77,12 @@ impl Sum {
     pub(crate) fn subtract(&mut self, table: TableId, key: &[u8], row: &[u8]) {
         self.rows = self.rows.wrapping_sub(counted(table, key));
         self.checksums = self.checksums.wrapping_sub(layout::carried_checksum(row));
+    }
+}
+
+impl fmt::Display for Sum {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} rows with the checksum {:x}", self.rows, self.checksums)
     }
 }
 

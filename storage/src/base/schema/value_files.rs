@@ -11,8 +11,10 @@ use std::sync::Arc;
 
 use redb::{ReadableTable, WriteTransaction};
 
+use super::features::Feature;
 use super::layout;
-use super::meta::{Meta, read_row};
+use super::meta::Meta;
+use super::meta_rows::{read_row, remove_row, write_row};
 use super::tables::{META, TableId};
 use crate::api::change::{Change, ChangeKind};
 use crate::api::error::Error;
@@ -122,7 +124,7 @@ impl UsedValueFiles {
         files: &ValueFiles,
     ) -> Result<UsedValueFiles, Error> {
         let mut used_files = UsedValueFiles::default();
-        if meta.has_homes {
+        if meta.features.has(Feature::ValueFiles) {
             read_row(table, NAME, |fields| {
                 while !fields.is_empty() {
                     let segment = Position(fields.u64()?);
@@ -141,22 +143,21 @@ impl UsedValueFiles {
     /// Drops empty files from the list, and writes the row and the format.
     pub(crate) fn write(&mut self, txn: &WriteTransaction, meta: &mut Meta) -> Result<(), Error> {
         self.0.retain(|_, file| file.bytes > 0);
-        if self.is_empty() && !meta.has_homes {
+        if self.is_empty() && !meta.features.has(Feature::ValueFiles) {
             return Ok(());
         }
-        meta.has_homes = !self.is_empty();
+        meta.features = meta.features.with(Feature::ValueFiles, !self.is_empty());
         meta.write(txn)?;
         let mut table = txn.open_table(META).in_table("meta")?;
         if self.is_empty() {
-            return table.remove(NAME.as_bytes()).in_table("meta").map(drop);
+            return remove_row(&mut table, NAME);
         }
-        let row = layout::seal(NAME.as_bytes(), |out| {
+        write_row(&mut table, NAME, |out| {
             for (segment, file) in &self.0 {
                 out.extend([segment.0, file.len, file.bytes].into_iter().flat_map(u64::to_be_bytes));
                 out.extend([file.oldest.0, file.newest.0].into_iter().flat_map(i64::to_be_bytes));
             }
-        });
-        table.insert(NAME.as_bytes(), row.as_slice()).in_table("meta").map(drop)
+        })
     }
 }
 

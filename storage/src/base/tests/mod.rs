@@ -18,6 +18,7 @@ mod compaction;
 mod cutting;
 mod disk;
 mod faults;
+mod features;
 mod model;
 mod packing;
 mod refusals;

@@ -66,7 +66,7 @@ fn a_newer_format_is_refused_with_both_numbers_and_not_touched() {
         altered(|txn| drop(txn.open_table(tables::META).unwrap().insert(&b"format"[..], newer.as_slice()).unwrap()));
     let before = disk.read(&path());
     let message = refusal(&disk).to_string();
-    assert!(message.contains("format 77") && message.contains(&layout::FORMAT_WITH_HOMES.to_string()), "{message}");
+    assert!(message.contains("format 77") && message.contains("up to 7"), "{message}");
     assert!(disk.read(&path()) == before, "the file changed");
 }
 
@@ -83,7 +83,7 @@ fn the_format_before_is_read_and_becomes_this_one() {
     let base = reopen(&disk);
     assert_eq!(format(&base), 1);
     base.commit(|txn, meta| meta.write(txn.redb).map(|()| (*meta, ()))).unwrap();
-    assert_eq!(format(&base), layout::FORMAT);
+    assert_eq!(format(&base), 3);
     base.snapshot().unwrap().verify().unwrap();
 }
 

@@ -192,8 +192,7 @@ mod slow {
                 Err(_) => "a panic",
                 Ok(Verdict::Sound) => "nothing",
                 Ok(Verdict::Harmless(damage)) => {
-                    let named =
-                        |error: &Error| matches!(error, Error::Corrupt { reason, .. } if reason.starts_with("row "));
+                    let named = |error: &Error| matches!(error, Error::Corrupt { reason, .. } if reason.starts_with("the row "));
                     assert!(damage.iter().all(named), "{damage:?}");
                     "an altered row"
                 }

@@ -1,5 +1,6 @@
 //! The log on this machine's disk: write-ahead segment files in one directory.
 
+mod directory;
 mod local_log;
 mod recover;
 mod scrub;

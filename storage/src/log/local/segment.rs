@@ -112,6 +112,12 @@ pub(super) fn is_spare_name(name: &str) -> bool {
     position.is_some_and(|position| spare_name(Position(position)) == name)
 }
 
+/// True for a position as the names of segments have it, with any suffix.
+pub(super) fn begins_with_position(name: &str) -> bool {
+    let digits = name.split_once('.').map_or("", |(digits, _)| digits);
+    digits.len() >= DIGITS && digits.bytes().all(|digit| digit.is_ascii_digit())
+}
+
 /// Reads and decodes a file's first sector; `None` if the file is shorter.
 pub(super) fn read_header(fs: &dyn FileSystem, file: &dyn File, path: &Path) -> Result<Option<HeaderSector>, Error> {
     let mut sector = [0; SECTOR];
@@ -132,16 +138,24 @@ impl Header {
         Header { log, first, digest, len, layout: Layout::suiting(sector_bytes, Use::FIRST) }
     }
 
+    pub(super) fn format(&self) -> u16 {
+        match self.layout {
+            Layout::Tagged => 1,
+            Layout::Sealed(_) => 2,
+            Layout::Spaced(..) => FORMAT,
+        }
+    }
+
     pub(super) fn encode(&self) -> [u8; SECTOR] {
         let mut bytes = Vec::with_capacity(SECTOR);
         bytes.push(TAG_HEADER);
         bytes.extend_from_slice(&MAGIC);
-        let (format, spacing, number) = match self.layout {
-            Layout::Tagged => (1, 0, 0),
-            Layout::Sealed(number) => (2, 0, number.number()),
-            Layout::Spaced(number, unit) => (FORMAT, unit.sectors(), number.number()),
+        let (spacing, number) = match self.layout {
+            Layout::Tagged => (0, 0),
+            Layout::Sealed(number) => (0, number.number()),
+            Layout::Spaced(number, unit) => (unit.sectors(), number.number()),
         };
-        bytes.extend_from_slice(&format.to_le_bytes());
+        bytes.extend_from_slice(&self.format().to_le_bytes());
         bytes.extend_from_slice(&spacing.to_le_bytes());
         bytes.extend_from_slice(&number.to_le_bytes());
         bytes.extend_from_slice(&self.log.0.to_le_bytes());

@@ -88,6 +88,15 @@ pub(super) struct SnapshotEnd {
     pub(super) mark_sum: u64,
 }
 
+impl std::fmt::Display for SnapshotEnd {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{} changes of {} bytes (checksum {:x}), ", self.changes, self.data_bytes, self.change_sum)?;
+        write!(f, "{} leases (checksum {:x}), ", self.leases, self.lease_sum)?;
+        write!(f, "{} alarms (checksum {:x}) ", self.alarms, self.alarm_sum)?;
+        write!(f, "and {} marks (checksum {:x})", self.marks, self.mark_sum)
+    }
+}
+
 impl SnapshotEnd {
     /// Counts a lease, given its bytes.
     pub(super) fn count_lease(&mut self, bytes: &[u8]) {

@@ -241,7 +241,7 @@ impl SnapshotWalk {
     fn check_end(&self, end: SnapshotEnd, head: SnapshotHead) -> Result<SnapshotEnd, Error> {
         let counted = SnapshotEnd { compacted: end.compacted, keys: end.keys, ..self.found };
         if counted != end {
-            return Err(wrong(format!("it holds {counted:?}, its end says {end:?}")));
+            return Err(wrong(format!("it holds {counted}; its end says {end}")));
         }
         if end.compacted > head.revision {
             return Err(wrong(format!("revision {} compacted at {}", head.revision, end.compacted)));

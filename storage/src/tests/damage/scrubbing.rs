@@ -125,8 +125,7 @@ fn an_altered_value_is_named_and_everything_else_goes_on() {
     let found = scrub(&keyspace, 5000).unwrap();
     let [Error::Corrupt { place, reason }] = found.damage.as_slice() else { panic!("{found:?}") };
     assert!(place.contains("base.redb") && place.contains("history") && reason.contains("row "), "{place} {reason}");
-    // Revision 125.
-    assert!(reason.contains("000000000000007d"), "{reason}");
+    assert!(reason.contains("the row of revision 125 "), "{reason}");
     keyspace.put(put("after", "1")).wait().unwrap();
     assert_eq!(get(&keyspace, "key number 0124").unwrap().value, "value number 0124".repeat(8));
     // It is found again, as long as it is there.
@@ -141,7 +140,7 @@ fn an_altered_key_ends_the_keyspace_before_it_is_taken_for_absent_for_long() {
     assert!(alter(&machine, &base_file(), b"key number 0200\0\x01") > 0);
     let error = scrub(&keyspace, 5000).unwrap_err();
     let text = error.to_string();
-    assert!(text.contains("base.redb, index") && text.contains("row 6b65"), "{text}");
+    assert!(text.contains("base.redb, index") && text.contains("the row of key \"ke"), "{text}");
     let failed = within("the end", {
         let keyspace = keyspace.clone();
         move || Pending::new(async move { Ok(keyspace.failed().await) }).wait().unwrap()

@@ -75,7 +75,7 @@ fn rewrite(keyspace: &Keyspace) -> Result<Shrunk, Error> {
 }
 
 fn format(machine: &Machine) -> u32 {
-    base::formats(&machine.environment().fs, &dir().join("base.redb")).unwrap().0
+    base::stored_format(&machine.environment().fs, &dir().join("base.redb")).unwrap()
 }
 
 #[test]

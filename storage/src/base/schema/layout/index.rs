@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::{Hex, IN_HISTORY, INLINE, INLINE_MAX_BYTES, TOMBSTONE, push_varint, seal, split_index_key, unseal};
+use super::{IN_HISTORY, INLINE, INLINE_MAX_BYTES, TOMBSTONE, push_varint, row_name, seal, split_index_key, unseal};
 use crate::api::change::{Change, ChangeKind};
 use crate::api::error::Error;
 use crate::api::fields::Fields;
@@ -347,5 +347,9 @@ pub(crate) fn versions_of(key: &[u8], row: &[u8]) -> Result<Vec<Placed>, Error> 
     let versions = read_index_row(key, row)?.map(|version| version.map(|(at, version)| (at, version.to_version())));
     let mut versions = versions.collect::<Result<Vec<Placed>, Error>>()?;
     versions.reverse();
-    if versions.is_empty() { Err(Error::corrupt("index", format!("row {} is empty", Hex(key)))) } else { Ok(versions) }
+    if versions.is_empty() {
+        Err(Error::corrupt("index", format!("{} is empty", row_name("index", key))))
+    } else {
+        Ok(versions)
+    }
 }

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::Hex;
+use super::names::Hex;
 use crate::api::error::Error;
 use crate::api::fields::Fields;
 use crate::api::types::{Revision, RevisionPair};
@@ -44,7 +44,7 @@ pub(crate) fn index_key(prefix: &[u8], at: RevisionPair) -> Vec<u8> {
 
 /// An index key's prefix and revision.
 pub(crate) fn split_index_key(key: &[u8]) -> Result<(&[u8], RevisionPair), Error> {
-    let damaged = || Error::corrupt("index", format!("key {} has no revision", Hex(key)));
+    let damaged = || Error::corrupt("index", format!("the row with the bytes {} has no revision", Hex(key)));
     let (prefix, pair) = key.split_last_chunk::<PAIR_BYTES>().ok_or_else(damaged)?;
     let mut reader = Fields::new("index", pair);
     let at = RevisionPair { main: Revision(!reader.i64()?), sub: !reader.i64()? };
@@ -53,7 +53,7 @@ pub(crate) fn split_index_key(key: &[u8]) -> Result<(&[u8], RevisionPair), Error
 
 /// Decodes the user key from a prefix.
 pub(crate) fn unescape(prefix: &[u8]) -> Result<Bytes, Error> {
-    let damaged = || Error::corrupt("index", format!("key {} is not escaped", Hex(prefix)));
+    let damaged = || Error::corrupt("index", format!("the key with the bytes {} is not escaped", Hex(prefix)));
     let mut rest = prefix.strip_suffix(&END).ok_or_else(damaged)?;
     if !rest.contains(&0) {
         return Ok(Bytes::copy_from_slice(rest));

@@ -24,7 +24,7 @@
 //! writers        member u64              → generation u64 · writer u64 · number u64
 //! marks          milliseconds u64        → revision i64
 //! access         a kind · a name         → see `access_rows.rs`
-//! meta           a name                  → see `meta.rs`, `kept_history.rs` and `value_files.rs`
+//! meta           a name                  → see `meta.rs`, `features.rs`, `kept_history.rs` and `value_files.rs`
 //! ```
 //!
 //! Fixed-width numbers are big-endian, so that the order of bytes is the order of numbers; inverting a revision puts
@@ -40,6 +40,7 @@ use crate::recent::rows::LogSpot;
 
 mod index;
 mod key;
+mod names;
 #[cfg(test)]
 mod tests;
 
@@ -51,21 +52,7 @@ pub(crate) use key::{
     after_key, history_key, index_key, is_piece, key_prefix, piece_key, read_history_key, read_place, split_index_key,
     unescape,
 };
-
-/// The format this release writes; it reads this one and older ones.
-///
-/// | format | adds |
-/// |---|---|
-/// | 1 | |
-/// | 2 | alarms that the store raised itself |
-/// | 3 | several versions of a key in a row of `index`, and values in several rows of `history` |
-pub(crate) const FORMAT: u32 = 3;
-/// The format of a file with users or roles. An older release must refuse it: it would serve the keys to everybody.
-pub(crate) const FORMAT_WITH_ACCESS: u32 = 4;
-/// The format of a file that keeps history. An older release must refuse it: it would sweep past the floor.
-pub(crate) const FORMAT_WITH_HISTORY: u32 = 5;
-/// The format of a file that points to values in the log. An older release would reuse their segments.
-pub(crate) const FORMAT_WITH_HOMES: u32 = 6;
+pub(crate) use names::{Quoted, row_name};
 
 const TOMBSTONE: u8 = 0;
 const INLINE: u8 = 1;
@@ -238,29 +225,29 @@ fn sealed(key: &[u8], len: usize, fill: impl FnOnce(&mut Vec<u8>)) -> Vec<u8> {
 pub(crate) fn unseal<'a>(table: &'static str, key: &[u8], row: &'a [u8]) -> Result<Fields<'a>, Error> {
     match row.split_first_chunk::<4>() {
         Some((head, payload)) if u32::from_be_bytes(*head) == checksum(key, payload) => Ok(Fields::new(table, payload)),
-        Some(_) => Err(Error::corrupt(table, format!("row {} does not match its checksum", Hex(key)))),
-        None => Err(Error::corrupt(table, format!("row {} has {} bytes", Hex(key), row.len()))),
+        Some(_) => Err(Error::corrupt(table, format!("{} does not match its checksum", row_name(table, key)))),
+        None => Err(Error::corrupt(table, format!("{} has {} bytes", row_name(table, key), row.len()))),
     }
 }
 
 /// The error for a missing row that another row refers to.
 pub(crate) fn missing(table: &'static str, key: &[u8]) -> Error {
-    Error::corrupt(table, format!("row {} is missing", Hex(key)))
+    Error::corrupt(table, format!("{} is missing", row_name(table, key)))
 }
 
 /// The error for a row that a scan finds but a lookup does not.
 pub(crate) fn not_found(table: &'static str, key: &[u8]) -> Error {
-    Error::corrupt(table, format!("row {} is there, but looking it up does not find it", Hex(key)))
+    Error::corrupt(table, format!("{} is there, but looking it up does not find it", row_name(table, key)))
 }
 
 /// The error for a piece that belongs to no value or exceeds its value's length.
 pub(crate) fn belongs_nowhere(key: &[u8]) -> Error {
-    Error::corrupt("history", format!("row {} continues no value", Hex(key)))
+    Error::corrupt("history", format!("{} continues no value", row_name("history", key)))
 }
 
 /// The error for a row that is out of order.
 pub(crate) fn out_of_order(table: &'static str, key: &[u8]) -> Error {
-    Error::corrupt(table, format!("row {} is not in order", Hex(key)))
+    Error::corrupt(table, format!("{} is not in order", row_name(table, key)))
 }
 
 /// The checksum stored in a row, unverified. A table's sum adds these up.
@@ -285,15 +272,4 @@ pub(crate) fn push_varint(out: &mut Vec<u8>, mut number: u64) {
         number >>= 7;
     }
     out.push((number & 0x7F) as u8);
-}
-
-/// The first bytes of a key, for a message.
-pub(crate) struct Hex<'a>(pub(crate) &'a [u8]);
-
-impl std::fmt::Display for Hex<'_> {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        const SHOWN: usize = 64;
-        self.0.iter().take(SHOWN).try_for_each(|byte| write!(f, "{byte:02x}"))?;
-        if self.0.len() > SHOWN { write!(f, "… ({} bytes)", self.0.len()) } else { Ok(()) }
-    }
 }

@@ -55,7 +55,7 @@ fn rows_are_these_bytes() {
     assert_eq!(hex(&history_row(&history, &tombstone)), TOMBSTONE_HISTORY);
     assert_eq!(hex(&history_row(&history, &inline)), INLINE_HISTORY);
     assert_eq!(hex(&history_row(&history, &large)), format!("{LARGE_HISTORY}{}", "07".repeat(65)));
-    assert_eq!(hex(&seal(b"format", |out| out.extend(FORMAT.to_be_bytes()))), FORMAT_ROW);
+    assert_eq!(hex(&seal(b"format", |out| out.extend(3_u32.to_be_bytes()))), FORMAT_ROW);
 }
 
 #[test]
