@@ -28,7 +28,7 @@ use crate::api::types::{LogId, MemberId};
 use crate::base;
 use crate::fs::{FileSystem, HeldLock, OpenMode, Repairs};
 use crate::locks::lock;
-use crate::log::{LOG_DIRECTORY as LOG, Log};
+use crate::log::{LOG_DIRECTORY as LOG, LocalLog, Log};
 
 /// The format of the directory of a single node.
 pub(crate) const FORMAT: u32 = 1;
@@ -126,7 +126,7 @@ impl Directory {
         }
         check_state(path, known, unfinished)?;
         fs.create_dir(path).map_err(|error| Error::io(format!("create {}", path.display()), &error))?;
-        let deed = if unfinished == FILLING { FILLED } else { "was last opened by process" };
+        let deed = if unfinished == FILLING { FILLED } else { OPENED };
         let note = format!("{} {deed} {}\n", path.display(), std::process::id());
         let lock = take_lock(fs, path, &note)?;
         // Read the identity again: it may have changed before the lock was taken.
@@ -174,10 +174,7 @@ impl Directory {
 
     /// True if no keyspace has opened the directory since an import, restore or salvage filled it.
     pub(crate) fn is_as_filled(&self) -> bool {
-        let note = self.fs.open(&self.path.join(LOCK), OpenMode::Read).and_then(|file| {
-            let mut note = vec![0; usize::try_from(file.len()?).unwrap_or(usize::MAX).min(NOTE_BYTES_MAX)];
-            file.read_at(0, &mut note).map(|()| note)
-        });
+        let note = beginning(self.fs.as_ref(), &self.path.join(LOCK));
         note.is_ok_and(|note| String::from_utf8_lossy(&note).contains(FILLED))
     }
 
@@ -262,7 +259,9 @@ impl Directory {
         if self.fs.metadata(log)?.is_none() {
             return Ok(());
         }
-        self.fs.list(log)?.iter().try_for_each(|name| self.fs.remove(&log.join(name)))?;
+        for name in self.fs.list(log)?.iter().filter(|name| LocalLog::owns_file(name)) {
+            self.fs.remove(&log.join(name))?;
+        }
         self.fs.sync_dir(log)
     }
 
@@ -331,6 +330,10 @@ const RECORDS: &str = "raft";
 const BALLAST: &str = "ballast";
 /// In the lock file, until the first start after an import, restore or salvage.
 const FILLED: &str = "was filled by process";
+const OPENED: &str = "was last opened by process";
+/// In the lock file of every release.
+const IN_EVERY_NOTE: &str = " by process ";
+const LOST_AND_FOUND: &str = "lost+found";
 const NOTE_BYTES_MAX: usize = 8192;
 
 /// Names that give a store away.
@@ -349,18 +352,23 @@ const OTHER_STORES: [(&str, &str); 9] = [
 /// Why no keyspace may be created in a directory without an identity. It would hide other data, or overwrite it.
 fn obstacle(fs: &Arc<dyn FileSystem>, path: &Path, names: &[String]) -> Option<String> {
     let exists = |file: &Path| fs.metadata(file).is_ok_and(|found| found.is_some());
-    let is_empty_dir = |dir: &Path| fs.list(dir).is_ok_and(|files| files.is_empty());
+    let is_empty_dir = |dir: &Path| fs.list(dir).is_ok_and(|files| files.iter().all(|name| is_placeholder(name)));
     let has_content = |name: &str| exists(&path.join(name)) && !is_empty_dir(&path.join(name));
-    let homes = || std::iter::once(path.to_owned()).chain(names.iter().map(|name| path.join(name)));
-    if let Some(file) = homes().map(|home| home.join(ETCD_FILE)).find(|file| exists(file)) {
+    let folders = || std::iter::once(path.to_owned()).chain(names.iter().map(|name| path.join(name)));
+    if let Some(file) = folders().map(|folder| folder.join(ETCD_FILE)).find(|file| exists(file)) {
         let command = format!("sternpost import etcd {} --data-dir NEW", file.display());
         return Some(format!("it holds the data of an etcd; {command} makes a data directory of it"));
     }
     if let Some((name, store)) = OTHER_STORES.iter().find(|(name, _)| has_content(name)) {
         return Some(format!("it holds {name}, the data of {store}; choose another directory"));
     }
-    if let Some(inner) = homes().skip(1).find(|home| exists(&home.join(IDENTITY)) && exists(&home.join(BASE))) {
+    if let Some(inner) = folders().skip(1).find(|folder| exists(&folder.join(IDENTITY)) && exists(&folder.join(BASE))) {
         return Some(format!("it holds the data directory {}; start on that, or choose another", inner.display()));
+    }
+    if let Some(name) = [LOCK, IDENTITY_NEW].into_iter().find(|name| is_foreign(fs.as_ref(), path, name)) {
+        return Some(format!(
+            "it holds a file {name} that a start would overwrite; move it, or choose another directory"
+        ));
     }
     let unfinished = base::unfinished(Path::new(BASE));
     let is_ours = |name: &&String| match name.as_str() {
@@ -370,6 +378,36 @@ fn obstacle(fs: &Arc<dyn FileSystem>, path: &Path, names: &[String]) -> Option<S
     };
     let name = names.iter().find(is_ours)?;
     Some(format!("it holds {name} and no {IDENTITY}; put that file back, or choose another directory"))
+}
+
+/// True for an entry that an empty folder may have: a hidden file such as `.keep`, or the `lost+found` of a volume.
+fn is_placeholder(name: &str) -> bool {
+    name == LOST_AND_FOUND || (name.starts_with('.') && !name.ends_with(".log"))
+}
+
+/// True if `name`, the lock file or the new identity, holds something that no interrupted first start has written.
+fn is_foreign(fs: &dyn FileSystem, dir: &Path, name: &str) -> bool {
+    let file = dir.join(name);
+    match fs.metadata(&file) {
+        Ok(Some(found)) if found.is_dir => return true,
+        Ok(Some(found)) if found.len > 0 => {}
+        _ => return false,
+    }
+    let Ok(bytes) = beginning(fs, &file) else { return true };
+    // A crash can leave zeros in place of any bytes.
+    let could_begin_with = |ours: &[u8]| bytes.iter().zip(ours).all(|(found, ours)| *found == 0 || found == ours);
+    if name == IDENTITY_NEW {
+        return bytes.len() > IDENTITY_LEN || !could_begin_with(MAGIC);
+    }
+    let is_note = String::from_utf8_lossy(&bytes).contains(IN_EVERY_NOTE);
+    !is_note && !could_begin_with(format!("{} was ", dir.display()).as_bytes())
+}
+
+/// The first bytes of a file, enough for the note in a lock file.
+fn beginning(fs: &dyn FileSystem, file: &Path) -> std::io::Result<Vec<u8>> {
+    let file = fs.open(file, OpenMode::Read)?;
+    let mut bytes = vec![0; usize::try_from(file.len()?).unwrap_or(usize::MAX).min(NOTE_BYTES_MAX)];
+    file.read_at(0, &mut bytes).map(|()| bytes)
 }
 
 fn names(fs: &Arc<dyn FileSystem>, path: &Path) -> Result<Vec<String>, Error> {
@@ -395,7 +433,7 @@ fn check_state(path: &Path, known: Option<(Identity, u32)>, unfinished: u32) -> 
 fn list_names(fs: &Arc<dyn FileSystem>, path: &Path) -> Result<Vec<String>, Error> {
     let mut names = fs.list(path).map_err(|error| Error::io(format!("read {}", path.display()), &error))?;
     // Neither a half-written identity nor the `lost+found` of an empty volume counts as data.
-    names.retain(|name| name != IDENTITY_NEW && name != "lost+found");
+    names.retain(|name| name != IDENTITY_NEW && name != LOST_AND_FOUND);
     // The server may already listen on a socket in its data directory.
     names.retain(|name| !fs.is_socket(&path.join(name)));
     Ok(names)

@@ -144,9 +144,11 @@ fn the_log_of_a_member_is_repaired_by_its_first_record() {
 #[test]
 fn a_first_start_takes_a_directory_unless_it_holds_data() {
     let machine = Machine::new(1);
-    let strangers = ["/data/.keep", "/data/ca.pem", "/data/tls/server.key"];
+    let strangers = ["/data/.keep", "/data/ca.pem", "/data/tls/server.key", "/data/log/.keep", "/data/wal/.gitkeep"];
     strangers.iter().for_each(|file| write(&machine, file, b"not ours"));
-    ["/data/wal", "/data/log"].iter().for_each(|empty| machine.disk.create_dir(Path::new(empty)).unwrap());
+    ["/data/version-2", "/data/raft/lost+found"]
+        .iter()
+        .for_each(|empty| machine.disk.create_dir(Path::new(empty)).unwrap());
     assert_eq!(Keyspace::is_new(&dir(), &machine.environment()), Ok(true));
     assert!(machine.open().unwrap().status().opened.created);
     assert!(strangers.iter().all(|file| machine.disk.contents(file).unwrap() == b"not ours"));
@@ -155,6 +157,10 @@ fn a_first_start_takes_a_directory_unless_it_holds_data() {
         (&["base.redb"][..], "no identity"),
         (&["base.new"], "no identity"),
         (&["ballast"], "no identity"),
+        (&["lock"], "a file lock that a start would overwrite"),
+        (&["lock/inner"], "a file lock"),
+        (&["identity.new"], "a file identity.new"),
+        (&["wal/.keep", "wal/0.wal"], "an etcd"),
         (&["log/messages"], "no identity"),
         (&["raft/0000000000000001.log"], "no identity"),
         (&["member/wal/0.wal"], "an etcd"),
@@ -167,4 +173,26 @@ fn a_first_start_takes_a_directory_unless_it_holds_data() {
         assert_eq!(Keyspace::is_new(&dir(), &machine.environment()), Ok(false));
         check_refused(&machine, Machine::open, reason);
     }
+}
+
+#[test]
+fn a_first_start_takes_the_lock_file_of_an_interrupted_one() {
+    for note in [&b""[..], b"\0\0\0\0", b"/data was la", b"/elsewhere is held by process 7\n"] {
+        let machine = Machine::new(1);
+        write(&machine, "/data/lock", note);
+        assert!(machine.open().unwrap().status().opened.created);
+    }
+}
+
+#[test]
+fn becoming_a_member_removes_only_the_files_of_the_log() {
+    let machine = Machine::new(1);
+    machine.open().unwrap().close().unwrap();
+    let strangers = ["/data/log/.keep", "/data/log/notes.txt", "/data/raft/.keep"];
+    strangers.iter().for_each(|file| write(&machine, file, b"not ours"));
+    let mut directory = MemberDirectory::lock(&dir(), small(), &machine.environment()).unwrap();
+    directory.open_records().unwrap();
+    directory.become_member(1, MemberId(1)).unwrap();
+    assert_eq!(machine.disk.list(Path::new("/data/log")).unwrap(), [".keep", "notes.txt"]);
+    assert!(strangers.iter().all(|file| machine.disk.contents(file).unwrap() == b"not ours"));
 }
