@@ -209,3 +209,47 @@ fn a_directory_with_values_in_the_log_opens_whole() {
         keyspace.defragment().wait().unwrap();
     }
 }
+
+/// The server of commit ddf7f79 wrote `file6_all_features`, and keeps its history for 100 years:
+///
+/// - 2 and 3: `colour` is `red`, then `blue`; 4: `leased`; compacted at 4;
+/// - 5 and 6: `large1` and `large2`, each its digit 11,000 times, which only the log has; the users `root` and `web`;
+/// - after a restart, 7: `last`. Then the process was killed.
+#[test]
+fn a_directory_with_users_leases_history_and_values_in_the_log_opens_whole() {
+    let scratch = TempDir::new().unwrap();
+    let dir = scratch.path().join("data");
+    copy(&Path::new(env!("CARGO_MANIFEST_DIR")).join("formats/file6_all_features"), &dir);
+    let report = storage::verify(&dir, &environment().fs, 1 << 20).unwrap();
+    assert_eq!((report.revision, report.damage), (Revision(6), vec![]));
+    let expected = [
+        ("colour", "blue".to_owned()),
+        ("large1", "1".repeat(11_000)),
+        ("large2", "2".repeat(11_000)),
+        ("last", "in the log".to_owned()),
+        ("leased", "yes".to_owned()),
+    ]
+    .map(|(key, value)| (key.to_owned(), value));
+    for _ in ["as stored", "rewritten"] {
+        let keyspace = open(&dir);
+        assert_eq!(keyspace.revision(), Revision(7));
+        assert!(at(&keyspace, 7).unwrap() == expected);
+
+        let access = keyspace.access();
+        assert!(access.is_enabled() && access.user("web").unwrap().roles.contains("shop"));
+        assert_eq!(access.role("shop").unwrap().permissions().first().unwrap().key, "colour");
+
+        let [lease] = keyspace.leases()[..] else { panic!("{:?}", keyspace.leases()) };
+        assert_eq!(keyspace.lease_time_to_live(lease, true).unwrap().unwrap().keys, ["leased"]);
+
+        assert!(matches!(at(&keyspace, 2), Err(Error::Compacted { .. })));
+        let view = keyspace.history();
+        let (found, _) = view.scan(&KeyRange::all(), Revision(2), 10).unwrap();
+        assert_eq!(found.iter().map(|version| view.fetch(version).unwrap().value).collect::<Vec<_>>(), ["red"]);
+        drop(view);
+
+        keyspace.verify().unwrap();
+        keyspace.defragment().wait().unwrap();
+        keyspace.close().unwrap();
+    }
+}
