@@ -9,6 +9,7 @@ mod ballast;
 mod deferred;
 mod direct;
 mod overlay;
+mod read_only;
 mod real;
 pub mod sim;
 #[cfg(test)]
@@ -19,6 +20,7 @@ pub(crate) use ballast::{Ballast, Ballasted};
 pub(crate) use deferred::Repairs;
 pub(crate) use direct::Aligned;
 pub(crate) use overlay::Overlay;
+pub(crate) use read_only::ReadOnlyFs;
 pub use real::RealFs;
 pub use sim::SimFs;
 

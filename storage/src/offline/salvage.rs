@@ -15,7 +15,7 @@ use crate::engine::commit;
 use crate::engine::sequencer::Sequencer;
 use crate::engine::shared::{Published, Shared};
 use crate::engine::space::DataVolume;
-use crate::fs::Ballast;
+use crate::fs::{Ballast, ReadOnlyFs};
 use crate::keyspace::directory::Directory;
 use crate::keyspace::open::on_a_large_stack;
 use crate::keyspace::{member, replay};
@@ -137,7 +137,7 @@ impl SalvageWork<'_> {
 
     /// Opens the intact part of the log after `held`. Also returns the damage that ends this part, if any.
     fn look(&self, held: Held) -> Result<(LocalLog, Option<Error>), Error> {
-        let fs = &self.environment.fs;
+        let fs = ReadOnlyFs::over(&self.environment.fs);
         let dir = self.source.log();
         let id = self.source.identity.log;
         if self.source.identity.replicated {

@@ -8,7 +8,7 @@ use crate::api::types::{Position, Revision};
 use crate::base::file::panics::catch_redb_panic;
 use crate::base::{self, Damaged, Snapshot};
 use crate::engine::commit;
-use crate::fs::FileSystem;
+use crate::fs::{FileSystem, ReadOnlyFs};
 use crate::keyspace::directory::Directory;
 use crate::keyspace::open::{check_log, on_a_large_stack};
 use crate::log::{Held, LocalLog, Log, frames};
@@ -112,11 +112,11 @@ pub(crate) fn look(
 ) -> Result<LocalLog, Error> {
     let dir = directory.log();
     let id = directory.identity.log;
-    let log = LocalLog::look(Arc::clone(fs), &dir, id);
+    let log = LocalLog::look(ReadOnlyFs::over(fs), &dir, id);
     match (log, applied) {
         (Err(damage @ Error::Corrupt { .. }), Some(Applied { position, digest, .. })) => {
             let held = Held { position, digest };
-            let (log, stop) = LocalLog::look_behind(Arc::clone(fs), &dir, id, (held, damage))?;
+            let (log, stop) = LocalLog::look_behind(ReadOnlyFs::over(fs), &dir, id, (held, damage))?;
             stop.map_or(Ok(log), Err)
         }
         (log, _) => log,

@@ -3,6 +3,7 @@
 use super::*;
 
 mod log_damage;
+mod read_only_volume;
 mod salvaging;
 mod salvaging_values;
 mod scrubbing;
