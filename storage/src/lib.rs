@@ -104,7 +104,7 @@ pub use keyspace::pending::Pending;
 pub use offline::import::{Import, ImportReport, ImportedLease};
 pub use offline::salvage::{SalvageReport, salvage};
 pub use offline::verify::{VerifyReport, verify};
-pub use snapshot::{SnapshotFile, SnapshotInfo, SnapshotStream};
+pub use snapshot::{SnapshotFile, SnapshotInfo, SnapshotStream, StoppedMember};
 #[cfg(feature = "failpoints")]
 pub use testing::failpoints;
 pub use watch::{Event, StartAt, WatchMessage, WatchSpec, WatchStream};

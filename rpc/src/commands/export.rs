@@ -1,10 +1,11 @@
 //! `sternpost export etcd`: a snapshot of a data directory whose server is stopped.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Instant;
 
 use clap::{Arg, ArgMatches, Command, value_parser};
-use storage::SnapshotStream;
+use cluster::StoppedLog;
+use storage::{Error, SnapshotStream, StoppedMember};
 
 use crate::commands::{snapshot, snapshot_file};
 
@@ -17,7 +18,7 @@ pub(super) fn arguments() -> Command {
             path("data-dir")
                 .long("data-dir")
                 .value_name("DIR")
-                .help("Data directory, no server running; stays unchanged"),
+                .help("Data directory of a single node or a member, no server running; stays unchanged"),
         );
     Command::new("export")
         .about("Write the data of a stopped server for another store")
@@ -31,13 +32,47 @@ pub(super) fn run(matches: &ArgMatches) -> Result<String, String> {
     let (_, matches) = matches.subcommand().expect("clap requires one");
     let path = |name: &str| matches.get_one::<PathBuf>(name).expect("clap requires it");
     let begun = Instant::now();
-    let stream = SnapshotStream::of_directory(path("data-dir"), &super::environment());
-    let mut stream = stream.map_err(|error| error.to_string())?;
+    let (mut stream, member_log) = begin(path("data-dir")).map_err(|error| error.to_string())?;
     let info = snapshot_file::write(path("FILE"), move |append| {
         while let Some(piece) = stream.next_piece().map_err(|error| error.to_string())? {
             append(&piece)?;
         }
         Ok(())
     })?;
-    Ok(format!("exported {} seconds={:.1}", snapshot::line(&info), begun.elapsed().as_secs_f64()))
+    for warning in member_log.iter().flat_map(warnings) {
+        eprintln!("sternpost: warning: {warning}");
+    }
+    let end_of_log =
+        member_log.map_or(String::new(), |log| format!(" raft_term={} raft_index={}", log.term, log.index));
+    Ok(format!("exported {}{end_of_log} seconds={:.1}", snapshot::line(&info), begun.elapsed().as_secs_f64()))
+}
+
+/// Begins the snapshot. For a member, also tells how far its log goes.
+fn begin(dir: &Path) -> Result<(SnapshotStream, Option<StoppedLog>), Error> {
+    let environment = super::environment();
+    let Some(mut member) = StoppedMember::lock(dir, &environment)? else {
+        return Ok((SnapshotStream::of_directory(dir, &environment)?, None));
+    };
+    let log = StoppedLog::apply_to(&mut member)?;
+    Ok((member.snapshot(), Some(log)))
+}
+
+/// How the export of one member may differ from what the clients of its cluster were told.
+fn warnings(log: &StoppedLog) -> Vec<String> {
+    if log.is_only_voter {
+        return Vec::new();
+    }
+    let mut warnings = vec![
+        "this is the copy of one member, and lacks any write that the others acknowledged without it; \
+         export a majority of the members, and keep the file with the highest raft_term, then the highest raft_index"
+            .to_owned(),
+    ];
+    if log.revision > log.committed {
+        warnings.push(format!(
+            "this member did not know whether the writes after revision {} were committed; \
+             the file includes them, up to revision {}, because they may have been acknowledged",
+            log.committed, log.revision
+        ));
+    }
+    warnings
 }

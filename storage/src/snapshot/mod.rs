@@ -4,12 +4,14 @@
 
 mod blocks;
 mod bolt;
+mod closed;
 mod contents;
 mod etcd;
 mod file;
 mod origin;
 mod save;
 
+pub use closed::StoppedMember;
 pub use contents::SnapshotInfo;
 pub use file::SnapshotFile;
 pub use save::SnapshotStream;

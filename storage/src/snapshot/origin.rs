@@ -1,25 +1,15 @@
 //! The origin of a snapshot: an open keyspace, or a closed data directory.
 
-use std::path::Path;
 use std::sync::Arc;
 
 use super::contents::imported;
 use super::etcd::SavedState;
 use crate::api::error::Error;
-use crate::api::options::Environment;
 use crate::api::types::Revision;
-use crate::apply::State;
-use crate::base::Snapshot;
 use crate::engine::holds::RevisionHold;
+use crate::keyspace::Keyspace;
 use crate::keyspace::directory::Directory;
-use crate::keyspace::open::{check_log, on_a_large_stack};
-use crate::keyspace::{Keyspace, replay};
-use crate::offline::verify::look;
 use crate::read::Sources;
-use crate::recent::rows::Lease;
-
-/// The page cache for a closed directory, in bytes.
-const CACHE_BYTES: usize = 32 << 20;
 
 #[derive(Debug)]
 pub(super) enum SnapshotOrigin {
@@ -44,37 +34,6 @@ impl SnapshotOrigin {
             access: keyspace.access(),
         };
         (SnapshotOrigin::Open(keyspace.clone(), Some(head.hold(shared.clock.monotonic()))), state, head.sources.clone())
-    }
-
-    /// Locks a directory and applies its log in memory.
-    pub(super) fn closed(
-        dir: &Path,
-        environment: &Environment,
-    ) -> Result<(SnapshotOrigin, SavedState, Sources), Error> {
-        let directory = Directory::open_read_only(&environment.fs, dir)?;
-        if directory.identity.replicated {
-            let reason = "only a running member knows which entries count; use `sternpost snapshot save`".into();
-            return Err(Error::Io { doing: "exporting the directory of a member".into(), reason });
-        }
-        let sources = Sources::of_base(Snapshot::of_file(&environment.fs, &directory.base(), CACHE_BYTES)?.into());
-        let mut state = State::new(sources.base.tables_at_start()?);
-        let mut log = look(&environment.fs, &directory, Some(state.applied))?;
-        check_log(&mut log, state.applied.position, state.applied.digest)?;
-        on_a_large_stack(|| replay::in_memory(&mut state, &sources, &mut log))??;
-        let last_ms = state.applied.time_ms;
-        let leases =
-            state.leases.iter().map(|(id, row)| Lease { id: *id, ttl: row.ttl, left_ms: row.left_ms(last_ms) });
-        let state = SavedState {
-            cluster: directory.identity.cluster,
-            member: directory.identity.member,
-            created_ms: environment.clock.wall_ms(),
-            revision: state.applied.revision,
-            compacted: state.applied.compacted,
-            leases: leases.map(imported).collect(),
-            alarms: state.alarms_asked_for(),
-            access: state.access.clone(),
-        };
-        Ok((SnapshotOrigin::Closed { sources: sources.clone(), _locked: directory }, state, sources))
     }
 
     /// Lets compaction go on. No view may follow.

@@ -5,7 +5,6 @@
 //! unreadable at the compacted revision that the file names, and no put in the file lacks its deletion.
 
 use std::fmt;
-use std::path::Path;
 
 use bytes::Bytes;
 use sha2::{Digest, Sha256};
@@ -13,7 +12,6 @@ use sha2::{Digest, Sha256};
 use super::etcd::{EtcdWriter, SavedState};
 use super::origin::SnapshotOrigin;
 use crate::api::error::Error;
-use crate::api::options::Environment;
 use crate::api::types::{Revision, RevisionPair};
 use crate::base::BackwardReader;
 use crate::keyspace::Keyspace;
@@ -70,13 +68,7 @@ impl Keyspace {
 }
 
 impl SnapshotStream {
-    /// Begins a snapshot of a data directory that no process has open, and changes nothing there. Changes that only the
-    /// log has are kept in memory. Errors: `Io`, also if another process holds it; `Corrupt`, `LogMismatch`.
-    pub fn of_directory(dir: &Path, environment: &Environment) -> Result<SnapshotStream, Error> {
-        SnapshotOrigin::closed(dir, environment).map(SnapshotStream::new)
-    }
-
-    fn new((origin, mut state, sources): (SnapshotOrigin, SavedState, Sources)) -> SnapshotStream {
+    pub(super) fn new((origin, mut state, sources): (SnapshotOrigin, SavedState, Sources)) -> SnapshotStream {
         state.leases.sort_unstable_by_key(|lease| lease.id.0.cast_unsigned());
         let stored = sources.sizes(state.compacted);
         SnapshotStream {

@@ -71,11 +71,6 @@ async fn the_directory_of_a_member_of_an_earlier_release_opens_whole() {
     for number in 1..=20 {
         assert_eq!(fleet.get(0, &format!("k{number}")).await, Some(format!("v{number}")));
     }
-    fleet.stop(0).await;
-    let mut export = Command::new(program());
-    let refused =
-        export.args(["export", "etcd", "--data-dir"]).args([&data, &data.with_extension("db")]).output().unwrap();
-    assert!(String::from_utf8_lossy(&refused.stderr).contains("snapshot save"), "{refused:?}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

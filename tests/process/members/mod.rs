@@ -10,4 +10,5 @@ mod relay;
 mod rights;
 mod serving;
 mod starts;
+mod stopped;
 mod upgrade;

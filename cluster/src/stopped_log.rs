@@ -1,0 +1,58 @@
+//! The log of a stopped member, applied in memory for an export.
+//!
+//! A member does not write down each commit, so its last entries may have been acknowledged although its records do not
+//! say so. All of them are applied, as when the member is made the only one.
+
+use raft::Storage;
+use storage::{Error, LogId, Position, Revision, StoppedMember};
+
+use crate::records::PLACE;
+use crate::shared_log::SharedLog;
+use crate::store::RaftStore;
+use crate::table::LOG_VERSION;
+
+/// How far the log of a stopped member goes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct StoppedLog {
+    /// The term of the last entry. Of several members, the one with the highest term, and then index, is furthest.
+    pub term: u64,
+    /// The position of the last entry.
+    pub index: Position,
+    /// The last revision that the member knew to be committed.
+    pub committed: Revision,
+    /// The revision after the last entry.
+    pub revision: Revision,
+    /// True if the member is the only voter: no write was acknowledged without it.
+    pub is_only_voter: bool,
+}
+
+impl StoppedLog {
+    /// Applies every entry in the member's records, and writes nothing. Errors: `Corrupt`, `LogMismatch`; `Io`, also for
+    /// a newer log version.
+    pub fn apply_to(member: &mut StoppedMember) -> Result<StoppedLog, Error> {
+        let (cluster, id) = member.ids();
+        let store = RaftStore::open(member.records()?)?;
+        let unreadable = |error: raft::Error| Error::corrupt(PLACE, error.to_string());
+        let last = store.last_index().map_err(unreadable)?;
+        let mut log = SharedLog { id: LogId(cluster), store: store.clone(), member: None };
+        let mut is_only_voter = true;
+        let mut count_as_committed = |index: u64| {
+            store.set_committed(index);
+            let table = store.table();
+            if table.log_version > LOG_VERSION {
+                let reason = format!("it has log version {}, this release knows {LOG_VERSION}", table.log_version);
+                return Err(Error::Io { doing: format!("reading {PLACE}"), reason });
+            }
+            is_only_voter &= table.voters().eq([id]);
+            Ok(())
+        };
+        // The database file proves the log committed up to its position.
+        count_as_committed(member.position().0.min(last))?;
+        let committed = member.apply(&mut log)?;
+        count_as_committed(last)?;
+        let revision = member.apply(&mut log)?;
+        let term = store.term(last).map_err(unreadable)?;
+        Ok(StoppedLog { term, index: Position(last), committed, revision, is_only_voter })
+    }
+}

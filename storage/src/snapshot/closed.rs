@@ -1,0 +1,124 @@
+//! The state of a data directory that no process has open, for a snapshot. Nothing in the directory changes.
+
+use std::path::Path;
+
+use super::SnapshotStream;
+use super::contents::imported;
+use super::etcd::SavedState;
+use super::origin::SnapshotOrigin;
+use crate::api::error::Error;
+use crate::api::options::Environment;
+use crate::api::types::{MemberId, Position, Revision};
+use crate::apply::State;
+use crate::base::Snapshot;
+use crate::keyspace::directory::Directory;
+use crate::keyspace::open::{check_log, on_a_large_stack};
+use crate::keyspace::replay;
+use crate::log::{LocalLog, Log};
+use crate::offline::verify::look;
+use crate::read::Sources;
+use crate::recent::rows::Lease;
+
+/// The page cache for a closed directory, in bytes.
+const CACHE_BYTES: usize = 32 << 20;
+
+/// A locked directory, with its database file and the frames that were applied to it in memory.
+#[derive(Debug)]
+struct ClosedKeyspace {
+    directory: Directory,
+    environment: Environment,
+    sources: Sources,
+    state: State,
+}
+
+impl ClosedKeyspace {
+    fn read(directory: Directory, environment: &Environment) -> Result<ClosedKeyspace, Error> {
+        let sources = Sources::of_base(Snapshot::of_file(&environment.fs, &directory.base(), CACHE_BYTES)?.into());
+        let state = State::new(sources.base.tables_at_start()?);
+        Ok(ClosedKeyspace { directory, environment: environment.clone(), sources, state })
+    }
+
+    fn apply(&mut self, log: &mut dyn Log) -> Result<(), Error> {
+        check_log(log, self.state.applied.position, self.state.applied.digest)?;
+        on_a_large_stack(|| replay::in_memory(&mut self.state, &self.sources, log))?
+    }
+
+    fn snapshot(self) -> SnapshotStream {
+        let ClosedKeyspace { directory, environment, sources, state } = self;
+        let last_ms = state.applied.time_ms;
+        let leases =
+            state.leases.iter().map(|(id, row)| Lease { id: *id, ttl: row.ttl, left_ms: row.left_ms(last_ms) });
+        let saved = SavedState {
+            cluster: directory.identity.cluster,
+            member: directory.identity.member,
+            created_ms: environment.clock.wall_ms(),
+            revision: state.applied.revision,
+            compacted: state.applied.compacted,
+            leases: leases.map(imported).collect(),
+            alarms: state.alarms_asked_for(),
+            access: state.access.clone(),
+        };
+        let origin = SnapshotOrigin::Closed { sources: sources.clone(), _locked: directory };
+        SnapshotStream::new((origin, saved, sources))
+    }
+}
+
+impl SnapshotStream {
+    /// Begins a snapshot of a single node's data directory that no process has open, and changes nothing there. Changes
+    /// that only the log has are kept in memory. Errors: `Io`, also if another process holds it or if it is a member's
+    /// (see [`StoppedMember`]); `Corrupt`, `LogMismatch`.
+    pub fn of_directory(dir: &Path, environment: &Environment) -> Result<SnapshotStream, Error> {
+        let directory = Directory::open_read_only(&environment.fs, dir)?;
+        if directory.identity.replicated {
+            let reason = "it belongs to a member of a cluster; use `sternpost export etcd`".into();
+            return Err(Error::Io { doing: format!("reading {}", dir.display()), reason });
+        }
+        let mut closed = ClosedKeyspace::read(directory, environment)?;
+        let mut log = look(&environment.fs, &closed.directory, Some(closed.state.applied))?;
+        closed.apply(&mut log)?;
+        Ok(closed.snapshot())
+    }
+}
+
+/// The directory of a member that no process has open, locked for a snapshot.
+///
+/// This crate cannot read the records of a shared log. The caller turns [`StoppedMember::records`] into a log of frames,
+/// and passes that to [`StoppedMember::apply`]. Every method may fail with `Io`, `Corrupt` or `LogMismatch`.
+#[derive(Debug)]
+pub struct StoppedMember(ClosedKeyspace);
+
+impl StoppedMember {
+    /// Locks the directory and reads its database file; `None` if the directory is a single node's.
+    pub fn lock(dir: &Path, environment: &Environment) -> Result<Option<StoppedMember>, Error> {
+        let directory = Directory::open_read_only(&environment.fs, dir)?;
+        if !directory.identity.replicated {
+            return Ok(None);
+        }
+        ClosedKeyspace::read(directory, environment).map(|closed| Some(StoppedMember(closed)))
+    }
+
+    /// The ids of cluster and member.
+    pub fn ids(&self) -> (u64, MemberId) {
+        (self.0.directory.identity.cluster, self.0.directory.identity.member)
+    }
+
+    /// The last frame that the state includes; at first, the last one in the database file.
+    pub fn position(&self) -> Position {
+        self.0.state.applied.position
+    }
+
+    /// The log in `raft/`, for reading only. A torn last frame is left out, and stays on the disk.
+    pub fn records(&self) -> Result<LocalLog, Error> {
+        look(&self.0.environment.fs, &self.0.directory, None)
+    }
+
+    /// Applies the frames after [`StoppedMember::position`] in memory, and returns the revision that they reach.
+    pub fn apply(&mut self, log: &mut dyn Log) -> Result<Revision, Error> {
+        self.0.apply(log).map(|()| self.0.state.applied.revision)
+    }
+
+    /// Begins a snapshot of all that was applied.
+    pub fn snapshot(self) -> SnapshotStream {
+        self.0.snapshot()
+    }
+}
