@@ -13,6 +13,7 @@ mod raft_lines;
 mod reads;
 mod records;
 mod shared_log;
+mod stopped_log;
 mod store;
 mod table;
 #[cfg(test)]
@@ -24,5 +25,6 @@ pub use message::PeerMessage;
 pub use node::{ClusterView, Departure, NodeSettings, TICKS_PER_HEARTBEAT};
 pub use records::LogPoint;
 pub use shared_log::SharedLog;
+pub use stopped_log::StoppedLog;
 pub use store::RaftStore;
 pub use table::{ChangeRefusal, LOG_VERSION, MemberChange, MemberRow, MemberTable, Publication};
