@@ -83,6 +83,16 @@ impl Node {
         }
     }
 
+    /// The size that `Status` reports. A member's log is left out, as etcd leaves its WAL out: it is kept for members
+    /// that lag, so `defrag` cannot free it.
+    pub(crate) fn db_size(&self, status: &storage::Status) -> u64 {
+        match self {
+            Node::Single(_) => status.size_bytes,
+            // The bytes in use include changes that the file does not have yet.
+            Node::Member(_) => status.base_bytes.max(status.used_bytes),
+        }
+    }
+
     /// Waits for work that may need a majority. A write that times out may still happen.
     pub(crate) async fn in_time<T>(&self, work: Pending<T>) -> Result<T, Error> {
         match self {

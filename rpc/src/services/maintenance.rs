@@ -49,7 +49,7 @@ impl MaintenanceService {
             header: self.context.header(status.revision),
             version: config.version.to_owned(),
             // Never 0: clients divide by it.
-            db_size: signed(status.size_bytes).max(1),
+            db_size: signed(config.node.db_size(&status)).max(1),
             leader: standing.leader.map_or(0, |leader| leader.0),
             // Never 0: JSON leaves a zero out, and scripts expect both indexes.
             raft_index: config.node.committed(status.applied).0.max(1),

@@ -9,6 +9,7 @@ mod forgetting;
 mod relay;
 mod rights;
 mod serving;
+mod sizes;
 mod starts;
 mod stopped;
 mod upgrade;
