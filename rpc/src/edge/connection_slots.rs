@@ -7,10 +7,11 @@
 //! the limit. A guest may be a probe and gets pages at once; its gRPC calls wait for a regular place.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::timeout;
 use tracing::warn;
@@ -99,7 +100,7 @@ pub(super) struct GatewayCall(Arc<Occupant>);
 /// Divides `most` places among the endpoints.
 pub(super) fn share<'a>(most: usize, endpoints: impl Iterator<Item = &'a Endpoint>) -> Vec<AddressPlaces> {
     let all = Arc::new(ConnectionPlaces::new(most, endpoints));
-    let count = all.lock().addresses.len();
+    let count = all.taken.lock().addresses.len();
     (0..count).map(|address| AddressPlaces { all: Arc::clone(&all), address }).collect()
 }
 
@@ -132,7 +133,7 @@ impl ConnectionPlaces {
     }
 
     fn look(self: &Arc<Self>, address: usize) -> Option<ConnectionPlace> {
-        let mut taken = self.lock();
+        let mut taken = self.taken.lock();
         let is_guest = !taken.take(self.most, address);
         if is_guest {
             if self.evict_one(&taken, address) {
@@ -197,7 +198,7 @@ impl ConnectionPlaces {
 
     /// Gives a guest a regular place, if one is free now.
     fn settle(&self, guest: &Occupant) {
-        let mut taken = self.lock();
+        let mut taken = self.taken.lock();
         if guest.is_guest() && taken.take(self.most, guest.address) {
             taken.share(guest.address).has_guest = false;
             guest.is_guest.store(false, Ordering::Relaxed);
@@ -208,7 +209,7 @@ impl ConnectionPlaces {
     }
 
     fn free(&self, occupant: &Occupant) {
-        let mut taken = self.lock();
+        let mut taken = self.taken.lock();
         taken.occupants.remove(&occupant.number);
         let share = taken.share(occupant.address);
         if occupant.is_guest() {
@@ -217,10 +218,6 @@ impl ConnectionPlaces {
             share.taken -= 1;
         }
         self.freed.notify_waiters();
-    }
-
-    fn lock(&self) -> MutexGuard<'_, TakenPlaces> {
-        self.taken.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Milliseconds since the places were made.

@@ -5,12 +5,13 @@
 //! A call that may block for long runs on another thread (`Context::blocking`).
 
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use hyper::rt::Executor;
+use parking_lot::Mutex;
 use tokio::io::AsyncWrite;
 
 use super::turn::Turn;
@@ -27,7 +28,7 @@ pub(super) struct Begun(Arc<Mutex<Vec<Handler>>>);
 
 impl<F: Future<Output = ()> + Send + 'static> Executor<F> for Begun {
     fn execute(&self, handler: F) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).push(Box::pin(handler));
+        self.0.lock().push(Box::pin(handler));
     }
 }
 
@@ -68,7 +69,7 @@ impl Handlers {
                 let _ = written.send(context);
                 return Poll::Ready(ended);
             }
-            let begun = std::mem::take(&mut *self.begun.0.lock().unwrap_or_else(PoisonError::into_inner));
+            let begun = std::mem::take(&mut *self.begun.0.lock());
             if !begun.is_empty() {
                 self.running.extend(begun);
                 continue;

@@ -5,8 +5,8 @@
 
 use std::future::poll_fn;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
 
@@ -15,6 +15,7 @@ use axum::response::Response;
 use bytes::Bytes;
 use http::{Method, Request};
 use http_body::{Body as HttpBody, Frame, SizeHint};
+use parking_lot::Mutex;
 use tokio::sync::{Notify, Semaphore};
 
 use crate::memory::MemoryBudget;
@@ -127,17 +128,13 @@ impl UnsentReplies {
         if !self.must_wait() {
             return Poll::Ready(());
         }
-        self.waiting().push(task.waker().clone());
+        self.waiting.lock().push(task.waker().clone());
         Poll::Pending
     }
 
     fn wake_waiting(&self) {
-        let waiting = std::mem::take(&mut *self.waiting());
+        let waiting = std::mem::take(&mut *self.waiting.lock());
         waiting.into_iter().for_each(Waker::wake);
-    }
-
-    fn waiting(&self) -> MutexGuard<'_, Vec<Waker>> {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn hold(self: &Arc<Self>, data: Bytes) -> Bytes {

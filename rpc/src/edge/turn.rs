@@ -3,9 +3,11 @@
 //! A request that has sent data is often woken at once to send more, and other requests wake meanwhile. Returning to the runtime each time
 //! would split their output into many writes.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Wake, Waker};
+
+use parking_lot::Mutex;
 
 /// No turn is running: a wake-up goes to the runtime.
 const RESTING: u8 = 0;
@@ -24,7 +26,7 @@ pub(crate) struct Turn {
 impl Turn {
     /// Starts a turn of the task that `waker` wakes.
     pub(crate) fn begin(&self, waker: &Waker) {
-        let mut task = self.task.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut task = self.task.lock();
         if !task.as_ref().is_some_and(|task| task.will_wake(waker)) {
             *task = Some(waker.clone());
         }
@@ -47,7 +49,7 @@ impl Turn {
     }
 
     fn wake_task(&self) {
-        if let Some(task) = &*self.task.lock().unwrap_or_else(PoisonError::into_inner) {
+        if let Some(task) = &*self.task.lock() {
             task.wake_by_ref();
         }
     }

@@ -5,9 +5,10 @@
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll, Waker, ready};
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 /// The longest frame that common clients accept. A write of that length is part of a long reply.
@@ -63,7 +64,7 @@ impl<S: AsyncWrite + Unpin> Gathered<S> {
     }
 
     fn lock(&self) -> MutexGuard<'_, Gathering<S>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Writes as much of the buffer as the socket accepts; the task is woken when it accepts more. Returns false on a new error, which the

@@ -1,11 +1,11 @@
 //! Calls a server, over a connection or within this process.
 
 use std::fmt;
-use std::sync::{Mutex, PoisonError};
 
 use bytes::Bytes;
 use futures_util::future::try_join_all;
 use http::uri::PathAndQuery;
+use parking_lot::Mutex;
 use prost::Message;
 use tonic::body::Body;
 use tonic::client::Grpc;
@@ -129,7 +129,7 @@ impl PastClient {
         loop {
             let mut request = Request::new(message.clone());
             *request.metadata_mut() = headers.clone();
-            let renewed = self.renewed.lock().unwrap_or_else(PoisonError::into_inner).clone();
+            let renewed = self.renewed.lock().clone();
             if let Some(token) = renewed.or_else(|| self.token.clone()) {
                 request.metadata_mut().insert("token", token);
             }
@@ -138,7 +138,7 @@ impl PastClient {
                 (outcome, _) => return outcome,
             };
             let token = self.authenticate(login).await?;
-            *self.renewed.lock().unwrap_or_else(PoisonError::into_inner) = token;
+            *self.renewed.lock() = token;
             logins += 1;
         }
     }

@@ -1,11 +1,12 @@
 //! A memory budget and the accounts that draw on it.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll};
 
 use futures_util::task::AtomicWaker;
+use parking_lot::Mutex;
 
 /// A limit on the total bytes of all accounts.
 #[derive(Debug)]
@@ -60,7 +61,7 @@ impl MemoryBudget {
 
     /// The limit and the bytes in use.
     pub(crate) fn bytes(&self) -> (usize, usize) {
-        (self.bytes_max, self.lock().bytes)
+        (self.bytes_max, self.takers.lock().bytes)
     }
 
     /// How often an account was refused memory or told to release its memory.
@@ -70,16 +71,12 @@ impl MemoryBudget {
 
     /// Opens an empty account.
     pub(crate) fn open(self: &Arc<Self>) -> MemoryAccount {
-        let mut takers = self.lock();
+        let mut takers = self.takers.lock();
         let call = Arc::<GiveBackCall>::default();
         takers.came += 1;
         let number = takers.came;
         takers.open.insert(number, Taker { bytes: 0, pinned: false, call: Arc::clone(&call) });
         MemoryAccount { budget: Arc::clone(self), number, call }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Takers> {
-        self.takers.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -88,7 +85,7 @@ impl MemoryAccount {
     /// large as this one would become. Errors: there is no such account, too much reclaimed memory is still held, or
     /// this account is being reclaimed.
     pub(crate) fn take(&self, bytes: usize) -> Result<(), NoMemory> {
-        let mut takers = self.budget.lock();
+        let mut takers = self.budget.takers.lock();
         let bytes_max = self.budget.bytes_max;
         if self.must_give_back() {
             return Err(NoMemory);
@@ -112,7 +109,7 @@ impl MemoryAccount {
 
     /// Releases `bytes` of the account's memory.
     pub(crate) fn give_back(&self, bytes: usize) {
-        let mut takers = self.budget.lock();
+        let mut takers = self.budget.takers.lock();
         let Some(own) = takers.open.get_mut(&self.number) else { return };
         let bytes = bytes.min(own.bytes);
         own.bytes -= bytes;
@@ -124,7 +121,7 @@ impl MemoryAccount {
 
     /// Protects the account from being reclaimed, or lifts the protection. Errors: it is already being reclaimed.
     pub(crate) fn pin(&self, pinned: bool) -> Result<(), NoMemory> {
-        let mut takers = self.budget.lock();
+        let mut takers = self.budget.takers.lock();
         if self.must_give_back() {
             return Err(NoMemory);
         }
@@ -148,7 +145,7 @@ impl MemoryAccount {
 
 impl Drop for MemoryAccount {
     fn drop(&mut self) {
-        let mut takers = self.budget.lock();
+        let mut takers = self.budget.takers.lock();
         let Some(own) = takers.open.remove(&self.number) else { return };
         takers.bytes -= own.bytes;
         if self.must_give_back() {

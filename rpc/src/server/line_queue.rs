@@ -4,11 +4,12 @@
 //! drops its oldest lines, because the newest describe the current state.
 
 use std::io::{self, ErrorKind, Write};
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use parking_lot::{Condvar, Mutex};
 use tracing::warn;
 
 use crate::metrics::LOG_LINES_LOST;
@@ -77,12 +78,8 @@ impl LineQueue {
 }
 
 impl Queue {
-    fn lock(&self) -> MutexGuard<'_, Waiting> {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn add(&self, lines: &[u8]) {
-        let mut waiting = self.lock();
+        let mut waiting = self.waiting.lock();
         if waiting.is_done() {
             waiting.taken_at = Instant::now();
         }
@@ -94,13 +91,13 @@ impl Queue {
     }
 
     fn finish(&self, end: Instant) {
-        let mut waiting = self.lock();
+        let mut waiting = self.waiting.lock();
         while !waiting.is_done() {
             let left = end.min(waiting.taken_at + DRAIN_TIMEOUT).saturating_duration_since(Instant::now());
             if left.is_zero() {
                 return;
             }
-            waiting = self.changed.wait_timeout(waiting, left).unwrap_or_else(PoisonError::into_inner).0;
+            self.changed.wait_for(&mut waiting, left);
         }
     }
 
@@ -115,14 +112,14 @@ impl Queue {
 
     /// Counts the `lost` lines of the previous batch, then waits for new lines and takes them all.
     fn take(&self, text: &mut Vec<u8>, lost: u64) {
-        let mut waiting = self.lock();
+        let mut waiting = self.waiting.lock();
         waiting.lose(lost);
         if lost == 0 && waiting.unsaid > 0 && waiting.text.is_empty() {
             // The output works again and has caught up.
             let lines = std::mem::take(&mut waiting.unsaid);
             drop(waiting);
             warn!(output = self.name.as_str(), lines, "lines of the log were lost, as nobody took them");
-            waiting = self.lock();
+            waiting = self.waiting.lock();
         }
         text.clear();
         text.shrink_to(KEPT_MAX);
@@ -130,7 +127,7 @@ impl Queue {
         waiting.taken_at = Instant::now();
         self.changed.notify_all();
         while waiting.text.is_empty() {
-            waiting = self.changed.wait(waiting).unwrap_or_else(PoisonError::into_inner);
+            self.changed.wait(&mut waiting);
         }
         waiting.writing = true;
         std::mem::swap(text, &mut waiting.text);
@@ -198,7 +195,7 @@ mod tests {
         let read = thread::spawn(move || numbers(reader).take(5000).collect::<Vec<_>>());
         add(&queue, 0..5000);
         queue.finish(Instant::now() + LATE);
-        assert!(queue.queue.lock().is_done());
+        assert!(queue.queue.waiting.lock().is_done());
         assert_eq!(read.join().expect("no panic"), (0..5000).collect::<Vec<_>>());
     }
 
@@ -210,7 +207,7 @@ mod tests {
         let begun = Instant::now();
         queue.finish(begun + LATE);
         assert!(begun.elapsed() < LATE);
-        let waiting = queue.queue.lock();
+        let waiting = queue.queue.waiting.lock();
         assert!(waiting.text.len() <= WAITING_MAX && waiting.text.len() > WAITING_MAX / 4, "{}", waiting.text.len());
         let lost = waiting.unsaid;
         drop(waiting);
@@ -225,7 +222,7 @@ mod tests {
         drop(reader);
         add(&queue, 0..3);
         queue.finish(Instant::now() + LATE);
-        let waiting = queue.queue.lock();
+        let waiting = queue.queue.waiting.lock();
         assert_eq!((waiting.is_done(), waiting.unsaid), (true, 3));
     }
 }

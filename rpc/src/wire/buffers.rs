@@ -1,8 +1,7 @@
 //! A pool of send buffers. Touching fresh memory for the first time costs more than filling it.
 
-use std::sync::{Mutex, PoisonError};
-
 use bytes::Bytes;
+use parking_lot::Mutex;
 
 /// The number of pooled buffers and their size range. Small replies bypass the pool, so that an unread small reply
 /// never holds a large buffer.
@@ -16,7 +15,7 @@ pub(crate) fn take(bytes: usize) -> Vec<u8> {
     if bytes < *KEPT_BYTES.start() {
         return Vec::with_capacity(bytes);
     }
-    let kept = FREE.lock().unwrap_or_else(PoisonError::into_inner).pop();
+    let kept = FREE.lock().pop();
     let mut buffer = kept.unwrap_or_default();
     buffer.reserve(bytes);
     buffer
@@ -38,7 +37,7 @@ impl AsRef<[u8]> for Lent {
 impl Drop for Lent {
     fn drop(&mut self) {
         let mut buffer = std::mem::take(&mut self.0);
-        let mut free = FREE.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut free = FREE.lock();
         if free.len() < KEPT && KEPT_BYTES.contains(&buffer.capacity()) {
             buffer.clear();
             free.push(buffer);
@@ -65,6 +64,6 @@ mod tests {
         }
         assert!(shared.iter().all(|bytes| bytes.len() == LEN && bytes.iter().all(|byte| Some(byte) == bytes.first())));
         assert!(take(1000).capacity() < LEN, "a large one for a small answer");
-        assert!(FREE.lock().unwrap_or_else(PoisonError::into_inner).len() <= KEPT);
+        assert!(FREE.lock().len() <= KEPT);
     }
 }

@@ -1,9 +1,8 @@
 //! Logs the request errors that an operator must know about.
 
-use std::sync::Mutex;
-use std::sync::PoisonError;
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use storage::Error;
 use tracing::{error, warn};
 
@@ -24,7 +23,7 @@ pub(crate) fn tell(error: &Error) {
 }
 
 fn is_news(now: Instant) -> bool {
-    let mut last = LAST_REFUSAL.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut last = LAST_REFUSAL.lock();
     let news = last.is_none_or(|last| now.duration_since(last) >= PAUSE);
     if news {
         *last = Some(now);

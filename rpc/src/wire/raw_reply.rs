@@ -2,7 +2,7 @@
 
 use std::fmt;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use axum::body::Body;
@@ -11,6 +11,7 @@ use bytes::Bytes;
 use futures_util::{Stream, StreamExt};
 use http::{HeaderMap, HeaderValue};
 use http_body::{Body as HttpBody, Frame};
+use parking_lot::Mutex;
 use tonic::{Response, Status};
 
 /// The bytes of a reply's messages, prefixes included, cut anywhere.
@@ -37,7 +38,7 @@ pub(crate) fn prefix(len: u32) -> [u8; 5] {
 /// Replaces a response's body with the pieces attached to it, if any.
 pub(crate) fn unwrap(mut response: HttpResponse) -> HttpResponse {
     let instead = response.extensions_mut().remove::<Instead>();
-    let pieces = instead.and_then(|instead| instead.0.lock().unwrap_or_else(PoisonError::into_inner).take());
+    let pieces = instead.and_then(|instead| instead.0.lock().take());
     match pieces {
         Some(pieces) => response.map(|_| Body::new(Encoded { pieces: Some(pieces) })),
         None => response,

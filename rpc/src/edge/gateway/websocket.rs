@@ -1,6 +1,6 @@
 //! The handshake of a websocket, which carries one call of the gateway: each message is one JSON object.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use axum::body::Body;
 use axum::response::{IntoResponse, Response};
@@ -13,6 +13,7 @@ use http::header::{
 use http::{HeaderValue, Method, Request, StatusCode};
 use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
+use parking_lot::Mutex;
 use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 
 use super::JsonCall;
@@ -28,7 +29,7 @@ pub(in crate::edge) struct WebsocketSlot(Arc<Mutex<Option<Box<WebsocketCall>>>>)
 
 impl WebsocketSlot {
     pub(in crate::edge) fn take(&self) -> Option<Box<WebsocketCall>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).take()
+        self.0.lock().take()
     }
 }
 
@@ -73,6 +74,6 @@ pub(super) fn accept(mut call: JsonCall, mut request: Request<Body>, open: Gatew
         call.metadata.insert(AUTHORIZATION, token);
         response.headers_mut().insert(SEC_WEBSOCKET_PROTOCOL, HeaderValue::from_static("Bearer"));
     }
-    *slot.lock().unwrap_or_else(PoisonError::into_inner) = Some(Box::new(WebsocketCall { call, upgrade, open }));
+    *slot.lock() = Some(Box::new(WebsocketCall { call, upgrade, open }));
     response
 }
