@@ -84,10 +84,14 @@ async fn a_server_that_is_asked_to_end_ends_in_order_with_streams_open() {
     assert_eq!(keep_alive.next().await.expect("an answer").expect("no error").ttl, 0);
     let put = PutRequest { key: b"a".to_vec(), value: b"b".to_vec(), ..Default::default() };
     let _: PutResponse = unary(&channel, "/etcdserverpb.KV/Put", put).await.expect("the server answers");
-    let begun = Instant::now();
+    assert_eq!(watch.next().await.expect("the put").expect("no error").events.len(), 1);
     server.terminate();
     let status = server.wait().await;
-    assert!(begun.elapsed() < Duration::from_secs(5), "it took {:?}", begun.elapsed());
+    // The server ended both streams itself. Streams that are cut off at its deadline end with an error of the transport.
+    for end in [watch.next().await.and_then(Result::err), keep_alive.next().await.and_then(Result::err)] {
+        let end = end.expect("a status");
+        assert!(end.code() == tonic::Code::Unavailable && std::error::Error::source(&end).is_none(), "{end:?}");
+    }
     assert_eq!(status.code(), Some(0), "{}", server.log());
     server.start_again().await;
     let get = RangeRequest { key: b"a".to_vec(), ..Default::default() };

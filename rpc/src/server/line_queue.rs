@@ -175,6 +175,7 @@ mod tests {
 
     /// Long enough for any machine.
     const LATE: Duration = Duration::from_secs(60);
+    const NEVER: Duration = Duration::from_secs(365 * 24 * 3600);
 
     fn queue() -> (LineQueue, PipeReader) {
         let (reader, writer) = io::pipe().expect("a pipe");
@@ -204,9 +205,13 @@ mod tests {
         const LINES: u64 = 40_000;
         let (queue, reader) = queue();
         add(&queue, 0..LINES);
-        let begun = Instant::now();
-        queue.finish(begun + LATE);
-        assert!(begun.elapsed() < LATE);
+        let (finished, has_finished) = std::sync::mpsc::channel();
+        let finishing = queue.clone();
+        thread::spawn(move || {
+            finishing.finish(Instant::now() + NEVER);
+            finished.send(())
+        });
+        has_finished.recv_timeout(LATE).expect("a blocked output is given up");
         let waiting = queue.queue.waiting.lock();
         assert!(waiting.text.len() <= WAITING_MAX && waiting.text.len() > WAITING_MAX / 4, "{}", waiting.text.len());
         let lost = waiting.unsaid;

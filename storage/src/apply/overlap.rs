@@ -72,13 +72,13 @@ fn union(mut one: BTreeSet<Bytes>, mut other: BTreeSet<Bytes>) -> BTreeSet<Bytes
     if one.len() < other.len() {
         std::mem::swap(&mut one, &mut other);
     }
-    one.extend(other);
+    one.extend(other.into_iter().inspect(count_step));
     one
 }
 
 fn share_a_key(one: &BTreeSet<Bytes>, other: &BTreeSet<Bytes>) -> bool {
     let (small, large) = if one.len() < other.len() { (one, other) } else { (other, one) };
-    small.iter().any(|key| large.contains(key))
+    small.iter().inspect(count_step).any(|key| large.contains(key))
 }
 
 /// Disjoint half-open intervals of keys: start to end.
@@ -124,17 +124,23 @@ impl Intervals {
     /// True if any key is in an interval. Iterates over the smaller collection.
     fn contain_one_of(&self, keys: &BTreeSet<Bytes>) -> bool {
         if keys.len() <= self.0.len() {
-            return keys.iter().any(|key| self.contains(key));
+            return keys.iter().inspect(count_step).any(|key| self.contains(key));
         }
-        self.0.iter().any(|(start, end)| keys.range::<Bytes, _>(start..end).next().is_some())
+        self.0.iter().inspect(count_step).any(|(start, end)| keys.range::<Bytes, _>(start..end).next().is_some())
     }
 
     fn merge(&mut self, mut other: Intervals) {
         if self.0.len() < other.0.len() {
             std::mem::swap(self, &mut other);
         }
-        other.0.into_iter().for_each(|(start, end)| self.insert(start, end));
+        other.0.into_iter().inspect(count_step).for_each(|(start, end)| self.insert(start, end));
     }
+}
+
+/// Lets tests count the keys and intervals that are visited while nested transactions are joined.
+fn count_step<T>(_: &T) {
+    #[cfg(test)]
+    tests::STEPS.set(tests::STEPS.get() + 1);
 }
 
 /// The key right after a key.
@@ -146,6 +152,10 @@ fn successor(key: &Bytes) -> Bytes {
 mod tests {
     use super::*;
     use crate::{Key, KeyRange, Put, PutLease, PutValue, RangeRequest};
+
+    thread_local! {
+        pub(super) static STEPS: std::cell::Cell<usize> = const { std::cell::Cell::new(0) };
+    }
 
     fn key(name: &'static str) -> Key {
         Key::new(name.as_bytes()).expect("not empty")
@@ -262,9 +272,8 @@ mod tests {
         for _ in 0..500 {
             ops = vec![delete("x", "y"), nested(ops, vec![])];
         }
-        // Moving every key on every level would be fifty million steps, far more than the bound.
-        let begin = std::time::Instant::now();
         assert_eq!(check(&Txn { success: ops, ..Txn::default() }), Ok(()));
-        assert!(begin.elapsed().as_secs() < 5, "{:?}", begin.elapsed());
+        // Visiting every key on every level would be fifty million steps.
+        assert!((1..100_000).contains(&STEPS.get()), "{} steps", STEPS.get());
     }
 }

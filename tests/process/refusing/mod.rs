@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::{Duration, Instant};
 
 use kit::support::client::unary;
 use kit::support::server::{Server, free_port, program};
@@ -12,10 +11,8 @@ use kit::wire::*;
 /// Starts a server that must refuse, and returns what it said.
 async fn refusal(mut server: Server) -> String {
     server.spawn();
-    let begun = Instant::now();
     let status = server.wait().await;
-    assert!(begun.elapsed() < Duration::from_secs(5), "it took {:?}", begun.elapsed());
-    assert!(!status.success(), "it ended with {status}");
+    assert!(matches!(status.code(), Some(1 | 2)), "it ended with {status}");
     server.log()
 }
 
