@@ -2,6 +2,11 @@
 //!
 //! Clients send `#initially=[127.0.0.1:2379]`, a list of addresses, the path of a unix socket, or nothing. Their value is replaced while its frames
 //! are read. The new value has the same length, encoded and decoded. So frames keep their lengths, and both sides keep the same table of headers.
+//! An empty value has no room for a host, so its header is left out (`hpack.rs`).
+//!
+//! This file and `hpack.rs` can go when the crate h2 passes on a request whose `:authority` is no valid `http::uri::Authority`, the empty one
+//! included. h2 0.4.20 resets it with "malformed authority". The test `every_spelling_of_every_authority_is_answered` tells whether that day has
+//! come. Only the counts for `InputMeter` would then need another home.
 
 use std::io;
 use std::ops::Range;
@@ -22,6 +27,7 @@ const PAYLOAD_MAX: usize = 16_384;
 const HELD_BYTES_MAX: usize = 2 * PAYLOAD_MAX;
 const HELD_FRAMES_MAX: usize = 64;
 
+const DATA: u8 = 0;
 const HEADERS: u8 = 1;
 const CONTINUATION: u8 = 9;
 const END_HEADERS: u8 = 0x4;
@@ -40,6 +46,16 @@ pub(super) struct TolerantReader {
 }
 
 impl TolerantReader {
+    /// The bytes of a block of headers that was too long to be held back, and is not whole yet.
+    pub(super) fn unfinished_head_bytes(&self) -> usize {
+        self.frames.unfinished_head_bytes
+    }
+
+    /// The bytes of HTTP/2 bodies since the last call.
+    pub(super) fn take_body_bytes(&mut self) -> usize {
+        std::mem::take(&mut self.frames.body_bytes)
+    }
+
     pub(super) fn poll_read<S: AsyncRead + Unpin>(
         &mut self,
         stream: &mut S,
@@ -47,6 +63,9 @@ impl TolerantReader {
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         loop {
+            if self.frames.table.is_lost() {
+                return Poll::Ready(Err(io::Error::other("unreadable headers after an empty :authority")));
+            }
             let rest = self.ready.get(self.taken..).unwrap_or_default();
             if !rest.is_empty() {
                 let piece = rest.get(..buffer.remaining()).unwrap_or(rest);
@@ -68,6 +87,7 @@ impl TolerantReader {
             } else if self.partial.is_empty() {
                 let whole = self.frames.pass(read);
                 self.partial.extend_from_slice(read.get(whole..).unwrap_or_default());
+                let whole = if self.frames.table.is_lost() { 0 } else { whole };
                 buffer.set_filled(before + whole);
                 if whole > 0 {
                     return Poll::Ready(Ok(()));
@@ -92,7 +112,12 @@ struct Frames {
     other: bool,
     /// Remaining bytes of a frame that passes unchanged.
     skip: usize,
+    /// True if that frame is the last of a block of headers.
+    skip_ends_head: bool,
     table: HeaderTable,
+    unfinished_head_bytes: usize,
+    /// The payload of DATA frames since `take_body_bytes`.
+    body_bytes: usize,
 }
 
 impl Frames {
@@ -112,8 +137,17 @@ impl Frames {
             let skipped = self.skip.min(bytes.len() - at);
             self.skip -= skipped;
             at += skipped;
+            if self.skip == 0 && std::mem::take(&mut self.skip_ends_head) {
+                self.unfinished_head_bytes = 0;
+            }
             let Some(frame) = FrameHead::at(bytes, at) else { return at };
             if frame.kind != HEADERS || frame.payload.len() > PAYLOAD_MAX {
+                if frame.kind == DATA {
+                    self.body_bytes += frame.payload.len();
+                } else if frame.kind == CONTINUATION {
+                    self.unfinished_head_bytes += frame.payload.len();
+                    self.skip_ends_head = frame.flags & END_HEADERS != 0;
+                }
                 self.skip = frame.payload.len();
                 at = frame.payload.start;
                 continue;
@@ -153,6 +187,7 @@ impl Frames {
         }
         if last.flags & END_HEADERS == 0 {
             self.table.forget();
+            self.unfinished_head_bytes = last.payload.end - begin;
         }
         Some(last.payload.end)
     }
@@ -214,9 +249,42 @@ mod tests {
     }
 
     #[test]
-    fn an_empty_authority_becomes_a_header_that_is_ignored() {
-        assert_eq!(passed(&frame(&[0x83, 0x41, 0])), frame(&[0x83, 0x7a, 0]));
-        assert_eq!(passed(&frame(&[0x83, 0x01, 0, 0x5f, 0])), frame(&[0x83, 0x90, 0x90, 0x5f, 0]));
+    fn an_empty_authority_is_left_out_and_the_block_keeps_its_length() {
+        assert_eq!(passed(&frame(&[0x83, 0x81, 0x84])), frame(&[0x83, 0x84, 0x90]));
+        assert_eq!(passed(&frame(&[0x83, 0x01, 0, 0x84])), frame(&[0x83, 0x84, 0x90, 0x90]));
+    }
+
+    #[test]
+    fn entries_behind_an_empty_authority_get_the_numbers_of_the_servers_table() {
+        let path = [0x44, 1, b'/'];
+        let sent = [frame(&[&path[..], &[0x41, 0]].concat()), frame(&[0xbe, 0xbf]), frame(&[0x7f, 0, 1, b'*'])];
+        let read = [frame(&[&path[..], &[0x90; 2]].concat()), frame(&[0xbe, 0x90]), frame(&[0x7e, 1, b'*', 0x90])];
+        assert_eq!(passed(&sent.concat()), read.concat());
+    }
+
+    /// The frames of a block that is too long to be held back, without the last.
+    fn long_head() -> Vec<u8> {
+        let full = |kind| [&[0, 0x40, 0, kind, 0, 0, 0, 0, 1][..], &[0x90; PAYLOAD_MAX]].concat();
+        [HEADERS, CONTINUATION, CONTINUATION].map(full).concat()
+    }
+
+    #[test]
+    fn a_long_head_counts_until_its_last_byte() {
+        let mut frames = Frames::default();
+        frames.pass(&mut [PREFACE, &long_head(), &[0, 0, 2, CONTINUATION, END_HEADERS, 0, 0, 0, 1, 0x90]].concat());
+        assert!(frames.unfinished_head_bytes > 3 * PAYLOAD_MAX);
+        frames.pass(&mut [0x90]);
+        assert_eq!(frames.unfinished_head_bytes, 0);
+    }
+
+    #[test]
+    fn headers_that_cannot_be_renumbered_never_reach_the_library() {
+        let bytes = [PREFACE, &frame(&[0x41, 0]), &long_head()].concat();
+        let mut room = vec![0; bytes.len()];
+        let mut buffer = ReadBuf::new(&mut room);
+        let context = &mut Context::from_waker(std::task::Waker::noop());
+        let read = TolerantReader::default().poll_read(&mut bytes.as_slice(), context, &mut buffer);
+        assert!(matches!(read, Poll::Ready(Err(_))) && buffer.filled().is_empty());
     }
 
     #[test]

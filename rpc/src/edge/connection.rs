@@ -9,6 +9,9 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use axum::body::Body;
+use axum::response::Response;
+use futures_util::future::Either;
 use http::{Request, Version};
 use hyper::body::Incoming;
 use hyper::service::service_fn;
@@ -19,16 +22,17 @@ use tokio::sync::watch;
 use tracing::{debug, warn};
 
 use super::authority::TolerantReader;
-use super::connection_slots::ConnectionPlace;
-use super::front::Front;
+use super::connection_memory::{ConnectionMemory, InputMeter};
+use super::connection_slots::{ConnectionPlace, Occupant};
+use super::front::{self, ConnectionAccounts, Front};
 use super::gateway::{Farewell, WebsocketSlot};
 use super::handlers::{Begun, Handlers};
 use super::limits::Limits;
 use super::listen::ReachedAddress;
 use super::reply_budget::UnsentReplies;
-use super::strangers::{InputMeter, StrangerMemory};
 use super::tls::ClientName;
 use super::write_buffer::Gathered;
+use crate::metrics::RareLine;
 
 /// The greeting: HTTP/2's preface and the head of the SETTINGS frame after it. Clients connect ahead of their first request, so demanding a
 /// request too would close good connections.
@@ -39,6 +43,8 @@ pub(super) const GOODBYE: Duration = Duration::from_millis(100);
 
 /// Header lines of an HTTP/1 request; a request with more gets status 431.
 const HTTP1_HEADERS_MAX: usize = 1000;
+
+static NO_MEMORY: RareLine = RareLine::new();
 
 /// The state that all connections of an address share.
 #[derive(Clone)]
@@ -91,7 +97,8 @@ where
     let mut handlers = Handlers::new(begun);
     let greeting = Greeting::default();
     let input = Arc::new(InputMeter::new(limits.header_bytes_max as usize));
-    let unsent = front.unsent_replies();
+    let accounts = front.connection_accounts();
+    let unsent = accounts.as_ref().map(|accounts| Arc::clone(&accounts.unsent));
     let stream = Gathered::new(Greeted {
         stream,
         reader: TolerantReader::default(),
@@ -102,7 +109,6 @@ where
     let websocket = WebsocketSlot::default();
     let service = service_fn(|request: Request<Incoming>| {
         greeting.complete();
-        let front = front.clone();
         let mut request = input.follow(request);
         if let Some(client) = &client {
             request.extensions_mut().insert(client.clone());
@@ -116,14 +122,7 @@ where
         if request.version() == Version::HTTP_11 {
             request.extensions_mut().insert(websocket.clone());
         }
-        let from = Arc::clone(place.occupant());
-        let unsent = unsent.clone();
-        async move {
-            Ok::<_, Infallible>(match unsent {
-                Some(unsent) => unsent.answer(request, |request| front.answer(request, &from)).await,
-                None => front.answer(request, &from).await,
-            })
-        }
+        answer(front.clone(), request, Arc::clone(place.occupant()), accounts.as_ref())
     });
     let mut connection = pin!(builder.serve_connection_with_upgrades(TokioIo::new(stream.clone()), service));
     let mut late = pin!(greeting.overdue(&limits));
@@ -134,14 +133,15 @@ where
             None => std::future::pending().await,
         }
     });
-    let mut stranger = StrangerMemory::new(front.stranger_account(), Arc::clone(&input));
+    let mut memory = accounts.clone().map(|accounts| ConnectionMemory::new(accounts, Arc::clone(&input)));
     let mut stopping = false;
     let mut goodbye = false;
     loop {
         let turn = poll_fn(|context| {
             let polled = handlers.poll_with(context, connection.as_mut(), &stream);
             place.count_calls(handlers.count());
-            if !stranger.fits(place.occupant(), handlers.count(), context) {
+            if memory.as_mut().is_some_and(|memory| !memory.fits(place.occupant(), context)) {
+                warn_of_no_memory();
                 return Poll::Ready(Err("no memory for its requests".into()));
             }
             polled
@@ -188,10 +188,42 @@ where
         }
     }
     if let Some(call) = websocket.take() {
-        // A websocket has its own accounts.
-        drop(stranger);
         let mut call = Box::pin(call.run(dismissal(place, stop, goodbye)));
-        let _ = poll_fn(|context| handlers.poll_with(context, call.as_mut(), &stream)).await;
+        let turn = poll_fn(|context| {
+            if memory.as_mut().is_some_and(|memory| !memory.head_fits(context)) {
+                warn_of_no_memory();
+                return Poll::Ready(());
+            }
+            handlers.poll_with(context, call.as_mut(), &stream)
+        });
+        turn.await;
+    }
+}
+
+/// Answers a request, or refuses it if the connection has too many open calls. A refused request is dropped at once: the library may accept
+/// thousands before the first is polled.
+fn answer(
+    front: Front,
+    request: Request<Body>,
+    from: Arc<Occupant>,
+    accounts: Option<&ConnectionAccounts>,
+) -> impl Future<Output = Result<Response, Infallible>> + use<> {
+    let admitted = match accounts.map(|accounts| (accounts, accounts.calls.admit(&request))) {
+        Some((_, Err(status))) => return Either::Left(std::future::ready(Ok(front::refuse(&request, status)))),
+        Some((accounts, Ok(call))) => Some((Arc::clone(&accounts.unsent), call)),
+        None => None,
+    };
+    Either::Right(async move {
+        Ok(match admitted {
+            Some((unsent, call)) => unsent.answer(request, call, |request| front.answer(request, &from)).await,
+            None => front.answer(request, &from).await,
+        })
+    })
+}
+
+fn warn_of_no_memory() {
+    if let Some(unsaid) = NO_MEMORY.is_due() {
+        warn!(unsaid, "a connection is closed: there is no memory for its headers, open calls or unread requests");
     }
 }
 
@@ -257,10 +289,10 @@ impl<S: AsyncRead + Unpin> AsyncRead for Greeted<S> {
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         let before = buffer.filled().len();
-        let Greeted { stream, reader, .. } = &mut *self;
+        let Greeted { stream, reader, greeting, input, .. } = &mut *self;
         let polled = reader.poll_read(stream, context, buffer);
-        self.greeting.received(buffer.filled().len() - before);
-        self.input.add(buffer.filled().len() - before);
+        greeting.received(buffer.filled().len() - before);
+        input.add(buffer.filled().len() - before, reader);
         polled
     }
 }

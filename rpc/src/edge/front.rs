@@ -13,6 +13,8 @@ use tonic::Status;
 use tower::ServiceExt;
 use tracing::debug;
 
+use crate::edge::call_budget::{CallBudget, OpenCalls};
+use crate::edge::connection_memory::body_budget;
 use crate::edge::connection_slots::Occupant;
 use crate::edge::endpoint::{Endpoint, Serves};
 use crate::edge::message_size;
@@ -21,7 +23,7 @@ use crate::edge::reply_budget::{UnsentBudget, UnsentReplies};
 use crate::edge::strangers::{self, Logins, WorkBegun};
 use crate::edge::unknown::Methods;
 use crate::edge::{gateway, meter, unknown};
-use crate::memory::{MemoryAccount, MemoryBudget};
+use crate::memory::MemoryBudget;
 use crate::metrics::Calls;
 use crate::wire::raw_reply;
 
@@ -49,7 +51,18 @@ struct Routers {
 #[derive(Clone, Debug)]
 struct ConnectionBudgets {
     requests: Arc<MemoryBudget>,
+    bodies: Arc<MemoryBudget>,
+    calls: Arc<CallBudget>,
     unsent: Arc<UnsentBudget>,
+}
+
+/// The budgets as one connection uses them; clones share them.
+#[derive(Clone)]
+pub(super) struct ConnectionAccounts {
+    pub(super) requests: Arc<MemoryBudget>,
+    pub(super) bodies: Arc<MemoryBudget>,
+    pub(super) calls: Arc<OpenCalls>,
+    pub(super) unsent: Arc<UnsentReplies>,
 }
 
 /// Decides whether a call reaches its service.
@@ -88,14 +101,14 @@ impl Front {
         Front { client: Some(client), ..self }
     }
 
-    /// The account for what a connection holds without a login; `None` at a peer URL.
-    pub(super) fn stranger_account(&self) -> Option<MemoryAccount> {
-        self.routers.budgets.as_ref().map(|budgets| budgets.requests.open())
-    }
-
-    /// Counts the unsent replies of a connection; `None` at a peer URL.
-    pub(super) fn unsent_replies(&self) -> Option<Arc<UnsentReplies>> {
-        self.routers.budgets.as_ref().map(|budgets| UnsentReplies::new(Arc::clone(&budgets.unsent)))
+    /// The accounts of a new connection; `None` at a peer URL.
+    pub(super) fn connection_accounts(&self) -> Option<ConnectionAccounts> {
+        self.routers.budgets.as_ref().map(|budgets| ConnectionAccounts {
+            requests: Arc::clone(&budgets.requests),
+            bodies: Arc::clone(&budgets.bodies),
+            calls: OpenCalls::new(Arc::clone(&budgets.calls)),
+            unsent: UnsentReplies::new(Arc::clone(&budgets.unsent)),
+        })
     }
 
     /// Answers one request of a connection.
@@ -188,6 +201,11 @@ impl Grpc {
     }
 }
 
+/// Refuses a request before it is routed, in the form that its client reads.
+pub(super) fn refuse(request: &Request<Body>, status: Status) -> Response {
+    if is_grpc(request) { status.into_http() } else { gateway::refusal(&status, false) }
+}
+
 async fn oneshot(router: &Router, request: Request<Body>) -> Response {
     router.clone().oneshot(request).await.unwrap_or_else(|never| match never {})
 }
@@ -214,8 +232,12 @@ pub(crate) struct Doors {
 impl Doors {
     /// `grpc` answers calls and `pages` everything else; `probes` has only the health and metrics pages.
     pub(crate) fn new(grpc: Grpc, pages: Router, probes: Router, web: WebSettings) -> Doors {
-        let budgets =
-            Some(ConnectionBudgets { requests: Arc::clone(&grpc.memory), unsent: UnsentBudget::beside(&grpc.memory) });
+        let budgets = Some(ConnectionBudgets {
+            requests: Arc::clone(&grpc.memory),
+            bodies: body_budget(&grpc.memory),
+            calls: CallBudget::beside(&grpc.memory),
+            unsent: UnsentBudget::beside(&grpc.memory),
+        });
         Doors { budgets, grpc: Some(grpc), pages, probes, ui: Router::new(), web }
     }
 

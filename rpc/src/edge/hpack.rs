@@ -1,4 +1,7 @@
 //! Finds each `:authority` in a block of compressed headers (RFC 7541), and overwrites an invalid value in place.
+//!
+//! An empty `:authority` is left out, and so never enters the server's table of headers. The numbers of older entries are lowered to match. The
+//! server's table then has every other entry of the client's, because it is less full. Ignored headers fill the block up to its old length.
 
 use std::ops::Range;
 
@@ -9,6 +12,8 @@ const AUTHORITY: usize = 1;
 /// The number of the newest entry of the dynamic table.
 const FIRST_DYNAMIC: usize = 62;
 const NAME: &[u8] = b":authority";
+/// A whole header in one byte: `accept-encoding: gzip, deflate`, which the server ignores.
+const IGNORED_HEADER: u8 = 0x80 | 16;
 
 /// How many symbols have a Huffman code of each length from 5 bits on, without the end of a string (appendix B). Codes of a length follow each
 /// other, and a longer one is never the beginning of another.
@@ -19,10 +24,28 @@ const SYMBOLS: &[u8] = b"012aceiost %-./3456789=A_bdfghlmnpru:BCDEFGHIJKLMNOPQRS
 const FILLERS: [(usize, usize); 7] =
     [(0x1ffd, 13), (0x7fb, 11), (0x3f8, 10), (0xfc, 8), (0x74, 7), (0x23, 6), (0x3, 5)];
 
-/// The entries of a connection's dynamic table that are named `:authority`, one bit each, the newest lowest. The table has 4,096 bytes,
-/// and an entry at least 32. Evictions do not matter: a client never refers to an evicted entry.
+/// The client's dynamic table, with one bit for each entry, the newest lowest. The table has 4,096 bytes, and an entry at least 32.
+/// Evictions do not matter: a client never refers to an evicted entry.
 #[derive(Debug, Default)]
-pub(super) struct HeaderTable(u128);
+pub(super) struct HeaderTable {
+    /// The entries that are named `:authority`.
+    authorities: u128,
+    /// Those among them that are empty, and that the server's table lacks.
+    left_out: u128,
+    is_lost: bool,
+}
+
+/// What the server gets in place of one header.
+enum MendedHeader {
+    Unchanged,
+    LeftOut,
+    /// The header with another number in the low `prefix` bits of its first byte. Its strings begin at `strings`.
+    Renumbered {
+        number: usize,
+        prefix: u32,
+        strings: usize,
+    },
+}
 
 /// A string in a block.
 struct Literal {
@@ -33,48 +56,96 @@ struct Literal {
 impl HeaderTable {
     /// Mends a block. Headers that cannot be read are left to the library.
     pub(super) fn mend(&mut self, block: &mut [u8]) {
-        let mut at = 0;
-        while at < block.len() {
-            if self.mend_header(block, &mut at).is_none() {
-                return self.forget();
-            }
+        let mut read = 0;
+        let mut written = 0;
+        while read < block.len() {
+            let mut end = read;
+            let Some(mended) = self.mend_header(block, &mut end) else {
+                self.forget();
+                break;
+            };
+            let unchanged = match mended {
+                MendedHeader::Unchanged => read..end,
+                MendedHeader::LeftOut => end..end,
+                MendedHeader::Renumbered { number, prefix, strings } => {
+                    let flags = block.get(read).map_or(0, |first| first >> prefix << prefix);
+                    // The new number is smaller, so it overwrites none of the strings.
+                    write_integer(block, &mut written, flags, prefix, number);
+                    strings..end
+                }
+            };
+            block.copy_within(unchanged.clone(), written);
+            written += unchanged.len();
+            read = end;
         }
+        block.get_mut(written..read).unwrap_or_default().fill(IGNORED_HEADER);
     }
 
     /// Call this after headers that were not read: they may have moved the entries.
     pub(super) fn forget(&mut self) {
-        self.0 = 0;
+        self.is_lost |= self.left_out != 0;
+        self.authorities = 0;
     }
 
-    fn is_authority(&self, number: usize) -> bool {
-        let age = number.checked_sub(FIRST_DYNAMIC).and_then(|age| u32::try_from(age).ok());
-        number == AUTHORITY || age.and_then(|age| self.0.checked_shr(age)).is_some_and(|bits| bits & 1 == 1)
+    /// True if headers were not read while the two tables differed. The connection must end: the server would take one header for another.
+    pub(super) fn is_lost(&self) -> bool {
+        self.is_lost
     }
 
-    fn mend_header(&mut self, block: &mut [u8], at: &mut usize) -> Option<()> {
-        let begin = *at;
-        let is_kept = match *block.get(begin)? {
-            0x80.. => return integer(block, at, 7).map(drop),
+    fn mend_header(&mut self, block: &mut [u8], at: &mut usize) -> Option<MendedHeader> {
+        let is_kept = match *block.get(*at)? {
+            0x80.. => {
+                let number = integer(block, at, 7)?;
+                // The static table has `:authority` with an empty value.
+                let is_empty = number == AUTHORITY || has_entry(self.left_out, number);
+                return Some(if is_empty { MendedHeader::LeftOut } else { self.renumbered(number, 7, *at) });
+            }
             0x40.. => true,
-            0x20.. => return integer(block, at, 5).map(drop),
+            0x20.. => return integer(block, at, 5).map(|_| MendedHeader::Unchanged),
             _ => false,
         };
-        let number = integer(block, at, if is_kept { 6 } else { 4 })?;
-        let name = if number == 0 { Some(Literal::read(block, at)?) } else { None };
+        let prefix = if is_kept { 6 } else { 4 };
+        let number = integer(block, at, prefix)?;
+        let renumbered = self.renumbered(number, prefix, *at);
+        let is_authority = match number {
+            0 => Literal::read(block, at)?.is_authority(block),
+            _ => number == AUTHORITY || has_entry(self.authorities, number),
+        };
         let value = Literal::read(block, at)?;
-        let is_authority = name.as_ref().map_or_else(|| self.is_authority(number), |name| name.is_authority(block));
+        let is_left_out = is_authority && value.bytes.is_empty();
         if is_kept {
-            self.0 = self.0 << 1 | u128::from(is_authority);
+            self.authorities = self.authorities << 1 | u128::from(is_authority);
+            self.left_out = self.left_out << 1 | u128::from(is_left_out);
         }
-        match name {
-            _ if !is_authority => {}
-            _ if !value.bytes.is_empty() => value.make_valid(block)?,
-            // An empty value has no room for a host, so its header gets a name that is ignored.
-            Some(name) => name.overwrite(block)?,
-            None => hide_empty(block.get_mut(begin..*at)?, is_kept),
+        if is_left_out {
+            return Some(MendedHeader::LeftOut);
         }
-        Some(())
+        if is_authority {
+            value.make_valid(block)?;
+        }
+        Some(renumbered)
     }
+
+    /// Translates a number of the client's table to the server's.
+    fn renumbered(&self, number: usize, prefix: u32, strings: usize) -> MendedHeader {
+        if has_entry(self.left_out, number) {
+            return MendedHeader::Renumbered { number: AUTHORITY, prefix, strings };
+        }
+        let newer_entries = entry_bit(number).map_or(0, |bit| bit - 1);
+        match (self.left_out & newer_entries).count_ones() {
+            0 => MendedHeader::Unchanged,
+            missing => MendedHeader::Renumbered { number: number - missing as usize, prefix, strings },
+        }
+    }
+}
+
+/// The bit of an entry of the dynamic table.
+fn entry_bit(number: usize) -> Option<u128> {
+    1_u128.checked_shl(u32::try_from(number.checked_sub(FIRST_DYNAMIC)?).ok()?)
+}
+
+fn has_entry(entries: u128, number: usize) -> bool {
+    entry_bit(number).is_some_and(|bit| entries & bit != 0)
 }
 
 impl Literal {
@@ -90,14 +161,6 @@ impl Literal {
         /// `NAME` in Huffman's code.
         const ENCODED: &[u8] = &[0xb8, 0x3b, 0x53, 0x39, 0xec, 0x32, 0x7d, 0x7f];
         block.get(self.bytes.clone()) == Some(if self.is_huffman { ENCODED } else { NAME })
-    }
-
-    /// Overwrites the name `:authority` with as many letters.
-    fn overwrite(&self, block: &mut [u8]) -> Option<()> {
-        /// Ten times `b`.
-        const ENCODED: &[u8] = &[0x8e, 0x38, 0xe3, 0x8e, 0x38, 0xe3, 0x8e, 0x3f];
-        block.get_mut(self.bytes.clone())?.copy_from_slice(if self.is_huffman { ENCODED } else { b"bbbbbbbbbb" });
-        Some(())
     }
 
     /// Overwrites a value that the library would refuse.
@@ -135,15 +198,22 @@ fn integer(bytes: &[u8], at: &mut usize, prefix: u32) -> Option<usize> {
     None
 }
 
-/// Turns an empty authority with a numbered name into an ignored header. An empty `user-agent` has the same size in the table. The library
-/// still refuses the request if a pseudo-header such as `:path` follows.
-fn hide_empty(header: &mut [u8], is_kept: bool) {
-    // `user-agent` is the 58th name; `accept-encoding: gzip, deflate` is the 16th header.
-    match header {
-        _ if !is_kept => header.fill(0x80 | 16),
-        [name, _] => *name = 0x40 | 58,
-        _ => {}
+/// Writes an integer that starts in the low `prefix` bits of a byte, below `flags`.
+fn write_integer(bytes: &mut [u8], at: &mut usize, flags: u8, prefix: u32, number: usize) {
+    let mut write = |flags: u8, bits: usize| {
+        if let (Some(byte), Ok(bits)) = (bytes.get_mut(*at), u8::try_from(bits)) {
+            *byte = flags | bits;
+        }
+        *at += 1;
+    };
+    let most = (1_usize << prefix) - 1;
+    write(flags, number.min(most));
+    let Some(mut rest) = number.checked_sub(most) else { return };
+    while rest >= 0x80 {
+        write(0x80, rest & 0x7f);
+        rest >>= 7;
     }
+    write(0, rest);
 }
 
 /// Decodes a string, unless it is damaged. Symbols beyond `SYMBOLS` become 0.

@@ -40,6 +40,11 @@ pub(super) fn check_client_version(headers: &HeaderMap) -> Result<(), Status> {
     }
 }
 
+/// The size of headers as HTTP/2 counts it, with 32 bytes of overhead for each.
+pub(super) fn header_bytes(headers: &HeaderMap) -> usize {
+    headers.iter().map(|(name, value)| name.as_str().len() + value.len() + 32).sum()
+}
+
 /// A request body that ends with an error status at the first message above the limit.
 #[derive(Debug)]
 pub(super) struct Checked {
@@ -62,8 +67,7 @@ pub(super) fn checked(
     memory: Arc<MemoryBudget>,
 ) -> Request<Body> {
     let gzip = request.headers_mut().remove("grpc-encoding").is_some_and(|encoding| encoding == "gzip");
-    // HTTP/2 counts 32 bytes of overhead for each header.
-    let header_bytes = request.headers().iter().map(|(name, value)| name.as_str().len() + value.len() + 32).sum();
+    let header_bytes = header_bytes(request.headers());
     let headers = (header_bytes > FREE_HEADER_BYTES).then(|| memory.open());
     let refusal = headers.as_ref().and_then(|account| account.take(header_bytes).err()).map(|_| status::no_memory());
     let messages = Messages { gzip, ..Messages::new(bytes_max) };

@@ -1,7 +1,9 @@
 //! The edge: sockets, connections, and the checks before a request reaches a service.
 
 mod authority;
+mod call_budget;
 mod connection;
+mod connection_memory;
 mod connection_slots;
 mod descriptors;
 mod endpoint;

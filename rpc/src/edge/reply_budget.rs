@@ -18,10 +18,11 @@ use http_body::{Body as HttpBody, Frame, SizeHint};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, Semaphore};
 
+use super::call_budget::OpenCall;
 use crate::memory::MemoryBudget;
 
-/// Smaller pieces are not counted.
-const PIECE_BYTES_MIN: usize = 2 << 10;
+/// The memory of a piece beside its bytes: the rest of its buffer, and its entries in the library's queues.
+const PIECE_OVERHEAD_BYTES: usize = 1 << 10;
 /// A connection with at most so many unsent bytes never waits, whatever the others hold.
 const FREE_BYTES: usize = 64 << 10;
 /// The smallest budget of all connections.
@@ -73,10 +74,11 @@ impl UnsentReplies {
         })
     }
 
-    /// Answers `request` once there is room, and counts the pieces of the reply.
+    /// Answers `request` once there is room, and counts the pieces of the reply. `call` ends when all of them are sent.
     pub(super) async fn answer<F: Future<Output = Response>>(
         self: Arc<Self>,
         request: Request<Body>,
+        call: OpenCall,
         answer: impl FnOnce(Request<Body>) -> F,
     ) -> Response {
         let path = request.uri().path();
@@ -85,7 +87,7 @@ impl UnsentReplies {
         poll_fn(|task| self.poll_room(task)).await;
         let response = answer(request).await;
         drop(permit);
-        response.map(|body| Body::new(CountedReply { body, unsent: self, has_begun: false }))
+        response.map(|body| Body::new(CountedReply { body, unsent: self, has_begun: false, call: Arc::new(call) }))
     }
 
     /// Records that the socket took `bytes`.
@@ -115,6 +117,11 @@ impl UnsentReplies {
         }
     }
 
+    /// True if the socket has taken every piece.
+    pub(super) fn is_empty(&self) -> bool {
+        self.bytes.load(Ordering::Relaxed) == 0
+    }
+
     fn has_backlog(&self) -> bool {
         self.bytes.load(Ordering::Relaxed) > FREE_BYTES
     }
@@ -137,16 +144,14 @@ impl UnsentReplies {
         waiting.into_iter().for_each(Waker::wake);
     }
 
-    fn hold(self: &Arc<Self>, data: Bytes) -> Bytes {
-        if data.len() < PIECE_BYTES_MIN {
-            return data;
-        }
-        self.budget.bytes.fetch_add(data.len(), Ordering::Relaxed);
-        let before = self.bytes.fetch_add(data.len(), Ordering::Relaxed);
+    fn hold(self: &Arc<Self>, data: Bytes, call: &Arc<OpenCall>) -> Bytes {
+        let bytes = data.len() + PIECE_OVERHEAD_BYTES;
+        self.budget.bytes.fetch_add(bytes, Ordering::Relaxed);
+        let before = self.bytes.fetch_add(bytes, Ordering::Relaxed);
         if before <= FREE_BYTES && self.has_backlog() {
             self.backlog.notify_one();
         }
-        Bytes::from_owner(HeldPiece { data, unsent: Arc::clone(self) })
+        Bytes::from_owner(HeldPiece { data, unsent: Arc::clone(self), _call: Arc::clone(call) })
     }
 }
 
@@ -154,6 +159,8 @@ impl UnsentReplies {
 struct HeldPiece {
     data: Bytes,
     unsent: Arc<UnsentReplies>,
+    /// The library keeps the stream for an unsent piece, also after the reply's end.
+    _call: Arc<OpenCall>,
 }
 
 impl AsRef<[u8]> for HeldPiece {
@@ -164,8 +171,9 @@ impl AsRef<[u8]> for HeldPiece {
 
 impl Drop for HeldPiece {
     fn drop(&mut self) {
-        self.unsent.budget.bytes.fetch_sub(self.data.len(), Ordering::Relaxed);
-        let before = self.unsent.bytes.fetch_sub(self.data.len(), Ordering::Relaxed);
+        let bytes = self.data.len() + PIECE_OVERHEAD_BYTES;
+        self.unsent.budget.bytes.fetch_sub(bytes, Ordering::Relaxed);
+        let before = self.unsent.bytes.fetch_sub(bytes, Ordering::Relaxed);
         if before > FREE_BYTES && !self.unsent.has_backlog() {
             self.unsent.wake_waiting();
         }
@@ -177,6 +185,7 @@ struct CountedReply {
     unsent: Arc<UnsentReplies>,
     /// The first piece does not wait: it is usually in memory already, and must be counted.
     has_begun: bool,
+    call: Arc<OpenCall>,
 }
 
 impl HttpBody for CountedReply {
@@ -188,7 +197,7 @@ impl HttpBody for CountedReply {
             ready!(self.unsent.poll_room(task));
         }
         let frame = ready!(Pin::new(&mut self.body).poll_frame(task)?);
-        Poll::Ready(frame.map(|frame| Ok(frame.map_data(|data| self.unsent.hold(data)))))
+        Poll::Ready(frame.map(|frame| Ok(frame.map_data(|data| self.unsent.hold(data, &self.call)))))
     }
 
     fn is_end_stream(&self) -> bool {

@@ -3,7 +3,6 @@
 //! While authentication is off, every answered call counts as a login.
 
 use std::pin::Pin;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll, ready};
 
@@ -12,15 +11,8 @@ use axum::response::Response;
 use bytes::Bytes;
 use http::Request;
 use http_body::{Body as HttpBody, Frame, SizeHint};
-use hyper::body::Incoming;
 
 use super::connection_slots::{Occupant, PageAnswer};
-use crate::memory::MemoryAccount;
-
-/// The memory of one open call without its messages.
-const CALL_BYTES: usize = 16 << 10;
-/// The memory of a stranger that the budget ignores.
-const FREE_BYTES: usize = 64 << 10;
 
 /// Tells whether the credentials of a call are valid at the moment of asking.
 pub(crate) type LoginCheck = Box<dyn FnOnce() -> bool + Send>;
@@ -74,101 +66,6 @@ pub(super) async fn answer_call<F: Future<Output = Response>>(
     }
     recognize();
     response
-}
-
-/// Measures the input that the HTTP library holds for request heads. Bodies are charged by their readers.
-#[derive(Debug)]
-pub(super) struct InputMeter {
-    head_bytes_max: usize,
-    /// The bytes read since the library last delivered a head or a piece of a body.
-    undelivered: AtomicUsize,
-    /// The library keeps the buffer of a finished head.
-    longest_head: AtomicUsize,
-}
-
-impl InputMeter {
-    pub(super) fn new(head_bytes_max: usize) -> InputMeter {
-        InputMeter { head_bytes_max, undelivered: AtomicUsize::new(0), longest_head: AtomicUsize::new(0) }
-    }
-
-    pub(super) fn add(&self, bytes: usize) {
-        self.undelivered.fetch_add(bytes, Ordering::Relaxed);
-    }
-
-    /// Records the head of `request`, and later the pieces of its body.
-    pub(super) fn follow(self: &Arc<Self>, request: Request<Incoming>) -> Request<Body> {
-        self.undelivered.store(0, Ordering::Relaxed);
-        let target_bytes = request.uri().path_and_query().map_or(0, |target| target.as_str().len());
-        let header_bytes: usize = request.headers().iter().map(|(name, value)| name.as_str().len() + value.len()).sum();
-        self.longest_head.fetch_max(target_bytes + header_bytes, Ordering::Relaxed);
-        request.map(|body| Body::new(MeteredBody { body, input: Arc::clone(self) }))
-    }
-
-    fn held_bytes(&self) -> usize {
-        let head_bytes = self.undelivered.load(Ordering::Relaxed).max(self.longest_head.load(Ordering::Relaxed));
-        // A buffer grows by doubling.
-        head_bytes.min(self.head_bytes_max) * 2
-    }
-}
-
-/// A request body that tells the meter of each delivered piece.
-struct MeteredBody {
-    body: Incoming,
-    input: Arc<InputMeter>,
-}
-
-impl HttpBody for MeteredBody {
-    type Data = Bytes;
-    type Error = hyper::Error;
-
-    fn poll_frame(
-        mut self: Pin<&mut Self>,
-        task: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, hyper::Error>>> {
-        let polled = ready!(Pin::new(&mut self.body).poll_frame(task));
-        self.input.undelivered.store(0, Ordering::Relaxed);
-        Poll::Ready(polled)
-    }
-
-    fn is_end_stream(&self) -> bool {
-        self.body.is_end_stream()
-    }
-
-    fn size_hint(&self) -> SizeHint {
-        self.body.size_hint()
-    }
-}
-
-/// Charges the open calls and the input of a stranger to the memory budget.
-pub(super) struct StrangerMemory {
-    /// `None` at a peer URL.
-    memory: Option<MemoryAccount>,
-    input: Arc<InputMeter>,
-    charged: usize,
-}
-
-impl StrangerMemory {
-    pub(super) fn new(memory: Option<MemoryAccount>, input: Arc<InputMeter>) -> StrangerMemory {
-        StrangerMemory { memory, input, charged: 0 }
-    }
-
-    /// Updates the charge of a connection with `calls` open calls. False if the budget refuses it or calls its memory back.
-    pub(super) fn fits(&mut self, from: &Occupant, calls: usize, task: &mut Context<'_>) -> bool {
-        if from.is_known() {
-            return self.charge(0, task);
-        }
-        self.charge((self.input.held_bytes() + calls * CALL_BYTES).saturating_sub(FREE_BYTES), task)
-    }
-
-    fn charge(&mut self, bytes: usize, task: &mut Context<'_>) -> bool {
-        let before = std::mem::replace(&mut self.charged, bytes);
-        let Some(memory) = self.memory.as_ref().filter(|_| bytes > 0 || before > 0) else { return true };
-        if bytes > before {
-            return memory.take(bytes - before).is_ok() && memory.poll_call(task).is_pending();
-        }
-        memory.give_back(before - bytes);
-        bytes == 0 || memory.poll_call(task).is_pending()
-    }
 }
 
 /// A point in a body.

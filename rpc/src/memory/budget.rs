@@ -55,7 +55,8 @@ pub(crate) struct MemoryAccount {
 pub(crate) struct NoMemory;
 
 impl MemoryBudget {
-    pub(super) fn new(bytes_max: usize) -> MemoryBudget {
+    /// An empty budget of `bytes_max` bytes.
+    pub(crate) fn new(bytes_max: usize) -> MemoryBudget {
         MemoryBudget { bytes_max, takers: Mutex::default(), refusals: AtomicU64::new(0) }
     }
 

@@ -93,6 +93,13 @@ pub(crate) fn no_memory() -> Status {
     Status::resource_exhausted("sternpost: there is no memory left for this request")
 }
 
+/// The open calls of a connection have used up its share of the memory. The call was not begun.
+pub(crate) fn too_many_open_calls() -> Status {
+    Status::resource_exhausted(
+        "sternpost: this connection has too many open calls for the server's memory: end some, or give the server more memory",
+    )
+}
+
 /// A request that writes and asks for more than an answer may hold. Nothing was written.
 pub(crate) fn answer_too_large(limit: usize) -> Status {
     Status::resource_exhausted(format!("sternpost: the answer of a request that writes may take {limit} bytes"))

@@ -22,7 +22,8 @@ const CODES: [(usize, &str); 8] = [
     (12, "#>"),
     (13, "\0$@[]~"),
 ];
-const AUTHORITIES: [&str; 7] = [
+const AUTHORITIES: [&str; 8] = [
+    "",
     "localhost:2379",
     "127.0.0.1:2379,127.0.0.1:22379",
     "[::1]:2379,[::1]:22379",
@@ -72,6 +73,9 @@ impl Encoder {
     }
 
     fn header(&mut self, name: &'static str, static_number: usize, value: &str) -> Vec<u8> {
+        if (name, value) == (":authority", "") && self.rng.chance(20) {
+            return integer(0x80, 7, static_number);
+        }
         if let Some(age) = self.table.iter().position(|entry| entry.0 == name && entry.1 == value)
             && self.rng.chance(70)
         {

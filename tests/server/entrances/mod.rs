@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "a test that panics has failed")]
 
 mod authority;
+mod open_calls;
 mod sockets;
 mod strangers;
 mod unread;

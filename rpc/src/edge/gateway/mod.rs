@@ -145,7 +145,7 @@ fn error_json(status: &Status, in_stream: bool) -> String {
     if in_stream { format!("{{\"error\":{error}}}\n") } else { error.to_string() }
 }
 
-fn refusal(status: &Status, in_stream: bool) -> Response {
+pub(super) fn refusal(status: &Status, in_stream: bool) -> Response {
     (status::http_status(status), json_response(error_json(status, in_stream).into())).into_response()
 }
 

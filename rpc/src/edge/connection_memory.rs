@@ -1,0 +1,172 @@
+//! Charges the memory that the HTTP library holds for a connection: long heads, unread bodies, and calls that their own budget does not cover.
+//!
+//! These bytes cannot be released one by one, so a connection that a budget refuses is closed.
+
+use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::task::{Context, Poll, ready};
+
+use axum::body::Body;
+use bytes::Bytes;
+use http::{Request, Version};
+use http_body::{Body as HttpBody, Frame, SizeHint};
+use hyper::body::Incoming;
+
+use super::authority::TolerantReader;
+use super::connection_slots::Occupant;
+use super::front::ConnectionAccounts;
+use crate::memory::{MemoryAccount, MemoryBudget};
+
+/// The memory of a connection that each budget ignores.
+const FREE_BYTES: usize = 64 << 10;
+/// The smallest budget of unread bodies.
+const BODY_BUDGET_BYTES_MIN: usize = 64 << 20;
+
+/// The budget for bodies that wait behind unread replies: 25 % of that of `requests`. It is separate, so that heavy requests close no connection.
+pub(super) fn body_budget(requests: &MemoryBudget) -> Arc<MemoryBudget> {
+    Arc::new(MemoryBudget::new((requests.bytes().0 / 4).max(BODY_BUDGET_BYTES_MIN)))
+}
+
+/// Measures the input that the HTTP library holds. Delivered bodies are charged by their readers.
+#[derive(Debug, Default)]
+pub(super) struct InputMeter {
+    head_bytes_max: usize,
+    /// The bytes read since the library last delivered a head or a piece of a body.
+    undelivered: AtomicUsize,
+    /// The library keeps the buffer of a finished head.
+    longest_head: AtomicUsize,
+    /// The bytes of an HTTP/2 head that the library has begun to read.
+    unfinished_head: AtomicUsize,
+    /// The bytes of HTTP/2 bodies that were read and not delivered. The library discards some silently, so this may be too high.
+    unread_bodies: AtomicUsize,
+    is_http1: AtomicBool,
+}
+
+impl InputMeter {
+    pub(super) fn new(head_bytes_max: usize) -> InputMeter {
+        InputMeter { head_bytes_max, ..InputMeter::default() }
+    }
+
+    /// Records that `reader` has read `bytes` from the socket.
+    pub(super) fn add(&self, bytes: usize, reader: &mut TolerantReader) {
+        self.unfinished_head.store(reader.unfinished_head_bytes(), Ordering::Relaxed);
+        self.unread_bodies.fetch_add(reader.take_body_bytes(), Ordering::Relaxed);
+        self.undelivered.fetch_add(bytes, Ordering::Relaxed);
+    }
+
+    /// Records the head of `request`, and later the pieces of its body.
+    pub(super) fn follow(self: &Arc<Self>, request: Request<Incoming>) -> Request<Body> {
+        self.undelivered.store(0, Ordering::Relaxed);
+        self.is_http1.store(request.version() < Version::HTTP_2, Ordering::Relaxed);
+        let target_bytes = request.uri().path_and_query().map_or(0, |target| target.as_str().len());
+        let header_bytes: usize = request.headers().iter().map(|(name, value)| name.as_str().len() + value.len()).sum();
+        self.longest_head.fetch_max(target_bytes + header_bytes, Ordering::Relaxed);
+        request.map(|body| Body::new(MeteredBody { body, input: Arc::clone(self) }))
+    }
+
+    fn delivered(&self, body_bytes: usize) {
+        self.undelivered.store(0, Ordering::Relaxed);
+        let unread = self.unread_bodies.load(Ordering::Relaxed);
+        self.unread_bodies.store(unread.saturating_sub(body_bytes), Ordering::Relaxed);
+    }
+
+    fn is_http1(&self) -> bool {
+        self.is_http1.load(Ordering::Relaxed)
+    }
+
+    /// The memory of heads. With `input_is_head`, all undelivered input counts as one, although it may be a body or pings.
+    fn held_bytes(&self, input_is_head: bool) -> usize {
+        let unfinished = if input_is_head { &self.undelivered } else { &self.unfinished_head };
+        let head_bytes = unfinished.load(Ordering::Relaxed).max(self.longest_head.load(Ordering::Relaxed));
+        // A buffer grows by doubling.
+        head_bytes.min(self.head_bytes_max) * 2
+    }
+}
+
+/// A request body that tells the meter of each delivered piece.
+struct MeteredBody {
+    body: Incoming,
+    input: Arc<InputMeter>,
+}
+
+impl HttpBody for MeteredBody {
+    type Data = Bytes;
+    type Error = hyper::Error;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        task: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, hyper::Error>>> {
+        let polled = ready!(Pin::new(&mut self.body).poll_frame(task));
+        let data = polled.as_ref().and_then(|frame| frame.as_ref().ok()?.data_ref());
+        self.input.delivered(data.map_or(0, Bytes::len));
+        Poll::Ready(polled)
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.body.size_hint()
+    }
+}
+
+/// The memory of one connection.
+pub(super) struct ConnectionMemory {
+    /// In the budget of requests.
+    heads_and_calls: ConnectionCharge,
+    bodies: ConnectionCharge,
+    input: Arc<InputMeter>,
+    accounts: ConnectionAccounts,
+}
+
+impl ConnectionMemory {
+    pub(super) fn new(accounts: ConnectionAccounts, input: Arc<InputMeter>) -> ConnectionMemory {
+        let heads_and_calls = ConnectionCharge { memory: accounts.requests.open(), bytes: 0 };
+        let bodies = ConnectionCharge { memory: accounts.bodies.open(), bytes: 0 };
+        ConnectionMemory { heads_and_calls, bodies, input, accounts }
+    }
+
+    /// Updates the charges. False if a budget refuses one or calls its memory back.
+    pub(super) fn fits(&mut self, from: &Occupant, task: &mut Context<'_>) -> bool {
+        let ConnectionAccounts { calls, unsent, .. } = &self.accounts;
+        // A stranger must not use up the budget of calls, which takes nothing back.
+        let call_bytes = if from.is_known() { calls.charge() } else { calls.bytes() };
+        // Between two requests of HTTP/1, all input belongs to the next head.
+        let input_is_head = !from.is_known() || self.input.is_http1() && calls.bytes() == 0;
+        // A stream stops reading its body while its reply waits. If no reply waits, the rest of the count is discarded bytes.
+        if unsent.is_empty() {
+            self.input.unread_bodies.store(0, Ordering::Relaxed);
+        }
+        self.heads_and_calls.set(call_bytes + self.input.held_bytes(input_is_head), task)
+            && self.bodies.set(self.input.unread_bodies.load(Ordering::Relaxed), task)
+    }
+
+    /// Like `fits`, after an upgrade to a websocket. That has its own accounts, but keeps the head of the upgrade.
+    pub(super) fn head_fits(&mut self, task: &mut Context<'_>) -> bool {
+        self.heads_and_calls.set(self.input.held_bytes(false), task)
+    }
+}
+
+/// An account that follows a changing number of bytes.
+struct ConnectionCharge {
+    memory: MemoryAccount,
+    bytes: usize,
+}
+
+impl ConnectionCharge {
+    /// False if the budget refuses the bytes or calls them back.
+    fn set(&mut self, bytes: usize, task: &mut Context<'_>) -> bool {
+        let bytes = bytes.saturating_sub(FREE_BYTES);
+        let before = std::mem::replace(&mut self.bytes, bytes);
+        if bytes > before && self.memory.take(bytes - before).is_err() {
+            return false;
+        }
+        if bytes < before {
+            self.memory.give_back(before - bytes);
+        }
+        bytes == 0 || self.memory.poll_call(task).is_pending()
+    }
+}
