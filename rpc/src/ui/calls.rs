@@ -277,3 +277,46 @@ fn preview(plan: &mut UndoPlan, now: i64, veiled: bool) -> Result<Value, PastErr
     let warnings: Value = plan.warnings.iter().map(|(_, text)| text.as_str()).chain(admission).collect();
     Ok(json!({"shown": now, "line": step.line(), "fields": fields(&step.fields(), veiled), "warnings": warnings}))
 }
+
+#[cfg(test)]
+mod tests {
+    use std::convert::Infallible;
+    use std::sync::mpsc;
+    use std::thread;
+
+    use tonic::body::Body;
+    use tonic::server::Grpc;
+    use tower::service_fn;
+
+    use super::*;
+    use crate::memory::Memory;
+    use crate::wire::codec::EtcdCodec;
+
+    /// The answers of a server without keys.
+    async fn answer_nothing(call: http::Request<Body>) -> Result<http::Response<Body>, Infallible> {
+        if !call.uri().path().ends_with("/Resolve") {
+            return Ok(Status::ok("").into_http());
+        }
+        let resolve =
+            |_: tonic::Request<pb::ResolveRequest>| async { Ok(tonic::Response::new(pb::ResolveResponse::default())) };
+        Ok(Grpc::new(EtcdCodec::default()).unary(service_fn(resolve), call).await)
+    }
+
+    /// The test's runtime has one thread, which stands for those that serve clients.
+    #[tokio::test]
+    async fn a_restore_is_planned_off_the_serving_threads() {
+        let (planner, planners) = mpsc::channel();
+        let client = PastClient::new(service_fn(move |call: http::Request<Body>| {
+            // The plan compares the differences where it asks for them.
+            if call.uri().path().ends_with("/Differences") {
+                planner.send(thread::current().id()).expect("the test waits");
+            }
+            answer_nothing(call)
+        }));
+        let budget = Memory::of(64 << 20).requests;
+        let turn = PageTurn::wait(&budget, &budget.open()).await.expect("a turn");
+        let refusal = restore(client, turn, false, "a".into(), 1, None).await.expect_err("there is no key");
+        assert_eq!(refusal.to_string(), "restoring this version would change nothing");
+        assert_ne!(planners.try_recv().expect("a plan was made"), thread::current().id());
+    }
+}

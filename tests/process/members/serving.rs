@@ -112,3 +112,18 @@ async fn members_with_their_own_certificates_compare_their_keys() {
     fleet.put(0, "a", "1").await;
     fleet.servers[1].await_line("compared the keys revision=2 members=3").await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_command_passes_over_an_endpoint_without_a_leader() {
+    let mut fleet = Fleet::found("http", &[]).await;
+    fleet.put(0, "/a", "of the members").await;
+    fleet.servers[1].kill();
+    fleet.servers[2].kill();
+    let leaderless = fleet.servers[0].url();
+    Metrics::reach(&leaderless, "etcd_server_has_leader", 0.0).await;
+    // A single node stands in for the members that have a majority.
+    let sound = kit::support::server::Server::start(&[]).await;
+    Client::connect([sound.url()], None).await.unwrap().put("/a", "of the node", None).await.unwrap();
+    let shown = tokio::task::block_in_place(|| sound.run(&format!("show /a -o raw --endpoints {leaderless}")));
+    assert_eq!(shown.unwrap(), "of the node");
+}

@@ -1,5 +1,8 @@
 //! The history of many versions and of deep objects, and units in flags and commands.
 
+use std::io::{BufRead, BufReader};
+use std::process::Stdio;
+
 use etcd_client::{Client, Txn, TxnOp};
 use kit::support::server::Server;
 
@@ -38,6 +41,31 @@ async fn an_undo_of_a_deep_object_keeps_the_living_uid_and_raises_the_generation
     client.put(key, widget("new", 5, 2), None).await.unwrap();
     server.run(&format!("undo {key} --to 2 --changed --yes")).unwrap();
     assert_eq!(client.get(key, None).await.unwrap().kvs()[0].value_str().unwrap(), widget("new", 6, 1));
+}
+
+#[tokio::test]
+async fn the_plan_of_an_undo_does_not_hold_the_changed_fields_of_all_keys() {
+    const KEYS: usize = 40;
+    let (server, mut client) = connected().await;
+    for leaf in [0, 1] {
+        // Each of 100 fields has the long name in its path: 6 MB of changes from 60 KB.
+        let fields: Vec<String> = (0..100).map(|nth| format!(r#""{nth}":{leaf}"#)).collect();
+        let value = format!(r#"{{"{}":{{{}}}}}"#, "k".repeat(60_000), fields.join(","));
+        for nth in 0..KEYS {
+            client.put(format!("/app/{nth}"), value.clone(), None).await.unwrap();
+        }
+    }
+    let line = format!("undo --prefix /app/ --changed --dry-run --to {}", 1 + KEYS);
+    let mut undo = server.client_command(&line).stdout(Stdio::piped()).spawn().unwrap();
+    // The plan is complete before its heading is printed. The command then waits for this pipe.
+    let mut output = BufReader::new(undo.stdout.take().unwrap()).lines();
+    assert!(output.next().unwrap().unwrap().starts_with("as of "));
+    let status = std::fs::read_to_string(format!("/proc/{}/status", undo.id())).unwrap();
+    undo.kill().unwrap();
+    undo.wait().unwrap();
+    let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).unwrap();
+    let peak_kib: usize = peak.trim_end_matches("kB").trim().parse().unwrap();
+    assert!(peak_kib < 120 << 10, "{peak_kib} KiB");
 }
 
 #[tokio::test]
