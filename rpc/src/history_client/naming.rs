@@ -100,7 +100,8 @@ impl TypedName<'_> {
         let hint = elsewhere.map(|name| format!("; try -n {name}")).unwrap_or_default();
         match found.as_slice() {
             [key] => Ok(KeySelection::key(registry.clone(), key.clone())),
-            [] if self.may_have_vanished => {
+            // Without `-n`, the user more likely means the object of that name in another namespace.
+            [] if self.may_have_vanished && (self.namespace.is_some() || elsewhere.is_none()) => {
                 let key = match (KubeRegistry::folder_of(kind), self.may_be_key()) {
                     (None, true) => self.word.to_owned().into(),
                     (folder, _) => {

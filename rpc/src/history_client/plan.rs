@@ -293,10 +293,8 @@ impl UndoPlan {
             return Ok(revision);
         }
         Err(format!(
-            "too large for a guarded write: {}; raise the server's --max-request-bytes, or write it unguarded with \
-             `sternpost show KEY --at {} -o raw | etcdctl put KEY`",
-            escaped_line(self.too_large.join(&b", "[..])),
-            self.to
+            "too large for a guarded write: {}; raise the server's --max-request-bytes",
+            escaped_line(self.too_large.join(&b", "[..]))
         )
         .into())
     }

@@ -3,7 +3,7 @@
 use std::io::{BufRead, BufReader, Read, Write};
 use std::process::Stdio;
 
-use etcd_client::{Client, CompactionOptions, DeleteOptions, GetOptions, Txn, TxnOp};
+use etcd_client::{Client, CompactionOptions, Compare, CompareOp, DeleteOptions, GetOptions, Txn, TxnOp};
 use kit::support::server::Server;
 
 use super::users::guarded;
@@ -517,7 +517,43 @@ async fn forget_erases_a_key_without_a_history_however_it_is_named() {
         let server = Server::start(&["--history-retention=0"]).await;
         let mut client = Client::connect([server.url()], None).await.unwrap();
         write_and_compact(&mut client, &[&format!("{key}=hunter1"), key, "x=y"]).await;
-        check_fails(&server, &format!("forget {words}"), &format!("{key} has no history; if it ever had a value, no"));
+        let has_value = || {
+            let mut grep = std::process::Command::new("grep");
+            grep.args(["-rqa", "hunter1"]).arg(server.data()).status().unwrap().success()
+        };
+        assert!(has_value());
+        let said = server.run(&format!("forget {words}")).unwrap();
+        assert!(said.starts_with(&format!("{key} is not in the history")), "{said}");
+        assert!(!has_value());
+    }
+}
+
+#[tokio::test]
+async fn forget_without_a_namespace_does_not_pass_over_an_object_in_another() {
+    let (server, mut client) = connected().await;
+    write(&mut client, &["/registry/secrets/shop/db=hunter1", "/registry/secrets/shop/db=hunter2"]).await;
+    check_fails(&server, "forget secret/db", "try -n shop");
+}
+
+#[tokio::test]
+async fn undo_restores_the_largest_value_that_a_put_can_store() {
+    let server = Server::start(&["--max-request-bytes=2000"]).await;
+    let mut client = Client::connect([server.url()], None).await.unwrap();
+    let key = "/a-key-that-the-guard-repeats";
+    let mut value = vec![b'x'; 2000];
+    while client.put(key, value.clone(), None).await.is_err() {
+        value.pop();
+    }
+    let plain = Txn::new().when([Compare::mod_revision(key, CompareOp::Equal, 2)]).and_then([TxnOp::put(
+        key,
+        value.clone(),
+        None,
+    )]);
+    assert_eq!(refused(client.txn(plain).await).1, "etcdserver: request is too large");
+    for change in [key, &format!("{key}=other")] {
+        write(&mut client, &[change]).await;
+        server.run(&format!("undo {key} --to 2 --changed --yes")).unwrap();
+        assert_eq!(client.get(key, None).await.unwrap().kvs()[0].value(), value);
     }
 }
 

@@ -25,11 +25,8 @@ pub(crate) fn run(matches: &ArgMatches) -> Result<String, String> {
             (true, 0) => format!("forgot the old versions of {label}"),
             (true, to) => format!("forgot the old versions of {label}; compacted the store to revision {to} for that"),
             _ if inquiry.selection.is_known(&inquiry.client).await? => format!("{label} has no old versions"),
-            // Most likely a typing error. But a key that was deleted and compacted looks the same.
-            _ if reply.erased => {
-                return Err(format!("{label} has no history; if it ever had a value, no file has it any more").into());
-            }
-            _ => format!("{label} has no history"),
+            // A key that was deleted and compacted looks like a typing error, but files may have had its values.
+            _ => format!("{label} is not in the history (it was compacted away, or is misspelt)"),
         };
         if !reply.erased {
             return Err(format!(
@@ -38,6 +35,6 @@ pub(crate) fn run(matches: &ArgMatches) -> Result<String, String> {
             )
             .into());
         }
-        print(format_args!("{outcome}; no file has an old value any more"))
+        print(format_args!("{outcome}; no file has an old value of it any more"))
     })
 }

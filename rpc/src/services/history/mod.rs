@@ -2,6 +2,7 @@
 
 mod level;
 mod pieces;
+mod undo_size;
 
 use std::sync::Arc;
 
@@ -19,6 +20,7 @@ use crate::wire::pb::sternpost::v1::history_server::History;
 use crate::wire::pb::sternpost::v1::resolve_request::When;
 use crate::wire::status;
 use pieces::{ChangePieces, KeyFilter, KeyWalk, VersionWalk, WalkKind};
+pub(super) use undo_size::txn_size;
 
 type ChangeStream = BoxStream<'static, Result<pb::Changes, Status>>;
 
