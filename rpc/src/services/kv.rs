@@ -162,8 +162,8 @@ impl Kv for KvService {
     async fn txn(&self, request: Request<pb::TxnRequest>) -> Result<Response<pb::TxnResponse>, Status> {
         let undo = UndoLine::of(&request);
         let caller = caller(&request);
+        let size = super::history::txn_size(&request);
         let request = request.into_inner();
-        let size = Envelope::Txn.size(&request);
         let serializable = is_serializable(&request);
         let txn = convert::txn(request, self.context.config.max_txn_ops).map_err(|error| status::of(&error))?;
         if txn.is_read_only() {
