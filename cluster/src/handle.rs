@@ -5,9 +5,10 @@
 
 use std::fmt;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use storage::log::{Colleagues, ReadIndex, Standing};
 use storage::{Error, MemberId, Position};
 use tokio::sync::{mpsc, oneshot, watch};
@@ -34,6 +35,8 @@ struct NodeSeat {
     node: Mutex<Option<(RaftNode, ThreadSurroundings)>>,
     /// Inputs that the thread has yet to handle. No other input overtakes them.
     queued: AtomicUsize,
+    /// Inputs that found the queue full and must not be lost. The thread takes them with its next batch.
+    overflow: Mutex<Vec<NodeInput>>,
 }
 
 /// The part that the thread and the handles share.
@@ -76,7 +79,8 @@ impl ClusterHandle {
         let (inputs, received) = mpsc::channel(INPUTS_MAX);
         let told = Arc::new(Told { store, view, departure: watch::Sender::new(None), wake: OnceLock::new() });
         let around = ThreadSurroundings { told: Arc::clone(&told), send: Box::new(send), committed: Position(0) };
-        let seat = Arc::new(NodeSeat { node: Mutex::new(Some((node, around))), queued: AtomicUsize::new(0) });
+        let node = Mutex::new(Some((node, around)));
+        let seat = Arc::new(NodeSeat { node, queued: AtomicUsize::new(0), overflow: Mutex::default() });
         let of_thread = Arc::clone(&seat);
         let work = move || run(&of_thread, received);
         std::thread::Builder::new()
@@ -131,11 +135,37 @@ impl ClusterHandle {
     }
 
     /// Keeps the log from the committed position on, until a member that fetches the state has caught up.
+    /// [`ClusterHandle::begin_transfer`] also lets go of it if the transfer fails.
     pub async fn hold_for(&self, id: MemberId) {
         self.give(NodeInput::HoldFor(id)).await;
     }
 
-    async fn give(&self, input: NodeInput) {
+    /// Gives log and database file up for good, keeps term and vote, and ends the member as [`Departure::Behind`]. Every
+    /// later start needs the state of another member. The only voter ends as [`Departure::Failed`] instead.
+    pub fn start_over(&self, reason: impl Into<String>) {
+        self.give_surely(NodeInput::StartOver(reason.into()));
+    }
+
+    /// True while the volume has no room for the log. The view shows no leader meanwhile.
+    pub fn is_out_of_room(&self) -> bool {
+        self.told.store.is_out_of_room()
+    }
+
+    /// Frees the log's tail, its holds included, on a volume on which the database file has no room. Members that lag
+    /// have to fetch the state then. A log without room does this by itself.
+    pub fn shed_log(&self) {
+        self.give_surely(NodeInput::ShedLog);
+    }
+
+    /// As `give`, without waiting. For rare inputs only.
+    pub(crate) fn give_surely(&self, input: NodeInput) {
+        match self.inputs.try_reserve() {
+            Ok(place) => self.enqueue(place, input),
+            Err(_) => self.seat.overflow.lock().push(input),
+        }
+    }
+
+    pub(crate) async fn give(&self, input: NodeInput) {
         // `departed` tells why the thread is gone.
         if let Some(input) = self.try_here(input)
             && let Ok(place) = self.inputs.reserve().await
@@ -151,7 +181,7 @@ impl ClusterHandle {
 
     /// Handles an input without blocking, or returns it.
     fn try_here(&self, input: NodeInput) -> Option<NodeInput> {
-        let Ok(mut seated) = self.seat.node.try_lock() else { return Some(input) };
+        let Some(mut seated) = self.seat.node.try_lock() else { return Some(input) };
         let is_idle = self.seat.queued.load(Ordering::SeqCst) == 0;
         if !is_idle || !seated.as_ref().is_some_and(|(node, _)| node.needs_no_disk(&input)) {
             return Some(input);
@@ -177,11 +207,12 @@ fn work_on(seated: &mut Option<(RaftNode, ThreadSurroundings)>, inputs: impl Int
 fn run(seat: &NodeSeat, mut inputs: mpsc::Receiver<NodeInput>) {
     let mut batch = Vec::new();
     loop {
-        let mut seated = seat.node.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut seated = seat.node.lock();
         seat.queued.fetch_sub(batch.len(), Ordering::SeqCst);
         // The time that this member hung is no silence of the others.
         let mut ticked = false;
         batch.retain(|input| !matches!(input, NodeInput::Tick) || !std::mem::replace(&mut ticked, true));
+        batch.append(&mut seat.overflow.lock());
         work_on(&mut seated, batch.drain(..));
         let has_ended = seated.is_none();
         drop(seated);

@@ -18,6 +18,7 @@ mod store;
 mod table;
 #[cfg(test)]
 mod tests;
+mod transfer;
 
 pub use encoding::{PacketReader, packet};
 pub use handle::ClusterHandle;
@@ -28,3 +29,4 @@ pub use shared_log::SharedLog;
 pub use stopped_log::StoppedLog;
 pub use store::RaftStore;
 pub use table::{ChangeRefusal, LOG_VERSION, MemberChange, MemberRow, MemberTable, Publication};
+pub use transfer::StateTransfer;

@@ -55,6 +55,12 @@ impl PeerMessage {
         self.entries.iter().map(|entry| entry.content.len()).sum()
     }
 
+    /// True for a proposal or an append, even an empty one. These belong on one connection, in their order. All other
+    /// messages are small, may overtake them, and should not wait for them.
+    pub fn belongs_with_entries(&self) -> bool {
+        matches!(KINDS.get(self.kind), Some(MessageType::MsgPropose | MessageType::MsgAppend))
+    }
+
     /// True if the message brings a receiver in this term neither entries nor a vote, and sends it back to no old entry.
     pub(crate) fn adds_nothing(&self, term: u64) -> bool {
         use MessageType::*;
@@ -75,6 +81,9 @@ impl PeerMessage {
         let is_sound = match msg_type {
             MessageType::MsgPropose | MessageType::MsgReadIndex => {
                 term == 0 && matches!(&entries[..], [one] if !one.is_table)
+            }
+            MessageType::MsgAppend => {
+                term > 0 && entries.iter().zip(1..).all(|(entry, nth)| index.checked_add(nth) == Some(entry.index))
             }
             _ => term > 0,
         };

@@ -2,15 +2,12 @@
 //!
 //! A frame is atomic and ends with the hard state. Nothing is ever cut: an entry replaces those from its index on.
 
-use std::time::Duration;
-
 use bytes::Bytes;
 use raft::prelude::{Entry, EntryType};
 use serde::{Deserialize, Serialize};
 use storage::log::frame::{Frame, FrameBuffer, FrameHeader, MAX_FRAME_LEN};
 use storage::log::{AppendError, LocalLog, Log};
 use storage::{Digest, Error, Position};
-use tracing::warn;
 
 use crate::encoding::{decode, encode};
 use crate::table::MemberTable;
@@ -19,8 +16,8 @@ use crate::table::MemberTable;
 const FORMAT: u8 = 1;
 /// The bytes of frames that are read at once.
 const READ_BYTES: usize = 1 << 20;
-/// The pause between two tries on a full disk.
-const FULL_PAUSE: Duration = Duration::from_millis(100);
+/// The room that stays free in the last file, for the point that lets a full log shrink.
+const RESERVE_BYTES: usize = 4096;
 pub(crate) const PLACE: &str = "the log of this member";
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -29,6 +26,15 @@ pub(crate) enum RaftRecord {
     Hard(HardRecord),
     /// The entries up to the point are gone. The later ones stay if the flag is true.
     Point(LogPoint, bool),
+    /// From `true` to `false`, the entries and the database file are known to be wrong.
+    Disowned(bool),
+}
+
+/// Whether a write may take the last room in the files.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Reserve {
+    Kept,
+    Used,
 }
 
 /// An entry: a frame, a table of members, or nothing at the start of a term.
@@ -93,36 +99,46 @@ impl From<Entry> for LogEntry {
 pub(crate) struct RecordLog {
     pub(crate) log: LocalLog,
     digest: Digest,
+    /// The length of the last frame for which there was no room.
+    refused_bytes: usize,
 }
 
 impl RecordLog {
     pub(crate) fn new(log: LocalLog) -> RecordLog {
-        RecordLog { digest: log.recovery().digest, log }
+        RecordLog { digest: log.recovery().digest, log, refused_bytes: 0 }
     }
 
-    /// Writes and syncs one frame. On a full disk it waits: to the others, the member is down meanwhile.
-    pub(crate) fn write(&mut self, records: &[RaftRecord]) -> Result<Position, Error> {
+    /// Writes and syncs one frame. After `NoSpace` nothing of it is written.
+    pub(crate) fn write(&mut self, records: &[RaftRecord], reserve: Reserve) -> Result<Position, Error> {
         let mut frame = FrameBuffer::new(&FrameHeader::of_term(0));
         records.iter().for_each(|record| frame.push(FORMAT, |out| encode(record, out)));
-        let append = if frame.len() > MAX_FRAME_LEN { Log::append_large } else { Log::append };
-        let mut warned = false;
-        loop {
-            match append(&mut self.log, &mut frame, self.digest) {
-                Ok(place) => {
-                    self.digest = self.digest.chain(frame.bytes());
-                    return Ok(place);
-                }
-                Err(AppendError::Full) => {
-                    if !std::mem::replace(&mut warned, true) {
-                        warn!("no space for the log: this member waits until the volume has room");
-                    }
-                    std::thread::sleep(FULL_PAUSE);
-                }
-                Err(AppendError::TooLarge { size, limit }) => return Err(Error::RequestTooLarge { size, limit }),
-                Err(AppendError::Unknown) => return Err(Error::OutcomeUnknown),
-                Err(AppendError::Final(error)) => return Err(error),
-            }
+        if reserve == Reserve::Kept {
+            self.make_room(frame.len()).inspect_err(|_| self.refused_bytes = frame.len())?;
         }
+        let append = if frame.len() > MAX_FRAME_LEN { Log::append_large } else { Log::append };
+        let place = append(&mut self.log, &mut frame, self.digest).map_err(plain_error)?;
+        self.digest = self.digest.chain(frame.bytes());
+        Ok(place)
+    }
+
+    /// Errors: `NoSpace` if the frame that was refused last would be refused again.
+    pub(crate) fn make_room_for_refused(&mut self) -> Result<(), Error> {
+        self.make_room(self.refused_bytes)
+    }
+
+    fn make_room(&mut self, frame_bytes: usize) -> Result<(), Error> {
+        self.log.make_room(frame_bytes + RESERVE_BYTES, self.digest).map_err(plain_error)
+    }
+
+    pub(crate) fn free_spares(&mut self) -> Result<(), Error> {
+        while self.log.release(Position(0), self.digest)? {}
+        Ok(())
+    }
+
+    /// True if a whole file lies before a frame; `None` stands for the next frame.
+    pub(crate) fn has_file_before(&self, place: Option<Position>) -> bool {
+        let start_of_its_file = self.log.digest_near(place.unwrap_or(self.log.end()));
+        start_of_its_file.is_some_and(|(start, _)| start > self.log.first())
     }
 
     /// As `Log::erase`.
@@ -143,5 +159,14 @@ impl RecordLog {
             }
         }
         Ok(records)
+    }
+}
+
+fn plain_error(error: AppendError) -> Error {
+    match error {
+        AppendError::Full => Error::NoSpace,
+        AppendError::TooLarge { size, limit } => Error::RequestTooLarge { size, limit },
+        AppendError::Unknown => Error::OutcomeUnknown,
+        AppendError::Final(error) => error,
     }
 }

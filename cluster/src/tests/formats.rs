@@ -25,8 +25,9 @@ fn the_bytes_of_records_are_fixed() {
     encode(&RaftRecord::Entry(entry(7)), &mut bytes);
     encode(&RaftRecord::Hard(HardRecord { term: 3, vote: 4, commit: 5, starts: 6 }), &mut bytes);
     encode(&RaftRecord::Point(LogPoint { index: 7, term: 2, table }, true), &mut bytes);
+    encode(&RaftRecord::Disowned(true), &mut bytes);
     let point = [2, 7, 2, 1, 1, 2, 1, 1, 1, b'a', 0, 0, 2, 0, 0, 1, 1, b'n', 0, 9, 1, 0, 1];
-    assert_eq!(bytes, [&[0, 7, 2, 0, 1, b'x', 1, 3, 4, 5, 6][..], &point].concat());
+    assert_eq!(bytes, [&[0, 7, 2, 0, 1, b'x', 1, 3, 4, 5, 6][..], &point, &[3, 1]].concat());
 }
 
 #[test]

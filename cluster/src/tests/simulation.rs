@@ -1,4 +1,5 @@
-//! Random lives of clusters: loss, delay, copies, partitions, power cuts at writes and syncs, changes of members.
+//! Random lives of clusters: loss, delay, copies, partitions, power cuts at writes and syncs, full volumes, changes of
+//! members, members that give their data up.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -11,7 +12,7 @@ use storage::{LogId, MemberId, Position};
 use tokio::sync::oneshot;
 
 use super::network::{SimNetwork, SimPort};
-use crate::node::{NodeInput, RaftNode};
+use crate::node::{NodeInput, RaftNode, TransferStep};
 use crate::{Departure, MemberChange, MemberRow, MemberTable, NodeSettings, RaftStore};
 
 const ELECTION_TICKS: usize = 10;
@@ -33,6 +34,8 @@ struct SimCluster<'a> {
     /// The highest id that was started or asked for.
     last_id: u64,
     unstarted: Vec<MemberId>,
+    /// The disks of members that have given their data up, and have found no state yet.
+    disowned: BTreeMap<MemberId, SimFs>,
     network: SimNetwork,
     /// Each with the position that was committed when it began.
     reads: Vec<(u64, oneshot::Receiver<Position>)>,
@@ -79,9 +82,31 @@ impl SimCluster<'_> {
         let old = self.members.remove(&id).unwrap();
         let style = [CrashStyle::KeepNone, CrashStyle::KeepAll, CrashStyle::Sectors][self.random.below(3) as usize];
         let disk = old.disk.crash(style, self.random.next_u64());
+        // A start would wait for room.
+        disk.set_capacity(u64::MAX);
         let store = reopen(&disk);
+        if store.awaits_state() {
+            self.count("members that gave their data up");
+            return drop(self.disowned.insert(id, disk));
+        }
         let flushed = if fetches { self.fetch(&store, old.flushed) } else { old.flushed };
         self.start(id, (disk, store), flushed);
+    }
+
+    /// Offers each member that has given its data up the state of any other, however old.
+    fn offer_states(&mut self) {
+        for (id, disk) in std::mem::take(&mut self.disowned) {
+            let store = reopen(&disk);
+            let sender = self.anyone();
+            let sender = &self.members[&sender];
+            let point = sender.node.raw.store().point_at(Position(sender.applied));
+            if point.is_some_and(|point| store.go_on_from(point).is_ok()) {
+                let flushed = store.trimmed().0;
+                self.start(id, (disk, store), flushed);
+            } else {
+                self.disowned.insert(id, disk);
+            }
+        }
     }
 
     fn give(&mut self, id: MemberId, input: NodeInput) {
@@ -90,11 +115,20 @@ impl SimCluster<'_> {
         member.node.raw.raft.set_randomized_election_timeout(ELECTION_TICKS + self.random.below(5) as usize);
         let store = member.node.raw.store().clone();
         let mut port = SimPort { id, store, applied: &mut member.applied, network: &mut self.network };
+        let had_room = !port.store.is_out_of_room();
+        let starts_over = matches!(input, NodeInput::StartOver(_));
         let mut outcome = member.node.handle(input);
         if outcome.is_ok() && self.random.chance(80) {
             outcome = member.node.advance(&mut port);
         }
+        assert!(starts_over || outcome != Err(Departure::Behind) || !port.store.is_disowned(), "a false contradiction");
         match outcome {
+            Ok(()) if port.store.is_out_of_room() => {
+                assert_eq!(member.node.view.standing.leader, None, "a member without room looks alive");
+                if had_room {
+                    self.count("full volumes");
+                }
+            }
             Ok(()) => {}
             Err(Departure::Behind) => self.cut_power(id, true),
             Err(Departure::Removed) => {
@@ -102,7 +136,7 @@ impl SimCluster<'_> {
                 self.count("members removed");
             }
             Err(other) => {
-                assert!(member.disk.is_frozen(), "{other}");
+                assert!(member.disk.is_frozen() || starts_over, "{other}");
                 self.count("cuts within a write");
                 self.cut_power(id, false);
             }
@@ -141,6 +175,7 @@ impl SimCluster<'_> {
                 Err(_) => self.reads.push((before, read)),
             }
         }
+        self.offer_states();
         let is_added =
             |id: &MemberId| self.members.values().any(|member| member.node.view.table.members.contains_key(id));
         if let Some(number) = self.unstarted.iter().position(is_added) {
@@ -158,7 +193,7 @@ impl SimCluster<'_> {
         let (id, other) = (self.anyone(), self.anyone());
         let leader = self.members[&id].node.view.standing.leader.unwrap_or(id);
         let change = |of, change| NodeInput::Change(of, change, oneshot::channel().0);
-        match self.random.below(100) {
+        match self.random.below(107) {
             0..30 => {
                 let frame = self.random.next_u64().to_le_bytes().repeat(1 + self.random.below(80) as usize);
                 self.give(id, NodeInput::Propose(frame.into()));
@@ -200,14 +235,35 @@ impl SimCluster<'_> {
                 self.give(leader, change(MemberId(self.last_id), MemberChange::Add(row)));
             }
             96..98 => self.give(leader, change(other, MemberChange::Promote)),
-            _ => self.give(leader, change(other, MemberChange::Remove)),
+            98..100 => self.give(leader, change(other, MemberChange::Remove)),
+            100..102 => self.members[&id].disk.set_capacity(self.random.below(8) * SEGMENT_BYTES),
+            102..104 => self.members.values().for_each(|member| member.disk.set_capacity(u64::MAX)),
+            104 => self.give(id, NodeInput::ShedLog),
+            105 => {
+                let step =
+                    [TransferStep::Begun, TransferStep::Sent, TransferStep::Failed][self.random.below(3) as usize];
+                self.give(id, NodeInput::Transfer(other, step));
+            }
+            _ if self.may_start_over(id) => self.give(id, NodeInput::StartOver("its keys differ".into())),
+            _ => {}
         }
+    }
+
+    /// True if the others are a majority without this member, which may have to wait for their next commit.
+    fn may_start_over(&self, id: MemberId) -> bool {
+        let can_spare = |member: &SimMember| {
+            member.node.view.table.majority(|voter| voter != id && self.members.contains_key(&voter))
+        };
+        self.disowned.is_empty() && self.members.values().all(can_spare)
     }
 
     /// Once the trouble is over, every member applies a new frame.
     fn heal(&mut self) {
         self.network.cut.clear();
-        self.members.values().for_each(|member| member.disk.clear_faults());
+        for member in self.members.values() {
+            member.disk.clear_faults();
+            member.disk.set_capacity(u64::MAX);
+        }
         let before = self.network.last_committed();
         for _ in 0..600 {
             let table = &self.members.values().max_by_key(|member| member.applied).unwrap().node.view.table;
@@ -231,7 +287,8 @@ impl SimCluster<'_> {
 fn live(seed: u64, seen: &mut BTreeMap<&'static str, u64>) {
     let (mut random, (members, unstarted, network, reads)) = (Prng::new(seed), Default::default());
     let (last_id, trouble) = ([1, 3, 3, 3, 5][random.below(5) as usize], random.below(20));
-    let mut cluster = SimCluster { random, members, last_id, unstarted, network, reads, seen };
+    let mut cluster =
+        SimCluster { random, members, last_id, unstarted, disowned: BTreeMap::new(), network, reads, seen };
     let table = MemberTable::founding((1..=last_id).map(|id| (MemberId(id), Vec::new())));
     for id in table.voters() {
         let (disk, store) = new_store();
@@ -275,5 +332,5 @@ fn members_agree_and_remember_whatever_network_and_power_do() {
         }
     });
     println!("{seeds} clusters: {seen:?}");
-    assert!(seen.len() == 6 && seen.values().all(|count| *count >= seeds / 10), "{seen:?}");
+    assert!(seen.len() == 8 && seen.values().all(|count| *count >= seeds / 10), "{seen:?}");
 }

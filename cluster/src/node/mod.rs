@@ -1,17 +1,28 @@
 //! One member's raft: takes inputs, syncs what must be synced, and only then lets the messages go that depend on it.
 
-use std::collections::BTreeMap;
+mod changes;
+mod flow;
+mod history;
+mod holds;
+mod notes;
+mod proposals;
+mod room;
+
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use raft::prelude::{ConfChange, Entry, Message, MessageType};
+use raft::prelude::{Entry, Message, MessageType};
 use raft::{Config, RawNode, SnapshotStatus, StateRole};
 use storage::log::Standing;
 use storage::{Error, MemberId, Position};
 use tokio::sync::oneshot;
 
-use crate::encoding::encode;
+use self::changes::RollCall;
+use self::holds::LogHolds;
+pub(crate) use self::holds::TransferStep;
+use self::proposals::Proposals;
 use crate::message::PeerMessage;
 use crate::raft_lines;
 use crate::reads::PendingReads;
@@ -21,8 +32,6 @@ use crate::table::{ChangeRefusal, LOG_VERSION, MemberChange, MemberTable};
 
 /// Finer ticks make two members stand for election at the same moment less often.
 pub const TICKS_PER_HEARTBEAT: u32 = 4;
-/// The log stays so many election timeouts for a member that fetches the state: 30 minutes by default.
-const HOLD_ELECTIONS: usize = 1800;
 
 /// The settings of one member.
 #[derive(Clone, Copy, Debug)]
@@ -70,6 +79,11 @@ pub(crate) enum NodeInput {
     HandOver(Option<MemberId>),
     /// Keeps the log for a member that fetches the state.
     HoldFor(MemberId),
+    Transfer(MemberId, TransferStep),
+    /// Gives log and database file up, for this reason.
+    StartOver(String),
+    /// Frees the flushed part of the log, whoever may need it.
+    ShedLog,
 }
 
 /// The effects of a node beside its disk.
@@ -93,8 +107,40 @@ pub(crate) struct RaftNode {
     heard: BTreeMap<MemberId, usize>,
     /// Proposed tables, by index and term.
     changes: BTreeMap<(u64, u64), oneshot::Sender<ChangeOutcome>>,
-    /// For each member that fetches the state: the index from which the log stays, and until which tick.
-    holds: BTreeMap<MemberId, (u64, usize)>,
+    roll_call: Option<RollCall>,
+    /// Counts them.
+    roll_calls: u64,
+    holds: LogHolds,
+    proposals: Proposals,
+    /// The members that were asked since the last heartbeat whether their entries have arrived.
+    asked_for_arrival: BTreeSet<MemberId>,
+    /// True while the log has no room. `raw` is ahead of the files then, and must not be used.
+    is_silent: bool,
+}
+
+/// Raft as it starts from the files.
+fn new_raft(settings: NodeSettings, store: &RaftStore) -> Result<RawNode<RaftStore>, Departure> {
+    let config = Config {
+        id: settings.id.0,
+        applied: store.hard().commit,
+        heartbeat_tick: TICKS_PER_HEARTBEAT as usize,
+        election_tick: settings.election_ticks,
+        max_election_tick: settings.election_ticks * 3 / 2,
+        pre_vote: true,
+        check_quorum: true,
+        // No clock decides what a read sees.
+        read_only_option: raft::ReadOnlyOption::Safe,
+        max_size_per_msg: 1 << 20,
+        max_inflight_msgs: 64,
+        max_uncommitted_size: 64 << 20,
+        max_committed_size_per_ready: 16 << 20,
+        ..Config::default()
+    };
+    let mut raw = RawNode::new(&config, store.clone(), &raft_lines::logger())?;
+    if store.table().voters().eq([settings.id]) {
+        raw.campaign()?;
+    }
+    Ok(raw)
 }
 
 impl RaftNode {
@@ -102,51 +148,41 @@ impl RaftNode {
         let table = store.table();
         let hard = store.hard();
         check_table(&table, settings.id)?;
-        let config = Config {
-            id: settings.id.0,
-            applied: hard.commit,
-            heartbeat_tick: TICKS_PER_HEARTBEAT as usize,
-            election_tick: settings.election_ticks,
-            max_election_tick: settings.election_ticks * 3 / 2,
-            pre_vote: true,
-            check_quorum: true,
-            // No clock decides what a read sees.
-            read_only_option: raft::ReadOnlyOption::Safe,
-            max_size_per_msg: 1 << 20,
-            max_inflight_msgs: 64,
-            max_uncommitted_size: 64 << 20,
-            max_committed_size_per_ready: 16 << 20,
-            ..Config::default()
-        };
-        let mut raw = RawNode::new(&config, store.clone(), &raft_lines::logger())?;
-        if table.voters().eq([settings.id]) {
-            raw.campaign()?;
-        }
-        let view = ClusterView { standing: Standing { term: hard.term, leader: None }, table: Arc::new(table) };
-        let reads = PendingReads::new(settings.id, hard.starts);
-        let heard = Default::default();
-        let changes = Default::default();
-        let holds = Default::default();
-        Ok(RaftNode { raw, view, store, settings, reads, ticks: 0, confirmed: None, heard, changes, holds })
+        Ok(RaftNode {
+            raw: new_raft(settings, &store)?,
+            view: ClusterView { standing: Standing { term: hard.term, leader: None }, table: Arc::new(table) },
+            store,
+            settings,
+            reads: PendingReads::new(settings.id, hard.starts),
+            ticks: 0,
+            confirmed: None,
+            heard: BTreeMap::new(),
+            changes: BTreeMap::new(),
+            roll_call: None,
+            roll_calls: 0,
+            holds: LogHolds::default(),
+            proposals: Proposals::default(),
+            asked_for_arrival: BTreeSet::new(),
+            is_silent: false,
+        })
     }
 
     /// Takes an input. `advance` must follow, after one input or several.
     pub(crate) fn handle(&mut self, input: NodeInput) -> Result<(), Departure> {
+        if self.is_silent {
+            return self.handle_without_room(input);
+        }
         match input {
             NodeInput::Tick => self.tick()?,
             NodeInput::Message(from, message) => self.receive(from, message)?,
-            // The committer repeats a proposal that is dropped.
-            NodeInput::Propose(frame) => drop(self.raw.propose(Vec::new(), frame.into())),
+            NodeInput::Propose(frame) => self.propose(self.settings.id, frame),
             NodeInput::Read(reply) => self.reads.add(reply),
-            NodeInput::Change(id, change, reply) => match self.propose_change(id, &change) {
-                Ok(()) => drop(self.changes.insert((self.raw.raft.raft_log.last_index(), self.raw.raft.term), reply)),
-                Err(refusal) => drop(reply.send(Err(refusal))),
-            },
+            NodeInput::Change(id, change, reply) => self.ask_for_change(id, change, reply),
             NodeInput::HandOver(to) => self.hand_over(to),
-            NodeInput::HoldFor(id) => {
-                let until = self.ticks + HOLD_ELECTIONS * self.settings.election_ticks;
-                self.holds.insert(id, (self.store.committed().0, until));
-            }
+            NodeInput::HoldFor(id) => self.hold_for(id),
+            NodeInput::Transfer(id, step) => self.note_transfer(id, step),
+            NodeInput::StartOver(reason) => return Err(self.start_over(&reason)),
+            NodeInput::ShedLog => self.store.shed_for_others()?,
         }
         Ok(())
     }
@@ -162,6 +198,8 @@ impl RaftNode {
         };
         let unsent = raft.prs().iter().filter(|_| self.leads()).map(|(_, progress)| progress.next_idx);
         is_light
+            && !self.is_silent
+            && self.roll_call.is_none()
             && !self.raw.has_ready()
             && self.store.has_only_cached_frames(unsent.fold(raft.raft_log.applied + 1, u64::min))
     }
@@ -171,14 +209,13 @@ impl RaftNode {
         self.raw.tick();
         if self.ticks.is_multiple_of(TICKS_PER_HEARTBEAT as usize) {
             self.reads.ask_again();
+            self.asked_for_arrival.clear();
+            self.holds.next_turn();
+            self.call_the_roll();
         }
-        let mut holds = std::mem::take(&mut self.holds);
-        holds.retain(|id, (index, until)| {
-            let has_arrived = self.is_alive(*id) && self.matched(*id) > *index;
-            self.leads() && self.view.table.members.contains_key(id) && !has_arrived && self.ticks < *until
-        });
-        self.holds = holds;
-        let upto = self.holds.values().map(|(index, _)| *index).fold(self.raw.raft.raft_log.applied, u64::min);
+        self.proposals.expire(self.ticks);
+        self.tick_holds();
+        let upto = self.holds.limit(self.raw.raft.raft_log.applied);
         // A member that answers gets its entries first: without them it would have to fetch the state.
         let others = self.view.table.members.keys().filter(|id| self.leads() && self.is_alive(**id));
         self.store.drop_erased(others.map(|id| self.matched(*id)).fold(upto, u64::min))?;
@@ -189,34 +226,80 @@ impl RaftNode {
         let message = message.into_raft(from, self.settings.id).filter(|_| !self.view.table.removed.contains(&from));
         let Some(mut message) = message else { return Ok(()) };
         self.heard.insert(from, self.ticks);
-        let log = &self.raw.raft.raft_log;
         let is_current = message.term >= self.raw.raft.term;
+        let is_for_leader = self.leads() && message.term == self.raw.raft.term;
+        if is_current {
+            self.check_leader(&message)?;
+            self.take_notes(&message);
+        }
+        let log = &self.raw.raft.raft_log;
         match message.msg_type {
             // Passed on, they would lose their sender. The sender asks the new leader itself.
-            MessageType::MsgPropose | MessageType::MsgReadIndex if !self.leads() => return Ok(()),
-            MessageType::MsgReadIndex if !message.entries.iter().all(|name| self.reads.is_new(from, &name.data)) => {
-                return Ok(());
-            }
-            MessageType::MsgHeartbeat if is_current && message.commit > log.last_index() => {
-                return Err(Departure::Forgetful);
-            }
-            MessageType::MsgHeartbeat => self.confirmed = None,
+            MessageType::MsgPropose | MessageType::MsgReadIndex if !self.leads() => {}
+            MessageType::MsgPropose => self.take_proposal(message),
+            MessageType::MsgReadIndex if !message.entries.iter().all(|name| self.reads.is_new(from, &name.data)) => {}
+            MessageType::MsgRequestPreVote | MessageType::MsgRequestVote if self.is_odd_candidate(&message) => {}
+            MessageType::MsgHeartbeatResponse if is_for_leader => self.take_heartbeat_answer(message),
+            MessageType::MsgAppendResponse if is_for_leader && !message.reject => self.take_confirmation(message),
             MessageType::MsgSnapshot
                 if is_current && message.index > log.committed && !log.match_term(message.index, message.log_term) =>
             {
                 return Err(Departure::Behind);
             }
-            // This member has the place already, and says so as for an append of nothing.
-            MessageType::MsgSnapshot => message.msg_type = MessageType::MsgAppend,
+            // A member that has the place of a snapshot says so as for an append of nothing.
+            MessageType::MsgAppend | MessageType::MsgSnapshot => {
+                message.msg_type = MessageType::MsgAppend;
+                self.take_append(message);
+            }
+            // Raft refuses answers of members that it does not know.
+            _ => drop(self.raw.step(message)),
+        }
+        Ok(())
+    }
+
+    fn take_notes(&mut self, message: &Message) {
+        match message.msg_type {
+            MessageType::MsgAppend => self.proposals.note_leader(message),
+            MessageType::MsgHeartbeat => {
+                self.confirmed = None;
+                self.proposals.note_leader(message);
+                self.note_hold(message);
+            }
+            MessageType::MsgHeartbeatResponse => {
+                self.note_hold(message);
+                self.note_presence(message);
+            }
             _ => {}
         }
-        // Raft refuses answers of members that it does not know, and proposals that it cannot take now.
-        drop(self.raw.step(message));
-        Ok(())
+    }
+
+    fn add_notes(&self, message: &mut Message) {
+        match message.msg_type {
+            MessageType::MsgPropose => self.proposals.stamp(message, self.raw.raft.term),
+            MessageType::MsgAppend => notes::set_sent_at(message, self.ticks as u64),
+            MessageType::MsgHeartbeat => {
+                notes::set_sent_at(message, self.ticks as u64);
+                notes::set_committed_term(message, self.raw.raft.raft_log.term(message.commit).unwrap_or(0));
+                self.holds.name_one(message, self.leads());
+            }
+            MessageType::MsgHeartbeatResponse => self.holds.name_one(message, false),
+            _ => {}
+        }
     }
 
     /// Carries out everything that raft asks for.
     pub(crate) fn advance(&mut self, around: &mut impl Surroundings) -> Result<(), Departure> {
+        if self.is_silent {
+            return Ok(());
+        }
+        match self.work_off(around) {
+            Err(_) if self.store.is_out_of_room() => self.fall_silent(around),
+            outcome => outcome?,
+        }
+        Ok(())
+    }
+
+    fn work_off(&mut self, around: &mut impl Surroundings) -> Result<(), Departure> {
         loop {
             self.reads.question().into_iter().for_each(|name| self.raw.read_index(name));
             if !self.raw.has_ready() {
@@ -242,7 +325,7 @@ impl RaftNode {
             let hard = HardRecord { term: raft.term, vote: raft.vote, commit: raft.raft_log.committed, ..stored };
             // A leader sends while it syncs, unless its term is not durable: an only voter elects itself at once.
             if hard.term == stored.term && survivor.is_none() {
-                send(ready.take_messages(), around, &mut unreached);
+                self.send(ready.take_messages(), around, &mut unreached);
             }
             ready.read_states().iter().for_each(|read| self.reads.answered(&read.request_ctx, read.index));
             let mut committed = ready.take_committed_entries();
@@ -250,14 +333,17 @@ impl RaftNode {
             if ready.must_sync() || (survivor.is_some() && hard.commit > stored.commit) {
                 self.store.append(ready.take_entries().into_iter().map(LogEntry::from).collect(), hard)?;
             }
-            send(ready.take_messages(), around, &mut unreached);
-            send(ready.take_persisted_messages(), around, &mut unreached);
+            self.send(ready.take_messages(), around, &mut unreached);
+            self.send(ready.take_persisted_messages(), around, &mut unreached);
             let mut rest = self.raw.advance_append(ready);
-            send(rest.take_messages(), around, &mut unreached);
+            self.send(rest.take_messages(), around, &mut unreached);
             self.release(rest.committed_entries(), around);
             committed.append(&mut rest.take_committed_entries());
             committed.into_iter().try_for_each(|entry| self.apply(&entry.into()))?;
             self.raw.advance_apply();
+            if !unreached.is_empty() && !self.leads() {
+                self.proposals.forget(self.settings.id);
+            }
             for id in unreached {
                 self.raw.report_snapshot(id, SnapshotStatus::Failure);
                 self.raw.report_unreachable(id);
@@ -311,48 +397,15 @@ impl RaftNode {
         Ok(())
     }
 
-    fn propose_change(&mut self, id: MemberId, change: &MemberChange) -> Result<(), ChangeRefusal> {
-        let raft = &self.raw.raft;
-        if !self.leads() || raft.has_pending_conf() || !raft.apply_to_current_term() {
-            return Err(ChangeRefusal::NotNow);
-        }
-        let next = self.view.table.changed(id, change)?;
-        self.check_health(id, change, &next)?;
-        if next.removed.contains(&self.settings.id) {
-            // A leader that ends could leave the others unaware that its removal is committed.
-            self.hand_over(None);
-            return Err(ChangeRefusal::NotNow);
-        }
-        let mut content = Vec::new();
-        encode(&next, &mut content);
-        self.raw.propose_conf_change(content, ConfChange::default()).map_err(|_| ChangeRefusal::NotNow)
-    }
-
-    /// Refuses a change after which the cluster could lack a majority. The step from one voter to two has no other way.
-    fn check_health(&self, id: MemberId, change: &MemberChange, next: &MemberTable) -> Result<(), ChangeRefusal> {
-        let table = &self.view.table;
-        let last = self.raw.raft.raft_log.last_index();
-        let started = next.majority(|id| next.published(id).is_some() || self.is_alive(id));
-        Err(match change {
-            MemberChange::Add(_) if !started && table.voters().count() > 1 => ChangeRefusal::TooFewStarted,
-            MemberChange::Add(_) if !table.voters().all(|voter| voter == id || self.is_alive(voter)) => {
-                ChangeRefusal::Unhealthy
-            }
-            MemberChange::Remove if !started => ChangeRefusal::TooFewStarted,
-            MemberChange::Remove if !next.majority(|id| self.is_alive(id)) => ChangeRefusal::Unhealthy,
-            MemberChange::Promote if !self.is_alive(id) || self.matched(id) < last - last / 10 => {
-                ChangeRefusal::LearnerBehind
-            }
-            _ => return Ok(()),
-        })
-    }
-
     fn hand_over(&mut self, to: Option<MemberId>) {
-        let others = self.view.table.voters().filter(|id| *id != self.settings.id && self.is_alive(*id));
-        let best = others.max_by_key(|id| (self.matched(*id), self.heard.get(id)));
-        if let Some(to) = to.or(best).filter(|_| self.leads()) {
+        if let Some(to) = to.or(self.best_successor()).filter(|_| self.leads()) {
             self.raw.transfer_leader(to.0);
         }
+    }
+
+    fn best_successor(&self) -> Option<MemberId> {
+        let others = self.view.table.voters().filter(|id| *id != self.settings.id && self.is_alive(*id));
+        others.max_by_key(|id| (self.matched(*id), self.heard.get(id)))
     }
 
     fn leads(&self) -> bool {
@@ -366,16 +419,17 @@ impl RaftNode {
     fn matched(&self, id: MemberId) -> u64 {
         self.raw.raft.prs().get(id.0).map_or(0, |progress| progress.matched)
     }
-}
 
-/// Adds the members that raft is to probe again: a message was dropped, or the member has to fetch the state.
-fn send(mut messages: Vec<Message>, around: &mut impl Surroundings, unreached: &mut Vec<u64>) {
-    while let Some(to) = messages.first().map(|message| message.to) {
-        let has_notice =
-            messages.iter().any(|message| (message.to, message.msg_type) == (to, MessageType::MsgSnapshot));
-        let together = messages.extract_if(.., |message| message.to == to).filter_map(PeerMessage::from_raft);
-        if !around.send(MemberId(to), together.collect()) || has_notice {
-            unreached.push(to);
+    /// Adds the members that raft is to probe again: a message was dropped, or the member has to fetch the state.
+    fn send(&self, mut messages: Vec<Message>, around: &mut impl Surroundings, unreached: &mut Vec<u64>) {
+        messages.iter_mut().for_each(|message| self.add_notes(message));
+        while let Some(to) = messages.first().map(|message| message.to) {
+            let has_notice =
+                messages.iter().any(|message| (message.to, message.msg_type) == (to, MessageType::MsgSnapshot));
+            let together = messages.extract_if(.., |message| message.to == to).filter_map(PeerMessage::from_raft);
+            if !around.send(MemberId(to), together.collect()) || has_notice {
+                unreached.push(to);
+            }
         }
     }
 }

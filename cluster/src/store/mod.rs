@@ -2,16 +2,20 @@
 //!
 //! The index changes only by `LogIndex::learn`, after a sync and at a start alike. One thread at a time writes.
 
-use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+mod disowning;
+mod room;
 
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+
+use parking_lot::{Mutex, MutexGuard};
 use raft::prelude::{Entry, HardState, Snapshot};
 use raft::{GetEntriesContext, RaftState, StorageError};
 use storage::log::{LocalLog, Log};
 use storage::{Error, MemberId, Position};
 
 use crate::encoding::encode;
-use crate::records::{HardRecord, LogEntry, LogPoint, PLACE, RaftRecord, RecordLog};
+use crate::records::{HardRecord, LogEntry, LogPoint, PLACE, RaftRecord, RecordLog, Reserve};
 use crate::table::MemberTable;
 
 /// The newest entries stay in memory up to this weight. Tests read from the disk all the time.
@@ -50,6 +54,10 @@ struct LogIndex {
     erased_place: Position,
     /// A read for raft failed. Raft would ask again for ever.
     failure: Option<Error>,
+    is_out_of_room: bool,
+    is_disowned: bool,
+    /// It was disowned when it was opened, and no state has come since.
+    awaits_state: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -70,6 +78,7 @@ impl LogIndex {
     fn learn(&mut self, place: Position, record: RaftRecord) -> Result<(), Error> {
         match record {
             RaftRecord::Hard(hard) => self.hard = hard,
+            RaftRecord::Disowned(is_disowned) => self.is_disowned = is_disowned,
             RaftRecord::Entry(entry) => {
                 if self.slots.back().is_some_and(|last| last.index >= entry.index) {
                     self.forget_from(entry.index);
@@ -119,6 +128,11 @@ impl LogIndex {
         if index == self.point.index { Some(self.point.term) } else { self.slot(index).map(|slot| slot.term) }
     }
 
+    /// The first frame that a start must read.
+    fn first_needed_place(&self) -> Position {
+        self.slots.front().map_or(self.point_place, |first| first.place.min(self.point_place))
+    }
+
     fn table_at(&self, index: u64) -> &MemberTable {
         self.tables.range(..=index).next_back().map_or(&self.point.table, |(_, table)| table)
     }
@@ -140,6 +154,7 @@ impl RaftStore {
         if !in_order || index.hard.commit > index.last() {
             return Err(Error::corrupt(PLACE, format!("entries after {} are missing", index.point.index)));
         }
+        index.awaits_state = index.is_disowned;
         Ok(RaftStore { index: Arc::new(Mutex::new(index)), records: Arc::new(Mutex::new(records)) })
     }
 
@@ -147,14 +162,17 @@ impl RaftStore {
     pub fn found(&self, Position(index): Position, table: MemberTable) -> Result<(), Error> {
         // Each process of a single node that raised its generation wrote a frame.
         let hard = HardRecord { term: FIRST_TERM, vote: 0, commit: index, starts: index };
-        self.write(vec![RaftRecord::Point(LogPoint { index, term: index.min(1), table }, false)], hard)
+        self.write_patiently(vec![RaftRecord::Point(LogPoint { index, term: index.min(1), table }, false)], hard)
     }
 
     /// Goes on from the state of another member. Votes stay, and so do later entries that this member may have confirmed.
     pub fn go_on_from(&self, point: LogPoint) -> Result<(), Error> {
         let mut hard = self.hard();
-        let keeps_rest = self.index().term(point.index) == Some(point.term);
-        if !keeps_rest && point.index <= hard.commit {
+        let is_outdone = self.is_outdone_by(&point);
+        let keeps_rest = !is_outdone && self.index().term(point.index) == Some(point.term);
+        if is_outdone {
+            hard.commit = point.index;
+        } else if !keeps_rest && point.index <= hard.commit || self.awaits_state() && point.index < hard.commit {
             let reason = format!("the state does not fit the log, which is committed up to {}", hard.commit);
             return Err(Error::LogMismatch { position: Position(point.index), reason });
         }
@@ -163,7 +181,11 @@ impl RaftStore {
             hard.vote = 0;
         }
         hard.commit = hard.commit.max(point.index);
-        self.write(vec![RaftRecord::Point(point, keeps_rest)], hard)
+        // The record goes along, so that trimming up to the point cannot lose it.
+        let disowned = self.index().is_disowned.then_some(RaftRecord::Disowned(true));
+        self.write_patiently([RaftRecord::Point(point, keeps_rest)].into_iter().chain(disowned).collect(), hard)?;
+        self.index().awaits_state = false;
+        Ok(())
     }
 
     /// Makes this member the only one, and answers the last position. Every entry here counts as committed: its write
@@ -174,28 +196,35 @@ impl RaftStore {
         let mut content = Vec::new();
         encode(&self.index().table_at(index).cut_down_to(id), &mut content);
         let entry = LogEntry { index, term: hard.term + 1, is_table: true, content: content.into() };
-        self.append(vec![entry], HardRecord { term: hard.term + 1, vote: id.0, commit: index, ..hard })?;
+        let hard = HardRecord { term: hard.term + 1, vote: id.0, commit: index, ..hard };
+        self.write_patiently(vec![RaftRecord::Entry(entry)], hard)?;
         Ok(Position(index - 1))
     }
 
     /// Counts a start on a database file at `flushed`, which proves the log committed up to there.
     pub fn start_at(&self, flushed: Position) -> Result<(), Error> {
         let hard = self.hard();
+        let records = self.end_of_disowning(flushed)?.into_iter().collect();
         if hard.term == 0 || self.index().term(flushed.0).is_none() {
             return Err(Error::corrupt(PLACE, format!("it lacks position {flushed}, at which the database file is")));
         }
         self.set_flushed(flushed.0);
-        self.write(Vec::new(), HardRecord { commit: hard.commit.max(flushed.0), starts: hard.starts + 1, ..hard })
+        self.write_patiently(
+            records,
+            HardRecord { commit: hard.commit.max(flushed.0), starts: hard.starts + 1, ..hard },
+        )
     }
 
     /// The position before the first entry. A database file below it cannot go on.
     pub fn trimmed(&self) -> Position {
-        Position(self.index().point.index)
+        let index = self.index();
+        Position(if index.awaits_state { u64::MAX } else { index.point.index })
     }
 
     /// The last position that is committed, and synced here.
     pub fn committed(&self) -> Position {
-        Position(self.hard().commit)
+        let index = self.index();
+        Position(if index.awaits_state { 0 } else { index.hard.commit })
     }
 
     /// The members at that position.
@@ -229,6 +258,13 @@ impl RaftStore {
         (first > index.last() || index.cached(first).is_some()) && index.tables.range(first..).next().is_none()
     }
 
+    /// True if `trim` keeps the entries after `matched` of its own accord.
+    pub(crate) fn is_in_tail(&self, matched: u64, tail_bytes: u64) -> bool {
+        let index = self.index();
+        let next_and_last = index.slot(matched + 1).zip(index.slots.back());
+        next_and_last.map_or(matched >= index.last(), |(next, last)| next.upto + tail_bytes >= last.upto)
+    }
+
     pub(crate) fn disk_bytes(&self) -> u64 {
         self.index().disk_bytes
     }
@@ -239,7 +275,7 @@ impl RaftStore {
         let mut bytes = 0;
         for entry in entries {
             if bytes > 0 && bytes + weight(&entry) > FRAME_BYTES {
-                self.write(
+                self.write_or_shed(
                     std::mem::take(&mut frame),
                     HardRecord { commit: hard.commit.min(entry.index - 1), ..hard },
                 )?;
@@ -248,7 +284,7 @@ impl RaftStore {
             bytes += weight(&entry);
             frame.push(RaftRecord::Entry(entry));
         }
-        self.write(frame, hard)
+        self.write_or_shed(frame, hard)
     }
 
     /// As `Log::erase`, for the entries below a position. `drop_erased` and `trim` do the work.
@@ -277,7 +313,7 @@ impl RaftStore {
             }
         };
         let point = last.and_then(|last| self.point_at(Position(last)));
-        point.map_or(Ok(()), |point| self.write(vec![RaftRecord::Point(point, true)], self.hard()))
+        point.map_or(Ok(()), |point| self.forget_up_to(point))
     }
 
     /// Forgets flushed entries up to `upto`, but for the newest `tail_bytes` of the log. Frees one segment at most.
@@ -293,10 +329,10 @@ impl RaftStore {
             let goes = |slot: &EntrySlot| slot.index <= upto.min(index.flushed) && slot.upto + tail_bytes < last.upto;
             let gone = index.slot(index.point.index + index.slots.partition_point(goes) as u64);
             // A point costs a sync, so it must be worth one.
-            (first.place.min(index.point_place), gone.filter(|gone| gone.upto - first.upto >= tail_bytes / 8))
+            (index.first_needed_place(), gone.filter(|gone| gone.upto - first.upto >= tail_bytes / 8))
         };
         if let Some(point) = gone.and_then(|gone| self.point_at(Position(gone.index))) {
-            return self.write(vec![RaftRecord::Point(point, true)], self.hard());
+            return self.forget_up_to(point);
         }
         self.records().log.trim(needed).map(drop)
     }
@@ -328,22 +364,29 @@ impl RaftStore {
         Ok(entries)
     }
 
-    fn write(&self, mut frame: Vec<RaftRecord>, hard: HardRecord) -> Result<(), Error> {
+    fn forget_up_to(&self, point: LogPoint) -> Result<(), Error> {
+        match self.write(vec![RaftRecord::Point(point, true)], self.hard(), Reserve::Kept) {
+            Err(Error::NoSpace) => self.shed(),
+            written => written,
+        }
+    }
+
+    fn write(&self, mut frame: Vec<RaftRecord>, hard: HardRecord, reserve: Reserve) -> Result<(), Error> {
         frame.push(RaftRecord::Hard(hard));
         let mut records = self.records();
-        let place = records.write(&frame)?;
+        let place = records.write(&frame, reserve)?;
         let mut index = self.index();
         index.disk_bytes = records.log.size_bytes();
         frame.into_iter().try_for_each(|record| index.learn(place, record))
     }
 
     fn index(&self) -> MutexGuard<'_, LogIndex> {
-        self.index.lock().unwrap_or_else(PoisonError::into_inner)
+        self.index.lock()
     }
 
     /// Never taken while the index is held: a sync must not delay readers of the cache.
     fn records(&self) -> MutexGuard<'_, RecordLog> {
-        self.records.lock().unwrap_or_else(PoisonError::into_inner)
+        self.records.lock()
     }
 }
 

@@ -1,0 +1,117 @@
+//! Changes of the members. One that could cost the majority waits until the voters that it needs have answered anew.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use raft::prelude::{ConfChange, Message, MessageType};
+use storage::MemberId;
+use tokio::sync::oneshot;
+
+use super::{ChangeOutcome, RaftNode};
+use crate::encoding::encode;
+use crate::table::{ChangeRefusal, MemberChange, MemberTable};
+
+/// A change, and the members that have answered since it was asked for.
+pub(super) struct RollCall {
+    id: MemberId,
+    change: MemberChange,
+    reply: oneshot::Sender<ChangeOutcome>,
+    /// The context of its heartbeats, which the answers repeat. It is shorter than the name of any read.
+    name: Bytes,
+    /// The tick at which the silent members count as down.
+    deadline: usize,
+    present: BTreeSet<MemberId>,
+}
+
+impl RaftNode {
+    pub(super) fn ask_for_change(&mut self, id: MemberId, change: MemberChange, reply: oneshot::Sender<ChangeOutcome>) {
+        if let Err(refusal) = self.next_table(id, &change, |id| self.is_alive(id)) {
+            return drop(reply.send(Err(refusal)));
+        }
+        if let Ok(next) = self.next_table(id, &change, |id| id == self.settings.id) {
+            return self.propose_table(&next, reply);
+        }
+        if self.roll_call.is_some() {
+            return drop(reply.send(Err(ChangeRefusal::NotNow)));
+        }
+        self.roll_calls += 1;
+        let name = [self.raw.raft.term, self.roll_calls].map(u64::to_be_bytes).concat().into();
+        let deadline = self.ticks + self.settings.election_ticks;
+        self.roll_call = Some(RollCall { id, change, reply, name, deadline, present: [self.settings.id].into() });
+        self.call_the_roll();
+    }
+
+    /// Sends the heartbeats of the roll call, or ends it at its deadline.
+    pub(super) fn call_the_roll(&mut self) {
+        self.conclude_roll_call();
+        let Some(call) = &self.roll_call else { return };
+        let before = self.raw.raft.msgs.len();
+        self.raw.ping();
+        self.raw.raft.msgs.iter_mut().skip(before).for_each(|heartbeat| heartbeat.context = call.name.clone());
+    }
+
+    pub(super) fn note_presence(&mut self, message: &Message) {
+        if let Some(call) = &mut self.roll_call
+            && message.msg_type == MessageType::MsgHeartbeatResponse
+            && message.context == call.name
+        {
+            call.present.insert(MemberId(message.from));
+            self.conclude_roll_call();
+        }
+    }
+
+    fn conclude_roll_call(&mut self) {
+        let Some(call) = self.roll_call.take() else { return };
+        match self.next_table(call.id, &call.change, |id| call.present.contains(&id)) {
+            Ok(next) => self.propose_table(&next, call.reply),
+            Err(refusal) if refusal == ChangeRefusal::NotNow || self.ticks >= call.deadline => {
+                drop(call.reply.send(Err(refusal)));
+            }
+            Err(_) => self.roll_call = Some(call),
+        }
+    }
+
+    fn propose_table(&mut self, next: &MemberTable, reply: oneshot::Sender<ChangeOutcome>) {
+        if next.removed.contains(&self.settings.id) {
+            // A leader that ends could leave the others unaware that its removal is committed.
+            self.hand_over(None);
+            return drop(reply.send(Err(ChangeRefusal::NotNow)));
+        }
+        let mut content = Vec::new();
+        encode(next, &mut content);
+        match self.raw.propose_conf_change(content, ConfChange::default()) {
+            Ok(()) => drop(self.changes.insert((self.raw.raft.raft_log.last_index(), self.raw.raft.term), reply)),
+            Err(_) => drop(reply.send(Err(ChangeRefusal::NotNow))),
+        }
+    }
+
+    /// The table after a change, unless the cluster could then lack a majority. The step from one voter to two has no
+    /// other way.
+    fn next_table(
+        &self,
+        id: MemberId,
+        change: &MemberChange,
+        answers: impl Fn(MemberId) -> bool,
+    ) -> Result<MemberTable, ChangeRefusal> {
+        let raft = &self.raw.raft;
+        if !self.leads() || raft.has_pending_conf() || !raft.apply_to_current_term() {
+            return Err(ChangeRefusal::NotNow);
+        }
+        let table = &self.view.table;
+        let next = table.changed(id, change)?;
+        let last = raft.raft_log.last_index();
+        let started = next.majority(|id| next.published(id).is_some() || self.is_alive(id));
+        Err(match change {
+            MemberChange::Add(_) if !started && table.voters().count() > 1 => ChangeRefusal::TooFewStarted,
+            MemberChange::Add(_) if !table.voters().all(|voter| voter == id || answers(voter)) => {
+                ChangeRefusal::Unhealthy
+            }
+            MemberChange::Remove if !started => ChangeRefusal::TooFewStarted,
+            MemberChange::Promote if !answers(id) || self.matched(id) < last - last / 10 => {
+                ChangeRefusal::LearnerBehind
+            }
+            MemberChange::Remove | MemberChange::Promote if !next.majority(&answers) => ChangeRefusal::Unhealthy,
+            _ => return Ok(next),
+        })
+    }
+}

@@ -1,0 +1,85 @@
+//! Notices a member whose committed entries contradict another's, before raft panics or confirms what it has not seen.
+//!
+//! That happens when a majority loses entries: a disk lied about a sync, or a machine went back to a snapshot. The
+//! history of the elected leader holds, and the odd member starts over from a copy of its state.
+
+use raft::prelude::{Message, MessageType};
+use tracing::error;
+
+use super::{Departure, RaftNode, notes};
+
+impl RaftNode {
+    /// Checks a message of the leader of this term or a later one.
+    pub(super) fn check_leader(&mut self, message: &Message) -> Result<(), Departure> {
+        let log = &self.raw.raft.raft_log;
+        let contradiction = match message.msg_type {
+            MessageType::MsgHeartbeat => {
+                let own = log.term(message.commit).ok().filter(|term| *term > 0);
+                let is_other = own.zip(notes::committed_term(message)).is_some_and(|(own, told)| own != told);
+                // The leader names only entries that this member has confirmed.
+                return if message.commit > log.last_index() || is_other { Err(Departure::Forgetful) } else { Ok(()) };
+            }
+            // A leader answers reads with an entry of its own term.
+            MessageType::MsgReadIndexResp => Some(message.index).filter(|index| self.contradicts(*index, message.term)),
+            MessageType::MsgAppend | MessageType::MsgSnapshot => {
+                let entries = message.entries.iter().map(|entry| (entry.index, entry.term));
+                let mut places = [(message.index, message.log_term)].into_iter().chain(entries);
+                places.find(|(index, term)| self.contradicts(*index, *term)).map(|(index, _)| index)
+            }
+            _ => None,
+        };
+        let Some(index) = contradiction else { return Ok(()) };
+        Err(self.start_over(&format!(
+            "the leader {:x} has another entry at position {index}: a majority has lost writes that this member has, \
+             up to position {}",
+            message.from, log.committed
+        )))
+    }
+
+    /// True for a candidate that raft would vote for, although it lacks entries that are committed here.
+    pub(super) fn is_odd_candidate(&self, request: &Message) -> bool {
+        let has_other_commit = request.commit_term > 0 && self.contradicts(request.commit, request.commit_term);
+        self.raw.raft.raft_log.is_up_to_date(request.index, request.log_term)
+            && (has_other_commit || self.contradicts(request.index, request.log_term))
+    }
+
+    /// Raft answers an append below its commit by confirming the commit, unseen. That is right only if the committed
+    /// entries came from this leader; else the confirmation ends where the append does.
+    pub(super) fn take_append(&mut self, append: Message) {
+        let (committed, committed_term) = self.raw.raft.raft_log.commit_info();
+        let end = append.index + append.entries.len() as u64;
+        let is_unproven = end < committed && committed_term < append.term;
+        drop(self.raw.step(append));
+        if is_unproven
+            && let Some(answer) = self.raw.raft.msgs.last_mut()
+            && answer.msg_type == MessageType::MsgAppendResponse
+        {
+            answer.index = answer.index.min(end);
+        }
+    }
+
+    /// Marks log and database file as wrong, and answers the departure that leads to a copy.
+    pub(super) fn start_over(&self, reason: &str) -> Departure {
+        if self.view.table.voters().all(|id| id == self.settings.id) {
+            return Departure::Failed(format!("{reason}; no other voter has the state, so restore a snapshot"));
+        }
+        if let Err(error) = self.store.disown() {
+            let advice = "remove the member, and add it again with an empty directory";
+            return Departure::Failed(format!("{reason}; {advice} ({error})"));
+        }
+        error!("{reason}; this member gives its data up, and fetches the state of another");
+        Departure::Behind
+    }
+
+    /// True if a log with this entry cannot have all entries that are committed here.
+    fn contradicts(&self, index: u64, term: u64) -> bool {
+        let log = &self.raw.raft.raft_log;
+        let trimmed = log.first_index() - 1;
+        match index {
+            _ if index > log.committed => false,
+            // Terms never fall along a log.
+            _ if index < trimmed => log.term(trimmed).is_ok_and(|later| later < term),
+            _ => !log.match_term(index, term),
+        }
+    }
+}

@@ -1,0 +1,51 @@
+//! The facts that travel in fields of raft's messages that raft does not read for their kind.
+//!
+//! A release that knows no notes sends zeros there, and ignores what it gets. Each function pair is one note.
+
+use raft::prelude::Message;
+use storage::MemberId;
+
+/// A moment in the life of a leader, which needs no clock.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct LeaderTick {
+    pub(super) term: u64,
+    pub(super) tick: u64,
+}
+
+/// Heartbeats and appends: when the leader sent it.
+pub(super) fn set_sent_at(message: &mut Message, tick: u64) {
+    message.reject_hint = tick + 1;
+}
+
+pub(super) fn sent_at(message: &Message) -> Option<LeaderTick> {
+    Some(LeaderTick { term: message.term, tick: message.reject_hint.checked_sub(1)? })
+}
+
+/// Proposals: the last moment of the leader that the proposer had heard of.
+pub(super) fn set_echo(message: &mut Message, heard: LeaderTick) {
+    message.log_term = heard.term;
+    message.index = heard.tick;
+}
+
+pub(super) fn echo(message: &Message) -> Option<LeaderTick> {
+    (message.log_term > 0).then_some(LeaderTick { term: message.log_term, tick: message.index })
+}
+
+/// Heartbeats: the term of the entry up to which the receiver is to commit.
+pub(super) fn set_committed_term(message: &mut Message, term: u64) {
+    message.log_term = term;
+}
+
+pub(super) fn committed_term(message: &Message) -> Option<u64> {
+    (message.log_term > 0).then_some(message.log_term)
+}
+
+/// Heartbeats and their answers: a member that needs the entries after an index.
+pub(super) fn set_hold(message: &mut Message, id: MemberId, index: u64) {
+    message.commit_term = id.0;
+    message.index = index;
+}
+
+pub(super) fn hold(message: &Message) -> Option<(MemberId, u64)> {
+    (message.commit_term > 0).then_some((MemberId(message.commit_term), message.index))
+}

@@ -1,0 +1,90 @@
+//! Keeps proposals out of the log that come too late, or for a second time.
+//!
+//! A proposal can wait in a socket's buffer for as long as a partition lasts. Its caller is gone by then, and newer
+//! writes may have been acknowledged. So a proposal echoes the leader's last tick, by which the leader knows its age.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use raft::prelude::Message;
+use storage::MemberId;
+
+use super::RaftNode;
+use super::notes::{self, LeaderTick};
+
+/// The election timeouts that a small proposal may be on its way.
+const AGE_ELECTIONS_MAX: usize = 3;
+/// What the slowest link is expected to carry in an election timeout: 2 Mbit/s by default.
+const BYTES_PER_ELECTION: usize = 256 << 10;
+/// After so many election timeouts a proposal of any size counts as lost.
+const LOST_ELECTIONS: usize = 8;
+
+/// The proposals that one member remembers.
+#[derive(Default)]
+pub(super) struct Proposals {
+    heard: LeaderTick,
+    /// The last frame of each proposer that this member has appended as the leader, or its own that it has sent.
+    last: BTreeMap<MemberId, PassedFrame>,
+}
+
+struct PassedFrame {
+    frame: Bytes,
+    term: u64,
+    /// The tick up to which a copy is dropped.
+    until: usize,
+}
+
+impl Proposals {
+    pub(super) fn note_leader(&mut self, message: &Message) {
+        self.heard = self.heard.max(notes::sent_at(message).unwrap_or_default());
+    }
+
+    /// Adds the echo, unless the leader of `term` has told no tick.
+    pub(super) fn stamp(&self, proposal: &mut Message, term: u64) {
+        if self.heard.term == term {
+            notes::set_echo(proposal, self.heard);
+        }
+    }
+
+    pub(super) fn expire(&mut self, ticks: usize) {
+        self.last.retain(|_, passed| ticks < passed.until);
+    }
+
+    /// Lets the next copy pass.
+    pub(super) fn forget(&mut self, proposer: MemberId) {
+        self.last.remove(&proposer);
+    }
+}
+
+impl RaftNode {
+    /// Appends a frame, or sends it to the leader. The committer repeats a proposal that is dropped.
+    pub(super) fn propose(&mut self, proposer: MemberId, frame: Bytes) {
+        let term = self.raw.raft.term;
+        let is_copy = self.proposals.last.get(&proposer).is_some_and(|last| last.term == term && last.frame == frame);
+        if is_copy || self.raw.propose(Vec::new(), frame.to_vec()).is_err() {
+            return;
+        }
+        // A leader's entry stays for its whole term. A follower's message may be lost, so it waits no longer than it must.
+        let lost_ticks = LOST_ELECTIONS * self.settings.election_ticks;
+        let ticks = if self.leads() { lost_ticks } else { self.travel_ticks(frame.len()).min(lost_ticks) };
+        if ticks > 0 {
+            self.proposals.last.insert(proposer, PassedFrame { frame, term, until: self.ticks + ticks });
+        }
+    }
+
+    /// Takes the proposal of another member.
+    pub(super) fn take_proposal(&mut self, mut message: Message) {
+        let Some(frame) = message.entries.pop().map(|entry| entry.data) else { return };
+        let age_max = AGE_ELECTIONS_MAX * self.settings.election_ticks + self.travel_ticks(frame.len());
+        let is_late = notes::echo(&message).is_some_and(|echo| {
+            echo.term != self.raw.raft.term || (self.ticks as u64).saturating_sub(echo.tick) > age_max as u64
+        });
+        if !is_late {
+            self.propose(MemberId(message.from), frame);
+        }
+    }
+
+    fn travel_ticks(&self, bytes: usize) -> usize {
+        bytes.saturating_mul(self.settings.election_ticks) / BYTES_PER_ELECTION
+    }
+}

@@ -1,0 +1,64 @@
+//! A member whose log finds no room: it falls silent, and begins anew from its files when there is room again.
+//!
+//! To raft this is a crash and a start, which it allows at any moment. The thread never waits for the volume.
+
+use std::sync::Arc;
+
+use raft::prelude::{Message, MessageType};
+use tracing::{info, warn};
+
+use super::{Departure, NodeInput, RaftNode, Surroundings, TICKS_PER_HEARTBEAT, check_table, new_raft};
+use crate::message::PeerMessage;
+use crate::table::ChangeRefusal;
+
+impl RaftNode {
+    /// Gives the leadership to another voter, and shows no leader.
+    pub(super) fn fall_silent(&mut self, around: &mut impl Surroundings) {
+        if std::mem::replace(&mut self.is_silent, true) {
+            return;
+        }
+        warn!("no space for the log: this member takes no part in the cluster until its volume has room");
+        if let Some(successor) = self.best_successor().filter(|_| self.leads()) {
+            let order =
+                Message { msg_type: MessageType::MsgTimeoutNow, term: self.raw.raft.term, ..Message::default() };
+            around.send(successor, PeerMessage::from_raft(order).into_iter().collect());
+        }
+        self.changes.clear();
+        self.roll_call = None;
+        self.view.standing.leader = None;
+        around.changed(&self.view);
+    }
+
+    pub(super) fn handle_without_room(&mut self, input: NodeInput) -> Result<(), Departure> {
+        match input {
+            NodeInput::Tick => {
+                self.ticks += 1;
+                if self.ticks.is_multiple_of(TICKS_PER_HEARTBEAT as usize) {
+                    self.reads.ask_again();
+                    self.look_for_room()?;
+                }
+            }
+            NodeInput::Read(reply) => self.reads.add(reply),
+            NodeInput::Change(_, _, reply) => drop(reply.send(Err(ChangeRefusal::NotNow))),
+            NodeInput::HoldFor(id) => self.hold_for(id),
+            NodeInput::Transfer(id, step) => self.note_transfer(id, step),
+            NodeInput::StartOver(reason) => return Err(self.start_over(&reason)),
+            NodeInput::ShedLog => self.store.shed_for_others()?,
+            NodeInput::Message(..) | NodeInput::Propose(_) | NodeInput::HandOver(_) => {}
+        }
+        Ok(())
+    }
+
+    fn look_for_room(&mut self) -> Result<(), Departure> {
+        if self.store.find_room()? {
+            info!("the log has room again");
+            let table = self.store.table();
+            check_table(&table, self.settings.id)?;
+            self.raw = new_raft(self.settings, &self.store)?;
+            self.view.table = Arc::new(table);
+            self.confirmed = None;
+            self.is_silent = false;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,87 @@
+//! The log on a full volume: it gives up the entries that the database file has, and tells when there is room again.
+
+use std::time::Duration;
+
+use storage::log::Log;
+use storage::{Error, Position};
+use tracing::warn;
+
+use super::RaftStore;
+use crate::records::{HardRecord, RaftRecord, Reserve};
+
+/// The pause between two tries of a member that is starting.
+const FULL_PAUSE: Duration = Duration::from_millis(100);
+
+impl RaftStore {
+    /// True from a write that found no room until there is room for it.
+    pub(crate) fn is_out_of_room(&self) -> bool {
+        self.index().is_out_of_room
+    }
+
+    /// Writes, if need be in the place of the tail. `NoSpace` leaves the log out of room.
+    pub(super) fn write_or_shed(&self, frame: Vec<RaftRecord>, hard: HardRecord) -> Result<(), Error> {
+        let mut written = self.write(frame.clone(), hard, Reserve::Kept);
+        if written == Err(Error::NoSpace) {
+            self.shed()?;
+            written = self.write(frame, hard, Reserve::Kept);
+        }
+        self.index().is_out_of_room = written == Err(Error::NoSpace);
+        written
+    }
+
+    /// Writes, and waits for room as long as it takes. For a member that does not run yet.
+    pub(super) fn write_patiently(&self, frame: Vec<RaftRecord>, hard: HardRecord) -> Result<(), Error> {
+        let mut warned = false;
+        loop {
+            match self.write_or_shed(frame.clone(), hard) {
+                Err(Error::NoSpace) => {}
+                written => return written,
+            }
+            if !std::mem::replace(&mut warned, true) {
+                warn!("no space for the log: this member waits until the volume has room");
+            }
+            std::thread::sleep(FULL_PAUSE);
+        }
+    }
+
+    /// True if the write that failed would fit now. The commit is on the disk then, as at a start.
+    pub(crate) fn find_room(&self) -> Result<bool, Error> {
+        self.shed()?;
+        let room = self.records().make_room_for_refused();
+        match room.and_then(|()| self.write_or_shed(Vec::new(), self.hard())) {
+            Err(Error::NoSpace) => Ok(false),
+            written => written.map(|()| true),
+        }
+    }
+
+    /// As `shed`, and the log keeps no file for its own later use.
+    pub(crate) fn shed_for_others(&self) -> Result<(), Error> {
+        self.shed()?;
+        let mut records = self.records();
+        records.free_spares()?;
+        self.index().disk_bytes = records.log.size_bytes();
+        Ok(())
+    }
+
+    /// Frees the files whose entries are all flushed. A member that needs them has to fetch the state.
+    pub(super) fn shed(&self) -> Result<(), Error> {
+        let (last, needed) = {
+            let index = self.index();
+            let last = index.flushed.min(index.hard.commit);
+            (last, index.slot(last + 1).map(|slot| slot.place))
+        };
+        // The reserve takes one point, so that point must free a file.
+        let frees_a_file = self.records().has_file_before(needed);
+        if let Some(point) = self.point_at(Position(last)).filter(|_| frees_a_file) {
+            match self.write(vec![RaftRecord::Point(point, true)], self.hard(), Reserve::Used) {
+                Err(Error::NoSpace) => {}
+                written => written?,
+            }
+        }
+        let needed = self.index().first_needed_place();
+        let mut records = self.records();
+        while records.log.trim(needed)? {}
+        self.index().disk_bytes = records.log.size_bytes();
+        Ok(())
+    }
+}

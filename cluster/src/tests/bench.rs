@@ -1,0 +1,155 @@
+//! Three members whose messages a test delivers, holds back or changes itself.
+
+use std::collections::BTreeMap;
+
+use raft::prelude::{Message, MessageType};
+use storage::fs::SimFs;
+use storage::{MemberId, Position};
+
+use super::simulation::{new_store, reopen};
+use crate::node::{NodeInput, RaftNode, Surroundings};
+use crate::{ClusterView, Departure, MemberTable, NodeSettings, PeerMessage, RaftStore};
+
+pub(super) const ELECTION_TICKS: usize = 10;
+pub(super) const A: MemberId = MemberId(1);
+pub(super) const B: MemberId = MemberId(2);
+pub(super) const C: MemberId = MemberId(3);
+
+pub(super) struct Bench {
+    pub(super) disks: BTreeMap<MemberId, SimFs>,
+    /// The members that run.
+    pub(super) nodes: BTreeMap<MemberId, RaftNode>,
+    pub(super) departures: BTreeMap<MemberId, Departure>,
+    flying: Vec<Message>,
+    /// Messages for which this is true go to `held`.
+    pub(super) holds_back: fn(&Message) -> bool,
+    pub(super) held: Vec<Message>,
+}
+
+struct Outbox<'a>(MemberId, &'a mut Vec<Message>);
+
+impl Surroundings for Outbox<'_> {
+    fn send(&mut self, to: MemberId, messages: Vec<PeerMessage>) -> bool {
+        self.1.extend(messages.into_iter().map(|message| message.into_raft(self.0, to).unwrap()));
+        true
+    }
+
+    fn changed(&mut self, _: &ClusterView) {}
+}
+
+pub(super) fn is_proposal(message: &Message) -> bool {
+    message.msg_type == MessageType::MsgPropose
+}
+
+impl Bench {
+    /// A cluster that `A` leads.
+    pub(super) fn new() -> Bench {
+        let mut bench = Bench {
+            disks: BTreeMap::new(),
+            nodes: BTreeMap::new(),
+            departures: BTreeMap::new(),
+            flying: Vec::new(),
+            holds_back: |_| false,
+            held: Vec::new(),
+        };
+        for id in [A, B, C] {
+            let (disk, store) = new_store();
+            store.found(Position(0), MemberTable::founding([A, B, C].map(|id| (id, Vec::new())))).unwrap();
+            bench.disks.insert(id, disk);
+            bench.start_on(id, store);
+        }
+        bench.elect(A);
+        bench
+    }
+
+    pub(super) fn start(&mut self, id: MemberId) {
+        self.start_on(id, self.open(id));
+    }
+
+    pub(super) fn open(&self, id: MemberId) -> RaftStore {
+        reopen(&self.disks[&id])
+    }
+
+    pub(super) fn start_on(&mut self, id: MemberId, store: RaftStore) {
+        store.start_at(store.trimmed()).unwrap();
+        let settings = NodeSettings { id, election_ticks: ELECTION_TICKS, tail_bytes: 16 << 10 };
+        self.nodes.insert(id, RaftNode::new(settings, store).unwrap());
+    }
+
+    pub(super) fn elect(&mut self, id: MemberId) {
+        self.nodes.get_mut(&id).unwrap().raw.campaign().unwrap();
+        self.pass(1);
+        assert_eq!(self.leader_of(id), Some(id));
+    }
+
+    pub(super) fn leader_of(&self, id: MemberId) -> Option<MemberId> {
+        self.nodes[&id].view.standing.leader
+    }
+
+    pub(super) fn store(&self, id: MemberId) -> RaftStore {
+        self.nodes[&id].raw.store().clone()
+    }
+
+    /// The frames that a member has committed and not trimmed.
+    pub(super) fn frames(&self, id: MemberId) -> Vec<String> {
+        let store = self.store(id);
+        let entries = store.read(store.trimmed().0 + 1, store.committed().0 + 1, u64::MAX).unwrap();
+        let frames = entries.iter().filter(|entry| !entry.is_table && !entry.content.is_empty());
+        frames.map(|entry| String::from_utf8_lossy(&entry.content).into_owned()).collect()
+    }
+
+    pub(super) fn propose(&mut self, id: MemberId, frame: &str) {
+        self.give(id, NodeInput::Propose(frame.to_owned().into()));
+    }
+
+    /// Proposes distinct frames. Every member flushes each.
+    pub(super) fn write_flushed(&mut self, id: MemberId, count: usize) {
+        for _ in 0..count {
+            self.propose(id, &format!("after {}", self.store(id).committed()));
+            self.nodes.values().for_each(|node| node.raw.store().set_flushed(node.raw.store().committed().0));
+            self.pass(1);
+        }
+    }
+
+    /// Gives an input, and delivers messages until none is left.
+    pub(super) fn give(&mut self, id: MemberId, input: NodeInput) {
+        self.give_one(id, input);
+        while !self.flying.is_empty() {
+            let message = self.flying.remove(0);
+            if (self.holds_back)(&message) {
+                self.held.push(message);
+            } else {
+                let to = MemberId(message.to);
+                self.give_one(to, as_input(message));
+            }
+        }
+    }
+
+    /// Delivers the messages that were held back, and holds back no more.
+    pub(super) fn release(&mut self) {
+        self.holds_back = |_| false;
+        for message in std::mem::take(&mut self.held) {
+            self.give(MemberId(message.to), as_input(message));
+        }
+    }
+
+    pub(super) fn pass(&mut self, ticks: usize) {
+        for _ in 0..ticks {
+            [A, B, C].into_iter().for_each(|id| self.give(id, NodeInput::Tick));
+        }
+    }
+
+    fn give_one(&mut self, id: MemberId, input: NodeInput) {
+        let Some(node) = self.nodes.get_mut(&id) else { return };
+        // Raft's own random numbers would make a test's outcome vary.
+        node.raw.raft.set_randomized_election_timeout(ELECTION_TICKS + id.0 as usize);
+        if let Err(departure) = node.handle(input).and_then(|()| node.advance(&mut Outbox(id, &mut self.flying))) {
+            self.nodes.remove(&id);
+            self.departures.insert(id, departure);
+        }
+    }
+}
+
+fn as_input(message: Message) -> NodeInput {
+    NodeInput::Message(MemberId(message.from), PeerMessage::from_raft(message).unwrap())
+}

@@ -1,0 +1,245 @@
+//! The rules around raft, each in the scene that needs it.
+
+use raft::prelude::MessageType;
+use storage::{MemberId, Position};
+use tokio::sync::oneshot;
+
+use super::bench::{A, B, Bench, C, ELECTION_TICKS, is_proposal};
+use crate::node::{NodeInput, TransferStep};
+use crate::{ChangeRefusal, Departure, MemberChange, MemberRow};
+
+#[test]
+fn a_proposal_that_was_long_on_its_way_is_dropped_unless_it_is_large_or_has_no_echo() {
+    let check = |frame: &str, elections: usize, has_echo: bool| {
+        let mut bench = Bench::new();
+        bench.holds_back = is_proposal;
+        bench.propose(B, frame);
+        bench.held[0].log_term *= u64::from(has_echo);
+        bench.pass(elections * ELECTION_TICKS);
+        bench.release();
+        bench.frames(A).len()
+    };
+    assert_eq!(check("small", 2, true), 1);
+    assert_eq!(check("small", 4, true), 0);
+    assert_eq!(check("small", 4, false), 1);
+    assert_eq!(check(&"x".repeat(600_000), 4, true), 1);
+    assert_eq!(check(&"x".repeat(600_000), 6, true), 0);
+}
+
+#[test]
+fn a_proposal_for_an_earlier_term_of_the_same_leader_is_dropped() {
+    let mut bench = Bench::new();
+    bench.holds_back = is_proposal;
+    bench.propose(B, "old");
+    bench.give(A, NodeInput::HandOver(Some(C)));
+    bench.give(C, NodeInput::HandOver(Some(A)));
+    bench.release();
+    bench.propose(B, "new");
+    assert_eq!(bench.frames(A), ["new"]);
+}
+
+#[test]
+fn a_repeated_frame_travels_once_and_is_appended_once() {
+    let mut bench = Bench::new();
+    let frame = "x".repeat(600_000);
+    bench.holds_back = is_proposal;
+    for _ in 0..2 {
+        bench.propose(B, &frame);
+        bench.pass(ELECTION_TICKS);
+    }
+    assert_eq!(bench.held.len(), 1);
+    bench.held.push(bench.held[0].clone());
+    bench.release();
+    assert_eq!(bench.frames(A).len(), 1);
+}
+
+#[test]
+fn entries_on_a_slow_link_are_sent_once_and_lost_ones_again() {
+    for is_probed in [false, true] {
+        let mut bench = Bench::new();
+        if is_probed {
+            bench.nodes.get_mut(&A).unwrap().raw.report_unreachable(C.0);
+        }
+        bench.holds_back = |message| message.msg_type == MessageType::MsgAppend && message.to == C.0;
+        (0..100).for_each(|number| bench.propose(A, &number.to_string()));
+        bench.pass(5 * ELECTION_TICKS);
+        let under_way = bench.held.iter().map(|message| message.entries.len()).sum::<usize>();
+        assert_eq!(under_way, if is_probed { 1 } else { 64 });
+        assert_eq!(bench.leader_of(C), Some(A));
+        bench.held.clear();
+        bench.release();
+        bench.pass(2 * ELECTION_TICKS);
+        assert_eq!(bench.frames(C).len(), 100);
+    }
+}
+
+#[test]
+fn a_change_needs_answers_from_after_it_was_asked_for() {
+    let check = |stops: bool, id, change| {
+        let mut bench = Bench::new();
+        // Both must count as started.
+        bench.pass(ELECTION_TICKS);
+        bench.nodes.retain(|id, _| !stops || *id != C);
+        let (reply, mut outcome) = oneshot::channel();
+        bench.give(A, NodeInput::Change(id, change, reply));
+        bench.pass(2 * ELECTION_TICKS);
+        outcome.try_recv().unwrap().is_ok()
+    };
+    assert!(check(false, B, MemberChange::Remove));
+    assert!(!check(true, B, MemberChange::Remove));
+    assert!(check(true, C, MemberChange::Remove));
+    assert!(check(false, MemberId(4), MemberChange::Add(MemberRow::default())));
+    assert!(!check(true, MemberId(4), MemberChange::Add(MemberRow::default())));
+}
+
+/// `A` has committed `lost` frames that `B` and `C` lack. Those two have a leader and `new` frames, and `A` is down.
+fn two_histories(lost: usize, new: usize) -> Bench {
+    let mut bench = Bench::new();
+    bench.propose(A, "first");
+    bench.nodes.remove(&C);
+    let copy = bench.disks[&B].restart();
+    (0..lost).for_each(|number| bench.propose(A, &format!("lost {number}")));
+    bench.nodes.get_mut(&A).unwrap().raw.store().start_at(Position(2 + lost as u64)).unwrap();
+    bench.nodes.clear();
+    bench.disks.insert(B, copy);
+    bench.start(B);
+    bench.start(C);
+    bench.elect(B);
+    (0..new).for_each(|number| bench.propose(B, &format!("new {number}")));
+    bench
+}
+
+#[test]
+fn a_member_with_another_history_confirms_nothing_and_goes_on_from_a_copy() {
+    for (lost, new) in [(1, 0), (3, 10), (10, 1)] {
+        let mut bench = two_histories(lost, new);
+        bench.start(A);
+        bench.pass(2 * ELECTION_TICKS);
+        assert_eq!(Vec::from_iter(bench.departures.clone()), [(A, Departure::Behind)]);
+        assert!(bench.nodes[&B].raw.raft.prs().get(A.0).unwrap().matched <= 2, "a false confirmation");
+
+        let store = bench.open(A);
+        assert!(store.awaits_state() && store.start_at(Position(0)).is_err());
+        let sound = bench.store(B);
+        assert!(store.go_on_from(sound.point_at(Position(2)).unwrap()).is_err(), "an old state forgets entries");
+        store.go_on_from(sound.point_at(sound.committed()).unwrap()).unwrap();
+        assert!(bench.open(A).awaits_state(), "the old database file may still be there");
+        bench.start_on(A, store);
+        bench.pass(ELECTION_TICKS);
+        bench.propose(A, "last");
+        assert_eq!(bench.frames(A), ["last"]);
+        assert!(!bench.open(A).awaits_state());
+    }
+}
+
+#[test]
+fn starting_over_keeps_term_vote_and_confirmed_entries() {
+    let mut bench = Bench::new();
+    bench.propose(A, "committed");
+    bench.holds_back = |message| message.msg_type == MessageType::MsgAppendResponse;
+    bench.propose(A, "confirmed");
+    let before = bench.store(B).hard();
+    bench.give(B, NodeInput::StartOver("its keys differ".into()));
+    assert_eq!(bench.departures[&B], Departure::Behind);
+    let store = bench.open(B);
+    store.go_on_from(bench.store(A).point_at(Position(2)).unwrap()).unwrap();
+    assert_eq!((store.hard().term, store.hard().vote), (before.term, before.vote));
+    assert_eq!(store.read(3, 4, u64::MAX).unwrap()[0].content, "confirmed");
+}
+
+#[test]
+fn a_leader_without_room_hands_over_and_comes_back_with_room() {
+    let mut bench = Bench::new();
+    bench.disks[&A].set_capacity(64 << 10);
+    let mut written = 0;
+    while !bench.store(A).is_out_of_room() {
+        written += 1;
+        bench.propose(A, &written.to_string());
+    }
+    assert_eq!(bench.leader_of(A), None);
+    let leader = bench.leader_of(B).filter(|leader| *leader != A).expect("a successor, without a tick");
+    bench.propose(leader, "meanwhile");
+    bench.pass(3 * ELECTION_TICKS);
+    assert_eq!(bench.leader_of(A), None);
+    bench.disks[&A].set_capacity(u64::MAX);
+    bench.pass(2 * ELECTION_TICKS);
+    assert_eq!((bench.leader_of(A), bench.frames(A).len()), (Some(leader), written + 1));
+}
+
+#[test]
+fn a_full_log_makes_room_as_soon_as_its_entries_are_flushed() {
+    let mut bench = Bench::new();
+    bench.disks[&B].set_capacity(64 << 10);
+    (0..60).for_each(|number| bench.propose(A, &number.to_string()));
+    assert!(bench.store(B).is_out_of_room());
+    for _ in 0..10 * ELECTION_TICKS {
+        bench.store(B).set_flushed(bench.store(B).committed().0);
+        bench.pass(1);
+    }
+    assert_eq!(bench.store(B).committed(), bench.store(A).committed());
+    assert_eq!(bench.open(B).trimmed(), bench.store(B).trimmed());
+}
+
+/// `C` is down and behind, and `sender` has begun to send it the state at the returned position.
+fn transfer_from(sender: MemberId) -> (Bench, Position) {
+    let mut bench = Bench::new();
+    bench.nodes.remove(&C);
+    bench.write_flushed(A, 20);
+    let position = bench.store(sender).committed();
+    bench.give(sender, NodeInput::Transfer(C, TransferStep::Begun));
+    bench.pass(ELECTION_TICKS);
+    bench.write_flushed(A, 100);
+    (bench, position)
+}
+
+#[test]
+fn one_copy_is_enough_whoever_sends_it_and_whoever_leads_afterwards() {
+    for sender in [A, B] {
+        let (mut bench, position) = transfer_from(sender);
+        bench.give(A, NodeInput::HandOver(Some(B)));
+        bench.give(sender, NodeInput::Transfer(C, TransferStep::Sent));
+        bench.write_flushed(B, 50);
+        let store = bench.open(C);
+        store.go_on_from(bench.store(sender).point_at(position).unwrap()).unwrap();
+        bench.start_on(C, store);
+        // It answers heartbeats, and its entries take longer than the sender waits.
+        bench.holds_back = |message| message.to == C.0 && message.msg_type == MessageType::MsgAppend;
+        bench.write_flushed(B, 20);
+        bench.pass(130 * ELECTION_TICKS);
+        bench.release();
+        bench.write_flushed(B, 8 * ELECTION_TICKS);
+        assert_eq!(Vec::from_iter(bench.departures.clone()), [], "sent by {sender}");
+        for id in [A, B, C] {
+            assert!(bench.store(id).trimmed().0 + 10 > bench.store(B).committed().0, "{id} still holds the log");
+        }
+    }
+}
+
+#[test]
+fn a_failed_transfer_lets_the_log_go_on_all_members() {
+    for sender in [A, B] {
+        let (mut bench, position) = transfer_from(sender);
+        assert!(bench.store(A).trimmed() <= position && bench.store(B).trimmed() <= position);
+        bench.give(sender, NodeInput::Transfer(C, TransferStep::Failed));
+        bench.pass(7 * ELECTION_TICKS);
+        assert!(bench.store(A).trimmed().0 > position.0 + 90 && bench.store(B).trimmed().0 > position.0 + 90);
+    }
+}
+
+#[test]
+fn a_held_log_is_shed_on_request() {
+    let (mut bench, _) = transfer_from(A);
+    let before = bench.store(A).disk_bytes();
+    bench.give(A, NodeInput::ShedLog);
+    assert!(bench.store(A).disk_bytes() < before / 10);
+}
+
+#[test]
+fn a_member_without_room_refuses_changes_for_now() {
+    let mut bench = Bench::new();
+    bench.disks[&A].set_capacity(0);
+    (0..10).for_each(|number| bench.propose(A, &number.to_string()));
+    let (reply, mut outcome) = oneshot::channel();
+    bench.give(A, NodeInput::Change(B, MemberChange::Remove, reply));
+    assert_eq!(outcome.try_recv(), Ok(Err(ChangeRefusal::NotNow)));
+}
