@@ -14,7 +14,9 @@ use tokio::net::TcpStream;
 use tokio_rustls::client::TlsStream;
 use tracing::warn;
 
+use super::refusals::reason;
 use super::reload::Tls;
+use super::settings::TlsSettings;
 use super::verifier::Purpose;
 
 /// How long a new connection waits for a look at the files.
@@ -51,6 +53,15 @@ impl DialledStream {
             why
         };
         Ok(DialledStream { stream, verdict: Verdict::Accepted(refusal.boxed()) })
+    }
+
+    /// The failure of a handshake in plain words.
+    pub(crate) fn explain(error: io::Error) -> io::Error {
+        match error.get_ref().and_then(|inner| inner.downcast_ref()) {
+            Some(rustls::Error::InvalidMessage(_)) => io::Error::other("it does not speak TLS at its https:// URL"),
+            Some(inner) => io::Error::other(reason(inner, TlsSettings::PEER_FLAGS)),
+            None => error,
+        }
     }
 
     /// The stream, unless it is refused. A later refusal wakes the task.

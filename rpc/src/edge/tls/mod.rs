@@ -4,6 +4,8 @@ mod accept;
 mod config;
 mod dialled;
 mod files;
+mod hosts;
+mod member_certificate;
 mod name;
 mod refusals;
 mod reload;

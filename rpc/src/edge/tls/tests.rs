@@ -182,3 +182,13 @@ fn no_damaged_certificate_or_list_is_accepted() {
         );
     }
 }
+
+#[test]
+fn the_certificate_of_an_authority_serves_only_if_it_is_the_trusted_one() {
+    let trusted = Authority::new("alice");
+    let namesake = Authority::new("alice");
+    let verifier = verifier_of(&trusted, &[]);
+    let check = |authority: &Authority| verifier.verify_client_cert(&der(&authority.pem), &[], UnixTime::now()).is_ok();
+    assert!(check(&trusted));
+    assert!(!check(&namesake));
+}

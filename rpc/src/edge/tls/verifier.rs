@@ -10,6 +10,7 @@ use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, OtherError, SignatureScheme};
 use webpki::{EndEntityCert, ExtendedKeyUsageValidator, KeyPurposeId, KeyPurposeIdIter};
 
+use super::hosts::is_for_host;
 use super::name::common_name;
 use super::revocation::RevocationList;
 use super::settings::Allowed;
@@ -45,7 +46,7 @@ impl std::fmt::Display for NotAllowed {
 
 impl std::error::Error for NotAllowed {}
 
-fn refuse(why: impl Into<String>) -> Error {
+pub(super) fn refuse(why: impl Into<String>) -> Error {
     CertificateError::Other(OtherError(Arc::new(NotAllowed(why.into())))).into()
 }
 
@@ -58,11 +59,20 @@ fn chain_error(error: webpki::Error) -> Error {
         Found::UnknownIssuer => CertificateError::UnknownIssuer.into(),
         Found::InvalidSignatureForPublicKey => CertificateError::BadSignature.into(),
         Found::RequiredEkuNotFoundContext(_) => CertificateError::InvalidPurpose.into(),
-        Found::CaUsedAsEndEntity => refuse("it is the certificate of an authority"),
+        Found::CaUsedAsEndEntity => {
+            refuse("it is the certificate of an authority, and not itself among the trusted ones")
+        }
         Found::UnsupportedSignatureAlgorithmContext(_) | Found::UnsupportedSignatureAlgorithmForPublicKeyContext(_) => {
             refuse("it is signed with an unsupported algorithm, such as SHA-1 or a key on P-521")
         }
-        other => refuse(format!("it is malformed or breaks a rule of its authority ({other:?})")),
+        Found::EndEntityUsedAsCa => refuse("its issuer is not marked as an authority (basicConstraints CA:TRUE)"),
+        Found::PathLenConstraintViolated | Found::MaximumPathDepthExceeded => {
+            refuse("its chain is longer than an authority allows")
+        }
+        Found::NameConstraintViolation => refuse("it has a name that its authority may not issue"),
+        Found::UnsupportedCriticalExtension => refuse("it has a critical extension that is not supported"),
+        Found::MalformedDnsIdentifier => refuse("a DNS name in it is malformed"),
+        _ => refuse("it is malformed, or breaks a rule of its authority; `openssl verify -x509_strict` may say which"),
     }
 }
 
@@ -123,11 +133,11 @@ impl Verifier {
     fn check_chain(
         &self,
         purpose: Purpose,
-        original: &CertificateDer<'_>,
+        certificate: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<(), Error> {
-        let relabelled = as_version_3(original);
+        let relabelled = as_version_3(certificate);
         let parsed = EndEntityCert::try_from(&relabelled).map_err(chain_error)?;
         if let Some(bits) = rsa_bits(&parsed.subject_public_key_info()).filter(|bits| !RSA_BITS.contains(bits)) {
             let (least, most) = RSA_BITS.into_inner();
@@ -136,11 +146,20 @@ impl Verifier {
         let body =
             |bytes| SignedObject::parse(bytes).map(|object| object.body.whole).ok_or(CertificateError::BadEncoding);
         let relabelled = body(&relabelled)?;
-        let original = body(original)?;
+        let original = body(certificate)?;
         let accepted: Vec<_> = algorithms().map(|algorithm| OverOriginal { algorithm, relabelled, original }).collect();
         let accepted: Vec<_> = accepted.iter().map(|one| one as &dyn SignatureVerificationAlgorithm).collect();
         let path = parsed.verify_for_usage(&accepted, &self.authorities, intermediates, now, purpose, None, None);
-        path.map(drop).map_err(chain_error)
+        match path {
+            // webpki has checked the times by then.
+            Err(webpki::Error::CaUsedAsEndEntity) if self.is_authority(certificate) => Ok(()),
+            path => path.map(drop).map_err(chain_error),
+        }
+    }
+
+    /// True if subject and key are those of a trusted authority, which could issue itself any certificate.
+    fn is_authority(&self, certificate: &CertificateDer<'_>) -> bool {
+        webpki::anchor_from_trusted_cert(certificate).is_ok_and(|own| self.authorities.contains(&own.to_owned()))
     }
 
     fn check_revoked(&self, certificate: &CertificateDer<'_>) -> Result<(), Error> {
@@ -163,8 +182,7 @@ impl Verifier {
                 format!("the common name {found:?} is not among those allowed")
             }
             Allowed::Hosts(hosts) => {
-                let parsed = EndEntityCert::try_from(certificate).map_err(|_| CertificateError::BadEncoding)?;
-                if hosts.iter().any(|host| parsed.verify_is_valid_for_subject_name(host).is_ok()) {
+                if hosts.iter().any(|host| is_for_host(certificate, host)) {
                     return Ok(());
                 }
                 "it is for none of the hosts allowed".to_owned()

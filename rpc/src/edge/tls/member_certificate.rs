@@ -1,0 +1,57 @@
+//! Judges the certificate of a dialled member in the handshake, and accepts what etcd accepts.
+
+use std::sync::Arc;
+
+use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::server::danger::ClientCertVerifier;
+use rustls::{DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
+
+use super::files::Named;
+use super::hosts::is_for_host;
+use super::settings::Allowed;
+use super::verifier::{Purpose, Verifier, refuse};
+
+/// Checks chain and host. `DialledStream` adds revocations and allowed names.
+#[derive(Debug)]
+struct MemberVerifier(Verifier);
+
+impl Named<'_> {
+    /// The verifier for members whose certificates come from the authorities in this file.
+    pub(crate) fn member_verifier(&self) -> Result<Arc<dyn ServerCertVerifier>, String> {
+        let mut authorities = RootCertStore::empty();
+        authorities.add_parsable_certificates(self.certificates()?);
+        Ok(Arc::new(MemberVerifier(Verifier::new(authorities.roots, Vec::new(), Allowed::Anyone))))
+    }
+}
+
+type Signed = Result<HandshakeSignatureValid, Error>;
+
+impl ServerCertVerifier for MemberVerifier {
+    fn verify_server_cert(
+        &self,
+        own: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        host: &ServerName<'_>,
+        _: &[u8],
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        self.0.check(Purpose::Server, own, intermediates, now)?;
+        if !is_for_host(own, host) {
+            return Err(refuse(format!("its subjectAltName lacks {}", host.to_str())));
+        }
+        Ok(ServerCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(&self, text: &[u8], by: &CertificateDer<'_>, signed: &DigitallySignedStruct) -> Signed {
+        self.0.verify_tls12_signature(text, by, signed)
+    }
+
+    fn verify_tls13_signature(&self, text: &[u8], by: &CertificateDer<'_>, signed: &DigitallySignedStruct) -> Signed {
+        self.0.verify_tls13_signature(text, by, signed)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.0.supported_verify_schemes()
+    }
+}
