@@ -15,37 +15,44 @@ use hyper_util::rt::{TokioExecutor, TokioIo};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::{WebPkiSupportedAlgorithms, ring, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use rustls::{ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme};
+use rustls::sign::SingleCertAndKey;
+use rustls::{ClientConfig, DigitallySignedStruct, SignatureScheme};
 use storage::{Clock, SystemClock};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tonic::transport::{Channel, Endpoint};
 use tower::ServiceExt;
 
-use super::protocol::{MEDIA_TYPE, PATH, PacketStream, PeerGreeting, PeerQuestion};
+use super::protocol::{Lane, MEDIA_TYPE, PATH, PacketStream, PeerGreeting, PeerQuestion};
 use super::settings::{MemberSettings, PeerTrust};
 use crate::edge::{DialledStream, Named};
 
 /// A connection that is made when it is needed, and again after it broke. A silent one breaks after three election
 /// timeouts: TCP alone would take minutes to find a healed network. Errors are one line.
 pub(super) fn channel(url: &str, settings: &MemberSettings) -> Result<Channel, String> {
-    channel_on(TokioExecutor::new(), url, settings)
+    channel_on(TokioExecutor::new(), url, settings, Lane::Signals)
 }
 
-/// The same, with another place for its tasks.
+/// The same for a lane, with another place for its tasks.
 pub(super) fn channel_on(
     tasks: impl Executor<BoxFuture<'static, ()>> + Send + Sync + 'static,
     url: &str,
     settings: &MemberSettings,
+    lane: Lane,
 ) -> Result<Channel, String> {
     // The connector encrypts; to the library above it the connection is an ordinary one.
     let endpoint = Endpoint::from_shared(url.replacen("https://", "http://", 1)).map_err(|error| error.to_string())?;
     let patience = settings.election.max(Duration::from_secs(1));
+    let ping_timeout = match lane {
+        Lane::Signals => 2 * patience,
+        // The ping waits behind the entries, and a slow link is not a dead one.
+        Lane::Entries => 60 * patience,
+    };
     let endpoint = endpoint
         .executor(tasks)
         .connect_timeout(2 * patience)
         .http2_keep_alive_interval(patience)
-        .keep_alive_timeout(2 * patience)
+        .keep_alive_timeout(ping_timeout)
         .keep_alive_while_idle(true);
     if !url.starts_with("https://") {
         return Ok(endpoint.connect_lazy());
@@ -83,7 +90,7 @@ async fn shake_hands(uri: Uri, trust: PeerTrust) -> io::Result<TokioIo<DialledSt
     let stream = TcpStream::connect((host, uri.port_u16().unwrap_or(443))).await?;
     stream.set_nodelay(true)?;
     let config = trust.config().map_err(io::Error::other)?;
-    let stream = TlsConnector::from(Arc::new(config)).connect(name, stream).await?;
+    let stream = TlsConnector::from(Arc::new(config)).connect(name, stream).await.map_err(DialledStream::explain)?;
     DialledStream::judge(stream, trust.rules).await.map(TokioIo::new)
 }
 
@@ -91,24 +98,19 @@ impl PeerTrust {
     pub(super) fn config(&self) -> Result<ClientConfig, String> {
         let provider = Arc::new(ring::default_provider());
         let any = Arc::new(AnyCertificate(provider.signature_verification_algorithms));
-        let builder = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
+        let builder = ClientConfig::builder_with_provider(Arc::clone(&provider)).with_safe_default_protocol_versions();
         let builder = builder.map_err(|error| error.to_string())?;
-        let builder = match &self.authorities {
-            Some(path) => {
-                let mut roots = RootCertStore::empty();
-                roots.add_parsable_certificates(Named { flag: "peer-trusted-ca-file", path }.certificates()?);
-                builder.with_root_certificates(roots)
-            }
-            None if self.accepts_any => builder.dangerous().with_custom_certificate_verifier(any),
+        let verifier = match &self.authorities {
+            Some(path) => Named { flag: "peer-trusted-ca-file", path }.member_verifier()?,
+            None if self.accepts_any => any,
             None => return Err("a peer URL with https:// needs --peer-trusted-ca-file or --peer-auto-tls".to_owned()),
         };
+        let builder = builder.dangerous().with_custom_certificate_verifier(verifier);
         let mut config = match &self.own {
             None => builder.with_no_client_auth(),
             Some(files) => {
                 let [cert, key] = files.each_ref().map(|(flag, path)| Named { flag, path });
-                builder
-                    .with_client_auth_cert(cert.certificates()?, key.private_key()?)
-                    .map_err(|error| key.refuse(error))?
+                builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(cert.with_key(key, &provider)?)))
             }
         };
         config.alpn_protocols = vec![b"h2".to_vec()];

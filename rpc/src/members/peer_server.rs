@@ -11,7 +11,7 @@ use cluster::{ChangeRefusal, packet};
 use futures_util::StreamExt;
 use http::header::CONTENT_TYPE;
 use http::{Request, StatusCode};
-use storage::{Clock, Error, MemberId, SystemClock};
+use storage::{Error, MemberId};
 use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, mpsc};
 use tokio::time::timeout;
@@ -19,6 +19,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tracing::{info, warn};
 
 use super::membership::Membership;
+use super::peers::CLOCKS_APART_MS;
 use super::protocol::{
     LARGE_BYTES, MEDIA_TYPE, PATH, PacketStream, PeerAnswer, PeerGreeting, PeerQuestion, PeerRefusal, SMALL_BYTES,
 };
@@ -29,7 +30,6 @@ static SENDING: Semaphore = Semaphore::const_new(2);
 static HASHING: Semaphore = Semaphore::const_new(1);
 /// A request that brings no greeting, or takes no piece of a state, is ended after this time.
 const STALLED: Duration = Duration::from_secs(30);
-const CLOCKS_APART_MS: u64 = 1000;
 
 pub(super) fn routes(member: Arc<Membership>) -> Router {
     Router::new().route(PATH, axum::routing::post(move |request| Arc::clone(&member).serve(request)))
@@ -49,6 +49,8 @@ impl Membership {
         let body = match (self.refusal(&greeting).filter(|_| !is_newcomer), question) {
             (Some(refusal), _) => packet(&PeerAnswer::Refused(refusal)).into(),
             (None, PeerQuestion::Messages) => packet(&self.listen(greeting, packets).await).into(),
+            (None, PeerQuestion::Probe) => packet(&PeerAnswer::Probed(self.peers.report_for(greeting.from))).into(),
+            (None, PeerQuestion::Collect(lane)) => self.peers.messages_for(greeting.from, lane),
             (None, PeerQuestion::State) => self.state(greeting.from).await,
             (None, question) => packet(&self.answer(question).await).into(),
         };
@@ -74,12 +76,11 @@ impl Membership {
     async fn listen(&self, greeting: PeerGreeting, mut packets: PacketStream) -> PeerAnswer {
         let from = greeting.from;
         let mut view = self.view.clone();
-        let apart_ms = SystemClock::new().wall_ms().abs_diff(greeting.wall_ms);
+        self.peers.clock.learn(from, greeting.wall_ms);
+        let apart_ms = self.peers.clock.own_wall_ms().abs_diff(greeting.wall_ms);
         if apart_ms > CLOCKS_APART_MS {
-            warn!(
-                member = format_args!("{:x}", from.0),
-                apart_ms, "the clock of a member differs, or its connection was slow"
-            );
+            let member = self.peers.label(from);
+            warn!(%member, apart_ms, "the clock of a member differs, or its connection was slow");
         }
         {
             let mut known = self.peers.known();
@@ -129,7 +130,7 @@ impl Membership {
     }
 
     async fn state(self: Arc<Self>, to: MemberId) -> Body {
-        self.handle.hold_for(to).await;
+        let transfer = self.handle.begin_transfer(to).await;
         let (packets, waiting) = mpsc::channel(2);
         let runtime = Handle::current();
         tokio::spawn(on_own_thread(&SENDING, move || {
@@ -138,9 +139,13 @@ impl Membership {
                     .block_on(packets.send_timeout(packet(&answer), STALLED))
                     .map_err(|error| Error::Io { doing: "sending".into(), reason: error.to_string() })
             };
+            let member = self.peers.label(to);
             match self.send_state(send) {
-                Ok(()) => info!(member = format_args!("{:x}", to.0), "sent the state to a member"),
-                Err(error) => warn!(member = format_args!("{:x}", to.0), %error, "a member did not get the state"),
+                Ok(()) => {
+                    transfer.finish();
+                    info!(%member, "sent the state to a member");
+                }
+                Err(error) => warn!(%member, %error, "a member did not get the state"),
             }
         }));
         Body::from_stream(ReceiverStream::new(waiting).map(Ok::<_, Infallible>))
@@ -149,7 +154,10 @@ impl Membership {
     fn send_state(&self, send: impl Fn(PeerAnswer) -> Result<(), Error>) -> Result<(), Error> {
         let store = self.handle.store();
         let mut pieces = self.keyspace.state_pieces(store.committed())?;
-        let Some(point) = store.point_at(pieces.position()) else { return send(PeerAnswer::NotNow) };
+        let Some(point) = store.point_at(pieces.position()) else {
+            send(PeerAnswer::NotNow)?;
+            return Err(Error::LogMismatch { position: pieces.position(), reason: "it was trimmed meanwhile".into() });
+        };
         send(PeerAnswer::Point(point))?;
         pieces.try_for_each(|piece| send(PeerAnswer::Piece(piece?.into())))
     }

@@ -94,7 +94,7 @@ pub(super) enum PeerAnswer {
 }
 
 /// The answer to a probe.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct ProbeReport {
     /// The clock of the machine.
     pub(super) wall_ms: u64,

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::io;
+use std::sync::OnceLock;
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
@@ -27,6 +28,8 @@ async fn pass_on(mut caller: TcpStream, to: usize, port: u16, mut wiring: watch:
     let mut member = TcpStream::connect(("127.0.0.1", port)).await?;
     caller.set_nodelay(true).and(member.set_nodelay(true))?;
     let ((mut calls, mut back), (mut answers, mut onward)) = (caller.split(), member.split());
+    let caller_nth = OnceLock::new();
+    let mut wiring_back = wiring.clone();
     let forth = async {
         let (mut buffer, mut from) = (vec![0; 64 << 10], None);
         while let len @ 1.. = calls.read(&mut buffer).await? {
@@ -36,13 +39,26 @@ async fn pass_on(mut caller: TcpStream, to: usize, port: u16, mut wiring: watch:
             from = from.or_else(|| {
                 wiring.borrow().urls.iter().zip(0..).filter_map(|(url, nth)| Some((place(url)?, nth))).min()
             });
+            if let Some((_, from)) = from {
+                caller_nth.get_or_init(|| from);
+            }
             drop(wiring.wait_for(|now| from.is_none_or(|(_, from)| !now.cuts.contains(&(from, to)))).await);
             onward.write_all(&buffer[..len]).await?;
         }
         Ok(())
     };
+    // A member that cannot be called gets raft's messages in the answers to its own calls.
+    let backwards = async {
+        let mut buffer = vec![0; 64 << 10];
+        while let len @ 1.. = answers.read(&mut buffer).await? {
+            let is_open = |now: &Wiring| caller_nth.get().is_none_or(|from| !now.cuts.contains(&(to, *from)));
+            drop(wiring_back.wait_for(is_open).await);
+            back.write_all(&buffer[..len]).await?;
+        }
+        Ok(())
+    };
     tokio::select! {
         ended = forth => ended,
-        ended = tokio::io::copy(&mut answers, &mut back) => ended.map(drop),
+        ended = backwards => ended,
     }
 }

@@ -1,0 +1,183 @@
+//! Asks each member twice per election timeout how it fares: the round trip, its clock, and whether it can call this one.
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use storage::MemberId;
+use storage::log::Colleagues;
+use tokio::sync::watch;
+use tokio::task::AbortHandle;
+use tokio::time::{sleep, timeout};
+use tracing::{debug, info, warn};
+
+use super::Peers;
+use crate::members::protocol::{PeerAnswer, PeerQuestion, ProbeReport};
+
+/// Clocks that differ more are worth a warning.
+pub(in crate::members) const CLOCKS_APART_MS: u64 = 1000;
+/// The reports in a row after which this member counts as not callable. The first ones may be about the time before
+/// its start.
+const COMPLAINTS_NEEDED: u32 = 4;
+/// The election timeouts between two tries to hand over. Each try holds writes up.
+const HAND_OVER_ELECTIONS: u32 = 30;
+
+impl Peers {
+    /// Probes the members of the table, as it changes.
+    pub(in crate::members) async fn probe_all(self: Arc<Self>) {
+        let mut probes = BTreeMap::<MemberId, AbortHandle>::new();
+        let mut was_clock_off = false;
+        let mut handed_over = None::<Instant>;
+        loop {
+            let members = self.store.table().members;
+            for id in members.keys().filter(|id| **id != self.own.from) {
+                probes.entry(*id).or_insert_with(|| tokio::spawn(Arc::clone(&self).attend_to(*id)).abort_handle());
+            }
+            for id in probes.keys().copied().filter(|id| !members.contains_key(id)).collect::<Vec<_>>() {
+                probes.remove(&id).iter().for_each(AbortHandle::abort);
+                self.metrics.peers.forget(self.own.from, id);
+            }
+            self.clock.retain(|id| members.contains_key(&id) || !self.store.table().removed.contains(&id));
+            was_clock_off = self.check_own_clock(was_clock_off);
+            let reports = self.reports();
+            self.metrics.peers.set_committed_elsewhere(reports.values().map(|told| told.committed).max().unwrap_or(0));
+            let may_hand_over =
+                handed_over.is_none_or(|at| at.elapsed() > HAND_OVER_ELECTIONS * self.settings.election);
+            if may_hand_over && self.hand_over_unless_callable().await {
+                handed_over = Some(Instant::now());
+            }
+            sleep(self.settings.election / 2).await;
+        }
+    }
+
+    /// The answer to the probe of another member.
+    pub(in crate::members) fn report_for(&self, asker: MemberId) -> ProbeReport {
+        let cannot_call = self.known().get(&asker).and_then(|known| known.probe_failure.clone());
+        let committed = self.store.committed().0;
+        ProbeReport { wall_ms: self.clock.own_wall_ms(), committed, cannot_call, is_callable: self.is_callable() }
+    }
+
+    /// Probes one member for ever, and collects its messages while it cannot call.
+    async fn attend_to(self: Arc<Self>, id: MemberId) -> Infallible {
+        let (collects, told) = watch::channel(false);
+        tokio::select! {
+            never = self.keep_probing(id, collects) => never,
+            never = self.collect_when_told(id, told) => never,
+        }
+    }
+
+    async fn keep_probing(&self, id: MemberId, collects: watch::Sender<bool>) -> Infallible {
+        let mut complaints = 0;
+        loop {
+            let report = self.probe(id).await;
+            let complaint = report.as_ref().and_then(|report| report.cannot_call.as_deref());
+            complaints = if complaint.is_some() { COMPLAINTS_NEEDED.min(complaints + 1) } else { 0 };
+            let cannot_call = complaints == COMPLAINTS_NEEDED;
+            if collects.send_replace(cannot_call) != cannot_call {
+                match complaint {
+                    Some(why) => warn!(
+                        member = %self.label(id),
+                        here = %self.label(self.own.from),
+                        why,
+                        "a member cannot call this one, and sends over the connections from here; \
+                         check this member's peer URLs and the certificates of both"
+                    ),
+                    None if report.is_some() => info!(member = %self.label(id), "a member can call this one again"),
+                    None => {}
+                }
+            }
+            {
+                let mut known = self.known();
+                let known = known.entry(id).or_default();
+                known.cannot_call = cannot_call;
+                known.report = report;
+            }
+            sleep(self.settings.election / 2).await;
+        }
+    }
+
+    async fn collect_when_told(&self, id: MemberId, mut told: watch::Receiver<bool>) -> Infallible {
+        loop {
+            // The sender lives as long as this future.
+            drop(told.wait_for(|collects| *collects).await);
+            let no_longer = async { drop(told.wait_for(|collects| !collects).await) };
+            tokio::select! {
+                why = self.collect_from(id) => debug!(member = %self.label(id), why, "collecting messages failed"),
+                () = no_longer => {}
+            }
+            sleep(self.settings.heartbeat).await;
+        }
+    }
+
+    /// Probes once, and notes round trip and clock, or the failure. A release without probes gives no report.
+    async fn probe(&self, id: MemberId) -> Option<ProbeReport> {
+        let turn = self.url_turn(id);
+        let asked = async {
+            match self.timed(id, &PeerQuestion::Probe).await {
+                Err(_) => self.timed(id, &PeerQuestion::Members).await,
+                answered => answered,
+            }
+        };
+        let patience = 3 * self.settings.election.max(Duration::from_secs(1));
+        let outcome = timeout(patience, asked).await.unwrap_or_else(|_| Err("it does not answer".to_owned()));
+        self.metrics.peers.probed(self.own.from, id, outcome.as_ref().ok().map(|(_, round_trip)| *round_trip));
+        self.known().entry(id).or_default().probe_failure = outcome.as_ref().err().cloned();
+        match outcome {
+            Ok((PeerAnswer::Probed(report), _)) => {
+                self.clock.learn(id, report.wall_ms);
+                Some(report)
+            }
+            Ok(_) => None,
+            Err(_) => {
+                self.try_next_url(id, turn);
+                None
+            }
+        }
+    }
+
+    async fn timed(&self, id: MemberId, question: &PeerQuestion) -> Result<(PeerAnswer, Duration), String> {
+        let begun = Instant::now();
+        match self.try_to_ask(id, question).await? {
+            PeerAnswer::Refused(refusal) => Err(format!("it refuses: {refusal}")),
+            answer => Ok((answer, begun.elapsed())),
+        }
+    }
+
+    /// The last reports of the members that answer.
+    fn reports(&self) -> BTreeMap<MemberId, ProbeReport> {
+        let members = self.store.table().members;
+        let known = self.known();
+        members.into_keys().filter_map(|id| Some((id, known.get(&id)?.report.clone()?))).collect()
+    }
+
+    fn is_callable(&self) -> bool {
+        let members = self.store.table().members;
+        !self.known().iter().any(|(id, known)| known.cannot_call && members.contains_key(id))
+    }
+
+    /// Renewals of leases and changes of members need a leader that can be called. True if it tried.
+    async fn hand_over_unless_callable(&self) -> bool {
+        let leads = |handle: &&cluster::ClusterHandle| handle.standing().leader == Some(self.own.from);
+        let Some(handle) = self.handle.get().filter(leads).filter(|_| !self.is_callable()) else { return false };
+        let reports = self.reports();
+        let table = self.store.table();
+        let callable = table.voters().filter_map(|id| Some((id, reports.get(&id).filter(|told| told.is_callable)?)));
+        let Some((successor, _)) = callable.max_by_key(|(_, told)| told.committed) else { return false };
+        info!(to = %self.label(successor), "this member hands the leadership to one that all can call");
+        handle.hand_over(Some(successor)).await;
+        true
+    }
+
+    /// True if the clock of this machine is off. Warns when that begins.
+    fn check_own_clock(&self, was_off: bool) -> bool {
+        let ahead_ms = self.clock.own_offset_ms();
+        self.metrics.peers.set_clock_offset(ahead_ms);
+        // A clock near the limit must not warn again and again.
+        let is_off = ahead_ms.unsigned_abs() > if was_off { CLOCKS_APART_MS / 2 } else { CLOCKS_APART_MS };
+        if is_off && !was_off {
+            warn!(ahead_ms, "the clock of this machine differs from the other members'; history follows theirs");
+        }
+        is_off
+    }
+}
