@@ -67,6 +67,7 @@ pub(super) fn start(opening: Opening, mut settings: MemberSettings) -> Result<Ar
     );
     tokio::spawn(Arc::clone(&member).tick());
     tokio::spawn(Arc::clone(&member).report());
+    tokio::spawn(Arc::clone(&member.peers).probe_all());
     if let Some(interval) = member.peers.settings.compare_interval {
         tokio::spawn(Arc::clone(&member).compare_every(interval));
     }
@@ -102,6 +103,7 @@ pub(super) fn leave_cluster(opening: &Opening, settings: Option<&MemberSettings>
     let OpenRecords { directory, store, own } = OpenRecords::open(directory)?;
     if let Some(settings) = settings.filter(|settings| settings.force_new_cluster) {
         check_majority_is_lost(&Inquiry { settings, own: &own }, &store.table())?;
+        store.reclaim()?;
     } else if !store.table().members.keys().eq([&own.from]) {
         return Err(StartError::refused("--replicated=false: the cluster has other members; remove them first"));
     }

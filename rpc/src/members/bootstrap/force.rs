@@ -54,6 +54,11 @@ impl Bootstrap<'_> {
             );
             return Ok(false);
         }
+        if self.records.store.awaits_state() {
+            check_majority_is_lost(&self.inquiry(), &self.records.store.table())?;
+            warn!("--force-new-cluster: this member takes back the data that it had given up as wrong");
+            self.records.store.reclaim()?;
+        }
         if !self.records.can_go_on()? {
             return Err(StartError::refused(
                 "--force-new-cluster needs this member's state, and base.redb is missing or older than the log; \
