@@ -6,7 +6,6 @@ use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use crate::api::types::Revision;
-use crate::engine::shared::Published;
 use crate::locks::lock;
 
 /// A snapshot that delays a compaction ends after this time without a step.
@@ -19,31 +18,32 @@ pub(crate) struct RevisionHold {
     last_step: Mutex<Duration>,
 }
 
-impl Published {
-    /// Holds the current revision. A flush or sweep that is under way drops nothing of it.
-    pub(crate) fn hold(&mut self, now: Duration) -> Arc<RevisionHold> {
-        let hold = Arc::new(RevisionHold { revision: self.revision, last_step: Mutex::new(now) });
-        self.holds.push(Arc::downgrade(&hold));
+/// The holds that have not ended.
+#[derive(Debug, Default)]
+pub(super) struct RevisionHolds(Vec<Weak<RevisionHold>>);
+
+impl RevisionHolds {
+    pub(super) fn add(&mut self, revision: Revision, now: Duration) -> Arc<RevisionHold> {
+        let hold = Arc::new(RevisionHold { revision, last_step: Mutex::new(now) });
+        self.0.push(Arc::downgrade(&hold));
         hold
     }
 
     /// Notes a step of the holder. False if the hold has ended.
-    pub(crate) fn renew(&self, hold: &Arc<RevisionHold>, now: Duration) -> bool {
+    pub(super) fn renew(&self, hold: &Arc<RevisionHold>, now: Duration) -> bool {
         *lock(&hold.last_step) = now;
-        self.holds.iter().any(|known| known.as_ptr() == Arc::as_ptr(hold))
+        self.0.iter().any(|known| known.as_ptr() == Arc::as_ptr(hold))
     }
 
-    /// The revision up to which compacted versions may be dropped.
-    pub(crate) fn droppable(&self) -> Revision {
-        self.holds.iter().filter_map(Weak::upgrade).map(|hold| hold.revision).fold(self.compacted, Revision::min)
+    pub(super) fn lowest(&self) -> Option<Revision> {
+        self.0.iter().filter_map(Weak::upgrade).map(|hold| hold.revision).min()
     }
 
-    /// Ends the holds below the compacted revision that have stalled, and all of them if puts lack space.
-    pub(crate) fn end_holds(&mut self, now: Duration) {
-        let scarce = self.puts_lack_space();
+    /// Ends the holds below `compacted` that have stalled, and all of them if space is scarce.
+    pub(super) fn end_below(&mut self, compacted: Revision, space_is_scarce: bool, now: Duration) {
         let stays = |hold: Arc<RevisionHold>| {
-            hold.revision >= self.compacted || (!scarce && now < *lock(&hold.last_step) + HOLD_IDLE_MAX)
+            hold.revision >= compacted || (!space_is_scarce && now < *lock(&hold.last_step) + HOLD_IDLE_MAX)
         };
-        self.holds.retain(|hold| hold.upgrade().is_some_and(stays));
+        self.0.retain(|hold| hold.upgrade().is_some_and(stays));
     }
 }

@@ -1,14 +1,13 @@
 //! The engine: a queue of commands, one thread that commits them, one that keeps base up to date.
 
-pub(crate) mod budget;
 pub(crate) mod commit;
 pub(crate) mod fingerprints;
-pub(crate) mod floor;
 pub(crate) mod holds;
 pub(crate) mod lease_clock;
 pub(crate) mod maintain;
 mod meter_updates;
 pub(crate) mod queue;
+pub(crate) mod retention;
 pub(crate) mod sequencer;
 pub(crate) mod shared;
 pub(crate) mod space;

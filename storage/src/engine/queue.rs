@@ -113,6 +113,11 @@ impl Queue {
         Ok(())
     }
 
+    /// True if so many commands, of `bytes` together, are within the queue's limits. One command always is.
+    pub(crate) fn could_hold(&self, commands: usize, bytes: usize) -> bool {
+        commands == 1 || (commands <= self.limit && bytes <= self.limit_bytes)
+    }
+
     /// The commands that wait, and their bytes.
     pub(crate) fn waiting(&self) -> (u64, u64) {
         let inner = self.lock();

@@ -38,7 +38,7 @@ pub(crate) struct Agreement {
 }
 
 /// A command that has waited so long is dropped if its caller is gone: the client may have gone on at another member.
-const LATE: Duration = Duration::from_secs(1);
+pub(super) const LATE: Duration = Duration::from_secs(1);
 
 impl Sequencer {
     pub(crate) fn of(log: &dyn Log) -> Sequencer {

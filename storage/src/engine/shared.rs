@@ -1,7 +1,7 @@
 //! The state that a keyspace's threads share: published data, the queue, the lease clock and the failure status.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 
 use tokio::sync::{Notify, watch};
@@ -10,21 +10,20 @@ use crate::access::Access;
 use crate::api::env::Clock;
 use crate::api::error::Error;
 use crate::api::options::Options;
-use crate::api::reply::{Alarm, ScrubStep, Shrunk};
+use crate::api::reply::{Alarm, DataLimit, ScrubStep, Shrunk};
 use crate::api::request::{At, RangeRequest};
 use crate::api::types::{Digest, MemberId, Position, Revision, RevisionPair};
 use crate::apply::State;
 use crate::apply::txn::{check_at, place};
-use crate::base::{Base, Snapshot, Totals};
-use crate::engine::budget::Budget;
-use crate::engine::floor::FloorDemands;
+use crate::base::{Base, Snapshot};
 use crate::engine::holds::RevisionHold;
 use crate::engine::lease_clock::LeaseClock;
 use crate::engine::maintain::pace::Pace;
 use crate::engine::maintain::requests::Requests;
 use crate::engine::queue::{Queue, QueueEnd};
+use crate::engine::retention::{Retention, SpacePressure};
 use crate::engine::sequencer::Sequencer;
-use crate::engine::space::DataVolume;
+use crate::engine::space::{Admission, DataVolume, DiskUse, SpaceRequest};
 use crate::locks::{CountedCondvar, lock};
 use crate::meters::Meters;
 use crate::read::Sources;
@@ -53,31 +52,10 @@ pub(crate) struct Published {
     pub(crate) alarms: Vec<Alarm>,
     /// The alarms that an operator raised.
     pub(crate) alarms_asked_for: Vec<Alarm>,
-    /// The store itself raised NOSPACE.
-    pub(crate) out_of_room_alarm: bool,
-    /// No room for the part that waits to be flushed.
-    pub(crate) out_of_room: bool,
     /// Decides whether a put is accepted.
-    pub(crate) budget: Budget,
-    /// The disk bytes of temporary files: a rewrite's copy and the replaced base.
-    pub(crate) beside_bytes: u64,
-    /// The bytes of pages that base has in use, at most.
-    pub(crate) in_use: u64,
-    /// Base has changed since its pages were counted.
-    pub(crate) uncounted: bool,
-    /// The bytes of disk that the log takes.
-    pub(crate) log_bytes: u64,
-    /// The bytes of disk that base takes.
-    pub(crate) base_bytes: u64,
-    /// The estimated size of base after a rewrite, in bytes.
-    pub(crate) base_bytes_if_rewritten: u64,
-    /// The bytes of data in base.
-    pub(crate) totals: Totals,
-    /// The sweep has visited all changes up to this revision.
-    pub(crate) swept: Revision,
-    /// The revisions of snapshots in progress.
-    pub(crate) holds: Vec<Weak<RevisionHold>>,
-    pub(crate) floor_demands: FloorDemands,
+    pub(crate) disk: DiskUse,
+    /// Decides which versions may go.
+    pub(crate) retention: Retention,
 }
 
 /// One consistent picture of the keyspace at a revision.
@@ -388,23 +366,12 @@ impl Published {
             position: Position(0),
             digest: Digest::default(),
             term: 0,
+            disk: DiskUse::new(base, log_bytes),
+            retention: Retention::new(&sources.base, state.applied.compacted),
             sources,
             tallies: Tallies::default(),
             alarms: Vec::new(),
             alarms_asked_for: Vec::new(),
-            out_of_room_alarm: false,
-            out_of_room: false,
-            budget: Budget::default(),
-            beside_bytes: 0,
-            in_use: base.in_use_bytes(),
-            uncounted: true,
-            log_bytes,
-            base_bytes: base.size_bytes(),
-            base_bytes_if_rewritten: base.bytes_if_rewritten(),
-            totals: base.totals(),
-            swept: base.swept(),
-            holds: Vec::new(),
-            floor_demands: FloorDemands::default(),
         };
         head.take_over(state, member);
         head
@@ -419,30 +386,54 @@ impl Published {
         self.term = state.term();
         self.alarms = state.alarms();
         self.alarms_asked_for = state.alarms_asked_for();
-        self.out_of_room_alarm = state.is_out_of_room(member);
+        self.disk.alarm_raised = state.is_out_of_room(member);
+        self.retention.take_compacted(self.compacted);
     }
 
     /// Publishes a commit of base.
     pub(crate) fn take_base(&mut self, snapshot: Arc<Snapshot>, base: &Base) {
+        self.disk.take_base(base);
+        self.retention.take_base(&snapshot);
         self.sources.base = snapshot;
-        self.base_bytes = base.size_bytes();
-        self.base_bytes_if_rewritten = base.bytes_if_rewritten();
-        self.totals = base.totals();
-        self.swept = base.swept();
-        self.in_use = base.in_use_bytes();
-        self.uncounted = true;
     }
 
-    /// Publishes a fresh count of the pages in use.
-    pub(crate) fn learn(&mut self, base: &Base) {
-        self.in_use = base.in_use_bytes();
-        self.uncounted = false;
+    /// The estimated page bytes of the changes in memory.
+    pub(crate) fn unflushed_bytes(&self) -> u64 {
+        self.sources.parts().map(|part| part.read().page_bytes).sum()
     }
 
-    /// True if the sweep has work. It never goes beyond the revision of base.
-    pub(crate) fn sweep_is_due(&self) -> bool {
-        let upto = self.droppable().min(self.sources.base.applied().revision);
-        self.visited() < upto || self.kept().is_some_and(|kept| self.swept < kept.floor.min(upto))
+    /// Decides whether `bytes` of pages may be added, behind commands of `ahead` bytes.
+    pub(crate) fn admit(&self, bytes: u64, ahead: u64) -> Admission {
+        // The room of dropped history shows only once the pages are counted.
+        let may_have_room = self.retention.has_history() || (self.retention.kept().is_some() && self.disk.uncounted);
+        let request = SpaceRequest { bytes, unflushed: self.unflushed_bytes(), ahead };
+        self.disk.admit(request, may_have_room && self.alarms.is_empty())
+    }
+
+    /// The limit for data, as of the last look at the volume.
+    pub(crate) fn data_limit(&self) -> DataLimit {
+        self.disk.data_limit(self.unflushed_bytes())
+    }
+
+    /// The disk's claims on kept history.
+    pub(crate) fn space_pressure(&self) -> SpacePressure {
+        let unflushed = self.unflushed_bytes();
+        SpacePressure { data_limit: self.disk.data_limit(unflushed).bytes, lacking: self.disk.lacking_bytes(unflushed) }
+    }
+
+    /// True if the floor of the history may have to rise.
+    pub(crate) fn floor_is_due(&self, now: Duration) -> bool {
+        self.retention.floor_is_due(self.space_pressure(), now)
+    }
+
+    /// Holds the current revision. A flush or sweep that is under way drops nothing of it.
+    pub(crate) fn hold(&mut self, now: Duration) -> Arc<RevisionHold> {
+        self.retention.hold(self.revision, now)
+    }
+
+    /// Notes a step of the holder. False if the hold has ended.
+    pub(crate) fn renew(&self, hold: &Arc<RevisionHold>, now: Duration) -> bool {
+        self.retention.renew(hold, now)
     }
 
     /// Freezes the active part for flushing and starts a new one. The active part must be sealed.

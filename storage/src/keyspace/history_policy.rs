@@ -11,22 +11,19 @@ use crate::keyspace::pending::Pending;
 
 impl Keyspace {
     /// Keeps versions for [`Keyspace::history`] after they are compacted; `None` drops them again. All other reads and
-    /// watches answer as before. History is dropped, oldest first, before a put is refused for lack of room.
+    /// watches answer as before. History is dropped, oldest first, before a put is refused for lack of room. Such a
+    /// put waits, and later writes pass it unless they concern its keys or its lease.
     ///
     /// The directory stores the policy until the next call, and meanwhile has format 5. Blocks until the policy is
     /// durable. Errors: `NoSpace`, and the policy takes effect once there is room; the error that ended the keyspace.
     pub fn keep_history(&self, policy: Option<HistoryPolicy>) -> Result<(), Error> {
         let shared = &self.inner.shared;
-        shared.publish_base(|head| {
-            if head.floor_demands.policy.is_some() || head.kept().map(|kept| &kept.policy) != policy.as_ref() {
-                head.floor_demands.policy = Some(policy);
-            }
-        });
+        shared.publish_base(|head| head.retention.ask_for(policy));
         shared.wait_for_base(|head| {
-            if head.floor_demands.policy.is_none() || shared.pace.is_by_turns() {
+            if !head.retention.policy_waits() || shared.pace.is_by_turns() {
                 return Some(Ok(()));
             }
-            shared.over().or_else(|| head.out_of_room.then_some(Error::NoSpace)).map(Err)
+            shared.over().or_else(|| head.disk.out_of_room.then_some(Error::NoSpace)).map(Err)
         })
     }
 

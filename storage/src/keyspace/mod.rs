@@ -6,7 +6,6 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 
 use tokio::sync::oneshot;
-use tokio::sync::oneshot::error::TryRecvError;
 
 use crate::api::change::Change;
 use crate::api::env::Entropy;
@@ -14,7 +13,7 @@ use crate::api::error::Error;
 use crate::api::options::{Environment, Options};
 use crate::api::permit::ToTheEnd;
 use crate::api::reply::{Alarm, DeleteRangeReply, OpenReport, PutReply, Shrunk, Status, TxnReply};
-use crate::api::request::{AlarmKind, DeleteRange, Put, Txn};
+use crate::api::request::{DeleteRange, Put, Txn};
 use crate::api::types::{Revision, RevisionPair};
 use crate::apply::Reply;
 use crate::apply::command::{COMMAND_BYTES_MAX, Command, LARGE_COMMAND_BYTES_MAX};
@@ -64,8 +63,6 @@ pub(crate) struct KeyspaceInner {
     identity: Identity,
     opened: OpenReport,
     command_bytes_max: AtomicUsize,
-    /// The outcome of the NOSPACE alarm that was proposed last.
-    alarm_on_its_way: Mutex<Option<oneshot::Receiver<Settled>>>,
     held: Mutex<HeldParts>,
 }
 
@@ -112,7 +109,6 @@ impl Keyspace {
             identity: directory.identity,
             opened: report,
             command_bytes_max: AtomicUsize::new(COMMAND_BYTES_MAX),
-            alarm_on_its_way: Mutex::default(),
             held: Mutex::new(HeldParts { threads, directory }),
         };
         Keyspace { inner: Arc::new(inner) }
@@ -169,12 +165,12 @@ impl Keyspace {
         let shared = &self.inner.shared;
         shared.wait_for_base(|head| {
             let revision = revision.min(head.compacted);
-            let is_settled = !head.sweep_is_due() && !head.floor_is_due(shared.clock.monotonic());
-            let swept = head.swept >= revision || (head.visited() >= revision && is_settled);
+            let is_settled = !head.retention.sweep_is_due() && !head.floor_is_due(shared.clock.monotonic());
+            let swept = head.retention.swept() >= revision || (head.retention.visited() >= revision && is_settled);
             if swept {
                 Some(Ok(()))
             } else {
-                shared.over().or_else(|| head.out_of_room.then_some(Error::NoSpace)).map(Err)
+                shared.over().or_else(|| head.disk.out_of_room.then_some(Error::NoSpace)).map(Err)
             }
         })
     }
@@ -231,13 +227,13 @@ impl Keyspace {
         Status {
             revision: head.revision,
             compacted: head.compacted,
-            swept: head.visited(),
+            swept: head.retention.visited(),
             applied: head.position,
             digest: head.digest,
-            size_bytes: head.base_bytes + head.log_bytes,
-            used_bytes: head.used_bytes(),
-            base_bytes: head.base_bytes,
-            base_bytes_if_rewritten: head.base_bytes_if_rewritten,
+            size_bytes: head.disk.base_bytes + head.disk.log_bytes,
+            used_bytes: head.disk.in_use + head.unflushed_bytes(),
+            base_bytes: head.disk.base_bytes,
+            base_bytes_if_rewritten: head.disk.base_bytes_if_rewritten,
             member: self.inner.identity.member,
             cluster: self.inner.identity.cluster,
             alarms: head.alarms.clone(),
@@ -254,7 +250,7 @@ impl Keyspace {
             if head.sources.base.applied().position >= target {
                 return Some(Ok(()));
             }
-            shared.over().or_else(|| head.out_of_room.then_some(Error::NoSpace)).map(Err)
+            shared.over().or_else(|| head.disk.out_of_room.then_some(Error::NoSpace)).map(Err)
         })
     }
 
@@ -316,59 +312,11 @@ impl Keyspace {
         }
         let bytes = command.bytes_within(self.inner.command_bytes_max.load(Ordering::Relaxed))?;
         if command.needs_room() {
-            self.check_room(bytes)?;
+            space::check_room(shared, command_bytes(bytes as u64))?;
         }
         let (reply, receiver) = oneshot::channel();
         shared.queue.push(Queued { command, bytes, effort_max, reply: Some(reply) })?;
         Ok(receiver)
-    }
-
-    /// Refuses commands that add data when the budget is used up, and proposes an alarm. While the alarm is raised,
-    /// `apply` refuses them. A single command that is larger than the rest of the budget is refused without an alarm:
-    /// others may fit.
-    fn check_room(&self, bytes: usize) -> Result<(), Error> {
-        let shared = &self.inner.shared;
-        let queued = shared.queue.bytes() as u64;
-        let ask = || {
-            let head = shared.published();
-            let remaining = head.remaining(queued);
-            let fits = !head.out_of_room && command_bytes(bytes as u64) <= remaining;
-            // The committer waits until history has made room.
-            (fits || head.may_yield(), head.out_of_room || remaining < head.budget.useful)
-        };
-        if ask().0 {
-            return Ok(());
-        }
-        // Other programs may have freed space. If measuring fails, the previous measurement stays valid.
-        drop(space::measure(shared));
-        let (fits, full) = ask();
-        if fits {
-            return Ok(());
-        }
-        if full {
-            self.propose_alarm()?;
-        }
-        Err(Error::NoSpace)
-    }
-
-    /// Proposes the NOSPACE alarm unless it is raised or pending. If the queue is full, a later call retries.
-    fn propose_alarm(&self) -> Result<(), Error> {
-        let shared = &self.inner.shared;
-        let mut on_its_way = lock(&self.inner.alarm_on_its_way);
-        let waiting = |outcome: &mut oneshot::Receiver<Settled>| matches!(outcome.try_recv(), Err(TryRecvError::Empty));
-        if on_its_way.as_mut().is_some_and(waiting) {
-            return Ok(());
-        }
-        // Check this after the outcome: a command is published before its reply is sent.
-        if shared.published().alarms.iter().any(|alarm| alarm.kind == AlarmKind::NoSpace) {
-            return Ok(());
-        }
-        let command = Command::OutOfRoom(self.inner.identity.member, true);
-        let bytes = command.bytes()?;
-        let (reply, outcome) = oneshot::channel();
-        let pushed = shared.queue.push(Queued { command, bytes, effort_max: 0, reply: Some(reply) });
-        *on_its_way = pushed.is_ok().then_some(outcome);
-        Ok(())
     }
 }
 

@@ -15,6 +15,7 @@ use crate::api::reply::OpenReport;
 use crate::api::types::{Digest, Position, WriterId};
 use crate::apply::State;
 use crate::base::{self, Base, Snapshot};
+use crate::engine::commit::parking::Parking;
 use crate::engine::commit::value_spans::ValueSpotter;
 use crate::engine::commit::{self, Committer, Writer};
 use crate::engine::maintain;
@@ -209,6 +210,7 @@ pub(super) fn start(
         bounds,
         writer,
         spotter: ValueSpotter::new(options.segment_bytes),
+        parking: Parking::default(),
         trimmed: flushed.next(),
         held_back: false,
         time_kept: shared.clock.monotonic(),

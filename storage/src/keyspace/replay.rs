@@ -140,7 +140,7 @@ fn make_way(shared: &Shared, state: &State) -> Result<(), Error> {
     let full = sources.frozen.as_ref().map(|part| maintain::flush_part(shared, part, Garbage::Drop, LargeValues::Copy));
     match full {
         Some(Err(Error::NoSpace)) => {
-            shared.publish_base(|head| head.out_of_room = true);
+            shared.publish_base(|head| head.disk.out_of_room = true);
             return Ok(());
         }
         Some(Err(error)) => return Err(error),

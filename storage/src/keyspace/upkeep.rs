@@ -40,6 +40,13 @@ impl Keyspace {
         self.inner.shared.published().data_limit()
     }
 
+    /// True if this member refuses its clients' puts because its own volume is short, whatever the quota allows. On a
+    /// shared log no alarm tells of that, and the other members go on. Takes one lock and touches no file.
+    pub fn is_volume_short(&self) -> bool {
+        let disk = &self.inner.shared.published().disk;
+        disk.out_of_room || disk.volume_short || (disk.alarm_raised && disk.budget.is_limited_by_volume())
+    }
+
     /// The metrics. Looks at every stream of watches.
     pub fn metrics(&self) -> Metrics {
         let shared = &self.inner.shared;

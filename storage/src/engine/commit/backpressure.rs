@@ -22,7 +22,7 @@ impl Committer {
                 let flushing = head.sources.frozen.is_some();
                 let fill = self.bounds.fill(&head.sources.active);
                 Pacer::set_fill(if flushing { fill } else { 0.0 });
-                (flushing, head.out_of_room, fill)
+                (flushing, head.disk.out_of_room, fill)
             };
             if !flushing {
                 return Ok(true);
@@ -74,15 +74,15 @@ impl Committer {
     fn is_tight(&self, sources: &Sources) -> bool {
         let head = self.shared.published();
         let part = sources.active.read();
-        let worst = worst_part_bytes(part.keys.len(), part.weight).min(2 * head.base_bytes + part.page_bytes);
-        !part.changes.is_empty() && worst > head.budget.free / FREE_SHARE
+        let worst = worst_part_bytes(part.keys.len(), part.weight).min(2 * head.disk.base_bytes + part.page_bytes);
+        !part.changes.is_empty() && worst > head.disk.budget.free / FREE_SHARE
     }
 
     /// Trims one flushed segment from the log, or releases the log's spare disk space. Returns true if more remains.
     pub(super) fn trim(&mut self) -> Result<bool, Error> {
         let (flushed, scarce) = {
             let head = self.shared.published();
-            (head.sources.base.applied().position.next(), head.out_of_room || head.out_of_room_alarm)
+            (head.sources.base.applied().position.next(), head.disk.out_of_room || head.disk.awaits_useful_room())
         };
         let releases = scarce || self.at_rest;
         if flushed <= self.trimmed && !releases {
@@ -90,7 +90,7 @@ impl Committer {
         }
         failpoint!(Trim, Err);
         let more = self.log.trim(flushed)? || (releases && self.log.release(flushed, self.state.applied.digest)?);
-        self.shared.published().log_bytes = self.log.size_bytes();
+        self.shared.published().disk.log_bytes = self.log.size_bytes();
         if !more {
             self.trimmed = flushed;
             self.at_rest = false;
@@ -122,7 +122,7 @@ impl Committer {
     /// Waits until the frozen part, if any, is flushed. Returns false if it cannot be.
     fn flushed(&self) -> bool {
         self.shared.wait_for_base(|head| {
-            let given_up = head.out_of_room || self.shared.failure().is_some();
+            let given_up = head.disk.out_of_room || self.shared.failure().is_some();
             let flushing = head.sources.frozen.is_some();
             Pacer::set_urgent(flushing);
             if flushing { given_up.then_some(false) } else { Some(true) }

@@ -6,10 +6,11 @@
 
 mod backpressure;
 mod conditions;
+mod footprint;
 mod local_log;
+pub(crate) mod parking;
 mod shared_log;
 pub(crate) mod value_spans;
-mod wait_for_space;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -21,6 +22,7 @@ use crate::apply::command::Command;
 use crate::apply::unread::{Settled, Unread};
 use crate::apply::{Effects, Incoming, Outcome, State};
 use crate::engine::commit::conditions::Verdict;
+use crate::engine::commit::parking::Parking;
 use crate::engine::commit::value_spans::ValueSpotter;
 use crate::engine::lease_clock::{Due, EXPIRIES_PER_FRAME};
 use crate::engine::queue::{QueueEnd, Queued, Wake};
@@ -49,6 +51,7 @@ pub(crate) struct Committer {
     pub(crate) bounds: Bounds,
     pub(crate) writer: Writer,
     pub(crate) spotter: ValueSpotter,
+    pub(crate) parking: Parking,
     /// The log is trimmed up to this position. All earlier frames are in base.
     pub(crate) trimmed: Position,
     /// Expiries could not be logged for lack of room: they are tried again after a while.
@@ -95,19 +98,22 @@ impl Committer {
             match self.shared.queue.take(self.bounds.batch_bytes, patience) {
                 Wake::End(QueueEnd::Abrupt) => return Ok(()),
                 Wake::End(QueueEnd::Orderly) => {
+                    self.settle_parked()?;
                     if !shared.sequencer.is_shared() {
                         self.log_last_time()?;
                     }
                     return self.finish();
                 }
                 Wake::Work { commands, flush } => {
+                    if let Some(agreement) = shared.sequencer.agreement() {
+                        agreement.note_taken(shared.clock.monotonic());
+                    }
+                    let commands = self.admit(commands)?;
                     // Next to a command that nearly fills a frame of its own there is no room for anything else.
                     let large = commands.iter().any(|queued| queued.bytes > LARGE);
                     let limit = if large || !self.shared.keeps_time() { 0 } else { small!(EXPIRIES_PER_FRAME, 1) };
                     failpoint!(Due);
-                    let now = shared.clock.monotonic();
-                    let due = shared.lease_clock.due(now, limit);
-                    shared.sequencer.agreement().iter().for_each(|agreement| agreement.note_taken(now));
+                    let due = shared.lease_clock.due(shared.clock.monotonic(), limit);
                     if !commands.is_empty() || !due.is_empty() {
                         let mut rest = self.batch(commands, &due)?;
                         while !rest.is_empty() {
@@ -146,7 +152,6 @@ impl Committer {
             self.shared.meters.failed.add(refused.len() as u64);
             refused.into_iter().for_each(|queued| answer(queued, Err(Error::NoSpace)));
         }
-        self.await_room(&mut commands)?;
         if let Some(agreement) = self.shared.sequencer.agreement() {
             self.drop_late(agreement, &mut commands);
         }
@@ -307,7 +312,7 @@ impl Committer {
                 self.shared.meters.compacted_at_ms.store(self.state.applied.time_ms, Ordering::Relaxed);
             }
             head.tallies.learn(turnover);
-            head.log_bytes = log_bytes;
+            head.disk.log_bytes = log_bytes;
             self.shared.publish_access(&self.state);
             // In the same step: nobody sees a lease without its keys, or keys of a lease that is gone.
             self.shared.lease_clock.learn(&effects.leases, now);

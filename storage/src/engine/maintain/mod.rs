@@ -1,5 +1,6 @@
 //! The maintenance thread flushes frozen parts to base. Between flushes it sweeps, carries, rewrites and scrubs.
 
+mod floor;
 pub(crate) mod pace;
 pub(crate) mod requests;
 pub(crate) mod rewrite;
@@ -18,7 +19,7 @@ use crate::engine::maintain::rewrite::RewriteRun;
 use crate::engine::maintain::scrub::ScrubRun;
 use crate::engine::maintain::value_files::CarryFailures;
 use crate::engine::shared::{Published, Shared};
-use crate::engine::{floor, space};
+use crate::engine::space;
 use crate::recent::Part;
 
 /// The next task of the maintenance thread. A flush normally has priority.
@@ -43,7 +44,7 @@ enum Next {
 
 /// The interval between checks of free space. They also run while idle, because other programs use the disk too.
 const RETRY: Duration = Duration::from_millis(500);
-/// The shorter interval while the alarm is raised and may clear itself.
+/// The shorter interval while puts wait for room, or are refused until there is some.
 const RETRY_SOON: Duration = Duration::from_millis(50);
 
 /// Runs until the keyspace ends. `sweep_rows` bounds the rows that one sweep step visits.
@@ -92,15 +93,14 @@ impl Maintenance<'_> {
             if !self.shared.pace.is_by_turns() {
                 self.remove_value_files()?;
             }
-            self.shared.published().end_holds(self.shared.clock.monotonic());
+            self.end_holds();
             let let_go = self.rewrite.let_go(self.shared);
-            if let_go && self.shared.published().beside_bytes > self.rewrite.bytes() {
+            if let_go && self.shared.published().disk.beside_bytes > self.rewrite.bytes() {
                 // The old base's space is free now. Refill the ballast before other programs take it.
                 self.update_space()?;
             }
-            let patience = if self.shared.published().out_of_room_alarm { RETRY_SOON } else { RETRY };
-            let next = self.shared.wait_for_base_at_most(patience, |head| self.next(head, let_go, ended));
-            Pacer::set_awaited(self.shared.published().puts_lack_space());
+            let next = self.shared.wait_for_base_at_most(self.patience(), |head| self.next(head, let_go, ended));
+            Pacer::set_awaited(self.shared.published().disk.puts_lack_space());
             let piece = next.as_ref().and_then(Next::piece);
             let done = match next {
                 Some(Next::End) => return Ok(()),
@@ -124,10 +124,10 @@ impl Maintenance<'_> {
             Some(part) if !self.stuck && !self.rewrite.comes_first() => Some(Next::Flush(part.clone())),
             _ if self.rewrite.comes_first() => Some(Next::Rewrite),
             _ if !self.shared.scrubs.is_empty() => return Some(Next::Scrub),
-            _ if head.floor_demands.policy.is_some() && !head.out_of_room => Some(Next::Floor),
+            _ if head.retention.policy_waits() && !head.disk.out_of_room => Some(Next::Floor),
             _ if self.rewrite.is_running() => Some(Next::Rewrite),
-            _ if head.sweep_is_due() => Some(Next::Sweep(head.droppable())),
-            _ if head.floor_demands.policy.is_some() || head.floor_is_due(self.shared.clock.monotonic()) => {
+            _ if head.retention.sweep_is_due() => Some(Next::Sweep(head.retention.droppable())),
+            _ if head.retention.policy_waits() || head.floor_is_due(self.shared.clock.monotonic()) => {
                 Some(Next::Floor)
             }
             _ => {
@@ -143,10 +143,7 @@ impl Maintenance<'_> {
         self.remove_value_files()?;
         match next {
             Next::Flush(part) => {
-                let held = {
-                    let head = self.shared.published();
-                    head.droppable() < head.compacted
-                };
+                let held = self.shared.published().retention.is_held_back();
                 let garbage = if held { Garbage::Keep } else { self.rewrite.garbage() };
                 let rewrites = self.rewrite.is_running() || !self.shared.rewrites.is_empty();
                 let leaves = !rewrites && value_files::may_leave_values(self.shared, &self.shared.published());
@@ -189,6 +186,19 @@ impl Maintenance<'_> {
         Ok(())
     }
 
+    fn end_holds(&self) {
+        let now = self.shared.clock.monotonic();
+        let mut head = self.shared.published();
+        let space_is_scarce = head.disk.puts_lack_space();
+        head.retention.end_holds(space_is_scarce, now);
+    }
+
+    /// How long to wait for a task before the next look at the free space.
+    fn patience(&self) -> Duration {
+        let head = self.shared.published();
+        if head.disk.awaits_useful_room() || head.disk.parked_bytes > 0 { RETRY_SOON } else { RETRY }
+    }
+
     fn remove_value_files(&self) -> Result<(), Error> {
         if self.shared.base().value_files().remove_unpinned()? { self.update_space() } else { Ok(()) }
     }
@@ -218,7 +228,7 @@ impl Maintenance<'_> {
     fn wait_for_room(&mut self) -> Result<(), Error> {
         let shared = self.shared;
         self.rewrite.abandon_for_room(shared);
-        shared.publish_base(|head| head.out_of_room = true);
+        shared.publish_base(|head| head.disk.out_of_room = true);
         shared.queue.poke();
         self.update_space()?;
         if !self.stuck && !shared.pace.is_by_turns() {
@@ -290,7 +300,7 @@ fn publish(shared: &Shared, and: impl FnOnce(&mut Published)) -> Result<(), Erro
     let snapshot = base.snapshot()?;
     shared.publish_base(|head| {
         head.take_base(snapshot, &base);
-        head.out_of_room = false;
+        head.disk.out_of_room = false;
         and(head);
     });
     Ok(())

@@ -53,13 +53,13 @@ impl RewriteRun {
         let flushed = head.sources.base.applied().position;
         self.running.is_none()
             && head.sources.frozen.is_none()
-            && !head.sweep_is_due()
+            && !head.retention.sweep_is_due()
             && shared.rewrites.any(|target| *target <= flushed)
     }
 
     /// True if base should be rewritten without a request, because a later rewrite might lack the space.
     pub(crate) fn saves_room(&self, head: &Published) -> bool {
-        self.running.is_none() && !self.gave_up && head.wants_rewrite()
+        self.running.is_none() && !self.gave_up && head.disk.wants_rewrite()
     }
 
     /// The disk bytes of the copy and of the replaced base.

@@ -58,5 +58,6 @@ pub(super) fn may_leave_values(shared: &Shared, head: &Published) -> bool {
 
 /// How often data and log fit into the space that a rewrite leaves free.
 fn spare_copies(shared: &Shared, head: &Published) -> Option<u64> {
-    head.budget.free.checked_sub(head.budget.rewrite)?.checked_div(head.in_use.saturating_add(shared.room.limits.log))
+    let disk = &head.disk;
+    disk.budget.free.checked_sub(disk.budget.rewrite)?.checked_div(disk.in_use.saturating_add(shared.room.limits.log))
 }

@@ -4,6 +4,7 @@ use super::*;
 
 mod kept_room;
 mod letting_go;
+mod parked_puts;
 mod room;
 mod room_cuts;
 pub(super) mod shrinking;

@@ -208,7 +208,7 @@ fn an_alarm_that_an_operator_raised_stays_and_one_who_clears_it_clears_both() {
     keyspace.delete_range(everything()).wait().unwrap();
     compact_to_the_end(&keyspace);
     let shared = &keyspace.inner.shared;
-    await_that("the store's own goes", &keyspace, || !shared.published().out_of_room_alarm);
+    await_that("the store's own goes", &keyspace, || !shared.published().disk.alarm_raised);
     assert_eq!(keyspace.status().alarms, [alarm]);
     assert_eq!(keyspace.put(put("a", "1")).wait(), Err(Error::NoSpace));
     keyspace.flush().unwrap();

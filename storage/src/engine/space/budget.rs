@@ -78,6 +78,16 @@ impl Budget {
         self.by_quota.min(self.by_volume).saturating_sub(recent)
     }
 
+    /// The same, by the quota alone.
+    pub(crate) fn remaining_of_quota(&self, recent: u64) -> u64 {
+        self.by_quota.saturating_sub(recent)
+    }
+
+    /// The same, by the volume alone.
+    pub(crate) fn remaining_of_volume(&self, recent: u64) -> u64 {
+        self.by_volume.saturating_sub(recent)
+    }
+
     /// True if the volume allows less than the quota.
     pub(crate) fn is_limited_by_volume(&self) -> bool {
         self.by_volume < self.by_quota
