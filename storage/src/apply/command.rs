@@ -8,9 +8,10 @@ use serde::de::DeserializeOwned;
 
 use crate::access::{AccessChange, Caller};
 use crate::api::error::Error;
-use crate::api::request::{AlarmKind, DeleteRange, KeyRange, Put, Txn};
+use crate::api::request::{AlarmKind, DeleteRange, KeyRange, Op, Put, PutValue, Txn};
 use crate::api::types::{LeaseId, MemberId, Position};
 use crate::apply::branches::Branches;
+use crate::apply::value_span::{TxnStep, ValueSpan};
 use crate::log::frame::{LARGE_FRAME_LEN_MAX, MAX_FRAME_LEN};
 
 /// A deterministic state change: it does not depend on a clock, on randomness or on the machine.
@@ -58,6 +59,10 @@ mod kind {
     pub(super) const FORGET: u8 = 14;
 }
 
+/// The numbers that the decoder, which is derived, expects for the variants of `Op` that may hold values.
+const OP_PUT: u32 = 1;
+const OP_TXN: u32 = 3;
+
 impl Command {
     /// The command without its caller.
     pub(crate) fn action(&self) -> &Command {
@@ -96,20 +101,30 @@ impl Command {
     /// The same with another limit.
     pub(crate) fn bytes_within(&self, limit: usize) -> Result<usize, Error> {
         let mut counter = ByteCounter(0);
-        self.write(&mut counter);
+        self.write(&mut counter, usize::MAX);
         match counter.0 {
             size if size > limit => Err(Error::RequestTooLarge { size, limit }),
             size => Ok(size),
         }
     }
 
-    /// Encodes the command in the log's format. `out` must be an in-memory writer that cannot fail.
-    pub(crate) fn write(&self, out: &mut impl Write) {
+    /// Encodes the command in the log's format. Returns the spans of the values of `value_min` bytes or more that it
+    /// may put, in the order of the puts.
+    pub(crate) fn write(&self, out: &mut impl Output, value_min: usize) -> Vec<ValueSpan> {
+        let mut values = ValueReport { value_min, spans: Vec::new() };
+        self.write_reporting(out, &mut values);
+        values.spans
+    }
+
+    fn write_reporting(&self, out: &mut impl Output, values: &mut ValueReport) {
         match self {
-            Command::Put(put) => encode(put, out),
+            Command::Put(put) => write_put(put, out, values),
             Command::DeleteRange(delete) => encode(delete, out),
-            Command::Txn(txn, None) => encode(txn, out),
-            Command::Txn(txn, Some(branches)) => encode(&(branches, txn), out),
+            Command::Txn(txn, None) => write_txn(txn, out, values),
+            Command::Txn(txn, Some(branches)) => {
+                encode(branches, out);
+                write_txn(txn, out, values);
+            }
             Command::Compact(revision) => encode(revision, out),
             Command::Forget(range, upto) => encode(&(range, upto), out),
             Command::LeaseGrant(id, ttl) => encode(&(id, ttl), out),
@@ -121,7 +136,7 @@ impl Command {
             Command::ChangeAccess(change) => encode(change, out),
             Command::OnBehalf(caller, action) => {
                 encode(&(caller, action.kind()), out);
-                action.write(out);
+                action.write_reporting(out, values);
             }
         }
     }
@@ -194,8 +209,70 @@ fn encode<T: Serialize>(value: &T, out: &mut impl Write) {
     bincode::serde::encode_into_std_write(value, out, config()).expect("writing to memory cannot fail");
 }
 
+/// The large values that were written so far.
+struct ValueReport {
+    value_min: usize,
+    spans: Vec<ValueSpan>,
+}
+
+/// Writes the bytes that `encode` would write.
+fn write_put(put: &Put, out: &mut impl Output, values: &mut ValueReport) {
+    let Put { key, value, lease, prev_kv } = put;
+    encode(&(key, value), out);
+    if let PutValue::Set(value) = value
+        && value.len() >= values.value_min
+    {
+        // A byte string is its length and then its bytes.
+        let bytes = out.written() - value.len()..out.written();
+        values.spans.push(ValueSpan { bytes, key: key.clone(), path: Vec::new() });
+    }
+    encode(&(lease, prev_kv), out);
+}
+
+/// Writes the bytes that `encode` would write.
+fn write_txn(txn: &Txn, out: &mut impl Output, values: &mut ValueReport) {
+    let Txn { compares, success, failure } = txn;
+    encode(compares, out);
+    for (succeeded, ops) in [(true, success), (false, failure)] {
+        encode(&(ops.len() as u64), out);
+        for (number, op) in ops.iter().enumerate() {
+            let earlier = values.spans.len();
+            match op {
+                Op::Put(put) => {
+                    encode(&OP_PUT, out);
+                    write_put(put, out, values);
+                }
+                Op::Txn(nested) => {
+                    encode(&OP_TXN, out);
+                    write_txn(nested, out, values);
+                }
+                Op::Range(_) | Op::DeleteRange(_) => encode(op, out),
+            }
+            values.spans.iter_mut().skip(earlier).for_each(|span| span.path.push(TxnStep { succeeded, op: number }));
+        }
+    }
+}
+
+/// A writer that cannot fail.
+pub(crate) trait Output: Write {
+    /// The bytes that it has taken so far.
+    fn written(&self) -> usize;
+}
+
+impl Output for Vec<u8> {
+    fn written(&self) -> usize {
+        self.len()
+    }
+}
+
 /// Takes bytes and only counts them.
 struct ByteCounter(usize);
+
+impl Output for ByteCounter {
+    fn written(&self) -> usize {
+        self.0
+    }
+}
 
 impl Write for ByteCounter {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
@@ -225,7 +302,7 @@ fn from_front<T: DeserializeOwned>(kind: u8, payload: &Bytes) -> Result<(T, usiz
 #[allow(clippy::unwrap_used, reason = "tests")]
 mod tests {
     use super::*;
-    use crate::api::request::{Key, KeyRange, Op, PutLease, PutValue};
+    use crate::api::request::{Compare, CompareResult, CompareTarget, Key, PutLease};
 
     fn put(value: Vec<u8>) -> Put {
         let value = PutValue::Set(value.into());
@@ -263,12 +340,35 @@ mod tests {
             Command::Forget(KeyRange::all(), 7),
         ] {
             let mut written = Vec::new();
-            command.write(&mut written);
+            command.write(&mut written, usize::MAX);
             assert_eq!(command.bytes(), Ok(written.len()), "{command:?}");
             assert_eq!(Command::decode(command.kind(), &written.into()).unwrap(), command);
             kinds.push(command.kind());
         }
         assert_eq!(kinds, (1..=14).collect::<Vec<u8>>());
+    }
+
+    #[test]
+    fn the_encoder_reports_the_large_values_of_puts_and_writes_what_the_derived_one_would() {
+        let long_key = Key::new(vec![9; 500]).unwrap();
+        let range = KeyRange::single(long_key);
+        let target = CompareTarget::Value(vec![9; 500].into());
+        let compares = vec![Compare { range: range.clone(), result: CompareResult::Equal, target }];
+        let nested =
+            Txn { compares, success: vec![Op::Put(put(vec![1; 99]))], failure: vec![Op::Put(put(vec![2; 100]))] };
+        let success = vec![Op::DeleteRange(DeleteRange { range, prev_kv: true }), Op::Txn(nested)];
+        let outer = Txn { compares: Vec::new(), success, failure: vec![Op::Put(put(vec![3; 70_000])); 300] };
+        let mut derived = vec![0; 7];
+        encode(&outer, &mut derived);
+        let mut written = vec![0; 7];
+        let spans = Command::Txn(outer, None).write(&mut written, 100);
+        assert!(written == derived);
+        let [first, second, ..] = spans.as_slice() else { panic!("{spans:?}") };
+        assert_eq!(spans.len(), 301);
+        assert_eq!(written.get(first.bytes.clone()), Some([2; 100].as_slice()));
+        assert_eq!(first.path, [TxnStep { succeeded: false, op: 0 }, TxnStep { succeeded: true, op: 1 }]);
+        assert_eq!(written.get(second.bytes.clone()), Some(vec![3; 70_000].as_slice()));
+        assert_eq!(second.path, [TxnStep { succeeded: false, op: 0 }]);
     }
 
     #[test]

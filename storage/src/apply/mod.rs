@@ -31,6 +31,7 @@ pub(crate) mod overlap;
 mod tests;
 pub(crate) mod txn;
 pub(crate) mod unread;
+pub(crate) mod value_span;
 mod write;
 
 /// The reply of a command that was not refused.

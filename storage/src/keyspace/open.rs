@@ -16,7 +16,7 @@ use crate::api::types::{Digest, Position, WriterId};
 use crate::apply::State;
 use crate::base::{self, Base, Snapshot};
 use crate::engine::commit::parking::Parking;
-use crate::engine::commit::value_spans::ValueSpotter;
+use crate::engine::commit::value_spans::ValueLimits;
 use crate::engine::commit::{self, Committer, Writer};
 use crate::engine::maintain;
 use crate::engine::maintain::scrub::ScrubRun;
@@ -209,7 +209,7 @@ pub(super) fn start(
         state,
         bounds,
         writer,
-        spotter: ValueSpotter::new(options.segment_bytes),
+        value_limits: ValueLimits::new(options.segment_bytes),
         parking: Parking::default(),
         trimmed: flushed.next(),
         held_back: false,

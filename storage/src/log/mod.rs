@@ -7,6 +7,7 @@ use bytes::Bytes;
 use crate::api::error::Error;
 use crate::api::types::{Digest, LogId, Position};
 use crate::log::frame::FrameBuffer;
+use crate::recent::rows::ValuePlace;
 
 mod colleagues;
 pub mod frame;
@@ -76,6 +77,15 @@ pub struct StoredFrame {
     pub bytes: Bytes,
 }
 
+/// Where a frame lies in a segment that can become a value file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct FramePlace {
+    /// The place of its first byte.
+    pub(crate) start: ValuePlace,
+    /// The length of the segment's file.
+    pub(crate) segment_len: u64,
+}
+
 /// A durable sequence of frames. The interface does not assume that the log is on this machine.
 pub trait Log: Send {
     /// Which log this is.
@@ -93,6 +103,11 @@ pub trait Log: Send {
     /// Appends a frame above [`frame::MAX_FRAME_LEN`]. A log that takes none answers `TooLarge`.
     fn append_large(&mut self, frame: &mut FrameBuffer, _digest: Digest) -> Result<Position, AppendError> {
         Err(AppendError::TooLarge { size: frame.len(), limit: frame::MAX_FRAME_LEN })
+    }
+    /// Where the frame lies that was appended last, if its large values may stay there after a flush. With `None` the
+    /// flush copies them. Only the log that a keyspace opens in its own directory keeps value files.
+    fn last_appended(&self) -> Option<FramePlace> {
+        None
     }
     /// The frames from `from` on, in order, at most about `max_bytes` of them (one at least if there is one). Empty at
     /// the end and beyond it. Errors: `LogMismatch` below `first`.

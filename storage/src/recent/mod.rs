@@ -13,7 +13,7 @@ use crate::access::Access;
 use crate::api::change::Change;
 use crate::api::history::HistoryGap;
 use crate::api::types::{LeaseId, MemberId, Position, Revision, RevisionPair};
-use crate::recent::rows::{AlarmRow, Applied, LeaseRow, LogSpot, WriterRow};
+use crate::recent::rows::{AlarmRow, Applied, LeaseRow, ValuePlace, WriterRow};
 
 /// The least time between two marks, in milliseconds.
 pub(crate) const MARK_INTERVAL_MS: u64 = 1000;
@@ -26,7 +26,7 @@ pub(crate) struct PartData {
     /// All changes, in order.
     pub(crate) changes: Vec<Arc<Change>>,
     /// Where large values lie in the log, by ascending index in `changes`.
-    pub(crate) spots: Vec<(usize, LogSpot)>,
+    pub(crate) spots: Vec<(usize, ValuePlace)>,
     /// The file length of each segment in `spots`.
     pub(crate) segment_lens: BTreeMap<Position, u64>,
     /// Leases granted or altered (`Some`) and gone (`None`).

@@ -73,11 +73,14 @@ pub(crate) struct Applied {
     pub(crate) time_ms: u64,
 }
 
-/// A byte of a frame in the local log.
+/// Where a value begins in the local log or in a value file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct LogSpot {
+pub(crate) struct ValuePlace {
     /// The first position of its segment.
     pub(crate) segment: Position,
     /// Its offset there, not counting the first eight bytes of each sector.
     pub(crate) offset: u64,
 }
+
+/// The name that `base` uses, which has a `ValuePlace` of its own.
+pub(crate) type LogSpot = ValuePlace;

@@ -98,16 +98,6 @@ impl Committer {
         Ok(more)
     }
 
-    /// Answers the requests to erase the log. If the log has failed, the next trim ends the keyspace.
-    pub(super) fn erase_log(&mut self) {
-        while let Some(request) = self.shared.erasures.take_first() {
-            let is_erased = self.log.erase(request.wanted, self.state.applied.digest);
-            // The segment that was written to may be flushed already.
-            self.trimmed = Position(0);
-            request.answer(is_erased);
-        }
-    }
-
     /// Flushes all changes in memory during an orderly shutdown.
     pub(super) fn finish(&mut self) -> Result<(), Error> {
         failpoint!(Finish, Err);

@@ -8,6 +8,7 @@ mod backpressure;
 mod conditions;
 mod footprint;
 mod local_log;
+mod log_erasure;
 pub(crate) mod parking;
 mod shared_log;
 pub(crate) mod value_spans;
@@ -23,7 +24,7 @@ use crate::apply::unread::{Settled, Unread};
 use crate::apply::{Effects, Incoming, Outcome, State};
 use crate::engine::commit::conditions::Verdict;
 use crate::engine::commit::parking::Parking;
-use crate::engine::commit::value_spans::ValueSpotter;
+use crate::engine::commit::value_spans::ValueLimits;
 use crate::engine::lease_clock::{Due, EXPIRIES_PER_FRAME};
 use crate::engine::queue::{QueueEnd, Queued, Wake};
 use crate::engine::sequencer::Sequencer;
@@ -50,7 +51,7 @@ pub(crate) struct Committer {
     pub(crate) state: State,
     pub(crate) bounds: Bounds,
     pub(crate) writer: Writer,
-    pub(crate) spotter: ValueSpotter,
+    pub(crate) value_limits: ValueLimits,
     pub(crate) parking: Parking,
     /// The log is trimmed up to this position. All earlier frames are in base.
     pub(crate) trimmed: Position,
@@ -164,8 +165,7 @@ impl Committer {
         let bytes = commands.iter().map(|queued| queued.bytes + RECORD_HEAD_LEN).sum();
         self.at_rest = false;
         let mut frame = FrameBuffer::with_capacity(&header, bytes);
-        self.spotter.fill(&mut frame, commands.iter().map(|queued| &queued.command).chain(&expiries));
-        let revision = self.state.applied.revision;
+        let values = self.value_limits.fill(&mut frame, commands.iter().map(|queued| &queued.command).chain(&expiries));
         let mut batch = Batch { commands, expiries, outcomes: None, unread: Vec::new() };
         match self.commit(&header, &mut frame, &mut batch) {
             Ok(()) => self.held_back = false,
@@ -191,22 +191,10 @@ impl Committer {
             }
         }
         failpoint!(Answer);
+        let values = values.stored(batch.outcomes.as_deref().unwrap_or_default());
         batch.answer();
-        if self.spotter.has_values(&frame) {
-            self.note_values(&frame, revision);
-        }
+        self.note_places(&values);
         Ok(rest)
-    }
-
-    /// Tells the active part where the values of the changes after `revision` lie in the frame that was just applied.
-    fn note_values(&self, frame: &FrameBuffer, revision: Revision) {
-        let Some((start, segment_len)) = self.shared.base().value_files().take_appended() else { return };
-        let active = self.shared.published().sources.active.clone();
-        let first = active.read().changes.partition_point(|change| change.at.main <= revision);
-        let spots = self.spotter.find(frame.bytes(), start, &active.read(), first);
-        let mut part = active.write();
-        part.spots.extend(spots);
-        part.segment_lens.insert(start.segment, segment_len);
     }
 
     /// Decides the branches of transactions and replies to refused ones. Returns the commands for the next frame.

@@ -1,83 +1,95 @@
-//! Notes where large values lie in the log, so that a flush can leave them there.
-
-use std::io::{self, Write};
-use std::ops::Range;
+//! Notes where large values lie in the log, so that a flush can leave them there, in a value file.
 
 use crate::api::change::ChangeKind;
+use crate::api::types::Revision;
+use crate::apply::Outcome;
 use crate::apply::command::Command;
+use crate::apply::value_span::ValueSpan;
+use crate::engine::commit::Committer;
 use crate::log::frame::FrameBuffer;
 use crate::recent::PartData;
 use crate::recent::cost::{CUT_MIN_BYTES, PAGE_BYTES};
-use crate::recent::rows::LogSpot;
+use crate::recent::rows::ValuePlace;
 
 /// A value is large from this share of a segment on, 4 KiB. Smaller ones share pages, and are read faster from those.
 const VALUE_SHARE: usize = 1024;
-/// A frame needs this share of a segment, 64 KiB. The log cannot reuse a file that keeps values, and in a new file each
-/// sync also writes 12 KiB of the file system's journal. Smaller frames would get slower, and save few bytes.
+/// A frame needs this share of a segment, 64 KiB. The log cannot reuse a value file, and in a new file each sync also
+/// writes 12 KiB of the file system's journal. Smaller frames would get slower, and save few bytes.
 const FRAME_SHARE: usize = 64;
 
-/// The long byte strings of one frame.
-#[derive(Debug)]
-pub(crate) struct ValueSpotter {
+/// The sizes from which a value may stay in the log, in bytes.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ValueLimits {
     value_min: usize,
     frame_min: usize,
-    spans: Vec<Range<usize>>,
 }
 
-impl ValueSpotter {
-    pub(crate) fn new(segment_bytes: u64) -> ValueSpotter {
+/// The large values of one frame, each with the index of its command.
+pub(super) struct FrameValues(Vec<(usize, ValueSpan)>);
+
+/// A large value that has become a version of its key.
+pub(super) struct StoredValue {
+    span: ValueSpan,
+    revision: Revision,
+}
+
+impl ValueLimits {
+    pub(crate) fn new(segment_bytes: u64) -> ValueLimits {
         let segment = usize::try_from(segment_bytes).unwrap_or(usize::MAX).min(PAGE_BYTES * VALUE_SHARE);
         let value_min = small!((segment / VALUE_SHARE).max(CUT_MIN_BYTES), crate::recent::cost::INLINE_MAX_BYTES + 1);
-        ValueSpotter { value_min, frame_min: segment / FRAME_SHARE, spans: Vec::new() }
+        ValueLimits { value_min, frame_min: segment / FRAME_SHARE }
     }
 
-    /// Writes the commands into an empty frame.
-    pub(super) fn fill<'c>(&mut self, frame: &mut FrameBuffer, commands: impl Iterator<Item = &'c Command>) {
-        self.spans.clear();
-        for command in commands {
-            frame.push(command.kind(), |bytes| command.write(&mut SpanWriter { bytes, spotter: self }));
+    /// Writes the commands into an empty frame. Returns the values that may stay in it.
+    pub(super) fn fill<'c>(self, frame: &mut FrameBuffer, commands: impl Iterator<Item = &'c Command>) -> FrameValues {
+        let mut values = Vec::new();
+        for (number, command) in commands.enumerate() {
+            frame.push(command.kind(), |bytes| {
+                values.extend(command.write(bytes, self.value_min).into_iter().map(|span| (number, span)));
+            });
         }
-    }
-
-    /// True if the frame has values that may stay in it.
-    pub(super) fn has_values(&self, frame: &FrameBuffer) -> bool {
-        !self.spans.is_empty() && frame.len() >= self.frame_min
-    }
-
-    /// Finds the values of the part's changes, from `first` on, in the frame that begins at `start`. It compares their
-    /// bytes, so it needs to know nothing about commands and their outcomes.
-    pub(super) fn find(&self, frame: &[u8], start: LogSpot, part: &PartData, first: usize) -> Vec<(usize, LogSpot)> {
-        let mut found = Vec::new();
-        let mut spans = self.spans.iter();
-        for (number, change) in part.changes.iter().enumerate().skip(first) {
-            let mut rest = spans.clone();
-            if let ChangeKind::Put { value, .. } = &change.kind
-                && value.len() >= self.value_min
-                && let Some(span) = rest.find(|span| frame.get(span.start..span.end) == Some(value))
-            {
-                found.push((number, LogSpot { offset: start.offset + span.start as u64, ..start }));
-                spans = rest;
-            }
+        if frame.len() < self.frame_min {
+            values.clear();
         }
-        found
+        FrameValues(values)
     }
 }
 
-/// The encoder hands each byte string over in one write.
-struct SpanWriter<'a> {
-    bytes: &'a mut Vec<u8>,
-    spotter: &'a mut ValueSpotter,
+impl FrameValues {
+    /// The values of the puts that were carried out, in the order of their changes.
+    pub(super) fn stored(self, outcomes: &[Outcome]) -> Vec<StoredValue> {
+        let stored = |(number, span): (usize, ValueSpan)| {
+            let revision = span.stored_at(outcomes.get(number)?.as_ref().ok()?)?;
+            Some(StoredValue { span, revision })
+        };
+        self.0.into_iter().filter_map(stored).collect()
+    }
 }
 
-impl Write for SpanWriter<'_> {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        if bytes.len() >= self.spotter.value_min {
-            self.spotter.spans.push(self.bytes.len()..self.bytes.len() + bytes.len());
-        }
-        self.bytes.write(bytes)
+impl StoredValue {
+    /// The index of its change in the part. A request puts a key once at most.
+    fn change_number(&self, part: &PartData) -> Option<usize> {
+        let mut versions = part.keys.get(self.span.key.bytes())?.iter().rev();
+        let change = versions.find(|change| change.at.main == self.revision && !change.is_tombstone())?;
+        debug_assert!(matches!(&change.kind, ChangeKind::Put { value, .. } if value.len() == self.span.bytes.len()));
+        part.changes.binary_search_by_key(&change.at, |change| change.at).ok()
     }
+}
 
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
+impl Committer {
+    /// Tells the active part the places of values in the frame that was appended last.
+    pub(super) fn note_places(&self, values: &[StoredValue]) {
+        if values.is_empty() {
+            return;
+        }
+        let Some(frame) = self.log.last_appended() else { return };
+        let active = self.shared.published().sources.active.clone();
+        let mut part = active.write();
+        for value in values {
+            let Some(number) = value.change_number(&part) else { continue };
+            let offset = frame.start.offset + value.span.bytes.start as u64;
+            part.spots.push((number, ValuePlace { offset, ..frame.start }));
+        }
+        part.segment_lens.insert(frame.start.segment, frame.segment_len);
     }
 }

@@ -10,7 +10,6 @@ use crate::api::env::Clock;
 use crate::api::error::Error;
 use crate::api::types::{Digest, LogId, Position};
 use crate::fs::{Aligned, FileSystem};
-use crate::locks::lock;
 use crate::log::frame::{FrameBuffer, LARGE_FRAME_LEN_MAX, MAX_FRAME_LEN};
 use crate::log::local::recover::{Recovery, place};
 use crate::log::local::sectors::{Layout, Use, data_offset};
@@ -20,9 +19,9 @@ use crate::log::local::spares::Spare;
 use crate::log::local::value_files::ValueFiles;
 use crate::log::local::window::Window;
 use crate::log::local::{recover, segment, skip_damage, spares};
-use crate::log::{AppendError, Log, StoredFrame};
+use crate::log::{AppendError, FramePlace, Log, StoredFrame};
 use crate::meters::LogMeters;
-use crate::recent::rows::LogSpot;
+use crate::recent::rows::ValuePlace;
 
 /// No zeros are written after a frame of this size or more: they would cost more than the journal commit they save.
 const LARGE: u64 = 12 * 1024;
@@ -67,6 +66,7 @@ pub struct LocalLog {
     timed: Option<(Arc<dyn Clock>, Arc<LogMeters>)>,
     /// The segments that base points into.
     values: Option<Arc<ValueFiles>>,
+    last_appended: Option<FramePlace>,
 }
 
 impl LocalLog {
@@ -153,6 +153,7 @@ impl LocalLog {
             recovery,
             timed: None,
             values: None,
+            last_appended: None,
         }
     }
 
@@ -246,10 +247,9 @@ impl LocalLog {
             meters.sync.observe_duration(now().saturating_sub(synced_from));
             meters.bytes.add(self.sectors.len() as u64);
         }
-        if let Some(values) = &self.values {
-            let start = LogSpot { segment: segment.header.first, offset: data_offset(offset) };
-            *lock(&values.appended) = (layout != Layout::Tagged).then_some((start, segment.header.len));
-        }
+        let start = ValuePlace { segment: segment.header.first, offset: data_offset(offset) };
+        let keeps_values = self.values.is_some() && layout != Layout::Tagged;
+        self.last_appended = keeps_values.then_some(FramePlace { start, segment_len: segment.header.len });
         let end = offset + self.sectors.len() as u64;
         let active = self.active();
         active.written = active.written.max(end);
@@ -292,6 +292,10 @@ impl Log for LocalLog {
         // The buffer has grown to the size of the frame.
         self.sectors = Aligned::default();
         appended
+    }
+
+    fn last_appended(&self) -> Option<FramePlace> {
+        self.last_appended
     }
 
     fn read(&mut self, from: Position, max_bytes: usize) -> Result<Vec<StoredFrame>, Error> {

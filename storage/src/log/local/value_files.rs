@@ -1,4 +1,4 @@
-//! Segments as the home of large values, which are then written only once.
+//! Value files: segments that keep large values, which are then written only once.
 //!
 //! Base pins the segments that its rows point into. The log does not reuse a pinned segment: it renames `N.log` to
 //! `N.val`, and forgets the file. The file is removed once no commit and no reader pins it.
@@ -17,7 +17,7 @@ use crate::locks::lock;
 use crate::log::local::recover::place;
 use crate::log::local::sectors;
 use crate::log::local::segment::{self, error_at};
-use crate::recent::rows::LogSpot;
+use crate::recent::rows::ValuePlace;
 
 /// The directory of the log, beside the database file.
 pub(crate) const LOG_DIRECTORY: &str = "log";
@@ -42,23 +42,18 @@ pub(crate) struct ValueFiles {
     fs: Arc<dyn FileSystem>,
     dir: PathBuf,
     pins: Mutex<BTreeMap<Position, Arc<SegmentPin>>>,
-    /// The start of the frame that was appended last, and the length of its segment.
-    pub(super) appended: Mutex<Option<(LogSpot, u64)>>,
     closed: AtomicBool,
 }
 
 impl ValueFiles {
     /// Those of a database file.
     pub(crate) fn beside(fs: &Arc<dyn FileSystem>, base: &Path) -> Arc<ValueFiles> {
-        let pins = Default::default();
-        let appended = Default::default();
-        let closed = Default::default();
-        Arc::new(ValueFiles { fs: Arc::clone(fs), dir: base.with_file_name(LOG_DIRECTORY), pins, appended, closed })
-    }
-
-    /// Where the frame lies that was just appended; `None` if the log does not respect these pins.
-    pub(crate) fn take_appended(&self) -> Option<(LogSpot, u64)> {
-        lock(&self.appended).take()
+        Arc::new(ValueFiles {
+            fs: Arc::clone(fs),
+            dir: base.with_file_name(LOG_DIRECTORY),
+            pins: Mutex::default(),
+            closed: AtomicBool::new(false),
+        })
     }
 
     /// From now on, flushes copy all values.
@@ -133,7 +128,7 @@ impl ValueFiles {
     }
 
     /// Begins to read `len` bytes of frames into the page cache, which the log's writes bypass.
-    pub(crate) fn prefetch(&self, from: LogSpot, len: usize) {
+    pub(crate) fn prefetch(&self, from: ValuePlace, len: usize) {
         let (offset, stretch) = sectors::stretch_of_data(from.offset, len);
         // A read of a value reports the error.
         if let Ok(open) = self.open(from.segment) {
@@ -166,7 +161,7 @@ fn missing(path: &Path) -> Error {
 /// A value in a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct LoggedValue {
-    pub(crate) spot: LogSpot,
+    pub(crate) spot: ValuePlace,
     pub(crate) len: u32,
     /// The CRC-32 of the value. Unlike those of the sectors, it also notices a sector in the wrong place.
     pub(crate) checksum: u32,

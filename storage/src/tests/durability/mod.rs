@@ -6,3 +6,4 @@ mod endings;
 mod failures;
 mod logged_values;
 mod refused_starts;
+mod value_places;

@@ -1,0 +1,16 @@
+//! The committer's part in an erasure: only this thread may touch the log.
+
+use crate::api::types::Position;
+use crate::engine::commit::Committer;
+
+impl Committer {
+    /// Answers the requests to erase the log. If the log has failed, the next trim ends the keyspace.
+    pub(super) fn erase_log(&mut self) {
+        while let Some(request) = self.shared.erasures.take_first() {
+            let is_erased = self.log.erase(request.wanted, self.state.applied.digest);
+            // The segment that was written to may be flushed already.
+            self.trimmed = Position(0);
+            request.answer(is_erased);
+        }
+    }
+}
