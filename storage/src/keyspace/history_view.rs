@@ -64,7 +64,8 @@ impl Keyspace {
     /// A view of the history. Without `keep_history` its floor is the compacted revision.
     pub fn history(&self) -> HistoryView {
         let head = self.inner.shared.published();
-        let mut floors = head.retention.kept().map_or(KeyFloors::even(head.compacted), |kept| kept.floors(head.compacted));
+        let mut floors =
+            head.retention.kept().map_or(KeyFloors::even(head.compacted), |kept| kept.floors(head.compacted));
         floors.gaps.extend(head.sources.parts().flat_map(|part| part.read().forgotten.clone()));
         floors.floor = floors.floor.max(Revision::FIRST);
         floors.gaps.retain(|gap| gap.begins > floors.floor);

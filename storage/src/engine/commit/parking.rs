@@ -39,6 +39,8 @@ impl Drop for Parking {
 /// One pass over the parked commands and the new ones, in their order.
 #[derive(Default)]
 struct AdmissionRound {
+    /// Puts may wait for history to go.
+    may_wait: bool,
     admitted: Vec<Queued>,
     admitted_footprint: Footprint,
     /// The page bytes that the admitted commands will take.
@@ -63,12 +65,12 @@ impl Committer {
         if self.parking.0.is_empty() && self.all_fit(&commands) {
             return Ok(commands);
         }
-        // If measuring fails, the previous measurement stays valid.
-        drop(space::measure(&self.shared));
+        // Without a measurement, room that history gives up would never show.
+        let may_wait = space::measure(&self.shared).is_ok() && !self.shared.queue.is_ending();
         let now = self.shared.clock.monotonic();
         let mut waiting = std::mem::take(&mut self.parking.0);
         waiting.extend(commands.into_iter().map(|queued| ParkedCommand { queued, since: now }));
-        let mut round = AdmissionRound::default();
+        let mut round = AdmissionRound { may_wait, ..AdmissionRound::default() };
         for command in waiting {
             self.sort_in(command, &mut round, now)?;
         }
@@ -116,7 +118,7 @@ impl Committer {
                 round.admitted_footprint.absorb(footprint);
                 round.admitted.push(command.queued);
             }
-            Admission::AfterHistory if self.shared.queue.is_ending() => self.refuse(command.queued, Error::NoSpace),
+            Admission::AfterHistory if !round.may_wait => self.refuse(command.queued, Error::NoSpace),
             Admission::AfterHistory => {
                 if self.park(command, footprint, round) {
                     round.wanted_bytes += needed;
@@ -171,14 +173,14 @@ impl Committer {
     }
 
     /// Tells the maintenance thread how many bytes history is to make room for.
-    fn ask_for_room(&self, wanted_bytes: u64) {
+    fn ask_for_room(&mut self, wanted_bytes: u64) {
         let mut head = self.shared.published();
         let is_news = std::mem::replace(&mut head.disk.parked_bytes, wanted_bytes) != wanted_bytes;
         // The sweep visits only flushed changes.
         let wants_flush = head.sources.frozen.is_none() && head.sources.base.applied().revision < head.compacted;
         drop(head);
         if wanted_bytes > 0 && wants_flush {
-            self.shared.request_flush();
+            self.freeze_if(Some(self.state.applied.position));
         }
         if is_news {
             self.shared.wake_maintenance();

@@ -29,6 +29,8 @@ enum Next {
     Sweep(Revision),
     /// Store the policy of the history, or raise its floor.
     Floor,
+    /// Count the pages in use, for a parked put.
+    Count,
     /// Carry values out of this segment.
     Carry(Position),
     /// Begin to rewrite base.
@@ -127,9 +129,8 @@ impl Maintenance<'_> {
             _ if head.retention.policy_waits() && !head.disk.out_of_room => Some(Next::Floor),
             _ if self.rewrite.is_running() => Some(Next::Rewrite),
             _ if head.retention.sweep_is_due() => Some(Next::Sweep(head.retention.droppable())),
-            _ if head.retention.policy_waits() || head.floor_is_due(self.shared.clock.monotonic()) => {
-                Some(Next::Floor)
-            }
+            _ if head.retention.policy_waits() || head.floor_is_due(self.shared.clock.monotonic()) => Some(Next::Floor),
+            _ if head.disk.parked_bytes > 0 && head.disk.uncounted => Some(Next::Count),
             _ => {
                 let begins = let_go && (self.rewrite.is_due(self.shared, head) || self.rewrite.saves_room(head));
                 let carry = self.carry.next(self.shared, head, begins).map(Next::Carry);
@@ -159,6 +160,8 @@ impl Maintenance<'_> {
                 self.stuck = false;
             }
             Next::Floor => floor::follow(self.shared)?,
+            // The update below counts them.
+            Next::Count => {}
             Next::Carry(segment) => self.carry_step(segment)?,
             Next::Begin => {
                 let obstacle = self.carry.take_reason(&self.shared.published());
@@ -245,6 +248,7 @@ impl Next {
             Next::Flush(_) => Some("flush"),
             Next::Sweep(_) => Some("sweep"),
             Next::Floor => Some("floor"),
+            Next::Count => Some("count"),
             Next::Carry(_) => Some("carry"),
             Next::Begin | Next::Rewrite => Some("rewrite"),
             Next::Scrub | Next::LookAgain | Next::End => None,

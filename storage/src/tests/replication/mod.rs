@@ -4,3 +4,4 @@ use super::*;
 
 mod members;
 mod simulated_log;
+mod volumes;

@@ -5,7 +5,7 @@ use super::*;
 mod kept_room;
 mod letting_go;
 mod parked_puts;
-mod room;
+pub(super) mod room;
 mod room_cuts;
 pub(super) mod shrinking;
 mod shrinking_under_load;

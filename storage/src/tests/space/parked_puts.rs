@@ -30,6 +30,7 @@ fn full_of_history(machine: &Machine, options: Options) -> Keyspace {
 }
 
 fn run_maintenance(keyspace: &Keyspace) {
+    keyspace.rest();
     while keyspace.give_turn().is_some() {}
 }
 

@@ -36,7 +36,7 @@ pub(super) fn fill_the_rest(machine: &Machine) -> u64 {
 }
 
 /// Waits for what the keyspace does by itself.
-pub(super) fn await_that(what: &str, keyspace: &Keyspace, mut holds: impl FnMut() -> bool) {
+pub(crate) fn await_that(what: &str, keyspace: &Keyspace, mut holds: impl FnMut() -> bool) {
     let begun = Instant::now();
     while !holds() {
         assert!(begun.elapsed() < Duration::from_secs(30), "{what}: {:?}", keyspace.status());
@@ -48,12 +48,12 @@ fn alarms(keyspace: &Keyspace) -> Vec<AlarmKind> {
     keyspace.status().alarms.iter().map(|alarm| alarm.kind).collect()
 }
 
-pub(super) fn everything() -> DeleteRange {
+pub(crate) fn everything() -> DeleteRange {
     DeleteRange { range: KeyRange::all(), prev_kv: false }
 }
 
 /// Puts values of this size until they are refused; answers how many were taken.
-fn fill(keyspace: &Keyspace, value_bytes: usize) -> u64 {
+pub(crate) fn fill(keyspace: &Keyspace, value_bytes: usize) -> u64 {
     let mut puts = 0;
     loop {
         match keyspace.put(put(&format!("key {puts:08}"), vec![7; value_bytes])).wait() {
@@ -66,11 +66,11 @@ fn fill(keyspace: &Keyspace, value_bytes: usize) -> u64 {
     }
 }
 
-pub(super) fn compact_to_the_end(keyspace: &Keyspace) {
+pub(crate) fn compact_to_the_end(keyspace: &Keyspace) {
     keyspace.compact(keyspace.revision().0).wait().unwrap();
 }
 
-pub(super) fn await_no_alarm(keyspace: &Keyspace) {
+pub(crate) fn await_no_alarm(keyspace: &Keyspace) {
     await_that("the alarm goes", keyspace, || alarms(keyspace).is_empty());
 }
 
