@@ -82,5 +82,5 @@ pub(crate) struct ValuePlace {
     pub(crate) offset: u64,
 }
 
-/// The name that `base` uses, which has a `ValuePlace` of its own.
+/// The name that `base` uses.
 pub(crate) type LogSpot = ValuePlace;

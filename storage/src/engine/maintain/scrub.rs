@@ -65,16 +65,16 @@ impl ScrubRun {
             shared.base().value_files().close();
             shared.request_flush();
         }
-        let has_homes = !shared.base().homes().is_empty();
-        let damage = did.damage.into_iter().map(|damage| explained(damage, flushed, has_homes)).collect();
+        let has_value_files = !shared.base().homes().is_empty();
+        let damage = did.damage.into_iter().map(|damage| explained(damage, flushed, has_value_files)).collect();
         ScrubStep { rows: 0, frames: did.frames, bytes_read: did.bytes_read, damage, done: did.done }
     }
 }
 
 /// Adds the damaged positions to the error, and whether base already holds them.
-fn explained(damage: LogDamage, flushed: Position, has_homes: bool) -> Error {
+fn explained(damage: LogDamage, flushed: Position, has_value_files: bool) -> Error {
     let LogDamage { from, upto, error } = damage;
-    let held = if has_homes { "base has all of that, except for large values" } else { "base has all of that" };
+    let held = if has_value_files { "base has all of that, except for large values" } else { "base has all of that" };
     let means = if upto <= flushed { held } else { "it is brought to base from memory" };
     match error {
         Error::Corrupt { place, reason } => {

@@ -51,8 +51,8 @@ impl CarryFailures {
 
 /// True if the volume has ample room, and carrying keeps up.
 pub(super) fn may_leave_values(shared: &Shared, head: &Published) -> bool {
-    let homes = head.sources.base.homes();
-    let keeps_up = homes.file_bytes() <= (2 * homes.value_bytes()).saturating_add(shared.room.limits.log);
+    let files = head.sources.base.homes();
+    let keeps_up = files.file_bytes() <= (2 * files.value_bytes()).saturating_add(shared.room.limits.log);
     keeps_up && spare_copies(shared, head) >= Some(2)
 }
 
