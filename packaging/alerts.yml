@@ -9,3 +9,46 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of the space that its {{ $labels.limit }} allows."
+      - alert: SternpostMemberDown
+        expr: etcd_network_active_peers == 0
+        for: 3m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }} gets no answer from member {{ $labels.Remote }}; its log has the URL and the reason."
+      - alert: SternpostMemberBehind
+        expr: sternpost_member_behind_frames > 1000
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} has yet to apply {{ $value }} frames that other members have committed."
+      - alert: SternpostMemberCopying
+        # A member that copies again and again is never seen copying for long.
+        expr: max_over_time(sternpost_member_copying[5m]) == 1
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} keeps fetching the state of another member, and serves no client meanwhile."
+      - alert: SternpostMemberDiffers
+        # The member soon starts again to fetch a copy, and the cause should still be looked for.
+        expr: max_over_time(sternpost_member_differs[30m]) == 1
+        labels:
+          severity: critical
+        annotations:
+          summary: "The state of {{ $labels.instance }} has differed from that of other members; read its log."
+      - alert: SternpostMemberStalled
+        expr: sternpost_member_stalled == 1
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }} cannot log or apply writes; look at its volume."
+      - alert: SternpostMemberClockOff
+        expr: abs(sternpost_member_clock_offset_seconds) > 5
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The clock of {{ $labels.instance }} is {{ $value }} seconds ahead of the other members'."

@@ -8,16 +8,19 @@ import json
 import os
 import re
 import signal
+import socket
 import subprocess
 import sys
 import tempfile
 import time
+from contextlib import ExitStack
 from pathlib import Path
 
 BINARY, *RULES = sys.argv[1:]
 MINUTES = 40
 MB = 1_000_000
 USED = "etcd_mvcc_db_total_size_in_use_in_bytes"
+TRIPS = "etcd_network_peer_round_trip_time_seconds"
 results = []
 
 
@@ -175,11 +178,55 @@ def slow_disk():
         )
 
 
+def free_url():
+    with socket.create_server(("127.0.0.1", 0)) as probe:
+        return f"http://127.0.0.1:{probe.getsockname()[1]}"
+
+
+def members():
+    urls = {name: free_url() for name in "abc"}
+    everybody = "--initial-cluster=" + ",".join(f"{name}={url}" for name, url in urls.items())
+
+    def member(name):
+        own = f"--listen-peer-urls={urls[name]}", f"--initial-advertise-peer-urls={urls[name]}"
+        return Server(f"--name={name}", everybody, *own)
+
+    def of_members(server):
+        """The page without the round trips and calls, whose durations and retries depend on this machine."""
+        return {name: value for name, value in server.page().items() if not name.startswith(("grpc_", TRIPS))}
+
+    def active_peers(server):
+        return sum(value for name, value in server.page().items() if name.startswith("etcd_network_active_peers"))
+
+    with ExitStack() as running:
+        # Entering waits for a majority, so the first server is only registered for its end.
+        running.push(member("b"))
+        first = running.enter_context(member("a"))
+        with member("c"):
+            until(lambda: active_peers(first) == 2 and first.page()["etcd_server_has_leader"])
+            assert any(name.startswith(TRIPS + "_count") and count for name, count in first.page().items())
+            sound = of_members(first)
+        expect("three members", sound, [])
+        until(lambda: active_peers(first) == 1 and first.page()["etcd_server_has_leader"])
+        expect("a member is down", of_members(first), ["SternpostMemberDown"])
+    # These states do not last by themselves, so their gauges are set on the page of a real member.
+    for gauge, value, alert in [
+        ("sternpost_member_behind_frames", 5000, "SternpostMemberBehind"),
+        ("sternpost_member_copying", 1, "SternpostMemberCopying"),
+        ("sternpost_member_differs", 1, "SternpostMemberDiffers"),
+        ("sternpost_member_stalled", 1, "SternpostMemberStalled"),
+        ("sternpost_member_clock_offset_seconds", -60, "SternpostMemberClockOff"),
+    ]:
+        assert gauge in sound
+        expect(f"{gauge} at {value}", sound | {gauge: value}, [alert])
+
+
 # The servers have sessions of their own, so only leaving their `with` ends them.
 signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
 filling()
 fragmenting()
 slow_disk()
+members()
 expect("down", {"up": 0}, ["etcdMembersDown", "etcdInsufficientMembers"])
 print(
     f"test result: {'ok' if all(results) else 'FAILED'}. {results.count(True)} passed; {results.count(False)} failed;"
