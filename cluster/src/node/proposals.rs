@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use raft::prelude::Message;
+use raft::prelude::{Entry, Message, MessageType};
 use storage::MemberId;
 
 use super::RaftNode;
@@ -61,7 +61,10 @@ impl RaftNode {
     pub(super) fn propose(&mut self, proposer: MemberId, frame: Bytes) {
         let term = self.raw.raft.term;
         let is_copy = self.proposals.last.get(&proposer).is_some_and(|last| last.term == term && last.frame == frame);
-        if is_copy || self.raw.propose(Vec::new(), frame.to_vec()).is_err() {
+        // `RawNode::propose` would copy the frame.
+        let entries = vec![Entry { data: frame.clone(), ..Entry::default() }].into();
+        let proposal = Message { msg_type: MessageType::MsgPropose, from: proposer.0, entries, ..Message::default() };
+        if is_copy || self.raw.step(proposal).is_err() {
             return;
         }
         // A leader's entry stays for its whole term. A follower's message may be lost, so it waits no longer than it must.

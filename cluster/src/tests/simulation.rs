@@ -236,8 +236,8 @@ impl SimCluster<'_> {
             }
             96..98 => self.give(leader, change(other, MemberChange::Promote)),
             98..100 => self.give(leader, change(other, MemberChange::Remove)),
-            100..102 => self.members[&id].disk.set_capacity(self.random.below(8) * SEGMENT_BYTES),
-            102..104 => self.members.values().for_each(|member| member.disk.set_capacity(u64::MAX)),
+            100..103 => self.members[&id].disk.set_capacity(self.random.below(4) * SEGMENT_BYTES),
+            103 => self.members.values().for_each(|member| member.disk.set_capacity(u64::MAX)),
             104 => self.give(id, NodeInput::ShedLog),
             105 => {
                 let step =
