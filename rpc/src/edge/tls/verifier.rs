@@ -153,6 +153,9 @@ impl Verifier {
         match path {
             // webpki has checked the times by then.
             Err(webpki::Error::CaUsedAsEndEntity) if self.is_authority(certificate) => Ok(()),
+            Err(webpki::Error::RequiredEkuNotFoundContext(_)) if matches!(purpose, Purpose::Server) => {
+                Err(refuse("its extended key usage lacks serverAuth"))
+            }
             path => path.map(drop).map_err(chain_error),
         }
     }
