@@ -99,6 +99,7 @@ pub use keyspace::formats::OlderFormat;
 pub use keyspace::history_view::{HistoryView, PastVersion};
 pub use keyspace::listing::{Entry, Listing};
 pub use keyspace::member::MemberDirectory;
+pub use keyspace::member_checks::KeySample;
 pub use keyspace::on_behalf::OnBehalf;
 pub use keyspace::pending::Pending;
 pub use offline::import::{Import, ImportReport, ImportedLease};

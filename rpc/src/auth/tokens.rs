@@ -19,7 +19,7 @@ const KEPT_MAX: usize = 100_000;
 /// The kind and the lifetime of tokens.
 #[derive(Clone, Debug)]
 pub(crate) struct TokenSettings {
-    /// `None` means simple tokens: random text, known to the member that issued it.
+    /// `None` means simple tokens: random text, which the members keep in memory.
     pub(crate) jwt: Option<Arc<JwtKeys>>,
     /// Counts from the last use of a simple token, and from the signing of a JWT.
     pub(crate) ttl: Duration,
@@ -51,7 +51,7 @@ impl Tokens {
             return keys.sign(user, access, expires).ok_or_else(status::cannot_sign);
         }
         let random: [u8; 16] = generate(&SystemRandom::new()).map_err(|_| status::stopped())?.expose();
-        // etcd's shape: 16 letters, a dot, a number. The number tells other members whom to ask.
+        // etcd's shape: 16 letters, a dot, a number. The number tells members of version 0.2 whom to ask.
         let letters = random.map(|byte| char::from((b'A' + (byte >> 1) % 26) | (byte & 1) << 5));
         let token = format!("{}.{}", String::from_iter(letters), self.issuer.0);
         self.adopt(&token, Caller::LoggedIn(user.into(), access.revision()));
@@ -75,14 +75,16 @@ impl Tokens {
         self.lock().get(token).is_some_and(|kept| self.now() < kept.expires)
     }
 
-    /// The member that a simple token names, unless it is this one.
-    pub(crate) fn other_issuer(&self, token: &str) -> Option<MemberId> {
-        let (_, number) = token.split_once('.').filter(|_| self.settings.jwt.is_none())?;
-        Some(MemberId(number.parse().ok()?)).filter(|issuer| *issuer != self.issuer)
+    /// True if a token has the shape of a simple one.
+    pub(crate) fn is_simple(token: &str) -> bool {
+        token.split_once('.').is_some_and(|(letters, number)| letters.len() == 16 && number.parse::<u64>().is_ok())
     }
 
-    /// Keeps a simple token that its issuer has confirmed.
+    /// Keeps a simple token that a member has confirmed, unless this server takes only JWTs.
     pub(crate) fn adopt(&self, token: &str, caller: Caller) {
+        if self.settings.jwt.is_some() {
+            return;
+        }
         let now = self.now();
         let claims = TokenClaims { caller, login: None };
         self.keep(token, KeptToken { claims, expires: now.saturating_add(self.settings.ttl) }, now);

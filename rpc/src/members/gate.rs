@@ -11,7 +11,6 @@ use tokio::time::timeout;
 use tonic::Status;
 
 use super::membership::Membership;
-use super::protocol::{PeerAnswer, PeerQuestion};
 use crate::auth::{AccessGate, Credentials};
 use crate::edge::Admission;
 use crate::wire::status;
@@ -101,22 +100,12 @@ impl Admission for MemberGate {
     }
 
     fn admit(&self, request: &mut Request<Body>) -> Result<(), Status> {
-        if MemberGate::needs_leader(request.headers()) && self.1.standing().leader.is_none() {
+        let is_of_no_use = || self.1.standing().leader.is_none() || self.1.stall().is_some();
+        if MemberGate::needs_leader(request.headers()) && is_of_no_use() {
             return Err(status::leaderless());
         }
         self.0.admit(request)?;
         let failure = request.extensions().get::<CatchUpFailure>().and_then(|failure| failure.0.get());
         failure.map_or(Ok(()), |error| Err(status::of(error)))
-    }
-}
-
-impl Membership {
-    /// Asks the issuer of a simple token for its caller.
-    async fn learn_token(&self, token: &str) {
-        if let Some(issuer) = self.tokens.other_issuer(token)
-            && let PeerAnswer::Caller(Some(caller)) = self.peers.ask(issuer, &PeerQuestion::Token(token.into())).await
-        {
-            self.tokens.adopt(token, caller);
-        }
     }
 }

@@ -15,6 +15,9 @@ use tracing::{info, warn};
 
 use super::peers::Peers;
 use super::protocol::{KeysHash, PeerAnswer, PeerQuestion};
+use super::stall::Stall;
+use super::state_comparison::Progress;
+use super::verdict::Verdict;
 use crate::auth::Tokens;
 use crate::wire::status;
 
@@ -29,6 +32,7 @@ pub(crate) struct Membership {
     pub(crate) tokens: Arc<Tokens>,
     pub(super) view: watch::Receiver<ClusterView>,
     pub(super) peers: Arc<Peers>,
+    pub(super) stall: watch::Sender<Option<Stall>>,
     /// Hashes the keys at a revision. Blocks.
     pub(super) hash: fn(&Keyspace, i64) -> Option<KeysHash>,
 }
@@ -121,6 +125,10 @@ impl Membership {
         // Reads fail once the member has departed, and the departure has the better words.
         let arrival = async {
             self.keyspace.caught_up().await.ok()?;
+            if self.compare_state(&mut Progress::default()).await == Verdict::Outvoted {
+                // The member departs to fetch the state, and must not serve meanwhile.
+                return None;
+            }
             if self.handle.store().table().published(self.id()) == Some(&own) {
                 return Some(Ok(()));
             }

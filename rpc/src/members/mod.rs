@@ -2,12 +2,13 @@
 
 mod bootstrap;
 mod cluster_clock;
-mod comparison;
 mod connection_tasks;
 mod dial;
 mod erasure;
 mod gate;
 mod growth;
+mod hash_comparison;
+mod logins;
 mod membership;
 mod node;
 mod notes;
@@ -17,11 +18,15 @@ mod peer_server;
 mod peer_urls;
 mod peers;
 mod protocol;
+mod renewals;
 mod settings;
 mod single;
+mod stall;
 mod start_error;
 mod start_progress;
 mod startup;
+mod state_comparison;
+mod verdict;
 
 pub(crate) use bootstrap::FetchOrder;
 pub(crate) use gate::MemberGate;

@@ -4,6 +4,7 @@ use std::future::pending;
 use std::sync::Arc;
 
 use cluster::{Departure, MemberChange, MemberTable};
+use storage::access::Caller;
 use storage::log::Standing;
 use storage::{Error, Keyspace, LeaseId, MemberId, Pending, Position};
 use tonic::Status;
@@ -13,6 +14,7 @@ use super::gate::MemberGate;
 use super::growth::Growth;
 use super::membership::Membership;
 use super::single::SingleNode;
+use super::stall::Stall;
 use super::start_error::StartError;
 use crate::auth::{AccessGate, Tokens};
 use crate::edge::Admission;
@@ -152,10 +154,36 @@ impl Node {
         }
     }
 
-    /// Resolves when the streams that ask for a leader must end; `None` if that cannot happen.
-    pub(crate) fn leaderless(&self) -> Option<impl Future<Output = ()> + Send + use<>> {
+    /// Resolves with the error that ends a stream, so that its client looks elsewhere; `None` if that cannot happen.
+    pub(crate) fn end_of_stream(&self, needs_leader: bool) -> Option<impl Future<Output = Status> + Send + use<>> {
         let Node::Member(member) = self.clone() else { return None };
-        Some(async move { member.leaderless().await })
+        Some(async move {
+            tokio::select! {
+                () = member.leaderless(), if needs_leader => status::leaderless(),
+                stall = member.stalled() => if needs_leader { status::leaderless() } else { status::stalled(&stall) },
+            }
+        })
+    }
+
+    /// The reason why this server is out of service, if it is.
+    pub(crate) fn stall(&self) -> Option<Stall> {
+        match self {
+            Node::Single(_) => None,
+            Node::Member(member) => member.stall(),
+        }
+    }
+
+    /// Makes a new token hold at every member.
+    pub(crate) async fn share_token(&self, token: &str) {
+        if let Node::Member(member) = self {
+            member.share_token(token).await;
+        }
+    }
+
+    /// Renews a lease without a barrier, if the leader can judge the caller. Answers its TTL; 0 if there is no such lease.
+    pub(crate) async fn renew_directly(&self, caller: impl FnOnce() -> Option<Caller>, id: LeaseId) -> Option<i64> {
+        let Node::Member(member) = self else { return None };
+        Box::pin(member.renew_directly(caller()?, id)).await
     }
 
     /// Resolves when a member has caught up with a majority, so that no client sees it go back in time.

@@ -123,6 +123,9 @@ impl Membership {
                 let hash = self.hash;
                 on_own_thread(&HASHING, move || hash(&keyspace, revision)).await.ok().flatten().map(PeerAnswer::Hash)
             }
+            PeerQuestion::Compare(question) => self.tell_state(question).await.map(PeerAnswer::Compared),
+            PeerQuestion::RenewFor(caller, id) => Some(PeerAnswer::Seconds(self.renew_for(caller, id).await)),
+            PeerQuestion::NewToken(token, caller) => Some(PeerAnswer::Caller(self.keep_token(&token, caller).await)),
             PeerQuestion::Erase => Some(PeerAnswer::Erased(self.erase().await)),
             _ => None,
         };

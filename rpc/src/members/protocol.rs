@@ -13,6 +13,8 @@ use serde::{Deserialize, Serialize};
 use storage::access::Caller;
 use storage::{LeaseId, MemberId};
 
+use super::state_comparison::{StateAnswer, StateQuestion};
+
 /// The path has the version of the protocol.
 pub(super) const PATH: &str = "/sternpost/member/1";
 /// A web page cannot send this type to another origin.
@@ -45,7 +47,7 @@ pub(super) enum PeerQuestion {
     Change(MemberId, MemberChange),
     Renew(LeaseId),
     TimeToLive(LeaseId),
-    /// The caller of a simple token that the receiver issued.
+    /// The caller of a simple token that the receiver knows.
     Token(String),
     /// The hash of the keys at a revision.
     Hash(i64),
@@ -55,8 +57,12 @@ pub(super) enum PeerQuestion {
     Probe,
     /// The receiver cannot call the sender, and is to send raft's messages in the answer, as `PeerAnswer::Messages`.
     Collect(Lane),
-    /// Bytes that the receiver interprets.
-    Extension(Bytes),
+    /// The receiver's state at a position.
+    Compare(StateQuestion),
+    /// A renewal that the receiver judges itself.
+    RenewFor(Caller, LeaseId),
+    /// A simple token that the sender has issued.
+    NewToken(String, Caller),
 }
 
 /// One of the two connections that carry raft's messages to a member.
@@ -89,8 +95,7 @@ pub(super) enum PeerAnswer {
     Erased(Vec<String>),
     Probed(ProbeReport),
     Messages(Vec<PeerMessage>),
-    /// Bytes that the receiver interprets.
-    Extension(Bytes),
+    Compared(StateAnswer),
 }
 
 /// The answer to a probe.

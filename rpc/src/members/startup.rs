@@ -56,7 +56,8 @@ pub(super) fn start(opening: Opening, mut settings: MemberSettings) -> Result<Ar
     progress.enter(StartStage::AwaitingMajority);
     let tokens = inheritance.map_or_else(|| Arc::new(Tokens::new(tokens, node.id)), |inherited| inherited.tokens);
     let limits = peers.settings.limits.clone();
-    let member = Arc::new(Membership { keyspace, view: handle.view(), handle, tokens, peers, hash });
+    let stall = watch::Sender::default();
+    let member = Arc::new(Membership { keyspace, view: handle.view(), handle, tokens, peers, stall, hash });
     let name = member.peers.settings.name.as_str();
     for listener in &listeners {
         info!(address = %listener.endpoint(), member = format_args!("{:x}", node.id.0), name, "waiting for a majority of members");
@@ -68,8 +69,10 @@ pub(super) fn start(opening: Opening, mut settings: MemberSettings) -> Result<Ar
     tokio::spawn(Arc::clone(&member).tick());
     tokio::spawn(Arc::clone(&member).report());
     tokio::spawn(Arc::clone(&member.peers).probe_all());
+    tokio::spawn(Arc::clone(&member).watch_for_stalls());
+    tokio::spawn(Arc::clone(&member).compare_states());
     if let Some(interval) = member.peers.settings.compare_interval {
-        tokio::spawn(Arc::clone(&member).compare_every(interval));
+        tokio::spawn(Arc::clone(&member).compare_hashes_every(interval));
     }
     Ok(member)
 }

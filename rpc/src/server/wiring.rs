@@ -111,6 +111,9 @@ impl ServerView for Server {
     }
 
     fn read(&self, serializable: bool) -> Result<(), String> {
+        if let Some(stall) = self.node.stall().filter(|_| !serializable) {
+            return Err(stall.to_string());
+        }
         if !serializable && !self.has_leader() {
             return Err(status::leaderless().message().to_owned());
         }

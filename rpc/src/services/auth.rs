@@ -71,6 +71,7 @@ impl Auth for AuthService {
         }
         let pb::AuthenticateRequest { name, password } = request.into_inner();
         let token = config.passwords.log_in(access, Arc::clone(&config.tokens), name, password).await?;
+        config.node.share_token(&token).await;
         Ok(Response::new(pb::AuthenticateResponse { header: self.context.header_now(), token }))
     }
 

@@ -76,19 +76,18 @@ impl Context {
         self.config.node.barrier().await.map_err(|error| status::of(&error))
     }
 
-    /// Answers a stream of requests. If the client needs a leader, the stream ends when this member has none.
+    /// Answers a stream of requests. It ends when this member is stalled, or has no leader and the client needs one.
     pub(super) fn while_led<R, T: Send + 'static, S: Stream<Item = Result<T, Status>> + Send + 'static>(
         &self,
         request: Request<R>,
         answer: impl FnOnce(R) -> S,
     ) -> Response<BoxStream<'static, S::Item>> {
-        let leaderless =
-            self.config.node.leaderless().filter(|_| MemberGate::needs_leader(request.metadata().as_ref()));
+        let end = self.config.node.end_of_stream(MemberGate::needs_leader(request.metadata().as_ref()));
         let answers = answer(request.into_inner()).boxed();
-        let Some(leaderless) = leaderless else { return Response::new(answers) };
-        let answers = answers.take_until(Box::pin(leaderless));
+        let Some(end) = end else { return Response::new(answers) };
+        let answers = answers.take_until(Box::pin(end));
         let answers = stream::unfold(answers, |mut answers| async move {
-            let next = answers.next().await.or_else(|| answers.take_result().map(|()| Err(status::leaderless())))?;
+            let next = answers.next().await.or_else(|| answers.take_result().map(Err))?;
             Some((next, answers))
         });
         Response::new(answers.boxed())

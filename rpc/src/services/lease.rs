@@ -4,7 +4,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use futures_util::{Stream, stream};
+use futures_util::{Stream, StreamExt, stream};
 use storage::access::Caller;
 use storage::{LeaseId, RangeEnd, ReadPermit};
 use tonic::{Request, Response, Status, Streaming};
@@ -32,6 +32,9 @@ impl LeaseService {
 
 /// The TTL of a lease that does not exist.
 const NO_LEASE_TTL: i64 = -1;
+/// The renewals of one stream that may be under way, or wait for a client that does not read. A client sends those of all
+/// its leases together, and on a member each takes round trips.
+const RENEWALS_AT_ONCE: usize = 32;
 
 #[tonic::async_trait]
 impl Lease for LeaseService {
@@ -70,16 +73,19 @@ impl Lease for LeaseService {
     ) -> Result<Response<Self::LeaseKeepAliveStream>, Status> {
         let context = Arc::clone(&self.context);
         let credentials = Credentials::of(&request);
-        // Read the next request only after this reply is taken, so that replies cannot pile up for a stalled client.
-        let answers = |requests| {
-            stream::unfold(Some((context, credentials, requests)), |state| async move {
-                let (context, credentials, mut requests) = state?;
-                let stopping = context.stopping();
-                let answer = tokio::select! {
-                    () = stopping => Some(Err(status::stopped())),
-                    answer = renew_next(&context, &credentials, &mut requests) => answer,
-                }?;
-                let rest = answer.is_ok().then_some((context, credentials, requests));
+        let stopping = context.stopping();
+        let answers = |requests: Streaming<pb::LeaseKeepAliveRequest>| {
+            let renew = move |request: Result<pb::LeaseKeepAliveRequest, Status>| {
+                let context = Arc::clone(&context);
+                let credentials = credentials.clone();
+                async move { renew(&context, &credentials, request?.id).await }
+            };
+            let answers = requests.map(renew).buffered(RENEWALS_AT_ONCE).boxed().take_until(Box::pin(stopping));
+            // The first error ends the stream.
+            stream::unfold(Some(answers), |answers| async move {
+                let mut answers = answers?;
+                let answer = answers.next().await.or_else(|| answers.take_result().map(|()| Err(status::stopped())))?;
+                let rest = answer.is_ok().then_some(answers);
                 Some((answer, rest))
             })
         };
@@ -151,28 +157,19 @@ impl Lease for LeaseService {
     }
 }
 
-/// Answers the next request; `None` once the client has closed its side.
-async fn renew_next(
-    context: &Arc<Context>,
-    credentials: &Credentials,
-    requests: &mut Streaming<pb::LeaseKeepAliveRequest>,
-) -> Option<Result<pb::LeaseKeepAliveResponse, Status>> {
-    match requests.message().await {
-        Ok(Some(request)) => Some(renew(context, credentials, request.id).await),
-        Ok(None) => None,
-        Err(refusal) => Some(Err(refusal)),
-    }
-}
-
 /// Renews a lease; one that does not exist has a TTL of 0.
 async fn renew(
     context: &Arc<Context>,
     credentials: &Credentials,
     id: i64,
 ) -> Result<pb::LeaseKeepAliveResponse, Status> {
-    context.barrier().await?;
     // Take the header first: its revision may be older than the renewal, but never newer.
     let header = context.header_now();
+    let caller = || credentials.caller(&context.config.tokens, &context.keyspace.access()).ok();
+    if let Some(ttl) = context.config.node.renew_directly(caller, LeaseId(id)).await {
+        return Ok(pb::LeaseKeepAliveResponse { header, id, ttl });
+    }
+    context.barrier().await?;
     let access = context.keyspace.access();
     if access.is_enabled() {
         let caller = credentials.caller(&context.config.tokens, &access).map_err(status::refused)?;

@@ -44,6 +44,7 @@ impl MaintenanceService {
         let enabled = self.downgrading.load(Ordering::Relaxed);
         let target_version = if enabled { format!("3.{DOWNGRADE_MINOR}.0") } else { String::new() };
         let standing = self.context.standing();
+        let stall = config.node.stall().map(|stall| stall.to_string());
         let leaderless = standing.leader.is_none().then(|| status::leaderless().message().to_owned());
         pb::StatusResponse {
             header: self.context.header(status.revision),
@@ -55,7 +56,7 @@ impl MaintenanceService {
             raft_index: config.node.committed(status.applied).0.max(1),
             raft_term: standing.term,
             raft_applied_index: status.applied.0.max(1),
-            errors: leaderless.into_iter().chain(status.alarms.iter().map(convert::alarm_text)).collect(),
+            errors: leaderless.into_iter().chain(stall).chain(status.alarms.iter().map(convert::alarm_text)).collect(),
             db_size_in_use: signed(status.used_bytes),
             is_learner: config.node.is_learner(),
             storage_version: config.storage_version.to_owned(),

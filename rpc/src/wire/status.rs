@@ -294,6 +294,11 @@ pub(crate) fn leaderless() -> Status {
     Status::unavailable("etcdserver: no leader")
 }
 
+/// This member cannot log or apply. Another one may serve.
+pub(crate) fn stalled(why: &impl std::fmt::Display) -> Status {
+    Status::unavailable(format!("sternpost: {why}"))
+}
+
 /// Versions were forgotten, but these files were not erased.
 pub(crate) fn not_erased(remains: &[String]) -> Status {
     Status::failed_precondition(format!(

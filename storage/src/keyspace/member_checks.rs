@@ -3,13 +3,59 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use crate::api::types::Position;
+use crate::api::error::Error;
+use crate::api::permit::ToTheEnd;
+use crate::api::request::{At, Key, KeyRange};
+use crate::api::types::{Position, Revision, RevisionPair};
 use crate::engine::fingerprints::Fingerprint;
 use crate::keyspace::Keyspace;
 use crate::keyspace::pending::Pending;
 use crate::locks::lock;
+use crate::read::range::RangeReader;
+
+/// The limits of a sample. Members of different releases compare samples, so the limits never change.
+const SAMPLE_KEYS_MAX: usize = 256;
+const SAMPLE_BYTES_MAX: usize = 256 << 10;
+
+/// A checksum of a few neighbouring keys, as they are stored.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct KeySample {
+    /// Covers the keys, their values and their numbers.
+    pub checksum: u32,
+    /// The first key of the next sample; `None` after the last key.
+    pub next: Option<Key>,
+}
 
 impl Keyspace {
+    /// Reads up to 256 keys or about 256 KiB, from `first` on, at a revision. Blocks on the disk. Errors: `Compacted`,
+    /// `Future`, `Corrupt`, `Io`.
+    pub fn sample_keys(&self, first: Key, revision: Revision) -> Result<KeySample, Error> {
+        let view = self.inner.shared.view_at(At::Revision(revision.0))?;
+        let sources = &view.sources;
+        let at = RevisionPair::last_of(revision);
+        let reader = RangeReader { sources, at, current: view.current, counts: None, known: None, permit: &ToTheEnd };
+        let mut hasher = crc32fast::Hasher::new();
+        let mut keys = 0;
+        let mut bytes = 0;
+        let mut next = None;
+        reader.visit(&KeyRange { start: first, ..KeyRange::all() }, &mut |found| {
+            if keys == SAMPLE_KEYS_MAX || bytes >= SAMPLE_BYTES_MAX {
+                next = Some(Key::new(found.key().clone())?);
+                return Ok(false);
+            }
+            let kv = sources.key_value(&found)?;
+            let numbers = [kv.create_revision, kv.mod_revision, kv.version, kv.lease];
+            hasher.update(&kv.key);
+            hasher.update(numbers.map(i64::to_be_bytes).as_flattened());
+            hasher.update(&kv.value);
+            keys += 1;
+            bytes += kv.key.len() + kv.value.len();
+            Ok(true)
+        })?;
+        Ok(KeySample { checksum: hasher.finalize(), next })
+    }
+
     /// The state after the frame at `position`, which is equal on all sound members. `None` on a single node, and for
     /// a position that is not among the last 16,384 of this process.
     pub fn fingerprint(&self, position: Position) -> Option<Fingerprint> {

@@ -41,7 +41,7 @@ pub(crate) mod history_view;
 pub(crate) mod leases;
 pub(crate) mod listing;
 pub(crate) mod member;
-mod member_checks;
+pub(crate) mod member_checks;
 pub(crate) mod on_behalf;
 pub(crate) mod open;
 pub(crate) mod pending;

@@ -6,6 +6,7 @@ mod changes;
 mod faults;
 mod fleet;
 mod forgetting;
+mod healing;
 mod relay;
 mod rights;
 mod serving;

@@ -54,9 +54,19 @@ impl Volume {
 
     /// A server with its data on the volume; dropped before the volume is.
     pub async fn server(&self, extra: &[&str]) -> Server {
-        let mut server = Server::prepare(extra).on(self.path.join("data"));
+        let mut server = Server::prepare(extra).on(self.data());
         server.start_again().await;
         server
+    }
+
+    /// The place for a data directory.
+    pub fn data(&self) -> PathBuf {
+        self.path.join("data")
+    }
+
+    /// Undoes `fill`.
+    pub fn remove_filler(&self) {
+        std::fs::remove_file(self.path.join("others")).expect("the filler goes");
     }
 
     pub fn free(&self) -> u64 {

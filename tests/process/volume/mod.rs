@@ -2,7 +2,7 @@
 //!
 //! The volume is a tmpfs, which takes root. `STERNPOST_TEST_VOLUME` names a directory on a volume of another kind instead, which is emptied.
 
-mod fixture;
+pub(crate) mod fixture;
 mod simulated;
 
 use std::sync::Arc;

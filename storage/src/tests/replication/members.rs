@@ -351,3 +351,22 @@ fn fingerprints_agree_after_a_restart_and_show_keys_leases_and_users() {
     assert_eq!(now(&restarted), filled);
     assert_eq!(restarted.fingerprint(begun), None);
 }
+
+#[test]
+fn samples_cover_all_keys_in_bounded_steps_whether_they_are_flushed_or_not() {
+    let (_log, _, [flushed, unflushed, _]) = three();
+    let puts: Vec<_> = (0..300).map(|number| flushed.put(put(&format!("{number:03}"), "old"))).collect();
+    let before = puts.into_iter().map(|put| put.wait().unwrap().revision).max().unwrap();
+    let after = flushed.put(put("299", "new")).wait().unwrap().revision;
+    flushed.flush().unwrap();
+    unflushed.barrier().unwrap();
+    let samples = |member: &Keyspace, revision| {
+        let first = member.sample_keys(KeyRange::all().start, revision).unwrap();
+        let second = member.sample_keys(first.next.clone().unwrap(), revision).unwrap();
+        assert_eq!((first.next, second.next), (Some(key("256")), None));
+        [first.checksum, second.checksum]
+    };
+    let ([same, old], [unchanged, new]) = (samples(&flushed, before), samples(&flushed, after));
+    assert!(same == unchanged && old != new);
+    assert_eq!(samples(&unflushed, after), [unchanged, new]);
+}
