@@ -1,4 +1,4 @@
-//! The flags for several members. A single node accepts any values of them, as start scripts for etcd pass them.
+//! The flags for several members. Wrong values do not stop a single node, as start scripts for etcd pass them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -107,6 +107,7 @@ fn build(matches: &ArgMatches, data_dir: &Path, limits: Limits) -> Result<Member
         },
         heartbeat,
         election,
+        sizes_log_by_volume: !matches.contains_id("recent-bytes"),
         compare_interval: Some(compare_interval).filter(|interval| !interval.is_zero()),
     })
 }

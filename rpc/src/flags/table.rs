@@ -41,7 +41,7 @@ pub(super) struct Flag {
 }
 
 const MEMBER: &str = "Member";
-const CLUSTER: &str = "Several members (a single node ignores these)";
+const CLUSTER: &str = "Several members";
 const LIMITS: &str = "Limits";
 const SECURITY: &str = "TLS";
 const ACCESS: &str = "Users and the JSON gateway";
@@ -86,7 +86,7 @@ pub(super) const EFFECTIVE: &[Flag] = &[
         "Turn a single node into a cluster of one, or with false back [default: as the data directory is]"),
     flag(CLUSTER, "listen-peer-urls", Kind::Text, "URLS", "http://localhost:2380", "Where to listen for other members"),
     flag(CLUSTER, "initial-cluster-token", Kind::Text, "TOKEN", "etcd-cluster", "Goes into the ids of a new cluster"),
-    flag(CLUSTER, "force-new-cluster", Kind::Switch, "BOOL", "false", "Remove all other members, after a majority is lost for good"),
+    flag(CLUSTER, "force-new-cluster", Kind::Switch, "BOOL", "false", "Remove all other members, once, after a majority is lost for good"),
     flag(CLUSTER, "corrupt-check-time", Kind::Text, "DURATION", "0", "How often to compare the keys with the others'; 0 means never"),
     flag(CLUSTER, "peer-cert-file", Kind::Text, "FILE", "", "The certificate for other members, in PEM"),
     flag(CLUSTER, "peer-key-file", Kind::Text, "FILE", "", "Its private key, in PEM"),
@@ -164,7 +164,7 @@ pub(super) const EFFECTIVE: &[Flag] = &[
         "How often everything on the disk is read again, slowly, to find damage; 0 means never"),
 ];
 
-/// True for a flag that a single node ignores.
+/// True for a flag that a single node without peer URLs ignores.
 pub(super) fn is_for_members(name: &str) -> bool {
     EFFECTIVE.iter().any(|flag| flag.heading == CLUSTER && flag.name == name)
 }

@@ -202,7 +202,7 @@ impl Membership {
             );
             match elected {
                 Some(leader) => info!(
-                    leader = format_args!("{:x}", leader.0),
+                    leader = self.peers.label(leader),
                     term = now.standing.term,
                     here = self.leads(),
                     "a leader is elected"

@@ -1,5 +1,6 @@
 //! A server alone or as one member of several: its start, its connections to the others, and the calls that need the leader.
 
+mod absence_log;
 mod bootstrap;
 mod cluster_clock;
 mod connection_tasks;

@@ -50,6 +50,8 @@ pub(crate) struct MemberSettings {
     pub(crate) limits: Limits,
     pub(crate) heartbeat: Duration,
     pub(crate) election: Duration,
+    /// True if the volume, not `--recent-bytes`, limits the log that is kept for a member that is away.
+    pub(crate) sizes_log_by_volume: bool,
     /// How often the keys are compared with those of the others.
     pub(crate) compare_interval: Option<Duration>,
 }

@@ -71,6 +71,9 @@ pub(super) fn start(opening: Opening, mut settings: MemberSettings) -> Result<Ar
     tokio::spawn(Arc::clone(&member.peers).probe_all());
     tokio::spawn(Arc::clone(&member).watch_for_stalls());
     tokio::spawn(Arc::clone(&member).compare_states());
+    if member.peers.settings.sizes_log_by_volume {
+        tokio::spawn(Arc::clone(&member).size_absence_log(Arc::clone(&environment.fs), dir.to_owned()));
+    }
     if let Some(interval) = member.peers.settings.compare_interval {
         tokio::spawn(Arc::clone(&member).compare_hashes_every(interval));
     }

@@ -129,6 +129,14 @@ impl MemberDirectory {
         Ok(log.timed(Arc::clone(&self.environment.clock), Arc::clone(&self.meters.log)))
     }
 
+    /// The bytes that `receive` may write. Removes what an interrupted copy has left.
+    pub fn room_to_receive(&self) -> Result<u64, Error> {
+        self.directory.remove_leftovers()?;
+        let path = self.directory.path();
+        let volume = self.environment.fs.volume(path);
+        Ok(volume.map_err(|error| Error::io(format!("look for room in {}", path.display()), &error))?.free)
+    }
+
     /// Replaces the database file by the state of another member. `arrived` runs when all of it is on the disk, before
     /// the replacement: the log must never be older than the file.
     pub fn receive(

@@ -215,3 +215,36 @@ async fn founders_may_spell_their_urls_otherwise_and_a_late_one_is_told_to_join(
     fleet.servers[2].give(&["--initial-cluster-state=existing"]);
     fleet.start(&[2]).await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_restart_for_a_copy_runs_the_same_program_and_finds_members_that_have_moved() {
+    let mut fleet = Fleet::found("http", &["--recent-bytes=262144", "--segment-bytes=262144"]).await;
+    let [leader, follower, absent] = fleet.roles().await;
+    fleet.stop(absent).await;
+    for nth in [leader, follower] {
+        let id = fleet.id(nth).await;
+        let url = format!("http://127.0.0.1:{}", free_port());
+        eventually(async || fleet.client(nth).await.member_update(id, [url.clone()]).await).await;
+        fleet.stop(nth).await;
+        fleet.servers[nth].give(&["--listen-peer-urls", &url]);
+        fleet.start(&[nth]).await;
+    }
+    let mut client = fleet.client(leader).await;
+    for number in 0..40 {
+        eventually(async || client.put(number.to_string(), vec![7; 100_000], None).await).await;
+    }
+
+    let server = &mut fleet.servers[absent];
+    let program = server.scratch().join("sternpost");
+    // Another process copies it: a file that this one has open for writing cannot be run.
+    assert!(std::process::Command::new("cp").args([&server.program, &program]).status().unwrap().success());
+    server.program.clone_from(&program);
+    server.spawn();
+    std::fs::remove_file(&program).unwrap();
+    std::fs::write(&program, "a newer release").unwrap();
+    assert_eq!(server.answers_or_ends().await, None);
+    server.await_line("fetched the state").await;
+    let name = std::fs::read_to_string(format!("/proc/{}/comm", server.pid().as_raw_nonzero())).unwrap();
+    assert_eq!(name, "sternpost\n");
+    fleet.check_equal(&[0, 1, 2]).await;
+}

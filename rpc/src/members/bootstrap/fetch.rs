@@ -135,10 +135,25 @@ impl Bootstrap<'_> {
 
     /// `from` names the source in the log.
     fn fetch_from(&self, source: &PeerAddress, from: &str) -> Result<OfOneUrl<()>, StartError> {
+        if let Some(lack) = self.lack_of_room(source)? {
+            return Ok(Err(lack));
+        }
         let reply = self.inquiry().ask(source, &PeerQuestion::State, FETCH_PATIENCE)?;
         let received = reply.and_then(|reply| self.receive(reply, from));
         self.metrics.peers.set_copying(None);
         Ok(received)
+    }
+
+    /// Why the state of a member would not fit. A copy that fails at its end costs the sender and the link for nothing.
+    fn lack_of_room(&self, source: &PeerAddress) -> Result<Option<String>, StartError> {
+        let reply = self.inquiry().ask(source, &PeerQuestion::StateBytes, self.settings.election)?;
+        // An earlier release does not know the question.
+        let Ok(PeerReply { first: PeerAnswer::StateBytes(needed), .. }) = reply else { return Ok(None) };
+        let free = self.records.directory.room_to_receive()?;
+        Ok((free < needed).then(|| {
+            let dir = self.dir.display();
+            format!("its state takes {} MiB, and {dir} has {} MiB free; enlarge that volume", needed >> 20, free >> 20)
+        }))
     }
 
     fn receive(&self, reply: PeerReply, from: &str) -> OfOneUrl<()> {

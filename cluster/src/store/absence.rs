@@ -1,0 +1,49 @@
+//! The log beyond the tail, which a leader keeps only while a member lacks it.
+
+use super::RaftStore;
+
+impl RaftStore {
+    /// Lets this member, while it leads, keep so many bytes of log for a member that is away or slow. It is zero at first.
+    pub fn keep_for_absent(&self, bytes: u64) {
+        self.index().absence_bytes = bytes;
+    }
+
+    /// The last entry that may go, given the last entry that each other member has confirmed.
+    pub(crate) fn limit_for_absent(&self, confirmed: impl Iterator<Item = u64>) -> u64 {
+        let index = self.index();
+        // A member that needs a copy already gains nothing. Zero is what a new leader knows of a silent member.
+        let slowest = confirmed.filter(|last| *last == 0 || *last >= index.point.index).min();
+        let newest = index.slots.back().map_or(0, |slot| slot.upto);
+        let too_old = index.slots.partition_point(|slot| newest - slot.upto >= index.absence_bytes);
+        slowest.unwrap_or(u64::MAX).max(index.point.index + too_old as u64)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+    use std::sync::Arc;
+
+    use storage::fs::SimFs;
+    use storage::log::LocalLog;
+    use storage::{LogId, MemberId, Position};
+
+    use super::*;
+    use crate::records::LogEntry;
+    use crate::store::ENTRY_BYTES;
+    use crate::table::MemberTable;
+
+    #[test]
+    fn the_log_stays_for_the_slowest_member_that_it_can_still_serve() {
+        let log = LocalLog::create(Arc::new(SimFs::new()), Path::new("/raft"), LogId(1), 1 << 20).expect("a log");
+        let store = RaftStore::open(log).expect("an empty log");
+        store.found(Position(10), MemberTable::founding([(MemberId(1), Vec::new())])).expect("room");
+        let entries = (11..=30).map(|index| LogEntry { index, term: 2, is_table: false, content: Default::default() });
+        store.append(entries.collect(), store.hard()).expect("room");
+        let limit = |confirmed: &[u64]| store.limit_for_absent(confirmed.iter().copied());
+
+        assert_eq!(limit(&[12, 30]), 30);
+        store.keep_for_absent(15 * ENTRY_BYTES);
+        assert_eq!([&[20, 30], &[30, 30], &[12, 30], &[0, 30], &[9, 25]].map(|all| limit(all)), [20, 30, 15, 15, 25]);
+    }
+}
