@@ -219,6 +219,9 @@ impl RaftNode {
         // A member that answers gets its entries first: without them it would have to fetch the state.
         let others = self.view.table.members.keys().filter(|id| self.leads() && self.is_alive(**id));
         self.store.drop_erased(others.map(|id| self.matched(*id)).fold(upto, u64::min))?;
+        let started =
+            self.view.table.members.keys().filter(|id| self.leads() && self.view.table.published(**id).is_some());
+        let upto = upto.min(self.store.limit_for_absent(started.map(|id| self.matched(*id))));
         self.store.trim(upto, self.settings.tail_bytes)
     }
 

@@ -2,6 +2,7 @@
 //!
 //! The index changes only by `LogIndex::learn`, after a sync and at a start alike. One thread at a time writes.
 
+mod absence;
 mod disowning;
 mod room;
 
@@ -48,6 +49,8 @@ struct LogIndex {
     /// The last position in the database file.
     flushed: u64,
     disk_bytes: u64,
+    /// The weight of the entries that may stay for members that lack them.
+    absence_bytes: u64,
     /// The entries below this position are to leave the disk.
     erased_below: Position,
     /// The first frame in a file that has never had those entries. No tail is kept before it.

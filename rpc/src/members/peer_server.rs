@@ -126,6 +126,7 @@ impl Membership {
             PeerQuestion::Compare(question) => self.tell_state(question).await.map(PeerAnswer::Compared),
             PeerQuestion::RenewFor(caller, id) => Some(PeerAnswer::Seconds(self.renew_for(caller, id).await)),
             PeerQuestion::NewToken(token, caller) => Some(PeerAnswer::Caller(self.keep_token(&token, caller).await)),
+            PeerQuestion::StateBytes => Some(PeerAnswer::StateBytes(keyspace.status().used_bytes)),
             PeerQuestion::Erase => Some(PeerAnswer::Erased(self.erase().await)),
             _ => None,
         };

@@ -63,6 +63,8 @@ pub(super) enum PeerQuestion {
     RenewFor(Caller, LeaseId),
     /// A simple token that the sender has issued.
     NewToken(String, Caller),
+    /// The size of the state, before it is fetched.
+    StateBytes,
 }
 
 /// One of the two connections that carry raft's messages to a member.
@@ -96,6 +98,7 @@ pub(super) enum PeerAnswer {
     Probed(ProbeReport),
     Messages(Vec<PeerMessage>),
     Compared(StateAnswer),
+    StateBytes(u64),
 }
 
 /// The answer to a probe.
