@@ -296,11 +296,13 @@ impl Base {
     }
 
     /// The revision at which the sweep resumes. All earlier revisions were visited.
+    #[cfg(test)]
     pub(crate) fn swept(&self) -> Revision {
         self.meta().cursor.main
     }
 
     /// Bytes of user data, as of the last commit.
+    #[cfg(test)]
     pub(crate) fn totals(&self) -> Totals {
         self.meta().totals
     }

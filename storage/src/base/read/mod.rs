@@ -1,6 +1,7 @@
 //! Reads of base. `scan` serves requests; the other files serve snapshots, kept history, checks and copies.
 
 pub(super) mod backward_reader;
+mod floor_choice;
 pub(super) mod index_extract;
 pub(super) mod old_versions;
 mod raw_rows;

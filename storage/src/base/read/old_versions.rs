@@ -14,9 +14,6 @@ use crate::base::schema::tables::TableId;
 use crate::base::usage::VERSION_BYTES;
 use crate::base::{IndexValue, Snapshot, Version};
 
-/// A floor is chosen among this many revisions.
-const CANDIDATES: u64 = 4096;
-
 /// A version of a key, as far as compaction and totals are concerned.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct VersionSummary {
@@ -123,22 +120,5 @@ impl Snapshot {
             }
         })?;
         Ok(hidden)
-    }
-
-    /// The lowest floor above `floor` that drops `wanted` bytes, or else `compacted`. Errors: `Io`, `Corrupt`.
-    pub(crate) fn floor_freeing(&self, wanted: u64, floor: Revision, compacted: Revision) -> Result<Revision, Error> {
-        let width = (compacted.0.abs_diff(floor.0) / CANDIDATES + 1).cast_signed();
-        let mut freed = std::collections::BTreeMap::<i64, u64>::new();
-        self.each_old(|needed, bytes| {
-            if needed > floor && needed <= compacted {
-                *freed.entry(needed.0 + (compacted.0 - needed.0) % width).or_default() += bytes + VERSION_BYTES;
-            }
-        })?;
-        let mut sum = 0;
-        let enough = freed.into_iter().find(|(_, bytes)| {
-            sum += bytes;
-            sum >= wanted
-        });
-        Ok(enough.map_or(compacted, |(candidate, _)| Revision(candidate)))
     }
 }

@@ -3,4 +3,5 @@
 use super::*;
 
 mod compaction;
+mod floors;
 mod kept_model;

@@ -1,0 +1,85 @@
+//! Chooses the floor that frees a number of bytes. Reads only the changes that the sweep will visit for that floor.
+
+use std::ops::Bound;
+
+use crate::api::error::Error;
+use crate::api::types::{Revision, RevisionPair};
+use crate::base::file::pacer::Pacer;
+use crate::base::read::old_versions::VersionSummary;
+use crate::base::schema::layout;
+use crate::base::usage::VERSION_BYTES;
+use crate::base::{Snapshot, Version};
+
+/// One choice reads about this many changes, so that a flush does not wait long for it.
+const CHANGES_MAX: usize = 100_000;
+
+/// A walk through the changes from the floor on, which adds up the bytes that each higher floor would drop.
+struct FloorWalk {
+    floor: Revision,
+    /// The revision of the last change.
+    revision: Revision,
+    changes: usize,
+    /// The bytes that a floor at `revision` drops.
+    freed: u64,
+    /// The further bytes that a floor above `revision` drops: a floor keeps all changes of its own revision.
+    freed_above: u64,
+}
+
+impl Snapshot {
+    /// The lowest floor above `floor` that drops `wanted` bytes, or else `compacted`. If that floor is far away, the
+    /// answer is a step towards it. Errors: `Io`, `Corrupt`.
+    pub(crate) fn floor_freeing(&self, wanted: u64, floor: Revision, compacted: Revision) -> Result<Revision, Error> {
+        let start = RevisionPair { main: floor.max(Revision::FIRST), sub: 0 };
+        let window = (Bound::Included(start), Bound::Included(RevisionPair::last_of(compacted)));
+        let mut walk = FloorWalk { floor, revision: floor, changes: 0, freed: 0, freed_above: 0 };
+        let mut failure = None;
+        self.each_in_order(window, false, &mut |at, key| {
+            if at.main > walk.revision && walk.choice(wanted).is_some() {
+                return false;
+            }
+            Pacer::yield_to_others();
+            failure = walk.add_change(self, key, at).err();
+            failure.is_none()
+        })?;
+        failure.map_or(Ok(()), Err)?;
+        Ok(walk.choice(wanted).map_or(compacted, |chosen| chosen.min(compacted)))
+    }
+}
+
+impl FloorWalk {
+    /// The floor, if the walk has gone far enough. It must stand at the end of a revision.
+    fn choice(&self, wanted: u64) -> Option<Revision> {
+        if self.revision > self.floor && (self.freed >= wanted || self.changes >= small!(CHANGES_MAX, 3)) {
+            return Some(self.revision);
+        }
+        (self.freed + self.freed_above >= wanted).then(|| self.revision.next())
+    }
+
+    /// Adds the put that a change replaces, and the change itself if it is a deletion.
+    fn add_change(&mut self, base: &Snapshot, key: &[u8], at: RevisionPair) -> Result<(), Error> {
+        if at.main > self.revision {
+            self.freed += std::mem::take(&mut self.freed_above);
+            self.revision = at.main;
+        }
+        self.changes += 1;
+        let bytes = |version: VersionSummary| key.len() as u64 + version.value_bytes + VERSION_BYTES;
+        let missing = || layout::missing("index", &layout::history_key(at));
+        let change = base.get(key, at)?.ok_or_else(missing)?;
+        match change.1 {
+            Version::Put { version: 1, .. } => return Ok(()),
+            Version::Put { .. } => {}
+            Version::Tombstone => self.freed_above += bytes(VersionSummary::of_version(&change)),
+        }
+        let before = match at.sub {
+            0 => RevisionPair::last_of(Revision(at.main.0 - 1)),
+            sub => RevisionPair { sub: sub - 1, ..at },
+        };
+        let replaced = base.get(key, before)?.map(|replaced| VersionSummary::of_version(&replaced));
+        match replaced.filter(|replaced| !replaced.tombstone) {
+            Some(replaced) if replaced.at.main == at.main => self.freed_above += bytes(replaced),
+            Some(replaced) if at.main > self.floor => self.freed += bytes(replaced),
+            _ => {}
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,63 @@
+//! The choice of a floor, against a count over the whole index.
+
+use super::*;
+use crate::base::Snapshot;
+use crate::fs::sim::Prng;
+
+/// The overhead that base counts per version.
+const VERSION_BYTES: u64 = 40;
+
+fn dropped_by(base: &Snapshot, floor: Revision) -> u64 {
+    let (versions, bytes) = base.hidden_by(floor).unwrap();
+    versions * VERSION_BYTES + bytes
+}
+
+#[test]
+fn the_floor_is_the_lowest_that_frees_enough() {
+    for seed in seeds(3) {
+        let mut random = Prng::new(seed);
+        let keyspace = Machine::new(seed).open().unwrap();
+        for _ in 0..60 {
+            let name = random.below(6).to_string();
+            let write = Op::Put(put(&name, vec![1; random.below(200) as usize]));
+            let deletion = Op::DeleteRange(DeleteRange { range: KeyRange::all(), prev_kv: false });
+            let success = match random.below(8) {
+                0 => vec![Op::DeleteRange(delete(&name))],
+                1 => vec![write, deletion],
+                2 => vec![deletion, write],
+                _ => vec![write],
+            };
+            keyspace.txn(Txn { success, ..Txn::default() }).wait().unwrap();
+        }
+        keyspace.flush().unwrap();
+        let base = keyspace.inner.shared.view().sources.base;
+        let compacted = keyspace.revision().0;
+        let dropped: Vec<u64> = (0..=compacted).map(|floor| dropped_by(&base, Revision(floor))).collect();
+        for floor in 0..compacted {
+            for wanted in [1, 41, 300, 2000, u64::MAX] {
+                let is_enough = |higher: &i64| dropped[*higher as usize] - dropped[floor as usize] >= wanted;
+                let lowest = (floor + 1..compacted).find(is_enough).unwrap_or(compacted);
+                let chosen = base.floor_freeing(wanted, Revision(floor), Revision(compacted));
+                assert_eq!(chosen, Ok(Revision(lowest)), "{wanted} bytes above {floor}");
+            }
+        }
+    }
+}
+
+#[test]
+fn choosing_a_floor_reads_little_of_a_large_index() {
+    let machine = Machine::new(1);
+    let options = Options { recent_bytes: 32 << 20, recent_changes: 100_000, ..small() };
+    let keyspace = Keyspace::open(&dir(), options, machine.environment()).unwrap();
+    let success = (0..10_000).map(|number| Op::Put(put(&format!("{number:0100}"), ""))).collect();
+    keyspace.txn(Txn { success, ..Txn::default() }).wait().unwrap();
+    (0..10).for_each(|_| drop(keyspace.put(put("busy", vec![1; 1000])).wait().unwrap()));
+    keyspace.close().unwrap();
+    let keyspace = machine.open().unwrap();
+    let base = keyspace.inner.shared.base();
+    let snapshot = base.snapshot().unwrap();
+    let before = base.bytes_read();
+    assert_eq!(snapshot.floor_freeing(2000, Revision(3), keyspace.revision()), Ok(Revision(5)));
+    let read = base.bytes_read() - before;
+    assert!(read < 100_000, "{read} bytes were read");
+}
