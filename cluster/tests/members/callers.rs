@@ -1,0 +1,149 @@
+//! The clients: they write, read and renew a lease, and drop a call at its deadline.
+
+use std::time::Duration;
+
+use storage::{Error, Key, LeaseId, Pending, Put, PutLease, PutReply, PutValue, Revision};
+
+use crate::clock::{TICKS_PER_SECOND, seconds};
+use crate::ledger::{Told, WriteId};
+use crate::machine::Condition;
+use crate::threads::at_once;
+use crate::world::{ALL, World};
+
+/// The longest that the server lets a call wait.
+pub(crate) const REQUEST_TIMEOUT: Duration = seconds(7);
+/// The lease that is renewed each second, at whichever member claims to lead. It must never expire.
+pub(crate) const KEPT_LEASE: LeaseId = LeaseId(1);
+pub(crate) const KEPT_LEASE_TTL: i64 = 8;
+const KEYS: usize = 12;
+
+/// The calls that go to random members all the time. There are as many reads as writes.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Load {
+    pub(crate) writes_per_second: usize,
+    pub(crate) value_bytes: usize,
+}
+
+impl Load {
+    pub(crate) const NONE: Load = Load { writes_per_second: 0, value_bytes: 0 };
+    pub(crate) const LIGHT: Load = Load { writes_per_second: 6, value_bytes: 100 };
+    /// Uses up the buffers of a member within two seconds.
+    pub(crate) const HEAVY: Load = Load { writes_per_second: 20, value_bytes: 16 << 10 };
+}
+
+enum Request {
+    Write(WriteId, Pending<PutReply>),
+    /// With the revision that it must see.
+    Read(Revision, Pending<()>),
+    Renewal(Pending<Option<i64>>),
+}
+
+pub(crate) struct Call {
+    nth: usize,
+    deadline: Duration,
+    request: Request,
+}
+
+impl World {
+    /// Begins a write; `None` if the member does not run.
+    pub(crate) fn write(&mut self, nth: usize, value_bytes: usize, patience: Duration) -> Option<WriteId> {
+        let key = format!("key{}", self.calls_rng.below(KEYS));
+        self.write_key(nth, &key, value_bytes, PutLease::Detach, patience)
+    }
+
+    pub(crate) fn write_key(
+        &mut self,
+        nth: usize,
+        key: &str,
+        value_bytes: usize,
+        lease: PutLease,
+        patience: Duration,
+    ) -> Option<WriteId> {
+        let machine = &self.machines[nth];
+        let keyspace = &machine.process()?.keyspace;
+        let id = self.ledger.begin(machine.id, self.time.now());
+        let value = PutValue::Set(id.value(value_bytes));
+        let pending = keyspace.put(Put { key: Key::new(key.to_owned()).unwrap(), value, lease, prev_kv: false });
+        self.call(nth, patience, Request::Write(id, pending));
+        Some(id)
+    }
+
+    fn call(&mut self, nth: usize, patience: Duration, request: Request) {
+        self.calls.push(Call { nth, deadline: self.time.now() + patience, request });
+    }
+
+    /// Begins the calls of one tick.
+    pub(crate) fn begin_calls(&mut self) {
+        if self.calls_rng.below(TICKS_PER_SECOND) < self.load.writes_per_second {
+            let patience = *self.calls_rng.pick(&[seconds(1), seconds(3), REQUEST_TIMEOUT]);
+            let writer = *self.calls_rng.pick(&ALL);
+            self.write(writer, self.load.value_bytes, patience);
+            let reader = *self.calls_rng.pick(&ALL);
+            if let Some(process) = self.machines[reader].process() {
+                self.call(reader, patience, Request::Read(self.ledger.floor, process.keyspace.caught_up()));
+            }
+        }
+        if self.keeps_lease && self.time.now().subsec_millis() == 0 {
+            for nth in ALL {
+                let machine = &self.machines[nth];
+                if let Some(process) = machine.process().filter(|process| process.leader() == Some(machine.id)) {
+                    self.call(nth, REQUEST_TIMEOUT, Request::Renewal(process.keyspace.lease_keep_alive(KEPT_LEASE)));
+                }
+            }
+        }
+    }
+
+    /// Ends the calls that have an answer or have reached their deadline.
+    pub(crate) fn end_calls(&mut self) {
+        for mut call in std::mem::take(&mut self.calls) {
+            if self.take_answer(&mut call).is_some() {
+                continue;
+            }
+            if self.time.now() < call.deadline { self.calls.push(call) } else { self.give_up(call) }
+        }
+    }
+
+    /// Ends the calls to a member whose process ends.
+    pub(crate) fn hang_up(&mut self, nth: usize) {
+        let calls: Vec<_> = self.calls.extract_if(.., |call| call.nth == nth).collect();
+        calls.into_iter().for_each(|call| self.give_up(call));
+    }
+
+    pub(crate) fn has_open_writes(&self) -> bool {
+        self.calls.iter().any(|call| matches!(call.request, Request::Write(..)))
+    }
+
+    fn give_up(&mut self, call: Call) {
+        if let Request::Write(id, _) = call.request {
+            self.ledger.tell(id, Told::Unknown(self.time.now()));
+        }
+    }
+
+    fn take_answer(&mut self, call: &mut Call) -> Option<()> {
+        let machine = &self.machines[call.nth];
+        let is_judged = machine.condition != Condition::Odd;
+        match &mut call.request {
+            Request::Write(id, pending) => {
+                let told = match at_once(pending)? {
+                    _ if !is_judged => Told::Void,
+                    Ok(reply) => Told::Acknowledged(reply.revision),
+                    Err(Error::OutcomeUnknown | Error::Stopped) => Told::Unknown(self.time.now()),
+                    Err(_) => Told::Refused,
+                };
+                self.ledger.tell(*id, told);
+            }
+            Request::Read(floor, pending) => {
+                if at_once(pending)?.is_ok() && is_judged {
+                    let revision = machine.process()?.keyspace.revision();
+                    assert!(revision >= *floor, "member {} reads revision {revision} after {floor}", machine.id.0);
+                    self.ledger.floor = self.ledger.floor.max(revision);
+                }
+            }
+            Request::Renewal(pending) => {
+                let is_gone = at_once(pending)? == Ok(None);
+                assert!(!(is_gone && is_judged), "member {} has expired a lease that was renewed", machine.id.0);
+            }
+        }
+        Some(())
+    }
+}

@@ -1,0 +1,83 @@
+//! A copy of the state on its way from one member to another.
+
+use std::thread::JoinHandle;
+use std::time::Duration;
+
+use cluster::{LogPoint, RaftStore, StateTransfer};
+use storage::MemberId;
+
+use crate::clock::{TICK, seconds};
+use crate::process::Process;
+use crate::threads::at_once;
+
+/// A transfer fails when nothing has arrived for so long.
+const STALLED: Duration = seconds(5);
+
+pub(crate) struct StateCopy {
+    pub(crate) point: LogPoint,
+    pub(crate) pieces: Vec<Vec<u8>>,
+}
+
+impl StateCopy {
+    fn read(source: &Process) -> Option<StateCopy> {
+        let store = source.handle.store();
+        let pieces = source.keyspace.state_pieces(store.committed()).ok()?;
+        let point = store.point_at(pieces.position())?;
+        Some(StateCopy { point, pieces: pieces.collect::<Result<_, _>>().ok()? })
+    }
+
+    /// True if the server would take it.
+    pub(crate) fn fits(&self, id: MemberId, store: &RaftStore) -> bool {
+        self.point.index >= store.committed().0 && self.point.table.members.contains_key(&id)
+    }
+
+    fn bytes(&self) -> usize {
+        self.pieces.iter().map(Vec::len).sum()
+    }
+}
+
+pub(crate) enum TransferStep {
+    Going,
+    Arrived(StateCopy),
+    Failed,
+}
+
+pub(crate) struct Transfer {
+    pub(crate) source: MemberId,
+    /// Keeps the log. Dropping it tells the source that the transfer has failed.
+    hold: Option<StateTransfer>,
+    reader: Option<JoinHandle<Option<StateCopy>>>,
+    copy: Option<StateCopy>,
+    arrived_bytes: usize,
+    silence: Duration,
+}
+
+impl Transfer {
+    pub(crate) fn begin(source: MemberId, process: &Process, to: MemberId) -> Transfer {
+        let hold = at_once(process.handle.begin_transfer(to));
+        let process = process.clone();
+        let reader = Some(std::thread::spawn(move || StateCopy::read(&process)));
+        Transfer { source, hold, reader, copy: None, arrived_bytes: 0, silence: Duration::ZERO }
+    }
+
+    /// One tick, in which the link has room for so many bytes.
+    pub(crate) fn step(&mut self, bytes: usize) -> TransferStep {
+        if let Some(reader) = self.reader.take_if(|reader| reader.is_finished()) {
+            self.copy = reader.join().unwrap();
+        }
+        if self.copy.is_some() && bytes > 0 {
+            self.arrived_bytes += bytes;
+            self.silence = Duration::ZERO;
+        } else {
+            self.silence += TICK;
+        }
+        match self.copy.take_if(|copy| copy.bytes() <= self.arrived_bytes) {
+            Some(copy) => {
+                self.hold.take().into_iter().for_each(StateTransfer::finish);
+                TransferStep::Arrived(copy)
+            }
+            None if self.silence > STALLED || (self.reader.is_none() && self.copy.is_none()) => TransferStep::Failed,
+            None => TransferStep::Going,
+        }
+    }
+}

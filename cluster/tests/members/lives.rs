@@ -1,0 +1,98 @@
+//! Seeded lives of clusters: every kind of fault in a random order, under load.
+
+use std::panic::catch_unwind;
+
+use kit::Rng;
+use storage::LeaseId;
+
+use crate::callers::Load;
+use crate::clock::seconds;
+use crate::faults::Cut;
+use crate::ledger::Told;
+use crate::world::{ALL, LONG_TAIL, SHORT_TAIL, World, others};
+
+const DAY_MS: i64 = 86_400_000;
+
+#[derive(Clone, Copy, Debug)]
+enum FaultKind {
+    Partition,
+    OneWayPartition,
+    TotalPartition,
+    PowerCut,
+    TotalPowerCut,
+    Turmoil,
+    SlowLinks,
+    WrongClock,
+    FullVolume,
+    OldDirectory,
+    LostMajority,
+}
+
+fn all_kinds_shuffled(rng: &mut Rng) -> Vec<FaultKind> {
+    use FaultKind::*;
+    let mut kinds = vec![
+        Partition,
+        OneWayPartition,
+        TotalPartition,
+        PowerCut,
+        TotalPowerCut,
+        Turmoil,
+        SlowLinks,
+        WrongClock,
+        FullVolume,
+        OldDirectory,
+        LostMajority,
+    ];
+    kinds.sort_by_cached_key(|_| rng.number());
+    kinds
+}
+
+fn strike(world: &mut World, kind: FaultKind, rng: &mut Rng) {
+    let leader = world.leader();
+    let follower = *rng.pick(&others(leader));
+    let hit = *rng.pick(&[leader, follower]);
+    let time = seconds(*rng.pick(&[1, 3, 6, 14]));
+    world.note(format!("{kind:?}, while member {} leads", world.id(leader).0));
+    match kind {
+        FaultKind::Partition => world.partition(hit, Cut::Both, time),
+        FaultKind::OneWayPartition => world.partition(hit, *rng.pick(&[Cut::Incoming, Cut::Outgoing]), time),
+        FaultKind::TotalPartition => world.total_partition(time),
+        FaultKind::PowerCut => world.power_cut(hit, time),
+        FaultKind::TotalPowerCut => world.total_power_cut(),
+        FaultKind::Turmoil => world.turmoil(rng),
+        FaultKind::SlowLinks => world.slow_links(hit, time),
+        FaultKind::WrongClock => world.wrong_clock(hit, *rng.pick(&[-30 * DAY_MS, -20_000, 20_000, 30 * DAY_MS]), time),
+        FaultKind::FullVolume => world.full_volume(hit, time),
+        FaultKind::OldDirectory => world.old_directory(hit, rng.chance(50)),
+        FaultKind::LostMajority => world.lost_majority(1 + rng.below(30), 1 + rng.below(30)),
+    }
+}
+
+fn live(seed: u64) {
+    let mut rng = Rng::new(seed);
+    let mut world = World::found(seed, *rng.pick(&[SHORT_TAIL, SHORT_TAIL, LONG_TAIL]));
+    world.load = Load::LIGHT;
+    for (kind, lease) in all_kinds_shuffled(&mut rng).into_iter().zip(100..) {
+        // Nobody renews this lease, so it expires during the fault or after it.
+        world.grant(LeaseId(lease), rng.between(2, 6));
+        strike(&mut world, kind, &mut rng);
+        world.expect_service(&ALL);
+    }
+    world.check_end();
+    let acknowledged = world.ledger.count(|told| matches!(told, Told::Acknowledged(_)));
+    let unknown = world.ledger.count(|told| matches!(told, Told::Unknown(_)));
+    let copies: usize = world.machines.iter().map(|machine| machine.copies).sum();
+    println!("life {seed}: {:?}, {acknowledged} writes, {unknown} given up, {copies} copies", world.time.now());
+    assert!(acknowledged > 100 && unknown > 0, "the life was too quiet");
+}
+
+#[test]
+fn members_serve_and_agree_through_all_faults() {
+    let first = kit::seed();
+    for number in 0..kit::size(3, 40, 300) {
+        // The first life has the seed of the run, so a small run repeats any life.
+        let seed = first.wrapping_add(number << 32);
+        let replay = format!("STERNPOST_TEST_SEED={seed} cargo test --workspace --test members lives::");
+        assert!(catch_unwind(|| live(seed)).is_ok(), "life {seed} failed; to replay it: {replay}");
+    }
+}

@@ -1,0 +1,27 @@
+//! Whole members in a simulated world: real keyspaces, committers and raft threads on simulated disks, links and clocks.
+//!
+//! Time moves in ticks, and only while all threads of the members sleep. So a busy machine changes no verdict. A seed
+//! fixes the faults and the calls, but neither the order of threads nor raft's election timeouts: a failure prints a
+//! diary of the world, and a replay may need several tries.
+
+#![allow(
+    clippy::unwrap_used,
+    clippy::indexing_slicing,
+    clippy::cast_possible_truncation,
+    clippy::cast_sign_loss,
+    reason = "a test that panics has failed"
+)]
+
+mod callers;
+mod clock;
+mod copies;
+mod faults;
+mod ledger;
+mod lives;
+mod machine;
+mod network;
+mod operator;
+mod process;
+mod scenarios;
+mod threads;
+mod world;

@@ -1,0 +1,135 @@
+//! The links between members. As in TCP, a connection keeps the order, and a cut holds messages until it heals.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::{Arc, Mutex, MutexGuard};
+
+use cluster::PeerMessage;
+use storage::MemberId;
+
+use crate::clock::TICKS_PER_SECOND;
+
+/// Messages that may wait for one member, as in the server.
+const WAITING_MAX: usize = 4096;
+/// The size of a message beside its entries.
+const HEAD_BYTES: usize = 40;
+/// The bytes per second of a sound link.
+const FAST: usize = 100 << 20;
+
+/// One connection.
+#[derive(Default)]
+struct Lane {
+    waiting: VecDeque<PeerMessage>,
+    /// The bytes of the first message that have passed.
+    passed: usize,
+}
+
+impl Lane {
+    /// The messages that are complete after so many more bytes.
+    fn carry(&mut self, bytes: usize) -> Vec<PeerMessage> {
+        let mut arrived = Vec::new();
+        self.passed += bytes;
+        while let Some(size) = self.waiting.front().map(|first| HEAD_BYTES + first.entry_bytes()) {
+            if size > self.passed {
+                return arrived;
+            }
+            self.passed -= size;
+            arrived.extend(self.waiting.pop_front());
+        }
+        self.passed = 0;
+        arrived
+    }
+}
+
+/// One direction between two members. As in the server, entries have a connection of their own.
+struct Link {
+    /// For small messages, and for entries.
+    lanes: [Lane; 2],
+    is_cut: bool,
+    bytes_per_second: usize,
+}
+
+impl Default for Link {
+    fn default() -> Link {
+        Link { lanes: Default::default(), is_cut: false, bytes_per_second: FAST }
+    }
+}
+
+impl Link {
+    fn bytes_per_tick(&self) -> usize {
+        if self.is_cut { 0 } else { self.bytes_per_second / TICKS_PER_SECOND }
+    }
+
+    /// Busy lanes share the bandwidth.
+    fn carry(&mut self) -> Vec<PeerMessage> {
+        let busy = self.lanes.iter().filter(|lane| !lane.waiting.is_empty()).count();
+        let share = self.bytes_per_tick() / busy.max(1);
+        self.lanes.iter_mut().flat_map(|lane| lane.carry(share)).collect()
+    }
+
+    fn send(&mut self, message: PeerMessage) -> bool {
+        let waiting = &mut self.lanes[usize::from(message.belongs_with_entries())].waiting;
+        let has_room = waiting.len() < WAITING_MAX;
+        waiting.extend(has_room.then_some(message));
+        has_room
+    }
+}
+
+pub(crate) struct Delivery {
+    pub(crate) from: MemberId,
+    pub(crate) to: MemberId,
+    pub(crate) messages: Vec<PeerMessage>,
+}
+
+/// All links, by sender and receiver; clones share them.
+#[derive(Clone, Default)]
+pub(crate) struct Network(Arc<Mutex<BTreeMap<(MemberId, MemberId), Link>>>);
+
+impl Network {
+    /// False if messages are dropped.
+    pub(crate) fn send(&self, from: MemberId, to: MemberId, messages: Vec<PeerMessage>) -> bool {
+        let mut links = self.links();
+        let link = links.entry((from, to)).or_default();
+        messages.into_iter().all(|message| link.send(message))
+    }
+
+    /// The messages that arrive in this tick.
+    pub(crate) fn carry(&self) -> Vec<Delivery> {
+        self.links().iter_mut().map(|(&(from, to), link)| Delivery { from, to, messages: link.carry() }).collect()
+    }
+
+    pub(crate) fn bytes_per_tick(&self, from: MemberId, to: MemberId) -> usize {
+        self.links().entry((from, to)).or_default().bytes_per_tick()
+    }
+
+    /// True if a question and its answer pass.
+    pub(crate) fn connects(&self, one: MemberId, other: MemberId) -> bool {
+        self.bytes_per_tick(one, other) > 0 && self.bytes_per_tick(other, one) > 0
+    }
+
+    pub(crate) fn cut(&self, from: MemberId, to: MemberId) {
+        self.links().entry((from, to)).or_default().is_cut = true;
+    }
+
+    pub(crate) fn throttle(&self, from: MemberId, to: MemberId, bytes_per_second: usize) {
+        self.links().entry((from, to)).or_default().bytes_per_second = bytes_per_second;
+    }
+
+    /// Loses the messages on their way to a member.
+    pub(crate) fn break_connections_to(&self, member: MemberId) {
+        for (_, link) in self.links().iter_mut().filter(|((_, to), _)| *to == member) {
+            link.lanes = Default::default();
+        }
+    }
+
+    /// Makes all links sound.
+    pub(crate) fn heal(&self) {
+        for link in self.links().values_mut() {
+            link.is_cut = false;
+            link.bytes_per_second = FAST;
+        }
+    }
+
+    fn links(&self) -> MutexGuard<'_, BTreeMap<(MemberId, MemberId), Link>> {
+        self.0.lock().unwrap()
+    }
+}
