@@ -12,8 +12,8 @@ use storage::{Digest, Error, Position};
 use crate::encoding::{decode, encode};
 use crate::table::MemberTable;
 
-/// The format of records, kept as their kind in the frame.
-const FORMAT: u8 = 1;
+/// The newest format of records. Each record has the oldest format that knows it, as its kind in the frame.
+const FORMAT: u8 = 2;
 /// The bytes of frames that are read at once.
 const READ_BYTES: usize = 1 << 20;
 /// The room that stays free in the last file, for the point that lets a full log shrink.
@@ -28,6 +28,15 @@ pub(crate) enum RaftRecord {
     Point(LogPoint, bool),
     /// From `true` to `false`, the entries and the database file are known to be wrong.
     Disowned(bool),
+}
+
+impl RaftRecord {
+    pub(crate) fn format(&self) -> u8 {
+        match self {
+            RaftRecord::Entry(_) | RaftRecord::Hard(_) | RaftRecord::Point(..) => 1,
+            RaftRecord::Disowned(_) => 2,
+        }
+    }
 }
 
 /// Whether a write may take the last room in the files.
@@ -111,7 +120,7 @@ impl RecordLog {
     /// Writes and syncs one frame. After `NoSpace` nothing of it is written.
     pub(crate) fn write(&mut self, records: &[RaftRecord], reserve: Reserve) -> Result<Position, Error> {
         let mut frame = FrameBuffer::new(&FrameHeader::of_term(0));
-        records.iter().for_each(|record| frame.push(FORMAT, |out| encode(record, out)));
+        records.iter().for_each(|record| frame.push(record.format(), |out| encode(record, out)));
         if reserve == Reserve::Kept {
             self.make_room(frame.len()).inspect_err(|_| self.refused_bytes = frame.len())?;
         }
@@ -151,8 +160,8 @@ impl RecordLog {
         let mut records = Vec::new();
         for stored in self.log.read(from, READ_BYTES)? {
             for record in Frame::decode(&stored.bytes)?.records {
-                if record.kind != FORMAT {
-                    let reason = format!("it has format {}, this release reads format {FORMAT}", record.kind);
+                if !(1..=FORMAT).contains(&record.kind) {
+                    let reason = format!("it has format {}, this release reads formats up to {FORMAT}", record.kind);
                     return Err(Error::Io { doing: format!("reading {PLACE}"), reason });
                 }
                 records.push((stored.position, decode(PLACE, &record.payload)?));

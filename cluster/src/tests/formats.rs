@@ -28,6 +28,7 @@ fn the_bytes_of_records_are_fixed() {
     encode(&RaftRecord::Disowned(true), &mut bytes);
     let point = [2, 7, 2, 1, 1, 2, 1, 1, 1, b'a', 0, 0, 2, 0, 0, 1, 1, b'n', 0, 9, 1, 0, 1];
     assert_eq!(bytes, [&[0, 7, 2, 0, 1, b'x', 1, 3, 4, 5, 6][..], &point, &[3, 1]].concat());
+    assert_eq!([RaftRecord::Entry(entry(7)), RaftRecord::Disowned(true)].map(|record| record.format()), [1, 2]);
 }
 
 #[test]

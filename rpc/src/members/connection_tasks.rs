@@ -5,13 +5,14 @@
 
 use std::convert::Infallible;
 use std::future::poll_fn;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::task::{Context, Poll, Waker};
 
 use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use hyper::rt::Executor;
+use parking_lot::Mutex;
 use tokio::runtime::Handle;
 
 use crate::edge::Turn;
@@ -47,7 +48,7 @@ impl EagerTasks {
     pub(super) async fn drive(&self) -> Infallible {
         poll_fn(|task| {
             self.turn.begin(task.waker());
-            self.take_turn(&mut self.running.lock().unwrap_or_else(PoisonError::into_inner));
+            self.take_turn(&mut self.running.lock());
             Poll::Pending
         })
         .await
@@ -57,7 +58,7 @@ impl EagerTasks {
         let waker = Waker::from(Arc::clone(&self.turn));
         for _ in 0..ROUNDS_MAX {
             self.turn.go_on();
-            running.extend(self.begun.lock().unwrap_or_else(PoisonError::into_inner).drain(..));
+            running.extend(self.begun.lock().drain(..));
             while let Poll::Ready(Some(())) = running.poll_next_unpin(&mut Context::from_waker(&waker)) {}
             if self.turn.rest() {
                 return;
@@ -71,7 +72,7 @@ impl EagerHandle {
     /// Calls `give`, and polls the tasks that it wakes unless another thread is polling. Never waits.
     pub(super) fn run_after<T>(&self, give: impl FnOnce() -> T) -> T {
         let Some(tasks) = self.0.upgrade() else { return give() };
-        let Ok(mut running) = tasks.running.try_lock() else { return give() };
+        let Some(mut running) = tasks.running.try_lock() else { return give() };
         let _inside = tasks.runtime.enter();
         tasks.turn.go_on();
         let given = give();
@@ -83,7 +84,7 @@ impl EagerHandle {
 impl Executor<ConnectionTask> for EagerHandle {
     fn execute(&self, task: ConnectionTask) {
         if let Some(tasks) = self.0.upgrade() {
-            tasks.begun.lock().unwrap_or_else(PoisonError::into_inner).push(task);
+            tasks.begun.lock().push(task);
             Waker::from(Arc::clone(&tasks.turn)).wake();
         }
     }

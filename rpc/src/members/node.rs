@@ -14,7 +14,7 @@ use super::gate::MemberGate;
 use super::growth::Growth;
 use super::membership::Membership;
 use super::single::SingleNode;
-use super::stall::Stall;
+use super::stall::{Stall, VOLUME_SHORT};
 use super::start_error::StartError;
 use crate::auth::{AccessGate, Tokens};
 use crate::edge::Admission;
@@ -171,6 +171,11 @@ impl Node {
             Node::Single(_) => None,
             Node::Member(member) => member.stall(),
         }
+    }
+
+    /// The reason why a member refuses puts although no alarm is raised, if it does.
+    pub(crate) fn volume_shortage(&self) -> Option<&'static str> {
+        matches!(self, Node::Member(member) if member.keyspace.is_volume_short()).then_some(VOLUME_SHORT)
     }
 
     /// Makes a new token hold at every member.

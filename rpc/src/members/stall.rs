@@ -7,13 +7,17 @@ use std::sync::Arc;
 
 use storage::AlarmKind;
 use tokio::time::{sleep, timeout};
-use tracing::{error, info};
+use tracing::{error, info, warn};
 
 use super::membership::Membership;
 
 /// A member with a leader is stalled if it cannot catch up within so many election timeouts. A large deletion or a slow
 /// flush delays a sound member too, so one timeout is too short where the cause is unknown.
 const CATCH_UP_ELECTIONS: u32 = 5;
+
+/// A member says this before its volume is full. It stays ready, because deletions must still reach it.
+pub(super) const VOLUME_SHORT: &str =
+    "the volume of this member is nearly full, so it refuses puts; free space on it or enlarge it";
 
 /// Why a member is out of service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,8 +50,15 @@ impl Membership {
     }
 
     pub(super) async fn watch_for_stalls(self: Arc<Self>) {
+        let mut was_short = false;
         loop {
             sleep(self.peers.settings.election / 2).await;
+            let is_short = self.keyspace.is_volume_short();
+            match (std::mem::replace(&mut was_short, is_short), is_short) {
+                (false, true) => warn!("{VOLUME_SHORT}"),
+                (true, false) => info!("the volume of this member has room for puts again"),
+                _ => {}
+            }
             let stall = self.find_stall().await;
             if self.stall() != stall {
                 self.stall.send_replace(stall);
@@ -56,6 +67,9 @@ impl Membership {
                     Some(stall) => error!("{stall}; its watches end, and it is not ready"),
                     None => info!("this member serves again"),
                 }
+            }
+            if stall.is_some() && self.keyspace.lacks_room_to_follow() {
+                self.handle.shed_log();
             }
             if self.leads() {
                 match stall {

@@ -42,6 +42,8 @@ pub(super) fn start(opening: Opening, mut settings: MemberSettings) -> Result<Ar
     let tls = load_tls(&settings).map_err(StartError::Refused)?;
     settings.trust.rules.clone_from(&tls);
     let records = OpenRecords::open(directory)?;
+    // The first comparison after the copy clears it.
+    metrics.peers.set_differs(records.store.awaits_state());
     let bootstrap = Bootstrap { records, dir, settings: &settings, progress: &progress, metrics: &metrics };
     let OpenRecords { directory, store, own } = bootstrap.prepare()?;
     progress.enter(StartStage::Replaying);

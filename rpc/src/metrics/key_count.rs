@@ -2,9 +2,10 @@
 //!
 //! The first count reads every key. The keyspace then keeps the number up to date, and a further count is a lookup.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use prometheus::proto::MetricFamily;
 use storage::Keyspace;
 use tokio::sync::Semaphore;
@@ -28,14 +29,14 @@ impl KeyCount {
         let KeyCount(latest) = self.clone();
         let count = move || {
             let keys = keyspace.count_keys().ok();
-            *latest.lock().unwrap_or_else(PoisonError::into_inner) = keys;
+            *latest.lock() = keys;
         };
         drop(timeout(COUNT_TIMEOUT, on_own_thread(&COUNTING, count)).await);
     }
 
     /// `None` until the first count has ended.
     pub(super) fn family(&self) -> Option<MetricFamily> {
-        let keys = *self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let keys = *self.0.lock();
         keys.map(|keys| gauge("etcd_debugging_mvcc_keys_total", "Keys that exist now.", keys))
     }
 }

@@ -1,7 +1,8 @@
 //! Limits the rate of a log line that clients can cause at will.
 
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
 
 /// The shortest time between two lines.
 const PAUSE: Duration = Duration::from_secs(10);
@@ -24,7 +25,7 @@ impl RareLine {
 
     /// If a line is due, returns how many were suppressed since the last one.
     pub(crate) fn is_due(&self) -> Option<u64> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).is_due(Instant::now())
+        self.0.lock().is_due(Instant::now())
     }
 }
 

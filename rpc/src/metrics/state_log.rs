@@ -1,7 +1,6 @@
 //! Logs changes of the keyspace's state: alarms and compactions.
 
-use std::sync::{Mutex, PoisonError};
-
+use parking_lot::Mutex;
 use storage::{AlarmKind, Keyspace, Status};
 use tracing::{error, info, warn};
 
@@ -14,7 +13,7 @@ pub(crate) struct StateLog(Mutex<Option<Status>>);
 impl StateLog {
     /// Logs the changes since the last look. The first look logs the alarms that survived a restart.
     pub(crate) fn look(&self, keyspace: &Keyspace, quota_bytes: i64) {
-        let mut last = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last = self.0.lock();
         let now = keyspace.status();
         let limit = data_limit(keyspace, quota_bytes);
         let before = last.take().unwrap_or_else(|| Status { alarms: Vec::new(), ..now.clone() });

@@ -107,7 +107,9 @@ struct Server {
 
 impl ServerView for Server {
     fn alarms(&self) -> Vec<AlarmKind> {
-        self.node.keyspace().status().alarms.iter().map(|alarm| alarm.kind).collect()
+        let raised = self.node.keyspace().status().alarms.into_iter().map(|alarm| alarm.kind);
+        // Probes treat a member that refuses puts by itself as one under the alarm.
+        raised.chain(self.node.volume_shortage().map(|_| AlarmKind::NoSpace)).collect()
     }
 
     fn read(&self, serializable: bool) -> Result<(), String> {

@@ -45,6 +45,7 @@ impl MaintenanceService {
         let target_version = if enabled { format!("3.{DOWNGRADE_MINOR}.0") } else { String::new() };
         let standing = self.context.standing();
         let stall = config.node.stall().map(|stall| stall.to_string());
+        let stall = stall.or_else(|| config.node.volume_shortage().map(str::to_owned));
         let leaderless = standing.leader.is_none().then(|| status::leaderless().message().to_owned());
         pb::StatusResponse {
             header: self.context.header(status.revision),

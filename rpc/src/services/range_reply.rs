@@ -2,11 +2,12 @@
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, TryLockError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt, stream};
+use parking_lot::{Mutex, MutexGuard};
 use prost::Message;
 use storage::{Error, Keyspace, Listing, RangeRequest, ReadPermit, Txn};
 use tokio::task::AbortHandle;
@@ -204,7 +205,7 @@ impl LongAnswer {
 }
 
 fn lock(parts: &Mutex<VecDeque<Part>>) -> MutexGuard<'_, VecDeque<Part>> {
-    parts.lock().unwrap_or_else(PoisonError::into_inner)
+    parts.lock()
 }
 
 /// Limits the resources that a stalled client holds. Releases the listings' snapshots after a timeout, and the whole
@@ -234,10 +235,8 @@ impl Releasing {
 /// Changes the parts of an answer while no piece is being read.
 async fn at_rest(parts: &Mutex<VecDeque<Part>>, change: impl Fn(&mut VecDeque<Part>)) {
     loop {
-        match parts.try_lock() {
-            Ok(mut parts) => return change(&mut parts),
-            Err(TryLockError::Poisoned(parts)) => return change(&mut parts.into_inner()),
-            Err(TryLockError::WouldBlock) => {}
+        if let Some(mut parts) = parts.try_lock() {
+            return change(&mut parts);
         }
         tokio::time::sleep(AGAIN).await;
     }

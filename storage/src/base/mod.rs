@@ -269,13 +269,13 @@ impl Base {
         let scrub = lock(&self.scrub);
         let scrub = scrub.as_ref().map(|scrub| scrub as &dyn RowObserver);
         let (after, used_files, report) = schema::transaction::durably(&self.database, |redb| {
-            let mut txn = BaseTxn { redb, scrub, used_files: self.homes().clone().into() };
+            let mut txn = BaseTxn { redb, scrub, used_files: self.used_files().clone().into() };
             let (mut after, report) = work(&txn, &before)?;
             txn.used_files.get_mut().write(redb, &mut after)?;
             Ok((after, txn.used_files.into_inner(), report))
         })?;
         *self.meta() = after;
-        *self.homes() = used_files;
+        *self.used_files() = used_files;
         Ok(report)
     }
 
@@ -283,7 +283,7 @@ impl Base {
         lock(&self.meta)
     }
 
-    pub(crate) fn homes(&self) -> MutexGuard<'_, UsedValueFiles> {
+    pub(crate) fn used_files(&self) -> MutexGuard<'_, UsedValueFiles> {
         lock(&self.used_files)
     }
 
@@ -309,7 +309,7 @@ impl Base {
 
     /// The size on disk of the file, 0 if unknown, and of its value files.
     pub(crate) fn size_bytes(&self) -> u64 {
-        self.backend.allocated_bytes().unwrap_or(0) + self.homes().file_bytes()
+        self.backend.allocated_bytes().unwrap_or(0) + self.used_files().file_bytes()
     }
 
     /// Bytes read from the file since it was opened.

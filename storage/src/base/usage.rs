@@ -98,9 +98,9 @@ impl Base {
     /// Values that go from the log leave no pages behind, so they lower the bound of a small file too.
     pub(super) fn following_usage<T>(&self, commit: impl FnOnce() -> Result<T, Error>) -> Result<T, Error> {
         let size = self.size_bytes();
-        let in_files = self.homes().value_bytes();
+        let in_files = self.used_files().value_bytes();
         let report = commit()?;
-        let gone = in_files.saturating_sub(self.homes().value_bytes());
+        let gone = in_files.saturating_sub(self.used_files().value_bytes());
         if size.max(self.size_bytes()) > COUNTED_BYTES_MAX {
             self.guess_usage();
         } else {

@@ -254,13 +254,11 @@ impl Queue {
         self.lock().flush.take()
     }
 
-    /// Drops the commands whose callers are gone, and returns their number.
-    pub(crate) fn drop_abandoned(&self) -> usize {
+    /// Drops the commands whose callers are gone.
+    pub(crate) fn drop_abandoned(&self) {
         let mut inner = self.lock();
-        let before = inner.waiting.len();
         inner.waiting.retain(|queued| !queued.is_abandoned());
         inner.bytes = inner.waiting.iter().map(|queued| queued.bytes).sum();
-        before - inner.waiting.len()
     }
 
     /// Empties the queue.

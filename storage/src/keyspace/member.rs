@@ -43,7 +43,7 @@ impl Keyspace {
         // A single node may have values in its log, which the receiver lacks.
         shared.base().value_files().close();
         self.flush()?;
-        if !shared.view().sources.base.homes().is_empty() {
+        if !shared.view().sources.base.used_files().is_empty() {
             self.defragment().wait()?;
         }
         Ok(StatePieces::new(shared.view().sources.base))

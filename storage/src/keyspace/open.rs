@@ -137,7 +137,7 @@ pub(crate) fn open_with_log(
     } else {
         open_base(&directory, &environment.fs, options)?
     };
-    if !base.homes().is_empty() {
+    if !base.used_files().is_empty() {
         // This log may be made of the same files, and would reuse them.
         check(&base, log.as_mut()).map(drop).and_then(|()| base.carry_all()).inspect_err(|_| base.halt())?;
     }

@@ -26,8 +26,8 @@ pub(crate) struct PartData {
     /// All changes, in order.
     pub(crate) changes: Vec<Arc<Change>>,
     /// Where large values lie in the log, by ascending index in `changes`.
-    pub(crate) spots: Vec<(usize, ValuePlace)>,
-    /// The file length of each segment in `spots`.
+    pub(crate) value_places: Vec<(usize, ValuePlace)>,
+    /// The file length of each segment in `value_places`.
     pub(crate) segment_lens: BTreeMap<Position, u64>,
     /// Leases granted or altered (`Some`) and gone (`None`).
     pub(crate) leases: BTreeMap<LeaseId, Option<LeaseRow>>,

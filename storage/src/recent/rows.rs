@@ -81,6 +81,3 @@ pub(crate) struct ValuePlace {
     /// Its offset there, not counting the first eight bytes of each sector.
     pub(crate) offset: u64,
 }
-
-/// The name that `base` uses.
-pub(crate) type LogSpot = ValuePlace;

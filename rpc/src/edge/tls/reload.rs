@@ -1,8 +1,9 @@
 //! Reloads changed TLS files, before a handshake and once a second, and judges open connections by them.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use rustls::ServerConfig;
 use rustls::pki_types::{CertificateDer, UnixTime};
 use tokio::sync::{Semaphore, watch};
@@ -43,7 +44,7 @@ impl Tls {
     /// The configuration for the next handshake. Blocks to check the files, and reloads them if one has changed. A failed reload keeps the
     /// old configuration and is logged once per change.
     pub(super) fn current(&self) -> Arc<ServerConfig> {
-        let mut seen = self.stamps.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut seen = self.stamps.lock();
         let stamps = stamps(&self.settings);
         if stamps != *seen {
             *seen = stamps;

@@ -22,9 +22,9 @@ use crate::api::types::{Position, Revision};
 use crate::base::file::errors::InTable;
 use crate::base::schema::layout::Row;
 use crate::base::{Base, Snapshot};
-use crate::log::{LoggedValue, SegmentPin, ValueFiles};
+use crate::log::{SegmentPin, ValueFiles, ValuePointer};
 use crate::recent::PartData;
-use crate::recent::rows::LogSpot;
+use crate::recent::rows::ValuePlace;
 
 const NAME: &str = "homes";
 /// Every commit writes the whole row. This allows 8 to 32 GiB of values; further ones are copied.
@@ -69,7 +69,8 @@ impl UsedValueFiles {
     /// Adds the segments that are worth keeping for the part's values.
     pub(crate) fn admit(&mut self, part: &PartData, files: &ValueFiles) {
         let mut bytes = BTreeMap::<Position, u64>::new();
-        for (change, start) in part.spots.iter().filter_map(|(number, start)| Some((part.changes.get(*number)?, start)))
+        for (change, start) in
+            part.value_places.iter().filter_map(|(number, start)| Some((part.changes.get(*number)?, start)))
         {
             *bytes.entry(start.segment).or_default() += (change.data_bytes() - change.key.len()) as u64;
         }
@@ -94,7 +95,7 @@ impl UsedValueFiles {
             self.release(value);
         }
         if let Some(value) = new.and_then(|row| layout::pointer(key, row))
-            && let Some(file) = self.0.get_mut(&value.spot.segment)
+            && let Some(file) = self.0.get_mut(&value.place.segment)
             && let Ok(at) = layout::read_history_key(key)
         {
             file.bytes += u64::from(value.len);
@@ -104,16 +105,16 @@ impl UsedValueFiles {
     }
 
     /// The row that points to the value of a change; `None` if its segment is no value file.
-    pub(crate) fn pointer_row(&self, change: &Change, start: LogSpot) -> Option<Row> {
+    pub(crate) fn pointer_row(&self, change: &Change, start: ValuePlace) -> Option<Row> {
         let ChangeKind::Put { value, .. } = &change.kind else { return None };
         let len = u32::try_from(value.len()).ok().filter(|_| self.0.contains_key(&start.segment))?;
         let place = layout::history_key(change.at);
-        let value = LoggedValue { spot: start, len, checksum: crc32fast::hash(value) };
+        let value = ValuePointer { place: start, len, checksum: crc32fast::hash(value) };
         Some((place.to_vec(), layout::pointer_row(&place, &change.key, value)))
     }
 
-    fn release(&mut self, value: LoggedValue) {
-        if let Some(file) = self.0.get_mut(&value.spot.segment) {
+    fn release(&mut self, value: ValuePointer) {
+        if let Some(file) = self.0.get_mut(&value.place.segment) {
             file.bytes = file.bytes.saturating_sub(value.len.into());
         }
     }
@@ -165,9 +166,9 @@ impl Base {
     /// Has the values that a flush left in the log cached, as a copy would be. Without that an apiserver's first list
     /// takes twice as long, and each previous value of a watch waits for the disk.
     pub(crate) fn prefetch_values(&self, part: &PartData) {
-        for of_segment in part.spots.chunk_by(|(_, one), (_, next)| one.segment == next.segment) {
+        for of_segment in part.value_places.chunk_by(|(_, one), (_, next)| one.segment == next.segment) {
             let Some(((_, first), (number, last))) = of_segment.first().zip(of_segment.last()) else { continue };
-            if self.homes().0.contains_key(&first.segment) {
+            if self.used_files().0.contains_key(&first.segment) {
                 let last_len = part.changes.get(*number).map_or(0, |change| change.data_bytes());
                 self.files.prefetch(*first, usize::try_from(last.offset - first.offset).unwrap_or(0) + last_len);
             }
@@ -176,7 +177,7 @@ impl Base {
 }
 
 impl Snapshot {
-    pub(crate) fn homes(&self) -> &UsedValueFiles {
+    pub(crate) fn used_files(&self) -> &UsedValueFiles {
         &self.used_files
     }
 
@@ -186,7 +187,7 @@ impl Snapshot {
         self.each_row(TableId::History, |key, row| {
             let Some(value) = layout::pointer(key, row) else { return Ok(()) };
             let at = layout::read_history_key(key)?.main;
-            let file = left.0.get(&value.spot.segment);
+            let file = left.0.get(&value.place.segment);
             if !file.is_some_and(|file| (file.oldest..=file.newest).contains(&at) && file.bytes >= value.len.into()) {
                 return Err(Error::corrupt("meta", format!("the value of revision {at} lies in no listed value file")));
             }

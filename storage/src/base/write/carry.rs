@@ -40,7 +40,7 @@ impl Base {
                 return Ok(false);
             }
             bytes += match (piece == 0).then(|| layout::read_history_row(key, row)).transpose()? {
-                Some(HistoryRow { key, value: HistoryValue::InValueFile(value) }) if value.spot.segment == segment => {
+                Some(HistoryRow { key, value: HistoryValue::InValueFile(value) }) if value.place.segment == segment => {
                     history_rows::push_value(at, key, &reader.read(value)?, &mut page, &mut step.new)
                 }
                 _ if step.old.is_empty() => return Ok(true),
@@ -75,7 +75,7 @@ impl Base {
         self.files.find_retired()?;
         loop {
             self.files.remove_unpinned()?;
-            let Some((segment, _)) = self.homes().segments().next() else { return Ok(()) };
+            let Some((segment, _)) = self.used_files().segments().next() else { return Ok(()) };
             self.carry(&self.plan_carry(segment)?)?;
         }
     }

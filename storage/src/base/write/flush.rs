@@ -170,7 +170,7 @@ fn write_history(
     let mut page = Page::last_of(&history.table)?;
     let mut rows = Vec::new();
     let mut bytes = 0;
-    let mut starts = part.spots.iter().take_while(|_| values == LargeValues::Leave).peekable();
+    let mut starts = part.value_places.iter().take_while(|_| values == LargeValues::Leave).peekable();
     for (number, change) in part.changes.iter().enumerate() {
         let start = starts.next_if(|(of, _)| *of == number);
         if skipped.binary_search(&change.at).is_err() {

@@ -84,8 +84,8 @@ impl Committer {
     /// Drops the commands whose callers are gone, from `taken` and from the queue, if they have waited long.
     pub(super) fn drop_late(&self, agreement: &Agreement, taken: &mut Vec<Queued>) {
         if agreement.is_late(self.shared.clock.monotonic()) {
-            let dropped = taken.extract_if(.., |queued| queued.is_abandoned()).count();
-            self.shared.meters.failed.add((dropped + self.shared.queue.drop_abandoned()) as u64);
+            taken.retain(|queued| !queued.is_abandoned());
+            self.shared.queue.drop_abandoned();
         }
     }
 

@@ -88,7 +88,7 @@ impl Committer {
         for value in values {
             let Some(number) = value.change_number(&part) else { continue };
             let offset = frame.start.offset + value.span.bytes.start as u64;
-            part.spots.push((number, ValuePlace { offset, ..frame.start }));
+            part.value_places.push((number, ValuePlace { offset, ..frame.start }));
         }
         part.segment_lens.insert(frame.start.segment, frame.segment_len);
     }

@@ -65,7 +65,7 @@ impl ScrubRun {
             shared.base().value_files().close();
             shared.request_flush();
         }
-        let has_value_files = !shared.base().homes().is_empty();
+        let has_value_files = !shared.base().used_files().is_empty();
         let damage = did.damage.into_iter().map(|damage| explained(damage, flushed, has_value_files)).collect();
         ScrubStep { rows: 0, frames: did.frames, bytes_read: did.bytes_read, damage, done: did.done }
     }

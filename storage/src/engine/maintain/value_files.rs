@@ -25,7 +25,7 @@ impl CarryFailures {
         // With still less room, only steps that free space are taken.
         let all = all || spare_copies(shared, head) == Some(0);
         let may_try = |segment| self.0.get(&segment).is_none_or(|(at, _)| *at + RETRY <= shared.clock.monotonic());
-        let mut segments = head.sources.base.homes().segments();
+        let mut segments = head.sources.base.used_files().segments();
         segments.find(|(segment, sparse)| (all || *sparse) && may_try(*segment)).map(|(segment, _)| segment)
     }
 
@@ -45,13 +45,13 @@ impl CarryFailures {
     /// Why values are still in the log, if any are. All segments may be tried again afterwards.
     pub(super) fn take_reason(&mut self, head: &Published) -> Option<Error> {
         let mut failed = std::mem::take(&mut self.0);
-        head.sources.base.homes().segments().find_map(|(segment, _)| Some(failed.remove(&segment)?.1))
+        head.sources.base.used_files().segments().find_map(|(segment, _)| Some(failed.remove(&segment)?.1))
     }
 }
 
 /// True if the volume has ample room, and carrying keeps up.
 pub(super) fn may_leave_values(shared: &Shared, head: &Published) -> bool {
-    let files = head.sources.base.homes();
+    let files = head.sources.base.used_files();
     let keeps_up = files.file_bytes() <= (2 * files.value_bytes()).saturating_add(shared.room.limits.log);
     keeps_up && spare_copies(shared, head) >= Some(2)
 }

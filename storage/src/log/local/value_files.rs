@@ -14,7 +14,7 @@ use crate::api::error::Error;
 use crate::api::types::Position;
 use crate::fs::{File, FileSystem, OpenMode};
 use crate::locks::lock;
-use crate::log::local::recover::place;
+use crate::log::local::recover;
 use crate::log::local::sectors;
 use crate::log::local::segment::{self, error_at};
 use crate::recent::rows::ValuePlace;
@@ -160,8 +160,8 @@ fn missing(path: &Path) -> Error {
 
 /// A value in a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct LoggedValue {
-    pub(crate) spot: ValuePlace,
+pub(crate) struct ValuePointer {
+    pub(crate) place: ValuePlace,
     pub(crate) len: u32,
     /// The CRC-32 of the value. Unlike those of the sectors, it also notices a sector in the wrong place.
     pub(crate) checksum: u32,
@@ -182,11 +182,11 @@ pub(crate) struct ValueReader<'a> {
 
 impl ValueReader<'_> {
     /// Errors: `Corrupt`, with file and offset; `Io`.
-    pub(crate) fn read(&mut self, LoggedValue { spot, len, checksum }: LoggedValue) -> Result<Vec<u8>, Error> {
-        let open = self.open.take().filter(|open| open.segment == spot.segment);
-        let OpenSegment { path, file, .. } = self.open.insert(open.map_or_else(|| self.files.open(spot.segment), Ok)?);
-        let (offset, stretch) = sectors::stretch_of_data(spot.offset, len as usize);
-        let damaged = |reason| Err(Error::corrupt(place(path, offset), reason));
+    pub(crate) fn read(&mut self, ValuePointer { place, len, checksum }: ValuePointer) -> Result<Vec<u8>, Error> {
+        let open = self.open.take().filter(|open| open.segment == place.segment);
+        let OpenSegment { path, file, .. } = self.open.insert(open.map_or_else(|| self.files.open(place.segment), Ok)?);
+        let (offset, stretch) = sectors::stretch_of_data(place.offset, len as usize);
+        let damaged = |reason| Err(Error::corrupt(recover::place(path, offset), reason));
         self.sectors.resize(stretch, 0);
         match file.read_at(offset, &mut self.sectors) {
             Err(error) if error.kind() == ErrorKind::UnexpectedEof => {
@@ -194,7 +194,7 @@ impl ValueReader<'_> {
             }
             read => read.map_err(|error| error_at("reading", path, &error))?,
         }
-        let value = sectors::data_in(&self.sectors, spot.offset, len as usize);
+        let value = sectors::data_in(&self.sectors, place.offset, len as usize);
         if crc32fast::hash(&value) == checksum { Ok(value) } else { damaged("a value does not match its checksum") }
     }
 }

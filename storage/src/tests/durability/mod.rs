@@ -4,6 +4,6 @@ use super::*;
 
 mod endings;
 mod failures;
-mod logged_values;
 mod refused_starts;
+mod value_files;
 mod value_places;

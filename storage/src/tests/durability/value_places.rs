@@ -32,7 +32,7 @@ fn only_the_values_of_the_branches_taken_stay_in_the_log() {
     let first = first.wait().unwrap().revision;
     second.wait().unwrap();
     keyspace.flush().unwrap();
-    assert_eq!(keyspace.inner.shared.base().homes().value_bytes(), 4 * VALUE_BYTES as u64);
+    assert_eq!(keyspace.inner.shared.base().used_files().value_bytes(), 4 * VALUE_BYTES as u64);
     drop(keyspace);
 
     let keyspace = machine.after_power_cut(CrashStyle::KeepNone).open().unwrap();

@@ -35,8 +35,8 @@ use crate::api::change::{Change, ChangeKind};
 use crate::api::error::Error;
 use crate::api::fields::Fields;
 use crate::api::types::Position;
-use crate::log::LoggedValue;
-use crate::recent::rows::LogSpot;
+use crate::log::ValuePointer;
+use crate::recent::rows::ValuePlace;
 
 mod index;
 mod key;
@@ -74,7 +74,7 @@ pub(crate) enum HistoryValue<'a> {
     Tombstone,
     InIndex,
     Here(&'a [u8]),
-    InValueFile(LoggedValue),
+    InValueFile(ValuePointer),
     /// The first piece of a value of `len` bytes; the following rows hold the rest.
     Cut {
         len: u64,
@@ -128,17 +128,17 @@ pub(crate) fn value_row(key: &[u8], user_key: &[u8], value: &[u8]) -> Vec<u8> {
 }
 
 /// The history row of a value that lies in the log.
-pub(crate) fn pointer_row(key: &[u8], user_key: &[u8], value: LoggedValue) -> Vec<u8> {
+pub(crate) fn pointer_row(key: &[u8], user_key: &[u8], value: ValuePointer) -> Vec<u8> {
     sealed(key, SMALL_ROW_BYTES + user_key.len(), |out| {
         push_head(out, IN_VALUE_FILE, user_key);
-        push_varint(out, value.spot.segment.0);
-        push_varint(out, value.spot.offset);
+        push_varint(out, value.place.segment.0);
+        push_varint(out, value.place.offset);
         out.extend([value.len, value.checksum].into_iter().flat_map(u32::to_be_bytes));
     })
 }
 
 /// The value that an intact history row points to. Cheap for other rows.
-pub(crate) fn pointer(key: &[u8], row: &[u8]) -> Option<LoggedValue> {
+pub(crate) fn pointer(key: &[u8], row: &[u8]) -> Option<ValuePointer> {
     if is_piece(key) || row.get(CHECKSUM_BYTES) != Some(&IN_VALUE_FILE) {
         return None;
     }
@@ -190,8 +190,8 @@ fn history_payload(mut reader: Fields<'_>) -> Result<HistoryRow<'_>, Error> {
         INLINE => HistoryValue::InIndex,
         IN_HISTORY => HistoryValue::Here(reader.rest()),
         IN_VALUE_FILE => {
-            let spot = LogSpot { segment: Position(reader.varint()?), offset: reader.varint()? };
-            HistoryValue::InValueFile(LoggedValue { spot, len: reader.u32()?, checksum: reader.u32()? })
+            let place = ValuePlace { segment: Position(reader.varint()?), offset: reader.varint()? };
+            HistoryValue::InValueFile(ValuePointer { place, len: reader.u32()?, checksum: reader.u32()? })
         }
         CUT => HistoryValue::Cut { len: reader.varint()?, piece: reader.rest() },
         other => return Err(Error::corrupt("history", format!("unknown kind {other}"))),

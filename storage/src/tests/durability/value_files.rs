@@ -239,7 +239,7 @@ fn a_disk_that_others_fill_within_a_step_of_carrying_costs_only_ballast() {
     keyspace.freeze();
     while keyspace.give_turn().unwrap() != "carry" {}
     let base = keyspace.inner.shared.base();
-    let segment = base.homes().segments().next().unwrap().0;
+    let segment = base.used_files().segments().next().unwrap().0;
     let step = base.plan_carry(segment).unwrap();
     let volume = machine.disk.volume(&dir()).unwrap();
     machine.disk.set_capacity(volume.total - volume.free);
@@ -270,8 +270,8 @@ fn a_step_of_carrying_needs_no_more_space_than_it_asks_for() {
         }
     }
     let base = keyspace.inner.shared.base();
-    assert!(base.homes().value_bytes() > 16 << 20);
-    let oldest = || base.homes().segments().next();
+    assert!(base.used_files().value_bytes() > 16 << 20);
+    let oldest = || base.used_files().segments().next();
     while let Some((segment, _)) = oldest() {
         let volume = machine.disk.volume(&dir()).unwrap();
         let step = (8..64).find_map(|eighths| {
