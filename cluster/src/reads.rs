@@ -35,7 +35,7 @@ impl PendingReads {
         if self.in_flight || self.waiting.is_empty() {
             return None;
         }
-        self.asked = self.asked + 1;
+        self.asked += 1;
         self.in_flight = true;
         Some([&self.asker, &self.asked.to_be_bytes()[..]].concat())
     }

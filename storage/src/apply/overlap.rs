@@ -133,7 +133,9 @@ impl Intervals {
         if self.0.len() < other.0.len() {
             std::mem::swap(self, &mut other);
         }
-        other.0.into_iter().inspect(count_step).for_each(|(start, end)| self.insert(start, end));
+        for (start, end) in other.0.into_iter().inspect(count_step) {
+            self.insert(start, end);
+        }
     }
 }
 

@@ -307,6 +307,7 @@ fn circumstances(measured: &[(&Row, Measured<'_>)]) -> String {
 }
 
 #[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "tests")]
 mod tests {
     use super::*;
 

@@ -33,7 +33,7 @@ pub(super) fn names(
         let (found, next) =
             view.scan(&KeyRange { start: Key::new(start)?, ..range.clone() }, view.current(), STEP_KEYS)?;
         from = next;
-        counted = counted + found.len();
+        counted += found.len();
         for newest in &found {
             let key = newest.key();
             let is_newer = newest.place().main > at;

@@ -79,7 +79,7 @@ impl BackwardReader {
                 visit(&change);
             }
             self.below = at;
-            bytes = bytes + passed;
+            bytes += passed;
             if bytes >= max_bytes {
                 break;
             }
