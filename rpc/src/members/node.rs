@@ -13,6 +13,7 @@ use super::erasure::erase_here;
 use super::gate::MemberGate;
 use super::growth::Growth;
 use super::membership::Membership;
+use super::renewals::Renewal;
 use super::single::SingleNode;
 use super::stall::{Stall, VOLUME_SHORT};
 use super::start_error::StartError;
@@ -185,8 +186,8 @@ impl Node {
         }
     }
 
-    /// Renews a lease without a barrier, if the leader can judge the caller. Answers its TTL; 0 if there is no such lease.
-    pub(crate) async fn renew_directly(&self, caller: impl FnOnce() -> Option<Caller>, id: LeaseId) -> Option<i64> {
+    /// Renews a lease the short way of members. `None` if the caller must use `barrier` and `renew`.
+    pub(crate) async fn renew_directly(&self, caller: impl FnOnce() -> Option<Caller>, id: LeaseId) -> Option<Renewal> {
         let Node::Member(member) = self else { return None };
         Box::pin(member.renew_directly(caller()?, id)).await
     }

@@ -163,13 +163,13 @@ async fn renew(
     credentials: &Credentials,
     id: i64,
 ) -> Result<pb::LeaseKeepAliveResponse, Status> {
-    // Take the header first: its revision may be older than the renewal, but never newer.
-    let header = context.header_now();
     let caller = || credentials.caller(&context.config.tokens, &context.keyspace.access()).ok();
-    if let Some(ttl) = context.config.node.renew_directly(caller, LeaseId(id)).await {
-        return Ok(pb::LeaseKeepAliveResponse { header, id, ttl });
+    if let Some(renewal) = context.config.node.renew_directly(caller, LeaseId(id)).await {
+        return Ok(pb::LeaseKeepAliveResponse { header: context.header(renewal.revision), id, ttl: renewal.ttl });
     }
     context.barrier().await?;
+    // Take the header first: its revision may be older than the renewal, but never newer.
+    let header = context.header_now();
     let access = context.keyspace.access();
     if access.is_enabled() {
         let caller = credentials.caller(&context.config.tokens, &access).map_err(status::refused)?;
