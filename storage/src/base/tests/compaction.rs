@@ -145,7 +145,7 @@ fn small_tables_follow_the_parts() {
     let base = reopen(&disk);
     let (snapshot, small) = (base.snapshot().unwrap(), base.small_tables().unwrap());
     let wrong = snapshot.verify().unwrap_err().to_string();
-    assert!(wrong.contains("lease 0000000000000005 exists: found false"), "{wrong}");
+    assert!(wrong.contains("is on lease 0000000000000005, which does not exist"), "{wrong}");
     assert_eq!(snapshot.lease_keys(LeaseId(6)).unwrap(), ["b"]);
     assert_eq!(small.leases, BTreeMap::from([(LeaseId(-5), lease)]));
     assert_eq!(small.alarms, [(MemberId(1), AlarmRow::Asked(AlarmKind::NoSpace))]);

@@ -162,7 +162,7 @@ fn a_damaged_value_is_named_never_served_and_costs_only_its_key() {
     assert_eq!(scrubbed(&machine), "");
     machine.disk.flip_bit(&value_files(&machine)[0], 8 * 5000).unwrap();
     assert!(matches!(keyspace.range(&RangeRequest::new(KeyRange::single(key("0")))), Err(Error::Corrupt { .. })));
-    assert!(scrubbed(&machine).contains(r#"(key b"0", revision 2)"#));
+    assert!(scrubbed(&machine).contains(r#"(key "0", revision 2)"#));
     check(&salvaged(&machine), 1..KEYS);
     assert!(rewrite(&keyspace).unwrap_err().to_string().contains("0001.val"));
     drop_keys(&keyspace, 0..1);
