@@ -87,7 +87,7 @@ pub(super) const EFFECTIVE: &[Flag] = &[
     flag(CLUSTER, "listen-peer-urls", Kind::Text, "URLS", "http://localhost:2380", "Where to listen for other members"),
     flag(CLUSTER, "initial-cluster-token", Kind::Text, "TOKEN", "etcd-cluster", "Goes into the ids of a new cluster"),
     flag(CLUSTER, "force-new-cluster", Kind::Switch, "BOOL", "false", "Remove all other members, once, after a majority is lost for good"),
-    flag(CLUSTER, "corrupt-check-time", Kind::Text, "DURATION", "0", "How often to compare the keys with the others'; 0 means never"),
+    flag(CLUSTER, "corrupt-check-time", Kind::Text, "DURATION", "0", "How often members compare a hash of all keys, beside their constant checks; 0 means never"),
     flag(CLUSTER, "peer-cert-file", Kind::Text, "FILE", "", "The certificate for other members, in PEM"),
     flag(CLUSTER, "peer-key-file", Kind::Text, "FILE", "", "Its private key, in PEM"),
     flag(CLUSTER, "peer-client-cert-file", Kind::Text, "FILE", "", "The certificate for calls to other members [default: peer-cert-file]"),

@@ -5,6 +5,7 @@ mod bootstrap;
 mod cluster_clock;
 mod connection_tasks;
 mod dial;
+mod displacement;
 mod erasure;
 mod gate;
 mod growth;

@@ -8,9 +8,10 @@ use storage::{Environment, Keyspace, MemberDirectory, Options};
 use tokio::runtime::Handle;
 use tracing::warn;
 
+use super::displacement::check_not_displaced;
 use super::growth::Inheritance;
 use super::node::Node;
-use super::peer_port::{PeerPort, check_not_displaced};
+use super::peer_port::PeerPort;
 use super::protocol::KeysHash;
 use super::settings::{MemberSettings, NodeFlags};
 use super::single::SingleNode;

@@ -1,11 +1,8 @@
 //! The peer URLs of a single node, at which it hears whether a cluster expects a member in its place.
-//!
-//! The first member of a cluster often keeps flags that list only itself. If it comes back with an empty volume, the
-//! calls of the others are the only sign that its empty keyspace must not be served.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::{Arc, OnceLock};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use axum::Router;
 use axum::body::Body;
@@ -13,33 +10,26 @@ use axum::response::{IntoResponse, Response};
 use cluster::{MemberTable, packet};
 use http::header::CONTENT_TYPE;
 use http::{Request, StatusCode};
-use storage::{Keyspace, Revision};
+use storage::Keyspace;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::time::timeout;
-use tracing::{error, warn};
 
-use super::notes::{self, DirectoryNote};
+use super::displacement::{self, Tenant};
+use super::notes;
 use super::protocol::{
     MEDIA_TYPE, PATH, PacketStream, PeerAnswer, PeerGreeting, PeerQuestion, PeerRefusal, SMALL_BYTES,
 };
 use super::settings::MemberSettings;
 use super::start_error::StartError;
 use crate::edge::{self, Doors, Tls};
-use crate::metrics::RareLine;
 
-/// The revision of a keyspace to which no key was ever written.
-const UNWRITTEN: Revision = Revision(1);
-/// A keyspace that began empty gives way to a cluster for so long. Later a stray call must not end it.
-const NEW_FOR: Duration = Duration::from_secs(3600);
 /// The longest wait for a call before a new directory serves.
 const CALL_WAIT_MAX: Duration = Duration::from_secs(10);
 /// A request that brings no greeting is ended after this time.
 const GREETING_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long closing waits for connections. The ports are free at its beginning.
 const CLOSE_TIMEOUT: Duration = Duration::from_millis(500);
-
-static STRAY_CALL: RareLine = RareLine::new();
 
 /// The served peer URLs. Dropping it closes them.
 #[derive(Debug)]
@@ -58,13 +48,10 @@ struct PortState {
 
 #[derive(Debug)]
 struct ListeningNode {
-    keyspace: Keyspace,
-    dir: PathBuf,
+    tenant: Tenant,
     cluster: u64,
     /// It has only this node, and those that were removed.
     table: MemberTable,
-    /// `None` if the keyspace had keys at the start.
-    began_empty: Option<Instant>,
     was_member: bool,
 }
 
@@ -96,11 +83,9 @@ impl PeerPort {
     pub(super) fn answer_for(&self, keyspace: &Keyspace, dir: &Path, table: MemberTable) -> Result<(), StartError> {
         let removed = notes::removed(dir)?;
         let node = ListeningNode {
-            keyspace: keyspace.clone(),
-            dir: dir.to_owned(),
+            tenant: Tenant::new(keyspace, dir),
             cluster: keyspace.status().cluster,
             table: MemberTable { removed, ..table },
-            began_empty: (keyspace.revision() <= UNWRITTEN).then(Instant::now),
             // A conversion leaves this folder behind, empty.
             was_member: dir.join("raft").exists(),
         };
@@ -120,11 +105,6 @@ impl PeerPort {
         self.stop.send_replace(true);
         drop(timeout(CLOSE_TIMEOUT, self.stop.closed()).await);
     }
-}
-
-/// Refuses a directory that has given way to a cluster before.
-pub(super) fn check_not_displaced(dir: &Path) -> Result<(), StartError> {
-    DirectoryNote::Displaced.read(dir)?.map_or(Ok(()), |why| Err(StartError::refused(why.trim())))
 }
 
 impl PortState {
@@ -165,47 +145,18 @@ impl PortState {
 
     /// Reacts to the call of a running cluster.
     fn hear(&self, greeting: &PeerGreeting) {
-        let call = format!(
-            "member {:x} at {} of cluster {:x} expects its member {:x} at this node's peer URLs",
-            greeting.from.0,
-            greeting.peer_urls.join(",").escape_debug(),
-            greeting.cluster,
-            greeting.to.0
-        );
-        let node = self.node.get();
-        if node.is_some_and(|node| !node.gives_way_to(greeting)) {
-            if STRAY_CALL.is_due().is_some() {
-                warn!("{call}; this node has a keyspace of its own and serves on");
-            }
-            return;
-        }
-        let mut why = format!(
-            "{call}, and this directory lacks that member's data; mount its volume, or remove the member, add it \
-             again, and start it with an empty directory and --initial-cluster-state=existing"
-        );
-        self.displaced.send_if_modified(|displaced| {
-            if displaced.is_some() {
-                return false;
-            }
-            if let Some(ListeningNode { dir, .. }) = node {
-                let note = DirectoryNote::Displaced;
-                why += &format!("; to serve this directory anyway, delete {}", note.path(dir).display());
-                if let Err(error) = note.write(dir, &why) {
-                    error!(%error, "the next start may serve this directory again");
-                }
-            }
-            *displaced = Some(why);
-            true
-        });
-    }
-}
-
-impl ListeningNode {
-    fn gives_way_to(&self, greeting: &PeerGreeting) -> bool {
-        if greeting.cluster == self.cluster {
+        let why = match self.node.get() {
+            None => Some(displacement::reason(greeting)),
             // The cluster has grown from this directory, which is therefore an old copy.
-            return !self.was_member;
+            Some(node) if greeting.cluster == node.cluster && !node.was_member => Some(node.tenant.give_way(greeting)),
+            Some(node) if greeting.cluster == node.cluster => {
+                displacement::warn_of_stray_call(greeting);
+                None
+            }
+            Some(node) => node.tenant.hear_other_cluster(greeting),
+        };
+        if why.is_some() {
+            self.displaced.send_replace(why);
         }
-        self.keyspace.revision() <= UNWRITTEN || self.began_empty.is_some_and(|began| began.elapsed() < NEW_FOR)
     }
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use axum::Router;
 use axum::body::Body;
 use axum::response::{IntoResponse, Response};
-use cluster::{ChangeRefusal, packet};
+use cluster::{ChangeRefusal, Departure, packet};
 use futures_util::StreamExt;
 use http::header::CONTENT_TYPE;
 use http::{Request, StatusCode};
@@ -18,6 +18,7 @@ use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
 use tracing::{info, warn};
 
+use super::displacement::Tenant;
 use super::membership::Membership;
 use super::peers::CLOCKS_APART_MS;
 use super::protocol::{
@@ -31,12 +32,14 @@ static HASHING: Semaphore = Semaphore::const_new(1);
 /// A request that brings no greeting, or takes no piece of a state, is ended after this time.
 const STALLED: Duration = Duration::from_secs(30);
 
-pub(super) fn routes(member: Arc<Membership>) -> Router {
-    Router::new().route(PATH, axum::routing::post(move |request| Arc::clone(&member).serve(request)))
+pub(super) fn routes(member: Arc<Membership>, tenant: Tenant) -> Router {
+    let tenant = Arc::new(tenant);
+    let serve = move |request| Arc::clone(&member).serve(request, Arc::clone(&tenant));
+    Router::new().route(PATH, axum::routing::post(serve))
 }
 
 impl Membership {
-    async fn serve(self: Arc<Self>, request: Request<Body>) -> Response {
+    async fn serve(self: Arc<Self>, request: Request<Body>, tenant: Arc<Tenant>) -> Response {
         if request.headers().get(CONTENT_TYPE).is_none_or(|kind| kind != MEDIA_TYPE) {
             return StatusCode::UNSUPPORTED_MEDIA_TYPE.into_response();
         }
@@ -46,6 +49,10 @@ impl Membership {
             return StatusCode::BAD_REQUEST.into_response();
         };
         let is_newcomer = greeting.cluster == 0 && matches!(question, PeerQuestion::Members);
+        // Founders ask for the members before their cluster exists.
+        if greeting.cluster != self.peers.own.cluster && !matches!(question, PeerQuestion::Members) {
+            self.hear_other_cluster(greeting.clone(), tenant).await;
+        }
         let body = match (self.refusal(&greeting).filter(|_| !is_newcomer), question) {
             (Some(refusal), _) => packet(&PeerAnswer::Refused(refusal)).into(),
             (None, PeerQuestion::Messages) => packet(&self.listen(greeting, packets).await).into(),
@@ -55,6 +62,17 @@ impl Membership {
             (None, question) => packet(&self.answer(question).await).into(),
         };
         ([(CONTENT_TYPE, MEDIA_TYPE)], body).into_response()
+    }
+
+    /// A cluster of one that is new may stand in the place of another cluster's member.
+    async fn hear_other_cluster(&self, greeting: PeerGreeting, tenant: Arc<Tenant>) {
+        let table = self.view().table;
+        if greeting.cluster == 0 || table.members.len() > 1 || !table.removed.is_empty() {
+            return;
+        }
+        if let Ok(Some(why)) = tokio::task::spawn_blocking(move || tenant.hear_other_cluster(&greeting)).await {
+            self.handle.depart(Departure::Failed(why));
+        }
     }
 
     fn refusal(&self, greeting: &PeerGreeting) -> Option<PeerRefusal> {

@@ -10,6 +10,7 @@ use tracing::{info, warn};
 
 use super::bootstrap::{Bootstrap, Inquiry, OpenRecords, check_alone, check_majority_is_lost};
 use super::cluster_clock::ClusterClock;
+use super::displacement::Tenant;
 use super::membership::Membership;
 use super::notes;
 use super::opening::Opening;
@@ -64,7 +65,7 @@ pub(super) fn start(opening: Opening, mut settings: MemberSettings) -> Result<Ar
     for listener in &listeners {
         info!(address = %listener.endpoint(), member = format_args!("{:x}", node.id.0), name, "waiting for a majority of members");
     }
-    let doors = Doors::for_members(peer_server::routes(Arc::clone(&member)));
+    let doors = Doors::for_members(peer_server::routes(Arc::clone(&member), Tenant::new(&member.keyspace, dir)));
     tokio::spawn(
         async move { edge::serve(listeners, doors, tls, limits, watch::Sender::new(false).subscribe()).await },
     );

@@ -81,6 +81,20 @@ async fn the_first_member_does_not_serve_an_empty_volume() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_new_cluster_of_one_that_is_called_late_stops_for_good() {
+    let mut fleet = seed().await;
+    fleet.grow(0).await;
+    fleet.servers.iter_mut().for_each(Server::kill);
+    std::fs::remove_dir_all(fleet.servers[0].data()).unwrap();
+    fleet.servers[0].give(&["--replicated"]);
+    fleet.start(&[0]).await;
+    fleet.servers[1].spawn();
+    assert_eq!(fleet.servers[0].wait().await.code(), Some(1));
+    fleet.servers[1].kill();
+    fleet.check_no_start(0, "expects its member").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_new_directory_that_is_called_late_stops_for_good() {
     let mut fleet = seed().await;
     fleet.grow(0).await;
