@@ -18,7 +18,7 @@ use crate::node::{ClusterView, Departure, NodeInput, NodeSettings, RaftNode, Sur
 use crate::store::RaftStore;
 use crate::table::{ChangeRefusal, MemberChange, MemberTable};
 
-/// Inputs that may wait. Then messages and reads wait too, and proposals are dropped and repeated.
+/// Inputs that may wait. Then messages and reads wait too.
 const INPUTS_MAX: usize = 16_384;
 
 /// A running member; clones share it. The thread ends with the last clone.
@@ -37,6 +37,9 @@ struct NodeSeat {
     queued: AtomicUsize,
     /// Inputs that found the queue full and must not be lost. The thread takes them with its next batch.
     overflow: Mutex<Vec<NodeInput>>,
+    /// The newest proposal that the thread has yet to handle. It replaces an older one, whose callers may have given up
+    /// while the disk hung.
+    proposal: Mutex<Option<NodeInput>>,
 }
 
 /// The part that the thread and the handles share.
@@ -80,7 +83,12 @@ impl ClusterHandle {
         let told = Arc::new(Told { store, view, departure: watch::Sender::new(None), wake: OnceLock::new() });
         let around = ThreadSurroundings { told: Arc::clone(&told), send: Box::new(send), committed: Position(0) };
         let node = Mutex::new(Some((node, around)));
-        let seat = Arc::new(NodeSeat { node, queued: AtomicUsize::new(0), overflow: Mutex::default() });
+        let seat = Arc::new(NodeSeat {
+            node,
+            queued: AtomicUsize::new(0),
+            overflow: Mutex::default(),
+            proposal: Mutex::default(),
+        });
         let of_thread = Arc::clone(&seat);
         let work = move || run(&of_thread, received);
         std::thread::Builder::new()
@@ -213,6 +221,7 @@ fn run(seat: &NodeSeat, mut inputs: mpsc::Receiver<NodeInput>) {
         let mut ticked = false;
         batch.retain(|input| !matches!(input, NodeInput::Tick) || !std::mem::replace(&mut ticked, true));
         batch.append(&mut seat.overflow.lock());
+        batch.extend(seat.proposal.lock().take());
         work_on(&mut seated, batch.drain(..));
         let has_ended = seated.is_none();
         drop(seated);
@@ -236,10 +245,11 @@ impl Colleagues for ClusterHandle {
     }
 
     fn propose(&self, frame: Bytes) {
-        if let Some(input) = self.try_here(NodeInput::Propose(frame))
-            && let Ok(place) = self.inputs.try_reserve()
-        {
-            self.enqueue(place, input);
+        let Some(input) = self.try_here(NodeInput::Propose(frame)) else { return };
+        *self.seat.proposal.lock() = Some(input);
+        // A full queue wakes the thread too.
+        if let Ok(place) = self.inputs.try_reserve() {
+            self.enqueue(place, NodeInput::Wake);
         }
     }
 
@@ -256,5 +266,39 @@ impl Colleagues for ClusterHandle {
 impl fmt::Debug for ClusterHandle {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("ClusterHandle").field("standing", &self.standing()).finish_non_exhaustive()
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "tests")]
+mod tests {
+    use std::path::Path;
+
+    use storage::LogId;
+    use storage::fs::sim::SimFs;
+    use storage::log::LocalLog;
+
+    use super::*;
+
+    #[test]
+    fn a_proposal_that_waited_for_the_disk_gives_way_to_a_newer_one() {
+        let log = LocalLog::create(Arc::new(SimFs::new()), Path::new("/raft"), LogId(1), 1 << 20).unwrap();
+        let store = RaftStore::open(log).unwrap();
+        store.found(Position(0), MemberTable::founding([(MemberId(1), Vec::new())])).unwrap();
+        let settings = NodeSettings { id: MemberId(1), election_ticks: 40, tail_bytes: 1 << 20 };
+        let handle = ClusterHandle::start(settings, store.clone(), |_, _| true).unwrap();
+        let (wake, woken) = std::sync::mpsc::channel();
+        handle.on_change(Box::new(move || drop(wake.send(String::new()))));
+        // The thread holds this lock while it syncs.
+        let hanging = handle.seat.node.lock();
+        handle.propose("given up".into());
+        handle.propose("fence".into());
+        drop(hanging);
+        let frames =
+            || store.read(1, store.committed().0 + 1, u64::MAX).unwrap().into_iter().map(|entry| entry.content);
+        while !frames().any(|frame| frame == "fence") {
+            woken.recv().unwrap();
+        }
+        assert!(frames().all(|frame| frame != "given up"));
     }
 }

@@ -71,6 +71,8 @@ pub(crate) type ChangeOutcome = Result<MemberTable, ChangeRefusal>;
 /// Everything that a node reacts to.
 pub(crate) enum NodeInput {
     Tick,
+    /// Only wakes the thread.
+    Wake,
     Message(MemberId, PeerMessage),
     Propose(Bytes),
     Read(oneshot::Sender<Position>),
@@ -174,6 +176,7 @@ impl RaftNode {
         }
         match input {
             NodeInput::Tick => self.tick()?,
+            NodeInput::Wake => {}
             NodeInput::Message(from, message) => self.receive(from, message)?,
             NodeInput::Propose(frame) => self.propose(self.settings.id, frame),
             NodeInput::Read(reply) => self.reads.add(reply),
@@ -463,7 +466,12 @@ impl fmt::Display for Departure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Departure::Behind => "this member is too far behind, and starts again from the state of another",
-            Departure::Removed => "this member was removed from the cluster; delete its data directory",
+            // Start scripts for etcd wait for the words before the semicolon.
+            Departure::Removed => {
+                "the member has been permanently removed from the cluster; it can return only through member add, \
+                 with an empty directory. After a --force-new-cluster elsewhere, this directory may \
+                 have writes that the cluster lacks"
+            }
             Departure::Forgetful => {
                 "this member has already been bootstrapped, and its data directory lacks what it confirmed; \
                  remove the member, and add it again with an empty directory"

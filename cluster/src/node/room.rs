@@ -44,7 +44,7 @@ impl RaftNode {
             NodeInput::Transfer(id, step) => self.note_transfer(id, step),
             NodeInput::StartOver(reason) => return Err(self.start_over(&reason)),
             NodeInput::ShedLog => self.store.shed_for_others()?,
-            NodeInput::Message(..) | NodeInput::Propose(_) | NodeInput::HandOver(_) => {}
+            NodeInput::Wake | NodeInput::Message(..) | NodeInput::Propose(_) | NodeInput::HandOver(_) => {}
         }
         Ok(())
     }

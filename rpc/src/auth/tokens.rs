@@ -38,6 +38,8 @@ struct KeptToken {
     claims: TokenClaims,
     /// On the clock of `Tokens::now`.
     expires: Duration,
+    /// A client has shown it since the last `take_used`.
+    is_used: bool,
 }
 
 impl Tokens {
@@ -64,6 +66,20 @@ impl Tokens {
         self.claims_at(token, self.now()).map(|claims| claims.caller)
     }
 
+    /// The simple tokens that were used since the last call, with their callers.
+    pub(crate) fn take_used(&self) -> Vec<(String, Caller)> {
+        let mut kept = self.lock();
+        let used = kept.iter_mut().filter_map(|(token, kept)| {
+            std::mem::take(&mut kept.is_used).then(|| (token.to_string(), kept.claims.caller.clone()))
+        });
+        used.collect()
+    }
+
+    /// The lifetime of a token.
+    pub(crate) fn ttl(&self) -> Duration {
+        self.settings.ttl
+    }
+
     /// The same, if the token stems from these users and roles. Errors: `LoginVoid`, `OldRevision`.
     pub(super) fn caller_among(&self, token: &str, access: &Access) -> Judged<Caller> {
         let claims = self.claims_at(token, self.now()).ok_or(AccessError::LoginVoid)?;
@@ -88,18 +104,19 @@ impl Tokens {
         }
         let now = self.now();
         let claims = TokenClaims { caller, login: None };
-        self.keep(token, KeptToken { claims, expires: now.saturating_add(self.settings.ttl) }, now);
+        self.keep(token, KeptToken { claims, expires: now.saturating_add(self.settings.ttl), is_used: false }, now);
     }
 
     fn claims_at(&self, token: &str, now: Duration) -> Option<TokenClaims> {
         if let Some(kept) = self.lock().get_mut(token).filter(|kept| now < kept.expires) {
             if self.settings.jwt.is_none() {
                 kept.expires = now.saturating_add(self.settings.ttl);
+                kept.is_used = true;
             }
             return Some(kept.claims.clone());
         }
         let (claims, expires) = self.settings.jwt.as_ref()?.verify(token, now)?;
-        self.keep(token, KeptToken { claims: claims.clone(), expires }, now);
+        self.keep(token, KeptToken { claims: claims.clone(), expires, is_used: false }, now);
         Some(claims)
     }
 
@@ -175,6 +192,16 @@ mod tests {
         for other in [users(6, "old"), users(6, "new"), users(7, "new"), Access::new(true, 7, [], [])] {
             assert_eq!(tokens.caller_among(&token, &other), Err(AccessError::OldRevision));
         }
+    }
+
+    #[test]
+    fn only_the_use_of_a_token_is_told_to_others() {
+        let tokens = Tokens::new(TokenSettings { jwt: None, ttl: TTL }, MemberId(1));
+        let ann = Caller::LoggedIn("ann".into(), 7);
+        tokens.adopt("told", ann.clone());
+        assert_eq!(tokens.take_used(), []);
+        tokens.caller("told");
+        assert_eq!([tokens.take_used(), tokens.take_used()], [vec![("told".to_owned(), ann)], vec![]]);
     }
 
     #[test]

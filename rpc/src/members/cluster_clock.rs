@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -15,6 +16,8 @@ use storage::{Clock, MemberId};
 pub(super) struct ClusterClock {
     own: Arc<dyn Clock>,
     readings: Mutex<BTreeMap<MemberId, ClockReading>>,
+    /// True until a second clock is known, or none is to be expected. The time is 0 meanwhile, so no history ages.
+    is_unconfirmed: AtomicBool,
 }
 
 /// The clock of another member. It stays valid while that member is down, and when this machine's clock jumps.
@@ -27,12 +30,18 @@ struct ClockReading {
 
 impl ClusterClock {
     pub(super) fn new(own: Arc<dyn Clock>) -> ClusterClock {
-        ClusterClock { own, readings: Mutex::default() }
+        ClusterClock { own, readings: Mutex::default(), is_unconfirmed: AtomicBool::new(false) }
+    }
+
+    /// Distrusts the own clock until that of another member is known.
+    pub(super) fn await_second_clock(&self) {
+        self.is_unconfirmed.store(true, Ordering::Relaxed);
     }
 
     /// Notes what the clock of another member's machine showed a moment ago.
     pub(super) fn learn(&self, member: MemberId, wall_ms: u64) {
         self.readings.lock().insert(member, ClockReading { wall_ms, at: self.own.monotonic() });
+        self.is_unconfirmed.store(false, Ordering::Relaxed);
     }
 
     /// Forgets the clocks of former members.
@@ -69,13 +78,13 @@ impl Clock for ClusterClock {
     }
 
     fn wall_ms(&self) -> u64 {
-        self.median_with(self.own.wall_ms())
+        if self.is_unconfirmed.load(Ordering::Relaxed) { 0 } else { self.median_with(self.own.wall_ms()) }
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::sync::atomic::{AtomicU64, Ordering};
+    use std::sync::atomic::AtomicU64;
 
     use super::*;
 
@@ -115,6 +124,15 @@ mod tests {
         check(0, &[NOON_MS, NOON_MS]);
         check(NOON_MS, &[0, NOON_MS]);
         check(NOON_MS, &[u64::MAX, NOON_MS]);
+    }
+
+    #[test]
+    fn a_clock_that_starts_ahead_ages_nothing() {
+        let (_, clock) = clock_of(WRONG_MS, &[]);
+        clock.await_second_clock();
+        assert_eq!(clock.wall_ms(), 0);
+        clock.learn(MemberId(1), NOON_MS);
+        assert_eq!(clock.wall_ms(), NOON_MS);
     }
 
     #[test]

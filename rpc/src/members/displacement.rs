@@ -45,7 +45,9 @@ impl Tenant {
 
     /// Gives way if the keyspace is new, and answers the reason.
     pub(super) fn hear_other_cluster(&self, greeting: &PeerGreeting) -> Option<String> {
-        if self.keyspace.revision() <= UNWRITTEN || self.began_empty.is_some_and(|began| began.elapsed() < NEW_FOR) {
+        let is_new = self.began_empty.is_some_and(|began| began.elapsed() < NEW_FOR);
+        // A member that has never started had no volume to lose: that call is more likely a mistyped URL.
+        if !greeting.is_to_unstarted && (is_new || self.keyspace.revision() <= UNWRITTEN) {
             return Some(self.give_way(greeting));
         }
         warn_of_stray_call(greeting);

@@ -7,7 +7,7 @@ use futures_util::future::BoxFuture;
 use http::{HeaderMap, Request};
 use storage::Error;
 use storage::access::{Caller, ROOT};
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 use tonic::Status;
 
 use super::membership::Membership;
@@ -59,10 +59,9 @@ impl MemberGate {
     pub(crate) fn needs_leader(headers: &HeaderMap) -> bool {
         headers.get("hasleader").is_some_and(|value| value == "true")
     }
-}
 
-impl Admission for MemberGate {
-    fn prepare(&self, request: &mut Request<Body>) -> Option<BoxFuture<'static, ()>> {
+    /// Catches up and learns the call's token, if the call needs that.
+    fn refresh_rights(&self, request: &mut Request<Body>) -> Option<BoxFuture<'static, ()>> {
         let member = Arc::clone(&self.1);
         let unseen =
             Credentials::sent_with(request).token().filter(|token| !member.tokens.is_kept(token)).map(str::to_owned);
@@ -95,6 +94,19 @@ impl Admission for MemberGate {
             }
             if let Some(token) = unseen {
                 drop(timeout(patience, member.learn_token(&token)).await);
+            }
+        }))
+    }
+}
+
+impl Admission for MemberGate {
+    fn prepare(&self, request: &mut Request<Body>) -> Option<BoxFuture<'static, ()>> {
+        let refresh = self.refresh_rights(request);
+        let Some(delay) = self.1.pulse.delay() else { return refresh };
+        Some(Box::pin(async move {
+            sleep(delay).await;
+            if let Some(refresh) = refresh {
+                refresh.await;
             }
         }))
     }

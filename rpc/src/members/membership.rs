@@ -15,6 +15,7 @@ use tracing::{info, warn};
 
 use super::peers::Peers;
 use super::protocol::{KeysHash, PeerAnswer, PeerQuestion};
+use super::pulse::Pulse;
 use super::stall::Stall;
 use super::state_comparison::Progress;
 use super::verdict::Verdict;
@@ -32,6 +33,7 @@ pub(crate) struct Membership {
     pub(crate) tokens: Arc<Tokens>,
     pub(super) view: watch::Receiver<ClusterView>,
     pub(super) peers: Arc<Peers>,
+    pub(super) pulse: Pulse,
     pub(super) stall: watch::Sender<Option<Stall>>,
     /// Hashes the keys at a revision. Blocks.
     pub(super) hash: fn(&Keyspace, i64) -> Option<KeysHash>,
@@ -40,6 +42,10 @@ pub(crate) struct Membership {
 impl Membership {
     pub(super) fn id(&self) -> MemberId {
         self.peers.own.from
+    }
+
+    pub(super) fn others(&self) -> Vec<MemberId> {
+        self.view().table.members.keys().copied().filter(|id| *id != self.id()).collect()
     }
 
     /// Term, leader and members now.

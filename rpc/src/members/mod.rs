@@ -20,6 +20,7 @@ mod peer_server;
 mod peer_urls;
 mod peers;
 mod protocol;
+mod pulse;
 mod renewals;
 mod settings;
 mod single;

@@ -61,7 +61,7 @@ impl Node {
     pub(crate) fn standing(&self) -> Standing {
         match self {
             Node::Single(single) => single.standing(),
-            Node::Member(member) => member.standing(),
+            Node::Member(member) => member.shown_standing(),
         }
     }
 

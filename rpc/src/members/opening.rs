@@ -97,7 +97,9 @@ impl Opening {
 
     fn await_calls(&self, port: &PeerPort, settings: &MemberSettings) -> Result<(), StartError> {
         self.progress.enter(StartStage::AwaitingCallers);
+        self.metrics.peers.stand(false, false, false, false);
         port.await_calls(settings)?;
+        self.metrics.peers.stand(true, true, false, false);
         self.progress.enter(StartStage::Replaying);
         Ok(())
     }

@@ -8,26 +8,22 @@ use axum::Router;
 use axum::body::Body;
 use axum::response::{IntoResponse, Response};
 use cluster::{MemberTable, packet};
+use http::Request;
 use http::header::CONTENT_TYPE;
-use http::{Request, StatusCode};
 use storage::Keyspace;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
 use super::displacement::{self, Tenant};
-use super::notes;
-use super::protocol::{
-    MEDIA_TYPE, PATH, PacketStream, PeerAnswer, PeerGreeting, PeerQuestion, PeerRefusal, SMALL_BYTES,
-};
+use super::notes::{self, DirectoryNote};
+use super::protocol::{MEDIA_TYPE, PATH, PeerAnswer, PeerGreeting, PeerQuestion, PeerRefusal, PeerRequest};
 use super::settings::MemberSettings;
 use super::start_error::StartError;
 use crate::edge::{self, Doors, Tls};
 
 /// The longest wait for a call before a new directory serves.
 const CALL_WAIT_MAX: Duration = Duration::from_secs(10);
-/// A request that brings no greeting is ended after this time.
-const GREETING_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long closing waits for connections. The ports are free at its beginning.
 const CLOSE_TIMEOUT: Duration = Duration::from_millis(500);
 
@@ -52,7 +48,8 @@ struct ListeningNode {
     cluster: u64,
     /// It has only this node, and those that were removed.
     table: MemberTable,
-    was_member: bool,
+    /// True if a release that kept no list of the removed members has made it a single node.
+    has_unknown_past: bool,
 }
 
 impl PeerPort {
@@ -87,7 +84,7 @@ impl PeerPort {
             cluster: keyspace.status().cluster,
             table: MemberTable { removed, ..table },
             // A conversion leaves this folder behind, empty.
-            was_member: dir.join("raft").exists(),
+            has_unknown_past: dir.join("raft").exists() && DirectoryNote::RemovedMembers.read(dir)?.is_none(),
         };
         self.state.node.get_or_init(|| node);
         Ok(())
@@ -109,12 +106,9 @@ impl PeerPort {
 
 impl PortState {
     async fn serve(self: Arc<Self>, request: Request<Body>) -> Response {
-        if request.headers().get(CONTENT_TYPE).is_none_or(|kind| kind != MEDIA_TYPE) {
-            return StatusCode::UNSUPPORTED_MEDIA_TYPE.into_response();
-        }
-        let mut packets = PacketStream::new(request.into_body());
-        let Ok(Ok((greeting, question))) = timeout(GREETING_TIMEOUT, packets.next(SMALL_BYTES)).await else {
-            return StatusCode::BAD_REQUEST.into_response();
+        let PeerRequest { greeting, question, .. } = match PeerRequest::read(request).await {
+            Ok(request) => request,
+            Err(status) => return status.into_response(),
         };
         // A note may have to be synced.
         let answer = tokio::task::spawn_blocking(move || self.answer(&greeting, &question)).await;
@@ -147,8 +141,10 @@ impl PortState {
     fn hear(&self, greeting: &PeerGreeting) {
         let why = match self.node.get() {
             None => Some(displacement::reason(greeting)),
-            // The cluster has grown from this directory, which is therefore an old copy.
-            Some(node) if greeting.cluster == node.cluster && !node.was_member => Some(node.tenant.give_way(greeting)),
+            // The caller was not removed. So the cluster has grown from this directory, which is an old copy.
+            Some(node) if greeting.cluster == node.cluster && !node.has_unknown_past => {
+                Some(node.tenant.give_way(greeting))
+            }
             Some(node) if greeting.cluster == node.cluster => {
                 displacement::warn_of_stray_call(greeting);
                 None

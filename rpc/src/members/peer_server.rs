@@ -9,27 +9,26 @@ use axum::body::Body;
 use axum::response::{IntoResponse, Response};
 use cluster::{ChangeRefusal, Departure, packet};
 use futures_util::StreamExt;
+use http::Request;
 use http::header::CONTENT_TYPE;
-use http::{Request, StatusCode};
 use storage::{Error, MemberId};
 use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, mpsc};
-use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
 use tracing::{info, warn};
 
-use super::displacement::Tenant;
+use super::displacement::{self, Tenant};
 use super::membership::Membership;
 use super::peers::CLOCKS_APART_MS;
 use super::protocol::{
-    LARGE_BYTES, MEDIA_TYPE, PATH, PacketStream, PeerAnswer, PeerGreeting, PeerQuestion, PeerRefusal, SMALL_BYTES,
+    LARGE_BYTES, MEDIA_TYPE, PATH, PacketStream, PeerAnswer, PeerGreeting, PeerQuestion, PeerRefusal, PeerRequest,
 };
 use crate::threads::on_own_thread;
 
 /// States that are being sent. Each pins pages of the database file.
 static SENDING: Semaphore = Semaphore::const_new(2);
 static HASHING: Semaphore = Semaphore::const_new(1);
-/// A request that brings no greeting, or takes no piece of a state, is ended after this time.
+/// A request that takes no piece of a state is ended after this time.
 const STALLED: Duration = Duration::from_secs(30);
 
 pub(super) fn routes(member: Arc<Membership>, tenant: Tenant) -> Router {
@@ -40,17 +39,13 @@ pub(super) fn routes(member: Arc<Membership>, tenant: Tenant) -> Router {
 
 impl Membership {
     async fn serve(self: Arc<Self>, request: Request<Body>, tenant: Arc<Tenant>) -> Response {
-        if request.headers().get(CONTENT_TYPE).is_none_or(|kind| kind != MEDIA_TYPE) {
-            return StatusCode::UNSUPPORTED_MEDIA_TYPE.into_response();
-        }
-        let mut packets = PacketStream::new(request.into_body());
-        let Ok(Ok((greeting, question))) = timeout(STALLED, packets.next::<(PeerGreeting, _)>(SMALL_BYTES)).await
-        else {
-            return StatusCode::BAD_REQUEST.into_response();
+        let PeerRequest { greeting, question, rest: packets } = match PeerRequest::read(request).await {
+            Ok(request) => request,
+            Err(status) => return status.into_response(),
         };
         let is_newcomer = greeting.cluster == 0 && matches!(question, PeerQuestion::Members);
         // Founders ask for the members before their cluster exists.
-        if greeting.cluster != self.peers.own.cluster && !matches!(question, PeerQuestion::Members) {
+        if ![0, self.peers.own.cluster].contains(&greeting.cluster) && !matches!(question, PeerQuestion::Members) {
             self.hear_other_cluster(greeting.clone(), tenant).await;
         }
         let body = match (self.refusal(&greeting).filter(|_| !is_newcomer), question) {
@@ -67,8 +62,8 @@ impl Membership {
     /// A cluster of one that is new may stand in the place of another cluster's member.
     async fn hear_other_cluster(&self, greeting: PeerGreeting, tenant: Arc<Tenant>) {
         let table = self.view().table;
-        if greeting.cluster == 0 || table.members.len() > 1 || !table.removed.is_empty() {
-            return;
+        if table.members.len() > 1 || !table.removed.is_empty() {
+            return displacement::warn_of_stray_call(&greeting);
         }
         if let Ok(Some(why)) = tokio::task::spawn_blocking(move || tenant.hear_other_cluster(&greeting)).await {
             self.handle.depart(Departure::Failed(why));
@@ -100,11 +95,16 @@ impl Membership {
             let member = self.peers.label(from);
             warn!(%member, apart_ms, "the clock of a member differs, or its connection was slow");
         }
-        {
+        let is_news = {
             let mut known = self.peers.known();
             let known = known.entry(from).or_default();
-            known.greeting = Some(greeting.clone());
-            known.failure = String::new();
+            let is_first = known.greeting.replace(greeting.clone()).is_none();
+            let had_failed = !std::mem::take(&mut known.failure).is_empty();
+            is_first || had_failed
+        };
+        if is_news {
+            // Start scripts for etcd wait for these words.
+            info!(member = %self.peers.label(from), "established TCP streaming connection with remote peer");
         }
         let received = self.peers.metrics.peers.received(from);
         while let Ok(message) = packets.next(LARGE_BYTES).await {
@@ -143,8 +143,9 @@ impl Membership {
             }
             PeerQuestion::Compare(question) => self.tell_state(question).await.map(PeerAnswer::Compared),
             PeerQuestion::RenewFor(caller, id) => Some(PeerAnswer::Seconds(self.renew_for(caller, id).await)),
-            PeerQuestion::NewToken(token, caller) => Some(PeerAnswer::Caller(self.keep_token(&token, caller).await)),
+            PeerQuestion::Tokens(tokens) => self.keep_tokens(tokens).await.map(|()| PeerAnswer::TokensKept),
             PeerQuestion::StateBytes => Some(PeerAnswer::StateBytes(keyspace.status().used_bytes)),
+            PeerQuestion::Applied => Some(PeerAnswer::Applied(keyspace.status().applied)),
             PeerQuestion::Erase => Some(PeerAnswer::Erased(self.erase().await)),
             _ => None,
         };

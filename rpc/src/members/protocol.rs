@@ -3,15 +3,19 @@
 //! A request has a greeting and a question. New questions and answers go last in their lists.
 
 use std::fmt;
+use std::time::Duration;
 
 use axum::body::{Body, BodyDataStream};
 use bytes::Bytes;
 use cluster::{ChangeRefusal, LogPoint, MemberChange, MemberTable, PacketReader, PeerMessage};
 use futures_util::StreamExt;
+use http::header::CONTENT_TYPE;
+use http::{Request, StatusCode};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use storage::access::Caller;
-use storage::{LeaseId, MemberId};
+use storage::{LeaseId, MemberId, Position};
+use tokio::time::timeout;
 
 use super::state_comparison::{StateAnswer, StateQuestion};
 
@@ -19,9 +23,12 @@ use super::state_comparison::{StateAnswer, StateQuestion};
 pub(super) const PATH: &str = "/sternpost/member/1";
 /// A web page cannot send this type to another origin.
 pub(super) const MEDIA_TYPE: &str = "application/x-sternpost-packets";
+pub(super) const UNSTARTED_HEADER: &str = "sternpost-to-unstarted";
 /// The limits of a packet: from a stranger, and from a member.
 pub(super) const SMALL_BYTES: usize = 64 << 10;
 pub(super) const LARGE_BYTES: usize = storage::log::frame::LARGE_FRAME_LEN_MAX;
+/// A request that brings no greeting is ended after this time.
+const GREETING_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The sender of a request. The ids are 0 while a new member does not know them.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -35,6 +42,9 @@ pub(super) struct PeerGreeting {
     pub(super) edition: u64,
     pub(super) peer_urls: Vec<String>,
     pub(super) wall_ms: u64,
+    /// The receiver was added and has never started. It travels as `UNSTARTED_HEADER`, as the packet cannot grow.
+    #[serde(skip)]
+    pub(super) is_to_unstarted: bool,
 }
 
 #[derive(Clone, Serialize, Deserialize)]
@@ -61,10 +71,12 @@ pub(super) enum PeerQuestion {
     Compare(StateQuestion),
     /// A renewal that the receiver judges itself.
     RenewFor(Caller, LeaseId),
-    /// A simple token that the sender has issued.
-    NewToken(String, Caller),
+    /// Simple tokens that the sender has issued or seen in use.
+    Tokens(Vec<(String, Caller)>),
     /// The size of the state, before it is fetched.
     StateBytes,
+    /// The last position that the receiver has applied.
+    Applied,
 }
 
 /// One of the two connections that carry raft's messages to a member.
@@ -99,6 +111,8 @@ pub(super) enum PeerAnswer {
     Messages(Vec<PeerMessage>),
     Compared(StateAnswer),
     StateBytes(u64),
+    Applied(Position),
+    TokensKept,
 }
 
 /// The answer to a probe.
@@ -139,6 +153,29 @@ impl fmt::Display for PeerRefusal {
 pub(crate) struct KeysHash {
     pub(crate) compacted: i64,
     pub(crate) hash: u32,
+}
+
+/// A request of another member.
+pub(super) struct PeerRequest {
+    pub(super) greeting: PeerGreeting,
+    pub(super) question: PeerQuestion,
+    /// The packets behind the question.
+    pub(super) rest: PacketStream,
+}
+
+impl PeerRequest {
+    /// Reads greeting and question. The error is the status of the refusal.
+    pub(super) async fn read(request: Request<Body>) -> Result<PeerRequest, StatusCode> {
+        if request.headers().get(CONTENT_TYPE).is_none_or(|kind| kind != MEDIA_TYPE) {
+            return Err(StatusCode::UNSUPPORTED_MEDIA_TYPE);
+        }
+        let is_to_unstarted = request.headers().contains_key(UNSTARTED_HEADER);
+        let mut rest = PacketStream::new(request.into_body());
+        let Ok(Ok((greeting, question))) = timeout(GREETING_TIMEOUT, rest.next(SMALL_BYTES)).await else {
+            return Err(StatusCode::BAD_REQUEST);
+        };
+        Ok(PeerRequest { greeting: PeerGreeting { is_to_unstarted, ..greeting }, question, rest })
+    }
 }
 
 /// The packets of a body.

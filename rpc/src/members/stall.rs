@@ -5,15 +5,20 @@
 use std::fmt;
 use std::sync::Arc;
 
+use futures_util::future::join_all;
 use storage::AlarmKind;
+use storage::log::{Colleagues, Standing};
 use tokio::time::{sleep, timeout};
 use tracing::{error, info, warn};
 
 use super::membership::Membership;
+use super::protocol::{PeerAnswer, PeerQuestion};
 
-/// A member with a leader is stalled if it cannot catch up within so many election timeouts. A large deletion or a slow
-/// flush delays a sound member too, so one timeout is too short where the cause is unknown.
-const CATCH_UP_ELECTIONS: u32 = 5;
+/// A member with a leader is stalled if it cannot catch up within so many election timeouts. A slow flush delays a
+/// sound member too, so one timeout is too short where the cause is unknown.
+const CATCH_UP_ELECTIONS: u32 = 3;
+/// It gets so many more once the others are known to be ahead.
+const GRACE_ELECTIONS: u32 = 2;
 
 /// A member says this before its volume is full. It stays ready, because deletions must still reach it.
 pub(super) const VOLUME_SHORT: &str =
@@ -43,6 +48,13 @@ impl Membership {
         *self.stall.borrow()
     }
 
+    /// Term and leader, for clients and metrics. A stalled leader may not have noticed that it was replaced.
+    pub(super) fn shown_standing(&self) -> Standing {
+        let standing = self.standing();
+        let is_doubtful = standing.leader == Some(self.id()) && self.stall().is_some();
+        if is_doubtful { Standing { leader: None, ..standing } } else { standing }
+    }
+
     /// Resolves when this member is out of service.
     pub(super) async fn stalled(&self) -> Stall {
         let found = self.stall.subscribe().wait_for(Option::is_some).await.ok().and_then(|stall| *stall);
@@ -63,6 +75,8 @@ impl Membership {
             if self.stall() != stall {
                 self.stall.send_replace(stall);
                 self.peers.metrics.peers.set_stalled(stall.is_some());
+                let leader = self.shown_standing().leader;
+                self.peers.metrics.peers.stand(leader.is_some(), leader == Some(self.id()), self.is_learner(), false);
                 match stall {
                     Some(stall) => error!("{stall}; its watches end, and it is not ready"),
                     None => info!("this member serves again"),
@@ -101,7 +115,24 @@ impl Membership {
                 return self.stall().filter(|stall| *stall == Stall::NoProgress && self.standing().leader.is_some());
             }
         }
-        Some(Stall::NoProgress)
+        if !self.is_left_behind().await {
+            return None;
+        }
+        // The others may have finished the same long frame a moment ago.
+        let has_caught_up = timeout(GRACE_ELECTIONS * self.peers.settings.election, caught_up).await.is_ok();
+        (!has_caught_up).then_some(Stall::NoProgress)
+    }
+
+    /// False if raft works here, and the others are no further than this member: a large deletion delays them all.
+    async fn is_left_behind(&self) -> bool {
+        let election = self.peers.settings.election;
+        if timeout(election, self.handle.read_index()).await.is_err() {
+            return true;
+        }
+        let ask = |id| timeout(election, self.peers.ask(id, &PeerQuestion::Applied));
+        let answers = join_all(self.others().into_iter().map(ask)).await;
+        let own = self.keyspace.status().applied;
+        answers.into_iter().any(|answer| matches!(answer, Ok(PeerAnswer::Applied(position)) if position > own))
     }
 
     /// A member clears its own NOSPACE when it has room again. One that was removed never will.

@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use cluster::{ClusterHandle, NodeSettings, SharedLog, TICKS_PER_HEARTBEAT};
-use storage::{Environment, LogId, MemberDirectory};
+use storage::{Environment, Error, LogId, MemberDirectory};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tracing::{info, warn};
 
-use super::bootstrap::{Bootstrap, Inquiry, OpenRecords, check_alone, check_majority_is_lost};
+use super::bootstrap::{Bootstrap, Inquiry, OpenRecords, check_alone, check_majority_is_lost, is_force_spent};
 use super::cluster_clock::ClusterClock;
 use super::displacement::Tenant;
 use super::membership::Membership;
@@ -16,6 +16,7 @@ use super::notes;
 use super::opening::Opening;
 use super::peer_server;
 use super::peers::Peers;
+use super::pulse::Pulse;
 use super::settings::MemberSettings;
 use super::start_error::StartError;
 use super::start_progress::StartStage;
@@ -48,6 +49,9 @@ pub(super) fn start(opening: Opening, mut settings: MemberSettings) -> Result<Ar
     let bootstrap = Bootstrap { records, dir, settings: &settings, progress: &progress, metrics: &metrics };
     let OpenRecords { directory, store, own } = bootstrap.prepare()?;
     progress.enter(StartStage::Replaying);
+    if store.table().voters().any(|voter| voter != own.from) {
+        clock.await_second_clock();
+    }
     let listeners = bind(&settings)?;
     let ticks = settings.election.as_micros() / (settings.heartbeat / TICKS_PER_HEARTBEAT).as_micros();
     let node = NodeSettings { id: own.from, election_ticks: usize::try_from(ticks).unwrap_or(usize::MAX), tail_bytes };
@@ -55,12 +59,20 @@ pub(super) fn start(opening: Opening, mut settings: MemberSettings) -> Result<Ar
     let peers = Arc::new(Peers::new(settings, own, store.clone(), metrics, clock));
     let handle = ClusterHandle::start(node, store.clone(), Arc::clone(&peers).sender())?;
     peers.handle.get_or_init(|| handle.clone());
-    let keyspace = directory.open(Box::new(SharedLog { id, store, member: Some(handle.clone()) }))?;
+    let has_others = store.table().members.len() > 1;
+    let opened = directory.open(Box::new(SharedLog { id, store, member: Some(handle.clone()) }));
+    let keyspace = opened.map_err(|error| match error {
+        Error::LogMismatch { .. } if has_others => StartError::refused(format!(
+            "{error}; base.redb is not this member's: move it away, and the next start copies another member's"
+        )),
+        other => other.into(),
+    })?;
     progress.enter(StartStage::AwaitingMajority);
     let tokens = inheritance.map_or_else(|| Arc::new(Tokens::new(tokens, node.id)), |inherited| inherited.tokens);
     let limits = peers.settings.limits.clone();
     let stall = watch::Sender::default();
-    let member = Arc::new(Membership { keyspace, view: handle.view(), handle, tokens, peers, stall, hash });
+    let member =
+        Arc::new(Membership { keyspace, view: handle.view(), handle, tokens, peers, stall, pulse: Pulse::new(), hash });
     let name = member.peers.settings.name.as_str();
     for listener in &listeners {
         info!(address = %listener.endpoint(), member = format_args!("{:x}", node.id.0), name, "waiting for a majority of members");
@@ -71,9 +83,12 @@ pub(super) fn start(opening: Opening, mut settings: MemberSettings) -> Result<Ar
     );
     tokio::spawn(Arc::clone(&member).tick());
     tokio::spawn(Arc::clone(&member).report());
+    let beating = Arc::clone(&member);
+    tokio::spawn(async move { beating.pulse.keep_beating().await });
     tokio::spawn(Arc::clone(&member.peers).probe_all());
     tokio::spawn(Arc::clone(&member).watch_for_stalls());
     tokio::spawn(Arc::clone(&member).compare_states());
+    tokio::spawn(Arc::clone(&member).share_used_tokens());
     if member.peers.settings.sizes_log_by_volume {
         tokio::spawn(Arc::clone(&member).size_absence_log(Arc::clone(&environment.fs), dir.to_owned()));
     }
@@ -110,8 +125,10 @@ fn load_tls(settings: &MemberSettings) -> Result<Option<Arc<Tls>>, String> {
 pub(super) fn leave_cluster(opening: &Opening, settings: Option<&MemberSettings>) -> Result<(), StartError> {
     let directory = MemberDirectory::lock(&opening.dir, opening.options.clone(), &opening.environment)?;
     let OpenRecords { directory, store, own } = OpenRecords::open(directory)?;
-    if let Some(settings) = settings.filter(|settings| settings.force_new_cluster) {
-        check_majority_is_lost(&Inquiry { settings, own: &own }, &store.table())?;
+    if let Some(settings) = settings.filter(|settings| settings.force_new_cluster)
+        && !is_force_spent(&opening.dir)?
+    {
+        check_majority_is_lost(&Inquiry { settings, own: &own }, &store.table(), &opening.dir)?;
         store.reclaim()?;
     } else if !store.table().members.keys().eq([&own.from]) {
         return Err(StartError::refused("--replicated=false: the cluster has other members; remove them first"));

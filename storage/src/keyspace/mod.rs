@@ -275,8 +275,8 @@ impl Keyspace {
         self.inner.shared.base().free_bytes()
     }
 
-    /// The wall clock, in milliseconds since 1970.
-    pub(crate) fn wall_ms(&self) -> u64 {
+    /// The time of day by which the history is dated, in milliseconds since 1970.
+    pub fn wall_ms(&self) -> u64 {
         self.inner.shared.clock.wall_ms()
     }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use etcd_client::{Client, ConnectOptions, PutOptions};
 use kit::support::page::{Metrics, ask, ask_with};
-use kit::support::server::Server;
+use kit::support::server::{Server, free_port};
 use kit::{size, skip};
 
 use super::fleet::{Fleet, check_refusal, eventually};
@@ -44,7 +44,8 @@ async fn a_member_with_another_database_file_fetches_a_copy_before_it_serves() {
     for nth in [odd, other, leader] {
         fleet.stop(nth).await;
     }
-    let mut fork = Server::prepare(&["--force-new-cluster", "--replicated=false"]);
+    let peer_url = format!("--listen-peer-urls=http://127.0.0.1:{}", free_port());
+    let mut fork = Server::prepare(&["--force-new-cluster", &peer_url]);
     assert!(Command::new("cp").arg("-a").arg(fleet.servers[odd].data()).arg(fork.data()).status().unwrap().success());
     fork.start_again().await;
     Client::connect([fork.url()], None).await.unwrap().put("a", "wrong", None).await.unwrap();

@@ -81,6 +81,40 @@ async fn the_first_member_does_not_serve_an_empty_volume() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_new_node_whose_url_another_cluster_adds_by_mistake_serves_on() {
+    let mut fleet = seed().await;
+    let mistyped = fleet.prepare("http", QUICK).await;
+    fleet.start(&[1]).await;
+    fleet.put(1, "own", "1").await;
+    let learner = Some(etcd_client::MemberAddOptions::new().with_is_learner());
+    fleet.client(0).await.member_add([mistyped], learner).await.unwrap();
+    fleet.servers[1].await_line("serves on").await;
+    assert_eq!(fleet.get(1, "own").await.unwrap(), "1");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_old_copy_of_a_former_member_gives_way_to_the_cluster_that_grew_from_it() {
+    let mut fleet = seed().await;
+    for flag in ["--replicated", "--replicated=false"] {
+        fleet.stop(0).await;
+        let mut converting = Server::prepare(&[flag]).on(fleet.servers[0].data());
+        converting.start_again().await;
+        converting.terminate();
+        assert!(converting.wait().await.success());
+        fleet.start(&[0]).await;
+    }
+    fleet.stop(0).await;
+    let (data, copy) = (fleet.servers[0].data(), fleet.servers[0].scratch().join("copy"));
+    assert!(std::process::Command::new("cp").arg("-a").arg(&data).arg(&copy).status().unwrap().success());
+    fleet.start(&[0]).await;
+    fleet.grow(0).await;
+    fleet.servers[0].kill();
+    std::fs::remove_dir_all(&data).unwrap();
+    std::fs::rename(copy, data).unwrap();
+    fleet.check_no_start(0, "expects its member").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_new_cluster_of_one_that_is_called_late_stops_for_good() {
     let mut fleet = seed().await;
     fleet.grow(0).await;
@@ -175,8 +209,19 @@ async fn force_is_refused_beside_a_majority_and_without_a_state() {
     fleet.stop(0).await;
     fleet.servers[0].give(&["--force-new-cluster"]);
     fleet.check_no_start(0, "refused while a majority answers").await;
+    // A supervisor's next try must not force, even while the others are away.
+    fleet.stop(1).await;
+    fleet.stop(2).await;
+    fleet.servers[0].spawn();
+    fleet.servers[0].await_line("has no effect").await;
+    fleet.start(&[1, 2]).await;
+    fleet.put(0, "a", "1").await;
+    fleet.stop(0).await;
+    let note = fleet.servers[0].data().join("forced");
+    std::fs::remove_file(&note).unwrap();
     fleet.servers[0].give(&["--replicated=false"]);
     fleet.check_no_start(0, "refused while a majority answers").await;
+    std::fs::remove_file(&note).unwrap();
     std::fs::remove_file(fleet.servers[0].data().join("base.redb")).unwrap();
     fleet.servers[0].give(&["--replicated"]);
     fleet.check_no_start(0, "base.redb is missing").await;
@@ -208,7 +253,7 @@ async fn a_removed_member_stays_out_after_the_way_to_a_single_node_and_back() {
     fleet.stop(0).await;
     fleet.servers[0].give(&["--force-new-cluster=false", "--replicated"]);
     fleet.start(&[0]).await;
-    fleet.check_no_start(1, "was removed from the cluster").await;
+    fleet.check_no_start(1, "permanently removed from the cluster").await;
     assert_eq!(fleet.get(0, "a").await.unwrap(), "1");
 }
 

@@ -18,6 +18,11 @@ use crate::members::start_progress::StartStage;
 
 /// Refuses to convert a single node with the flags of several members.
 pub(in crate::members) fn check_alone(settings: &MemberSettings) -> Result<(), StartError> {
+    if settings.initial_cluster.len() > 1 && settings.joins {
+        return Err(StartError::refused(
+            "it is the directory of a single node, and only an empty directory can join a cluster: move it away",
+        ));
+    }
     if settings.initial_cluster.len() > 1 {
         return Err(StartError::refused(
             "it is the directory of a single node: start it alone with --replicated, \

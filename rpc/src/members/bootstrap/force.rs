@@ -1,6 +1,7 @@
 //! `--force-new-cluster`: it removes the other members once, and only if their majority is lost.
 
 use std::collections::BTreeSet;
+use std::path::Path;
 
 use cluster::MemberTable;
 use tracing::warn;
@@ -10,13 +11,29 @@ use super::inquiry::Inquiry;
 use crate::members::notes::DirectoryNote;
 use crate::members::start_error::StartError;
 
-const SPENT: &str = "--force-new-cluster has been used, and has no effect while this file exists.\n\
+const SPENT: &str = "--force-new-cluster has been used or refused, and has no effect while this file exists.\n\
                      A start without the flag deletes the file.\n";
 
+/// True if the flag was given at an earlier start too, and so has no effect.
+pub(in crate::members) fn is_force_spent(dir: &Path) -> Result<bool, StartError> {
+    let is_spent = DirectoryNote::Forced.read(dir)?.is_some();
+    if is_spent {
+        warn!(
+            "--force-new-cluster is left from an earlier start and has no effect: drop the flag; \
+             to use it again, delete {}",
+            DirectoryNote::Forced.path(dir).display()
+        );
+    }
+    Ok(is_spent)
+}
+
 /// Refuses if other members answer that are a majority together with this one.
+///
+/// The refusal spends the flag. Else a supervisor would repeat the start until the others are away for a moment.
 pub(in crate::members) fn check_majority_is_lost(
     inquiry: &Inquiry<'_>,
     own_table: &MemberTable,
+    dir: &Path,
 ) -> Result<(), StartError> {
     let mut answering = BTreeSet::new();
     let mut table = own_table.clone();
@@ -33,29 +50,23 @@ pub(in crate::members) fn check_majority_is_lost(
         return Ok(());
     }
     let labels: Vec<_> = answering.iter().map(|id| inquiry.settings.label(&table, *id)).collect();
+    DirectoryNote::Forced.write(dir, SPENT)?;
     Err(StartError::Refused(format!(
-        "--force-new-cluster is refused while a majority answers: this member and {}; start without the flag",
-        labels.join(", ")
+        "--force-new-cluster is refused while a majority answers: this member and {}; start without the flag. \
+         Later starts ignore the flag until {} is deleted",
+        labels.join(", "),
+        DirectoryNote::Forced.path(dir).display()
     )))
 }
 
 impl Bootstrap<'_> {
     /// True if this start is to remove the other members. Errors: `Refused` if it is asked to and must not.
     pub(super) fn must_force(&self) -> Result<bool, StartError> {
-        if !self.settings.force_new_cluster {
-            return Ok(false);
-        }
-        if DirectoryNote::Forced.read(self.dir)?.is_some() {
-            let note = DirectoryNote::Forced.path(self.dir);
-            warn!(
-                "--force-new-cluster is left from an earlier start and has no effect: drop the flag; \
-                 to use it again, delete {}",
-                note.display()
-            );
+        if !self.settings.force_new_cluster || is_force_spent(self.dir)? {
             return Ok(false);
         }
         if self.records.store.awaits_state() {
-            check_majority_is_lost(&self.inquiry(), &self.records.store.table())?;
+            check_majority_is_lost(&self.inquiry(), &self.records.store.table(), self.dir)?;
             warn!("--force-new-cluster: this member takes back the data that it had given up as wrong");
             self.records.store.reclaim()?;
         }
@@ -65,7 +76,7 @@ impl Bootstrap<'_> {
                  use another survivor, or start without the flag to fetch the state",
             ));
         }
-        check_majority_is_lost(&self.inquiry(), &self.records.store.table())?;
+        check_majority_is_lost(&self.inquiry(), &self.records.store.table(), self.dir)?;
         Ok(true)
     }
 

@@ -95,8 +95,14 @@ impl Peers {
         };
         self.metrics.peers.failed(to);
         self.try_next_url(to, turn);
-        let before = std::mem::replace(&mut self.known().entry(to).or_default().failure, why.clone());
-        if before != why {
+        let is_news = {
+            let mut known = self.known();
+            let before = &mut known.entry(to).or_default().failure;
+            // A refused certificate shows with its reason or without, by chance.
+            let says_less = why == dial::CLOSED_UNANSWERED && before.contains("certificate");
+            !says_less && std::mem::replace(before, why.clone()) != why
+        };
+        if is_news {
             warn!(member = %self.label(to), why, "a member cannot be reached");
         }
         tokio::time::sleep(self.settings.heartbeat / 2).await;

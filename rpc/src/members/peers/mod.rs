@@ -130,9 +130,13 @@ impl Peers {
         let urls = newer.map_or_else(|| listed(to), |told| told.peer_urls.clone());
         let url =
             urls.get(known.get(&to).map_or(0, |known| known.url_turn) % urls.len().max(1)).ok_or("it has no URL")?;
-        Ok((
-            url.clone(),
-            PeerGreeting { to, edition: table.edition, peer_urls: listed(self.own.from), ..self.own.clone() },
-        ))
+        let greeting = PeerGreeting {
+            to,
+            edition: table.edition,
+            peer_urls: listed(self.own.from),
+            is_to_unstarted: table.published(to).is_none(),
+            ..self.own.clone()
+        };
+        Ok((url.clone(), greeting))
     }
 }

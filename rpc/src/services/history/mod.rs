@@ -9,7 +9,7 @@ use std::sync::Arc;
 use futures_util::StreamExt;
 use futures_util::stream::{self, BoxStream};
 use storage::access::{Access, Caller};
-use storage::{Clock, Error, HistoryView, Key, KeyRange, RangeEnd, ReadPermit, Revision, SystemClock};
+use storage::{Error, HistoryView, Key, KeyRange, RangeEnd, ReadPermit, Revision};
 use tonic::{Request, Response, Status};
 use tracing::info;
 
@@ -41,7 +41,8 @@ impl History for HistoryService {
             None => self.0.barrier().await.map(|()| None)?,
             keys => Some(self.admit(&caller, keys.clone()).await?.range),
         };
-        self.read(move |view, _| resolve(view, &request, range.as_ref())).await.map(Response::new)
+        let now_ms = self.0.keyspace.wall_ms();
+        self.read(move |view, _| resolve(view, &request, range.as_ref(), now_ms)).await.map(Response::new)
     }
 
     async fn versions(&self, request: Request<pb::VersionsRequest>) -> Answered<ChangeStream> {
@@ -144,9 +145,10 @@ fn resolve(
     view: &HistoryView,
     request: &pb::ResolveRequest,
     range: Option<&KeyRange>,
+    now_ms: u64,
 ) -> Result<pb::ResolveResponse, Error> {
     let floor = moment(view, view.floor())?;
-    let now = pb::Moment { revision: view.current().0, time_ms: SystemClock::new().wall_ms() };
+    let now = pb::Moment { revision: view.current().0, time_ms: now_ms };
     let at =
         |time_ms| view.revision_at(time_ms).map(|found| pb::Moment { revision: found.unwrap_or_default().0, time_ms });
     let asked = match request.when {
