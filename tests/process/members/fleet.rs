@@ -117,6 +117,8 @@ impl Fleet {
         let learner = Some(MemberAddOptions::new().with_is_learner());
         let id =
             eventually(async || client.member_add([url.as_str()], learner.clone()).await).await.member().unwrap().id();
+        // A single node that becomes a member ends its connections.
+        let mut client = self.client(through).await;
         check_refusal(client.member_promote(id).await, "in sync with leader");
         self.start(&[nth]).await;
         assert!(self.client(nth).await.status().await.unwrap().is_learner());
