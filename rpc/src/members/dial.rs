@@ -89,7 +89,10 @@ pub(super) async fn call(
 fn explained(cause: String) -> String {
     if cause.contains("fatal alert") {
         format!("it refuses this member's certificate ({cause}); check --peer-cert-file, and see its log")
-    } else if ["connection closed", "broken pipe"].iter().any(|text| cause.to_lowercase().contains(text)) {
+    } else if ["connection closed", "broken pipe", "invalid size"]
+        .iter()
+        .any(|text| cause.to_lowercase().contains(text))
+    {
         CLOSED_UNANSWERED.to_owned()
     } else {
         cause
