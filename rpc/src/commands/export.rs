@@ -7,7 +7,7 @@ use clap::{Arg, ArgMatches, Command, value_parser};
 use cluster::StoppedLog;
 use storage::{Error, SnapshotStream, StoppedMember};
 
-use crate::commands::{snapshot, snapshot_file};
+use crate::commands::{snapshot, snapshot_file, verify};
 
 pub(super) fn arguments() -> Command {
     let path = |name: &'static str| Arg::new(name).required(true).value_parser(value_parser!(PathBuf));
@@ -31,10 +31,11 @@ pub(super) fn arguments() -> Command {
 pub(super) fn run(matches: &ArgMatches) -> Result<String, String> {
     let (_, matches) = matches.subcommand().expect("clap requires one");
     let path = |name: &str| matches.get_one::<PathBuf>(name).expect("clap requires it");
+    let dir = path("data-dir");
     let begun = Instant::now();
-    let (mut stream, member_log) = begin(path("data-dir")).map_err(|error| error.to_string())?;
+    let (mut stream, member_log) = begin(dir).map_err(|error| verify::with_next_step(&error, dir))?;
     let info = snapshot_file::write(path("FILE"), move |append| {
-        while let Some(piece) = stream.next_piece().map_err(|error| error.to_string())? {
+        while let Some(piece) = stream.next_piece().map_err(|error| verify::with_next_step(&error, dir))? {
             append(&piece)?;
         }
         Ok(())

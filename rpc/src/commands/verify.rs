@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use clap::{Arg, ArgMatches, Command, value_parser};
-use storage::Options;
 use storage::fs::{FileSystem, RealFs};
+use storage::{Error, Options};
 
 /// The most losses that are listed individually.
 const NAMED_MAX: usize = 10_000;
@@ -39,7 +39,8 @@ pub(super) fn run(matches: &ArgMatches) -> Result<String, String> {
 fn verify(dir: &Path) -> Result<String, String> {
     let begun = Instant::now();
     let fs: Arc<dyn FileSystem> = Arc::new(RealFs);
-    let report = storage::verify(dir, &fs, Options::standard().cache_bytes).map_err(|error| error.to_string())?;
+    let report =
+        storage::verify(dir, &fs, Options::standard().cache_bytes).map_err(|error| with_next_step(&error, dir))?;
     let line = format!(
         "base_revision={} base_compacted={} versions={} rows={} frames={} frames_ahead={} torn_bytes={} seconds={:.1}",
         report.revision,
@@ -55,7 +56,19 @@ fn verify(dir: &Path) -> Result<String, String> {
         return Ok(format!("sound {line}"));
     }
     let damage: Vec<String> = report.damage.iter().map(ToString::to_string).collect();
-    Err(format!("{} ({line})", damage.join("; ")))
+    Err(format!("{}; {} ({line})", damage.join("; "), next_step(dir)))
+}
+
+/// The text of an error, and for damage also what to do about it.
+pub(super) fn with_next_step(error: &Error, dir: &Path) -> String {
+    match error {
+        Error::Corrupt { .. } | Error::LogMismatch { .. } => format!("{error}; {}", next_step(dir)),
+        _ => error.to_string(),
+    }
+}
+
+fn next_step(dir: &Path) -> String {
+    format!("restore a snapshot, or save the intact data with `sternpost verify --salvage NEW {}`", dir.display())
 }
 
 fn salvage(dir: &Path, out: &Path) -> Result<String, String> {

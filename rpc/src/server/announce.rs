@@ -44,8 +44,8 @@ pub(super) async fn older_formats(settings: &Settings, announced: &Once) {
             part,
             from = found,
             to = raised,
-            "this start raises a format: the earlier release will refuse the directory; \
-             to go back, run `sternpost export etcd` with this release and `sternpost import etcd` with that one"
+            "this start raises a format: a release that does not know the new format will refuse the directory; \
+             to go back to such a release, follow \"Back\" in docs/upgrade.md"
         );
     }
 }

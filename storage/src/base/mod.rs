@@ -350,7 +350,7 @@ impl Snapshot {
         database: &Arc<D>,
         files: &Arc<ValueFiles>,
     ) -> Result<Snapshot, Error> {
-        let txn = database.begin_read().in_table("begin")?;
+        let txn = database.begin_read().in_table("the last commit")?;
         let table = txn.open_table(schema::tables::META).in_table("meta")?;
         let meta = Meta::read(&table)?;
         let kept = KeptHistory::read(&table, &meta)?;
@@ -363,7 +363,7 @@ impl Snapshot {
         database: &Arc<D>,
         files: &Arc<ValueFiles>,
     ) -> Result<Snapshot, Error> {
-        let txn = database.begin_read().in_table("begin")?;
+        let txn = database.begin_read().in_table("the last commit")?;
         Snapshot::with(database, files, txn, Meta::NEW)
     }
 

@@ -10,7 +10,7 @@ use redb::{BackendError, ConcurrencyMode, Database, ReadOnlyDatabase, ReadableDa
 
 use crate::api::error::Error;
 use crate::base::file::backend::Backend;
-use crate::base::file::errors::InTable;
+use crate::base::file::errors::{InTable, file_fault};
 use crate::base::schema::features::StoredFormat;
 use crate::base::schema::meta::Meta;
 use crate::base::schema::tables;
@@ -64,7 +64,7 @@ pub(crate) fn check_pages(fs: &Arc<dyn FileSystem>, path: &Path, cache_bytes: us
     let backend = Backend::new(Arc::new(overlay)).map_err(|error| Error::io(&doing, &error))?;
     let mut builder = Database::builder();
     builder.set_cache_size(cache_bytes).set_check_integrity_on_open(true);
-    let database = Arc::new(builder.create_with_backend(backend).in_table(&doing)?);
+    let database = Arc::new(builder.create_with_backend(backend).map_err(|error| file_fault(&doing, path, error))?);
     // Never dropped: redb would make a last commit.
     std::mem::forget(Arc::clone(&database));
     let found = Snapshot::new(&database, &ValueFiles::beside(fs, path))?.meta;
@@ -105,7 +105,7 @@ fn check_before_writing(file: Arc<dyn File>, path: &Path) -> Result<(), Error> {
     let Ok(database) = Database::builder().set_cache_size(1 << 20).open_read_only_with_backend(backend) else {
         return Ok(());
     };
-    let txn = database.begin_read().in_table("begin")?;
+    let txn = database.begin_read().in_table("the last commit")?;
     let table = txn.open_table(tables::META).in_table("meta")?;
     super::KeptHistory::read(&table, &Meta::read(&table)?).map(drop)
 }
@@ -113,8 +113,10 @@ fn check_before_writing(file: Arc<dyn File>, path: &Path) -> Result<(), Error> {
 fn hand_over(file: Arc<dyn File>, path: &Path, cache_bytes: usize) -> Result<(Database, Backend), Error> {
     let doing = format!("opening {}", path.display());
     let backend = Backend::new(file).map_err(|error| Error::io(&doing, &error))?;
-    let database =
-        Database::builder().set_cache_size(cache_bytes).create_with_backend(backend.clone()).in_table(&doing)?;
+    let database = Database::builder()
+        .set_cache_size(cache_bytes)
+        .create_with_backend(backend.clone())
+        .map_err(|error| file_fault(&doing, path, error))?;
     Ok((database, backend))
 }
 
@@ -183,7 +185,7 @@ pub(super) fn file_of_redb(fs: &Arc<dyn FileSystem>, path: &Path, mode: OpenMode
     let reading = |error| Error::io(format!("reading {place}"), &error);
     let len = file.len().map_err(reading)?;
     if len < PAGE_BYTES as u64 {
-        return Err(Error::corrupt(&place, format!("the file has {len} bytes")));
+        return Err(Error::corrupt(&place, format!("the file is cut short: it has {len} bytes")));
     }
     let mut magic = [0; MAGIC.len()];
     file.read_at(0, &mut magic).map_err(reading)?;
@@ -214,7 +216,9 @@ pub(super) fn database_beside(
     let backend = Backend::new(file).map_err(|error| Error::io(&doing, &error))?;
     let mut builder = Database::builder();
     builder.set_cache_size(cache_bytes).set_concurrency_mode(ConcurrencyMode::SingleWriter);
-    let database = builder.open_read_only_with_backend(Beside(backend.clone())).in_table(&doing)?;
+    let database = builder
+        .open_read_only_with_backend(Beside(backend.clone()))
+        .map_err(|error| file_fault(&doing, path, error))?;
     Ok((Arc::new(database), backend))
 }
 

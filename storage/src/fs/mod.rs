@@ -67,7 +67,7 @@ pub trait HeldLock: Send + Sync + Debug {
 pub trait FileSystem: Send + Sync + Debug + 'static {
     /// Creates a directory and the parents that are missing, mode 0700; durable on return.
     fn create_dir(&self, path: &Path) -> io::Result<()>;
-    /// The names in a directory, sorted.
+    /// The names in a directory, sorted. Bytes that are not UTF-8 appear as U+FFFD.
     fn list(&self, path: &Path) -> io::Result<Vec<String>>;
     /// The file or directory at `path`; `None` if there is none.
     fn metadata(&self, path: &Path) -> io::Result<Option<Metadata>>;

@@ -81,8 +81,8 @@ impl FileSystem for RealFs {
     fn list(&self, path: &Path) -> io::Result<Vec<String>> {
         let mut names = Vec::new();
         for entry in std::fs::read_dir(path)? {
-            let name = entry?.file_name().into_string();
-            names.push(name.map_err(|name| io::Error::new(ErrorKind::InvalidData, format!("file name {name:?}")))?);
+            // A name that is not UTF-8 belongs to none of our files, so it is never opened.
+            names.push(entry?.file_name().to_string_lossy().into_owned());
         }
         names.sort_unstable();
         Ok(names)

@@ -155,17 +155,37 @@ impl Directory {
     /// Locks a complete directory for reading, and changes nothing. If the lock file is missing, no process has the
     /// directory open. Errors: `Io`, also if it is locked or incomplete; `Corrupt`.
     pub(crate) fn open_read_only(fs: &Arc<dyn FileSystem>, path: &Path) -> Result<Directory, Error> {
-        let complete = || match read_identity(fs, path, &names(fs, path)?)? {
-            Some((identity, COMPLETE)) => Ok(identity),
-            Some(_) => Err(refuse(path, "it was never completed")),
-            None => Err(refuse(path, "it is not a data directory")),
+        Directory::open_read_only_as(fs, path, || complete_identity(fs, path))
+    }
+
+    /// The same for a salvage. If the identity of a single node is lost, the log tells its own id, and the loss is
+    /// returned too. The ids of cluster and member are then 0.
+    pub(crate) fn open_for_salvage(fs: &Arc<dyn FileSystem>, path: &Path) -> Result<(Directory, Option<Error>), Error> {
+        let loss = match Directory::open_read_only(fs, path) {
+            Err(loss @ Error::Corrupt { .. }) => loss,
+            opened => return Ok((opened?, None)),
         };
-        complete()?;
+        let is_member = file_in(fs, &path.join(RECORDS), LocalLog::owns_file).is_some();
+        let Some(log) = LocalLog::stored_id(fs.as_ref(), &path.join(LOG)).filter(|_| !is_member) else {
+            let advice = if is_member { "replace this member, or restore a snapshot" } else { "restore a snapshot" };
+            return Err(refuse(path, &format!("{loss}; only a single node's log can stand in for it: {advice}")));
+        };
+        let identity = Identity { cluster: 0, member: MemberId(0), log, replicated: false };
+        Ok((Directory::open_read_only_as(fs, path, || Ok(identity))?, Some(loss)))
+    }
+
+    /// Asks for the identity before and after taking the lock.
+    fn open_read_only_as(
+        fs: &Arc<dyn FileSystem>,
+        path: &Path,
+        identity: impl Fn() -> Result<Identity, Error>,
+    ) -> Result<Directory, Error> {
+        identity()?;
         let lock = if names(fs, path)?.iter().any(|name| name == LOCK) { Some(take_lock(fs, path, "")?) } else { None };
         Ok(Directory {
             fs: fs.clone(),
             path: path.to_owned(),
-            identity: complete()?,
+            identity: identity()?,
             fresh: false,
             lock,
             repairs: Mutex::default(),
@@ -370,19 +390,58 @@ fn obstacle(fs: &Arc<dyn FileSystem>, path: &Path, names: &[String]) -> Option<S
             "it holds a file {name} that a start would overwrite; move it, or choose another directory"
         ));
     }
+    if let Some(file) = stored_data(fs, path, names) {
+        let command = format!("sternpost verify --salvage NEW {}", path.display());
+        return Some(format!(
+            "it holds {file} but no {IDENTITY} file; put {} back, save the data with `{command}`, or restore a snapshot",
+            path.join(IDENTITY).display()
+        ));
+    }
+    let name = reserved_name(fs, path, names)?;
+    Some(format!("it holds {name}, a name that the server reserves; move that file, or choose another directory"))
+}
+
+/// The database file, or else a file of a log.
+fn stored_data(fs: &Arc<dyn FileSystem>, path: &Path, names: &[String]) -> Option<String> {
+    names.iter().find(|name| *name == BASE).cloned().or_else(|| file_in_logs(fs, path, LocalLog::owns_file))
+}
+
+/// A file that holds none of our data, but that a start would overwrite, remove or stumble over.
+fn reserved_name(fs: &Arc<dyn FileSystem>, path: &Path, names: &[String]) -> Option<String> {
     let unfinished = base::unfinished(Path::new(BASE));
-    let is_ours = |name: &&String| match name.as_str() {
-        LOG | RECORDS => has_content(name),
-        BASE | BALLAST => true,
+    let is_reserved = |name: &&String| match name.as_str() {
+        LOG | RECORDS => fs.list(&path.join(name)).is_err(),
+        BALLAST => true,
         name => name.starts_with(base::SORT_FILE_PREFIX) || Path::new(name) == unfinished,
     };
-    let name = names.iter().find(is_ours)?;
-    Some(format!("it holds {name} and no {IDENTITY}; put that file back, or choose another directory"))
+    names.iter().find(is_reserved).cloned().or_else(|| file_in_logs(fs, path, LocalLog::refuses_file))
+}
+
+/// The first such file in `log/` or `raft/`, with its folder.
+fn file_in_logs(fs: &Arc<dyn FileSystem>, path: &Path, is_wanted: fn(&str) -> bool) -> Option<String> {
+    [LOG, RECORDS].into_iter().find_map(|log| Some(format!("{log}/{}", file_in(fs, &path.join(log), is_wanted)?)))
+}
+
+fn file_in(fs: &Arc<dyn FileSystem>, folder: &Path, is_wanted: fn(&str) -> bool) -> Option<String> {
+    fs.list(folder).ok()?.into_iter().find(|name| is_wanted(name))
+}
+
+/// Errors: `Corrupt` if the identity is damaged, or missing beside data; `Io`.
+fn complete_identity(fs: &Arc<dyn FileSystem>, path: &Path) -> Result<Identity, Error> {
+    let names = names(fs, path)?;
+    match read_identity(fs, path, &names)? {
+        Some((identity, COMPLETE)) => Ok(identity),
+        Some(_) => Err(refuse(path, "it was never completed")),
+        None if stored_data(fs, path, &names).is_some() => {
+            Err(Error::corrupt(path.display().to_string(), format!("its file {IDENTITY} is missing")))
+        }
+        None => Err(refuse(path, "it is not a data directory")),
+    }
 }
 
 /// True for an entry that an empty folder may have: a hidden file such as `.keep`, or the `lost+found` of a volume.
 fn is_placeholder(name: &str) -> bool {
-    name == LOST_AND_FOUND || (name.starts_with('.') && !name.ends_with(".log"))
+    name == LOST_AND_FOUND || name.starts_with('.')
 }
 
 /// True if `name`, the lock file or the new identity, holds something that no interrupted first start has written.

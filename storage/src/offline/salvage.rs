@@ -57,7 +57,7 @@ pub fn salvage(from: &Path, to: &Path, options: &Options, environment: &Environm
         let reason = format!("{} lies within {}", to.display(), from.display());
         return Err(Error::Io { doing: "salvage".to_owned(), reason });
     }
-    let source = Directory::open_read_only(&environment.fs, from)?;
+    let (source, lost_identity) = Directory::open_for_salvage(&environment.fs, from)?;
     let mut directory = Directory::open_for_import(&environment.fs, to, environment.entropy.as_ref())?;
     let work = SalvageWork { source: &source, options, environment };
     let report = work.fill(&mut directory);
@@ -66,7 +66,14 @@ pub fn salvage(from: &Path, to: &Path, options: &Options, environment: &Environm
         let _ = directory.clear();
     }
     directory.release();
-    report
+    let mut report = report?;
+    report.lost.extend(lost_identity.map(|error| Lost {
+        table: "identity",
+        keys: None,
+        revisions: None,
+        what: format!("{error}; it held ids, and no keys"),
+    }));
+    Ok(report)
 }
 
 struct SalvageWork<'a> {

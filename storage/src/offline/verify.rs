@@ -42,13 +42,14 @@ pub struct VerifyReport {
 ///
 /// Cost: three reads of the database file, one of the log, and a lookup per row. Damage is in the report. Errors if the
 /// directory cannot be checked: `Io`, also if another process holds it or a newer release wrote its database file;
-/// `Corrupt` for its identity.
+/// `Corrupt` if its identity is damaged or missing.
 pub fn verify(dir: &Path, fs: &Arc<dyn FileSystem>, cache_bytes: usize) -> Result<VerifyReport, Error> {
     let directory = Directory::open_read_only(fs, dir)?;
     // The file of a newer release is not damaged.
     Damaged::new(fs, directory.base(), cache_bytes).features()?;
     let mut report = VerifyReport::default();
     let applied = verify_base(&mut report, fs, directory.base(), cache_bytes);
+    report.damage.iter_mut().for_each(|error| name_the_file(error, &directory));
     // The records of a member have positions of their own, and no commands.
     let replicated = directory.identity.replicated;
     match look(fs, &directory, applied.filter(|_| !replicated)) {
@@ -66,6 +67,18 @@ pub fn verify(dir: &Path, fs: &Arc<dyn FileSystem>, cache_bytes: usize) -> Resul
         Err(error) => report.damage.push(error),
     }
     Ok(report)
+}
+
+/// Puts the database file before a place that is only one of its tables.
+fn name_the_file(error: &mut Error, directory: &Directory) {
+    let base = directory.base().display().to_string();
+    let log = directory.log().display().to_string();
+    if let Error::Corrupt { place, .. } = error
+        && !place.starts_with(&base)
+        && !place.starts_with(&log)
+    {
+        *place = format!("{base}, {place}");
+    }
 }
 
 /// Verifies base. Returns its applied state if `meta` is readable.

@@ -296,6 +296,7 @@ async fn the_program_tells_a_sound_directory_from_a_damaged_one() {
     assert_eq!(damaged.status.code(), Some(1));
     let said = String::from_utf8_lossy(&damaged.stderr).into_owned();
     assert!(said.contains("is damaged") && said.contains("at offset"), "{said}");
+    assert!(said.contains("restore a snapshot") && said.contains("verify --salvage"), "{said}");
     assert_eq!(std::fs::read(newest).expect("a segment"), bytes);
 
     // What is intact comes out of it, and what is not is named.

@@ -1,6 +1,7 @@
 //! Translates redb's errors: damage into `Corrupt`, everything else into `Io`, both with the table's name.
 
 use std::io::ErrorKind;
+use std::path::Path;
 
 use crate::api::error::Error;
 
@@ -22,6 +23,14 @@ pub(crate) fn fault(place: &str, error: redb::Error) -> Error {
         Error::corrupt(place, reason)
     } else {
         Error::Io { doing: format!("base, {place}"), reason }
+    }
+}
+
+/// The error of a call that concerns the whole file.
+pub(crate) fn file_fault(doing: &str, file: &Path, error: impl Into<redb::Error>) -> Error {
+    match fault(&file.display().to_string(), error.into()) {
+        Error::Io { reason, .. } => Error::Io { doing: doing.to_owned(), reason },
+        damage => damage,
     }
 }
 

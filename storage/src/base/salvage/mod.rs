@@ -47,7 +47,7 @@ use crate::recent::rows::Applied;
 /// Data that a salvage could not copy.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Lost {
-    /// The table that it was in, or `log`.
+    /// The table that it was in, `log` or `identity`.
     pub table: &'static str,
     /// The first key concerned and the last one, if keys are known.
     pub keys: Option<(Bytes, Bytes)>,

@@ -144,8 +144,8 @@ pub(crate) fn durably<T>(
     database: &Database,
     work: impl FnOnce(&WriteTransaction) -> Result<T, Error>,
 ) -> Result<T, Error> {
-    let mut txn = database.begin_write().in_table("begin")?;
-    txn.set_durability(Durability::Immediate).map_err(redb::Error::from).in_table("begin")?;
+    let mut txn = database.begin_write().in_table("the last commit")?;
+    txn.set_durability(Durability::Immediate).map_err(redb::Error::from).in_table("the last commit")?;
     txn.set_quick_repair(true);
     let done = work(&txn)?;
     failpoint!(Commit, Err);

@@ -1,10 +1,10 @@
 //! The maintenance thread flushes frozen parts to base. Between flushes it sweeps, carries, rewrites and scrubs.
 
 mod floor;
-pub(crate) mod pace;
 pub(crate) mod requests;
 pub(crate) mod rewrite;
 pub(crate) mod scrub;
+pub(crate) mod test_pace;
 mod value_files;
 
 use std::ops::RangeInclusive;

@@ -1,4 +1,4 @@
-//! Rewrites base: copies its live data to a new, smaller file while reads and writes continue.
+//! Starts, steps and ends a rewrite (`defrag`) of base on the maintenance thread; `base/copy/rewrite.rs` copies.
 //!
 //! The maintenance thread copies in steps between flushes, so nothing else changes base meanwhile. A waiting part is
 //! flushed first. Before the next flush, the copy advances by two rows per flushed change. So the copy finishes under

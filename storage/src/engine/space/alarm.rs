@@ -1,4 +1,4 @@
-//! Stops puts when no useful room is left, and lets them go on when there is some again.
+//! Raises the alarm NOSPACE when no useful room is left, and clears it when there is some again.
 //!
 //! | shortage | single node | member of a shared log |
 //! |---|---|---|

@@ -1,4 +1,4 @@
-//! The disk space that the store uses, and the one decision whether more data may be put.
+//! The disk space that the store uses, and the one decision whether quota and disk allow more data.
 
 use crate::api::reply::DataLimit;
 use crate::base::Base;

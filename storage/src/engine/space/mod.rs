@@ -1,4 +1,4 @@
-//! Measures disk space, and decides whether puts are taken.
+//! Measures disk space, and decides by the quota and the free space whether puts are taken.
 //!
 //! The budget refuses puts long before the disk is full. This leaves space for the operations that free space:
 //! deletions, expiries, compaction, and the copy that a rewrite makes. The ballast protects that space from other

@@ -123,3 +123,13 @@ fn what_is_written_back_stays_and_there_may_be_less_than_that() {
         assert_eq!((&bytes, file.len().unwrap()), (b"kept", 5004));
     });
 }
+
+#[test]
+#[cfg(target_os = "linux")]
+fn a_name_that_is_not_utf_8_is_listed() {
+    use std::os::unix::ffi::OsStrExt;
+
+    let dir = tempfile::tempdir().unwrap();
+    std::fs::write(dir.path().join(std::ffi::OsStr::from_bytes(b"caf\xe9")), "").unwrap();
+    assert_eq!(RealFs.list(dir.path()).unwrap(), ["caf\u{fffd}"]);
+}

@@ -96,7 +96,8 @@ pub(super) fn name(first: Position) -> String {
 
 /// The position in a segment's name; `None` for another file, an error for a name that only looks like one.
 pub(super) fn parse_name(name: &str) -> Option<Result<Position, String>> {
-    let digits = name.strip_suffix(SUFFIX)?;
+    // A name like `etcd.log` is the operator's file, not a misnamed segment.
+    let digits = name.strip_suffix(SUFFIX).filter(|stem| stem.starts_with(|first: char| first.is_ascii_digit()))?;
     let position = digits.parse::<u64>().map(Position).ok().filter(|position| self::name(*position) == name);
     Some(position.ok_or_else(|| format!("{name} is not the name of a segment")))
 }

@@ -97,7 +97,7 @@ impl ValueFiles {
         }
         let pins = lock(&self.pins);
         let lost = pins.iter().find(|(segment, pin)| !pin.is_retired() && !names.contains(&segment::name(**segment)));
-        lost.map_or(Ok(()), |(segment, _)| Err(missing(&self.path(*segment, true))))
+        lost.map_or(Ok(()), |(segment, _)| Err(self.missing(*segment)))
     }
 
     /// The retired files that are on the disk now. Errors: `Io`.
@@ -150,12 +150,16 @@ impl ValueFiles {
                 Err(error) => return Err(error_at("opening", &path, &error)),
             }
         }
-        Err(missing(&self.path(segment, true)))
+        Err(self.missing(segment))
     }
-}
 
-fn missing(path: &Path) -> Error {
-    Error::corrupt(path.display().to_string(), "the file is missing, and it holds values")
+    /// Base does not record whether the segment was retired, so the error has both names.
+    fn missing(&self, segment: Position) -> Error {
+        let name = segment::name(segment);
+        let retired = Path::new(&name).with_extension(RETIRED);
+        let reason = format!("the file {name} or {} is missing, and it holds values", retired.display());
+        Error::corrupt(self.dir.display().to_string(), reason)
+    }
 }
 
 /// A value in a segment.

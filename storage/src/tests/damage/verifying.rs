@@ -1,8 +1,8 @@
 //! What a look from outside says of a data directory, and that it leaves everything as it is.
 
 use super::*;
-use crate::fs::FileSystem;
 use crate::fs::sim::{CrashStyle, Prng};
+use crate::fs::{FileSystem, OpenMode};
 
 fn look(machine: &Machine) -> Result<VerifyReport, Error> {
     let disk: Arc<dyn FileSystem> = Arc::new(machine.disk.clone());
@@ -81,6 +81,7 @@ fn a_flipped_bit_in_a_value_and_a_cut_log_are_named() {
         match report.damage.first() {
             Some(Error::Corrupt { place, .. }) if place.contains("offset") => log += 1,
             Some(Error::Corrupt { place, .. }) if ["index", "history"].iter().any(|table| place.contains(table)) => {
+                assert!(place.starts_with("/data/base.redb, "), "{place}");
                 base += 1
             }
             // A page that is no longer in use.
@@ -100,4 +101,46 @@ fn a_base_of_another_history_is_named() {
     one.disk.damage(&base, 0, &bytes).unwrap();
     let report = look(&one).unwrap();
     assert!(matches!(report.damage.as_slice(), [Error::LogMismatch { .. }]), "{report:?}");
+}
+
+#[test]
+fn a_database_file_that_is_cut_short_is_named() {
+    let machine = after_a_crash(1);
+    machine.disk.open(&dir().join("base.redb"), OpenMode::ReadWrite).unwrap().set_len(10_000).unwrap();
+    let at_the_start = machine.open().map(drop).unwrap_err();
+    let by_verify = look(&machine).unwrap().damage.remove(0);
+    for error in [at_the_start, by_verify] {
+        assert!(error.to_string().starts_with("/data/base.redb is damaged: "), "{error}");
+    }
+}
+
+#[test]
+fn a_lost_identity_is_named_and_a_salvage_saves_every_key() {
+    for is_missing in [true, false] {
+        let machine = after_a_crash(1);
+        let identity = dir().join("identity");
+        if is_missing {
+            machine.disk.remove(&identity).unwrap();
+        } else {
+            machine.disk.flip_bit(&identity, 8 * 20).unwrap();
+        }
+        let before = files(&machine);
+        let error = look(&machine).unwrap_err();
+        assert!(matches!(error, Error::Corrupt { .. }) && error.to_string().contains("identity"), "{error}");
+        let report = super::salvaging::salvaged(&machine).unwrap();
+        assert_eq!(report.lost.iter().map(|lost| lost.table).collect::<Vec<_>>(), ["identity"]);
+        assert_eq!((report.keys, report.versions), (71, 331));
+        let keyspace = Keyspace::open(&super::salvaging::out(), small(), machine.environment()).unwrap();
+        assert_eq!(get(&keyspace, "last").unwrap().value, "in the log alone");
+        assert!(before.iter().all(|(name, bytes)| machine.disk.contents(name).unwrap() == *bytes));
+    }
+}
+
+#[test]
+fn a_salvage_does_not_take_a_member_without_identity_for_a_single_node() {
+    let machine = after_a_crash(1);
+    machine.disk.remove(&dir().join("identity")).unwrap();
+    machine.disk.create_dir(&dir().join("raft")).unwrap();
+    machine.disk.open(&dir().join("raft/0000000000000001.log"), OpenMode::CreateNew).unwrap();
+    assert!(super::salvaging::salvaged(&machine).unwrap_err().to_string().contains("replace this member"));
 }

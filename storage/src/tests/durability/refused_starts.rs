@@ -154,14 +154,16 @@ fn a_first_start_takes_a_directory_unless_it_holds_data() {
     assert!(strangers.iter().all(|file| machine.disk.contents(file).unwrap() == b"not ours"));
 
     for (names, reason) in [
-        (&["base.redb"][..], "no identity"),
-        (&["base.new"], "no identity"),
-        (&["ballast"], "no identity"),
+        (&["ballast", "base.redb"][..], "base.redb but no identity file; put /data/identity back"),
+        (&["base.new"], "base.new, a name that the server reserves"),
+        (&["ballast"], "ballast, a name that the server reserves"),
         (&["lock"], "a file lock that a start would overwrite"),
         (&["lock/inner"], "a file lock"),
         (&["identity.new"], "a file identity.new"),
         (&["wal/.keep", "wal/0.wal"], "an etcd"),
-        (&["log/messages"], "no identity"),
+        (&["log"], "log, a name that the server reserves"),
+        (&["log/7.log"], "log/7.log, a name that the server reserves"),
+        (&["log/0000000000000001.val"], "no identity"),
         (&["raft/0000000000000001.log"], "no identity"),
         (&["member/wal/0.wal"], "an etcd"),
         (&["default.etcd/member/snap/db"], "sternpost import etcd /data/default.etcd/member/snap/db"),
@@ -173,6 +175,19 @@ fn a_first_start_takes_a_directory_unless_it_holds_data() {
         assert_eq!(Keyspace::is_new(&dir(), &machine.environment()), Ok(false));
         check_refused(&machine, Machine::open, reason);
     }
+}
+
+#[test]
+fn the_operators_files_beside_the_segments_stop_no_start() {
+    let machine = Machine::new(1);
+    let strangers = ["/data/log/etcd.log", "/data/log/messages", "/data/raft/.old.log"];
+    strangers.iter().for_each(|file| write(&machine, file, b"not ours"));
+    let keyspace = machine.open().unwrap();
+    keyspace.put(put("key", "value")).wait().unwrap();
+    keyspace.close().unwrap();
+    drop(keyspace);
+    assert_eq!(get(&machine.open().unwrap(), "key").unwrap().value, "value");
+    assert!(strangers.iter().all(|file| machine.disk.contents(file).unwrap() == b"not ours"));
 }
 
 #[test]
