@@ -52,6 +52,7 @@ impl fmt::Display for PastError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&match self {
             PastError::Refused(refusal) => match status::floor_in(refusal) {
+                Some(floor) if floor.time_ms == 0 => format!("history begins at revision {}", floor.revision),
                 Some(floor) => format!("history begins at revision {}, {}", floor.revision, when::full(floor.time_ms)),
                 None => objects::escaped_line(refusal.message()),
             },

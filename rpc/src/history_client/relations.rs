@@ -129,9 +129,12 @@ pub(super) async fn leave_orphans_out(
             let found = step.facts.owner_uids().filter(|owner| present.contains(*owner)).count();
             found == step.facts.owners.len() || (one_is_enough && found > 0)
         };
-        let ready: Vec<UndoStep> = waiting.extract_if(.., is_ready).collect();
+        let mut ready: Vec<UndoStep> = waiting.extract_if(.., is_ready).collect();
         if ready.is_empty() && one_is_enough {
-            break;
+            ready = take_mutual_owners(&mut waiting);
+            if ready.is_empty() {
+                break;
+            }
         }
         one_is_enough = ready.is_empty();
         present.extend(ready.iter().filter(|step| step.value.is_some()).map(|step| step.uid.clone()));
@@ -148,6 +151,28 @@ pub(super) async fn leave_orphans_out(
         }
     }
     Ok(())
+}
+
+/// Takes the objects that own each other, directly or through others. None of them can come back behind its owner.
+fn take_mutual_owners(waiting: &mut Vec<UndoStep>) -> Vec<UndoStep> {
+    let mut candidates: Vec<&UndoStep> = waiting.iter().filter(|step| step.value.is_some()).collect();
+    // Drop those that own no candidate or that no candidate owns, until only the circles are left.
+    loop {
+        let uids: HashSet<&str> = candidates.iter().map(|step| step.uid.as_str()).collect();
+        let owners: HashSet<&str> = candidates.iter().flat_map(|step| step.facts.owner_uids()).collect();
+        let before = candidates.len();
+        candidates.retain(|step| {
+            owners.contains(step.uid.as_str()) && step.facts.owner_uids().any(|owner| uids.contains(owner))
+        });
+        if candidates.len() == before {
+            break;
+        }
+    }
+    let keys: HashSet<Bytes> = candidates.iter().map(|step| step.key.clone()).collect();
+    let mut mutual: Vec<UndoStep> = waiting.extract_if(.., |step| keys.contains(&step.key)).collect();
+    // The two of a pair are written one after the other.
+    mutual.sort_by_cached_key(|step| step.facts.owner_uids().fold(step.uid.as_str(), Ord::min).to_owned());
+    mutual
 }
 
 /// The garbage collector would delete an object whose owners are gone. So a living object keeps the owners that it has now,

@@ -95,8 +95,16 @@ impl KeySelection {
         Ok(false)
     }
 
+    /// True for the empty prefix.
+    pub(crate) fn is_whole_store(&self) -> bool {
+        self.keys == with_prefix(Bytes::new())
+    }
+
     /// The key or prefix, for a message.
     pub(crate) fn label(&self) -> String {
+        if self.is_whole_store() {
+            return "the whole store".to_owned();
+        }
         escaped_line(self.container.as_ref().unwrap_or(&self.keys.key))
     }
 

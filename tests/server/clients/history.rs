@@ -70,12 +70,12 @@ async fn compacted_history_is_read_after_a_crash_until_it_is_turned_off() {
         "{json}"
     );
     check_fails(&server, "show /a/y", "/a/y did not exist as of ");
-    check_fails(&server, "show /a/y --at 7", "future revision");
+    check_fails(&server, "show /a/y --at 7", "--at 7 is a future revision: the store is at revision 6");
     check_fails(&server, "history /c", "/c has no history");
     server.kill();
     server.give(&["--history-retention=0"]);
     server.start_again().await;
-    check_fails(&server, "undo /a/y --to 3", "history begins at revision 6, ");
+    check_fails(&server, "undo /a/y --to 3", "--to is too early: history begins at revision 6, ");
 }
 
 #[tokio::test]
@@ -230,7 +230,7 @@ async fn a_forgotten_value_is_gone_for_every_reader_and_from_the_file() {
         check_fails(&server, &format!("show {key} --at 5"), &format!("skipped or forgotten before revision 8: {key}"));
     }
     check_fails(&server, "undo --prefix / --to 5 --delete-new", "nothing to undo");
-    check_fails(&server, "forget /secert", "has no history");
+    assert!(server.run("forget /secert").unwrap().starts_with("/secert is not in the history"));
     assert_eq!(told(&server, "show /other --at 5"), "1");
 }
 
@@ -571,4 +571,37 @@ async fn ambiguous_words_are_refused_and_a_type_may_have_its_version() {
         let ended = server.client_command("show x").args(["--at", when]).output().unwrap();
         assert!(String::from_utf8(ended.stderr).unwrap().contains("not one of"), "{when}");
     }
+}
+
+#[tokio::test]
+async fn forget_asks_before_it_takes_an_empty_prefix_for_all_keys() {
+    let (server, mut client) = connected().await;
+    write(&mut client, &["/a=old", "/a=new"]).await;
+    check_fails(&server, "forget --prefix=", "nothing was forgotten; --yes does not ask");
+    assert_eq!(told(&server, "show /a --at 2"), "old");
+    assert!(server.run("undo /a --to 0").unwrap_err().trim_end().ends_with("history begins at revision 1"));
+    let said = server.run("forget --prefix= --yes").unwrap();
+    assert!(said.starts_with("forgot the old versions of the whole store"), "{said}");
+    assert!(server.run("show /a --at 2").is_err());
+}
+
+#[tokio::test]
+async fn undo_brings_back_objects_that_own_each_other_before_their_dependents() {
+    let (server, mut client) = connected().await;
+    let pairs = [("a", "x"), ("b", "lost"), ("c", "b"), ("x", "y"), ("y", "x")];
+    let objects = pairs.map(|(name, owner)| {
+        let owners = format!(r#","ownerReferences":[{{"kind":"K","name":"{owner}","uid":"{owner}"}}]"#);
+        object(&format!("configmaps/shop/{name}"), &owners, "")
+    });
+    write(&mut client, &objects.each_ref().map(String::as_str)).await;
+    write(&mut client, &["/registry/"]).await;
+    let plan = [
+        "left out  b: its owner is gone: K lost",
+        "left out  c: its owner is gone: K b",
+        "restore   x",
+        "restore   y",
+        "restore   a",
+        "wrote 3 keys, revision 8",
+    ];
+    assert_eq!(told(&server, "undo -n shop --to 6 --yes").replace("/registry/configmaps/shop/", ""), plan.join("|"));
 }

@@ -2,7 +2,7 @@
 
 use clap::{ArgMatches, Command};
 
-use super::{Reach, command, print};
+use super::{Reach, command, confirm, print, switch};
 use crate::history_client::pb;
 
 const HELP: &str =
@@ -11,11 +11,16 @@ other keys keep their history. Every member then replaces its log and its databa
 the files if one cannot. Snapshots that were saved before still have the value. Needs the role root.";
 
 pub(crate) fn arguments() -> Command {
-    command("forget", Reach::Prefix, []).about("Remove the old versions of a key, for good").after_help(HELP)
+    let yes = switch("yes", "Do not ask if the prefix is empty, which means all keys").short('y');
+    command("forget", Reach::Prefix, [yes]).about("Remove the old versions of a key, for good").after_help(HELP)
 }
 
 pub(crate) fn run(matches: &ArgMatches) -> Result<String, String> {
     super::run_on(matches, true, async |inquiry| {
+        // An unset shell variable makes an empty prefix.
+        if inquiry.selection.is_whole_store() && !matches.get_flag("yes") {
+            confirm("The prefix is empty. Forget the old versions of all keys?", "nothing was forgotten").await?;
+        }
         let pb::Keys { key, range_end, .. } = inquiry.selection.keys.clone();
         let label = inquiry.selection.label();
         // Asked in any case: another member may keep more than this one.

@@ -10,11 +10,13 @@ use std::io::{self, ErrorKind, Write};
 
 use clap::{Arg, ArgAction, ArgGroup, ArgMatches, Command};
 use objects::{FieldChange, escaped_line};
+use tonic::Status;
 
 use crate::commands::connection::{self, ChosenEndpoint};
 use crate::commands::dial;
 use crate::history_client::when::{self, When};
 use crate::history_client::{KeySelection, KubeRegistry, PastClient, PastError, TypedName, pb};
+use crate::wire::status;
 
 /// The keys that a command can work on.
 #[derive(Clone, Copy, PartialEq)]
@@ -135,11 +137,30 @@ impl Inquiry<'_> {
 
     /// Resolves a flag. Only `--since` may lie below the floor.
     async fn resolve(&self, flag: &str) -> Result<(pb::Moment, pb::ResolveResponse), PastError> {
-        let when = Some(self.matches.get_one(flag).copied().unwrap_or(When::Revision(0)));
-        let request =
-            pb::ResolveRequest { when, at_least_floor: flag == "since", keys: Some(self.selection.keys.clone()) };
-        let resolved = self.client.resolve(request).await?;
-        Ok((resolved.asked.unwrap_or_default(), resolved))
+        let when = self.matches.get_one(flag).copied().unwrap_or(When::Revision(0));
+        match self.ask_for(when, flag == "since").await {
+            Ok(resolved) => Ok((resolved.asked.unwrap_or_default(), resolved)),
+            Err(refusal) => Err(self.explain_moment(flag, when, refusal).await),
+        }
+    }
+
+    async fn ask_for(&self, when: When, at_least_floor: bool) -> Result<pb::ResolveResponse, Status> {
+        let keys = Some(self.selection.keys.clone());
+        self.client.resolve(pb::ResolveRequest { when: Some(when), at_least_floor, keys }).await
+    }
+
+    /// Names the flag and the nearest revision if the refused moment lies outside the history.
+    async fn explain_moment(&self, flag: &str, when: When, refusal: Status) -> PastError {
+        if status::floor_in(&refusal).is_some() {
+            return format!("--{flag} is too early: {}", PastError::from(refusal)).into();
+        }
+        if let When::Revision(asked) = when
+            && refusal.message().ends_with("future revision")
+            && let Ok(pb::ResolveResponse { now: Some(now), .. }) = self.ask_for(When::AgoMs(0), false).await
+        {
+            return format!("--{flag} {asked} is a future revision: the store is at revision {}", now.revision).into();
+        }
+        refusal.into()
     }
 
     /// Prints changed fields. `is_secret` is asked only if there are any.
@@ -173,6 +194,17 @@ fn write(bytes: &[u8]) -> Result<(), PastError> {
 
 fn print(line: impl std::fmt::Display) -> Result<(), PastError> {
     write(format!("{line}\n").as_bytes())
+}
+
+/// Fails with `otherwise` unless the user answers yes.
+async fn confirm(question: &str, otherwise: &str) -> Result<(), PastError> {
+    write(format!("{question} [y/N] ").as_bytes())?;
+    // On another thread, so that the connection answers pings meanwhile.
+    match tokio::task::spawn_blocking(|| io::stdin().lines().next()).await {
+        Ok(Some(Ok(answer))) if ["y", "yes"].contains(&answer.trim().to_lowercase().as_str()) => Ok(()),
+        Ok(Some(_)) => Err(otherwise.to_owned().into()),
+        _ => print("").and(Err(format!("no answer, so {otherwise}; --yes does not ask").into())),
+    }
 }
 
 /// Hides the values of metadata too: an annotation may repeat a Secret's data.

@@ -4,7 +4,7 @@ use clap::{ArgMatches, Command};
 use objects::escaped_line;
 
 use super::progress::ProgressLine;
-use super::{Inquiry, Reach, after_help, command, print, show_secrets_argument, switch, when_argument, write};
+use super::{Inquiry, Reach, after_help, command, confirm, print, show_secrets_argument, switch, when_argument};
 use crate::history_client::{Dependents, PastClient, PastError, UndoPlan, UndoScope, when};
 
 const HELP: &str = "ns/NAME and crd/NAME include their objects, and TYPE/NAME its deleted dependents.
@@ -59,7 +59,7 @@ pub(crate) fn run(matches: &ArgMatches) -> Result<String, String> {
             return print(format_args!("dry run: would write {all}"));
         }
         if !matches.get_flag("yes") {
-            confirm(&all).await?;
+            confirm(&format!("Write {all}?"), "nothing was written").await?;
         }
         let mut progress = ProgressLine::new("wrote");
         let count = plan.steps.len();
@@ -108,14 +108,4 @@ fn print_plan(inquiry: &Inquiry<'_>, plan: &UndoPlan) -> Result<(), PastError> {
     plan.warnings.iter().try_for_each(|(key, text)| print(format_args!("warning: {}: {text}", escaped_line(key))))?;
     spared(plan).try_for_each(|line| print(format_args!("note: {line} more")))?;
     if plan.steps.iter().any(|step| step.replaces_object()) { print(ADMISSION) } else { Ok(()) }
-}
-
-async fn confirm(all: &str) -> Result<(), PastError> {
-    write(format!("Write {all}? [y/N] ").as_bytes())?;
-    // On another thread, so that the connection answers pings meanwhile.
-    match tokio::task::spawn_blocking(|| std::io::stdin().lines().next()).await {
-        Ok(Some(Ok(answer))) if ["y", "yes"].contains(&answer.trim().to_lowercase().as_str()) => Ok(()),
-        Ok(Some(_)) => Err("nothing was written".to_owned().into()),
-        _ => print("").and(Err("no answer, so nothing was written; --yes does not ask".to_owned().into())),
-    }
 }
