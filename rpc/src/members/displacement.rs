@@ -71,7 +71,9 @@ impl Tenant {
 
 /// Refuses a directory that has given way to a cluster before.
 pub(super) fn check_not_displaced(dir: &Path) -> Result<(), StartError> {
-    DirectoryNote::Displaced.read(dir)?.map_or(Ok(()), |why| Err(StartError::refused(why.trim())))
+    let note = DirectoryNote::Displaced;
+    let Some(why) = note.read(dir)? else { return Ok(()) };
+    Err(StartError::refused(format!("the file {} forbids a start: {}", note.path(dir).display(), why.trim())))
 }
 
 /// Why this server must not serve, in one line.

@@ -4,6 +4,8 @@ use std::fmt;
 
 use cluster::Departure;
 
+use crate::wire::notice::AFTER_DAMAGE;
+
 /// Why a start ends, for a single node and a member alike. Each reason is one line.
 #[derive(Debug)]
 pub(crate) enum StartError {
@@ -37,6 +39,9 @@ impl fmt::Display for StartError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             StartError::Refused(why) => f.write_str(why),
+            StartError::Storage(error @ (storage::Error::Corrupt { .. } | storage::Error::LogMismatch { .. })) => {
+                write!(f, "{error}; {AFTER_DAMAGE}")
+            }
             StartError::Storage(error) => error.fmt(f),
             StartError::Departed(departure) => departure.fmt(f),
         }

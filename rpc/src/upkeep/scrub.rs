@@ -10,6 +10,7 @@ use tokio::time::{Instant, timeout};
 use tracing::{error, info, warn};
 
 use crate::metrics::Metrics;
+use crate::wire::notice::AFTER_DAMAGE;
 
 /// Scrubs every `interval`, until `stop` turns true or the keyspace ends.
 pub(crate) async fn run(
@@ -29,7 +30,7 @@ pub(crate) async fn run(
             Ok(true) => {}
             Ok(false) | Err(Error::Stopped) => return,
             // This damage ended the keyspace, because a read could have returned wrong data.
-            Err(error) => return error!(%error, "the scrub met damage"),
+            Err(error) => return error!(%error, "the scrub met damage; {AFTER_DAMAGE}"),
         }
     }
 }
@@ -45,7 +46,7 @@ async fn scrub(keyspace: &Keyspace, metrics: &Metrics, stop: &mut watch::Receive
         let step_begun = Instant::now();
         let step: ScrubStep = keyspace.scrub_step(Scrubbing::STEP_BYTES).await?;
         for error in &step.damage {
-            warn!(%error, "the scrub met damage; nobody is answered wrongly because of it");
+            warn!(%error, "the scrub met damage; nobody is answered wrongly because of it; {AFTER_DAMAGE}");
         }
         metrics.chores.scrub_step(&step);
         rows += step.rows;

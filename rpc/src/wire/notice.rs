@@ -9,6 +9,10 @@ use tracing::{error, warn};
 /// The shortest interval between two warnings about a full store.
 const PAUSE: Duration = Duration::from_secs(60);
 
+/// The next step for an operator who learns of damage.
+pub(crate) const AFTER_DAMAGE: &str = "run `sternpost verify DIR` while the server is stopped; \
+    then restore a snapshot, or save the intact data with `sternpost verify --salvage NEW DIR`";
+
 static LAST_REFUSAL: Mutex<Option<Instant>> = Mutex::new(None);
 
 /// Logs an error that needs an operator. Ignores errors that concern only the client.
@@ -17,7 +21,9 @@ pub(crate) fn tell(error: &Error) {
         Error::NoSpace if is_news(Instant::now()) => {
             warn!("no space: puts and lease grants are refused until there is room again");
         }
-        Error::Corrupt { .. } | Error::LogMismatch { .. } | Error::Io { .. } => error!(%error, "a request met damage"),
+        Error::Corrupt { .. } | Error::LogMismatch { .. } | Error::Io { .. } => {
+            error!(%error, "a request met damage; {AFTER_DAMAGE}");
+        }
         _ => {}
     }
 }

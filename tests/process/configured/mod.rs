@@ -158,3 +158,16 @@ async fn a_keyspace_that_is_said_to_exist_is_not_created() {
         server.stop();
     }
 }
+
+#[test]
+fn a_refused_start_names_the_file_and_the_next_step() {
+    for (file, advice) in [("identity", "sternpost verify DIR"), ("displaced", "forbids a start")] {
+        let directory = tempfile::tempdir().expect("a directory");
+        let data = directory.path().join("data");
+        std::fs::create_dir(&data).expect("a directory");
+        std::fs::write(data.join(file), "not ours").expect("a file");
+        let arguments = ["--data-dir=data", "--listen-client-urls=http://127.0.0.1:0"];
+        let said = Running::start(directory.path(), &arguments, &[]).refusal();
+        assert!(said.contains(&format!("data/{file} ")) && said.contains(advice), "{said}");
+    }
+}
