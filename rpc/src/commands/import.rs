@@ -1,13 +1,13 @@
-//! `sternpost import etcd`: a new data directory with all that a snapshot of an etcd holds.
+//! `sternpost import`: a new data directory with all that a snapshot of an etcd, or the table of a kine, holds.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Instant;
 
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
 use storage::fs::RealFs;
 use storage::{AlarmKind, ImportReport, Options, SnapshotFile, SnapshotInfo};
 
-use super::etcd_wal;
+use super::{etcd_wal, kine};
 
 /// Memory for unflushed changes (half of it is used) and for the page cache. The limits are high, because an import
 /// runs alone and large parts write fewer pages.
@@ -23,11 +23,12 @@ pub(super) fn arguments() -> Command {
     let switch =
         |name: &'static str, help: &'static str| Arg::new(name).long(name).action(ArgAction::SetTrue).help(help);
     let path = |name: &'static str| Arg::new(name).required(true).value_parser(value_parser!(PathBuf));
+    let data_dir = path("data-dir").long("data-dir").value_name("DIR").help("Data directory to make: missing or empty");
     let etcd = Command::new("etcd")
         .about("Import a snapshot or a database file of etcd 3.4 to 3.7")
         .after_help(AFTER_HELP)
         .arg(path("FILE").help("Snapshot or database file"))
-        .arg(path("data-dir").long("data-dir").value_name("DIR").help("Data directory to make: missing or empty"))
+        .arg(data_dir.clone())
         .arg(switch("skip-hash-check", "Do not compare the file with the SHA-256 at its end"))
         .args(etcd_wal::arguments())
         .arg(switch("without-auth", "Leave users and roles behind: authentication is off afterwards"));
@@ -36,34 +37,35 @@ pub(super) fn arguments() -> Command {
         .subcommand_required(true)
         .disable_help_subcommand(true)
         .subcommand(etcd)
+        .subcommand(kine::arguments().arg(data_dir))
 }
 
 /// Imports, prints warnings to stderr, and returns the summary line.
 pub(super) fn run(matches: &ArgMatches) -> Result<String, String> {
-    let (_, matches) = matches.subcommand().expect("clap requires one");
-    let path = |name: &str| matches.get_one::<PathBuf>(name).expect("clap requires it").clone();
-    let begun = Instant::now();
-    let dir = path("data-dir");
-    let file = SnapshotFile::open_database(&RealFs, &path("FILE"), matches.get_flag("skip-hash-check"));
-    let mut file = file.map_err(|error| error.to_string())?;
-    let warnings = prepare(&mut file, matches).map_err(|why| format!("{}: {why}", path("FILE").display()))?;
+    let (store, matches) = matches.subcommand().expect("clap requires one");
+    let dir = matches.get_one::<PathBuf>("data-dir").expect("clap requires it");
     let options = Options {
         recent_bytes: RECENT_BYTES,
         recent_changes: RECENT_CHANGES,
         cache_bytes: CACHE_BYTES,
-        ..Options::for_directory(&RealFs, &dir)
+        ..Options::for_directory(&RealFs, dir)
     };
-    let report = file.restore(&dir, 0, &options, &super::environment()).map_err(|error| error.to_string())?;
-    let ImportReport { keys, versions, orphans, used_bytes, size_bytes, .. } = report;
+    if store == "kine" { kine::run(matches, dir, &options) } else { import_etcd(matches, dir, &options) }
+}
+
+fn import_etcd(matches: &ArgMatches, dir: &Path, options: &Options) -> Result<String, String> {
+    let path = matches.get_one::<PathBuf>("FILE").expect("clap requires it");
+    let begun = Instant::now();
+    let file = SnapshotFile::open_database(&RealFs, path, matches.get_flag("skip-hash-check"));
+    let mut file = file.map_err(|error| error.to_string())?;
+    let warnings = prepare(&mut file, matches).map_err(|why| format!("{}: {why}", path.display()))?;
+    let report = file.restore(dir, 0, options, &super::environment()).map_err(|error| error.to_string())?;
+    let ImportReport { keys, versions, orphans, size_bytes, .. } = report;
     warnings.iter().for_each(|warning| eprintln!("sternpost: {warning}"));
     if orphans > 0 {
         eprintln!("sternpost: {orphans} keys name a lease that does not exist: they stay, without a lease");
     }
-    if let Some(quota) = options.quota_bytes.filter(|quota| used_bytes >= *quota) {
-        eprintln!(
-            "sternpost: {used_bytes} bytes of data, the quota is {quota}: start with a larger --quota-backend-bytes"
-        );
-    }
+    warn_of_quota(&report, options);
     let SnapshotInfo { revision, compacted, leases, .. } = file.info();
     let revisions = file.revisions();
     Ok(format!(
@@ -71,6 +73,15 @@ pub(super) fn run(matches: &ArgMatches) -> Result<String, String> {
          leases={leases} bytes={size_bytes} seconds={:.1}",
         begun.elapsed().as_secs_f64()
     ))
+}
+
+pub(super) fn warn_of_quota(report: &ImportReport, options: &Options) {
+    let used_bytes = report.used_bytes;
+    if let Some(quota) = options.quota_bytes.filter(|quota| used_bytes >= *quota) {
+        eprintln!(
+            "sternpost: {used_bytes} bytes of data, the quota is {quota}: start with a larger --quota-backend-bytes"
+        );
+    }
 }
 
 /// Removes the data that is not imported. Returns warnings, or the reason to refuse the file.

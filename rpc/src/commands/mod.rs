@@ -16,6 +16,7 @@ mod handshake_failure;
 mod health;
 mod history;
 mod import;
+mod kine;
 mod snapshot;
 mod snapshot_file;
 mod stop;
@@ -112,9 +113,18 @@ fn parse(entry: &CommandEntry, arguments: &[String]) -> Result<ArgMatches, Stop>
     if let Some((flag, _)) = flags.find_map(|argument| only_of_etcdctl(argument)) {
         return Err(Stop::usage(format!("the commands do not have etcdctl's {flag}: leave it out")));
     }
-    let matches = command.bin_name(bin_name).try_get_matches_from(arguments)?;
+    let matches = command.bin_name(bin_name).try_get_matches_from(arguments);
+    let matches = matches.map_err(|error| without_passwords(error.into(), arguments))?;
     connection::check(&matches).map_err(|why| Stop::usage(why.to_owned()))?;
     Ok(matches)
+}
+
+/// A usage text quotes a misplaced argument. This hides the argument if it is a URL that may have a password.
+fn without_passwords(stop: Stop, arguments: &[String]) -> Stop {
+    let Stop::Usage(text) = stop else { return stop };
+    let urls = arguments.iter().filter_map(|argument| Some(argument.split_once("://")?.1));
+    let private = urls.filter(|address| address.contains('@') || address.contains("password="));
+    Stop::Usage(private.fold(text, |text, address| text.replace(address, "...")))
 }
 
 /// The arguments of every command.
@@ -182,6 +192,8 @@ mod tests {
             ("import etcd f", "--data-dir"),
             ("import etcd f g --data-dir=d", "'g'"),
             ("import etcd f --data-dir=d --nonsense", "--nonsense"),
+            ("import kine state.db", "--data-dir"),
+            ("import postgres://user:secret@host", "'postgres://...'"),
             ("snapshot", "save"),
             ("snapshot take f", "take"),
             ("snapshot save", "<FILE>"),

@@ -1,0 +1,138 @@
+//! `sternpost import kine`: a new data directory from the SQL table of k3s, with its revisions.
+//!
+//! The database's own client program prints the table, so the server needs no driver.
+
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use clap::{Arg, ArgMatches, Command, value_parser};
+use storage::{Import, Options, Revision};
+
+mod changes;
+mod client;
+mod mysql;
+mod postgres;
+mod progress;
+mod query;
+mod rows;
+mod source;
+mod sqlite;
+#[cfg(test)]
+mod tests;
+mod url;
+
+use changes::Translation;
+use client::RunningClient;
+use progress::RowProgress;
+use rows::TableSummary;
+use source::Source;
+use url::TlsFiles;
+
+const AFTER_HELP: &str = "URL is k3s's --datastore-endpoint, or the path of its state.db:
+  /var/lib/rancher/k3s/server/db/state.db           needs the program sqlite3
+  postgres://USER:PASSWORD@HOST:5432/DATABASE       needs psql
+  mysql://USER:PASSWORD@tcp(HOST:3306)/DATABASE     needs mysql or mariadb
+PGPASSWORD or MYSQL_PWD can hold the password instead. Stop k3s on all servers first.";
+
+pub(super) fn arguments() -> Command {
+    let file = |name: &'static str, help: &'static str| {
+        Arg::new(name).long(name).value_name("FILE").value_parser(value_parser!(PathBuf)).help(help)
+    };
+    // A running k3s renews the leases of its nodes and apiservers every 10 s.
+    let quiet_time = Arg::new("quiet-time")
+        .long("quiet-time")
+        .value_name("DURATION")
+        .default_value("15s")
+        .value_parser(crate::units::duration::parse)
+        .help("Refuse a source that changes within this time, or during the import");
+    Command::new("kine")
+        .about("Import the datastore of k3s or kine: SQLite, PostgreSQL or MySQL")
+        .after_help(AFTER_HELP)
+        .arg(Arg::new("URL").required(true).help("Datastore endpoint, or the path of a SQLite file"))
+        .arg(quiet_time)
+        .arg(file("datastore-cafile", "Certificate authority of the database server"))
+        .arg(file("datastore-certfile", "Client certificate for the database server"))
+        .arg(file("datastore-keyfile", "Key of the client certificate"))
+}
+
+/// Imports into `dir`, prints warnings to stderr, and returns the summary line.
+pub(super) fn run(matches: &ArgMatches, dir: &Path, options: &Options) -> Result<String, String> {
+    let file = |name: &str| matches.get_one::<PathBuf>(name).cloned();
+    let tls =
+        TlsFiles { ca: file("datastore-cafile"), cert: file("datastore-certfile"), key: file("datastore-keyfile") };
+    let source = url::source(matches.get_one::<String>("URL").expect("clap requires it"), &tls)?;
+    let quiet_time = *matches.get_one::<Duration>("quiet-time").expect("it has a default");
+    // A file that changes under its reader causes all kinds of errors, so the change is reported in their place.
+    import(&source, quiet_time, dir, options).or_else(|why| source.check_files().and(Err(why)))
+}
+
+fn import(source: &Source, quiet_time: Duration, dir: &Path, options: &Options) -> Result<String, String> {
+    let begun = Instant::now();
+    let mut client = RunningClient::start(source, &source.dialect.summary_and_rows())?;
+    let summary = read_summary(source, &mut client)?;
+    let summarized = Instant::now();
+    let compacted = Revision(if summary.compacted > 0 { summary.compacted } else { -1 });
+    let mut import =
+        Import::begin(dir, compacted, options, &super::environment()).map_err(|error| error.to_string())?;
+    let translation = copy_rows(source, client, summary, &mut import)?;
+    check_unchanged(source, summary, quiet_time.saturating_sub(summarized.elapsed()))?;
+
+    let leases = translation.leases();
+    import.expect_keys(summary.keys.saturating_sub(translation.keys_left_out()));
+    let report = import.finish(Revision(summary.revision), &leases).map_err(|error| error.to_string())?;
+    source.warning.iter().chain(&translation.warning()).for_each(|warning| eprintln!("sternpost: {warning}"));
+    super::import::warn_of_quota(&report, options);
+    Ok(format!(
+        "imported revision={} compacted={compacted} keys={} versions={} leases={} bytes={} seconds={:.1}",
+        summary.revision,
+        report.keys,
+        report.versions,
+        leases.len(),
+        report.size_bytes,
+        begun.elapsed().as_secs_f64()
+    ))
+}
+
+fn read_summary(source: &Source, client: &mut RunningClient) -> Result<TableSummary, String> {
+    let refuse = |why: &str| format!("cannot read kine's table in {}: {why}; {}", source.name, source.advice);
+    let line = client.next_line().map_err(|why| refuse(&why))?.ok_or_else(|| refuse("the client printed nothing"))?;
+    let summary = TableSummary::parse(line).map_err(|why| refuse(&why))?;
+    if summary.rows == 0 { Err(refuse("the table is empty")) } else { Ok(summary) }
+}
+
+fn copy_rows(
+    source: &Source,
+    mut client: RunningClient,
+    summary: TableSummary,
+    import: &mut Import,
+) -> Result<Translation, String> {
+    let name = &source.name;
+    let mut translation = Translation::default();
+    let progress = RowProgress::new(summary.rows);
+    let mut done = 0;
+    let broke_off = |done: u64, why: &str| {
+        format!("reading {name} broke off after {done} of {} rows: {why}; run the import again", summary.rows)
+    };
+    while let Some(line) = client.next_line().map_err(|why| broke_off(done, &why))? {
+        let change = rows::KineRow::parse(line).and_then(|row| translation.change(row));
+        let change =
+            change.map_err(|why| format!("{name}: {why}; repair or delete that row in a copy of the table"))?;
+        if let Some(change) = change {
+            let revision = change.at.main;
+            import.add(change).map_err(|error| format!("cannot import row {revision} of {name}: {error}"))?;
+        }
+        done += 1;
+        progress.show(done);
+    }
+    if done == summary.rows { Ok(translation) } else { Err(broke_off(done, "the numbers differ")) }
+}
+
+/// Waits, then reads the summary in a new snapshot. Every write and every compaction of kine changes the summary.
+fn check_unchanged(source: &Source, before: TableSummary, wait: Duration) -> Result<(), String> {
+    if wait >= Duration::from_secs(1) {
+        eprintln!("waiting {:.0} s to see that nothing writes to {}", wait.as_secs_f64(), source.name);
+    }
+    std::thread::sleep(wait);
+    let mut client = RunningClient::start(source, &source.dialect.summary())?;
+    if read_summary(source, &mut client)? == before { source.check_files() } else { Err(source.still_changes()) }
+}
