@@ -17,6 +17,7 @@ mod health;
 mod history;
 mod import;
 mod kine;
+mod progress;
 mod snapshot;
 mod snapshot_file;
 mod stop;

@@ -230,7 +230,7 @@ async fn a_forgotten_value_is_gone_for_every_reader_and_from_the_file() {
         check_fails(&server, &format!("show {key} --at 5"), &format!("skipped or forgotten before revision 8: {key}"));
     }
     check_fails(&server, "undo --prefix / --to 5 --delete-new", "nothing to undo");
-    assert!(server.run("forget /secert").unwrap().starts_with("/secert is not in the history"));
+    check_fails(&server, "forget /secert", "has no history");
     assert_eq!(told(&server, "show /other --at 5"), "1");
 }
 
@@ -522,8 +522,7 @@ async fn forget_erases_a_key_without_a_history_however_it_is_named() {
             grep.args(["-rqa", "hunter1"]).arg(server.data()).status().unwrap().success()
         };
         assert!(has_value());
-        let said = server.run(&format!("forget {words}")).unwrap();
-        assert!(said.starts_with(&format!("{key} is not in the history")), "{said}");
+        check_fails(&server, &format!("forget {words}"), &format!("{key} has no history; if it ever had a value, no"));
         assert!(!has_value());
     }
 }
@@ -574,13 +573,12 @@ async fn ambiguous_words_are_refused_and_a_type_may_have_its_version() {
 }
 
 #[tokio::test]
-async fn forget_asks_before_it_takes_an_empty_prefix_for_all_keys() {
+async fn a_script_forgets_all_keys_with_an_empty_prefix() {
     let (server, mut client) = connected().await;
     write(&mut client, &["/a=old", "/a=new"]).await;
-    check_fails(&server, "forget --prefix=", "nothing was forgotten; --yes does not ask");
     assert_eq!(told(&server, "show /a --at 2"), "old");
     assert!(server.run("undo /a --to 0").unwrap_err().trim_end().ends_with("history begins at revision 1"));
-    let said = server.run("forget --prefix= --yes").unwrap();
+    let said = server.run("forget --prefix=").unwrap();
     assert!(said.starts_with("forgot the old versions of the whole store"), "{said}");
     assert!(server.run("show /a --at 2").is_err());
 }

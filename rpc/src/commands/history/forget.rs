@@ -1,5 +1,7 @@
 //! `sternpost forget`: removes the old versions of keys.
 
+use std::io::{IsTerminal, stdin};
+
 use clap::{ArgMatches, Command};
 
 use super::{Reach, command, confirm, print, switch};
@@ -11,14 +13,14 @@ other keys keep their history. Every member then replaces its log and its databa
 the files if one cannot. Snapshots that were saved before still have the value. Needs the role root.";
 
 pub(crate) fn arguments() -> Command {
-    let yes = switch("yes", "Do not ask if the prefix is empty, which means all keys").short('y');
+    let yes = switch("yes", "Do not ask at a terminal if the prefix is empty, which means all keys").short('y');
     command("forget", Reach::Prefix, [yes]).about("Remove the old versions of a key, for good").after_help(HELP)
 }
 
 pub(crate) fn run(matches: &ArgMatches) -> Result<String, String> {
     super::run_on(matches, true, async |inquiry| {
-        // An unset shell variable makes an empty prefix.
-        if inquiry.selection.is_whole_store() && !matches.get_flag("yes") {
+        // An unset shell variable makes an empty prefix. A script is not asked: it may mean all keys.
+        if inquiry.selection.is_whole_store() && stdin().is_terminal() && !matches.get_flag("yes") {
             confirm("The prefix is empty. Forget the old versions of all keys?", "nothing was forgotten").await?;
         }
         let pb::Keys { key, range_end, .. } = inquiry.selection.keys.clone();
@@ -30,8 +32,11 @@ pub(crate) fn run(matches: &ArgMatches) -> Result<String, String> {
             (true, 0) => format!("forgot the old versions of {label}"),
             (true, to) => format!("forgot the old versions of {label}; compacted the store to revision {to} for that"),
             _ if inquiry.selection.is_known(&inquiry.client).await? => format!("{label} has no old versions"),
-            // A key that was deleted and compacted looks like a typing error, but files may have had its values.
-            _ => format!("{label} is not in the history (it was compacted away, or is misspelt)"),
+            // Most likely a typing error, which must not pass for a success. A deleted and compacted key looks the same.
+            _ if reply.erased => {
+                return Err(format!("{label} has no history; if it ever had a value, no file has it any more").into());
+            }
+            _ => format!("{label} has no history"),
         };
         if !reply.erased {
             return Err(format!(

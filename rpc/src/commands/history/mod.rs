@@ -2,7 +2,6 @@
 
 pub(super) mod forget;
 pub(super) mod listing;
-mod progress;
 pub(super) mod show;
 pub(super) mod undo;
 

@@ -3,8 +3,8 @@
 use clap::{ArgMatches, Command};
 use objects::escaped_line;
 
-use super::progress::ProgressLine;
 use super::{Inquiry, Reach, after_help, command, confirm, print, show_secrets_argument, switch, when_argument};
+use crate::commands::progress::ProgressLine;
 use crate::history_client::{Dependents, PastClient, PastError, UndoPlan, UndoScope, when};
 
 const HELP: &str = "ns/NAME and crd/NAME include their objects, and TYPE/NAME its deleted dependents.
@@ -43,7 +43,7 @@ pub(crate) fn run(matches: &ArgMatches) -> Result<String, String> {
             delete_new: matches.get_flag("delete-new"),
             dependents: if names_objects { Dependents::Restore } else { Dependents::Warn },
         };
-        let mut progress = ProgressLine::new("compared");
+        let mut progress = ProgressLine::new("compared", "keys");
         let mut plan = UndoPlan::with_progress(client, &scope, move |done| progress.show(done, None)).await?;
         if plan.steps.is_empty() {
             let reasons = why_nothing(client, &scope, &plan).await?;
@@ -61,7 +61,7 @@ pub(crate) fn run(matches: &ArgMatches) -> Result<String, String> {
         if !matches.get_flag("yes") {
             confirm(&format!("Write {all}?"), "nothing was written").await?;
         }
-        let mut progress = ProgressLine::new("wrote");
+        let mut progress = ProgressLine::new("wrote", "keys");
         let count = plan.steps.len();
         match plan.write_with_progress(client, move |done| progress.show(done, Some(count))).await {
             Ok(revision) => print(format_args!("wrote {all}, revision {revision}")),

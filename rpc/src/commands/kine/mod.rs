@@ -12,7 +12,6 @@ mod changes;
 mod client;
 mod mysql;
 mod postgres;
-mod progress;
 mod query;
 mod rows;
 mod source;
@@ -21,9 +20,9 @@ mod sqlite;
 mod tests;
 mod url;
 
+use super::progress::ProgressLine;
 use changes::Translation;
 use client::RunningClient;
-use progress::RowProgress;
 use rows::TableSummary;
 use source::Source;
 use url::TlsFiles;
@@ -108,7 +107,7 @@ fn copy_rows(
 ) -> Result<Translation, String> {
     let name = &source.name;
     let mut translation = Translation::default();
-    let progress = RowProgress::new(summary.rows);
+    let mut progress = ProgressLine::new("read", "rows");
     let mut done = 0;
     let broke_off = |done: u64, why: &str| {
         format!("reading {name} broke off after {done} of {} rows: {why}; run the import again", summary.rows)
@@ -122,7 +121,7 @@ fn copy_rows(
             import.add(change).map_err(|error| format!("cannot import row {revision} of {name}: {error}"))?;
         }
         done += 1;
-        progress.show(done);
+        progress.show(usize::try_from(done).unwrap_or(usize::MAX), usize::try_from(summary.rows).ok());
     }
     if done == summary.rows { Ok(translation) } else { Err(broke_off(done, "the numbers differ")) }
 }

@@ -1,0 +1,39 @@
+//! The progress line of a long command, on stderr.
+
+use std::io::{IsTerminal, Write, stderr};
+
+/// The items between two updates of a terminal's line, and between two lines of a file.
+const TERMINAL_ITEMS: usize = 500;
+const FILE_ITEMS: usize = 10_000;
+
+/// Counts the keys or rows of one phase.
+pub(super) struct ProgressLine {
+    verb: &'static str,
+    noun: &'static str,
+    is_terminal: bool,
+    shown: usize,
+}
+
+impl ProgressLine {
+    pub(super) fn new(verb: &'static str, noun: &'static str) -> ProgressLine {
+        ProgressLine { verb, noun, is_terminal: stderr().is_terminal(), shown: 0 }
+    }
+
+    pub(super) fn show(&mut self, done: usize, all: Option<usize>) {
+        let (step, end) = if self.is_terminal { (TERMINAL_ITEMS, '\r') } else { (FILE_ITEMS, '\n') };
+        if done >= self.shown + step {
+            self.shown = done;
+            let of = all.map(|all| format!(" of {all}")).unwrap_or_default();
+            // A closed stderr must not stop the command.
+            drop(write!(stderr(), "{} {done}{of} {}{end}", self.verb, self.noun));
+        }
+    }
+}
+
+impl Drop for ProgressLine {
+    fn drop(&mut self) {
+        if self.is_terminal && self.shown > 0 {
+            drop(write!(stderr(), "\x1b[K"));
+        }
+    }
+}
