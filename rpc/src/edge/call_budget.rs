@@ -20,12 +20,15 @@ use crate::wire::status;
 const CALL_BYTES: usize = 16 << 10;
 /// The same for a `Range`. A connection's ranges wait in line, so few of them have buffers.
 const RANGE_BYTES: usize = 6 << 10;
-/// The calls of a connection may always take so much, whatever the others hold.
+/// The watch streams of a connection may always take so much, whatever the others hold. So may its other calls.
 const FREE_BYTES: usize = 128 << 10;
 /// The smallest budget of all connections.
 const BUDGET_BYTES_MIN: usize = 64 << 20;
-/// A connection may take this percentage of the memory that the others leave. The rest is for later connections.
-const SHARE_PERCENT: usize = 75;
+/// The watch streams of a connection may take this percentage of the memory that all other calls leave, and so may its other calls. So a
+/// connection that is full of watches can still write and renew, and leaves room for later connections.
+const SHARE_PERCENT: usize = 90;
+/// The ends of the paths of watch streams, in gRPC and in the gateway.
+const WATCH_PATHS: [&str; 4] = ["/Watch", "/watch", "/Observe", "/observe"];
 
 static REFUSED: RareLine = RareLine::new();
 
@@ -33,13 +36,14 @@ static REFUSED: RareLine = RareLine::new();
 #[derive(Debug)]
 pub(super) struct CallBudget {
     bytes_max: usize,
-    bytes: AtomicUsize,
+    /// Replies may use the memory that calls leave.
+    pub(super) bytes: Arc<AtomicUsize>,
 }
 
 impl CallBudget {
-    /// A budget as large as that of `requests`.
+    /// A budget of five sixths of that of `requests`.
     pub(super) fn beside(requests: &MemoryBudget) -> Arc<CallBudget> {
-        Arc::new(CallBudget { bytes_max: requests.bytes().0.max(BUDGET_BYTES_MIN), bytes: AtomicUsize::new(0) })
+        Arc::new(CallBudget { bytes_max: (requests.bytes().0 / 6 * 5).max(BUDGET_BYTES_MIN), bytes: Arc::default() })
     }
 }
 
@@ -47,14 +51,20 @@ impl CallBudget {
 #[derive(Debug)]
 pub(super) struct OpenCalls {
     budget: Arc<CallBudget>,
-    bytes: AtomicUsize,
-    /// The part of `bytes` that counts in the budget.
+    watch_bytes: AtomicUsize,
+    other_bytes: AtomicUsize,
+    /// The part of both that counts in the budget.
     charged: AtomicUsize,
 }
 
 impl OpenCalls {
     pub(super) fn new(budget: Arc<CallBudget>) -> Arc<OpenCalls> {
-        Arc::new(OpenCalls { budget, bytes: AtomicUsize::new(0), charged: AtomicUsize::new(0) })
+        Arc::new(OpenCalls {
+            budget,
+            watch_bytes: AtomicUsize::new(0),
+            other_bytes: AtomicUsize::new(0),
+            charged: AtomicUsize::new(0),
+        })
     }
 
     /// Counts a call until the result is dropped. Errors: the connection has used up its share.
@@ -62,20 +72,21 @@ impl OpenCalls {
         let target = request.uri().path_and_query().map_or("", |target| target.as_str());
         let own_bytes = if target.ends_with("/Range") { RANGE_BYTES } else { CALL_BYTES };
         let bytes = own_bytes + target.len() + header_bytes(request.headers());
-        let wanted = self.bytes() + bytes;
-        if wanted > FREE_BYTES && wanted > self.share() {
+        let is_watch = WATCH_PATHS.iter().any(|end| request.uri().path().ends_with(end));
+        let wanted = self.bytes_of_kind(is_watch).load(Ordering::Relaxed) + bytes;
+        if wanted > FREE_BYTES && wanted > self.share(is_watch) {
             if let Some(unsaid) = REFUSED.is_due() {
                 warn!(bytes = self.bytes(), unsaid, "a call is refused: its connection has too many open calls");
             }
             return Err(status::too_many_open_calls());
         }
-        self.bytes.fetch_add(bytes, Ordering::Relaxed);
-        Ok(OpenCall { calls: Arc::clone(self), bytes })
+        self.bytes_of_kind(is_watch).fetch_add(bytes, Ordering::Relaxed);
+        Ok(OpenCall { calls: Arc::clone(self), bytes, is_watch })
     }
 
     /// The memory of the open calls.
     pub(super) fn bytes(&self) -> usize {
-        self.bytes.load(Ordering::Relaxed)
+        self.watch_bytes.load(Ordering::Relaxed) + self.other_bytes.load(Ordering::Relaxed)
     }
 
     /// Brings the budget up to date, and returns the bytes for which it has no room. Connections that admit calls at the same time can
@@ -96,9 +107,14 @@ impl OpenCalls {
         wanted - granted
     }
 
-    fn share(&self) -> usize {
+    fn bytes_of_kind(&self, is_watch: bool) -> &AtomicUsize {
+        if is_watch { &self.watch_bytes } else { &self.other_bytes }
+    }
+
+    fn share(&self, is_watch: bool) -> usize {
         let others = self.budget.bytes.load(Ordering::Relaxed) - self.charged.load(Ordering::Relaxed);
-        (self.budget.bytes_max - others) / 100 * SHARE_PERCENT
+        let other_kind = self.bytes_of_kind(!is_watch).load(Ordering::Relaxed);
+        (self.budget.bytes_max - others).saturating_sub(other_kind) / 100 * SHARE_PERCENT
     }
 }
 
@@ -113,11 +129,12 @@ impl Drop for OpenCalls {
 pub(super) struct OpenCall {
     calls: Arc<OpenCalls>,
     bytes: usize,
+    is_watch: bool,
 }
 
 impl Drop for OpenCall {
     fn drop(&mut self) {
-        self.calls.bytes.fetch_sub(self.bytes, Ordering::Relaxed);
+        self.calls.bytes_of_kind(self.is_watch).fetch_sub(self.bytes, Ordering::Relaxed);
     }
 }
 
@@ -127,7 +144,7 @@ mod tests {
 
     /// A budget for so many calls of `fill`.
     fn budget(calls: usize) -> Arc<CallBudget> {
-        Arc::new(CallBudget { bytes_max: calls * (CALL_BYTES + "/".len()), bytes: AtomicUsize::new(0) })
+        Arc::new(CallBudget { bytes_max: calls * (CALL_BYTES + "/".len()), bytes: Arc::default() })
     }
 
     fn fill(connection: &Arc<OpenCalls>) -> Vec<OpenCall> {
@@ -144,7 +161,7 @@ mod tests {
             calls
         };
         let connections: Vec<_> = (0..3).map(connect).collect();
-        assert_eq!(connections.iter().map(Vec::len).collect::<Vec<_>>(), [750, 193, 54]);
+        assert_eq!(connections.iter().map(Vec::len).collect::<Vec<_>>(), [900, 97, 17]);
         drop(connections);
         assert_eq!(budget.bytes.load(Ordering::Relaxed), 0);
         assert_eq!(fill(&OpenCalls::new(self::budget(0))).len(), 7);

@@ -44,6 +44,9 @@ pub(super) const GOODBYE: Duration = Duration::from_millis(100);
 /// Header lines of an HTTP/1 request; a request with more gets status 431.
 const HTTP1_HEADERS_MAX: usize = 1000;
 
+/// The most bytes of one read over HTTP/1. The library doubles its buffer whenever a read fills it, and an idle connection keeps it.
+const HTTP1_READ_BYTES_MAX: usize = 30 << 10;
+
 static NO_MEMORY: RareLine = RareLine::new();
 
 /// The state that all connections of an address share.
@@ -138,7 +141,11 @@ where
     let mut goodbye = false;
     loop {
         let turn = poll_fn(|context| {
-            let polled = handlers.poll_with(context, connection.as_mut(), &stream);
+            let mut poll = || handlers.poll_with(context, connection.as_mut(), &stream);
+            let polled = match &unsent {
+                Some(unsent) => unsent.account.turn(poll),
+                None => poll(),
+            };
             place.count_calls(handlers.count());
             if memory.as_mut().is_some_and(|memory| !memory.fits(place.occupant(), context)) {
                 warn_of_no_memory();
@@ -290,7 +297,15 @@ impl<S: AsyncRead + Unpin> AsyncRead for Greeted<S> {
     ) -> Poll<io::Result<()>> {
         let before = buffer.filled().len();
         let Greeted { stream, reader, greeting, input, .. } = &mut *self;
-        let polled = reader.poll_read(stream, context, buffer);
+        let polled = if input.is_http1() && buffer.remaining() > HTTP1_READ_BYTES_MAX {
+            let mut part = ReadBuf::new(buffer.initialize_unfilled_to(HTTP1_READ_BYTES_MAX));
+            let polled = reader.poll_read(stream, context, &mut part);
+            let bytes = part.filled().len();
+            buffer.advance(bytes);
+            polled
+        } else {
+            reader.poll_read(stream, context, buffer)
+        };
         greeting.received(buffer.filled().len() - before);
         input.add(buffer.filled().len() - before, reader);
         polled

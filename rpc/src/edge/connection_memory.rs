@@ -23,9 +23,9 @@ const FREE_BYTES: usize = 64 << 10;
 /// The smallest budget of unread bodies.
 const BODY_BUDGET_BYTES_MIN: usize = 64 << 20;
 
-/// The budget for bodies that wait behind unread replies: 25 % of that of `requests`. It is separate, so that heavy requests close no connection.
+/// The budget for bodies that wait behind unread replies: a sixth of that of `requests`. It is separate, so that heavy requests close no connection.
 pub(super) fn body_budget(requests: &MemoryBudget) -> Arc<MemoryBudget> {
-    Arc::new(MemoryBudget::new((requests.bytes().0 / 4).max(BODY_BUDGET_BYTES_MIN)))
+    Arc::new(MemoryBudget::new((requests.bytes().0 / 6).max(BODY_BUDGET_BYTES_MIN)))
 }
 
 /// Measures the input that the HTTP library holds. Delivered bodies are charged by their readers.
@@ -71,7 +71,7 @@ impl InputMeter {
         self.unread_bodies.store(unread.saturating_sub(body_bytes), Ordering::Relaxed);
     }
 
-    fn is_http1(&self) -> bool {
+    pub(super) fn is_http1(&self) -> bool {
         self.is_http1.load(Ordering::Relaxed)
     }
 
@@ -137,7 +137,7 @@ impl ConnectionMemory {
         // Between two requests of HTTP/1, all input belongs to the next head.
         let input_is_head = !from.is_known() || self.input.is_http1() && calls.bytes() == 0;
         // A stream stops reading its body while its reply waits. If no reply waits, the rest of the count is discarded bytes.
-        if unsent.is_empty() {
+        if unsent.account.is_sent() {
             self.input.unread_bodies.store(0, Ordering::Relaxed);
         }
         self.heads_and_calls.set(call_bytes + self.input.held_bytes(input_is_head), task)

@@ -19,11 +19,12 @@ use crate::edge::connection_slots::Occupant;
 use crate::edge::endpoint::{Endpoint, Serves};
 use crate::edge::message_size;
 use crate::edge::origins::WebSettings;
-use crate::edge::reply_budget::{UnsentBudget, UnsentReplies};
+use crate::edge::reply_budget::UnsentReplies;
 use crate::edge::strangers::{self, Logins, WorkBegun};
 use crate::edge::unknown::Methods;
 use crate::edge::{gateway, meter, unknown};
 use crate::memory::MemoryBudget;
+use crate::memory::replies::{self, ReplyBudget};
 use crate::metrics::Calls;
 use crate::wire::raw_reply;
 
@@ -53,7 +54,7 @@ struct ConnectionBudgets {
     requests: Arc<MemoryBudget>,
     bodies: Arc<MemoryBudget>,
     calls: Arc<CallBudget>,
-    unsent: Arc<UnsentBudget>,
+    replies: Arc<ReplyBudget>,
 }
 
 /// The budgets as one connection uses them; clones share them.
@@ -107,7 +108,7 @@ impl Front {
             requests: Arc::clone(&budgets.requests),
             bodies: Arc::clone(&budgets.bodies),
             calls: OpenCalls::new(Arc::clone(&budgets.calls)),
-            unsent: UnsentReplies::new(Arc::clone(&budgets.unsent)),
+            unsent: UnsentReplies::new(budgets.replies.open()),
         })
     }
 
@@ -151,7 +152,8 @@ impl Front {
             }
             _ => {
                 let (_answering, request) = WorkBegun::after_body(request, from);
-                oneshot(plain, request).await
+                // A page may make a call while it reads the reply of another.
+                replies::unreserved(oneshot(plain, request)).await
             }
         };
         response.headers_mut().extend(cors);
@@ -232,11 +234,12 @@ pub(crate) struct Doors {
 impl Doors {
     /// `grpc` answers calls and `pages` everything else; `probes` has only the health and metrics pages.
     pub(crate) fn new(grpc: Grpc, pages: Router, probes: Router, web: WebSettings) -> Doors {
+        let calls = CallBudget::beside(&grpc.memory);
         let budgets = Some(ConnectionBudgets {
             requests: Arc::clone(&grpc.memory),
             bodies: body_budget(&grpc.memory),
-            calls: CallBudget::beside(&grpc.memory),
-            unsent: UnsentBudget::beside(&grpc.memory),
+            replies: ReplyBudget::beside(&grpc.memory, Arc::clone(&calls.bytes)),
+            calls,
         });
         Doors { budgets, grpc: Some(grpc), pages, probes, ui: Router::new(), web }
     }

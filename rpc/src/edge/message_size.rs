@@ -20,6 +20,8 @@ use crate::wire::status;
 pub(super) const PREFIX_BYTES: usize = 5;
 /// Headers above this size count against the memory budget.
 const FREE_HEADER_BYTES: usize = 64 << 10;
+/// A receive buffer above this size counts until its call ends.
+const FREE_BUFFER_BYTES: usize = 16 << 10;
 
 /// Refuses every encoding except gzip.
 pub(super) fn check_encoding(headers: &HeaderMap) -> Result<(), Status> {
@@ -53,8 +55,9 @@ pub(super) struct Checked {
     refusal: Option<Status>,
     method: Arc<Method>,
     memory: Arc<MemoryBudget>,
-    /// The memory reserved for a partly received message.
+    /// The memory reserved for the largest message that arrived in parts: tonic keeps its buffer until the call ends.
     half: Option<MemoryAccount>,
+    half_bytes: usize,
     /// The memory reserved for large headers.
     headers: Option<MemoryAccount>,
 }
@@ -73,7 +76,7 @@ pub(super) fn checked(
     let messages = Messages { gzip, ..Messages::new(bytes_max) };
     let inflating = gzip.then(|| Arc::clone(&memory));
     request.map(|body| {
-        let body = Checked { body, messages, refusal, method, memory, half: None, headers };
+        let body = Checked { body, messages, refusal, method, memory, half: None, half_bytes: 0, headers };
         match inflating {
             Some(memory) => Body::new(InflatedBody::new(body, bytes_max, memory)),
             None => Body::new(body),
@@ -84,12 +87,13 @@ pub(super) fn checked(
 impl Checked {
     /// Reserves memory for an incomplete message, of which at most `bytes` have arrived.
     fn reserve_memory(&mut self, bytes: usize) -> Result<(), Status> {
-        if self.messages.message_left == 0 || self.half.is_some() {
+        let wanted = self.messages.message_left + bytes;
+        if self.messages.message_left == 0 || wanted <= self.half_bytes {
             return Ok(());
         }
-        let account = self.memory.open();
-        account.take(self.messages.message_left + bytes).map_err(|_| status::no_memory())?;
-        self.half = Some(account);
+        let account = self.half.get_or_insert_with(|| self.memory.open());
+        account.take(wanted - self.half_bytes).map_err(|_| status::no_memory())?;
+        self.half_bytes = wanted;
         Ok(())
     }
 }
@@ -102,8 +106,9 @@ impl HttpBody for Checked {
         if let Some(status) = self.refusal.take() {
             return Poll::Ready(Some(Err(status.into())));
         }
-        if self.messages.message_left == 0 {
+        if self.messages.message_left == 0 && self.half_bytes <= FREE_BUFFER_BYTES {
             self.half = None;
+            self.half_bytes = 0;
         }
         if self.half.iter().chain(&self.headers).any(|account| account.poll_call(context).is_ready()) {
             return Poll::Ready(Some(Err(status::no_memory().into())));

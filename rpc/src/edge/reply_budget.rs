@@ -16,18 +16,14 @@ use bytes::Bytes;
 use http::{Method, Request};
 use http_body::{Body as HttpBody, Frame, SizeHint};
 use parking_lot::Mutex;
-use tokio::sync::{Notify, Semaphore};
+use tokio::sync::Semaphore;
 
 use super::call_budget::OpenCall;
-use crate::memory::MemoryBudget;
+use crate::memory::replies::ReplyAccount;
 
 /// The memory of a piece beside its bytes: the rest of its buffer, and its entries in the library's queues.
 const PIECE_OVERHEAD_BYTES: usize = 1 << 10;
-/// A connection with at most so many unsent bytes never waits, whatever the others hold.
-const FREE_BYTES: usize = 64 << 10;
-/// The smallest budget of all connections.
-const BUDGET_BYTES_MIN: usize = 64 << 20;
-/// The reads of one connection that are worked on at once. A reply counts only when it is made, so these may exceed the budget.
+/// The reads of one connection that are worked on at once. Pages and small replies count only when they are made.
 const READS_MAX: usize = 256;
 /// How often a connection with unsent replies is checked.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -36,39 +32,20 @@ const CHECKS_MAX: usize = 5;
 /// The written bytes that count as progress. Answers to pings are fewer.
 const PROGRESS_BYTES: usize = 4 << 10;
 
-/// The unsent replies of all connections.
-#[derive(Debug)]
-pub(super) struct UnsentBudget {
-    bytes_max: usize,
-    bytes: AtomicUsize,
-}
-
-impl UnsentBudget {
-    /// A budget as large as that of `requests`.
-    pub(super) fn beside(requests: &MemoryBudget) -> Arc<UnsentBudget> {
-        Arc::new(UnsentBudget { bytes_max: requests.bytes().0.max(BUDGET_BYTES_MIN), bytes: AtomicUsize::new(0) })
-    }
-}
-
 /// The unsent replies of one connection.
 pub(super) struct UnsentReplies {
-    budget: Arc<UnsentBudget>,
-    bytes: AtomicUsize,
+    pub(super) account: Arc<ReplyAccount>,
     /// The bytes that the socket took since the last progress.
     written: AtomicUsize,
-    /// Signals that `bytes` rose above `FREE_BYTES`.
-    backlog: Notify,
     waiting: Mutex<Vec<Waker>>,
     reads: Semaphore,
 }
 
 impl UnsentReplies {
-    pub(super) fn new(budget: Arc<UnsentBudget>) -> Arc<UnsentReplies> {
+    pub(super) fn new(account: Arc<ReplyAccount>) -> Arc<UnsentReplies> {
         Arc::new(UnsentReplies {
-            budget,
-            bytes: AtomicUsize::new(0),
+            account,
             written: AtomicUsize::new(0),
-            backlog: Notify::new(),
             waiting: Mutex::default(),
             reads: Semaphore::new(READS_MAX),
         })
@@ -95,44 +72,33 @@ impl UnsentReplies {
         self.written.fetch_add(bytes, Ordering::Relaxed);
     }
 
-    /// Resolves when the budget is exceeded and the client has stopped reading. The connection must then end.
+    /// Resolves when the memory of the replies is needed and the client has stopped reading. The connection must then end.
     pub(super) async fn stalled(&self) {
         loop {
-            self.backlog.notified().await;
+            self.account.backlog_begun().await;
             let mut checks = 0;
-            while self.has_backlog() {
+            while self.account.has_backlog() {
                 tokio::time::sleep(CHECK_INTERVAL).await;
                 checks += 1;
-                if self.written.load(Ordering::Relaxed) >= PROGRESS_BYTES {
+                // With nothing to send, the client waits for the server.
+                if self.account.is_sent() || self.written.load(Ordering::Relaxed) >= PROGRESS_BYTES {
                     self.written.store(0, Ordering::Relaxed);
                     checks = 0;
                 }
-                if !self.must_wait() {
+                if checks >= CHECKS_MAX && self.account.is_needed() {
+                    return;
+                }
+                if !self.account.pieces_must_wait() {
                     // Other connections may have made room.
                     self.wake_waiting();
-                } else if checks >= CHECKS_MAX {
-                    return;
                 }
             }
         }
     }
 
-    /// True if the socket has taken every piece.
-    pub(super) fn is_empty(&self) -> bool {
-        self.bytes.load(Ordering::Relaxed) == 0
-    }
-
-    fn has_backlog(&self) -> bool {
-        self.bytes.load(Ordering::Relaxed) > FREE_BYTES
-    }
-
-    fn must_wait(&self) -> bool {
-        self.has_backlog() && self.budget.bytes.load(Ordering::Relaxed) > self.budget.bytes_max
-    }
-
     /// Needs no lock around the check: the calls, the pieces and `stalled` all belong to the connection's task.
     fn poll_room(&self, task: &Context<'_>) -> Poll<()> {
-        if !self.must_wait() {
+        if !self.account.pieces_must_wait() {
             return Poll::Ready(());
         }
         self.waiting.lock().push(task.waker().clone());
@@ -145,12 +111,7 @@ impl UnsentReplies {
     }
 
     fn hold(self: &Arc<Self>, data: Bytes, call: &Arc<OpenCall>) -> Bytes {
-        let bytes = data.len() + PIECE_OVERHEAD_BYTES;
-        self.budget.bytes.fetch_add(bytes, Ordering::Relaxed);
-        let before = self.bytes.fetch_add(bytes, Ordering::Relaxed);
-        if before <= FREE_BYTES && self.has_backlog() {
-            self.backlog.notify_one();
-        }
+        self.account.hold(data.len() + PIECE_OVERHEAD_BYTES);
         Bytes::from_owner(HeldPiece { data, unsent: Arc::clone(self), _call: Arc::clone(call) })
     }
 }
@@ -171,10 +132,7 @@ impl AsRef<[u8]> for HeldPiece {
 
 impl Drop for HeldPiece {
     fn drop(&mut self) {
-        let bytes = self.data.len() + PIECE_OVERHEAD_BYTES;
-        self.unsent.budget.bytes.fetch_sub(bytes, Ordering::Relaxed);
-        let before = self.unsent.bytes.fetch_sub(bytes, Ordering::Relaxed);
-        if before > FREE_BYTES && !self.unsent.has_backlog() {
+        if self.unsent.account.release(self.data.len() + PIECE_OVERHEAD_BYTES) {
             self.unsent.wake_waiting();
         }
     }

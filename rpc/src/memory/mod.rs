@@ -3,6 +3,7 @@
 
 mod available;
 mod budget;
+pub(crate) mod replies;
 
 use std::sync::Arc;
 
@@ -26,7 +27,8 @@ pub(crate) struct Memory {
 }
 
 impl Memory {
-    /// Budgets half of the available memory that the keyspace leaves. The other half covers untracked allocations.
+    /// Budgets half of the available memory that the keyspace leaves. The other half is for open calls, replies and
+    /// unread bodies, whose budgets follow from that of requests.
     pub(crate) fn beside(keyspace: &Options) -> Memory {
         let taken = keyspace.cache_bytes + keyspace.recent_bytes + keyspace.queue_bytes + REST_BYTES;
         Memory::of((available::bytes().saturating_sub(taken) / 2).max(LEAST_BYTES))

@@ -8,9 +8,10 @@ use storage::{Committed, Content, DeleteRange, Op, Pending, RangeEnd, ReadPermit
 use tonic::{Response, Status};
 
 use super::context::Context;
-use super::range_reply;
+use super::range_reply::{self, BegunAnswer};
 use super::reading::{Reading, WhileAwaited};
 use crate::memory::MemoryAccount;
+use crate::memory::replies::{self, Reservation, SMALL_REPLY_BYTES};
 use crate::wire::{raw_reply, status};
 
 /// The largest reply to a write request, in bytes.
@@ -19,7 +20,7 @@ const ANSWER_BYTES_MAX: usize = 64 << 20;
 const KEYS_UNSEEN: usize = 16;
 
 /// Memory for an answer that may be large.
-type Room = Option<Arc<MemoryAccount>>;
+type Room = Option<(Arc<MemoryAccount>, Reservation)>;
 
 impl Context {
     /// Reserves memory for the reply of a writing transaction. Errors, with nothing written: the reply is too large, or
@@ -33,6 +34,7 @@ impl Context {
         }
         // The size of an answer tells about keys.
         self.check(caller, |rights| rights.check_txn(&txn))?;
+        let reservation = replies::reserve().await;
         let find = move |context: &Context, permit: &WhileAwaited| {
             let bytes = context.keyspace.answer_bytes(&txn, ANSWER_BYTES_MAX, permit)?;
             if bytes > ANSWER_BYTES_MAX {
@@ -43,7 +45,7 @@ impl Context {
             let room = Arc::clone(permit.memory());
             // Pin the memory: a committed write cannot be refused.
             room.pin(true).map_err(|_| permit.refuse())?;
-            Ok(Ok((txn, Some(room))))
+            Ok(Ok((txn, Some((room, reservation)))))
         };
         Box::pin(self.reading(find)).await?
     }
@@ -79,10 +81,15 @@ impl Context {
         let committed = self.judged(request).await?;
         if committed.is_complete() {
             let reply = committed.read(&ToTheEnd).map_err(|error| status::of(&error))?;
-            return Ok(Response::new(message(self, reply)));
+            let reply = message(self, reply);
+            // The reply shares its values with the keyspace until it is encoded.
+            if room.is_none() && replies::is_scarce() && reply.encoded_len() > SMALL_REPLY_BYTES {
+                drop(replies::reserve().await);
+            }
+            return Ok(Response::new(reply));
         }
         if room.is_none() && committed.is_short() {
-            let reply = Box::pin(self.short(move |_| committed.read(&ToTheEnd))).await?;
+            let reply = Box::pin(self.short_reply(move |_| committed.read(&ToTheEnd))).await?;
             return Ok(Response::new(message(self, reply)));
         }
         // Boxed, so that this rare path does not enlarge the future of every request.
@@ -108,12 +115,11 @@ impl Context {
             permit.memory().pin(false).map_err(|_| permit.refuse())?;
             first
         };
-        let first = match room {
-            Some(room) => Reading::within(room, read),
-            None => Reading::begin(&self.config.metrics.memory.requests, read),
+        let begun = match room {
+            Some((room, reservation)) => BegunAnswer { first: Reading::within(room, read).await??, reservation },
+            None => BegunAnswer::read(self, |_, permit| read(permit)).await?,
         };
-        let first = first.await??;
-        Ok(raw_reply::reply(M::default(), range_reply::pieces(Arc::clone(self), first)))
+        Ok(raw_reply::reply(M::default(), begun.pieces(Arc::clone(self))))
     }
 }
 

@@ -15,6 +15,7 @@ use tonic::{Request, Response, Status};
 use super::inline_reads::InlineReads;
 use super::reading::{Reading, WhileAwaited};
 use crate::members::MemberGate;
+use crate::memory::replies;
 use crate::metrics::Timed;
 use crate::services::config::ServiceConfig;
 use crate::wire::convert::Envelope;
@@ -163,6 +164,19 @@ impl Context {
         F: FnOnce(&Context) -> Result<T, Error> + Send + 'static,
     {
         if !self.patience.is_there() {
+            return self.blocking(call).await;
+        }
+        self.patience.spend(|| call(self)).map_err(|error| status::of(&error))
+    }
+
+    /// Like `short`, for a read whose result is the reply. Waits for room, unless the reply is built and counted at once.
+    pub(super) async fn short_reply<T, F>(self: &Arc<Self>, call: F) -> Result<T, Status>
+    where
+        T: Send + 'static,
+        F: FnOnce(&Context) -> Result<T, Error> + Send + 'static,
+    {
+        if replies::is_scarce() || !self.patience.is_there() {
+            let _reservation = replies::reserve().await;
             return self.blocking(call).await;
         }
         self.patience.spend(|| call(self)).map_err(|error| status::of(&error))

@@ -13,10 +13,12 @@ use tonic::{Request, Response, Status};
 use tracing::warn;
 
 use super::context::Context;
+use super::range_reply::BegunAnswer;
 use super::reading::WhileAwaited;
 use super::undo_line::UndoLine;
 use super::{range_reply, range_stream};
 use crate::auth::caller;
+use crate::memory::replies::{self, SMALL_REPLY_BYTES};
 use crate::metrics::Timed;
 use crate::wire::convert::{self, Envelope};
 use crate::wire::pb::etcdserverpb as pb;
@@ -46,16 +48,28 @@ impl KvService {
 
     /// Reads one key.
     async fn read(&self, request: RangeRequest) -> Result<RangeReply, Status> {
+        if replies::is_scarce()
+            && let Some(reply) = Box::pin(self.read_if_small(request.clone())).await?
+        {
+            return Ok(reply);
+        }
         let read = move |context: &Context| context.config.metrics.durations.range(|| context.keyspace.range(&request));
-        self.context.short(read).await
+        self.context.short_reply(read).await
+    }
+
+    /// Reads one key without waiting for room, and drops a large reply. So others' unread replies hold up no small read.
+    async fn read_if_small(&self, request: RangeRequest) -> Result<Option<RangeReply>, Status> {
+        let is_small =
+            |reply: &RangeReply| reply.kvs.iter().all(|kv| kv.key.len() + kv.value.len() <= SMALL_REPLY_BYTES);
+        self.context.blocking(move |context| Ok(Some(context.keyspace.range(&request)?).filter(is_small))).await
     }
 
     /// Reads a range. Returns the first piece of the reply.
-    async fn list(&self, request: RangeRequest) -> Result<range_reply::AnswerStep, Status> {
+    async fn list(&self, request: RangeRequest) -> Result<BegunAnswer, Status> {
         let read = move |context: &Context, permit: &WhileAwaited| {
             context.config.metrics.durations.range(|| range_reply::range(context, &request, permit))
         };
-        self.context.reading(read).await?
+        BegunAnswer::read(&self.context, read).await
     }
 
     /// Waits until the sweep reaches a compacted revision. Returns early on a full disk; the compaction still holds.
@@ -78,8 +92,8 @@ impl KvService {
     }
 
     /// Runs a read-only transaction. Returns the first piece of the reply.
-    async fn read_txn(&self, txn: Arc<Txn>) -> Result<range_reply::AnswerStep, Status> {
-        self.context.reading(move |context, permit| range_reply::txn(context, &txn, permit)).await?
+    async fn read_txn(&self, txn: Arc<Txn>) -> Result<BegunAnswer, Status> {
+        BegunAnswer::read(&self.context, move |context, permit| range_reply::txn(context, &txn, permit)).await
     }
 }
 
@@ -101,7 +115,7 @@ impl Kv for KvService {
             let list = self.context.permitted(&caller, may_read, self.list(request));
             // Boxed, so that the future of a single key stays small.
             let first = Box::pin(self.context.timed(Timed::Range, list)).await?;
-            let pieces = range_reply::pieces(Arc::clone(&self.context), first);
+            let pieces = first.pieces(Arc::clone(&self.context));
             let pieces = self.context.while_permitted(caller, reads(range), pieces);
             return Ok(raw_reply::reply(pb::RangeResponse::default(), pieces));
         }
@@ -123,8 +137,9 @@ impl Kv for KvService {
             self.context.barrier().await?;
         }
         self.context.check(&caller, |rights| rights.check_read(&range))?;
+        let reservation = replies::reserve().await;
         // The pieces are encoded messages, so tonic's own stream stays empty.
-        let pieces = range_stream::pieces(Arc::clone(&self.context), request);
+        let pieces = reservation.until_end_of(range_stream::pieces(Arc::clone(&self.context), request));
         let pieces = self.context.while_permitted(caller, reads(range), pieces);
         Ok(raw_reply::reply(Box::pin(futures_util::stream::empty()), pieces))
     }
@@ -174,7 +189,7 @@ impl Kv for KvService {
             let read =
                 self.context.permitted(&caller, |rights| rights.check_txn(&txn), self.read_txn(Arc::clone(&txn)));
             let first = Box::pin(self.context.timed(Timed::ReadonlyTxn, read)).await?;
-            let pieces = range_reply::pieces(Arc::clone(&self.context), first);
+            let pieces = first.pieces(Arc::clone(&self.context));
             let may_read = move |access: &Access, caller: &Caller| access.rights(caller)?.check_txn(&txn);
             let pieces = self.context.while_permitted(caller, may_read, pieces);
             return Ok(raw_reply::reply(pb::TxnResponse::default(), pieces));

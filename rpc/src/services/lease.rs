@@ -11,6 +11,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 use super::context::Context;
 use crate::auth::{Credentials, caller};
+use crate::memory::replies;
 use crate::metrics::Timed;
 use crate::wire::convert::{self, Envelope};
 use crate::wire::pb::etcdserverpb as pb;
@@ -99,6 +100,7 @@ impl Lease for LeaseService {
         let caller = caller(&request);
         let pb::LeaseTimeToLiveRequest { id, keys } = request.into_inner();
         self.context.barrier().await?;
+        let _reservation = if keys { Some(replies::reserve().await) } else { None };
         let mut lease =
             self.context.blocking(move |context| context.keyspace.lease_time_to_live(LeaseId(id), keys)).await?;
         lease.iter().try_for_each(|lease| check_readable(&self.context, &caller, &lease.keys))?;
@@ -130,6 +132,7 @@ impl Lease for LeaseService {
         request: Request<pb::LeaseLeasesRequest>,
     ) -> Result<Response<pb::LeaseLeasesResponse>, Status> {
         self.context.barrier().await?;
+        let _reservation = replies::reserve().await;
         let header = self.context.header_now();
         let caller = caller(&request);
         let mut leases = self.context.keyspace.leases();

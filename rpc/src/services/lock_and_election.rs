@@ -15,7 +15,7 @@ use crate::wire::convert::{self, Envelope};
 use crate::wire::pb::mvccpb::KeyValue;
 use crate::wire::pb::v3electionpb::{self as pb, election_server::Election};
 use crate::wire::pb::v3lockpb::{LockRequest, LockResponse, UnlockRequest, UnlockResponse, lock_server::Lock};
-use crate::wire::status;
+use crate::wire::{message_stream, status};
 
 /// The services `v3lockpb.Lock` and `v3electionpb.Election`.
 #[derive(Debug)]
@@ -92,7 +92,7 @@ impl Election for RecipeService {
     }
 
     async fn observe(&self, request: Request<pb::LeaderRequest>) -> Answered<Self::ObserveStream> {
-        self.answer(request, |mut contender, asked| async move {
+        let leaders = self.answer(request, |mut contender, asked| async move {
             let line = line(&asked.name);
             self.context.check(&contender.caller, |rights| rights.check_read(&line))?;
             contender.caller = contender.caller.admitted();
@@ -103,8 +103,8 @@ impl Election for RecipeService {
                 Ok(Some((pb::LeaderResponse { header, kv: Some(kv) }, observer)))
             });
             Ok(answers.map_err(status::of_recipe).boxed())
-        })
-        .await
+        });
+        Ok(message_stream::reply(leaders.await?.into_inner()))
     }
 
     async fn resign(&self, request: Request<pb::ResignRequest>) -> Answered<pb::ResignResponse> {

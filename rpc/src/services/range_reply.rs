@@ -17,6 +17,7 @@ use super::context::Context;
 use super::read_ahead;
 use super::reading::WhileAwaited;
 use crate::memory::MemoryAccount;
+use crate::memory::replies::{self, Reservation};
 use crate::wire::pb::etcdserverpb as pb;
 use crate::wire::{buffers, convert, raw_reply, status};
 
@@ -42,6 +43,30 @@ const MESSAGE_BYTES_MAX: usize = i32::MAX as usize;
 
 /// The bytes to send, and the rest of the reply, if any.
 pub(super) type AnswerStep = (Bytes, Option<LongAnswer>);
+
+/// An answer whose first piece is made.
+pub(super) struct BegunAnswer {
+    pub(super) first: AnswerStep,
+    pub(super) reservation: Reservation,
+}
+
+impl BegunAnswer {
+    /// Waits for room, then runs `read` on a blocking thread.
+    pub(super) async fn read(
+        context: &Arc<Context>,
+        read: impl FnOnce(&Context, &WhileAwaited) -> Result<Result<AnswerStep, Status>, Error> + Send + 'static,
+    ) -> Result<BegunAnswer, Status> {
+        let reservation = replies::reserve().await;
+        Ok(BegunAnswer { first: context.reading(read).await??, reservation })
+    }
+
+    /// All pieces of the answer.
+    pub(super) fn pieces(self, context: Arc<Context>) -> impl Stream<Item = Result<Bytes, Status>> + Send {
+        let is_whole = self.first.1.is_none();
+        let reservation = if is_whole { Reservation::default() } else { self.reservation };
+        reservation.until_end_of(pieces(context, self.first))
+    }
+}
 
 /// A part of an answer: a range with the bytes around its keys, or bytes alone.
 struct Part {
@@ -94,7 +119,7 @@ pub(super) struct LongAnswer {
     parts: Arc<Mutex<VecDeque<Part>>>,
     /// The encoded length of the remaining parts.
     left: usize,
-    /// The account that the reply's memory is charged to.
+    /// The account of the reply's keys. Its pieces count as replies.
     memory: Arc<MemoryAccount>,
 }
 
@@ -148,10 +173,9 @@ fn begin(
     let len = head.len() + left;
     let announced = u32::try_from(len).ok().filter(|_| len <= MESSAGE_BYTES_MAX);
     let Some(announced) = announced else { return Ok(Err(status::too_long(len, MESSAGE_BYTES_MAX))) };
-    // Reserve memory for the piece in flight.
-    permit.go_on(len.min(PIECE_BYTES))?;
-    let mut first = buffers::take(len.min(FIRST_BYTES + ROOM_BYTES));
-    first.extend(raw_reply::prefix(announced));
+    let prefix = raw_reply::prefix(announced);
+    let mut first = buffers::take(prefix.len() + len.min(FIRST_BYTES + ROOM_BYTES) + convert::FRAMING_BYTES);
+    first.extend(prefix);
     first.append(&mut head);
     let answer = LongAnswer { parts: Arc::new(Mutex::new(parts)), left, memory: Arc::clone(permit.memory()) };
     answer.piece(keyspace, FIRST_BYTES, first).map(Ok)
@@ -194,7 +218,7 @@ impl LongAnswer {
     }
 
     fn pooled_piece(self, keyspace: &Keyspace, bytes: usize) -> Result<AnswerStep, Error> {
-        let room = self.left.min(bytes + ROOM_BYTES);
+        let room = self.left.min(bytes + ROOM_BYTES) + convert::FRAMING_BYTES;
         self.piece(keyspace, bytes, buffers::take(room))
     }
 
@@ -262,10 +286,7 @@ fn pieces_in_memory(keyspace: Keyspace, answer: LongAnswer) -> impl Stream<Item 
 }
 
 /// The pieces of an answer that has begun.
-pub(super) fn pieces(
-    context: Arc<Context>,
-    (first, answer): AnswerStep,
-) -> impl Stream<Item = Result<Bytes, Status>> + Send {
+fn pieces(context: Arc<Context>, (first, answer): AnswerStep) -> impl Stream<Item = Result<Bytes, Status>> + Send {
     let releasing = answer.as_ref().map(|answer| Releasing::after(AS_IT_WAS, answer));
     let read = |context: &Context, answer: LongAnswer, permit: &WhileAwaited| answer.next(&context.keyspace, permit);
     let rest = match answer {
@@ -348,7 +369,12 @@ mod tests {
     async fn begun(keyspace: &Keyspace, listing: Listing, memory: &Arc<MemoryBudget>) -> (Bytes, LongAnswer) {
         let keyspace = keyspace.clone();
         let parts = VecDeque::from([Part::new(None, listing)]);
-        let begun = Reading::begin(memory, move |permit| begin(&keyspace, Vec::new(), parts, permit)).await;
+        let read = move |permit: &WhileAwaited| {
+            // As much as the keys of a long list take.
+            permit.go_on(1 << 20)?;
+            begin(&keyspace, Vec::new(), parts, permit)
+        };
+        let begun = Reading::begin(memory, read).await;
         let (first, answer) = begun.expect("it is read").expect("it is not too long");
         let answer = answer.expect("more than a piece");
         assert!(first.len() >= FIRST_BYTES / 2 && answer.left > VALUE_BYTES);

@@ -13,6 +13,7 @@ use super::watch_loop::{Reply, Source, WatchLoop};
 use super::watch_session::Session;
 use crate::auth::Credentials;
 use crate::wire::convert::Answer;
+use crate::wire::message_stream;
 use crate::wire::pb::etcdserverpb as pb;
 use crate::wire::pb::etcdserverpb::watch_server::Watch;
 
@@ -47,7 +48,7 @@ impl Watch for WatchService {
         let stream = Arc::new(ClientWatches { stream: context.keyspace.watch_stream(), context, credentials });
         let progress = self.context.config.progress_interval;
         let running = |requests| WatchLoop::new(stream, requests, session, progress, self.context.stopping()).answers();
-        Ok(self.context.while_led(request, running))
+        Ok(message_stream::reply(self.context.while_led(request, running).into_inner()))
     }
 }
 

@@ -16,10 +16,11 @@ use futures_util::future::BoxFuture;
 use futures_util::{Stream, StreamExt, stream};
 use storage::access::{Access, Caller, Judged};
 use storage::{Entropy, Error, StartAt, SystemEntropy, WatchId, WatchMessage, WatchSpec};
-use tokio::task::{JoinError, JoinHandle};
+use tokio::task::{JoinError, JoinSet};
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at, sleep};
 use tonic::Status;
 
+use crate::memory::replies::{self, Reservation};
 use crate::services::watch_session::Session;
 use crate::wire::convert::Command;
 use crate::wire::pb::etcdserverpb as pb;
@@ -30,6 +31,8 @@ const COMMANDS_WAITING_MAX: usize = 128;
 
 /// How often a stream looks for ready messages while a chunk of stored changes is being read for it.
 const LOOK: Duration = Duration::from_millis(2);
+/// The same at most, for a read that waits long. Thousands of streams may wait for memory.
+const LOOK_MAX: Duration = Duration::from_millis(250);
 
 /// The shortest period of progress answers.
 const PROGRESS_MIN: Duration = Duration::from_millis(100);
@@ -37,7 +40,28 @@ const PROGRESS_MIN: Duration = Duration::from_millis(100);
 pub(super) type Reply = Result<pb::WatchResponse, Status>;
 
 /// A chunk of stored changes that is being read.
-type CatchUp = JoinHandle<Result<(), Error>>;
+struct CatchUp {
+    /// A task of its own, because the loop rests while the client does not read. Dropping the set ends it.
+    task: JoinSet<Result<Reservation, Status>>,
+    begun: Instant,
+}
+
+impl CatchUp {
+    /// Waits for room for the chunk, then reads it.
+    fn begin(stream: Arc<impl Source>) -> CatchUp {
+        let reservation = replies::reserve();
+        let read = async move {
+            let reservation = reservation.await;
+            caught_up(tokio::task::spawn_blocking(move || stream.catch_up()).await).map(|()| reservation)
+        };
+        CatchUp { task: JoinSet::from_iter([read]), begun: Instant::now() }
+    }
+
+    /// The time until the next look for ready messages.
+    fn pause(&self) -> Duration {
+        (self.begun.elapsed() / 4).clamp(LOOK, LOOK_MAX)
+    }
+}
 
 /// One stream: watches from `S`, commands from `R`, until `F`.
 pub(super) struct WatchLoop<S, R, F> {
@@ -53,6 +77,8 @@ pub(super) struct WatchLoop<S, R, F> {
     /// True once the keyspace ended.
     ended: bool,
     catching_up: Option<CatchUp>,
+    /// The room of the last chunk, until its messages are answered.
+    chunk: Option<Reservation>,
     progress: Interval,
     /// The users and roles that judged the open watches, and a future for their next change.
     access: Arc<Access>,
@@ -80,6 +106,7 @@ where
             open: true,
             ended: false,
             catching_up: None,
+            chunk: None,
             progress: progress_ticks(progress),
             stopping: Box::pin(stopping),
         }
@@ -101,6 +128,7 @@ where
             if let Some(answer) = self.answer() {
                 return Ok(answer);
             }
+            self.chunk = None;
             if self.ended {
                 return Err(status::stopped());
             }
@@ -131,8 +159,7 @@ where
         // After taking, so that no event that followed a revocation is sent.
         self.follow_access();
         if self.taken.len() == 0 && self.catching_up.is_none() && self.stream.is_behind() {
-            let stream = Arc::clone(&self.stream);
-            self.catching_up = Some(tokio::task::spawn_blocking(move || stream.catch_up()));
+            self.catching_up = Some(CatchUp::begin(Arc::clone(&self.stream)));
         }
     }
 
@@ -140,6 +167,7 @@ where
     async fn wait(&mut self) -> Result<(), Status> {
         let taken = self.taken.len() > 0 || !self.outbox.is_empty();
         let catching_up = self.catching_up.is_some();
+        let pause = self.catching_up.as_ref().map_or(LOOK, CatchUp::pause);
         let mut commands = 0;
         loop {
             tokio::select! {
@@ -154,12 +182,12 @@ where
                 }
                 outcome = finished(&mut self.catching_up), if catching_up => {
                     self.catching_up = None;
-                    caught_up(outcome)?;
+                    self.chunk = Some(outcome?);
                 }
                 () = ready(()), if taken => {}
                 () = &mut self.access_changed => self.follow_access(),
                 _ = self.progress.tick() => self.stream.tick(),
-                () = sleep(LOOK), if catching_up => {}
+                () = sleep(pause), if catching_up => {}
                 () = self.stream.changed(), if !catching_up => {}
             }
             return Ok(());
@@ -218,11 +246,9 @@ fn caught_up(outcome: Result<Result<(), Error>, JoinError>) -> Result<(), Status
 }
 
 /// Waits for a chunk to be read; for ever if none is.
-async fn finished(catching_up: &mut Option<CatchUp>) -> Result<Result<(), Error>, JoinError> {
-    match catching_up {
-        Some(handle) => handle.await,
-        None => std::future::pending().await,
-    }
+async fn finished(catching_up: &mut Option<CatchUp>) -> Result<Reservation, Status> {
+    let Some(CatchUp { task, .. }) = catching_up else { return std::future::pending().await };
+    task.join_next().await.and_then(Result::ok).unwrap_or_else(|| Err(status::stopped()))
 }
 
 /// The progress ticks of one stream. The period is up to 10 % longer, so that streams do not tick in step.

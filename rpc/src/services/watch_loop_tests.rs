@@ -4,6 +4,7 @@ use std::sync::Mutex;
 
 use storage::{Revision, WatchId, WatchSpec};
 use tokio::sync::{Notify, mpsc, oneshot};
+use tokio::task::JoinHandle;
 use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Code;

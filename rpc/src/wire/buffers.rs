@@ -10,19 +10,21 @@ const KEPT_BYTES: std::ops::RangeInclusive<usize> = 64 << 10..=2 << 20;
 
 static FREE: Mutex<Vec<Vec<u8>>> = Mutex::new(Vec::new());
 
-/// An empty buffer with room for so many bytes.
+/// An empty buffer with room for so many bytes, and at most 25 % more: the budget of replies counts only the bytes in use.
 pub(crate) fn take(bytes: usize) -> Vec<u8> {
     if bytes < *KEPT_BYTES.start() {
         return Vec::with_capacity(bytes);
     }
-    let kept = FREE.lock().pop();
-    let mut buffer = kept.unwrap_or_default();
-    buffer.reserve(bytes);
-    buffer
+    let mut free = FREE.lock();
+    let fitting = free.iter().rposition(|buffer| (bytes..=bytes + bytes / 4).contains(&buffer.capacity()));
+    fitting.map_or_else(|| Vec::with_capacity(bytes), |place| free.remove(place))
 }
 
 /// Converts a buffer to `Bytes`. The buffer returns to the pool when the last reference is dropped.
-pub(crate) fn share(buffer: Vec<u8>) -> Bytes {
+pub(crate) fn share(mut buffer: Vec<u8>) -> Bytes {
+    if buffer.capacity() >= *KEPT_BYTES.start() && buffer.len() < buffer.capacity() / 2 {
+        buffer.shrink_to_fit();
+    }
     Bytes::from_owner(Lent(buffer))
 }
 
@@ -37,9 +39,12 @@ impl AsRef<[u8]> for Lent {
 impl Drop for Lent {
     fn drop(&mut self) {
         let mut buffer = std::mem::take(&mut self.0);
-        let mut free = FREE.lock();
-        if free.len() < KEPT && KEPT_BYTES.contains(&buffer.capacity()) {
+        if KEPT_BYTES.contains(&buffer.capacity()) {
             buffer.clear();
+            let mut free = FREE.lock();
+            if free.len() == KEPT {
+                free.remove(0);
+            }
             free.push(buffer);
         }
     }
@@ -64,6 +69,8 @@ mod tests {
         }
         assert!(shared.iter().all(|bytes| bytes.len() == LEN && bytes.iter().all(|byte| Some(byte) == bytes.first())));
         assert!(take(1000).capacity() < LEN, "a large one for a small answer");
+        drop(share(vec![0; 10 * LEN]));
+        assert!(take(LEN).capacity() < 2 * LEN, "a far larger one");
         assert!(FREE.lock().len() <= KEPT);
     }
 }

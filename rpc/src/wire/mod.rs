@@ -6,6 +6,7 @@ pub(crate) mod buffers;
 pub(crate) mod codec;
 pub(crate) mod convert;
 pub(crate) mod json;
+pub(crate) mod message_stream;
 pub(crate) mod notice;
 pub(crate) mod pb;
 pub(crate) mod raw_reply;

@@ -2,3 +2,4 @@
 
 mod abandoned;
 mod heavy;
+mod large_replies;

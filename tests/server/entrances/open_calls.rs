@@ -51,13 +51,20 @@ async fn a_watch_too_many_is_refused_and_the_others_go_on() {
             watches.push(second.watch("other", None).await.unwrap());
             assert!(watches.last_mut().unwrap().message().await.unwrap().unwrap().created());
         }
+        let puts = (0..100).map(|_| {
+            let mut client = client.clone();
+            async move { client.put("own", "", None).await.expect("the full connection can write") }
+        });
+        tokio::task::JoinSet::from_iter(puts).join_all().await;
+        let lease = client.lease_grant(60, None).await.unwrap().id();
+        client.lease_keep_alive(lease).await.expect("the full connection can renew");
         others_are_served(&server.channel()).await;
         for watch in &mut watches {
             assert_eq!(watch.message().await.unwrap().unwrap().events().len(), 1);
         }
         drop(watches);
         // The server learns of the ended streams a little later.
-        while client.get("other", None).await.is_err() {}
+        while client.watch("other", None).await.is_err() {}
     };
     timeout(PATIENCE, served).await.expect("no call hangs");
 }

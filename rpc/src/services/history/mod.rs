@@ -15,10 +15,11 @@ use tracing::info;
 
 use super::context::{Answered, Context};
 use crate::auth::caller;
+use crate::memory::replies;
 use crate::wire::pb::sternpost::v1 as pb;
 use crate::wire::pb::sternpost::v1::history_server::History;
 use crate::wire::pb::sternpost::v1::resolve_request::When;
-use crate::wire::status;
+use crate::wire::{message_stream, status};
 use pieces::{ChangePieces, KeyFilter, KeyWalk, VersionWalk, WalkKind};
 pub(super) use undo_size::txn_size;
 
@@ -49,7 +50,7 @@ impl History for HistoryService {
         let caller = caller(&request);
         let request = request.into_inner();
         let keys = self.admit(&caller, request.keys.clone()).await?;
-        Ok(self.stream(caller, keys, VersionWalk::new(&request, self.revision(request.upto))))
+        Ok(self.stream(caller, keys, VersionWalk::new(&request, self.revision(request.upto))).await)
     }
 
     async fn range(&self, request: Request<pb::RangeRequest>) -> Answered<ChangeStream> {
@@ -57,7 +58,7 @@ impl History for HistoryService {
         let pb::RangeRequest { keys, revision, keys_only, with_deleted } = request.into_inner();
         let keys = self.admit(&caller, keys).await?;
         let walk = KeyWalk::new(&keys, self.revision(revision), WalkKind::Range { keys_only, with_deleted });
-        Ok(self.stream(caller, keys, walk))
+        Ok(self.stream(caller, keys, walk).await)
     }
 
     async fn differences(&self, request: Request<pb::DifferencesRequest>) -> Answered<ChangeStream> {
@@ -67,13 +68,14 @@ impl History for HistoryService {
         let [from, to] = [request.from, request.to].map(|asked| self.revision(asked));
         let walk =
             KeyWalk::new(&keys, from.max(to), WalkKind::Differences { older: from.min(to), backwards: from > to });
-        Ok(self.stream(caller, keys, walk))
+        Ok(self.stream(caller, keys, walk).await)
     }
 
     async fn level(&self, request: Request<pb::LevelRequest>) -> Answered<pb::LevelResponse> {
         let caller = caller(&request);
         let request = request.into_inner();
         self.0.barrier().await?;
+        let _reservation = replies::reserve().await;
         let range = level::below(&request.prefix);
         let read = self.read(move |view, permit| level::names(view, &request, permit));
         self.0.permitted(&caller, |rights| rights.check_read(&range), read).await.map(Response::new)
@@ -125,7 +127,8 @@ impl HistoryService {
         reading.await?
     }
 
-    fn stream(&self, caller: Caller, keys: KeyFilter, walk: impl ChangePieces) -> Response<ChangeStream> {
+    async fn stream(&self, caller: Caller, keys: KeyFilter, walk: impl ChangePieces) -> Response<ChangeStream> {
+        let reservation = replies::reserve().await;
         let range = keys.range.clone();
         let pieces = stream::try_unfold((self.clone(), keys, walk), |(service, keys, mut walk)| async move {
             let (piece, keys, walk) =
@@ -133,7 +136,7 @@ impl HistoryService {
             Ok(piece.map(|changes| (pb::Changes { changes }, (service, keys, walk))))
         });
         let may_read = move |access: &Access, caller: &Caller| access.rights(caller)?.check_read(&range);
-        Response::new(self.0.while_permitted(caller, may_read, pieces).boxed())
+        message_stream::reply(reservation.until_end_of(self.0.while_permitted(caller, may_read, pieces)).boxed())
     }
 }
 

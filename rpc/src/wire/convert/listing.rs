@@ -19,6 +19,9 @@ const RANGE_RESPONSE: u32 = 1;
 const RESPONSES: u32 = 3;
 const RESPONSE_RANGE: u32 = 1;
 
+/// Room for the head of an entry and for the fields that follow the last one.
+pub(crate) const FRAMING_BYTES: usize = 96;
+
 /// The encoded length of the keys and values of a listing that are not taken yet.
 pub(crate) fn entries_len(listing: &Listing) -> usize {
     listing.entries().map(|entry| nested_len(KVS, entry_len(&entry))).sum()
@@ -98,7 +101,12 @@ fn entry_len(entry: &Entry<'_>) -> usize {
 }
 
 fn push_entry(entry: &Entry<'_>, value: &[&[u8]], out: &mut Vec<u8>) {
-    push_nested(KVS, entry_len(entry), out);
+    let len = entry_len(entry);
+    if out.capacity() - out.len() < len + FRAMING_BYTES {
+        // Doubling would leave memory that an unsent piece holds and no budget counts.
+        out.reserve_exact((len + FRAMING_BYTES).max(out.len() / 8));
+    }
+    push_nested(KVS, len, out);
     push_bytes(KEY, &[entry.key], out);
     for (tag, number) in numbers(entry) {
         if tag == LEASE {

@@ -12,7 +12,7 @@ use crate::wire::pb::etcdserverpb::watch_request::RequestUnion;
 use crate::wire::status;
 
 /// The tag of `WatchResponse.events`.
-const EVENTS: u32 = 11;
+pub(crate) const EVENTS: u32 = 11;
 
 /// The id that answers no watch in particular.
 const NO_WATCH: i64 = -1;

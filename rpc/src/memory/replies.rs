@@ -1,0 +1,273 @@
+//! Counts replies from the read that builds them until the socket has taken them, and makes further reads wait for room.
+//!
+//! The size of a reply is known only after its read, so a read reserves the size of a large piece. While the budget is exceeded, a
+//! connection builds one reply at a time, and only a few connections do so at once. Nothing is refused.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+
+use futures_util::{Stream, StreamExt};
+use parking_lot::Mutex;
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
+
+use super::MemoryBudget;
+
+/// A reply up to this size need not wait: its open call counts about as much.
+pub(crate) const SMALL_REPLY_BYTES: usize = 16 << 10;
+/// The memory reserved for a read: the largest value, or the largest piece of a long reply.
+const READ_BYTES: usize = 1536 << 10;
+/// A connection that holds at most so many bytes has no backlog.
+const FREE_BYTES: usize = 64 << 10;
+/// The smallest budget, open calls included.
+const BUDGET_BYTES_MIN: usize = 96 << 20;
+
+tokio::task_local! {
+    /// The account of the connection whose calls are being polled.
+    static CURRENT: Option<Arc<ReplyAccount>>;
+}
+
+/// The replies of all connections. They may use the memory that open calls leave.
+#[derive(Debug)]
+pub(crate) struct ReplyBudget {
+    bytes_max: usize,
+    call_bytes: Arc<AtomicUsize>,
+    unsent: AtomicUsize,
+    reserved: AtomicUsize,
+    /// One for each connection that may hold a reply beyond the budget.
+    overdrafts: Arc<Semaphore>,
+}
+
+impl ReplyBudget {
+    /// A budget as large as that of `requests`, with overdrafts of a sixth. `call_bytes` follows the memory of open calls.
+    pub(crate) fn beside(requests: &MemoryBudget, call_bytes: Arc<AtomicUsize>) -> Arc<ReplyBudget> {
+        let bytes_max = requests.bytes().0.max(BUDGET_BYTES_MIN);
+        Arc::new(ReplyBudget {
+            bytes_max,
+            call_bytes,
+            unsent: AtomicUsize::new(0),
+            reserved: AtomicUsize::new(0),
+            overdrafts: Arc::new(Semaphore::new(bytes_max / 6 / READ_BYTES)),
+        })
+    }
+
+    /// Opens the account of a connection.
+    pub(crate) fn open(self: &Arc<Self>) -> Arc<ReplyAccount> {
+        Arc::new(ReplyAccount {
+            budget: Arc::clone(self),
+            unsent: AtomicUsize::new(0),
+            reserved: AtomicUsize::new(0),
+            backlog: Notify::new(),
+            line: tokio::sync::Mutex::default(),
+            room: Notify::new(),
+            overdraft: Mutex::default(),
+            is_overdrawn: AtomicBool::new(false),
+        })
+    }
+
+    fn is_exceeded(&self) -> bool {
+        self.is_exceeded_with(self.reserved.load(Ordering::Relaxed))
+    }
+
+    fn is_exceeded_with(&self, reserved: usize) -> bool {
+        self.call_bytes.load(Ordering::Relaxed) + self.unsent.load(Ordering::Relaxed) + reserved > self.bytes_max
+    }
+}
+
+/// The replies of one connection.
+#[derive(Debug)]
+pub(crate) struct ReplyAccount {
+    budget: Arc<ReplyBudget>,
+    unsent: AtomicUsize,
+    reserved: AtomicUsize,
+    /// Signals that a backlog has begun.
+    backlog: Notify,
+    /// The reads that wait, in order. Only the first waits for `room`.
+    line: tokio::sync::Mutex<()>,
+    room: Notify,
+    /// Held until the backlog is gone.
+    overdraft: Mutex<Option<OwnedSemaphorePermit>>,
+    /// Spares a turn the lock of `overdraft`.
+    is_overdrawn: AtomicBool,
+}
+
+impl ReplyAccount {
+    /// Runs `poll`, one turn of the connection. The reads of its calls draw on this account.
+    pub(crate) fn turn<T>(self: &Arc<Self>, poll: impl FnOnce() -> T) -> T {
+        let polled = CURRENT.sync_scope(Some(Arc::clone(self)), poll);
+        // Not earlier: within a turn, a reservation ends just before its reply is counted.
+        if !self.reads_must_wait() {
+            if self.is_overdrawn.load(Ordering::Relaxed) {
+                self.set_overdraft(None);
+            }
+            self.room.notify_one();
+        }
+        polled
+    }
+
+    /// Counts a piece that waits for the socket.
+    pub(crate) fn hold(&self, bytes: usize) {
+        self.budget.unsent.fetch_add(bytes, Ordering::Relaxed);
+        let before = self.unsent.fetch_add(bytes, Ordering::Relaxed);
+        if before <= FREE_BYTES && before + bytes > FREE_BYTES {
+            self.backlog.notify_one();
+        }
+    }
+
+    /// Ends `hold`. True if pieces that had to wait may go on.
+    pub(crate) fn release(&self, bytes: usize) -> bool {
+        self.budget.unsent.fetch_sub(bytes, Ordering::Relaxed);
+        let before = self.unsent.fetch_sub(bytes, Ordering::Relaxed);
+        before > FREE_BYTES && before - bytes <= FREE_BYTES
+    }
+
+    /// True if the socket has taken every piece.
+    pub(crate) fn is_sent(&self) -> bool {
+        self.unsent.load(Ordering::Relaxed) == 0
+    }
+
+    /// True if unsent pieces or reservations hold more than a little.
+    pub(crate) fn has_backlog(&self) -> bool {
+        self.unsent.load(Ordering::Relaxed) + self.reserved.load(Ordering::Relaxed) > FREE_BYTES
+    }
+
+    /// Resolves after a backlog has begun.
+    pub(crate) async fn backlog_begun(&self) {
+        self.backlog.notified().await;
+    }
+
+    /// True if no further piece may be made. Own reservations do not count as a backlog here: they end only when their pieces are made.
+    pub(crate) fn pieces_must_wait(&self) -> bool {
+        self.unsent.load(Ordering::Relaxed) > FREE_BYTES && self.budget.is_exceeded()
+    }
+
+    /// True if others need the memory of the backlog. Their reservations prove no need, because most replies are far smaller.
+    pub(crate) fn is_needed(&self) -> bool {
+        let holds_up_reads =
+            self.is_overdrawn.load(Ordering::Relaxed) && self.budget.overdrafts.available_permits() == 0;
+        self.has_backlog() && (holds_up_reads || self.budget.is_exceeded_with(self.reserved.load(Ordering::Relaxed)))
+    }
+
+    fn reads_must_wait(&self) -> bool {
+        self.has_backlog() && self.budget.is_exceeded()
+    }
+
+    fn set_overdraft(&self, permit: Option<OwnedSemaphorePermit>) {
+        let mut overdraft = self.overdraft.lock();
+        self.is_overdrawn.store(permit.is_some(), Ordering::Relaxed);
+        *overdraft = permit;
+    }
+
+    async fn reserve(self: Arc<Self>) -> Reservation {
+        let _first = self.line.lock().await;
+        while self.reads_must_wait() {
+            self.room.notified().await;
+        }
+        let overdraft = if self.budget.is_exceeded() {
+            Arc::clone(&self.budget.overdrafts).acquire_owned().await.ok()
+        } else {
+            None
+        };
+        self.budget.reserved.fetch_add(READ_BYTES, Ordering::Relaxed);
+        self.reserved.fetch_add(READ_BYTES, Ordering::Relaxed);
+        self.set_overdraft(overdraft);
+        self.backlog.notify_one();
+        Reservation(Some(Arc::clone(&self)))
+    }
+}
+
+/// Room for one piece of a reply at a time. Keep it until the last piece is made.
+#[derive(Debug, Default)]
+pub(crate) struct Reservation(Option<Arc<ReplyAccount>>);
+
+impl Reservation {
+    /// Keeps the reservation as long as `pieces`.
+    pub(crate) fn until_end_of<S: Stream>(self, pieces: S) -> impl Stream<Item = S::Item> {
+        pieces.map(move |piece| {
+            let _kept = &self;
+            piece
+        })
+    }
+}
+
+impl Drop for Reservation {
+    fn drop(&mut self) {
+        if let Some(account) = &self.0 {
+            account.budget.reserved.fetch_sub(READ_BYTES, Ordering::Relaxed);
+            account.reserved.fetch_sub(READ_BYTES, Ordering::Relaxed);
+        }
+    }
+}
+
+/// Waits for room for a reply of the current connection; outside a connection's turn, for nothing.
+///
+/// The connection's other reads queue behind this future. So await it before the reply begins or in a task of its own, never in a reply's
+/// body, which rests while the client does not read. The caller must hold no other reservation.
+pub(crate) fn reserve() -> impl Future<Output = Reservation> + Send + use<> {
+    let account = CURRENT.try_with(Option::clone).ok().flatten();
+    async move {
+        match account {
+            // Boxed, so that the futures of small requests stay small.
+            Some(account) => Box::pin(account.reserve()).await,
+            None => Reservation::default(),
+        }
+    }
+}
+
+/// True if a large reply of the current connection must `reserve`, even if it is built at once.
+pub(crate) fn is_scarce() -> bool {
+    CURRENT.try_with(|account| account.as_ref().is_some_and(|account| account.budget.is_exceeded())).unwrap_or(false)
+}
+
+/// Runs `work`, whose calls are answered to the server itself, without reservations.
+pub(crate) async fn unreserved<F: Future>(work: F) -> F::Output {
+    CURRENT.scope(None, work).await
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt;
+
+    use super::*;
+
+    fn smallest() -> Arc<ReplyBudget> {
+        ReplyBudget::beside(&MemoryBudget::new(0), Arc::default())
+    }
+
+    fn try_reserve(account: &Arc<ReplyAccount>) -> Option<Reservation> {
+        account.turn(reserve).now_or_never()
+    }
+
+    #[test]
+    fn beyond_the_budget_a_few_connections_build_one_reply_each() {
+        let budget = smallest();
+        let greedy = budget.open();
+        let all: Vec<_> = std::iter::from_fn(|| try_reserve(&greedy)).collect();
+        assert_eq!(all.len(), BUDGET_BYTES_MIN / READ_BYTES + 1);
+        let others = [(); 20].map(|()| budget.open());
+        let mut granted: Vec<_> = others.iter().filter_map(try_reserve).collect();
+        assert_eq!(granted.len(), 10);
+        let [first, .., last] = &others;
+        assert!(try_reserve(first).is_none());
+
+        // The overdraft lasts until the reply is sent.
+        let mut waiting = Box::pin(last.turn(reserve));
+        first.turn(|| {
+            granted.remove(0);
+            first.hold(1 << 20);
+        });
+        assert!(waiting.as_mut().now_or_never().is_none() && first.is_needed());
+        first.turn(|| first.release(1 << 20));
+        assert!(waiting.now_or_never().is_some());
+    }
+
+    #[test]
+    fn the_reservations_of_others_close_no_slow_reader() {
+        let budget = smallest();
+        let [slow, busy] = [(); 2].map(|()| budget.open());
+        slow.hold(1 << 20);
+        let _all: Vec<_> = std::iter::from_fn(|| try_reserve(&busy)).collect();
+        assert!(slow.pieces_must_wait() && !slow.is_needed());
+        budget.call_bytes.store(BUDGET_BYTES_MIN, Ordering::Relaxed);
+        assert!(slow.is_needed());
+    }
+}
