@@ -234,6 +234,10 @@ impl RaftNode {
         self.heard.insert(from, self.ticks);
         let is_current = message.term >= self.raw.raft.term;
         let is_for_leader = self.leads() && message.term == self.raw.raft.term;
+        // Also for a leader of an earlier term: the answer that tells it of the new term is a confirmation too.
+        if message.msg_type == MessageType::MsgHeartbeat {
+            self.confirmed = None;
+        }
         if is_current {
             self.check_leader(&message)?;
             self.take_notes(&message);
@@ -267,7 +271,6 @@ impl RaftNode {
         match message.msg_type {
             MessageType::MsgAppend => self.proposals.note_leader(message),
             MessageType::MsgHeartbeat => {
-                self.confirmed = None;
                 self.proposals.note_leader(message);
                 self.note_hold(message);
             }

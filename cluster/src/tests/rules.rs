@@ -243,3 +243,17 @@ fn a_member_without_room_refuses_changes_for_now() {
     bench.give(A, NodeInput::Change(B, MemberChange::Remove, reply));
     assert_eq!(outcome.try_recv(), Ok(Err(ChangeRefusal::NotNow)));
 }
+
+#[test]
+fn a_member_that_is_a_term_ahead_tells_the_leader_again_if_its_answer_was_lost() {
+    let mut bench = Bench::new();
+    // B begins a term, and nobody hears of it.
+    bench.holds_back = |message| message.from == B.0;
+    bench.give(A, NodeInput::HandOver(Some(B)));
+    bench.pass(ELECTION_TICKS / 2);
+    assert_eq!(bench.leader_of(B), None);
+    bench.held.clear();
+    bench.holds_back = |_| false;
+    bench.pass(10 * ELECTION_TICKS);
+    assert!(bench.leader_of(B).is_some());
+}
