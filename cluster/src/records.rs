@@ -6,7 +6,7 @@ use bytes::Bytes;
 use raft::prelude::{Entry, EntryType};
 use serde::{Deserialize, Serialize};
 use storage::log::frame::{Frame, FrameBuffer, FrameHeader, MAX_FRAME_LEN};
-use storage::log::{AppendError, LocalLog, Log};
+use storage::log::{AppendError, FramePlace, LocalLog, Log};
 use storage::{Digest, Error, Position};
 
 use crate::encoding::{decode, encode};
@@ -31,6 +31,10 @@ pub(crate) enum RaftRecord {
 }
 
 impl RaftRecord {
+    fn entry(&self) -> Option<&LogEntry> {
+        if let RaftRecord::Entry(entry) = self { Some(entry) } else { None }
+    }
+
     pub(crate) fn format(&self) -> u8 {
         match self {
             RaftRecord::Entry(_) | RaftRecord::Hard(_) | RaftRecord::Point(..) => 1,
@@ -52,6 +56,7 @@ pub(crate) struct LogEntry {
     pub(crate) index: u64,
     pub(crate) term: u64,
     pub(crate) is_table: bool,
+    /// It is the last field, so its bytes end the record.
     pub(crate) content: Bytes,
 }
 
@@ -103,6 +108,13 @@ impl From<Entry> for LogEntry {
     }
 }
 
+/// A frame that is on the disk.
+pub(crate) struct WrittenFrame {
+    pub(crate) position: Position,
+    /// Per record, where the content of an entry lies, if its large values may stay there.
+    pub(crate) contents: Vec<Option<FramePlace>>,
+}
+
 /// The files of the records.
 #[derive(Debug)]
 pub(crate) struct RecordLog {
@@ -118,16 +130,23 @@ impl RecordLog {
     }
 
     /// Writes and syncs one frame. After `NoSpace` nothing of it is written.
-    pub(crate) fn write(&mut self, records: &[RaftRecord], reserve: Reserve) -> Result<Position, Error> {
+    pub(crate) fn write(&mut self, records: &[RaftRecord], reserve: Reserve) -> Result<WrittenFrame, Error> {
         let mut frame = FrameBuffer::new(&FrameHeader::of_term(0));
-        records.iter().for_each(|record| frame.push(record.format(), |out| encode(record, out)));
+        let mut offsets = Vec::with_capacity(records.len());
+        for record in records {
+            frame.push(record.format(), |out| {
+                encode(record, out);
+                offsets.push(record.entry().map(|entry| out.len() - entry.content.len()));
+            });
+        }
         if reserve == Reserve::Kept {
             self.make_room(frame.len()).inspect_err(|_| self.refused_bytes = frame.len())?;
         }
         let append = if frame.len() > MAX_FRAME_LEN { Log::append_large } else { Log::append };
-        let place = append(&mut self.log, &mut frame, self.digest).map_err(plain_error)?;
+        let position = append(&mut self.log, &mut frame, self.digest).map_err(plain_error)?;
         self.digest = self.digest.chain(frame.bytes());
-        Ok(place)
+        let contents = offsets.into_iter().map(|offset| Some(self.log.last_appended()?.inner(offset?))).collect();
+        Ok(WrittenFrame { position, contents })
     }
 
     /// Errors: `NoSpace` if the frame that was refused last would be refused again.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use storage::log::frame::{FrameBuffer, FrameHeader};
-use storage::log::{AppendError, Colleagues, Log, StoredFrame};
+use storage::log::{AppendError, Colleagues, FramePlace, Log, StoredFrame};
 use storage::{Digest, Error, LogId, Position};
 
 use crate::handle::ClusterHandle;
@@ -54,6 +54,11 @@ impl Log for SharedLog {
     /// Only the keyspace of a log that can only be read appends, and is refused without harm.
     fn append(&mut self, _: &mut FrameBuffer, _: Digest) -> Result<Position, AppendError> {
         Err(AppendError::Full)
+    }
+
+    /// An entry differs from its frame only in the stamp and the checksums.
+    fn place_of(&self, position: Position) -> Option<FramePlace> {
+        self.store.content_place(position.0)
     }
 
     fn read(&mut self, from: Position, max_bytes: usize) -> Result<Vec<StoredFrame>, Error> {

@@ -12,11 +12,11 @@ use std::sync::Arc;
 use parking_lot::{Mutex, MutexGuard};
 use raft::prelude::{Entry, HardState, Snapshot};
 use raft::{GetEntriesContext, RaftState, StorageError};
-use storage::log::{LocalLog, Log};
+use storage::log::{FramePlace, LocalLog, Log};
 use storage::{Error, MemberId, Position};
 
 use crate::encoding::encode;
-use crate::records::{HardRecord, LogEntry, LogPoint, PLACE, RaftRecord, RecordLog, Reserve};
+use crate::records::{HardRecord, LogEntry, LogPoint, PLACE, RaftRecord, RecordLog, Reserve, WrittenFrame};
 use crate::table::MemberTable;
 
 /// The newest entries stay in memory up to this weight. Tests read from the disk all the time.
@@ -73,6 +73,8 @@ struct EntrySlot {
     term: u64,
     /// The frame that has the entry.
     place: Position,
+    /// Where its content lies in the files. Unknown for an entry from before the start.
+    content: Option<FramePlace>,
     /// The weight of all entries up to this one.
     upto: u64,
 }
@@ -82,7 +84,7 @@ fn weight(entry: &LogEntry) -> u64 {
 }
 
 impl LogIndex {
-    fn learn(&mut self, place: Position, record: RaftRecord) -> Result<(), Error> {
+    fn learn(&mut self, place: Position, content: Option<FramePlace>, record: RaftRecord) -> Result<(), Error> {
         match record {
             RaftRecord::Hard(hard) => self.hard = hard,
             RaftRecord::Disowned(is_disowned) => self.is_disowned = is_disowned,
@@ -92,7 +94,7 @@ impl LogIndex {
                 }
                 self.tables.extend(entry.table()?.map(|table| (entry.index, table)));
                 let upto = self.slots.back().map_or(0, |last| last.upto) + weight(&entry);
-                self.slots.push_back(EntrySlot { index: entry.index, term: entry.term, place, upto });
+                self.slots.push_back(EntrySlot { index: entry.index, term: entry.term, place, content, upto });
                 while self.cached_bytes > CACHED_BYTES
                     && let Some(oldest) = self.cached.pop_front()
                 {
@@ -153,7 +155,7 @@ impl RaftStore {
         let mut index = LogIndex::default();
         while let Some(read) = Some(records.read(next)?).filter(|read| !read.is_empty()) {
             for (place, record) in read {
-                index.learn(place, record)?;
+                index.learn(place, None, record)?;
                 next = place.next();
             }
         }
@@ -283,6 +285,11 @@ impl RaftStore {
         next_and_last.map_or(matched >= index.last(), |(next, last)| next.upto + tail_bytes >= last.upto)
     }
 
+    /// Where the content of an entry lies in the files, if that is known.
+    pub(crate) fn content_place(&self, index: u64) -> Option<FramePlace> {
+        self.index().slot(index)?.content
+    }
+
     pub(crate) fn disk_bytes(&self) -> u64 {
         self.index().disk_bytes
     }
@@ -392,10 +399,10 @@ impl RaftStore {
     fn write(&self, mut frame: Vec<RaftRecord>, hard: HardRecord, reserve: Reserve) -> Result<(), Error> {
         frame.push(RaftRecord::Hard(hard));
         let mut records = self.records();
-        let place = records.write(&frame, reserve)?;
+        let WrittenFrame { position, contents } = records.write(&frame, reserve)?;
         let mut index = self.index();
         index.disk_bytes = records.log.size_bytes();
-        frame.into_iter().try_for_each(|record| index.learn(place, record))
+        frame.into_iter().zip(contents).try_for_each(|(record, content)| index.learn(position, content, record))
     }
 
     fn index(&self) -> MutexGuard<'_, LogIndex> {

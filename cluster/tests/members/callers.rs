@@ -27,6 +27,8 @@ pub(crate) struct Load {
 impl Load {
     pub(crate) const NONE: Load = Load { writes_per_second: 0, value_bytes: 0 };
     pub(crate) const LIGHT: Load = Load { writes_per_second: 6, value_bytes: 100 };
+    /// As few writes, with values that stay in the log.
+    pub(crate) const BULKY: Load = Load { value_bytes: 5000, ..Load::LIGHT };
     /// Uses up the buffers of a member within two seconds.
     pub(crate) const HEAVY: Load = Load { writes_per_second: 20, value_bytes: 16 << 10 };
 }

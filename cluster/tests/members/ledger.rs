@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use kit::Rng;
 use storage::{Change, ChangeKind, MemberId, Revision};
 
 use crate::clock::seconds;
@@ -23,8 +24,12 @@ impl WriteId {
         format!("{MARK}{:0DIGITS$}", self.0)
     }
 
+    /// One padding in eight compresses. The others may stay in the log.
     pub(crate) fn value(self, padding: usize) -> Bytes {
-        [self.label().into_bytes(), vec![b'.'; padding]].concat().into()
+        let mut rng = Rng::new(self.0 as u64);
+        let mut word = || if self.0.is_multiple_of(8) { [b'.'; 8] } else { rng.number().to_le_bytes() };
+        let words: Vec<_> = (0..padding.div_ceil(8)).map(|_| word()).collect();
+        [self.label().as_bytes(), &words.as_flattened()[..padding]].concat().into()
     }
 
     /// The write whose label the bytes begin with.
@@ -178,7 +183,11 @@ impl Ledger {
 
 fn effect(change: &Change) -> Effect {
     let write = match &change.kind {
-        ChangeKind::Put { value, .. } => Some(WriteId::of(value).expect("every value is that of a write")),
+        ChangeKind::Put { value, .. } => {
+            let id = WriteId::of(value).expect("every value is that of a write");
+            assert!(*value == id.value(value.len() - id.label().len()), "the value of {id:?} has changed");
+            Some(id)
+        }
         _ => None,
     };
     Effect { key: Bytes::copy_from_slice(change.key.as_ref()), write }

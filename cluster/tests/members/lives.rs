@@ -71,7 +71,7 @@ fn strike(world: &mut World, kind: FaultKind, rng: &mut Rng) {
 fn live(seed: u64) {
     let mut rng = Rng::new(seed);
     let mut world = World::found(seed, *rng.pick(&[SHORT_TAIL, SHORT_TAIL, LONG_TAIL]));
-    world.load = Load::LIGHT;
+    world.load = *rng.pick(&[Load::LIGHT, Load::BULKY]);
     for (kind, lease) in all_kinds_shuffled(&mut rng).into_iter().zip(100..) {
         // Nobody renews this lease, so it expires during the fault or after it.
         world.grant(LeaseId(lease), rng.between(2, 6));

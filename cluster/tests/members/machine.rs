@@ -72,6 +72,11 @@ impl Machine {
         if let Phase::Running(process) = &self.phase { Some(process) } else { None }
     }
 
+    /// The number of former segments of its log that hold values.
+    pub(crate) fn value_files(&self) -> usize {
+        self.disk.files().iter().filter(|file| file.extension().is_some_and(|kind| kind == "val")).count()
+    }
+
     /// Ends the process, and loses what was not synced.
     pub(crate) fn cut_power(&mut self, seed: u64) {
         self.disk.freeze();

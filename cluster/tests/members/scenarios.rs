@@ -4,7 +4,7 @@ use crate::callers::{Load, REQUEST_TIMEOUT};
 use crate::clock::{TICK, seconds};
 use crate::faults::Cut;
 use crate::machine::Phase;
-use crate::world::{LONG_TAIL, SHORT_TAIL, World, others};
+use crate::world::{ALL, LONG_TAIL, SHORT_TAIL, World, others};
 
 /// A cluster at rest, with its leader and one follower.
 fn cluster(tail_bytes: u64) -> (World, usize, usize) {
@@ -94,4 +94,22 @@ fn one_copy_is_enough_if_the_leader_changes_meanwhile() {
     world.heal();
     world.check_end();
     assert_eq!(world.machines[late].copies, 1, "copies of the state");
+}
+
+#[test]
+fn values_in_the_log_survive_power_cuts_and_reach_a_member_that_copies_the_state() {
+    let (mut world, ..) = cluster(SHORT_TAIL);
+    world.load = Load::HEAVY;
+    world.run_for(seconds(4));
+    // The third member does not compress.
+    assert_eq!(ALL.map(|nth| world.machines[nth].value_files() > 3), [true, true, false]);
+    world.stop(1);
+    world.run_for(seconds(6));
+    world.move_leader(0);
+    world.start(1);
+    world.expect_service(&ALL);
+    assert_eq!(world.machines[1].copies, 1, "copies of the state");
+    // After each start the ledger reads all values again.
+    world.total_power_cut();
+    world.check_end();
 }

@@ -266,7 +266,7 @@ impl Output for Vec<u8> {
 }
 
 /// Takes bytes and only counts them.
-struct ByteCounter(usize);
+pub(crate) struct ByteCounter(pub(crate) usize);
 
 impl Output for ByteCounter {
     fn written(&self) -> usize {

@@ -44,7 +44,7 @@ pub(crate) use copy::rewrite::{Rewrite, RewriteStep, unfinished};
 use file::backend::Backend;
 use file::errors::InTable;
 pub(crate) use open::check_pages;
-pub(crate) use open::{reached, stored_format};
+pub(crate) use open::{pin_value_files, reached, stored_format};
 pub(crate) use read::backward_reader::{BackwardReader, ChangeHead};
 pub(crate) use read::index_extract::NextVersion;
 pub use salvage::Lost;
@@ -285,7 +285,7 @@ impl Base {
                 after.compression = after.compression.with_bytes(*txn.encoded.get_mut());
                 after.write(redb)?;
             }
-            txn.used_files.get_mut().write(redb, &mut after)?;
+            txn.used_files.get_mut().write(redb, &mut after, &self.files)?;
             Ok((after, txn.used_files.into_inner(), report))
         })?;
         *self.meta() = after;

@@ -228,6 +228,12 @@ pub(crate) fn reached(fs: &Arc<dyn FileSystem>, path: &Path) -> Result<Held, Err
     Ok(Held { position, digest })
 }
 
+/// Pins the segments that a base points into. No process may have it open. Errors: `Corrupt`, `Io`.
+pub(crate) fn pin_value_files(fs: &Arc<dyn FileSystem>, path: &Path, files: &Arc<ValueFiles>) -> Result<(), Error> {
+    let (database, _) = database_beside(file_of_redb(fs, path, OpenMode::Read)?, path, 1 << 20)?;
+    Snapshot::new(&database, files).map(drop)
+}
+
 /// The format of a base that no process has open. Errors: `Corrupt`, `Io`.
 pub(crate) fn stored_format(fs: &Arc<dyn FileSystem>, path: &Path) -> Result<u32, Error> {
     Ok(beside(fs, path, 1 << 20)?.0.stored_format()?.number)

@@ -8,7 +8,8 @@
 //! appeared on disk, even though the walk spanned many commits. Fingerprints of the versions in `index` and in
 //! `history` are summed in the same way, and compared after both tables.
 //!
-//! A rewritten base holds the same rows, so a scrub continues there from the same key.
+//! A rewritten base holds the same rows, so a scrub continues there from the same key. Only the pointers into the log
+//! have become values, so a walk of `history` that may have passed some begins again.
 
 use std::cell::RefCell;
 
@@ -143,6 +144,17 @@ impl Scrub {
             did.done = self.table == snapshot.meta.sums.tables().count();
         }
         Ok(did)
+    }
+
+    /// Forgets the rows of `history` that were passed, if that table is being walked.
+    fn restart_history(&mut self) {
+        const HISTORY: usize = TableId::History as usize;
+        if self.table == HISTORY {
+            self.behind.clear();
+            self.passed[HISTORY] = Sum::default();
+            self.versions[HISTORY] = 0;
+            self.altered[HISTORY] = 0;
+        }
     }
 
     fn pass(&mut self, table: TableId, key: &[u8], row: &[u8]) {
@@ -355,7 +367,10 @@ impl Base {
 
     /// Continues the scrub of `old`, which this base replaces.
     pub(super) fn take_over_scrub(&self, old: &Base) {
-        let state = lock(&old.scrub).take();
+        let mut state = lock(&old.scrub).take();
+        if let Some(scrub) = state.as_mut().filter(|_| !old.used_files().is_empty()) {
+            scrub.get_mut().restart_history();
+        }
         *lock(&self.scrub) = state;
     }
 }

@@ -234,6 +234,10 @@ impl File for BallastedFile {
         self.ballast.meet(len, || self.file.allocate(offset, len))
     }
 
+    fn write_behind(&self) -> io::Result<()> {
+        self.file.write_behind()
+    }
+
     fn write_back(&self, offset: u64, len: u64) -> io::Result<()> {
         self.file.write_back(offset, len)
     }

@@ -151,6 +151,11 @@ pub trait File: Send + Sync + Debug {
         let _ = (offset, len);
         Ok(())
     }
+    /// Waits for the pages that are on their way to the disk, and sends the other changed pages after them without
+    /// waiting. Only a sync makes them durable. Errors: as `write_back`.
+    fn write_behind(&self) -> io::Result<()> {
+        Ok(())
+    }
     /// Makes data and length durable (`fdatasync`).
     fn sync(&self) -> io::Result<()>;
     /// The bytes of disk that the file takes.

@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use rustix::fs::{Advice, FallocateFlags};
 
 use crate::fs::direct::{Direct, queue_limit};
-use crate::fs::write_back::write_back;
+use crate::fs::write_back::{write_back, write_behind};
 use crate::fs::{File, FileSystem, HeldLock, Metadata, OpenMode, Volume};
 
 const DIR_MODE: u32 = 0o700;
@@ -227,6 +227,10 @@ impl File for RealFile {
 
     fn write_back(&self, offset: u64, len: u64) -> io::Result<()> {
         write_back(&self.file, offset, len)
+    }
+
+    fn write_behind(&self) -> io::Result<()> {
+        write_behind(&self.file)
     }
 
     fn sync(&self) -> io::Result<()> {

@@ -7,7 +7,7 @@
 //! base.redb   the store of record
 //! base.new    its successor while it is being written; means nothing to a start, which removes it
 //! log/        the write-ahead log, and former segments that hold large values
-//! raft/       in its place for a member of a cluster: the records of the shared log
+//! raft/       in its place for a member of a cluster: the records of the shared log, and its former segments
 //!
 //! offset  size  identity
 //!      0     8  magic "STERNPST"
@@ -29,7 +29,7 @@ use crate::api::types::{LogId, MemberId};
 use crate::base;
 use crate::fs::{FileSystem, HeldLock, OpenMode, Repairs};
 use crate::locks::lock;
-use crate::log::{LOG_DIRECTORY as LOG, LocalLog, Log};
+use crate::log::{LOG_DIRECTORY as LOG, LocalLog, Log, RECORDS_DIRECTORY as RECORDS};
 
 /// The format of the directory of a single node.
 pub(crate) const FORMAT: u32 = 1;
@@ -360,7 +360,6 @@ const GUARD: &str = "member";
 const IDENTITY: &str = "identity";
 const IDENTITY_NEW: &str = "identity.new";
 const BASE: &str = "base.redb";
-const RECORDS: &str = "raft";
 const BALLAST: &str = "ballast";
 /// In the lock file, until the first start after an import, restore or salvage.
 const FILLED: &str = "was filled by process";

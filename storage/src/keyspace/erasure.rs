@@ -1,7 +1,7 @@
 //! Removes the bytes of forgotten and compacted versions from the files of the data directory.
 //!
 //! The order matters. The sweep deletes the rows. The log then gives up its segments, and some become value files. The
-//! rewrite carries the living values out of those, and leaves the free pages behind.
+//! rewrite copies the living values out of those, and leaves the free pages behind.
 
 use std::fmt;
 use std::time::Duration;
@@ -121,8 +121,8 @@ impl fmt::Display for Remains {
             FileKind::All => "base.redb and the log",
             FileKind::Log => "log/",
             FileKind::SharedLog => "raft/",
-            FileKind::Database => "base.redb and log/*.val",
-            FileKind::Values => "log/*.val",
+            FileKind::Database => "base.redb and the files *.val",
+            FileKind::Values => "the files *.val",
         };
         write!(f, "{files} ({})", self.error)
     }

@@ -15,7 +15,7 @@ use crate::fs::Ballast;
 use crate::keyspace::directory::Directory;
 use crate::keyspace::pending::{Pending, block_on};
 use crate::keyspace::{Keyspace, open};
-use crate::log::{LocalLog, Log, TERM_WRITER};
+use crate::log::{LocalLog, Log, TERM_WRITER, ValueFiles};
 use crate::meters::Meters;
 use crate::recent::PartData;
 use crate::recent::rows::WriterRow;
@@ -42,12 +42,7 @@ impl Keyspace {
     pub fn state_pieces(&self, position: Position) -> Result<StatePieces, Error> {
         let shared = &self.inner.shared;
         block_on(shared.applied_up_to(position))?;
-        // A single node may have values in its log, which the receiver lacks.
-        shared.base().value_files().close();
         self.flush()?;
-        if !shared.view().sources.base.used_files().is_empty() {
-            self.defragment().wait()?;
-        }
         Ok(StatePieces::new(shared.view().sources.base))
     }
 }
@@ -63,9 +58,16 @@ pub struct MemberDirectory {
     environment: Environment,
     options: Options,
     meters: Meters,
+    /// The segments of `raft/` that the database file points into.
+    value_files: Arc<ValueFiles>,
 }
 
 impl MemberDirectory {
+    fn new(directory: Directory, ballast: Arc<Ballast>, environment: Environment, options: Options) -> MemberDirectory {
+        let value_files = ValueFiles::within(&environment.fs, directory.records());
+        MemberDirectory { directory, ballast, environment, options, meters: Meters::default(), value_files }
+    }
+
     /// True if `dir` is the complete directory of a member. Changes nothing.
     pub fn exists(dir: &Path, environment: &Environment) -> Result<bool, Error> {
         Directory::is_member(&environment.fs, dir)
@@ -91,7 +93,7 @@ impl MemberDirectory {
             base.halt();
             carried?;
         }
-        Ok(MemberDirectory { directory, ballast, environment, options, meters: Meters::default() })
+        Ok(MemberDirectory::new(directory, ballast, environment, options))
     }
 
     /// Locks a directory that an import or a restore has filled, and that no keyspace has opened since. Clears its
@@ -119,7 +121,7 @@ impl MemberDirectory {
         let base = Base::open(&environment.fs, &directory.base(), options.cache_bytes)?;
         let digest = clear_alarms(&base).and_then(|()| digest_of_state(&base));
         base.halt();
-        Ok((MemberDirectory { directory, ballast, environment, options, meters: Meters::default() }, digest?))
+        Ok((MemberDirectory::new(directory, ballast, environment, options), digest?))
     }
 
     /// Gives the directory of a single node other ids, and leaves it a single node's. Only for a directory from
@@ -164,7 +166,11 @@ impl MemberDirectory {
         } else {
             LocalLog::create(Arc::clone(fs), &dir, id, self.options.segment_bytes)?
         };
-        let log = log.reusing_for(self.options.recent_bytes);
+        // The log may be trimmed before the keyspace opens.
+        if self.is_member() && self.flushed()?.is_some() {
+            base::pin_value_files(fs, &self.directory.base(), &self.value_files)?;
+        }
+        let log = log.reusing_for(self.options.recent_bytes).keeping(&self.value_files);
         Ok(log.timed(Arc::clone(&self.environment.clock), Arc::clone(&self.meters.log)))
     }
 
@@ -191,7 +197,9 @@ impl MemberDirectory {
         // Half a copy would fill the volume until the next try. The error of the copy says more than a second one.
         received.inspect_err(|_| drop(self.directory.remove_leftovers()))?;
         fs.rename(&new, &file).map_err(|error| Error::io(format!("rename {}", new.display()), &error))?;
-        self.directory.remove_leftovers()
+        self.directory.remove_leftovers()?;
+        // The new file is durable, and points into no log.
+        self.value_files.remove_unpinned().map(drop)
     }
 
     /// Makes the directory a member's, with an empty keyspace if it has none.
@@ -209,8 +217,9 @@ impl MemberDirectory {
 
     /// Opens the keyspace of a member on its shared log.
     pub fn open(self, log: Box<dyn Log>) -> Result<Keyspace, Error> {
-        let MemberDirectory { directory, ballast, environment, options, meters } = self;
-        let base = open::open_base(&directory, &environment.fs, &options)?;
+        let MemberDirectory { directory, ballast, environment, options, meters, value_files } = self;
+        let mut base = open::open_base(&directory, &environment.fs, &options)?;
+        base.share_value_files(&value_files).inspect_err(|_| base.halt())?;
         let opened = open::start(directory, base, log, meters, (ScrubRun::default(), ballast), &options, &environment)?;
         Ok(Keyspace::new(opened, &environment))
     }
@@ -223,7 +232,8 @@ impl MemberDirectory {
         self.open(log)?.close_flushed()?;
         let mut directory = Directory::open_any(&fs, &path, entropy.as_ref())?;
         let base = Base::open(&fs, &directory.base(), options.cache_bytes)?;
-        end_terms(&base)?;
+        // The member's log is about to be deleted.
+        base.carry_all().and_then(|()| end_terms(&base)).inspect_err(|_| base.halt())?;
         let applied = base.snapshot()?.applied();
         base.halt();
         directory.identity.replicated = false;

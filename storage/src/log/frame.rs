@@ -40,7 +40,7 @@ pub const LARGE_FRAME_LEN_MAX: usize = 192 << 20;
 pub(super) const MAGIC: [u8; 4] = *b"SPF1";
 pub(super) const FORMAT: u16 = 1;
 /// The bytes of each checksum.
-pub(super) const CRC_LEN: usize = 4;
+pub(crate) const CRC_LEN: usize = 4;
 /// The bytes of a record before its payload.
 pub(crate) const RECORD_HEAD_LEN: usize = 5;
 

@@ -19,7 +19,9 @@ mod tests;
 pub(crate) use colleagues::TERM_WRITER;
 pub use colleagues::{Colleagues, ReadIndex, Standing};
 pub use local::{Held, LocalLog, Recovery};
-pub(crate) use local::{LOG_DIRECTORY, LONG, LogDamage, LogScrub, SegmentPin, ValueFiles, ValuePointer, ValueReader};
+pub(crate) use local::{
+    LOG_DIRECTORY, LONG, LogDamage, LogScrub, RECORDS_DIRECTORY, SegmentPin, ValueFiles, ValuePointer, ValueReader,
+};
 pub use memory::{MemoryLog, Trick};
 
 /// Bytes of frames that are read from a log at once.
@@ -86,6 +88,14 @@ pub struct FramePlace {
     pub(crate) segment_len: u64,
 }
 
+impl FramePlace {
+    /// The place of a frame that this one holds from its byte `offset` on.
+    #[must_use]
+    pub fn inner(self, offset: usize) -> FramePlace {
+        FramePlace { start: ValuePlace { offset: self.start.offset + offset as u64, ..self.start }, ..self }
+    }
+}
+
 /// A durable sequence of frames. The interface does not assume that the log is on this machine.
 pub trait Log: Send {
     /// Which log this is.
@@ -107,6 +117,10 @@ pub trait Log: Send {
     /// Where the frame lies that was appended last, if its large values may stay there after a flush. With `None` the
     /// flush copies them. Only the log that a keyspace opens in its own directory keeps value files.
     fn last_appended(&self) -> Option<FramePlace> {
+        None
+    }
+    /// The same for a frame that `read` has given, in a shared log whose records `MemberDirectory::open_records` opened.
+    fn place_of(&self, _position: Position) -> Option<FramePlace> {
         None
     }
     /// The frames from `from` on, in order, at most about `max_bytes` of them (one at least if there is one). Empty at

@@ -11,17 +11,21 @@ const SECRET: &str = "a-value-that-leaked";
 /// Small segments, so that the log reuses files.
 const SMALL: [&str; 3] = ["--segment-bytes=65536", "--recent-bytes=262144", "--ballast-bytes=1048576"];
 
-/// The files below a directory that have the secret.
-fn files_with_secret(dir: &Path) -> Vec<PathBuf> {
+/// The files below a directory that have these bytes.
+pub(super) fn files_with(dir: &Path, wanted: &[u8]) -> Vec<PathBuf> {
     let mut found = Vec::new();
     for path in std::fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path()) {
         if path.is_dir() {
-            found.extend(files_with_secret(&path));
-        } else if std::fs::read(&path).is_ok_and(|bytes| String::from_utf8_lossy(&bytes).contains(SECRET)) {
+            found.extend(files_with(&path, wanted));
+        } else if std::fs::read(&path).is_ok_and(|bytes| bytes.windows(wanted.len()).any(|bytes| bytes == wanted)) {
             found.push(path);
         }
     }
     found
+}
+
+fn files_with_secret(dir: &Path) -> Vec<PathBuf> {
+    files_with(dir, SECRET.as_bytes())
 }
 
 #[track_caller]

@@ -18,3 +18,4 @@ mod starts;
 mod stopped;
 mod top;
 mod upgrade;
+mod value_files;

@@ -41,6 +41,8 @@ impl OpenRecords {
             }
             other => other.into(),
         };
+        // `open_records` reads the database file too, whose damage needs other advice.
+        directory.flushed()?;
         let log = directory.open_records().map_err(advice)?;
         let (cluster, from) = directory.ids();
         let own = PeerGreeting { cluster, from, directory: log.id().0, ..PeerGreeting::default() };

@@ -22,6 +22,9 @@ const RESPONSE_RANGE: u32 = 1;
 /// Room for the head of an entry and for the fields that follow the last one.
 pub(crate) const FRAMING_BYTES: usize = 96;
 
+/// The bytes of keys and values that are read at once. They are encoded while they are still in the processor's cache.
+const STEP_BYTES: usize = 64 << 10;
+
 /// The encoded length of the keys and values of a listing that are not taken yet.
 pub(crate) fn entries_len(listing: &Listing) -> usize {
     listing.entries().map(|entry| listed_len(&entry)).sum()
@@ -39,7 +42,16 @@ pub(crate) fn take_entries(
     max_bytes: usize,
     out: &mut Vec<u8>,
 ) -> Result<(), Error> {
-    listing.take(keyspace, max_bytes, &mut |entry, pieces| push_entry(&entry, pieces, out))
+    let mut left = max_bytes;
+    loop {
+        listing.take(keyspace, left.min(STEP_BYTES), &mut |entry, pieces| {
+            left = left.saturating_sub(entry.key.len() + entry.value_len);
+            push_entry(&entry, pieces, out);
+        })?;
+        if listing.entries().next().is_none_or(|next| next.key.len() + next.value_len > left) {
+            return Ok(());
+        }
+    }
 }
 
 /// The bytes of a range reply before its keys: the header.

@@ -1,8 +1,8 @@
 //! Writes a new base row by row, in key order. Every kind of copy ends here.
 //!
 //! Rows arrive table by table in ascending key order, which packs pages as full as possible. They are written in
-//! several commits of bounded size. The file has no `meta` until `finish`, so `open` refuses an unfinished file, and it
-//! is safe to remove one.
+//! several commits of bounded size. Only `finish` writes `meta` and syncs. An unfinished file is of no use, and it is
+//! safe to remove one.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -52,6 +52,7 @@ impl Builder {
     /// Creates the file, which must not exist. Errors: `NoSpace`; `Io`, also if it exists.
     pub(crate) fn create(fs: &Arc<dyn FileSystem>, file: &Path, cache_bytes: usize) -> Result<Builder, Error> {
         let (database, backend) = open::create_file(fs, file, cache_bytes)?;
+        backend.skip_syncs(true);
         Ok(Builder {
             database,
             backend,
@@ -102,7 +103,7 @@ impl Builder {
         self.reserve(worst_flush_bytes(part, Garbage::Keep, self.backend.written_to()))?;
         let before = self.meta;
         let work = |txn: &_| flush::write_changes(&BaseTxn::unseen(txn), &before, part, history);
-        self.meta = transaction::durably(&self.database, work)?;
+        self.meta = transaction::unfinished(&self.database, work)?;
         history.iter().for_each(|(key, row)| self.meta.compression.bytes.changed(key, None, Some(row)));
         Ok(())
     }
@@ -115,10 +116,11 @@ impl Builder {
             .features
             .with(Feature::Access, false)
             .with(Feature::KeptHistory, self.kept.is_some())
-            .with(Feature::ValueFiles, false)
+            .without_value_files()
             .with(Feature::CompressedValues, false);
         let compression = self.compression.with_bytes(self.meta.compression.bytes);
         let meta = Meta { applied, cursor, features, compression, ..self.meta };
+        self.backend.skip_syncs(false);
         transaction::durably(&self.database, |txn| {
             let txn = &BaseTxn::unseen(txn);
             for id in meta.sums.tables() {
@@ -163,7 +165,7 @@ impl Builder {
         let id = self.table;
         let mut sums = self.meta.sums;
         let rows = std::mem::take(&mut self.waiting);
-        self.meta.sums = transaction::durably(&self.database, |txn| {
+        self.meta.sums = transaction::unfinished(&self.database, |txn| {
             let txn = &BaseTxn::unseen(txn);
             let mut table = Rows::open(txn, id, &sums)?;
             table.append(&rows)?;

@@ -4,7 +4,8 @@
 //! never change. Each step can therefore take a new snapshot, and no snapshot pins pages for long. There are three
 //! passes:
 //!
-//! 1. The rows of `index` and `history` up to R, in key order. R is the revision of base when the rewrite began.
+//! 1. The rows of `index` and `history` up to R, in key order. R is the revision of base when the rewrite began. Values
+//!    that lie in the log enter the copy here; flushes leave no further ones there meanwhile.
 //! 2. The changes flushed since R, in revision order, until none is left. Their history rows are also copied unchanged,
 //!    because cutting the values again would give different pieces.
 //! 3. The small tables and `meta`. No flush may run between pass 2 and the end of this pass.
@@ -19,6 +20,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::builder::Builder;
+use super::inlining::Inlining;
 use crate::api::change::Change;
 use crate::api::error::Error;
 use crate::api::types::{Revision, RevisionPair};
@@ -46,6 +48,7 @@ pub(crate) fn unfinished(base: &Path) -> PathBuf {
 pub(crate) struct Rewrite {
     base: Arc<Base>,
     builder: Builder,
+    inlining: Inlining,
     pass: Pass,
     /// Base's revision when the copy began.
     upto: Revision,
@@ -69,8 +72,7 @@ pub(crate) enum RewriteStep {
 }
 
 impl Rewrite {
-    /// Starts a rewrite. Sweep first: all stored versions are copied. No value may lie in the log.
-    /// Errors: `NoRoomToShrink`, `ShrinkFailed`.
+    /// Starts a rewrite. Sweep first: all stored versions are copied. Errors: `NoRoomToShrink`, `ShrinkFailed`.
     pub(crate) fn begin(base: &Arc<Base>) -> Result<Rewrite, Error> {
         failpoint!(RewriteBegin, |error| Err(concerns_the_copy(error)));
         let free = base.free_bytes().map_err(concerns_the_copy)?;
@@ -83,7 +85,8 @@ impl Rewrite {
         let builder = Builder::create(&base.fs, &file, base.cache_bytes).map_err(concerns_the_copy);
         let builder = builder.inspect_err(|_| drop(remove(&base.fs, &file)))?;
         let pass = Pass::Rows(TableId::Index, Vec::new());
-        Ok(Rewrite { base: Arc::clone(base), builder, pass, upto: base.meta().applied.revision })
+        let upto = base.meta().applied.revision;
+        Ok(Rewrite { base: Arc::clone(base), builder, inlining: Inlining::new(), pass, upto })
     }
 
     /// Copies one bounded batch. Errors: `NoRoomToShrink`, `ShrinkFailed`; the copy is then unusable.
@@ -99,20 +102,21 @@ impl Rewrite {
         failpoint!(RewriteRows, Err);
         let snapshot = self.base.snapshot()?;
         let upto = self.upto;
-        let builder = &mut self.builder;
+        let Rewrite { builder, inlining, .. } = self;
+        let mut reader = snapshot.files.reader();
         let step_bytes = commit_bytes(self.base.cache_bytes);
         let mut visited = 0;
         let mut bytes = 0;
         let last = snapshot.rows_behind(table, behind, |key, row| {
             if table == TableId::Index {
                 copy_versions(builder, key, row, RevisionPair::last_of(upto))?;
+                bytes += key.len() + row.len();
             } else if layout::read_place(key)?.0 <= RevisionPair::last_of(upto) {
-                builder.append(table, key, row)?;
+                bytes += inlining.pass(key, row, &mut reader, |key, row| builder.append(table, key, row))?;
             } else {
                 return Ok(false);
             }
             visited += u64::from(!table.is_piece(key));
-            bytes += key.len() + row.len();
             Ok(bytes < step_bytes)
         })?;
         self.pass = match (last, table) {
@@ -162,11 +166,11 @@ impl Rewrite {
                 return Err(error);
             }
         };
-        let Rewrite { base, builder, .. } = self;
+        let Rewrite { base, builder, inlining, .. } = self;
         let fs = Arc::clone(&base.fs);
         let file = unfinished(&base.file);
-        let made =
-            builder.finish(snapshot.meta.applied, snapshot.meta.cursor).and_then(|copy| compare(copy, &snapshot));
+        let expected = inlining.meta_of_copy(snapshot.meta);
+        let made = builder.finish(expected.applied, expected.cursor).and_then(|copy| compare(copy, &expected));
         made.map_err(|error| {
             drop(remove(&fs, &file));
             base.shrink_error(error)
@@ -269,15 +273,15 @@ fn rows_of(snapshot: &Snapshot, from: Revision, upto: Revision) -> Result<Vec<Ro
 }
 
 /// Checks that the copy neither lost nor gained a row: its fresh sums must equal the running sums of the original.
-fn compare(copy: Base, original: &Snapshot) -> Result<Base, Error> {
+fn compare(copy: Base, original: &Meta) -> Result<Base, Error> {
     let found = *copy.meta();
     // The copy's count of encoded bytes is the exact one.
-    let compression = original.meta.compression.with_bytes(found.compression.bytes);
-    if found == (Meta { compression, ..original.meta }) {
+    let compression = original.compression.with_bytes(found.compression.bytes);
+    if found == (Meta { compression, ..*original }) {
         return Ok(copy);
     }
     copy.halt();
-    Err(Error::corrupt("base", format!("its copy has {}", found.differences_from(&original.meta))))
+    Err(Error::corrupt("base", format!("its copy has {}", found.differences_from(original))))
 }
 
 fn remove(fs: &Arc<dyn FileSystem>, file: &Path) -> Result<(), Error> {

@@ -1,5 +1,5 @@
-//! Base as a sequence of pieces, for a member that lacks the log up to it. The receiver gets exactly the same rows,
-//! or, if its release knows no compressed values, rows with those values decoded.
+//! Base as a sequence of pieces, for a member that lacks the log up to it. The receiver gets the same rows, but
+//! with the values that lie in the log. If its release knows no compressed values, it gets those decoded.
 //!
 //! ```text
 //! first piece  254 · format u32 · names of the features, as in `schema/features.rs`        (only from format 7 on)
@@ -13,6 +13,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use super::builder::Builder;
+use super::inlining::Inlining;
 use crate::api::error::Error;
 use crate::api::fields::Fields;
 use crate::api::types::{Position, Revision, RevisionPair};
@@ -25,6 +26,8 @@ use crate::base::{KeptHistory, Snapshot};
 use crate::fs::FileSystem;
 
 const PIECE_BYTES: usize = 1 << 20;
+/// The receiver only appends, so a larger cache would cost time and save no read.
+const RECEIVER_CACHE_BYTES: usize = 64 << 20;
 const FEATURES: u8 = 254;
 const LAST: u8 = 255;
 /// The least format in a last piece. Earlier releases expect it whatever the state holds.
@@ -34,8 +37,9 @@ const FORMAT_MIN: u32 = 5;
 #[derive(Debug)]
 pub struct StatePieces {
     snapshot: Arc<Snapshot>,
-    /// The `meta` that the receiver is to get.
+    /// The `meta` of the rows before `inlining`.
     meta: Meta,
+    inlining: Inlining,
     is_decoded: bool,
     /// The piece with the features, if the format has one and it is not sent yet.
     first: Option<Vec<u8>>,
@@ -45,8 +49,10 @@ pub struct StatePieces {
 
 impl StatePieces {
     pub(crate) fn new(snapshot: Arc<Snapshot>) -> StatePieces {
-        let meta = snapshot.meta;
-        StatePieces { snapshot, meta, is_decoded: false, first: first_piece(&meta), next: Some((0, Vec::new())) }
+        let inlining = Inlining::new();
+        let meta = inlining.meta_of_copy(snapshot.meta);
+        let next = Some((0, Vec::new()));
+        StatePieces { snapshot, meta, inlining, is_decoded: false, first: first_piece(&meta), next }
     }
 
     /// The same state without the feature `compressed-values`. No piece may have been taken.
@@ -65,12 +71,32 @@ impl StatePieces {
         let from = if from.is_empty() { Revision(0) } else { layout::read_history_key(from)?.main };
         let decoded = self.snapshot.recoded(from, Revision(i64::MAX), false, PIECE_BYTES)?;
         let mut sum = self.meta.sums.of(TableId::History);
+        let mut reader = self.snapshot.files.reader();
         for (key, row) in &decoded.rows {
             sum.add(TableId::History, key, row);
-            push_row(piece, key, row);
+            self.inlining.pass(key, row, &mut reader, |key, row| {
+                push_row(piece, key, row);
+                Ok(())
+            })?;
         }
         self.meta.sums.set(TableId::History, sum);
         Ok(decoded.next.map(|main| layout::history_key(RevisionPair { main, sub: 0 }).to_vec()))
+    }
+
+    /// Fills a piece with the rows after the key `behind`. Returns the key of its last row, unless the table ends.
+    fn push_stored(&mut self, table: TableId, behind: &[u8], piece: &mut Vec<u8>) -> Result<Option<Vec<u8>>, Error> {
+        let mut reader = self.snapshot.files.reader();
+        self.snapshot.rows_behind(table, behind, |key, row| {
+            if table == TableId::History {
+                self.inlining.pass(key, row, &mut reader, |key, row| {
+                    push_row(piece, key, row);
+                    Ok(())
+                })?;
+            } else {
+                push_row(piece, key, row);
+            }
+            Ok(piece.len() < PIECE_BYTES)
+        })
     }
 
     /// The last frame that the state includes.
@@ -88,16 +114,13 @@ impl Iterator for StatePieces {
         }
         let (number, behind) = self.next.take()?;
         let Some(table) = self.snapshot.meta.sums.tables().nth(number) else {
-            return Some(Ok(last_piece(&self.meta, self.snapshot.kept())));
+            return Some(Ok(last_piece(&self.inlining.meta_of_copy(self.meta), self.snapshot.kept())));
         };
         let mut piece = vec![table as u8];
         let stopped = if self.is_decoded && table == TableId::History {
             self.push_decoded(&behind, &mut piece)
         } else {
-            self.snapshot.rows_behind(table, &behind, |key, row| {
-                push_row(&mut piece, key, row);
-                Ok(piece.len() < PIECE_BYTES)
-            })
+            self.push_stored(table, &behind, &mut piece)
         };
         Some(stopped.map(|stopped| {
             self.next = Some(stopped.map_or((number + 1, Vec::new()), |key| (number, key)));
@@ -142,7 +165,7 @@ pub(crate) fn receive(
     pieces: impl Iterator<Item = Result<impl AsRef<[u8]>, Error>>,
 ) -> Result<Position, Error> {
     const PLACE: &str = "the state of another member";
-    let mut builder = Builder::create(fs, file, cache_bytes)?;
+    let mut builder = Builder::create(fs, file, cache_bytes.min(RECEIVER_CACHE_BYTES))?;
     for piece in pieces {
         let piece = piece?;
         let mut fields = Fields::new(PLACE, piece.as_ref());

@@ -43,6 +43,7 @@ struct SharedFile {
     room: Mutex<FileRoom>,
     halted: AtomicBool,
     read_only: AtomicBool,
+    skips_syncs: AtomicBool,
     bytes_read: AtomicU64,
     bytes_written: AtomicU64,
     unsynced: WriteBack,
@@ -63,6 +64,7 @@ impl Backend {
             room: Mutex::new(FileRoom { len, allocated_to, written_to: allocated_to, ahead_max: u64::MAX }),
             halted: AtomicBool::new(false),
             read_only: AtomicBool::new(false),
+            skips_syncs: AtomicBool::new(false),
             bytes_read: AtomicU64::new(0),
             bytes_written: AtomicU64::new(0),
             unsynced: WriteBack::default(),
@@ -77,6 +79,12 @@ impl Backend {
     /// From now on everything but reading fails.
     pub(crate) fn refuse_changes(&self) {
         self.0.read_only.store(true, Relaxed);
+    }
+
+    /// While true, commits are not durable, and the disk writes one while the next is built. A crash may then leave
+    /// anything in the file.
+    pub(crate) fn skip_syncs(&self, skips: bool) {
+        self.0.skips_syncs.store(skips, Relaxed);
     }
 
     pub(crate) fn bytes_read(&self) -> u64 {
@@ -167,7 +175,7 @@ impl redb::StorageBackend for Backend {
     fn sync_data(&self) -> io::Result<()> {
         self.check_change()?;
         self.0.unsynced.write_back(&*self.0.file)?;
-        self.0.file.sync()
+        if self.0.skips_syncs.load(Relaxed) { self.0.file.write_behind() } else { self.0.file.sync() }
     }
 
     fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {

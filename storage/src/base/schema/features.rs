@@ -49,6 +49,8 @@ pub(crate) enum Feature {
     ValueFiles,
     /// Values that are compressed, or are differences. A release without them would take their rows for damage.
     CompressedValues,
+    /// Rows that point to values in the log of a member. A release without them would reuse those segments.
+    MemberValueFiles,
     /// Stands for any feature without a format number.
     #[cfg(test)]
     Trial,
@@ -60,6 +62,7 @@ impl Feature {
         Feature::KeptHistory,
         Feature::ValueFiles,
         Feature::CompressedValues,
+        Feature::MemberValueFiles,
         #[cfg(test)]
         Feature::Trial,
     ];
@@ -71,6 +74,7 @@ impl Feature {
             Feature::KeptHistory => "kept-history",
             Feature::ValueFiles => "value-files",
             Feature::CompressedValues => "compressed-values",
+            Feature::MemberValueFiles => "member-value-files",
             #[cfg(test)]
             Feature::Trial => "trial",
         }
@@ -82,7 +86,7 @@ impl Feature {
             Feature::Access => ACCESS_FORMAT,
             Feature::KeptHistory => KEPT_HISTORY_FORMAT,
             Feature::ValueFiles => VALUE_FILES_FORMAT,
-            Feature::CompressedValues => NAMED_FORMAT,
+            Feature::CompressedValues | Feature::MemberValueFiles => NAMED_FORMAT,
             #[cfg(test)]
             Feature::Trial => NAMED_FORMAT,
         }
@@ -107,6 +111,15 @@ impl Features {
     /// This set with the feature added or removed.
     pub(crate) fn with(self, feature: Feature, is_used: bool) -> Features {
         Features(if is_used { self.0 | feature.bit() } else { self.0 & !feature.bit() })
+    }
+
+    /// True if rows point into a log of either kind.
+    pub(crate) fn has_value_files(self) -> bool {
+        self != self.without_value_files()
+    }
+
+    pub(crate) fn without_value_files(self) -> Features {
+        self.with(Feature::ValueFiles, false).with(Feature::MemberValueFiles, false)
     }
 
     fn iter(self) -> impl Iterator<Item = Feature> {

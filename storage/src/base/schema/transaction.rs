@@ -147,9 +147,26 @@ pub(crate) fn durably<T>(
     database: &Database,
     work: impl FnOnce(&WriteTransaction) -> Result<T, Error>,
 ) -> Result<T, Error> {
+    commit(database, true, work)
+}
+
+/// The same in a file that is of no use before a later `durably`. Without quick repair a commit saves a sync, and the
+/// state of the allocator, which grows with the file.
+pub(crate) fn unfinished<T>(
+    database: &Database,
+    work: impl FnOnce(&WriteTransaction) -> Result<T, Error>,
+) -> Result<T, Error> {
+    commit(database, false, work)
+}
+
+fn commit<T>(
+    database: &Database,
+    quick_repair: bool,
+    work: impl FnOnce(&WriteTransaction) -> Result<T, Error>,
+) -> Result<T, Error> {
     let mut txn = database.begin_write().in_table("the last commit")?;
     txn.set_durability(Durability::Immediate).map_err(redb::Error::from).in_table("the last commit")?;
-    txn.set_quick_repair(true);
+    txn.set_quick_repair(quick_repair);
     let done = work(&txn)?;
     failpoint!(Commit, Err);
     txn.commit().in_table("commit")?;

@@ -125,7 +125,7 @@ impl UsedValueFiles {
         files: &ValueFiles,
     ) -> Result<UsedValueFiles, Error> {
         let mut used_files = UsedValueFiles::default();
-        if meta.features.has(Feature::ValueFiles) {
+        if meta.features.has_value_files() {
             read_row(table, NAME, |fields| {
                 while !fields.is_empty() {
                     let segment = Position(fields.u64()?);
@@ -142,12 +142,13 @@ impl UsedValueFiles {
     }
 
     /// Drops empty files from the list, and writes the row and the format.
-    pub(crate) fn write(&mut self, txn: &WriteTransaction, meta: &mut Meta) -> Result<(), Error> {
+    pub(crate) fn write(&mut self, txn: &WriteTransaction, meta: &mut Meta, files: &ValueFiles) -> Result<(), Error> {
         self.0.retain(|_, file| file.bytes > 0);
-        if self.is_empty() && !meta.features.has(Feature::ValueFiles) {
+        if self.is_empty() && !meta.features.has_value_files() {
             return Ok(());
         }
-        meta.features = meta.features.with(Feature::ValueFiles, !self.is_empty());
+        let feature = if files.are_of_member() { Feature::MemberValueFiles } else { Feature::ValueFiles };
+        meta.features = meta.features.without_value_files().with(feature, !self.is_empty());
         meta.write(txn)?;
         let mut table = txn.open_table(META).in_table("meta")?;
         if self.is_empty() {
@@ -163,6 +164,14 @@ impl UsedValueFiles {
 }
 
 impl Base {
+    /// Pins its value files in `files` from now on: a member opens its log before its base. Errors: `Io`, `Corrupt`.
+    pub(crate) fn share_value_files(&mut self, files: &Arc<ValueFiles>) -> Result<(), Error> {
+        self.files = Arc::clone(files);
+        let snapshot = self.snapshot()?;
+        self.used_files().clone_from(&snapshot.used_files);
+        Ok(())
+    }
+
     /// Has the values that a flush left in the log cached, as a copy would be. Without that an apiserver's first list
     /// takes twice as long, and each previous value of a watch waits for the disk.
     pub(crate) fn prefetch_values(&self, part: &PartData) {

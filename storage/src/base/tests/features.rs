@@ -28,7 +28,7 @@ fn announce(base: &Base, features: Features) {
 
 #[test]
 fn each_set_of_features_is_these_rows_and_comes_back() {
-    use Feature::{Access, KeptHistory, Trial, ValueFiles};
+    use Feature::{Access, KeptHistory, MemberValueFiles, Trial, ValueFiles};
     let all_names = b"\0\0\0\x06access\0\0\0\x0ckept-history\0\0\0\x0bvalue-files\0\0\0\x05trial";
     for (features, format, more) in [
         (set(&[]), 3, None),
@@ -39,6 +39,7 @@ fn each_set_of_features_is_these_rows_and_comes_back() {
         (set(&[Access, ValueFiles]), 6, Some(("keeps", &[0]))),
         (set(&[KeptHistory, ValueFiles]), 6, Some(("keeps", &[1]))),
         (set(&[Access, KeptHistory, ValueFiles]), 6, Some(("keeps", &[1]))),
+        (set(&[MemberValueFiles]), 7, Some(("features", b"\0\0\0\x12member-value-files"))),
         (set(&[Trial]), 7, Some(("features", b"\0\0\0\x05trial"))),
         (set(&[Access, KeptHistory, ValueFiles, Trial]), 7, Some(("features", all_names))),
     ] {

@@ -78,12 +78,17 @@ impl Page {
         row_len <= self.room(key_len)
     }
 
-    pub(crate) fn push(&mut self, (key, row): Row, rows: &mut Vec<Row>) -> usize {
-        if !self.fits(key.len(), row.len()) {
+    /// Counts a row, which begins the next page if it does not fit.
+    pub(crate) fn take(&mut self, key_len: usize, row_len: usize) {
+        if !self.fits(key_len, row_len) {
             *self = Page::EMPTY;
         }
+        self.used += ROW_BYTES + key_len + row_len;
+    }
+
+    pub(crate) fn push(&mut self, (key, row): Row, rows: &mut Vec<Row>) -> usize {
+        self.take(key.len(), row.len());
         let bytes = key.len() + row.len();
-        self.used += ROW_BYTES + bytes;
         rows.push((key, row));
         bytes
     }

@@ -59,7 +59,7 @@ impl Snapshot {
 }
 
 impl Recoded {
-    /// Returns the bytes of the new rows.
+    /// Returns the bytes of the new rows, or of the value in the log that they stand for.
     fn add(
         &mut self,
         base: &Snapshot,
@@ -70,6 +70,7 @@ impl Recoded {
         let at = version.at;
         let HistoryRow { key, value } = version.row()?;
         let rows = &mut self.rows;
+        let unchanged = || (layout::history_key(at).to_vec(), version.first_row().to_vec());
         Ok(match value {
             HistoryValue::Encoded { encoding, .. } if compresses => {
                 let encoded = EncodedValue { encoding, steps: version.joined_pieces().into_owned() };
@@ -89,9 +90,18 @@ impl Recoded {
                     None => history_rows::push_value(at, key, &value, page, rows),
                 }
             }
-            HistoryValue::Tombstone | HistoryValue::InIndex | HistoryValue::InValueFile(_) => {
-                page.push((layout::history_key(at).to_vec(), version.first_row().to_vec()), rows)
+            HistoryValue::InValueFile(pointer) => {
+                let value = compresses.then(|| base.value(at)).transpose()?;
+                let bytes = match value.and_then(|value| EncodedValue::compressed(&value)) {
+                    Some(encoded) => {
+                        self.is_changed = true;
+                        history_rows::push_encoded(at, key, &encoded, page, rows)
+                    }
+                    None => page.push(unchanged(), rows),
+                };
+                bytes.max(pointer.len as usize)
             }
+            HistoryValue::Tombstone | HistoryValue::InIndex => page.push(unchanged(), rows),
         })
     }
 }

@@ -36,7 +36,8 @@ impl Committer {
                     let digest = self.state.applied.digest.chain(frame.bytes());
                     let commands: Vec<Command> = batch.take_commands();
                     let len = self.log.frame_bytes(frame.len());
-                    self.apply(&Incoming { header, position, digest, commands: &commands, len }, batch)?;
+                    let effects = self.apply(&Incoming { header, position, digest, commands: &commands, len })?;
+                    self.keep_outcomes(header, effects, batch);
                     return batch.settled(position);
                 }
                 Ok(position) => {

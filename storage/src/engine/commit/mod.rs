@@ -193,7 +193,7 @@ impl Committer {
         failpoint!(Answer);
         let values = values.stored(batch.outcomes.as_deref().unwrap_or_default());
         batch.answer();
-        self.note_places(&values);
+        self.note_places(self.log.last_appended(), &values);
         Ok(rest)
     }
 
@@ -257,11 +257,15 @@ impl Committer {
         let header = &frame.header;
         let position = stored.position;
         let len = self.log.frame_bytes(stored.bytes.len());
-        self.apply(&Incoming { header, position, digest, commands: &commands, len }, batch)
+        let effects = self.apply(&Incoming { header, position, digest, commands: &commands, len })?;
+        let values = self.value_limits.find(&commands, stored.bytes.len()).stored(&effects.outcomes);
+        self.note_places(self.log.place_of(position), &values);
+        self.keep_outcomes(header, effects, batch);
+        Ok(())
     }
 
     /// Applies a frame and publishes it. Callers get their replies afterwards.
-    fn apply(&mut self, incoming: &Incoming<'_>, batch: &mut Batch) -> Result<(), Error> {
+    fn apply(&mut self, incoming: &Incoming<'_>) -> Result<Effects, Error> {
         failpoint!(Apply, Err);
         let sources = self.shared.published().sources.clone();
         let before = sources.active.read().changes.len();
@@ -277,7 +281,11 @@ impl Committer {
             Turnover::of(changes)
         };
         self.publish(&effects, &turnover);
-        let header = incoming.header;
+        Ok(effects)
+    }
+
+    /// Gives the batch the outcomes of an applied frame, if that frame is the batch's.
+    fn keep_outcomes(&mut self, header: &FrameHeader, effects: Effects, batch: &mut Batch) {
         let ours = (header.member, header.writer, header.number)
             == (self.writer.member, self.writer.id, self.writer.number + 1);
         if ours && !effects.outcomes.is_empty() {
@@ -285,7 +293,6 @@ impl Committer {
             batch.outcomes = Some(effects.outcomes);
             batch.unread = effects.unread;
         }
-        Ok(())
     }
 
     fn publish(&mut self, effects: &Effects, turnover: &Turnover) {

@@ -3,13 +3,13 @@
 use crate::api::change::ChangeKind;
 use crate::api::types::Revision;
 use crate::apply::Outcome;
-use crate::apply::command::Command;
+use crate::apply::command::{ByteCounter, Command, Output};
 use crate::apply::value_span::ValueSpan;
 use crate::engine::commit::Committer;
-use crate::log::frame::FrameBuffer;
+use crate::log::FramePlace;
+use crate::log::frame::{CRC_LEN, FrameBuffer, HEADER_LEN, RECORD_HEAD_LEN};
 use crate::recent::PartData;
 use crate::recent::cost::{CUT_MIN_BYTES, PAGE_BYTES};
-use crate::recent::rows::ValuePlace;
 
 /// A value is large from this share of a segment on, 4 KiB. Smaller ones share pages, and are read faster from those.
 const VALUE_SHARE: usize = 1024;
@@ -53,6 +53,24 @@ impl ValueLimits {
         }
         FrameValues(values)
     }
+
+    /// The same for the decoded commands of a frame of `len` bytes, which any member may have written.
+    pub(super) fn find(self, commands: &[Command], len: usize) -> FrameValues {
+        let mut values = Vec::new();
+        if len < self.frame_min {
+            return FrameValues(values);
+        }
+        let mut frame = ByteCounter(HEADER_LEN);
+        for (number, command) in commands.iter().enumerate() {
+            frame.0 += RECORD_HEAD_LEN;
+            values.extend(command.write(&mut frame, self.value_min).into_iter().map(|span| (number, span)));
+        }
+        // This encoding is the shortest that decodes to these commands. In a longer one, the values lie elsewhere.
+        if frame.written() + CRC_LEN != len {
+            values.clear();
+        }
+        FrameValues(values)
+    }
 }
 
 impl FrameValues {
@@ -77,18 +95,14 @@ impl StoredValue {
 }
 
 impl Committer {
-    /// Tells the active part the places of values in the frame that was appended last.
-    pub(super) fn note_places(&self, values: &[StoredValue]) {
-        if values.is_empty() {
-            return;
-        }
-        let Some(frame) = self.log.last_appended() else { return };
+    /// Tells the active part the places of values in the frame that was applied last, if the log knows its place.
+    pub(super) fn note_places(&self, frame: Option<FramePlace>, values: &[StoredValue]) {
+        let Some(frame) = frame.filter(|_| !values.is_empty()) else { return };
         let active = self.shared.published().sources.active.clone();
         let mut part = active.write();
         for value in values {
             let Some(number) = value.change_number(&part) else { continue };
-            let offset = frame.start.offset + value.span.bytes.start as u64;
-            part.value_places.push((number, ValuePlace { offset, ..frame.start }));
+            part.value_places.push((number, frame.inner(value.span.bytes.start).start));
         }
         part.segment_lens.insert(frame.start.segment, frame.segment_len);
     }

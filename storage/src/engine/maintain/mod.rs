@@ -100,14 +100,14 @@ impl Maintenance<'_> {
                 self.rewrite.abandon(self.shared, Error::Stopped);
             }
             self.free_parts();
-            if !self.shared.pace.is_by_turns() {
-                self.remove_value_files()?;
-            }
             self.end_holds();
             let let_go = self.rewrite.let_go(self.shared);
             if let_go && self.shared.published().disk.beside_bytes > self.rewrite.bytes() {
                 // The old base's space is free now. Refill the ballast before other programs take it.
                 self.update_space()?;
+            }
+            if !self.shared.pace.is_by_turns() {
+                self.remove_value_files()?;
             }
             let next = self.shared.wait_for_base_at_most(self.patience(), |head| self.next(head, let_go, ended));
             Pacer::set_awaited(self.shared.published().disk.puts_lack_space());
@@ -179,9 +179,7 @@ impl Maintenance<'_> {
             Next::Recode => self.step_in_place(|thread| thread.backlog.step(thread.shared))?,
             Next::Carry(segment) => self.step_in_place(|thread| thread.carry.step(thread.shared, segment))?,
             Next::Begin => {
-                let head = self.shared.published();
-                let obstacle = self.carry.take_reason(&head).or(self.backlog.take_obstacle(&head));
-                drop(head);
+                let obstacle = self.backlog.take_obstacle(&self.shared.published());
                 self.rewrite.begin(self.shared, obstacle);
             }
             Next::Rewrite => {

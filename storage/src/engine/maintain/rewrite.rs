@@ -36,7 +36,7 @@ pub(crate) struct RewriteRun {
     old: Option<Arc<Base>>,
     /// The last rewrite failed. Until one succeeds, rewrites start only on request.
     gave_up: bool,
-    /// The size of base before values were carried for a requested rewrite.
+    /// The size of base before values were carried or recoded for a requested rewrite.
     bytes_asked: Option<u64>,
 }
 
@@ -95,7 +95,7 @@ impl RewriteRun {
         self.bytes_asked = (!shared.rewrites.is_empty()).then_some(bytes);
     }
 
-    /// Begins a copy, unless `obstacle` kept values in the log or compressed. On failure, all rewrite requests get the error.
+    /// Begins a copy, unless `obstacle` kept values compressed. On failure, all rewrite requests get the error.
     pub(crate) fn begin(&mut self, shared: &Shared, obstacle: Option<Error>) {
         let base = shared.base();
         let bytes_before = self.bytes_asked.take().unwrap_or_else(|| base.size_bytes());

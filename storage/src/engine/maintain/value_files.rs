@@ -3,7 +3,9 @@
 //! | the values of | are carried when |
 //! |---|---|
 //! | one segment | more than half of it is unused |
-//! | all segments | a rewrite is wanted, or the volume is getting full: base reuses its free pages, a segment cannot |
+//! | all segments | the volume is getting full: base reuses its free pages, a segment cannot |
+//!
+//! A rewrite copies the values itself, so with room to spare none is carried before it.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,16 +17,21 @@ use crate::engine::shared::{Published, Shared};
 /// The pause before a segment is tried again.
 const RETRY: Duration = Duration::from_secs(60);
 
-/// The segments that could not be carried, with time and reason. Their values stay where they are.
+/// The segments that could not be carried, with the time of the attempt. Their values stay where they are.
 #[derive(Debug, Default)]
-pub(super) struct CarryFailures(BTreeMap<Position, (Duration, Error)>);
+pub(super) struct CarryFailures(BTreeMap<Position, Duration>);
 
 impl CarryFailures {
-    /// The segment to carry next; any segment if `all` must go.
-    pub(super) fn next(&self, shared: &Shared, head: &Published, all: bool) -> Option<Position> {
-        // With still less room, only steps that free space are taken.
-        let all = all || spare_copies(shared, head) == Some(0);
-        let may_try = |segment| self.0.get(&segment).is_none_or(|(at, _)| *at + RETRY <= shared.clock.monotonic());
+    /// The segment to carry next.
+    pub(super) fn next(&self, shared: &Shared, head: &Published, rewrite_begins: bool) -> Option<Position> {
+        let all = match spare_copies(shared, head) {
+            Some(0) => true,
+            Some(_) if rewrite_begins => return None,
+            Some(_) => false,
+            // With so little room, only steps that free space are taken, or that a rewrite may depend on.
+            None => rewrite_begins,
+        };
+        let may_try = |segment| self.0.get(&segment).is_none_or(|at| *at + RETRY <= shared.clock.monotonic());
         let mut segments = head.sources.base.used_files().segments();
         segments.find(|(segment, sparse)| (all || *sparse) && may_try(*segment)).map(|(segment, _)| segment)
     }
@@ -35,25 +42,22 @@ impl CarryFailures {
         self.0.remove(&segment);
         match base.plan_carry(segment) {
             Ok(step) => base.carry(&step).map(|()| true),
-            Err(error) => {
-                self.0.insert(segment, (shared.clock.monotonic(), error));
+            // The scrub reports a damaged value, and so does a rewrite.
+            Err(_) => {
+                self.0.insert(segment, shared.clock.monotonic());
                 Ok(false)
             }
         }
     }
-
-    /// Why values are still in the log, if any are. All segments may be tried again afterwards.
-    pub(super) fn take_reason(&mut self, head: &Published) -> Option<Error> {
-        let mut failed = std::mem::take(&mut self.0);
-        head.sources.base.used_files().segments().find_map(|(segment, _)| Some(failed.remove(&segment)?.1))
-    }
 }
 
-/// True if the volume has ample room, and carrying keeps up.
+/// True if the volume has ample room, and carrying keeps up. A member also needs compression to be on: turning that off
+/// must lead back to a format that 0.2.0 opens.
 pub(super) fn may_leave_values(shared: &Shared, head: &Published) -> bool {
     let files = head.sources.base.used_files();
     let keeps_up = files.file_bytes() <= (2 * files.value_bytes()).saturating_add(shared.room.limits.log);
-    keeps_up && spare_copies(shared, head) >= Some(2)
+    let format_allows = !shared.sequencer.is_shared() || head.sources.base.compression().is_on;
+    format_allows && keeps_up && spare_copies(shared, head) >= Some(2)
 }
 
 /// How often data and log fit into the space that a rewrite leaves free.

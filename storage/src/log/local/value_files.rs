@@ -19,8 +19,9 @@ use crate::log::local::sectors;
 use crate::log::local::segment::{self, error_at};
 use crate::recent::rows::ValuePlace;
 
-/// The directory of the log, beside the database file.
+/// The directory of the log, beside the database file: of a single node, and of a member.
 pub(crate) const LOG_DIRECTORY: &str = "log";
+pub(crate) const RECORDS_DIRECTORY: &str = "raft";
 const RETIRED: &str = "val";
 
 /// Keeps a segment's file while it lives.
@@ -46,14 +47,24 @@ pub(crate) struct ValueFiles {
 }
 
 impl ValueFiles {
-    /// Those of a database file.
+    /// Those of a database file. They are a member's if only `raft/` has a log. Both directories have one only during a
+    /// conversion, which carries all values first.
     pub(crate) fn beside(fs: &Arc<dyn FileSystem>, base: &Path) -> Arc<ValueFiles> {
-        Arc::new(ValueFiles {
-            fs: Arc::clone(fs),
-            dir: base.with_file_name(LOG_DIRECTORY),
-            pins: Mutex::default(),
-            closed: AtomicBool::new(false),
-        })
+        let has_log = |directory: &str| {
+            let names = fs.list(&base.with_file_name(directory));
+            names.is_ok_and(|names| names.iter().any(|name| segment::begins_with_position(name)))
+        };
+        let is_member = has_log(RECORDS_DIRECTORY) && !has_log(LOG_DIRECTORY);
+        ValueFiles::within(fs, base.with_file_name(if is_member { RECORDS_DIRECTORY } else { LOG_DIRECTORY }))
+    }
+
+    /// Those of the log in `dir`.
+    pub(crate) fn within(fs: &Arc<dyn FileSystem>, dir: PathBuf) -> Arc<ValueFiles> {
+        Arc::new(ValueFiles { fs: Arc::clone(fs), dir, pins: Mutex::default(), closed: AtomicBool::new(false) })
+    }
+
+    pub(crate) fn are_of_member(&self) -> bool {
+        self.dir.ends_with(RECORDS_DIRECTORY)
     }
 
     /// From now on, flushes copy all values.
@@ -65,6 +76,7 @@ impl ValueFiles {
         self.closed.load(SeqCst)
     }
 
+    /// The segment stays until the first `remove_unpinned` after the last clone of the pin is gone.
     pub(crate) fn pin(&self, segment: Position) -> Arc<SegmentPin> {
         Arc::clone(lock(&self.pins).entry(segment).or_default())
     }
@@ -76,8 +88,10 @@ impl ValueFiles {
 
     /// Takes a segment out of the log if it is pinned.
     pub(super) fn retire(&self, segment: Position) -> io::Result<bool> {
-        let Some(pin) = lock(&self.pins).get(&segment).cloned() else { return Ok(false) };
+        let pins = lock(&self.pins);
+        let Some(pin) = pins.get(&segment).cloned() else { return Ok(false) };
         self.fs.rename(&self.path(segment, false), &self.path(segment, true))?;
+        drop(pins);
         self.fs.sync_dir(&self.dir)?;
         pin.retired.store(true, SeqCst);
         Ok(true)
@@ -85,28 +99,29 @@ impl ValueFiles {
 
     /// Finds the files that an earlier process retired. Errors: `Corrupt` if a pinned file is missing; `Io`.
     pub(crate) fn find_retired(&self) -> Result<(), Error> {
-        let names = match self.fs.list(&self.dir) {
-            Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
-            names => names.map_err(|error| error_at("listing", &self.dir, &error))?,
-        };
+        // A member's log is trimmed meanwhile, and a listing may miss a file that is being renamed.
+        let mut pins = lock(&self.pins);
+        let names = self.names()?;
         for name in &names {
             let segment = name.split('.').next().and_then(|digits| digits.parse().ok()).map(Position);
             if let Some(segment) = segment.filter(|segment| self.path(*segment, true).ends_with(name)) {
-                self.pin(segment).retired.store(true, SeqCst);
+                pins.entry(segment).or_default().retired.store(true, SeqCst);
             }
         }
-        let pins = lock(&self.pins);
         let lost = pins.iter().find(|(segment, pin)| !pin.is_retired() && !names.contains(&segment::name(**segment)));
         lost.map_or(Ok(()), |(segment, _)| Err(self.missing(*segment)))
     }
 
+    fn names(&self) -> Result<Vec<String>, Error> {
+        match self.fs.list(&self.dir) {
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(Vec::new()),
+            names => names.map_err(|error| error_at("listing", &self.dir, &error)),
+        }
+    }
+
     /// The retired files that are on the disk now. Errors: `Io`.
     pub(crate) fn retired_files(&self) -> Result<Vec<PathBuf>, Error> {
-        let names = match self.fs.list(&self.dir) {
-            Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
-            names => names.map_err(|error| error_at("listing", &self.dir, &error))?,
-        };
-        let paths = names.into_iter().map(|name| self.dir.join(name));
+        let paths = self.names()?.into_iter().map(|name| self.dir.join(name));
         Ok(paths.filter(|path| path.extension().is_some_and(|extension| extension == RETIRED)).collect())
     }
 

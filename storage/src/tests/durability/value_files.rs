@@ -97,6 +97,41 @@ fn values_are_written_once_count_as_data_and_enter_the_file_by_a_rewrite() {
 }
 
 #[test]
+fn a_rewrite_writes_each_value_once_and_survives_a_power_cut_at_any_step() {
+    let machine = Machine::new(1);
+    let keyspace = open(&machine);
+    fill(&keyspace, 0..36);
+    settle(&keyspace);
+    machine.disk.record();
+    let shrunk = keyspace.defragment();
+    keyspace.rest();
+    assert_eq!(settle(&keyspace), 0);
+    assert!(shrunk.wait().is_ok() && value_files(&machine).is_empty());
+    let tape = machine.disk.take_tape().unwrap();
+    let mut player = tape.play();
+    for step in 1..=tape.steps().len() {
+        player.advance_to(step);
+        let cut = Machine { disk: player.crash(CrashStyle::Sectors, step as u64), ..machine.clone() };
+        check(&open(&cut), 0..36);
+    }
+}
+
+#[test]
+fn values_in_the_log_are_compressed_by_the_rewrite_that_follows_the_setting() {
+    let machine = Machine::new(1);
+    let keyspace = open(&machine);
+    (0..KEYS).for_each(|number| drop(keyspace.put(put(&number.to_string(), vec![1; 6000])).wait().unwrap()));
+    settle(&keyspace);
+    keyspace.close().unwrap();
+    assert!(value_files(&machine).len() > 15);
+    let keyspace =
+        Keyspace::open(&dir(), Options { tuning: Tuning::STANDARD, ..options() }, machine.environment()).unwrap();
+    keyspace.compress_values(true).unwrap();
+    assert!(keyspace.defragment().wait().unwrap().bytes_after < KEYS * VALUE_BYTES / 4);
+    assert_eq!(get(&keyspace, "7").unwrap().value, vec![1; 6000]);
+}
+
+#[test]
 fn a_dead_file_goes_without_a_copy_once_its_last_reader_has_gone() {
     let (machine, keyspace) = filled();
     let mut listing = keyspace.list(&RangeRequest::new(KeyRange::all())).unwrap();
@@ -219,6 +254,7 @@ fn values_leave_the_log_before_anybody_else_gets_it() {
     let sender = machine.after_power_cut(CrashStyle::KeepAll).open().unwrap();
     base::copy::transfer::receive(&fs, Path::new("/received"), 1 << 20, sender.state_pieces(Position(1)).unwrap())
         .unwrap();
+    base::Snapshot::of_file(&fs, Path::new("/received"), 1 << 20).unwrap().verify().unwrap();
 
     let environment = machine.environment();
     let id = keyspace::directory::Directory::open_read_only(&environment.fs, &dir()).unwrap().identity.log;
@@ -255,6 +291,17 @@ fn a_scrub_goes_on_behind_a_value_that_was_carried_meanwhile() {
     (0..KEYS + 10).for_each(|_| assert!(!base.scrub_step(1).unwrap().done));
     base.carry_all().unwrap();
     while !base.scrub_step(1 << 20).unwrap().done {}
+}
+
+#[test]
+fn a_scrub_raises_no_alarm_when_a_rewrite_replaces_pointers_that_it_has_passed() {
+    for steps in [10, KEYS + 10, 2 * KEYS] {
+        let (_machine, keyspace) = filled();
+        let scrub_step = |bytes| keyspace.inner.shared.base().scrub_step(bytes).unwrap();
+        (0..steps).for_each(|_| assert!(!scrub_step(1).done));
+        rewrite(&keyspace).unwrap();
+        while !scrub_step(1 << 20).done {}
+    }
 }
 
 #[test]
