@@ -129,6 +129,7 @@ fn load_tls(settings: &MemberSettings) -> Result<Option<Arc<Tls>>, String> {
 pub(super) fn leave_cluster(opening: &Opening, settings: Option<&MemberSettings>) -> Result<(), StartError> {
     let directory = MemberDirectory::lock(&opening.dir, opening.options.clone(), &opening.environment)?;
     let OpenRecords { directory, store, own } = OpenRecords::open(directory)?;
+    directory.check_value_files()?;
     if let Some(settings) = settings.filter(|settings| settings.force_new_cluster)
         && !is_force_spent(&opening.dir)?
     {
@@ -141,7 +142,14 @@ pub(super) fn leave_cluster(opening: &Opening, settings: Option<&MemberSettings>
     store.start_at(directory.flushed()?.ok_or_else(|| StartError::refused("base.redb is missing"))?)?;
     store.force_alone(own.from)?;
     notes::keep_removed(&opening.dir, &store.table().removed)?;
-    directory.become_single(Box::new(SharedLog { id: LogId(own.cluster), store, member: None }))?;
+    let log = SharedLog { id: LogId(own.cluster), store, member: None };
+    directory.become_single(Box::new(log)).map_err(|error| match error {
+        Error::NoSpace => StartError::refused(
+            "--replicated=false: the volume has no room to move the data of raft/ into base.redb; \
+             free some space, or start without that flag",
+        ),
+        other => other.into(),
+    })?;
     info!("this member is a single node from now on");
     Ok(())
 }

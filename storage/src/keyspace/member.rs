@@ -174,6 +174,20 @@ impl MemberDirectory {
         Ok(log.timed(Arc::clone(&self.environment.clock), Arc::clone(&self.meters.log)))
     }
 
+    /// Checks, after `open_records`, that the value files of the database file are there. Changes nothing.
+    pub fn check_value_files(&self) -> Result<(), Error> {
+        self.value_files.find_retired()
+    }
+
+    /// Deletes the value files if there is no database file. One that was moved away is of no use afterwards.
+    pub fn remove_orphaned_values(&self) -> Result<(), Error> {
+        if self.flushed()?.is_some() {
+            return Ok(());
+        }
+        self.value_files.find_retired()?;
+        self.value_files.remove_unpinned().map(drop)
+    }
+
     /// The bytes that `receive` may write. Removes what an interrupted copy has left.
     pub fn room_to_receive(&self) -> Result<u64, Error> {
         self.directory.remove_leftovers()?;

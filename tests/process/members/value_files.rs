@@ -77,15 +77,18 @@ async fn values_in_the_log_outlast_a_kill_reach_a_new_member_and_are_forgotten()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_member_that_lacks_a_value_file_names_it_and_does_not_start() {
+async fn a_member_that_lacks_a_value_file_names_it_and_forces_nothing() {
     let mut fleet = filled().await;
-    fleet.stop(0).await;
+    fleet.servers.iter_mut().for_each(Server::kill);
     let file = value_files(&fleet.servers[0]).remove(0);
     let aside = file.with_file_name("../aside");
     std::fs::rename(&file, &aside).unwrap();
+    fleet.servers[0].give(&["--force-new-cluster"]);
     fleet.check_no_start(0, &format!("{} is missing", file.file_name().unwrap().display())).await;
     std::fs::rename(&aside, &file).unwrap();
-    fleet.start(&[0]).await;
+    fleet.servers[0].take_back("--force-new-cluster");
+    fleet.start(&[0, 1, 2]).await;
+    assert_eq!(fleet.client(0).await.member_list().await.unwrap().members().len(), 3);
     check(&fleet.servers[0], 0..200).await;
 }
 

@@ -149,7 +149,11 @@ impl Bootstrap<'_> {
         let reply = self.inquiry().ask(source, &PeerQuestion::StateBytes, self.settings.election)?;
         // An earlier release does not know the question.
         let Ok(PeerReply { first: PeerAnswer::StateBytes(needed), .. }) = reply else { return Ok(None) };
-        let free = self.records.directory.room_to_receive()?;
+        let directory = &self.records.directory;
+        if directory.room_to_receive()? < needed {
+            directory.remove_orphaned_values()?;
+        }
+        let free = directory.room_to_receive()?;
         Ok((free < needed).then(|| {
             let dir = self.dir.display();
             format!("its state takes {} MiB, and {dir} has {} MiB free; enlarge that volume", needed >> 20, free >> 20)

@@ -49,6 +49,17 @@ impl OpenRecords {
         Ok(OpenRecords { directory, store: RaftStore::open(log).map_err(advice)?, own })
     }
 
+    /// Refuses a database file that lacks a value file, before the start has changed anything.
+    fn check_value_files(&self) -> Result<(), StartError> {
+        self.directory.check_value_files().map_err(|error| match error {
+            Error::Corrupt { .. } if self.store.table().members.len() > 1 => StartError::Damaged {
+                error,
+                advice: "put it back, or move base.redb away: the next start then copies another member's",
+            },
+            other => other.into(),
+        })
+    }
+
     /// True if the log continues the database file.
     fn can_go_on(&self) -> Result<bool, Error> {
         Ok(self.directory.flushed()?.is_some_and(|flushed| flushed >= self.store.trimmed()))
@@ -71,6 +82,9 @@ impl Bootstrap<'_> {
         let mut forces = false;
         if self.records.directory.is_member() {
             self.report_identity();
+            if order.is_none() && self.records.can_go_on()? {
+                self.records.check_value_files()?;
+            }
             forces = order.is_none() && self.must_force()?;
             if order.is_some() || !self.records.can_go_on()? {
                 self.catch_up(&order.unwrap_or_default())?;

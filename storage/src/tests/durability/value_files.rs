@@ -267,6 +267,20 @@ fn values_leave_the_log_before_anybody_else_gets_it() {
 }
 
 #[test]
+fn a_member_gives_up_its_value_files_only_without_a_database_file() {
+    let machine = Machine::new(1);
+    let mut directory = MemberDirectory::lock(&dir(), small(), &machine.environment()).unwrap();
+    directory.open_records().unwrap();
+    directory.become_member(1, MemberId(1)).unwrap();
+    machine.disk.open(&dir().join("raft/0000000000000099.val"), crate::fs::OpenMode::CreateNew).unwrap();
+    directory.remove_orphaned_values().unwrap();
+    assert_eq!(value_files(&machine).len(), 1);
+    machine.disk.remove(&dir().join("base.redb")).unwrap();
+    directory.remove_orphaned_values().unwrap();
+    assert!(value_files(&machine).is_empty());
+}
+
+#[test]
 fn a_disk_that_others_fill_within_a_step_of_carrying_costs_only_ballast() {
     let (machine, _) = filled();
     let keyspace =
