@@ -192,7 +192,13 @@ impl Bootstrap<'_> {
             }
             store.go_on_from(point)
         };
-        self.records.directory.receive(pieces, arrived).map_err(|error| error.to_string())
+        let directory = &self.records.directory;
+        let received = match directory.receive(pieces, arrived) {
+            // A copy needs a little more room than the state has bytes.
+            Err(Error::NoSpace) => directory.remove_orphaned_values().and(Err(Error::NoSpace)),
+            other => other,
+        };
+        received.map_err(|error| error.to_string())
     }
 }
 
