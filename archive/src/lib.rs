@@ -19,6 +19,7 @@ mod misdating;
 mod reading;
 #[cfg(all(test, feature = "backup"))]
 mod tests;
+mod typed_file;
 mod writing;
 
 pub use bucket::{Bucket, BucketSettings};
@@ -33,6 +34,8 @@ pub use reading::check::{CheckReport, check};
 pub use reading::choice::{Moment, RestoreChoice};
 pub use reading::download::{Download, Progress, Reader};
 pub use reading::import::RestoreReport;
+#[doc(hidden)]
+pub use typed_file::{TypedFile, TypedFileError};
 pub use writing::cutter::{PieceCutter, Round};
 pub use writing::full::FullUpload;
 pub use writing::losses::{Loss, LossWatch};

@@ -12,9 +12,9 @@ use std::sync::Arc;
 use age::{DecryptError, Decryptor, Encryptor, pq, x25519};
 
 use crate::error::ArchiveError;
+use crate::typed_file::TypedFile;
 
 /// The limits of a file of keys, and of the header that its keys make. age reads a header without a limit.
-const KEY_FILE_BYTES_MAX: u64 = 1 << 20;
 const RECIPIENTS_MAX: usize = 32;
 const HEADER_BYTES_MAX: usize = 64 << 10;
 
@@ -134,9 +134,7 @@ fn refused(file: &Path, why: impl fmt::Display) -> ArchiveError {
 
 /// The lines that are neither empty nor comments, with their numbers. No error shows a line: it may be a private key.
 fn key_lines(file: &Path) -> Result<Vec<(usize, String)>, ArchiveError> {
-    let mut text = String::new();
-    let read = std::fs::File::open(file).and_then(|opened| opened.take(KEY_FILE_BYTES_MAX).read_to_string(&mut text));
-    read.map_err(|error| refused(file, error))?;
+    let text = TypedFile::read(file).and_then(|typed| typed.text()).map_err(|error| refused(file, error))?;
     let numbered = (1..).zip(text.lines().map(|line| line.trim().to_owned()));
     let lines: Vec<_> = numbered.filter(|(_, line)| !line.is_empty() && !line.starts_with('#')).collect();
     if lines.is_empty() { Err(refused(file, "it has no key")) } else { Ok(lines) }

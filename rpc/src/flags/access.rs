@@ -35,10 +35,17 @@ fn jwt<'a>(parts: impl Iterator<Item = &'a str>, warnings: &mut Vec<String>) -> 
         }
     }
     let mut take = |name| options.remove(name).filter(|value| !value.is_empty());
-    let read = |path: &str| std::fs::read(path).map_err(|error| format!("cannot read {path}: {error}"));
+    let method = take("sign-method").unwrap_or_default();
+    let read = |path: &str| {
+        // Every byte of an HMAC secret counts, as in etcd.
+        let is_secret = method.starts_with("HS");
+        let file = archive::TypedFile::read(path.as_ref());
+        let bytes = file.and_then(|file| if is_secret { Ok(file.into_bytes()) } else { file.plain_bytes() });
+        bytes.map_err(|error| format!("cannot read {path}: {error}"))
+    };
     let private = take("priv-key").map(read).transpose()?;
     let public = take("pub-key").map(read).transpose()?;
-    let keys = JwtKeys::new(take("sign-method").unwrap_or_default(), private.as_deref(), public.as_deref())?;
+    let keys = JwtKeys::new(method, private.as_deref(), public.as_deref())?;
     let ttl = take("ttl").map_or(Ok(TTL_STANDARD), duration::parse)?;
     warnings.extend(options.keys().map(|name| format!("--auth-token: the option {name} is unknown")));
     Ok(TokenSettings { jwt: Some(Arc::new(keys)), ttl })

@@ -55,6 +55,16 @@ const BLOCKS: &[(&str, &[(&str, &str)])] = &[
     ("socket-options", &[("reuse-port", "socket-reuse-port"), ("reuse-address", "socket-reuse-address")]),
 ];
 
+/// The durations that etcd has too. Its files give them in nanoseconds.
+const ETCD_DURATIONS: [&str; 5] = [
+    "corrupt-check-time",
+    "grpc-keepalive-interval",
+    "grpc-keepalive-timeout",
+    "warning-apply-duration",
+    "watch-progress-notify-interval",
+];
+const NANOSECONDS_PER_SECOND: i64 = 1_000_000_000;
+
 /// Parses a file. The error lists every fault in one line, without the file's name.
 pub(super) fn parse(text: &str) -> Result<Given, String> {
     let options = serde_saphyr::options! { with_snippet: false };
@@ -98,6 +108,15 @@ fn set(shown: &str, flag: &str, value: Value, given: &mut Given) -> Result<(), S
     };
     // Only members parse this flag, so its kind is text.
     let kind = if name == "corrupt-check-time" { Kind::Duration } else { kind };
+    if let Value::Integer(number @ 1..NANOSECONDS_PER_SECOND) = value
+        && kind == Kind::Duration
+        && !ETCD_DURATIONS.contains(&name)
+    {
+        return Err(format!(
+            "{shown}: {number} would mean {number} nanoseconds; add a unit, as in {number}s, {number}h or {number}d"
+        ));
+    }
+
     let text = written(value, kind).ok_or_else(|| format!("{shown}: one value, or a list of values, is expected"))?;
     if !text.is_empty() && given.insert(name.to_owned(), text).is_some() {
         return Err(format!("{shown}: set twice, under two names of --{name}"));
@@ -163,6 +182,17 @@ mod tests {
             "experimental-watch-progress-notify-interval: 5000000000\n",
             &[("watch-progress-notify-interval", "5000000000ns")],
         );
+    }
+
+    #[test]
+    fn a_duration_of_our_own_needs_a_unit_below_one_second() {
+        for flag in ["history-retention", "backup-keep", "backup-full", "backup-interval", "scrub-interval"] {
+            check_refused(&format!("{flag}: 7\n"), &format!("{flag}: 7 would mean 7 nanoseconds; add a unit"));
+            check_refused(&format!("{flag}: 999999999\n"), "add a unit");
+            check(&format!("{flag}: 0\n"), &[(flag, "0ns")]);
+            check(&format!("{flag}: 1000000000\n"), &[(flag, "1000000000ns")]);
+        }
+        check("warning-apply-duration: 100000000\n", &[("warning-apply-duration", "100000000ns")]);
     }
 
     #[test]

@@ -99,7 +99,8 @@ fn version() -> String {
 }
 
 fn read_file(path: &str) -> Result<Given, Stop> {
-    let text = std::fs::read_to_string(path)
+    let text = archive::TypedFile::read(path.as_ref())
+        .and_then(|file| file.text())
         .map_err(|error| Stop::refused(format_args!("cannot read the configuration file {path}: {error}")))?;
     file::parse(&text).map_err(|why| Stop::refused(format_args!("configuration file {path}: {why}")))
 }

@@ -1,5 +1,7 @@
 //! The variables for the password of `root`. They have no flag, because every user of a machine can read a command line.
 
+use archive::TypedFile;
+
 use crate::auth::RootPassword;
 
 const PASSWORD: &str = "ETCD_ROOT_PASSWORD";
@@ -18,8 +20,9 @@ pub(super) fn read(variables: &[(String, String)]) -> Result<Option<RootPassword
         (Some(_), Some(_)) => return Err(format!("{PASSWORD} and {FILE} are both set: set one of the two")),
         (Some((_, text)), None) => RootPassword::new(text.clone()).map_err(|why| format!("{PASSWORD} {why}")),
         (None, Some((_, path))) => {
-            let text = std::fs::read_to_string(path).map_err(|error| format!("{FILE}: cannot read {path}: {error}"))?;
-            let line = text.trim_end_matches(['\r', '\n']).to_owned();
+            let file =
+                TypedFile::read(path.as_ref()).map_err(|error| format!("{FILE}: cannot read {path}: {error}"))?;
+            let line = file.password().map_err(|error| format!("{FILE}: {path}: {error}"))?;
             RootPassword::new(line).map_err(|why| format!("{FILE}: the password in {path} {why}"))
         }
     };

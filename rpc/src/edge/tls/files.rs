@@ -1,15 +1,13 @@
 //! Reads the files of the TLS flags. An error names the flag, the path and the reason.
 
-use std::fs::{self, File};
-use std::io::{self, Read};
+use std::fs;
+use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
+use archive::TypedFile;
 use rustls::pki_types::pem::{Error, PemObject};
 use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKeyDer};
-
-/// A larger file is taken for a wrong path and refused.
-const BYTES_MAX: u64 = 16 << 20;
 
 /// One file as a flag names it.
 #[derive(Clone, Copy, Debug)]
@@ -40,16 +38,7 @@ impl Named<'_> {
     }
 
     fn read(&self) -> Result<Vec<u8>, String> {
-        let read = || {
-            let mut bytes = Vec::new();
-            File::open(self.path)?.take(BYTES_MAX + 1).read_to_end(&mut bytes)?;
-            Ok(bytes)
-        };
-        let bytes = read().map_err(|error: io::Error| self.refuse(error))?;
-        if bytes.len() as u64 > BYTES_MAX {
-            return Err(self.refuse(format_args!("above {BYTES_MAX} bytes")));
-        }
-        Ok(bytes)
+        TypedFile::read(self.path).and_then(|file| file.plain_bytes()).map_err(|error| self.refuse(error))
     }
 
     /// Certificates in PEM; one at least.
@@ -73,11 +62,12 @@ impl Named<'_> {
 
     /// Lists of revoked certificates: one in DER, as etcd takes it, or any number in PEM.
     pub(super) fn revocation_lists(&self) -> Result<Vec<CertificateRevocationListDer<'static>>, String> {
-        let bytes = self.read()?;
+        let file = TypedFile::read(self.path).map_err(|error| self.refuse(error))?;
+        let bytes = file.plain_bytes().map_err(|error| self.refuse(error))?;
         let found: Result<Vec<_>, _> = CertificateRevocationListDer::pem_slice_iter(&bytes).collect();
         let mut found = found.map_err(|error| self.refuse(not_pem(&error)))?;
         if found.is_empty() {
-            found.push(bytes.into());
+            found.push(file.into_bytes().into());
         }
         Ok(found)
     }
