@@ -9,6 +9,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of the space that its {{ $labels.limit }} allows."
+          description: "See docs/operate/maintenance.md#clear-nospace in Sternpost's manual."
       - alert: SternpostMemberDown
         expr: etcd_network_active_peers == 0
         for: 3m
@@ -16,6 +17,7 @@ groups:
           severity: critical
         annotations:
           summary: "{{ $labels.instance }} gets no answer from member {{ $labels.Remote }}; its log has the URL and the reason."
+          description: "See docs/operate/troubleshooting.md#members in Sternpost's manual."
       - alert: SternpostMemberBehind
         expr: sternpost_member_behind_frames > 1000
         for: 5m
@@ -23,6 +25,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} has yet to apply {{ $value }} frames that other members have committed."
+          description: "See docs/operate/troubleshooting.md#members in Sternpost's manual."
       - alert: SternpostMemberCopying
         # A member that copies again and again is never seen copying for long.
         expr: max_over_time(sternpost_member_copying[5m]) == 1
@@ -31,6 +34,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} keeps fetching the state of another member, and serves no client meanwhile."
+          description: "See docs/operate/troubleshooting.md#members in Sternpost's manual."
       - alert: SternpostMemberDiffers
         # The member soon starts again to fetch a copy, and the cause should still be looked for.
         expr: max_over_time(sternpost_member_differs[30m]) == 1
@@ -38,6 +42,7 @@ groups:
           severity: critical
         annotations:
           summary: "The state of {{ $labels.instance }} has differed from that of other members; read its log."
+          description: "See docs/operate/troubleshooting.md#members in Sternpost's manual."
       - alert: SternpostMemberStalled
         expr: sternpost_member_stalled == 1
         for: 1m
@@ -45,6 +50,7 @@ groups:
           severity: critical
         annotations:
           summary: "{{ $labels.instance }} cannot log or apply writes; look at its volume."
+          description: "See docs/operate/troubleshooting.md#members in Sternpost's manual."
       - alert: SternpostMemberClockOff
         expr: abs(sternpost_member_clock_offset_seconds) > 5
         for: 10m
@@ -52,6 +58,7 @@ groups:
           severity: warning
         annotations:
           summary: "The clock of {{ $labels.instance }} is {{ $value }} seconds ahead of the other members'."
+          description: "See docs/operate/troubleshooting.md#members in Sternpost's manual."
       - alert: SternpostBackupLate
         expr: sternpost_backup_lag_seconds > sternpost_backup_interval_seconds + 60
         for: 5m
@@ -59,6 +66,7 @@ groups:
           severity: critical
         annotations:
           summary: "The backup of {{ $labels.instance }} lacks the changes of {{ $value }} seconds; read the leader's log."
+          description: "See docs/operate/troubleshooting.md#backup in Sternpost's manual."
       - alert: SternpostBackupFullsFail
         expr: |
           increase(sternpost_backup_objects_total{kind="full",result="failed"}[6h]) > 2
@@ -68,6 +76,7 @@ groups:
           severity: warning
         annotations:
           summary: "The full backups of {{ $labels.instance }} fail, so nothing is pruned; read its log."
+          description: "See docs/operate/troubleshooting.md#backup in Sternpost's manual."
       - alert: SternpostBackupHole
         # A start may find a hole before the first scrape, so a new series above 0 counts too.
         expr: sternpost_backup_holes_total > 0 unless sternpost_backup_holes_total == sternpost_backup_holes_total offset 1h
@@ -75,3 +84,4 @@ groups:
           severity: warning
         annotations:
           summary: "The backup of {{ $labels.instance }} has a hole; `sternpost backup list` shows it."
+          description: "See docs/operate/troubleshooting.md#backup in Sternpost's manual."

@@ -6,7 +6,6 @@ version: 0.3.0
 # The default tag of the image: the version of etcd's API, then Sternpost's.
 appVersion: 3.7.3-sternpost.0.3.0
 kubeVersion: ">=1.25.0-0"
-home: https://github.com/sternpost/sternpost
 keywords: [etcd, key-value]
 annotations:
   licenses: Apache-2.0

@@ -1,4 +1,4 @@
-# docs/helm.md explains the chart. A value that Bitnami's etcd chart has too has the same name there.
+# docs/start/helm.md explains the chart. A value that Bitnami's etcd chart has too has the same name there.
 
 # 1, 3 or 5. Change it with `helm upgrade`, never with `kubectl scale`.
 replicaCount: 3
@@ -15,6 +15,8 @@ global:
   imagePullSecrets: []
   defaultStorageClass: ""
 
+# The project publishes no image. Push the image of packaging/build to your own registry, and set `registry` and `repository`.
+# The default name only finds an image that was loaded into the node: the chart never pulls it, whatever `pullPolicy` says.
 image:
   registry: ghcr.io
   repository: sternpost/etcd

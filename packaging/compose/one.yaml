@@ -1,7 +1,9 @@
 # One node: docker compose -f one.yaml up
 services:
   etcd:
+    # The name that `docker load` gives the image of packaging/build. The project publishes nothing under it.
     image: ghcr.io/sternpost/etcd:3.7.3-sternpost.0.3.0
+    pull_policy: never
     restart: unless-stopped
     environment:
       ETCD_DATA_DIR: /var/lib/etcd/data

@@ -10,7 +10,9 @@ x-variables: &variables
   ETCD_ROOT_PASSWORD: ${ETCD_ROOT_PASSWORD:-}
 
 x-member: &member
+  # The name that `docker load` gives the image of packaging/build. The project publishes nothing under it.
   image: ghcr.io/sternpost/etcd:3.7.3-sternpost.0.3.0
+  pull_policy: never
   restart: unless-stopped
   healthcheck:
     test: [CMD, sternpost, health]

@@ -33,6 +33,15 @@ REFUSED_VALUES = {
     "disasterRecovery.enabled=true": "lacks disasterRecovery",
     "image.repository=bitnami/etcd": "needs Sternpost's",
 }
+PULL_POLICIES = {
+    "image.tag=next": "Never",
+    "image.pullPolicy=Always": "Never",
+    "image.registry=docker.io": "Never",
+    "image.registry=": "Never",
+    "image.repository=ours/etcd": "IfNotPresent",
+    "image.registry=registry.example": "IfNotPresent",
+    "global.imageRegistry=registry.example,image.pullPolicy=Always": "Always",
+}
 
 
 def passed(what):
@@ -59,6 +68,10 @@ def values(kubelet):
     for settings, text in REFUSED_VALUES.items():
         check_failure(lambda settings=settings: run("helm", "template", NAME, CHART, "--set", settings), text)
     passed("wrong values are refused")
+    for settings, policy in PULL_POLICIES.items():
+        policies = re.findall(r"imagePullPolicy: (\w+)", run("helm", "template", NAME, CHART, "--set", settings))
+        assert set(policies) == {policy}, (settings, policies)
+    passed("the default image name is never pulled")
 
     run("kubectl", "create", "--filename", HERE / "monitoring-types.yaml")
     run("kubectl", "wait", "--for=condition=Established", "--filename", HERE / "monitoring-types.yaml")

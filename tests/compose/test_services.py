@@ -93,6 +93,7 @@ def try_file(file, work):
     )
     image = f"ghcr.io/sternpost/etcd:{api}-sternpost.{version}"
     check(f"{file}: the image of this version", all(config["image"] == image for config in configs.values()))
+    check(f"{file}: it is never pulled", all(config["pull_policy"] == "never" for config in configs.values()))
     services = [Service(name, config, work) for name, config in configs.items()]
     try:
         check(f"{file}: healthy", all(service.becomes_healthy() for service in services))

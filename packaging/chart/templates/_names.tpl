@@ -61,6 +61,12 @@ annotations: {{- toYaml . | nindent 2 }}
 {{ $image.repository }}{{ if $image.digest }}@{{ $image.digest }}{{ else }}:{{ $image.tag | default .Chart.AppVersion }}{{ end }}
 {{- end }}
 
+{{- /* The project does not hold the name `sternpost` at these registries, so a stranger would supply the image. */ -}}
+{{- define "sternpost.pullPolicy" -}}
+{{- $unpublished := regexMatch `^((ghcr|docker|index\.docker|registry-1\.docker)\.io/)?sternpost/` (include "sternpost.image" .) -}}
+{{ ternary "Never" .Values.image.pullPolicy $unpublished }}
+{{- end }}
+
 {{- /* Not empty if the cluster gets a root password. Older values for Bitnami's chart say `enabled`. */ -}}
 {{- define "sternpost.hasRoot" -}}
 {{- $rbac := .Values.auth.rbac -}}

@@ -26,7 +26,7 @@ priorityClassName: {{ quote . }}
 
 {{- define "sternpost.containerSettings" -}}
 image: {{ include "sternpost.image" . | quote }}
-imagePullPolicy: {{ .Values.image.pullPolicy }}
+imagePullPolicy: {{ include "sternpost.pullPolicy" . }}
 terminationMessagePolicy: FallbackToLogsOnError
 {{- if .Values.containerSecurityContext.enabled }}
 securityContext: {{- omit .Values.containerSecurityContext "enabled" | toYaml | nindent 2 }}

@@ -58,7 +58,7 @@
 {{- fail "image.repository names an image of Bitnami, and this chart needs Sternpost's" }}
 {{- end }}
 {{- if or (.Values.disasterRecovery).enabled (.Values.startFromSnapshot).enabled }}
-{{- fail "this chart lacks disasterRecovery and startFromSnapshot; docs/helm.md shows backup and restore" }}
+{{- fail "this chart lacks disasterRecovery and startFromSnapshot; docs/start/helm.md#backup-and-restore shows backup and restore" }}
 {{- end }}
 {{- if or .Values.configuration .Values.existingConfigmap .Values.command .Values.args }}
 {{- fail "this chart lacks configuration, existingConfigmap, command and args; use extraArgs or extraEnvVars" }}
