@@ -1,4 +1,4 @@
-// Leases and events lie in stores of their own, as docs/sizing.md describes.
+// Leases and events lie in stores of their own, as docs/start/kubernetes.md#split-leases-and-events-off describes.
 package main
 
 import (

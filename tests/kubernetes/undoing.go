@@ -112,13 +112,18 @@ func literal(format string, args ...any) (o object) {
 	return o
 }
 
-// startControllers runs the kube-controller-manager that lies beside the apiserver, until the check ends.
-func (p *part) startControllers(c *cluster, s *apiserver, config string) {
+// writeKubeconfig writes a file with which kubectl and controllers call the apiserver as its admin.
+func (p *part) writeKubeconfig(c *cluster, s *apiserver, config string) {
 	pki := c.world.pki
 	p.must(os.WriteFile(config, fmt.Appendf(nil, `{"current-context": "c", "contexts": [{"name": "c", "context": {"cluster": "c", "user": "c"}}],
 		"clusters": [{"name": "c", "cluster": {"server": %q, "certificate-authority": %q}}],
 		"users": [{"name": "c", "user": {"client-certificate": %q, "client-key": %q}}]}`,
 		s.admin.base, pki.path("ca.crt"), pki.path("admin.crt"), pki.path("admin.key")), 0o600), "the kubeconfig")
+}
+
+// startControllers runs the kube-controller-manager that lies beside the apiserver, until the check ends.
+func (p *part) startControllers(c *cluster, s *apiserver, config string) {
+	p.writeKubeconfig(c, s, config)
 	cmd := exec.CommandContext(p.ctx, filepath.Join(filepath.Dir(os.Getenv("APISERVER_BINARY")), "kube-controller-manager"),
 		"--kubeconfig="+config, "--secure-port=0", "--leader-elect=false", "--kube-api-qps=200", "--flex-volume-plugin-dir="+filepath.Join(c.dir, "flex"))
 	cmd.Stderr, cmd.SysProcAttr = must(os.Create(filepath.Join(c.dir, "controllers.log"))), &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
