@@ -26,7 +26,6 @@ pub use storage::{
 pub use rpc::testing;
 
 #[cfg(doctest)]
-#[doc = include_str!("../docs/simulated-disk.md")]
-#[doc = include_str!("../docs/history-checker.md")]
-#[doc = include_str!("../docs/library.md")]
+#[doc = include_str!("../docs/develop/library.md")]
+#[doc = include_str!("../docs/develop/test-tools.md")]
 struct ProgramsInDocs;

@@ -1,4 +1,4 @@
-"""Runs the entries of .ci/entries. docs/testing.md explains them.
+"""Runs the entries of .ci/entries. docs/develop/testing.md explains them.
 
   .ci/run                the gate: it decides whether a change lands
   .ci/run quick          text checks, lints and the quick unit tests

@@ -241,7 +241,7 @@ async fn a_server_sets_no_logger_and_no_signal_handler() {
     assert!(!tracing::dispatcher::has_been_set());
 }
 
-/// Prints the figures of docs/library.md.
+/// Prints the figures of docs/develop/library.md.
 #[tokio::test]
 async fn a_server_answers_as_soon_as_it_has_started() {
     for (disk, builder) in [("real", Server::builder()), ("simulated", Server::builder().simulated_disk())] {

@@ -51,7 +51,7 @@ pub(super) async fn older_formats(settings: &Settings, announced: &Once) {
             from = found,
             to = raised,
             "this start raises a format: a release that does not know the new format will refuse the directory; \
-             to go back to such a release, follow \"Back\" in docs/upgrade.md"
+             to go back to such a release, follow docs/operate/upgrade.md#downgrade"
         );
     }
 }

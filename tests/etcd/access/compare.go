@@ -10,7 +10,7 @@ import (
 	"strings"
 )
 
-// ownValues are fields whose values each server chooses: docs/differences.md. Presence and JSON type are compared.
+// ownValues are fields whose values each server chooses: docs/reference/etcd-compatibility.md. Presence and JSON type are compared.
 var ownValues = []string{
 	"raft_term", "raftTerm", "raftIndex", "raftAppliedIndex", "dbSize", "dbSizeInUse", "storageVersion",
 	"token", "peerURLs", "blob",
@@ -18,7 +18,7 @@ var ownValues = []string{
 
 var keysOnly = regexp.MustCompile(`"(keys_only|keysOnly)":\s*true`)
 
-// hasOwnLease is true for a key whose lease etcd leaves out: docs/differences.md, "a keys-only Range".
+// hasOwnLease is true for a key whose lease etcd leaves out: docs/reference/etcd-compatibility.md, "a keys-only Range".
 func hasOwnLease(c call, name string, fields object) bool {
 	return name == "kvs" && fields["value"] == nil && keysOnly.MatchString(c.body)
 }

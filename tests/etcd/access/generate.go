@@ -53,7 +53,7 @@ func (g *program) lease() int64 { return pick[int64](g, 1, 2, 255, 1<<62+1) }
 
 func (g *program) value() []byte { return []byte(pick(g, "", "1", "22", "\xff\xef\xbe")) }
 
-// span adds a key or a range to the fields. No range is empty: docs/differences.md.
+// span adds a key or a range to the fields. No range is empty: docs/reference/etcd-compatibility.md.
 func (g *program) span(fields object, open bool) object {
 	i := g.IntN(len(keys))
 	fields["key"] = []byte(keys[i])

@@ -152,7 +152,7 @@ func (p *pair) expect(c call, got, want any) {
 	}
 }
 
-// deliberately checks an answer of Sternpost that docs/differences.md describes.
+// deliberately checks an answer of Sternpost that docs/reference/etcd-compatibility.md describes.
 func (p *pair) deliberately(c call, got, want any) {
 	if !*twin {
 		p.expect(c, got, want)

@@ -112,7 +112,7 @@ var invalidContent = []string{
 	"etcdserver: given member URLs are invalid", `"leader" field must be provided`,
 }
 
-// do sends a request over a random transport. The cases before the comparison are rows of docs/differences.md.
+// do sends a request over a random transport. The cases before the comparison are rows of docs/reference/etcd-compatibility.md.
 func (g *program) do(who *credential, method string, request object) {
 	if g.diverged {
 		return

@@ -74,7 +74,7 @@ func (t *test) enable() {
 	t.client = t.login("root")
 }
 
-// byKind returns the expectation for this server where docs/differences.md has a row.
+// byKind returns the expectation for this server where docs/reference/etcd-compatibility.md has a row.
 func byKind[T any](t *test, etcd, sternpost T) T {
 	if t.server.Kind == servers.Etcd {
 		return etcd

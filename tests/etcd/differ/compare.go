@@ -1,4 +1,4 @@
-// Compares two answers field by field, after removing what docs/differences.md or the API leaves open.
+// Compares two answers field by field, after removing what docs/reference/etcd-compatibility.md or the API leaves open.
 package main
 
 import (
@@ -18,7 +18,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 )
 
-// noMessage recognises the error of a request that is no message: differences.md, "the text for a malformed message".
+// noMessage recognises the error of a request that is no message: etcd-compatibility.md, "the text for a malformed message".
 func noMessage(text string) bool {
 	return strings.HasPrefix(text, "grpc: error unmarshalling request: ") ||
 		strings.HasPrefix(text, "grpc: failed to unmarshal the received message: ")
@@ -64,12 +64,12 @@ func (p *Pair) normalise(side int, reply proto.Message) {
 		message, name := string(m.Descriptor().Name()), string(field.Name())
 		switch {
 		case message == "ResponseHeader" && name != "revision":
-			one(m, field) // differences.md, "cluster id, member id" and "raft_term, leader"
+			one(m, field) // etcd-compatibility.md, "cluster id, member id" and "raft_term, leader"
 		case message == "Member" && name == "ID", message == "AlarmMember" && name == "memberID":
 			one(m, field) // the same
 		case message == "StatusResponse" && slices.Contains([]string{"leader", "raftTerm", "raftIndex",
 			"raftAppliedIndex", "dbSize", "dbSizeInUse"}, name):
-			one(m, field) // differences.md, "raft_term, leader", "raft_index", "dbSize", "dbSizeInUse"
+			one(m, field) // etcd-compatibility.md, "raft_term, leader", "raft_index", "dbSize", "dbSizeInUse"
 		case field.Kind() == protoreflect.Int64Kind && (name == "lease" || name == "ID"):
 			if step, ok := p.chosen[side][value.Int()]; ok {
 				m.Set(field, protoreflect.ValueOfInt64(refLease+int64(step)))
@@ -78,12 +78,12 @@ func (p *Pair) normalise(side int, reply proto.Message) {
 	})
 	switch reply := reply.(type) {
 	case *pb.LeaseLeasesResponse:
-		// By remaining time, which after a restart follows other rules: differences.md, "TTL after a restart".
+		// By remaining time, which after a restart follows other rules: etcd-compatibility.md, "TTL after a restart".
 		slices.SortFunc(reply.Leases, func(a, b *pb.LeaseStatus) int { return cmp.Compare(a.ID, b.ID) })
 	case *pb.LeaseTimeToLiveResponse:
 		slices.SortFunc(reply.Keys, bytes.Compare) // etcd's order is that of a map
 	case *pb.StatusResponse:
-		// Here an empty store uses none: differences.md, "dbSizeInUse".
+		// Here an empty store uses none: etcd-compatibility.md, "dbSizeInUse".
 		reply.DbSizeInUse = 1
 		for i, text := range reply.Errors { // an alarm, printed with the member's id and spaces of random number
 			text = strings.ReplaceAll(text, strconv.FormatUint(p.members[side], 10), "MEMBER")
@@ -120,7 +120,7 @@ func (p *Pair) leaveOpen(request, e, s proto.Message) {
 			s.StorageVersion = e.StorageVersion
 		}
 	case *pb.LeaseTimeToLiveResponse:
-		// Seconds pass between the two calls; after a restart see differences.md, "TTL after a restart".
+		// Seconds pass between the two calls; after a restart see etcd-compatibility.md, "TTL after a restart".
 		s := s.(*pb.LeaseTimeToLiveResponse)
 		if apart := e.TTL - s.TTL; e.TTL > 0 && s.TTL > 0 && (p.restarted || apart >= -2 && apart <= 2) {
 			s.TTL = e.TTL
@@ -148,7 +148,7 @@ func (p *Pair) leaveOpenTxn(request *pb.TxnRequest, e, s *pb.TxnResponse) {
 }
 
 func leaveOpenRange(request *pb.RangeRequest, e, s *pb.RangeResponse) {
-	// etcd reports no lease here: differences.md, "a keys-only Range". The tests with the model check Sternpost's.
+	// etcd reports no lease here: etcd-compatibility.md, "a keys-only Range". The tests with the model check Sternpost's.
 	if request.KeysOnly && request.SortTarget != pb.RangeRequest_VALUE {
 		for _, kv := range s.Kvs {
 			kv.Lease = 0

@@ -205,7 +205,7 @@ func expectedOptions() []string {
 		for _, message := range []string{"RangeRequest", "RangeRequest (stream)", "RangeRequest (txn)",
 			"CompactionRequest", "HashKVRequest"} {
 			if message == "HashKVRequest" && where == "just compacted" {
-				continue // differences.md, "HashKV"
+				continue // etcd-compatibility.md, "HashKV"
 			}
 			names = append(names, message+".revision: "+where)
 		}

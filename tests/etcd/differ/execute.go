@@ -172,7 +172,7 @@ func keepAlive(ctx context.Context, conn *grpc.ClientConn, _ string, request pro
 	return reply, nil
 }
 
-// streamOrRange asks etcd for a Range where its stream would sort each part: differences.md, "RangeStream with a sort target".
+// streamOrRange asks etcd for a Range where its stream would sort each part: etcd-compatibility.md, "RangeStream with a sort target".
 func (p *Pair) streamOrRange(ctx context.Context, conn *grpc.ClientConn, method string, request proto.Message) (proto.Message, error) {
 	r := request.(*pb.RangeRequest)
 	filtered := r.MinModRevision|r.MaxModRevision|r.MinCreateRevision|r.MaxCreateRevision != 0
@@ -200,14 +200,14 @@ func (p *Pair) call(ctx context.Context, step Step) error {
 			return err
 		}
 		target := p.resolve(etcd, request).(*pb.CompactionRequest).Revision
-		// differences.md, "several changes of a key in the compacted revision".
+		// etcd-compatibility.md, "several changes of a key in the compacted revision".
 		for p.twice[target] {
 			target--
 		}
 		step.Message = &pb.CompactionRequest{Revision: target, Physical: request.Physical}
 	case *pb.HashKVRequest:
 		target := p.resolve(etcd, request).(*pb.HashKVRequest).Revision
-		// differences.md, "HashKV": etcd remembers the hash of a compacted revision, and takes 0 for one as well.
+		// etcd-compatibility.md, "HashKV": etcd remembers the hash of a compacted revision, and takes 0 for one as well.
 		if p.everyC[target] || target == 0 && p.everyC[p.now] || p.unhashable {
 			return nil
 		}

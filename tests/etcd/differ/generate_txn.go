@@ -7,7 +7,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 )
 
-// txn draws a transaction. One with deletions has no put that keeps what is stored: differences.md,
+// txn draws a transaction. One with deletions has no put that keeps what is stored: etcd-compatibility.md,
 // "a transaction that deletes without an end and then puts a deleted key with ignore_value" would end etcd.
 func (g *generator) txn() *pb.TxnRequest {
 	deletes := g.one(2)

@@ -119,7 +119,7 @@ func (p *Pair) raw(ctx context.Context, step Step) error {
 	request, _, err := types(step.Method)
 	known := err == nil && request.ProtoReflect().Descriptor().Fields().ByNumber(1) != nil
 	if known && bytes.HasSuffix(step.Raw, wrongType) {
-		// differences.md, "a field of a wrong wire type": etcd's library passes over it, ours must refuse it.
+		// etcd-compatibility.md, "a field of a wrong wire type": etcd's library passes over it, ours must refuse it.
 		if answers[sternpost].Code != codes.Internal || !noMessage(answers[sternpost].Text) {
 			return &Difference{What: "the refusal of a wrong wire type",
 				Answers: [2]string{answers[etcd].String(), answers[sternpost].String()}}

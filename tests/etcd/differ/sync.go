@@ -175,7 +175,7 @@ func (w *watchStream) explain(err error) error {
 }
 
 // compareWatch compares what arrived since the last time. The headers of events are not compared:
-// differences.md, "events of a watch that catches up"; add has checked that they are not too old.
+// etcd-compatibility.md, "events of a watch that catches up"; add has checked that they are not too old.
 func (p *Pair) compareWatch(model *watchModel, e, s *watchLog) error {
 	what := fmt.Sprintf("watch %d { %s }", model.id, readable(model.request))
 	if len(e.events) != len(s.events) || len(e.events) != model.expected || len(e.ends) != len(s.ends) {

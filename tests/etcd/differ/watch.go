@@ -286,7 +286,7 @@ func (p *Pair) manualProgress(ctx context.Context, step Step, w *watchStream, re
 	live, future := 0, false
 	for _, model := range w.models {
 		if model.overdue {
-			return nil // differences.md, "manual progress after a watch was cancelled by compaction"
+			return nil // etcd-compatibility.md, "manual progress after a watch was cancelled by compaction"
 		}
 		if model.live {
 			live++

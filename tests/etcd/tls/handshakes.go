@@ -95,7 +95,7 @@ var (
 	ca    = pair + "--trusted-ca-file=PKI/ca "
 )
 
-// Rows in which the two differ are in docs/differences.md.
+// Rows in which the two differ are in docs/reference/etcd-compatibility.md.
 var houses = []house{
 	{pair, []visit{
 		{"none", served, served, nil},

@@ -66,7 +66,7 @@ func main() {
 		}
 	}
 	running.Wait()
-	fmt.Printf("tls: %d outcomes, in %d rows the two differ as differences.md says\n", all.good+all.bad, all.differ)
+	fmt.Printf("tls: %d outcomes, in %d rows the two differ as etcd-compatibility.md says\n", all.good+all.bad, all.differ)
 	if all.good+all.bad < floor {
 		fmt.Printf("tls: fewer than %d\n", floor)
 		all.bad++

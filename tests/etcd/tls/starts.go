@@ -9,7 +9,7 @@ type start struct {
 
 const pair = "--cert-file=PKI/cert --key-file=PKI/key "
 
-// Rows in which the two differ are in docs/differences.md.
+// Rows in which the two differ are in docs/reference/etcd-compatibility.md.
 var allStarts = []start{
 	{"--cert-file=PKI/cert", refuses, refuses},
 	{"--key-file=PKI/key", refuses, refuses},

@@ -17,7 +17,7 @@ import (
 )
 
 // rules are replaced in order, in the output of every step.
-//   - raft_term, raft_index, raft_applied_index, sizes, storage version: docs/differences.md, or the server's own affair;
+//   - raft_term, raft_index, raft_applied_index, sizes, storage version: docs/reference/etcd-compatibility.md, or the server's own affair;
 //   - times taken, dates, and the program's own place in a warning of etcdctl's log.
 var rules = []struct {
 	pattern *regexp.Regexp
