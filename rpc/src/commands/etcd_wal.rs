@@ -13,11 +13,11 @@ pub(super) fn arguments() -> [Arg; 2] {
             .long("wal-dir")
             .value_name("DIR")
             .value_parser(value_parser!(PathBuf))
-            .help("etcd's write-ahead log, unless it is member/wal beside member/snap/db"),
+            .help("etcd's WAL directory, unless it is member/wal beside member/snap/db"),
         Arg::new("accept-lost-writes")
             .long("accept-lost-writes")
             .action(ArgAction::SetTrue)
-            .help("Take a database file that lacks writes of etcd's write-ahead log"),
+            .help("Accept a database file that lacks writes which etcd's WAL has"),
     ]
 }
 

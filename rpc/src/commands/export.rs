@@ -21,10 +21,10 @@ pub(super) fn arguments() -> Command {
             path("data-dir")
                 .long("data-dir")
                 .value_name("DIR")
-                .help("Data directory of a single node or a member, no server running; stays unchanged"),
+                .help("Data directory of a stopped single node or member; stays unchanged"),
         );
     Command::new("export")
-        .about("Write the data of a stopped server for another store")
+        .about("Export the data of a stopped server as an etcd snapshot")
         .subcommand_required(true)
         .disable_help_subcommand(true)
         .subcommand(etcd)

@@ -28,20 +28,20 @@ const IDENTITY: &str = "identity";
 /// In etcd's `--wal-dir`: the log that was there before.
 const KEPT_LOG: &str = "before-hand-back";
 
-const AFTER_HELP: &str = "Keys, revisions, leases, users, roles and members come along. Our files stay in DIR/sternpost-data.
+const AFTER_HELP: &str = "Keys, revisions, leases, users, roles and members are kept. Sternpost's files move to DIR/sternpost-data.
 
-For a cluster, stop all members and run the command on each. etcd serves only among members that print the same cluster=.
-If writes were in flight, `export etcd` each member first, and give the furthest file to all with --snapshot.";
+For a cluster, stop all members and run the command on each. All members must print the same cluster=, or etcd will not join them.
+If writes were in flight, first run `export etcd` on each member, and pass the most advanced snapshot to all with --snapshot.";
 
 pub(super) fn arguments() -> Command {
     let flag = |name: &'static str, value: &'static str| Arg::new(name).long(name).value_name(value);
     let path = |name, value| flag(name, value).value_parser(value_parser!(PathBuf));
     Command::new("hand-back")
-        .about("Turn the data directory of a stopped server into one of etcd 3.5 to 3.7")
+        .about("Downgrade a stopped server's data directory to etcd 3.5 to 3.7")
         .after_help(AFTER_HELP)
         .arg(path("data-dir", "DIR").required(true).help("Data directory of a single node or a member"))
         .arg(path("snapshot", "FILE").help("Take the data from this snapshot, and only the members from DIR"))
-        .arg(path("wal-dir", "DIR").help("etcd's --wal-dir, if it has one; the log that is there is set aside"))
+        .arg(path("wal-dir", "DIR").help("etcd's --wal-dir, if it has one; the WAL in that directory is set aside"))
         .arg(flag("name", "NAME").default_value("default").help("etcd's --name, for a single node"))
         .arg(
             flag("initial-advertise-peer-urls", "URLS")

@@ -8,7 +8,7 @@ use crate::commands::dial::{self, Target};
 
 pub(super) fn arguments() -> Command {
     Command::new("health")
-        .about("Exit with 0 if each of the endpoints answers reads and has no alarm")
+        .about("Exit with 0 if every endpoint serves reads and has no alarm")
         .args(connection::arguments())
 }
 

@@ -17,14 +17,15 @@ const RECENT_CHANGES: usize = 800_000;
 const CACHE_BYTES: usize = 192 << 20;
 
 const AFTER_HELP: &str =
-    "FILE is what `etcdctl snapshot save` wrote, or member/snap/db of an etcd that was stopped in order.
-Keys, history, revisions, leases, users and roles come along; members and alarms do not.";
+    "FILE is a snapshot from `etcdctl snapshot save`, or member/snap/db of an etcd that was shut down cleanly.
+Keys, history, revisions, leases, users and roles are imported; members and alarms are not.";
 
 pub(super) fn arguments() -> Command {
     let switch =
         |name: &'static str, help: &'static str| Arg::new(name).long(name).action(ArgAction::SetTrue).help(help);
     let path = |name: &'static str| Arg::new(name).required(true).value_parser(value_parser!(PathBuf));
-    let data_dir = path("data-dir").long("data-dir").value_name("DIR").help("Data directory to make: missing or empty");
+    let data_dir =
+        path("data-dir").long("data-dir").value_name("DIR").help("Data directory to create; must be missing or empty");
     let etcd = Command::new("etcd")
         .about("Import a snapshot or a database file of etcd 3.4 to 3.7")
         .after_help(AFTER_HELP)
@@ -32,9 +33,9 @@ pub(super) fn arguments() -> Command {
         .arg(data_dir.clone())
         .arg(switch("skip-hash-check", "Do not compare the file with the SHA-256 at its end"))
         .args(etcd_wal::arguments())
-        .arg(switch("without-auth", "Leave users and roles behind: authentication is off afterwards"));
+        .arg(switch("without-auth", "Do not import users and roles (RBAC); authentication is off afterwards"));
     Command::new("import")
-        .about("Make a data directory from the data of another store")
+        .about("Migrate from etcd, k3s or kine into a new data directory")
         .subcommand_required(true)
         .disable_help_subcommand(true)
         .subcommand(etcd)

@@ -19,7 +19,8 @@ pub(super) fn arguments() -> [Arg; 4] {
     [
         flag("name", "NAME", "This member's name").default_value("default"),
         flag("initial-cluster", "MEMBERS", "All members as NAME=PEER_URL, comma-separated; one alone is a single node"),
-        flag("initial-cluster-token", "TOKEN", "Goes into the ids of the members").default_value("etcd-cluster"),
+        flag("initial-cluster-token", "TOKEN", "Token from which the members derive their ids")
+            .default_value("etcd-cluster"),
         flag("initial-advertise-peer-urls", "URLS", "This member's peer URLs [default: as in --initial-cluster]"),
     ]
 }

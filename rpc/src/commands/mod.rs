@@ -153,16 +153,10 @@ pub(crate) fn environment() -> Environment {
 pub(crate) fn summary() -> String {
     let line = |entry: &CommandEntry| {
         let command = (entry.arguments)();
-        format!(
-            "  sternpost {:<10} {}\n",
-            command.get_name(),
-            command.get_about().map(ToString::to_string).unwrap_or_default()
-        )
+        let about = command.get_about().map(ToString::to_string).unwrap_or_default();
+        format!("  {:<10} {about}\n", command.get_name())
     };
-    format!(
-        "Commands (each has its --help, or `sternpost help COMMAND`):\n{}",
-        COMMANDS.iter().map(line).collect::<String>()
-    )
+    format!("Commands:\n{}", COMMANDS.iter().map(line).collect::<String>())
 }
 
 #[cfg(test)]
@@ -182,7 +176,7 @@ mod tests {
             let command = (entry.arguments)();
             let name = command.get_name().to_owned();
             command.debug_assert();
-            assert!(summary().contains(&format!("  sternpost {name} ")), "{}", summary());
+            assert!(summary().contains(&format!("\n  {name} ")), "{}", summary());
             match parsed(&format!("{name} --help")) {
                 Err(Stop::Print(text)) => assert!(text.contains(&format!("sternpost {name}")), "{text}"),
                 other => panic!("{other:?}"),

@@ -13,25 +13,24 @@ use crate::units::duration;
 
 type MemberList = BTreeMap<String, Vec<String>>;
 
-const AFTER_HELP: &str =
-    "Run it before you start further servers with --rejoin, and before you stop those that are to go. A new member gets its vote when
-it has caught up. Voters that the list lacks are removed; learners of `etcdctl member add` stay.
+const AFTER_HELP: &str = "Run the command before you start new servers with --rejoin, and before you stop the servers to remove. A new member becomes
+a voter when it has caught up. Voters that are not in the list are removed; learners from `etcdctl member add` stay.
 
-The command calls the peer URLs, so it needs the certificate of a member and no user.";
+The command calls the peer URLs, so it needs a member's certificate and no RBAC user.";
 
 pub(super) fn arguments() -> Command {
     let file = |name: &'static str| Arg::new(name).long(name).value_name("FILE").value_parser(value_parser!(PathBuf));
     let switch = |name: &'static str| Arg::new(name).long(name).action(ArgAction::SetTrue);
     Command::new("resize")
-        .about("Add and remove members of a cluster with --rejoin")
+        .about("Add and remove members of a cluster that runs with --rejoin")
         .after_help(AFTER_HELP)
         .arg(
             Arg::new("MEMBERS")
                 .required(true)
                 .value_parser(member_list)
-                .help("All voters that the cluster is to have, as in --initial-cluster"),
+                .help("All voters after the change, as in --initial-cluster"),
         )
-        .arg(file("peer-trusted-ca-file").help("Authorities of the members' certificates"))
+        .arg(file("peer-trusted-ca-file").help("CA certificates of the members"))
         .arg(file("peer-cert-file").requires("peer-key-file").help("A certificate that members accept"))
         .arg(file("peer-key-file").requires("peer-cert-file").help("Its private key"))
         .arg(switch("peer-auto-tls").conflicts_with("peer-trusted-ca-file").help("Accept any certificate of a member"))

@@ -12,28 +12,27 @@ use crate::commands::{connection, download, etcd_wal, member_flags};
 /// The default revision bump of a restore. No cluster writes this many revisions between a snapshot and its loss.
 const BUMP: &str = "1000000000";
 
-const RESTORE_HELP: &str =
-    "By default the revision is raised and every revision below is compacted, so that a client from before the loss lists
-anew instead of going on with a revision that means something else now. Keys keep their numbers.
+const RESTORE_HELP: &str = "By default the restore bumps the revision and compacts all revisions below it. A client from before the restore must then list
+again, and cannot continue from a revision that now means something else. Keys keep their revisions and versions.
 
 To restore a cluster, run the command on every member with the same FILE and the same --initial-cluster.";
 
 pub(super) fn arguments() -> Command {
     let save = Command::new("save")
         .about("Save the data of a running server in FILE")
-        .arg(path("FILE").help("Snapshot to write; what has this name is replaced once the new one is complete"));
+        .arg(path("FILE").help("Snapshot to write; replaces a file of this name once it is complete"));
     let status =
-        Command::new("status").about("Check all of FILE and say what it holds").arg(path("FILE").help("Snapshot")).arg(
+        Command::new("status").about("Verify all of FILE, and print a summary").arg(path("FILE").help("Snapshot")).arg(
             Arg::new("write-out")
                 .short('w')
                 .long("write-out")
                 .value_name("FORMAT")
                 .value_parser(["simple", "json"])
                 .default_value("simple")
-                .help("How to print it"),
+                .help("Output format"),
         );
     let restore = Command::new("restore")
-        .about("Make a data directory of FILE")
+        .about("Create a data directory from FILE")
         .after_help(RESTORE_HELP)
         .arg(path("FILE").help("Snapshot"))
         .arg(
@@ -42,7 +41,7 @@ pub(super) fn arguments() -> Command {
                 .required_unless_present("name")
                 .long("data-dir")
                 .value_name("DIR")
-                .help("Data directory to make: missing or empty [default with --name: NAME.sternpost]"),
+                .help("Data directory to create; must be missing or empty [default with --name: NAME.sternpost]"),
         )
         .arg(
             Arg::new("bump-revision")
@@ -50,7 +49,7 @@ pub(super) fn arguments() -> Command {
                 .value_name("N")
                 .value_parser(value_parser!(i64).range(0..))
                 .default_value(BUMP)
-                .help("Raise the revision by so much; 0 is --no-bump"),
+                .help("Raise the revision by N; 0 is --no-bump"),
         )
         .arg(
             switch("no-bump", "Keep revision and history as they are: only if no client knows the lost server")

@@ -11,20 +11,24 @@ use storage::{Error, Options};
 /// The most losses that are listed individually.
 const NAMED_MAX: usize = 10_000;
 
-const AFTER_HELP: &str =
-    "With --salvage OUT everything that is intact goes to a new data directory; what does not come along is named on stderr, one
-line each, and the exit code is 1. DIR stays as it is. Keys keep their numbers and the store its revision. If a version is missing,
-everything below the revision counts as compacted, and keys whose newest version is missing are left out.
+const AFTER_HELP: &str = "--salvage OUT copies all intact data to a new data directory, and leaves DIR unchanged. Each loss gets a line on stderr, and makes
+the exit code 1. Keys keep their revisions and versions, and the store keeps its revision. If a version is missing, all
+earlier revisions count as compacted, and keys whose newest version is missing are left out.
 
-base_revision is the revision of the database file; frames_ahead frames of the log go on from there.";
+In the output, base_revision is the revision of the database file, and frames_ahead counts the WAL frames after it.";
 
 pub(super) fn arguments() -> Command {
     let path = |name: &'static str| Arg::new(name).value_parser(value_parser!(PathBuf));
     Command::new("verify")
-        .about("Check a data directory, changing nothing; salvage a damaged one")
+        .about("Check a data directory for corruption, or salvage its data")
         .after_help(AFTER_HELP)
-        .arg(path("salvage").long("salvage").value_name("OUT").help("Data directory to make: missing or empty"))
-        .arg(path("DIR").required(true).help("Data directory, no server running"))
+        .arg(
+            path("salvage")
+                .long("salvage")
+                .value_name("OUT")
+                .help("Data directory to create; must be missing or empty"),
+        )
+        .arg(path("DIR").required(true).help("Data directory of a stopped server; stays unchanged"))
 }
 
 /// Returns the summary line. Errors: the first damage in the log and the first in the database file.

@@ -7,10 +7,10 @@ use clap::builder::{PossibleValuesParser, ValueParser};
 use clap::error::{ContextKind, ContextValue};
 use clap::{Arg, ArgAction, ArgMatches, Command};
 
+use super::help;
 use super::ignored::{INERT, INERT_SWITCHES, REFUSED};
 use super::table::{EFFECTIVE, Flag, Kind};
-use super::{ABOUT, AFTER_HELP};
-use crate::commands::{self, Stop};
+use crate::commands::Stop;
 use crate::units::{duration, number, size};
 
 /// The values given, by flag name.
@@ -45,7 +45,10 @@ pub(super) fn split(arguments: &[String]) -> Result<Given, Stop> {
             return arguments.next().map_or(Ok(given), |stray| Err(not_a_flag(stray)));
         }
         let (name, value) = name_and_value(argument)?;
-        if name == "help" || name == "h" {
+        if name == "h" {
+            return Err(Stop::Print(help::short()));
+        }
+        if name == "help" {
             return Err(Stop::clap(parse_one("--help")));
         }
         let Some((name, kind)) = lookup(name) else { return Err(unknown(name)) };
@@ -102,9 +105,10 @@ pub(super) fn command() -> Command {
     Command::new("sternpost")
         .no_binary_name(true)
         .disable_version_flag(true)
-        .about(ABOUT)
-        .after_help(format!("{}\n{AFTER_HELP}\n{}", commands::summary(), super::manual::SUMMARY))
-        .override_usage("sternpost [--flag=value]...\n       sternpost COMMAND ...")
+        .about(help::ABOUT)
+        .help_template(help::long_template())
+        .after_help(help::AFTER_FLAGS)
+        .override_usage(help::USAGE)
         .args(EFFECTIVE.iter().map(effective))
         .arg(
             Arg::new("version")
@@ -116,7 +120,7 @@ pub(super) fn command() -> Command {
             Arg::new("config-file")
                 .long("config-file")
                 .value_name("FILE")
-                .help("Read all settings from this file of YAML; other flags and variables are ignored then"),
+                .help("Read all settings from this YAML file, and ignore other flags and environment variables"),
         )
         .args(foreign.map(|name| Arg::new(name).long(name).hide(true).action(ArgAction::Set)))
 }

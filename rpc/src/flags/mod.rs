@@ -8,11 +8,14 @@ mod backup_tests;
 mod environment;
 mod file;
 mod grammar;
+mod help;
 mod history;
 mod ignored;
 mod log;
 mod manual;
 mod members;
+#[cfg(test)]
+mod reference_tests;
 mod root_password;
 mod settings;
 mod table;
@@ -31,12 +34,6 @@ use crate::wire::API_VERSION;
 use grammar::Given;
 pub(crate) use log::{LogFormat, LogSettings};
 pub(crate) use settings::Settings;
-
-const ABOUT: &str = "A durable, versioned keyspace that speaks the etcd v3 API.";
-const AFTER_HELP: &str = "Every flag may start with one dash or two and has a variable: --data-dir is ETCD_DATA_DIR; setting both is an error.
---config-file names a file of YAML with the same names as keys; flags and variables beside it are ignored.
-The other flags of etcd 3.7 are accepted: those without effect here are named once in the log, those that ask for
-something that is missing (discovery, a proxy) are refused.";
 
 /// The command line of this process, without the program's name.
 pub(crate) fn arguments() -> Result<Vec<String>, Stop> {

@@ -344,7 +344,7 @@ fn version_and_help_are_printed() {
         version,
         format!("sternpost {}\netcd API: 3.7.3\netcd Version: 3.7.3\nGit SHA: unknown", env!("CARGO_PKG_VERSION"))
     );
-    for line in ["--help", "-h", "-help"] {
+    for line in ["--help", "-help"] {
         let Err(Stop::Print(help)) = read(line, &[]) else { panic!("no help") };
         for flag in table::EFFECTIVE {
             assert!(help.contains(&format!("--{}", flag.name)), "{} is not in the help", flag.name);
@@ -352,6 +352,20 @@ fn version_and_help_are_printed() {
         assert!(!help.contains("--snapshot-count"), "flags without effect are not in the help");
     }
     assert_eq!(accepted("--version=false").name, "default");
+}
+
+#[test]
+fn the_short_help_fits_one_screen_and_both_helps_list_the_commands_first() {
+    let Err(Stop::Print(short)) = read("-h", &[]) else { panic!("no help") };
+    assert!(short.lines().count() <= 24 && short.lines().all(|line| line.chars().count() <= 80), "{short}");
+
+    let Err(Stop::Print(long)) = read("--help", &[]) else { panic!("no help") };
+    for help in [short, long] {
+        let (before_flags, _) = help.split_once("--data-dir").expect("the flag is named");
+        for command in crate::commands::all() {
+            assert!(before_flags.contains(&format!("\n  {} ", command.get_name())), "{help}");
+        }
+    }
 }
 
 #[test]

@@ -49,7 +49,7 @@ pub(super) fn arguments() -> Command {
         .after_help(AFTER_HELP)
         .arg(Arg::new("URL").required(true).help("Datastore endpoint, or the path of a SQLite file"))
         .arg(quiet_time)
-        .arg(file("datastore-cafile", "Certificate authority of the database server"))
+        .arg(file("datastore-cafile", "CA certificate of the database server"))
         .arg(file("datastore-certfile", "Client certificate for the database server"))
         .arg(file("datastore-keyfile", "Key of the client certificate"))
 }
