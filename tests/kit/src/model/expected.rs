@@ -56,7 +56,7 @@ impl ExpectedRange {
         let mut kv = kv.clone();
         if self.keys_only {
             kv.value.clear();
-            // etcd 3.7 drops the lease, unless it sorts by value: docs/differences.md.
+            // etcd 3.7 drops the lease, unless it sorts by value: docs/reference/etcd-compatibility.md.
             if self.target != 4 && crate::settings::reference().is_some() {
                 kv.lease = 0;
             }
