@@ -26,10 +26,11 @@ const COLUMNS: [(&str, &str, usize); 10] = [
 ];
 
 /// The headings of other figures in the short tables.
-const HEADINGS: [(&str, &str); 6] = [
+const HEADINGS: [(&str, &str); 7] = [
     ("items_rate", "objects/s"),
     ("values_gb", "GB of values"),
-    ("disk_gb", "GB on the disk"),
+    ("file_bytes_per_pod", "bytes per pod"),
+    ("longest_put_ms", "longest put, ms"),
     ("heap_mib", "MiB of heap"),
     ("defrag_longest_put_ms", "longest put during defrag, ms"),
     ("ready_s", "s after a kill"),
@@ -43,9 +44,10 @@ const FRONT_HEADLINES: &[Headline] = &[
     ("put 1 KiB, mutual TLS", "tls-put", "rate"),
     ("get 1 KiB, mutual TLS", "tls-get", "rate"),
     ("compare-and-swap 1 KiB, mutual TLS", "tls-cas", "rate"),
-    ("one large node with real pods", "large", "values_gb"),
-    ("", "large", "disk_gb"),
+    ("database file after defrag, pods of 10 kB", "pods-disk", "file_bytes_per_pod"),
+    ("one large node", "large", "values_gb"),
     ("", "large", "heap_mib"),
+    ("", "large", "longest_put_ms"),
     ("", "large", "defrag_longest_put_ms"),
     ("", "large", "ready_s"),
     ("list 150,000 objects of 10 KiB in pages", "big-pages", "items_rate"),
@@ -145,7 +147,7 @@ impl Tables {
 
     /// Each page, and its whole text with these tables.
     fn pages(&self, arguments: &Arguments) -> Result<[(PathBuf, String); 3], Failure> {
-        let head = "# All figures\n\nThe newest run of each row, written by `benches/run table`. [README.md](README.md) has the method.";
+        let head = "# All figures\n\nThe newest run of each row, written by `benches/run table`. [README.md](README.md) has the method.\nThe ratios here are against etcd with its default flags.";
         Ok([
             (arguments.results.with_extension("md"), format!("{head}\n\n{}", self.all)),
             (arguments.page.clone(), with_table(&arguments.page, &self.short)?),
@@ -176,17 +178,22 @@ fn with_table(page: &Path, table: &str) -> Result<String, Failure> {
 }
 
 fn headlines(lines: &[Headline], measured: &[(&Row, Measured<'_>)]) -> String {
-    let mut text = String::from("| work | figure | Sternpost | etcd (apart) | kine | Sternpost ÷ etcd |\n");
+    let mut text =
+        String::from("| work | figure | Sternpost | etcd at its best (by default) | kine | Sternpost ÷ etcd |\n");
     text += "|---|---|--:|--:|--:|--:|\n";
     for &(title, name, figure) in lines {
         let Some((_, measured)) = measured.iter().find(|(row, _)| row.name == name) else { continue };
         let mut headings = COLUMNS.map(|(name, heading, _)| (name, heading)).into_iter().chain(HEADINGS);
         let unit = headings.find(|(name, _)| *name == figure).map_or(figure, |(_, heading)| heading);
         let of = |server| measured.median(server, figure).map(|value| grouped(value, if value < 10.0 { 2 } else { 0 }));
-        let [ours, etcd, kine] = ["sternpost", "etcd", "kine"].map(|server| of(server).unwrap_or_default());
-        let apart = of("etcd-apart").map_or(String::new(), |value| format!(" ({value})"));
-        let ratio = measured.ratio(figure);
-        text += &format!("| {title} | {unit} | {ours} | {etcd}{apart} | {kine} | {ratio} |\n");
+        let best = measured.best_etcd(figure);
+        let [ours, mut etcd, kine] = ["sternpost", best, "kine"].map(|server| of(server).unwrap_or_default());
+        let mut ratio = measured.ratio_to(best, figure);
+        if best != "etcd" {
+            etcd += &format!(" ({})", of("etcd").unwrap_or_default());
+            ratio += &format!(" ({})", measured.ratio(figure));
+        }
+        text += &format!("| {title} | {unit} | {ours} | {etcd} | {kine} | {ratio} |\n");
     }
     text
 }
@@ -222,12 +229,30 @@ impl<'a> Measured<'a> {
         Some(self.figures.get(&(server, figure))?.median)
     }
 
+    /// The server that stands for etcd's best setting: with its default flags, or with a separate HTTP port.
+    fn best_etcd(&self, figure: &str) -> &'static str {
+        match (self.median("etcd-apart", figure), self.median("etcd", figure)) {
+            (Some(apart), Some(default)) if is_better(figure, apart, default) => "etcd-apart",
+            _ => "etcd",
+        }
+    }
+
+    /// Sternpost's figure over that of etcd with its default flags.
     fn ratio(&self, figure: &str) -> String {
-        match (self.median("sternpost", figure), self.median("etcd", figure)) {
+        self.ratio_to("etcd", figure)
+    }
+
+    fn ratio_to(&self, server: &str, figure: &str) -> String {
+        match (self.median("sternpost", figure), self.median(server, figure)) {
             (Some(ours), Some(theirs)) if theirs > 0.0 => format!("{:.2}", ours / theirs),
             _ => String::new(),
         }
     }
+}
+
+/// More is better for a rate, and less for any other figure.
+fn is_better(figure: &str, value: f64, other: f64) -> bool {
+    if figure.ends_with("rate") { value > other } else { value < other }
 }
 
 impl Summary {
@@ -352,8 +377,8 @@ mod tests {
         for &(_, row, figure) in HEADLINES {
             let measured = Measured::newest(&records, row).unwrap();
             let ours = measured.median("sternpost", figure).unwrap();
-            let theirs = measured.median("etcd", figure).unwrap();
-            let etcd_is_ahead = if figure.ends_with("rate") { theirs > ours } else { theirs < ours };
+            let theirs = measured.median(measured.best_etcd(figure), figure).unwrap();
+            let etcd_is_ahead = is_better(figure, theirs, ours);
             let is_shown = FRONT_HEADLINES.iter().any(|line| line.1 == row && line.2 == figure);
             assert!(is_shown || !etcd_is_ahead, "etcd is ahead in {figure} of {row}: add it to FRONT_HEADLINES");
         }
