@@ -5,6 +5,7 @@
 #[doc(inline)]
 pub use crate::{access, log};
 
+pub use crate::api::history::{HistoryLoss, LossCause};
 pub use crate::api::metrics::{Distribution, Metrics, RecentPart, Sweep, Watches, Written};
 pub use crate::api::options::Tuning;
 pub use crate::api::permit::{ReadPermit, ToTheEnd};
@@ -21,4 +22,5 @@ pub use crate::keyspace::long_listing::ListingRest;
 pub use crate::keyspace::member::MemberDirectory;
 pub use crate::keyspace::member_checks::KeySample;
 pub use crate::keyspace::on_behalf::OnBehalf;
+pub use crate::keyspace::space_use::SpaceUse;
 pub use crate::snapshot::{EtcdMembers, StoppedEtcd, StoppedMember};

@@ -11,8 +11,8 @@ use crate::api::types::Revision;
 pub struct HistoryPolicy {
     /// A version stays this long after it was replaced or deleted.
     pub retention: Duration,
-    /// The bytes of old versions at which kept history is dropped. `None` means an eighth of the data limit. With
-    /// compressed values it means more, as long as current and old versions fill at most three quarters of the limit.
+    /// The bytes of kept history above which some of it is dropped. `None` means an eighth of the data limit. With
+    /// compressed values it means more, as long as current values and history fill at most three quarters of the limit.
     pub bytes_max: Option<u64>,
     /// Keys with these prefixes keep no compacted history.
     pub skip: Vec<Key>,
@@ -35,12 +35,19 @@ pub struct HistoryGap {
     pub begins: Revision,
     /// True if they lost their older versions because they took the most room.
     pub is_busy: bool,
+    /// True if they lost only replaced versions. Each deletion above the floor is still there, with its last version.
+    pub keeps_deletions: bool,
 }
 
 impl HistoryGap {
     /// The gap of skipped or forgotten keys.
     pub(crate) fn new(range: KeyRange, begins: Revision) -> HistoryGap {
-        HistoryGap { range, begins, is_busy: false }
+        HistoryGap { range, begins, is_busy: false, keeps_deletions: false }
+    }
+
+    /// The most valuable versions that the gap lacks.
+    pub(crate) fn lacks(&self) -> OldVersions {
+        if self.keeps_deletions { OldVersions::Replaced } else { OldVersions::Deleted }
     }
 }
 
@@ -57,7 +64,78 @@ impl KeyFloors {
         KeyFloors { floor, gaps: Vec::new() }
     }
 
+    /// The revision below which the key has no history at all.
     pub(crate) fn of(&self, key: &[u8]) -> Revision {
+        let gaps = self.gaps.iter().filter(|gap| !gap.keeps_deletions && gap.range.contains(key));
+        gaps.map(|gap| gap.begins).fold(self.floor, Revision::max)
+    }
+
+    /// The revision from which on the key has all its versions.
+    pub(crate) fn complete_from(&self, key: &[u8]) -> Revision {
         self.gaps.iter().filter(|gap| gap.range.contains(key)).map(|gap| gap.begins).fold(self.floor, Revision::max)
     }
+}
+
+/// The two kinds of old versions, in the order in which they are dropped. Dropping a kind drops the one before it too.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum OldVersions {
+    /// Versions that a put has replaced.
+    Replaced,
+    /// Deletions, and the last version before each.
+    Deleted,
+}
+
+/// The stored bytes of kept history, by kind.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct HistoryBytes {
+    pub(crate) replaced: u64,
+    pub(crate) deleted: u64,
+}
+
+impl HistoryBytes {
+    pub(crate) fn of(self, versions: OldVersions) -> u64 {
+        match versions {
+            OldVersions::Replaced => self.replaced,
+            OldVersions::Deleted => self.deleted,
+        }
+    }
+
+    pub(crate) fn total(self) -> u64 {
+        self.replaced + self.deleted
+    }
+}
+
+impl std::iter::Sum for HistoryBytes {
+    fn sum<I: Iterator<Item = HistoryBytes>>(all: I) -> HistoryBytes {
+        all.fold(HistoryBytes::default(), |sum, one| HistoryBytes {
+            replaced: sum.replaced + one.replaced,
+            deleted: sum.deleted + one.deleted,
+        })
+    }
+}
+
+/// Kept history that was dropped before its retention was over.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct HistoryLoss {
+    /// The keys: one key, a prefix, or all.
+    pub range: KeyRange,
+    /// Their history is complete only from this revision on.
+    pub below: Revision,
+    /// The stored bytes that were dropped.
+    pub bytes: u64,
+    /// True if the last versions of deleted keys were dropped, and not only replaced versions.
+    pub has_deletions: bool,
+    /// Why.
+    pub cause: LossCause,
+}
+
+/// Why kept history was dropped before its retention was over.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum LossCause {
+    /// The history exceeded [`HistoryPolicy::bytes_max`].
+    Limit,
+    /// A write needed its space.
+    WaitingWrite,
 }

@@ -46,6 +46,7 @@ use file::errors::InTable;
 pub(crate) use open::check_pages;
 pub(crate) use open::{pin_value_files, reached, stored_format};
 pub(crate) use read::backward_reader::{BackwardReader, ChangeHead};
+pub(crate) use read::history_count::CountedStretch;
 pub(crate) use read::index_extract::NextVersion;
 pub use salvage::Lost;
 pub(crate) use salvage::damaged_file::Damaged;

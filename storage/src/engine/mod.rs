@@ -2,6 +2,8 @@
 
 pub(crate) mod commit;
 pub(crate) mod fingerprints;
+pub(crate) mod history_losses;
+pub(crate) mod history_rule;
 pub(crate) mod holds;
 pub(crate) mod lease_clock;
 pub(crate) mod maintain;

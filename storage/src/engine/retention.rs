@@ -1,24 +1,22 @@
 //! Decides which versions may go: compacted ones, unless a hold or the kept history needs them.
 //!
-//! Kept history is dropped when old versions are too old, too many, or take room that puts need. Anything else
-//! that must keep versions stored takes a hold.
+//! Kept history is dropped when it is too old, or by the rule of `history_rule.rs`. Anything else that must keep
+//! versions stored takes a hold.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::api::history::HistoryPolicy;
+use crate::api::history::{HistoryBytes, HistoryPolicy};
 use crate::api::types::Revision;
 use crate::base::{KeptHistory, Snapshot};
+use crate::engine::history_losses::HistoryLosses;
+use crate::engine::history_rule::{Demand, HistoryRule, Shortfall};
 use crate::engine::holds::{RevisionHold, RevisionHolds};
 
-/// The default share of the data limit for old versions.
+/// The default share of the data limit for kept history.
 const LIMIT_SHARE: u64 = 8;
-/// With compressed values, old versions may by default take more, as long as this share of the data limit stays free.
+/// With compressed values, kept history may by default take more, as long as this share of the data limit stays free.
 const FREE_SHARE: u64 = 4;
-/// This share of the limit for old versions is left to kept history, however much the revisions above it take.
-const SPARED_SHARE: u64 = 8;
-/// A move of the floor drops this share of the limit more than it must, because each move costs two commits.
-const SLACK_SHARE: u64 = 8;
 /// The floor follows the clock in steps of this share of the retention, within bounds.
 const AGE_STEPS: u32 = 16;
 const AGE_STEP_MIN: Duration = Duration::from_secs(1);
@@ -31,7 +29,12 @@ pub(crate) struct Retention {
     stored: StoredVersions,
     holds: RevisionHolds,
     policy_change: PolicyChange,
-    last_look: Option<FloorLook>,
+    /// The compacted revision and the monotonic time at which the floor last followed the clock.
+    aged: Option<(Revision, Duration)>,
+    count: HistoryCount,
+    /// The server compacts soon if puts lack space.
+    expects_compaction: bool,
+    pub(crate) losses: HistoryLosses,
 }
 
 /// The figures of the last commit of base.
@@ -41,7 +44,6 @@ struct StoredVersions {
     flushed: Revision,
     swept: Revision,
     kept: Option<KeptHistory>,
-    old_bytes: u64,
     current_bytes: u64,
     compresses: bool,
 }
@@ -54,39 +56,12 @@ pub(crate) enum PolicyChange {
     KeepNothing,
 }
 
-/// When the floor was last brought up to date.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct FloorLook {
-    pub(crate) compacted: Revision,
-    pub(crate) flushed: Revision,
-    /// On the monotonic clock.
-    pub(crate) at: Duration,
-    /// True if old versions were above their limit, but too few of them were kept history to drop any.
-    pub(crate) is_spared: bool,
-}
-
-/// The bytes of old versions that must go.
+/// The bytes of kept history that the maintenance thread has counted.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Surplus {
-    /// For the limit of old versions. It does not take the last `spared` bytes of kept history.
-    pub(crate) above_limit: u64,
-    pub(crate) spared: u64,
-    /// For puts or a rewrite.
-    pub(crate) lacking: u64,
-}
-
-impl Surplus {
-    pub(crate) fn is_any(self) -> bool {
-        self.above_limit > 0 || self.lacking > 0
-    }
-}
-
-/// The space that history competes for, in bytes.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct SpacePressure {
-    pub(crate) data_limit: u64,
-    /// The room that puts or a rewrite lack.
-    pub(crate) lacking: u64,
+pub(crate) struct HistoryCount {
+    /// The revision that the count has reached; `None` while revisions are missing.
+    pub(crate) upto: Option<Revision>,
+    pub(crate) bytes: HistoryBytes,
 }
 
 impl StoredVersions {
@@ -95,7 +70,6 @@ impl StoredVersions {
             flushed: base.applied().revision,
             swept: base.swept(),
             kept: base.kept().cloned(),
-            old_bytes: base.old_bytes(),
             current_bytes: base.current_bytes(),
             compresses: base.compression().is_on,
         }
@@ -109,7 +83,10 @@ impl Retention {
             stored: StoredVersions::of(base),
             holds: RevisionHolds::default(),
             policy_change: PolicyChange::Unchanged,
-            last_look: None,
+            aged: None,
+            count: HistoryCount::default(),
+            expects_compaction: false,
+            losses: HistoryLosses::default(),
         }
     }
 
@@ -134,12 +111,12 @@ impl Retention {
 
     /// True if a put that does not fit now may fit later, without a client's help.
     pub(super) fn can_make_room(&self) -> bool {
-        self.kept().is_some() || self.compresses()
+        self.kept().is_some() || self.compresses() || self.expects_compaction
     }
 
-    /// True if compacted versions are kept or still being dropped.
-    pub(super) fn has_history(&self) -> bool {
-        self.kept().is_some() && self.stored.swept < self.compacted
+    /// Returns the earlier setting.
+    pub(crate) fn expect_compaction(&mut self, is_expected: bool) -> bool {
+        std::mem::replace(&mut self.expects_compaction, is_expected)
     }
 
     /// The sweep has visited all changes up to this revision, and kept none of them as history.
@@ -157,6 +134,11 @@ impl Retention {
         self.holds.lowest().map_or(self.compacted, |held| held.min(self.compacted))
     }
 
+    /// The revision up to which the sweep goes, and kept history is counted.
+    pub(super) fn countable(&self) -> Revision {
+        self.droppable().min(self.stored.flushed)
+    }
+
     /// True if a hold keeps compacted versions stored.
     pub(super) fn is_held_back(&self) -> bool {
         self.droppable() < self.compacted
@@ -164,7 +146,7 @@ impl Retention {
 
     /// True if the sweep has work. It never goes beyond the revision of base.
     pub(crate) fn sweep_is_due(&self) -> bool {
-        let upto = self.droppable().min(self.stored.flushed);
+        let upto = self.countable();
         self.visited() < upto || self.kept().is_some_and(|kept| self.swept() < kept.floor.min(upto))
     }
 
@@ -199,46 +181,72 @@ impl Retention {
         self.policy_change != PolicyChange::Unchanged
     }
 
-    /// Notes that base has this change now or, without a change, that the floor is up to date.
-    pub(super) fn note_stored(&mut self, change: &PolicyChange, look: FloorLook) {
-        self.last_look = (*change == PolicyChange::Unchanged).then_some(look);
+    /// Notes that base has this change now.
+    pub(super) fn note_stored(&mut self, change: &PolicyChange) {
+        self.aged = None;
+        self.count.upto = None;
         // Another policy may have been asked for meanwhile.
         if self.policy_change == *change {
             self.policy_change = PolicyChange::Unchanged;
         }
     }
 
-    /// The most bytes that old versions may take.
+    /// Notes that the floor has followed the clock.
+    pub(super) fn note_aged(&mut self, compacted: Revision, now: Duration) {
+        self.aged = Some((compacted, now));
+    }
+
+    pub(super) fn note_counted(&mut self, count: HistoryCount) {
+        self.count = count;
+    }
+
+    /// The kept history, unless its floor has reached the compacted revision.
+    fn history(&self) -> Option<&KeptHistory> {
+        self.kept().filter(|kept| kept.floor < self.compacted)
+    }
+
+    pub(crate) fn kept_bytes(&self) -> HistoryBytes {
+        self.history().map_or(HistoryBytes::default(), |_| self.count.bytes)
+    }
+
+    /// The most bytes that kept history may take.
     pub(crate) fn bytes_max(&self, data_limit: u64) -> u64 {
         let unused = (data_limit - data_limit / FREE_SHARE).saturating_sub(self.stored.current_bytes);
         let default = (data_limit / LIMIT_SHARE).max(if self.stored.compresses { unused } else { 0 });
         self.kept().map_or(0, |kept| kept.policy.bytes_max.unwrap_or(default))
     }
 
-    /// True if the floor may have to rise.
-    pub(super) fn floor_is_due(&self, pressure: SpacePressure, now: Duration) -> bool {
-        let Some(kept) = self.kept().filter(|kept| kept.floor < self.compacted) else { return false };
+    /// True if versions may have become too old.
+    pub(super) fn age_is_due(&self, now: Duration) -> bool {
+        let Some(kept) = self.history() else { return false };
         let step = (kept.policy.retention / AGE_STEPS).clamp(AGE_STEP_MIN, AGE_STEP_MAX);
-        let Some(look) = self.last_look.filter(|look| look.compacted == self.compacted && now < look.at + step) else {
-            return true;
-        };
-        let surplus = self.surplus(pressure);
-        let is_spared = look.is_spared && look.flushed >= self.stored.flushed.min(self.compacted);
-        surplus.lacking > 0 || (surplus.above_limit > 0 && !is_spared)
+        self.aged.is_none_or(|(compacted, at)| compacted != self.compacted || now >= at + step)
     }
 
-    /// The bytes of old versions that must go. There are none while the figures include versions that are about to go.
-    pub(super) fn surplus(&self, pressure: SpacePressure) -> Surplus {
-        if self.sweep_is_due() || self.is_held_back() {
-            return Surplus::default();
+    pub(super) fn count_is_due(&self) -> bool {
+        self.history().is_some() && self.count.upto != Some(self.countable())
+    }
+
+    /// True if space may come free without any loss of history: by a compaction, or by the sweep that follows one.
+    pub(super) fn awaits_removal(&self) -> bool {
+        let sweep_follows = self.visited() < self.compacted || self.sweep_is_due();
+        self.expects_compaction || (self.kept().is_some() && sweep_follows)
+    }
+
+    /// True if a put that lacks so many bytes may get them by waiting.
+    pub(super) fn may_yield(&self, lacking: u64, data_limit: u64) -> bool {
+        self.awaits_removal() || self.count_is_due() || lacking <= self.rule(data_limit).yieldable()
+    }
+
+    /// The history that must go next. None must while the count includes versions that are about to go.
+    pub(super) fn demand(&self, shortfall: Shortfall, data_limit: u64) -> Option<Demand> {
+        if self.sweep_is_due() || self.count_is_due() {
+            return None;
         }
-        let old = self.stored.old_bytes;
-        let limit = self.bytes_max(pressure.data_limit);
-        let with_slack = |bytes: u64| if bytes == 0 { 0 } else { bytes.saturating_add(limit.min(old) / SLACK_SHARE) };
-        Surplus {
-            above_limit: with_slack(old.saturating_sub(limit)),
-            spared: limit / SPARED_SHARE,
-            lacking: with_slack(pressure.lacking),
-        }
+        self.rule(data_limit).demand(shortfall)
+    }
+
+    fn rule(&self, data_limit: u64) -> HistoryRule {
+        HistoryRule::new(self.kept_bytes(), self.bytes_max(data_limit), data_limit)
     }
 }

@@ -16,12 +16,13 @@ use crate::api::types::{Digest, MemberId, Position, Revision, RevisionPair};
 use crate::apply::State;
 use crate::apply::txn::{check_at, place};
 use crate::base::{Base, Snapshot};
+use crate::engine::history_rule::{Demand, Shortfall};
 use crate::engine::holds::RevisionHold;
 use crate::engine::lease_clock::LeaseClock;
 use crate::engine::maintain::requests::Requests;
 use crate::engine::maintain::test_pace::Pace;
 use crate::engine::queue::{Queue, QueueEnd};
-use crate::engine::retention::{Retention, SpacePressure};
+use crate::engine::retention::Retention;
 use crate::engine::sequencer::Sequencer;
 use crate::engine::space::{Admission, DataVolume, DiskUse, SpaceRequest};
 use crate::locks::{CountedCondvar, lock};
@@ -409,9 +410,11 @@ impl Published {
     pub(crate) fn admit(&self, bytes: u64, ahead: u64) -> Admission {
         // The room that was freed shows only once the pages are counted.
         let is_unknown = self.retention.can_make_room() && self.disk.uncounted;
-        let may_have_room = self.retention.has_history() || is_unknown || self.flush_may_make_room();
         let request = SpaceRequest { bytes, unflushed: self.unflushed_bytes(), ahead };
-        self.disk.admit(request, may_have_room && self.alarms.is_empty())
+        let may_yield = |lacking| self.retention.may_yield(lacking, self.disk.budget.steady_limit);
+        self.disk.admit(request, |lacking| {
+            self.alarms.is_empty() && (is_unknown || self.flush_may_make_room() || may_yield(lacking))
+        })
     }
 
     /// True if the changes in memory count for much more, perhaps, than they will take once they are compressed.
@@ -424,16 +427,18 @@ impl Published {
         self.disk.data_limit(self.unflushed_bytes())
     }
 
-    /// The disk's claims on kept history.
-    pub(crate) fn space_pressure(&self) -> SpacePressure {
-        // No history goes for bytes that the next flush may save.
+    /// The kept history that must go next, for its limit or for writes that wait.
+    pub(crate) fn history_demand(&self) -> Option<Demand> {
+        // No history goes for bytes that the next flush, sweep or compaction may save. A full disk allows none of them.
         let unflushed = if self.flush_may_make_room() { 0 } else { self.unflushed_bytes() };
-        SpacePressure { data_limit: self.disk.data_limit(unflushed).bytes, lacking: self.disk.lacking_bytes(unflushed) }
+        let may_wait = self.retention.awaits_removal() && !self.disk.out_of_room;
+        let shortfall = if may_wait { Shortfall::default() } else { self.disk.shortfall(unflushed) };
+        self.retention.demand(shortfall, self.disk.budget.steady_limit)
     }
 
-    /// True if the floor of the history may have to rise.
+    /// True if the kept history is to be counted, or some of it may have to go.
     pub(crate) fn floor_is_due(&self, now: Duration) -> bool {
-        self.retention.floor_is_due(self.space_pressure(), now)
+        self.retention.age_is_due(now) || self.retention.count_is_due() || self.history_demand().is_some()
     }
 
     /// Holds the current revision. A flush or sweep that is under way drops nothing of it.

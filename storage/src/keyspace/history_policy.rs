@@ -11,8 +11,9 @@ use crate::keyspace::pending::Pending;
 
 impl Keyspace {
     /// Keeps versions for [`Keyspace::history`] after they are compacted; `None` drops them again. All other reads and
-    /// watches answer as before. History is dropped before a put is refused for lack of room, first that of the keys
-    /// that change most. Such a put waits, and later writes pass it unless they concern its keys or its lease.
+    /// watches answer as before. History is dropped early above its limit, and if that lets a put through: first
+    /// in the range with the most bytes, the last versions of deleted keys last, and never a small reserve. Such a put
+    /// waits, and later writes pass it unless they concern its keys or its lease.
     ///
     /// The directory stores the policy until the next call, and meanwhile has format 5 or later. Blocks until the policy is
     /// durable. Errors: `NoSpace`, and the policy takes effect once there is room; the error that ended the keyspace.

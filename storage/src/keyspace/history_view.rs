@@ -73,6 +73,7 @@ impl Keyspace {
 
     /// The same, as far back as any key has history. When room is short, the keys that change most lose their history
     /// first. Reads below [`HistoryView::even_floor`] leave those keys out, so ask [`HistoryView::gaps`] for them.
+    /// A gap that [keeps its deletions](HistoryGap::keeps_deletions) still shows those, and the version before each.
     pub fn uneven_history(&self) -> HistoryView {
         let head = self.inner.shared.published();
         let mut floors =
@@ -85,7 +86,7 @@ impl Keyspace {
             quiet_floor: floors.floor,
             floors,
             current: head.revision,
-            bytes_max: head.retention.bytes_max(head.data_limit().bytes),
+            bytes_max: head.retention.bytes_max(head.disk.budget.steady_limit),
         }
     }
 }
@@ -117,7 +118,7 @@ impl HistoryView {
 
     /// The lowest revision at which this key can be read.
     pub fn floor_of(&self, key: &[u8]) -> Revision {
-        self.floors.of(key)
+        self.floors.complete_from(key)
     }
 
     /// The revision of the store.
@@ -125,7 +126,7 @@ impl HistoryView {
         self.current
     }
 
-    /// The bytes of old versions in the database file, and the limit at which compacted ones are dropped.
+    /// The bytes of old versions in the database file, and the limit for the compacted ones among them.
     pub fn bytes(&self) -> (u64, u64) {
         (self.sources.base.old_bytes(), self.bytes_max)
     }
@@ -173,9 +174,16 @@ impl HistoryView {
         Ok((readable.collect::<Result<_, _>>()?, chunk.next))
     }
 
-    /// Hides versions that are stored only until the sweep arrives. `found` is the newest version at `at`.
+    /// Hides what may not be true at `at`, where `found` is the newest stored version.
     fn readable(&self, found: FoundVersion, at: Revision) -> Result<Option<PastVersion>, Error> {
-        let floor = self.floor_of(found.key());
+        // In a gap, the key may have lived again after a deletion that is still stored.
+        let may_be_outdated = found.is_tombstone() && found.place().main < at && at < self.floor_of(found.key());
+        if may_be_outdated { Ok(None) } else { self.retained(found, at) }
+    }
+
+    /// Hides versions that are stored only until the sweep arrives. `found` is the newest version at `at`.
+    fn retained(&self, found: FoundVersion, at: Revision) -> Result<Option<PastVersion>, Error> {
+        let floor = self.floors.of(found.key());
         let place = found.place();
         let at_floor = || self.sources.get(found.key(), RevisionPair::last_of(floor));
         let stays = place.main >= floor
@@ -292,7 +300,11 @@ impl HistoryView {
             let chunk = self.sources.scan(&start, end.as_deref(), RevisionPair::last_of(self.current), STEP_KEYS)?;
             for found in chunk.found {
                 let main = found.place().main;
-                if Some(main) > last && self.get(found.key(), RevisionPair::last_of(Revision(main.0 - 1)))?.is_some() {
+                let before = Revision(main.0 - 1);
+                if Some(main) > last
+                    && let Some(older) = self.sources.get(found.key(), RevisionPair::last_of(before))?
+                    && self.retained(older, before)?.is_some()
+                {
                     last = Some(main);
                 }
             }

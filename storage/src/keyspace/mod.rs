@@ -55,6 +55,7 @@ mod reads;
 pub(crate) mod replay;
 mod single_keys;
 pub(crate) mod single_watch;
+pub(crate) mod space_use;
 mod turns;
 mod upkeep;
 
@@ -324,7 +325,7 @@ impl Keyspace {
         }
         let bytes = command.bytes_within(self.inner.command_bytes_max.load(Ordering::Relaxed))?;
         if command.needs_room() {
-            space::check_room(shared, command_bytes(bytes as u64))?;
+            space::check_room(shared, &command, command_bytes(bytes as u64))?;
         }
         let (reply, receiver) = oneshot::channel();
         shared.queue.push(Queued { command, bytes, effort_max, reply: Some(reply) })?;

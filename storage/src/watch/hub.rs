@@ -90,6 +90,21 @@ impl Hub {
         })
     }
 
+    /// True if a watch names exactly this key.
+    pub(crate) fn is_watched(&self, key: &[u8]) -> bool {
+        self.lock().registry.has_key(key)
+    }
+
+    /// The lowest revision from `from` on that a watch has yet to read from stored data.
+    pub(crate) fn oldest_awaited(&self, from: Revision) -> Option<Revision> {
+        let streams: Vec<Arc<Mailbox>> = self.lock().streams.values().cloned().collect();
+        let oldest_of = |stream: &Arc<Mailbox>| {
+            let inner = stream.lock();
+            inner.watches.values().filter(|watch| watch.behind && watch.next >= from).map(|watch| watch.next).min()
+        };
+        streams.iter().filter_map(oldest_of).min()
+    }
+
     /// Opens a stream without watches.
     pub(super) fn open_stream(&self) -> Arc<Mailbox> {
         let mut inner = self.lock();

@@ -47,6 +47,11 @@ impl WatcherRegistry {
         }
     }
 
+    /// True if a watch names exactly this key.
+    pub(super) fn has_key(&self, key: &[u8]) -> bool {
+        self.by_key.contains_key(key)
+    }
+
     /// Calls `visit` with the watches of the key, and of each range that holds it.
     pub(super) fn matching<'a>(&'a self, key: &Bytes, visit: &mut dyn FnMut(&'a WatcherSet<Watcher>)) {
         self.by_key.get(key).into_iter().for_each(&mut *visit);

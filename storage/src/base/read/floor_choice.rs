@@ -3,6 +3,7 @@
 use std::ops::Bound;
 
 use crate::api::error::Error;
+use crate::api::history::OldVersions;
 use crate::api::request::KeyRange;
 use crate::api::types::{Revision, RevisionPair};
 use crate::base::file::pacer::Pacer;
@@ -16,6 +17,7 @@ const CHANGES_MAX: usize = 100_000;
 
 /// A walk through the changes from the floor on, which adds up the bytes that each higher floor would drop.
 struct FloorWalk {
+    versions: OldVersions,
     floor: Revision,
     /// The revision of the last change.
     revision: Revision,
@@ -33,12 +35,13 @@ impl Snapshot {
         &self,
         wanted: u64,
         range: &KeyRange,
+        versions: OldVersions,
         floor: Revision,
         compacted: Revision,
     ) -> Result<Revision, Error> {
         let start = RevisionPair { main: floor.max(Revision::FIRST), sub: 0 };
         let window = (Bound::Included(start), Bound::Included(RevisionPair::last_of(compacted)));
-        let mut walk = FloorWalk { floor, revision: floor, changes: 0, freed: 0, freed_above: 0 };
+        let mut walk = FloorWalk { versions, floor, revision: floor, changes: 0, freed: 0, freed_above: 0 };
         let mut failure = None;
         self.each_in_order(window, false, &mut |at, key| {
             if at.main > walk.revision && walk.choice(wanted).is_some() {
@@ -70,7 +73,7 @@ impl Snapshot {
     }
 
     /// The bytes that a version adds to `old_bytes`.
-    fn bytes_as_history(&self, key: &[u8], version: VersionSummary) -> Result<u64, Error> {
+    pub(super) fn bytes_as_history(&self, key: &[u8], version: VersionSummary) -> Result<u64, Error> {
         let encoding = match self.meta.compression.is_on.then(|| self.encoding_at(version.at)) {
             // A damaged version counts whole, so that it can go like any other.
             None | Some(Err(Error::Corrupt { .. })) => None,
@@ -106,6 +109,7 @@ impl FloorWalk {
         match change.1 {
             Version::Put { version: 1, .. } => return Ok(()),
             Version::Put { .. } => {}
+            Version::Tombstone if self.versions == OldVersions::Replaced => return Ok(()),
             Version::Tombstone => self.freed_above += bytes(VersionSummary::of_version(&change))?,
         }
         match base.replaced_put(key, at)? {

@@ -3,7 +3,7 @@
 pub(super) mod backward_reader;
 pub(super) mod decoding;
 mod floor_choice;
-mod history_sample;
+pub(super) mod history_count;
 pub(super) mod index_extract;
 pub(super) mod old_versions;
 mod raw_rows;

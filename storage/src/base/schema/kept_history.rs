@@ -7,7 +7,9 @@
 //! ```
 //!
 //! The gaps of busy keys come first, and end with a gap that begins at the lowest number. Earlier releases drop that
-//! mark, and treat the gaps before it as forgotten keys.
+//! mark, and treat the gaps before it as forgotten keys. The busy gaps that keep their deletions come before the other
+//! busy gaps, and end with a mark at the next number. Earlier releases drop that mark too, and then no longer show those
+//! deletions.
 //!
 //! Flush and sweep take the floor from this row, so the floor is durable before a version below it is dropped. The row
 //! has the policy too: a program that opens the directory without naming one drops no history.
@@ -23,7 +25,7 @@ use super::meta_rows::{read_row, remove_row, write_row};
 use super::tables::META;
 use crate::api::error::Error;
 use crate::api::fields::Fields;
-use crate::api::history::{HistoryGap, HistoryPolicy, KeyFloors};
+use crate::api::history::{HistoryGap, HistoryPolicy, KeyFloors, OldVersions};
 use crate::api::request::{Key, KeyRange, RangeEnd};
 use crate::api::types::Revision;
 use crate::base::Base;
@@ -33,6 +35,7 @@ const NAME: &str = "kept";
 /// A flush compares each key with every gap. Beyond this number the oldest forgotten keys are no longer named.
 const GAPS_MAX: usize = 256;
 const END_OF_BUSY_GAPS: Revision = Revision(i64::MIN);
+const END_OF_GAPS_WITH_DELETIONS: Revision = Revision(i64::MIN + 1);
 
 /// The history that base keeps below the compacted revision.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -70,17 +73,26 @@ impl KeptHistory {
 
     /// Adds the gap of a busy key or prefix whose versions are gone already. It replaces the busy gaps that it covers.
     pub(crate) fn add_busy_gap(&mut self, new: HistoryGap) {
-        self.gaps.retain(|gap| !(gap.is_busy && covers(&new.range, &gap.range) && gap.begins <= new.begins));
-        self.gaps.insert(0, new);
+        let is_covered = |gap: &HistoryGap| {
+            gap.is_busy && covers(&new.range, &gap.range) && gap.begins <= new.begins && gap.lacks() <= new.lacks()
+        };
+        self.gaps.retain(|gap| !is_covered(gap));
+        let place = self.gaps.partition_point(|gap| gap.lacks() < new.lacks());
+        self.gaps.insert(place, new);
+    }
+
+    pub(crate) fn gaps(&self) -> &[HistoryGap] {
+        &self.gaps
     }
 
     pub(crate) fn busy_gaps(&self) -> usize {
         self.gaps.iter().filter(|gap| gap.is_busy).count()
     }
 
-    /// The revision below which a busy key or prefix has no history.
-    pub(crate) fn begins_of(&self, range: &KeyRange) -> Revision {
-        let covering = self.gaps.iter().filter(|gap| gap.is_busy && covers(&gap.range, range));
+    /// The revision below which a busy key or prefix has none of these versions.
+    pub(crate) fn begins_of(&self, range: &KeyRange, versions: OldVersions) -> Revision {
+        let covering =
+            self.gaps.iter().filter(|gap| gap.is_busy && gap.lacks() >= versions && covers(&gap.range, range));
         covering.map(|gap| gap.begins).fold(self.floor.max(Revision::FIRST), Revision::max)
     }
 
@@ -115,8 +127,12 @@ impl KeptHistory {
         out.extend([bytes_max.unwrap_or(0), skip.len() as u64].into_iter().flat_map(u64::to_be_bytes));
         skip.iter().for_each(|prefix| push_bytes(out, prefix.bytes()));
         let (busy, others) = self.gaps.split_at(self.busy_gaps());
-        let mark = (!busy.is_empty()).then(|| HistoryGap::new(KeyRange::all(), END_OF_BUSY_GAPS));
-        for HistoryGap { range, begins, .. } in busy.iter().chain(&mark).chain(others) {
+        let (with_deletions, without) = busy.split_at(busy.partition_point(|gap| gap.keeps_deletions));
+        let mark = |gaps: &[HistoryGap], end| (!gaps.is_empty()).then(|| HistoryGap::new(KeyRange::all(), end));
+        let first_mark = mark(with_deletions, END_OF_GAPS_WITH_DELETIONS);
+        let second_mark = mark(busy, END_OF_BUSY_GAPS);
+        let gaps = with_deletions.iter().chain(&first_mark).chain(without).chain(&second_mark).chain(others);
+        for HistoryGap { range, begins, .. } in gaps {
             out.extend(begins.0.to_be_bytes());
             push_bytes(out, range.start.bytes());
             match &range.end {
@@ -137,10 +153,10 @@ impl KeptHistory {
         while !fields.is_empty() {
             let begins = Revision(fields.i64()?);
             let range = KeyRange::from_wire(read_key(fields)?, read_bytes(fields)?);
-            if begins == END_OF_BUSY_GAPS {
-                gaps.iter_mut().for_each(|gap| gap.is_busy = true);
-            } else {
-                gaps.push(HistoryGap::new(range, begins));
+            match begins {
+                END_OF_GAPS_WITH_DELETIONS => gaps.iter_mut().for_each(|gap| gap.keeps_deletions = true),
+                END_OF_BUSY_GAPS => gaps.iter_mut().for_each(|gap| gap.is_busy = true),
+                _ => gaps.push(HistoryGap::new(range, begins)),
             }
         }
         Ok(KeptHistory { policy: HistoryPolicy { retention, bytes_max, skip }, floor, gaps_swept, gaps })
@@ -149,7 +165,8 @@ impl KeptHistory {
 
 /// True if one key or prefix includes all of another.
 fn covers(outer: &KeyRange, inner: &KeyRange) -> bool {
-    outer == inner || (outer.end != RangeEnd::SingleKey && inner.start.bytes().starts_with(outer.start.bytes()))
+    let is_below = outer.end != RangeEnd::SingleKey && inner.start.bytes().starts_with(outer.start.bytes());
+    outer == inner || *outer == KeyRange::all() || (is_below && *inner != KeyRange::all())
 }
 
 fn push_bytes(out: &mut Vec<u8>, bytes: &[u8]) {

@@ -2,34 +2,39 @@
 
 use super::sweep;
 use crate::api::error::Error;
-use crate::api::history::{HistoryGap, KeyFloors};
+use crate::api::history::{HistoryGap, KeyFloors, OldVersions};
 use crate::api::request::KeyRange;
 use crate::api::types::{Revision, RevisionPair};
 use crate::base::schema::meta::Meta;
-use crate::base::{Base, KeptHistory, SweepReport};
+use crate::base::{Base, KeptHistory};
 
 impl Base {
-    /// Moves the beginning of the history of `range` towards `target`, by about `rows_max` changes. `target` must be
-    /// compacted and flushed. Errors, all fatal: `Io`, `Corrupt`.
+    /// Moves the beginning of the history of `range` towards `target`, by about `rows_max` changes, and returns it.
+    /// `target` must be compacted and flushed. Errors, all fatal: `Io`, `Corrupt`.
     pub(crate) fn widen_busy_gap(
         &self,
         range: &KeyRange,
+        versions: OldVersions,
         target: Revision,
         rows_max: usize,
-    ) -> Result<SweepReport, Error> {
+    ) -> Result<Revision, Error> {
         self.following_usage(|| {
             self.commit(|txn, before| {
-                let Some(mut kept) = KeptHistory::read_in(txn.redb, before)? else {
-                    return Ok((*before, SweepReport::default()));
-                };
-                let cursor = RevisionPair { main: kept.begins_of(range), sub: 0 };
-                let gap = HistoryGap { range: range.clone(), begins: target, is_busy: true };
-                let floors = KeyFloors { floor: Revision(-1), gaps: vec![gap.clone()] };
-                let (swept, report) = sweep::advance(txn, &Meta { cursor, ..*before }, &floors, target, rows_max)?;
-                kept.add_busy_gap(HistoryGap { begins: swept.cursor.main, ..gap });
+                let Some(mut kept) = KeptHistory::read_in(txn.redb, before)? else { return Ok((*before, target)) };
+                let keeps_deletions = versions == OldVersions::Replaced;
+                // A deletion exactly at the beginning of a gap is still stored. No replaced version is.
+                let visited = i64::from(keeps_deletions);
+                let cursor = RevisionPair { main: Revision(kept.begins_of(range, versions).0 + visited), sub: 0 };
+
+                let floors = KeyFloors { floor: Revision(-1), gaps: vec![HistoryGap::new(range.clone(), target)] };
+                let (swept, report) =
+                    sweep::advance(txn, &Meta { cursor, ..*before }, &floors, versions, target, rows_max)?;
+                let begins = if report.done { target } else { Revision(swept.cursor.main.0 - visited) };
+
+                kept.add_busy_gap(HistoryGap { range: range.clone(), begins, is_busy: true, keeps_deletions });
                 kept.write(txn.redb)?;
                 let meta = Meta { cursor: before.cursor, ..swept };
-                meta.write(txn.redb).map(|()| (meta, report))
+                meta.write(txn.redb).map(|()| (meta, begins))
             })
         })
     }

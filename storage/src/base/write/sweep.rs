@@ -13,7 +13,7 @@ use redb::ReadableTable;
 
 use super::index_rows::{self, KeyRow};
 use crate::api::error::Error;
-use crate::api::history::KeyFloors;
+use crate::api::history::{KeyFloors, OldVersions};
 use crate::api::types::{Revision, RevisionPair};
 use crate::base::file::errors::InTable;
 use crate::base::file::pacer::Pacer;
@@ -45,15 +45,16 @@ pub(crate) fn step(
     let (meta, report) = match KeptHistory::read_in(txn.redb, before)? {
         Some(mut kept) if before.cursor.main >= kept.floor.min(compacted).min(before.applied.revision) => {
             let cursor = before.cursor.max(RevisionPair { main: kept.gaps_swept, sub: 0 });
+            let floors = kept.floors(compacted);
             let (meta, report) =
-                advance(txn, &Meta { cursor, ..*before }, &kept.floors(compacted), compacted, rows_max)?;
+                advance(txn, &Meta { cursor, ..*before }, &floors, OldVersions::Deleted, compacted, rows_max)?;
             kept.gaps_swept = meta.cursor.main;
             kept.write(txn.redb)?;
             (Meta { cursor: before.cursor, ..meta }, report)
         }
         kept => {
             let floor = kept.map_or(compacted, |kept| kept.floor.min(compacted));
-            advance(txn, before, &KeyFloors::even(floor), floor, rows_max)?
+            advance(txn, before, &KeyFloors::even(floor), OldVersions::Deleted, floor, rows_max)?
         }
     };
     failpoint!(SweepCursor, Err);
@@ -63,11 +64,12 @@ pub(crate) fn step(
 
 /// Moves a cursor. Invariant: below the cursor each key has at most one version, which is a put or was written exactly
 /// at the compacted revision. A key's last visit in a step removes its older versions, both those left by earlier steps
-/// and those visited in this one.
+/// and those visited in this one. With `OldVersions::Replaced`, deletions and the version before each stay as well.
 pub(super) fn advance(
     txn: &BaseTxn<'_>,
     before: &Meta,
     floors: &KeyFloors,
+    versions: OldVersions,
     compacted: Revision,
     rows_max: usize,
 ) -> Result<(Meta, SweepReport), Error> {
@@ -84,7 +86,7 @@ pub(super) fn advance(
     let mut removed = Vec::new();
     for visit in keys.into_values() {
         let prefix = layout::key_prefix(&visit.key);
-        let (rows, outdated) = outdated(&index, &prefix, visit, floors.of(&visit.key).min(compacted))?;
+        let (rows, outdated) = outdated(&index, &prefix, visit, versions, floors.of(&visit.key).min(compacted))?;
         let Totals { dead_bytes, .. } = &mut meta.totals;
         for version in &outdated {
             *dead_bytes = dead_bytes.saturating_sub(visit.key.len() as u64 + version.value_bytes);
@@ -147,6 +149,7 @@ fn outdated(
     index: &Rows<'_>,
     prefix: &[u8],
     visit: &Visit,
+    versions: OldVersions,
     compacted: Revision,
 ) -> Result<(Vec<KeyRow>, Vec<VersionSummary>), Error> {
     let start = layout::index_key(prefix, visit.at);
@@ -158,11 +161,18 @@ fn outdated(
     };
     let mut rows = Vec::new();
     let mut outdated = Vec::new();
+    let mut newer_is_deletion = false;
     for row in index.table.range::<&[u8]>(start.as_slice()..end.as_slice()).in_table("index")? {
         let (place, row) = row.in_table("index")?;
         let row = KeyRow::read(place.value(), row.value())?;
         let before = outdated.len();
-        outdated.extend(row.versions.iter().filter(|(at, _)| goes(*at)).map(VersionSummary::of_version));
+        for version in row.versions.iter().rev().map(VersionSummary::of_version) {
+            let is_spared = versions == OldVersions::Replaced && (version.tombstone || newer_is_deletion);
+            newer_is_deletion = version.tombstone;
+            if goes(version.at) && !is_spared {
+                outdated.push(version);
+            }
+        }
         if outdated.len() > before {
             rows.push(row);
         }

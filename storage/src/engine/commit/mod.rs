@@ -29,6 +29,7 @@ use crate::engine::lease_clock::{Due, EXPIRIES_PER_FRAME};
 use crate::engine::queue::{QueueEnd, Queued, Wake};
 use crate::engine::sequencer::Sequencer;
 use crate::engine::shared::Shared;
+use crate::engine::space;
 use crate::log::frame::{Frame, FrameBuffer, FrameHeader, RECORD_HEAD_LEN};
 use crate::log::{Log, StoredFrame};
 use crate::read::tally::Turnover;
@@ -160,6 +161,7 @@ impl Committer {
         if commands.is_empty() && due.is_empty() {
             return Ok(rest);
         }
+        let commands = space::lift_alarms(&self.state, commands)?;
         let expiries: Vec<Command> = due.iter().map(|due| Command::LeaseExpire(due.id, due.mark)).collect();
         let header = self.header();
         let bytes = commands.iter().map(|queued| queued.bytes + RECORD_HEAD_LEN).sum();

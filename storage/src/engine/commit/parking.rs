@@ -48,14 +48,15 @@ struct AdmissionRound {
     parked_footprint: Footprint,
     /// The encoded size of the parked commands.
     parked_len: usize,
-    /// The page bytes that history is to make room for.
-    wanted_bytes: u64,
+    /// The page bytes of the smallest put that history is to make room for. Room for their sum might never come.
+    wanted_bytes: Option<u64>,
     /// A put has been parked for `PASSING_MAX`.
     is_overdue: bool,
 }
 
 fn needed_bytes(queued: &Queued) -> u64 {
-    if queued.command.needs_room() { command_bytes(queued.bytes as u64) } else { 0 }
+    let needs_room = queued.command.needs_room() && !space::is_compactor_put(&queued.command);
+    if needs_room { command_bytes(queued.bytes as u64) } else { 0 }
 }
 
 impl Committer {
@@ -74,7 +75,7 @@ impl Committer {
         for command in waiting {
             self.sort_in(command, &mut round, now)?;
         }
-        self.ask_for_room(round.wanted_bytes);
+        self.ask_for_room(round.wanted_bytes.unwrap_or(0));
         self.commit_all_but_last_frame(round.admitted)
     }
 
@@ -121,7 +122,7 @@ impl Committer {
             Admission::AfterHistory if !round.may_wait => self.refuse(command.queued, Error::NoSpace),
             Admission::AfterHistory => {
                 if self.park(command, footprint, round) {
-                    round.wanted_bytes += needed;
+                    round.wanted_bytes = Some(round.wanted_bytes.map_or(needed, |wanted| wanted.min(needed)));
                     round.is_overdue |= waited >= PASSING_MAX;
                 }
             }

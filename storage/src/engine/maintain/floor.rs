@@ -1,124 +1,158 @@
-//! Stores the policy of the kept history, and drops as much of the history as `Retention` demands.
+//! Stores the policy of the kept history, counts the history, and drops as much of it as `Retention` demands.
 //!
-//! Age raises the floor of all keys. A lack of room takes the oldest versions of the busiest range first, and raises the
-//! floor only if no range stands out.
+//! Age raises the floor of all keys. A demand takes the oldest versions of the range with the most bytes.
+
+use std::time::Duration;
 
 use crate::api::error::Error;
+use crate::api::history::{HistoryLoss, OldVersions};
 use crate::api::request::KeyRange;
 use crate::api::types::Revision;
 use crate::base::{Base, KeptHistory, Snapshot};
-use crate::engine::retention::{FloorLook, PolicyChange, Surplus};
-use crate::engine::shared::{Shared, View};
+use crate::engine::history_rule::Demand;
+use crate::engine::maintain::busiest_range::BusyRange;
+use crate::engine::maintain::history_tally::HistoryTally;
+use crate::engine::maintain::rest_after_step;
+use crate::engine::retention::{HistoryCount, PolicyChange};
+use crate::engine::shared::Shared;
 
-/// A key or a folder can get a gap of its own if it has this share of the kept history.
+/// A key or a folder can get a gap of its own if it has this share of the versions in question.
 const BUSY_SHARE: u64 = 16;
 /// A flush compares each key with every gap. From this number of busy gaps on, only wide ranges get one, which replaces
-/// the gaps within them. At twice the number the floor rises.
+/// the gaps within them. At twice the number, all keys lose history alike.
 const BUSY_GAPS_MANY: usize = 32;
 const WIDE_SHARE: u64 = 2;
-/// A step for the limit takes this share of a range's history. Then another range may be the busiest.
+/// A step takes at most this share of a range's history. Then another range may be the busiest.
 const STEP_SHARE: u64 = 4;
-/// The most changes that such a step visits.
+/// The most changes that a step visits.
 const STEP_ROWS: usize = 100_000;
 
-/// The history that goes for lack of room.
-#[derive(Debug)]
-enum Cut {
-    Nothing,
-    /// That of all keys, below this revision.
-    Floor(Revision),
-    /// That of a range, below this revision.
-    Gap(KeyRange, Revision),
+/// Stores a new policy, or else counts and drops history. A crash leaves the old row or the new one, and all versions
+/// of that row. Errors: `NoSpace`, with nothing written; `Io`, `Corrupt`.
+pub(super) fn follow(shared: &Shared, tally: &mut HistoryTally) -> Result<(), Error> {
+    let change = shared.published().retention.policy_change().clone();
+    if change != PolicyChange::Unchanged {
+        return store_policy(shared, &change);
+    }
+
+    let now = shared.clock.monotonic();
+    if shared.published().retention.age_is_due(now) {
+        drop_aged(shared, now)?;
+    }
+    count(shared, tally)?;
+    if shared.published().retention.count_is_due() {
+        // After a start, the whole history is counted.
+        rest_after_step(shared, now);
+    }
+
+    let demand = shared.published().history_demand();
+    demand.map_or(Ok(()), |demand| drop_demanded(shared, tally, demand))
 }
 
-/// Stores a new policy, or else drops history. A crash leaves the old row or the new one, and all versions of that row.
-/// Errors: `NoSpace`, with nothing written; `Io`, `Corrupt`.
-pub(super) fn follow(shared: &Shared) -> Result<(), Error> {
-    let head = shared.published();
-    let view = head.view();
-    let change = head.retention.policy_change().clone();
-    let surplus = head.retention.surplus(head.space_pressure());
-    drop(head);
-    let at = shared.clock.monotonic();
+fn store_policy(shared: &Shared, change: &PolicyChange) -> Result<(), Error> {
+    let view = shared.view();
     let old = view.sources.base.kept();
-    let mut cut = Cut::Nothing;
-    let kept = match (&change, old) {
-        (PolicyChange::Keep(policy), _) => Some(KeptHistory::with_policy(old, policy.clone(), view.compacted)),
-        (PolicyChange::KeepNothing, _) | (PolicyChange::Unchanged, None) => None,
-        (PolicyChange::Unchanged, Some(old)) => {
-            cut = choose_cut(&view.sources.base, old, view.compacted, surplus)?;
-            Some(raised(old, &view, &cut, shared.clock.wall_ms())?)
-        }
+    let kept = match change {
+        PolicyChange::Keep(policy) => Some(KeptHistory::with_policy(old, policy.clone(), view.compacted)),
+        PolicyChange::KeepNothing | PolicyChange::Unchanged => None,
     };
-    let base = shared.base();
-    let is_changed = store(&base, old, kept.as_ref(), &cut)?;
-    let snapshot = is_changed.then(|| base.snapshot()).transpose()?;
-    let is_spared = surplus.is_any() && matches!(cut, Cut::Nothing);
-    let look = FloorLook { compacted: view.compacted, flushed: view.sources.base.applied().revision, at, is_spared };
-    shared.publish_base(|head| {
-        if let Some(snapshot) = snapshot {
-            head.take_base(snapshot, &base);
-            head.disk.out_of_room &= head.sources.frozen.is_some();
-        }
-        head.retention.note_stored(&change, look);
-    });
+    store(shared, old, kept.as_ref())?;
+    shared.publish_base(|head| head.retention.note_stored(change));
     Ok(())
 }
 
-/// Commits the new row or the cut of a range. A cut waits while the floor moves past it. True if base has changed.
-fn store(base: &Base, old: Option<&KeptHistory>, kept: Option<&KeptHistory>, cut: &Cut) -> Result<bool, Error> {
-    let gap = match (cut, kept) {
-        (Cut::Gap(range, target), Some(kept)) if kept.floor < *target => Some((range, *target)),
-        _ => None,
-    };
-    if kept == old && gap.is_none() {
-        return Ok(false);
-    }
-    let rows = base.reserve_sweep(if gap.is_some() { small!(STEP_ROWS, 2) } else { 1 })?;
-    if kept != old {
-        base.set_kept(kept)?;
-    }
-    if let Some((range, target)) = gap {
-        base.widen_busy_gap(range, target, rows)?;
-    }
-    Ok(true)
-}
+/// Raises the floor past the versions that are too old.
+fn drop_aged(shared: &Shared, now: Duration) -> Result<(), Error> {
+    let view = shared.view();
+    let Some(old) = view.sources.base.kept() else { return Ok(()) };
+    let retention_ms = u64::try_from(old.policy.retention.as_millis()).unwrap_or(u64::MAX);
+    let aged = view.sources.reached_at(shared.clock.wall_ms().saturating_sub(retention_ms), view.current)?;
 
-fn choose_cut(base: &Snapshot, kept: &KeptHistory, compacted: Revision, surplus: Surplus) -> Result<Cut, Error> {
-    if !surplus.is_any() {
-        return Ok(Cut::Nothing);
-    }
-    let upto = compacted.min(base.applied().revision);
-    let sample = base.sample_history(&kept.floors(compacted), upto)?;
-    let above_limit = surplus.above_limit.min(sample.bytes().saturating_sub(surplus.spared));
-    let wanted = above_limit.max(surplus.lacking);
-    if wanted == 0 {
-        return Ok(Cut::Nothing);
-    }
-    let busiest = match kept.busy_gaps() / BUSY_GAPS_MANY {
-        // Not even a commit has room, so all history goes.
-        _ if wanted == u64::MAX => None,
-        0 => sample.busiest(BUSY_SHARE),
-        1 => sample.busiest(WIDE_SHARE),
-        _ => None,
-    };
-    let Some(busy) = busiest.filter(|busy| kept.begins_of(&busy.range) < upto) else {
-        return base.floor_freeing(wanted, &KeyRange::all(), kept.floor, compacted).map(Cut::Floor);
-    };
-    // Puts wait for the room that is lacking, so it comes in as few steps as possible.
-    let step = above_limit.min(busy.bytes / STEP_SHARE).max(surplus.lacking).max(1);
-    let target = base.floor_freeing(step, &busy.range, kept.begins_of(&busy.range), upto)?;
-    Ok(Cut::Gap(busy.range, target))
-}
-
-/// The history without the versions that are too old at `now_ms`, and without those below a cut of the floor.
-fn raised(old: &KeptHistory, view: &View, cut: &Cut, now_ms: u64) -> Result<KeptHistory, Error> {
     let mut kept = old.clone();
-    if let Cut::Floor(floor) = cut {
-        kept.raise_floor(*floor);
+    kept.raise_floor(aged.unwrap_or(old.floor).min(view.compacted));
+    store(shared, Some(old), Some(&kept))?;
+    shared.publish_base(|head| head.retention.note_aged(view.compacted, now));
+    Ok(())
+}
+
+/// Takes a step of the count, and publishes its result.
+fn count(shared: &Shared, tally: &mut HistoryTally) -> Result<(), Error> {
+    let head = shared.published();
+    let base = head.sources.base.clone();
+    let upto = head.retention.countable();
+    drop(head);
+
+    let is_complete = tally.advance(&base, upto)?;
+    let count = HistoryCount { upto: is_complete.then_some(upto), bytes: tally.bytes() };
+    shared.publish_base(|head| head.retention.note_counted(count));
+    Ok(())
+}
+
+/// Drops the oldest versions of the busiest range, and records the loss.
+fn drop_demanded(shared: &Shared, tally: &mut HistoryTally, demand: Demand) -> Result<(), Error> {
+    let head = shared.published();
+    let snapshot = head.sources.base.clone();
+    let upto = head.retention.countable();
+    drop(head);
+    let Some(kept) = snapshot.kept() else { return Ok(()) };
+
+    let before = tally.bytes();
+    let busy = match kept.busy_gaps() / BUSY_GAPS_MANY {
+        0 => tally.busiest(demand.versions, BUSY_SHARE),
+        1 => tally.busiest(demand.versions, WIDE_SHARE),
+        _ => BusyRange { range: KeyRange::all(), bytes: before.of(demand.versions) },
+    };
+    let wanted = demand.bytes.min(busy.bytes.div_ceil(STEP_SHARE));
+    let begins = kept.begins_of(&busy.range, demand.versions);
+    let target = snapshot.floor_freeing(wanted, &busy.range, demand.versions, begins, upto)?;
+    let below = drop_below(shared, &snapshot, &busy.range, demand.versions, target)?;
+
+    count(shared, tally)?;
+    let bytes = before.total().saturating_sub(tally.bytes().total());
+    if bytes > 0 {
+        let has_deletions = demand.versions == OldVersions::Deleted;
+        let loss = HistoryLoss { range: busy.range, below, bytes, has_deletions, cause: demand.cause };
+        shared.published().retention.losses.add(loss);
     }
-    let retention_ms = u64::try_from(kept.policy.retention.as_millis()).unwrap_or(u64::MAX);
-    let aged = view.sources.reached_at(now_ms.saturating_sub(retention_ms), view.current)?;
-    kept.raise_floor(aged.unwrap_or(kept.floor).min(view.compacted));
-    Ok(kept)
+    Ok(())
+}
+
+/// Moves the beginning of a range's history towards `target`. Returns the new beginning.
+fn drop_below(
+    shared: &Shared,
+    snapshot: &Snapshot,
+    range: &KeyRange,
+    versions: OldVersions,
+    target: Revision,
+) -> Result<Revision, Error> {
+    if versions == OldVersions::Deleted && *range == KeyRange::all() {
+        let mut kept = snapshot.kept().cloned();
+        kept.iter_mut().for_each(|kept| kept.raise_floor(target));
+        return store(shared, snapshot.kept(), kept.as_ref()).map(|()| target);
+    }
+
+    let base = shared.base();
+    let rows = base.reserve_sweep(small!(STEP_ROWS, 2))?;
+    let begins = base.widen_busy_gap(range, versions, target, rows)?;
+    publish(shared, &base).map(|()| begins)
+}
+
+/// Commits and publishes the row, unless base has it already.
+fn store(shared: &Shared, old: Option<&KeptHistory>, kept: Option<&KeptHistory>) -> Result<(), Error> {
+    if kept == old {
+        return Ok(());
+    }
+    let base = shared.base();
+    base.reserve_sweep(1)?;
+    base.set_kept(kept)?;
+    publish(shared, &base)
+}
+
+fn publish(shared: &Shared, base: &Base) -> Result<(), Error> {
+    let snapshot = base.snapshot()?;
+    shared.publish_base(|head| {
+        head.take_base(snapshot, base);
+        head.disk.out_of_room &= head.sources.frozen.is_some();
+    });
+    Ok(())
 }

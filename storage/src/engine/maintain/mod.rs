@@ -1,7 +1,9 @@
 //! The maintenance thread flushes frozen parts to base. Between flushes it sweeps, carries, rewrites and scrubs.
 
+mod busiest_range;
 mod compression;
 mod floor;
+mod history_tally;
 pub(crate) mod requests;
 pub(crate) mod rewrite;
 pub(crate) mod scrub;
@@ -17,6 +19,7 @@ use crate::api::types::{Position, Revision};
 use crate::base::file::pacer::Pacer;
 use crate::base::{Garbage, LargeValues};
 use crate::engine::maintain::compression::Backlog;
+use crate::engine::maintain::history_tally::HistoryTally;
 use crate::engine::maintain::rewrite::RewriteRun;
 use crate::engine::maintain::scrub::ScrubRun;
 use crate::engine::maintain::value_files::CarryFailures;
@@ -29,7 +32,7 @@ enum Next {
     Flush(Arc<Part>),
     /// Up to this compacted revision.
     Sweep(Revision),
-    /// Store the policy of the history, or raise its floor.
+    /// Store the policy of the history, count the history, or drop some of it.
     Floor,
     /// Store the setting for compression.
     Compression,
@@ -69,6 +72,7 @@ pub(crate) fn run(shared: &Shared, ended: &dyn Fn() -> bool, scrub: ScrubRun, sw
         stuck: false,
         carry: CarryFailures::default(),
         backlog: Backlog::default(),
+        tally: HistoryTally::default(),
         flushed_parts: Vec::new(),
     };
     if let Err(error) = thread.serve(ended) {
@@ -82,6 +86,7 @@ struct Maintenance<'a> {
     rewrite: RewriteRun,
     carry: CarryFailures,
     backlog: Backlog,
+    tally: HistoryTally,
     scrub: ScrubRun,
     sweep_rows: &'a RangeInclusive<usize>,
     /// The number of rows for the next sweep step.
@@ -172,7 +177,7 @@ impl Maintenance<'_> {
                 sweep(self.shared, compacted, self.sweep_rows, &mut self.rows)?;
                 self.stuck = false;
             }
-            Next::Floor => floor::follow(self.shared)?,
+            Next::Floor => floor::follow(self.shared, &mut self.tally)?,
             // The update below counts them.
             Next::Count => {}
             Next::Compression => compression::store_setting(self.shared)?,

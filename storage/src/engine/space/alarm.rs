@@ -59,9 +59,17 @@ fn raise(shared: &Shared) -> Result<(), Error> {
 /// Acts on a new measurement of the volume.
 pub(super) fn review(shared: &Shared) -> Result<(), Error> {
     if shared.sequencer.is_shared() {
+        review_overrun(&mut shared.published());
         review_own_volume(shared)?;
     }
     review_alarm(shared)
+}
+
+/// Notes whether writes have arrived since the last look although no room is left.
+fn review_overrun(head: &mut Published) {
+    let is_full = head.disk.budget.remaining(head.unflushed_bytes()) == 0;
+    head.disk.overrun = is_full && (head.disk.overrun || head.revision > head.disk.reviewed);
+    head.disk.reviewed = head.revision;
 }
 
 /// Notes whether a member's volume is short. The puts of other members fill it too, so this waits for no refusal.

@@ -50,6 +50,10 @@ pub(crate) struct Budget {
     by_quota: u64,
     /// The growth that the volume allows.
     by_volume: u64,
+    /// The bytes in use beyond the lower of those two limits.
+    overdrawn: u64,
+    /// The data limit if no other program used the volume. It does not follow the free space of the moment.
+    pub(crate) steady_limit: u64,
     /// With less space remaining, a refused write raises the alarm. With at least this much, the alarm clears itself.
     pub(crate) useful: u64,
     /// The free space, including the ballast.
@@ -64,12 +68,15 @@ impl Budget {
         let log_to_come = limits.log.saturating_sub(log);
         let all = base.saturating_add(free.saturating_sub(log_to_come));
         let beside = limits.flush.saturating_add(COMMIT_BYTES);
+        let capacity_alone = capacity(total.saturating_sub(limits.log).saturating_sub(beside));
         let capacity = capacity(all.saturating_sub(beside));
         let quota = limits.quota.unwrap_or(u64::MAX);
         Budget {
             in_use,
             by_quota: quota.saturating_sub(in_use),
             by_volume: capacity.saturating_sub(in_use).saturating_sub(deletions),
+            overdrawn: in_use.saturating_sub(quota).max(in_use.saturating_add(deletions).saturating_sub(capacity)),
+            steady_limit: quota.min(capacity_alone),
             useful: useful(total, capacity, quota),
             free,
             rewrite: copy_bytes(in_use).saturating_add(beside),
@@ -81,7 +88,12 @@ impl Budget {
         self.by_quota.min(self.by_volume).saturating_sub(recent)
     }
 
-    /// The same, by the quota alone.
+    /// The bytes that must come free before `wanted` more fit.
+    pub(crate) fn lacking(&self, wanted: u64) -> u64 {
+        wanted.saturating_add(self.overdrawn).saturating_sub(self.remaining(0))
+    }
+
+    /// As `remaining`, by the quota alone.
     pub(crate) fn remaining_of_quota(&self, recent: u64) -> u64 {
         self.by_quota.saturating_sub(recent)
     }

@@ -1,7 +1,9 @@
 //! The disk space that the store uses, and the one decision whether quota and disk allow more data.
 
 use crate::api::reply::DataLimit;
+use crate::api::types::Revision;
 use crate::base::Base;
+use crate::engine::history_rule::Shortfall;
 use crate::engine::space::budget::{Budget, Limits, Measured};
 use crate::fs::Volume;
 
@@ -23,7 +25,7 @@ pub(crate) struct DiskUse {
     pub(crate) in_use: u64,
     /// Base has changed since its pages were counted.
     pub(crate) uncounted: bool,
-    /// The bytes of the puts that are parked until history has made room.
+    /// The bytes of the smallest put that is parked until history has made room.
     pub(crate) parked_bytes: u64,
     /// No room for the part that waits to be flushed.
     pub(crate) out_of_room: bool,
@@ -31,6 +33,10 @@ pub(crate) struct DiskUse {
     pub(crate) alarm_raised: bool,
     /// This member of a shared log refuses its clients' puts for lack of space on its own volume.
     pub(crate) volume_short: bool,
+    /// This member has applied writes for which it had no room. Those of other members cannot wait here.
+    pub(crate) overrun: bool,
+    /// The revision at the last look for that.
+    pub(super) reviewed: Revision,
 }
 
 /// Data that asks for room.
@@ -96,15 +102,15 @@ impl DiskUse {
         self.budget = Budget::new(limits, &measured);
     }
 
-    /// Decides whether data may be added. `history_may_yield` says that room may still come, as in `AfterHistory`.
-    pub(crate) fn admit(&self, request: SpaceRequest, history_may_yield: bool) -> Admission {
+    /// Decides whether data may be added. `may_yield` says whether so many lacking bytes may still come free.
+    pub(crate) fn admit(&self, request: SpaceRequest, may_yield: impl FnOnce(u64) -> bool) -> Admission {
         let pending = request.unflushed.saturating_add(request.ahead);
         let remaining = self.budget.remaining(pending);
         let is_stopped = self.out_of_room || self.volume_short;
         if !is_stopped && request.bytes <= remaining {
             return Admission::Fits;
         }
-        if !is_stopped && history_may_yield {
+        if !is_stopped && may_yield(self.budget.lacking(pending.saturating_add(request.bytes))) {
             // No history goes for data that would not fit an empty store.
             let could_fit = request.bytes <= self.data_limit(request.unflushed).bytes;
             return if could_fit { Admission::AfterHistory } else { Admission::Full(None) };
@@ -126,17 +132,18 @@ impl DiskUse {
         DataLimit { bytes, by_volume: self.budget.is_limited_by_volume() }
     }
 
-    /// The room that puts or a rewrite lack, which history must give up. History yields at twice the room at which the
-    /// alarm is raised.
-    pub(crate) fn lacking_bytes(&self, unflushed: u64) -> u64 {
-        if self.uncounted {
-            return 0;
-        }
-        if self.out_of_room {
-            return u64::MAX;
-        }
-        let for_puts = (2 * self.budget.useful).max(self.parked_bytes);
-        for_puts.saturating_sub(self.budget.remaining(unflushed)).max(self.budget.lacking_for_copy(self.in_use))
+    /// The room that waiting writes lack. It is none if no write waits, however full the store is.
+    pub(crate) fn shortfall(&self, unflushed: u64) -> Shortfall {
+        let useful = self.budget.useful;
+        let wanted = if self.awaits_useful_room() { useful } else { self.parked_bytes.max(self.overrun.into()) };
+        let lacking = match wanted {
+            _ if self.uncounted => 0,
+            // Only a rewrite gives the space of dropped versions back to a full volume.
+            _ if self.out_of_room => self.budget.lacking_for_copy(self.in_use),
+            0 => 0,
+            wanted => self.budget.lacking(unflushed.saturating_add(wanted)),
+        };
+        Shortfall { lacking, slack: useful }
     }
 
     /// True if the store has stopped taking puts, and takes them again by itself once there is useful room.
@@ -146,7 +153,7 @@ impl DiskUse {
 
     /// True if puts are refused or wait until there is more space.
     pub(crate) fn puts_lack_space(&self) -> bool {
-        self.out_of_room || self.awaits_useful_room() || self.parked_bytes > 0
+        self.out_of_room || self.awaits_useful_room() || self.parked_bytes > 0 || self.overrun
     }
 
     /// True if space is tight and `in_use` may be an overestimate.

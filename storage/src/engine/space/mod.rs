@@ -6,6 +6,7 @@
 
 mod alarm;
 mod budget;
+mod compactor;
 mod disk_use;
 
 use std::io;
@@ -15,14 +16,17 @@ use std::sync::Arc;
 use crate::api::error::Error;
 use crate::api::options::Options;
 use crate::api::types::MemberId;
+use crate::apply::command::Command;
 use crate::base::worst_part_bytes;
 use crate::engine::shared::Shared;
 use crate::engine::space::alarm::QueuedAlarm;
 use crate::engine::space::budget::Limits;
+use crate::engine::space::compactor::CompactorPasses;
 use crate::fs::{Ballast, FileSystem, Volume};
 use crate::log::LONG;
 
 pub(crate) use alarm::stop_puts;
+pub(crate) use compactor::{COMPACTOR_KEY, is_compactor_put, lift_alarms};
 pub(crate) use disk_use::{Admission, DiskUse, Shortage, SpaceRequest};
 
 /// The volume to measure and the limits that apply to it.
@@ -38,6 +42,7 @@ pub(crate) struct DataVolume {
     sticky: bool,
     pub(crate) member: MemberId,
     queued_alarm: QueuedAlarm,
+    compactor_passes: CompactorPasses,
 }
 
 impl DataVolume {
@@ -56,6 +61,7 @@ impl DataVolume {
             sticky: options.sticky_no_space,
             member,
             queued_alarm: QueuedAlarm::default(),
+            compactor_passes: CompactorPasses::default(),
         }
     }
 }
@@ -88,7 +94,7 @@ fn publish(shared: &Shared, volume: Volume) {
 
 /// Checks a command that adds `bytes` of pages, before it is queued. The committer parks a command that must wait for
 /// history to go. Errors: `NoSpace`.
-pub(crate) fn check_room(shared: &Shared, bytes: u64) -> Result<(), Error> {
+pub(crate) fn check_room(shared: &Shared, command: &Command, bytes: u64) -> Result<(), Error> {
     let queued = shared.queue.bytes() as u64;
     if !matches!(shared.published().admit(bytes, queued), Admission::Full(_)) {
         return Ok(());
@@ -96,6 +102,9 @@ pub(crate) fn check_room(shared: &Shared, bytes: u64) -> Result<(), Error> {
     // Other programs may have freed space. If measuring fails, the previous measurement stays valid.
     drop(measure(shared));
     let Admission::Full(shortage) = shared.published().admit(bytes, queued) else { return Ok(()) };
+    if is_compactor_put(command) && shared.room.compactor_passes.take(shared.view().compacted) {
+        return Ok(());
+    }
     if let Some(shortage) = shortage {
         stop_puts(shared, shortage)?;
     }

@@ -71,7 +71,12 @@ fn a_view_is_refused_below_its_floor_or_names_the_keys_that_it_lacks() {
     assert_eq!(even.scan(&KeyRange::all(), even.floor(), 10).unwrap().0.len(), 2);
     let uneven = keyspace.uneven_history();
     assert_eq!(uneven.scan(&KeyRange::all(), Revision(9), 10).unwrap().0.len(), 1);
-    let gap = HistoryGap { range: KeyRange::single(key("/busy")), begins: even.floor(), is_busy: true };
+    let gap = HistoryGap {
+        range: KeyRange::single(key("/busy")),
+        begins: even.floor(),
+        is_busy: true,
+        keeps_deletions: true,
+    };
     assert_eq!(uneven.gaps(&KeyRange::all()).collect::<Vec<_>>(), [&gap]);
 }
 

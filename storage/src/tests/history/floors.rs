@@ -1,6 +1,7 @@
 //! The choice of a floor, against a count over the whole index.
 
 use super::*;
+use crate::api::history::OldVersions::Deleted;
 use crate::base::Snapshot;
 use crate::fs::sim::Prng;
 
@@ -37,7 +38,8 @@ fn the_floor_is_the_lowest_that_frees_enough() {
             for wanted in [1, 41, 300, 2000, u64::MAX] {
                 let is_enough = |higher: &i64| dropped[*higher as usize] - dropped[floor as usize] >= wanted;
                 let lowest = (floor + 1..compacted).find(is_enough).unwrap_or(compacted);
-                let chosen = base.floor_freeing(wanted, &KeyRange::all(), Revision(floor), Revision(compacted));
+                let chosen =
+                    base.floor_freeing(wanted, &KeyRange::all(), Deleted, Revision(floor), Revision(compacted));
                 assert_eq!(chosen, Ok(Revision(lowest)), "{wanted} bytes above {floor}");
             }
         }
@@ -57,7 +59,10 @@ fn choosing_a_floor_reads_little_of_a_large_index() {
     let base = keyspace.inner.shared.base();
     let snapshot = base.snapshot().unwrap();
     let before = base.bytes_read();
-    assert_eq!(snapshot.floor_freeing(2000, &KeyRange::all(), Revision(3), keyspace.revision()), Ok(Revision(5)));
+    assert_eq!(
+        snapshot.floor_freeing(2000, &KeyRange::all(), Deleted, Revision(3), keyspace.revision()),
+        Ok(Revision(5))
+    );
     let read = base.bytes_read() - before;
     assert!(read < 100_000, "{read} bytes were read");
 }

@@ -27,11 +27,19 @@ impl PastModel {
         Some((*revision, value.clone()?))
     }
 
+    /// True if a change is a deletion, or the last version before one.
+    fn belongs_to_deletion(&self, name: &str, revision: i64) -> bool {
+        let from_here = self.changes.range((revision, "")..).filter(|((_, key), _)| *key == name);
+        from_here.take(2).any(|(_, (value, _))| value.is_none())
+    }
+
     /// The view tells which keys were too busy. What it says must be true.
     fn is_kept(&self, view: &HistoryView, name: &str, revision: i64) -> bool {
         let range = KeyRange::single(key(name));
-        let busy = view.gaps(&range).filter(|gap| gap.is_busy).map(|gap| gap.begins);
-        let floor = busy.fold(view.floor(), Revision::max).0.max(self.gaps.get(name).copied().unwrap_or(0));
+        let is_spared = self.belongs_to_deletion(name, revision);
+        let busy = view.gaps(&range).filter(|gap| gap.is_busy && !(gap.keeps_deletions && is_spared));
+        let floor = busy.map(|gap| gap.begins).fold(view.floor(), Revision::max).0;
+        let floor = floor.max(self.gaps.get(name).copied().unwrap_or(0));
         revision >= floor || self.get(name, floor).is_some_and(|(seen, _)| seen == revision)
     }
 
@@ -50,7 +58,9 @@ impl PastModel {
         for at in floor..=view.current().0 {
             let kept = |name: &&str| self.get(name, at).filter(|(revision, _)| self.is_kept(&view, name, *revision));
             let mut found = view.scan(&KeyRange::all(), Revision(at), 100).unwrap().0;
-            found.retain(|version| !version.is_deletion());
+            for deletion in found.extract_if(.., |version| version.is_deletion()) {
+                assert_eq!(self.get(str::from_utf8(deletion.key()).unwrap(), at), None, "at {at}: {deletion:?}");
+            }
             let found: Vec<KeyValue> = found.iter().map(|version| view.fetch(version).unwrap()).collect();
             let brief: Vec<_> = found.iter().map(|kv| (kv.mod_revision, kv.value.clone())).collect();
             assert_eq!(brief, KEYS.iter().filter_map(kept).collect::<Vec<_>>(), "at {at}, floor {floor}");
@@ -101,6 +111,7 @@ struct Coverage {
     /// The steps after which base had such things.
     differences: u64,
     busy_gaps: u64,
+    gaps_without_deletions: u64,
 }
 
 struct KeptLife<'a> {
@@ -203,7 +214,19 @@ impl KeptLife<'_> {
         let base = self.keyspace.inner.shared.view().sources.base;
         self.seen.differences += u64::from(base.compression().bytes.differences.decoded > 0);
         self.seen.busy_gaps += u64::from(base.kept().is_some_and(|kept| kept.busy_gaps() > 0));
+        let gaps = base.kept().map(|kept| kept.gaps()).unwrap_or_default();
+        self.seen.gaps_without_deletions += u64::from(gaps.iter().any(|gap| gap.is_busy && !gap.keeps_deletions));
         self.model.floors.0 = self.model.check(&self.keyspace);
+    }
+
+    /// The count that was kept up to date equals a fresh one.
+    fn check_count(&self) {
+        let view = self.keyspace.inner.shared.view();
+        let Some(floors) = view.sources.base.kept().map(|kept| kept.floors(view.compacted)) else { return };
+        let behind = floors.floor.max(Revision::FIRST);
+        let fresh = (behind < view.compacted).then(|| view.sources.base.count_history(&floors, behind, view.compacted));
+        let counts = fresh.transpose().unwrap().into_iter().flat_map(|stretch| stretch.counts);
+        assert_eq!(self.keyspace.space_use().history_bytes, counts.map(|count| count.bytes.total()).sum::<u64>());
     }
 
     /// At rest the floor has followed the clock, and only readable versions are stored.
@@ -221,6 +244,7 @@ impl KeptLife<'_> {
         view.changes_in_order((Unbounded, Unbounded), false, usize::MAX, &mut visit).unwrap();
         assert_eq!(stored, self.model.kept(&view));
         self.keyspace.verify().unwrap();
+        self.check_count();
     }
 }
 
@@ -248,6 +272,7 @@ mod slow {
         }
         println!("{seen:?}");
         assert!(seen.kept_revisions > 100 && seen.differences > 300 && seen.busy_gaps > 100);
+        assert!(seen.gaps_without_deletions > 20);
     }
 
     #[test]

@@ -18,7 +18,7 @@ struct Agreement {
 }
 
 #[derive(Clone, Default)]
-pub(super) struct SharedLog(Arc<Mutex<Agreement>>);
+pub(crate) struct SharedLog(Arc<Mutex<Agreement>>);
 
 impl std::fmt::Debug for SharedLog {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -34,7 +34,7 @@ impl SharedLog {
         log.wakes.iter().for_each(|wake| wake());
     }
 
-    pub(super) fn elect(&self, leader: u64) {
+    pub(crate) fn elect(&self, leader: u64) {
         let term = self.standing().term + 1;
         self.0.lock().unwrap().standing = Standing { term, leader: Some(MemberId(leader)) };
         self.commit(FrameBuffer::new(&FrameHeader::of_term(term)));
@@ -52,7 +52,7 @@ impl SharedLog {
         self.start_with(machine, id, small())
     }
 
-    pub(super) fn start_with(&self, machine: &Machine, id: u64, options: Options) -> Keyspace {
+    pub(crate) fn start_with(&self, machine: &Machine, id: u64, options: Options) -> Keyspace {
         let mut directory = MemberDirectory::lock(&dir(), options, &machine.environment()).unwrap();
         if !directory.is_member() {
             directory.become_member(1, MemberId(id)).unwrap();

@@ -2,6 +2,6 @@
 
 use super::*;
 
-mod members;
+pub(super) mod members;
 mod simulated_log;
 mod volumes;

@@ -35,7 +35,7 @@ fn the_oldest_versions_go_at_the_limit_and_all_without_a_policy() {
 }
 
 #[test]
-fn no_put_is_refused_while_there_is_history() {
+fn no_put_is_refused_while_history_can_make_room_for_it() {
     for (quota_bytes, value_bytes, crowded) in [
         (None, 10_000, false),
         (None, 10_000, true),
@@ -52,11 +52,10 @@ fn no_put_is_refused_while_there_is_history() {
                 fill_the_rest(&machine);
             }
             let refusal = (0..).find_map(|nth| keyspace.put(put(&format!("{nth}"), vec![1; value_bytes])).wait().err());
-            assert_eq!(
-                (refusal, keyspace.history().bytes().0),
-                (Some(Error::NoSpace), 0),
-                "{quota_bytes:?} {value_bytes}"
-            );
+            assert_eq!(refusal, Some(Error::NoSpace));
+            // The two reserves, and less than the put lacks.
+            let kept = keyspace.space_use().history_bytes;
+            assert!(kept < 300_000 + 11 * value_bytes as u64 / 10, "{kept} with {quota_bytes:?} and {value_bytes}");
             keyspace.delete_range(everything()).wait().unwrap();
             compact_to_the_end(&keyspace);
             await_no_alarm(&keyspace);

@@ -2,6 +2,8 @@
 
 use super::*;
 
+mod compactor;
+mod history_rule;
 mod kept_room;
 mod letting_go;
 mod parked_puts;

@@ -1,0 +1,193 @@
+//! Counts the stored bytes of the kept history by key prefix, for one stretch of revisions at a time.
+
+use std::ops::Bound;
+
+use crate::api::error::Error;
+use crate::api::history::{HistoryBytes, KeyFloors};
+use crate::api::types::{Revision, RevisionPair};
+use crate::base::file::pacer::Pacer;
+use crate::base::read::old_versions::VersionSummary;
+use crate::base::{Snapshot, Version};
+
+/// A stretch ends with the revision in which it has passed this many changes.
+const CHANGES_MAX: usize = 32_000;
+/// Keys are told apart by so many bytes.
+const NAME_BYTES_MAX: usize = 256;
+/// A key or prefix keeps its own count if it has this share of the stretch. Others are added to a shorter prefix.
+const NAMED_SHARE: u64 = 64;
+/// The revisions that stay uncounted behind a corrupt row.
+const SKIPPED_REVISIONS: i64 = 1024;
+
+/// The kept history that the changes after `behind` and up to `upto` have replaced or deleted.
+#[derive(Debug)]
+pub(crate) struct CountedStretch {
+    pub(crate) behind: Revision,
+    pub(crate) upto: Revision,
+    changes: usize,
+    pub(crate) counts: Vec<PrefixCount>,
+}
+
+/// The kept history of one key, or of keys with a common prefix that no longer name counts.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct PrefixCount {
+    pub(crate) name: Vec<u8>,
+    pub(crate) is_whole_key: bool,
+    pub(crate) bytes: HistoryBytes,
+}
+
+impl CountedStretch {
+    /// True if the stretch is so short that it is worth counting again, together with the next one.
+    pub(crate) fn is_short(&self) -> bool {
+        self.changes < CHANGES_MAX / 8
+    }
+}
+
+impl Snapshot {
+    /// Counts the next stretch after `behind`, which ends at `upto` or earlier. Corrupt rows count for nothing: the
+    /// scrub reports them. Errors: `Io`.
+    pub(crate) fn count_history(
+        &self,
+        floors: &KeyFloors,
+        behind: Revision,
+        upto: Revision,
+    ) -> Result<CountedStretch, Error> {
+        assert!((Revision::FIRST..upto).contains(&behind), "a stretch from {behind} to {upto}");
+        let window = (Bound::Excluded(RevisionPair::last_of(behind)), Bound::Included(RevisionPair::last_of(upto)));
+        let mut stretch = CountedStretch { behind, upto: behind, changes: 0, counts: Vec::new() };
+        let mut failure = None;
+
+        let walked = self.each_in_order(window, false, &mut |at, key| {
+            if at.main > stretch.upto && stretch.changes >= CHANGES_MAX {
+                return false;
+            }
+            Pacer::yield_to_others();
+            stretch.upto = at.main;
+            stretch.changes += 1;
+            match self.ended_by(floors, key, at) {
+                Ok(bytes) => add(&mut stretch.counts, key, bytes),
+                Err(Error::Corrupt { .. }) => {}
+                Err(error) => failure = Some(error),
+            }
+            failure.is_none()
+        });
+        failure.map_or(Ok(()), Err)?;
+
+        match walked {
+            Ok(true) => stretch.upto = upto,
+            Ok(false) => {}
+            Err(Error::Corrupt { .. }) => {
+                stretch.upto = Revision(stretch.upto.0.saturating_add(SKIPPED_REVISIONS)).min(upto);
+                stretch.changes = CHANGES_MAX;
+            }
+            Err(error) => return Err(error),
+        }
+        stretch.counts = folded(stretch.counts);
+        Ok(stretch)
+    }
+
+    /// The bytes of the next stretch of revisions that are not compacted, and its end. Errors: `Io`.
+    pub(crate) fn bytes_replaced(&self, behind: Revision, upto: Revision) -> Result<(u64, Revision), Error> {
+        let upto = upto.min(self.applied().revision);
+        let from = behind.max(Revision::FIRST);
+        if from >= upto {
+            return Ok((0, behind));
+        }
+        let stretch = self.count_history(&KeyFloors::even(from), from, upto)?;
+        Ok((sum(&stretch.counts).total(), stretch.upto))
+    }
+
+    /// The kept history that ends with the change at `at`.
+    fn ended_by(&self, floors: &KeyFloors, key: &[u8], at: RevisionPair) -> Result<HistoryBytes, Error> {
+        let mut bytes = HistoryBytes::default();
+        if at.main <= floors.of(key) {
+            return Ok(bytes);
+        }
+        match self.get(key, at)? {
+            Some(deletion @ (_, Version::Tombstone)) => {
+                let own = self.bytes_as_history(key, VersionSummary::of_version(&deletion))?;
+                bytes.deleted = own + self.replaced_bytes(key, at)?;
+            }
+            Some((_, Version::Put { version: 2.., .. })) if at.main > floors.complete_from(key) => {
+                bytes.replaced = self.replaced_bytes(key, at)?;
+            }
+            _ => {}
+        }
+        Ok(bytes)
+    }
+}
+
+/// One revision may delete millions of keys, so the counts are folded on the way too.
+fn add(counts: &mut Vec<PrefixCount>, key: &[u8], bytes: HistoryBytes) {
+    if bytes.total() == 0 {
+        return;
+    }
+    let name = key.get(..NAME_BYTES_MAX).unwrap_or(key).to_vec();
+    counts.push(PrefixCount { is_whole_key: name.len() == key.len(), name, bytes });
+    if counts.len() >= 2 * CHANGES_MAX {
+        *counts = folded(std::mem::take(counts));
+    }
+}
+
+/// At most `2 * NAMED_SHARE + 1` counts with the same sum.
+fn folded(mut counts: Vec<PrefixCount>) -> Vec<PrefixCount> {
+    counts.sort_unstable_by(|one, other| one.name.cmp(&other.name));
+    let all = sum(&counts);
+    let least = HistoryBytes { replaced: all.replaced / NAMED_SHARE + 1, deleted: all.deleted / NAMED_SHARE + 1 };
+
+    let mut named = Vec::new();
+    let rest = fold(&counts, least, &mut named);
+    if rest.total() > 0 {
+        named.push(PrefixCount { name: Vec::new(), is_whole_key: false, bytes: rest });
+    }
+    assert_eq!(sum(&named), all, "folding loses no byte");
+    named
+}
+
+/// Names the keys and prefixes among the sorted `counts` that reach `least`. Returns the bytes that got no name.
+fn fold(counts: &[PrefixCount], least: HistoryBytes, named: &mut Vec<PrefixCount>) -> HistoryBytes {
+    let is_enough = |bytes: HistoryBytes| bytes.replaced >= least.replaced || bytes.deleted >= least.deleted;
+    let (Some(first), Some(last)) = (counts.first(), counts.last()) else { return HistoryBytes::default() };
+    let all = sum(counts);
+    if !is_enough(all) {
+        return all;
+    }
+
+    let common = first.name.iter().zip(&last.name).take_while(|(one, other)| one == other).count();
+    let is_one_name = first.name == last.name;
+    let branches = counts.chunk_by(|one, other| one.name.get(common) == other.name.get(common));
+    let bytes = if is_one_name { all } else { branches.map(|branch| fold(branch, least, named)).sum() };
+    if !is_enough(bytes) {
+        return bytes;
+    }
+
+    let is_whole_key = is_one_name && counts.iter().all(|count| count.is_whole_key);
+    named.push(PrefixCount { name: first.name.split_at(common).0.to_vec(), is_whole_key, bytes });
+    HistoryBytes::default()
+}
+
+fn sum(counts: &[PrefixCount]) -> HistoryBytes {
+    counts.iter().map(|count| count.bytes).sum()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn heavy_keys_keep_their_names_and_light_ones_their_prefix() {
+        let mut counts = Vec::new();
+        add(&mut counts, b"/secrets/big", HistoryBytes { replaced: 900_000, deleted: 0 });
+        add(&mut counts, b"/secrets/gone", HistoryBytes { replaced: 0, deleted: 7 });
+        for nth in 0..100_000 {
+            add(&mut counts, format!("/pods/{nth}").as_bytes(), HistoryBytes { replaced: 10, deleted: 0 });
+        }
+        let counts = folded(counts);
+
+        assert!(counts.len() <= 129, "{}", counts.len());
+        let keys: Vec<_> = counts.iter().filter(|count| count.is_whole_key).map(|count| &count.name).collect();
+        assert_eq!(keys, [b"/secrets/big".as_slice(), b"/secrets/gone"]);
+        let pods = counts.iter().filter(|count| count.name.starts_with(b"/pods/"));
+        let of_pods: u64 = pods.map(|count| count.bytes.replaced).sum();
+        assert!((940_000..=1_000_000).contains(&of_pods), "{of_pods}");
+    }
+}

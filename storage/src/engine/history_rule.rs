@@ -1,0 +1,113 @@
+//! The one rule by which kept history is dropped before its time.
+//!
+//! History is dropped only above its own limit, or if that lets a waiting write through. Replaced versions go first,
+//! and the last versions of deleted keys after them. Each of the two has a reserve that nothing takes.
+
+use crate::api::history::{HistoryBytes, LossCause, OldVersions};
+
+/// Each reserve is this share of the data limit, up to a maximum.
+const RESERVE_SHARE: u64 = 64;
+const RESERVE_BYTES_MAX: u64 = 32 << 20;
+/// Deletions cannot push the replaced versions below this share of the limit. Under Kubernetes most of the history is
+/// deleted pods, which would otherwise leave nothing to compare a changed object with.
+const REPLACED_SHARE: u64 = 8;
+/// A drop for the limit takes this share of the limit more than it must, because each drop costs a commit.
+const SLACK_SHARE: u64 = 8;
+const SLACK_SHARE_OF_DELETIONS: u64 = 32;
+
+/// The kept history and its bounds, in bytes.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct HistoryRule {
+    kept: HistoryBytes,
+    limit: u64,
+    reserve: u64,
+}
+
+/// The space that waiting writes lack, in bytes.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Shortfall {
+    pub(crate) lacking: u64,
+    /// Freed on top, so that the next writes need not wait too.
+    pub(crate) slack: u64,
+}
+
+/// The history that must go next.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Demand {
+    pub(crate) versions: OldVersions,
+    pub(crate) bytes: u64,
+    pub(crate) cause: LossCause,
+}
+
+impl HistoryRule {
+    pub(crate) fn new(kept: HistoryBytes, limit: u64, data_limit: u64) -> HistoryRule {
+        let reserve = (data_limit / RESERVE_SHARE).min(RESERVE_BYTES_MAX).min(limit / REPLACED_SHARE);
+        HistoryRule { kept, limit, reserve }
+    }
+
+    /// The bytes that waiting writes may take.
+    pub(crate) fn yieldable(&self) -> u64 {
+        self.above_reserve(OldVersions::Replaced) + self.above_reserve(OldVersions::Deleted)
+    }
+
+    pub(crate) fn demand(&self, shortfall: Shortfall) -> Option<Demand> {
+        self.for_writes(shortfall).or_else(|| self.for_limit())
+    }
+
+    fn for_writes(&self, Shortfall { lacking, slack }: Shortfall) -> Option<Demand> {
+        if lacking == 0 || lacking > self.yieldable() {
+            return None;
+        }
+        let has_replaced = self.above_reserve(OldVersions::Replaced) > 0;
+        let versions = if has_replaced { OldVersions::Replaced } else { OldVersions::Deleted };
+        let bytes = lacking.saturating_add(slack).min(self.above_reserve(versions));
+        Some(Demand { versions, bytes, cause: LossCause::WaitingWrite })
+    }
+
+    fn for_limit(&self) -> Option<Demand> {
+        let excess = self.kept.total().checked_sub(self.limit).filter(|excess| *excess > 0)?;
+        let (versions, bytes) = match self.kept.replaced.saturating_sub(self.limit / REPLACED_SHARE) {
+            0 => (OldVersions::Deleted, excess + self.limit / SLACK_SHARE_OF_DELETIONS),
+            spare => (OldVersions::Replaced, spare.min(excess + self.limit / SLACK_SHARE)),
+        };
+        Some(Demand { versions, bytes, cause: LossCause::Limit })
+    }
+
+    fn above_reserve(&self, versions: OldVersions) -> u64 {
+        self.kept.of(versions).saturating_sub(self.reserve)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::LossCause::{Limit, WaitingWrite};
+    use super::OldVersions::{Deleted, Replaced};
+    use super::*;
+
+    /// With a limit of 3,200 and reserves of 100.
+    fn demand(replaced: u64, deleted: u64, lacking: u64) -> Option<(OldVersions, u64, LossCause)> {
+        let rule = HistoryRule::new(HistoryBytes { replaced, deleted }, 3200, 6400);
+        rule.demand(Shortfall { lacking, slack: 10 }).map(|demand| (demand.versions, demand.bytes, demand.cause))
+    }
+
+    #[test]
+    fn nothing_goes_within_the_limit_unless_that_lets_a_write_through() {
+        assert_eq!(demand(1600, 1600, 0), None);
+        assert_eq!(demand(1600, 1600, 3001), None);
+        assert_eq!(demand(100, 100, 1), None);
+    }
+
+    #[test]
+    fn a_waiting_write_takes_replaced_versions_then_deletions_and_never_a_reserve() {
+        assert_eq!(demand(1600, 1600, 50), Some((Replaced, 60, WaitingWrite)));
+        assert_eq!(demand(1600, 1600, 3000), Some((Replaced, 1500, WaitingWrite)));
+        assert_eq!(demand(100, 1600, 1500), Some((Deleted, 1500, WaitingWrite)));
+    }
+
+    #[test]
+    fn the_limit_takes_replaced_versions_down_to_their_share_then_deletions() {
+        assert_eq!(demand(1601, 1600, 0), Some((Replaced, 401, Limit)));
+        assert_eq!(demand(500, 3000, 0), Some((Replaced, 100, Limit)));
+        assert_eq!(demand(400, 3000, 0), Some((Deleted, 300, Limit)));
+    }
+}

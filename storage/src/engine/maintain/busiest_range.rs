@@ -1,0 +1,159 @@
+//! Finds the key or prefix that has the most bytes of kept history.
+
+use crate::api::request::{Key, KeyRange};
+
+/// A crowd of light keys is narrowed to a longer prefix if at most this share of its bytes lies outside that prefix.
+const OUTSIDE_SHARE: u64 = 8;
+
+/// The bytes of one key, or of keys with a common prefix.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct NamedBytes<'a> {
+    pub(super) name: &'a [u8],
+    pub(super) is_whole_key: bool,
+    pub(super) bytes: u64,
+}
+
+/// One key, a prefix or all keys, with its bytes.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct BusyRange {
+    pub(super) range: KeyRange,
+    pub(super) bytes: u64,
+}
+
+/// Goes down from folder to folder, each time to the range with the most bytes among those that have `1 / share` of
+/// all bytes. Ends at a key, at the common beginning of many names, or at a folder in which nothing stands out.
+pub(super) fn busiest(mut names: Vec<NamedBytes<'_>>, share: u64) -> BusyRange {
+    names.sort_unstable_by_key(|named| named.name);
+    let mut folder = NameGroup { prefix: &[], names: &names };
+    let least = (folder.bytes() / share).max(1);
+
+    loop {
+        let stands_out = |child: &NameGroup<'_>| child.bytes() >= least && (child.is_key() || child.is_below(&folder));
+        let (heavy, light): (Vec<_>, Vec<_>) = folder.children(name_len).partition(stands_out);
+        let heaviest = heavy.into_iter().max_by_key(NameGroup::bytes);
+
+        let light: Vec<NamedBytes<'_>> = light.iter().flat_map(|child| child.names).copied().collect();
+        let crowd = NameGroup { prefix: folder.prefix, names: &light }.narrowed();
+        let to_beat = heaviest.map_or(least, |heaviest| heaviest.bytes());
+        if crowd.prefix.len() > folder.prefix.len() && crowd.bytes() >= to_beat {
+            return crowd.as_prefix();
+        }
+
+        match heaviest {
+            Some(child) if child.is_key() => return child.as_key(),
+            Some(child) => folder = child,
+            None => return folder.as_prefix(),
+        }
+    }
+}
+
+/// The sorted names that begin with a prefix.
+#[derive(Clone, Copy)]
+struct NameGroup<'a> {
+    prefix: &'a [u8],
+    names: &'a [NamedBytes<'a>],
+}
+
+impl<'a> NameGroup<'a> {
+    fn bytes(&self) -> u64 {
+        self.names.iter().map(|named| named.bytes).sum()
+    }
+
+    fn is_key(&self) -> bool {
+        self.names.iter().all(|named| named.is_whole_key && named.name == self.prefix)
+    }
+
+    /// True if this is a folder within the other one.
+    fn is_below(&self, folder: &NameGroup<'_>) -> bool {
+        self.prefix.len() > folder.prefix.len() && self.prefix.ends_with(b"/")
+    }
+
+    /// The groups with a longer prefix. `more` says how much of a name's rest that prefix adds.
+    fn children(self, more: fn(&[u8]) -> usize) -> impl Iterator<Item = NameGroup<'a>> {
+        let len = self.prefix.len();
+        let longer = move |named: &NamedBytes<'a>| named.name.split_at(len + more(named.name.split_at(len).1)).0;
+        let groups = self.names.chunk_by(move |one, other| longer(one) == longer(other));
+        groups.filter_map(move |names| Some(NameGroup { prefix: longer(names.first()?), names }))
+    }
+
+    /// Many busy keys may share the beginning of their names, beside a quiet key that does not.
+    fn narrowed(mut self) -> NameGroup<'a> {
+        let most = self.bytes() - self.bytes() / OUTSIDE_SHARE;
+        while let Some(child) = self.children(|rest| rest.len().min(1)).find(|child| child.bytes() >= most)
+            && child.prefix.len() > self.prefix.len()
+        {
+            self = child;
+        }
+        self
+    }
+
+    fn as_key(&self) -> BusyRange {
+        self.as_range(KeyRange::single)
+    }
+
+    fn as_prefix(&self) -> BusyRange {
+        self.as_range(KeyRange::prefix)
+    }
+
+    fn as_range(&self, range_of: fn(Key) -> KeyRange) -> BusyRange {
+        let range = Key::new(self.prefix.to_vec()).map_or_else(|_| KeyRange::all(), range_of);
+        BusyRange { range, bytes: self.bytes() }
+    }
+}
+
+/// The length of the first name of a path, with its slash.
+fn name_len(path: &[u8]) -> usize {
+    path.iter().position(|byte| *byte == b'/').map_or(path.len(), |slash| slash + 1)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The busiest range of so many keys with so many bytes each. A `*` follows a prefix.
+    fn busiest_of(groups: &[(&str, usize, u64)]) -> String {
+        let numbered = |(pattern, count, bytes): &(&str, usize, u64)| -> Vec<(String, u64)> {
+            (0..*count).map(|nth| (pattern.replace('#', &nth.to_string()), *bytes)).collect()
+        };
+        let keys: Vec<_> = groups.iter().flat_map(numbered).collect();
+        let names = keys.iter().map(|(name, bytes)| NamedBytes {
+            name: name.trim_end_matches('*').as_bytes(),
+            is_whole_key: !name.ends_with('*'),
+            bytes: *bytes,
+        });
+        let range = busiest(names.collect(), 16).range;
+        let start = range.start.bytes().escape_ascii();
+        match &range {
+            all if *all == KeyRange::all() => "*".to_owned(),
+            key if *key == KeyRange::single(key.start.clone()) => start.to_string(),
+            _ => format!("{start}*"),
+        }
+    }
+
+    #[test]
+    fn the_busiest_range_is_a_key_a_folder_or_the_beginning_of_names() {
+        let quiet = ("/registry/configmaps/shop/conf", 1, 5);
+        assert_eq!(
+            busiest_of(&[quiet, ("/registry/configmaps/shop/leader", 50, 5)]),
+            "/registry/configmaps/shop/leader"
+        );
+        let pods = ("/registry/pods/#/web", 90, 5);
+        assert_eq!(busiest_of(&[quiet, pods, ("/registry/minions/#", 30, 5)]), "/registry/pods/*");
+        assert_eq!(busiest_of(&[quiet, ("/registry/pods/ci/#", 90, 5)]), "/registry/pods/ci/*");
+        assert_eq!(busiest_of(&[("config", 1, 5), ("hot-#", 90, 5)]), "hot-*");
+        assert_eq!(busiest_of(&[("config", 1, 5), ("hot-#*", 9, 50)]), "hot-*");
+        assert_eq!(busiest_of(&[("a/", 9, 5), ("a/b", 1, 5)]), "a/");
+    }
+
+    #[test]
+    fn a_crowd_goes_before_a_large_key_only_if_it_has_more_bytes() {
+        assert_eq!(busiest_of(&[("config", 1, 100), ("hot-#", 90, 5)]), "hot-*");
+        assert_eq!(busiest_of(&[("config", 1, 500), ("hot-#", 90, 5)]), "config");
+    }
+
+    #[test]
+    fn among_equals_all_keys_are_the_range() {
+        assert_eq!(busiest_of(&[("#", 90, 5)]), "*");
+        assert_eq!(busiest_of(&[]), "*");
+    }
+}
