@@ -2,14 +2,17 @@
 //! damage.
 //!
 //! It only proposes. [`Retention`] names a revision for `Keyspace::compact`, and [`Progress`] records the results.
+//! [`Fullness`] and [`SparedRevisions`] tell when and how far to compact a nearly full store.
 //! [`Shrinking`] tells when to call `Keyspace::defragment` or `flush`. [`Scrubbing`] tells when and how fast to call
 //! `Keyspace::scrub_step`. The caller passes the time.
 
+mod early;
 mod progress;
 mod retention;
 mod scrub;
 mod shrink;
 
+pub use early::{Fullness, SparedRevisions};
 pub use progress::Progress;
 pub use retention::{Policy, Retention};
 pub use scrub::Scrubbing;

@@ -67,6 +67,8 @@ pub(crate) struct Settings {
     pub(crate) progress_interval: Duration,
     /// The policy of automatic compaction.
     pub(crate) retention: Policy,
+    /// Whether a nearly full store is compacted before its apiserver does that.
+    pub(crate) compacts_early: bool,
     pub(crate) compresses_values: bool,
     /// The history that outlives a compaction.
     pub(crate) history: Option<storage::HistoryPolicy>,
@@ -128,6 +130,7 @@ pub(super) fn build(
         min_lease_ttl_seconds: min_lease_ttl_seconds(matches)?,
         progress_interval: progress_interval(matches, &mut warnings),
         retention: retention(matches)?,
+        compacts_early: *matches.get_one("early-compaction").expect("the table gives this flag a default"),
         shrink_interval: Some(duration(matches, "shrink-interval")).filter(|interval| !interval.is_zero()),
         scrub_interval: Some(duration(matches, "scrub-interval")).filter(|interval| !interval.is_zero()),
         logging: log::build(text(matches, "log-level"), text(matches, "log-format"), text(matches, "log-outputs"))?,

@@ -125,6 +125,8 @@ pub(super) const EFFECTIVE: &[Flag] = &[
         "What --auto-compaction-retention counts: time or revisions"),
     flag(LIMITS, "auto-compaction-retention", Kind::Text, "KEEP", "0",
         "What automatic compaction retains: hours, a duration such as 30m, or a number of revisions; 0 turns it off"),
+    flag(LIMITS, "early-compaction", Kind::Switch, "BOOL", "true",
+        "Compact when old revisions nearly fill the quota, if a Kubernetes apiserver compacts this store"),
     flag(SECURITY, "cert-file", Kind::Text, "FILE", "", "Server certificate and its intermediate CAs, in PEM"),
     flag(SECURITY, "key-file", Kind::Text, "FILE", "", "Private key of that certificate, in PEM"),
     flag(SECURITY, "trusted-ca-file", Kind::Text, "FILE", "",

@@ -140,6 +140,7 @@ const EFFECTS: &[(&str, &str)] = &[
     ("--recent-changes=13", "recent_changes: 13"),
     ("--segment-bytes=14", "segment_bytes: 14"),
     ("--ballast-bytes=15", "ballast_bytes: 15"),
+    ("--early-compaction=false", "compacts_early: false"),
     ("--compress-values=false", "compresses_values: false"),
     ("--sticky-nospace-alarm", "sticky_no_space: true"),
     ("--sticky-nospace-alarm=false", "sticky_no_space: false"),

@@ -36,6 +36,7 @@ pub(crate) fn top_json(table: &pb::TopResponse) -> Value {
         "hottest": hottest.collect::<Value>(),
         "largest": largest.collect::<Value>(),
         "sizes": table.sizes.map(|count| json!({"revision": count.revision, "age_ms": count.age_ms})),
+        "full_store": Some(&table.full_store).filter(|advice| !advice.is_empty()),
         "counting": table.is_counting,
         "count_failure": Some(&table.count_failure).filter(|why| !why.is_empty()),
         "members": table.members.iter().map(member).collect::<Value>(),

@@ -13,6 +13,7 @@ mod keyspace;
 mod peers;
 mod process;
 mod rare_line;
+mod space;
 mod state_log;
 mod sternpost;
 #[cfg(test)]
@@ -35,6 +36,7 @@ use key_count::KeyCount;
 pub(crate) use keyspace::data_limit;
 use peers::PeerMetrics;
 pub(crate) use rare_line::RareLine;
+pub(crate) use space::{FullCause, FullStore, LargestPrefix, SpaceMetrics};
 use state_log::StateLog;
 
 use crate::backup::BackupDesk;
@@ -71,6 +73,8 @@ pub(crate) struct Metrics {
     pub(crate) memory: Memory,
     /// Leadership and other members.
     pub(crate) peers: PeerMetrics,
+    /// What a lack of space has caused.
+    pub(crate) space: SpaceMetrics,
     /// Logs alarms and compactions.
     pub(crate) state_log: StateLog,
     /// Requests and watches by key and client, for `top`.
@@ -95,6 +99,7 @@ impl Metrics {
             keys: KeyCount::default(),
             memory,
             peers: PeerMetrics::new(&registry),
+            space: SpaceMetrics::new(&registry),
             state_log: StateLog::default(),
             traffic: Traffic::default(),
             registry,

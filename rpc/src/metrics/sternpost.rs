@@ -2,7 +2,7 @@
 
 use compaction::Progress;
 use prometheus::proto::MetricFamily;
-use storage::{DataLimit, Keyspace, Metrics, Revision, Status};
+use storage::{DataLimit, KeyRange, Keyspace, Metrics, Revision, Status};
 
 use super::family::{Labels, counter, counters, gauge, gauges, histogram};
 use crate::memory::{Memory, MemoryBudget};
@@ -24,11 +24,13 @@ pub(super) fn data_limit(limit: DataLimit) -> MetricFamily {
 }
 
 /// The extent of the history, and the bytes that compression saves.
-pub(super) fn history(keyspace: &Keyspace) -> [MetricFamily; 5] {
+pub(super) fn history(keyspace: &Keyspace) -> [MetricFamily; 6] {
     let view = keyspace.uneven_history();
     let (bytes, bytes_max) = view.bytes();
+    let everything = KeyRange::all();
+    let quiet = view.gaps(&everything).filter(|gap| gap.range == everything).map(|gap| gap.begins);
     let floors: [(Labels<'_>, Revision); 2] =
-        [(&[("keys", "all")], view.even_floor()), (&[("keys", "quiet")], view.floor())];
+        [(&[("keys", "all")], view.even_floor()), (&[("keys", "quiet")], quiet.fold(view.floor(), Revision::max))];
     // A time that cannot be read is left out.
     let reaches = floors.into_iter().filter_map(|(labels, floor)| {
         let since_ms = view.time_since(floor).ok()?.unwrap_or(u64::MAX);
@@ -48,8 +50,13 @@ pub(super) fn history(keyspace: &Keyspace) -> [MetricFamily; 5] {
         gauge("sternpost_history_floor_revision", "The lowest revision that history can be read at.", view.floor().0),
         gauge("sternpost_history_bytes", "Old versions in the database file.", bytes),
         gauge(
+            "sternpost_history_kept_bytes",
+            "The compacted ones among them. They yield to writes that need their space.",
+            keyspace.space_use().history_bytes,
+        ),
+        gauge(
             "sternpost_history_limit_bytes",
-            "Above this, compacted versions are dropped early; 0: none are kept.",
+            "Above so many kept bytes, compacted versions are dropped early; 0: none are kept.",
             bytes_max,
         ),
     ]

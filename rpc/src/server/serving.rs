@@ -23,7 +23,7 @@ use crate::pages;
 use crate::services::HealthHandle;
 use crate::threads::on_own_thread;
 use crate::upkeep::backup::RunningBackup;
-use crate::upkeep::{report, retention, rewrite, scrub};
+use crate::upkeep::{early_compaction, full_store, report, retention, rewrite, scrub};
 
 /// How long requests may take to finish after a stop signal.
 const DRAIN: Duration = Duration::from_secs(3);
@@ -77,6 +77,10 @@ impl WiredNode {
         metrics.state_log.look(keyspace, quota_bytes);
         tokio::spawn(report::run(keyspace.clone(), quota_bytes, Arc::clone(metrics), stop.subscribe()));
         tokio::spawn(retention::run(keyspace.clone(), settings.retention, retention, stop.subscribe()));
+        tokio::spawn(full_store::run(keyspace.clone(), Arc::clone(metrics), stop.subscribe()));
+        if settings.compacts_early {
+            tokio::spawn(early_compaction::run(keyspace.clone(), Arc::clone(metrics), stop.subscribe()));
+        }
         if let Some(interval) = settings.shrink_interval {
             let segment_bytes = settings.storage.segment_bytes;
             tokio::spawn(rewrite::run(

@@ -8,8 +8,6 @@ use crate::members::{Attendee, MemberCondition, Presence};
 
 /// A member that lacks more revisions is behind. Members answer at different moments, so a busy cluster always shows some lag.
 const LAG_MAX: i64 = 10_000;
-/// A store that uses more of its limit is nearly full.
-const FULL_PERCENT: i64 = 90;
 
 /// Something that an operator should look at.
 #[derive(Debug, Serialize)]
@@ -38,8 +36,8 @@ pub(super) struct HealthFacts<'a> {
     pub(super) alarms: &'a [Alarm],
     /// `None` if the server has no backup.
     pub(super) backup: Option<&'a BackupStatus>,
-    pub(super) used_bytes: i64,
-    pub(super) limit_bytes: i64,
+    /// The cause and the next step, if the store is full or nearly so.
+    pub(super) full_store: Option<&'a str>,
 }
 
 pub(super) fn condition(member: &Attendee) -> Option<&MemberCondition> {
@@ -89,14 +87,15 @@ impl HealthFacts<'_> {
     }
 
     fn of_alarm(&self, alarm: &Alarm) -> HealthProblem {
-        let raiser = self.members.iter().find(|member| member.id == alarm.member);
-        let raiser = raiser.map(|member| format!("Raised by {}. ", member.name)).unwrap_or_default();
+        let raiser = self.members.iter().find(|member| member.id == alarm.member && self.members.len() > 1);
+        let raiser = raiser.map(|member| format!("Member {} raised it. ", member.name)).unwrap_or_default();
         let (kind, advice) = match alarm.kind {
             AlarmKind::NoSpace => {
-                ("NOSPACE", "Puts are refused. Delete keys and compact, or give the store more room.")
+                let usual = "delete keys and compact, or give the store more space";
+                ("NOSPACE", format!("Puts are refused: {}.", self.full_store.unwrap_or(usual)))
             }
             AlarmKind::Corrupt => {
-                ("CORRUPT", "Stored data is damaged or differs between members. The log names the place.")
+                ("CORRUPT", "Stored data is corrupt or differs between members. The log names the place.".to_owned())
             }
         };
         HealthProblem::grave(format!("alarm {kind}"), format!("{raiser}{advice}"))
@@ -139,9 +138,8 @@ impl HealthFacts<'_> {
     }
 
     fn of_space(&self) -> Option<HealthProblem> {
-        let percent = self.used_bytes.saturating_mul(100).checked_div(self.limit_bytes)?;
-        let advice = format!("The store uses {percent} % of its limit. The view Top shows what fills it.");
-        (percent >= FULL_PERCENT).then(|| HealthProblem::mild("nearly full", advice))
+        let advice = self.full_store.filter(|_| self.alarms.iter().all(|alarm| alarm.kind != AlarmKind::NoSpace))?;
+        Some(HealthProblem::mild("nearly full", format!("Little space is left for puts: {advice}.")))
     }
 }
 
@@ -177,7 +175,7 @@ mod tests {
     }
 
     fn facts(members: &[Attendee]) -> HealthFacts<'_> {
-        HealthFacts { members, alarms: &[], backup: None, used_bytes: 89, limit_bytes: 100 }
+        HealthFacts { members, alarms: &[], backup: None, full_store: None }
     }
 
     fn headlines(facts: &HealthFacts<'_>) -> String {
@@ -223,11 +221,20 @@ mod tests {
     }
 
     #[test]
+    fn the_alarm_of_a_full_store_has_the_cause_and_the_next_step() {
+        let members = cluster(Presence::Older, Presence::Older);
+        let alarms = &[Alarm { member: MemberId(3), kind: AlarmKind::NoSpace }];
+        let problems = HealthFacts { alarms, full_store: Some("delete /a/"), ..facts(&members) }.problems();
+        let advice: Vec<_> = problems.iter().map(|problem| &problem.advice).collect();
+        assert_eq!(advice, ["Member c raised it. Puts are refused: delete /a/."]);
+    }
+
+    #[test]
     fn grave_problems_come_first() {
         let mut members = cluster(silent(), Presence::Older);
         members.iter_mut().for_each(|member| member.is_leader = false);
         let alarms = &[Alarm { member: MemberId(3), kind: AlarmKind::Corrupt }];
-        let facts = HealthFacts { alarms, used_bytes: 90, ..facts(&members) };
+        let facts = HealthFacts { alarms, full_store: Some("live data"), ..facts(&members) };
         assert_eq!(headlines(&facts), "no leader, alarm CORRUPT, b is down, nearly full");
     }
 }

@@ -17,12 +17,12 @@ pub(super) async fn health(server: &PageServer, store: &etcd::StatusResponse, vi
     let members = server.node.roll_call().await;
     let keyspace = server.node.keyspace();
     let backup = server.metrics.backup.status();
+    let full_store = server.metrics.space.full_store().map(|full| full.advice(visitor.reads_all()));
     let facts = HealthFacts {
         backup: backup.as_ref(),
         members: &members,
         alarms: &keyspace.status().alarms,
-        used_bytes: store.db_size_in_use,
-        limit_bytes: store.db_size_quota,
+        full_store: full_store.as_deref(),
     };
     json!({
         "problems": facts.problems(), "members": members.iter().map(|one| member(one, &facts)).collect::<Value>(),

@@ -120,6 +120,10 @@ impl PageVisitor {
         Ok(PageVisitor { name: Some(escaped_line(caller.name())), readable })
     }
 
+    pub(super) fn reads_all(&self) -> bool {
+        self.readable.is_none()
+    }
+
     /// The parts of a selection that the user may read, in key order.
     pub(super) fn readable_parts(&self, selection: KeySelection) -> Vec<KeySelection> {
         let Some(readable) = &self.readable else { return vec![selection] };

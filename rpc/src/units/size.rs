@@ -23,6 +23,20 @@ fn with_unit(text: &str) -> Option<i128> {
     bytes.try_into().ok().filter(|_| rest.is_empty())
 }
 
+/// At most three digits and a unit.
+pub(crate) fn text(mut amount: f64) -> String {
+    if amount < 999.5 {
+        return if amount == 0.0 { "0".to_owned() } else { format!("{:.0} B", amount.max(1.0)) };
+    }
+    for unit in ["KiB", "MiB", "GiB"] {
+        amount /= 1024.0;
+        if amount < 999.5 {
+            return if amount < 9.95 { format!("{amount:.1} {unit}") } else { format!("{amount:.0} {unit}") };
+        }
+    }
+    format!("{:.1} TiB", amount / 1024.0)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -17,13 +17,14 @@ const LOOKS_PER_SYNC_CHECK: usize = 5;
 /// etcd's threshold for a slow sync.
 const SLOW_SYNC_SECONDS: f64 = 1.0;
 
-/// Logs alarms, compactions and slow syncs until `stop` turns true.
+/// Logs alarms, compactions, losses of history and slow syncs until `stop` turns true.
 pub(crate) async fn run(keyspace: Keyspace, quota_bytes: i64, metrics: Arc<Metrics>, mut stop: watch::Receiver<bool>) {
     let mut before = Distribution::default();
     for look in (0..LOOKS_PER_SYNC_CHECK).cycle() {
         let stopped = timeout(INTERVAL, stop.wait_for(|stop| *stop)).await.is_ok();
         metrics.state_log.look(&keyspace, quota_bytes);
         if look == 0 || stopped {
+            keyspace.take_history_losses().iter().for_each(|loss| metrics.space.lost_history(loss));
             let now = keyspace.metrics().log_sync;
             if let Some(above_seconds) = slowest_since(&before, &now).filter(|bound| *bound >= SLOW_SYNC_SECONDS) {
                 warn!(above_seconds, "slow sync of the log: all writes waited for the disk");

@@ -1,6 +1,7 @@
 //! The server as operators and their tools meet it: log lines, addresses, large headers.
 
 mod compression;
+mod full_store;
 
 use std::os::unix::fs::PermissionsExt;
 

@@ -7,6 +7,7 @@ use crate::commands::columns::{self, Align};
 use crate::history_client::pb::top_member::State;
 use crate::history_client::pb::{self, TopOrder};
 use crate::traffic::WINDOW_SECONDS;
+use crate::units::size::text as bytes;
 
 /// Sizes that are younger need no remark.
 const FRESH_MS: u64 = 5000;
@@ -73,7 +74,7 @@ fn title(table: &pb::TopResponse, request: &pb::TopRequest) -> String {
     }
 }
 
-/// What the figures lack.
+/// What the figures lack, and what to do about a full store.
 fn notes(table: &pb::TopResponse) -> Vec<String> {
     let of_members = table.members.iter().filter_map(|member| {
         let why = match member.state() {
@@ -85,7 +86,11 @@ fn notes(table: &pb::TopResponse) -> Vec<String> {
         Some(format!("note: member {name} {why}, so its clients are missing"))
     });
     let failure = Some(&table.count_failure).filter(|why| !why.is_empty());
-    of_members
+    let full_store = Some(&table.full_store).filter(|advice| !advice.is_empty());
+    let advice = full_store.into_iter().flat_map(|advice| advice.split("; ")).enumerate();
+    advice
+        .map(|(nth, part)| format!("{} {}", if nth == 0 { "warning:" } else { "        " }, escaped_line(part)))
+        .chain(of_members)
         .chain(failure.map(|why| format!("note: the sizes could not be counted: {}", escaped_line(why))))
         .collect()
 }
@@ -164,20 +169,6 @@ fn key_text(key: &[u8], is_prefix: bool) -> String {
 
 fn rate(per_second: f64) -> String {
     if per_second > 0.0 && per_second < 99.95 { format!("{per_second:.1}") } else { format!("{per_second:.0}") }
-}
-
-/// At most three digits and a unit.
-fn bytes(mut amount: f64) -> String {
-    if amount < 999.5 {
-        return if amount == 0.0 { "0".to_owned() } else { format!("{:.0} B", amount.max(1.0)) };
-    }
-    for unit in ["KiB", "MiB", "GiB"] {
-        amount /= 1024.0;
-        if amount < 999.5 {
-            return if amount < 9.95 { format!("{amount:.1} {unit}") } else { format!("{amount:.0} {unit}") };
-        }
-    }
-    format!("{:.1} TiB", amount / 1024.0)
 }
 
 #[cfg(test)]

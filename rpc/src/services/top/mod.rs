@@ -76,12 +76,14 @@ impl Activity for ActivityService {
             Some(_) if viewer != first_viewer => CensusState { is_counting: true, ..CensusState::default() },
             sizes => sizes.unwrap_or_default(),
         };
-        let build = move |_: &Context| {
+        let build = move |context: &Context| {
             let _turn = turn;
             let mut table = TopTable::new(&scope, request.by(), sizes.last.as_deref());
             let traffic = reports.iter().filter_map(|report| report.traffic.as_ref().ok()).flatten();
             traffic.for_each(|traffic| table.add(traffic, &viewer));
+            let full_store = context.config.metrics.space.full_store();
             Ok(pb::TopResponse {
+                full_store: full_store.map(|full| full.advice(!viewer.is_limited())).unwrap_or_default(),
                 revision: revision.0,
                 sizes: sizes.last.as_ref().map(|census| census.age(revision)),
                 is_counting: sizes.is_counting,

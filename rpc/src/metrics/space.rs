@@ -1,0 +1,132 @@
+//! What the server has done for lack of space, and what it knows about a store that stays full.
+
+use objects::escaped_line;
+use parking_lot::Mutex;
+use prometheus::{IntCounter, IntCounterVec, Opts, Registry};
+use storage::{HistoryLoss, KeyRange, LossCause, RangeEnd, Revision};
+use tracing::{info, warn};
+
+use crate::units::size;
+
+const CAUSES: [&str; 2] = ["limit", "write"];
+const VERSIONS: [&str; 2] = ["replaced", "deleted"];
+
+/// Early compactions, early losses of history, and the reason why the store is full.
+#[derive(Debug)]
+pub(crate) struct SpaceMetrics {
+    early_compactions: IntCounter,
+    dropped_bytes: IntCounterVec,
+    full_store: Mutex<Option<FullStore>>,
+}
+
+/// A store that is full or nearly so, with data that the server must not delete.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct FullStore {
+    /// True if the volume sets the limit, false for the quota.
+    pub(crate) by_volume: bool,
+    pub(crate) cause: FullCause,
+}
+
+/// What fills a store.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum FullCause {
+    /// Revisions below this one that nobody has compacted.
+    Revisions(Revision),
+    /// Current values, of which the largest part lies here.
+    LiveData(LargestPrefix),
+}
+
+/// The prefix with the most bytes of current values, as clients wrote them.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct LargestPrefix {
+    /// Empty for keys without a folder.
+    pub(crate) prefix: Vec<u8>,
+    pub(crate) keys: u64,
+    pub(crate) bytes: u64,
+}
+
+impl SpaceMetrics {
+    pub(super) fn new(registry: &Registry) -> SpaceMetrics {
+        let early_compactions = IntCounter::new(
+            "sternpost_early_compactions_total",
+            "Compactions that the server began because old revisions nearly filled the store.",
+        )
+        .expect("a valid name");
+        let help = "Kept history that was dropped before its retention was over, by cause and kind of version.";
+        let dropped_bytes =
+            IntCounterVec::new(Opts::new("sternpost_history_dropped_bytes_total", help), &["cause", "versions"])
+                .expect("a valid name");
+
+        for cause in CAUSES {
+            VERSIONS.iter().for_each(|versions| drop(dropped_bytes.with_label_values(&[cause, versions])));
+        }
+        registry.register(Box::new(early_compactions.clone())).expect("a new name");
+        registry.register(Box::new(dropped_bytes.clone())).expect("a new name");
+        SpaceMetrics { early_compactions, dropped_bytes, full_store: Mutex::default() }
+    }
+
+    pub(crate) fn compacted_early(&self) {
+        self.early_compactions.inc();
+    }
+
+    /// Counts and logs a loss. The limit works as it is set, so only a loss for a write is a warning.
+    pub(crate) fn lost_history(&self, loss: &HistoryLoss) {
+        let [limit, write] = CAUSES;
+        let [replaced, deleted] = VERSIONS;
+        let cause = if loss.cause == LossCause::Limit { limit } else { write };
+        let versions = if loss.has_deletions { deleted } else { replaced };
+        self.dropped_bytes.with_label_values(&[cause, versions]).inc_by(loss.bytes);
+
+        let keys = range_text(&loss.range);
+        let HistoryLoss { below, bytes, .. } = loss;
+        if loss.cause == LossCause::Limit {
+            info!(%keys, %versions, %below, bytes, "dropped kept history early: it exceeded its limit");
+        } else {
+            warn!(%keys, %versions, %below, bytes, "dropped kept history early: a write needed the space");
+        }
+    }
+
+    /// `None` while the store has room.
+    pub(crate) fn full_store(&self) -> Option<FullStore> {
+        self.full_store.lock().clone()
+    }
+
+    pub(crate) fn set_full_store(&self, full_store: Option<FullStore>) {
+        *self.full_store.lock() = full_store;
+    }
+}
+
+impl FullStore {
+    /// The cause and the next step. Only a reader who may list all keys learns the prefix.
+    pub(crate) fn advice(&self, may_see_keys: bool) -> String {
+        let (limit, enlarge) =
+            if self.by_volume { ("volume", "enlarge the volume") } else { ("quota", "raise --quota-backend-bytes") };
+        match &self.cause {
+            FullCause::Revisions(current) => format!(
+                "old revisions fill the {limit}; run `etcdctl compact {current}`, and set --auto-compaction-retention"
+            ),
+            FullCause::LiveData(LargestPrefix { prefix, keys, bytes }) if may_see_keys => {
+                let place = if prefix.is_empty() {
+                    "outside any folder".to_owned()
+                } else {
+                    format!("in {}", escaped_line(prefix))
+                };
+                let amount = size::text(*bytes as f64);
+                format!(
+                    "live data fills the {limit}; the largest part is {place} ({amount}, {keys} keys); \
+                     delete keys there and compact, or {enlarge}"
+                )
+            }
+            FullCause::LiveData(_) => format!("live data fills the {limit}; delete keys and compact, or {enlarge}"),
+        }
+    }
+}
+
+/// A key, a prefix with `*` behind it, or `*` for all keys.
+fn range_text(range: &KeyRange) -> String {
+    match range.end {
+        _ if *range == KeyRange::all() => "*".to_owned(),
+        RangeEnd::SingleKey => escaped_line(range.start.bytes()),
+        _ => escaped_line(range.start.bytes()) + "*",
+    }
+}

@@ -1,0 +1,105 @@
+//! A full store frees itself from old revisions only under an apiserver, and otherwise names the next step.
+
+use etcd_client::{Client, Compare, CompareOp, GetOptions, Txn, TxnOp, WatchOptions};
+use kit::Rng;
+use kit::support::page::Metrics;
+use kit::support::server::Server;
+
+use super::connect;
+
+const QUOTA: &str = "--quota-backend-bytes=8MiB";
+const VALUE_BYTES: usize = 200_000;
+const COMPACTIONS: &str = "sternpost_early_compactions_total";
+
+/// The transaction that an apiserver makes before each compaction.
+async fn take_turn_of_compactor(client: &mut Client, version: i64) {
+    let turn = Txn::new()
+        .when([Compare::version("compact_rev_key", CompareOp::Equal, version)])
+        .and_then([TxnOp::put("compact_rev_key", "0", None)])
+        .or_else([TxnOp::get("compact_rev_key", None)]);
+    assert!(client.txn(turn).await.unwrap().succeeded());
+}
+
+/// Puts values that do not compress until the alarm is raised.
+async fn fill(server: &Server, client: &mut Client, key: impl Fn(u64) -> String) {
+    for nth in 0..100 {
+        if client.put(key(nth), Rng::new(nth).bytes(VALUE_BYTES), None).await.is_err() {
+            server.await_line("alarm NOSPACE raised").await;
+            return;
+        }
+    }
+    panic!("no put was refused: {}", server.log());
+}
+
+#[tokio::test]
+async fn under_an_apiserver_a_busy_key_stops_no_write_and_no_watch_and_takes_no_deleted_key() {
+    let server = Server::start(&[QUOTA]).await;
+    let mut client = connect(&server.url()).await;
+    take_turn_of_compactor(&mut client, 0).await;
+    let secret = hex(&Rng::new(0).bytes(400_000));
+    client.put("/secrets/db", secret.clone(), None).await.unwrap();
+    client.delete("/secrets/db", None).await.unwrap();
+    let mut watch = client.watch("/hot", Some(WatchOptions::new().with_prev_key())).await.unwrap();
+
+    let writing = async {
+        for nth in 0..120 {
+            client.put("/hot", Rng::new(nth).bytes(VALUE_BYTES), None).await.unwrap();
+        }
+    };
+    let watching = async {
+        let mut events = 0;
+        while events < 120 {
+            let message = watch.message().await.unwrap().unwrap();
+            assert!(!message.canceled(), "the watch ended after {events} events");
+            events += message.events().len();
+        }
+    };
+    tokio::join!(writing, watching);
+
+    assert!(server.run("show /secrets/db --at 3 -o raw").unwrap() == secret);
+    assert!(!server.log().contains("NOSPACE"), "{}", server.log());
+    server.await_line("compacted early").await;
+    let loss = server.await_line("dropped kept history early").await;
+    assert!(loss.contains("keys=/hot versions=replaced"), "{loss}");
+    let metrics = Metrics::of(&server.url()).await;
+    let dropped = |cause, versions| {
+        metrics.value(&format!("sternpost_history_dropped_bytes_total{{cause=\"{cause}\",versions=\"{versions}\"}}"))
+    };
+    assert!(metrics.value(COMPACTIONS) > 0.0 && dropped("limit", "replaced") + dropped("write", "replaced") > 0.0);
+    assert_eq!(dropped("limit", "deleted") + dropped("write", "deleted"), 0.0);
+}
+
+fn hex(bytes: &[u8]) -> String {
+    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
+#[tokio::test]
+async fn other_stores_and_those_with_the_switch_off_are_not_compacted() {
+    for has_apiserver in [false, true] {
+        let server = Server::start(&[QUOTA, &format!("--early-compaction={}", !has_apiserver)]).await;
+        let mut client = connect(&server.url()).await;
+        if has_apiserver {
+            take_turn_of_compactor(&mut client, 0).await;
+        }
+        fill(&server, &mut client, |_| "/hot".to_owned()).await;
+
+        server.await_line("old revisions fill the quota; run `etcdctl compact ").await;
+        client.get("/hot", Some(GetOptions::new().with_revision(1))).await.unwrap();
+        take_turn_of_compactor(&mut client, has_apiserver.into()).await;
+    }
+}
+
+#[tokio::test]
+async fn live_data_is_not_compacted_for_and_the_log_and_top_name_its_prefix() {
+    let server = Server::start(&[QUOTA]).await;
+    let mut client = connect(&server.url()).await;
+    take_turn_of_compactor(&mut client, 0).await;
+    client.put("/registry/secrets/shop/db", "small", None).await.unwrap();
+    fill(&server, &mut client, |nth| format!("/registry/configmaps/ci/{nth}")).await;
+
+    let line = server.await_line("live data fills the quota").await;
+    assert!(line.contains("in /registry/configmaps/ci/ (") && line.contains("--quota-backend-bytes"), "{line}");
+    let top = server.run("top --once").unwrap();
+    assert!(top.contains("warning: live data fills the quota") && top.contains("/registry/configmaps/ci/ ("), "{top}");
+    assert_eq!(Metrics::of(&server.url()).await.value(COMPACTIONS), 0.0);
+}
