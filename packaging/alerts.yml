@@ -3,7 +3,10 @@ groups:
   - name: sternpost
     rules:
       - alert: SternpostDataNearLimit
-        expr: etcd_mvcc_db_total_size_in_use_in_bytes / ignoring(limit) group_right sternpost_data_limit_bytes > 0.9
+        # Kept history does not count, because it yields to writes. A server before 0.4.0 does not report it.
+        expr: |
+          (etcd_mvcc_db_total_size_in_use_in_bytes - sternpost_history_kept_bytes or etcd_mvcc_db_total_size_in_use_in_bytes)
+          / ignoring(limit) group_right sternpost_data_limit_bytes > 0.9
         for: 5m
         labels:
           severity: warning

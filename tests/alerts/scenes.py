@@ -143,6 +143,19 @@ def filling():
         expect("almost full", server.page(), ["etcdDatabaseQuotaLowSpace", "SternpostDataNearLimit"])
 
 
+def keeping_history():
+    quota = 16 * MB
+    with Server(f"--quota-backend-bytes={quota}", "--history-max-bytes=1GiB") as server:
+        while server.page()[USED] < 0.92 * quota:
+            assert server.put("busy", MB // 10)
+        expect("full of revisions", server.page(), ["SternpostDataNearLimit"])
+        server.compact()
+        until(lambda: server.page()["sternpost_history_kept_bytes"] > 0.8 * quota)
+        page = server.page()
+        assert page[USED] > 0.9 * quota
+        expect("full of kept history", page, [])
+
+
 def fragmenting():
     flags = "--quota-backend-bytes=-1", "--shrink-interval=0", "--recent-bytes=16000000", "--history-retention=0"
     with Server(*flags) as server:
@@ -239,6 +252,7 @@ def backing_up():
 # The servers have sessions of their own, so only leaving their `with` ends them.
 signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
 filling()
+keeping_history()
 fragmenting()
 slow_disk()
 members()
