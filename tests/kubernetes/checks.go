@@ -52,6 +52,7 @@ var checks = []check{
 	{number: 23, name: "top and recent deletions", run: top},
 	{number: 24, name: "restored from a backup", run: backups, long: true},
 	{number: 25, name: "leases and events in stores of their own", run: overrides},
+	{number: 26, name: "a full quota, and undo after it", run: flood, limit: 10 * time.Minute, long: true},
 	{number: 27, name: "the page on the data model", run: dataModel, long: true},
 }
 

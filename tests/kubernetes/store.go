@@ -48,6 +48,11 @@ func startStore(ctx context.Context, kind servers.Kind, dir string, p *pki, o op
 	if err != nil {
 		return nil, err
 	}
+	if o.memory > 0 {
+		if binary, err = withMemoryLimit(binary, dir, o.memory); err != nil {
+			return nil, err
+		}
+	}
 	address, err := servers.FreePort()
 	if err != nil {
 		return nil, err
@@ -82,6 +87,12 @@ func startStore(ctx context.Context, kind servers.Kind, dir string, p *pki, o op
 		Endpoints: []string{url}, TLS: client, DialTimeout: 5 * time.Second, Logger: zap.NewNop(),
 	})
 	return s, err
+}
+
+// withMemoryLimit writes a script that runs the binary with a limit for its heap, and returns its path.
+func withMemoryLimit(binary, dir string, bytes int) (string, error) {
+	script := filepath.Join(dir, "limited")
+	return script, os.WriteFile(script, fmt.Appendf(nil, "#!/bin/sh\nulimit -d %d && exec %q \"$@\"\n", bytes>>10, binary), 0o700)
 }
 
 func startMembers(ctx context.Context, kind servers.Kind, dir string, flags []string) (*store, error) {

@@ -35,6 +35,8 @@ type options struct {
 	env   []string     // of the apiservers, beside the judge's
 	late  string       // a resource of the core group that apiservers read through lagging
 	kind  servers.Kind // of the store; empty is the world's
+	// memory is the store's limit in bytes; 0 is none.
+	memory int
 }
 
 // cluster starts a store; apiservers come by serve.
