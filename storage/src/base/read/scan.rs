@@ -187,7 +187,8 @@ impl Snapshot {
             }
             let version = self.fetched(version, &mut reader)?;
             let change = self.change(&version)?;
-            bytes += version.row_bytes();
+            // A compressed value is far larger in memory than in its row.
+            bytes += version.row_bytes().max(change.data_bytes().saturating_sub(layout::INLINE_MAX_BYTES));
             if let ChangeKind::Put { value, .. } = &change.kind {
                 bytes += value.len().min(layout::INLINE_MAX_BYTES);
             }
