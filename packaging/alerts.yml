@@ -70,6 +70,14 @@ groups:
         annotations:
           summary: "The backup of {{ $labels.instance }} lacks the changes of {{ $value }} seconds; read the leader's log."
           description: "See docs/operate/troubleshooting.md#backup in Sternpost's manual."
+      - alert: SternpostBackupConflict
+        expr: sternpost_backup_prefix_conflict > 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "Another store owns or contests the backup prefix of {{ $labels.instance }}; its log names the next step."
+          description: "See docs/operate/troubleshooting.md#backup in Sternpost's manual."
       - alert: SternpostBackupFullsFail
         expr: |
           increase(sternpost_backup_objects_total{kind="full",result="failed"}[6h]) > 2

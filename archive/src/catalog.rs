@@ -7,8 +7,10 @@ use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use storage::Revision;
 
+use crate::bucket::{ClaimLog, LinePart};
 use crate::format::line::LineId;
 use crate::format::name::ObjectName;
+use crate::ownership::Ownership;
 
 /// A revision, and a time at which the store had reached it. Points are ordered by revision first.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -56,14 +58,35 @@ pub struct LineObjects {
 }
 
 /// All lines below a prefix.
+///
+/// An outline has all fulls, but only the pieces after the newest one. Its spans and holes before that mean nothing.
 #[derive(Clone, Debug, Default)]
 pub struct Catalog {
     pub(crate) lines: BTreeMap<LineId, LineObjects>,
     /// The time of the last upload by the bucket's own clock.
     pub(crate) written_ms: u64,
+    /// How long each line is to be kept, if there are several and its description tells.
+    pub(crate) keeps_ms: BTreeMap<LineId, u64>,
+    /// False for an outline.
+    pub(crate) is_complete: bool,
+    /// The claims.
+    pub claims: ClaimLog,
+    /// What follows from the claims and the lines.
+    pub ownership: Ownership,
 }
 
 impl Catalog {
+    /// The highest name of a line, whether it has objects or only a claim.
+    pub fn newest_id(&self) -> Option<LineId> {
+        let claimed = self.claims.names.iter().filter_map(|name| name.claim.line());
+        self.lines.keys().copied().chain(claimed).max()
+    }
+
+    /// The end of the newest object of a line.
+    pub(crate) fn end_of(&self, id: LineId) -> Option<Point> {
+        self.line(id)?.newest()
+    }
+
     /// The lines, oldest first.
     pub fn lines(&self) -> impl DoubleEndedIterator<Item = &LineObjects> {
         self.lines.values()
@@ -86,7 +109,7 @@ impl Catalog {
 
     /// Leaves out the objects without a byte. A writer empties a cut object that it may not delete.
     pub fn without_empty_objects(mut self) -> Catalog {
-        self.lines.values_mut().for_each(|line| line.objects.retain(|object| object.bytes > 0));
+        self.lines.values_mut().for_each(LineObjects::drop_empty_objects);
         self
     }
 
@@ -97,12 +120,29 @@ impl Catalog {
         line.fulls().next().is_none() && line.newest().is_some_and(|newest| Some(newest.time_ms) > oldest_full_ms)
     }
 
+    #[cfg(all(test, feature = "backup"))]
     pub(crate) fn line_mut(&mut self, id: LineId) -> &mut LineObjects {
         self.lines.entry(id).or_insert_with(|| LineObjects { id, objects: Vec::new() })
     }
 }
 
 impl LineObjects {
+    pub(crate) fn sorted(id: LineId, mut objects: Vec<StoredObject>) -> LineObjects {
+        objects.sort_unstable();
+        objects.dedup_by_key(|object| object.name);
+        LineObjects { id, objects }
+    }
+
+    /// Leaves out the objects without a byte.
+    pub fn drop_empty_objects(&mut self) {
+        self.objects.retain(|object| object.bytes > 0);
+    }
+
+    /// The part that a restore of this time or a later one needs.
+    pub fn part_since(&self, time_ms: u64) -> LinePart {
+        LinePart { first: self.fulls().rfind(|full| full.name.end.time_ms <= time_ms).copied(), last: None }
+    }
+
     /// The fulls, oldest first.
     pub fn fulls(&self) -> impl DoubleEndedIterator<Item = &StoredObject> {
         self.objects.iter().filter(|object| object.name.is_full())

@@ -4,6 +4,7 @@
 //! PREFIX/v1/LINE/line.json                                   where the line comes from; in the clear
 //! PREFIX/v1/LINE/full/REVISION-TIME-TAG-KEYS.db.gz.age       etcd's snapshot file
 //! PREFIX/v1/LINE/piece/TO-FROM-TIME-TAG.chg.gz.age           the changes of the revisions FROM to TO
+//! PREFIX/v1/claims/NUMBER-KIND-LINE-NEWEST-DETAIL            who owns the prefix; empty
 //! ```
 //!
 //! A **line** is one unbroken past. A **span** is a full with the pieces that join it without a gap; every moment of a
@@ -16,23 +17,26 @@ mod catalog;
 mod error;
 mod format;
 mod misdating;
+mod ownership;
 mod reading;
 #[cfg(all(test, feature = "backup"))]
 mod tests;
 mod typed_file;
 mod writing;
 
-pub use bucket::{Bucket, BucketSettings};
+pub use bucket::{Bucket, BucketSettings, ClaimLog, LinePart};
 pub use catalog::{Catalog, Hole, LineObjects, Point, Span, StoredObject};
 pub use error::ArchiveError;
+pub use format::claim::Claim;
 pub use format::keys::{Identities, Recipients};
 pub use format::line::{LineId, LineKey, LineParent};
 pub use format::name::{ObjectKind, ObjectName};
 pub use format::piece::Piece;
 pub use misdating::Misdating;
+pub use ownership::{Admission, OwnerConflict, Ownership, StoreOrigin};
 pub use reading::check::{CheckReport, check};
 pub use reading::choice::{Moment, RestoreChoice};
-pub use reading::download::{Download, Progress, Reader};
+pub use reading::download::{Download, Progress, Reader, RestorePlan};
 pub use reading::import::RestoreReport;
 #[doc(hidden)]
 pub use typed_file::{TypedFile, TypedFileError};

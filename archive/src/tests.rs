@@ -8,12 +8,13 @@ use kit::{Rng, seed};
 use storage::access::{Access, PasswordHash, Permission, Role, User};
 use storage::{Change, ChangeKind, LeaseId, Revision, RevisionPair};
 
+use crate::format::claim::ClaimName;
 use crate::format::line::{LineSecret, RevisionTag};
 use crate::format::piece::TableChanges;
 use crate::writing::read_ahead::with_read_ahead;
 use crate::{
-    Bucket, BucketSettings, Catalog, Hole, LineId, Loss, LossWatch, Moment, ObjectKind, ObjectName, Piece, Point,
-    Pruning, RestoreChoice, StoredObject,
+    Admission, Bucket, BucketSettings, Catalog, Claim, Hole, LineId, LineKey, LineParent, Loss, LossWatch, Moment,
+    ObjectKind, ObjectName, Ownership, Piece, Point, Pruning, RestoreChoice, StoreOrigin, StoredObject,
 };
 
 fn line(nth: u32) -> LineId {
@@ -33,10 +34,33 @@ fn piece(from: i64, to: i64, time_ms: u64) -> ObjectName {
     ObjectName { kind: ObjectKind::Piece { from: Revision(from) }, ..full(to, time_ms) }
 }
 
+/// A prefix without claims or parents.
 fn catalog(names: &[ObjectName]) -> Catalog {
+    claimed(names, &[], &[])
+}
+
+/// Each line of `children` has line 1 as its parent, at revision 2. All claims are newer than line 1 alone.
+fn claimed(names: &[ObjectName], children: &[u32], claims: &[Claim]) -> Catalog {
     let mut catalog = Catalog { written_ms: 1000, ..Catalog::default() };
     names.iter().for_each(|name| catalog.line_mut(name.line).objects.push(StoredObject { name: *name, bytes: 1 }));
+    let name = |(number, claim): (u32, &Claim)| ClaimName { number, claim: *claim, newest: Some(line(1)) };
+    catalog.claims.names = (1..).zip(claims).map(name).collect();
+    let parents = children.iter().map(|child| (line(*child), LineParent { line: line(1), revision: Revision(2) }));
+    catalog.ownership = Ownership::of(&catalog, parents.collect());
     catalog
+}
+
+fn of_line(nth: u32, name: ObjectName) -> ObjectName {
+    ObjectName { line: line(nth), ..name }
+}
+
+fn key(nth: u32, parent: Option<u32>) -> LineKey {
+    let parent = parent.map(|parent| LineParent { line: line(parent), revision: Revision(1) });
+    LineKey { id: line(nth), parent, secret: LineSecret([0; 32]) }
+}
+
+fn chosen(at: Moment, catalog: &Catalog) -> Option<LineId> {
+    RestoreChoice { at, ..RestoreChoice::default() }.choose_line(catalog).map(|found| found.id).ok()
 }
 
 fn changed(rng: &mut Rng, bytes: &[u8]) -> Vec<u8> {
@@ -117,29 +141,33 @@ fn a_span_ends_at_a_gap_and_overlaps_are_harmless() {
 
 #[test]
 fn pruning_keeps_what_a_restore_needs_whatever_the_clock_says() {
-    let older = ObjectName { line: line(0), ..full(50, 90) };
+    let older = of_line(0, full(1, 90));
     let names = [older, full(1, 100), piece(2, 3, 200), full(3, 200), piece(4, 5, 300), full(5, 300), piece(6, 6, 400)];
     let all = catalog(&names);
     let needless =
         |pruning: Pruning, of: &Catalog| pruning.needless(of).iter().map(|object| object.name).collect::<Vec<_>>();
-    let by_server = |now_ms, keep_ms| needless(Pruning::of_server(&all, line(1), now_ms, keep_ms), &all);
+    let by_server = |now_ms, keep_ms| needless(Pruning::of_server(&all, &key(1, Some(0)), now_ms, keep_ms), &all);
     assert_eq!(by_server(500, 450), []);
+    assert_eq!(by_server(500, 405), [], "the own line does not cover that time");
     assert_eq!(by_server(500, 301), [older]);
+    assert_eq!(needless(Pruning::of_server(&all, &key(1, None), 500, 301), &all), [], "it is no ancestor");
+    let kept_longer = Catalog { keeps_ms: [(line(0), 405)].into(), ..all.clone() };
+    assert_eq!(needless(Pruning::of_server(&kept_longer, &key(1, Some(0)), 500, 301), &all), []);
     assert_eq!(by_server(500, 300), [older, full(1, 100), piece(2, 3, 200)]);
     assert_eq!(by_server(u64::MAX, 1), by_server(500, 300));
     assert_eq!(by_server(u64::MAX, 950), [], "the bucket's clock does not agree");
     assert_eq!(needless(Pruning::before(&all, None, u64::MAX).expect("one line counts"), &all).len(), 5);
     let young = catalog(&[older, full(1, 100)]);
-    assert_eq!(needless(Pruning::of_server(&young, line(1), 1000, 1), &young), []);
+    assert_eq!(needless(Pruning::of_server(&young, &key(1, Some(0)), 1000, 1), &young), []);
 }
 
 #[test]
 fn a_line_is_chosen_unasked_only_if_no_other_may_have_a_later_state() {
-    let later = |name| ObjectName { line: line(2), ..name };
-    let chosen = |at, names: &[ObjectName]| {
-        RestoreChoice { at, ..RestoreChoice::default() }.choose_line(&catalog(names)).map(|found| found.id).ok()
-    };
+    let later = |name| of_line(2, name);
+    let chosen = |at, names: &[ObjectName]| chosen(at, &catalog(names));
     assert_eq!(chosen(Moment::Newest, &[full(1, 10), piece(2, 2, 20), later(full(90, 30))]), Some(line(2)));
+    let emptied = [full(1, 10), piece(2, 2, 20), later(full(1, 30))];
+    assert_eq!(chosen(Moment::Newest, &emptied), None, "an empty store has replaced the first one");
     let drill = [full(1, 10), piece(2, 2, 40), later(full(90, 30))];
     let headless = [full(1, 10), piece(2, 2, 20), later(piece(91, 91, 30))];
     for names in [drill, headless] {
@@ -147,6 +175,67 @@ fn a_line_is_chosen_unasked_only_if_no_other_may_have_a_later_state() {
         assert_eq!([Moment::Time(25), Moment::Revision(Revision(2))].map(|at| chosen(at, &names)), [Some(line(1)); 2]);
         assert!(Pruning::before(&catalog(&names), None, u64::MAX).is_err());
     }
+}
+
+#[test]
+fn names_of_claims_are_pinned_and_only_exact_ones_are_read() {
+    let mut rng = Rng::new(seed());
+    for (claim, middle, detail) in [
+        (Claim::Ask { line: line(2), resumes: Some(line(1)) }, "ask-00000000000200000000", "00000000000100000000"),
+        (Claim::Refuse(line(2)), "refuse-00000000000200000000", "none"),
+        (Claim::Begin { line: line(2), after: Revision(9) }, "begin-00000000000200000000", "9"),
+        (Claim::Contest(line(2)), "contest-00000000000200000000", "none"),
+        (Claim::HandOver(None), "handover-none", "none"),
+    ] {
+        let name = ClaimName { number: 7, claim, newest: Some(line(1)) };
+        let path = format!("v1/claims/0000000007-{middle}-00000000000100000000-{detail}");
+        assert_eq!((name.path(), ClaimName::parse(&path)), (path.clone(), Some(name)));
+        for _ in 0..1000 {
+            let other = String::from_utf8_lossy(&changed(&mut rng, path.as_bytes())).into_owned();
+            assert!(ClaimName::parse(&other).is_none_or(|read| read.path() == other), "{other}");
+        }
+    }
+}
+
+#[test]
+fn a_successor_is_current_whatever_its_clock_says_unless_its_parent_went_on() {
+    let names = [full(1, 100), piece(2, 2, 200), of_line(2, full(90, 50))];
+    let begin = |after| Claim::Begin { line: line(2), after: Revision(after) };
+    let newest = |claims: &[Claim]| chosen(Moment::Newest, &claimed(&names, &[2], claims));
+    assert_eq!(newest(&[]), Some(line(2)), "an earlier release restored it");
+    assert_eq!(newest(&[begin(2)]), Some(line(2)));
+    assert_eq!(newest(&[begin(1)]), None);
+    assert_eq!(newest(&[begin(2), Claim::Contest(line(1))]), None);
+    for winner in [line(1), line(2)] {
+        assert_eq!(newest(&[begin(1), Claim::HandOver(Some(winner))]), Some(winner));
+    }
+}
+
+#[test]
+fn only_a_store_that_descends_from_the_current_timeline_is_admitted() {
+    use Admission::{Contest, Denied, Resume, Return, Succeed};
+    let writes = |nth, parent: Option<u32>| StoreOrigin::Writes { line: line(nth), parent: parent.map(line) };
+    let origins = [
+        StoreOrigin::Unknown,
+        writes(1, None),
+        writes(2, Some(1)),
+        writes(3, Some(2)),
+        StoreOrigin::Restored(line(1)),
+        StoreOrigin::Restored(line(7)),
+        StoreOrigin::Continues(line(1)),
+        StoreOrigin::Diverged(line(2)),
+    ];
+    let after = |claim: Claim| {
+        let claims = [Claim::Begin { line: line(2), after: Revision(1) }, claim];
+        let catalog = claimed(&[full(1, 10), of_line(2, full(90, 30))], &[2], &claims);
+        origins.map(|origin| catalog.admission(origin))
+    };
+
+    assert_eq!(after(Claim::Refuse(line(9))), [Denied, Return, Resume, Succeed, Succeed, Denied, Contest, Contest]);
+    assert_eq!(after(Claim::Refuse(line(3))), [Denied, Return, Resume, Denied, Succeed, Denied, Contest, Contest]);
+    let handed_over = after(Claim::HandOver(Some(line(3))));
+    assert_eq!(handed_over, [Denied, Denied, Denied, Resume, Succeed, Denied, Denied, Denied]);
+    assert_eq!(after(Claim::HandOver(None)), [Succeed, Denied, Denied, Succeed, Succeed, Succeed, Succeed, Succeed]);
 }
 
 #[test]

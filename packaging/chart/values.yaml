@@ -58,6 +58,7 @@ auth:
 
 backup:
   # s3://BUCKET/PREFIX, gs://, az:// or file://. Empty means no backup.
+  # A prefix belongs to one store: a new installation beside an existing backup does not start.
   to: ""
   # Public keys of age, as a list or one per line. A backup needs them, or `unencrypted`.
   recipients: []

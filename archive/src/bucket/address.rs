@@ -52,6 +52,11 @@ impl BucketAddress {
         Ok(BucketAddress { cloud, bucket: bucket.to_owned(), prefix })
     }
 
+    /// False for a directory, and for a directory bucket of S3.
+    pub(super) fn lists_in_order(&self) -> bool {
+        self.cloud != Cloud::Directory && !self.bucket.ends_with("--x-s3")
+    }
+
     pub(super) fn directory(&self) -> Option<PathBuf> {
         (self.cloud == Cloud::Directory).then(|| format!("/{}", self.prefix).into())
     }

@@ -8,12 +8,15 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::stream::{self, BoxStream};
 use futures_util::{StreamExt, TryStreamExt};
+use object_store::multipart::{MultipartStore, PartId};
 use object_store::path::Path;
-use object_store::{MultipartUpload, ObjectStore, ObjectStoreExt};
+use object_store::{GetOptions, GetRange, MultipartId, MultipartUpload, ObjectStore, ObjectStoreExt};
 use tokio::runtime::Runtime;
 use tokio::task::JoinHandle;
 
-use super::{ListVisitor, ListedObject, ObjectSize, ObjectStorage, PartUpload};
+use super::clouds::CloudClient;
+use super::guards::Outages;
+use super::{ListVisitor, ListedObject, ObjectSize, ObjectStorage, PartUpload, patience};
 use crate::error::ArchiveError;
 
 /// The time for an answer or for the next part of one, and the slowest upload that is waited for.
@@ -30,36 +33,75 @@ const ERROR_CHARS_MAX: usize = 500;
 /// Apart from the server's threads, so that TLS and signatures delay no request.
 static RUNTIME: OnceLock<io::Result<Runtime>> = OnceLock::new();
 
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub(super) struct BlockingClient {
     store: Arc<dyn ObjectStore>,
+    parts: Option<Arc<dyn MultipartStore>>,
+    outages: Outages,
     prefix: Path,
     url: String,
     runtime: &'static Runtime,
 }
 
+impl std::fmt::Debug for BlockingClient {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("BlockingClient").field("url", &self.url).finish_non_exhaustive()
+    }
+}
+
 impl BlockingClient {
-    pub(super) fn new(store: Arc<dyn ObjectStore>, prefix: Path, url: String) -> Result<BlockingClient, String> {
+    pub(super) fn new(cloud: CloudClient, prefix: Path, url: String) -> Result<BlockingClient, String> {
         let runtime = RUNTIME.get_or_init(|| {
             let mut builder = tokio::runtime::Builder::new_multi_thread();
             builder.worker_threads(1).max_blocking_threads(BLOCKING_THREADS_MAX);
             builder.thread_name("bucket").enable_all().build()
         });
         let runtime = runtime.as_ref().map_err(|error| format!("cannot start threads: {error}"))?;
-        Ok(BlockingClient { store, prefix, url, runtime })
+        Ok(BlockingClient { store: cloud.store, parts: cloud.parts, outages: cloud.outages, prefix, url, runtime })
     }
 
     fn path(&self, path: &str) -> Path {
-        path.split('/').fold(self.prefix.clone(), Path::join)
+        path.split('/').filter(|part| !part.is_empty()).fold(self.prefix.clone(), Path::join)
     }
 
     fn wait<T>(&self, limit: Duration, call: impl Future<Output = object_store::Result<T>>) -> Result<T, ArchiveError> {
-        let why = match self.runtime.block_on(async { tokio::time::timeout(limit, call).await }) {
+        self.runtime.block_on(self.within(limit, call))
+    }
+
+    async fn within<T>(
+        &self,
+        limit: Duration,
+        call: impl Future<Output = object_store::Result<T>>,
+    ) -> Result<T, ArchiveError> {
+        let outages = self.outages.count();
+        let (why, may_pass) = match tokio::time::timeout(limit, call).await {
             Ok(Ok(answer)) => return Ok(answer),
-            Ok(Err(error)) => one_line(&error),
-            Err(_) => format!("no answer within {} s", limit.as_secs()),
+            Ok(Err(error)) => (one_line(&error), self.outages.count() > outages),
+            Err(_) => (format!("no answer within {} s", limit.as_secs()), self.outages.has_answered()),
         };
-        Err(ArchiveError::Bucket(format!("{}: {why}", self.url)))
+
+        let line = format!("{}: {why}", self.url);
+        Err(if may_pass { ArchiveError::Unavailable(line) } else { ArchiveError::Bucket(line) })
+    }
+
+    /// Repeats a step of a multipart upload after any failure, because its failure discards all earlier parts.
+    async fn insist<T, F>(&self, limit: Duration, call: impl Fn() -> F) -> Result<T, ArchiveError>
+    where
+        F: Future<Output = object_store::Result<T>>,
+    {
+        let mut pauses = patience::pauses();
+        let attempts = async {
+            loop {
+                match (self.within(limit, call()).await, pauses.next()) {
+                    (Err(_), Some(pause)) => tokio::time::sleep(pause).await,
+                    (outcome, _) => return outcome,
+                }
+            }
+        };
+        let limit = limit + patience::PAUSES_MAX;
+        let too_slow =
+            || ArchiveError::Unavailable(format!("{}: no part taken within {} s", self.url, limit.as_secs()));
+        tokio::time::timeout(limit, attempts).await.unwrap_or_else(|_| Err(too_slow()))
     }
 }
 
@@ -92,15 +134,28 @@ impl ObjectStorage for BlockingClient {
     }
 
     fn put_in_parts(&self, path: &str) -> Result<Box<dyn PartUpload>, ArchiveError> {
-        let upload = self.wait(ANSWER_TIMEOUT, self.store.put_multipart(&self.path(path)))?;
-        Ok(Box::new(RunningUpload { client: self.clone(), upload, sending: None, is_complete: false }))
+        let client = self.clone();
+        let path = self.path(path);
+        let Some(store) = self.parts.clone() else {
+            let upload = self.wait(ANSWER_TIMEOUT, self.store.put_multipart(&path))?;
+            return Ok(Box::new(FileUpload { client, upload, is_complete: false }));
+        };
+
+        let id = self.wait(ANSWER_TIMEOUT, store.create_multipart(&path))?;
+        let target = Arc::new(UploadTarget { client, store, path, id });
+        Ok(Box::new(CloudUpload { target, sent: Vec::new(), sending: None, is_complete: false }))
     }
 
-    fn get(&self, path: &str) -> Result<Option<Box<dyn Read + Send>>, ArchiveError> {
-        let found = self.wait(ANSWER_TIMEOUT, async { unless_missing(self.store.get(&self.path(path)).await) })?;
+    fn get(&self, path: &str, offset: u64) -> Result<Option<Box<dyn Read + Send>>, ArchiveError> {
+        let options = GetOptions { range: (offset > 0).then_some(GetRange::Offset(offset)), ..GetOptions::default() };
+        let path = self.path(path);
+        let found = self.wait(ANSWER_TIMEOUT, async { unless_missing(self.store.get_opts(&path, options).await) })?;
         let Some(found) = found else { return Ok(None) };
         Ok(Some(match found.payload {
-            object_store::GetResultPayload::File(file, _) => Box::new(FileReader { url: self.url.clone(), file }),
+            object_store::GetResultPayload::File(file, _) => {
+                assert_eq!(offset, 0, "a directory is never unavailable, so no download of a file is resumed");
+                Box::new(FileReader { url: self.url.clone(), file })
+            }
             object_store::GetResultPayload::Stream(chunks) => {
                 Box::new(StreamReader { client: self.clone(), chunks: chunks.fuse(), chunk: Bytes::new() })
             }
@@ -116,71 +171,121 @@ impl ObjectStorage for BlockingClient {
         })
     }
 
-    fn list(&self, folder: &str, visit: &mut ListVisitor<'_>) -> Result<(), ArchiveError> {
+    fn list(&self, folder: &str, after: Option<&str>, visit: &mut ListVisitor<'_>) -> Result<(), ArchiveError> {
         let mut listing = {
             // A directory is listed on the runtime's blocking threads only if the runtime is known here.
             let _entered = self.runtime.enter();
-            self.store.list(Some(&self.path(folder)))
+            match after {
+                Some(after) => self.store.list_with_offset(Some(&self.path(folder)), &self.path(after)),
+                None => self.store.list(Some(&self.path(folder))),
+            }
         };
         while let Some(object) = self.wait(ANSWER_TIMEOUT, listing.try_next())? {
             let path = object.location.as_ref().strip_prefix(self.prefix.as_ref()).unwrap_or_default();
             let written_ms = object.last_modified.timestamp_millis().try_into().unwrap_or(0);
-            visit(ListedObject { path: path.trim_start_matches('/'), bytes: object.size, written_ms })?;
+            if visit(ListedObject { path: path.trim_start_matches('/'), bytes: object.size, written_ms })?.is_break() {
+                break;
+            }
         }
         Ok(())
     }
 
-    fn folders(&self) -> Result<Vec<String>, ArchiveError> {
-        let listed = self.wait(ANSWER_TIMEOUT, self.store.list_with_delimiter(Some(&self.prefix)))?;
+    fn folders(&self, folder: &str) -> Result<Vec<String>, ArchiveError> {
+        let listed = self.wait(ANSWER_TIMEOUT, self.store.list_with_delimiter(Some(&self.path(folder))))?;
         Ok(listed.common_prefixes.iter().filter_map(Path::filename).map(str::to_owned).collect())
     }
 
-    fn delete(&self, paths: &[String]) -> Result<(), ArchiveError> {
-        let delete = async |path: &String| unless_missing(self.store.delete(&self.path(path)).await);
-        let mut deletions = stream::iter(paths).map(delete).buffered(DELETIONS_AT_ONCE);
-        while self.wait(ANSWER_TIMEOUT, deletions.try_next())?.is_some() {}
+    fn delete(&self, paths: &[String]) -> Vec<Result<(), ArchiveError>> {
+        let delete = async |path: &String| {
+            let deletion = async { unless_missing(self.store.delete(&self.path(path)).await) };
+            self.within(ANSWER_TIMEOUT, deletion).await.map(drop)
+        };
+        self.runtime.block_on(stream::iter(paths).map(delete).buffered(DELETIONS_AT_ONCE).collect())
+    }
+}
+
+struct UploadTarget {
+    client: BlockingClient,
+    store: Arc<dyn MultipartStore>,
+    path: Path,
+    id: MultipartId,
+}
+
+struct CloudUpload {
+    target: Arc<UploadTarget>,
+    sent: Vec<PartId>,
+    sending: Option<JoinHandle<Result<PartId, ArchiveError>>>,
+    is_complete: bool,
+}
+
+impl CloudUpload {
+    fn await_part(&mut self) -> Result<(), ArchiveError> {
+        let Some(part) = self.sending.take() else { return Ok(()) };
+        self.sent.push(self.target.client.runtime.block_on(part).unwrap_or(Err(ArchiveError::Cancelled))?);
         Ok(())
     }
 }
 
-struct RunningUpload {
-    client: BlockingClient,
-    upload: Box<dyn MultipartUpload>,
-    /// The part that is under way, and its time limit.
-    sending: Option<(JoinHandle<object_store::Result<()>>, Duration)>,
-    is_complete: bool,
-}
-
-impl RunningUpload {
-    fn await_part(&mut self) -> Result<(), ArchiveError> {
-        let Some((mut part, limit)) = self.sending.take() else { return Ok(()) };
-        let sent = self.client.wait(limit, async { (&mut part).await? });
-        part.abort();
-        sent
-    }
-}
-
-impl PartUpload for RunningUpload {
+impl PartUpload for CloudUpload {
     fn add(&mut self, part: Bytes) -> Result<(), ArchiveError> {
         self.await_part()?;
-        let limit = upload_timeout(&part);
-        self.sending = Some((self.client.runtime.spawn(self.upload.put_part(part.into())), limit));
+
+        let target = Arc::clone(&self.target);
+        let nth = self.sent.len();
+        self.sending = Some(self.target.client.runtime.spawn(async move {
+            let send = || target.store.put_part(&target.path, &target.id, nth, part.clone().into());
+            target.client.insist(upload_timeout(&part), send).await
+        }));
         Ok(())
     }
 
     fn complete(&mut self) -> Result<(), ArchiveError> {
         self.await_part()?;
-        self.client.wait(COMPLETION_TIMEOUT, self.upload.complete())?;
-        self.is_complete = true;
-        Ok(())
+
+        let UploadTarget { client, store, path, id } = self.target.as_ref();
+        let mut pauses = patience::pauses();
+        loop {
+            let joined = client.wait(COMPLETION_TIMEOUT, store.complete_multipart(path, id, self.sent.clone()));
+            match (joined, pauses.next()) {
+                (Err(ArchiveError::Unavailable(_)), Some(pause)) => std::thread::sleep(pause),
+                (joined, _) => return joined.map(|_| self.is_complete = true),
+            }
+        }
     }
 }
 
-impl Drop for RunningUpload {
+impl Drop for CloudUpload {
     fn drop(&mut self) {
-        self.sending.iter().for_each(|(part, _)| part.abort());
+        self.sending.iter().for_each(JoinHandle::abort);
         if !self.is_complete {
             // If this fails too, the bucket's rule for abandoned uploads frees the parts.
+            let UploadTarget { client, store, path, id } = self.target.as_ref();
+            drop(client.wait(ANSWER_TIMEOUT, store.abort_multipart(path, id)));
+        }
+    }
+}
+
+/// An upload into a directory.
+struct FileUpload {
+    client: BlockingClient,
+    upload: Box<dyn MultipartUpload>,
+    is_complete: bool,
+}
+
+impl PartUpload for FileUpload {
+    fn add(&mut self, part: Bytes) -> Result<(), ArchiveError> {
+        self.client.wait(upload_timeout(&part), self.upload.put_part(part.into()))
+    }
+
+    fn complete(&mut self) -> Result<(), ArchiveError> {
+        self.client.wait(COMPLETION_TIMEOUT, self.upload.complete()).map(|_| self.is_complete = true)
+    }
+}
+
+impl Drop for FileUpload {
+    fn drop(&mut self) {
+        if !self.is_complete {
+            // If this fails too, a later pruning removes the file.
             drop(self.client.wait(ANSWER_TIMEOUT, self.upload.abort()));
         }
     }
@@ -195,7 +300,9 @@ struct StreamReader {
 impl Read for StreamReader {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         while self.chunk.is_empty() {
-            match self.client.wait(ANSWER_TIMEOUT, self.chunks.try_next()).map_err(io::Error::other)? {
+            // The answer had begun, so any failure is one of the connection.
+            let broken = |error: ArchiveError| io::Error::other(ArchiveError::Unavailable(error.to_string()));
+            match self.client.wait(ANSWER_TIMEOUT, self.chunks.try_next()).map_err(broken)? {
                 Some(chunk) => self.chunk = chunk,
                 None => return Ok(0),
             }

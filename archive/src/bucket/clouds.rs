@@ -2,22 +2,23 @@
 //!
 //! `object_store` panics at its first request if a setting fits no URL or header, so every setting is checked here.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey};
+use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey, Checksum};
 use object_store::azure::{AzureConfigKey, MicrosoftAzureBuilder};
 use object_store::gcp::{GoogleCloudStorageBuilder, GoogleConfigKey};
 use object_store::local::LocalFileSystem;
+use object_store::multipart::MultipartStore;
 use object_store::{Certificate, ClientOptions, ObjectStore, RetryConfig};
 
-use super::BucketSettings;
 use super::address::{BucketAddress, Cloud, is_plain_name, is_server_url};
 use super::client::one_line;
-use super::guards::{CheckedCredentials, GuardedConnector};
+use super::guards::{CheckedCredentials, GuardedConnector, Outages};
+use super::{BucketSettings, self_signed};
 
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The library's own retries only bridge a hiccup. The caller decides what follows a failure.
 const RETRIES_MAX: usize = 3;
 const RETRY_TIMEOUT: Duration = Duration::from_secs(20);
@@ -26,8 +27,18 @@ const VALUE_BYTES_MAX: usize = 16 << 10;
 
 pub(super) struct CloudClient {
     pub(super) store: Arc<dyn ObjectStore>,
+    /// `None` for a directory.
+    pub(super) parts: Option<Arc<dyn MultipartStore>>,
+    pub(super) outages: Outages,
     /// Where the credentials come from.
     pub(super) credentials: &'static str,
+}
+
+impl CloudClient {
+    fn new(store: impl ObjectStore + MultipartStore, connector: GuardedConnector, credentials: &'static str) -> Self {
+        let store = Arc::new(store);
+        CloudClient { parts: Some(store.clone()), store, outages: connector.outages, credentials }
+    }
 }
 
 /// The error is one line, and shows no credentials.
@@ -40,22 +51,39 @@ pub(super) fn connect(address: &BucketAddress, settings: &BucketSettings) -> Res
     }
     // It fails only if a provider is installed already.
     drop(rustls::crypto::ring::default_provider().install_default());
+
+    let ca_file = settings.ca_file.clone().or_else(|| amazon_ca_bundle(address, settings));
+    let pem = ca_file.as_ref().and_then(|file| std::fs::read(file).ok());
+    let connector =
+        GuardedConnector { self_signed: pem.and_then(|pem| self_signed::config(&pem)), ..Default::default() };
+    let settings = &BucketSettings { ca_file, ..settings.clone() };
     match address.cloud {
-        Cloud::Amazon => amazon(&address.bucket, settings),
-        Cloud::Google => google(&address.bucket, settings),
-        Cloud::Azure => azure(&address.bucket, settings),
+        Cloud::Amazon => amazon(&address.bucket, settings, connector),
+        Cloud::Google => google(&address.bucket, settings, connector),
+        Cloud::Azure => azure(&address.bucket, settings, connector),
         Cloud::Directory if settings.endpoint.is_some() || settings.ca_file.is_some() => {
             Err("a directory has no endpoint and no certificate".to_owned())
         }
         Cloud::Directory => {
-            Ok(CloudClient { store: Arc::new(LocalFileSystem::new().with_fsync(true)), credentials: "none" })
+            let store = Arc::new(LocalFileSystem::new().with_fsync(true));
+            Ok(CloudClient { store, parts: None, outages: connector.outages, credentials: "none" })
         }
     }
 }
 
-fn amazon(bucket: &str, settings: &BucketSettings) -> Result<CloudClient, String> {
+/// The file that `AWS_CA_BUNDLE` names, if it exists and the bucket has TLS.
+fn amazon_ca_bundle(address: &BucketAddress, settings: &BucketSettings) -> Option<PathBuf> {
+    let is_clear = settings.endpoint.as_deref().is_some_and(|endpoint| endpoint.starts_with("http://"));
+    let (_, file) = settings.variables.iter().find(|(name, _)| name == "AWS_CA_BUNDLE")?;
+    Some(PathBuf::from(file.trim())).filter(|file| address.cloud == Cloud::Amazon && !is_clear && file.is_file())
+}
+
+fn amazon(bucket: &str, settings: &BucketSettings, connector: GuardedConnector) -> Result<CloudClient, String> {
     use AmazonS3ConfigKey as Key;
-    let variables = CloudVariables::<Key>::read(settings, "AWS_", &[])?;
+    let mut variables = CloudVariables::<Key>::read(settings, "AWS_", &[])?;
+    // Object Lock demands a checksum. `none` is for the makes of S3 that refuse one.
+    let has_choice = variables.get(&Key::Checksum).is_some();
+    variables.0.retain(|(key, value)| *key != Key::Checksum || !value.eq_ignore_ascii_case("none"));
     let endpoint = settings.endpoint.as_deref().or(variables.get(&Key::S3Endpoint)).or(variables.get(&Key::Endpoint));
     let region = settings.region.as_deref().or(variables.get(&Key::Region)).or(variables.get(&Key::DefaultRegion));
     let region = region.unwrap_or("us-east-1");
@@ -65,12 +93,15 @@ fn amazon(bucket: &str, settings: &BucketSettings) -> Result<CloudClient, String
     }
     let mut builder = AmazonS3Builder::new().with_client_options(client_options(settings, endpoint)?);
     builder = variables.apply(builder, AmazonS3Builder::with_config);
+    if !has_choice {
+        builder = builder.with_checksum_algorithm(Checksum::SHA256);
+    }
     if let Some(endpoint) = endpoint {
         builder = builder.with_config(Key::S3Endpoint, endpoint);
     }
     // Not every make of S3 deletes in bulk, and the library panics at some answers to that call.
     builder = builder.with_bucket_name(bucket).with_region(region).with_config(Key::DisableBulkDelete, "true");
-    builder = builder.with_retry(retries()).with_http_connector(GuardedConnector);
+    builder = builder.with_retry(retries()).with_http_connector(connector.clone());
     let fetched = Arc::clone(builder.clone().build().map_err(not_built)?.credentials());
     let store = builder.with_credentials(Arc::new(CheckedCredentials(fetched))).build().map_err(not_built)?;
     let sources = [
@@ -79,10 +110,10 @@ fn amazon(bucket: &str, settings: &BucketSettings) -> Result<CloudClient, String
         (Key::ContainerCredentialsRelativeUri, "the role of the ECS task"),
         (Key::ContainerCredentialsFullUri, "EKS Pod Identity"),
     ];
-    Ok(CloudClient { store: Arc::new(store), credentials: variables.source(&sources) })
+    Ok(CloudClient::new(store, connector, variables.source(&sources)))
 }
 
-fn google(bucket: &str, settings: &BucketSettings) -> Result<CloudClient, String> {
+fn google(bucket: &str, settings: &BucketSettings, connector: GuardedConnector) -> Result<CloudClient, String> {
     use GoogleConfigKey as Key;
     let variables = CloudVariables::<Key>::read(settings, "GOOGLE_", &[])?;
     let endpoint = settings.endpoint.as_deref().or(variables.get(&Key::BaseUrl));
@@ -90,7 +121,7 @@ fn google(bucket: &str, settings: &BucketSettings) -> Result<CloudClient, String
     builder = variables.apply(builder, GoogleCloudStorageBuilder::with_config);
     // Always set, so that no unchecked URL comes from the file of a service account.
     builder = builder.with_base_url(endpoint.unwrap_or("https://storage.googleapis.com").trim_end_matches('/'));
-    builder = builder.with_bucket_name(bucket).with_retry(retries()).with_http_connector(GuardedConnector);
+    builder = builder.with_bucket_name(bucket).with_retry(retries()).with_http_connector(connector.clone());
     let fetched = Arc::clone(builder.clone().build().map_err(not_built)?.credentials());
     let store = builder.with_credentials(Arc::new(CheckedCredentials(fetched))).build().map_err(not_built)?;
     let sources = [
@@ -99,10 +130,10 @@ fn google(bucket: &str, settings: &BucketSettings) -> Result<CloudClient, String
         (Key::ServiceAccountKey, "GOOGLE_SERVICE_ACCOUNT_KEY"),
         (Key::ApplicationCredentials, "GOOGLE_APPLICATION_CREDENTIALS"),
     ];
-    Ok(CloudClient { store: Arc::new(store), credentials: variables.source(&sources) })
+    Ok(CloudClient::new(store, connector, variables.source(&sources)))
 }
 
-fn azure(container: &str, settings: &BucketSettings) -> Result<CloudClient, String> {
+fn azure(container: &str, settings: &BucketSettings, connector: GuardedConnector) -> Result<CloudClient, String> {
     use AzureConfigKey as Key;
     let variables = CloudVariables::<Key>::read(settings, "AZURE_", &["IDENTITY_ENDPOINT"])?;
     let endpoint = settings.endpoint.as_deref().or(variables.get(&Key::Endpoint));
@@ -116,7 +147,7 @@ fn azure(container: &str, settings: &BucketSettings) -> Result<CloudClient, Stri
     }
     // The emulator's mode would take an unchecked URL from a variable, and allow clear text.
     builder = builder.with_use_emulator(false).with_container_name(container);
-    builder = builder.with_retry(retries()).with_http_connector(GuardedConnector);
+    builder = builder.with_retry(retries()).with_http_connector(connector.clone());
     let fetched = Arc::clone(builder.clone().build().map_err(not_built)?.credentials());
     let store = builder.with_credentials(Arc::new(CheckedCredentials(fetched))).build().map_err(not_built)?;
     let sources = [
@@ -126,7 +157,7 @@ fn azure(container: &str, settings: &BucketSettings) -> Result<CloudClient, Stri
         (Key::ClientSecret, "AZURE_CLIENT_SECRET"),
         (Key::SasKey, "AZURE_STORAGE_SAS_TOKEN"),
     ];
-    Ok(CloudClient { store: Arc::new(store), credentials: variables.source(&sources) })
+    Ok(CloudClient::new(store, connector, variables.source(&sources)))
 }
 
 /// The variables that the library knows for one cloud, with checked values.

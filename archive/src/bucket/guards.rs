@@ -1,9 +1,10 @@
-//! Keeps answers from the library that would exhaust the memory or make it panic.
+//! Keeps answers from the library that would exhaust the memory, make it panic, or pass for a whole listing.
 
 use std::fmt::Debug;
 use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use futures_util::StreamExt;
 use object_store::aws::AwsCredential;
@@ -12,7 +13,9 @@ use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService, ReqwestConnector,
 };
 use object_store::gcp::GcpCredential;
-use object_store::{ClientOptions, CredentialProvider};
+use object_store::{ClientConfigKey, ClientOptions, CredentialProvider};
+
+use super::clouds::CONNECT_TIMEOUT;
 
 /// The largest answer other than an object. A page of a listing has less than 5 MiB.
 const ANSWER_BYTES_MAX: usize = 16 << 20;
@@ -23,16 +26,63 @@ const TEXT_BYTES_MAX: usize = 16 << 10;
 /// The form that `async_trait` gives to a method.
 type Boxed<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
+/// Counts the failures that may pass by themselves. The library's errors do not tell them from refusals.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Outages {
+    count: Arc<AtomicU64>,
+    has_answered: Arc<AtomicBool>,
+}
+
+impl Outages {
+    pub(super) fn count(&self) -> u64 {
+        self.count.load(Ordering::Relaxed)
+    }
+
+    /// An address that has never answered is more likely wrong than unavailable.
+    pub(super) fn has_answered(&self) -> bool {
+        self.has_answered.load(Ordering::Relaxed)
+    }
+
+    fn note_status(&self, status: http::StatusCode) {
+        self.has_answered.store(true, Ordering::Relaxed);
+        let may_pass = matches!(status.as_u16(), 408 | 429 | 500 | 502..=504);
+        self.count.fetch_add(may_pass.into(), Ordering::Relaxed);
+    }
+
+    fn note_broken_connection(&self) {
+        self.count.fetch_add(self.has_answered().into(), Ordering::Relaxed);
+    }
+}
+
 /// Makes HTTP clients that check each answer.
-#[derive(Debug)]
-pub(super) struct GuardedConnector;
+#[derive(Clone, Debug, Default)]
+pub(super) struct GuardedConnector {
+    /// The TLS for a bucket with a self-signed certificate, if there is a CA file.
+    pub(super) self_signed: Option<rustls::ClientConfig>,
+    pub(super) outages: Outages,
+}
 
 #[derive(Debug)]
-struct GuardedClient(HttpClient);
+struct GuardedClient {
+    client: HttpClient,
+    /// Tried if `client` cannot connect, and first once it has answered.
+    self_signed: Option<HttpClient>,
+    is_self_signed: AtomicBool,
+    outages: Outages,
+}
 
 impl HttpConnector for GuardedConnector {
     fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {
-        Ok(HttpClient::new(GuardedClient(ReqwestConnector::default().connect(options)?)))
+        let client = ReqwestConnector::default().connect(options)?;
+        // The second client would go around a proxy that only the library knows.
+        let tls = self.self_signed.clone().filter(|_| options.get_config_value(&ClientConfigKey::ProxyUrl).is_none());
+        let self_signed = tls.and_then(|tls| {
+            let builder = reqwest::Client::builder().tls_backend_preconfigured(tls).https_only(true);
+            builder.connect_timeout(CONNECT_TIMEOUT).http1_only().build().ok().map(HttpClient::new)
+        });
+
+        let outages = self.outages.clone();
+        Ok(HttpClient::new(GuardedClient { client, self_signed, is_self_signed: AtomicBool::new(false), outages }))
     }
 }
 
@@ -47,12 +97,30 @@ impl HttpService for GuardedClient {
 }
 
 impl GuardedClient {
+    async fn execute(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
+        let Some(self_signed) = &self.self_signed else { return self.client.execute(request).await };
+        let was_self_signed = self.is_self_signed.load(Ordering::Relaxed);
+        let [first, second] = if was_self_signed { [self_signed, &self.client] } else { [&self.client, self_signed] };
+        match first.execute(request.clone()).await {
+            Err(error) if error.kind() == HttpErrorKind::Connect => {
+                let response = second.execute(request).await.map_err(|_| error)?;
+                self.is_self_signed.store(!was_self_signed, Ordering::Relaxed);
+                Ok(response)
+            }
+            outcome => outcome,
+        }
+    }
+
     async fn checked(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
         // The client for Google encodes dots too.
         let path = request.uri().path().replace("%2E", ".");
         let asks_for_object =
             request.method() == http::Method::GET && (path.ends_with(".gz") || path.ends_with(".age"));
-        let response = self.0.execute(request).await?;
+        let mut parameters = request.uri().query().unwrap_or_default().split('&');
+        let asks_for_listing = parameters.any(|parameter| matches!(parameter, "list-type=2" | "comp=list"));
+
+        let response = self.execute(request).await.inspect_err(|_| self.outages.note_broken_connection())?;
+        self.outages.note_status(response.status());
         if asks_for_object && response.status().is_success() {
             return Ok(response);
         }
@@ -61,7 +129,7 @@ impl GuardedClient {
         let mut chunks = body.bytes_stream();
         let mut answer = Vec::new();
         while let Some(chunk) = chunks.next().await {
-            answer.extend_from_slice(&chunk?);
+            answer.extend_from_slice(&chunk.inspect_err(|_| self.outages.note_broken_connection())?);
             if answer.len() > ANSWER_BYTES_MAX {
                 return Err(malformed("the answer is too long"));
             }
@@ -69,8 +137,34 @@ impl GuardedClient {
         if head.status.is_success() && longest_text(&answer) > TEXT_BYTES_MAX {
             return Err(malformed("the answer has a field that is too long"));
         }
+        if head.status.is_success() && asks_for_listing {
+            check_listing(&String::from_utf8_lossy(&answer)).map_err(malformed)?;
+        }
         Ok(HttpResponse::from_parts(head, answer.into()))
     }
+}
+
+/// The library takes any XML for a listing, and any page without a token for the last one.
+fn check_listing(xml: &str) -> Result<(), &'static str> {
+    // Each tag, with the text that follows it. Names of objects have `<` escaped.
+    let tags = || xml.split('<').skip(1).filter_map(|part| part.split_once('>'));
+    let is_named = |tag: &str, name: &str| tag.split_whitespace().next() == Some(name);
+    let text_of = |name: &str| tags().find(|(tag, _)| is_named(tag, name)).map(|(_, text)| text.trim());
+
+    let root = tags().map(|(tag, _)| tag).find(|tag| !tag.starts_with(['?', '!'])).unwrap_or_default();
+    let name = ["ListBucketResult", "ListObjectsV2Result", "ListBucketV2Result", "EnumerationResults"]
+        .into_iter()
+        .find(|name| is_named(root.trim_end_matches('/'), name))
+        .ok_or("the answer is no listing of a bucket; check the endpoint and the proxy")?;
+    if !root.ends_with('/') && !xml.trim_end().ends_with(&format!("</{name}>")) {
+        return Err("the listing is cut short");
+    }
+    if text_of("IsTruncated") == Some("true") && text_of("NextContinuationToken").is_none_or(str::is_empty) {
+        return Err(
+            "the listing is cut short, and has no token for its next page; the server must support ListObjectsV2",
+        );
+    }
+    Ok(())
 }
 
 /// An upper bound for the length of a text in XML: the longest stretch without a closing tag.
@@ -122,5 +216,30 @@ impl<T: HeaderParts + Debug + Send + Sync> CredentialProvider for CheckedCredent
             }
             Err(object_store::Error::Generic { store: "credentials", source: "they are not printable ASCII".into() })
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::check_listing;
+
+    #[test]
+    fn only_a_whole_listing_passes() {
+        let page = |inner: &str| {
+            format!("<?xml version=\"1.0\"?>\n<ListBucketResult xmlns=\"x\">{inner}</ListBucketResult>\n")
+        };
+        let cut = "<IsTruncated>true</IsTruncated>";
+        let sound = page(&format!("{cut}<NextContinuationToken>a</NextContinuationToken>"));
+        for xml in
+            [&sound, &page(""), "<ListBucketResult/>", "\u{feff}<EnumerationResults a=\"b\"></EnumerationResults>"]
+        {
+            assert_eq!(check_listing(xml), Ok(()), "{xml}");
+        }
+
+        let empty_token = page(&format!("{cut}<NextContinuationToken/>"));
+        for xml in [&page(cut), &empty_token, "<!DOCTYPE html><html></html>", "<ListAllMyBucketsResult/>", "{}"] {
+            assert!(check_listing(xml).is_err(), "{xml}");
+        }
+        assert!((0..sound.trim_end().len()).all(|len| check_listing(sound.split_at(len).0).is_err()));
     }
 }

@@ -2,6 +2,7 @@
 
 #[cfg(feature = "backup")]
 mod address;
+mod claims;
 #[cfg(feature = "backup")]
 mod client;
 #[cfg(feature = "backup")]
@@ -9,24 +10,25 @@ mod clouds;
 mod directory;
 #[cfg(feature = "backup")]
 mod guards;
+mod listing;
+mod patience;
+#[cfg(feature = "backup")]
+mod self_signed;
 
 use std::fmt::{self, Debug};
 use std::io::Read;
+use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 
-use crate::catalog::{Catalog, StoredObject};
 use crate::error::ArchiveError;
-use crate::format::FORMAT;
-use crate::format::line::{LineDescription, LineId, LineParent};
-use crate::format::name::{self, ObjectName};
+use crate::format::claim::ClaimName;
+use crate::format::name::ObjectName;
+pub use claims::ClaimLog;
 use directory::BucketDirectory;
-
-/// The most objects that a listing may have. At the shortest interval a month has 2.7 million.
-const LISTED_MAX: usize = 3_000_000;
-const DESCRIPTION_BYTES_MAX: u64 = 64 << 10;
+pub use listing::LinePart;
 
 /// Where a backup lies. It has no `Debug`, which would show the keys in `variables`.
 #[derive(Clone, Default)]
@@ -43,19 +45,20 @@ pub struct BucketSettings {
     pub variables: Vec<(String, String)>,
 }
 
-/// The calls of a bucket. Paths lie below the prefix. Every call has a time limit, and may fail with `Bucket`.
+/// The calls of a bucket. Paths lie below the prefix. Every call has a time limit, and may fail with `Bucket` or
+/// `Unavailable`.
 pub(crate) trait ObjectStorage: Debug + Send + Sync {
     fn put(&self, path: &str, bytes: Bytes) -> Result<(), ArchiveError>;
     fn put_in_parts(&self, path: &str) -> Result<Box<dyn PartUpload>, ArchiveError>;
     /// `None` if there is no such object. The reader's errors carry an `ArchiveError`.
-    fn get(&self, path: &str) -> Result<Option<Box<dyn Read + Send>>, ArchiveError>;
+    fn get(&self, path: &str, offset: u64) -> Result<Option<Box<dyn Read + Send>>, ArchiveError>;
     fn size(&self, path: &str) -> Result<ObjectSize, ArchiveError>;
-    /// Visits all objects below a folder, until `visit` fails.
-    fn list(&self, folder: &str, visit: &mut ListVisitor<'_>) -> Result<(), ArchiveError>;
-    /// The names of the folders right below the prefix.
-    fn folders(&self) -> Result<Vec<String>, ArchiveError>;
-    /// A missing object counts as deleted.
-    fn delete(&self, paths: &[String]) -> Result<(), ArchiveError>;
+    /// Visits the objects below a folder whose paths sort after `after`, until `visit` breaks or fails.
+    fn list(&self, folder: &str, after: Option<&str>, visit: &mut ListVisitor<'_>) -> Result<(), ArchiveError>;
+    /// The names of the folders right below a folder; `""` is the prefix.
+    fn folders(&self, folder: &str) -> Result<Vec<String>, ArchiveError>;
+    /// The outcome for each path. A missing object counts as deleted.
+    fn delete(&self, paths: &[String]) -> Vec<Result<(), ArchiveError>>;
 }
 
 /// An object that is written in parts. Dropping it before `complete` abandons the upload.
@@ -79,7 +82,7 @@ pub(crate) struct ListedObject<'a> {
     pub(crate) written_ms: u64,
 }
 
-pub(crate) type ListVisitor<'a> = dyn FnMut(ListedObject<'_>) -> Result<(), ArchiveError> + 'a;
+pub(crate) type ListVisitor<'a> = dyn FnMut(ListedObject<'_>) -> Result<ControlFlow<()>, ArchiveError> + 'a;
 
 /// The place of a backup; clones share its connections. It prints as its URL.
 #[derive(Clone, Debug)]
@@ -88,6 +91,11 @@ pub struct Bucket {
     credentials: &'static str,
     directory: Option<BucketDirectory>,
     storage: Arc<dyn ObjectStorage>,
+    lists_in_order: bool,
+    /// The last claims of this process, which a listing may still lack.
+    own_claims: Arc<Mutex<Vec<ClaimName>>>,
+    /// Set if reads are repeated while the bucket is unavailable.
+    report_retry: Option<fn(&ArchiveError)>,
 }
 
 #[cfg(not(feature = "backup"))]
@@ -103,9 +111,17 @@ impl Bucket {
         let url = settings.url.trim_end_matches('/').to_owned();
         let refused = |why| ArchiveError::Refused(format!("{url}: {why}"));
         let cloud = clouds::connect(&address, settings).map_err(refused)?;
-        let storage = client::BlockingClient::new(cloud.store, address.prefix.clone(), url.clone()).map_err(refused)?;
-        let directory = address.directory().map(BucketDirectory);
-        Ok(Bucket { url, credentials: cloud.credentials, directory, storage: Arc::new(storage) })
+        let credentials = cloud.credentials;
+        let storage = client::BlockingClient::new(cloud, address.prefix.clone(), url.clone()).map_err(refused)?;
+        Ok(Bucket {
+            url,
+            credentials,
+            directory: address.directory().map(BucketDirectory),
+            storage: Arc::new(storage),
+            lists_in_order: address.lists_in_order(),
+            own_claims: Arc::default(),
+            report_retry: None,
+        })
     }
 
     /// Always fails in this build.
@@ -119,61 +135,33 @@ impl Bucket {
         self.credentials
     }
 
-    /// Lists all objects, for a writer. Errors: `Bucket`.
-    pub fn list(&self) -> Result<Catalog, ArchiveError> {
-        let mut catalog = Catalog::default();
-        let mut listed = 0;
-        self.storage.list(&name::root(), &mut |ListedObject { path, bytes, written_ms }| {
-            listed += 1;
-            if listed > LISTED_MAX {
-                return Err(ArchiveError::Bucket(format!("{self} lists more than {LISTED_MAX} objects")));
-            }
-            if let Some(name) = ObjectName::parse(path) {
-                catalog.line_mut(name.line).objects.push(StoredObject { name, bytes });
-                catalog.written_ms = catalog.written_ms.max(written_ms);
-            } else if let Some(line) = name::described_line(path) {
-                catalog.line_mut(line);
-            }
-            Ok(())
-        })?;
-        for line in catalog.lines.values_mut() {
-            line.objects.sort_unstable();
-            line.objects.dedup_by_key(|object| object.name);
-        }
-        Ok(catalog)
-    }
-
-    /// Lists all objects, for a reader. A missing directory and a backup of a later release must not pass for empty.
-    /// Errors: `Bucket`, `Refused`.
-    pub fn list_for_reading(&self) -> Result<Catalog, ArchiveError> {
-        self.directory.as_ref().map_or(Ok(()), BucketDirectory::check_exists)?;
-        let formats =
-            self.storage.folders()?.into_iter().filter_map(|name| name.strip_prefix('v')?.parse::<u32>().ok());
-        match formats.max() {
-            Some(format) if format > FORMAT => Err(ArchiveError::Refused(format!(
-                "{self} has a backup of format {format}, and this release reads format {FORMAT}: use a later release"
-            ))),
-            _ => self.list(),
-        }
-    }
-
-    /// The cluster that wrote a line, and the line's parent; `None` if `line.json` is missing or damaged.
-    /// Errors: `Bucket`.
-    pub fn origin_of(&self, line: LineId) -> Result<Option<(String, Option<LineParent>)>, ArchiveError> {
-        let Some(input) = self.storage.get(&name::description_path(line))? else { return Ok(None) };
-        let description = serde_json::from_reader::<_, LineDescription>(input.take(DESCRIPTION_BYTES_MAX)).ok();
-        Ok(description.map(|description| (description.cluster, description.parent)))
-    }
-
     pub(crate) fn get(&self, name: &ObjectName) -> Result<Box<dyn Read + Send>, ArchiveError> {
-        self.storage.get(&name.path())?.ok_or_else(|| ArchiveError::damaged(name, "it is listed, but missing"))
+        self.download(name.path())?.ok_or_else(|| ArchiveError::damaged(name, "it is listed, but missing"))
     }
 
     pub(crate) fn put(&self, path: &str, bytes: Bytes) -> Result<(), ArchiveError> {
         self.directory.as_ref().map_or(Ok(()), BucketDirectory::create)?;
         let len = bytes.len() as u64;
-        self.storage.put(path, bytes)?;
-        self.confirm(path, len)
+        let sent = self.storage.put(path, bytes);
+        self.confirm(path, len, sent)
+    }
+
+    /// The size of an object; `None` if it is missing. Without the right to read, a listing tells it.
+    pub(crate) fn stored_bytes(&self, path: &str) -> Result<Option<u64>, ArchiveError> {
+        match self.storage.size(path)? {
+            ObjectSize::Bytes(bytes) => return Ok(Some(bytes)),
+            ObjectSize::Missing => return Ok(None),
+            ObjectSize::Hidden => {}
+        }
+
+        let folder = path.rsplit_once('/').map_or("", |(folder, _)| folder);
+        let mut found = None;
+        self.storage.list(folder, path.get(..path.len() - 1), &mut |listed| {
+            found = found.or((listed.path == path).then_some(listed.bytes));
+            let is_done = found.is_some() || (self.lists_in_order && listed.path > path);
+            Ok(if is_done { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
+        })?;
+        Ok(found)
     }
 
     pub(crate) fn put_in_parts(&self, path: &str) -> Result<Box<dyn PartUpload>, ArchiveError> {
@@ -181,8 +169,13 @@ impl Bucket {
         self.storage.put_in_parts(path)
     }
 
-    /// Asks for an object that was just written, because an answer of success may be false.
-    pub(crate) fn confirm(&self, path: &str, bytes: u64) -> Result<(), ArchiveError> {
+    /// Asks for an object that was just sent, because either answer may be false: a locked bucket refuses the repetition
+    /// of an upload whose answer was lost.
+    pub(crate) fn confirm(&self, path: &str, bytes: u64, sent: Result<(), ArchiveError>) -> Result<(), ArchiveError> {
+        if sent.is_err() {
+            return if self.stored_bytes(path) == Ok(Some(bytes)) { Ok(()) } else { sent };
+        }
+
         let found = match self.storage.size(path)? {
             ObjectSize::Bytes(stored) if stored != bytes => {
                 self.discard(path);
@@ -197,7 +190,9 @@ impl Bucket {
     /// Deletes a cut object, or else empties it, so that no later writer trusts its name. The caller reports the failed
     /// upload in any case.
     fn discard(&self, path: &str) {
-        drop(self.storage.delete(&[path.to_owned()]).or_else(|_| self.storage.put(path, Bytes::new())));
+        if self.storage.delete(&[path.to_owned()]).iter().any(Result::is_err) {
+            drop(self.storage.put(path, Bytes::new()));
+        }
     }
 
     /// True if the bucket is a directory on the same file system as `dir`.
@@ -205,7 +200,7 @@ impl Bucket {
         self.directory.as_ref().is_some_and(|directory| directory.shares_disk_with(dir))
     }
 
-    pub(crate) fn delete(&self, paths: &[String]) -> Result<(), ArchiveError> {
+    pub(crate) fn delete(&self, paths: &[String]) -> Vec<Result<(), ArchiveError>> {
         self.storage.delete(paths)
     }
 

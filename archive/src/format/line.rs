@@ -59,6 +59,8 @@ pub(crate) struct LineDescription {
     pub(crate) cluster: String,
     pub(crate) begun_ms: u64,
     pub(crate) parent: Option<LineParent>,
+    /// The `--backup-keep` with which the line began; `None` if its release did not note it.
+    pub(crate) keep_ms: Option<u64>,
 }
 
 impl LineKey {
@@ -71,12 +73,13 @@ impl LineKey {
         LineKey { id: LineId { begun_ms, random }, parent, secret: LineSecret(secret) }
     }
 
-    pub(crate) fn description(&self, cluster: u64) -> LineDescription {
+    pub(crate) fn description(&self, cluster: u64, keep_ms: u64) -> LineDescription {
         LineDescription {
             format: super::FORMAT,
             cluster: format!("{cluster:x}"),
             begun_ms: self.id.begun_ms,
             parent: self.parent,
+            keep_ms: Some(keep_ms),
         }
     }
 }

@@ -1,5 +1,6 @@
 //! The format of the objects: their names, their contents, and the compression and encryption around them.
 
+pub(crate) mod claim;
 pub(crate) mod envelope;
 #[cfg_attr(not(feature = "backup"), path = "no_keys.rs")]
 pub(crate) mod keys;

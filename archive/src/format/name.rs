@@ -51,9 +51,17 @@ pub(crate) fn description_path(line: LineId) -> String {
     format!("{}/{line}/line.json", root())
 }
 
-/// The line that a path describes, if it is such a path.
-pub(crate) fn described_line(path: &str) -> Option<LineId> {
-    path.split('/').nth(1)?.parse().ok().filter(|line| description_path(*line) == path)
+pub(crate) fn fulls_folder(line: LineId) -> String {
+    format!("{}/{line}/full", root())
+}
+
+pub(crate) fn pieces_folder(line: LineId) -> String {
+    format!("{}/{line}/piece", root())
+}
+
+/// Sorts right before the first piece that ends at a revision.
+pub(crate) fn before_pieces_to(line: LineId, revision: Revision) -> String {
+    format!("{}/{:019}", pieces_folder(line), revision.0)
 }
 
 impl ObjectName {

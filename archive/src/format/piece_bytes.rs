@@ -45,7 +45,16 @@ impl Piece {
     }
 
     /// Keys and values share the memory of `bytes`. The error says what is wrong.
-    pub(crate) fn decode(mut bytes: Bytes) -> Result<Piece, String> {
+    pub(crate) fn decode(bytes: Bytes) -> Result<Piece, String> {
+        let piece = Piece::decode_selection(bytes)?;
+        match piece.first_missing_revision() {
+            Some(revision) => Err(format!("it lacks revision {revision}")),
+            None => Ok(piece),
+        }
+    }
+
+    /// As `decode`, for a piece that has the changes of some keys only.
+    pub(crate) fn decode_selection(mut bytes: Bytes) -> Result<Piece, String> {
         let stored_checksum = bytes.split_off(bytes.len().saturating_sub(4));
         let checksum = crc32fast::hash(&bytes);
         let input = &mut PieceInput(bytes);
@@ -58,11 +67,7 @@ impl Piece {
         if stored_checksum[..] != checksum.to_le_bytes() {
             return Err("it does not match its checksum".to_owned());
         }
-        let piece = input.piece().filter(|_| input.0.is_empty()).ok_or("its contents are malformed")?;
-        match piece.first_missing_revision() {
-            Some(revision) => Err(format!("it lacks revision {revision}")),
-            None => Ok(piece),
-        }
+        input.piece().filter(|_| input.0.is_empty()).ok_or_else(|| "its contents are malformed".to_owned())
     }
 }
 

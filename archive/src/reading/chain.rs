@@ -35,14 +35,11 @@ impl Chain {
     }
 
     /// Joins a piece that continues the chain, as far as it lies before `goal`. Takes all other changes out of the
-    /// piece. Errors: `Damaged`, with the chain unchanged.
+    /// piece. Errors: `Damaged`, `Forked`, with the chain unchanged.
     pub(super) fn join(&mut self, name: &ObjectName, piece: &mut Piece, goal: Moment) -> Result<(), ArchiveError> {
         let reached = self.end.revision;
         if piece.tag_of(reached) != self.tag {
-            return Err(ArchiveError::damaged(
-                name,
-                format!("it is of another past than revision {reached} before it"),
-            ));
+            return Err(ArchiveError::Forked { object: name.to_string(), revision: reached });
         }
         let is_whole = goal.includes(piece.end);
         let tables = piece.tables.take();

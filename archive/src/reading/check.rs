@@ -6,7 +6,7 @@ use storage::{Change, Environment, Key, KeyRange, KeyValue, Keyspace, Options, R
 
 use super::chain::Chain;
 use super::choice::{Moment, RestoreChoice};
-use super::download::{Progress, Reader};
+use super::download::{Progress, Reader, RestorePlan};
 use super::import::{KeyHash, key_hash};
 use crate::catalog::{Catalog, LineObjects, Point};
 use crate::error::ArchiveError;
@@ -25,6 +25,10 @@ pub struct CheckReport {
     pub compared_fulls: usize,
     /// The end of the trial restore, and its number of keys; `None` if it failed.
     pub restored: Option<(Point, u64)>,
+    /// The bytes of the temporary files of that restore, and of its data directory.
+    pub restore_bytes: (u64, u64),
+    /// True if the server has pruned even the newest state that was listed.
+    pub is_outdated: bool,
 }
 
 /// A hash of each living key with its value and numbers. Memory: about 50 bytes per key.
@@ -85,6 +89,7 @@ pub fn check(
     if catalog.lacks_full_of(line) {
         walk.report.faults.push(format!("the line {} has pieces, but no full to restore them with", line.id));
     }
+    let mut pruned = PrunedPart { reader, catalog, oldest_full: None };
     let mut pieces = reader.pieces(line.pieces());
     for object in &line.objects {
         let name = &object.name;
@@ -94,13 +99,37 @@ pub fn check(
             progress(Progress::Downloaded(object.bytes));
             pieces.next().map_or(Ok(()), |(_, piece)| walk.take_piece(name, piece?))
         };
-        walk.note(taken)?;
+        if taken.as_ref().is_err_and(ArchiveError::concerns_one_object) && pruned.includes(name)? {
+            walk.state = None;
+        } else {
+            walk.note(taken)?;
+        }
     }
-    if line.fulls().next().is_some() {
+
+    if let Some(newest) = line.fulls().next_back() {
         let tried = walk.try_restore(reader, catalog, line.id, environment);
-        walk.note(tried)?;
+        walk.report.is_outdated = tried.is_err() && pruned.includes(&newest.name)?;
+        walk.note(if walk.report.is_outdated { Ok(()) } else { tried })?;
     }
     Ok(walk.report)
+}
+
+/// The objects that a server has pruned since they were listed.
+struct PrunedPart<'a> {
+    reader: &'a Reader<'a>,
+    catalog: &'a Catalog,
+    oldest_full: Option<ObjectName>,
+}
+
+impl PrunedPart<'_> {
+    fn includes(&mut self, name: &ObjectName) -> Result<bool, ArchiveError> {
+        if self.oldest_full.is_none_or(|oldest| oldest <= *name) {
+            self.oldest_full = self.reader.bucket.fulls(name.line)?.first().map(|full| full.name);
+        }
+        // A server prunes all of a line only if that line is no longer current.
+        let had_full = self.catalog.line(name.line).is_some_and(|line| line.fulls().next().is_some());
+        Ok(self.oldest_full.map_or(had_full && !self.catalog.ownership.is_current(name.line), |oldest| *name < oldest))
+    }
 }
 
 #[derive(Default)]
@@ -150,7 +179,8 @@ impl LineWalk {
         environment: &Environment,
     ) -> Result<(), ArchiveError> {
         let choice = RestoreChoice { line: Some(line), ..RestoreChoice::default() };
-        let download = reader.download(catalog, &choice, &mut |_| {})?;
+        let plan = RestorePlan::of(reader.bucket, catalog, &choice)?;
+        let download = reader.download(catalog, &plan, &|_| true, &mut |_| {})?;
         let place = reader.temporary_directory()?;
         let dir = place.path().join("data");
         let restored = download.restore(&dir, 0, environment, &mut |_| {})?;
@@ -164,6 +194,7 @@ impl LineWalk {
         if self.state.as_ref().is_none_or(|(_, expected)| *expected != found) {
             return Err(ArchiveError::damaged(format!("the line {line}"), "its restored keys differ from its objects"));
         }
+        self.report.restore_bytes = (plan.bytes, restored.import.size_bytes);
         self.report.restored = Some((download.end(), restored.import.keys));
         Ok(())
     }

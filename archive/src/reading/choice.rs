@@ -2,9 +2,13 @@
 
 use storage::Revision;
 
+use crate::bucket::LinePart;
 use crate::catalog::{Catalog, Hole, LineObjects, Point, Span, StoredObject, spelt_time};
 use crate::error::ArchiveError;
 use crate::format::line::LineId;
+
+/// A restore lists the pieces of this many fulls, so that an earlier one can stand in.
+const FULLS_TRIED_MAX: usize = 4;
 
 /// A moment of the past.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -23,12 +27,12 @@ pub enum Moment {
 pub struct RestoreChoice {
     /// The moment.
     pub at: Moment,
-    /// `None` means the newest line that has the moment, unless another line may have a later state.
+    /// `None` means the line that was current at the moment.
     pub line: Option<LineId>,
     /// Accept an earlier state if a hole or a damaged object lies before the moment.
     pub until_damage: bool,
-    /// Also take the pieces after the moment, to the end of its span.
-    pub with_later: bool,
+    /// Also take the changes after `at`, up to this moment or the end of the span.
+    pub later: Option<Moment>,
 }
 
 /// The part of a catalog that a restore reads.
@@ -81,10 +85,23 @@ impl Moment {
 }
 
 impl RestoreChoice {
-    /// Errors: `Refused`, with the moments that exist.
-    pub(super) fn route<'a>(&self, catalog: &'a Catalog) -> Result<Route<'a>, ArchiveError> {
+    /// The part of a line that the restore may read, from its outline.
+    pub(super) fn part_of(&self, outline: &LineObjects) -> LinePart {
+        let earlier = outline.fulls().rev().filter(|full| self.at.includes(full.name.end));
+        let is_beyond = |full: &&StoredObject| !self.at.includes(full.name.end) && !self.last().includes(full.name.end);
+        LinePart {
+            first: earlier.take(FULLS_TRIED_MAX).last().copied(),
+            last: outline.fulls().find(is_beyond).copied(),
+        }
+    }
+
+    fn last(&self) -> Moment {
+        self.later.unwrap_or(self.at)
+    }
+
+    /// `line` has all objects of the part that is read. Errors: `Refused`, with the moments that exist.
+    pub(super) fn route<'a>(&self, catalog: &Catalog, line: &'a LineObjects) -> Result<Route<'a>, ArchiveError> {
         let at = self.at;
-        let line = self.choose_line(catalog)?;
         let spans = line.spans();
         let span = *spans.iter().rfind(|span| at.includes(span.first)).ok_or_else(|| self.out_of_range(catalog))?;
         let next = spans.iter().find(|later| later.first > span.last);
@@ -102,58 +119,75 @@ impl RestoreChoice {
             } else if at != Moment::Newest {
                 notes.push(format!("the backup ends at {}; it has no later change", span.last));
             }
-        } else if let Some(next) = next.filter(|_| self.with_later) {
+        } else if let Some(next) = next.filter(|_| self.last().is_after(span.last)) {
             notes.push(format!("the backup has a hole {}", Hole { before: span.last, after: next.first }));
         }
         if self.line.is_none() && at == Moment::Newest && catalog.lines().count() > 1 {
-            notes.push(format!("the backup has several lines, and {} is the newest; see `backup list`", line.id));
+            notes.push(format!(
+                "the backup has several timelines, and {} is the current one; see `backup list`",
+                line.id
+            ));
         }
         if matches!(at, Moment::Revision(_)) && self.lines(catalog).filter(|line| at.is_in(line)).count() > 1 {
-            notes.push(format!("several lines have {}, and {} is the newest; see `backup list`", at.spelt(), line.id));
+            notes.push(format!(
+                "several timelines have {}, and {} is the latest; see `backup list`",
+                at.spelt(),
+                line.id
+            ));
         }
-        let goal = if self.with_later || at.is_after(span.last) { Moment::Newest } else { at };
+        let goal = if self.last().is_after(span.last) { Moment::Newest } else { self.last() };
         let fulls = line.fulls().rev().filter(|full| at.includes(full.name.end)).copied().collect();
         Ok(Route { line, span, fulls, goal, is_open_ended: next.is_none() && at.is_after(span.last), notes })
     }
 
     /// Errors: `Refused` if no line has the moment, or if only the user can know which line is meant.
     pub(crate) fn choose_line<'a>(&self, catalog: &'a Catalog) -> Result<&'a LineObjects, ArchiveError> {
-        let line = self.lines(catalog).rfind(|line| self.at.is_in(line)).ok_or_else(|| self.out_of_range(catalog))?;
-        match self.lines(catalog).find_map(|other| self.doubt(line, other)) {
-            Some(doubt) => Err(ArchiveError::Refused(format!(
-                "{doubt}; see `sternpost backup list`, and name the line that counts with --line"
+        let line = self.lines(catalog).rfind(|line| self.at.is_in(line));
+        // A moment at which only the earliest of the rivals had a backup is that one's.
+        let is_contested = |line: &LineObjects| catalog.ownership.owners().skip(1).any(|rival| rival == line.id);
+        if let Some(conflict) = catalog.conflict().filter(|_| self.line.is_none())
+            && (self.at == Moment::Newest || line.is_some_and(is_contested))
+        {
+            return Err(ArchiveError::Refused(format!(
+                "{conflict}; choose one with --line, or for good with `sternpost backup hand-over URL --line TIMELINE`"
+            )));
+        }
+
+        let line = line.ok_or_else(|| self.out_of_range(catalog))?;
+        let mut successors = self.lines(catalog).skip_while(|earlier| earlier.id != line.id).skip(1);
+        match successors.find(|later| self.lacks_full_in(later, line)) {
+            Some(later) => Err(ArchiveError::Refused(format!(
+                "the timeline {} has later changes, but no full snapshot before them; \
+                 `--line {}` restores the timeline before it, see `sternpost backup list`",
+                later.id, line.id
             ))),
             None => Ok(line),
         }
     }
 
-    /// Why the moment may mean another line than the newest one that has it.
-    fn doubt(&self, line: &LineObjects, other: &LineObjects) -> Option<String> {
-        if other.id == line.id || matches!(self.at, Moment::Revision(_)) {
-            return None;
-        }
-        let other_ms = self.at.last_time_in(other)?;
-        let other_end = other.newest()?;
-        let ends = format!("{} ends at {}, and {} at {other_end}", line.id, line.newest()?, other.id);
-        if other.id > line.id {
-            let is_later = other_ms > self.at.last_time_in(line)?;
-            is_later.then(|| format!("the line {} has later changes, but no full before them: {ends}", other.id))
-        } else {
-            let went_on = other_end.time_ms > line.objects.first()?.name.end.time_ms;
-            went_on.then(|| format!("two stores wrote to this backup at once: the line {ends}"))
+    /// True if a successor of the chosen line has changes before the moment, although it has no full for them.
+    fn lacks_full_in(&self, successor: &LineObjects, chosen: &LineObjects) -> bool {
+        match self.at {
+            Moment::Newest => !successor.objects.is_empty(),
+            Moment::Revision(_) => false,
+            Moment::Time(_) => self.at.last_time_in(successor) > self.at.last_time_in(chosen),
         }
     }
 
-    fn lines<'a>(&self, catalog: &'a Catalog) -> impl DoubleEndedIterator<Item = &'a LineObjects> {
-        catalog.lines().filter(move |line| self.line.is_none_or(|chosen| chosen == line.id))
+    /// The lines that count, in the order in which they became current.
+    pub fn lines<'a>(&self, catalog: &'a Catalog) -> impl DoubleEndedIterator<Item = &'a LineObjects> + use<'a> {
+        let ids = self.line.map_or_else(|| catalog.ownership.succession().to_vec(), |chosen| vec![chosen]);
+        ids.into_iter().filter_map(|id| catalog.line(id))
     }
 
     fn out_of_range(&self, catalog: &Catalog) -> ArchiveError {
-        let spans: Vec<String> =
-            self.lines(catalog).flat_map(LineObjects::spans).map(|span| span.to_string()).collect();
+        let reach = |line: &LineObjects| Some(Span { first: line.fulls().next()?.name.end, last: line.newest()? });
+        let spans: Vec<String> = self.lines(catalog).filter_map(reach).map(|span| span.to_string()).collect();
         ArchiveError::Refused(match self.line {
             _ if !spans.is_empty() => format!("the backup lacks {}: it reaches {}", self.at.spelt(), spans.join(", ")),
-            Some(line) => format!("the backup has no full of the line {line}; `sternpost backup list` shows the lines"),
+            Some(line) => {
+                format!("the backup has no full snapshot of the timeline {line}; see `sternpost backup list`")
+            }
             None => "there is no full backup at this URL; check the bucket and the prefix".to_owned(),
         })
     }

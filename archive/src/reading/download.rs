@@ -3,20 +3,21 @@
 //! The temporary files have no name, so not even a kill leaves decrypted data behind.
 
 use std::fs::{File, Permissions};
-use std::io::{self, BufReader, BufWriter, Read, Seek, Write};
-use std::os::fd::AsRawFd;
+use std::io::{self, Read, Write};
 use std::os::unix::fs::PermissionsExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
+use std::sync::Arc;
 
 use storage::SnapshotFile;
-use storage::fs::RealFs;
+use storage::fs::{File as _, FileSystem, RealFs};
 use tempfile::TempDir;
 
 use super::chain::Chain;
 use super::choice::{Moment, RestoreChoice, Route};
+use super::packed::{PackedFile, PackedWriter};
 use super::prefetch::PieceDownloads;
-use crate::bucket::Bucket;
-use crate::catalog::{Catalog, Point, StoredObject};
+use crate::bucket::{Bucket, LinePart};
+use crate::catalog::{Catalog, LineObjects, Point, StoredObject};
 use crate::error::ArchiveError;
 use crate::format::envelope;
 use crate::format::keys::Identities;
@@ -60,9 +61,59 @@ pub struct Download {
     pub line: LineId,
     /// What the user should know: damage that was passed by, or an earlier end than was asked for.
     pub notes: Vec<String>,
+    /// True if the line goes on after the last moment that was asked for.
+    pub has_later: bool,
     pub(super) snapshot: SnapshotFile,
     pub(super) chain: Chain,
-    spool: PieceSpool,
+    /// The joined pieces, one after the other, and the length of each.
+    spool: PackedFile,
+    spooled_lens: Vec<usize>,
+}
+
+/// The objects that a restore will read.
+#[derive(Debug)]
+pub struct RestorePlan {
+    choice: RestoreChoice,
+    line: LineObjects,
+    /// The size of the full and its pieces. The temporary files take about as much.
+    pub bytes: u64,
+    /// The size of the full.
+    pub full_bytes: u64,
+}
+
+impl RestorePlan {
+    /// Chooses the line, and lists the part of it that has the moment. Errors: `Refused` if the backup lacks the moment;
+    /// `Bucket`, `Unavailable`.
+    pub fn of(bucket: &Bucket, catalog: &Catalog, choice: &RestoreChoice) -> Result<RestorePlan, ArchiveError> {
+        let outline = choice.choose_line(catalog)?;
+        let line =
+            if catalog.is_complete { outline.clone() } else { bucket.objects_of(outline, choice.part_of(outline))? };
+
+        let route = choice.route(catalog, &line)?;
+        let full = *route.fulls.first().expect("a route has a full");
+        let bytes = route.bytes_from(&full);
+        Ok(RestorePlan { choice: *choice, line, bytes, full_bytes: full.bytes })
+    }
+}
+
+/// A download whose pieces are still being joined.
+struct Joining<'a> {
+    notes: Vec<String>,
+    snapshot: SnapshotFile,
+    chain: Chain,
+    spool: PackedWriter,
+    spooled_lens: Vec<usize>,
+    is_wanted: &'a dyn Fn(&[u8]) -> bool,
+}
+
+impl Joining<'_> {
+    fn spool(&mut self, mut piece: Piece) -> io::Result<()> {
+        piece.changes.retain(|change| (self.is_wanted)(&change.key));
+        let start = self.spool.len();
+        piece.encode(&mut self.spool)?;
+        self.spooled_lens.push(usize::try_from(self.spool.len() - start).map_err(io::Error::other)?);
+        Ok(())
+    }
 }
 
 impl Download {
@@ -76,70 +127,85 @@ impl Download {
         mut take: impl FnMut(Piece) -> Result<(), ArchiveError>,
     ) -> Result<(), ArchiveError> {
         let failure = |error| ArchiveError::local("reading a temporary file", &error);
-        let mut file = &self.spool.file;
-        file.rewind().map_err(failure)?;
-        let mut input = BufReader::with_capacity(BUFFER_BYTES, file);
-        for len in &self.spool.lens {
+        let mut offset = 0;
+        for len in &self.spooled_lens {
             let mut bytes = vec![0; *len];
-            input.read_exact(&mut bytes).map_err(failure)?;
-            take(Piece::decode(bytes.into()).map_err(|why| failure(io::Error::other(why)))?)?;
+            self.spool.read_at(offset, &mut bytes).map_err(failure)?;
+            offset += *len as u64;
+            take(Piece::decode_selection(bytes.into()).map_err(|why| failure(io::Error::other(why)))?)?;
         }
         Ok(())
     }
 }
 
-/// The joined pieces, one after the other.
-#[derive(Debug)]
-struct PieceSpool {
-    file: File,
-    lens: Vec<usize>,
-}
-
 impl Reader<'_> {
-    /// Errors: `Refused` if the backup lacks the moment; `Damaged`, `WrongIdentity`, `Bucket`, `Storage`.
+    /// Keeps the later changes of those keys only that `is_wanted` accepts.
+    /// Errors: `Refused` if `scratch` lacks space; `Damaged`, `Forked`, `WrongIdentity`, `Bucket`, `Unavailable`, `Storage`.
     pub fn download(
         &self,
         catalog: &Catalog,
-        choice: &RestoreChoice,
+        plan: &RestorePlan,
+        is_wanted: &dyn Fn(&[u8]) -> bool,
         progress: &mut dyn FnMut(Progress<'_>),
     ) -> Result<Download, ArchiveError> {
-        let route = choice.route(catalog)?;
-        let (mut download, passed_by) = self.first_sound_full(&route, progress)?;
-        let mut damage = self.join_pieces(&mut download, &route, progress)?;
-        if damage.is_some() && download.end() < route.span.first {
+        let choice = &plan.choice;
+        let route = choice.route(catalog, &plan.line)?;
+        self.check_space(plan.full_bytes)?;
+        let (mut joining, passed_by) = self.first_sound_full(&route, is_wanted, progress)?;
+
+        let mut damage = self.join_pieces(&mut joining, &route, progress)?;
+        if damage.is_some() && joining.chain.end < route.span.first {
             // The fallback lies before a hole, so the full after the hole is the cause.
             damage = passed_by.or(damage);
         }
         if damage.is_none() && route.is_open_ended {
-            damage = self.judge_stray_pieces(&mut download, &route)?;
+            damage = self.judge_stray_pieces(&mut joining, &route)?;
         }
         match damage {
             Some(error) if !choice.until_damage => return Err(error),
-            Some(error) => download.notes.push(format!("{error}; the state is that of {}", download.end())),
-            None if !choice.with_later => self.note_later_users(&mut download, &route),
+            Some(error) => joining.notes.push(format!("{error}; the state is that of {}", joining.chain.end)),
+            None if choice.later.is_none() => self.note_later_users(&mut joining, catalog, route.line.id),
             None => {}
         }
-        Ok(download)
+
+        let Joining { notes, snapshot, chain, spool, spooled_lens, .. } = joining;
+        let spool = spool.finish().map_err(|error| self.scratch_failure(&error))?;
+        let has_later = route.goal != Moment::Newest;
+        Ok(Download { line: route.line.id, notes, has_later, snapshot, chain, spool, spooled_lens })
+    }
+
+    fn check_space(&self, bytes: u64) -> Result<(), ArchiveError> {
+        match RealFs.volume(self.scratch).map_err(|error| self.scratch_failure(&error))?.free {
+            free if free < bytes => Err(ArchiveError::Refused(format!(
+                "the full snapshot needs {bytes} bytes of temporary space, and {} has {free} bytes free; \
+                 set TMPDIR to a larger volume",
+                self.scratch.display()
+            ))),
+            _ => Ok(()),
+        }
     }
 
     /// Also returns the error of the best full, if another one stands in for it.
-    fn first_sound_full(
+    fn first_sound_full<'a>(
         &self,
         route: &Route<'_>,
+        is_wanted: &'a dyn Fn(&[u8]) -> bool,
         progress: &mut dyn FnMut(Progress<'_>),
-    ) -> Result<(Download, Option<ArchiveError>), ArchiveError> {
+    ) -> Result<(Joining<'a>, Option<ArchiveError>), ArchiveError> {
         let mut notes = route.notes.clone();
         let mut first_error = None;
         for full in &route.fulls {
-            let pieces_bytes: u64 = route.pieces_after(full.name.end).iter().map(|piece| piece.bytes).sum();
-            progress(Progress::Begins { full: &full.name, bytes: full.bytes.saturating_add(pieces_bytes) });
+            progress(Progress::Begins { full: &full.name, bytes: route.bytes_from(full) });
             match self.full(&full.name, progress) {
                 Ok(snapshot) => {
                     let chain = Chain::of_full(&full.name, &snapshot);
-                    let spool = PieceSpool { file: self.temporary_file()?, lens: Vec::new() };
-                    return Ok((Download { line: route.line.id, notes, snapshot, chain, spool }, first_error));
+                    let spool = PackedWriter::new(self.temporary_file()?);
+                    return Ok((
+                        Joining { notes, snapshot, chain, spool, spooled_lens: Vec::new(), is_wanted },
+                        first_error,
+                    ));
                 }
-                Err(error) if error.concerns_one_object() => {
+                Err(error) if error.concerns_one_object() || error.is_of_bucket() => {
                     notes.push(format!("{error}; an earlier full stands in for it"));
                     first_error.get_or_insert(error);
                 }
@@ -158,14 +224,14 @@ impl Reader<'_> {
         let (counted, arrived) = std::sync::mpsc::channel();
         let input = Box::new(CountedInput { input: self.bucket.get(name)?, counted });
         let mut contents = envelope::open(name, input, self.identities)?;
-        let mut file = self.temporary_file()?;
+        let mut file = PackedWriter::new(self.temporary_file()?);
         let mut buffer = vec![0; BUFFER_BYTES];
         while let len @ 1.. = contents.read(&mut buffer).map_err(|error| ArchiveError::of_reading(name, error))? {
             file.write_all(buffer.split_at(len).0).map_err(|error| self.scratch_failure(&error))?;
             progress(Progress::Downloaded(arrived.try_iter().sum()));
         }
-        let path = PathBuf::from(format!("/proc/self/fd/{}", file.as_raw_fd()));
-        let snapshot = SnapshotFile::open(&RealFs, &path, false).map_err(|error| match error {
+        let file = file.finish().map_err(|error| self.scratch_failure(&error))?;
+        let snapshot = SnapshotFile::of_file(Arc::new(file)).map_err(|error| match error {
             storage::Error::Corrupt { reason, .. } => ArchiveError::damaged(name, reason),
             other => other.into(),
         })?;
@@ -178,31 +244,35 @@ impl Reader<'_> {
     /// Returns the damage that keeps the chain from the goal, if there is any.
     fn join_pieces(
         &self,
-        download: &mut Download,
+        joining: &mut Joining<'_>,
         route: &Route<'_>,
         progress: &mut dyn FnMut(Progress<'_>),
     ) -> Result<Option<ArchiveError>, ArchiveError> {
-        let Download { chain, spool, .. } = download;
         let mut failed: Option<(ObjectName, ArchiveError)> = None;
-        for (StoredObject { name, bytes }, piece) in self.pieces(route.pieces_after(chain.end)) {
+        route.check_one_past(joining.chain.end)?;
+        for (StoredObject { name, bytes }, piece) in self.pieces(route.pieces_after(joining.chain.end)) {
             progress(Progress::Downloaded(bytes));
-            if !name.continues(chain.end) {
+            if !name.continues(joining.chain.end) {
                 continue;
             }
-            match piece.and_then(|mut piece| chain.join(&name, &mut piece, route.goal).map(|()| piece)) {
+            match piece.and_then(|mut piece| joining.chain.join(&name, &mut piece, route.goal).map(|()| piece)) {
                 Ok(piece) => {
-                    spool.push(&piece).map_err(|error| self.scratch_failure(&error))?;
+                    joining.spool(piece).map_err(|error| self.scratch_failure(&error))?;
                     if !route.goal.includes(name.end) || route.goal == Moment::Revision(name.end.revision) {
                         return Ok(None);
                     }
                     // Pieces of two writers may overlap.
                     failed.take_if(|(failed, _)| failed.end.revision <= name.end.revision);
                 }
+                // The pieces that were joined may be of either store, so none of them can be trusted.
+                Err(error @ ArchiveError::Forked { .. }) => return Err(error),
                 Err(error) if !error.concerns_one_object() => return Err(error),
                 Err(error) if name.has_no_revisions() => return Ok(Some(error)),
                 Err(error) => drop(failed.get_or_insert((name, error))),
             }
         }
+
+        let chain = &joining.chain;
         let is_reached = route.goal == Moment::Revision(chain.end.revision)
             || chain.end.revision >= route.span.last.revision
             || route.goal == Moment::Time(chain.end.time_ms);
@@ -212,25 +282,34 @@ impl Reader<'_> {
     /// Tells a piece that was lost from one whose upload the server's end has cut off.
     fn judge_stray_pieces(
         &self,
-        download: &mut Download,
+        joining: &mut Joining<'_>,
         route: &Route<'_>,
     ) -> Result<Option<ArchiveError>, ArchiveError> {
         let Some((_, newest)) = self.pieces(route.line.stray_pieces().next_back()).next() else { return Ok(None) };
+        let end = joining.chain.end;
         match newest {
-            Ok(piece) if piece.confirmed <= download.end().revision => {
-                download.notes.push(format!("the uploads after {} did not all finish", download.end()));
+            Ok(piece) if piece.confirmed <= end.revision => {
+                joining.notes.push(format!("the uploads after {end} did not all finish"));
                 Ok(None)
             }
             Err(error) if !error.concerns_one_object() => Err(error),
-            _ => Ok(Some(route.gap_after(download.end()))),
+            _ => Ok(Some(route.gap_after(end))),
         }
     }
 
-    fn note_later_users(&self, download: &mut Download, route: &Route<'_>) {
-        let newest = route.line.pieces().next_back().filter(|piece| piece.name.end > download.end());
-        let tables = self.pieces(newest).next().and_then(|(_, piece)| piece.ok()?.tables);
-        if tables.is_some_and(|tables| tables.is_beyond(&download.chain.access)) {
-            download.notes.push("users or roles changed after this moment; the earlier ones are restored".to_owned());
+    fn note_later_users(&self, joining: &mut Joining<'_>, catalog: &Catalog, line: LineId) {
+        let Some(outline) = catalog.line(line) else { return };
+        // An outline lacks the piece that leads to its newest full.
+        let last_fulls = LinePart { first: outline.fulls().nth_back(1).copied(), last: None };
+        let ends_in_full =
+            outline.objects.last().is_some_and(|last| last.name.is_full() && last.name.end > joining.chain.end);
+        let listed = ends_in_full.then(|| self.bucket.objects_of(outline, last_fulls).ok()).flatten();
+
+        let newest = listed.as_ref().unwrap_or(outline).pieces().next_back();
+        let later = newest.filter(|piece| piece.name.end > joining.chain.end);
+        let tables = self.pieces(later).next().and_then(|(_, piece)| piece.ok()?.tables);
+        if tables.is_some_and(|tables| tables.is_beyond(&joining.chain.access)) {
+            joining.notes.push("users or roles changed after this moment; the earlier ones are restored".to_owned());
         }
     }
 
@@ -255,10 +334,32 @@ impl Reader<'_> {
 }
 
 impl Route<'_> {
+    /// The size of a full and of the pieces from there to the goal.
+    fn bytes_from(&self, full: &StoredObject) -> u64 {
+        self.pieces_after(full.name.end).iter().fold(full.bytes, |sum, piece| sum.saturating_add(piece.bytes))
+    }
+
+    /// Errors: `Forked` if the names show two tags for a revision from `start` to the goal.
+    fn check_one_past(&self, start: Point) -> Result<(), ArchiveError> {
+        let names: Vec<_> = self.line.objects.iter().map(|object| object.name).collect();
+        for of_one_revision in names.chunk_by(|one, next| one.end.revision == next.end.revision) {
+            let Some((first, others)) = of_one_revision.split_first() else { continue };
+            let is_read = first.end.revision >= start.revision && self.goal.includes(first.end);
+            if let Some(other) = others.iter().find(|other| is_read && other.tag != first.tag) {
+                let object = format!("{other}, unlike {first},");
+                return Err(ArchiveError::Forked { object, revision: first.end.revision });
+            }
+        }
+        Ok(())
+    }
+
     /// The pieces from a point to the goal. Of those that end after the goal, the first few may have a part of it.
     fn pieces_after(&self, point: Point) -> Vec<&StoredObject> {
         let mut pieces: Vec<_> =
             self.line.pieces().filter(|piece| point < piece.name.end && piece.name.end <= self.span.last).collect();
+        if let Moment::Revision(goal) = self.goal {
+            pieces.retain(|piece| piece.name.first_revision() <= goal);
+        }
         if let Some(first_beyond) = pieces.iter().find(|piece| !self.goal.includes(piece.name.end)) {
             let last = first_beyond.name.end;
             pieces.retain(|piece| piece.name.end <= last || piece.name.first_revision() <= last.revision);
@@ -276,17 +377,6 @@ impl Route<'_> {
             format!("the line {}", self.line.id),
             format!("the piece with the revisions {from} to {to} is missing"),
         )
-    }
-}
-
-impl PieceSpool {
-    fn push(&mut self, piece: &Piece) -> io::Result<()> {
-        let start = self.file.stream_position()?;
-        let mut out = BufWriter::with_capacity(BUFFER_BYTES, &self.file);
-        piece.encode(&mut out)?;
-        let len = out.stream_position()? - start;
-        self.lens.push(usize::try_from(len).map_err(io::Error::other)?);
-        Ok(())
     }
 }
 

@@ -5,4 +5,5 @@ pub(crate) mod check;
 pub(crate) mod choice;
 pub(crate) mod download;
 pub(crate) mod import;
+mod packed;
 mod prefetch;

@@ -1,5 +1,6 @@
 //! Cuts the changes of a keyspace into pieces.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use storage::access::Access;
@@ -19,13 +20,29 @@ pub struct Round {
     /// The revision and the time.
     pub end: Point,
     leases: Arc<LeaseTtls>,
+    /// The leases that have ended since the round before. Keys of this round may name them.
+    ended_leases: Arc<LeaseTtls>,
     access: Arc<Access>,
 }
 
 impl Round {
-    /// Notes the leases, users and roles of a keyspace that has just reached `end`.
-    pub fn at(end: Point, keyspace: &Keyspace) -> Round {
-        Round { end, leases: Arc::new(keyspace.lease_ttls()), access: keyspace.access() }
+    /// Notes the leases, users and roles of a keyspace that has just reached `end`. `ended_leases` has the TTLs that were
+    /// taken from the keyspace since the round before.
+    pub fn at(end: Point, keyspace: &Keyspace, mut ended_leases: LeaseTtls) -> Round {
+        let leases = keyspace.lease_ttls();
+        ended_leases.append(&mut keyspace.take_ended_lease_ttls());
+        Round { end, leases: Arc::new(leases), ended_leases: Arc::new(ended_leases), access: keyspace.access() }
+    }
+
+    /// The round up to a point just before this one, at which the users and roles were still others.
+    pub fn before_change_of_access(&self, end: Point, access: Arc<Access>) -> Round {
+        let leases = self.ended_leases.iter().chain(self.leases.iter()).map(|(id, ttl)| (*id, *ttl)).collect();
+        Round { end, leases: Arc::new(leases), ended_leases: Arc::default(), access }
+    }
+
+    /// The users and roles.
+    pub fn access(&self) -> &Arc<Access> {
+        &self.access
     }
 }
 
@@ -85,7 +102,7 @@ impl PieceCutter {
             previous_tag: self.tag,
             confirmed,
             marks,
-            named_leases: named_leases(&changes, &round.leases),
+            named_leases: named_leases(&changes, round),
             tables: ends_round.then(|| self.table_changes(round)),
             changes,
         };
@@ -119,10 +136,11 @@ impl PieceCutter {
         let last = self.last_round.as_ref().filter(|_| !self.repeats_tables);
         let is_new = |(id, ttl): &(&LeaseId, &i64)| last.is_none_or(|last| last.leases.get(id) != Some(ttl));
         let earlier = last.into_iter().flat_map(|last| last.leases.keys());
+        let ended: BTreeSet<_> = earlier.chain(round.ended_leases.keys()).collect();
         TableChanges {
             is_whole: last.is_none(),
             granted: round.leases.iter().filter(is_new).map(|(id, ttl)| (*id, *ttl)).collect(),
-            ended: earlier.filter(|id| !round.leases.contains_key(id)).copied().collect(),
+            ended: ended.into_iter().filter(|id| !round.leases.contains_key(id)).copied().collect(),
             access_revision: round.access.revision(),
             is_auth_enabled: round.access.is_enabled(),
             access: last.is_none_or(|last| last.access != round.access).then(|| Arc::clone(&round.access)),
@@ -130,9 +148,11 @@ impl PieceCutter {
     }
 }
 
-fn named_leases(changes: &[Arc<Change>], leases: &LeaseTtls) -> LeaseTtls {
+fn named_leases(changes: &[Arc<Change>], round: &Round) -> LeaseTtls {
     let named = changes.iter().filter_map(|change| match change.kind {
-        ChangeKind::Put { lease, .. } => leases.get_key_value(&LeaseId(lease)),
+        ChangeKind::Put { lease, .. } => {
+            [&round.leases, &round.ended_leases].iter().find_map(|ttls| ttls.get_key_value(&LeaseId(lease)))
+        }
         ChangeKind::Tombstone => None,
     });
     named.map(|(id, ttl)| (*id, *ttl)).collect()

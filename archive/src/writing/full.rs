@@ -54,10 +54,17 @@ impl FullUpload {
         self,
         bucket: &Bucket,
         recipients: Option<&Recipients>,
+        keep: Option<Duration>,
         may_go_on: &(dyn Fn() -> bool + Sync),
     ) -> Result<StoredObject, ArchiveError> {
-        let description = serde_json::to_string(&self.line.description(self.cluster)).expect("it has no map");
-        bucket.put(&name::description_path(self.line.id), (description + "\n").into())?;
+        let keep_ms = keep.and_then(|keep| keep.as_millis().try_into().ok()).unwrap_or(u64::MAX);
+        let description = serde_json::to_string(&self.line.description(self.cluster, keep_ms)).expect("it has no map");
+        let path = name::description_path(self.line.id);
+        // A locked bucket takes each name once.
+        if bucket.stored_bytes(&path)?.is_none_or(|bytes| bytes == 0) {
+            bucket.put(&path, (description + "\n").into())?;
+        }
+
         let kind = ObjectKind::Full { recipients: recipients.map_or(0, Recipients::fingerprint) };
         let is_encrypted = recipients.is_some();
         let name = ObjectName { line: self.line.id, end: self.end, kind, tag: self.tag, is_encrypted };
@@ -125,8 +132,8 @@ impl<'a> PartWriter<'a> {
             None => self.bucket.put(&self.path, self.part.into())?,
             Some(mut upload) => {
                 upload.add(self.part.into())?;
-                upload.complete()?;
-                self.bucket.confirm(&self.path, self.bytes)?;
+                let sent = upload.complete();
+                self.bucket.confirm(&self.path, self.bytes, sent)?;
             }
         }
         Ok(self.bytes)

@@ -18,6 +18,8 @@ pub enum Loss {
 #[derive(Debug, Default)]
 pub struct LossWatch {
     first: Option<Point>,
+    /// The first listing began here, so holes up to this point are not news.
+    known_from: Point,
     holes: Vec<Hole>,
     /// The fulls after holes that the writer has reported itself, until a listing shows them.
     span_starts: Vec<Point>,
@@ -32,6 +34,7 @@ impl LossWatch {
         let newest_full = line.fulls().next_back();
         LossWatch {
             first: line.spans().first().map(|span| span.first),
+            known_from: line.fulls().next().map(|full| full.name.end).unwrap_or_default(),
             holes: line.holes(),
             settled_uploads: line.objects.iter().filter(|object| Some(*object) >= newest_full).copied().collect(),
             ..LossWatch::default()
@@ -87,7 +90,8 @@ impl LossWatch {
                 continue;
             }
             self.holes.push(hole);
-            if !self.span_starts.contains(&hole.after) {
+            let is_expected = hole.after <= self.known_from || hole.after.time_ms <= kept_ms;
+            if !is_expected && !self.span_starts.contains(&hole.after) {
                 losses.push(Loss::Hole(hole));
             }
         }

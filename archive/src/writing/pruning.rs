@@ -1,82 +1,165 @@
 //! Chooses the objects that no restore needs any more, and removes them.
 
-use crate::bucket::Bucket;
+use std::ops::ControlFlow;
+
+use crate::bucket::{Bucket, LinePart};
 use crate::catalog::{Catalog, LineObjects, StoredObject};
 use crate::error::ArchiveError;
-use crate::format::line::LineId;
+use crate::format::line::{LineId, LineKey};
 use crate::format::name;
 use crate::reading::choice::RestoreChoice;
 
 /// An unfinished file that nobody has written to for so long is abandoned.
 const ABANDONED_MS: u64 = 3_600_000;
+/// The objects of one call to the bucket. If it refuses all of them, later ones are locked too.
+const BATCH_OBJECTS: usize = 256;
 
 /// What to keep. Every moment from `before_ms` on can still be restored afterwards.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub struct Pruning {
     before_ms: u64,
     /// This line keeps `fulls_min` fulls and their pieces, whatever the time.
     main_line: LineId,
     fulls_min: usize,
+    /// The other lines that are pruned.
+    others: Vec<LineId>,
 }
 
 /// What was removed.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PruningReport {
     /// Fulls and pieces.
     pub objects: usize,
     /// Their size.
     pub bytes: u64,
+    /// The bucket's first refusal to delete an object.
+    pub refusal: Option<ArchiveError>,
 }
 
 impl Pruning {
-    /// The rule of a server. The bucket's clock must agree that an object is old, and two fulls of `line` stay.
-    pub fn of_server(catalog: &Catalog, line: LineId, now_ms: u64, keep_ms: u64) -> Pruning {
-        let before_ms = now_ms.min(catalog.written_ms).saturating_sub(keep_ms);
-        Pruning { before_ms, main_line: line, fulls_min: 2 }
+    /// The rule of a server. The bucket's clock must agree that an object is old, and two fulls of its own line stay.
+    /// An ancestor goes once the own line covers both `keep_ms` and the ancestor's own time to keep, and nobody contests
+    /// it. No other line is touched.
+    pub fn of_server(catalog: &Catalog, line: &LineKey, now_ms: u64, keep_ms: u64) -> Pruning {
+        let now_ms = now_ms.min(catalog.written_ms);
+        let ownership = &catalog.ownership;
+        let parent = line.parent.map(|parent| parent.line).filter(|_| ownership.owners().eq([line.id]));
+        let is_superseded = |ancestor: &LineId| {
+            let keep_ms = catalog.keeps_ms.get(ancestor).map_or(keep_ms, |own| keep_ms.max(*own));
+            catalog.line(line.id).is_some_and(|own| own.part_since(now_ms.saturating_sub(keep_ms)).first.is_some())
+        };
+
+        let ancestors = parent.into_iter().flat_map(|id| [id].into_iter().chain(ownership.ancestors(id)));
+        let mut others: Vec<_> = ancestors.filter(is_superseded).collect();
+        // The oldest first, because a line names its parent.
+        others.reverse();
+        Pruning { before_ms: now_ms.saturating_sub(keep_ms), main_line: line.id, fulls_min: 2, others }
     }
 
     /// The rule of an operator. The newest full of `line` stays, or else that of the line which a restore takes.
     /// Errors: `Refused` if there is no such line.
     pub fn before(catalog: &Catalog, line: Option<LineId>, before_ms: u64) -> Result<Pruning, ArchiveError> {
         let main_line = RestoreChoice { line, ..RestoreChoice::default() }.choose_line(catalog)?.id;
-        Ok(Pruning { before_ms, main_line, fulls_min: 1 })
+        let others = catalog.lines().map(|line| line.id).filter(|id| *id != main_line).collect();
+        Ok(Pruning { before_ms, main_line, fulls_min: 1, others })
     }
 
-    /// The objects to remove, fulls first. A removal that is interrupted then leaves no full without its pieces.
+    /// The objects to remove from a complete catalog, fulls first.
     pub fn needless(&self, catalog: &Catalog) -> Vec<StoredObject> {
-        let main_fulls = catalog.line(self.main_line).map_or(0, |line| line.fulls().count());
-        if main_fulls < self.fulls_min {
-            return Vec::new();
-        }
-        let mut needless: Vec<_> = catalog.lines().flat_map(|line| self.needless_in(line)).copied().collect();
+        let cuts = self.cuts(catalog).into_iter();
+        let before_cuts =
+            cuts.flat_map(|(line, kept)| line.objects.iter().filter(move |object| is_before(object, kept)));
+        let mut needless: Vec<_> = before_cuts.copied().collect();
         needless.sort_by_key(|object| !object.name.is_full());
         needless
     }
 
-    fn needless_in<'a>(&self, line: &'a LineObjects) -> &'a [StoredObject] {
-        let is_main = line.id == self.main_line;
-        if !is_main && line.objects.iter().all(|object| object.name.end.time_ms <= self.before_ms) {
-            return &line.objects;
+    /// Each line that loses objects, with the oldest full that it keeps; `None` if it keeps nothing.
+    fn cuts<'a>(&self, catalog: &'a Catalog) -> Vec<(&'a LineObjects, Option<StoredObject>)> {
+        let Some(main) = catalog.line(self.main_line).filter(|main| main.fulls().count() >= self.fulls_min) else {
+            return Vec::new();
+        };
+        let is_old = |object: &&StoredObject| object.name.end.time_ms <= self.before_ms;
+
+        let mut cuts = Vec::new();
+        for line in self.others.iter().filter_map(|id| catalog.line(*id)) {
+            // A line without objects may be that of a store whose first full is under way.
+            let is_starting = line.objects.is_empty() && line.id > main.id;
+            if !is_starting && line.objects.iter().all(|object| is_old(&object)) {
+                cuts.push((line, None));
+            } else {
+                cuts.extend(line.fulls().rfind(is_old).map(|kept| (line, Some(*kept))));
+            }
         }
-        let mut candidates = line.fulls().rev().skip(if is_main { self.fulls_min - 1 } else { 0 });
-        let Some(oldest_kept) = candidates.find(|full| full.name.end.time_ms <= self.before_ms) else { return &[] };
-        line.objects.split_at(line.objects.partition_point(|object| object < oldest_kept)).0
+        cuts.extend(main.fulls().rev().skip(self.fulls_min - 1).find(is_old).map(|kept| (main, Some(*kept))));
+        cuts
     }
 
-    /// Removes the needless objects. Errors: `Bucket`.
+    /// Removes the needless objects that are not locked. An outline is enough. Errors: `Bucket`, `Unavailable`.
     pub fn carry_out(&self, bucket: &Bucket, catalog: &Catalog, now_ms: u64) -> Result<PruningReport, ArchiveError> {
-        let needless = self.needless(catalog);
-        for of_one_kind in needless.chunk_by(|one, next| one.name.is_full() == next.name.is_full()) {
-            bucket.delete(&of_one_kind.iter().map(|object| object.name.path()).collect::<Vec<_>>())?;
+        let mut removal = Removal { bucket, report: PruningReport::default() };
+        for (line, kept) in self.cuts(catalog) {
+            removal.cut(line, kept)?;
         }
-        let is_gone = |line: &&LineObjects| {
-            let removed = needless.iter().filter(|object| object.name.line == line.id).count();
-            line.id < self.main_line && removed == line.objects.len()
-        };
-        let descriptions: Vec<_> =
-            catalog.lines().filter(is_gone).map(|line| name::description_path(line.id)).collect();
-        bucket.delete(&descriptions)?;
+
+        // The next pruning makes up for a failure, and locked claims are harmless.
+        let claims = catalog.claims.needless_paths();
+        drop(bucket.delete(claims.get(..BATCH_OBJECTS).unwrap_or(&claims)));
         bucket.remove_leftovers(now_ms.saturating_sub(ABANDONED_MS));
-        Ok(PruningReport { objects: needless.len(), bytes: needless.iter().map(|object| object.bytes).sum() })
+        Ok(removal.report)
+    }
+}
+
+fn is_before(object: &StoredObject, kept: Option<StoredObject>) -> bool {
+    kept.is_none_or(|kept| object.name < kept.name)
+}
+
+struct Removal<'a> {
+    bucket: &'a Bucket,
+    report: PruningReport,
+}
+
+impl Removal<'_> {
+    /// Removes the fulls first, so that an interruption leaves no full without its pieces.
+    fn cut(&mut self, line: &LineObjects, kept: Option<StoredObject>) -> Result<(), ArchiveError> {
+        let fulls: Vec<_> = line.fulls().filter(|full| is_before(full, kept)).copied().collect();
+        let mut gone = 0;
+        for (nth, batch) in fulls.chunks(BATCH_OBJECTS).enumerate() {
+            let Some(last) = self.delete(batch) else { break };
+            gone = nth * BATCH_OBJECTS + last + 1;
+        }
+
+        // Locked fulls keep their pieces. A single one that is held for longer than a later full does not.
+        let part = LinePart { first: None, last: fulls.get(gone).copied().or(kept) };
+        let mut batch = Vec::new();
+        self.bucket.each_piece(line.id, part, usize::MAX, &mut |piece, _| {
+            batch.push(piece);
+            let is_refused = batch.len() == BATCH_OBJECTS && self.delete(&std::mem::take(&mut batch)).is_none();
+            Ok(if is_refused { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
+        })?;
+        self.delete(&batch);
+
+        if kept.is_none() && self.report.refusal.is_none() {
+            self.report.refusal =
+                self.bucket.delete(&[name::description_path(line.id)]).into_iter().find_map(Result::err);
+        }
+        Ok(())
+    }
+
+    /// Returns the place of the last object that is gone.
+    fn delete(&mut self, objects: &[StoredObject]) -> Option<usize> {
+        let paths: Vec<_> = objects.iter().map(|object| object.name.path()).collect();
+        let mut last = None;
+        for (place, (object, outcome)) in objects.iter().zip(self.bucket.delete(&paths)).enumerate() {
+            match outcome {
+                Ok(()) => {
+                    self.report.objects += 1;
+                    self.report.bytes += object.bytes;
+                    last = Some(place);
+                }
+                Err(error) => _ = self.report.refusal.get_or_insert(error),
+            }
+        }
+        last
     }
 }

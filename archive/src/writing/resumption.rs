@@ -3,7 +3,7 @@
 use storage::{ChangeHold, Error, Revision};
 
 use super::stored_tag;
-use crate::catalog::{Catalog, Point};
+use crate::catalog::{LineObjects, Point};
 use crate::format::line::LineKey;
 use crate::format::name::ObjectName;
 
@@ -25,8 +25,13 @@ pub enum Resumption {
 
 impl Resumption {
     /// `current` is the store's revision at some time after the listing. Errors: `Compacted`, `Io`, `Corrupt`.
-    pub fn of(catalog: &Catalog, line: &LineKey, hold: &ChangeHold, current: Revision) -> Result<Resumption, Error> {
-        let Some(stored) = catalog.line(line.id) else { return Ok(Resumption::Empty) };
+    pub fn of(
+        stored: Option<&LineObjects>,
+        line: &LineKey,
+        hold: &ChangeHold,
+        current: Revision,
+    ) -> Result<Resumption, Error> {
+        let Some(stored) = stored else { return Ok(Resumption::Empty) };
         let spans = stored.spans();
         // The earliest gap that can still be filled.
         let resumable = spans.iter().map(|span| span.last).find(|last| last.revision >= hold.revision());

@@ -7,7 +7,7 @@ use archive::{ArchiveError, LineKey};
 use storage::{MemberId, Revision};
 use tokio::sync::watch;
 use tokio::time::timeout;
-use tracing::{info, warn};
+use tracing::{error, info, warn};
 
 use super::{BackupExtent, BackupReport, BackupSettings, BackupStatus};
 
@@ -57,6 +57,11 @@ pub(crate) struct DeskState {
     pub(crate) failed: BTreeMap<BackupTask, u64>,
     pub(crate) bytes: u64,
     pub(crate) holes: u64,
+    pub(crate) failed_prunings: u64,
+    /// Set while another store owns or contests the prefix: the time of the last line in the log.
+    pub(crate) conflict: Option<Instant>,
+    /// A leader with other settings has written, perhaps for other recipients.
+    pub(crate) owes_full: bool,
     /// The tasks that fail at present, each with the time of its last line in the log.
     failing: BTreeMap<BackupTask, Instant>,
     /// The members that are known to have other settings.
@@ -103,9 +108,23 @@ impl BackupDesk {
         self.change(|state| {
             state.is_writer = is_writer;
             state.held = None;
+            state.conflict = None;
             state.failing.clear();
             state.extent.failure = None;
         });
+    }
+
+    /// `why` is set while another store owns or contests the prefix.
+    pub(crate) fn set_conflict(&self, why: Option<&str>) {
+        let mut is_news = false;
+        self.change(|state| {
+            let recent = state.conflict.filter(|logged| logged.elapsed() < REMINDER_INTERVAL);
+            is_news = recent.is_none();
+            state.conflict = why.map(|_| recent.unwrap_or_else(Instant::now));
+        });
+        if let Some(why) = why.filter(|_| is_news) {
+            error!(%why, "another store owns or contests the prefix of the backup");
+        }
     }
 
     pub(crate) fn succeeded(&self, task: BackupTask, bytes: u64) {
@@ -130,6 +149,8 @@ impl BackupDesk {
             if is_news {
                 state.failing.insert(task, Instant::now());
             }
+            // A denial has its own line.
+            is_news &= !(task == BackupTask::Listing && state.conflict.is_some());
         });
         if is_news {
             let lag_seconds = self.read(DeskState::lag).as_secs();
@@ -198,6 +219,7 @@ impl BackupDesk {
                 state.differing.remove(&member);
             } else {
                 is_news = state.differing.insert(member);
+                state.owes_full |= report.written.is_some() && !state.is_writer;
             }
             if report.line.as_ref().map(|line| line.id) > state.line.as_ref().map(|line| line.id) {
                 state.line = report.line;

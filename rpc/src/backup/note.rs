@@ -1,7 +1,7 @@
 //! The file `backup-line` in the data directory, which names the line of the backup and has its secret.
 //!
 //! The line is no part of the log, so releases without a backup run beside this one and ignore the file. A directory
-//! without the file begins a new line. That is always safe, and costs one full.
+//! without the file is a stranger to any prefix that has a backup.
 
 use std::fs::{self, OpenOptions};
 use std::io::{self, Write};
@@ -23,12 +23,15 @@ pub(crate) enum LineNote {
     Left(archive::LineId),
     /// The directory was restored from this line.
     Restored(LineParent),
+    /// The directory is a copy of one that wrote this line. The file says `Writes`.
+    #[serde(skip)]
+    Copied(LineKey),
 }
 
 /// `None` if the file is missing or damaged.
 pub(crate) fn read(dir: &Path) -> Option<LineNote> {
     match serde_json::from_slice(&fs::read(dir.join(FILE)).ok()?).ok()? {
-        LineNote::Writes { line, inode } if inode != fs::metadata(dir).ok()?.ino() => Some(LineNote::Left(line.id)),
+        LineNote::Writes { line, inode } if inode != fs::metadata(dir).ok()?.ino() => Some(LineNote::Copied(line)),
         note => Some(note),
     }
 }
@@ -39,7 +42,7 @@ pub(crate) fn keep_line(dir: &Path, line: &LineKey) -> io::Result<()> {
 
 /// Makes the next start begin a new line.
 pub(crate) fn leave_line(dir: &Path) -> Result<(), storage::Error> {
-    let Some(LineNote::Writes { line, .. }) = read(dir) else { return Ok(()) };
+    let Some(LineNote::Writes { line, .. } | LineNote::Copied(line)) = read(dir) else { return Ok(()) };
     let written = write(dir, &LineNote::Left(line.id));
     written.map_err(|error| storage::Error::io(format!("write {}", dir.join(FILE).display()), &error))
 }

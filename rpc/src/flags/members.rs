@@ -84,6 +84,7 @@ fn build(matches: &ArgMatches, data_dir: &Path, limits: Limits) -> Result<Member
     let compare_interval =
         duration::parse(text(matches, "corrupt-check-time")).map_err(|why| format!("--corrupt-check-time: {why}"))?;
     Ok(MemberSettings {
+        bootstrap_refusal: None,
         tls: listener_tls(matches, data_dir, &listen, &peer_urls)?,
         trust: PeerTrust {
             authorities: path(matches, "peer-trusted-ca-file"),

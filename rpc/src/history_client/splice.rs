@@ -33,11 +33,13 @@ pub(crate) struct Splice {
     live: PastClient,
     /// The revision that was last reported as the present. A store that was restored may be below the backup's end.
     now: AtomicI64,
+    /// A span of time counts back from here, as it did for the download.
+    begun_ms: u64,
 }
 
 impl Splice {
-    pub(crate) fn client(past: PastClient, end: pb::Moment, live: PastClient) -> PastClient {
-        let splice = Arc::new(Splice { past, end, live, now: AtomicI64::new(0) });
+    pub(crate) fn client(past: PastClient, end: pb::Moment, live: PastClient, begun_ms: u64) -> PastClient {
+        let splice = Arc::new(Splice { past, end, live, now: AtomicI64::new(0), begun_ms });
         PastClient::new(service_fn(move |call| {
             let splice = Arc::clone(&splice);
             async move { Ok::<_, Infallible>(splice.answer(call).await) }
@@ -73,7 +75,8 @@ impl Splice {
         let now = present.now.unwrap_or_default();
         self.now.store(now.revision, Ordering::Relaxed);
         let when = match request.when {
-            Some(When::AgoMs(ago_ms)) => When::TimeMs(now.time_ms.saturating_sub(ago_ms)),
+            Some(When::AgoMs(0)) => When::TimeMs(now.time_ms),
+            Some(When::AgoMs(ago_ms)) => When::TimeMs(self.begun_ms.saturating_sub(ago_ms)),
             when => when.unwrap_or(When::TimeMs(now.time_ms)),
         };
         let is_later = match when {

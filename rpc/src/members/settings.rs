@@ -49,6 +49,8 @@ pub(crate) struct MemberSettings {
     /// The seat, once the start has found one.
     pub(crate) seat: Option<Seat>,
     pub(crate) force_new_cluster: bool,
+    /// Why no empty cluster may be bootstrapped, once the start has found a reason.
+    pub(crate) bootstrap_refusal: Option<String>,
     pub(crate) listen: Vec<Endpoint>,
     pub(crate) tls: Option<TlsSettings>,
     pub(crate) trust: PeerTrust,

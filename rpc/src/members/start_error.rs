@@ -11,6 +11,8 @@ use crate::wire::notice::AFTER_DAMAGE;
 pub(crate) enum StartError {
     /// The flags, the directory or another member forbid the start.
     Refused(String),
+    /// An empty cluster would be bootstrapped beside the backup of another.
+    BesideBackup(String),
     /// The directory cannot be read or written.
     Storage(storage::Error),
     /// A member's files are damaged or do not fit together.
@@ -40,7 +42,7 @@ impl From<Departure> for StartError {
 impl fmt::Display for StartError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            StartError::Refused(why) => f.write_str(why),
+            StartError::Refused(why) | StartError::BesideBackup(why) => f.write_str(why),
             StartError::Storage(error @ (storage::Error::Corrupt { .. } | storage::Error::LogMismatch { .. })) => {
                 write!(f, "{error}; {AFTER_DAMAGE}")
             }

@@ -34,6 +34,16 @@ pub(super) fn families(desk: &BackupDesk) -> Vec<MetricFamily> {
             counters("sternpost_backup_objects_total", "Uploads by this member, by kind and result.", objects),
             counter("sternpost_backup_bytes_total", "Bytes that this member has uploaded.", state.bytes),
             counter("sternpost_backup_holes_total", "Holes that this member has made or found.", state.holes),
+            gauge(
+                "sternpost_backup_prefix_conflict",
+                "1 on the leader while another store owns or contests the prefix.",
+                f64::from(u8::from(state.conflict.is_some())),
+            ),
+            counter(
+                "sternpost_backup_prune_failures_total",
+                "Prunings that left objects behind.",
+                state.failed_prunings,
+            ),
         ]
     })
 }

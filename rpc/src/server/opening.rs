@@ -8,7 +8,7 @@ use cluster::{MemberRow, Publication};
 use storage::{Environment, Keyspace, ToTheEnd};
 use tracing::info;
 
-use super::restoring::restore_if_missing;
+use super::restoring::{open_beside_backup, restore_if_missing};
 use super::{announce, ready};
 use crate::flags::Settings;
 use crate::members::{Inheritance, KeysHash, Node, Opening, StartError, StartProgress, StartStage, adopt_etcd_data};
@@ -50,7 +50,7 @@ pub(super) async fn open(
     let opened = tokio::task::spawn_blocking(move || {
         adopt_etcd_data(&opening, &flags, &adoption)?;
         restore_if_missing(&opening, backup.as_ref(), &flags)?;
-        let node = opening.open(flags, row)?;
+        let node = open_beside_backup(opening, backup.as_ref(), flags, row)?;
         for stored in [node.keyspace().compress_values(compresses), node.keyspace().keep_history(policy)] {
             match stored {
                 // A full disk must not stop the start: the setting follows when there is room.

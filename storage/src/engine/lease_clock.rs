@@ -47,10 +47,15 @@ pub(crate) struct LeaseClock {
     inner: Mutex<LeaseClockInner>,
 }
 
+/// The most ended leases whose TTLs are remembered for the backup.
+const GONE_MAX: usize = 4096;
+
 #[derive(Debug, Default)]
 struct LeaseClockInner {
     leases: HashMap<LeaseId, Timer>,
     by_deadline: BTreeSet<(Duration, LeaseId)>,
+    /// The latest leases that are gone, with their TTLs.
+    gone: std::collections::VecDeque<(LeaseId, i64)>,
     ended: bool,
     /// The log is shared: no renewal is logged, and only the leader knows the deadlines.
     shared: bool,
@@ -194,6 +199,11 @@ impl LeaseClock {
         leases
     }
 
+    /// The leases that are gone since the last call, newest first; `GONE_MAX` at most.
+    pub(crate) fn take_gone(&self) -> Vec<(LeaseId, i64)> {
+        self.lock().gone.drain(..).collect()
+    }
+
     /// The ids of all leases, earliest deadline first.
     pub(crate) fn ids(&self) -> Vec<LeaseId> {
         let inner = self.lock();
@@ -243,6 +253,8 @@ impl LeaseClockInner {
     fn gone(&mut self, id: LeaseId) {
         if let Some(timer) = self.leases.remove(&id) {
             self.by_deadline.remove(&(timer.deadline, id));
+            self.gone.truncate(GONE_MAX - 1);
+            self.gone.push_front((id, timer.ttl));
             tell(&mut timer.expiring.unwrap_or_default(), &Ok(false));
         }
     }

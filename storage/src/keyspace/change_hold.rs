@@ -40,6 +40,11 @@ impl Keyspace {
         shared.lease_clock.all(shared.clock.monotonic()).into_iter().map(|lease| (lease.id, lease.ttl)).collect()
     }
 
+    /// The TTLs of the leases that have ended since the last call; of the latest 4,096 at most.
+    pub fn take_ended_lease_ttls(&self) -> BTreeMap<LeaseId, i64> {
+        self.inner.shared.lease_clock.take_gone().into_iter().rev().collect()
+    }
+
     /// The estimated bytes by which puts have grown the stored data since the keyspace was opened.
     pub fn written_bytes(&self) -> u64 {
         let meters = &self.inner.shared.meters;

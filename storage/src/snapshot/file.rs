@@ -46,6 +46,16 @@ impl SnapshotFile {
         }
     }
 
+    /// Like `open`, for a snapshot in etcd's format that is open already.
+    pub fn of_file(file: std::sync::Arc<dyn crate::fs::File>) -> Result<SnapshotFile, Error> {
+        let len = file.len().map_err(|error| Error::io("reading a snapshot", &error))?;
+        let (file, contents) = EtcdFile::check(file, len, false)?;
+        if !contents.has_hash {
+            return Err(wrong("it ends without a SHA-256"));
+        }
+        Ok(SnapshotFile { reader: FormatReader::Etcd(file), contents, _lock: None })
+    }
+
     /// Like `open`, but also accepts the database file of a stopped etcd, which has no hash.
     pub fn open_database(fs: &dyn FileSystem, path: &Path, skip_hash_check: bool) -> Result<SnapshotFile, Error> {
         let doing = format!("reading {}", path.display());

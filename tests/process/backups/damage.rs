@@ -94,6 +94,7 @@ async fn a_lost_piece_without_revisions_neither_shortens_a_lease_nor_turns_authe
     upload(&server, "");
     client.auth_enable().await.unwrap();
     upload(&server, "--user root:password");
+    let switch = place.objects("piece").pop().unwrap();
     let login = Some(ConnectOptions::new().with_user("root", "password"));
     Client::connect([server.url()], login).await.unwrap().put("b", "1", None).await.unwrap();
     upload(&server, "--user root:password");
@@ -106,7 +107,7 @@ async fn a_lost_piece_without_revisions_neither_shortens_a_lease_nor_turns_authe
     let mut client = Client::connect([restored.url()], None).await.unwrap();
     assert_eq!(client.lease_time_to_live(lease, None).await.unwrap().granted_ttl(), 900);
 
-    fs::remove_file(&place.objects("piece")[2]).unwrap();
+    fs::remove_file(switch).unwrap();
     check_has(&place.restore(&[]).err().unwrap(), "users and roles is missing");
     check_has(&place.run("check", &[]).unwrap_err(), "users and roles is missing");
 }

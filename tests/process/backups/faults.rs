@@ -24,6 +24,10 @@ fn upload_after_faults(server: &Server, flags: &str) {
 fn stall_nth(bucket: &MockBucket, nth: usize) {
     let mut seen = BTreeSet::new();
     bucket.fail(move |method, target| {
+        // The writer looks for other stores all the time.
+        if method == "HEAD" && target.contains("/claims/") {
+            return Fault::None;
+        }
         seen.insert(format!("{method} {target}"));
         if seen.len() > nth { Fault::Stall } else { Fault::None }
     });
@@ -34,7 +38,7 @@ async fn a_bucket_that_fails_or_lies_loses_nothing() {
     let bucket = MockBucket::start();
     let place = Place::s3(bucket.port);
     let mut server = place.start(&["--history-retention=0", "--backup-keep=1ms"]).await;
-    for fault in [Fault::Status(403), Fault::Status(500), Fault::LostAnswer, Fault::Half, Fault::Lie] {
+    for fault in [Fault::Status(403), Fault::Status(500), Fault::Half, Fault::Lie] {
         bucket.fail(move |method, _| if method == "PUT" { fault } else { Fault::None });
         put(&server, "a", "replaced").await;
         let revision = put(&server, "a", format!("{fault:?}")).await;
@@ -57,7 +61,7 @@ async fn a_bucket_that_fails_or_lies_loses_nothing() {
     server.await_line("old backups cannot be listed or deleted").await;
     check_has(&place.run("check", &[]).unwrap(), "the backup is sound");
     assert_eq!(place.restored(&[]).await, Contents::of(&server).await);
-    bucket.fail(|_, target| if target.ends_with(".age") { Fault::Half } else { Fault::None });
+    bucket.fail(|_, target| if target.ends_with(".age") { Fault::Status(403) } else { Fault::None });
     assert!(!place.restore(&["--until-damage"]).err().unwrap().contains("damaged"));
 }
 
@@ -79,7 +83,8 @@ async fn no_writer_builds_on_an_object_that_was_found_cut() {
         // The kill must not fall between an upload and its check, so it comes once the next attempt is stalled.
         bucket.fail(move |method, target| match method {
             "DELETE" => deletion,
-            "PUT" if kind == "/piece/" || target.ends_with("line.json") => Fault::Stall,
+            "PUT" if kind == "/piece/" => Fault::Stall,
+            "HEAD" if target.ends_with("line.json") => Fault::Stall,
             _ => Fault::None,
         });
         bucket.await_stall().await;

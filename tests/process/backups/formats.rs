@@ -23,6 +23,14 @@ async fn the_stored_backup_of_format_1_is_restored_unchanged() {
     assert!(client.get("/other", None).await.is_err());
 }
 
+/// `samples/add-claims` has the commands that wrote it. Without its claims, the empty store would be a rival.
+#[test]
+fn the_stored_claims_name_the_same_owner() {
+    let place = Place { url: format!("file://{}", sample("format1-claims")), ..Place::directory() };
+    assert_eq!(place.lines(), 2);
+    check_has(&place.restore(&[]).unwrap().1, "keys=3 leases=1");
+}
+
 #[tokio::test]
 async fn no_object_shows_a_key_or_a_value_and_a_later_format_is_refused() {
     let place = Place::directory();
@@ -31,7 +39,8 @@ async fn no_object_shows_a_key_or_a_value_and_a_later_format_is_refused() {
     upload(&server, "--full");
     for file in files(place.scratch.path()) {
         let text = String::from_utf8_lossy(&fs::read(&file).unwrap()).into_owned();
-        assert!(file.ends_with("line.json") || text.starts_with("age-encryption.org/v1\n"), "{file:?}");
+        let is_claim = text.is_empty() && file.parent().unwrap().ends_with("claims");
+        assert!(is_claim || file.ends_with("line.json") || text.starts_with("age-encryption.org/v1\n"), "{file:?}");
         assert!(!text.contains("a-known") && !text.contains("secret"), "{file:?}");
     }
     fs::create_dir_all(place.scratch.path().join("bucket/v2/line")).unwrap();

@@ -1,55 +1,46 @@
 //! Copies, restores and new keys: when a line goes on, and when another begins.
 
 use std::fs;
-use std::process::Command;
 
 use kit::support::server::Server;
 
-use super::place::{Contents, Place, check_has, number, put, sample, upload};
-
-/// Copies the files, and keeps the directory `to` if it exists.
-fn copy(from: &std::path::Path, to: &std::path::Path) {
-    assert!(Command::new("cp").arg("-aT").args([from, to]).status().unwrap().success());
-}
+use super::place::{Contents, Place, check_has, copy, number, put, sample, upload};
 
 #[tokio::test]
-async fn a_copied_and_a_rolled_back_directory_each_begin_a_new_line() {
+async fn a_moved_directory_succeeds_its_line_and_a_rolled_back_one_contests_it() {
     let place = Place::directory();
     let mut server = place.start(&[]).await;
     put(&server, "a", "1").await;
     upload(&server, "");
     server.kill();
-    let mut twin = place.prepare(&[]);
-    copy(&server.data(), &twin.data());
-    let saved = server.scratch().join("saved");
-    copy(&server.data(), &saved);
-    twin.start_again().await;
-    put(&twin, "a", "of the copy").await;
-    upload(&twin, "");
+    let mut moved = place.prepare(&[]);
+    copy(&server.data(), &moved.data());
+    moved.start_again().await;
+    upload(&moved, "");
+    moved.kill();
+    let saved = moved.scratch().join("saved");
+    copy(&moved.data(), &saved);
+    moved.start_again().await;
+    put(&moved, "a", "of the copy").await;
+    upload(&moved, "");
     assert_eq!(place.lines(), 2);
-    assert_eq!(place.restored(&[]).await, Contents::of(&twin).await);
-
-    server.start_again().await;
-    put(&server, "a", "lost").await;
-    upload(&server, "");
-    let first_line = place.run("list", &[]).unwrap()[5..25].to_owned();
-    assert_eq!(place.restored(&["--line", &first_line]).await, Contents::of(&server).await);
-    upload(&twin, "--full");
-    twin.await_line("another store writes its backup to the same place").await;
+    assert_eq!(place.restored(&[]).await, Contents::of(&moved).await);
 
     // The same revision gets other contents.
-    server.kill();
-    fs::remove_dir_all(server.data().join("log")).unwrap();
-    copy(&saved, &server.data());
-    let mut without = Server::prepare(&[]).on(server.data());
+    moved.kill();
+    fs::remove_dir_all(moved.data().join("log")).unwrap();
+    copy(&saved, &moved.data());
+    let mut without = Server::prepare(&[]).on(moved.data());
     without.start_again().await;
     put(&without, "a", "after the rollback").await;
     without.kill();
-    server.start_again().await;
-    upload(&server, "");
-    server.await_line("copied or rolled back").await;
+    moved.start_again().await;
+    upload(&moved, "");
+    moved.await_line("copied or rolled back").await;
     assert_eq!(place.lines(), 3);
-    assert_eq!(place.restored(&[]).await, Contents::of(&server).await);
+    check_has(&place.restore(&[]).err().unwrap(), "two stores wrote");
+    super::owners::follow_advice(&place, &moved).await;
+    assert_eq!(place.restored(&[]).await, Contents::of(&moved).await);
 }
 
 #[tokio::test]
@@ -89,28 +80,12 @@ async fn new_recipients_get_a_full_of_their_own() {
     server.kill();
     server.give(&["--backup-recipients", &sample("quantum.pub")]);
     server.start_again().await;
-    server.await_line("wrote a full backup").await;
     put(&server, "b", "2").await;
     upload(&server, "");
     place.identity = sample("quantum.key");
     assert_eq!(place.restored(&[]).await, Contents::of(&server).await);
     check_has(&place.run("check", &[]).unwrap_err(), "no identity");
     check_has(&place.run("check", &["--identity", &sample("classic.key")]).unwrap(), "compared 1 fulls");
-}
-
-#[tokio::test]
-async fn a_drill_with_the_flags_of_production_wins_neither_a_restore_nor_a_pruning() {
-    let place = Place::directory();
-    let server = place.start(&[]).await;
-    server.await_line("the backup lies on the disk of the data directory").await;
-    let production = place.run("list", &[]).unwrap()[5..25].to_owned();
-    drop(place.start(&["--restore-if-missing", "--backup-identity-file", &sample("classic.key")]).await);
-    put(&server, "a", "after the drill").await;
-    upload(&server, "");
-    check_has(&place.restore(&[]).err().unwrap(), "two stores wrote");
-    check_has(&place.run("prune", &["--before", "now"]).unwrap_err(), "--line");
-    place.run("prune", &["--before", "now", "--line", &production]).unwrap();
-    assert_eq!(place.restored(&[]).await, Contents::of(&server).await);
 }
 
 #[tokio::test]

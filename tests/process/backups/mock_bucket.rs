@@ -34,6 +34,10 @@ struct State {
     parts: BTreeMap<(String, u32), Vec<u8>>,
     rule: Rule,
     stalled: usize,
+    /// Each upload needs a checksum, and no object is overwritten.
+    is_locked: bool,
+    /// Each request as its method and its target.
+    requests: Vec<String>,
 }
 
 #[derive(Clone)]
@@ -46,7 +50,14 @@ impl MockBucket {
     pub(crate) fn start() -> MockBucket {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let rule = Box::new(|_: &str, _: &str| Fault::None);
-        let state = State { objects: BTreeMap::new(), parts: BTreeMap::new(), rule, stalled: 0 };
+        let state = State {
+            objects: BTreeMap::new(),
+            parts: BTreeMap::new(),
+            rule,
+            stalled: 0,
+            is_locked: false,
+            requests: Vec::new(),
+        };
         let bucket = MockBucket { port: listener.local_addr().unwrap().port(), state: Arc::new(Mutex::new(state)) };
         let serving = bucket.clone();
         std::thread::spawn(move || {
@@ -70,6 +81,21 @@ impl MockBucket {
         self.fail(|_, _| Fault::None);
     }
 
+    /// From now on, each upload needs a checksum, and no object is overwritten.
+    pub(crate) fn lock(&self) {
+        self.state().is_locked = true;
+    }
+
+    /// The paths of the objects that have this part.
+    pub(crate) fn names(&self, part: &str) -> Vec<String> {
+        self.state().objects.keys().filter(|key| key.contains(part)).cloned().collect()
+    }
+
+    /// The requests since the last call, each as its method and its target.
+    pub(crate) fn take_requests(&self) -> Vec<String> {
+        std::mem::take(&mut self.state().requests)
+    }
+
     /// Waits until a request is stalled.
     pub(crate) async fn await_stall(&self) {
         let deadline = Instant::now() + Duration::from_secs(60);
@@ -89,10 +115,14 @@ impl MockBucket {
         let head: Vec<String> =
             input.by_ref().lines().map_while(Result::ok).take_while(|line| !line.is_empty()).collect();
         let [method, target, _] = head.first()?.split(' ').collect::<Vec<_>>()[..] else { return None };
-        let len = head.iter().find_map(|line| line.to_lowercase().strip_prefix("content-length: ")?.parse().ok());
-        let mut body = vec![0; len.unwrap_or(0)];
+        let header = |name: &str| head.iter().find_map(|line| Some(line.to_lowercase().strip_prefix(name)?.to_owned()));
+        let mut body = vec![0; header("content-length: ").map_or(0, |len| len.parse().unwrap())];
         input.read_exact(&mut body).ok()?;
+        self.state().requests.push(format!("{method} {target}"));
         let mut fault = (self.state().rule)(method, target);
+        if method == "PUT" && self.state().is_locked && header("x-amz-checksum-").is_none() {
+            fault = Fault::Status(400);
+        }
         if fault == Fault::Stall {
             self.state().stalled += 1;
             stream.set_read_timeout(Some(Duration::from_millis(10))).ok()?;
@@ -102,18 +132,24 @@ impl MockBucket {
             }
             self.state().stalled -= 1;
         }
-        let (status, answer) = match fault {
+        let (mut status, mut answer) = match fault {
             Fault::Status(status) => (status, b"<Error><Code>OnPurpose</Code></Error>".to_vec()),
             Fault::Garbage => (200, long_fields()),
             _ => self.state().carry_out(method, target, body, fault),
         };
+        let mut range = String::new();
+        if let Some(asked) = header("range: bytes=").filter(|_| status == 200) {
+            let first: usize = asked.split_once('-')?.0.parse().ok()?;
+            range = format!("Content-Range: bytes {first}-{}/{}\r\n", answer.len() - 1, answer.len());
+            (status, answer) = (206, answer.split_off(first));
+        }
         let sent = match fault {
             Fault::LostAnswer => return None,
             _ if method == "HEAD" => 0,
-            Fault::Half => answer.len() / 2,
+            Fault::Half => answer.len().div_ceil(2),
             _ => answer.len(),
         };
-        write!(stream, "HTTP/1.1 {status} X\r\n{HEADERS}Content-Length: {}\r\n\r\n", answer.len()).ok()?;
+        write!(stream, "HTTP/1.1 {status} X\r\n{HEADERS}{range}Content-Length: {}\r\n\r\n", answer.len()).ok()?;
         stream.write_all(&answer[..sent]).ok()
     }
 }
@@ -123,19 +159,28 @@ fn long_fields() -> Vec<u8> {
     format!("<R><NextContinuationToken>{long}</NextContinuationToken><UploadId>{long}</UploadId></R>").into()
 }
 
+fn decoded(text: &str) -> String {
+    text.replace("%2F", "/").replace("%2D", "-").replace("%2E", ".")
+}
+
 impl State {
     fn carry_out(&mut self, method: &str, target: &str, mut body: Vec<u8>, fault: Fault) -> (u16, Vec<u8>) {
         let (path, query) = target.split_once('?').unwrap_or((target, ""));
-        let path = path.replace("%2F", "/").replace("%2D", "-").replace("%2E", ".");
+        let path = decoded(path);
         let key = path.trim_start_matches("/bucket").trim_start_matches('/').to_owned();
         let parameter = |name: &str| query.split('&').find_map(|pair| pair.strip_prefix(name)?.strip_prefix('='));
         body.truncate(if fault == Fault::Half { body.len() / 2 } else { body.len() });
         match (method, parameter("partNumber"), parameter("uploadId")) {
-            ("GET", ..) if key.is_empty() => return (200, self.listing(query.contains("delimiter"), fault).into()),
+            ("GET", ..) if key.is_empty() => {
+                let [prefix, after] =
+                    ["prefix", "start-after"].map(|name| decoded(parameter(name).unwrap_or_default()));
+                return (200, self.listing(&prefix, &after, query.contains("delimiter"), fault).into());
+            }
             ("GET" | "HEAD", ..) => {
                 return self.objects.get(&key).map_or((404, Vec::new()), |found| (200, found.clone()));
             }
             ("PUT", ..) if fault == Fault::Lie => {}
+            ("PUT", ..) if self.is_locked && self.objects.contains_key(&key) => return (403, Vec::new()),
             ("PUT", Some(number), _) => drop(self.parts.insert((key, number.parse().unwrap()), body)),
             ("PUT", ..) => drop(self.objects.insert(key, body)),
             ("POST", _, None) => return (200, b"<R><UploadId>1</UploadId></R>".to_vec()),
@@ -150,13 +195,21 @@ impl State {
         (200, Vec::new())
     }
 
-    fn listing(&self, asks_for_folders: bool, fault: Fault) -> String {
-        let count =
-            if asks_for_folders { 0 } else { self.objects.len().saturating_sub(usize::from(fault == Fault::Lie)) };
-        let entries = self.objects.iter().take(count).map(|(key, bytes)| {
-            let time = "<LastModified>2099-01-01T00:00:00Z</LastModified>";
-            format!("<Contents><Key>{key}</Key><Size>{}</Size>{time}</Contents>", bytes.len())
-        });
-        format!("<ListBucketResult>{}</ListBucketResult>", entries.collect::<String>())
+    fn listing(&self, prefix: &str, after: &str, asks_for_folders: bool, fault: Fault) -> String {
+        let count = self.objects.len().saturating_sub(usize::from(fault == Fault::Lie));
+        let objects =
+            self.objects.iter().take(count).filter(|(key, _)| key.starts_with(prefix) && key.as_str() > after);
+        let entry = |(key, bytes): (&String, &Vec<u8>)| match key[prefix.len()..].split_once('/') {
+            Some((folder, _)) if asks_for_folders => {
+                format!("<CommonPrefixes><Prefix>{prefix}{folder}/</Prefix></CommonPrefixes>")
+            }
+            _ => {
+                let time = "<LastModified>2099-01-01T00:00:00Z</LastModified>";
+                format!("<Contents><Key>{key}</Key><Size>{}</Size>{time}</Contents>", bytes.len())
+            }
+        };
+        let mut entries: Vec<String> = objects.map(entry).collect();
+        entries.dedup();
+        format!("<ListBucketResult>{}</ListBucketResult>", entries.concat())
     }
 }

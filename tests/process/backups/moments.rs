@@ -7,6 +7,7 @@ use etcd_client::{CompactionOptions, DeleteOptions, PutOptions, Txn, TxnOp};
 use kit::support::server::{Server, program};
 use kit::{Rng, seed, size};
 
+use super::mock_bucket::{Fault, MockBucket};
 use super::place::{Contents, Place, check_has, client, noise, put, upload};
 
 /// Flushes run all the time, and a compaction drops the versions of `/skipped/` at once.
@@ -108,7 +109,7 @@ async fn a_second_and_a_revision_within_one_piece_are_restored() {
 }
 
 #[tokio::test]
-async fn a_key_whose_lease_had_ended_before_its_piece_expires() {
+async fn a_key_whose_lease_had_ended_before_its_piece_gets_the_ttl_of_its_grant() {
     let place = Place::directory();
     let server = place.start(&[]).await;
     let mut client = client(&server).await;
@@ -120,8 +121,33 @@ async fn a_key_whose_lease_had_ended_before_its_piece_expires() {
     let (mut restored, output) = place.restore(&["--at", &revision.to_string()]).unwrap();
     check_has(&output, "keys=1 leases=1");
     restored.start_again().await;
-    kit::support::page::Metrics::reach(&restored.url(), "etcd_debugging_server_lease_expired_total", 1.0).await;
-    assert_eq!(Contents::of(&restored).await.keys, []);
+    let mut client = super::place::client(&restored).await;
+    assert_eq!(client.lease_time_to_live(lease, None).await.unwrap().granted_ttl(), 3600);
+    assert_eq!(place.restored(&[]).await, Contents::of(&server).await);
+}
+
+#[tokio::test]
+async fn a_change_of_users_ends_a_piece_even_while_the_bucket_is_away() {
+    let bucket = MockBucket::start();
+    let place = Place::s3(bucket.port);
+    let server = place.start(&[]).await;
+    bucket.fail(|method, _| if method == "PUT" { Fault::Status(403) } else { Fault::None });
+    let mut moments = Vec::new();
+    for name in ["first", "second", "third"] {
+        client(&server).await.user_add(name, "password", None).await.unwrap();
+        // Users are dated to a tenth of a second.
+        tokio::time::sleep(Duration::from_millis(700)).await;
+        moments.push((put(&server, name, "1").await.to_string(), users(&server).await));
+        put(&server, name, "2").await;
+    }
+    bucket.heal();
+    assert!((0..10).any(|_| server.run("backup now").is_ok()));
+
+    for (revision, names) in moments {
+        let (mut restored, _) = place.restore(&["--at", &revision]).unwrap();
+        restored.start_again().await;
+        assert_eq!(users(&restored).await, names);
+    }
 }
 
 #[tokio::test]

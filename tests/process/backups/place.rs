@@ -1,6 +1,7 @@
 //! The place of a backup, with the flags and commands that reach it.
 
 use std::collections::BTreeSet;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -79,6 +80,20 @@ pub(super) fn number(line: &str, name: &str) -> i64 {
 #[track_caller]
 pub(super) fn check_has(text: &str, part: &str) {
     assert!(text.contains(part), "{part:?} is not in: {text}");
+}
+
+/// Copies the files, and keeps the directory `to` if it exists.
+pub(super) fn copy(from: &Path, to: &Path) {
+    assert!(Command::new("cp").arg("-aT").args([from, to]).status().unwrap().success());
+}
+
+/// Copies a data directory as a snapshot of its disk does, which keeps the inode that the directory has noted.
+pub(super) fn clone_volume(from: &Path, to: &Path) {
+    copy(from, to);
+    let [old, new] = [from, to].map(|dir| format!("\"inode\":{}", std::fs::metadata(dir).unwrap().ino()));
+    let note = std::fs::read_to_string(to.join("backup-line")).unwrap();
+    check_has(&note, &old);
+    std::fs::write(to.join("backup-line"), note.replace(&old, &new)).unwrap();
 }
 
 /// All files below a directory, sorted.
@@ -166,6 +181,11 @@ impl Place {
         let mut all = files(&self.scratch.path().join("bucket"));
         all.retain(|path| path.parent().unwrap().ends_with(kind));
         all
+    }
+
+    /// The timeline that `backup list` prints first.
+    pub(super) fn first_line(&self) -> String {
+        self.run("list", &[]).unwrap().split_once("line ").unwrap().1[..20].to_owned()
     }
 
     pub(crate) fn lines(&self) -> usize {

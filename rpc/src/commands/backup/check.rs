@@ -2,49 +2,91 @@
 
 use std::io::{Write, stdout};
 
-use archive::{LineId, Reader};
+use archive::{Catalog, CheckReport, LineId, LineObjects, Moment, Reader};
 use clap::{ArgMatches, Command};
 
 use super::source::{BackupSource, ProgressLines, explain, line_argument};
-use super::{now_ms, of_bucket};
+use super::{moment, now_ms, of_bucket, size, when_argument};
 use crate::commands::environment;
 
 const ABOUT: &str = "Read every object, restore into $TMPDIR and compare; a hole is a failure too";
+/// A check begins again if the server has pruned all that it had listed.
+const ATTEMPTS_MAX: usize = 3;
 
 pub(super) fn arguments() -> Command {
-    of_bucket("check", ABOUT).arg(line_argument())
+    let since = when_argument("since", "Check only what a restore of this time or a later one needs");
+    of_bucket("check", ABOUT).arg(line_argument()).arg(since)
 }
 
 pub(super) fn run(source: &BackupSource, matches: &ArgMatches) -> Result<String, String> {
-    let catalog = source.catalog()?;
-    let scratch = std::env::temp_dir();
-    let reader = Reader { bucket: &source.bucket, identities: &source.identities, scratch: &scratch };
-    let chosen = matches.get_one::<LineId>("line");
-    let mut faults = Vec::new();
+    let since_ms = match matches.get_one("since").map(|when| moment(*when)).transpose()? {
+        None => 0,
+        Some(Moment::Newest) => u64::MAX,
+        Some(Moment::Time(time_ms)) => time_ms,
+        Some(Moment::Revision(_)) => return Err("--since takes a time, such as 3d or now, and no revision".to_owned()),
+    };
+
+    for _ in 0..ATTEMPTS_MAX {
+        if let Some(verdict) = attempt(source, matches.get_one("line").copied(), since_ms)? {
+            return Ok(verdict);
+        }
+    }
+    Err("the server prunes the backup faster than it can be checked; raise its --backup-keep".to_owned())
+}
+
+/// `None` if the listing was outdated before the end.
+fn attempt(source: &BackupSource, chosen: Option<LineId>, since_ms: u64) -> Result<Option<String>, String> {
+    let catalog = source.bucket.complete(source.catalog()?, since_ms).map_err(explain)?;
+    let conflict = catalog.conflict().filter(|_| chosen.is_none());
+    let mut faults: Vec<String> = conflict.iter().map(ToString::to_string).collect();
+    print_rows(faults.iter().map(|fault| format!("FAULT {fault}")));
+
+    let is_needed = |line: &&LineObjects| match chosen {
+        Some(chosen) => chosen == line.id,
+        None => catalog.ownership.is_current(line.id) || line.newest().is_some_and(|end| end.time_ms >= since_ms),
+    };
     let mut restores = 0;
-    for line in catalog.lines().filter(|line| chosen.is_none_or(|chosen| *chosen == line.id)) {
-        let mut progress = ProgressLines::expecting(line.objects.iter().map(|object| object.bytes).sum());
-        let checked = archive::check(&reader, &catalog, line, &environment(), &mut |step| progress.show(step));
-        let mut report = checked.map_err(explain)?;
-        report.faults.extend(line.misdating(now_ms()).map(|misdating| misdating.to_string()));
-        drop(progress);
-        let mut rows: Vec<String> = report.faults.iter().map(|fault| format!("FAULT {fault}")).collect();
-        let restored = report.restored.map(|(end, keys)| format!("restored and compared {keys} keys of {end}"));
-        restores += usize::from(restored.is_some());
-        rows.push(format!(
-            "line {}: read {} objects; compared {} fulls with their pieces; {}",
-            line.id,
-            line.objects.len(),
-            report.compared_fulls,
-            restored.as_deref().unwrap_or("restored nothing")
-        ));
-        // A closed pipe must not hide the verdict, which is the exit code.
-        drop(writeln!(stdout(), "{}", rows.join("\n")));
+    for line in catalog.lines().filter(is_needed) {
+        let report = check_line(source, &catalog, line)?;
+        if report.is_outdated && report.faults.is_empty() && catalog.ownership.is_current(line.id) {
+            return Ok(None);
+        }
+        restores += usize::from(report.restored.is_some());
         faults.extend(report.faults);
     }
+
     match faults.as_slice() {
-        [] if restores == 0 => Err("there is no full to restore; `sternpost backup list` shows the lines".to_owned()),
-        [] => Ok("the backup is sound".to_owned()),
+        [] if restores == 0 => Err("there is no full snapshot to restore; see `sternpost backup list`".to_owned()),
+        [] => Ok(Some("the backup is sound".to_owned())),
         [first, ..] => Err(format!("the backup has faults, {} in all; the first: {first}", faults.len())),
     }
+}
+
+fn check_line(source: &BackupSource, catalog: &Catalog, line: &LineObjects) -> Result<CheckReport, String> {
+    let scratch = std::env::temp_dir();
+    let reader = Reader { bucket: &source.bucket, identities: &source.identities, scratch: &scratch };
+    let mut progress = ProgressLines::expecting(line.objects.iter().map(|object| object.bytes).sum());
+    let checked = archive::check(&reader, catalog, line, &environment(), &mut |step| progress.show(step));
+    drop(progress);
+    let mut report = checked.map_err(explain)?;
+    report.faults.extend(line.misdating(now_ms()).map(|misdating| misdating.to_string()));
+
+    let restored = report.restored.map(|(end, keys)| format!("restored and compared {keys} keys of {end}"));
+    let summary = format!(
+        "line {}: read {} objects; compared {} fulls with their pieces; {}",
+        line.id,
+        line.objects.len(),
+        report.compared_fulls,
+        restored.as_deref().unwrap_or("restored nothing")
+    );
+    let (temporary, data) = report.restore_bytes;
+    let need = restored
+        .map(|_| format!("  a restore needs {} for the data, and about {} meanwhile", size(data), size(temporary)));
+    print_rows(report.faults.iter().map(|fault| format!("FAULT {fault}")).chain([summary]).chain(need));
+    Ok(report)
+}
+
+/// A closed pipe must not hide the verdict, which is the exit code.
+fn print_rows(rows: impl Iterator<Item = String>) {
+    rows.for_each(|row| drop(writeln!(stdout(), "{row}")));
 }

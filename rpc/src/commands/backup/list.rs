@@ -1,28 +1,33 @@
 //! `sternpost backup list`: what can be restored, from the names of the objects. It needs no key.
 
-use archive::{LineObjects, StoredObject};
+use archive::{Catalog, LineObjects, StoredObject};
 use clap::Command;
 
 use super::source::{BackupSource, explain};
 use super::{of_bucket, size};
 
 pub(super) fn arguments() -> Command {
-    of_bucket("list", "Print the times, revisions, holes and size of a backup; needs no key")
+    of_bucket("list", "Print the timelines, times, revisions, holes and size of a backup; needs no key")
 }
 
 pub(super) fn run(source: &BackupSource) -> Result<String, String> {
-    let catalog = source.catalog()?;
-    let lines = catalog.lines().filter(|line| !line.objects.is_empty()).map(|line| describe(source, line));
-    Ok(lines.collect::<Result<Vec<_>, _>>()?.join("\n\n"))
+    let catalog = source.bucket.complete(source.catalog()?, 0).map_err(explain)?;
+    let lines = catalog.lines().filter(|line| !line.objects.is_empty()).map(|line| describe(source, &catalog, line));
+    let mut parts = lines.collect::<Result<Vec<_>, _>>()?;
+    parts.extend(catalog.conflict().map(|conflict| format!("CONFLICT {conflict}")));
+    Ok(parts.join("\n\n"))
 }
 
-fn describe(source: &BackupSource, line: &LineObjects) -> Result<String, String> {
+fn describe(source: &BackupSource, catalog: &Catalog, line: &LineObjects) -> Result<String, String> {
     let mut heading = format!("line {}", line.id);
     if let Some((cluster, parent)) = source.bucket.origin_of(line.id).map_err(explain)? {
         heading += &format!(", cluster {}", objects::escaped_line(cluster));
         heading.extend(parent.map(|parent| format!(", after revision {} of {}", parent.revision, parent.line)));
     }
     let mut rows = vec![heading];
+    if catalog.ownership.is_current(line.id) {
+        rows.push("  current    its store owns the prefix".to_owned());
+    }
     let mut holes = line.holes().into_iter();
     for span in line.spans() {
         rows.push(format!("  restorable {span}"));

@@ -1,16 +1,18 @@
-//! `sternpost backup list|check|restore|now|prune`: the commands for a backup in a bucket.
+//! `sternpost backup list|check|restore|now|prune|hand-over`: the commands for a backup in a bucket.
 
 pub(crate) mod bump;
 mod check;
+mod hand_over;
 mod list;
 mod owner;
 pub(super) mod past;
 pub(crate) mod restore;
+mod scratch;
 mod source;
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use archive::{Catalog, LineId, Moment, Pruning};
+use archive::{Catalog, LineId, Moment, Pruning, RestoreChoice};
 use clap::{Arg, ArgAction, ArgMatches, Command};
 use storage::Revision;
 
@@ -25,18 +27,22 @@ Credentials come from the cloud's usual variables, such as AWS_ACCESS_KEY_ID and
 pub(super) fn arguments() -> Command {
     let now = Command::new("now")
         .about("Have a running server upload its changes, and wait for it; needs the role root")
-        .arg(switch("full", "Write a full too"))
+        .arg(switch("full", "Take a full snapshot too"))
         .args(connection::arguments());
-    let prune = of_bucket("prune", "Remove what only a restore of an earlier moment needs; the newest full stays")
-        .arg(when_argument("before", "The earliest time that can be restored afterwards").required(true))
-        .arg(source::line_argument().help("The line whose newest full stays, if two stores wrote at once"))
-        .arg(switch("dry-run", "Only print what would be removed"));
+    let prune =
+        of_bucket("prune", "Remove what only a restore of an earlier moment needs; the newest full snapshot stays")
+            .arg(when_argument("before", "The earliest time that can be restored afterwards").required(true))
+            .arg(
+                source::line_argument()
+                    .help("The timeline whose newest full snapshot stays, if two stores contest the prefix"),
+            )
+            .arg(switch("dry-run", "Only print what would be removed"));
     Command::new("backup")
-        .about("List, check, restore or prune a backup in a bucket")
+        .about("List, check, restore or prune a continuous backup")
         .after_help(HELP)
         .subcommand_required(true)
         .disable_help_subcommand(true)
-        .subcommands([list::arguments(), check::arguments(), restore::arguments(), now, prune])
+        .subcommands([list::arguments(), check::arguments(), restore::arguments(), now, prune, hand_over::arguments()])
 }
 
 pub(super) fn run(matches: &ArgMatches) -> Result<String, String> {
@@ -49,6 +55,7 @@ pub(super) fn run(matches: &ArgMatches) -> Result<String, String> {
         "list" => list::run(&source),
         "check" => check::run(&source, matches),
         "restore" => restore::run(&source, matches),
+        "hand-over" => hand_over::run(&source, matches),
         _ => prune(&source, matches),
     }
 }
@@ -74,11 +81,16 @@ fn now_ms() -> u64 {
 
 /// The error is one line.
 fn moment(when: When) -> Result<Moment, String> {
+    moment_from(when, now_ms())
+}
+
+/// A span of time counts back from `present_ms`. The error is one line.
+fn moment_from(when: When, present_ms: u64) -> Result<Moment, String> {
     Ok(match when {
         When::Revision(revision) => Moment::Revision(Revision(revision)),
         When::AgoMs(0) => Moment::Newest,
-        When::AgoMs(ago_ms) => Moment::Time(now_ms().saturating_sub(ago_ms)),
-        When::TimeMs(time_ms) if time_ms > now_ms() => {
+        When::AgoMs(ago_ms) => Moment::Time(present_ms.saturating_sub(ago_ms)),
+        When::TimeMs(time_ms) if time_ms > present_ms.max(now_ms()) => {
             return Err(format!("{} lies in the future", when::full(time_ms)));
         }
         When::TimeMs(time_ms) => Moment::Time(time_ms),
@@ -87,7 +99,7 @@ fn moment(when: When) -> Result<Moment, String> {
 
 /// Refuses a time that cannot be found, because the clock of a writer was ahead.
 fn check_dating(catalog: &Catalog, line: Option<LineId>, at: Moment) -> Result<(), String> {
-    let lines = catalog.lines().filter(|stored| line.is_none_or(|chosen| chosen == stored.id));
+    let lines = RestoreChoice { line, ..RestoreChoice::default() }.lines(catalog);
     match lines.filter_map(|stored| stored.misdating(now_ms())).find(|misdating| misdating.obscures(at)) {
         Some(misdating) => Err(format!("{misdating}; give a revision in place of the time, or another --line")),
         None => Ok(()),
@@ -129,10 +141,14 @@ fn prune(source: &BackupSource, matches: &ArgMatches) -> Result<String, String> 
     let catalog = source.catalog()?;
     let pruning = Pruning::before(&catalog, matches.get_one("line").copied(), before_ms).map_err(source::explain)?;
     if matches.get_flag("dry-run") {
-        let needless = pruning.needless(&catalog);
+        let needless = pruning.needless(&source.bucket.complete(catalog, 0).map_err(source::explain)?);
         let lines = needless.iter().map(|object| object.name.path() + "\n").collect::<String>();
         return Ok(format!("{lines}dry run: would remove {} objects", needless.len()));
     }
     let report = pruning.carry_out(&source.bucket, &catalog, now_ms()).map_err(|error| error.to_string())?;
-    Ok(format!("pruned objects={} bytes={}", report.objects, report.bytes))
+    let pruned = format!("pruned objects={} bytes={}", report.objects, report.bytes);
+    match report.refusal {
+        Some(refusal) => Err(format!("{pruned}, but other objects are locked or may not be deleted: {refusal}")),
+        None => Ok(pruned),
+    }
 }

@@ -1,11 +1,11 @@
 //! `--backup` of `history`, `show`, `diff` and `undo`: takes the past from a backup, restored into a temporary directory.
 
-use archive::{ArchiveError, Catalog, Download, LineId, Moment, Reader, RestoreChoice};
+use archive::{ArchiveError, Catalog, Download, LineId, LinePart, Moment, Reader, RestoreChoice, RestorePlan};
 use clap::{Arg, ArgMatches};
 use storage::{Keyspace, Options};
 
 use super::source::{self, BackupSource, ProgressLines, explain};
-use super::{check_dating, moment, owner};
+use super::{check_dating, moment_from, now_ms, owner};
 use crate::commands::environment;
 use crate::history_client::when::{self, When};
 use crate::history_client::{KubeRegistry, PastClient, Splice, pb};
@@ -24,42 +24,64 @@ pub(in crate::commands) async fn client(matches: &ArgMatches, live: PastClient) 
     let Some(url) = text(matches, "backup").map(str::to_owned) else { return Ok(live) };
     let matches = matches.clone();
     let cluster = owner::cluster_of(&live).await;
+    let present = live.resolve(pb::ResolveRequest::default()).await.unwrap_or_default();
+    // `3d` must mean the same moment after a long download.
+    let present_ms = present.now.map_or_else(now_ms, |now| now.time_ms);
+
     // On another thread, so that the connection answers pings meanwhile.
-    let opened =
-        tokio::task::spawn_blocking(move || open(&BackupSource::open(&url, &matches)?, &matches, cluster.as_deref()));
-    let (past, end) = opened.await.map_err(|error| error.to_string())??;
-    let floor = live.resolve(pb::ResolveRequest::default()).await.ok().and_then(|present| present.floor);
-    if let Some(floor) = floor.filter(|floor| floor.revision > end.revision + 1) {
+    let opened = tokio::task::spawn_blocking(move || {
+        open(&BackupSource::open(&url, &matches)?, &matches, cluster.as_deref(), present_ms)
+    });
+    let RestoredPast { client, end, is_whole } = opened.await.map_err(|error| error.to_string())??;
+    if let Some(floor) = present.floor.filter(|floor| is_whole && floor.revision > end.revision + 1) {
         let [end, floor] = [end, floor].map(when::moment);
         eprintln!("sternpost: the backup ends at {end}, and the server's history begins only at {floor}");
     }
-    Ok(Splice::client(past, end, live))
+    Ok(Splice::client(client, end, live, present_ms))
+}
+
+/// The history in a backup.
+struct RestoredPast {
+    client: PastClient,
+    /// Its last revision, and the last time at which that was the store's revision.
+    end: pb::Moment,
+    /// False if the command needs no later changes, although the backup has some.
+    is_whole: bool,
 }
 
 fn text<'a>(matches: &'a ArgMatches, name: &str) -> Option<&'a str> {
     matches.try_get_one::<String>(name).ok().flatten().map(String::as_str)
 }
 
-/// Returns a client of the backup's history, and the end of that history.
 fn open(
     source: &BackupSource,
     matches: &ArgMatches,
     cluster: Option<&str>,
-) -> Result<(PastClient, pb::Moment), String> {
+    present_ms: u64,
+) -> Result<RestoredPast, String> {
     let catalog = source.catalog()?;
-    let line = matches.get_one("line").copied();
-    let choice = RestoreChoice { at: earliest_moment(matches, &catalog)?, line, until_damage: false, with_later: true };
+    let choice = choice(source, &catalog, matches, present_ms)?;
+    let plan = RestorePlan::of(&source.bucket, &catalog, &choice).map_err(explain)?;
+
     let scratch = std::env::temp_dir();
     let reader = Reader { bucket: &source.bucket, identities: &source.identities, scratch: &scratch };
     let mut progress = ProgressLines::default();
-    let download = reader.download(&catalog, &choice, &mut |step| progress.show(step)).map_err(explain)?;
+    let download = reader.download(&catalog, &plan, &|key| is_wanted(matches, key), &mut |step| progress.show(step));
     drop(progress);
+    let download = download.map_err(explain)?;
     download.notes.iter().for_each(|note| eprintln!("sternpost: {note}"));
     if let Some(cluster) = cluster {
         check_owner(source, &catalog, download.line, cluster, matches)?;
     }
-    let end = pb::Moment { revision: download.end().revision.0, time_ms: download.end().time_ms };
-    Ok((restore(&reader, &download, matches).map_err(explain)?, end))
+
+    // Only the server knows what came after the end of the current timeline.
+    let is_whole = !download.has_later;
+    let time_ms = match choice.later {
+        Some(Moment::Time(time_ms)) if !is_whole || !catalog.ownership.is_current(download.line) => time_ms,
+        _ => download.end().time_ms,
+    };
+    let end = pb::Moment { revision: download.end().revision.0, time_ms };
+    Ok(RestoredPast { client: restore(&reader, &download, matches).map_err(explain)?, end, is_whole })
 }
 
 /// Warns of the backup of another store. An undo takes it only if the user names its line.
@@ -84,7 +106,6 @@ fn check_owner(
 }
 
 fn restore(reader: &Reader<'_>, download: &Download, matches: &ArgMatches) -> Result<PastClient, ArchiveError> {
-    // The directory is removed once its files are open, so it does not outlive a command that is interrupted later.
     let place = reader.temporary_directory()?;
     let dir = place.path().join("data");
     let environment = environment();
@@ -92,7 +113,13 @@ fn restore(reader: &Reader<'_>, download: &Download, matches: &ArgMatches) -> Re
     options.ballast_bytes = 0;
     options.quota_bytes = None;
     download.restore_history(&dir, &|key| is_wanted(matches, key), &options, &environment)?;
-    Ok(PastClient::of_keyspace(Keyspace::open(&dir, options.clone(), environment)?, &options))
+
+    // The directory is removed once its files are open, so it does not outlive a command that is interrupted later.
+    // Maintenance would fail without it, so its thread gets a single turn, which shows that it has started.
+    options.tuning.by_turns = true;
+    let keyspace = Keyspace::open(&dir, options.clone(), environment)?;
+    keyspace.give_turn();
+    Ok(PastClient::of_keyspace(keyspace, &options))
 }
 
 /// True for the keys that the command may ask about: the selected ones, and the objects that those may depend on.
@@ -108,28 +135,53 @@ fn is_wanted(matches: &ArgMatches, key: &[u8]) -> bool {
     }
 }
 
-/// The earliest moment that the command needs. Without one, or before the backup, `history` begins with the backup.
-fn earliest_moment(matches: &ArgMatches, catalog: &Catalog) -> Result<Moment, String> {
-    let given = MOMENTS.iter().filter_map(|name| matches.try_get_one::<When>(name).ok().flatten());
-    let moments = given.map(|when| moment(*when)).collect::<Result<Vec<_>, _>>()?;
-    moments.iter().try_for_each(|at| check_dating(catalog, matches.get_one("line").copied(), *at))?;
-    let is_chosen = |id| matches.get_one("line").is_none_or(|chosen: &LineId| *chosen == id);
-    let spans = || catalog.lines().filter(|line| is_chosen(line.id)).map(|line| line.spans());
-    let fulls = || catalog.lines().filter(|line| is_chosen(line.id)).flat_map(|line| line.fulls());
+/// The moments between which the command needs the changes of the backup.
+fn choice(
+    source: &BackupSource,
+    catalog: &Catalog,
+    matches: &ArgMatches,
+    present_ms: u64,
+) -> Result<RestoreChoice, String> {
+    let when = |name: &str| matches.try_get_one::<When>(name).ok().flatten();
+    let given = MOMENTS.into_iter().filter_map(when).map(|when| moment_from(*when, present_ms));
+    let mut moments = given.collect::<Result<Vec<_>, _>>()?;
+    let line = matches.get_one("line").copied();
+    moments.iter().try_for_each(|at| check_dating(catalog, line, *at))?;
+
+    let of_line = RestoreChoice { line, ..RestoreChoice::default() };
+    let fulls = || of_line.lines(catalog).flat_map(|line| line.fulls());
     let fulls_before = |moment: &Moment| fulls().filter(|full| moment.includes(full.name.end)).count();
-    let earliest = moments.into_iter().min_by_key(fulls_before);
-    let lists_history = !["to", "at"].iter().any(|name| matches.try_contains_id(name).unwrap_or(false));
-    match earliest.filter(|earliest| !lists_history || fulls_before(earliest) > 0) {
-        Some(earliest) => Ok(earliest),
-        None => {
-            let first = spans().filter_map(|mut spans| spans.pop()).next_back().map(|span| span.first.time_ms);
-            if spans().flatten().count() > 1 {
-                eprintln!(
-                    "sternpost: earlier lines and what lies before a hole are left out; \
-                     `sternpost backup list` shows them, and --line and --since choose one"
-                );
-            }
-            Ok(first.map_or(Moment::Newest, Moment::Time))
-        }
+    let earliest = moments.iter().copied().min_by_key(fulls_before);
+    let lists_changes = when("since").is_some() || earliest.is_none();
+    let at = match earliest.filter(|earliest| when("since").is_none() || fulls_before(earliest) > 0) {
+        Some(earliest) => earliest,
+        None => beginning(source, catalog, &of_line).map_err(explain)?,
+    };
+
+    // The server has the present.
+    moments.retain(|moment| *moment != Moment::Newest);
+    let last = match moments[..] {
+        _ if lists_changes => Moment::Newest,
+        [only] => only,
+        [Moment::Time(one), Moment::Time(other)] => Moment::Time(one.max(other)),
+        [Moment::Revision(one), Moment::Revision(other)] => Moment::Revision(one.max(other)),
+        _ => Moment::Newest,
+    };
+    Ok(RestoreChoice { at, later: Some(last), ..of_line })
+}
+
+/// The oldest full after the last hole of the last timeline.
+fn beginning(source: &BackupSource, catalog: &Catalog, of_line: &RestoreChoice) -> Result<Moment, ArchiveError> {
+    let mut lines = of_line.lines(catalog).filter(|line| line.fulls().next().is_some());
+    let Some(last) = lines.next_back() else { return Ok(Moment::Newest) };
+    let mut spans = source.bucket.objects_of(last, LinePart::default())?.spans();
+
+    let first = spans.pop().map(|span| span.first.time_ms);
+    if !spans.is_empty() || lines.next().is_some() {
+        eprintln!(
+            "sternpost: earlier timelines and what lies before a hole are left out; \
+             `sternpost backup list` shows them, and --line and --since choose one"
+        );
     }
+    Ok(first.map_or(Moment::Newest, Moment::Time))
 }

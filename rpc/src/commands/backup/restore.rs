@@ -4,26 +4,29 @@ use std::path::{Path, PathBuf};
 use std::time::Instant;
 
 use archive::{
-    ArchiveError, Bucket, Catalog, Download, Identities, LineParent, Progress, Reader, RestoreChoice, RestoreReport,
+    ArchiveError, Bucket, Catalog, Download, Identities, LineParent, Progress, Reader, RestoreChoice, RestorePlan,
+    RestoreReport,
 };
 use clap::{Arg, ArgMatches, Command, value_parser};
 use storage::MemberDirectory;
 
 use super::bump::{BUMP, Bump};
 use super::source::{BackupSource, ProgressLines, explain, line_argument};
-use super::{check_dating, moment, of_bucket, switch, when_argument};
+use super::{check_dating, moment, of_bucket, scratch, switch, when_argument};
 use crate::backup::note::{self, LineNote};
 use crate::commands::{environment, member_flags};
 use crate::history_client::when::When;
 
 pub(super) fn arguments() -> Command {
     let dir = Arg::new("data-dir").long("data-dir").value_name("DIR").required(true);
+    let temporary = Arg::new("temp-dir").long("temp-dir").value_name("DIR").value_parser(value_parser!(PathBuf));
     let bump =
         Arg::new("bump-revision").long("bump-revision").value_name("N").value_parser(value_parser!(i64).range(1..));
-    of_bucket("restore", "Make a data directory of the newest state, or of an earlier moment")
+    of_bucket("restore", "Point-in-time recovery: make a data directory of the newest state, or of an earlier one")
         .arg(dir.value_parser(value_parser!(PathBuf)).help("Data directory to make: missing or empty"))
         .arg(when_argument("at", "The moment to restore").default_value("now"))
         .arg(line_argument())
+        .arg(temporary.help("Directory for temporary files [default: the volume of DIR, or $TMPDIR if that is tight]"))
         .arg(switch("until-damage", "If a hole or a damaged object lies before that moment, restore up to there"))
         .arg(bump.help(format!("Raise the revision by so much, and compact all below [default: {BUMP} or a multiple]")))
         .arg(
@@ -41,8 +44,7 @@ pub(super) fn run(source: &BackupSource, matches: &ArgMatches) -> Result<String,
         return Err("all members must restore the same state: give --at a revision, or a date and a time".to_owned());
     }
     let line = matches.get_one("line").copied();
-    let choice =
-        RestoreChoice { at: moment(at)?, line, until_damage: matches.get_flag("until-damage"), with_later: false };
+    let choice = RestoreChoice { at: moment(at)?, line, until_damage: matches.get_flag("until-damage"), later: None };
     let dir: &PathBuf = matches.get_one("data-dir").expect("clap requires it");
     let bump = match matches.get_one("bump-revision") {
         Some(amount) => Bump::Exact(*amount),
@@ -50,7 +52,8 @@ pub(super) fn run(source: &BackupSource, matches: &ArgMatches) -> Result<String,
         None if member.is_some() => Bump::OfMember,
         None => Bump::AboveAll,
     };
-    let restore = DirectoryRestore { bucket: &source.bucket, identities: &source.identities, dir, bump };
+    let scratch = matches.get_one::<PathBuf>("temp-dir").map(PathBuf::as_path);
+    let restore = DirectoryRestore { bucket: &source.bucket, identities: &source.identities, dir, bump, scratch };
     let catalog = source.catalog()?;
     check_dating(&catalog, line, choice.at)?;
     let mut progress = ProgressLines::default();
@@ -92,6 +95,8 @@ pub(crate) struct DirectoryRestore<'a> {
     pub(crate) identities: &'a Identities,
     pub(crate) dir: &'a Path,
     pub(crate) bump: Bump,
+    /// The place for temporary files, if the user has named one.
+    pub(crate) scratch: Option<&'a Path>,
 }
 
 impl DirectoryRestore<'_> {
@@ -108,17 +113,21 @@ impl DirectoryRestore<'_> {
         progress: &mut dyn FnMut(Progress<'_>),
     ) -> Result<(Download, RestoreReport), ArchiveError> {
         self.check_directory()?;
-        // On the volume of the directory, which may be the only one with room.
-        let scratch = self.dir.ancestors().find(|dir| dir.is_dir()).unwrap_or(Path::new("."));
-        let reader = Reader { bucket: self.bucket, identities: self.identities, scratch };
-        let download = reader.download(catalog, choice, progress)?;
+        let plan = RestorePlan::of(self.bucket, catalog, choice)?;
+        let scratch = scratch::place(self.dir, self.scratch, &plan)?;
+        let reader = Reader { bucket: self.bucket, identities: self.identities, scratch: &scratch };
+        let download = reader.download(catalog, &plan, &|_| true, progress)?;
+
         let bump = self.bump.amount(download.end().revision, catalog.highest_revision())?;
         let report = download.restore(self.dir, bump, &environment(), progress)?;
-        // The note only lets `backup list` name the parent of the next line.
-        drop(note::write(
-            self.dir,
-            &LineNote::Restored(LineParent { line: download.line, revision: download.end().revision }),
-        ));
+        // Without the note, the store would be a stranger to its own backup.
+        let parent = LineParent { line: download.line, revision: download.end().revision };
+        note::write(self.dir, &LineNote::Restored(parent)).map_err(|error| {
+            ArchiveError::Refused(format!(
+                "cannot write into {}: {error}; remove it, and restore again",
+                self.dir.display()
+            ))
+        })?;
         Ok((download, report))
     }
 

@@ -19,13 +19,13 @@ pub(super) fn arguments() -> [Arg; 4] {
         identity.value_parser(value_parser!(PathBuf)).help("Private keys, as age-keygen wrote them; may be repeated"),
         flag("backup-endpoint", "ETCD_BACKUP_ENDPOINT", "URL").help("The server of the bucket, for other makes of S3"),
         flag("backup-region", "ETCD_BACKUP_REGION", "NAME").help("The region of S3"),
-        flag("backup-ca-file", "ETCD_BACKUP_CA_FILE", "FILE").help("Further authorities for that server, in PEM"),
+        flag("backup-ca-file", "ETCD_BACKUP_CA_FILE", "FILE").help("Further CA certificates for that server, in PEM"),
     ]
 }
 
 pub(super) fn line_argument() -> Arg {
-    let flag = Arg::new("line").long("line").value_name("LINE").value_parser(str::parse::<LineId>);
-    flag.help("A line, as `sternpost backup list` prints it")
+    let flag = Arg::new("line").long("line").value_name("TIMELINE").value_parser(str::parse::<LineId>);
+    flag.help("A timeline, as `sternpost backup list` prints it")
 }
 
 /// A backup, and the keys that open it.
@@ -45,14 +45,14 @@ impl BackupSource {
         };
         let files: Vec<PathBuf> = matches.get_many("identity").into_iter().flatten().cloned().collect();
         Ok(BackupSource {
-            bucket: Bucket::open(&settings).map_err(explain)?,
+            bucket: Bucket::open(&settings).map_err(explain)?.patient(report_retry),
             identities: Identities::read(&files).map_err(|why| format!("--identity: {why}"))?,
         })
     }
 
-    /// Fails for an empty prefix, which is most likely a typing error.
+    /// The outline. Fails for an empty prefix, which is most likely a typing error.
     pub(super) fn catalog(&self) -> Result<Catalog, String> {
-        let catalog = self.bucket.list_for_reading().map_err(explain)?;
+        let catalog = self.bucket.outline_for_reading().map_err(explain)?;
         if catalog.is_empty() {
             Err(format!("{} has no backup; check the bucket and the prefix", self.bucket))
         } else {
@@ -61,10 +61,15 @@ impl BackupSource {
     }
 }
 
+fn report_retry(error: &ArchiveError) {
+    eprintln!("sternpost: {error}; trying again for three minutes");
+}
+
 /// The error with the next step.
 pub(super) fn explain(error: ArchiveError) -> String {
     match error {
         ArchiveError::WrongIdentity(_) => format!("{error}; give the private key with --identity FILE"),
+        ArchiveError::Forked { .. } => format!("{error}; restore an earlier moment with --at, or another --line"),
         other => other.to_string(),
     }
 }
@@ -89,7 +94,11 @@ impl ProgressLines {
         match progress {
             Progress::Begins { full, bytes } => {
                 *self = ProgressLines::expecting(bytes);
-                eprintln!("downloading {}: the full of {}, and its pieces", size(bytes), full.end);
+                eprintln!(
+                    "downloading {}: the full snapshot of {}, and its incremental backups",
+                    size(bytes),
+                    full.end
+                );
             }
             Progress::Downloaded(bytes) => {
                 self.bytes += bytes;

@@ -60,12 +60,14 @@ impl Bootstrap<'_> {
         self.records.own.cluster = cluster_id(table.voters());
         // The others derive this member's id from the list, so its spelling counts.
         self.records.own.from = settings.founder_id(listed_urls(settings)?);
+        let mut is_running = false;
         for other in self.inquiry().others(&table) {
             // A member that does not answer may start later.
             let reply = self.inquiry().ask(&other, &PeerQuestion::Members, settings.election)?;
             if let Ok(PeerReply { first: PeerAnswer::Refused(PeerRefusal::OtherCluster), .. }) = reply {
                 return Err(self.other_cluster(&table, &other));
             }
+            is_running |= matches!(reply, Ok(PeerReply { first: PeerAnswer::Members { .. }, .. }));
             // An etcd ends our call at once, so a silent port is not waited for twice.
             if reply.is_err_and(|why| why != NO_ANSWER) && runs_etcd(&other.url, settings) {
                 return Err(StartError::Refused(format!(
@@ -74,6 +76,10 @@ impl Bootstrap<'_> {
                     settings.label(&table, other.id)
                 )));
             }
+        }
+        // A late founder may find the backup of its own cluster.
+        if let Some(why) = settings.bootstrap_refusal.as_ref().filter(|_| !is_running) {
+            return Err(StartError::BesideBackup(why.clone()));
         }
         Ok(self.records.store.found(Position(0), table)?)
     }

@@ -52,7 +52,11 @@ pub(in crate::members) fn find_seat(opening: &Opening, settings: &MemberSettings
     // The directory keeps this random id until it is a member's, so a restart loses no seat.
     let directory = MemberDirectory::lock(dir, opening.options.clone(), environment)?;
     let (_, MemberId(seed)) = directory.ids();
-    search(opening, settings, seed, None).map(|found| Some(found.seat))
+    let found = search(opening, settings, seed, None)?;
+    match settings.bootstrap_refusal.clone().filter(|_| found.founds) {
+        Some(why) => Err(StartError::BesideBackup(why)),
+        None => Ok(Some(found.seat)),
+    }
 }
 
 /// Damage that shows before a start, or that an earlier start of this process has met.
@@ -80,6 +84,8 @@ struct FoundSeat {
     seat: Seat,
     /// 0 if it is unknown.
     state_bytes: u64,
+    /// True if all members are empty.
+    founds: bool,
 }
 
 /// Serves the peer URLs until there is a seat. `unfit` is the reason why the directory cannot go on, if it has data.
@@ -176,7 +182,7 @@ impl SeatSearch<'_> {
             Choice::Found(seat) => {
                 self.port.expectation().map_or(Ok(()), Err)?;
                 info!(members = seat.table.members.len(), "all members are empty, and this one founds the cluster");
-                seat
+                return Ok(FoundSeat { seat, state_bytes: 0, founds: true });
             }
             Choice::Take(seat) => seat,
             Choice::TakeIfUnheard { cluster, old, .. } if self.is_unheard(&cluster, old).await => {
@@ -187,10 +193,10 @@ impl SeatSearch<'_> {
                 let old = self.settings.label(&cluster.table, old);
                 info!(old, new = format_args!("{:x}", new.0), "the leader has given this server the seat of a member");
                 let seat = Seat { cluster: cluster.id, id: new, table: changed.table };
-                return Ok(FoundSeat { seat, state_bytes: changed.state_bytes });
+                return Ok(FoundSeat { seat, state_bytes: changed.state_bytes, founds: false });
             }
         };
-        Ok(FoundSeat { seat, state_bytes: 0 })
+        Ok(FoundSeat { seat, state_bytes: 0, founds: false })
     }
 
     /// True if the leader knows of no directory that has run as this learner. It would refuse the greeting otherwise.

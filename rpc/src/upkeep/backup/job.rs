@@ -79,13 +79,19 @@ impl Interest {
 #[derive(Default)]
 pub(super) struct Backoff {
     pause: Duration,
+    /// In place of `PAUSE_MAX`.
+    pause_max: Option<Duration>,
     failed_at: Option<Instant>,
     nudges: u64,
 }
 
 impl Backoff {
+    pub(super) fn limit_to(&mut self, pause_max: Duration) {
+        self.pause_max = Some(pause_max);
+    }
+
     pub(super) fn note_failure(&mut self, desk: &BackupDesk, task: BackupTask, error: &ArchiveError) {
-        self.pause = (self.pause * 2).clamp(PAUSE_MIN, PAUSE_MAX);
+        self.pause = (self.pause * 2).min(self.pause_max.unwrap_or(PAUSE_MAX)).max(PAUSE_MIN);
         self.failed_at = Some(Instant::now());
         self.nudges = desk.read(|state| state.nudges);
         desk.failed(task, error);

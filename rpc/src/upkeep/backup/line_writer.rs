@@ -3,11 +3,13 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use archive::{Catalog, FullUpload, LineKey, ObjectKind, PieceCutter, Point, Recipients, StoredObject};
+use archive::{FullUpload, LineKey, ObjectKind, PieceCutter, Point, Recipients, StoredObject};
 use storage::Revision;
 use tracing::{error, info};
 
+use super::admission::AdmittedLine;
 use super::job::{Backoff, Job};
+use super::owner_watch::OwnerWatch;
 use super::piece_stream::{PieceStream, RoundStart};
 use super::review::Reviews;
 use super::{BackupWork, limits};
@@ -43,14 +45,19 @@ pub(super) struct LineWriter {
     last_full: Option<LastFull>,
     backoff: Backoff,
     reviews: Reviews,
+    /// It ends when the store must be admitted again.
+    owner_watch: Job<()>,
+    /// The keyspace at the last step.
+    last_seen: Point,
     /// The time of the newest object. The next one is later, whatever the clock says.
     newest_ms: u64,
 }
 
 impl LineWriter {
-    pub(super) fn new(work: &Arc<BackupWork>, line: LineKey, catalog: &Catalog, stream: Option<PieceStream>) -> Self {
+    pub(super) fn new(work: &Arc<BackupWork>, admitted: AdmittedLine, stream: Option<PieceStream>) -> Self {
+        let AdmittedLine { line, catalog, stored, .. } = admitted;
         let now_ms = work.keyspace().wall_ms();
-        let stored = catalog.line(line.id);
+        let stored = stored.as_ref();
         if let Some(misdating) = stored.and_then(|stored| stored.misdating(now_ms)) {
             error!(%misdating, "times in the backup are wrong; if this clock is right, give --backup-to a new prefix");
         }
@@ -72,6 +79,7 @@ impl LineWriter {
         let lag = unsaved_ms.map(|time_ms| Duration::from_millis(now_ms.saturating_sub(time_ms)));
         work.desk.change(|state| {
             state.covered_at = lag.and_then(|lag| Instant::now().checked_sub(lag)).or(state.covered_at);
+            state.asked.full += u64::from(std::mem::take(&mut state.owes_full));
             state.extent = BackupExtent {
                 oldest_ms: span.map_or(0, |span| span.first.time_ms),
                 revision: span.map_or(0, |span| span.last.revision.0),
@@ -80,13 +88,27 @@ impl LineWriter {
                 failure: state.extent.failure.take(),
             };
         });
+
+        let mut reviews = Reviews::new(work, &line, stored);
+        if catalog.line(line.id).map(|outline| outline.fulls().count()) > stored.map(|stored| stored.fulls().count()) {
+            // Only a review tells how far back the backup reaches.
+            reviews.hasten();
+        }
+        let watching = Arc::clone(work);
+        let watched = line.id;
+        let owner_watch = Job::begin(move |interest| {
+            OwnerWatch { work: &watching, line: watched, seen: catalog.claims }.run(interest);
+            Ok(())
+        });
         LineWriter {
             work: Arc::clone(work),
             stream,
             full: None,
             last_full,
             backoff: Backoff::default(),
-            reviews: Reviews::new(work, &line, stored),
+            reviews,
+            owner_watch,
+            last_seen: Point::default(),
             newest_ms: stored.and_then(|stored| stored.newest()).map_or(0, |newest| newest.time_ms),
             line,
         }
@@ -94,27 +116,61 @@ impl LineWriter {
 
     /// False if the bucket is not as this writer has left it, so that the writer must start again.
     pub(super) fn step(&mut self) -> bool {
-        self.collect_full();
-        let now = RoundStart::now(&self.work);
-        if self.stream.as_ref().is_none_or(PieceStream::is_between_rounds) {
-            let memory = self.is_full_due().then(|| limits::reserve(&self.work, 2 * FullUpload::PART_BYTES));
-            if let Some(memory) = memory.flatten() {
-                if let Err(error) = self.begin_full(now, memory) {
-                    self.backoff.note_failure(&self.work.desk, BackupTask::Full, &error.into());
-                }
-            } else if let Some(stream) = self.stream.as_mut().filter(|stream| stream.is_round_due(&now)) {
-                let revision = self.work.keyspace().revision();
-                self.newest_ms = self.work.keyspace().wall_ms().max(self.newest_ms + 1);
-                stream.begin_round(now, Point { revision, time_ms: self.newest_ms }, false);
-            }
+        if self.owner_watch.outcome().is_some() {
+            return false;
         }
-        self.step_stream();
+        self.collect_full();
+
+        let now = RoundStart::now(&self.work);
+        self.end_round_at_change_of_access(now);
+        // Pieces must have the recipients of the full before them, since their names do not tell.
+        let awaits_full = self.has_other_recipients();
+        if awaits_full || self.stream.as_ref().is_none_or(PieceStream::is_between_rounds) {
+            self.begin_due_work(now, awaits_full);
+        }
+
+        self.step_stream(awaits_full);
         self.publish(&now);
         self.reviews.step(self.stream.as_ref().filter(|stream| stream.has_full).map(|stream| stream.confirmed))
     }
 
-    fn step_stream(&mut self) {
+    fn begin_due_work(&mut self, now: RoundStart, awaits_full: bool) {
+        let memory = self.is_full_due().then(|| limits::reserve(&self.work, 2 * FullUpload::PART_BYTES));
+        if let Some(memory) = memory.flatten() {
+            if let Err(error) = self.begin_full(now, memory) {
+                self.backoff.note_failure(&self.work.desk, BackupTask::Full, &error.into());
+            }
+        } else if let Some(stream) = self.stream.as_mut().filter(|stream| !awaits_full && stream.is_round_due(&now)) {
+            let revision = self.work.keyspace().revision();
+            self.newest_ms = self.work.keyspace().wall_ms().max(self.newest_ms + 1);
+            stream.begin_round(now, Point { revision, time_ms: self.newest_ms }, false);
+        }
+    }
+
+    /// A restored moment has the users of the last round before it. So a round ends on each side of their change.
+    fn end_round_at_change_of_access(&mut self, now: RoundStart) {
+        let keyspace = self.work.keyspace();
+        let seen = Point { revision: keyspace.revision(), time_ms: keyspace.wall_ms() };
+        let before = std::mem::replace(&mut self.last_seen, seen);
+        let Some(stream) = self.stream.as_mut().filter(|stream| stream.misses_change_of_access()) else { return };
+
+        let before = Point { time_ms: before.time_ms.max(self.newest_ms + 1), ..before };
+        self.newest_ms = keyspace.wall_ms().max(before.time_ms + 1);
+        stream.begin_rounds_around_access(
+            now,
+            before,
+            Point { revision: keyspace.revision(), time_ms: self.newest_ms },
+        );
+    }
+
+    fn has_other_recipients(&self) -> bool {
+        let recipients = self.work.settings.recipients.as_ref().map_or(0, Recipients::fingerprint);
+        self.last_full.as_ref().is_some_and(|last| last.object.name.kind != ObjectKind::Full { recipients })
+    }
+
+    fn step_stream(&mut self, awaits_full: bool) {
         let Some(stream) = &mut self.stream else { return };
+        stream.is_paused = awaits_full;
         match stream.step() {
             Ok(pieces) => {
                 pieces.iter().for_each(|piece| self.reviews.note_upload(*piece));
@@ -153,10 +209,9 @@ impl LineWriter {
         }
         let Some(last) = self.last_full.as_ref().filter(|_| self.stream.is_some()) else { return true };
         let age = last.age + last.seen.elapsed();
-        let recipients = settings.recipients.as_ref().map_or(0, Recipients::fingerprint);
         age >= settings.full_interval
             || (age >= FULL_INTERVAL_MIN && last.later_piece_bytes > last.object.bytes)
-            || last.object.name.kind != ObjectKind::Full { recipients }
+            || self.has_other_recipients()
             || self.work.desk.read(|state| state.asked.full > state.done.full)
     }
 
@@ -179,7 +234,7 @@ impl LineWriter {
         let job = Job::begin(move |interest| {
             let _memory = memory;
             let may_go_on = || interest.lasts() && limits::may_full_go_on(&work, end.revision, written_bytes);
-            full.upload(&work.settings.bucket, work.settings.recipients.as_ref(), &may_go_on)
+            full.upload(&work.settings.bucket, work.settings.recipients.as_ref(), work.settings.keep, &may_go_on)
         });
         self.full = Some(RunningFull { job, revision: end.revision, ticket, begun: start.at });
         Ok(())

@@ -3,9 +3,11 @@
 //! One thread decides, and never waits for the bucket. Each upload and each listing is a job on a thread of its own.
 //! A deposed leader can only upload committed changes, so it needs no fence.
 
+mod admission;
 mod job;
 mod limits;
 mod line_writer;
+mod owner_watch;
 mod piece_stream;
 mod review;
 mod start;
@@ -16,8 +18,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use archive::{LineId, LineParent};
-use storage::Keyspace;
+use archive::{ArchiveError, Catalog, LineId, LineKey, LineObjects, LinePart};
+use parking_lot::Mutex;
+use storage::{Keyspace, Revision};
 use tokio::runtime::Handle;
 use tokio::task::AbortHandle;
 use tokio::time::{sleep, timeout};
@@ -52,8 +55,12 @@ struct BackupWork {
     memory: Arc<MemoryBudget>,
     runtime: Handle,
     dir: PathBuf,
-    /// The parent of a line that this directory begins.
-    parent: Option<LineParent>,
+    /// What the directory knew of its past at the start.
+    note: Option<LineNote>,
+    /// The line that the directory names now.
+    noted: Mutex<Option<LineId>>,
+    /// The line with which this leader has asked for the prefix, until the store uses it.
+    candidate: Mutex<Option<LineKey>>,
     /// The server stops, so a writer goes on even if it no longer leads.
     is_stopping: AtomicBool,
     has_ended: AtomicBool,
@@ -71,16 +78,9 @@ impl RunningBackup {
 
     pub(crate) fn start(node: &Node, settings: &BackupSettings, dir: &Path, metrics: &Metrics) -> RunningBackup {
         let desk = metrics.backup.clone();
-        let mut noted = None;
-        let parent = note::read(dir).map(|note| match note {
-            LineNote::Restored(parent) => parent,
-            LineNote::Left(line) => LineParent { line, revision: node.keyspace().revision() },
-            LineNote::Writes { line, .. } => {
-                let parent = LineParent { line: *noted.insert(line.id), revision: node.keyspace().revision() };
-                desk.change(|state| state.line = Some(line));
-                parent
-            }
-        });
+        let note = note::read(dir);
+        let noted = if let Some(LineNote::Writes { line, .. }) = &note { Some(line) } else { None };
+        let noted = noted.inspect(|line| desk.change(|state| state.line = Some((*line).clone()))).map(|line| line.id);
         let bucket = &settings.bucket;
         info!(to = %bucket, encrypted = settings.recipients.is_some(), credentials = bucket.credentials(), "backing up");
         let work = Arc::new(BackupWork {
@@ -90,12 +90,14 @@ impl RunningBackup {
             memory: Arc::clone(&metrics.memory.requests),
             runtime: Handle::current(),
             dir: dir.to_owned(),
-            parent,
+            note,
+            noted: Mutex::new(noted),
+            candidate: Mutex::default(),
             is_stopping: AtomicBool::new(false),
             has_ended: AtomicBool::new(false),
         });
         let for_thread = Arc::clone(&work);
-        if let Err(error) = thread::Builder::new().name("backup".to_owned()).spawn(move || for_thread.run(noted)) {
+        if let Err(error) = thread::Builder::new().name("backup".to_owned()).spawn(move || for_thread.run()) {
             error!(%error, "no backup is written, because its thread cannot start; restart the server");
         }
         RunningBackup { reports: tokio::spawn(Arc::clone(&work).keep_in_touch()).abort_handle(), work }
@@ -130,18 +132,23 @@ impl BackupWork {
         self.node.keyspace()
     }
 
-    /// `noted` is the line that the data directory names.
-    fn run(self: Arc<Self>, mut noted: Option<LineId>) {
+    fn run(self: Arc<Self>) {
         let mut role = Role::Follower;
         while !self.has_ended.load(Ordering::Relaxed) {
             role = self.step(role);
-            if let Some(line) = self.desk.read(|state| state.line.clone()).filter(|line| Some(line.id) != noted) {
-                noted = Some(line.id);
-                if let Err(error) = note::keep_line(&self.dir, &line) {
-                    warn!(%error, "cannot note the line of the backup; the next start may begin a new line");
-                }
-            }
+            self.note_line();
             thread::park_timeout(TICK);
+        }
+    }
+
+    /// Stores the newest line in the data directory, unless it is there.
+    fn note_line(&self) {
+        let mut noted = self.noted.lock();
+        if let Some(line) = self.desk.read(|state| state.line.clone()).filter(|line| Some(line.id) != *noted) {
+            *noted = Some(line.id);
+            if let Err(error) = note::keep_line(&self.dir, &line) {
+                warn!(%error, "cannot note the line of the backup; the next start may need `sternpost backup hand-over`");
+            }
         }
     }
 
@@ -151,6 +158,7 @@ impl BackupWork {
         match role {
             Role::Follower if leads && !is_stopping => {
                 self.desk.set_writer(true);
+                *self.candidate.lock() = None;
                 Role::Starting(WriterStart::new(self))
             }
             Role::Follower => Role::Follower,
@@ -171,8 +179,28 @@ impl BackupWork {
         }
     }
 
+    /// A revision that no listed object of this store's past exceeds, even if another member wrote it. Blocks.
+    fn settled_revision(&self) -> Result<Revision, storage::Error> {
+        self.runtime.block_on(self.node.barrier())?;
+        Ok(self.keyspace().revision())
+    }
+
+    /// Lists a part of a line, without the objects that a writer has emptied. Blocks.
+    fn objects_of(&self, outline: &LineObjects, part: LinePart) -> Result<LineObjects, ArchiveError> {
+        let mut stored = self.settings.bucket.objects_of(outline, part)?;
+        stored.drop_empty_objects();
+        Ok(stored)
+    }
+
+    /// Tells the operator if another store contests the prefix that this one writes `line` to.
+    fn report_conflict(&self, catalog: &Catalog, line: LineId) {
+        let bucket = &self.settings.bucket;
+        let advice = format!("if this store is production, run `sternpost backup hand-over {bucket} --line {line}`");
+        self.desk.set_conflict(catalog.conflict().map(|conflict| format!("{conflict}; {advice}")).as_deref());
+    }
+
     /// Logs and counts a hole.
-    fn report_hole(&self, after: storage::Revision, why: impl std::fmt::Display) {
+    fn report_hole(&self, after: Revision, why: impl std::fmt::Display) {
         self.desk.change(|state| state.holes += 1);
         error!(%after, %why, "the backup has a hole; it goes on with a full as soon as the bucket takes one");
     }

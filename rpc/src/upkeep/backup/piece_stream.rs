@@ -1,11 +1,11 @@
 //! Cuts and uploads pieces that join without a gap, in rounds.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use archive::{LineId, Piece, PieceCutter, Point, Round, StoredObject};
-use storage::{Position, Revision};
+use storage::{LeaseId, Position, Revision};
 
 use super::job::Job;
 use super::{BackupWork, limits};
@@ -16,6 +16,10 @@ const UPLOADS_MAX: usize = 4;
 /// A piece takes a sixteenth of the memory for requests, within these bounds.
 const PIECE_BYTES_MIN: usize = 1 << 20;
 const PIECE_BYTES_MAX: usize = 16 << 20;
+/// Changes of users get rounds of their own while fewer than this many wait for the bucket.
+const OPEN_ROUNDS_MAX: usize = 64;
+/// The most ended leases whose TTLs wait for a round.
+const ENDED_LEASES_MAX: usize = 1 << 18;
 /// The least time between two rounds that compactions cause.
 const COMPACTION_INTERVAL_MIN: Duration = Duration::from_secs(1);
 
@@ -43,7 +47,8 @@ impl RoundStart {
 
 struct OpenRound {
     round: Round,
-    start: RoundStart,
+    /// `None` if the round ends before the moment at which it began.
+    start: Option<RoundStart>,
     is_of_full: bool,
 }
 
@@ -60,7 +65,13 @@ pub(super) struct PieceStream {
     work: Arc<BackupWork>,
     line: LineId,
     cutter: PieceCutter,
-    open: Option<OpenRound>,
+    open: VecDeque<OpenRound>,
+    /// The last round that began.
+    last_begun: Option<Round>,
+    /// The leases that have ended since then.
+    ended_leases: BTreeMap<LeaseId, i64>,
+    /// No piece is cut meanwhile.
+    pub(super) is_paused: bool,
     queue: VecDeque<Queued>,
     /// The last round that was cut to its end.
     last_cut: Option<RoundStart>,
@@ -81,7 +92,10 @@ impl PieceStream {
             work: Arc::clone(work),
             line,
             cutter,
-            open: None,
+            open: VecDeque::new(),
+            last_begun: None,
+            ended_leases: BTreeMap::new(),
+            is_paused: false,
             queue: VecDeque::new(),
             last_cut: None,
             written_bytes: work.keyspace().written_bytes(),
@@ -94,7 +108,7 @@ impl PieceStream {
 
     /// Begins at a full that is not in the bucket yet.
     pub(super) fn after_full(work: &Arc<BackupWork>, line: LineId, mut cutter: PieceCutter, end: Point) -> PieceStream {
-        cutter.note_full(&Round::at(end, work.keyspace()));
+        cutter.note_full(&Round::at(end, work.keyspace(), BTreeMap::new()));
         PieceStream { has_full: false, ..PieceStream::resumed(work, line, cutter, end) }
     }
 
@@ -104,7 +118,7 @@ impl PieceStream {
 
     /// True if a round may begin.
     pub(super) fn is_between_rounds(&self) -> bool {
-        self.open.is_none() && self.may_cut()
+        self.open.is_empty() && self.may_cut()
     }
 
     /// A gap in revisions would not show the loss of a piece without any, so no piece may overtake such a one.
@@ -130,11 +144,34 @@ impl PieceStream {
 
     /// A round that ends at a full lets no piece reach across it, so pruning removes all that came before.
     pub(super) fn begin_round(&mut self, start: RoundStart, end: Point, is_of_full: bool) {
-        self.open = Some(OpenRound { round: Round::at(end, self.work.keyspace()), start, is_of_full });
+        let round = Round::at(end, self.work.keyspace(), std::mem::take(&mut self.ended_leases));
+        self.last_begun = Some(round.clone());
+        self.open.push_back(OpenRound { round, start: Some(start), is_of_full });
+    }
+
+    /// True if users or roles have changed since the last round, and further rounds may wait.
+    pub(super) fn misses_change_of_access(&self) -> bool {
+        let access = self.work.keyspace().access();
+        let differs = |last: &Round| !Arc::ptr_eq(last.access(), &access) && *last.access() != access;
+        self.open.len() < OPEN_ROUNDS_MAX && self.last_begun.as_ref().is_some_and(differs)
+    }
+
+    /// Begins a round to `end`, and one to `before`, where the users and roles were still those of the last round.
+    pub(super) fn begin_rounds_around_access(&mut self, start: RoundStart, before: Point, end: Point) {
+        let last = self.last_begun.take().filter(|last| last.end.revision < before.revision);
+        self.begin_round(start, end, false);
+        if let Some((last, later)) = last.zip(self.last_begun.as_ref()) {
+            let round = later.before_change_of_access(before, Arc::clone(last.access()));
+            self.open.insert(self.open.len() - 1, OpenRound { round, start: None, is_of_full: false });
+        }
     }
 
     /// Cuts what may be cut. Returns the pieces that were confirmed, or why no further piece can join.
     pub(super) fn step(&mut self) -> Result<Vec<StoredObject>, String> {
+        if self.ended_leases.len() < ENDED_LEASES_MAX {
+            self.ended_leases.extend(self.work.keyspace().take_ended_lease_ttls());
+        }
+
         let mut stored = self.collect()?;
         self.cut().map_err(limits::explain)?;
         self.delays_compaction = limits::check_hold(&self.work, self.cutter.hold(), self.written_bytes)?;
@@ -161,7 +198,7 @@ impl PieceStream {
 
     fn cut(&mut self) -> Result<(), storage::Error> {
         let piece_bytes = self.piece_bytes();
-        while let Some(OpenRound { round, start, is_of_full }) = &self.open {
+        while let Some(OpenRound { round, start, is_of_full }) = self.open.front().filter(|_| !self.is_paused) {
             // A piece is in memory twice while it is compressed.
             let Some(memory) = self.may_cut().then(|| limits::reserve(&self.work, 2 * piece_bytes)).flatten() else {
                 break;
@@ -175,13 +212,15 @@ impl PieceStream {
             if *is_of_full {
                 self.cutter.note_full(round);
             }
-            self.written_bytes = start.written_bytes;
-            self.last_cut = Some(*start);
-            if let Some(Queued::RoundEnd(_)) = self.queue.back() {
-                self.queue.pop_back();
+            if let Some(start) = *start {
+                self.written_bytes = start.written_bytes;
+                self.last_cut = Some(start);
+                if let Some(Queued::RoundEnd(_)) = self.queue.back() {
+                    self.queue.pop_back();
+                }
+                self.queue.push_back(Queued::RoundEnd(start));
             }
-            self.queue.push_back(Queued::RoundEnd(*start));
-            self.open = None;
+            self.open.pop_front();
         }
         Ok(())
     }

@@ -1,4 +1,4 @@
-//! Lists the bucket now and then: finds lost objects and other writers, and prunes.
+//! Lists the bucket now and then: finds lost objects and stores of earlier releases, and prunes.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -18,6 +18,8 @@ const REVIEW_INTERVAL_MAX: Duration = Duration::from_secs(6 * 3600);
 const REST_FACTOR: u32 = 100;
 /// A listing may lack the newest objects, so it must have only those that are older than this.
 const LISTING_LAG: Duration = Duration::from_secs(20);
+/// A review lists the pieces of this time, so that a backup without pruning does not make it ever longer.
+const REVIEWED_MS: u64 = 14 * 24 * 3_600_000;
 /// The time between two warnings that a review fails.
 const REMINDER_INTERVAL: Duration = Duration::from_secs(24 * 3600);
 
@@ -27,8 +29,6 @@ struct Review {
     line: LineKey,
     /// The listing must reach this revision.
     expected: Option<Revision>,
-    /// Objects of other lines after this time show another writer.
-    since_ms: u64,
     losses: Arc<Mutex<LossWatch>>,
 }
 
@@ -39,7 +39,6 @@ pub(super) struct Reviews {
     /// It answers false if the writer must start again.
     job: Option<Job<bool>>,
     last_begun: Instant,
-    last_begun_ms: u64,
     last_took: Duration,
     last_confirmed: Option<Revision>,
     is_hastened: bool,
@@ -54,7 +53,6 @@ impl Reviews {
             line: line.clone(),
             job: None,
             last_begun: Instant::now(),
-            last_begun_ms: work.keyspace().wall_ms(),
             last_took: Duration::ZERO,
             last_confirmed: None,
             is_hastened: false,
@@ -102,7 +100,6 @@ impl Reviews {
                 work: Arc::clone(&self.work),
                 line: self.line.clone(),
                 expected: std::mem::replace(&mut self.last_confirmed, confirmed).filter(|_| pause >= LISTING_LAG),
-                since_ms: std::mem::replace(&mut self.last_begun_ms, self.work.keyspace().wall_ms()),
                 losses: Arc::clone(&self.losses),
             };
             self.job = Some(Job::begin(move |_| review.run()));
@@ -115,10 +112,16 @@ impl Reviews {
 
 impl Review {
     fn run(&self) -> Result<bool, ArchiveError> {
-        let (catalog, current) = self.work.list()?;
+        let catalog = self.work.settings.bucket.outline()?.without_empty_objects();
+        let since_ms = self.work.keyspace().wall_ms().saturating_sub(REVIEWED_MS);
+        let outline = catalog.line(self.line.id);
+        let stored = outline.map(|line| self.work.objects_of(line, line.part_since(since_ms))).transpose()?;
+        let stored = stored.as_ref();
+
+        let current = self.work.settled_revision()?;
         let hold = self.work.keyspace().hold_changes();
-        let resumption = Resumption::of(&catalog, &self.line, &hold, current)?;
-        self.report_losses(&catalog, hold.revision());
+        let resumption = Resumption::of(stored, &self.line, &hold, current)?;
+        self.report_losses(stored, hold.revision(), since_ms);
         drop(hold);
         let reached = match resumption {
             Resumption::Diverged(_) => return Ok(false),
@@ -132,16 +135,22 @@ impl Review {
             }
             return Ok(false);
         }
-        self.replace_lost_upload(&catalog);
-        self.warn_of_other_writers(&catalog);
-        self.prune(&catalog).map(|()| true)
+        if !catalog.is_empty() && !catalog.ownership.admits(self.line.id) {
+            return Ok(false);
+        }
+
+        self.work.report_conflict(&catalog, self.line.id);
+        self.replace_lost_upload(stored);
+        let pruned = self.prune(&catalog).inspect_err(|_| self.work.desk.change(|state| state.failed_prunings += 1));
+        self.publish_oldest(stored)?;
+        pruned.map(|()| true)
     }
 
     /// Changes from `stored` on can be written again.
-    fn report_losses(&self, catalog: &Catalog, stored: Revision) {
-        let Some((line, settled)) = catalog.line(self.line.id).zip(self.expected) else { return };
+    fn report_losses(&self, line: Option<&LineObjects>, stored: Revision, since_ms: u64) {
+        let Some((line, settled)) = line.zip(self.expected) else { return };
         let kept_ms = self.keep_ms().map_or(0, |keep_ms| self.work.keyspace().wall_ms().saturating_sub(keep_ms));
-        let losses = self.losses.lock().compare(line, settled, stored, kept_ms);
+        let losses = self.losses.lock().compare(line, settled, stored, kept_ms.max(since_ms));
         for loss in losses {
             match loss {
                 Loss::Hole(hole) => {
@@ -156,8 +165,8 @@ impl Review {
     }
 
     /// The names alone do not show the loss of a piece without revisions, nor an object that is cut.
-    fn replace_lost_upload(&self, catalog: &Catalog) {
-        let Some(line) = catalog.line(self.line.id).filter(|_| self.expected.is_some()) else { return };
+    fn replace_lost_upload(&self, line: Option<&LineObjects>) {
+        let Some(line) = line.filter(|_| self.expected.is_some()) else { return };
         let Some(object) = self.losses.lock().lost_upload(line) else { return };
         self.work.report_hole(object.end.revision, format_args!("the bucket has lost or cut {object}"));
         self.work.desk.change(|state| state.asked.full += 1);
@@ -167,29 +176,28 @@ impl Review {
         self.work.settings.keep.and_then(|keep| keep.as_millis().try_into().ok())
     }
 
-    fn warn_of_other_writers(&self, catalog: &Catalog) {
-        for other in catalog.lines().filter(|other| other.id != self.line.id) {
-            if other.newest().is_some_and(|newest| newest.time_ms > self.since_ms) {
-                warn!(line = %other.id, "another store writes its backup to the same place; stop it, or give it a prefix of its own");
-            }
+    fn prune(&self, catalog: &Catalog) -> Result<(), ArchiveError> {
+        let Some(keep_ms) = self.keep_ms() else { return Ok(()) };
+        let now_ms = self.work.keyspace().wall_ms();
+        let pruning = Pruning::of_server(catalog, &self.line, now_ms, keep_ms);
+
+        let report = pruning.carry_out(&self.work.settings.bucket, catalog, now_ms)?;
+        if report.objects > 0 {
+            info!(objects = report.objects, bytes = report.bytes, "pruned the backup");
         }
+        report.refusal.map_or(Ok(()), Err)
     }
 
-    fn prune(&self, catalog: &Catalog) -> Result<(), ArchiveError> {
-        let now_ms = self.work.keyspace().wall_ms();
-        let pruning = self.keep_ms().map(|keep_ms| Pruning::of_server(catalog, self.line.id, now_ms, keep_ms));
-        let mut remaining = None;
-        if let Some(pruning) = pruning {
-            let report = pruning.carry_out(&self.work.settings.bucket, catalog, now_ms)?;
-            if report.objects > 0 {
-                info!(objects = report.objects, bytes = report.bytes, "pruned the backup");
-                remaining = Some(self.work.settings.bucket.list()?.without_empty_objects());
-            }
+    fn publish_oldest(&self, stored: Option<&LineObjects>) -> Result<(), ArchiveError> {
+        let Some(stored) = stored else { return Ok(()) };
+        let spans = stored.spans();
+        // What lies before the reviewed part was reviewed earlier.
+        let first = spans.last().filter(|_| spans.len() > 1).map(|span| span.first).unwrap_or_default();
+
+        let fulls = self.work.settings.bucket.fulls(self.line.id)?;
+        if let Some(oldest) = fulls.iter().find(|full| full.bytes > 0 && full.name.end >= first) {
+            self.work.desk.change(|state| state.extent.oldest_ms = oldest.name.end.time_ms);
         }
-        let span = remaining.as_ref().unwrap_or(catalog).line(self.line.id).and_then(|line| line.spans().pop());
-        self.work
-            .desk
-            .change(|state| state.extent.oldest_ms = span.map_or(state.extent.oldest_ms, |span| span.first.time_ms));
         Ok(())
     }
 }

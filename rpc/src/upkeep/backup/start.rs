@@ -1,24 +1,31 @@
-//! A server that begins to write lists the bucket, and finds where to go on.
+//! A server that begins to write has itself admitted to the prefix, and finds where to go on.
 
 use std::sync::Arc;
+use std::time::Duration;
 
-use archive::{Catalog, LineKey, LineParent, PieceCutter, Resumption};
-use storage::{Error, Revision, SystemEntropy};
+use archive::{ArchiveError, LineId, PieceCutter, Resumption};
+use storage::Error;
 use tracing::{info, warn};
 
+use super::admission::{AdmittedLine, Application, Verdict};
 use super::job::{Backoff, Job};
 use super::line_writer::LineWriter;
 use super::piece_stream::PieceStream;
 use super::{BackupWork, limits};
 use crate::backup::BackupTask;
 
+/// A store that is denied looks for a hand-over at least this often.
+const DENIED_PAUSE_MAX: Duration = Duration::from_secs(30);
+
 pub(super) struct WriterStart {
     work: Arc<BackupWork>,
-    /// Keeps the changes that the bucket may lack; `None` once that has cost too much.
+    /// Keeps the changes that the bucket may lack; `None` once that has cost too much, or gains nothing.
     hold: Option<storage::ChangeHold>,
     written_bytes: u64,
-    listing: Option<Job<(Catalog, Revision)>>,
+    application: Option<Job<Verdict>>,
     backoff: Backoff,
+    /// The timeline that differs from changes which only the hold still has.
+    diverged: Option<LineId>,
 }
 
 impl WriterStart {
@@ -28,49 +35,61 @@ impl WriterStart {
             work: Arc::clone(work),
             hold: Some(keyspace.hold_changes()),
             written_bytes: keyspace.written_bytes(),
-            listing: None,
+            application: None,
             backoff: Backoff::default(),
+            diverged: None,
         }
     }
 
-    /// Returns the writer once the bucket is known.
+    /// Returns the writer once the store is admitted.
     pub(super) fn step(&mut self) -> Option<LineWriter> {
         let work = Arc::clone(&self.work);
         self.hold.take_if(|hold| limits::check_hold(&work, hold, self.written_bytes).is_err());
         work.desk.change(|state| state.held = self.hold.as_ref().map(storage::ChangeHold::revision));
-        if self.listing.is_none() && self.backoff.is_over(&work.desk) {
-            let work = Arc::clone(&work);
-            self.listing = Some(Job::begin(move |_| {
-                // Another member may know a newer line.
-                work.runtime.block_on(work.node.exchange_backup_reports());
-                let listed = work.list()?;
-                if work.settings.bucket.shares_disk_with(&work.dir) {
-                    let to = &work.settings.bucket;
-                    warn!(%to, "the backup lies on the disk of the data directory: it takes its room, and is lost with it");
-                }
-                Ok(listed)
-            }));
+        if self.application.is_none() && self.backoff.is_over(&work.desk) {
+            self.application = Some(self.apply());
         }
-        let listed = self.listing.as_ref()?.outcome()?;
-        self.listing = None;
-        let writer = listed.and_then(|(catalog, current)| Ok(self.go_on(&catalog, current)?));
+
+        let verdict = self.application.as_ref()?.outcome()?;
+        self.application = None;
+        let writer = verdict.and_then(|verdict| match verdict {
+            Verdict::Writes(admitted) => Ok(self.go_on(*admitted)?),
+            Verdict::Denied(why) => {
+                self.hold = None;
+                work.desk.set_conflict(Some(&why));
+                self.backoff.limit_to(DENIED_PAUSE_MAX.min(work.settings.interval));
+                Err(ArchiveError::Refused(why))
+            }
+        });
         match &writer {
             Ok(_) => work.desk.succeeded(BackupTask::Listing, 0),
             Err(error) => self.backoff.note_failure(&work.desk, BackupTask::Listing, error),
         }
-        writer.ok()
+        writer.ok().flatten()
     }
 
-    fn go_on(&mut self, catalog: &Catalog, current: Revision) -> Result<LineWriter, Error> {
+    fn apply(&self) -> Job<Verdict> {
+        let work = Arc::clone(&self.work);
+        let diverged = self.diverged;
+        Job::begin(move |interest| {
+            let verdict = Application { work: &work, interest, diverged }.run()?;
+            let to = &work.settings.bucket;
+            if matches!(verdict, Verdict::Writes(_)) && to.shares_disk_with(&work.dir) {
+                warn!(%to, "the backup lies on the disk of the data directory: it takes its room, and is lost with it");
+            }
+            Ok(verdict)
+        })
+    }
+
+    /// `None` if the store must apply again.
+    fn go_on(&mut self, admitted: AdmittedLine) -> Result<Option<LineWriter>, Error> {
         let work = &self.work;
-        let Some(line) = work.desk.read(|state| state.line.clone()) else {
-            return Ok(self.begin_line(catalog, work.parent));
-        };
+        let line = &admitted.line;
         let hold = self.hold.take().unwrap_or_else(|| work.keyspace().hold_changes());
-        let stream = match Resumption::of(catalog, &line, &hold, current)? {
-            Resumption::Diverged(object) => {
-                warn!(%object, "the backup has another past than this data directory, which was copied or rolled back");
-                return Ok(self.begin_line(catalog, Some(LineParent { line: line.id, revision: current })));
+        let stream = match Resumption::of(admitted.stored.as_ref(), line, &hold, admitted.current)? {
+            Resumption::Diverged(_) => {
+                self.diverged = Some(line.id);
+                return Ok(None);
             }
             Resumption::Empty => None,
             Resumption::Hole(last) => {
@@ -82,27 +101,8 @@ impl WriterStart {
                 Some(PieceStream::resumed(work, line.id, PieceCutter::after(line.clone(), hold, point)?, point))
             }
         };
-        Ok(LineWriter::new(work, line, catalog, stream))
-    }
 
-    fn begin_line(&self, catalog: &Catalog, parent: Option<LineParent>) -> LineWriter {
-        let work = &self.work;
-        let newest = catalog.lines().next_back().map(|line| line.id).max(parent.map(|parent| parent.line));
-        let line = LineKey::begin(work.keyspace().wall_ms(), newest, parent, &SystemEntropy);
-        info!(line = %line.id, other_lines = catalog.lines().count(), "the backup begins a new line");
-        work.desk.change(|state| state.line = Some(line.clone()));
-        let node = work.node.clone();
-        work.runtime.spawn(async move { node.exchange_backup_reports().await });
-        LineWriter::new(work, line, catalog, None)
-    }
-}
-
-impl BackupWork {
-    /// Lists the bucket. Also returns a revision that no object of this store's past exceeds. Blocks.
-    pub(super) fn list(&self) -> Result<(Catalog, Revision), archive::ArchiveError> {
-        let catalog = self.settings.bucket.list()?.without_empty_objects();
-        // Another member may lead by now, and may have written some of the objects.
-        self.runtime.block_on(self.node.barrier())?;
-        Ok((catalog, self.keyspace().revision()))
+        work.report_conflict(&admitted.catalog, line.id);
+        Ok(Some(LineWriter::new(work, admitted, stream)))
     }
 }

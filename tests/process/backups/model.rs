@@ -1,0 +1,179 @@
+//! Production, an empty store, a clone and a drill on one prefix, with a failing bucket and wrong clocks.
+//!
+//! Two rules hold after every step:
+//! 1. A restore that exits with 0 gives a state that the store of the named timeline really had.
+//! 2. No other store shortens what production can restore.
+
+use std::path::PathBuf;
+use std::process::Command;
+
+use kit::support::server::Server;
+use kit::{Rng, seed, size};
+
+use super::mock_bucket::{Fault, MockBucket};
+use super::place::{Contents, Place, VARIABLES, check_has, clone_volume, copy, put};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Intruder {
+    Empty,
+    /// An empty store that started while the bucket could not be listed.
+    BlindEmpty,
+    Clone,
+    Drill,
+}
+
+struct Model {
+    rng: Rng,
+    bucket: MockBucket,
+    place: Place,
+    clock_library: PathBuf,
+    production: Server,
+    line: String,
+    /// The revisions of production that the bucket has confirmed, and their values.
+    saved: Vec<(i64, String)>,
+    /// The value that the last intruder wrote, if it may pass for the successor of a stopped production.
+    successor: Option<String>,
+}
+
+fn value_of(contents: &Contents) -> String {
+    contents.keys.first().map(|(_, value, _)| String::from_utf8_lossy(value).into_owned()).unwrap_or_default()
+}
+
+impl Model {
+    async fn new() -> Model {
+        let bucket = MockBucket::start();
+        let place = Place::s3(bucket.port);
+        let clock_library = place.scratch.path().join("shifted_clock.so");
+        let source = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/process/backups/shifted_clock.c");
+        assert!(
+            Command::new("cc").args(["-shared", "-fPIC", source, "-o"]).arg(&clock_library).status().unwrap().success()
+        );
+
+        let production = place.start(&["--backup-keep=0"]).await;
+        let line = place.first_line();
+        Model {
+            rng: Rng::new(seed()),
+            bucket,
+            place,
+            clock_library,
+            production,
+            line,
+            saved: Vec::new(),
+            successor: None,
+        }
+    }
+
+    fn disturb_bucket(&mut self) {
+        let mut rng = Rng::new(self.rng.number());
+        self.bucket.fail(move |method, target| match rng.below(16) {
+            0 => Fault::Status(503),
+            1 if method == "PUT" => Fault::LostAnswer,
+            2 if method == "GET" && target.ends_with(".age") => Fault::Half,
+            _ => Fault::None,
+        });
+    }
+
+    async fn work(&mut self) {
+        let value = format!("production {}", self.saved.len());
+        let revision = put(&self.production, "state", value.clone()).await;
+        let command = *self.rng.pick(&["backup now", "backup now", "backup now --full"]);
+        assert!((0..20).any(|_| self.production.run(command).is_ok()), "{}", self.production.log());
+        self.saved.push((revision, value));
+    }
+
+    /// A server with the prefix of production, a wrong clock, and the urge to prune.
+    fn prepare(&mut self, intruder: Intruder, production_runs: bool) -> Server {
+        let mut server = self.place.prepare(&["--backup-keep=1ms"]);
+        let shift = *self.rng.pick(&[-86_400, -20, 0, 20, 86_400]);
+        let variables = VARIABLES.map(|(name, value)| format!("{name}={value}")).join(" ");
+        let library = self.clock_library.display();
+        server.limit(Some(format!("export {variables} LD_PRELOAD={library} CLOCK_SHIFT_SECONDS={shift}")));
+
+        match intruder {
+            Intruder::Empty => {}
+            Intruder::BlindEmpty => {
+                self.bucket.fail(|method, _| if method == "GET" { Fault::Status(403) } else { Fault::None })
+            }
+            Intruder::Drill => _ = self.place.run("restore", &["--data-dir", server.data().to_str().unwrap()]).unwrap(),
+            // Without a running production, a clone with the same inode is production for all that anybody can tell.
+            Intruder::Clone if production_runs => clone_volume(&self.production.data(), &server.data()),
+            Intruder::Clone => copy(&self.production.data(), &server.data()),
+        }
+        server
+    }
+
+    async fn intrude(&mut self, intruder: Intruder, production_runs: bool) {
+        let mut server = self.prepare(intruder, production_runs);
+        server.spawn();
+        let serves = server.answers_or_ends().await.is_none();
+        self.disturb_bucket();
+        if serves {
+            let value = format!("{intruder:?} {}", self.saved.len());
+            put(&server, "state", value.clone()).await;
+            (0..3).for_each(|_| drop(server.run("backup now --full")));
+            let may_succeed = !production_runs && matches!(intruder, Intruder::Clone | Intruder::Drill);
+            self.successor = may_succeed.then_some(value);
+        }
+    }
+
+    /// Returns false if the restore stops, and names production as one of two.
+    async fn check_newest_state(&self) -> bool {
+        let (mut restored, output) = match self.place.restore(&[]) {
+            Ok(restored) => restored,
+            Err(refusal) => {
+                ["two stores wrote", "--line", &self.line].iter().for_each(|part| check_has(&refusal, part));
+                return false;
+            }
+        };
+        restored.start_again().await;
+        let value = value_of(&Contents::of(&restored).await);
+        let is_of_production = output.contains(&format!("line={}", self.line));
+        let expected =
+            if is_of_production { self.saved.last().map(|(_, value)| value) } else { self.successor.as_ref() };
+        assert_eq!(Some(&value), expected, "{output}");
+        true
+    }
+
+    async fn check_past_of_production(&mut self) {
+        for (revision, value) in [&self.saved[0], self.rng.pick(&self.saved)] {
+            let restored = self.place.restored(&["--line", &self.line, "--at", &revision.to_string()]).await;
+            assert_eq!(value_of(&restored), *value);
+        }
+    }
+
+    async fn step(&mut self, intruder: Intruder, production_runs: bool) {
+        println!("{intruder:?}; production runs: {production_runs}");
+        if !production_runs {
+            self.production.kill();
+        }
+        self.intrude(intruder, production_runs).await;
+        let is_clear = self.check_newest_state().await;
+        assert!(is_clear || self.successor.is_some(), "a store that was refused has stopped the restore");
+
+        let had_successor = self.successor.take().is_some();
+        if !production_runs {
+            self.production.start_again().await;
+        }
+        self.work().await;
+        if had_successor {
+            assert!(!self.check_newest_state().await);
+            assert!((0..20).any(|_| self.place.run("hand-over", &["--line", &self.line]).is_ok()));
+            self.work().await;
+            assert!(self.check_newest_state().await);
+        }
+        self.check_past_of_production().await;
+    }
+}
+
+#[tokio::test]
+async fn no_other_store_changes_or_shortens_what_production_restores() {
+    let mut model = Model::new().await;
+    model.disturb_bucket();
+    model.work().await;
+    let intruders = [Intruder::Empty, Intruder::BlindEmpty, Intruder::Clone, Intruder::Drill];
+    for nth in 0..size(4, 16, 100) {
+        let intruder = intruders.get(nth).copied().unwrap_or_else(|| *model.rng.pick(&intruders));
+        let production_runs = model.rng.chance(50);
+        model.step(intruder, production_runs).await;
+    }
+}

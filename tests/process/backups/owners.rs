@@ -1,0 +1,105 @@
+//! A prefix belongs to one store: empty stores, strangers, drills, and the hand-over.
+
+use std::fs;
+
+use kit::support::page::Metrics;
+use kit::support::server::{Server, free_port};
+
+use super::place::{Contents, Place, check_has, put, upload};
+
+const CONFLICT: &str = "sternpost_backup_prefix_conflict";
+
+/// Hands the prefix to a server, as its log advises.
+pub(super) async fn follow_advice(place: &Place, server: &Server) {
+    let error = server.await_line("another store owns or contests").await;
+    check_has(&error, "ERROR");
+    place.run("hand-over", &["--line", &error.rsplit_once("--line ").unwrap().1[..20]]).unwrap();
+}
+
+#[tokio::test]
+async fn an_empty_store_starts_beside_a_backup_only_after_a_hand_over() {
+    let place = Place::directory();
+    let mut server = place.start(&[]).await;
+    put(&server, "a", "1").await;
+    upload(&server, "");
+    let lost = (place.first_line(), Contents::of(&server).await);
+    server.kill();
+    fs::remove_dir_all(server.data()).unwrap();
+
+    let peer = format!("http://127.0.0.1:{}", free_port());
+    let rejoining = [
+        "--rejoin".to_owned(),
+        "--name=a".to_owned(),
+        format!("--initial-cluster=a={peer}"),
+        format!("--listen-peer-urls={peer}"),
+        format!("--initial-advertise-peer-urls={peer}"),
+    ];
+    for mut empty in
+        [server, place.prepare(&["--replicated"]), place.prepare(&rejoining.each_ref().map(String::as_str))]
+    {
+        empty.spawn();
+        assert_eq!(empty.wait().await.code(), Some(1));
+        check_has(&empty.log(), "sternpost backup restore");
+        // The refusal has left nothing in the way of that command.
+        place.run("restore", &["--data-dir", empty.data().to_str().unwrap()]).unwrap();
+    }
+
+    place.run("hand-over", &["--new-store"]).unwrap();
+    let server = place.start(&["--backup-keep=1ms"]).await;
+    (0..3).for_each(|_| _ = upload(&server, "--full"));
+    server.await_line("pruned the backup").await;
+    assert_eq!(place.restored(&[]).await, Contents::of(&server).await);
+    assert_eq!(place.restored(&["--line", &lost.0]).await, lost.1);
+}
+
+#[tokio::test]
+async fn a_stranger_uploads_nothing_until_it_is_handed_the_prefix() {
+    let place = Place::directory();
+    let owner = place.start(&[]).await;
+    owner.await_line("the backup lies on the disk of the data directory").await;
+    let mut stranger = Server::start(&["--ballast-bytes=1048576"]).await;
+    put(&stranger, "a", "of the stranger").await;
+    stranger.kill();
+    place.attach(&mut stranger);
+    stranger.start_again().await;
+    check_has(&stranger.run("backup now").unwrap_err(), "uploads nothing");
+    assert_eq!((Metrics::of(&stranger.url()).await.value(CONFLICT), place.lines()), (1.0, 1));
+
+    follow_advice(&place, &stranger).await;
+    upload(&stranger, "");
+    assert_eq!(Metrics::of(&stranger.url()).await.value(CONFLICT), 0.0);
+    Metrics::reach(&owner.url(), CONFLICT, 1.0).await;
+    check_has(&owner.run("backup now").unwrap_err(), "uploads nothing");
+    assert_eq!(place.restored(&[]).await, Contents::of(&stranger).await);
+}
+
+#[tokio::test]
+async fn a_refused_drill_stays_refused_after_production_is_gone() {
+    let place = Place::directory();
+    let server = place.start(&[]).await;
+    let (mut drill, _) = place.restore(&[]).unwrap();
+    place.attach(&mut drill);
+    drill.start_again().await;
+    put(&drill, "a", "of the drill").await;
+    check_has(&drill.run("backup now").unwrap_err(), "uploads nothing");
+    server.await_line("another store writes its backup to the same place").await;
+
+    let contents = Contents::of(&server).await;
+    drop(server);
+    drill.kill();
+    drill.start_again().await;
+    check_has(&drill.run("backup now").unwrap_err(), "uploads nothing");
+    assert_eq!((place.restored(&[]).await, place.lines()), (contents, 1));
+}
+
+#[tokio::test]
+async fn the_stored_prefix_without_claims_goes_on_after_a_restore() {
+    let place = Place::directory();
+    super::place::copy(super::place::sample("format1").as_ref(), &place.scratch.path().join("bucket"));
+    let (mut server, _) = place.restore(&[]).unwrap();
+    place.attach(&mut server);
+    server.start_again().await;
+    let revision = upload(&server, "--user root:password");
+    assert_eq!(super::place::number(&place.restore(&[]).unwrap().1, "backup_revision"), revision);
+    check_has(&place.run("check", &[]).unwrap(), "the backup is sound");
+}

@@ -1,0 +1,14 @@
+/* Preloaded into a server, it shifts the wall clock by CLOCK_SHIFT_SECONDS. */
+#include <stdlib.h>
+#include <sys/syscall.h>
+#include <time.h>
+#include <unistd.h>
+
+int clock_gettime(clockid_t clock, struct timespec *time) {
+    int failed = syscall(SYS_clock_gettime, clock, time);
+    const char *shift = getenv("CLOCK_SHIFT_SECONDS");
+    if (!failed && shift && clock == CLOCK_REALTIME) {
+        time->tv_sec += atol(shift);
+    }
+    return failed;
+}

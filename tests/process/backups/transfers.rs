@@ -1,0 +1,124 @@
+//! Locked buckets, transfers that are interrupted, and how much a command lists and downloads.
+
+use kit::{Rng, seed};
+
+use super::mock_bucket::{Fault, MockBucket};
+use super::place::{Contents, Place, check_has, client, noise, put, upload};
+
+/// Fails the first requests that have this method and this part in their target.
+fn fail_first(bucket: &MockBucket, mut count: usize, request: (&'static str, &'static str), fault: Fault) {
+    bucket.fail(move |method, target| {
+        let fails = count > 0 && method == request.0 && target.contains(request.1);
+        count -= usize::from(fails);
+        if fails { fault } else { Fault::None }
+    });
+}
+
+#[tokio::test]
+async fn a_locked_bucket_takes_every_object_and_is_pruned_past_a_held_one() {
+    let bucket = MockBucket::start();
+    bucket.lock();
+    let place = Place::s3(bucket.port);
+    let server = place.start(&[]).await;
+    for value in ["1", "2", "3"] {
+        fail_first(&bucket, 1, ("PUT", "/piece/"), Fault::LostAnswer);
+        put(&server, "a", value).await;
+        upload(&server, "--full");
+    }
+    check_has(&place.run("check", &[]).unwrap(), "compared 3 fulls");
+
+    check_has(&place.run("check", &["--since", "now"]).unwrap(), "read 1 objects");
+
+    let fulls = bucket.names("/full/");
+    let hold = |held: Vec<String>| {
+        let is_held = move |target: &str| held.iter().any(|name| target.ends_with(name));
+        bucket.fail(
+            move |method, target| if method == "DELETE" && is_held(target) { Fault::Status(403) } else { Fault::None },
+        );
+        check_has(&place.run("prune", &["--before", "now"]).unwrap_err(), "locked");
+        (bucket.names("/full/").len(), bucket.names("/piece/").len())
+    };
+    assert_eq!(hold(fulls.clone()), (4, 3), "each locked full keeps its pieces");
+    assert_eq!(hold(vec![fulls[0].clone(), fulls[2].clone()]), (3, 1));
+    assert_eq!(place.restored(&[]).await, Contents::of(&server).await);
+}
+
+#[tokio::test]
+async fn a_restore_outlasts_an_overloaded_bucket_broken_connections_and_an_unreadable_full() {
+    let bucket = MockBucket::start();
+    let place = Place::s3(bucket.port);
+    let server = place.start(&[]).await;
+    put(&server, "a", noise(&mut Rng::new(seed()), 100_000)).await;
+    upload(&server, "--full");
+    put(&server, "b", "2").await;
+    upload(&server, "");
+    let contents = Contents::of(&server).await;
+    drop(server);
+
+    // The library alone gives up after four attempts.
+    for (part, fault) in [("list-type", Fault::Status(503)), ("/piece/", Fault::Status(503)), ("/full/", Fault::Half)] {
+        fail_first(&bucket, 5, ("GET", part), fault);
+        assert!(place.restored(&[]).await == contents, "{part}");
+    }
+    fail_first(&bucket, 1, ("GET", "/full/"), Fault::Status(403));
+    check_has(&place.restore(&[]).unwrap().1, "an earlier full stands in");
+}
+
+#[tokio::test]
+async fn a_refused_part_does_not_discard_a_full() {
+    let bucket = MockBucket::start();
+    let place = Place::s3(bucket.port);
+    let server = place.start(&[]).await;
+    let value = noise(&mut Rng::new(seed()), 1 << 20);
+    for nth in 0..9 {
+        put(&server, &nth.to_string(), value.clone()).await;
+    }
+
+    fail_first(&bucket, 2, ("PUT", "partNumber=2"), Fault::Status(400));
+    upload(&server, "--full");
+    assert_eq!(bucket.take_requests().iter().filter(|request| request.contains("partNumber=1")).count(), 1);
+    check_has(&place.restore(&[]).unwrap().1, "keys=9");
+}
+
+#[tokio::test]
+async fn a_restore_lists_from_an_offset_and_an_undo_reads_no_later_piece() {
+    let bucket = MockBucket::start();
+    let place = Place::s3(bucket.port);
+    let server = place.start(&["--history-retention=0"]).await;
+    let then = put(&server, "/app/a", "precious").await.to_string();
+    upload(&server, "");
+    client(&server).await.delete("/app/a", None).await.unwrap();
+    for _ in 0..3 {
+        let revision = put(&server, "/other", "1").await;
+        client(&server).await.compact(revision, None).await.unwrap();
+        upload(&server, "--full");
+    }
+
+    let later = bucket.names("/piece/").split_off(1);
+    bucket.take_requests();
+    let endpoint = server.url();
+    let undo = ["undo", "--prefix=/app/", "--to", &then, "--yes", "--backup", &place.url, "--endpoints", &endpoint];
+    check_has(&place.output(&undo).unwrap(), "wrote 1 key");
+    let is_needless = |request: &String| later.iter().any(|name| request.starts_with("GET") && request.ends_with(name));
+    assert_eq!(bucket.take_requests().into_iter().find(is_needless), None);
+
+    place.restore(&[]).unwrap();
+    let lists_all = |request: &String| request.contains("piece%2F") && !request.contains("start-after");
+    assert_eq!(bucket.take_requests().into_iter().find(lists_all), None);
+}
+
+#[tokio::test]
+async fn no_piece_follows_a_full_of_other_recipients() {
+    let bucket = MockBucket::start();
+    let place = Place::s3(bucket.port);
+    let mut server = place.start(&[]).await;
+    server.kill();
+    bucket.fail(
+        |method, target| if method == "PUT" && target.contains("/full/") { Fault::Status(403) } else { Fault::None },
+    );
+    server.give(&["--backup-recipients", &super::place::sample("quantum.pub")]);
+    server.start_again().await;
+    put(&server, "a", "1").await;
+    (0..2).for_each(|_| check_has(&server.run("backup now").unwrap_err(), "403"));
+    assert_eq!(bucket.names("/piece/"), [""; 0]);
+}
