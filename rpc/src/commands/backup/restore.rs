@@ -8,7 +8,7 @@ use archive::{
     RestoreReport,
 };
 use clap::{Arg, ArgMatches, Command, value_parser};
-use storage::MemberDirectory;
+use storage::{Keyspace, MemberDirectory};
 
 use super::bump::{BUMP, Bump};
 use super::source::{BackupSource, ProgressLines, explain, line_argument};
@@ -136,6 +136,13 @@ impl DirectoryRestore<'_> {
         let dir = self.dir;
         let is_store =
             MemberDirectory::is_single_node(dir, &environment())? || MemberDirectory::exists(dir, &environment())?;
+        if DirectoryRestore::has_identity(dir) && Keyspace::is_new(dir, &environment())? {
+            return Err(ArchiveError::Refused(format!(
+                "{} has no data, but the files of a first start that did not end; stop that server, and empty it",
+                dir.display()
+            )));
+        }
+
         let mut names = std::fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.file_name());
         let is_foreign = |name: std::ffi::OsString| {
             !["lock", "lost+found", "member", "identity.new"].iter().any(|own| name == *own)
