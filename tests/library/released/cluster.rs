@@ -84,3 +84,6 @@ const _: () = { fn traits(value: cluster::StateTransfer) -> impl Send + Sync + U
 const _: () = { fn read(value: cluster::StoppedLog) { if let cluster::StoppedLog { term: f0, index: f1, committed: f2, revision: f3, is_only_voter: f4, .. } = value { let _: (u64, sternpost::Position, sternpost::Revision, sternpost::Revision, bool, ) = (f0, f1, f2, f3, f4, ); } } };
 const _: () = { fn call(member: &mut sternpost::StoppedMember) -> Result<cluster::StoppedLog, sternpost::Error> { cluster::StoppedLog::apply_to(member) } };
 const _: () = { fn traits(value: cluster::StoppedLog) -> impl Clone + Copy + Eq + PartialEq + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { value } };
+const _: () = { async fn call<'s>(self_: &'s cluster::ClusterHandle, old: sternpost::MemberId, new: sternpost::MemberId) -> Result<cluster::MemberTable, cluster::ChangeRefusal> { cluster::ClusterHandle::swap(self_, old, new).await } };
+const _: () = { fn call<'s>(self_: &'s cluster::RaftStore, term: u64) -> Result<(), sternpost::Error> { cluster::RaftStore::raise_first_term(self_, term) } };
+const _: () = { fn call<'s>(self_: &'s cluster::RaftStore) -> cluster::MemberTable { cluster::RaftStore::newest_table(self_) } };

@@ -1,10 +1,13 @@
 //! Code that was written against earlier releases must still compile.
 //!
-//! The files here use every public item of the commits ddf7f79 and 4d65fba. If one stops compiling, a change has broken
-//! that item. Write them again with `generate` only to add a release.
+//! The files here use every public item of the commits ddf7f79, 4d65fba and 1f02078. If one stops compiling, a change
+//! has broken that item. Run `generate` only to add a release.
 
 #![allow(warnings, clippy::all, reason = "generated code that never runs")]
 
+#[cfg(feature = "backup")]
+#[rustfmt::skip]
+mod archive;
 #[rustfmt::skip]
 mod cluster;
 #[rustfmt::skip]
@@ -13,7 +16,12 @@ mod compaction;
 mod history;
 #[rustfmt::skip]
 mod objects;
+#[rustfmt::skip]
 mod rpc;
+#[rustfmt::skip]
+mod rpc_measured;
+#[rustfmt::skip]
+mod rpc_testing;
 #[rustfmt::skip]
 mod sternpost;
 #[rustfmt::skip]
@@ -22,3 +30,6 @@ mod sternpost_access;
 mod sternpost_fs;
 #[rustfmt::skip]
 mod sternpost_log;
+
+// `generate` sees this module only under the name `rpc::testing`.
+use ::sternpost::testing::{Server, ServerBuilder, ServerError};
