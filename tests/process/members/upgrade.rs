@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
+use std::process::Command;
 use std::time::{Duration, Instant};
 
 use etcd_client::{Client, ConnectOptions, GetOptions, PutOptions, WatchOptions};
@@ -58,6 +59,8 @@ const STEPS: [UpgradeStep; 13] = {
 struct Upgrade {
     fleet: Fleet,
     older: PathBuf,
+    /// The older release is 0.2.0, which lacks compression, `--rejoin` and `top`.
+    is_from_0_2: bool,
     begun: Instant,
 }
 
@@ -74,7 +77,10 @@ impl Upgrade {
             fleet.servers[nth].program.clone_from(&older);
         }
         fleet.start_founders().await;
-        Some(Upgrade { fleet, older, begun: Instant::now() })
+
+        let version = Command::new(&older).arg("--version").output().unwrap().stdout;
+        let is_from_0_2 = String::from_utf8_lossy(&version).lines().next().unwrap().contains(" 0.2.");
+        Some(Upgrade { fleet, older, is_from_0_2, begun: Instant::now() })
     }
 
     async fn take(&mut self, step: UpgradeStep, login: Option<&ConnectOptions>) {
@@ -85,7 +91,7 @@ impl Upgrade {
                 self.start_as(nth, release).await;
             }
             UpgradeStep::KillAndStart(nth, release) => {
-                if let Release::Older = release {
+                if self.is_from_0_2 && matches!(release, Release::Older) {
                     self.end_compression(nth, login).await;
                 }
                 self.fleet.servers[nth].kill();
@@ -151,17 +157,25 @@ async fn clients_see_one_history_through_a_rolling_upgrade() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_member_is_replaced_beside_an_older_one_once_that_does_not_lead() {
+async fn a_member_is_replaced_beside_an_older_one() {
     let Some(mut upgrade) = Upgrade::begin().await else { return };
     upgrade.fleet.put(0, "a", "1").await;
     for nth in [0, 1] {
         upgrade.fleet.servers[nth].give(&["--rejoin"]);
         upgrade.take(UpgradeStep::Restart(nth, Release::This), None).await;
     }
+    if !upgrade.is_from_0_2 {
+        upgrade.fleet.servers[2].give(&["--rejoin"]);
+        upgrade.take(UpgradeStep::Restart(2, Release::Older), None).await;
+    }
     upgrade.take(UpgradeStep::Lead(2), None).await;
     upgrade.fleet.wipe(0);
-    upgrade.fleet.start_waiting(0, "its release lacks --rejoin").await;
-    upgrade.take(UpgradeStep::Lead(1), None).await;
+    if upgrade.is_from_0_2 {
+        upgrade.fleet.start_waiting(0, "its release lacks --rejoin").await;
+        upgrade.take(UpgradeStep::Lead(1), None).await;
+    } else {
+        upgrade.fleet.start(&[0]).await;
+    }
     upgrade.fleet.await_voters(&[0, 1, 2]).await;
     // The older member counts the vote of the new one.
     upgrade.take(UpgradeStep::Lead(2), None).await;
@@ -231,10 +245,16 @@ async fn a_user_with_a_lease_loses_nothing_in_a_rolling_upgrade() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn top_names_the_members_of_an_older_release() {
+async fn top_counts_or_names_the_members_of_an_older_release() {
     let Some(mut upgrade) = Upgrade::begin().await else { return };
     upgrade.take(UpgradeStep::Restart(0, Release::This), None).await;
     let fleet = &upgrade.fleet;
+    if !upgrade.is_from_0_2 {
+        for asked in [0, 1] {
+            await_table(fleet, asked, &[0, 1], &["/read/at-m0/", "/read/at-m1/"]).await;
+        }
+        return;
+    }
     await_table(fleet, 0, &[0], &["at 1 of 3 members", "member m1 runs an older release", "/read/at-m0/"]).await;
     let complaint = tokio::task::block_in_place(|| fleet.servers[1].run("top --once")).unwrap_err();
     assert!(complaint.contains("it is an older Sternpost"), "{complaint}");
