@@ -49,12 +49,26 @@ struct Routers {
     budgets: Option<ConnectionBudgets>,
 }
 
+/// The memory of all client connections; clones share it.
 #[derive(Clone, Debug)]
-struct ConnectionBudgets {
+pub(crate) struct ConnectionBudgets {
     requests: Arc<MemoryBudget>,
     bodies: Arc<MemoryBudget>,
     calls: Arc<CallBudget>,
     replies: Arc<ReplyBudget>,
+}
+
+impl ConnectionBudgets {
+    /// The budgets that follow from that of requests.
+    pub(crate) fn beside(requests: &Arc<MemoryBudget>) -> ConnectionBudgets {
+        let calls = CallBudget::beside(requests);
+        ConnectionBudgets {
+            requests: Arc::clone(requests),
+            bodies: body_budget(requests),
+            replies: ReplyBudget::beside(requests, Arc::clone(&calls.bytes)),
+            calls,
+        }
+    }
 }
 
 /// The budgets as one connection uses them; clones share them.
@@ -241,14 +255,13 @@ pub(crate) struct Doors {
 impl Doors {
     /// `grpc` answers calls and `pages` everything else; `probes` has only the health and metrics pages.
     pub(crate) fn new(grpc: Grpc, pages: Router, probes: Router, web: WebSettings) -> Doors {
-        let calls = CallBudget::beside(&grpc.memory);
-        let budgets = Some(ConnectionBudgets {
-            requests: Arc::clone(&grpc.memory),
-            bodies: body_budget(&grpc.memory),
-            replies: ReplyBudget::beside(&grpc.memory, Arc::clone(&calls.bytes)),
-            calls,
-        });
+        let budgets = Some(ConnectionBudgets::beside(&grpc.memory));
         Doors { budgets, grpc: Some(grpc), pages, probes, ui: Router::new(), web }
+    }
+
+    /// Draws on `budgets`, which other doors may share.
+    pub(crate) fn within(self, budgets: ConnectionBudgets) -> Doors {
+        Doors { budgets: Some(budgets), ..self }
     }
 
     /// Adds the page for browsers.

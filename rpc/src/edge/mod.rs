@@ -30,12 +30,12 @@ mod write_buffer;
 
 pub(crate) use descriptors::connections_max;
 pub(crate) use endpoint::{Address, Endpoint, Serves};
-pub(crate) use front::Doors;
 pub(crate) use front::{Admission, ClientAddress, Grpc};
+pub(crate) use front::{ConnectionBudgets, Doors};
 pub(crate) use limits::Limits;
 pub(crate) use listen::{Listener, ReachedAddress, bind};
 pub(crate) use origins::{WebSettings, authority, host_name};
-pub(crate) use serve::serve;
+pub(crate) use serve::{PlacedListener, ServingEnds, serve, serve_placed};
 pub(crate) use strangers::{LoginCheck, Logins};
 pub(crate) use tls::{
     Allowed, ClientCertificates, ClientName, DialledStream, Named, SelfSigned, Tls, TlsSettings, Versions, suites,

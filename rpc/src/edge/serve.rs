@@ -12,6 +12,7 @@ use tracing::warn;
 
 use super::connection::{self, Protocol};
 use super::connection_slots::{self, AddressPlaces, ConnectionPlace};
+use super::endpoint::Endpoint;
 use super::front::Doors;
 use super::limits::Limits;
 use super::listen::{Accepted, Listener, ReachedAddress};
@@ -20,6 +21,40 @@ use super::tls::{self, Tls};
 /// How long accepting pauses after an error that the next attempt would meet again, such as no file descriptor left.
 const PAUSE_MIN: Duration = Duration::from_millis(10);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
+
+/// A listener with its share of the places for connections. Clones share both.
+#[derive(Clone)]
+pub(crate) struct PlacedListener {
+    listener: Listener,
+    places: Arc<AddressPlaces>,
+}
+
+impl PlacedListener {
+    /// Divides the places among the listeners.
+    pub(crate) fn share(listeners: Vec<Listener>, limits: &Limits) -> Vec<PlacedListener> {
+        let places = connection_slots::share(limits.connections_max, listeners.iter().map(Listener::endpoint));
+        let placed = |(listener, places)| PlacedListener { listener, places: Arc::new(places) };
+        listeners.into_iter().zip(places).map(placed).collect()
+    }
+
+    pub(crate) fn endpoint(&self) -> &Endpoint {
+        self.listener.endpoint()
+    }
+}
+
+/// The two ends of serving, each when its value turns true.
+pub(crate) struct ServingEnds {
+    /// No further connection is accepted.
+    pub(crate) accepting: watch::Receiver<bool>,
+    /// The open connections finish their requests and close.
+    pub(crate) connections: watch::Receiver<bool>,
+}
+
+impl ServingEnds {
+    pub(crate) fn at_once(stop: watch::Receiver<bool>) -> ServingEnds {
+        ServingEnds { accepting: stop.clone(), connections: stop }
+    }
+}
 
 /// Serves until `stop` turns true, then waits for every connection to finish its requests. Dropping the future closes the remaining
 /// connections. Endpoints with TLS need `tls`.
@@ -30,27 +65,40 @@ pub(crate) async fn serve(
     limits: Limits,
     stop: watch::Receiver<bool>,
 ) {
+    serve_placed(PlacedListener::share(listeners, &limits), doors, tls, limits, ServingEnds::at_once(stop)).await;
+}
+
+/// Like `serve`, for listeners that another call may go on with while the connections of this one stay open.
+pub(crate) async fn serve_placed(
+    listeners: Vec<PlacedListener>,
+    doors: Doors,
+    tls: Option<Arc<Tls>>,
+    limits: Limits,
+    mut ends: ServingEnds,
+) {
     let limits = Arc::new(limits);
-    let places = connection_slots::share(limits.connections_max, listeners.iter().map(Listener::endpoint));
     let mut addresses = JoinSet::new();
-    for (listener, places) in listeners.into_iter().zip(places) {
+    for listener in listeners {
         let endpoint = listener.endpoint();
         let tls = endpoint.tls.then(|| tls.clone().expect("without certificates no endpoint has TLS"));
-        let protocol = Protocol::new(doors.front(endpoint), Arc::clone(&limits), stop.clone());
-        addresses.spawn(serve_address(listener, tls, protocol, places, stop.clone()));
+        let protocol = Protocol::new(doors.front(endpoint), Arc::clone(&limits), ends.connections.clone());
+        addresses.spawn(serve_address(listener, tls, protocol, ends.accepting.clone()));
     }
+
     // Dropping the set ends the task.
-    let _following: JoinSet<()> = tls.map(Tls::follow_files).into_iter().collect();
+    let following: JoinSet<()> = tls.map(Tls::follow_files).into_iter().collect();
+    drop(ends.accepting.wait_for(|ended| *ended).await);
+    drop(following);
     while addresses.join_next().await.is_some() {}
 }
 
 async fn serve_address(
-    listener: Listener,
+    placed: PlacedListener,
     tls: Option<Arc<Tls>>,
     protocol: Protocol,
-    places: AddressPlaces,
     mut stop: watch::Receiver<bool>,
 ) {
+    let PlacedListener { listener, places } = placed;
     let mut connections = JoinSet::new();
     let serve = |accepted, place| serve_accepted(accepted, place, tls.clone(), protocol.clone());
     tokio::select! {

@@ -172,7 +172,8 @@ impl BoundServer {
         };
         announced.call_once(|| announce::starting(settings));
         announce::opened(&settings.data_dir, wired.node.keyspace());
-        let serving = wired.serve(settings, metrics, listeners.clone(), tls, lobby.admit_all());
+        let (entrance, early) = lobby.admit_all();
+        let serving = wired.serve(settings, metrics, entrance, tls, Some(early));
         listeners.iter().map(Listener::endpoint).for_each(announce::listening);
         if let Err(error) = ready::tell("READY=1") {
             warn!(%error, "cannot tell the supervisor that the server is ready");

@@ -1,7 +1,7 @@
 //! Answers at the client URLs while the server starts: probes, metrics and `Status`, and nothing from the keyspace.
 //!
 //! A call waits if this server is the only one, and is refused at once if the client can turn to another member. Once
-//! the server is ready, the lobby passes the calls of its remaining connections on.
+//! the server is ready, the lobby keeps its connections and passes their calls on.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -19,7 +19,9 @@ use tonic::Status;
 use tower::ServiceExt;
 
 use super::client_tls::ClientTls;
-use crate::edge::{self, Admission, Doors, Grpc, Listener, LoginCheck, Logins, Serves};
+use crate::edge::{
+    self, Admission, ConnectionBudgets, Doors, Grpc, Listener, LoginCheck, Logins, PlacedListener, Serves, ServingEnds,
+};
 use crate::flags::Settings;
 use crate::members::{StartProgress, StartStage};
 use crate::metrics::{Checks, Metrics};
@@ -27,7 +29,7 @@ use crate::pages::{self, ServerView};
 use crate::services::early_status;
 use crate::wire::{METHODS, status};
 
-/// Most starts end within this time. Their clients wait to be accepted, and need no second connection.
+/// Most starts end within this time. Their clients wait to be accepted, and their calls take no detour.
 const OPENS_AFTER: Duration = Duration::from_millis(250);
 /// How long a call waits for a server that is alone: as long as etcd gives a request.
 const CALL_PATIENCE: Duration = Duration::from_secs(7);
@@ -47,8 +49,36 @@ pub(super) struct OpenServices {
 /// The lobby of one start.
 pub(super) struct Lobby {
     desk: Arc<LobbyDesk>,
+    entrance: Entrance,
+    stop_accepting: watch::Sender<bool>,
+    connections: LobbyConnections,
+}
+
+/// The addresses of one start, and the limits that the connections of the lobby and of the node share.
+pub(super) struct Entrance {
+    pub(super) listeners: Vec<PlacedListener>,
+    pub(super) budgets: ConnectionBudgets,
+}
+
+impl Entrance {
+    pub(super) fn new(listeners: Vec<Listener>, settings: &Settings, metrics: &Metrics) -> Entrance {
+        let listeners = PlacedListener::share(listeners, &settings.limits);
+        Entrance { listeners, budgets: ConnectionBudgets::beside(&metrics.memory.requests) }
+    }
+}
+
+/// The connections that were made during a start.
+pub(super) struct LobbyConnections {
     stop: watch::Sender<bool>,
     task: JoinHandle<()>,
+}
+
+impl LobbyConnections {
+    /// Lets them finish their requests, and waits until they are closed.
+    pub(super) async fn end(self) {
+        self.stop.send_replace(true);
+        drop(self.task.await);
+    }
 }
 
 /// What the lobby answers from.
@@ -76,12 +106,16 @@ impl Lobby {
             open: OnceLock::new(),
             is_ready: watch::Sender::new(false),
         });
-        let doors = Arc::clone(&desk).doors(settings);
+        let entrance = Entrance::new(listeners.to_vec(), settings, metrics);
+        let doors = Arc::clone(&desk).doors(settings).within(entrance.budgets.clone());
         // Browsers wait.
-        let listeners = listeners.iter().filter(|listener| listener.endpoint().serves != Serves::Ui).cloned().collect();
+        let listeners =
+            entrance.listeners.iter().filter(|listener| listener.endpoint().serves != Serves::Ui).cloned().collect();
         let limits = settings.limits.clone();
         let progress = progress.clone();
-        let (stop, mut stopped) = watch::channel(false);
+        let stop_accepting = watch::Sender::new(false);
+        let stop = watch::Sender::new(false);
+        let mut ends = ServingEnds { accepting: stop_accepting.subscribe(), connections: stop.subscribe() };
         let task = tokio::spawn(async move {
             let due = async {
                 sleep(OPENS_AFTER).await;
@@ -90,15 +124,15 @@ impl Lobby {
                 }
             };
             tokio::select! {
-                _ = stopped.wait_for(|stop| *stop) => return,
+                _ = ends.accepting.wait_for(|stop| *stop) => return,
                 () = due => {}
             }
             // The start reports certificates that cannot be loaded.
             if let Ok(tls) = tls.load() {
-                edge::serve(listeners, doors, tls, limits, stopped).await;
+                edge::serve_placed(listeners, doors, tls, limits, ends).await;
             }
         });
-        Lobby { desk, stop, task }
+        Lobby { desk, entrance, stop_accepting, connections: LobbyConnections { stop, task } }
     }
 
     /// Lets the open keyspace answer `Status`, `MemberList` and the pages.
@@ -106,17 +140,17 @@ impl Lobby {
         self.desk.open.get_or_init(|| services);
     }
 
-    /// Lets all calls pass, and accepts no further connection. The task ends with the last connection.
-    pub(super) fn admit_all(self) -> JoinHandle<()> {
+    /// Lets all calls pass, and leaves further connections to the node.
+    pub(super) fn admit_all(self) -> (Entrance, LobbyConnections) {
         self.desk.is_ready.send_replace(true);
-        self.stop.send_replace(true);
-        self.task
+        self.stop_accepting.send_replace(true);
+        (self.entrance, self.connections)
     }
 
     /// Lets go of the addresses after a failed start.
     pub(super) async fn close(self) {
-        self.stop.send_replace(true);
-        drop(timeout(CLOSE_TIMEOUT, self.task).await);
+        self.stop_accepting.send_replace(true);
+        drop(timeout(CLOSE_TIMEOUT, self.connections.end()).await);
     }
 }
 

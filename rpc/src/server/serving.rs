@@ -12,10 +12,10 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout, timeout_at};
 use tracing::{error, info, warn};
 
-use super::lobby::OpenServices;
+use super::lobby::{Entrance, LobbyConnections, OpenServices};
 use super::signals::{Signal, Signals};
 use super::{ready, refuse, restart, wiring};
-use crate::edge::{self, Doors, Grpc, Listener, Tls};
+use crate::edge::{self, Doors, Grpc, ServingEnds, Tls};
 use crate::flags::Settings;
 use crate::members::Node;
 use crate::metrics::Metrics;
@@ -62,14 +62,14 @@ impl WiredNode {
         WiredNode { node, services: OpenServices { grpc, view }, health: api.health, stop, retention }
     }
 
-    /// Begins the upkeep and serves the addresses. `lobby` ends with the last connection that was made during the start.
+    /// Begins the upkeep and serves the addresses. The connections of the `lobby` end with the others.
     pub(super) fn serve(
         self,
         settings: &Settings,
         metrics: &Arc<Metrics>,
-        listeners: Vec<Listener>,
+        entrance: Entrance,
         tls: Option<Arc<Tls>>,
-        lobby: JoinHandle<()>,
+        lobby: Option<LobbyConnections>,
     ) -> ServingNode {
         let WiredNode { node, services: OpenServices { grpc, view }, health, stop, retention } = self;
         let keyspace = node.keyspace();
@@ -99,10 +99,18 @@ impl WiredNode {
         let ui =
             crate::ui::start(grpc.clone(), node.clone(), Arc::clone(metrics), settings.ui.clone(), stop.subscribe());
         let doors = Doors::new(grpc, pages::routes(Arc::clone(&view)), pages::probes(view), settings.web.clone());
-        let connections = edge::serve(listeners, doors.with_ui(ui), tls, settings.limits.clone(), stop.subscribe());
+        let doors = doors.with_ui(ui).within(entrance.budgets);
+        let ends = ServingEnds::at_once(stop.subscribe());
+        let later = edge::serve_placed(entrance.listeners, doors, tls, settings.limits.clone(), ends);
+        let mut stopped = stop.subscribe();
+        let early = async move {
+            drop(stopped.wait_for(|stop| *stop).await);
+            if let Some(lobby) = lobby {
+                lobby.end().await;
+            }
+        };
         let connections = tokio::spawn(async move {
-            connections.await;
-            drop(lobby.await);
+            tokio::join!(early, later);
         });
         ServingNode { node: ManuallyDrop::new(node), health, stop, connections, backup, since: Instant::now() }
     }

@@ -1,12 +1,16 @@
 //! Starts with empty directories, old flags and absent colleagues.
 
+use std::future::ready;
 use std::net::{TcpListener, TcpStream};
 use std::os::unix::net::UnixDatagram;
 use std::time::Duration;
 
 use etcd_client::{ConnectOptions, MemberAddOptions};
+use hyper_util::rt::TokioIo;
+use kit::support::client::unary;
 use kit::support::page::ask;
 use kit::support::server::{Server, free_port};
+use kit::wire::{RangeRequest, RangeResponse};
 
 use super::fleet::{Fleet, check_refusal, eventually};
 
@@ -201,6 +205,30 @@ async fn a_member_without_a_majority_is_alive_and_not_ready() {
 
     fleet.start(&[1]).await;
     assert_eq!(fleet.get(0, "a").await.unwrap(), "1");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_connection_from_a_slow_start_stays_until_the_server_stops() {
+    let mut fleet = Fleet::found("http", QUICK).await;
+    fleet.put(0, "a", "1").await;
+    fleet.servers.iter_mut().for_each(Server::kill);
+    fleet.servers[0].spawn();
+    let address = fleet.servers[0].url().replace("http://", "");
+    let mut socket = Some(eventually(async || tokio::net::TcpStream::connect(&address).await).await);
+    let only_once = tower::service_fn(move |_| ready(socket.take().map(TokioIo::new).ok_or("a second connection")));
+    let channel = fleet.servers[0].endpoint().connect_with_connector(only_once).await.unwrap();
+    let range = RangeRequest { key: "a".into(), ..Default::default() };
+    let read = async || unary::<_, RangeResponse>(&channel, "/etcdserverpb.KV/Range", range.clone()).await;
+    assert!(read().await.unwrap_err().message().contains("not ready"));
+
+    fleet.start(&[1]).await;
+    assert_eq!(fleet.get(0, "a").await.unwrap(), "1");
+    for _ in 0..3 {
+        assert_eq!(read().await.unwrap().kvs[0].value, b"1");
+    }
+
+    fleet.stop(0).await;
+    assert!(!fleet.servers[0].log().contains("requests cut off"));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -16,6 +16,7 @@ use crate::members::StartProgress;
 use crate::memory::Memory;
 use crate::metrics::Metrics;
 use crate::server::client_tls::ClientTls;
+use crate::server::lobby::Entrance;
 use crate::server::serving::{ServingNode, WiredNode};
 use crate::server::{READERS_MAX, opening};
 
@@ -129,8 +130,8 @@ async fn start(settings: &Settings, disk: Option<SimFs>) -> Result<ServingNode, 
     let opened = opening::open(settings, environment, &metrics, &StartProgress::default(), None).await;
     let node = opened.map_err(|error| format!("cannot open {}: {error}", settings.data_dir.display()))?;
     let tls = ClientTls::new(settings.tls.clone()).load()?;
-    let no_lobby = tokio::spawn(async {});
-    Ok(WiredNode::new(node, settings, &metrics).serve(settings, &metrics, listeners, tls, no_lobby))
+    let entrance = Entrance::new(listeners, settings, &metrics);
+    Ok(WiredNode::new(node, settings, &metrics).serve(settings, &metrics, entrance, tls, None))
 }
 
 /// Serves until it is told to end, or until the keyspace fails.
