@@ -7,6 +7,7 @@
 mod backpressure;
 mod conditions;
 mod footprint;
+mod kept_values;
 mod local_log;
 mod log_erasure;
 pub(crate) mod parking;
@@ -111,21 +112,37 @@ impl Committer {
                         agreement.note_taken(shared.clock.monotonic());
                     }
                     let commands = self.admit(commands)?;
-                    // Next to a command that nearly fills a frame of its own there is no room for anything else.
-                    let large = commands.iter().any(|queued| queued.bytes > LARGE);
-                    let limit = if large || !self.shared.keeps_time() { 0 } else { small!(EXPIRIES_PER_FRAME, 1) };
-                    failpoint!(Due);
-                    let due = shared.lease_clock.due(shared.clock.monotonic(), limit);
-                    if !commands.is_empty() || !due.is_empty() {
-                        let mut rest = self.batch(commands, &due)?;
-                        while !rest.is_empty() {
-                            rest = self.batch(rest, &[])?;
-                        }
-                    }
+                    self.commit_all(commands)?;
                     self.freeze_if(flush);
                 }
             }
         }
+    }
+
+    /// Commits the commands. Expiries that are due go into each frame, or right behind it, so that no load delays them.
+    fn commit_all(&mut self, mut commands: Vec<Queued>) -> Result<(), Error> {
+        loop {
+            // Next to a command that nearly fills a frame of its own there is no room for anything else.
+            let is_large = commands.iter().any(|queued| queued.bytes > LARGE);
+            if is_large {
+                commands = self.batch(commands, &[])?;
+                self.commit_with_expiries(Vec::new())?;
+            } else {
+                commands = self.commit_with_expiries(commands)?;
+            }
+
+            if commands.is_empty() {
+                return Ok(());
+            }
+        }
+    }
+
+    /// Commits one frame of commands and due expiries, if there are any. Returns the commands for the next frame.
+    fn commit_with_expiries(&mut self, commands: Vec<Queued>) -> Result<Vec<Queued>, Error> {
+        let limit = if self.shared.keeps_time() { small!(EXPIRIES_PER_FRAME, 1) } else { 0 };
+        failpoint!(Due);
+        let due = self.shared.lease_clock.due(self.shared.clock.monotonic(), limit);
+        if commands.is_empty() && due.is_empty() { Ok(commands) } else { self.batch(commands, &due) }
     }
 
     /// How long to wait for commands: until a lease expires or the time must be logged. A finished flush wakes the
@@ -202,11 +219,13 @@ impl Committer {
     /// Decides the branches of transactions and replies to refused ones. Returns the commands for the next frame.
     fn decide(&self, commands: &mut Vec<Queued>) -> Result<Vec<Queued>, Error> {
         let sources = self.shared.published().sources.clone();
+        let later = self.limit_kept_values(&sources, commands)?;
         let verdicts = conditions::decide(&sources, self.state.applied.revision, commands)?;
         if verdicts.is_empty() {
-            return Ok(Vec::new());
+            return Ok(later);
         }
-        let rest = commands.split_off(verdicts.len());
+        let mut rest = commands.split_off(verdicts.len());
+        rest.extend(later);
         for (mut queued, verdict) in std::mem::take(commands).into_iter().zip(verdicts) {
             match (verdict, queued.command.action_mut()) {
                 (Verdict::Refused(error), _) => {

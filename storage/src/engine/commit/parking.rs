@@ -204,11 +204,4 @@ impl Committer {
         }
         Ok(frame)
     }
-
-    fn commit_all(&mut self, mut commands: Vec<Queued>) -> Result<(), Error> {
-        while !commands.is_empty() {
-            commands = self.batch(commands, &[])?;
-        }
-        Ok(())
-    }
 }

@@ -3,6 +3,7 @@
 use super::*;
 use crate::fs::sim::CrashStyle;
 use crate::fs::{FileSystem, OpenMode};
+use crate::tests::gate::{Gate, GatedFs};
 
 const LARGE: usize = 5 << 20;
 
@@ -35,4 +36,48 @@ fn a_large_frame_without_its_first_sector_is_a_torn_tail() {
     let keyspace = machine.open().unwrap();
     assert!(get(&keyspace, "small").is_some() && get(&keyspace, "large").is_none());
     assert_eq!(keyspace.put(put("next", "")).wait().unwrap().revision, Revision(3));
+}
+
+#[test]
+fn a_lease_expires_while_large_commands_queue() {
+    let machine = Machine::new(1);
+    let gate = Gate::default();
+    let options = Options { segment_bytes: 8 << 20, recent_bytes: 64 << 20, ..small() };
+    let keyspace = Keyspace::open(&dir(), options, GatedFs::environment(&machine, &gate)).unwrap();
+    let lease = keyspace.lease_grant(None, 3).wait().unwrap().id;
+    keyspace.put(Put { lease: PutLease::Attach(lease), ..put("lock", "held") }).wait().unwrap();
+
+    // The time runs out during the first put, when the others are queued already.
+    keyspace.inner.shared.queue.hold(true);
+    let puts: Vec<_> = (0..4).map(|_| keyspace.put(put("large", vec![7; 1_100_000]))).collect();
+    gate.hold_at_sync("committer");
+    keyspace.inner.shared.queue.hold(false);
+    gate.somebody_waits();
+    machine.clock.advance(4000);
+    gate.open();
+    puts.into_iter().for_each(|put| drop(put.wait().unwrap()));
+
+    let keys: Vec<_> = history(&keyspace, 3).iter().map(|change| change.key.clone()).collect();
+    assert_eq!(keys, ["large", "lock", "large", "large", "large"]);
+}
+
+#[test]
+fn kept_values_count_against_the_frame_and_the_transaction() {
+    let options = Options { segment_bytes: 8 << 20, recent_bytes: 64 << 20, ..small() };
+    let keyspace = Keyspace::open(&dir(), options, Machine::new(1).environment()).unwrap();
+    keyspace.put(put("a", vec![7; 1 << 20])).wait().unwrap();
+    let keep = || Put { value: PutValue::Keep, ..put("a", "") };
+
+    let before = keyspace.inner.shared.published().position;
+    keyspace.inner.shared.queue.hold(true);
+    let puts = [keyspace.put(keep()), keyspace.put(keep())];
+    keyspace.inner.shared.queue.hold(false);
+    assert_eq!(puts.map(|put| put.wait().unwrap().revision), [Revision(3), Revision(4)]);
+    assert_eq!(keyspace.inner.shared.published().position, before.next().next(), "a frame for each");
+
+    // Only different branches may put the same key.
+    let branch = |rest| Txn { success: vec![Op::Put(keep())], failure: vec![Op::Txn(rest)], ..Txn::default() };
+    let txn = |puts: usize| (0..puts).fold(Txn::default(), |rest, _| branch(rest));
+    assert!(keyspace.txn(txn(64)).wait().unwrap().succeeded);
+    assert!(matches!(keyspace.txn(txn(65)).wait(), Err(Error::RequestTooLarge { .. })));
 }
