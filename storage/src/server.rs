@@ -24,3 +24,4 @@ pub use crate::keyspace::member_checks::KeySample;
 pub use crate::keyspace::on_behalf::OnBehalf;
 pub use crate::keyspace::space_use::SpaceUse;
 pub use crate::snapshot::{EtcdMembers, StoppedEtcd, StoppedMember};
+pub use crate::watch::{LargeRevision, RevisionReader};

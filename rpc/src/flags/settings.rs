@@ -55,6 +55,8 @@ pub(crate) struct Settings {
     pub(crate) advertise_peer_urls: Vec<String>,
     /// The limits of the keyspace.
     pub(crate) storage: storage::Options,
+    /// No flag fixes `storage.recent_bytes`, so the changes in memory grow with the data up to that size.
+    pub(crate) recent_follows_data: bool,
     /// The limits of connections.
     pub(crate) limits: Limits,
     /// The largest request that changes something, in bytes.
@@ -108,6 +110,7 @@ pub(super) fn build(
     let listen = endpoints(matches)?;
     Ok(Settings {
         storage: storage_options(matches, own(&data_dir))?,
+        recent_follows_data: matches.get_one::<u64>("recent-bytes").is_none(),
         compresses_values: *matches.get_one("compress-values").expect("the table gives this flag a default"),
         history: history::policy(matches),
         backup: super::backup::settings(matches)?,

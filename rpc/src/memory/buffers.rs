@@ -1,4 +1,4 @@
-//! The default sizes of the cache and of the changes in memory, which grow with the machine.
+//! The default limits of the cache, the changes in memory and the queue, which follow the machine.
 
 use std::path::Path;
 
@@ -15,6 +15,8 @@ const FREE_SPACE_PER_STEP: u64 = 4 << 30;
 const CACHE_STEPS_MAX: usize = 16;
 /// A start after a crash replays the changes that were in memory. Their number keeps its limit, too.
 const RECENT_STEPS_MAX: usize = 8;
+/// With little memory, each buffer gets `1 / SMALL_SHARE` of it, so that the program and requests fit beside them.
+const SMALL_SHARE: usize = 8;
 
 /// The options of the server for this data directory and this process's memory. The directory need not exist yet.
 pub(crate) fn default_options(dir: &Path) -> Options {
@@ -25,9 +27,11 @@ pub(crate) fn default_options(dir: &Path) -> Options {
 fn grown(options: Options, memory_bytes: usize, free_bytes: u64) -> Options {
     let by_memory = memory_bytes / MEMORY_PER_STEP;
     let by_volume = usize::try_from(free_bytes / FREE_SPACE_PER_STEP).unwrap_or(usize::MAX);
+    let share = memory_bytes / SMALL_SHARE;
     Options {
-        cache_bytes: options.cache_bytes * by_memory.clamp(1, CACHE_STEPS_MAX),
-        recent_bytes: options.recent_bytes * by_memory.min(by_volume).clamp(1, RECENT_STEPS_MAX),
+        cache_bytes: share.min(options.cache_bytes * by_memory.clamp(1, CACHE_STEPS_MAX)),
+        recent_bytes: share.min(options.recent_bytes * by_memory.min(by_volume).clamp(1, RECENT_STEPS_MAX)),
+        queue_bytes: share.min(options.queue_bytes),
         ..options
     }
 }
@@ -44,12 +48,20 @@ mod tests {
 
     #[test]
     fn the_buffers_grow_with_the_memory_up_to_their_limits() {
-        check(0, 100, [64, 64]);
+        check(1, 100, [64, 64]);
         check(7, 100, [64, 64]);
         check(8, 100, [128, 128]);
         check(16, 100, [256, 256]);
         check(32, 100, [512, 512]);
         check(1024, 100, [1024, 512]);
+    }
+
+    #[test]
+    fn the_buffers_shrink_below_512_mib() {
+        for (memory, expected) in [(512, 64), (256, 32), (128, 16)] {
+            let options = grown(Options::standard(), memory << 20, 100 << 30);
+            assert_eq!([options.cache_bytes, options.recent_bytes, options.queue_bytes], [expected << 20; 3]);
+        }
     }
 
     #[test]

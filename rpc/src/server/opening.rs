@@ -44,6 +44,7 @@ pub(super) async fn open(
     let row = own_row(settings);
     let policy = settings.history.clone();
     let backup = settings.backup.clone();
+    let recent_follows_data = settings.recent_follows_data;
     let compresses = settings.compresses_values;
     // Before a member answers the others, which compare their settings with its own.
     backup.iter().for_each(|backup| metrics.backup.turn_on(backup));
@@ -51,6 +52,9 @@ pub(super) async fn open(
         adopt_etcd_data(&opening, &flags, &adoption)?;
         restore_if_missing(&opening, backup.as_ref(), &flags)?;
         let node = open_beside_backup(opening, backup.as_ref(), flags, row)?;
+        if recent_follows_data {
+            node.keyspace().size_recent_by_data();
+        }
         for stored in [node.keyspace().compress_values(compresses), node.keyspace().keep_history(policy)] {
             match stored {
                 // A full disk must not stop the start: the setting follows when there is room.

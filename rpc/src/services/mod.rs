@@ -26,6 +26,7 @@ mod undo_line;
 mod waiting_line;
 mod watch;
 mod watch_loop;
+mod watch_pieces;
 mod watch_session;
 
 #[cfg(test)]

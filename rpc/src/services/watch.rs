@@ -5,7 +5,7 @@ use std::sync::Arc;
 use futures_util::future::BoxFuture;
 use futures_util::stream::BoxStream;
 use storage::access::{Access, Caller, Judged};
-use storage::{Error, WatchId, WatchMessage, WatchSpec, WatchStream};
+use storage::{Error, LargeRevision, WatchId, WatchMessage, WatchSpec, WatchStream};
 use tonic::{Request, Response, Status, Streaming};
 
 use super::context::Context;
@@ -51,7 +51,7 @@ impl Watch for WatchService {
         let stream = Arc::new(ClientWatches { stream: context.keyspace.watch_stream(), context, credentials });
         let progress = self.context.config.progress_interval;
         let running = |requests| WatchLoop::new(stream, requests, session, progress, self.context.stopping()).answers();
-        Ok(message_stream::reply(self.context.while_led(request, running).into_inner()))
+        Ok(message_stream::reply_in_parts(self.context.while_led(request, running).into_inner()))
     }
 }
 
@@ -87,8 +87,8 @@ impl Source for ClientWatches {
         self.stream.is_behind()
     }
 
-    fn catch_up(&self) -> Result<(), Error> {
-        self.stream.catch_up()
+    fn catch_up(&self) -> Result<Vec<LargeRevision>, Error> {
+        self.stream.catch_up_in_pieces()
     }
 
     fn changed(&self) -> impl Future<Output = ()> + Send {

@@ -15,14 +15,15 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use futures_util::{Stream, StreamExt, stream};
 use storage::access::{Access, Caller, Judged};
-use storage::{Entropy, Error, StartAt, SystemEntropy, WatchId, WatchMessage, WatchSpec};
-use tokio::task::{JoinError, JoinSet};
+use storage::{Entropy, Error, LargeRevision, StartAt, SystemEntropy, WatchId, WatchMessage, WatchSpec};
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at, sleep};
 use tonic::Status;
 
-use crate::memory::replies::{self, Reservation};
+use crate::memory::replies::Reservation;
+use crate::services::watch_pieces::{AnswerPart, LongAnswer, WatchRead};
 use crate::services::watch_session::Session;
 use crate::wire::convert::Command;
+use crate::wire::message_stream::MessagePart;
 use crate::wire::pb::etcdserverpb as pb;
 use crate::wire::{convert, status};
 
@@ -41,20 +42,14 @@ pub(super) type Reply = Result<pb::WatchResponse, Status>;
 
 /// A chunk of stored changes that is being read.
 struct CatchUp {
-    /// A task of its own, because the loop rests while the client does not read. Dropping the set ends it.
-    task: JoinSet<Result<Reservation, Status>>,
+    read: WatchRead<Result<Vec<LargeRevision>, Error>>,
     begun: Instant,
 }
 
 impl CatchUp {
     /// Waits for room for the chunk, then reads it.
     fn begin(stream: Arc<impl Source>) -> CatchUp {
-        let reservation = replies::reserve();
-        let read = async move {
-            let reservation = reservation.await;
-            caught_up(tokio::task::spawn_blocking(move || stream.catch_up()).await).map(|()| reservation)
-        };
-        CatchUp { task: JoinSet::from_iter([read]), begun: Instant::now() }
+        CatchUp { read: WatchRead::begin(move || stream.catch_up()), begun: Instant::now() }
     }
 
     /// The time until the next look for ready messages.
@@ -79,6 +74,9 @@ pub(super) struct WatchLoop<S, R, F> {
     catching_up: Option<CatchUp>,
     /// The room of the last chunk, until its messages are answered.
     chunk: Option<Reservation>,
+    /// The large revisions that the last chunk came to, and the one that is being sent.
+    large: std::vec::IntoIter<LargeRevision>,
+    long_answer: Option<Box<LongAnswer>>,
     progress: Interval,
     /// The users and roles that judged the open watches, and a future for their next change.
     access: Arc<Access>,
@@ -107,13 +105,15 @@ where
             ended: false,
             catching_up: None,
             chunk: None,
+            large: Vec::new().into_iter(),
+            long_answer: None,
             progress: progress_ticks(progress),
             stopping: Box::pin(stopping),
         }
     }
 
     /// The responses, until the server stops. The last item is always an error.
-    pub(super) fn answers(self) -> impl Stream<Item = Reply> + Send {
+    pub(super) fn answers(self) -> impl Stream<Item = Result<AnswerPart, Status>> + Send {
         stream::unfold(Some(Box::new(self)), async |running| {
             let mut running = running?;
             let reply = running.next().await;
@@ -123,15 +123,26 @@ where
     }
 
     /// The next answer.
-    async fn next(&mut self) -> Reply {
+    async fn next(&mut self) -> Result<AnswerPart, Status> {
         loop {
+            if let Some(long_answer) = self.long_answer.take()
+                && let Some(part) = Box::pin(self.next_part(long_answer)).await?
+            {
+                return Ok(part);
+            }
             if let Some(answer) = self.answer() {
-                return Ok(answer);
+                return Ok(MessagePart::Whole(answer));
             }
             self.chunk = None;
             if self.ended {
                 return Err(status::stopped());
             }
+            if let Some(large) = self.large.next() {
+                self.follow_access();
+                self.long_answer = self.session.long_answer(large).map(Box::new);
+                continue;
+            }
+
             self.refill();
             self.wait().await?;
             // The wait has just looked for commands, so what ended it is answered without another look.
@@ -139,6 +150,18 @@ where
                 self.refill();
             }
         }
+    }
+
+    /// The next part of a long answer; `None` at its end.
+    async fn next_part(&mut self, long_answer: Box<LongAnswer>) -> Result<Option<AnswerPart>, Status> {
+        let next = tokio::select! {
+            biased;
+            () = &mut self.stopping => return Err(status::stopped()),
+            next = long_answer.next() => next?,
+        };
+        let (part, rest) = next.unzip();
+        self.long_answer = rest;
+        Ok(part)
     }
 
     /// The next response from the messages already taken.
@@ -158,7 +181,8 @@ where
         self.taken = self.stream.take().into_iter();
         // After taking, so that no event that followed a revocation is sent.
         self.follow_access();
-        if self.taken.len() == 0 && self.catching_up.is_none() && self.stream.is_behind() {
+        let is_busy = self.taken.len() > 0 || self.large.len() > 0 || self.catching_up.is_some();
+        if !is_busy && self.stream.is_behind() {
             self.catching_up = Some(CatchUp::begin(Arc::clone(&self.stream)));
         }
     }
@@ -181,8 +205,8 @@ where
                     continue;
                 }
                 outcome = finished(&mut self.catching_up), if catching_up => {
-                    self.catching_up = None;
-                    self.chunk = Some(outcome?);
+                    let (large, room) = outcome?;
+                    self.accept_chunk(large, room);
                 }
                 () = ready(()), if taken => {}
                 () = &mut self.access_changed => self.follow_access(),
@@ -192,6 +216,17 @@ where
             }
             return Ok(());
         }
+    }
+
+    fn accept_chunk(&mut self, large: Vec<LargeRevision>, room: Reservation) {
+        self.catching_up = None;
+        self.chunk = Some(room);
+        if !large.is_empty() {
+            // The earlier messages of those watches go first, such as `Created`.
+            self.taken = self.taken.by_ref().chain(self.stream.take()).collect::<Vec<_>>().into_iter();
+            self.follow_access();
+        }
+        self.large = large.into_iter();
     }
 
     /// Handles one request, or the end of them. Errors: there is no memory for a watch.
@@ -241,14 +276,11 @@ where
     }
 }
 
-fn caught_up(outcome: Result<Result<(), Error>, JoinError>) -> Result<(), Status> {
-    outcome.map_err(|_| status::stopped())?.map_err(|error| status::of(&error))
-}
-
 /// Waits for a chunk to be read; for ever if none is.
-async fn finished(catching_up: &mut Option<CatchUp>) -> Result<Reservation, Status> {
-    let Some(CatchUp { task, .. }) = catching_up else { return std::future::pending().await };
-    task.join_next().await.and_then(Result::ok).unwrap_or_else(|| Err(status::stopped()))
+async fn finished(catching_up: &mut Option<CatchUp>) -> Result<(Vec<LargeRevision>, Reservation), Status> {
+    let Some(CatchUp { read, .. }) = catching_up else { return std::future::pending().await };
+    let (large, room) = read.finished().await?;
+    Ok((large.map_err(|error| status::of(&error))?, room))
 }
 
 /// The progress ticks of one stream. The period is up to 10 % longer, so that streams do not tick in step.
@@ -265,7 +297,8 @@ fn progress_ticks(period: Duration) -> Interval {
 #[path = "watch_loop_tests.rs"]
 mod tests;
 
-/// Watches that share one ordered stream of messages; each method is that of [`storage::WatchStream`].
+/// Watches that share one ordered stream of messages; each method is that of [`storage::WatchStream`], and
+/// `catch_up` is its `catch_up_in_pieces`.
 pub(super) trait Source: Send + Sync + 'static {
     fn create(&self, spec: WatchSpec);
     fn cancel(&self, id: WatchId);
@@ -273,7 +306,7 @@ pub(super) trait Source: Send + Sync + 'static {
     fn tick(&self);
     fn take(&self) -> Vec<WatchMessage>;
     fn is_behind(&self) -> bool;
-    fn catch_up(&self) -> Result<(), Error>;
+    fn catch_up(&self) -> Result<Vec<LargeRevision>, Error>;
     fn changed(&self) -> impl Future<Output = ()> + Send;
     /// The current users and roles.
     fn access(&self) -> Arc<Access>;

@@ -87,14 +87,14 @@ impl Source for Played {
         !state.behind.is_empty() || state.failing.is_some()
     }
 
-    fn catch_up(&self) -> Result<(), Error> {
+    fn catch_up(&self) -> Result<Vec<LargeRevision>, Error> {
         let mut state = self.state.lock().expect("not poisoned");
         if let Some(error) = state.failing.take() {
             return Err(error);
         }
         let chunk = state.behind.pop_front();
         state.ready.extend(chunk);
-        Ok(())
+        Ok(Vec::new())
     }
 
     async fn changed(&self) {
@@ -136,13 +136,20 @@ fn bench(progress: Duration) -> Bench {
     Bench { source, requests, replies, stop, connection: tokio::spawn(connection(running.answers(), sender)) }
 }
 
+fn whole(part: Result<AnswerPart, Status>) -> Reply {
+    match part? {
+        MessagePart::Whole(answer) => Ok(answer),
+        part => panic!("these tests have no large revision: {part:?}"),
+    }
+}
+
 /// As a connection does: asks for an answer while there is room for it, and drops the stream when the client leaves.
-async fn connection(answers: impl Stream<Item = Reply>, replies: mpsc::Sender<Reply>) {
+async fn connection(answers: impl Stream<Item = Result<AnswerPart, Status>>, replies: mpsc::Sender<Reply>) {
     let mut answers = std::pin::pin!(answers);
     while let Ok(room) = replies.reserve().await {
         tokio::select! {
             answer = answers.next() => match answer {
-                Some(answer) => room.send(answer),
+                Some(answer) => room.send(whole(answer)),
                 None => return,
             },
             () = replies.closed() => return,
@@ -337,8 +344,8 @@ async fn a_stream_that_always_has_something_to_say_hears_commands_and_the_end() 
         fn is_behind(&self) -> bool {
             false
         }
-        fn catch_up(&self) -> Result<(), Error> {
-            Ok(())
+        fn catch_up(&self) -> Result<Vec<LargeRevision>, Error> {
+            Ok(Vec::new())
         }
         async fn changed(&self) {}
     }
@@ -350,7 +357,7 @@ async fn a_stream_that_always_has_something_to_say_hears_commands_and_the_end() 
     let stopping = async move { stopped.await.expect("told") };
     let running =
         WatchLoop::new(Arc::clone(&source), ReceiverStream::new(receiver), session, NEVER, stopping).answers();
-    let mut running = std::pin::pin!(running);
+    let mut running = std::pin::pin!(running.map(whole));
     for watch_id in 0..500 {
         let union = RequestUnion::CancelRequest(pb::WatchCancelRequest { watch_id });
         requests.try_send(Ok(pb::WatchRequest { request_union: Some(union) })).expect("room");

@@ -5,10 +5,11 @@ use std::future::poll_fn;
 use std::sync::Arc;
 
 use storage::access::{Access, AccessError, Caller, Judged};
-use storage::{KeyRange, RangeEnd, Revision, WatchId, WatchMessage, WatchSpec};
+use storage::{KeyRange, LargeRevision, RangeEnd, Revision, WatchId, WatchMessage, WatchSpec};
 use tonic::Status;
 
 use crate::memory::MemoryAccount;
+use crate::services::watch_pieces::LongAnswer;
 use crate::traffic::{CountedWatch, KeySpan, OpenWatches, TrafficClient};
 use crate::wire::convert::Answer;
 use crate::wire::pb::etcdserverpb as pb;
@@ -83,6 +84,16 @@ impl Session {
         Some(pb::WatchResponse {
             cancel_reason: status::refused_watch(asked.refusal?),
             ..self.answer.canceled(id, Revision(0))
+        })
+    }
+
+    /// The answer for a large revision; `None` if its watch no longer waits for it.
+    pub(super) fn long_answer(&self, large: LargeRevision) -> Option<LongAnswer> {
+        let asked = self.open.get(&large.id()).filter(|asked| asked.refusal.is_none() && large.is_awaited())?;
+        Some(if asked.fragment {
+            LongAnswer::in_fragments(large, self.answer)
+        } else {
+            LongAnswer::whole(large, self.answer)
         })
     }
 

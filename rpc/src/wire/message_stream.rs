@@ -5,7 +5,7 @@ use std::task::{Context, Poll};
 
 use bytes::{Bytes, BytesMut};
 use futures_util::stream::{self, BoxStream, Fuse};
-use futures_util::{Stream, StreamExt};
+use futures_util::{Stream, StreamExt, TryStreamExt};
 use prost::Message;
 use prost::encoding::{WireType, encode_key, encode_varint};
 use tonic::{Response, Status};
@@ -38,13 +38,35 @@ impl StreamedMessage for etcdserverpb::WatchResponse {
 impl StreamedMessage for sternpost::v1::Changes {}
 impl StreamedMessage for v3electionpb::LeaderResponse {}
 
+/// A message, or a part of one that is too large for memory.
+#[derive(Debug)]
+pub(crate) enum MessagePart<M> {
+    Whole(M),
+    /// A message without its events. They follow as further parts, whose [`event_bytes`] add up to `event_bytes`.
+    Head {
+        message: M,
+        event_bytes: usize,
+    },
+    Events(Vec<Bytes>),
+}
+
+/// The bytes that encoded events take in a message.
+pub(crate) fn event_bytes(events: &[Bytes]) -> usize {
+    prost::encoding::bytes::encoded_len_repeated(EVENTS, events)
+}
+
 /// A reply that sends `messages`, up to the first error.
 pub(crate) fn reply<M: StreamedMessage>(messages: Messages<M>) -> Response<Messages<M>> {
-    raw_reply::reply(stream::empty().boxed(), MessagePieces::new(messages))
+    reply_in_parts(messages.map_ok(MessagePart::Whole).boxed())
+}
+
+/// The same for messages that may come in parts. An error within a message breaks the call.
+pub(crate) fn reply_in_parts<M: StreamedMessage>(parts: Messages<MessagePart<M>>) -> Response<Messages<M>> {
+    raw_reply::reply(stream::empty().boxed(), MessagePieces::new(parts))
 }
 
 struct MessagePieces<M> {
-    messages: Fuse<Messages<M>>,
+    messages: Fuse<Messages<MessagePart<M>>>,
     buffer: BytesMut,
     /// The rest of a large message.
     events: std::vec::IntoIter<Bytes>,
@@ -53,13 +75,25 @@ struct MessagePieces<M> {
 }
 
 impl<M: StreamedMessage> MessagePieces<M> {
-    fn new(messages: Messages<M>) -> MessagePieces<M> {
+    fn new(messages: Messages<MessagePart<M>>) -> MessagePieces<M> {
         MessagePieces { messages: messages.fuse(), buffer: BytesMut::new(), events: Vec::new().into_iter(), next: None }
     }
 
-    fn push_message(&mut self, mut message: M) -> Result<(), Status> {
+    fn push_part(&mut self, part: MessagePart<M>) -> Result<(), Status> {
+        match part {
+            MessagePart::Whole(message) => self.push_message(message, 0),
+            MessagePart::Head { message, event_bytes } => self.push_message(message, event_bytes),
+            MessagePart::Events(events) => {
+                self.events = events.into_iter();
+                Ok(())
+            }
+        }
+    }
+
+    fn push_message(&mut self, mut message: M, later_bytes: usize) -> Result<(), Status> {
         let mut len = message.encoded_len();
-        let prefix = raw_reply::prefix(u32::try_from(len).map_err(|_| status::too_long(len, u32::MAX as usize))?);
+        let total = len + later_bytes;
+        let prefix = raw_reply::prefix(u32::try_from(total).map_err(|_| status::too_long(total, u32::MAX as usize))?);
         if len > PIECE_BYTES {
             self.events = message.take_events().into_iter();
             len = message.encoded_len();
@@ -103,8 +137,8 @@ impl<M: StreamedMessage> Stream for MessagePieces<M> {
                 continue;
             }
             match self.messages.poll_next_unpin(task) {
-                Poll::Ready(Some(message)) => {
-                    if let Err(status) = message.and_then(|message| self.push_message(message)) {
+                Poll::Ready(Some(part)) => {
+                    if let Err(status) = part.and_then(|part| self.push_part(part)) {
                         self.next = Some(Err(status));
                     }
                 }
@@ -139,8 +173,13 @@ mod tests {
         };
         let expected: Vec<u8> = messages.iter().flat_map(framed).collect();
 
-        let mut pieces =
-            MessagePieces::new(stream::iter(messages).map(Ok).chain(stream::iter([Err(status::stopped())])).boxed());
+        let mut pieces = MessagePieces::new(
+            stream::iter(messages)
+                .map(MessagePart::Whole)
+                .map(Ok)
+                .chain(stream::iter([Err(status::stopped())]))
+                .boxed(),
+        );
         let mut sent = Vec::new();
         while let Ok(piece) = pieces.next().now_or_never().flatten().expect("the error is last") {
             assert!(piece.len() < 2 * PIECE_BYTES || piece.as_ptr() == large.as_ptr());

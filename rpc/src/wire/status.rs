@@ -100,6 +100,11 @@ pub(crate) fn no_memory() -> Status {
     Status::resource_exhausted("sternpost: there is no memory left for this request")
 }
 
+/// A compaction overtook a watch in the middle of a revision. A client resumes, and then learns of the compaction.
+pub(crate) fn compacted_while_sent() -> Status {
+    Status::unavailable("sternpost: a revision was compacted while its events were being sent")
+}
+
 /// The open calls of a connection have used up its share of the memory. The call was not begun.
 pub(crate) fn too_many_open_calls() -> Status {
     Status::resource_exhausted(

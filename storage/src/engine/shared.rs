@@ -86,6 +86,8 @@ pub(crate) struct Shared {
     /// Wakes reads that wait for a position.
     applied: Notify,
     pub(crate) queue: Queue,
+    /// `Options::recent_bytes` is only the most that the changes in memory may grow to.
+    pub(crate) recent_follows_data: AtomicBool,
     pub(crate) lease_clock: LeaseClock,
     pub(crate) counts: RangeCounts,
     pub(crate) clock: Arc<dyn Clock>,
@@ -123,6 +125,7 @@ impl Shared {
             sequencer,
             applied: Notify::new(),
             queue: Queue::new(options.queue_commands, options.queue_bytes),
+            recent_follows_data: AtomicBool::new(false),
             lease_clock: LeaseClock::default(),
             counts: RangeCounts::default(),
             clock,

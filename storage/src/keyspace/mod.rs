@@ -209,6 +209,12 @@ impl Keyspace {
         self.inner.shared.published().revision
     }
 
+    /// Makes [`Options::recent_bytes`] an upper limit. Below it, the changes in memory take 25 % of the live data, and at
+    /// least the standard size. The setting is not stored.
+    pub fn size_recent_by_data(&self) {
+        self.inner.shared.recent_follows_data.store(true, Ordering::Relaxed);
+    }
+
     /// A new stream of watches.
     pub fn watch_stream(&self) -> WatchStream {
         WatchStream::open(&self.inner.hub, &self.inner.shared)

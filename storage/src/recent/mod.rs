@@ -12,6 +12,7 @@ use bytes::Bytes;
 use crate::access::Access;
 use crate::api::change::Change;
 use crate::api::history::HistoryGap;
+use crate::api::options::Options;
 use crate::api::types::{LeaseId, MemberId, Position, Revision, RevisionPair};
 use crate::recent::rows::{AlarmRow, Applied, LeaseRow, ValuePlace, WriterRow};
 
@@ -142,14 +143,22 @@ impl Part {
 
     /// The changes with `from` ≤ main revision ≤ `upto`, whole revisions, until `max_bytes` are reached, one revision
     /// at least.
-    pub(crate) fn changes(&self, from: Revision, upto: Revision, max_bytes: usize) -> Vec<Arc<Change>> {
+    /// Ends even within a revision once the changes weigh `cut_bytes`.
+    pub(crate) fn changes(
+        &self,
+        from: RevisionPair,
+        upto: Revision,
+        max_bytes: usize,
+        cut_bytes: usize,
+    ) -> Vec<Arc<Change>> {
         let data = self.read();
-        let begin = data.changes.partition_point(|change| change.at.main < from);
+        let begin = data.changes.partition_point(|change| change.at < from);
         let mut bytes = 0;
         let mut taken: Vec<Arc<Change>> = Vec::new();
         for change in data.changes.iter().skip(begin) {
             let new_revision = taken.last().is_none_or(|last| last.at.main != change.at.main);
-            if change.at.main > upto || (new_revision && bytes >= max_bytes && !taken.is_empty()) {
+            if change.at.main > upto || bytes >= cut_bytes || (new_revision && bytes >= max_bytes && !taken.is_empty())
+            {
                 break;
             }
             bytes += change.weight();
@@ -215,7 +224,17 @@ pub(crate) struct Bounds {
     pub(crate) batch_bytes: usize,
 }
 
+/// Changes in memory that follow the data may take `1 / LIVE_SHARE` of the live data, and at least the standard size.
+/// A larger part saves writes only if the index is large.
+const LIVE_SHARE: u64 = 4;
+
 impl Bounds {
+    /// The bounds for a store with so many bytes of live keys and values; at most these bounds.
+    pub(crate) fn following(self, live_bytes: u64) -> Bounds {
+        let share = usize::try_from(live_bytes / LIVE_SHARE).unwrap_or(usize::MAX);
+        Bounds { bytes: share.max(Options::standard().recent_bytes).min(self.bytes), ..self }
+    }
+
     /// True if the part is large enough to be flushed.
     pub(crate) fn reached(&self, part: &Part) -> bool {
         self.fill(part) >= 1.0
@@ -254,9 +273,20 @@ mod tests {
     }
 
     #[test]
+    fn bounds_follow_the_live_data_from_the_standard_size_up_to_their_own() {
+        let following = |limit_mib: usize, live_mib: u64| {
+            Bounds { bytes: limit_mib << 20, changes: 1, batch_bytes: 1 }.following(live_mib << 20).bytes >> 20
+        };
+        assert_eq!([0, 256, 1024, 100_000].map(|live| following(512, live)), [64, 64, 256, 512]);
+        assert_eq!(following(16, 1024), 16);
+    }
+
+    #[test]
     fn changes_come_in_whole_revisions_one_at_least() {
         let (part, weight) = part(&[(2, 0), (3, 0), (3, 1), (3, 2), (5, 0), (6, 0)]);
-        let taken = |from, upto, max| places(&part.changes(Revision(from), Revision(upto), max));
+        let taken = |from, upto, max| {
+            places(&part.changes(RevisionPair { main: Revision(from), sub: 0 }, Revision(upto), max, usize::MAX))
+        };
         assert_eq!(taken(1, 9, usize::MAX), [(2, 0), (3, 0), (3, 1), (3, 2), (5, 0), (6, 0)]);
         assert_eq!(taken(3, 5, usize::MAX), [(3, 0), (3, 1), (3, 2), (5, 0)]);
         assert_eq!(taken(3, 9, 0), [(3, 0), (3, 1), (3, 2)]);

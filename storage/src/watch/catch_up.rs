@@ -5,42 +5,75 @@ use std::sync::Arc;
 
 use crate::api::change::Change;
 use crate::api::error::Error;
-use crate::api::types::{Revision, WatchId};
+use crate::api::types::{Revision, RevisionPair, WatchId};
 use crate::engine::shared::View;
 use crate::watch::events::EventCache;
-use crate::watch::hub::STEP_BYTES;
+use crate::watch::large_revision::{self, LargeRevision};
 use crate::watch::mailbox::{MailboxInner, Watch};
 use crate::watch::stream::WatchStream;
-use crate::watch::{Event, WatchMessage, WatchSpec};
+use crate::watch::{Event, REVISION_BYTES, STEP_BYTES, WatchMessage, WatchSpec};
 
-/// Changes read in one step.
+/// The bytes of a step's first read. Each further read is as large as all before it, because large previous versions
+/// may end the step after few changes.
+const FIRST_READ_BYTES: usize = 4 << 10;
+
+/// The events read in one step.
 struct CatchUpStep {
-    changes: Vec<Arc<Change>>,
-    /// The changes are complete up to this revision.
+    events: HashMap<WatchId, Vec<Arc<Event>>>,
+    /// The memory of the changes and their previous versions.
+    bytes: usize,
+    /// The events are complete up to this revision.
     upto: Revision,
     /// The step reached the hub's revision.
     complete: bool,
 }
 
 /// A watch that takes part in a step.
-struct CatchUpReader {
-    serial: u64,
-    next: Revision,
-    spec: WatchSpec,
+#[derive(Clone, Debug)]
+pub(super) struct CatchUpReader {
+    pub(super) serial: u64,
+    pub(super) next: Revision,
+    pub(super) spec: WatchSpec,
+}
+
+impl CatchUpReader {
+    pub(super) fn takes(&self, change: &Change) -> bool {
+        change.at.main >= self.next && self.spec.range.contains(&change.key) && self.spec.passes(change)
+    }
 }
 
 impl WatchStream {
-    /// Reads one bounded chunk of stored changes for the watches that are behind and queues it, however full the queue
-    /// is: call it when `take` has given nothing. May block on the disk.
+    /// Reads one chunk of stored changes for the watches that are behind and queues it, however full the queue is: call
+    /// it when `take` has given nothing. A chunk is smaller than 4 MiB, or one revision. May block on the disk.
     ///
     /// Errors: `Corrupt` and `Io` of stored data.
     pub fn catch_up(&self) -> Result<(), Error> {
+        self.step(usize::MAX).map(drop)
+    }
+
+    /// Like [`catch_up`](WatchStream::catch_up), but never holds a large revision in memory. Returns one
+    /// [`LargeRevision`] for each watch that has come to such a revision. That watch gets no further message until the
+    /// caller has read the revision and called [`LargeRevision::finish`].
+    pub fn catch_up_in_pieces(&self) -> Result<Vec<LargeRevision>, Error> {
+        self.step(REVISION_BYTES)
+    }
+
+    /// One step. A revision that weighs `whole_bytes_max` is left to the caller.
+    fn step(&self, whole_bytes_max: usize) -> Result<Vec<LargeRevision>, Error> {
         failpoint!(CatchUp, Err);
         let reached = self.hub.reached();
         let view = self.shared.view();
-        let Some((from, readers)) = self.begin(view.compacted) else { return Ok(()) };
-        let step = read(&view, from, reached)?;
-        let mut events = events(&view, &step, &readers)?;
+        let Some((from, mut readers)) = self.begin(view.compacted) else { return Ok(Vec::new()) };
+
+        let mut step = CatchUpStep { events: HashMap::new(), bytes: 0, upto: Revision(from.0 - 1), complete: false };
+        let mut large = Vec::new();
+        if let Some(revision) = step.read(&view, reached, &readers, whole_bytes_max)? {
+            large = large_revision::find(self, &view, revision, &readers)?;
+            large.iter().for_each(|large| drop(readers.remove(&large.id())));
+            // The revision has nothing for the other watches.
+            step.upto = revision;
+        }
+
         failpoint!(CaughtUp, Err);
         let all = self.hub.lock();
         let mut inner = self.mailbox.lock();
@@ -51,7 +84,7 @@ impl WatchStream {
             if readers.get(id).is_none_or(|reader| (reader.serial, reader.next) != (watch.serial, watch.next)) {
                 continue;
             }
-            if let Some(events) = events.remove(id).filter(|events| !events.is_empty()) {
+            if let Some(events) = step.events.remove(id) {
                 watch.mark_active();
                 // A later chunk may hold events below the store's revision, so only the last one may carry it.
                 messages.push(WatchMessage::Events { id: *id, revision: step.upto, events: events.into() });
@@ -67,7 +100,7 @@ impl WatchStream {
         for message in messages {
             self.mailbox.push(&mut inner, message);
         }
-        Ok(())
+        Ok(large)
     }
 
     /// Chooses a step's first revision and its watches. Holds one lock throughout, so that no watch with a compacted
@@ -119,30 +152,66 @@ impl MailboxInner {
     }
 }
 
-fn read(view: &View, from: Revision, reached: Revision) -> Result<CatchUpStep, Error> {
-    let changes = view.sources.changes(from, reached, small!(STEP_BYTES, 1))?;
-    let last = changes.last().map(|change| change.at.main);
-    Ok(match last {
-        Some(last) if last < reached => CatchUpStep { changes, upto: last, complete: false },
-        _ => CatchUpStep { changes, upto: reached, complete: true },
-    })
-}
+impl CatchUpStep {
+    /// Adds revisions until the step is full. Only its first one may be large. If that one weighs `whole_bytes_max`,
+    /// adds nothing and returns it.
+    fn read(
+        &mut self,
+        view: &View,
+        reached: Revision,
+        readers: &HashMap<WatchId, CatchUpReader>,
+        whole_bytes_max: usize,
+    ) -> Result<Option<Revision>, Error> {
+        let step_bytes = small!(STEP_BYTES, 1);
+        while self.bytes < step_bytes && self.upto < reached {
+            let from = RevisionPair { main: self.upto.next(), sub: 0 };
+            let read_bytes = self.bytes.max(FIRST_READ_BYTES).min(step_bytes - self.bytes);
+            let cut_bytes = if self.bytes == 0 { whole_bytes_max } else { REVISION_BYTES };
+            let changes = view.sources.changes_cut(from, reached, read_bytes, cut_bytes)?;
+            if changes.is_empty() {
+                self.upto = reached;
+            }
 
-/// The events of a step, by watch.
-fn events(
-    view: &View,
-    step: &CatchUpStep,
-    readers: &HashMap<WatchId, CatchUpReader>,
-) -> Result<HashMap<WatchId, Vec<Arc<Event>>>, Error> {
-    let mut events: HashMap<WatchId, Vec<Arc<Event>>> = HashMap::new();
-    for change in &step.changes {
-        let mut cache = EventCache::default();
-        let takes = |reader: &CatchUpReader| {
-            change.at.main >= reader.next && reader.spec.range.contains(&change.key) && reader.spec.passes(change)
-        };
-        for (id, reader) in readers.iter().filter(|(_, reader)| takes(reader)) {
-            events.entry(*id).or_default().push(cache.event(change, reader.spec.prev_kv, view)?);
+            // The revision in which the read may have been cut never fits.
+            let mut unread_bytes = cut_bytes;
+            for revision in changes.chunk_by(|a, b| a.at.main == b.at.main) {
+                let is_first = self.bytes == 0;
+                let room = if is_first { whole_bytes_max } else { REVISION_BYTES };
+                unread_bytes = unread_bytes.saturating_sub(revision.iter().map(|change| change.weight()).sum());
+                if self.bytes >= step_bytes || unread_bytes == 0 || !self.add(view, revision, readers, room)? {
+                    return Ok(revision.first().filter(|_| is_first).map(|change| change.at.main));
+                }
+            }
         }
+        self.complete = self.upto >= reached;
+        self.upto = self.upto.min(reached);
+        Ok(None)
     }
-    Ok(events)
+
+    /// Adds the changes of one revision. Returns false, and adds nothing, if they weigh more than `room`.
+    fn add(
+        &mut self,
+        view: &View,
+        changes: &[Arc<Change>],
+        readers: &HashMap<WatchId, CatchUpReader>,
+        room: usize,
+    ) -> Result<bool, Error> {
+        let mut events = Vec::new();
+        let mut bytes = 0;
+        for change in changes {
+            let mut cache = EventCache::default();
+            for (id, reader) in readers.iter().filter(|(_, reader)| reader.takes(change)) {
+                events.push((*id, cache.event(change, reader.spec.prev_kv, view)?));
+            }
+            bytes += change.weight() + cache.previous_weight();
+            if bytes > room {
+                return Ok(false);
+            }
+        }
+
+        events.into_iter().for_each(|(id, event)| self.events.entry(id).or_default().push(event));
+        self.bytes += bytes;
+        self.upto = changes.last().map_or(self.upto, |change| change.at.main);
+        Ok(true)
+    }
 }

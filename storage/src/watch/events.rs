@@ -10,7 +10,7 @@ use crate::engine::shared::View;
 use crate::read::{FoundVersion, Sources};
 use crate::watch::registry::{Watcher, WatcherRegistry};
 use crate::watch::watcher_set::WatcherSet;
-use crate::watch::{Event, WatchSpec, weight};
+use crate::watch::{Event, REVISION_BYTES, WatchSpec, weight};
 
 /// The events of one change.
 #[derive(Debug, Default)]
@@ -33,6 +33,11 @@ impl EventCache {
         }
         let previous = previous(&view.sources, view.compacted, change)?;
         Ok(self.with_previous.insert(new_event(change, previous)).clone())
+    }
+
+    /// The memory of the previous version, if that was read, in bytes.
+    pub(super) fn previous_weight(&self) -> usize {
+        self.with_previous.as_ref().map_or(0, |event| event.previous_weight())
     }
 }
 
@@ -69,7 +74,7 @@ struct EventGroup<'a> {
     /// Numbers of changes, ascending.
     changes: Vec<usize>,
     /// One list for each combination of `no_put`, `no_delete` and `prev_kv`; made when first asked for.
-    lists: [Option<EventList>; 8],
+    lists: [Option<Delivery>; 8],
 }
 
 /// Events that one or more watches get, with the memory that they take in a queue.
@@ -79,10 +84,22 @@ pub(super) struct EventList {
     pub(super) weight: usize,
 }
 
+/// What the hub has for a watch at one revision.
+#[derive(Debug)]
+pub(super) enum Delivery {
+    Events(EventList),
+    /// The filters leave out every change.
+    Nothing,
+    /// The previous versions are too large to hold for all watches at once. The watch must catch up.
+    TooLarge,
+}
+
 /// All events of one revision.
 pub(super) struct RevisionEvents<'a> {
     changes: &'a [Arc<Change>],
     caches: Vec<EventCache>,
+    /// The memory of the previous versions in `caches`.
+    previous_bytes: usize,
     view: &'a View,
     groups: Vec<EventGroup<'a>>,
 }
@@ -95,8 +112,9 @@ impl<'a> RevisionEvents<'a> {
         cached: &mut HashMap<RevisionPair, EventCache>,
         view: &'a View,
     ) -> RevisionEvents<'a> {
-        let caches = changes.iter().map(|change| cached.remove(&change.at).unwrap_or_default()).collect();
-        RevisionEvents { changes, caches, view, groups: groups(registry, changes) }
+        let caches: Vec<_> = changes.iter().map(|change| cached.remove(&change.at).unwrap_or_default()).collect();
+        let previous_bytes = caches.iter().map(EventCache::previous_weight).sum();
+        RevisionEvents { changes, caches, previous_bytes, view, groups: groups(registry, changes) }
     }
 
     /// The watches that wait for a change of this revision, each with the number of its group; those of a stream side
@@ -110,23 +128,34 @@ impl<'a> RevisionEvents<'a> {
         watchers
     }
 
-    /// The events that a watch of the group gets; `None` if its filters leave out all.
-    pub(super) fn list(&mut self, group: usize, spec: &WatchSpec) -> Result<Option<&EventList>, Error> {
+    /// What a watch of the group gets.
+    pub(super) fn delivery(&mut self, group: usize, spec: &WatchSpec) -> Result<&Delivery, Error> {
         let kind = usize::from(spec.no_put) | usize::from(spec.no_delete) << 1 | usize::from(spec.prev_kv) << 2;
-        let Some(group) = self.groups.get_mut(group) else { return Ok(None) };
-        let Some(list) = group.lists.get_mut(kind) else { return Ok(None) };
-        if list.is_none() {
-            let mut events = Vec::with_capacity(group.changes.len());
-            for number in &group.changes {
-                if let (Some(change), Some(cache)) = (self.changes.get(*number), self.caches.get_mut(*number))
-                    && spec.passes(change)
-                {
-                    events.push(cache.event(change, spec.prev_kv, self.view)?);
-                }
-            }
-            *list = Some(EventList { weight: weight(&events), events: events.into() });
+        let Some(group) = self.groups.get_mut(group) else { return Ok(&Delivery::Nothing) };
+        let Some(list) = group.lists.get_mut(kind) else { return Ok(&Delivery::Nothing) };
+        if let Some(known) = list {
+            return Ok(known);
         }
-        Ok(list.as_ref().filter(|list| !list.events.is_empty()))
+
+        let mut events = Vec::with_capacity(group.changes.len());
+        for number in &group.changes {
+            if let (Some(change), Some(cache)) = (self.changes.get(*number), self.caches.get_mut(*number))
+                && spec.passes(change)
+            {
+                let must_read = spec.prev_kv && cache.with_previous.is_none();
+                if must_read && self.previous_bytes > REVISION_BYTES {
+                    return Ok(list.insert(Delivery::TooLarge));
+                }
+                events.push(cache.event(change, spec.prev_kv, self.view)?);
+                self.previous_bytes += if must_read { cache.previous_weight() } else { 0 };
+            }
+        }
+
+        Ok(list.insert(if events.is_empty() {
+            Delivery::Nothing
+        } else {
+            Delivery::Events(EventList { weight: weight(&events), events: events.into() })
+        }))
     }
 }
 

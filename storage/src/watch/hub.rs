@@ -17,9 +17,8 @@ use crate::locks::lock;
 use crate::watch::events::{EventCache, RevisionEvents};
 use crate::watch::mailbox::Mailbox;
 use crate::watch::registry::WatcherRegistry;
+use crate::watch::{REVISION_BYTES, STEP_BYTES};
 
-/// Bytes of changes read in one step; a revision is never split.
-pub(super) const STEP_BYTES: usize = 512 << 10;
 /// Messages queued before streams are woken in the middle of a step. With few it is cheaper to wake them once, at its
 /// end.
 const WAKE_AFTER: usize = 4096;
@@ -175,10 +174,10 @@ impl Hub {
             self.skip_to(view.compacted);
             return Ok(());
         }
-        let changes = view.sources.changes(from, view.current, small!(STEP_BYTES, 1))?;
+        let mut changes = view.sources.changes(from, view.current, small!(STEP_BYTES, 1))?;
+        let mut cached = self.events_with_previous(&view, &mut changes)?;
         // Revisions without a change can only come from a restore that jumped ahead.
         let last = changes.last().map_or(view.current, |change| change.at.main);
-        let mut cached = self.events_with_previous(&view, &changes)?;
         let mut wakes = WakeList::default();
         let mut inner = self.lock();
         for revision in changes.chunk_by(|a, b| a.at.main == b.at.main) {
@@ -193,16 +192,16 @@ impl Hub {
     }
 
     /// Events with the key's previous version, for the changes that a watch with `prev_kv` waits for. Read without the
-    /// hub's lock.
+    /// hub's lock. Shortens `changes` to the revisions whose previous versions fit into one step.
     fn events_with_previous(
         &self,
         view: &View,
-        changes: &[Arc<Change>],
+        changes: &mut Vec<Arc<Change>>,
     ) -> Result<HashMap<RevisionPair, EventCache>, Error> {
         let mut wanted = HashSet::new();
         {
             let inner = self.lock();
-            for change in changes {
+            for change in changes.iter() {
                 let mut wants = false;
                 inner.registry.matching(&change.key, &mut |watchers| {
                     wants = wants
@@ -215,12 +214,28 @@ impl Hub {
                 }
             }
         }
+
         let mut cached = HashMap::new();
-        for change in changes.iter().filter(|change| wanted.contains(&change.at)) {
-            let mut cache = EventCache::default();
-            cache.event_with_previous(change, view)?;
-            cached.insert(change.at, cache);
+        let mut step_bytes = 0;
+        let mut step_len = 0;
+        for revision in changes.chunk_by(|a, b| a.at.main == b.at.main) {
+            if step_bytes >= STEP_BYTES {
+                break;
+            }
+            let mut bytes = 0;
+            for change in revision.iter().filter(|change| wanted.contains(&change.at)) {
+                if bytes > REVISION_BYTES {
+                    break;
+                }
+                let mut cache = EventCache::default();
+                cache.event_with_previous(change, view)?;
+                bytes += cache.previous_weight();
+                cached.insert(change.at, cache);
+            }
+            step_bytes += bytes;
+            step_len += revision.len();
         }
+        changes.truncate(step_len);
         Ok(cached)
     }
 

@@ -9,7 +9,7 @@ use crate::api::error::Error;
 use crate::api::metrics::Watches;
 use crate::api::types::{Revision, WatchId};
 use crate::locks::{CountedCondvar, lock};
-use crate::watch::events::{EventList, RevisionEvents};
+use crate::watch::events::{Delivery, EventList, RevisionEvents};
 use crate::watch::registry::Watcher;
 use crate::watch::{StartAt, WatchMessage, WatchSpec};
 
@@ -111,8 +111,8 @@ impl Mailbox {
         self.lock().watches.get(&id).is_some_and(|watch| !watch.behind && !watch.dead)
     }
 
-    /// Queues one revision's events for watches of this stream. When the queue is full, a watch falls behind instead.
-    /// The caller wakes the client (`notify`).
+    /// Queues one revision's events for watches of this stream. A watch falls behind instead if the queue is full, or
+    /// its events are too large. The caller wakes the client (`notify`).
     pub(super) fn deliver(
         &self,
         revision: Revision,
@@ -123,7 +123,14 @@ impl Mailbox {
         for (Watcher { id, .. }, group) in watchers {
             let takes = |watch: &&mut Watch| !watch.behind && !watch.dead && revision >= watch.next;
             let Some(watch) = inner.watches.get_mut(id).filter(takes) else { continue };
-            let Some(EventList { events, weight }) = revision_events.list(*group, &watch.spec)? else { continue };
+            let EventList { events, weight } = match revision_events.delivery(*group, &watch.spec)? {
+                Delivery::Events(list) => list,
+                Delivery::Nothing => continue,
+                Delivery::TooLarge => {
+                    inner.behind += usize::from(watch.fall_behind(revision));
+                    continue;
+                }
+            };
             if !inner.queue.is_empty() && inner.queued_bytes + weight > self.limit_bytes {
                 inner.behind += usize::from(watch.fall_behind(revision));
                 continue;

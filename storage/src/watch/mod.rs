@@ -14,13 +14,24 @@ mod catch_up;
 mod constructors;
 mod events;
 pub(crate) mod hub;
+mod large_revision;
 mod mailbox;
 mod range_tree;
 mod registry;
 mod stream;
 mod watcher_set;
 
+pub use large_revision::{LargeRevision, RevisionReader};
 pub use stream::WatchStream;
+
+/// A step of the hub or of catching up begins no further revision after so many bytes of changes and previous versions.
+const STEP_BYTES: usize = 512 << 10;
+/// A revision whose events weigh more is large: it shares no step with others. An update of the largest value that etcd
+/// accepts by default is not large.
+const REVISION_BYTES: usize = 3200 << 10;
+
+// An event weighs more than its encoding, so a message of several revisions fits the default limit of gRPC clients.
+const _: () = assert!(STEP_BYTES + REVISION_BYTES < 4 << 20);
 
 /// A change as it is delivered, shared by all watches that get it.
 #[derive(Debug)]
@@ -31,6 +42,13 @@ pub struct Event {
     pub prev: Option<Arc<Change>>,
     /// Room for the edge to keep the event's encoding, made once.
     pub wire: OnceLock<Bytes>,
+}
+
+impl Event {
+    /// The memory of the previous version, in bytes.
+    fn previous_weight(&self) -> usize {
+        self.prev.as_ref().map_or(0, |prev| prev.weight())
+    }
 }
 
 /// Where a watch starts.
@@ -149,6 +167,5 @@ const SMALL: usize = 64;
 
 /// The memory that a message with these events takes while it waits, in bytes.
 fn weight(events: &[Arc<Event>]) -> usize {
-    let one = |event: &Arc<Event>| event.change.weight() + event.prev.as_ref().map_or(0, |prev| prev.weight());
-    SMALL + events.iter().map(one).sum::<usize>()
+    SMALL + events.iter().map(|event| event.change.weight() + event.previous_weight()).sum::<usize>()
 }

@@ -3,3 +3,4 @@
 mod abandoned;
 mod heavy;
 mod large_replies;
+mod previous_values;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use etcd_client::{
-    Client, EventType, PutOptions, Txn, TxnOp, WatchFilterType, WatchOptions, WatchResponse, WatchStream,
+    Client, DeleteOptions, EventType, PutOptions, Txn, TxnOp, WatchFilterType, WatchOptions, WatchResponse, WatchStream,
 };
 use kit::support::server::Server;
 
@@ -158,5 +158,43 @@ async fn a_large_revision_comes_in_fragments_to_those_who_asked_for_it() {
             (1, &key[..], 3)
         );
         assert_eq!(event.prev_kv().unwrap().value(), large(b'1'));
+    }
+}
+
+/// The client accepts 4 MiB by default.
+#[tokio::test]
+async fn large_previous_values_come_in_messages_that_a_client_accepts() {
+    const KEYS: u8 = 24;
+    let (_server, mut client) = connected().await;
+    let key = |prefix: &str, number: u8| format!("{prefix}/{number:02}");
+    for (prefix, number) in ["singly", "at once"].into_iter().flat_map(|prefix| (0..KEYS).map(move |n| (prefix, n))) {
+        client.put(key(prefix, number), vec![number; 200_000], None).await.unwrap();
+    }
+    let from = client.put("last", "", None).await.unwrap().header().unwrap().revision();
+    let options = || WatchOptions::new().with_prefix().with_prev_key().with_start_revision(from);
+    let mut wide = client.watch_client().max_decoding_message_size(64 << 20);
+    let mut whole = wide.watch("at once/", Some(options())).await.unwrap();
+    assert!(next(&mut whole).await.created());
+
+    for number in 0..KEYS {
+        client.delete(key("singly", number), None).await.unwrap();
+    }
+    client.delete("at once/", Some(DeleteOptions::new().with_prefix())).await.unwrap();
+    client.put("at once/later", "", None).await.unwrap();
+
+    let values = |message: &WatchResponse| -> Vec<Vec<u8>> {
+        message.events().iter().map(|event| event.prev_kv().unwrap().value().to_vec()).collect()
+    };
+    let expected: Vec<_> = (0..KEYS).map(|number| vec![number; 200_000]).collect();
+    assert!(values(&next(&mut whole).await) == expected, "without fragments, a revision is one message");
+    assert_eq!(next(&mut whole).await.events()[0].kv().unwrap().key(), b"at once/later");
+
+    for (prefix, options) in [("singly/", options()), ("at once/", options().with_fragment())] {
+        let mut watch = client.watch(prefix, Some(options)).await.unwrap();
+        let mut received = Vec::new();
+        while received.len() < expected.len() {
+            received.extend(values(&next(&mut watch).await));
+        }
+        assert!(received == expected, "{prefix}");
     }
 }

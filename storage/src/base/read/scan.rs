@@ -167,11 +167,23 @@ impl Snapshot {
     /// reached (one revision at least if there is one), none above `upto`. Compacted versions that are differences
     /// are left out: they are slow to read, and the version that they copy from may be gone. Errors: `Io`, `Corrupt`.
     pub(crate) fn changes(&self, from: Revision, upto: Revision, max_bytes: usize) -> Result<Vec<Arc<Change>>, Error> {
+        self.changes_cut(RevisionPair { main: from, sub: 0 }, upto, max_bytes, usize::MAX)
+    }
+
+    /// Like `changes`, but ends even within a revision once the changes weigh `cut_bytes`.
+    pub(crate) fn changes_cut(
+        &self,
+        from: RevisionPair,
+        upto: Revision,
+        max_bytes: usize,
+        cut_bytes: usize,
+    ) -> Result<Vec<Arc<Change>>, Error> {
         let mut changes: Vec<Arc<Change>> = Vec::new();
-        if from > upto {
+        if from.main > upto {
             return Ok(changes);
         }
-        let start = layout::history_key(RevisionPair { main: from, sub: 0 });
+        let start = layout::history_key(from);
+        let mut weight = 0;
         let mut rows = self.history.lower_bound(Bound::Included(start.as_slice())).in_table("history")?;
         let mut bytes = 0;
         let mut last = None;
@@ -179,7 +191,7 @@ impl Snapshot {
         let wanted = |at: RevisionPair, bytes: usize, last: Option<Revision>| {
             at.main <= upto && (bytes < max_bytes || last.is_none_or(|last| last == at.main))
         };
-        while let Some(version) = PinnedValue::next(&mut rows, |at| wanted(at, bytes, last))? {
+        while let Some(version) = PinnedValue::next(&mut rows, |at| weight < cut_bytes && wanted(at, bytes, last))? {
             let replaced = version.encoding()?.and_then(|encoding| encoding.next);
             if replaced.is_some_and(|next| next.main <= self.applied().compacted) {
                 bytes += version.row_bytes();
@@ -192,6 +204,7 @@ impl Snapshot {
             if let ChangeKind::Put { value, .. } = &change.kind {
                 bytes += value.len().min(layout::INLINE_MAX_BYTES);
             }
+            weight += change.weight();
             last = Some(change.at.main);
             changes.push(Arc::new(change));
         }

@@ -1,5 +1,6 @@
 //! Keeps memory and the log within their limits: the committer freezes parts for flushing and trims flushed frames.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use crate::api::error::Error;
@@ -9,6 +10,7 @@ use crate::base::worst_part_bytes;
 use crate::engine::commit::Committer;
 use crate::engine::shared::Published;
 use crate::read::Sources;
+use crate::recent::Bounds;
 
 /// Flushing a part should need at most `1 / FREE_SHARE` of the free space.
 const FREE_SHARE: u64 = 2;
@@ -22,7 +24,7 @@ impl Committer {
             let (flushing, out_of_room, fill) = {
                 let head = self.shared.published();
                 let flushing = head.sources.frozen.is_some();
-                let fill = self.bounds.fill(&head.sources.active);
+                let fill = self.bounds_beside(&head.sources).fill(&head.sources.active);
                 Pacer::set_fill(if flushing { fill } else { 0.0 });
                 (flushing, head.disk.out_of_room, fill)
             };
@@ -60,7 +62,8 @@ impl Committer {
             return;
         }
         let flushed = sources.base.applied().position;
-        let full = self.bounds.reached(&sources.active) || self.is_tight(&sources) || self.overstates_data();
+        let full =
+            self.bounds_beside(&sources).reached(&sources.active) || self.is_tight(&sources) || self.overstates_data();
         if full || asked.is_some_and(|upto| upto > flushed) {
             failpoint!(Freeze);
             self.state.seal(&sources.active);
@@ -69,6 +72,14 @@ impl Committer {
             self.at_rest = true;
             self.shared.nudge();
         }
+    }
+
+    /// The limits of `recent` for the data that is stored now.
+    fn bounds_beside(&self, sources: &Sources) -> Bounds {
+        if !self.shared.recent_follows_data.load(Ordering::Relaxed) {
+            return self.bounds;
+        }
+        self.bounds.following(sources.base.data_bytes() - sources.base.old_data_bytes())
     }
 
     /// True if flushing the active part may need a large share of the free space. Parts thus shrink as the disk fills,

@@ -3,4 +3,5 @@
 use super::*;
 
 mod catching_up;
+mod large_events;
 mod watching;

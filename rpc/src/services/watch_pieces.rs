@@ -1,0 +1,140 @@
+//! Sends the events of a large revision with one piece of them in memory at a time.
+//!
+//! A watch that asked for fragments gets those. Any other gets one message, as from etcd: its events are read once for
+//! the length of the message, and again to send them.
+
+use std::collections::VecDeque;
+
+use storage::{Error, LargeRevision, RevisionReader};
+use tokio::task::JoinSet;
+use tonic::Status;
+
+use crate::memory::replies::{self, Reservation};
+use crate::wire::convert::Answer;
+use crate::wire::message_stream::{MessagePart, event_bytes};
+use crate::wire::pb::etcdserverpb as pb;
+use crate::wire::status;
+
+pub(super) type AnswerPart = MessagePart<pb::WatchResponse>;
+
+/// A read for a watch. It is a task of its own, because a stream rests while its client does not read. Dropping it ends
+/// the task.
+pub(super) struct WatchRead<T>(JoinSet<Result<(T, Reservation), Status>>);
+
+impl<T: Send + 'static> WatchRead<T> {
+    /// Waits for room for the result, then runs `read` on a blocking thread. The stream must hold no other reservation.
+    pub(super) fn begin(read: impl FnOnce() -> T + Send + 'static) -> WatchRead<T> {
+        let reservation = replies::reserve();
+        WatchRead(JoinSet::from_iter([async move {
+            let reservation = reservation.await;
+            Ok((tokio::task::spawn_blocking(read).await.map_err(|_| status::stopped())?, reservation))
+        }]))
+    }
+
+    /// Dropping this future loses nothing.
+    pub(super) async fn finished(&mut self) -> Result<(T, Reservation), Status> {
+        self.0.join_next().await.and_then(Result::ok).unwrap_or_else(|| Err(status::stopped()))
+    }
+}
+
+/// The answer to one watch for one large revision. No other message of the stream may come between its parts.
+pub(super) struct LongAnswer {
+    large: LargeRevision,
+    answer: Answer,
+    reader: RevisionReader,
+    stage: LongAnswerStage,
+    ready: VecDeque<AnswerPart>,
+    /// The client has got a part.
+    has_begun: bool,
+    /// The room of the last piece.
+    room: Option<Reservation>,
+}
+
+enum LongAnswerStage {
+    Fragments,
+    /// Adds up the length of the one message.
+    Measuring {
+        bytes: usize,
+    },
+    Sending {
+        bytes_left: usize,
+    },
+}
+
+impl LongAnswer {
+    pub(super) fn in_fragments(large: LargeRevision, answer: Answer) -> LongAnswer {
+        LongAnswer::new(large, answer, LongAnswerStage::Fragments)
+    }
+
+    pub(super) fn whole(large: LargeRevision, answer: Answer) -> LongAnswer {
+        LongAnswer::new(large, answer, LongAnswerStage::Measuring { bytes: 0 })
+    }
+
+    fn new(large: LargeRevision, answer: Answer, stage: LongAnswerStage) -> LongAnswer {
+        let reader = large.reader();
+        LongAnswer { large, answer, reader, stage, ready: VecDeque::new(), has_begun: false, room: None }
+    }
+
+    /// The next part, and the rest of the answer; `None` at the end.
+    pub(super) async fn next(mut self: Box<Self>) -> Result<Option<(AnswerPart, Box<LongAnswer>)>, Status> {
+        loop {
+            if let Some(part) = self.ready.pop_front() {
+                self.has_begun = true;
+                return Ok(Some((part, self)));
+            }
+            if self.reader.is_done() {
+                self.large.finish();
+                return Ok(None);
+            }
+
+            match self.read_piece().await? {
+                Ok(piece) => self.accept(piece)?,
+                // The watch is still behind, and catching up tells it of the compaction.
+                Err(Error::Compacted { .. }) if !self.has_begun => return Ok(None),
+                Err(Error::Compacted { .. }) => return Err(status::compacted_while_sent()),
+                Err(error) => return Err(status::of(&error)),
+            }
+        }
+    }
+
+    /// A response with the events of the next piece.
+    async fn read_piece(&mut self) -> Result<Result<pb::WatchResponse, Error>, Status> {
+        let mut reader = self.reader.clone();
+        let answer = self.answer;
+        let id = self.large.id();
+        let revision = self.large.revision();
+        let read = move || (reader.next_piece().map(|events| answer.events(id, revision, &events)), reader);
+
+        self.room = None;
+        let ((piece, reader), room) = WatchRead::begin(read).finished().await?;
+        self.reader = reader;
+        self.room = Some(room);
+        Ok(piece)
+    }
+
+    fn accept(&mut self, piece: pb::WatchResponse) -> Result<(), Status> {
+        let is_last = self.reader.is_done();
+        match &mut self.stage {
+            LongAnswerStage::Fragments => {
+                let marked = |one: pb::WatchResponse| pb::WatchResponse { fragment: one.fragment || !is_last, ..one };
+                self.ready.extend(self.answer.split(piece).into_iter().map(marked).map(MessagePart::Whole));
+            }
+            LongAnswerStage::Measuring { bytes } => {
+                *bytes += event_bytes(&piece.events);
+                if is_last {
+                    let message = pb::WatchResponse { events: Vec::new(), ..piece };
+                    self.ready.push_back(MessagePart::Head { message, event_bytes: *bytes });
+                    self.stage = LongAnswerStage::Sending { bytes_left: *bytes };
+                    self.reader = self.large.reader();
+                }
+            }
+            LongAnswerStage::Sending { bytes_left } => {
+                let left = bytes_left.checked_sub(event_bytes(&piece.events)).filter(|left| is_last == (*left == 0));
+                // Only a compaction can change the events. A message of another length would garble the stream.
+                *bytes_left = left.ok_or_else(status::compacted_while_sent)?;
+                self.ready.push_back(MessagePart::Events(piece.events));
+            }
+        }
+        Ok(())
+    }
+}
