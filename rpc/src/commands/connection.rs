@@ -9,6 +9,7 @@ use clap::{Arg, ArgAction, ArgMatches};
 use storage::access::AccessError;
 
 use crate::commands::dial::{Target, Trust, innermost};
+use crate::commands::password_prompt;
 use crate::history_client::{PastClient, PastError};
 use crate::wire::pb::etcdserverpb::AuthenticateRequest;
 use crate::wire::status;
@@ -27,10 +28,11 @@ pub(super) fn arguments() -> [Arg; 8] {
             .default_value(DEFAULT_ENDPOINT)
             .help("Where the server listens; HOST:PORT means https if a certificate is given"),
         flag("cacert", "ETCDCTL_CACERT", "FILE")
-            .help("Authorities that the server's certificate may be from, in PEM; needed with https"),
+            .help("CA certificates that verify the server, in PEM; needed with https"),
         flag("cert", "ETCDCTL_CERT", "FILE").help("Certificate to show to the server, in PEM"),
         flag("key", "ETCDCTL_KEY", "FILE").help("The private key of that certificate, in PEM"),
-        flag("user", "ETCDCTL_USER", "NAME[:PASSWORD]").help("The user, if the server has users"),
+        flag("user", "ETCDCTL_USER", "NAME[:PASSWORD]")
+            .help("The user, if authentication is enabled; asks for a missing password"),
         flag("password", "ETCDCTL_PASSWORD", "PASSWORD").help("The password; all of --user is then the name"),
         flag("auth-jwt-token", "ETCDCTL_AUTH_JWT_TOKEN", "TOKEN").help("A token, in place of --user"),
         // Known only to be refused: a command that ignored it would talk to another server than etcdctl does.
@@ -80,7 +82,10 @@ pub(super) fn targets(matches: &ArgMatches) -> Result<Vec<Target>, String> {
 fn login(matches: &ArgMatches) -> Result<Option<AuthenticateRequest>, String> {
     let Some(user) = text(matches, "user") else { return Ok(None) };
     let login = text(matches, "password").map(|password| (user, password)).or_else(|| user.split_once(':'));
-    let (name, password) = login.ok_or("--user needs NAME:PASSWORD, --password or ETCDCTL_PASSWORD")?;
+    let (name, password) = match login {
+        Some(login) => login,
+        None => (user, password_prompt::ask(user).map_err(|error| error.to_string())?),
+    };
     Ok(Some(AuthenticateRequest { name: name.into(), password: password.into() }))
 }
 
@@ -150,6 +155,9 @@ impl ChosenEndpoint {
             "log in with --user NAME:PASSWORD"
         } else if refusal.message() == status::login_failed().message() {
             "check --user and --password, or ETCDCTL_USER and ETCDCTL_PASSWORD"
+        } else if refusal.code() == tonic::Code::DataLoss {
+            "if the server's log names a key, `sternpost forget KEY` removes its corrupt version; otherwise choose fewer \
+             keys, and run `sternpost verify`. A server of 0.3.0 or earlier cannot name or skip a corrupt version"
         } else if !self.has_leader {
             "it had no leader: start the other members, or name them in --endpoints"
         } else {

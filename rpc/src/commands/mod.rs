@@ -22,6 +22,7 @@ mod import;
 mod kine;
 mod member_flags;
 mod outage;
+mod password_prompt;
 mod progress;
 mod resize;
 mod snapshot;
