@@ -12,6 +12,9 @@ const GENERATION: u32 = 7;
 const IDENTITY: [(u32, &str); 2] = [(5, "uid"), (8, "creationTimestamp")];
 const OWNERS: (u32, &str) = (13, "ownerReferences");
 const DELETION: [(u32, &str); 2] = [(9, "deletionTimestamp"), (10, "deletionGracePeriodSeconds")];
+/// `Namespace.status`, and its `phase`.
+const NAMESPACE_STATUS: u32 = 3;
+const PHASE: u32 = 1;
 /// The memory for the fields of both objects and of their metadata.
 const FIELDS_BYTES_MAX: usize = 32 << 20;
 
@@ -37,6 +40,20 @@ pub fn without_owners(stored: &[u8]) -> Option<Vec<u8>> {
 /// The object with the `ownerReferences` of another. `None` if one cannot be read, or they differ in their encoding.
 pub fn with_owners_of(stored: &[u8], other: &[u8]) -> Option<Vec<u8>> {
     with_owners(stored, Some(other))
+}
+
+/// A namespace with the status of one that is not being deleted. `None` if it cannot be read.
+pub fn active_namespace(stored: &[u8]) -> Option<Vec<u8>> {
+    let Some(envelope) = stored.strip_prefix(MAGIC) else {
+        let object = ObjectText::parse(str::from_utf8(stored).ok()?)?;
+        return Some((object.with(&[("status", Some(r#"{"phase":"Active"}"#))]) + "\n").into_bytes());
+    };
+
+    let allowance = &mut Allowance::new(FIELDS_BYTES_MAX);
+    let envelope = WireMessage::parse(envelope, allowance)?;
+    let status = bytes_field(NAMESPACE_STATUS, &bytes_field(PHASE, b"Active"));
+    let object = bytes_field(OBJECT, &envelope.inner(OBJECT, allowance)?.with(&[(NAMESPACE_STATUS, &status)]));
+    Some([MAGIC, &envelope.with(&[(OBJECT, &object)])].concat())
 }
 
 fn with_owners(stored: &[u8], other: Option<&[u8]>) -> Option<Vec<u8>> {

@@ -17,7 +17,7 @@ mod value;
 mod yaml;
 
 pub use changes::{FieldChange, ValueChanges};
-pub use edit::{ObjectEdit, edited, with_owners_of, without_owners};
+pub use edit::{ObjectEdit, active_namespace, edited, with_owners_of, without_owners};
 pub use limits::{length_and_hash, memory_needed};
 pub use text::{escaped_json, escaped_line, escaped_text};
 pub use value::ReadableValue;

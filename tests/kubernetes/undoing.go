@@ -67,6 +67,24 @@ func undoing(t *test) {
 		p.holds(strings.Contains(plan, " pods: a controller owns them\n"), "the pods are not counted in\n%s", plan)
 		p.sees("%d restored", strings.Count(plan, "restore "))
 	})
+	t.part("undo --deleted restores the namespace without a moment, and not what an owner had removed", func(p *part) {
+		replicaSets := strings.TrimSuffix(t.deployments(), "deployments") + "replicasets"
+		paths := []string{t.deployments(), replicaSets, t.in("configmaps"), t.in("secrets"), t.in("services")}
+		since, sets := must(c.store.revision(p.ctx)), len(p.essence(a, replicaSets))
+		kubectl(p, "", `patch deploy/web-4 -p {"spec":{"template":{"metadata":{"labels":{"new":"yes"}}}}}`)
+		p.awaitRest(a)
+		p.awaitQuiet(c)
+		// Without a kubelet no rollout completes, so the controller does not prune the old ReplicaSet itself.
+		kubectl(p, "", "delete rs -l app=web-4,!new")
+		before := p.essence(a, paths...)
+		p.holds(len(p.essence(a, replicaSets)) == sets, "the old ReplicaSet is still there")
+		kubectl(p, "", "delete ns "+t.namespace)
+		plan := p.sternpost(c, fmt.Sprint("undo --deleted --yes", n, "--since ", since))
+		p.awaitRest(a)
+		p.awaitQuiet(c)
+		p.holds(maps.Equal(before, p.essence(a, paths...)), "the objects differ after\n%s", plan)
+		p.holds(strings.Contains(plan, "while its owner Deployment web-4 lived"), "the old ReplicaSet is not left out in\n%s", plan)
+	})
 	t.part("a deleted definition comes back with its objects", func(p *part) {
 		widgets := "/apis/example.com/v1/namespaces/" + t.namespace + "/widgets"
 		p.create(a, "/apis/apiextensions.k8s.io/v1/customresourcedefinitions", literal(`{"metadata": {"name": "widgets.example.com"},

@@ -86,7 +86,7 @@ async function play(path) {
   await show(kubectl, "delete ns shop");
   await show(sternpost, "history --since 1h --deleted");
   await takePicture(members[0].pageUrl, path);
-  await show(sternpost, "undo -n shop --to 2m --yes");
+  await show(sternpost, "undo --deleted --since 1h -n shop --yes");
   load.abort();
   await loops;
 }

@@ -61,6 +61,17 @@ impl fmt::Display for PastError {
     }
 }
 
+impl PastError {
+    /// What has to happen before a refused write of an undo can succeed; `None` if a second try may be enough.
+    pub(crate) fn remedy(&self) -> Option<&'static str> {
+        let PastError::Refused(refusal) = self else { return None };
+        (refusal.message() == status::of(&storage::Error::NoSpace).message()).then_some(
+            "the store is full (NOSPACE), so free space first: delete from the largest prefix in `sternpost top` and run \
+             `etcdctl compact REVISION`, or raise --quota-backend-bytes; then repeat the undo",
+        )
+    }
+}
+
 pub(crate) fn one_key(key: impl Into<Bytes>) -> pb::Keys {
     pb::Keys { key: key.into(), ..pb::Keys::default() }
 }
@@ -177,14 +188,45 @@ impl PastClient {
 
     /// The changes of a key up to a revision, newest first.
     pub(super) fn back_from(&self, key: Bytes, upto: i64) -> BackwardWalk<'_> {
-        let request =
-            pb::VersionsRequest { keys: Some(one_key(key)), upto, limit: 1, newest_first: true, ..Default::default() };
+        let request = pb::VersionsRequest {
+            keys: Some(one_key(key)),
+            upto,
+            limit: 1,
+            newest_first: true,
+            marks_corrupt: true,
+            ..Default::default()
+        };
         BackwardWalk { client: self, request: Some(request), page: Vec::new().into_iter() }
     }
 
     pub(crate) async fn differences(&self, keys: &pb::Keys, from: i64, to: i64) -> Result<ChangeReader, Status> {
-        let request = pb::DifferencesRequest { keys: Some(keys.clone()), from, to };
+        let request = pb::DifferencesRequest { keys: Some(keys.clone()), from, to, marks_corrupt: false };
         self.stream("/sternpost.v1.History/Differences", request).await.map(ChangeReader::new)
+    }
+
+    /// Like `differences`, but a corrupt version is marked.
+    pub(crate) async fn differences_past_corruption(
+        &self,
+        keys: &pb::Keys,
+        from: i64,
+        to: i64,
+    ) -> Result<ChangeReader, Status> {
+        let request = pb::DifferencesRequest { keys: Some(keys.clone()), from, to, marks_corrupt: true };
+        self.stream("/sternpost.v1.History/Differences", request).await.map(ChangeReader::new)
+    }
+
+    /// The deletions between two revisions, both included. A corrupt version is marked. An older server sends puts too.
+    pub(crate) async fn deletions(&self, keys: &pb::Keys, from: i64, upto: i64) -> Result<ChangeReader, Status> {
+        let keys = Some(keys.clone());
+        let request =
+            pb::VersionsRequest { keys, from, upto, deletions_only: true, marks_corrupt: true, ..Default::default() };
+        self.versions(request).await
+    }
+
+    /// The keys at a revision, without values.
+    pub(super) async fn living(&self, keys: pb::Keys, revision: i64) -> Result<ChangeReader, Status> {
+        let request = pb::RangeRequest { keys: Some(keys), revision, keys_only: true, with_deleted: false };
+        self.stream("/sternpost.v1.History/Range", request).await.map(ChangeReader::new)
     }
 
     pub(super) async fn range(&self, keys: pb::Keys, revision: i64) -> Result<ChangeReader, Status> {
@@ -202,17 +244,12 @@ impl PastClient {
         Ok(self.range(one_key(key), revision).await?.all().await?.pop().and_then(|found| found.after))
     }
 
-    /// What `read` makes of each key's value; an empty value stands for a missing key.
-    pub(super) async fn read_each<T>(
-        &self,
-        keys: &[Bytes],
-        revision: i64,
-        read: fn(&[u8]) -> T,
-    ) -> Result<Vec<T>, Status> {
+    /// What `read` makes of each key at its revision; an empty value stands for a missing key.
+    pub(super) async fn read_each<T>(&self, keys: &[(Bytes, i64)], read: fn(&KeyValue) -> T) -> Result<Vec<T>, Status> {
         let mut all = Vec::new();
         for some in keys.chunks(READS_AT_ONCE) {
-            let reads: Vec<_> = some.iter().map(|key| self.get(key.clone(), revision)).collect();
-            all.extend(try_join_all(reads).await?.into_iter().map(|found| read(&found.unwrap_or_default().value)));
+            let reads: Vec<_> = some.iter().map(|(key, revision)| self.get(key.clone(), *revision)).collect();
+            all.extend(try_join_all(reads).await?.into_iter().map(|found| read(&found.unwrap_or_default())));
         }
         Ok(all)
     }

@@ -4,8 +4,7 @@ use std::collections::BTreeMap;
 
 use super::key_place::{Ephemeral, KeyPlace};
 use super::relations::{ObjectFacts, UndoAction};
-use super::suggestions::{LostKey, SuggestedUndo, Suggestions};
-use super::teardowns::Teardowns;
+use super::undo_command::{TARGET_BYTES_MAX, plain_start};
 use super::{KeySelection, PastClient, PastError, pb};
 
 const GROUPS_MAX: usize = 1000;
@@ -13,7 +12,7 @@ const GROUPS_MAX: usize = 1000;
 const NAMES_MAX: usize = 3;
 const TEXT_CHARS_MAX: usize = 256;
 
-/// What was deleted, and how it comes back.
+/// What was deleted.
 #[derive(Debug, Default)]
 pub(crate) struct Deletions {
     /// By namespace, then by type. Those without a namespace come last.
@@ -22,10 +21,37 @@ pub(crate) struct Deletions {
     pub(crate) ungrouped: u64,
     pub(crate) events: u64,
     pub(crate) leases: u64,
-    /// In the order in which they must run.
-    pub(crate) undos: Vec<SuggestedUndo>,
-    /// The undos for earlier deletions that `undos` lacks.
-    pub(crate) further_undos: u64,
+    pub(crate) missed: MissedKeys,
+}
+
+/// The deleted keys that are worth an undo by themselves. Their dependents come back with them.
+#[derive(Debug, Default)]
+pub(crate) struct MissedKeys {
+    /// Their numbers by namespace.
+    pub(crate) namespaces: BTreeMap<String, u64>,
+    /// The number of the others.
+    elsewhere: u64,
+    /// The beginning that they share; `None` if there are none.
+    pub(super) shared: Option<Vec<u8>>,
+}
+
+impl MissedKeys {
+    fn add(&mut self, selection: &KeySelection, key: &[u8]) {
+        let namespace = selection.registry.parse(key).and_then(|object| object.home());
+        let has_room = |name: &&str| self.namespaces.len() < GROUPS_MAX || self.namespaces.contains_key(*name);
+        match namespace.filter(|name| plain_start(name.as_bytes()) == *name).filter(has_room) {
+            Some(name) => *self.namespaces.entry(name.to_owned()).or_default() += 1,
+            None => self.elsewhere += 1,
+        }
+
+        let shared = self.shared.get_or_insert_with(|| key.iter().copied().take(TARGET_BYTES_MAX).collect());
+        shared.truncate(shared.iter().zip(key).take_while(|(one, other)| one == other).count());
+    }
+
+    /// The namespace that has all of them.
+    pub(crate) fn only_namespace(&self) -> Option<&str> {
+        self.namespaces.keys().next().filter(|_| self.namespaces.len() == 1 && self.elsewhere == 0).map(String::as_str)
+    }
 }
 
 /// The deletions of one type in one namespace.
@@ -38,6 +64,11 @@ pub(crate) struct DeletedGroup {
     pub(crate) made_again: u64,
     pub(crate) controlled: u64,
     pub(crate) leased: u64,
+    /// Those that come back only with their owner or namespace, or by name.
+    pub(crate) owned: u64,
+    pub(crate) finished: u64,
+    /// Those whose last value is no longer kept, or corrupt.
+    pub(crate) lost: u64,
     /// The first names, each once.
     pub(crate) names: Vec<String>,
     pub(crate) has_more_names: bool,
@@ -49,8 +80,6 @@ struct DeletionTally<'a> {
     selection: &'a KeySelection,
     sums: Deletions,
     groups: BTreeMap<(Option<String>, String), DeletedGroup>,
-    suggestions: Suggestions<'a>,
-    teardowns: Teardowns,
 }
 
 impl Deletions {
@@ -64,13 +93,8 @@ impl Deletions {
         if from > upto {
             return Ok(Deletions::default());
         }
-        let teardowns = Teardowns::find(client, &selection.registry, from, upto).await?;
-        let keys = Some(selection.keys.clone());
-        let request = pb::VersionsRequest { keys, from, upto, deletions_only: true, ..Default::default() };
-        let mut versions = client.versions(request).await?;
-        let suggestions = Suggestions::new(selection);
-        let mut tally =
-            DeletionTally { selection, sums: Deletions::default(), groups: BTreeMap::new(), suggestions, teardowns };
+        let mut versions = client.deletions(&selection.keys, from, upto).await?;
+        let mut tally = DeletionTally { selection, sums: Deletions::default(), groups: BTreeMap::new() };
         while let Some(change) = versions.next().await? {
             // An older server sends the puts too.
             if change.after.is_none() && selection.has(&change.key) {
@@ -103,15 +127,22 @@ impl DeletionTally<'_> {
         if deletion.is_made_again {
             return group.made_again += 1;
         }
-        let Some(last) = &deletion.before else { return };
+        let Some(last) = deletion.before.as_ref().filter(|_| !deletion.before_is_corrupt) else {
+            return group.lost += 1;
+        };
         let facts = ObjectFacts::of(&last.value);
         if facts.why_left_out(folder, UndoAction::Revive).is_some() {
             group.controlled += 1;
         } else if last.lease != 0 {
             group.leased += 1;
+        } else if self.selection.names(&deletion.key) {
+            self.sums.missed.add(self.selection, &deletion.key);
+        } else if facts.is_finished {
+            group.finished += 1;
+        } else if !facts.owners.is_empty() {
+            group.owned += 1;
         } else {
-            let teardown = self.teardowns.began(&self.selection.registry, &deletion.key, moment.revision);
-            self.suggestions.add(&LostKey { key: &deletion.key, last, facts: &facts, deleted: moment, teardown });
+            self.sums.missed.add(self.selection, &deletion.key);
         }
     }
 
@@ -120,8 +151,7 @@ impl DeletionTally<'_> {
             self.groups.into_iter().map(|((namespace, kind), group)| DeletedGroup { namespace, kind, ..group });
         let mut groups: Vec<_> = groups.collect();
         groups.sort_by_key(|group| group.namespace.is_none());
-        let (undos, further_undos) = self.suggestions.finish();
-        Deletions { groups, undos, further_undos, ..self.sums }
+        Deletions { groups, ..self.sums }
     }
 }
 

@@ -41,6 +41,8 @@ struct Contents {
 /// Sorts steps that follow their owners already. Each joins the stage and family of its last owner: a controller that saw
 /// the owner alone would make the object anew.
 pub(super) fn sort(registry: &KubeRegistry, steps: &mut [UndoStep]) {
+    advance_owners(steps);
+
     let contents = contents(registry, steps);
     let mut places = HashMap::<String, (UndoStage, StepGroup, StepGroup)>::new();
     for (nth, (step, contents)) in steps.iter_mut().zip(contents).enumerate() {
@@ -63,6 +65,20 @@ pub(super) fn sort(registry: &KubeRegistry, steps: &mut [UndoStep]) {
         places.insert(step.uid.clone(), (step.stage.clone(), step.family, step.branch));
     }
     steps.sort_by(|one, other| (&one.stage, one.family, one.branch).cmp(&(&other.stage, other.family, other.branch)));
+}
+
+/// Moves the owners of a namespace or a definition into its stage. Otherwise it would follow them, behind its own objects.
+fn advance_owners(steps: &mut [UndoStep]) {
+    let mut needed_by = HashMap::<String, UndoStage>::new();
+    for step in steps.iter_mut().rev().filter(|step| step.value.is_some()) {
+        if let Some(stage) = needed_by.get(&step.uid).filter(|stage| **stage < step.stage) {
+            step.stage = stage.clone();
+        }
+        for owner in step.facts.owner_uids().filter(|_| step.stage < UndoStage::Content) {
+            let stage = needed_by.entry(owner.to_owned()).or_insert(UndoStage::Content);
+            *stage = step.stage.clone().min(stage.clone());
+        }
+    }
 }
 
 fn contents(registry: &KubeRegistry, steps: &[UndoStep]) -> Vec<Contents> {

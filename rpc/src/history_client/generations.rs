@@ -3,11 +3,12 @@
 use std::collections::HashMap;
 
 use bytes::Bytes;
-use objects::{ObjectEdit, edited, escaped_line};
+use objects::{ObjectEdit, active_namespace, edited, escaped_line};
 
 use super::plan::UndoStep;
 use super::relations::ObjectFacts;
-use super::{PastClient, PastError, UndoScope, pb};
+use super::{PastClient, PastError, UndoKind, UndoScope, pb};
+use crate::registry::NAMESPACES;
 
 /// Prepares the values of deleted and terminating objects, which are in key order.
 /// An object that was terminating already comes back as it was before that. Its generation goes above every later one.
@@ -18,10 +19,21 @@ pub(super) async fn revive(client: &PastClient, scope: &UndoScope, steps: &mut [
     let registry = &scope.selection.registry;
     for of_one_type in steps.chunk_by_mut(|one, next| registry.folder(&one.key) == registry.folder(&next.key)) {
         let keys: Vec<Bytes> = of_one_type.iter().map(|step| step.key.clone()).collect();
-        let later = highest_since(client, scope, &keys).await?;
+        let later = match scope.kind {
+            UndoKind::Moment => highest_since(client, scope, &keys).await?,
+            // No version is later than the last one.
+            UndoKind::Deletions => HashMap::new(),
+        };
         for step in of_one_type {
             let highest = later.get(&step.key).copied().unwrap_or(0);
-            revive_one(client, scope, step, highest).await?;
+            revive_one(client, step, highest).await?;
+            // No earlier version is kept, and an apiserver admits no object to a namespace in the phase Terminating.
+            if step.facts.is_terminating
+                && registry.folder(&step.key) == NAMESPACES
+                && let Some(active) = step.value.as_deref().and_then(active_namespace)
+            {
+                step.value = Some(active.into());
+            }
         }
     }
     Ok(())
@@ -37,7 +49,8 @@ async fn highest_since(
     let Some((first, last)) = keys.first().zip(keys.last()) else { return Ok(highest) };
     let range_end = if first == last { Bytes::new() } else { [last.as_ref(), &[0_u8][..]].concat().into() };
     let keys = Some(pb::Keys { key: first.clone(), range_end, contains: scope.selection.keys.contains.clone() });
-    let request = pb::VersionsRequest { keys, from: scope.to + 1, upto: scope.now, ..Default::default() };
+    let request =
+        pb::VersionsRequest { keys, from: scope.to + 1, upto: scope.now, marks_corrupt: true, ..Default::default() };
     let mut versions = client.versions(request).await?;
     while let Some(change) = versions.next().await? {
         if let Some((highest, version)) = highest.get_mut(&change.key).zip(change.after) {
@@ -47,17 +60,17 @@ async fn highest_since(
     Ok(highest)
 }
 
-async fn revive_one(client: &PastClient, scope: &UndoScope, step: &mut UndoStep, later: i64) -> Result<(), PastError> {
+async fn revive_one(client: &PastClient, step: &mut UndoStep, later: i64) -> Result<(), PastError> {
     let Some(mut value) = step.value.clone() else { return Ok(()) };
     let mut generation = step.facts.generation;
     let mut highest = later.max(generation);
     let was_terminating = step.facts.is_terminating;
     if was_terminating {
-        let mut versions = client.back_from(step.key.clone(), scope.to);
+        let mut versions = client.back_from(step.key.clone(), step.as_of);
         while let Some(version) = versions.next().await?.and_then(|change| change.after) {
             let seen = ObjectFacts::of(&version.value);
             highest = highest.max(seen.generation);
-            if Some(version.create_revision) == step.revives && !seen.is_terminating {
+            if Some(version.create_revision) == step.revives && seen.is_object && !seen.is_terminating {
                 value = version.value;
                 generation = seen.generation;
                 step.facts = seen;

@@ -17,6 +17,12 @@ pub(crate) enum LeftOutReason {
     Event,
     Lease,
     Repaired,
+    /// The key was attached to a lease.
+    Leased,
+    /// A Job or a pod that was cleaned up.
+    Finished,
+    /// With the kind and name of an owner that outlived the object.
+    OwnerLived(String),
     /// With the kind and name of the controller.
     Controlled(String),
     /// With the kinds and names of the owners.
@@ -43,6 +49,9 @@ impl fmt::Display for LeftOutReason {
             LeftOutReason::Event => f.write_str("an event"),
             LeftOutReason::Lease => f.write_str("a lease"),
             LeftOutReason::Repaired => f.write_str("the apiserver repairs it"),
+            LeftOutReason::Leased => f.write_str("it had a lease"),
+            LeftOutReason::Finished => f.write_str("it had finished"),
+            LeftOutReason::OwnerLived(owner) => write!(f, "it was removed while its owner {owner} lived"),
             LeftOutReason::Controlled(owner) => write!(f, "{owner} controls it"),
             LeftOutReason::OwnerGone(owners) => write!(f, "its owner is gone: {owners}"),
             LeftOutReason::ContainerGone(key) => {
@@ -60,7 +69,7 @@ impl fmt::Display for LeftOutReason {
 impl LeftOutReason {
     /// True if nothing is lost: Kubernetes makes the object again, or has no more use for it.
     fn is_routine(&self) -> bool {
-        matches!(self, Self::Event | Self::Lease | Self::Repaired | Self::Controlled(_))
+        matches!(self, Self::Event | Self::Lease | Self::Repaired | Self::Controlled(_) | Self::Finished)
     }
 
     /// The words behind the number of keys that share a line.
@@ -69,6 +78,9 @@ impl LeftOutReason {
             LeftOutReason::Event => "events".to_owned(),
             LeftOutReason::Lease => "leases".to_owned(),
             LeftOutReason::Repaired => format!("{kind}: the apiserver repairs them"),
+            LeftOutReason::Leased => format!("{kind}: they had a lease"),
+            LeftOutReason::Finished => format!("{kind}: they had finished"),
+            LeftOutReason::OwnerLived(_) => format!("{kind}: they were removed while their owners lived"),
             LeftOutReason::Controlled(_) => format!("{kind}: a controller owns them"),
             LeftOutReason::OwnerGone(_) => format!("{kind}: their owners are gone"),
             LeftOutReason::ContainerGone(_) => format!("{kind}: their namespace or definition is deleted"),

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use objects::{FieldChange, ObjectEdit, ReadableValue, ValueChanges, edited, escaped_line};
 
 use super::families::{self, StepGroup};
+use super::findings::{self, KeyFinding, LossReason};
 use super::left_out::LeftOutReason;
 use super::relations::{self, ObjectFacts, UndoAction};
 use super::{Dependents, KeySelection, PastClient, PastError, dependents, generations, is_secret, pb};
@@ -26,11 +27,23 @@ const MADE_AT_ONCE: [(&str, &str); 2] = [("configmaps", "kube-root-ca.crt"), ("s
 /// Until then they refuse new objects in it, and controllers do not try again after that refusal.
 const HEAD_START: Duration = Duration::from_secs(2);
 
+pub(super) const REPLACED: &str = "it was deleted and made anew; the new one stays";
+
+/// The values that an undo writes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum UndoKind {
+    /// Those at the moment.
+    Moment,
+    /// The last ones of the keys that were deleted since the moment.
+    Deletions,
+}
+
 /// The request for an undo.
 #[derive(Clone, Debug)]
 pub(crate) struct UndoScope {
     pub(crate) selection: KeySelection,
-    /// The revision to go back to, and the one that the plan starts from.
+    pub(crate) kind: UndoKind,
+    /// The revision of the moment, and the one that the plan starts from.
     pub(crate) to: i64,
     pub(crate) now: i64,
     /// Also put living keys back.
@@ -47,6 +60,8 @@ pub(crate) struct UndoStep {
     /// `None` deletes the key.
     pub(super) value: Option<Bytes>,
     pub(super) facts: ObjectFacts,
+    /// The revision at which the key had the value.
+    pub(super) as_of: i64,
     /// The `mod_revision` that the key must still have; 0 if it must be missing.
     guard: i64,
     /// The step replaces a terminating object.
@@ -100,6 +115,8 @@ pub(crate) struct UndoPlan {
     pub(crate) steps: Vec<UndoStep>,
     /// Keys, each with its reason.
     pub(crate) left_out: Vec<(Bytes, LeftOutReason)>,
+    /// The keys that should be written, but whose values cannot be read.
+    pub(crate) lost: Vec<(Bytes, LossReason)>,
     pub(crate) warnings: Vec<(Bytes, String)>,
     /// The numbers of keys that the scope spares.
     pub(crate) spared_changed: usize,
@@ -124,16 +141,16 @@ impl UndoPlan {
         mut progress: impl FnMut(usize),
     ) -> Result<UndoPlan, PastError> {
         let mut plan = UndoPlan { to: scope.to, ..UndoPlan::default() };
-        let mut differences = client.differences(&scope.selection.keys, scope.to, scope.now).await?;
         let mut compared = 0;
-        while let Some(change) = differences.next().await? {
-            if scope.selection.has(&change.key) {
-                plan.add(scope, change);
-                compared += 1;
-                progress(compared);
-            }
-        }
+        findings::each(client, scope, &scope.selection, |finding| {
+            plan.add_finding(scope, finding);
+            compared += 1;
+            progress(compared);
+        })
+        .await?;
+
         dependents::add(client, scope, &mut plan).await?;
+        plan.steps.sort_by(|one, other| one.key.cmp(&other.key));
         generations::revive(client, scope, &mut plan.steps).await?;
         plan.review_revived(scope);
         relations::leave_orphans_out(client, scope, &mut plan).await?;
@@ -162,6 +179,10 @@ impl UndoPlan {
                 "cronjobs" if step.facts.has_work_left && step.guard == 0 => {
                     "if a run of the CronJob was due since then, it starts at once"
                 }
+                _ if step.facts.has_node_port && step.guard == 0 => {
+                    "its node port is not reserved until the apiserver's next repair, within minutes: check that no \
+                     other Service has it"
+                }
                 "statefulsets" if scope.dependents == Dependents::Unchecked => {
                     "claims that were deleted with it do not come back: `sternpost undo` restores both"
                 }
@@ -172,8 +193,21 @@ impl UndoPlan {
         });
     }
 
+    pub(super) fn add_finding(&mut self, scope: &UndoScope, finding: KeyFinding) {
+        match finding {
+            KeyFinding::Change(change) => self.add(scope, *change),
+            KeyFinding::LeftOut(key, why) => self.left_out.push((key, why)),
+            KeyFinding::Lost(key, why) => self.lost.push((key, why)),
+            KeyFinding::Replaced(key) => self.warnings.push((key, REPLACED.to_owned())),
+        }
+    }
+
     pub(super) fn add(&mut self, scope: &UndoScope, change: pb::Change) {
-        let pb::Change { key, before, after, .. } = change;
+        let pb::Change { key, before, after, moment, .. } = change;
+        let as_of = match scope.kind {
+            UndoKind::Moment => scope.to,
+            UndoKind::Deletions => moment.map_or(scope.now, |deleted| deleted.revision - 1),
+        };
         let [old, new] =
             [&before, &after].map(|side| side.as_ref().map(|kv| ObjectFacts::of(&kv.value)).unwrap_or_default());
         let folder = scope.selection.registry.folder(&key);
@@ -200,7 +234,7 @@ impl UndoPlan {
             (UndoAction::Revert, value) if !scope.changed => {
                 self.spared_changed += usize::from(value.is_ok());
                 if relations::holds_data(folder) && old.uid != new.uid {
-                    self.warnings.push((key, "it was deleted and made anew; the new one stays".to_owned()));
+                    self.warnings.push((key, REPLACED.to_owned()));
                 }
             }
             (_, Err(why)) => self.left_out.push((key, why)),
@@ -232,6 +266,7 @@ impl UndoPlan {
                     stops_deletion: new.is_terminating,
                     uid: if action == UndoAction::Revert { new.uid } else { old.uid.clone() },
                     revives,
+                    as_of,
                     key,
                     value,
                     facts: old,

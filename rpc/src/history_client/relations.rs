@@ -1,6 +1,7 @@
 //! The rules of Kubernetes that an undo must respect: owners, namespaces, definitions and volumes.
 
 use std::collections::{HashMap, HashSet};
+use std::fmt;
 
 use bytes::Bytes;
 use objects::{ReadableValue, escaped_line};
@@ -10,6 +11,7 @@ use super::key_place::Ephemeral;
 use super::left_out::LeftOutReason;
 use super::plan::UndoStep;
 use super::{PastClient, PastError, UndoPlan, UndoScope};
+use crate::wire::pb::mvccpb::KeyValue;
 
 /// What an undo does to a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,6 +24,10 @@ pub(super) enum UndoAction {
 
 /// The objects that a controller makes again without loss.
 const MADE_AGAIN: [&str; 3] = ["pods", "endpointslices", "services/endpoints"];
+
+pub(super) fn is_made_again(folder: &str) -> bool {
+    MADE_AGAIN.contains(&folder)
+}
 
 /// True for the objects whose content is lost if a controller makes them anew.
 pub(super) fn holds_data(folder: &str) -> bool {
@@ -43,6 +49,24 @@ pub(super) struct ObjectFacts {
     volume: Option<String>,
     /// As a Job or a CronJob, it is neither finished nor suspended.
     pub(super) has_work_left: bool,
+    /// It is a Job or a pod that has ended.
+    pub(super) is_finished: bool,
+    /// As a Service, it has a port on the nodes.
+    pub(super) has_node_port: bool,
+}
+
+/// One of an object's `ownerReferences`. It prints as kind and name.
+#[derive(Debug, PartialEq, Eq, Hash)]
+pub(super) struct OwnerLink {
+    pub(super) uid: String,
+    pub(super) name: String,
+    kind: String,
+}
+
+impl fmt::Display for OwnerLink {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&escaped_line(format!("{} {}", self.kind, self.name)))
+    }
 }
 
 fn text<'a>(object: &'a Value, path: &str) -> &'a str {
@@ -62,7 +86,15 @@ impl ObjectFacts {
         let mut conditions = object.pointer("/status/conditions").and_then(Value::as_array).into_iter().flatten();
         let is_finished = conditions
             .any(|one| ["Complete", "Failed"].contains(&text(one, "/type")) && text(one, "/status") == "True");
+        let mut ports = object.pointer("/spec/ports").and_then(Value::as_array).into_iter().flatten();
         ObjectFacts {
+            is_finished: match text(&object, "/kind") {
+                "Job" => is_finished,
+                "Pod" => ["Succeeded", "Failed"].contains(&text(&object, "/status/phase")),
+                _ => false,
+            },
+            has_node_port: text(&object, "/kind") == "Service"
+                && ports.any(|port| port.get("nodePort").and_then(Value::as_i64) > Some(0)),
             has_work_left: !is_finished && object.pointer("/spec/suspend") != Some(&Value::Bool(true)),
             is_object: true,
             is_sealed: false,
@@ -81,6 +113,15 @@ impl ObjectFacts {
 
     pub(super) fn owner_uids(&self) -> impl Iterator<Item = &str> {
         self.owners.iter().map(|owner| text(owner, "/uid"))
+    }
+
+    pub(super) fn owner_links(&self) -> Vec<OwnerLink> {
+        let link = |owner| OwnerLink {
+            uid: text(owner, "/uid").to_owned(),
+            name: text(owner, "/name").to_owned(),
+            kind: text(owner, "/kind").to_owned(),
+        };
+        self.owners.iter().map(link).collect()
     }
 
     /// The reason to leave the object to Kubernetes, unless the user names it.
@@ -121,7 +162,8 @@ pub(super) async fn leave_orphans_out(
         }
         waiting.push(step);
     }
-    let mut present = living_owners(client, scope, &waiting).await?;
+    let names = waiting.iter().flat_map(|step| &step.facts.owners).map(|owner| text(owner, "/name")).collect();
+    let mut present: HashSet<String> = living_owners(client, scope, &names).await?.into_keys().collect();
     // An object waits for all owners that come back. Only when nothing else moves is one owner enough.
     let mut one_is_enough = false;
     loop {
@@ -146,7 +188,9 @@ pub(super) async fn leave_orphans_out(
     let written: HashSet<&Bytes> = plan.steps.iter().map(|step| &step.key).collect();
     plan.warnings.retain(|(key, _)| written.contains(key) || !planned.contains(key));
     for (key, why) in &plan.left_out {
-        if holds_data(scope.selection.registry.folder(key)) && planned.contains(key) {
+        if holds_data(scope.selection.registry.folder(key))
+            && (planned.contains(key) || matches!(why, LeftOutReason::OwnerGone(_) | LeftOutReason::OwnerLived(_)))
+        {
             plan.warnings.push((key.clone(), format!("it is left out, and no controller brings its data back: {why}")));
         }
     }
@@ -203,25 +247,24 @@ async fn is_gone(client: &PastClient, key: &Bytes, now: i64) -> Result<bool, Pas
     Ok(last.is_some_and(|last| last.after.is_none_or(|kv| ObjectFacts::of(&kv.value).is_terminating)))
 }
 
-/// The uids of the living objects that have the name of an owner.
-async fn living_owners(
+/// The uids of the living objects that have one of these names, with the revisions of their creation.
+pub(super) async fn living_owners(
     client: &PastClient,
     scope: &UndoScope,
-    steps: &[UndoStep],
-) -> Result<HashSet<String>, PastError> {
-    let names: HashSet<&str> =
-        steps.iter().flat_map(|step| &step.facts.owners).map(|owner| text(owner, "/name")).collect();
+    names: &HashSet<&str>,
+) -> Result<HashMap<String, i64>, PastError> {
     let registry = &scope.selection.registry;
     let mut keys = Vec::new();
     if !names.is_empty() {
         let mut known = client.known(registry.containing("")).await?;
         while let Some(found) = known.next().await? {
             let has_name = registry.parse(&found.key).is_some_and(|object| names.contains(object.name));
-            keys.extend((has_name && found.after.is_some()).then_some(found.key));
+            keys.extend((has_name && found.after.is_some()).then_some((found.key, scope.now)));
         }
     }
-    let owners = client.read_each(&keys, scope.now, ObjectFacts::of).await?;
-    Ok(owners.into_iter().filter(|facts| facts.is_object && !facts.is_terminating).map(|facts| facts.uid).collect())
+    let owners = client.read_each(&keys, |kv| (ObjectFacts::of(&kv.value), kv.create_revision)).await?;
+    let living = owners.into_iter().filter(|(facts, _)| facts.is_object && !facts.is_terminating);
+    Ok(living.map(|(facts, created)| (facts.uid, created)).collect())
 }
 
 /// Warns of each volume, restored or claimed again, that was to be deleted with its claim.
@@ -233,11 +276,14 @@ pub(super) async fn warn_of_volumes(
     let restored = plan.steps.iter().filter(|step| !step.replaces_object());
     let volumes: Vec<(&UndoStep, &String)> =
         restored.filter_map(|step| Some((step, step.facts.volume.as_ref()?))).collect();
-    let keys: Vec<Bytes> =
-        volumes.iter().map(|(_, name)| scope.selection.registry.key("persistentvolumes", name)).collect();
-    let is_deleted =
-        |volume: &[u8]| text(&ReadableValue::of(volume).json(), "/spec/persistentVolumeReclaimPolicy") == "Delete";
-    let verdicts = client.read_each(&keys, scope.to, is_deleted).await?;
+    let keys: Vec<_> = volumes
+        .iter()
+        .map(|(step, name)| (scope.selection.registry.key("persistentvolumes", name), step.as_of))
+        .collect();
+    let is_deleted = |volume: &KeyValue| {
+        text(&ReadableValue::of(&volume.value).json(), "/spec/persistentVolumeReclaimPolicy") == "Delete"
+    };
+    let verdicts = client.read_each(&keys, is_deleted).await?;
     for ((step, name), is_deleted) in volumes.into_iter().zip(verdicts) {
         if is_deleted {
             let warning =

@@ -74,7 +74,7 @@ impl KeySelection {
     }
 
     /// True for a namespace, and for all objects.
-    pub(super) fn has_all_dependents(&self) -> bool {
+    pub(crate) fn has_all_dependents(&self) -> bool {
         match &self.container {
             Some(container) => self.registry.folder(container) == NAMESPACES,
             None => self.covers(&self.registry.containing("").key) && !self.is_one_key(),
@@ -121,12 +121,30 @@ impl KeySelection {
         escaped_line(self.container.as_ref().unwrap_or(&self.keys.key))
     }
 
+    /// The gaps of the selection that reach above `from`, without those that every cluster has for its events and leases.
+    pub(crate) fn notable_gaps<'a>(&'a self, gaps: &'a [pb::Gap], from: i64) -> impl Iterator<Item = &'a pb::Gap> {
+        let is_routine = |key: &[u8]| [&b"x"[..], b"x/x"].iter().any(|name| self.is_ephemeral(&[key, name].concat()));
+        gaps.iter().filter(move |gap| {
+            let is_expected = !gap.is_busy && is_routine(&gap.key) && !is_routine(&self.keys.key);
+            gap.begins > from && (!gap.is_single_key || self.has(&gap.key)) && !is_expected
+        })
+    }
+
     /// A line for each revision at which a part of the selection begins, if that is after `from`.
     pub(crate) fn gap_notes(&self, gaps: &[pb::Gap], from: i64) -> Vec<String> {
         let gaps: Vec<_> =
             gaps.iter().filter(|gap| gap.begins > from && (!gap.is_single_key || self.has(&gap.key))).collect();
         let note = |same: &[&pb::Gap]| {
-            let keys: Vec<String> = same.iter().map(|gap| escaped_line(&gap.key)).collect();
+            let keys: Vec<String> = same
+                .iter()
+                .map(|gap| {
+                    if gap.key[..] == [0] && !gap.is_single_key {
+                        "all keys".to_owned()
+                    } else {
+                        escaped_line(&gap.key)
+                    }
+                })
+                .collect();
             let pb::Gap { begins, begins_ms, is_busy, .. } = **same.first()?;
             let begins = when::moment(pb::Moment { revision: begins, time_ms: begins_ms });
             let reason = if is_busy { "changed too often to be kept" } else { "skipped or forgotten" };
@@ -135,5 +153,20 @@ impl KeySelection {
         gaps.chunk_by(|one, other| (one.begins, one.is_busy) == (other.begins, other.is_busy))
             .filter_map(note)
             .collect()
+    }
+}
+
+impl pb::ResolveResponse {
+    /// The note for a moment that lay before the history, and was answered with its beginning.
+    pub(crate) fn floor_note(&self, asked: when::When) -> Option<String> {
+        let floor = self.floor.filter(|floor| floor.revision > 1 && self.asked == Some(*floor))?;
+        (asked != when::When::Revision(floor.revision))
+            .then(|| format!("the retained history begins at {}: earlier changes are unknown", when::moment(floor)))
+    }
+
+    /// Drops the gaps that hide no deletion.
+    pub(crate) fn for_deletions(mut self) -> pb::ResolveResponse {
+        self.gaps.retain(|gap| !gap.keeps_deletions);
+        self
     }
 }

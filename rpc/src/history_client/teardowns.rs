@@ -1,59 +1,67 @@
-//! Knows during which revisions Kubernetes was tearing a namespace down.
+//! Knows during which revisions Kubernetes was tearing a namespace or a definition down.
 
 use std::collections::HashMap;
 use std::ops::RangeInclusive;
 
 use bytes::Bytes;
 
+use super::findings::detached;
 use super::relations::ObjectFacts;
 use super::selection::with_prefix;
-use super::{PastClient, PastError, pb};
-use crate::registry::{KubeRegistry, NAMESPACES};
+use super::{KeySelection, PastClient, PastError, UndoScope, pb};
+use crate::registry::{DEFINITIONS, NAMESPACES};
+use crate::wire::pb::mvccpb::KeyValue;
+use crate::wire::status;
 
-/// Further teardowns are not noted.
-const TEARDOWNS_MAX: usize = 10_000;
+/// The end of a teardown that is under way.
+const OPEN: i64 = i64::MAX;
 
-/// The revisions from the mark of a deletion to the deletion, by the key of the namespace.
+/// The revisions from the mark of a deletion to the deletion, by the key of the namespace or definition.
 #[derive(Debug, Default)]
 pub(super) struct Teardowns(HashMap<Bytes, Vec<RangeInclusive<i64>>>);
 
 impl Teardowns {
-    /// Those between two revisions. A user who may not read namespaces sees none.
-    pub(super) async fn find(
-        client: &PastClient,
-        registry: &KubeRegistry,
-        from: i64,
-        upto: i64,
-    ) -> Result<Teardowns, PastError> {
-        let keys = Some(with_prefix(registry.key(NAMESPACES, "")));
+    /// Those since the moment of an undo. A user who may not read namespaces or definitions sees none of them.
+    pub(super) async fn find(client: &PastClient, scope: &UndoScope) -> Result<Teardowns, PastError> {
         let mut teardowns = Teardowns::default();
-        let Ok(mut versions) = client.versions(pb::VersionsRequest { keys, from, upto, ..Default::default() }).await
-        else {
-            return Ok(teardowns);
-        };
-        let mut count = 0;
-        while count < TEARDOWNS_MAX
-            && let Some(change) = versions.next().await?
-        {
-            let revision = change.moment.unwrap_or_default().revision;
-            let is_terminating = change.after.is_some_and(|kv| ObjectFacts::of(&kv.value).is_terminating);
-            let last = teardowns.0.get_mut(&change.key).and_then(|spans| spans.last_mut());
-            match last.filter(|span| *span.end() == i64::MAX) {
-                Some(span) if !is_terminating => *span = *span.start()..=revision,
-                None if is_terminating => {
-                    // A copy, because the key holds its whole message in memory.
-                    teardowns.0.entry(Bytes::copy_from_slice(&change.key)).or_default().push(revision..=i64::MAX);
-                    count += 1;
-                }
-                _ => {}
+        for folder in [NAMESPACES, DEFINITIONS] {
+            let request = pb::VersionsRequest {
+                keys: Some(with_prefix(scope.selection.registry.key(folder, ""))),
+                from: scope.to + 1,
+                upto: scope.now,
+                marks_corrupt: true,
+                ..Default::default()
+            };
+            let mut versions = match client.versions(request).await {
+                Err(refusal) if status::denies_permission(&refusal) => continue,
+                versions => versions?,
+            };
+            while let Some(change) = versions.next().await? {
+                teardowns.add(&change, scope.to);
             }
         }
         Ok(teardowns)
     }
 
-    /// The revision at which the teardown began, if one of this key's namespace was under way at `revision`.
-    pub(super) fn began(&self, registry: &KubeRegistry, key: &[u8], revision: i64) -> Option<i64> {
-        let spans = self.0.get(&registry.key(NAMESPACES, registry.parse(key)?.home()?))?;
-        spans.iter().find(|span| span.contains(&revision)).map(|span| *span.start())
+    fn add(&mut self, change: &pb::Change, since: i64) {
+        let is_terminating =
+            |side: &Option<KeyValue>| side.as_ref().is_some_and(|kv| ObjectFacts::of(&kv.value).is_terminating);
+        let revision = change.moment.unwrap_or_default().revision;
+        let end = if is_terminating(&change.after) { OPEN } else { revision };
+
+        let last = self.0.get_mut(&change.key).and_then(|spans| spans.last_mut());
+        if let Some(span) = last.filter(|span| *span.end() == OPEN) {
+            *span = *span.start()..=end;
+        } else if is_terminating(&change.before) {
+            self.0.entry(detached(&change.key)).or_default().push(since..=end);
+        } else if end == OPEN || change.after.is_none() {
+            self.0.entry(detached(&change.key)).or_default().push(revision..=end);
+        }
+    }
+
+    /// True if the namespace or the definition of a key was being deleted at a revision.
+    pub(super) fn took(&self, selection: &KeySelection, key: &[u8], revision: i64) -> bool {
+        let containers = selection.containers_of(key);
+        containers.iter().filter_map(|key| self.0.get(key)).flatten().any(|span| span.contains(&revision))
     }
 }

@@ -56,6 +56,7 @@ pub(super) async fn marks(
             keys_only: true,
             in_order,
             deletions_only: false,
+            marks_corrupt: false,
         };
         let mut versions = client.versions(request).await?;
         let mut read = 0;

@@ -1,4 +1,4 @@
-//! What goes on in the store: the table of `top`, recent changes, and deletions with their undos.
+//! What goes on in the store: the table of `top`, recent changes, and deletions with their undo.
 
 use std::cmp::Reverse;
 
@@ -23,6 +23,8 @@ const CHANGES_MAX: usize = 200;
 const QUICK_REVISIONS_MAX: i64 = 100_000;
 /// The most groups of deletions in an answer; the oldest others are counted.
 const GROUPS_MAX: usize = 200;
+/// The namespaces that get an undo of their own: those that lost the most keys.
+const NAMESPACES_MAX: usize = 10;
 /// The memory of a search for deletions, roughly.
 const DELETIONS_BYTES: usize = 8 << 20;
 
@@ -96,25 +98,41 @@ pub(super) async fn deletions(
 ) -> Result<Value, PastError> {
     let _reserved = turn.reserve(DELETIONS_BYTES)?;
     // With keys, the answer reaches below the revision at which busy keys have lost their history.
-    let keys = parts.first().map(|part| part.keys.clone());
-    let resolve =
-        |when| client.resolve(pb::ResolveRequest { when: Some(when), at_least_floor: true, keys: keys.clone() });
-    let mut window = resolve(When::AgoMs(ago_ms)).await?;
+    let resolve = |when, part: Option<&KeySelection>| {
+        let keys = part.map(|part| part.keys.clone());
+        client.resolve(pb::ResolveRequest { when: Some(when), at_least_floor: true, keys })
+    };
+    let mut window = resolve(When::AgoMs(ago_ms), parts.first()).await?;
+    let mut notes = Vec::from_iter(window.floor_note(When::AgoMs(ago_ms)));
     let now = window.now.unwrap_or_default().revision;
     if !whole && now - window.asked.unwrap_or_default().revision > QUICK_REVISIONS_MAX {
-        window = resolve(When::Revision(now - QUICK_REVISIONS_MAX)).await?;
+        window = resolve(When::Revision(now - QUICK_REVISIONS_MAX), parts.first()).await?;
+        notes = vec!["the view Changes searches further back".to_owned()];
     }
-    let from = window.asked.unwrap_or_default().revision + 1;
-    window.gaps.retain(|gap| gap.is_busy);
-    let notes = parts.first().map(|part| part.gap_notes(&window.gaps, from)).unwrap_or_default();
+
+    let since = window.asked.unwrap_or_default().revision;
     let mut all = Deletions::default();
+    let mut undos = Vec::new();
+    let mut namespaces = Vec::new();
     for part in parts {
-        add(&mut all, Deletions::find(client, part, from, now).await?);
+        let found = Deletions::find(client, part, since + 1, now).await?;
+        let gaps = resolve(When::AgoMs(0), Some(part)).await?.for_deletions().gaps;
+        notes.extend(part.gap_notes(&part.notable_gaps(&gaps, since).cloned().collect::<Vec<_>>(), since));
+        undos.extend(SuggestedUndo::of(part, &found, since));
+        if part.has_all_dependents() && found.missed.only_namespace().is_none() {
+            namespaces.extend(found.missed.namespaces.clone());
+        }
+        add(&mut all, found);
     }
+
+    namespaces.sort_by_key(|(_, keys)| Reverse(*keys));
+    let of_namespace = |(name, _)| undo(&SuggestedUndo { target: UndoTarget::Namespace(name), since });
     Ok(json!({
         "since": moment(window.asked), "groups": all.groups.iter().map(group).collect::<Value>(),
         "notes": notes, "ungrouped": all.ungrouped, "events": all.events, "leases": all.leases,
-        "undos": all.undos.iter().map(undo).collect::<Value>(), "furtherUndos": all.further_undos,
+        "undos": undos.iter().map(undo).collect::<Value>(),
+        "furtherNamespaces": namespaces.len().saturating_sub(NAMESPACES_MAX),
+        "namespaceUndos": namespaces.into_iter().take(NAMESPACES_MAX).map(of_namespace).collect::<Value>(),
     }))
 }
 
@@ -125,19 +143,16 @@ fn add(all: &mut Deletions, more: Deletions) {
     all.ungrouped += more.ungrouped + unlisted.iter().map(|group| group.count).sum::<u64>();
     all.events += more.events;
     all.leases += more.leases;
-    all.undos.extend(more.undos);
-    all.undos.sort_by_key(|undo| Reverse(undo.to));
-    all.further_undos += more.further_undos;
 }
 
 fn group(group: &DeletedGroup) -> Value {
     json!({
-        "namespace": group.namespace, "kind": group.kind, "count": group.count, "madeAgain": group.made_again,
+        "namespace": group.namespace, "kind": group.kind, "count": group.count, "madeAgain": group.made_again, "lost": group.lost,
         "names": group.names, "hasMoreNames": group.has_more_names, "last": moment(Some(group.last)),
     })
 }
 
 fn undo(undo: &SuggestedUndo) -> Value {
     let namespace = if let UndoTarget::Namespace(name) = &undo.target { Some(name) } else { None };
-    json!({"command": undo.command_line(), "namespace": namespace, "to": undo.to, "keys": undo.keys})
+    json!({"command": undo.command_line(), "namespace": namespace, "since": undo.since})
 }

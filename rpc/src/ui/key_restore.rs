@@ -3,10 +3,11 @@
 use bytes::Bytes;
 use serde_json::{Value, json};
 
+use super::namespace_restore::with_next_step;
 use super::values::{fields, selection};
 use super::work::PageTurn;
 use crate::history_client::when::When;
-use crate::history_client::{Dependents, PastClient, PastError, UndoPlan, UndoScope, pb};
+use crate::history_client::{Dependents, PastClient, PastError, UndoKind, UndoPlan, UndoScope, pb};
 
 pub(super) async fn restore(
     client: PastClient,
@@ -21,22 +22,37 @@ pub(super) async fn restore(
     let mut needed = 0;
     for revision in [to, now] {
         let value = client.get(key.clone(), revision).await?.unwrap_or_default().value;
-        let too_large = || "this value is too large for the page: `sternpost undo` restores it".to_owned();
+        let too_large = || "this value is too large for the web UI: `sternpost undo` restores it".to_owned();
         needed += turn.price(&value).ok_or_else(too_large)?;
     }
     let reserved = turn.reserve(needed)?;
     let dependents = Dependents::Unchecked;
-    let scope = UndoScope { selection: selection(key), to, now, changed: true, delete_new: false, dependents };
+    let scope = UndoScope {
+        selection: selection(key),
+        kind: UndoKind::Moment,
+        to,
+        now,
+        changed: true,
+        delete_new: false,
+        dependents,
+    };
     let planning = async move {
         let mut plan = UndoPlan::new(&client, &scope).await?;
         let preview = preview(&mut plan, now, veiled)?;
         Ok::<_, PastError>((client, plan, preview, reserved))
     };
     let (client, mut plan, preview, _reserved) = turn.run_waiting(planning).await??;
-    if shown.is_some() { Ok(json!({"written": plan.write(&client).await?})) } else { Ok(preview) }
+    if shown.is_some() {
+        Ok(json!({"written": plan.write(&client).await.map_err(with_next_step)?}))
+    } else {
+        Ok(preview)
+    }
 }
 
 fn preview(plan: &mut UndoPlan, now: i64, veiled: bool) -> Result<Value, PastError> {
+    if let Some((key, why)) = plan.lost.first() {
+        return Err(why.line(key).into());
+    }
     let Some(step) = plan.steps.first() else {
         return Err(plan
             .left_out

@@ -99,7 +99,7 @@ async fn answer(server: &PageServer, request: Request<Body>) -> Result<Response,
     demand(
         is_own,
         StatusCode::MISDIRECTED_REQUEST,
-        "the page does not answer to this host; --host-whitelist adds names",
+        "the web UI does not answer to this host; --host-whitelist adds names",
     )?;
     if [Method::GET, Method::HEAD].contains(request.method())
         && let Some(asset) = assets::find(request.uri().path())
@@ -111,7 +111,7 @@ async fn answer(server: &PageServer, request: Request<Body>) -> Result<Response,
     let client = client(server.grpc.clone(), &request);
     let credentials = Credentials::sent_with(&request);
     let call = unless_reclaimed(&memory, read_call(request.into_body(), &memory)).await.map_err(refused)??;
-    demand(settings.may_write || !call.writes(), StatusCode::FORBIDDEN, "the page is read-only without --ui-write")?;
+    demand(settings.may_write || !call.writes(), StatusCode::FORBIDDEN, "the web UI is read-only without --ui-write")?;
     let visit = PageVisit { server, client, credentials, memory: &memory };
     let answer = call.answer(visit).await.map_err(refused)?.to_string();
     // By the length a client can tell an answer that broke off.

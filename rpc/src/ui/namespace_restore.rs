@@ -8,7 +8,7 @@ use super::calls::moment;
 use super::visitor::KeyScope;
 use super::work::PageTurn;
 use crate::history_client::when::When;
-use crate::history_client::{Dependents, PastClient, PastError, UndoPlan, UndoScope, pb};
+use crate::history_client::{Dependents, PastClient, PastError, UndoKind, UndoPlan, UndoScope, pb};
 use crate::memory::MemoryAccount;
 
 /// A plan lists this many steps and warnings, and counts the others.
@@ -25,6 +25,9 @@ pub(super) struct NamespaceRestore {
     name: String,
     /// The revision to go back to. 0 stands for the last one before the namespace was deleted.
     revision: i64,
+    /// Restore the last values of the objects that were deleted after `revision`.
+    #[serde(default)]
+    deleted: bool,
     /// Also put living objects back.
     changed: bool,
     /// Without it the call only plans. With the revision that the plan named, it writes that plan.
@@ -39,7 +42,10 @@ impl NamespaceRestore {
             keys: Some(scope.selection.keys.clone()),
             at_least_floor: false,
         };
-        let to = client.resolve(to).await?;
+        let mut to = client.resolve(to).await?;
+        if self.deleted {
+            to = to.for_deletions();
+        }
         let reserved = reserve_for_plan(&client, &turn, &scope).await?;
         let planning = async move {
             let plan = UndoPlan::new(&client, &scope).await?;
@@ -63,9 +69,10 @@ impl NamespaceRestore {
             client.resolve(pb::ResolveRequest { when: self.shown.map(When::Revision), ..Default::default() }).await?;
         let mut scope = UndoScope {
             selection: KeyScope::Namespace(self.name.clone()).selection(),
+            kind: if self.deleted { UndoKind::Deletions } else { UndoKind::Moment },
             to: self.revision,
             now: now.asked.unwrap_or_default().revision,
-            changed: self.changed,
+            changed: self.changed && !self.deleted,
             delete_new: false,
             dependents: Dependents::Restore,
         };
@@ -80,8 +87,13 @@ impl NamespaceRestore {
 
 /// Reserves the memory of a plan: all its values, and the work on the two costliest.
 async fn reserve_for_plan(client: &PastClient, turn: &PageTurn, scope: &UndoScope) -> Result<MemoryAccount, PastError> {
-    let too_large = || PastError::from("this plan is too large for the page: `sternpost undo -n` writes it".to_owned());
-    let mut differences = client.differences(&scope.selection.keys, scope.to, scope.now).await?;
+    let too_large =
+        || PastError::from("this plan is too large for the web UI: `sternpost undo -n` writes it".to_owned());
+    let keys = &scope.selection.keys;
+    let mut differences = match scope.kind {
+        UndoKind::Deletions if scope.to < scope.now => client.deletions(keys, scope.to + 1, scope.now).await?,
+        _ => client.differences_past_corruption(keys, scope.to, scope.now).await?,
+    };
     let mut kept_bytes = 0;
     let mut work_bytes = 0;
     while let Some(change) = differences.next().await? {
@@ -114,6 +126,9 @@ fn preview(plan: &UndoPlan, scope: &UndoScope, to: &pb::ResolveResponse) -> Valu
     });
     let mut warnings = scope.selection.gap_notes(&to.gaps, scope.to);
     warnings.extend(
+        plan.lost.iter().take(LINES_MAX).map(|(key, why)| format!("cannot restore {}", shortened(&why.line(key)))),
+    );
+    warnings.extend(
         plan.warnings.iter().take(LINES_MAX).map(|(key, text)| format!("{}: {text}", shortened(&escaped_line(key)))),
     );
     warnings.extend(
@@ -128,11 +143,21 @@ fn preview(plan: &UndoPlan, scope: &UndoScope, to: &pb::ResolveResponse) -> Valu
     })
 }
 
+pub(super) fn with_next_step(error: PastError) -> PastError {
+    match error.remedy() {
+        Some(remedy) => format!("{error}; {remedy}").into(),
+        None => error,
+    }
+}
+
 async fn write(client: &PastClient, mut plan: UndoPlan) -> Result<Value, PastError> {
     let keys = plan.steps.len();
     match plan.write(client).await {
-        Ok(revision) => Ok(json!({"written": revision, "keys": keys})),
-        Err(error) if plan.written == 0 => Err(error),
-        Err(error) => Err(format!("{error}; wrote {} of {keys} keys: plan again for the rest", plan.written).into()),
+        Ok(revision) => Ok(json!({"written": revision, "keys": keys, "lost": plan.lost.len()})),
+        Err(error) if plan.written == 0 => Err(with_next_step(error)),
+        Err(error) => {
+            Err(format!("{}; wrote {} of {keys} keys: plan again for the rest", with_next_step(error), plan.written)
+                .into())
+        }
     }
 }

@@ -27,7 +27,7 @@ pub(super) fn fields(fields: &[FieldChange], veiled: bool) -> Value {
             if fits {
                 lines
             } else {
-                vec![" (too many lines for the page: `sternpost history` prints them)".to_owned()]
+                vec![" (too many lines for the web UI: `sternpost history` prints them)".to_owned()]
             }
         });
         json!({"path": escaped_line(&field.path), "lines": lines})

@@ -96,7 +96,7 @@ scene("top groups and sorts as its link says", {at: "#/top"}, async () => {
 
 scene("the view Changes names deletions and their undo", {at: "#/changes"}, async () => {
   await server.put("/registry/configmaps/shop/conf", "1");
-  const before = await server.put("/registry/events/shop/noise", "1");
+  await server.put("/registry/events/shop/noise", "1");
   await server.delete("/registry/configmaps/shop/conf");
   await server.delete("/registry/events/shop/noise");
   await sees("#deletions", /shop\/configmaps conf.*Also 1 event\./);
@@ -104,7 +104,7 @@ scene("the view Changes names deletions and their undo", {at: "#/changes"}, asyn
   await picture("changes");
   await page.getByLabel("Namespace").fill("shop");
   await lacks("#deletions", "colour");
-  await sees(".command", new RegExp(`^sternpost undo .* --to ${before}$`));
+  await sees(".command", /^sternpost undo --deleted --since \d+ -n shop$/);
   assert.equal(await page.getByRole("button", {name: "Show the plan"}).count(), 0);
 });
 

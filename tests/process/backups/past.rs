@@ -34,6 +34,8 @@ async fn the_commands_of_the_history_read_what_only_the_backup_has() {
     check_has(&run(&format!("undo --prefix /app/ --to {then} --changed --yes")), "wrote 2 keys");
     let values: Vec<_> = Contents::of(&server).await.keys.into_iter().map(|(_, value, _)| value).collect();
     assert_eq!(values, [&b"old"[..], b"second"]);
+    // The backup does not know that /app/deleted exists again.
+    check_has(&run(&format!("undo --deleted --since {then} --yes")), "restore   /other\nwrote 1 key");
     assert!(files(place.scratch.path()).iter().all(|file| file.starts_with(place.scratch.path().join("bucket"))));
 }
 

@@ -1,4 +1,4 @@
-//! `history --deleted` with its undos, `history --follow`, and the counts in the plan of an undo.
+//! `history --deleted` with its undo, `history --follow`, and the counts in the plan of an undo.
 
 use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
@@ -54,12 +54,12 @@ async fn a_deleted_namespace_is_summed_up_and_one_undo_brings_it_back() {
         "shop namespaces 1 shop",
         "shop pods 2 p, q (2 owned by a controller)",
         "also deleted: 2 events, 1 lease (--verbose lists them)",
-        "to bring back 6 keys:",
-        &format!("sternpost undo -n shop --to {whole}"),
+        "to restore them:",
+        "sternpost undo --deleted --since 1 -n shop",
     ];
     assert_eq!(summary(&server, "history --since 1h --deleted"), expected);
     assert_eq!(summary(&server, "history --deleted -n shop"), expected);
-    let of_type = format!("sternpost undo --prefix /registry/configmaps/shop/ --to {whole}");
+    let of_type = "sternpost undo --deleted --since 1 --prefix /registry/configmaps/shop/".to_owned();
     assert_eq!(summary(&server, "history --deleted -n shop cm").last(), Some(&of_type));
     assert_eq!(summary(&server, "history --since 1h --deleted -v").len(), 11);
     let json = server.run("history --since 1h --deleted -o json").unwrap();
@@ -76,22 +76,174 @@ async fn a_deleted_namespace_is_summed_up_and_one_undo_brings_it_back() {
     assert_eq!([&after[2], &after[after.len() - 1]], ["shop deployments 1 web (1 made again)", expected[5]]);
 }
 
+const TERMINATING: &str = r#","deletionTimestamp":"then""#;
+
+fn owned(key: &str, owner: &str) -> String {
+    object(key, &OF_CONTROLLER.replace("web", owner), "")
+}
+
+/// The keys that an undo writes, in order.
+fn restored(server: &Server, line: &str) -> Vec<String> {
+    let output = server.run(&format!("{line} --yes")).unwrap();
+    let steps = output.lines().filter(|line| line.starts_with("restore ") || line.starts_with("put back "));
+    steps.filter_map(|line| Some(line.split_once("/registry/")?.1.split(' ').next()?.to_owned())).collect()
+}
+
 #[tokio::test]
-async fn an_earlier_deletion_neither_brings_an_old_spec_back_nor_splits_a_teardown() {
+async fn one_undo_restores_the_last_values_of_several_moments() {
     let (server, mut client) = connected().await;
     let web = |image: &str| object("deployments/shop/web", "", &format!(r#","spec":"{image}","status":1"#));
-    let [namespace, old, conf, account] =
-        ["namespaces/shop", "configmaps/shop/old", "configmaps/shop/conf", "serviceaccounts/shop/default"]
-            .map(|key| object(key, "", ""));
-    write(&mut client, &[&namespace, &old, &conf, &account, &web("v1"), "/registry/configmaps/shop/old"]).await;
-    write(&mut client, &[&web("v2"), "/registry/deployments/", &conf]).await;
-    let whole = write(&mut client, &[&object("namespaces/shop", r#","deletionTimestamp":"then""#, "")]).await;
-    write(&mut client, &["/registry/serviceaccounts/", "/registry/configmaps/", "/registry/namespaces/"]).await;
-    let lines = summary(&server, "history --deleted");
-    let first = lines.iter().find(|line| line.starts_with("sternpost undo"));
-    assert_eq!(first, Some(&format!("sternpost undo -n shop --to {whole}")));
-    assert_eq!(run_undos(&server, "history --deleted"), 3);
-    assert!(value(&mut client, "/registry/deployments/shop/web").await.unwrap().contains("v2"));
+    let [namespace, old, conf] =
+        ["namespaces/shop", "configmaps/shop/old", "configmaps/shop/conf"].map(|key| object(key, "", ""));
+    write(&mut client, &[&namespace, &old, &conf, &web("v1"), "/registry/configmaps/shop/old"]).await;
+    write(&mut client, &[&web("v2"), "/registry/deployments/", &object("namespaces/shop", TERMINATING, "")]).await;
+    write(&mut client, &["/registry/configmaps/", "/registry/namespaces/"]).await;
+    assert_eq!(run_undos(&server, "history --deleted"), 1);
+    for written in [namespace, old, conf, web("v2")] {
+        let (key, expected) = written.split_once('=').unwrap();
+        assert_eq!(value(&mut client, key).await.as_deref(), Some(expected));
+    }
+}
+
+#[tokio::test]
+async fn what_a_living_owner_removed_stays_deleted_also_in_a_second_undo() {
+    let (server, mut client) = connected().await;
+    let job = |name: &str| owned(&format!("jobs/ci/{name}"), "tick");
+    let done = object("jobs/ci/done", "", r#","status":{"conditions":[{"type":"Complete","status":"True"}]}"#)
+        .replace(r#""K""#, r#""Job""#);
+    write(&mut client, &[&object("namespaces/ci", "", ""), &object("cronjobs/ci/tick", "", "")]).await;
+    write(&mut client, &[&job("old"), &done, "/registry/jobs/", &job("new")]).await;
+    assert_eq!(run_undos(&server, "history --deleted"), 0);
+
+    // A teardown may delete a dependent before its owner. It is still under way.
+    write(&mut client, &[&object("namespaces/ci", TERMINATING, ""), "/registry/jobs/", "/registry/cronjobs/"]).await;
+    let undo = "undo --deleted --since 1h";
+    assert_eq!(restored(&server, undo), ["namespaces/ci", "cronjobs/ci/tick", "jobs/ci/new"]);
+    assert!(!value(&mut client, "/registry/namespaces/ci").await.unwrap().contains("deletionTimestamp"));
+    assert!(server.run(&format!("{undo} --yes")).unwrap_err().contains("nothing to undo"));
+    assert_eq!(restored(&server, &format!("{undo} -n ci job/old")), ["jobs/ci/old"]);
+}
+
+#[tokio::test]
+async fn a_deletion_in_the_foreground_takes_its_dependents_along() {
+    let (server, mut client) = connected().await;
+    let [first, second] =
+        ["1", "2"].map(|status| object("deployments/a/web", TERMINATING, &format!(r#","status":{status}"#)));
+    write(&mut client, &[&object("deployments/a/web", "", ""), &owned("replicasets/a/old", "web")]).await;
+    write(&mut client, &["/registry/replicasets/", &owned("replicasets/a/new", "web"), &first]).await;
+    write(&mut client, &["/registry/replicasets/", &second, "/registry/deployments/"]).await;
+    assert_eq!(
+        restored(&server, "undo --deleted --since 1 -n a deploy/web"),
+        ["deployments/a/web", "replicasets/a/new"]
+    );
+}
+
+#[tokio::test]
+async fn an_owned_namespace_comes_back_behind_its_owner_and_with_its_content() {
+    let (server, mut client) = connected().await;
+    let objects = [
+        object("example.com/tenants/team", "", ""),
+        owned("namespaces/shop", "team"),
+        object("secrets/shop/db", "", ""),
+    ];
+    let whole = write(&mut client, &objects.each_ref().map(String::as_str)).await;
+    let to_moment = format!("undo tenant/team --to {whole}");
+    for undo in [&to_moment, "undo tenant/team --deleted --since 1h", "undo --deleted --since 1h"] {
+        write(&mut client, &["/registry/example.com/", "/registry/secrets/", "/registry/namespaces/"]).await;
+        assert_eq!(
+            restored(&server, undo),
+            ["example.com/tenants/team", "namespaces/shop", "secrets/shop/db"],
+            "{undo}"
+        );
+        assert!(value(&mut client, "/registry/namespaces/shop").await.unwrap().contains("ownerReferences"));
+    }
+}
+
+#[tokio::test]
+async fn a_namespace_is_active_again_even_if_only_its_terminating_version_is_kept() {
+    let (server, mut client) = connected().await;
+    let field = |number: u8, content: &[u8]| [&[(number << 3) | 2, content.len() as u8], content].concat();
+    let kind = field(1, &[field(1, b"v1"), field(2, b"Namespace")].concat());
+    let metadata = field(1, &[field(1, b"b"), field(9, b"\x08\x01")].concat());
+    let in_protobuf =
+        [&b"k8s\0"[..], &kind, &field(2, &[metadata, field(3, &field(1, b"Terminating"))].concat())].concat();
+    client.put("/registry/namespaces/b", in_protobuf, None).await.unwrap();
+    let in_json = object("namespaces/a", TERMINATING, r#","status":{"phase":"Terminating"}"#);
+    write(&mut client, &[&in_json, "/registry/"]).await;
+    assert_eq!(restored(&server, "undo --deleted --since 1"), ["namespaces/a", "namespaces/b"]);
+    for name in ["a", "b"] {
+        let shown = server.run(&format!("show ns/{name}")).unwrap();
+        assert!(shown.contains("phase: Active") && !shown.contains("deletionTimestamp"), "{shown}");
+    }
+}
+
+#[tokio::test]
+async fn the_plan_warns_of_a_node_port_and_a_full_store_names_the_next_step() {
+    let (server, mut client) = connected().await;
+    let service = object("services/specs/a/web", "", r#","spec":{"ports":[{"nodePort":30080}]}"#);
+    write(&mut client, &[&service.replace(r#""K""#, r#""Service""#), "/registry/"]).await;
+    let plan = server.run("undo --deleted --since 1 --dry-run").unwrap();
+    assert!(plan.contains("its node port is not reserved"), "{plan}");
+
+    let server = Server::start(&["--quota-backend-bytes=1000000"]).await;
+    let mut client = Client::connect([server.url()], None).await.unwrap();
+    let mut rng = kit::Rng::new(kit::seed());
+    client.put("/lost", rng.bytes(300_000), None).await.unwrap();
+    client.delete("/lost", None).await.unwrap();
+    while client.put("/fill", rng.bytes(100_000), None).await.is_ok() {}
+    let complaint = server.run("undo --deleted --since 1 --yes").unwrap_err();
+    assert!(complaint.contains("free space first") && !complaint.contains("run the command again"), "{complaint}");
+}
+
+#[tokio::test]
+async fn an_undo_restores_the_other_keys_and_names_a_lost_one() {
+    let (server, mut client) = connected().await;
+    for flags in ["--deleted --since", "--prefix /a/ --to"] {
+        let whole = write(&mut client, &["/a/kept=1", "/a/lost=2"]).await;
+        write(&mut client, &["/a/"]).await;
+        server.run("forget /a/lost").unwrap();
+        let complaint = server.run(&format!("undo {flags} {whole} --yes")).unwrap_err();
+        assert!(complaint.contains("cannot restore 1 key: /a/lost: its value is no longer kept"), "{complaint}");
+        assert_eq!(value(&mut client, "/a/kept").await.as_deref(), Some("1"));
+    }
+}
+
+#[tokio::test]
+async fn an_undo_restores_the_other_keys_and_names_a_corrupt_one() {
+    let (mut server, mut client) = connected().await;
+    let mark = "q7Zp2Lx9Vb4Nw8Kd";
+    write_and_compact(&mut client, &["/a/1=one", &format!("/a/2={mark:>70}"), "/a/3=three", "/a/", "/b=1"]).await;
+    client.defragment().await.unwrap();
+    server.kill();
+    let file = server.data().join("base.redb");
+    let mut bytes = std::fs::read(&file).unwrap();
+    let at = bytes.windows(mark.len()).position(|window| window == mark.as_bytes()).unwrap();
+    bytes[at] ^= 1;
+    std::fs::write(file, bytes).unwrap();
+    server.start_again().await;
+
+    let mut client = Client::connect([server.url()], None).await.unwrap();
+    for flags in ["--deleted --since 1", "--prefix /a/ --to 4"] {
+        let complaint = server.run(&format!("undo {flags} --yes")).unwrap_err();
+        assert!(complaint.contains("/a/2: its stored version is corrupt"), "{complaint}");
+        assert_eq!(value(&mut client, "/a/3").await.as_deref(), Some("three"));
+        assert_eq!(value(&mut client, "/a/2").await, None);
+        write(&mut client, &["/a/"]).await;
+    }
+    assert!(server.await_line("a version of a key is corrupt").await.contains("/a/2"));
+}
+
+#[tokio::test]
+async fn a_search_beyond_the_history_does_not_claim_that_nothing_was_deleted() {
+    let server = Server::start(&["--history-retention=0"]).await;
+    let mut client = Client::connect([server.url()], None).await.unwrap();
+    write_and_compact(&mut client, &["/a=1", "/a", "/b=1"]).await;
+    for line in ["history --deleted --since 1h", "history --deleted --since 2", "history --deleted"] {
+        assert!(server.run(line).unwrap().contains("does not cover all of this time"), "{line}");
+    }
+    assert!(server.run("history --since 1h").unwrap().contains("the retained history begins at"));
+    assert!(server.run("undo --deleted --since 1h").unwrap_err().contains("the retained history begins at"));
+    assert_eq!(summary(&server, "history --deleted --since 4"), ["nothing was deleted"]);
 }
 
 #[tokio::test]
@@ -104,7 +256,9 @@ async fn the_suggested_undos_bring_back_the_last_value_of_every_compacted_key() 
     write(&mut client, &changes).await;
     write_and_compact(&mut client, &["it's $HOME=4", "it's", "-x=5", "-x", "/b/\x1b=6", "/b/"]).await;
     assert!(summary(&server, "history --deleted").contains(&"- /locks/x/ 1 a (1 with a lease)".to_owned()));
-    assert_eq!(run_undos(&server, "history --deleted"), 5);
+    for keys in ["--prefix it's", "--prefix=-", "--prefix /b/\x1b", ""] {
+        assert_eq!(run_undos(&server, format!("history --deleted {keys}").trim_end()), 1, "{keys}");
+    }
     let last =
         [("/a/x/1", "one"), ("/a/x/2", "new"), ("/a/x/3", "three"), ("it's $HOME", "4"), ("-x", "5"), ("/b/\x1b", "6")];
     for (key, expected) in last {
@@ -115,19 +269,13 @@ async fn the_suggested_undos_bring_back_the_last_value_of_every_compacted_key() 
 }
 
 #[tokio::test]
-async fn many_places_share_one_undo_and_many_moments_are_counted() {
+async fn many_places_and_moments_share_one_undo() {
     let (server, mut client) = connected().await;
     for nth in 0..12 {
-        write(&mut client, &[&format!("/many/{nth}/a=1")]).await;
+        write(&mut client, &[&format!("/many/{nth}/a=1"), "/many/"]).await;
     }
-    let whole = write(&mut client, &["/many/"]).await - 1;
-    let expected = format!("sternpost undo --prefix /many/ --to {whole}");
-    assert_eq!(summary(&server, "history --deleted").last(), Some(&expected));
-    for nth in 0..12 {
-        write(&mut client, &[&format!("/churn/a/{nth}=1"), "/churn/"]).await;
-    }
-    let lines = summary(&server, "history --deleted --prefix /churn/");
-    assert!(lines[2].starts_with("earlier deletions need 2 more undos") && lines.len() == 14, "{lines:#?}");
+    assert_eq!(run_undos(&server, "history --deleted --prefix /many/"), 1);
+    assert!(server.run("history --deleted").unwrap().matches("(1 made again)").count() == 12);
 }
 
 #[tokio::test]

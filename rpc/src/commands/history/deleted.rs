@@ -1,4 +1,4 @@
-//! `sternpost history --deleted`: prints the deletions by namespace and type, and the undos for them.
+//! `sternpost history --deleted`: prints the deletions by namespace and type, and the undo for them.
 
 use clap::ArgMatches;
 use clap::parser::ValueSource;
@@ -6,16 +6,33 @@ use clap::parser::ValueSource;
 use super::{Inquiry, counted, print};
 use crate::commands::backup::past;
 use crate::commands::columns::{self, Align};
-use crate::history_client::{DeletedGroup, Deletions, PastError, pb, quoted, when};
+use crate::history_client::{DeletedGroup, Deletions, PastError, SuggestedUndo, pb, quoted, when};
 
 /// The flags that an undo needs to reach the same keys. Passwords and tokens are not printed.
 const REPEATED_FLAGS: [&str; 6] = ["endpoints", "cacert", "cert", "key", "user", "etcd-prefix"];
 
-/// Sums up the deletions from a revision until `now`.
-pub(super) async fn print_summary(inquiry: &Inquiry<'_>, from: i64, now: pb::Moment) -> Result<(), PastError> {
+/// Sums up the deletions from a revision on.
+pub(super) async fn print_summary(
+    inquiry: &Inquiry<'_>,
+    from: i64,
+    resolved: &pb::ResolveResponse,
+) -> Result<(), PastError> {
+    let now = resolved.now.unwrap_or_default();
+    let since = resolved.asked.unwrap_or_default().revision;
     let deletions = Deletions::find(&inquiry.client, &inquiry.selection, from, now.revision).await?;
-    let lines = [table(&deletions.groups, now), counts(&deletions), undos(&deletions, inquiry.matches)].concat();
-    if lines.is_empty() { print("nothing was deleted") } else { print(lines.join("\n")) }
+    let lines = [table(&deletions.groups, now), counts(&deletions), advice(inquiry, &deletions, since)].concat();
+    if !lines.is_empty() {
+        return print(lines.join("\n"));
+    }
+
+    // A gap may have grown during the read.
+    let gaps = inquiry.ask_for(when::When::AgoMs(0), false).await?.for_deletions().gaps;
+    let is_cut = if from == 0 { since > 1 } else { inquiry.floor_note(resolved).is_some() };
+    if is_cut || inquiry.selection.notable_gaps(&gaps, since).next().is_some() {
+        print("the retained history has no deletion, but it does not cover all of this time")
+    } else {
+        print("nothing was deleted")
+    }
 }
 
 fn table(groups: &[DeletedGroup], now: pb::Moment) -> Vec<String> {
@@ -38,10 +55,16 @@ fn table(groups: &[DeletedGroup], now: pb::Moment) -> Vec<String> {
     columns::lines(&[Align::Left, Align::Left, Align::Right, Align::Left, Align::Left], &rows)
 }
 
-/// The first names, and why some deletions get no undo.
+/// The first names, and why an undo may leave some deletions out.
 fn names(group: &DeletedGroup) -> String {
-    let remarks =
-        [(group.made_again, "made again"), (group.controlled, "owned by a controller"), (group.leased, "with a lease")];
+    let remarks = [
+        (group.made_again, "made again"),
+        (group.controlled, "owned by a controller"),
+        (group.leased, "with a lease"),
+        (group.finished, "finished"),
+        (group.owned, "with an owner"),
+        (group.lost, "whose value is lost"),
+    ];
     let remarks = remarks.into_iter().filter(|(count, _)| *count > 0);
     let remarks: Vec<_> = remarks.map(|(count, what)| format!("{count} {what}")).collect();
     let more = if group.has_more_names { ", ..." } else { "" };
@@ -62,23 +85,19 @@ fn counts(deletions: &Deletions) -> Vec<String> {
     }
 }
 
-fn undos(deletions: &Deletions, matches: &ArgMatches) -> Vec<String> {
-    let keys = counted(deletions.undos.iter().map(|undo| undo.keys).sum(), "key");
-    let opening = match (deletions.undos.len(), deletions.further_undos) {
-        (0, _) => return Vec::new(),
-        (1, _) => format!("to bring back {keys}:"),
-        (_, 0) => format!("to bring back {keys}, run in this order:"),
-        (_, further) => format!(
-            "earlier deletions need {}: choose keys with -n or --prefix to see them\n\
-             to bring back the last {keys}, run in this order:",
-            counted(further, "more undo")
-        ),
+fn advice(inquiry: &Inquiry<'_>, deletions: &Deletions, since: i64) -> Vec<String> {
+    let Some(undo) = SuggestedUndo::of(&inquiry.selection, deletions, since) else {
+        let has_owned = deletions.groups.iter().any(|group| group.owned + group.finished > 0);
+        let by_name =
+            format!("to restore one of them, give its TYPE/NAME to `sternpost undo --deleted --since {since}`");
+        return Vec::from_iter(has_owned.then_some(by_name));
     };
-    let flags = repeated_flags(matches);
-    [opening]
-        .into_iter()
-        .chain(deletions.undos.iter().map(|undo| format!("  {}{flags}", undo.command_line())))
-        .collect()
+
+    let missed = &deletions.missed;
+    let has_choice =
+        !missed.namespaces.is_empty() && missed.only_namespace().is_none() && inquiry.selection.is_whole_store();
+    let opening = if has_choice { "to restore them (add -n NAMESPACE for one namespace):" } else { "to restore them:" };
+    vec![opening.to_owned(), format!("  {}{}", undo.command_line(), repeated_flags(inquiry.matches))]
 }
 
 /// Without them, a pasted command would go to another server, or lack the past that a backup has.

@@ -8,8 +8,8 @@ use super::{Reach, command, confirm, print, switch};
 use crate::history_client::pb;
 
 const HELP: &str =
-    "A living key keeps its value. If etcd's calls could still read an old version, the store is compacted past it;
-other keys keep their history. Every member then replaces its log and its database file; the command fails and names
+    "An existing key keeps its current value. If the etcd API could still read an old version, the store is compacted past it;
+other keys keep their history. Every member then replaces its write-ahead log (WAL) and its database file; the command fails and names
 the files if one cannot. Snapshots that were saved before still have the value. Needs the role root.";
 
 const IN_BACKUP: &str = "note: the backup in the bucket keeps the old values; `sternpost backup now --full` and then \
@@ -17,7 +17,7 @@ const IN_BACKUP: &str = "note: the backup in the bucket keeps the old values; `s
 
 pub(crate) fn arguments() -> Command {
     let yes = switch("yes", "Do not ask at a terminal if the prefix is empty, which means all keys").short('y');
-    command("forget", Reach::Prefix, [yes]).about("Remove the old versions of a key, for good").after_help(HELP)
+    command("forget", Reach::Prefix, [yes]).about("Remove the old versions of a key permanently").after_help(HELP)
 }
 
 pub(crate) fn run(matches: &ArgMatches) -> Result<String, String> {

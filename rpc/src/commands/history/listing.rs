@@ -27,7 +27,7 @@ pub(crate) fn history_arguments() -> Command {
     let own = [
         when_argument("since", "Only later changes"),
         limit.help("Only the newest N changes"),
-        switch("deleted", "Only deletions, summed up by namespace and type, with the undo for them"),
+        switch("deleted", "Only deletions, summed up by namespace and type, with the command that restores them"),
         switch("verbose", "With --deleted, list each deletion, also of events and leases")
             .short('v')
             .requires("deleted"),
@@ -43,8 +43,8 @@ pub(crate) fn diff_arguments() -> Command {
     listing(
         "diff",
         [
-            when_argument("from", "The old side").required(true),
-            when_argument("to", "The new side").default_value("now"),
+            when_argument("from", "The earlier moment").required(true),
+            when_argument("to", "The later moment").default_value("now"),
         ],
     )
     .about("Compare keys at two moments")
@@ -53,7 +53,10 @@ pub(crate) fn diff_arguments() -> Command {
 pub(crate) fn history(matches: &ArgMatches) -> Result<String, String> {
     super::run(matches, async |inquiry| {
         let follows = matches.get_flag("follow");
-        let (mut since, resolved) = inquiry.resolve("since").await?;
+        let (mut since, mut resolved) = inquiry.resolve("since").await?;
+        if matches.get_flag("deleted") {
+            resolved = resolved.for_deletions();
+        }
         let now = resolved.now.unwrap_or_default();
         // A key that is followed may appear later.
         if !follows && !inquiry.selection.is_whole_store() {
@@ -73,7 +76,7 @@ pub(crate) fn history(matches: &ArgMatches) -> Result<String, String> {
         let mut day = when::spelt(now.time_ms, "%F");
         let has_past = from <= now.revision;
         if inquiry.sums_up() && (has_past || !follows) {
-            deleted::print_summary(&inquiry, from, now).await?;
+            deleted::print_summary(&inquiry, from, &resolved).await?;
         } else if has_past {
             inquiry.print_changes(from, now.revision, &mut day).await?;
         }
@@ -101,7 +104,7 @@ pub(crate) fn diff(matches: &ArgMatches) -> Result<String, String> {
 
 impl Inquiry<'_> {
     /// False also if the command has no such switch.
-    fn has_switch(&self, name: &str) -> bool {
+    pub(super) fn has_switch(&self, name: &str) -> bool {
         self.matches.try_get_one(name).ok().flatten() == Some(&true)
     }
 
@@ -149,7 +152,10 @@ impl Inquiry<'_> {
     }
 
     fn print_heading(&self, heading: String, resolved: &pb::ResolveResponse, from: i64) -> Result<(), PastError> {
-        let heading = [vec![heading], self.selection.gap_notes(&resolved.gaps, from)].concat().join("\n");
+        let heading =
+            [vec![heading], Vec::from_iter(self.floor_note(resolved)), self.selection.gap_notes(&resolved.gaps, from)]
+                .concat()
+                .join("\n");
         if self.text("output") == "json" {
             eprintln!("{heading}");
             return Ok(());

@@ -153,6 +153,11 @@ impl Inquiry<'_> {
         self.client.resolve(pb::ResolveRequest { when: Some(when), at_least_floor, keys }).await
     }
 
+    /// The note for a `--since` that lies before the history.
+    fn floor_note(&self, resolved: &pb::ResolveResponse) -> Option<String> {
+        resolved.floor_note(*self.matches.try_get_one::<When>("since").ok().flatten()?)
+    }
+
     /// The notes on the gaps above a revision, as they are now. The gap of busy keys may grow during a read.
     async fn current_gap_notes(&self, from: i64) -> Result<Vec<String>, PastError> {
         Ok(self.selection.gap_notes(&self.ask_for(When::AgoMs(0), false).await?.gaps, from))
@@ -161,7 +166,8 @@ impl Inquiry<'_> {
     /// Follows a listing whose heading had the gaps of `resolved`: warns of the busy ones that have grown since.
     async fn warn_of_later_gaps(&self, resolved: &pb::ResolveResponse, from: i64) -> Result<(), PastError> {
         let mut gaps = self.ask_for(When::AgoMs(0), false).await?.gaps;
-        gaps.retain(|gap| gap.is_busy && !resolved.gaps.contains(gap));
+        let only_deletions = self.has_switch("deleted");
+        gaps.retain(|gap| gap.is_busy && !resolved.gaps.contains(gap) && !(only_deletions && gap.keeps_deletions));
         self.selection.gap_notes(&gaps, from).iter().for_each(|note| eprintln!("meanwhile {note}"));
         Ok(())
     }

@@ -7,17 +7,26 @@ use super::{
     Inquiry, Reach, after_help, command, confirm, counted, print, show_secrets_argument, switch, when_argument,
 };
 use crate::commands::progress::ProgressLine;
-use crate::history_client::{Dependents, PastClient, PastError, UndoPlan, UndoScope, when};
+use crate::history_client::{Dependents, PastClient, PastError, UndoKind, UndoPlan, UndoScope, pb, when};
 
-const HELP: &str = "ns/NAME and crd/NAME include their objects, and TYPE/NAME its deleted dependents.
+const HELP: &str = "--deleted --since WHEN restores the last value of each key that was deleted since then, owners first.
+It leaves out what was removed while its owner lived, finished Jobs and keys with a lease, unless named.
+--to WHEN restores the values of one moment.
+
+ns/NAME and crd/NAME include their objects, and TYPE/NAME its deleted dependents.
 Events, leases and the pods of a controller are left out, unless named. The plan counts them.
-The writes are ordinary transactions. If a key has changed since the plan, the rest is not written: run the command again.";
+The writes are ordinary transactions. If a key has changed since the plan, the rest is not written: run the command again.
+If a value is no longer retained or is corrupt, the other keys are restored, the key is named, and the exit code is 1.";
 
 const ADMISSION: &str = "note: these writes pass no admission. For one object, `sternpost show KEY --at WHEN -o yaml | kubectl replace -f -` does.";
 
 pub(crate) fn arguments() -> Command {
     let own = [
-        when_argument("to", "The moment to go back to").required(true),
+        switch("deleted", "Restore the last value of each deleted key; all keys, unless some are chosen")
+            .requires("since")
+            .conflicts_with_all(["to", "changed", "delete-new"]),
+        when_argument("since", "With --deleted, only later deletions").requires("deleted").conflicts_with("to"),
+        when_argument("to", "The moment to go back to").required_unless_present_any(["deleted", "since"]),
         switch("changed", "Also put living keys back to their old values"),
         switch("delete-new", "Also delete the keys that did not exist then"),
         show_secrets_argument(),
@@ -25,7 +34,10 @@ pub(crate) fn arguments() -> Command {
         switch("dry-run", "Only print the plan"),
         switch("yes", "Do not ask").short('y'),
     ];
-    command("undo", Reach::Namespace, own).about("Bring back deleted keys").after_help(after_help(HELP))
+    command("undo", Reach::Namespace, own)
+        .mut_group("keys", |keys| keys.arg("deleted"))
+        .about("Restore deleted or changed keys")
+        .after_help(after_help(HELP))
 }
 
 pub(crate) fn run(matches: &ArgMatches) -> Result<String, String> {
@@ -34,51 +46,92 @@ pub(crate) fn run(matches: &ArgMatches) -> Result<String, String> {
         if names_objects && inquiry.selection.is_one_key() {
             inquiry.selection = inquiry.selection.with_contents();
         }
-        let (to, resolved) = inquiry.resolve("to").await?;
-        inquiry.check_known(&resolved).await?;
-        let client = &inquiry.client;
+
+        let kind = if matches.get_flag("deleted") { UndoKind::Deletions } else { UndoKind::Moment };
+        let (to, resolved) = inquiry.resolve(if kind == UndoKind::Deletions { "since" } else { "to" }).await?;
+        if kind == UndoKind::Moment || !inquiry.selection.is_whole_store() {
+            inquiry.check_known(&resolved).await?;
+        }
         let scope = UndoScope {
             selection: inquiry.selection.clone(),
+            kind,
             to: to.revision,
             now: resolved.now.unwrap_or_default().revision,
             changed: matches.get_flag("changed"),
             delete_new: matches.get_flag("delete-new"),
             dependents: if names_objects { Dependents::Restore } else { Dependents::Warn },
         };
+
         let mut progress = ProgressLine::new("compared", "keys");
-        let mut plan = UndoPlan::with_progress(client, &scope, move |done| progress.show(done, None)).await?;
-        let gaps = inquiry.current_gap_notes(to.revision).await?;
+        let mut plan = UndoPlan::with_progress(&inquiry.client, &scope, move |done| progress.show(done, None)).await?;
+        let mut present = inquiry.ask_for(when::When::AgoMs(0), false).await?;
+        if kind == UndoKind::Deletions {
+            present = present.for_deletions();
+        }
+        let notes = [Vec::from_iter(inquiry.floor_note(&resolved)), scope.selection.gap_notes(&present.gaps, scope.to)];
+        let notes = notes.concat();
+        let shortfall = shortfall(&scope, &plan, &present.gaps);
+        let moment = format!("{} {}", if kind == UndoKind::Deletions { "since" } else { "as of" }, when::moment(to));
+
         if plan.steps.is_empty() {
-            let reasons = why_nothing(client, &scope, &plan).await?;
-            return Err([vec![format!("nothing to undo as of {}", when::moment(to))], reasons, gaps]
-                .concat()
-                .join("; ")
-                .into());
+            print_losses(&plan)?;
+            let reasons = why_nothing(&inquiry.client, &scope, &plan).await?;
+            let opening = format!("nothing to undo {moment}");
+            return Err([vec![opening], Vec::from_iter(shortfall), reasons, notes].concat().join("; ").into());
         }
-        print([vec![format!("as of {}", when::moment(to))], gaps].concat().join("\n"))?;
+
+        let heading = if kind == UndoKind::Deletions { format!("deletions {moment}") } else { moment };
+        print([vec![heading], notes].concat().join("\n"))?;
         print_plan(&inquiry, &plan)?;
-        let all = keys(plan.steps.len());
         if matches.get_flag("dry-run") {
-            return print(format_args!("dry run: would write {all}"));
+            print(format_args!("dry run: would write {}", keys(plan.steps.len())))?;
+        } else {
+            write(&inquiry, &mut plan).await?;
         }
-        if !matches.get_flag("yes") {
-            confirm(&format!("Write {all}?"), "nothing was written").await?;
-        }
-        let mut progress = ProgressLine::new("wrote", "keys");
-        let count = plan.steps.len();
-        match plan.write_with_progress(client, move |done| progress.show(done, Some(count))).await {
-            Ok(revision) => print(format_args!("wrote {all}, revision {revision}")),
-            Err(error) => {
-                plan.steps
-                    .iter()
-                    .take(plan.written)
-                    .try_for_each(|step| print(format_args!("written   {}", escaped_line(&step.key))))?;
-                let error = inquiry.endpoint.explain(error);
-                let again = if plan.too_large.is_empty() { ": run the command again" } else { "" };
-                Err(format!("{error}; wrote {} of {all}{again}", plan.written).into())
-            }
-        }
+        shortfall.map_or(Ok(()), |line| Err(line.into()))
     })
+}
+
+async fn write(inquiry: &Inquiry<'_>, plan: &mut UndoPlan) -> Result<(), PastError> {
+    let count = plan.steps.len();
+    let all = keys(count);
+    if !inquiry.matches.get_flag("yes") {
+        confirm(&format!("Write {all}?"), "nothing was written").await?;
+    }
+
+    let mut progress = ProgressLine::new("wrote", "keys");
+    let error = match plan.write_with_progress(&inquiry.client, move |done| progress.show(done, Some(count))).await {
+        Ok(revision) => return print(format_args!("wrote {all}, revision {revision}")),
+        Err(error) => error,
+    };
+
+    for step in plan.steps.iter().take(plan.written) {
+        print(format_args!("written   {}", escaped_line(&step.key)))?;
+    }
+    let next_step = if plan.too_large.is_empty() {
+        format!(": {}", error.remedy().unwrap_or("run the command again"))
+    } else {
+        String::new()
+    };
+    Err(format!("{}; wrote {} of {all}{next_step}", inquiry.endpoint.explain(error), plan.written).into())
+}
+
+/// Why the plan is less than the user has asked for.
+fn shortfall(scope: &UndoScope, plan: &UndoPlan, gaps: &[pb::Gap]) -> Option<String> {
+    if let Some((key, why)) = plan.lost.first() {
+        let first = if plan.lost.len() > 1 { ", first" } else { ":" };
+        return Some(format!("cannot restore {}{first} {}", keys(plan.lost.len()), why.line(key)));
+    }
+    let mut gaps = scope.selection.notable_gaps(gaps, scope.to);
+    let begins = gaps.find(|gap| gap.is_busy && !gap.keeps_deletions)?.begins;
+    Some(format!(
+        "the undo may be incomplete: deletions of busy keys before revision {begins} are no longer retained; \
+         --backup URL may have them"
+    ))
+}
+
+fn print_losses(plan: &UndoPlan) -> Result<(), PastError> {
+    plan.lost.iter().try_for_each(|(key, why)| print(format_args!("lost      {}", why.line(key))))
 }
 
 fn keys(count: usize) -> String {
@@ -91,7 +144,8 @@ fn spared(plan: &UndoPlan) -> impl Iterator<Item = String> {
 }
 
 async fn why_nothing(client: &PastClient, scope: &UndoScope, plan: &UndoPlan) -> Result<Vec<String>, PastError> {
-    let missed = scope.before_deletion(client).await?;
+    let may_be_missed = scope.kind == UndoKind::Moment && plan.lost.is_empty();
+    let missed = if may_be_missed { scope.before_deletion(client).await? } else { None };
     let missed =
         missed.map(|whole| format!("{} did not exist then, but --to {whole} brings it back", scope.selection.label()));
     let left_out = plan
@@ -113,6 +167,7 @@ fn print_plan(inquiry: &Inquiry<'_>, plan: &UndoPlan) -> Result<(), PastError> {
         print(step.line())?;
         inquiry.print_fields(&step.fields(), || step.is_secret())?;
     }
+    print_losses(plan)?;
     plan.warnings.iter().try_for_each(|(key, text)| print(format_args!("warning: {}: {text}", escaped_line(key))))?;
     spared(plan).try_for_each(|line| print(format_args!("note: {line} more")))?;
     if plan.steps.iter().any(|step| step.replaces_object()) { print(ADMISSION) } else { Ok(()) }

@@ -3,6 +3,7 @@
 mod level;
 mod pieces;
 mod undo_size;
+mod values;
 
 use std::sync::Arc;
 
@@ -22,6 +23,7 @@ use crate::wire::pb::sternpost::v1::resolve_request::When;
 use crate::wire::{message_stream, status};
 use pieces::{ChangePieces, KeyFilter, KeyWalk, VersionWalk, WalkKind};
 pub(super) use undo_size::txn_size;
+use values::OnCorruption;
 
 type ChangeStream = BoxStream<'static, Result<pb::Changes, Status>>;
 
@@ -69,8 +71,15 @@ impl History for HistoryService {
         let request = request.into_inner();
         let keys = self.admit(&caller, request.keys).await?;
         let [from, to] = [request.from, request.to].map(|asked| self.revision(asked));
-        let walk =
-            KeyWalk::new(&keys, from.max(to), WalkKind::Differences { older: from.min(to), backwards: from > to });
+        let walk = KeyWalk::new(
+            &keys,
+            from.max(to),
+            WalkKind::Differences {
+                older: from.min(to),
+                backwards: from > to,
+                on_corruption: OnCorruption::asked(request.marks_corrupt),
+            },
+        );
         Ok(self.stream(caller, keys, walk).await)
     }
 
@@ -187,6 +196,7 @@ fn resolve(
                 is_single_key: gap.range.end == RangeEnd::SingleKey || range.end == RangeEnd::SingleKey,
                 begins: gap.begins.0,
                 is_busy: gap.is_busy,
+                keeps_deletions: false,
                 begins_ms: if gap.is_busy { moment(view, gap.begins)?.time_ms } else { 0 },
             })
         })

@@ -8,9 +8,8 @@ use memchr::memmem::Finder;
 use prost::Message;
 use storage::{Error, HistoryView, Key, KeyRange, PastVersion, ReadPermit, Revision, RevisionPair};
 
+use super::values::{self, ChangeSide, OnCorruption};
 use super::{moment, pb};
-use crate::wire::convert;
-use crate::wire::pb::mvccpb::KeyValue;
 
 /// A piece ends at this size, or after this many keys were looked at.
 const PIECE_BYTES: usize = 256 << 10;
@@ -64,14 +63,10 @@ impl GrowingPiece {
     }
 }
 
-fn fetched(view: &HistoryView, version: Option<&PastVersion>) -> Result<Option<KeyValue>, Error> {
-    version.filter(|version| !version.is_deletion()).map(|put| view.fetch(put).map(convert::key_value)).transpose()
-}
-
 #[derive(Clone, Copy)]
 pub(super) enum WalkKind {
     Range { keys_only: bool, with_deleted: bool },
-    Differences { older: Revision, backwards: bool },
+    Differences { older: Revision, backwards: bool, on_corruption: OnCorruption },
 }
 
 /// Walks the keys at a revision.
@@ -87,19 +82,19 @@ impl KeyWalk {
     }
 
     /// Both sides of a key; `None` if the answer leaves it out.
-    fn sides(&self, view: &HistoryView, found: &PastVersion) -> Result<Option<[Option<KeyValue>; 2]>, Error> {
+    fn sides(&self, view: &HistoryView, found: &PastVersion) -> Result<Option<[ChangeSide; 2]>, Error> {
         Ok(match self.kind {
-            WalkKind::Range { with_deleted, .. } if found.is_deletion() => with_deleted.then_some([None, None]),
-            WalkKind::Range { keys_only: true, .. } => Some([None, Some(convert::key_value(found.without_value()))]),
-            WalkKind::Range { .. } => Some([None, fetched(view, Some(found))?]),
+            WalkKind::Range { with_deleted, .. } if found.is_deletion() => with_deleted.then(Default::default),
+            WalkKind::Range { keys_only: true, .. } => Some([None, Some(found)].map(ChangeSide::without_value)),
+            WalkKind::Range { .. } => Some([ChangeSide::default(), OnCorruption::Fail.fetch(view, Some(found))?]),
             WalkKind::Differences { older, .. } if found.place().main <= older => None,
-            WalkKind::Differences { older, backwards } => {
+            WalkKind::Differences { older, backwards, on_corruption } => {
                 let old = view.get(found.key(), RevisionPair::last_of(older))?;
                 if old.is_none() && older < view.floor_of(found.key()) {
                     return Ok(None);
                 }
-                let old = fetched(view, old.as_ref())?;
-                let new = fetched(view, Some(found))?;
+                let old = on_corruption.fetch(view, old.as_ref())?;
+                let new = on_corruption.fetch(view, Some(found))?;
                 (old != new).then_some(if backwards { [new, old] } else { [old, new] })
             }
         })
@@ -128,8 +123,8 @@ impl ChangePieces for KeyWalk {
                 self.from = Some(key);
                 break;
             }
-            if let Some([before, after]) = self.sides(view, found)? {
-                piece.push(pb::Change { key, before, after, ..Default::default() }, permit)?;
+            if let Some(sides) = self.sides(view, found)? {
+                piece.push(values::change(key, sides), permit)?;
             }
         }
         Ok(Some(piece.changes))
@@ -155,6 +150,7 @@ pub(super) struct VersionWalk {
     newest_first: bool,
     deletions_only: bool,
     keys_only: bool,
+    on_corruption: OnCorruption,
     left: u64,
 }
 
@@ -175,6 +171,7 @@ impl VersionWalk {
             newest_first: request.newest_first,
             deletions_only: request.deletions_only,
             keys_only: request.keys_only,
+            on_corruption: OnCorruption::asked(request.marks_corrupt),
             left: if request.limit == 0 { u64::MAX } else { request.limit },
         }
     }
@@ -223,18 +220,19 @@ impl VersionWalk {
     fn change(&self, view: &HistoryView, version: &PastVersion) -> Result<pb::Change, Error> {
         let key = version.key();
         let at = version.place();
-        let side = |version: Option<&PastVersion>| match version {
-            Some(put) if self.keys_only && !put.is_deletion() => Ok(Some(convert::key_value(put.without_value()))),
-            version => fetched(view, version),
+        let side = |version: Option<&PastVersion>| {
+            if self.keys_only {
+                Ok(ChangeSide::without_value(version))
+            } else {
+                self.on_corruption.fetch(view, version)
+            }
         };
         let previous = view.get(key, RevisionPair::last_of(Revision(at.main.0 - 1)))?;
         let newest = if self.deletions_only { view.get(key, RevisionPair::last_of(view.current()))? } else { None };
         Ok(pb::Change {
-            key: key.clone(),
-            before: side(previous.as_ref())?,
-            after: side(Some(version))?,
             moment: Some(moment(view, at.main)?),
             is_made_again: newest.is_some_and(|newest| newest.place() > at),
+            ..values::change(key.clone(), [side(previous.as_ref())?, side(Some(version))?])
         })
     }
 }

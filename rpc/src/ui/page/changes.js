@@ -3,7 +3,7 @@
 import {make} from "./dom.js";
 import {count, counted, moment, shortMoment} from "./format.js";
 import {health} from "./header.js";
-import {restoreNamespace} from "./restore.js";
+import {restoreDeletions} from "./restore.js";
 import {keyLink, link, namespaceLink, route, toBytes, toText} from "./route.js";
 import {choices, chosen, command, empty, liveCard, routeField, soft, table} from "./widgets.js";
 
@@ -34,7 +34,7 @@ export async function recentChanges(ask, limit, scope = EVERYTHING) {
 function groupName(group) {
   const href = group.namespace ? namespaceLink(group.namespace) : link({view: "keys", search: toBytes(group.names[0])});
   const names = group.names.join(", ") + (group.hasMoreNames ? ", …" : "");
-  return [make("a", {href, title: names}, namespacePart(group), group.kind), " ", soft(names)];
+  return [make("a", {href, title: names}, namespacePart(group), group.kind), " ", soft(names), group.lost > 0 && soft(` (${count(group.lost)} whose value is lost)`)];
 }
 
 function groupTable(groups, ...moreColumns) {
@@ -49,21 +49,26 @@ function groupTable(groups, ...moreColumns) {
 function remainder(found, unlisted) {
   const parts = [[unlisted + found.ungrouped, "other key"], [found.events, "event"], [found.leases, "lease"]];
   const also = parts.filter(([number]) => number > 0).map(([number, noun]) => counted(number, noun)).join(", ");
-  return make("p", {class: "soft foot"}, `Since ${shortMoment(found.since)}.`, also && ` Also ${also}.`, found.notes.map(note => ` Missing, as they ${note}.`));
+  return make("p", {class: "soft foot"}, `Since ${shortMoment(found.since)}.`, also && ` Also ${also}.`, found.notes.map(note => ` ${note[0].toUpperCase()}${note.slice(1)}.`));
 }
+
+// A note means that the search could not cover the whole period.
+const noDeletion = found => empty(found.notes.length ? "No deletion was found, but the search does not cover the whole period." : "Nothing was deleted.");
 
 export async function deletionsSummary(ask, rows) {
   const found = await ask("deletions", {scope: EVERYTHING, ago_ms: HOUR_MS, whole: false});
   const listed = found.groups.slice(0, rows - 1);
   const unlisted = found.groups.slice(rows - 1).reduce((sum, group) => sum + group.count, 0);
-  return [listed.length ? groupTable(listed) : empty("Nothing was deleted."), remainder(found, unlisted)];
+  return [listed.length ? groupTable(listed) : noDeletion(found), remainder(found, unlisted)];
 }
 
-export function undoList({undos, furtherUndos}) {
-  const entry = undo => make("div", {class: "row undo"}, command(undo.command), soft(counted(undo.keys, "key")),
-    undo.namespace && health?.mayWrite && make("button", {onclick: () => restoreNamespace(undo.namespace, undo.to)}, "Show the plan"));
+function undoList({undos, namespaceUndos, furtherNamespaces}) {
+  const entry = undo => make("div", {class: "row undo"}, command(undo.command),
+    undo.namespace && health?.mayWrite && make("button", {onclick: () => restoreDeletions(undo.namespace, undo.since)}, "Show the plan"));
   return undos.length > 0 && make("div", {class: "undos"},
-    make("h3", {}, undos.length > 1 ? "To bring them back, in this order" : "To bring them back"), undos.map(entry), furtherUndos > 0 && soft(`${count(furtherUndos)} more commands would be needed.`, "p"));
+    make("h3", {}, "To restore them"), undos.map(entry),
+    namespaceUndos.length > 0 && make("h3", {}, "Or only one namespace"), namespaceUndos.map(entry),
+    furtherNamespaces > 0 && soft(`The filter above finds ${counted(furtherNamespaces, "further namespace")}.`, "p"));
 }
 
 const routeScope = () => route.namespace ? {namespace: toText(route.namespace)} : {prefix: btoa(route.prefix ?? "")};
@@ -71,7 +76,7 @@ const routeScope = () => route.namespace ? {namespace: toText(route.namespace)} 
 async function allDeletions({ask}) {
   const found = await ask("deletions", {scope: routeScope(), ago_ms: parseInt(chosen("since", PERIODS)) * HOUR_MS, whole: true});
   const madeAgain = {title: "Made again", class: "number wide", cell: group => group.madeAgain ? count(group.madeAgain) : ""};
-  return [undoList(found), found.groups.length ? groupTable(found.groups, madeAgain) : empty("Nothing was deleted."), remainder(found, 0)];
+  return [undoList(found), found.groups.length ? groupTable(found.groups, madeAgain) : noDeletion(found), remainder(found, 0)];
 }
 
 export function changesView() {

@@ -20,7 +20,7 @@ const CHARTS = [
     series: [{field: "writes", name: "writes"}, {field: "reads", name: "reads"}],
   },
   {
-    id: "sync", title: "Sync time", note: () => "of the log", format: ms => `${decimal(ms)} ms`,
+    id: "sync", title: "Fsync time", note: () => "of the WAL", format: ms => `${decimal(ms)} ms`,
     series: [{field: "sync_ms", name: "mean"}],
   },
   {

@@ -36,7 +36,7 @@ export const memberTable = health => table(COLUMNS, health.members, member => ({
 
 export function tolerance({members, spareVoters}) {
   if (members.length === 1) return soft("a single node");
-  if (spareVoters === null) return pill("bad", "no majority");
+  if (spareVoters === null) return pill("bad", "quorum lost");
   return spareVoters ? soft(`survives the loss of ${counted(spareVoters, "voter")}`) : pill("warn", "survives no loss of a voter");
 }
 

@@ -4,7 +4,7 @@ import {make} from "./dom.js";
 import {counted} from "./format.js";
 import {Panel} from "./panel.js";
 import {namespaceLink, route, toText} from "./route.js";
-import {MEASURES, measureColumns} from "./top.js";
+import {chosenOrder, measureColumns} from "./top.js";
 import {card, empty, pill, routeField, soft, table} from "./widgets.js";
 
 const FOLDER = "/registry/namespaces/";
@@ -21,7 +21,7 @@ async function declared(ask, prefix) {
 }
 
 async function load({ask}) {
-  const order = Object.hasOwn(MEASURES, route.order) ? route.order : "bytes";
+  const order = chosenOrder("bytes");
   const filter = toText(route.filter);
   const top = await ask("top", {by: "namespace", order, prefix: "", limit: ROWS_MAX, sizes: true});
   let level = await declared(ask, "");

@@ -31,7 +31,8 @@ export function backupReach() {
 export async function historyReach({ask}) {
   const {floor, quietFloor, now, history: [bytes, bytesMax]} = await ask("status", {revision: 0});
   const from = await withTime(ask, floor, now);
-  const room = bytesMax > 0 && ` · ${size(bytes)} of ${size(bytesMax)}`;
+  // The limit applies to compacted versions only, so the others can exceed it.
+  const room = bytesMax > 0 && (bytes > bytesMax ? ` · ${size(bytes)}, down to ${size(bytesMax)} after compaction` : ` · ${size(bytes)} of ${size(bytesMax)}`);
   const quiet = quietFloor.revision < floor.revision && `${extent(await withTime(ask, quietFloor, now), now)} without the busiest keys`;
   return entry("history-reach", "of history", extent(from, now), [`since ${shortMoment(from)}`, room], quiet);
 }

@@ -68,19 +68,36 @@ function stepList({steps, stepCount}) {
   return make("div", {class: "code steps", tabindex: 0}, steps.map(step), stepCount > steps.length && soft(`and ${count(stepCount - steps.length)} more`, "div"));
 }
 
+const namespaceReport = name => done =>
+  `Restored ${counted(done.keys, "key")} of the namespace ${name} as revision ${done.written}.${done.lost ? ` ${counted(done.lost, "key")} could not be restored.` : ""}`;
+
+const planDetails = planned => [
+  planned.stepCount > 0 && stepList(planned),
+  planned.leftOut.length > 0 && soft(`Left out: ${planned.leftOut.join("; ")}.`, "p"),
+  ...planned.warnings.map(warning),
+];
+
+// The last values of the objects that were deleted after a revision.
+export async function restoreDeletions(name, revision) {
+  const request = {name, revision, deleted: true, changed: false};
+  const planned = await plan(`Restore the namespace ${name}`, "restore_namespace", request);
+  if (!planned) return;
+  const period = `deleted since ${moment(planned.to)}`;
+  show(
+    [make("p", {}, planned.stepCount ? `This writes ${counted(planned.stepCount, "key")} ${period}.` : `Nothing to restore that was ${period}.`), ...planDetails(planned)],
+    planned.stepCount > 0 ? () => write("restore_namespace", {...request, shown: planned.shown}, namespaceReport(name)) : null);
+}
+
 // Revision 0 stands for the last one before the namespace was deleted.
 export async function restoreNamespace(name, revision, changed = false) {
   const planned = await plan(`Restore the namespace ${name}`, "restore_namespace", {name, revision, changed});
   if (!planned) return;
   const request = {name, revision: planned.to.revision, changed, shown: planned.shown};
-  const report = done => `Restored ${counted(done.keys, "key")} of the namespace ${name} as revision ${done.written}.`;
   const changedLabel = changed ? "also put changed objects back" : `also put ${counted(planned.sparedChanged, "changed object")} back`;
   show([
     make("p", {}, planned.stepCount ? `This writes ${counted(planned.stepCount, "key")} as of ${moment(planned.to)}.` : `Nothing to bring back as of ${moment(planned.to)}.`),
-    planned.stepCount > 0 && stepList(planned),
-    planned.leftOut.length > 0 && soft(`Left out: ${planned.leftOut.join("; ")}.`, "p"),
-    planned.warnings.map(warning),
+    ...planDetails(planned),
     (changed || planned.sparedChanged > 0) &&
       make("p", {id: "changed-choice"}, checkbox("changed", changedLabel, changed, isOn => restoreNamespace(name, request.revision, isOn))),
-  ], planned.stepCount > 0 ? () => write("restore_namespace", request, report) : null);
+  ], planned.stepCount > 0 ? () => write("restore_namespace", request, namespaceReport(name)) : null);
 }

@@ -21,6 +21,14 @@ export const MEASURES = {
   old_bytes: {title: "Old versions", field: "old_bytes", format: size, isWide: true},
 };
 
+// `sternpost top --order` has shorter names for some.
+const ORDER_ALIASES = {old: "old_bytes", written: "written_bytes"};
+
+export function chosenOrder(otherwise) {
+  const order = Object.hasOwn(ORDER_ALIASES, route.order) ? ORDER_ALIASES[route.order] : route.order;
+  return Object.hasOwn(MEASURES, order) ? order : otherwise;
+}
+
 // Zeros are faint, so that the eye finds the rest.
 function figure(row, {field, format}) {
   const value = row[field] ?? null;
@@ -87,7 +95,7 @@ function keyTable(rows, measures, otherwise) {
 
 async function load({ask}) {
   const by = chosen("by", GROUPINGS);
-  const order = chosen("order", MEASURES);
+  const order = chosenOrder("writes");
   const top = await ask("top", {by, order, prefix: btoa(route.prefix ?? ""), limit: route.rows === "all" ? ROWS_MAX : ROWS, sizes: true});
   const body = content => make("div", {class: "card-body"}, content);
   const groups = counted(top.groups, "group");

@@ -1,0 +1,264 @@
+//! Finds the last values of the keys that were deleted since a moment, without what was removed on purpose.
+//!
+//! The deletions are read twice. The first pass keeps no value, so routine deletions take little memory.
+
+use std::collections::{BTreeMap, HashMap, HashSet};
+use std::ops::Range;
+
+use bytes::Bytes;
+
+use super::findings::{KeyFinding, LossReason, detached};
+use super::left_out::LeftOutReason;
+use super::relations::{self, ObjectFacts, OwnerLink, UndoAction, holds_data};
+use super::teardowns::Teardowns;
+use super::{KeySelection, PastClient, PastError, UndoScope, pb};
+use crate::wire::pb::mvccpb::KeyValue;
+
+/// The last deletion of a key, which may still be under way.
+struct LastDeletion {
+    revision: i64,
+    verdict: DeletionVerdict,
+    /// The uid of an object with data.
+    data_uid: Option<String>,
+    /// The present value of an object that is terminating.
+    terminating: Option<Box<KeyValue>>,
+}
+
+enum DeletionVerdict {
+    Restore,
+    /// An object that may have been cleaned up: one with these owners, or a finished one without any.
+    Doubtful(Vec<OwnerLink>),
+    LeftOut(LeftOutReason),
+    Lost(LossReason),
+}
+
+/// One life of an object that has ended or is ending.
+struct EndedLife {
+    key: Bytes,
+    /// From its creation to its deletion.
+    revisions: Range<i64>,
+    /// Its deletion began earlier, at a revision that is not looked up yet.
+    was_terminating: bool,
+}
+
+struct DeletionSurvey<'a> {
+    client: &'a PastClient,
+    scope: &'a UndoScope,
+    selection: &'a KeySelection,
+    last: BTreeMap<Bytes, LastDeletion>,
+    /// By uid. An earlier undo may have given an object several.
+    lives: HashMap<String, Vec<EndedLife>>,
+}
+
+pub(super) async fn each(
+    client: &PastClient,
+    scope: &UndoScope,
+    selection: &KeySelection,
+    visit: &mut impl FnMut(KeyFinding),
+) -> Result<(), PastError> {
+    if scope.to >= scope.now {
+        return Ok(());
+    }
+
+    let mut survey = DeletionSurvey { client, scope, selection, last: BTreeMap::new(), lives: HashMap::new() };
+    survey.read_deletions().await?;
+    survey.read_present(visit).await?;
+    survey.settle_doubts().await?;
+    survey.deliver(visit).await
+}
+
+impl DeletionSurvey<'_> {
+    async fn read_deletions(&mut self) -> Result<(), PastError> {
+        let mut deletions = self.client.deletions(&self.selection.keys, self.scope.to + 1, self.scope.now).await?;
+        while let Some(change) = deletions.next().await? {
+            // An older server sends the puts too.
+            if change.after.is_some() || !self.selection.has(&change.key) {
+                continue;
+            }
+
+            let key = detached(&change.key);
+            let revision = change.moment.unwrap_or_default().revision;
+            let deletion = match change.before.as_ref().filter(|_| !change.before_is_corrupt) {
+                Some(last) => self.judge(&key, last, revision),
+                None => self.without_value(&change, revision),
+            };
+            self.last.insert(key, deletion);
+        }
+        Ok(())
+    }
+
+    fn without_value(&self, change: &pb::Change, revision: i64) -> LastDeletion {
+        let folder = self.selection.registry.folder(&change.key);
+        let verdict = match ObjectFacts::default().why_left_out(folder, UndoAction::Revive) {
+            Some(why) if !self.scope.selection.names(&change.key) => DeletionVerdict::LeftOut(why),
+            _ if change.before_is_corrupt => DeletionVerdict::Lost(LossReason::Corrupt),
+            _ => DeletionVerdict::Lost(LossReason::NotKept),
+        };
+        LastDeletion { revision, verdict, data_uid: None, terminating: None }
+    }
+
+    /// Also notes the object's life, for its dependents.
+    fn judge(&mut self, key: &Bytes, last: &KeyValue, revision: i64) -> LastDeletion {
+        let folder = self.selection.registry.folder(key);
+        let facts = ObjectFacts::of(&last.value);
+        let verdict = match facts.why_left_out(folder, UndoAction::Revive) {
+            _ if self.scope.selection.names(key) => DeletionVerdict::Restore,
+            Some(why) => DeletionVerdict::LeftOut(why),
+            None if last.lease != 0 => DeletionVerdict::LeftOut(LeftOutReason::Leased),
+            None if facts.is_finished || !facts.owners.is_empty() => DeletionVerdict::Doubtful(facts.owner_links()),
+            None => DeletionVerdict::Restore,
+        };
+
+        if facts.is_object && !matches!(verdict, DeletionVerdict::LeftOut(_)) {
+            let revisions = last.create_revision..revision;
+            let life = EndedLife {
+                key: key.clone(),
+                revisions,
+                was_terminating: facts.is_terminating && last.mod_revision < revision,
+            };
+            self.lives.entry(facts.uid.clone()).or_default().push(life);
+        }
+        LastDeletion { revision, verdict, data_uid: holds_data(folder).then_some(facts.uid), terminating: None }
+    }
+
+    /// Drops the keys that exist again, and adds the objects that have begun to terminate.
+    async fn read_present(&mut self, visit: &mut impl FnMut(KeyFinding)) -> Result<(), PastError> {
+        let registry = &self.selection.registry;
+        let mut written = Vec::new();
+        let mut living = self.client.living(self.selection.keys.clone(), self.scope.now).await?;
+        while let Some(pb::Change { key, after, .. }) = living.next().await? {
+            let replaced = self.last.remove(&key).and_then(|deletion| deletion.data_uid);
+            let may_terminate = after.is_some_and(|kv| kv.mod_revision > self.scope.to)
+                && registry.parse(&key).is_some_and(|object| !relations::is_made_again(object.folder))
+                && !self.selection.is_ephemeral(&key);
+            if may_terminate && self.selection.has(&key) {
+                written.push((detached(&key), replaced));
+            }
+        }
+
+        let mut terminating = Vec::new();
+        for of_one_type in written.chunk_by(|one, next| registry.folder(&one.0) == registry.folder(&next.0)) {
+            let Some(((first, _), (last, _))) = of_one_type.first().zip(of_one_type.last()) else { continue };
+            let range_end = [last.as_ref(), &[0]].concat().into();
+            let keys = pb::Keys { key: first.clone(), range_end, contains: self.selection.keys.contains.clone() };
+            let mut values = self.client.range(keys, self.scope.now).await?;
+            while let Some(pb::Change { key, after, .. }) = values.next().await? {
+                let place = of_one_type.binary_search_by(|(known, _)| known.cmp(&key)).ok();
+                let Some(((key, replaced), present)) = place.and_then(|nth| of_one_type.get(nth)).zip(after) else {
+                    continue;
+                };
+                let facts = ObjectFacts::of(&present.value);
+                if facts.is_terminating {
+                    terminating.push(KeyValue { key: key.clone(), value: detached(&present.value), ..present });
+                } else if replaced.as_ref().is_some_and(|uid| *uid != facts.uid) {
+                    visit(KeyFinding::Replaced(key.clone()));
+                }
+            }
+        }
+
+        for present in terminating {
+            self.add_terminating(&present.key.clone(), present).await?;
+        }
+        Ok(())
+    }
+
+    async fn add_terminating(&mut self, key: &Bytes, present: KeyValue) -> Result<(), PastError> {
+        let began = deletion_began(self.client, key, present.mod_revision).await?;
+        if began > self.scope.to {
+            let deletion = self.judge(key, &present, began);
+            self.last.insert(key.clone(), LastDeletion { terminating: Some(Box::new(present)), ..deletion });
+        }
+        Ok(())
+    }
+
+    /// A doubtful object comes back if it was deleted with its namespace, its definition or all its owners.
+    async fn settle_doubts(&mut self) -> Result<(), PastError> {
+        let doubtful = self.last.values().filter_map(|deletion| match &deletion.verdict {
+            DeletionVerdict::Doubtful(owners) => Some(owners),
+            _ => None,
+        });
+        if doubtful.clone().next().is_none() {
+            return Ok(());
+        }
+
+        let owners: HashSet<&OwnerLink> = doubtful.flatten().collect();
+        let names = owners.iter().map(|owner| owner.name.as_str()).collect();
+        let living = relations::living_owners(self.client, self.scope, &names).await?;
+        let teardowns = Teardowns::find(self.client, self.scope).await?;
+        for owner in owners {
+            for life in self.lives.get_mut(&owner.uid).into_iter().flatten().filter(|life| life.was_terminating) {
+                let began = deletion_began(self.client, &life.key, life.revisions.end - 1).await?;
+                life.revisions.end = began.min(life.revisions.end);
+                life.was_terminating = false;
+            }
+        }
+
+        for (key, LastDeletion { revision, verdict, .. }) in &mut self.last {
+            let DeletionVerdict::Doubtful(owners) = verdict else { continue };
+            let was_alive = |owner: &&OwnerLink| {
+                living.get(&owner.uid).is_some_and(|created| *created <= *revision)
+                    || self.lives.get(&owner.uid).into_iter().flatten().any(|life| life.revisions.contains(revision))
+            };
+            let may_return = |owner: &OwnerLink| living.contains_key(&owner.uid) || self.lives.contains_key(&owner.uid);
+
+            *verdict = if teardowns.took(self.selection, key, *revision) {
+                DeletionVerdict::Restore
+            } else if let Some(owner) = owners.iter().find(was_alive) {
+                DeletionVerdict::LeftOut(LeftOutReason::OwnerLived(owner.to_string()))
+            } else if owners.iter().any(may_return) {
+                DeletionVerdict::Restore
+            } else if owners.is_empty() {
+                DeletionVerdict::LeftOut(LeftOutReason::Finished)
+            } else {
+                let owners: Vec<String> = owners.iter().map(ToString::to_string).collect();
+                DeletionVerdict::LeftOut(LeftOutReason::OwnerGone(owners.join(", ")))
+            };
+        }
+        Ok(())
+    }
+
+    async fn deliver(self, visit: &mut impl FnMut(KeyFinding)) -> Result<(), PastError> {
+        let mut wanted = BTreeMap::new();
+        for (key, deletion) in self.last {
+            match (deletion.verdict, deletion.terminating) {
+                (DeletionVerdict::LeftOut(why), _) => visit(KeyFinding::LeftOut(key, why)),
+                (DeletionVerdict::Lost(why), _) => visit(KeyFinding::Lost(key, why)),
+                (_, Some(present)) => {
+                    let (before, after) = (Some((*present).clone()), Some(*present));
+                    visit(KeyFinding::Change(Box::new(pb::Change { key, before, after, ..Default::default() })));
+                }
+                (_, None) => drop(wanted.insert(key, deletion.revision)),
+            }
+        }
+        let Some((&first, &last)) = wanted.values().min().zip(wanted.values().max()) else { return Ok(()) };
+
+        let mut deletions = self.client.deletions(&self.selection.keys, first, last).await?;
+        while let Some(change) = deletions.next().await? {
+            let moment = change.moment;
+            if let Some(last) = change.before.filter(|_| !change.before_is_corrupt)
+                && wanted.get(&change.key) == Some(&moment.unwrap_or_default().revision)
+                && let Some((key, _)) = wanted.remove_entry(&change.key)
+            {
+                let before = Some(KeyValue { key: key.clone(), value: detached(&last.value), ..last });
+                visit(KeyFinding::Change(Box::new(pb::Change { key, before, moment, ..Default::default() })));
+            }
+        }
+
+        // The server has dropped these since the first pass.
+        wanted.into_keys().for_each(|key| visit(KeyFinding::Lost(key, LossReason::NotKept)));
+        Ok(())
+    }
+}
+
+/// The revision that marked an object as terminating, which it is at `upto`; `upto` if no earlier version is kept.
+async fn deletion_began(client: &PastClient, key: &Bytes, upto: i64) -> Result<i64, PastError> {
+    let mut began = upto;
+    let mut versions = client.back_from(key.clone(), upto);
+    while let Some(version) = versions.next().await?.and_then(|change| change.after) {
+        if !ObjectFacts::of(&version.value).is_terminating {
+            break;
+        }
+        began = version.mod_revision;
+    }
+    Ok(began)
+}
