@@ -49,7 +49,7 @@ func top(t *test) {
 		p.expect(p.send(a, "DELETE", path, nil), 200, "DELETE "+path)
 		told := p.sternpost(c, "history --since 1h --deleted")
 		_, undo, found := strings.Cut(told, "\n  sternpost ")
-		p.holds(found && strings.HasPrefix(undo, "undo -n filled --to ") && strings.Count(undo, "\n") == 1, "no single undo in\n%s", told)
+		p.holds(found && strings.HasPrefix(undo, "undo --deleted --since ") && strings.Contains(undo, " -n filled ") && strings.Count(undo, "\n") == 1, "no single undo in\n%s", told)
 		p.sternpost(c, undo+" --yes")
 		p.await(requestLimit, "all are back", func() bool { return len(p.get(a, path).items()) == before })
 		p.sees("%d ConfigMaps", before)

@@ -80,7 +80,7 @@ impl HealthFacts<'_> {
         if self.spare_voters().is_none() {
             let advice =
                 "This member reaches too few voters to serve reads and writes. Start the others, or mend the network.";
-            return Some(HealthProblem::grave("no majority", advice));
+            return Some(HealthProblem::grave("quorum lost", advice));
         }
         let advice = "Reads and writes wait for an election. If that lasts, read the logs of the members.";
         (!self.has_leader()).then(|| HealthProblem::grave("no leader", advice))
@@ -204,7 +204,7 @@ mod tests {
         let mut members = cluster(silent(), Presence::Older);
         assert_eq!(facts(&members).spare_voters(), Some(0));
         members.last_mut().expect("three members").is_learner = true;
-        assert_eq!(headlines(&facts(&members)), "no majority, b is down");
+        assert_eq!(headlines(&facts(&members)), "quorum lost, b is down");
     }
 
     #[test]

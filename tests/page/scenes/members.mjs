@@ -31,9 +31,9 @@ scene("health follows three members of which one, and then two, are stopped", {b
 
   // A member that hangs keeps its connections open.
   beta.process.kill("SIGSTOP");
-  await sees("#health.bad", "no majority");
+  await sees("#health.bad", "quorum lost");
   await page.reload();
-  await sees("#problems", /no majority.*beta is down.*gamma is down/);
+  await sees("#problems", /quorum lost.*beta is down.*gamma is down/);
   await sees("#space .figures", "used");
   await memberRow(/^alpha.*not serving/);
 

@@ -196,7 +196,7 @@ fn resolve(
                 is_single_key: gap.range.end == RangeEnd::SingleKey || range.end == RangeEnd::SingleKey,
                 begins: gap.begins.0,
                 is_busy: gap.is_busy,
-                keeps_deletions: false,
+                keeps_deletions: gap.keeps_deletions,
                 begins_ms: if gap.is_busy { moment(view, gap.begins)?.time_ms } else { 0 },
             })
         })
