@@ -224,7 +224,8 @@ impl DeletionSurvey<'_> {
                 (DeletionVerdict::LeftOut(why), _) => visit(KeyFinding::LeftOut(key, why)),
                 (DeletionVerdict::Lost(why), _) => visit(KeyFinding::Lost(key, why)),
                 (_, Some(present)) => {
-                    let (before, after) = (Some((*present).clone()), Some(*present));
+                    let before = Some((*present).clone());
+                    let after = Some(*present);
                     visit(KeyFinding::Change(Box::new(pb::Change { key, before, after, ..Default::default() })));
                 }
                 (_, None) => drop(wanted.insert(key, deletion.revision)),
