@@ -5,23 +5,14 @@ use std::{fmt, io};
 /// Why a backup was not written or read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ArchiveError {
-    /// The bucket cannot be reached, or has refused.
+    /// The bucket did not answer, or refused. A later attempt may succeed.
     Bucket(String),
-    /// The bucket is overloaded, or a connection broke. The same call may succeed soon.
-    Unavailable(String),
     /// An object is missing, cut or changed.
     Damaged {
         /// The object, with its revisions.
         object: String,
         /// What is wrong with it.
         why: String,
-    },
-    /// Two stores wrote different changes into one line.
-    Forked {
-        /// An object that does not join the one before it.
-        object: String,
-        /// The two differ at this revision.
-        revision: storage::Revision,
     },
     /// None of the identities opens this object.
     WrongIdentity(String),
@@ -47,28 +38,26 @@ impl ArchiveError {
         error.downcast().unwrap_or_else(|error| ArchiveError::damaged(object, error))
     }
 
-    /// True if the bucket did not deliver.
-    pub(crate) fn is_of_bucket(&self) -> bool {
-        matches!(self, ArchiveError::Bucket(_) | ArchiveError::Unavailable(_))
+    /// Two stores wrote different changes into one line, and `object` does not join `revision` before it.
+    pub(crate) fn forked(object: impl fmt::Display, revision: storage::Revision) -> ArchiveError {
+        let why = format!(
+            "two stores wrote one timeline, and it is of another past than revision {revision} before it; \
+             restore an earlier moment with --at, or another --line"
+        );
+        ArchiveError::damaged(object, why)
     }
 
     /// True if another object may stand in for the one that failed.
     pub(crate) fn concerns_one_object(&self) -> bool {
-        matches!(self, ArchiveError::Damaged { .. } | ArchiveError::Forked { .. } | ArchiveError::WrongIdentity(_))
+        matches!(self, ArchiveError::Damaged { .. } | ArchiveError::WrongIdentity(_))
     }
 }
 
 impl fmt::Display for ArchiveError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            ArchiveError::Bucket(line) | ArchiveError::Unavailable(line) | ArchiveError::Refused(line) => {
-                f.write_str(line)
-            }
+            ArchiveError::Bucket(line) | ArchiveError::Refused(line) => f.write_str(line),
             ArchiveError::Damaged { object, why } => write!(f, "{object} is damaged: {why}"),
-            ArchiveError::Forked { object, revision } => write!(
-                f,
-                "two stores wrote one timeline: {object} is of another past than revision {revision} before it"
-            ),
             ArchiveError::WrongIdentity(object) => {
                 write!(f, "{object} is encrypted, and no identity that was given opens it")
             }

@@ -19,6 +19,7 @@ mod format;
 mod misdating;
 mod ownership;
 mod reading;
+mod released;
 #[cfg(all(test, feature = "backup"))]
 mod tests;
 mod typed_file;
@@ -34,15 +35,16 @@ pub use format::name::{ObjectKind, ObjectName};
 pub use format::piece::Piece;
 pub use misdating::Misdating;
 pub use ownership::{Admission, OwnerConflict, Ownership, StoreOrigin};
-pub use reading::check::{CheckReport, check};
-pub use reading::choice::{Moment, RestoreChoice};
+pub use reading::check::{CheckReport, LineCheck, check_line};
+pub use reading::choice::{Moment, RestoreRequest};
 pub use reading::download::{Download, Progress, Reader, RestorePlan};
 pub use reading::import::RestoreReport;
+pub use released::{RestoreChoice, check};
 #[doc(hidden)]
 pub use typed_file::{TypedFile, TypedFileError};
 pub use writing::cutter::{PieceCutter, Round};
 pub use writing::full::FullUpload;
 pub use writing::losses::{Loss, LossWatch};
-pub use writing::pruning::{Pruning, PruningReport};
+pub use writing::pruning::{Pruning, PruningOutcome, PruningReport};
 pub use writing::resumption::Resumption;
 pub use writing::sealed::SealedPiece;

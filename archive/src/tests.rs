@@ -14,7 +14,7 @@ use crate::format::piece::TableChanges;
 use crate::writing::read_ahead::with_read_ahead;
 use crate::{
     Admission, Bucket, BucketSettings, Catalog, Claim, Hole, LineId, LineKey, LineParent, Loss, LossWatch, Moment,
-    ObjectKind, ObjectName, Ownership, Piece, Point, Pruning, RestoreChoice, StoreOrigin, StoredObject,
+    ObjectKind, ObjectName, Ownership, Piece, Point, Pruning, RestoreRequest, StoreOrigin, StoredObject,
 };
 
 fn line(nth: u32) -> LineId {
@@ -60,7 +60,7 @@ fn key(nth: u32, parent: Option<u32>) -> LineKey {
 }
 
 fn chosen(at: Moment, catalog: &Catalog) -> Option<LineId> {
-    RestoreChoice { at, ..RestoreChoice::default() }.choose_line(catalog).map(|found| found.id).ok()
+    RestoreRequest { at, ..RestoreRequest::default() }.choose_line(catalog).map(|found| found.id).ok()
 }
 
 fn changed(rng: &mut Rng, bytes: &[u8]) -> Vec<u8> {
@@ -146,19 +146,19 @@ fn pruning_keeps_what_a_restore_needs_whatever_the_clock_says() {
     let all = catalog(&names);
     let needless =
         |pruning: Pruning, of: &Catalog| pruning.needless(of).iter().map(|object| object.name).collect::<Vec<_>>();
-    let by_server = |now_ms, keep_ms| needless(Pruning::of_server(&all, &key(1, Some(0)), now_ms, keep_ms), &all);
+    let by_server = |now_ms, keep_ms| needless(Pruning::of_owner(&all, &key(1, Some(0)), now_ms, keep_ms), &all);
     assert_eq!(by_server(500, 450), []);
     assert_eq!(by_server(500, 405), [], "the own line does not cover that time");
     assert_eq!(by_server(500, 301), [older]);
-    assert_eq!(needless(Pruning::of_server(&all, &key(1, None), 500, 301), &all), [], "it is no ancestor");
+    assert_eq!(needless(Pruning::of_owner(&all, &key(1, None), 500, 301), &all), [], "it is no ancestor");
     let kept_longer = Catalog { keeps_ms: [(line(0), 405)].into(), ..all.clone() };
-    assert_eq!(needless(Pruning::of_server(&kept_longer, &key(1, Some(0)), 500, 301), &all), []);
+    assert_eq!(needless(Pruning::of_owner(&kept_longer, &key(1, Some(0)), 500, 301), &all), []);
     assert_eq!(by_server(500, 300), [older, full(1, 100), piece(2, 3, 200)]);
     assert_eq!(by_server(u64::MAX, 1), by_server(500, 300));
     assert_eq!(by_server(u64::MAX, 950), [], "the bucket's clock does not agree");
     assert_eq!(needless(Pruning::before(&all, None, u64::MAX).expect("one line counts"), &all).len(), 5);
     let young = catalog(&[older, full(1, 100)]);
-    assert_eq!(needless(Pruning::of_server(&young, &key(1, Some(0)), 1000, 1), &young), []);
+    assert_eq!(needless(Pruning::of_owner(&young, &key(1, Some(0)), 1000, 1), &young), []);
 }
 
 #[test]

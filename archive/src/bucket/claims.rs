@@ -49,10 +49,10 @@ impl ClaimLog {
 }
 
 impl Bucket {
-    /// Errors: `Bucket`, `Unavailable`.
+    /// Errors: `Bucket`.
     pub fn claims(&self) -> Result<ClaimLog, ArchiveError> {
         let mut log = ClaimLog::default();
-        self.list(&claim::folder(), None, LISTED_MAX, &mut |listed| {
+        self.list_folder(&claim::folder(), None, LISTED_MAX, &mut |listed| {
             log.names.extend(ClaimName::parse(listed.path));
             log.signals.extend(claim::signal_number(listed.path));
             Ok(ControlFlow::Continue(()))
@@ -65,12 +65,12 @@ impl Bucket {
         Ok(log)
     }
 
-    /// False if no claim was written after a listing. It costs one HEAD request. Errors: `Bucket`, `Unavailable`.
+    /// False if no claim was written after a listing. It costs one HEAD request. Errors: `Bucket`.
     pub fn may_have_claims_after(&self, log: &ClaimLog) -> Result<bool, ArchiveError> {
         Ok(!matches!(self.storage.size(&log.next_signal())?, ObjectSize::Missing))
     }
 
-    /// Writes a claim that follows from a catalog. Errors: `Bucket`, `Unavailable`.
+    /// Writes a claim that follows from a catalog. Errors: `Bucket`.
     pub fn claim(&self, catalog: &Catalog, claim: Claim) -> Result<(), ArchiveError> {
         let number = catalog.claims.names.last().map_or(1, |last| last.number.saturating_add(1));
         let name = ClaimName {
@@ -89,7 +89,7 @@ impl Bucket {
         self.put(&self.claims()?.next_signal(), Bytes::new())
     }
 
-    /// Refuses the store that asked with a timeline. Errors: `Bucket`, `Unavailable`.
+    /// Refuses the store that asked with a timeline. Errors: `Bucket`.
     pub fn refuse(&self, log: &ClaimLog, line: crate::LineId) -> Result<(), ArchiveError> {
         self.claim(&Catalog { claims: log.clone(), ..Catalog::default() }, Claim::Refuse(line))
     }

@@ -16,7 +16,7 @@ use tokio::task::JoinHandle;
 
 use super::clouds::CloudClient;
 use super::guards::Outages;
-use super::{ListVisitor, ListedObject, ObjectSize, ObjectStorage, PartUpload, patience};
+use super::{CallError, ListVisitor, ListedObject, ObjectSize, ObjectStorage, PartUpload, patience};
 use crate::error::ArchiveError;
 
 /// The time for an answer or for the next part of one, and the slowest upload that is waited for.
@@ -64,7 +64,7 @@ impl BlockingClient {
         path.split('/').filter(|part| !part.is_empty()).fold(self.prefix.clone(), Path::join)
     }
 
-    fn wait<T>(&self, limit: Duration, call: impl Future<Output = object_store::Result<T>>) -> Result<T, ArchiveError> {
+    fn wait<T>(&self, limit: Duration, call: impl Future<Output = object_store::Result<T>>) -> Result<T, CallError> {
         self.runtime.block_on(self.within(limit, call))
     }
 
@@ -72,7 +72,7 @@ impl BlockingClient {
         &self,
         limit: Duration,
         call: impl Future<Output = object_store::Result<T>>,
-    ) -> Result<T, ArchiveError> {
+    ) -> Result<T, CallError> {
         let outages = self.outages.count();
         let (why, may_pass) = match tokio::time::timeout(limit, call).await {
             Ok(Ok(answer)) => return Ok(answer),
@@ -81,7 +81,7 @@ impl BlockingClient {
         };
 
         let line = format!("{}: {why}", self.url);
-        Err(if may_pass { ArchiveError::Unavailable(line) } else { ArchiveError::Bucket(line) })
+        Err(if may_pass { CallError::Unavailable(line) } else { ArchiveError::Bucket(line).into() })
     }
 
     /// Repeats a step of a multipart upload after any failure, because its failure discards all earlier parts.
@@ -94,13 +94,12 @@ impl BlockingClient {
             loop {
                 match (self.within(limit, call()).await, pauses.next()) {
                     (Err(_), Some(pause)) => tokio::time::sleep(pause).await,
-                    (outcome, _) => return outcome,
+                    (outcome, _) => return outcome.map_err(ArchiveError::from),
                 }
             }
         };
         let limit = limit + patience::PAUSES_MAX;
-        let too_slow =
-            || ArchiveError::Unavailable(format!("{}: no part taken within {} s", self.url, limit.as_secs()));
+        let too_slow = || ArchiveError::Bucket(format!("{}: no part taken within {} s", self.url, limit.as_secs()));
         tokio::time::timeout(limit, attempts).await.unwrap_or_else(|_| Err(too_slow()))
     }
 }
@@ -130,7 +129,8 @@ fn unless_missing<T>(outcome: object_store::Result<T>) -> object_store::Result<O
 
 impl ObjectStorage for BlockingClient {
     fn put(&self, path: &str, bytes: Bytes) -> Result<(), ArchiveError> {
-        self.wait(upload_timeout(&bytes), self.store.put(&self.path(path), bytes.into())).map(drop)
+        self.wait(upload_timeout(&bytes), self.store.put(&self.path(path), bytes.into()))?;
+        Ok(())
     }
 
     fn put_in_parts(&self, path: &str) -> Result<Box<dyn PartUpload>, ArchiveError> {
@@ -146,7 +146,7 @@ impl ObjectStorage for BlockingClient {
         Ok(Box::new(CloudUpload { target, sent: Vec::new(), sending: None, is_complete: false }))
     }
 
-    fn get(&self, path: &str, offset: u64) -> Result<Option<Box<dyn Read + Send>>, ArchiveError> {
+    fn get(&self, path: &str, offset: u64) -> Result<Option<Box<dyn Read + Send>>, CallError> {
         let options = GetOptions { range: (offset > 0).then_some(GetRange::Offset(offset)), ..GetOptions::default() };
         let path = self.path(path);
         let found = self.wait(ANSWER_TIMEOUT, async { unless_missing(self.store.get_opts(&path, options).await) })?;
@@ -162,7 +162,7 @@ impl ObjectStorage for BlockingClient {
         }))
     }
 
-    fn size(&self, path: &str) -> Result<ObjectSize, ArchiveError> {
+    fn size(&self, path: &str) -> Result<ObjectSize, CallError> {
         self.wait(ANSWER_TIMEOUT, async {
             match unless_missing(self.store.head(&self.path(path)).await) {
                 Err(object_store::Error::PermissionDenied { .. }) => Ok(ObjectSize::Hidden),
@@ -171,7 +171,7 @@ impl ObjectStorage for BlockingClient {
         })
     }
 
-    fn list(&self, folder: &str, after: Option<&str>, visit: &mut ListVisitor<'_>) -> Result<(), ArchiveError> {
+    fn list(&self, folder: &str, after: Option<&str>, visit: &mut ListVisitor<'_>) -> Result<(), CallError> {
         let mut listing = {
             // A directory is listed on the runtime's blocking threads only if the runtime is known here.
             let _entered = self.runtime.enter();
@@ -190,7 +190,7 @@ impl ObjectStorage for BlockingClient {
         Ok(())
     }
 
-    fn folders(&self, folder: &str) -> Result<Vec<String>, ArchiveError> {
+    fn folders(&self, folder: &str) -> Result<Vec<String>, CallError> {
         let listed = self.wait(ANSWER_TIMEOUT, self.store.list_with_delimiter(Some(&self.path(folder))))?;
         Ok(listed.common_prefixes.iter().filter_map(Path::filename).map(str::to_owned).collect())
     }
@@ -198,7 +198,7 @@ impl ObjectStorage for BlockingClient {
     fn delete(&self, paths: &[String]) -> Vec<Result<(), ArchiveError>> {
         let delete = async |path: &String| {
             let deletion = async { unless_missing(self.store.delete(&self.path(path)).await) };
-            self.within(ANSWER_TIMEOUT, deletion).await.map(drop)
+            self.within(ANSWER_TIMEOUT, deletion).await.map(drop).map_err(ArchiveError::from)
         };
         self.runtime.block_on(stream::iter(paths).map(delete).buffered(DELETIONS_AT_ONCE).collect())
     }
@@ -247,8 +247,8 @@ impl PartUpload for CloudUpload {
         loop {
             let joined = client.wait(COMPLETION_TIMEOUT, store.complete_multipart(path, id, self.sent.clone()));
             match (joined, pauses.next()) {
-                (Err(ArchiveError::Unavailable(_)), Some(pause)) => std::thread::sleep(pause),
-                (joined, _) => return joined.map(|_| self.is_complete = true),
+                (Err(CallError::Unavailable(_)), Some(pause)) => std::thread::sleep(pause),
+                (joined, _) => return joined.map(|_| self.is_complete = true).map_err(ArchiveError::from),
             }
         }
     }
@@ -274,11 +274,13 @@ struct FileUpload {
 
 impl PartUpload for FileUpload {
     fn add(&mut self, part: Bytes) -> Result<(), ArchiveError> {
-        self.client.wait(upload_timeout(&part), self.upload.put_part(part.into()))
+        Ok(self.client.wait(upload_timeout(&part), self.upload.put_part(part.into()))?)
     }
 
     fn complete(&mut self) -> Result<(), ArchiveError> {
-        self.client.wait(COMPLETION_TIMEOUT, self.upload.complete()).map(|_| self.is_complete = true)
+        self.client.wait(COMPLETION_TIMEOUT, self.upload.complete())?;
+        self.is_complete = true;
+        Ok(())
     }
 }
 
@@ -301,7 +303,7 @@ impl Read for StreamReader {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         while self.chunk.is_empty() {
             // The answer had begun, so any failure is one of the connection.
-            let broken = |error: ArchiveError| io::Error::other(ArchiveError::Unavailable(error.to_string()));
+            let broken = |error: CallError| io::Error::other(CallError::Unavailable(error.to_string()));
             match self.client.wait(ANSWER_TIMEOUT, self.chunks.try_next()).map_err(broken)? {
                 Some(chunk) => self.chunk = chunk,
                 None => return Ok(0),

@@ -34,8 +34,7 @@ impl LinePart {
 }
 
 impl Bucket {
-    /// Lists the claims, all fulls, and the pieces after the newest full of each timeline. Errors: `Bucket`,
-    /// `Unavailable`.
+    /// Lists the claims, all fulls, and the pieces after the newest full of each timeline. Errors: `Bucket`.
     pub fn outline(&self) -> Result<Catalog, ArchiveError> {
         let mut catalog = Catalog::default();
         for id in self.folders(&name::root())?.iter().filter_map(|folder| folder.parse::<LineId>().ok()) {
@@ -62,7 +61,7 @@ impl Bucket {
     }
 
     /// As [`Bucket::outline`], for a reader. A missing directory and a backup of a later release must not pass for empty.
-    /// Errors: `Bucket`, `Unavailable`, `Refused`.
+    /// Errors: `Bucket`, `Refused`.
     pub fn outline_for_reading(&self) -> Result<Catalog, ArchiveError> {
         self.directory.as_ref().map_or(Ok(()), BucketDirectory::check_exists)?;
         let formats = self.folders("")?.into_iter().filter_map(|name| name.strip_prefix('v')?.parse::<u32>().ok());
@@ -74,7 +73,7 @@ impl Bucket {
         }
     }
 
-    /// All objects of a part of a timeline, given its outline. Errors: `Bucket`, `Unavailable`.
+    /// All objects of a part of a timeline, given its outline. Errors: `Bucket`.
     pub fn objects_of(&self, outline: &LineObjects, part: LinePart) -> Result<LineObjects, ArchiveError> {
         let mut objects = Vec::new();
         self.each_piece(outline.id, part, LISTED_MAX, &mut |piece, _| {
@@ -88,7 +87,7 @@ impl Bucket {
         Ok(LineObjects::sorted(outline.id, objects))
     }
 
-    /// Adds to an outline all objects that a restore of `since_ms` or later may need. Errors: `Bucket`, `Unavailable`.
+    /// Adds to an outline all objects that a restore of `since_ms` or later may need. Errors: `Bucket`.
     pub fn complete(&self, mut catalog: Catalog, since_ms: u64) -> Result<Catalog, ArchiveError> {
         for line in catalog.lines.values_mut() {
             *line = self.objects_of(line, line.part_since(since_ms))?;
@@ -98,7 +97,7 @@ impl Bucket {
     }
 
     /// The cluster that wrote a timeline, and its parent; `None` if `line.json` is missing, damaged or may not be read.
-    /// Errors: `Bucket`, `Unavailable`.
+    /// Errors: `Bucket`.
     pub fn origin_of(&self, line: LineId) -> Result<Option<(String, Option<LineParent>)>, ArchiveError> {
         Ok(self.description_of(line)?.map(|description| (description.cluster, description.parent)))
     }
@@ -114,7 +113,7 @@ impl Bucket {
         Ok(serde_json::from_slice(&bytes).ok())
     }
 
-    /// The fulls of a timeline, oldest first. Errors: `Bucket`, `Unavailable`.
+    /// The fulls of a timeline, oldest first. Errors: `Bucket`.
     pub fn fulls(&self, line: LineId) -> Result<Vec<StoredObject>, ArchiveError> {
         self.fulls_of(line, &mut 0)
     }
@@ -122,7 +121,7 @@ impl Bucket {
     /// Raises `written_ms` to the time of the last upload.
     fn fulls_of(&self, line: LineId, written_ms: &mut u64) -> Result<Vec<StoredObject>, ArchiveError> {
         let mut fulls = Vec::new();
-        self.list(&name::fulls_folder(line), None, LISTED_MAX, &mut |listed| {
+        self.list_folder(&name::fulls_folder(line), None, LISTED_MAX, &mut |listed| {
             if let Some(name) = ObjectName::parse(listed.path) {
                 fulls.push(StoredObject { name, bytes: listed.bytes });
                 *written_ms = listed.written_ms.max(*written_ms);
@@ -143,7 +142,7 @@ impl Bucket {
         visit: &mut dyn FnMut(StoredObject, u64) -> Result<ControlFlow<()>, ArchiveError>,
     ) -> Result<(), ArchiveError> {
         let after = part.first.map(|first| name::before_pieces_to(line, first.name.end.revision));
-        self.list(&name::pieces_folder(line), after, listed_max, &mut |listed| {
+        self.list_folder(&name::pieces_folder(line), after, listed_max, &mut |listed| {
             let Some(name) = ObjectName::parse(listed.path) else { return Ok(ControlFlow::Continue(())) };
             let piece = StoredObject { name, bytes: listed.bytes };
             if part.contains(&piece) {

@@ -29,6 +29,7 @@ use crate::format::name::ObjectName;
 pub use claims::ClaimLog;
 use directory::BucketDirectory;
 pub use listing::LinePart;
+use patience::CallError;
 
 /// Where a backup lies. It has no `Debug`, which would show the keys in `variables`.
 #[derive(Clone, Default)]
@@ -45,18 +46,17 @@ pub struct BucketSettings {
     pub variables: Vec<(String, String)>,
 }
 
-/// The calls of a bucket. Paths lie below the prefix. Every call has a time limit, and may fail with `Bucket` or
-/// `Unavailable`.
+/// The calls of a bucket. Paths lie below the prefix. Every call has a time limit, and may fail with `Bucket`.
 pub(crate) trait ObjectStorage: Debug + Send + Sync {
     fn put(&self, path: &str, bytes: Bytes) -> Result<(), ArchiveError>;
     fn put_in_parts(&self, path: &str) -> Result<Box<dyn PartUpload>, ArchiveError>;
-    /// `None` if there is no such object. The reader's errors carry an `ArchiveError`.
-    fn get(&self, path: &str, offset: u64) -> Result<Option<Box<dyn Read + Send>>, ArchiveError>;
-    fn size(&self, path: &str) -> Result<ObjectSize, ArchiveError>;
+    /// `None` if there is no such object. The reader's errors carry a `CallError` or an `ArchiveError`.
+    fn get(&self, path: &str, offset: u64) -> Result<Option<Box<dyn Read + Send>>, CallError>;
+    fn size(&self, path: &str) -> Result<ObjectSize, CallError>;
     /// Visits the objects below a folder whose paths sort after `after`, until `visit` breaks or fails.
-    fn list(&self, folder: &str, after: Option<&str>, visit: &mut ListVisitor<'_>) -> Result<(), ArchiveError>;
+    fn list(&self, folder: &str, after: Option<&str>, visit: &mut ListVisitor<'_>) -> Result<(), CallError>;
     /// The names of the folders right below a folder; `""` is the prefix.
-    fn folders(&self, folder: &str) -> Result<Vec<String>, ArchiveError>;
+    fn folders(&self, folder: &str) -> Result<Vec<String>, CallError>;
     /// The outcome for each path. A missing object counts as deleted.
     fn delete(&self, paths: &[String]) -> Vec<Result<(), ArchiveError>>;
 }

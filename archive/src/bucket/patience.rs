@@ -1,5 +1,6 @@
 //! Repeats the calls of a reader while the bucket is unavailable, and resumes broken downloads and listings.
 
+use std::fmt;
 use std::io::{self, Read};
 use std::ops::ControlFlow;
 use std::thread;
@@ -12,6 +13,40 @@ const PAUSE_MIN: Duration = Duration::from_millis(250);
 const PAUSE_MAX: Duration = Duration::from_secs(10);
 /// The sum of the pauses after which a call fails.
 pub(super) const PAUSES_MAX: Duration = Duration::from_secs(180);
+
+/// Why one call to the bucket has failed.
+#[derive(Debug)]
+pub(crate) enum CallError {
+    /// The bucket is overloaded, or a connection broke. The same call may succeed soon.
+    Unavailable(String),
+    Final(ArchiveError),
+}
+
+impl From<ArchiveError> for CallError {
+    fn from(error: ArchiveError) -> CallError {
+        CallError::Final(error)
+    }
+}
+
+impl From<CallError> for ArchiveError {
+    fn from(error: CallError) -> ArchiveError {
+        match error {
+            CallError::Unavailable(line) => ArchiveError::Bucket(line),
+            CallError::Final(error) => error,
+        }
+    }
+}
+
+impl fmt::Display for CallError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            CallError::Unavailable(line) => f.write_str(line),
+            CallError::Final(error) => error.fmt(f),
+        }
+    }
+}
+
+impl std::error::Error for CallError {}
 
 /// The pauses between the attempts at one call.
 pub(super) fn pauses() -> impl Iterator<Item = Duration> {
@@ -29,18 +64,18 @@ impl Bucket {
         Bucket { report_retry: Some(report), ..self }
     }
 
-    pub(super) fn persist<T>(&self, mut call: impl FnMut() -> Result<T, ArchiveError>) -> Result<T, ArchiveError> {
-        let Some(report) = self.report_retry else { return call() };
+    pub(super) fn persist<T>(&self, mut call: impl FnMut() -> Result<T, CallError>) -> Result<T, ArchiveError> {
+        let Some(report) = self.report_retry else { return Ok(call()?) };
         let mut pauses = pauses().enumerate();
         loop {
             match (call(), pauses.next()) {
-                (Err(error @ ArchiveError::Unavailable(_)), Some((nth, pause))) => {
+                (Err(CallError::Unavailable(line)), Some((nth, pause))) => {
                     if nth == 0 {
-                        report(&error);
+                        report(&ArchiveError::Bucket(line));
                     }
                     thread::sleep(pause);
                 }
-                (outcome, _) => return outcome,
+                (outcome, _) => return Ok(outcome?),
             }
         }
     }
@@ -50,7 +85,7 @@ impl Bucket {
     }
 
     /// Visits the objects of a folder whose paths sort after `after`. After a failure, an object may be visited twice.
-    pub(super) fn list(
+    pub(super) fn list_folder(
         &self,
         folder: &str,
         mut after: Option<String>,
@@ -97,10 +132,12 @@ impl Read for ResumingDownload {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let ResumingDownload { bucket, path, offset, input } = self;
         let read = bucket.persist(|| {
-            let reopen =
-                || bucket.storage.get(path, *offset)?.ok_or_else(|| ArchiveError::damaged(&path, "it vanished"));
+            let vanished = || CallError::Final(ArchiveError::damaged(&path, "it vanished"));
+            let reopen = || bucket.storage.get(path, *offset)?.ok_or_else(vanished);
             let mut open = input.take().map_or_else(reopen, Ok)?;
-            let len = open.read(buffer).map_err(|error| ArchiveError::of_reading(&path, error))?;
+            let len = open.read(buffer).map_err(|error| {
+                error.downcast().unwrap_or_else(|error| CallError::Final(ArchiveError::of_reading(&path, error)))
+            })?;
             *input = Some(open);
             Ok(len)
         });

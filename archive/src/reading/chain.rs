@@ -34,12 +34,17 @@ impl Chain {
         }
     }
 
+    /// False if another store wrote the piece.
+    pub(super) fn has_past_of(&self, piece: &Piece) -> bool {
+        piece.tag_of(self.end.revision) == self.tag
+    }
+
     /// Joins a piece that continues the chain, as far as it lies before `goal`. Takes all other changes out of the
-    /// piece. Errors: `Damaged`, `Forked`, with the chain unchanged.
+    /// piece. Errors: `Damaged`, with the chain unchanged.
     pub(super) fn join(&mut self, name: &ObjectName, piece: &mut Piece, goal: Moment) -> Result<(), ArchiveError> {
         let reached = self.end.revision;
-        if piece.tag_of(reached) != self.tag {
-            return Err(ArchiveError::Forked { object: name.to_string(), revision: reached });
+        if !self.has_past_of(piece) {
+            return Err(ArchiveError::forked(name, reached));
         }
         let is_whole = goal.includes(piece.end);
         let tables = piece.tables.take();

@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use storage::{Change, Environment, Key, KeyRange, KeyValue, Keyspace, Options, Revision, SnapshotFile};
 
 use super::chain::Chain;
-use super::choice::{Moment, RestoreChoice};
+use super::choice::{Moment, RestoreRequest};
 use super::download::{Progress, Reader, RestorePlan};
 use super::import::{KeyHash, key_hash};
 use crate::catalog::{Catalog, LineObjects, Point};
@@ -25,6 +25,14 @@ pub struct CheckReport {
     pub compared_fulls: usize,
     /// The end of the trial restore, and its number of keys; `None` if it failed.
     pub restored: Option<(Point, u64)>,
+}
+
+/// The findings about one line, and the circumstances of its trial restore.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct LineCheck {
+    /// The findings.
+    pub report: CheckReport,
     /// The bytes of the temporary files of that restore, and of its data directory.
     pub restore_bytes: (u64, u64),
     /// True if the server has pruned even the newest state that was listed.
@@ -77,13 +85,13 @@ impl KeySums {
 
 /// Reads every object of a line. Each full must equal the full before it with the pieces between them. The newest state
 /// is then restored into a temporary directory, verified and compared. Errors: `Bucket`, `Storage`, `Refused`.
-pub fn check(
+pub fn check_line(
     reader: &Reader<'_>,
     catalog: &Catalog,
     line: &LineObjects,
     environment: &Environment,
     progress: &mut dyn FnMut(Progress<'_>),
-) -> Result<CheckReport, ArchiveError> {
+) -> Result<LineCheck, ArchiveError> {
     let mut walk = LineWalk::default();
     walk.report.faults.extend(line.holes().iter().map(|hole| format!("there is a hole {hole}")));
     if catalog.lacks_full_of(line) {
@@ -106,12 +114,13 @@ pub fn check(
         }
     }
 
+    let mut is_outdated = false;
     if let Some(newest) = line.fulls().next_back() {
         let tried = walk.try_restore(reader, catalog, line.id, environment);
-        walk.report.is_outdated = tried.is_err() && pruned.includes(&newest.name)?;
-        walk.note(if walk.report.is_outdated { Ok(()) } else { tried })?;
+        is_outdated = tried.is_err() && pruned.includes(&newest.name)?;
+        walk.note(if is_outdated { Ok(()) } else { tried })?;
     }
-    Ok(walk.report)
+    Ok(LineCheck { report: walk.report, restore_bytes: walk.restore_bytes, is_outdated })
 }
 
 /// The objects that a server has pruned since they were listed.
@@ -135,6 +144,7 @@ impl PrunedPart<'_> {
 #[derive(Default)]
 struct LineWalk {
     report: CheckReport,
+    restore_bytes: (u64, u64),
     /// The state after the objects so far; `None` before the first sound full.
     state: Option<(Chain, KeySums)>,
 }
@@ -178,9 +188,9 @@ impl LineWalk {
         line: LineId,
         environment: &Environment,
     ) -> Result<(), ArchiveError> {
-        let choice = RestoreChoice { line: Some(line), ..RestoreChoice::default() };
+        let choice = RestoreRequest { line: Some(line), ..RestoreRequest::default() };
         let plan = RestorePlan::of(reader.bucket, catalog, &choice)?;
-        let download = reader.download(catalog, &plan, &|_| true, &mut |_| {})?;
+        let download = reader.download_planned(catalog, &plan, &|_| true, &mut |_| {})?;
         let place = reader.temporary_directory()?;
         let dir = place.path().join("data");
         let restored = download.restore(&dir, 0, environment, &mut |_| {})?;
@@ -194,7 +204,7 @@ impl LineWalk {
         if self.state.as_ref().is_none_or(|(_, expected)| *expected != found) {
             return Err(ArchiveError::damaged(format!("the line {line}"), "its restored keys differ from its objects"));
         }
-        self.report.restore_bytes = (plan.bytes, restored.import.size_bytes);
+        self.restore_bytes = (plan.bytes, restored.import.size_bytes);
         self.report.restored = Some((download.end(), restored.import.keys));
         Ok(())
     }

@@ -24,7 +24,7 @@ pub enum Moment {
 
 /// What to restore.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct RestoreChoice {
+pub struct RestoreRequest {
     /// The moment.
     pub at: Moment,
     /// `None` means the line that was current at the moment.
@@ -84,7 +84,7 @@ impl Moment {
     }
 }
 
-impl RestoreChoice {
+impl RestoreRequest {
     /// The part of a line that the restore may read, from its outline.
     pub(super) fn part_of(&self, outline: &LineObjects) -> LinePart {
         let earlier = outline.fulls().rev().filter(|full| self.at.includes(full.name.end));

@@ -13,7 +13,7 @@ use storage::fs::{File as _, FileSystem, RealFs};
 use tempfile::TempDir;
 
 use super::chain::Chain;
-use super::choice::{Moment, RestoreChoice, Route};
+use super::choice::{Moment, RestoreRequest, Route};
 use super::packed::{PackedFile, PackedWriter};
 use super::prefetch::PieceDownloads;
 use crate::bucket::{Bucket, LinePart};
@@ -73,7 +73,7 @@ pub struct Download {
 /// The objects that a restore will read.
 #[derive(Debug)]
 pub struct RestorePlan {
-    choice: RestoreChoice,
+    choice: RestoreRequest,
     line: LineObjects,
     /// The size of the full and its pieces. The temporary files take about as much.
     pub bytes: u64,
@@ -83,8 +83,8 @@ pub struct RestorePlan {
 
 impl RestorePlan {
     /// Chooses the line, and lists the part of it that has the moment. Errors: `Refused` if the backup lacks the moment;
-    /// `Bucket`, `Unavailable`.
-    pub fn of(bucket: &Bucket, catalog: &Catalog, choice: &RestoreChoice) -> Result<RestorePlan, ArchiveError> {
+    /// `Bucket`.
+    pub fn of(bucket: &Bucket, catalog: &Catalog, choice: &RestoreRequest) -> Result<RestorePlan, ArchiveError> {
         let outline = choice.choose_line(catalog)?;
         let line =
             if catalog.is_complete { outline.clone() } else { bucket.objects_of(outline, choice.part_of(outline))? };
@@ -140,8 +140,8 @@ impl Download {
 
 impl Reader<'_> {
     /// Keeps the later changes of those keys only that `is_wanted` accepts.
-    /// Errors: `Refused` if `scratch` lacks space; `Damaged`, `Forked`, `WrongIdentity`, `Bucket`, `Unavailable`, `Storage`.
-    pub fn download(
+    /// Errors: `Refused` if `scratch` lacks space; `Damaged`, `WrongIdentity`, `Bucket`, `Storage`.
+    pub fn download_planned(
         &self,
         catalog: &Catalog,
         plan: &RestorePlan,
@@ -205,7 +205,7 @@ impl Reader<'_> {
                         first_error,
                     ));
                 }
-                Err(error) if error.concerns_one_object() || error.is_of_bucket() => {
+                Err(error) if error.concerns_one_object() || matches!(error, ArchiveError::Bucket(_)) => {
                     notes.push(format!("{error}; an earlier full stands in for it"));
                     first_error.get_or_insert(error);
                 }
@@ -255,6 +255,7 @@ impl Reader<'_> {
             if !name.continues(joining.chain.end) {
                 continue;
             }
+            let is_fork = piece.as_ref().is_ok_and(|piece| !joining.chain.has_past_of(piece));
             match piece.and_then(|mut piece| joining.chain.join(&name, &mut piece, route.goal).map(|()| piece)) {
                 Ok(piece) => {
                     joining.spool(piece).map_err(|error| self.scratch_failure(&error))?;
@@ -264,9 +265,8 @@ impl Reader<'_> {
                     // Pieces of two writers may overlap.
                     failed.take_if(|(failed, _)| failed.end.revision <= name.end.revision);
                 }
-                // The pieces that were joined may be of either store, so none of them can be trusted.
-                Err(error @ ArchiveError::Forked { .. }) => return Err(error),
-                Err(error) if !error.concerns_one_object() => return Err(error),
+                // After a fork, the pieces that were joined may be of either store, so none of them can be trusted.
+                Err(error) if is_fork || !error.concerns_one_object() => return Err(error),
                 Err(error) if name.has_no_revisions() => return Ok(Some(error)),
                 Err(error) => drop(failed.get_or_insert((name, error))),
             }
@@ -339,7 +339,7 @@ impl Route<'_> {
         self.pieces_after(full.name.end).iter().fold(full.bytes, |sum, piece| sum.saturating_add(piece.bytes))
     }
 
-    /// Errors: `Forked` if the names show two tags for a revision from `start` to the goal.
+    /// Errors: `Damaged` if the names show two tags for a revision from `start` to the goal.
     fn check_one_past(&self, start: Point) -> Result<(), ArchiveError> {
         let names: Vec<_> = self.line.objects.iter().map(|object| object.name).collect();
         for of_one_revision in names.chunk_by(|one, next| one.end.revision == next.end.revision) {
@@ -347,7 +347,7 @@ impl Route<'_> {
             let is_read = first.end.revision >= start.revision && self.goal.includes(first.end);
             if let Some(other) = others.iter().find(|other| is_read && other.tag != first.tag) {
                 let object = format!("{other}, unlike {first},");
-                return Err(ArchiveError::Forked { object, revision: first.end.revision });
+                return Err(ArchiveError::forked(object, first.end.revision));
             }
         }
         Ok(())

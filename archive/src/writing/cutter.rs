@@ -28,7 +28,7 @@ pub struct Round {
 impl Round {
     /// Notes the leases, users and roles of a keyspace that has just reached `end`. `ended_leases` has the TTLs that were
     /// taken from the keyspace since the round before.
-    pub fn at(end: Point, keyspace: &Keyspace, mut ended_leases: LeaseTtls) -> Round {
+    pub fn with_ended_leases(end: Point, keyspace: &Keyspace, mut ended_leases: LeaseTtls) -> Round {
         let leases = keyspace.lease_ttls();
         ended_leases.append(&mut keyspace.take_ended_lease_ttls());
         Round { end, leases: Arc::new(leases), ended_leases: Arc::new(ended_leases), access: keyspace.access() }

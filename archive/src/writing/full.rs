@@ -28,6 +28,7 @@ pub struct FullUpload {
     snapshot: SnapshotStream,
     end: Point,
     tag: RevisionTag,
+    keep: Option<Duration>,
 }
 
 impl FullUpload {
@@ -40,7 +41,12 @@ impl FullUpload {
         let snapshot = keyspace.snapshot();
         let end = Point { revision: snapshot.revision(), time_ms: keyspace.wall_ms().max(earliest_ms) };
         let tag = stored_tag(line, &hold, end.revision)?;
-        Ok(FullUpload { line: line.clone(), cluster: keyspace.status().cluster, snapshot, end, tag })
+        Ok(FullUpload { line: line.clone(), cluster: keyspace.status().cluster, snapshot, end, tag, keep: None })
+    }
+
+    /// Notes in a new line's description how long its objects are to be kept. Without this, that is for ever.
+    pub fn keeping(self, keep: Option<Duration>) -> FullUpload {
+        FullUpload { keep, ..self }
     }
 
     /// The revision and the time of the snapshot.
@@ -54,10 +60,9 @@ impl FullUpload {
         self,
         bucket: &Bucket,
         recipients: Option<&Recipients>,
-        keep: Option<Duration>,
         may_go_on: &(dyn Fn() -> bool + Sync),
     ) -> Result<StoredObject, ArchiveError> {
-        let keep_ms = keep.and_then(|keep| keep.as_millis().try_into().ok()).unwrap_or(u64::MAX);
+        let keep_ms = self.keep.and_then(|keep| keep.as_millis().try_into().ok()).unwrap_or(u64::MAX);
         let description = serde_json::to_string(&self.line.description(self.cluster, keep_ms)).expect("it has no map");
         let path = name::description_path(self.line.id);
         // A locked bucket takes each name once.

@@ -7,7 +7,7 @@ use crate::catalog::{Catalog, LineObjects, StoredObject};
 use crate::error::ArchiveError;
 use crate::format::line::{LineId, LineKey};
 use crate::format::name;
-use crate::reading::choice::RestoreChoice;
+use crate::reading::choice::RestoreRequest;
 
 /// An unfinished file that nobody has written to for so long is abandoned.
 const ABANDONED_MS: u64 = 3_600_000;
@@ -15,23 +15,42 @@ const ABANDONED_MS: u64 = 3_600_000;
 const BATCH_OBJECTS: usize = 256;
 
 /// What to keep. Every moment from `before_ms` on can still be restored afterwards.
-#[derive(Clone, Debug)]
+#[derive(Clone, Copy, Debug)]
 pub struct Pruning {
     before_ms: u64,
     /// This line keeps `fulls_min` fulls and their pieces, whatever the time.
     main_line: LineId,
     fulls_min: usize,
-    /// The other lines that are pruned.
-    others: Vec<LineId>,
+    others: OtherLines,
+}
+
+/// The other lines that are pruned.
+#[derive(Clone, Copy, Debug)]
+enum OtherLines {
+    All,
+    /// This parent of the main line and its ancestors, once the main line has superseded them.
+    Ancestors {
+        parent: Option<LineId>,
+        now_ms: u64,
+        keep_ms: u64,
+    },
 }
 
 /// What was removed.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct PruningReport {
     /// Fulls and pieces.
     pub objects: usize,
     /// Their size.
     pub bytes: u64,
+}
+
+/// What was removed, and why not all was.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct PruningOutcome {
+    /// What was removed.
+    pub report: PruningReport,
     /// The bucket's first refusal to delete an object.
     pub refusal: Option<ArchiveError>,
 }
@@ -40,28 +59,45 @@ impl Pruning {
     /// The rule of a server. The bucket's clock must agree that an object is old, and two fulls of its own line stay.
     /// An ancestor goes once the own line covers both `keep_ms` and the ancestor's own time to keep, and nobody contests
     /// it. No other line is touched.
-    pub fn of_server(catalog: &Catalog, line: &LineKey, now_ms: u64, keep_ms: u64) -> Pruning {
-        let now_ms = now_ms.min(catalog.written_ms);
-        let ownership = &catalog.ownership;
-        let parent = line.parent.map(|parent| parent.line).filter(|_| ownership.owners().eq([line.id]));
-        let is_superseded = |ancestor: &LineId| {
-            let keep_ms = catalog.keeps_ms.get(ancestor).map_or(keep_ms, |own| keep_ms.max(*own));
-            catalog.line(line.id).is_some_and(|own| own.part_since(now_ms.saturating_sub(keep_ms)).first.is_some())
-        };
+    pub fn of_owner(catalog: &Catalog, line: &LineKey, now_ms: u64, keep_ms: u64) -> Pruning {
+        Pruning::of_descendant(catalog, line.id, line.parent.map(|parent| parent.line), now_ms, keep_ms)
+    }
 
-        let ancestors = parent.into_iter().flat_map(|id| [id].into_iter().chain(ownership.ancestors(id)));
-        let mut others: Vec<_> = ancestors.filter(is_superseded).collect();
-        // The oldest first, because a line names its parent.
-        others.reverse();
-        Pruning { before_ms: now_ms.saturating_sub(keep_ms), main_line: line.id, fulls_min: 2, others }
+    pub(crate) fn of_descendant(
+        catalog: &Catalog,
+        line: LineId,
+        parent: Option<LineId>,
+        now_ms: u64,
+        keep_ms: u64,
+    ) -> Pruning {
+        let now_ms = now_ms.min(catalog.written_ms);
+        let parent = parent.filter(|_| catalog.ownership.owners().eq([line]));
+        let others = OtherLines::Ancestors { parent, now_ms, keep_ms };
+        Pruning { before_ms: now_ms.saturating_sub(keep_ms), main_line: line, fulls_min: 2, others }
     }
 
     /// The rule of an operator. The newest full of `line` stays, or else that of the line which a restore takes.
     /// Errors: `Refused` if there is no such line.
     pub fn before(catalog: &Catalog, line: Option<LineId>, before_ms: u64) -> Result<Pruning, ArchiveError> {
-        let main_line = RestoreChoice { line, ..RestoreChoice::default() }.choose_line(catalog)?.id;
-        let others = catalog.lines().map(|line| line.id).filter(|id| *id != main_line).collect();
-        Ok(Pruning { before_ms, main_line, fulls_min: 1, others })
+        let main_line = RestoreRequest { line, ..RestoreRequest::default() }.choose_line(catalog)?.id;
+        Ok(Pruning { before_ms, main_line, fulls_min: 1, others: OtherLines::All })
+    }
+
+    fn other_lines(&self, catalog: &Catalog) -> Vec<LineId> {
+        let OtherLines::Ancestors { parent, now_ms, keep_ms } = self.others else {
+            return catalog.lines().map(|line| line.id).filter(|id| *id != self.main_line).collect();
+        };
+        let is_superseded = |ancestor: &LineId| {
+            let keep_ms = catalog.keeps_ms.get(ancestor).map_or(keep_ms, |own| keep_ms.max(*own));
+            let own = catalog.line(self.main_line);
+            own.is_some_and(|own| own.part_since(now_ms.saturating_sub(keep_ms)).first.is_some())
+        };
+
+        let ancestors = parent.into_iter().flat_map(|id| [id].into_iter().chain(catalog.ownership.ancestors(id)));
+        let mut others: Vec<_> = ancestors.filter(is_superseded).collect();
+        // The oldest first, because a line names its parent.
+        others.reverse();
+        others
     }
 
     /// The objects to remove from a complete catalog, fulls first.
@@ -82,7 +118,7 @@ impl Pruning {
         let is_old = |object: &&StoredObject| object.name.end.time_ms <= self.before_ms;
 
         let mut cuts = Vec::new();
-        for line in self.others.iter().filter_map(|id| catalog.line(*id)) {
+        for line in self.other_lines(catalog).into_iter().filter_map(|id| catalog.line(id)) {
             // A line without objects may be that of a store whose first full is under way.
             let is_starting = line.objects.is_empty() && line.id > main.id;
             if !is_starting && line.objects.iter().all(|object| is_old(&object)) {
@@ -95,9 +131,14 @@ impl Pruning {
         cuts
     }
 
-    /// Removes the needless objects that are not locked. An outline is enough. Errors: `Bucket`, `Unavailable`.
-    pub fn carry_out(&self, bucket: &Bucket, catalog: &Catalog, now_ms: u64) -> Result<PruningReport, ArchiveError> {
-        let mut removal = Removal { bucket, report: PruningReport::default() };
+    /// Removes the needless objects that are not locked. An outline is enough. Errors: `Bucket`.
+    pub fn carry_out_past_locks(
+        &self,
+        bucket: &Bucket,
+        catalog: &Catalog,
+        now_ms: u64,
+    ) -> Result<PruningOutcome, ArchiveError> {
+        let mut removal = Removal { bucket, report: PruningReport::default(), refusal: None };
         for (line, kept) in self.cuts(catalog) {
             removal.cut(line, kept)?;
         }
@@ -106,7 +147,7 @@ impl Pruning {
         let claims = catalog.claims.needless_paths();
         drop(bucket.delete(claims.get(..BATCH_OBJECTS).unwrap_or(&claims)));
         bucket.remove_leftovers(now_ms.saturating_sub(ABANDONED_MS));
-        Ok(removal.report)
+        Ok(PruningOutcome { report: removal.report, refusal: removal.refusal })
     }
 }
 
@@ -117,6 +158,7 @@ fn is_before(object: &StoredObject, kept: Option<StoredObject>) -> bool {
 struct Removal<'a> {
     bucket: &'a Bucket,
     report: PruningReport,
+    refusal: Option<ArchiveError>,
 }
 
 impl Removal<'_> {
@@ -139,9 +181,8 @@ impl Removal<'_> {
         })?;
         self.delete(&batch);
 
-        if kept.is_none() && self.report.refusal.is_none() {
-            self.report.refusal =
-                self.bucket.delete(&[name::description_path(line.id)]).into_iter().find_map(Result::err);
+        if kept.is_none() && self.refusal.is_none() {
+            self.refusal = self.bucket.delete(&[name::description_path(line.id)]).into_iter().find_map(Result::err);
         }
         Ok(())
     }
@@ -157,7 +198,7 @@ impl Removal<'_> {
                     self.report.bytes += object.bytes;
                     last = Some(place);
                 }
-                Err(error) => _ = self.report.refusal.get_or_insert(error),
+                Err(error) => _ = self.refusal.get_or_insert(error),
             }
         }
         last

@@ -25,7 +25,7 @@ pub enum Resumption {
 
 impl Resumption {
     /// `current` is the store's revision at some time after the listing. Errors: `Compacted`, `Io`, `Corrupt`.
-    pub fn of(
+    pub fn of_objects(
         stored: Option<&LineObjects>,
         line: &LineKey,
         hold: &ChangeHold,

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use archive::{Bucket, Progress, RestoreChoice};
+use archive::{Bucket, Progress, RestoreRequest};
 use cluster::MemberRow;
 use storage::{Keyspace, MemberDirectory};
 use tracing::{info, warn};
@@ -45,7 +45,7 @@ pub(super) fn restore_if_missing(
         }
     };
     let restore = DirectoryRestore { bucket, identities, dir, bump: Bump::AboveAll, scratch: None };
-    let restored = restore.run(&catalog, &RestoreChoice::default(), &mut progress);
+    let restored = restore.run(&catalog, &RestoreRequest::default(), &mut progress);
     let (download, report) =
         restored.map_err(|why| refused(&format!("{why}; `sternpost backup restore` makes the directory by hand")))?;
     download.notes.iter().for_each(|note| warn!("--restore-if-missing: {note}"));

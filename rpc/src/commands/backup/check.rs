@@ -2,7 +2,7 @@
 
 use std::io::{Write, stdout};
 
-use archive::{Catalog, CheckReport, LineId, LineObjects, Moment, Reader};
+use archive::{Catalog, LineCheck, LineId, LineObjects, Moment, Reader};
 use clap::{ArgMatches, Command};
 
 use super::source::{BackupSource, ProgressLines, explain, line_argument};
@@ -47,8 +47,8 @@ fn attempt(source: &BackupSource, chosen: Option<LineId>, since_ms: u64) -> Resu
     };
     let mut restores = 0;
     for line in catalog.lines().filter(is_needed) {
-        let report = check_line(source, &catalog, line)?;
-        if report.is_outdated && report.faults.is_empty() && catalog.ownership.is_current(line.id) {
+        let LineCheck { report, is_outdated, .. } = check_line(source, &catalog, line)?;
+        if is_outdated && report.faults.is_empty() && catalog.ownership.is_current(line.id) {
             return Ok(None);
         }
         restores += usize::from(report.restored.is_some());
@@ -62,13 +62,14 @@ fn attempt(source: &BackupSource, chosen: Option<LineId>, since_ms: u64) -> Resu
     }
 }
 
-fn check_line(source: &BackupSource, catalog: &Catalog, line: &LineObjects) -> Result<CheckReport, String> {
+fn check_line(source: &BackupSource, catalog: &Catalog, line: &LineObjects) -> Result<LineCheck, String> {
     let scratch = std::env::temp_dir();
     let reader = Reader { bucket: &source.bucket, identities: &source.identities, scratch: &scratch };
     let mut progress = ProgressLines::expecting(line.objects.iter().map(|object| object.bytes).sum());
-    let checked = archive::check(&reader, catalog, line, &environment(), &mut |step| progress.show(step));
+    let checked = archive::check_line(&reader, catalog, line, &environment(), &mut |step| progress.show(step));
     drop(progress);
-    let mut report = checked.map_err(explain)?;
+    let mut checked = checked.map_err(explain)?;
+    let report = &mut checked.report;
     report.faults.extend(line.misdating(now_ms()).map(|misdating| misdating.to_string()));
 
     let restored = report.restored.map(|(end, keys)| format!("restored and compared {keys} keys of {end}"));
@@ -79,11 +80,11 @@ fn check_line(source: &BackupSource, catalog: &Catalog, line: &LineObjects) -> R
         report.compared_fulls,
         restored.as_deref().unwrap_or("restored nothing")
     );
-    let (temporary, data) = report.restore_bytes;
+    let (temporary, data) = checked.restore_bytes;
     let need = restored
         .map(|_| format!("  a restore needs {} for the data, and about {} meanwhile", size(data), size(temporary)));
     print_rows(report.faults.iter().map(|fault| format!("FAULT {fault}")).chain([summary]).chain(need));
-    Ok(report)
+    Ok(checked)
 }
 
 /// A closed pipe must not hide the verdict, which is the exit code.

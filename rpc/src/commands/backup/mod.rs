@@ -12,7 +12,7 @@ mod source;
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use archive::{Catalog, LineId, Moment, Pruning, RestoreChoice};
+use archive::{Catalog, LineId, Moment, Pruning, PruningOutcome, RestoreRequest};
 use clap::{Arg, ArgAction, ArgMatches, Command};
 use storage::Revision;
 
@@ -99,7 +99,7 @@ fn moment_from(when: When, present_ms: u64) -> Result<Moment, String> {
 
 /// Refuses a time that cannot be found, because the clock of a writer was ahead.
 fn check_dating(catalog: &Catalog, line: Option<LineId>, at: Moment) -> Result<(), String> {
-    let lines = RestoreChoice { line, ..RestoreChoice::default() }.lines(catalog);
+    let lines = RestoreRequest { line, ..RestoreRequest::default() }.lines(catalog);
     match lines.filter_map(|stored| stored.misdating(now_ms())).find(|misdating| misdating.obscures(at)) {
         Some(misdating) => Err(format!("{misdating}; give a revision in place of the time, or another --line")),
         None => Ok(()),
@@ -145,9 +145,10 @@ fn prune(source: &BackupSource, matches: &ArgMatches) -> Result<String, String> 
         let lines = needless.iter().map(|object| object.name.path() + "\n").collect::<String>();
         return Ok(format!("{lines}dry run: would remove {} objects", needless.len()));
     }
-    let report = pruning.carry_out(&source.bucket, &catalog, now_ms()).map_err(|error| error.to_string())?;
+    let PruningOutcome { report, refusal, .. } =
+        pruning.carry_out_past_locks(&source.bucket, &catalog, now_ms()).map_err(|error| error.to_string())?;
     let pruned = format!("pruned objects={} bytes={}", report.objects, report.bytes);
-    match report.refusal {
+    match refusal {
         Some(refusal) => Err(format!("{pruned}, but other objects are locked or may not be deleted: {refusal}")),
         None => Ok(pruned),
     }

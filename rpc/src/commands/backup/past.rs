@@ -1,6 +1,6 @@
 //! `--backup` of `history`, `show`, `diff` and `undo`: takes the past from a backup, restored into a temporary directory.
 
-use archive::{ArchiveError, Catalog, Download, LineId, LinePart, Moment, Reader, RestoreChoice, RestorePlan};
+use archive::{ArchiveError, Catalog, Download, LineId, LinePart, Moment, Reader, RestorePlan, RestoreRequest};
 use clap::{Arg, ArgMatches};
 use storage::{Keyspace, Options};
 
@@ -66,7 +66,8 @@ fn open(
     let scratch = std::env::temp_dir();
     let reader = Reader { bucket: &source.bucket, identities: &source.identities, scratch: &scratch };
     let mut progress = ProgressLines::default();
-    let download = reader.download(&catalog, &plan, &|key| is_wanted(matches, key), &mut |step| progress.show(step));
+    let download =
+        reader.download_planned(&catalog, &plan, &|key| is_wanted(matches, key), &mut |step| progress.show(step));
     drop(progress);
     let download = download.map_err(explain)?;
     download.notes.iter().for_each(|note| eprintln!("sternpost: {note}"));
@@ -141,14 +142,14 @@ fn choice(
     catalog: &Catalog,
     matches: &ArgMatches,
     present_ms: u64,
-) -> Result<RestoreChoice, String> {
+) -> Result<RestoreRequest, String> {
     let when = |name: &str| matches.try_get_one::<When>(name).ok().flatten();
     let given = MOMENTS.into_iter().filter_map(when).map(|when| moment_from(*when, present_ms));
     let mut moments = given.collect::<Result<Vec<_>, _>>()?;
     let line = matches.get_one("line").copied();
     moments.iter().try_for_each(|at| check_dating(catalog, line, *at))?;
 
-    let of_line = RestoreChoice { line, ..RestoreChoice::default() };
+    let of_line = RestoreRequest { line, ..RestoreRequest::default() };
     let fulls = || of_line.lines(catalog).flat_map(|line| line.fulls());
     let fulls_before = |moment: &Moment| fulls().filter(|full| moment.includes(full.name.end)).count();
     let earliest = moments.iter().copied().min_by_key(fulls_before);
@@ -167,11 +168,11 @@ fn choice(
         [Moment::Revision(one), Moment::Revision(other)] => Moment::Revision(one.max(other)),
         _ => Moment::Newest,
     };
-    Ok(RestoreChoice { at, later: Some(last), ..of_line })
+    Ok(RestoreRequest { at, later: Some(last), ..of_line })
 }
 
 /// The oldest full after the last hole of the last timeline.
-fn beginning(source: &BackupSource, catalog: &Catalog, of_line: &RestoreChoice) -> Result<Moment, ArchiveError> {
+fn beginning(source: &BackupSource, catalog: &Catalog, of_line: &RestoreRequest) -> Result<Moment, ArchiveError> {
     let mut lines = of_line.lines(catalog).filter(|line| line.fulls().next().is_some());
     let Some(last) = lines.next_back() else { return Ok(Moment::Newest) };
     let mut spans = source.bucket.objects_of(last, LinePart::default())?.spans();

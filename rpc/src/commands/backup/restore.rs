@@ -4,8 +4,8 @@ use std::path::{Path, PathBuf};
 use std::time::Instant;
 
 use archive::{
-    ArchiveError, Bucket, Catalog, Download, Identities, LineParent, Progress, Reader, RestoreChoice, RestorePlan,
-    RestoreReport,
+    ArchiveError, Bucket, Catalog, Download, Identities, LineParent, Progress, Reader, RestorePlan, RestoreReport,
+    RestoreRequest,
 };
 use clap::{Arg, ArgMatches, Command, value_parser};
 use storage::{Keyspace, MemberDirectory};
@@ -44,7 +44,7 @@ pub(super) fn run(source: &BackupSource, matches: &ArgMatches) -> Result<String,
         return Err("all members must restore the same state: give --at a revision, or a date and a time".to_owned());
     }
     let line = matches.get_one("line").copied();
-    let choice = RestoreChoice { at: moment(at)?, line, until_damage: matches.get_flag("until-damage"), later: None };
+    let choice = RestoreRequest { at: moment(at)?, line, until_damage: matches.get_flag("until-damage"), later: None };
     let dir: &PathBuf = matches.get_one("data-dir").expect("clap requires it");
     let bump = match matches.get_one("bump-revision") {
         Some(amount) => Bump::Exact(*amount),
@@ -109,14 +109,14 @@ impl DirectoryRestore<'_> {
     pub(crate) fn run(
         &self,
         catalog: &Catalog,
-        choice: &RestoreChoice,
+        choice: &RestoreRequest,
         progress: &mut dyn FnMut(Progress<'_>),
     ) -> Result<(Download, RestoreReport), ArchiveError> {
         self.check_directory()?;
         let plan = RestorePlan::of(self.bucket, catalog, choice)?;
         let scratch = scratch::place(self.dir, self.scratch, &plan)?;
         let reader = Reader { bucket: self.bucket, identities: self.identities, scratch: &scratch };
-        let download = reader.download(catalog, &plan, &|_| true, progress)?;
+        let download = reader.download_planned(catalog, &plan, &|_| true, progress)?;
 
         let bump = self.bump.amount(download.end().revision, catalog.highest_revision())?;
         let report = download.restore(self.dir, bump, &environment(), progress)?;

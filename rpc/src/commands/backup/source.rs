@@ -69,7 +69,6 @@ fn report_retry(error: &ArchiveError) {
 pub(super) fn explain(error: ArchiveError) -> String {
     match error {
         ArchiveError::WrongIdentity(_) => format!("{error}; give the private key with --identity FILE"),
-        ArchiveError::Forked { .. } => format!("{error}; restore an earlier moment with --at, or another --line"),
         other => other.to_string(),
     }
 }

@@ -57,7 +57,7 @@ struct Standing {
 }
 
 impl Application<'_> {
-    /// Blocks. Errors: `Bucket`, `Unavailable`, `Storage`, `Cancelled`.
+    /// Blocks. Errors: `Bucket`, `Storage`, `Cancelled`.
     pub(super) fn run(&self) -> Result<Verdict, ArchiveError> {
         let work = self.work;
         // Another member may know a newer timeline.
@@ -142,7 +142,7 @@ impl Application<'_> {
         stored: Option<&LineObjects>,
         current: Revision,
     ) -> Result<bool, ArchiveError> {
-        let resumption = Resumption::of(stored, key, &self.work.keyspace().hold_changes(), current)?;
+        let resumption = Resumption::of_objects(stored, key, &self.work.keyspace().hold_changes(), current)?;
         Ok(self.diverged == Some(key.id) || matches!(resumption, Resumption::Diverged(_)))
     }
 

@@ -234,7 +234,8 @@ impl LineWriter {
         let job = Job::begin(move |interest| {
             let _memory = memory;
             let may_go_on = || interest.lasts() && limits::may_full_go_on(&work, end.revision, written_bytes);
-            full.upload(&work.settings.bucket, work.settings.recipients.as_ref(), work.settings.keep, &may_go_on)
+            let full = full.keeping(work.settings.keep);
+            full.upload(&work.settings.bucket, work.settings.recipients.as_ref(), &may_go_on)
         });
         self.full = Some(RunningFull { job, revision: end.revision, ticket, begun: start.at });
         Ok(())

@@ -108,7 +108,7 @@ impl PieceStream {
 
     /// Begins at a full that is not in the bucket yet.
     pub(super) fn after_full(work: &Arc<BackupWork>, line: LineId, mut cutter: PieceCutter, end: Point) -> PieceStream {
-        cutter.note_full(&Round::at(end, work.keyspace(), BTreeMap::new()));
+        cutter.note_full(&Round::at(end, work.keyspace()));
         PieceStream { has_full: false, ..PieceStream::resumed(work, line, cutter, end) }
     }
 
@@ -144,7 +144,7 @@ impl PieceStream {
 
     /// A round that ends at a full lets no piece reach across it, so pruning removes all that came before.
     pub(super) fn begin_round(&mut self, start: RoundStart, end: Point, is_of_full: bool) {
-        let round = Round::at(end, self.work.keyspace(), std::mem::take(&mut self.ended_leases));
+        let round = Round::with_ended_leases(end, self.work.keyspace(), std::mem::take(&mut self.ended_leases));
         self.last_begun = Some(round.clone());
         self.open.push_back(OpenRound { round, start: Some(start), is_of_full });
     }

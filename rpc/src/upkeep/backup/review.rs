@@ -3,7 +3,10 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use archive::{ArchiveError, Catalog, LineKey, LineObjects, Loss, LossWatch, Point, Pruning, Resumption, StoredObject};
+use archive::{
+    ArchiveError, Catalog, LineKey, LineObjects, Loss, LossWatch, Point, Pruning, PruningOutcome, Resumption,
+    StoredObject,
+};
 use parking_lot::Mutex;
 use storage::Revision;
 use tracing::{debug, error, info, warn};
@@ -120,7 +123,7 @@ impl Review {
 
         let current = self.work.settled_revision()?;
         let hold = self.work.keyspace().hold_changes();
-        let resumption = Resumption::of(stored, &self.line, &hold, current)?;
+        let resumption = Resumption::of_objects(stored, &self.line, &hold, current)?;
         self.report_losses(stored, hold.revision(), since_ms);
         drop(hold);
         let reached = match resumption {
@@ -179,13 +182,14 @@ impl Review {
     fn prune(&self, catalog: &Catalog) -> Result<(), ArchiveError> {
         let Some(keep_ms) = self.keep_ms() else { return Ok(()) };
         let now_ms = self.work.keyspace().wall_ms();
-        let pruning = Pruning::of_server(catalog, &self.line, now_ms, keep_ms);
+        let pruning = Pruning::of_owner(catalog, &self.line, now_ms, keep_ms);
 
-        let report = pruning.carry_out(&self.work.settings.bucket, catalog, now_ms)?;
+        let PruningOutcome { report, refusal, .. } =
+            pruning.carry_out_past_locks(&self.work.settings.bucket, catalog, now_ms)?;
         if report.objects > 0 {
             info!(objects = report.objects, bytes = report.bytes, "pruned the backup");
         }
-        report.refusal.map_or(Ok(()), Err)
+        refusal.map_or(Ok(()), Err)
     }
 
     fn publish_oldest(&self, stored: Option<&LineObjects>) -> Result<(), ArchiveError> {

@@ -86,7 +86,7 @@ impl WriterStart {
         let work = &self.work;
         let line = &admitted.line;
         let hold = self.hold.take().unwrap_or_else(|| work.keyspace().hold_changes());
-        let stream = match Resumption::of(admitted.stored.as_ref(), line, &hold, admitted.current)? {
+        let stream = match Resumption::of_objects(admitted.stored.as_ref(), line, &hold, admitted.current)? {
             Resumption::Diverged(_) => {
                 self.diverged = Some(line.id);
                 return Ok(None);
