@@ -155,7 +155,7 @@ impl ChosenEndpoint {
             "log in with --user NAME:PASSWORD"
         } else if refusal.message() == status::login_failed().message() {
             "check --user and --password, or ETCDCTL_USER and ETCDCTL_PASSWORD"
-        } else if refusal.code() == tonic::Code::DataLoss {
+        } else if status::is_corruption(refusal) {
             "if the server's log names a key, `sternpost forget KEY` removes its corrupt version; otherwise choose fewer \
              keys, and run `sternpost verify`. A server of 0.3.0 or earlier cannot name or skip a corrupt version"
         } else if !self.has_leader {

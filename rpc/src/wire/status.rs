@@ -150,6 +150,11 @@ pub(crate) fn is_passing(status: &Status) -> bool {
         || [Code::Unavailable, Code::ResourceExhausted, Code::DeadlineExceeded].contains(&status.code())
 }
 
+/// True if the server has met corrupt data.
+pub(crate) fn is_corruption(status: &Status) -> bool {
+    status.code() == Code::DataLoss
+}
+
 /// The failure of a connection to a server.
 pub(crate) fn of_transport(error: tower::BoxError) -> Status {
     Status::from_error(error)
