@@ -246,7 +246,9 @@ def backing_up():
     failed, done = (f'sternpost_backup_objects_total{{kind="full",result="{result}"}}' for result in ("failed", "done"))
     expect("all fulls fail", page, ["SternpostBackupFullsFail"], {failed: 1})
     expect("some fulls fail", page, [], {failed: 1, done: 1})
-    expect("another store claims the prefix", page, ["SternpostBackupConflict"], {"sternpost_backup_prefix_conflict": 1})
+    expect(
+        "another store claims the prefix", page, ["SternpostBackupConflict"], {"sternpost_backup_prefix_conflict": 1}
+    )
     expect("the backup gets holes", page, ["SternpostBackupHole"], {"sternpost_backup_holes_total": 1})
 
 
