@@ -244,6 +244,10 @@ async fn a_search_beyond_the_history_does_not_claim_that_nothing_was_deleted() {
     assert!(server.run("history --since 1h").unwrap().contains("the retained history begins at"));
     assert!(server.run("undo --deleted --since 1h").unwrap_err().contains("the retained history begins at"));
     assert_eq!(summary(&server, "history --deleted --since 4"), ["nothing was deleted"]);
+
+    write(&mut client, &["/b"]).await;
+    assert!(server.run("undo --deleted --since 1h --yes").unwrap_err().contains("the undo may be incomplete"));
+    assert_eq!(value(&mut client, "/b").await.as_deref(), Some("1"));
 }
 
 #[tokio::test]

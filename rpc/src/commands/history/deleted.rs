@@ -88,8 +88,10 @@ fn counts(deletions: &Deletions) -> Vec<String> {
 fn advice(inquiry: &Inquiry<'_>, deletions: &Deletions, since: i64) -> Vec<String> {
     let Some(undo) = SuggestedUndo::of(&inquiry.selection, deletions, since) else {
         let has_owned = deletions.groups.iter().any(|group| group.owned + group.finished > 0);
-        let by_name =
-            format!("to restore one of them, give its TYPE/NAME to `sternpost undo --deleted --since {since}`");
+        let namespace = inquiry.matches.get_one::<String>("namespace");
+        let namespace = namespace.map(|name| format!(" --namespace={}", quoted(name))).unwrap_or_default();
+        let command = format!("sternpost undo --deleted --since {since}{namespace}{}", repeated_flags(inquiry.matches));
+        let by_name = format!("to restore one of them, give its TYPE/NAME to `{command}`");
         return Vec::from_iter(has_owned.then_some(by_name));
     };
 

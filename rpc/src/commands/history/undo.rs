@@ -68,9 +68,9 @@ pub(crate) fn run(matches: &ArgMatches) -> Result<String, String> {
         if kind == UndoKind::Deletions {
             present = present.for_deletions();
         }
-        let notes = [Vec::from_iter(inquiry.floor_note(&resolved)), scope.selection.gap_notes(&present.gaps, scope.to)];
-        let notes = notes.concat();
-        let shortfall = shortfall(&scope, &plan, &present.gaps);
+        let floor_note = inquiry.floor_note(&resolved);
+        let shortfall = shortfall(&scope, &plan, &present.gaps, floor_note.is_some());
+        let notes = [Vec::from_iter(floor_note), scope.selection.gap_notes(&present.gaps, scope.to)].concat();
         let moment = format!("{} {}", if kind == UndoKind::Deletions { "since" } else { "as of" }, when::moment(to));
 
         if plan.steps.is_empty() {
@@ -117,17 +117,19 @@ async fn write(inquiry: &Inquiry<'_>, plan: &mut UndoPlan) -> Result<(), PastErr
 }
 
 /// Why the plan is less than the user has asked for.
-fn shortfall(scope: &UndoScope, plan: &UndoPlan, gaps: &[pb::Gap]) -> Option<String> {
+fn shortfall(scope: &UndoScope, plan: &UndoPlan, gaps: &[pb::Gap], is_before_floor: bool) -> Option<String> {
     if let Some((key, why)) = plan.lost.first() {
         let first = if plan.lost.len() > 1 { ", first" } else { ":" };
         return Some(format!("cannot restore {}{first} {}", keys(plan.lost.len()), why.line(key)));
     }
+
     let mut gaps = scope.selection.notable_gaps(gaps, scope.to);
-    let begins = gaps.find(|gap| gap.is_busy && !gap.keeps_deletions)?.begins;
-    Some(format!(
-        "the undo may be incomplete: deletions of busy keys before revision {begins} are no longer retained; \
-         --backup URL may have them"
-    ))
+    let missing = match gaps.find(|gap| gap.is_busy && !gap.keeps_deletions) {
+        Some(gap) => format!("deletions of busy keys before revision {}", gap.begins),
+        None if is_before_floor => format!("deletions before revision {}", scope.to),
+        None => return None,
+    };
+    Some(format!("the undo may be incomplete: {missing} are no longer retained; --backup URL may have them"))
 }
 
 fn print_losses(plan: &UndoPlan) -> Result<(), PastError> {
