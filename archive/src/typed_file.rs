@@ -28,6 +28,8 @@ pub enum TypedFileError {
     SeveralLines,
     /// A password begins or ends with a character that an editor does not show.
     InvisibleEdge,
+    /// Every PEM block is indented, as after a copy from a YAML file.
+    IndentedPem,
 }
 
 impl TypedFile {
@@ -55,10 +57,30 @@ impl TypedFile {
             return Err(TypedFileError::Utf16);
         }
 
-        let lines = self.0.split(|byte| *byte == b'\n').map(|line| line.strip_suffix(b"\r").unwrap_or(line));
-        let lines = lines.flat_map(|line| line.split(|byte| *byte == b'\r'));
+        let mut bytes = self.0.clone();
+        bytes.dedup_by(|byte, before| {
+            let is_crlf = [*before, *byte] == *b"\r\n";
+            if is_crlf {
+                *before = b'\n';
+            }
+            is_crlf
+        });
+
+        let lines = bytes.split(|byte| matches!(byte, b'\n' | b'\r'));
         let lines: Vec<&[u8]> = lines.map(|line| line.strip_prefix(BYTE_ORDER_MARK).unwrap_or(line)).collect();
         Ok(lines.join(&b'\n'))
+    }
+
+    /// The same for a file with PEM blocks. Errors: `Utf16`, `IndentedPem`.
+    pub fn pem(&self) -> Result<Vec<u8>, TypedFileError> {
+        let bytes = self.plain_bytes()?;
+        let lines = || bytes.split(|byte| *byte == b'\n');
+        let begins_block = |line: &[u8]| line.starts_with(b"-----BEGIN ");
+
+        if !lines().any(begins_block) && lines().map(<[u8]>::trim_ascii_start).any(begins_block) {
+            return Err(TypedFileError::IndentedPem);
+        }
+        Ok(bytes)
     }
 
     /// The same as text. Errors: `Utf16`, `NotUtf8`.
@@ -104,6 +126,7 @@ impl fmt::Display for TypedFileError {
             TypedFileError::InvisibleEdge => {
                 f.write_str("the password begins or ends with white space or an invisible character; remove it")
             }
+            TypedFileError::IndentedPem => f.write_str("the PEM lines begin with white space; remove the indentation"),
         }
     }
 }
@@ -132,6 +155,13 @@ mod tests {
         }
         assert!(matches!(password(b"a\nb\n"), Err(TypedFileError::SeveralLines)));
         assert!(matches!(password(b"caf\xe9"), Err(TypedFileError::NotUtf8)));
+    }
+
+    #[test]
+    fn pem_is_refused_only_if_every_block_is_indented() {
+        let pem = |text: &str| TypedFile(text.as_bytes().to_vec()).pem();
+        assert!(matches!(pem("key: |\n  -----BEGIN X-----\n"), Err(TypedFileError::IndentedPem)));
+        assert!(pem("  -----BEGIN X-----\n-----BEGIN Y-----\n").is_ok() && pem("").is_ok());
     }
 
     #[test]

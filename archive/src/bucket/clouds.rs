@@ -227,7 +227,7 @@ fn client_options(settings: &BucketSettings, endpoint: Option<&str>) -> Result<C
 }
 
 fn authorities(file: &Path) -> Result<Vec<Certificate>, String> {
-    let pem = crate::TypedFile::read(file).and_then(|typed| typed.plain_bytes());
+    let pem = crate::TypedFile::read(file).and_then(|typed| typed.pem());
     let pem = pem.map_err(|error| format!("cannot read {}: {error}", file.display()))?;
     let found = Certificate::from_pem_bundle(&pem).ok().filter(|found| !found.is_empty());
     found.ok_or_else(|| format!("{} has no certificate in PEM", file.display()))

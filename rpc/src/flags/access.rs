@@ -40,7 +40,7 @@ fn jwt<'a>(parts: impl Iterator<Item = &'a str>, warnings: &mut Vec<String>) -> 
         // Every byte of an HMAC secret counts, as in etcd.
         let is_secret = method.starts_with("HS");
         let file = archive::TypedFile::read(path.as_ref());
-        let bytes = file.and_then(|file| if is_secret { Ok(file.into_bytes()) } else { file.plain_bytes() });
+        let bytes = file.and_then(|file| if is_secret { Ok(file.into_bytes()) } else { file.pem() });
         bytes.map_err(|error| format!("cannot read {path}: {error}"))
     };
     let private = take("priv-key").map(read).transpose()?;

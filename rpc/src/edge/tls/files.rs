@@ -38,7 +38,7 @@ impl Named<'_> {
     }
 
     fn read(&self) -> Result<Vec<u8>, String> {
-        TypedFile::read(self.path).and_then(|file| file.plain_bytes()).map_err(|error| self.refuse(error))
+        TypedFile::read(self.path).and_then(|file| file.pem()).map_err(|error| self.refuse(error))
     }
 
     /// Certificates in PEM; one at least.
@@ -63,7 +63,7 @@ impl Named<'_> {
     /// Lists of revoked certificates: one in DER, as etcd takes it, or any number in PEM.
     pub(super) fn revocation_lists(&self) -> Result<Vec<CertificateRevocationListDer<'static>>, String> {
         let file = TypedFile::read(self.path).map_err(|error| self.refuse(error))?;
-        let bytes = file.plain_bytes().map_err(|error| self.refuse(error))?;
+        let bytes = file.pem().map_err(|error| self.refuse(error))?;
         let found: Result<Vec<_>, _> = CertificateRevocationListDer::pem_slice_iter(&bytes).collect();
         let mut found = found.map_err(|error| self.refuse(not_pem(&error)))?;
         if found.is_empty() {
