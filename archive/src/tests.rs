@@ -152,7 +152,7 @@ fn pruning_keeps_what_a_restore_needs_whatever_the_clock_says() {
     assert_eq!(by_server(500, 301), [older]);
     assert_eq!(needless(Pruning::of_owner(&all, &key(1, None), 500, 301), &all), [], "it is no ancestor");
     let kept_longer = Catalog { keeps_ms: [(line(0), 405)].into(), ..all.clone() };
-    assert_eq!(needless(Pruning::of_owner(&kept_longer, &key(1, Some(0)), 500, 301), &all), []);
+    assert_eq!(needless(Pruning::of_owner(&kept_longer, &key(1, Some(0)), 500, 301), &kept_longer), []);
     assert_eq!(by_server(500, 300), [older, full(1, 100), piece(2, 3, 200)]);
     assert_eq!(by_server(u64::MAX, 1), by_server(500, 300));
     assert_eq!(by_server(u64::MAX, 950), [], "the bucket's clock does not agree");

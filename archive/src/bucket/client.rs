@@ -45,7 +45,7 @@ pub(super) struct BlockingClient {
 
 impl std::fmt::Debug for BlockingClient {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("BlockingClient").field("url", &self.url).finish_non_exhaustive()
+        f.debug_struct("BlockingClient").field("url", &self.url).field("store", &self.store).finish_non_exhaustive()
     }
 }
 

@@ -155,7 +155,7 @@ fn a_put_waits_for_an_expected_compaction_and_takes_no_history_meanwhile() {
     keyspace.expect_compaction(true);
     rewrite(&keyspace, "/hot", 25, 100_000);
 
-    let waiting = keyspace.put(put("/hot", vec![7; 500_000]));
+    let waiting = keyspace.put(put("/hot", vec![7; 900_000]));
     await_that("the put waits", &keyspace, || keyspace.space_use().writes_wait);
     compact_to_the_end(&keyspace);
     keyspace.wait_swept(keyspace.revision()).unwrap();
