@@ -45,7 +45,28 @@ struct StoredVersions {
     swept: Revision,
     kept: Option<KeptHistory>,
     current_bytes: u64,
-    compresses: bool,
+    encodings: Encodings,
+}
+
+/// How far the stored values are compressed. The size of a kept version changes only with this.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Encodings {
+    pub(super) compresses: bool,
+    /// The replaced versions up to this revision are stored as deltas.
+    pub(super) differenced: Revision,
+    /// Some values still follow an earlier setting.
+    pub(super) has_backlog: bool,
+}
+
+impl Encodings {
+    pub(super) fn of(base: &Snapshot) -> Encodings {
+        let compression = base.compression();
+        Encodings {
+            compresses: compression.is_on,
+            differenced: compression.differenced,
+            has_backlog: compression.has_backlog(),
+        }
+    }
 }
 
 /// A policy that is not in base yet.
@@ -71,7 +92,7 @@ impl StoredVersions {
             swept: base.swept(),
             kept: base.kept().cloned(),
             current_bytes: base.current_bytes(),
-            compresses: base.compression().is_on,
+            encodings: Encodings::of(base),
         }
     }
 }
@@ -92,7 +113,10 @@ impl Retention {
 
     /// Takes the figures of a commit of base.
     pub(super) fn take_base(&mut self, base: &Snapshot) {
-        self.stored = StoredVersions::of(base);
+        let before = std::mem::replace(&mut self.stored, StoredVersions::of(base));
+        if before.encodings != self.stored.encodings {
+            self.count.upto = None;
+        }
     }
 
     pub(super) fn take_compacted(&mut self, compacted: Revision) {
@@ -106,7 +130,7 @@ impl Retention {
 
     /// True if a flush compresses values.
     pub(super) fn compresses(&self) -> bool {
-        self.stored.compresses
+        self.stored.encodings.compresses
     }
 
     /// True if a put that does not fit now may fit later, without a client's help.
@@ -212,7 +236,7 @@ impl Retention {
     /// The most bytes that kept history may take.
     pub(crate) fn bytes_max(&self, data_limit: u64) -> u64 {
         let unused = (data_limit - data_limit / FREE_SHARE).saturating_sub(self.stored.current_bytes);
-        let default = (data_limit / LIMIT_SHARE).max(if self.stored.compresses { unused } else { 0 });
+        let default = (data_limit / LIMIT_SHARE).max(if self.stored.encodings.compresses { unused } else { 0 });
         self.kept().map_or(0, |kept| kept.policy.bytes_max.unwrap_or(default))
     }
 

@@ -8,6 +8,7 @@ use crate::api::history::{HistoryBytes, KeyFloors, OldVersions};
 use crate::api::types::Revision;
 use crate::base::{CountedStretch, KeptHistory, Snapshot};
 use crate::engine::maintain::busiest_range::{BusyRange, NamedBytes, busiest};
+use crate::engine::retention::Encodings;
 
 /// The stretches that one step counts, so that a flush does not wait long for it.
 const STEP_STRETCHES: usize = 4;
@@ -17,8 +18,8 @@ const STEP_STRETCHES: usize = 4;
 pub(super) struct HistoryTally {
     /// In ascending order. Uncounted revisions may lie between them.
     stretches: Vec<CountedStretch>,
-    /// The history that the stretches describe, and whether its values were compressed.
-    described: Option<(KeptHistory, bool)>,
+    /// The history that the stretches describe, and how its values were encoded.
+    described: Option<(KeptHistory, Encodings)>,
 }
 
 impl HistoryTally {
@@ -28,7 +29,7 @@ impl HistoryTally {
             *self = HistoryTally::default();
             return Ok(true);
         };
-        self.drop_outdated(kept, base.compression().is_on);
+        self.drop_outdated(kept, Encodings::of(base));
 
         let floors = kept.floors(upto);
         for _ in 0..STEP_STRETCHES {
@@ -54,15 +55,17 @@ impl HistoryTally {
         busiest(names.filter(|named| named.bytes > 0).collect(), share)
     }
 
-    /// Drops the stretches that a higher floor, a new gap or other settings have changed.
-    fn drop_outdated(&mut self, kept: &KeptHistory, compresses: bool) {
-        let before = self.described.replace((kept.clone(), compresses));
-        let Some((before, _)) =
-            before.filter(|(old, compressed)| old.policy == kept.policy && *compressed == compresses)
-        else {
+    /// Drops the stretches that a higher floor, a new gap, other settings or new encodings have changed.
+    fn drop_outdated(&mut self, kept: &KeptHistory, encodings: Encodings) {
+        let Some((before, encoded)) = self.described.replace((kept.clone(), encodings)) else { return };
+        let is_recoded = encoded.compresses != encodings.compresses || encoded.has_backlog != encodings.has_backlog;
+        if is_recoded || before.policy != kept.policy {
             return self.stretches.clear();
-        };
+        }
 
+        if encoded.differenced != encodings.differenced {
+            self.stretches.retain(|stretch| stretch.upto <= encoded.differenced.min(encodings.differenced));
+        }
         self.stretches.retain(|stretch| stretch.behind >= kept.floor);
         for gap in kept.gaps().iter().filter(|gap| !before.gaps().contains(gap)) {
             let from = if gap.is_busy { before.begins_of(&gap.range, gap.lacks()) } else { before.floor };
