@@ -121,19 +121,25 @@ impl KeySelection {
         escaped_line(self.container.as_ref().unwrap_or(&self.keys.key))
     }
 
+    /// False for the gap of another key, and for a busy prefix within another namespace.
+    fn may_be_in(&self, gap: &pb::Gap) -> bool {
+        let has_namespace = || self.registry.parse(&gap.key).is_some_and(|object| object.namespace.is_some());
+        let has_one_place = gap.is_single_key || (gap.is_busy && has_namespace());
+        !has_one_place || self.has(&gap.key)
+    }
+
     /// The gaps of the selection that reach above `from`, without those that every cluster has for its events and leases.
     pub(crate) fn notable_gaps<'a>(&'a self, gaps: &'a [pb::Gap], from: i64) -> impl Iterator<Item = &'a pb::Gap> {
         let is_routine = |key: &[u8]| [&b"x"[..], b"x/x"].iter().any(|name| self.is_ephemeral(&[key, name].concat()));
         gaps.iter().filter(move |gap| {
             let is_expected = !gap.is_busy && is_routine(&gap.key) && !is_routine(&self.keys.key);
-            gap.begins > from && (!gap.is_single_key || self.has(&gap.key)) && !is_expected
+            gap.begins > from && self.may_be_in(gap) && !is_expected
         })
     }
 
     /// A line for each revision at which a part of the selection begins, if that is after `from`.
     pub(crate) fn gap_notes(&self, gaps: &[pb::Gap], from: i64) -> Vec<String> {
-        let gaps: Vec<_> =
-            gaps.iter().filter(|gap| gap.begins > from && (!gap.is_single_key || self.has(&gap.key))).collect();
+        let gaps: Vec<_> = gaps.iter().filter(|gap| gap.begins > from && self.may_be_in(gap)).collect();
         let note = |same: &[&pb::Gap]| {
             let keys: Vec<String> = same
                 .iter()
@@ -168,5 +174,22 @@ impl pb::ResolveResponse {
     pub(crate) fn for_deletions(mut self) -> pb::ResolveResponse {
         self.gaps.retain(|gap| !gap.keeps_deletions);
         self
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_busy_prefix_in_another_namespace_is_no_gap_of_this_one() {
+        let shop = KeySelection::namespace(KubeRegistry::new(KubeRegistry::STANDARD), "shop");
+        let is_notable = |prefix: &'static str| {
+            let gap = pb::Gap { key: prefix.into(), begins: 9, is_busy: true, ..pb::Gap::default() };
+            shop.notable_gaps(&[gap], 1).count() == 1
+        };
+
+        assert_eq!(["/registry/pods/ci/", "/registry/pods/ci/p"].map(is_notable), [false; 2]);
+        assert_eq!(["/registry/pods/", "/registry/pods/sh", "/registry/pods/shop/p"].map(is_notable), [true; 3]);
     }
 }
