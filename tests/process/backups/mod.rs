@@ -14,5 +14,6 @@ mod past;
 pub(crate) mod place;
 mod real_buckets;
 mod refusals;
+mod short_space;
 mod speed;
 mod transfers;

@@ -5,6 +5,15 @@ use storage::{ChangeHold, Error, Revision};
 use super::BackupWork;
 use crate::memory::MemoryAccount;
 
+/// Changes are uploaded before their time once they take this share of the free space.
+const WAITING_SHARE: u64 = 8;
+
+/// True if so many bytes should not wait for the bucket any longer: a compaction could soon end their hold.
+pub(super) fn is_space_short(work: &BackupWork, waiting: u64) -> bool {
+    let space = work.keyspace().space_use();
+    waiting > space.limit.bytes.saturating_sub(space.used_bytes) / WAITING_SHARE
+}
+
 /// Renews a hold. Returns true if it delays a compaction, or why it must end. `written_bytes` is the value of
 /// `Keyspace::written_bytes` at the hold's revision.
 pub(super) fn check_hold(work: &BackupWork, hold: &ChangeHold, written_bytes: u64) -> Result<bool, String> {

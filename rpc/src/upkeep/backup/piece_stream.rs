@@ -22,6 +22,9 @@ const OPEN_ROUNDS_MAX: usize = 64;
 const ENDED_LEASES_MAX: usize = 1 << 18;
 /// The least time between two rounds that compactions cause.
 const COMPACTION_INTERVAL_MIN: Duration = Duration::from_secs(1);
+/// The time between two rounds while space is short. An early compaction spares the last second, so it finds the
+/// earlier changes uploaded.
+const SHORT_SPACE_INTERVAL: Duration = Duration::from_millis(400);
 
 /// The state of the keyspace when a round began.
 #[derive(Clone, Copy)]
@@ -138,7 +141,10 @@ impl PieceStream {
         // A tenth of the interval is left for the upload.
         let interval = self.work.settings.interval / 10 * 9;
         let interval = if self.delays_compaction { interval.min(COMPACTION_INTERVAL_MIN) } else { interval };
-        let is_large = now.written_bytes - last.written_bytes >= self.piece_bytes() as u64;
+
+        let waiting = now.written_bytes - last.written_bytes;
+        let is_urgent = now.at - last.at >= SHORT_SPACE_INTERVAL && limits::is_space_short(&self.work, waiting);
+        let is_large = is_urgent || waiting >= self.piece_bytes() as u64;
         now.ticket > last.ticket || (now.position != last.position && (is_large || now.at - last.at >= interval))
     }
 
