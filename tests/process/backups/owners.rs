@@ -53,6 +53,23 @@ async fn an_empty_store_starts_beside_a_backup_only_after_a_hand_over() {
 }
 
 #[tokio::test]
+async fn a_check_fails_after_a_hand_over_to_a_mistyped_timeline() {
+    let place = Place::directory();
+    let mut server = place.start(&[]).await;
+    put(&server, "a", "1").await;
+    upload(&server, "");
+    server.kill();
+    let line = place.first_line();
+    let mistyped = format!("{}{}", &line[..19], if line.ends_with('0') { '1' } else { '0' });
+
+    place.run("hand-over", &["--line", &mistyped]).unwrap();
+    check_has(&place.run("check", &[]).unwrap_err(), "has uploaded nothing");
+
+    place.run("hand-over", &["--line", &line]).unwrap();
+    place.run("check", &[]).unwrap();
+}
+
+#[tokio::test]
 async fn a_stranger_uploads_nothing_until_it_is_handed_the_prefix() {
     let place = Place::directory();
     let owner = place.start(&[]).await;

@@ -67,3 +67,24 @@ async fn an_undo_takes_the_backup_of_another_store_only_if_its_line_is_named() {
     let line = place.run("list", &[]).unwrap()[5..25].to_owned();
     check_has(&place.output(&[&undo[..], &["--line", &line, "--delete-new"]].concat()).unwrap(), "is of another store");
 }
+
+#[tokio::test]
+async fn an_undo_fails_if_deletions_may_lie_between_its_timeline_and_the_servers_history() {
+    let place = Place::directory();
+    let mut server = place.start(&["--history-retention=0"]).await;
+    let then = put(&server, "/a", "1").await.to_string();
+    put(&server, "/b", "1").await;
+    client(&server).await.delete("/a", None).await.unwrap();
+    upload(&server, "");
+    server.kill();
+
+    let mut restored = place.prepare(&[]);
+    place.run("restore", &["--data-dir", restored.data().to_str().unwrap()]).unwrap();
+    restored.start_again().await;
+    let endpoint = restored.url();
+    let undo = ["undo", "--deleted", "--since", &then, "--yes", "--line", &place.first_line()].map(str::to_owned);
+    let words = undo.iter().map(String::as_str).chain(["--backup", &place.url, "--endpoints", &endpoint]);
+
+    check_has(&place.output(&words.collect::<Vec<_>>()).unwrap_err(), "the undo may be incomplete");
+    assert_eq!(Contents::of(&restored).await.keys.len(), 2);
+}

@@ -39,6 +39,10 @@ fn attempt(source: &BackupSource, chosen: Option<LineId>, since_ms: u64) -> Resu
     let catalog = source.bucket.complete(source.catalog()?, since_ms).map_err(explain)?;
     let conflict = catalog.conflict().filter(|_| chosen.is_none());
     let mut faults: Vec<String> = conflict.iter().map(ToString::to_string).collect();
+    let idle_owners = catalog.ownership.owners().filter(|owner| chosen.is_none() && catalog.line(*owner).is_none());
+    faults.extend(idle_owners.map(|owner| {
+        format!("the prefix belongs to timeline {owner}, which has uploaded nothing; if no store has it, hand the prefix over again")
+    }));
     print_rows(faults.iter().map(|fault| format!("FAULT {fault}")));
 
     let is_needed = |line: &&LineObjects| match chosen {

@@ -23,7 +23,10 @@ pub(super) fn run(source: &BackupSource, matches: &ArgMatches) -> Result<String,
 
     source.bucket.claim(&catalog, Claim::HandOver(line)).map_err(explain)?;
     if line.is_none_or(|line| catalog.line(line).is_none()) {
-        eprintln!("sternpost: the new owner has no backup yet; until it has, a restore takes an earlier timeline");
+        eprintln!(
+            "sternpost: the new owner has no backup yet; until it has, a restore takes an earlier timeline. \
+             Run `sternpost backup now` on that store: it fails if the prefix went to another"
+        );
     }
     Ok(format!(
         "handed over from={} to={}",

@@ -19,9 +19,18 @@ pub(in crate::commands) fn arguments() -> impl Iterator<Item = Arg> {
     flags.map(|flag| flag.help_heading("Backup"))
 }
 
+/// The history of the server, after that of a backup if one is named.
+pub(in crate::commands) struct JoinedPast {
+    pub(in crate::commands) client: PastClient,
+    /// The server's oldest revision, if changes between the backup's end and that revision are in neither.
+    pub(in crate::commands) hole_end: Option<i64>,
+}
+
 /// Without `--backup` it returns the server's client. The error is one line.
-pub(in crate::commands) async fn client(matches: &ArgMatches, live: PastClient) -> Result<PastClient, String> {
-    let Some(url) = text(matches, "backup").map(str::to_owned) else { return Ok(live) };
+pub(in crate::commands) async fn join(matches: &ArgMatches, live: PastClient) -> Result<JoinedPast, String> {
+    let Some(url) = text(matches, "backup").map(str::to_owned) else {
+        return Ok(JoinedPast { client: live, hole_end: None });
+    };
     let matches = matches.clone();
     let cluster = owner::cluster_of(&live).await;
     let present = live.resolve(pb::ResolveRequest::default()).await.unwrap_or_default();
@@ -33,11 +42,16 @@ pub(in crate::commands) async fn client(matches: &ArgMatches, live: PastClient) 
         open(&BackupSource::open(&url, &matches)?, &matches, cluster.as_deref(), present_ms)
     });
     let RestoredPast { client, end, is_whole } = opened.await.map_err(|error| error.to_string())??;
-    if let Some(floor) = present.floor.filter(|floor| is_whole && floor.revision > end.revision + 1) {
+    let hole_end = present.floor.filter(|floor| is_whole && floor.revision > end.revision + 1);
+    if let Some(floor) = hole_end {
         let [end, floor] = [end, floor].map(when::moment);
-        eprintln!("sternpost: the backup ends at {end}, and the server's history begins only at {floor}");
+        eprintln!(
+            "sternpost: this timeline of the backup ends at {end}, and the server's history begins only at {floor}; \
+             `sternpost backup list` shows later timelines, and --line chooses one"
+        );
     }
-    Ok(Splice::client(client, end, live, present_ms))
+    let hole_end = hole_end.map(|floor| floor.revision);
+    Ok(JoinedPast { client: Splice::client(client, end, live, present_ms), hole_end })
 }
 
 /// The history in a backup.

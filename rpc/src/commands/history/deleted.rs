@@ -28,7 +28,10 @@ pub(super) async fn print_summary(
     // A gap may have grown during the read.
     let gaps = inquiry.ask_for(when::When::AgoMs(0), false).await?.for_deletions().gaps;
     let is_cut = if from == 0 { since > 1 } else { inquiry.floor_note(resolved).is_some() };
-    if is_cut || inquiry.selection.notable_gaps(&gaps, since).next().is_some() {
+    if is_cut
+        || inquiry.hole_end.is_some_and(|end| end > since)
+        || inquiry.selection.notable_gaps(&gaps, since).next().is_some()
+    {
         print("the retained history has no deletion, but it does not cover all of this time")
     } else {
         print("nothing was deleted")

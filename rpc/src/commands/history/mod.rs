@@ -91,6 +91,8 @@ struct Inquiry<'a> {
     client: PastClient,
     endpoint: &'a mut ChosenEndpoint,
     selection: KeySelection,
+    /// Some changes before this revision are neither in the backup nor in the server.
+    hole_end: Option<i64>,
 }
 
 /// Connects, finds the keys, and runs `work`, which prints as it goes.
@@ -106,9 +108,9 @@ fn run_on(
 ) -> Result<String, String> {
     dial::runtime()?.block_on(async {
         let (client, mut endpoint) = connection::connect(matches).await?;
-        let client = past::client(matches, client).await?;
+        let past::JoinedPast { client, hole_end } = past::join(matches, client).await?;
         let selection = select(matches, &client, may_have_vanished).await.map_err(|error| endpoint.explain(error))?;
-        let done = work(Inquiry { matches, client, endpoint: &mut endpoint, selection }).await;
+        let done = work(Inquiry { matches, client, endpoint: &mut endpoint, selection, hole_end }).await;
         done.map(|()| String::new()).map_err(|error| endpoint.explain(error))
     })
 }

@@ -69,7 +69,7 @@ pub(crate) fn run(matches: &ArgMatches) -> Result<String, String> {
             present = present.for_deletions();
         }
         let floor_note = inquiry.floor_note(&resolved);
-        let shortfall = shortfall(&scope, &plan, &present.gaps, floor_note.is_some());
+        let shortfall = shortfall(&inquiry, &scope, &plan, &present.gaps, floor_note.as_ref().map(|_| scope.to));
         let notes = [Vec::from_iter(floor_note), scope.selection.gap_notes(&present.gaps, scope.to)].concat();
         let moment = format!("{} {}", if kind == UndoKind::Deletions { "since" } else { "as of" }, when::moment(to));
 
@@ -116,20 +116,28 @@ async fn write(inquiry: &Inquiry<'_>, plan: &mut UndoPlan) -> Result<(), PastErr
     Err(format!("{}; wrote {} of {all}{next_step}", inquiry.endpoint.explain(error), plan.written).into())
 }
 
-/// Why the plan is less than the user has asked for.
-fn shortfall(scope: &UndoScope, plan: &UndoPlan, gaps: &[pb::Gap], is_before_floor: bool) -> Option<String> {
+/// Why the plan is less than the user has asked for. `floor` is set if the period begins before the history.
+fn shortfall(
+    inquiry: &Inquiry<'_>,
+    scope: &UndoScope,
+    plan: &UndoPlan,
+    gaps: &[pb::Gap],
+    floor: Option<i64>,
+) -> Option<String> {
     if let Some((key, why)) = plan.lost.first() {
         let first = if plan.lost.len() > 1 { ", first" } else { ":" };
         return Some(format!("cannot restore {}{first} {}", keys(plan.lost.len()), why.line(key)));
     }
 
+    let hole_end = inquiry.hole_end.filter(|end| scope.kind == UndoKind::Deletions && *end > scope.to);
     let mut gaps = scope.selection.notable_gaps(gaps, scope.to);
     let missing = match gaps.find(|gap| gap.is_busy && !gap.keeps_deletions) {
         Some(gap) => format!("deletions of busy keys before revision {}", gap.begins),
-        None if is_before_floor => format!("deletions before revision {}", scope.to),
-        None => return None,
+        None => format!("deletions before revision {}", hole_end.or(floor)?),
     };
-    Some(format!("the undo may be incomplete: {missing} are no longer retained; --backup URL may have them"))
+
+    let source = if inquiry.text("backup").is_empty() { "--backup URL" } else { "another timeline (--line)" };
+    Some(format!("the undo may be incomplete: the history lacks {missing}; {source} may have them"))
 }
 
 fn print_losses(plan: &UndoPlan) -> Result<(), PastError> {
