@@ -123,9 +123,17 @@ impl KeySelection {
 
     /// False for the gap of another key, and for a busy prefix within another namespace.
     fn may_be_in(&self, gap: &pb::Gap) -> bool {
-        let has_namespace = || self.registry.parse(&gap.key).is_some_and(|object| object.namespace.is_some());
-        let has_one_place = gap.is_single_key || (gap.is_busy && has_namespace());
-        !has_one_place || self.has(&gap.key)
+        if gap.is_single_key {
+            return self.has(&gap.key);
+        }
+
+        let container = self.container.as_ref().and_then(|key| self.registry.parse(key));
+        match (self.registry.parse(&gap.key).filter(|_| gap.is_busy), container) {
+            (Some(ObjectKey { namespace: Some(_), .. }), _) => self.has(&gap.key),
+            // The prefix ends within the name of a namespace.
+            (Some(busy), Some(ObjectKey { folder: NAMESPACES, name, .. })) => name.starts_with(busy.name),
+            _ => true,
+        }
     }
 
     /// The gaps of the selection that reach above `from`, without those that every cluster has for its events and leases.
@@ -189,7 +197,7 @@ mod tests {
             shop.notable_gaps(&[gap], 1).count() == 1
         };
 
-        assert_eq!(["/registry/pods/ci/", "/registry/pods/ci/p"].map(is_notable), [false; 2]);
+        assert_eq!(["/registry/pods/ci/", "/registry/pods/ci/p", "/registry/pods/ci-"].map(is_notable), [false; 3]);
         assert_eq!(["/registry/pods/", "/registry/pods/sh", "/registry/pods/shop/p"].map(is_notable), [true; 3]);
     }
 }
