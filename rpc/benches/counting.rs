@@ -1,17 +1,13 @@
 //! Measures the CPU time that the counters of `top` add to a put, at a high and at a low rate.
 //!
 //! The difference is too small to show between two runs of a server. So this does what the edge and
-//! `services/counting.rs` do for a put, with a new prefix each time, and subtracts a run without it.
+//! `rpc/services/src/counting.rs` do for a put, with a new prefix each time, and subtracts a run without it.
 
 use std::hint::black_box;
 use std::net::{IpAddr, Ipv4Addr};
 use std::time::{Duration, Instant};
 
-#[allow(dead_code, unused_imports, reason = "only the path of a put is measured")]
-#[path = "../src/traffic/mod.rs"]
-mod traffic;
-
-use traffic::{KeySpan, SampledRequest, Traffic, TrafficClient};
+use rpc_node::traffic::{KeySpan, SampledRequest, Traffic, TrafficClient};
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches};
+use rpc_history_client::{PastClient, PastError};
+use rpc_wire::pb::etcdserverpb::AuthenticateRequest;
+use rpc_wire::status;
 use storage::access::AccessError;
 
-use crate::commands::dial::{Target, Trust, innermost};
-use crate::commands::password_prompt;
-use crate::history_client::{PastClient, PastError};
-use crate::wire::pb::etcdserverpb::AuthenticateRequest;
-use crate::wire::status;
+use crate::dial::{Target, Trust, innermost};
+use crate::password_prompt;
 
 const DEFAULT_ENDPOINT: &str = "127.0.0.1:2379";
 /// The time that each endpoint gets for its first answer.

@@ -10,6 +10,8 @@ use bytes::Bytes;
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, StatusCode, Uri};
 use hyper_util::rt::TokioIo;
+use rpc_net::edge::Named;
+use rpc_wire::status;
 use rustls::crypto::ring;
 use rustls::pki_types::ServerName;
 use rustls::sign::SingleCertAndKey;
@@ -20,9 +22,7 @@ use tokio_rustls::TlsConnector;
 use tonic::transport::{Channel, Endpoint};
 use tower::{BoxError, ServiceExt};
 
-use crate::commands::handshake_failure;
-use crate::edge::Named;
-use crate::wire::status;
+use crate::handshake_failure;
 
 /// How long a server may take to accept a later connection, and to answer a ping.
 const PING_PATIENCE: Duration = Duration::from_secs(10);

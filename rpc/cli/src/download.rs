@@ -3,11 +3,11 @@
 use std::path::Path;
 
 use clap::ArgMatches;
+use rpc_wire::pb::etcdserverpb as pb;
 use storage::SnapshotInfo;
 use tonic::Status;
 
-use crate::commands::{connection, dial, snapshot_file};
-use crate::wire::pb::etcdserverpb as pb;
+use crate::{connection, dial, snapshot_file};
 
 /// Saves the snapshot of the server that the flags name as `file`.
 pub(super) fn snapshot(matches: &ArgMatches, file: &Path) -> Result<SnapshotInfo, String> {

@@ -5,9 +5,9 @@ use std::time::Instant;
 
 use clap::{Arg, ArgMatches, Command, value_parser};
 use cluster::StoppedLog;
-use storage::{Error, SnapshotInfo, SnapshotStream, StoppedMember};
+use storage::{Environment, Error, SnapshotInfo, SnapshotStream, StoppedMember};
 
-use crate::commands::{snapshot, snapshot_file, verify};
+use crate::{snapshot, snapshot_file, verify};
 
 /// A smaller file fits any quota in use.
 const NOTABLE_BYTES: u64 = 8 << 20;
@@ -64,7 +64,7 @@ pub(super) fn name_quota_for(info: &SnapshotInfo) {
 
 /// Begins the snapshot. For a member, also tells how far its log goes.
 fn begin(dir: &Path) -> Result<(SnapshotStream, Option<StoppedLog>), Error> {
-    let environment = super::environment();
+    let environment = Environment::system();
     let Some(mut member) = StoppedMember::lock(dir, &environment)? else {
         return Ok((SnapshotStream::of_directory(dir, &environment)?, None));
     };

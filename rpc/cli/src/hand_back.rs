@@ -11,14 +11,14 @@ use std::time::Instant;
 
 use clap::{Arg, ArgMatches, Command, value_parser};
 use cluster::{MemberRow, MemberTable, Publication, RaftStore, StoppedLog};
-use storage::fs::{FileSystem, RealFs};
-use storage::{Error, Options, SnapshotFile, SnapshotStream, StoppedMember};
-
-use super::{export, verify};
-use crate::members::{
+use rpc_node::members::{
     DirectoryNote, EtcdFounding, KEPT_ETCD_FOLDER, MEMBER_FOLDER, OWN_FILES, WAL_FOLDER, exchange, free_name,
 };
-use crate::services::is_peer_url;
+use rpc_services::is_peer_url;
+use storage::fs::{FileSystem, RealFs};
+use storage::{Environment, Error, Options, SnapshotFile, SnapshotStream, StoppedMember};
+
+use super::{export, verify};
 
 /// Our files after the command.
 const KEPT: &str = "sternpost-data";
@@ -143,7 +143,7 @@ struct OwnData {
 
 impl OwnData {
     fn lock(dir: &Path, single_row: MemberRow) -> Result<OwnData, Error> {
-        let environment = super::environment();
+        let environment = Environment::system();
         let Some(mut stopped) = StoppedMember::lock(dir, &environment)? else {
             let state = SnapshotStream::of_directory(dir, &environment)?;
             let (cluster, member) = state.ids();
@@ -186,7 +186,7 @@ impl OwnData {
 
 /// Restores a snapshot into a scratch directory, from which etcd's file is written.
 fn state_of_snapshot(path: &Path, scratch: &Path, own_revision: i64) -> Result<SnapshotStream, Error> {
-    let environment = super::environment();
+    let environment = Environment::system();
     let file = SnapshotFile::open(&RealFs, path, false)?;
     let revision = file.info().revision.0;
     if revision < own_revision {

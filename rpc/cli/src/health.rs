@@ -3,8 +3,8 @@
 use clap::{ArgMatches, Command};
 use futures_util::future::join_all;
 
-use crate::commands::connection::{self, CONNECT_TIMEOUT};
-use crate::commands::dial::{self, Target};
+use crate::connection::{self, CONNECT_TIMEOUT};
+use crate::dial::{self, Target};
 
 pub(super) fn arguments() -> Command {
     Command::new("health")

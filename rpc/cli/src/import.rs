@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
 use storage::fs::RealFs;
-use storage::{AlarmKind, ImportReport, Options, SnapshotFile, SnapshotInfo};
+use storage::{AlarmKind, Environment, ImportReport, Options, SnapshotFile, SnapshotInfo};
 
 use super::progress::ProgressLine;
 use super::{etcd_wal, kine};
@@ -60,7 +60,7 @@ pub(super) fn restore(file: &SnapshotFile, dir: &Path, bump: i64, options: &Opti
     let count = |versions: u64| usize::try_from(versions).unwrap_or(usize::MAX);
     let mut line = ProgressLine::new("restored", "versions");
     let show = |done| line.show(count(done), Some(count(file.info().versions)));
-    file.restore_with_progress(dir, bump, options, &super::environment(), show).map_err(|error| error.to_string())
+    file.restore_with_progress(dir, bump, options, &Environment::system(), show).map_err(|error| error.to_string())
 }
 
 fn import_etcd(matches: &ArgMatches, dir: &Path, options: &Options) -> Result<String, String> {

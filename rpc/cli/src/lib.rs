@@ -1,13 +1,12 @@
 //! The commands beside the server: the first word of a command line that is no client's flag may name one.
 
+#![allow(missing_docs, reason = "an internal crate without a stable API")]
+
 use std::process::ExitCode;
-use std::sync::Arc;
 
 use clap::{ArgMatches, Command};
-use storage::fs::RealFs;
-use storage::{Environment, SystemClock, SystemEntropy};
 
-pub(crate) mod backup;
+pub mod backup;
 mod columns;
 mod connection;
 mod dial;
@@ -31,7 +30,7 @@ mod stop;
 mod top;
 mod verify;
 
-pub(crate) use stop::Stop;
+pub use stop::Stop;
 
 /// A command.
 struct CommandEntry {
@@ -75,7 +74,7 @@ fn only_of_etcdctl(argument: &str) -> Option<(&'static str, usize)> {
 }
 
 /// Turns the words `help` and `version` into their flags: `help undo` becomes `undo --help`.
-pub(crate) fn help_as_flag(arguments: Vec<String>) -> Vec<String> {
+pub fn help_as_flag(arguments: Vec<String>) -> Vec<String> {
     match command_first(&arguments).as_deref() {
         Some([word, rest @ ..]) if word == "help" || word == "version" => {
             let command = rest.iter().take_while(|argument| !argument.starts_with('-'));
@@ -87,7 +86,7 @@ pub(crate) fn help_as_flag(arguments: Vec<String>) -> Vec<String> {
 
 /// Carries out the command that a command line, without the program's name, begins with. `None` if it names none: then it is the
 /// server's.
-pub(crate) fn run(arguments: &[String]) -> Option<ExitCode> {
+pub fn run(arguments: &[String]) -> Option<ExitCode> {
     let arguments = &command_first(arguments)?;
     let name = arguments.first()?;
     let entry = COMMANDS.iter().find(|entry| (entry.arguments)().get_name() == name)?;
@@ -141,17 +140,12 @@ fn without_passwords(stop: Stop, arguments: &[String]) -> Stop {
 }
 
 /// The arguments of every command.
-pub(crate) fn all() -> impl Iterator<Item = Command> {
+pub fn all() -> impl Iterator<Item = Command> {
     COMMANDS.iter().map(|entry| (entry.arguments)())
 }
 
-/// The real disk, clock and random numbers.
-pub(crate) fn environment() -> Environment {
-    Environment { fs: Arc::new(RealFs), clock: Arc::new(SystemClock::new()), entropy: Arc::new(SystemEntropy) }
-}
-
 /// What the server's help says of the commands.
-pub(crate) fn summary() -> String {
+pub fn summary() -> String {
     let line = |entry: &CommandEntry| {
         let command = (entry.arguments)();
         let about = command.get_about().map(ToString::to_string).unwrap_or_default();

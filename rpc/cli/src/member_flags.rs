@@ -6,11 +6,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use clap::{Arg, ArgMatches};
-use storage::Options;
+use rpc_node::members::RestoredMember;
+use rpc_services::is_peer_url;
 use storage::fs::RealFs;
-
-use crate::members::RestoredMember;
-use crate::services::is_peer_url;
+use storage::{Environment, Options};
 
 pub(super) fn arguments() -> [Arg; 4] {
     let flag = |name: &'static str, value: &'static str, help: &'static str| {
@@ -41,7 +40,7 @@ pub(super) fn member(matches: &ArgMatches) -> Result<Option<RestoredMember>, Str
 
 /// Makes a directory that was just filled the member's. Answers its ids for the summary line, with a space in front.
 pub(super) fn finish(member: &RestoredMember, dir: &Path) -> Result<String, String> {
-    match member.take(dir, Options::for_directory(&RealFs, dir), &super::environment()) {
+    match member.take(dir, Options::for_directory(&RealFs, dir), &Environment::system()) {
         Ok((cluster, id)) => Ok(format!(" cluster={cluster:x} member={:x}", id.0)),
         Err(error) => Err(format!("{error}; remove {}, and run the command again", dir.display())),
     }

@@ -3,10 +3,10 @@
 use std::time::{Duration, Instant};
 
 use clap::ArgMatches;
+use rpc_history_client::{PastClient, PastError};
+use rpc_wire::status;
 
 use super::connection::{self, ChosenEndpoint};
-use crate::history_client::{PastClient, PastError};
-use crate::wire::status;
 
 /// A command gives up after this long without an answer.
 const OUTAGE_MAX: Duration = Duration::from_secs(60);

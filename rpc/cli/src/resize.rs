@@ -5,11 +5,11 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
+use rpc_node::members::{PeerTrust, Resize};
+use rpc_node::units::duration;
+use rpc_services::is_peer_url;
 
 use super::dial;
-use crate::members::{PeerTrust, Resize};
-use crate::services::is_peer_url;
-use crate::units::duration;
 
 type MemberList = BTreeMap<String, Vec<String>>;
 

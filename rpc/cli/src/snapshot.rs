@@ -7,7 +7,7 @@ use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
 use storage::fs::RealFs;
 use storage::{Options, SnapshotFile, SnapshotInfo};
 
-use crate::commands::{connection, download, etcd_wal, member_flags};
+use crate::{connection, download, etcd_wal, member_flags};
 
 /// The default revision bump of a restore. No cluster writes this many revisions between a snapshot and its loss.
 const BUMP: &str = "1000000000";

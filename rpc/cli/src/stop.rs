@@ -5,7 +5,7 @@ use std::process::ExitCode;
 
 /// Why the process ends at once.
 #[derive(Debug)]
-pub(crate) enum Stop {
+pub enum Stop {
     /// The user asked for help or the version.
     Print(String),
     /// The command line cannot be understood; exit code 2.
@@ -16,17 +16,17 @@ pub(crate) enum Stop {
 
 impl Stop {
     /// The command line cannot be understood.
-    pub(crate) fn usage(line: String) -> Stop {
+    pub fn usage(line: String) -> Stop {
         Stop::Usage(format!("sternpost: {line}; see --help"))
     }
 
     /// The settings cannot be carried out.
-    pub(crate) fn refused(line: impl std::fmt::Display) -> Stop {
+    pub fn refused(line: impl std::fmt::Display) -> Stop {
         Stop::Refused(format!("sternpost: {line}"))
     }
 
     /// Turns a usage error into a refusal that names the configuration file, if the value came from one.
-    pub(crate) fn within(self, file: Option<&str>) -> Stop {
+    pub fn within(self, file: Option<&str>) -> Stop {
         match (self, file) {
             (Stop::Usage(text), Some(file)) => {
                 let line = text.lines().next().unwrap_or_default().trim_start_matches("error: ");
@@ -37,17 +37,17 @@ impl Stop {
     }
 
     /// Converts clap's result for an argument that must be rejected.
-    pub(crate) fn clap(outcome: Result<clap::ArgMatches, clap::Error>) -> Stop {
+    pub fn clap(outcome: Result<clap::ArgMatches, clap::Error>) -> Stop {
         outcome.map_or_else(Stop::from, |_| Stop::usage("unexpected flag".to_owned()))
     }
 
     /// Prints the reason and gives the exit code.
-    pub(crate) fn report(self) -> ExitCode {
+    pub fn report(self) -> ExitCode {
         self.report_to(|complaint| eprintln!("{complaint}"))
     }
 
     /// Like `report`, but passes error messages to `complain`.
-    pub(crate) fn report_to(self, complain: impl FnOnce(&str)) -> ExitCode {
+    pub fn report_to(self, complain: impl FnOnce(&str)) -> ExitCode {
         match self {
             Stop::Print(text) if text.is_empty() => ExitCode::SUCCESS,
             Stop::Print(text) => {

@@ -6,7 +6,7 @@ use std::time::Instant;
 
 use clap::{Arg, ArgMatches, Command, value_parser};
 use storage::fs::{FileSystem, RealFs};
-use storage::{Error, Options};
+use storage::{Environment, Error, Options};
 
 /// The most losses that are listed individually.
 const NAMED_MAX: usize = 10_000;
@@ -77,7 +77,7 @@ fn next_step(dir: &Path) -> String {
 
 fn salvage(dir: &Path, out: &Path) -> Result<String, String> {
     let begun = Instant::now();
-    let environment = super::environment();
+    let environment = Environment::system();
     let report = storage::salvage(dir, out, &Options::standard(), &environment).map_err(|error| error.to_string())?;
     for lost in report.lost.iter().take(NAMED_MAX) {
         eprintln!("lost: {}", lost.to_string().replace('\n', " "));

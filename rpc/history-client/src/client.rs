@@ -7,6 +7,10 @@ use futures_util::future::try_join_all;
 use http::uri::PathAndQuery;
 use parking_lot::Mutex;
 use prost::Message;
+use rpc_wire::codec::EtcdCodec;
+use rpc_wire::pb::etcdserverpb::{AuthenticateRequest, AuthenticateResponse, TxnRequest, TxnResponse};
+use rpc_wire::pb::mvccpb::KeyValue;
+use rpc_wire::{UNDO_HEADER, status};
 use tonic::body::Body;
 use tonic::client::Grpc;
 use tonic::metadata::{AsciiMetadataValue, MetadataMap};
@@ -15,10 +19,6 @@ use tower::ServiceExt;
 use tower::util::BoxCloneSyncService;
 
 use super::{pb, when};
-use crate::wire::codec::EtcdCodec;
-use crate::wire::pb::etcdserverpb::{AuthenticateRequest, AuthenticateResponse, TxnRequest, TxnResponse};
-use crate::wire::pb::mvccpb::KeyValue;
-use crate::wire::{UNDO_HEADER, status};
 
 type Transport = BoxCloneSyncService<http::Request<Body>, http::Response<Body>, Status>;
 
@@ -31,7 +31,7 @@ const PAGE_VERSIONS_MAX: u64 = 256;
 
 /// Why a request has no answer. It prints as one escaped line.
 #[derive(Debug)]
-pub(crate) enum PastError {
+pub enum PastError {
     Refused(Status),
     Other(String),
 }
@@ -63,7 +63,7 @@ impl fmt::Display for PastError {
 
 impl PastError {
     /// What has to happen before a refused write of an undo can succeed; `None` if a second try may be enough.
-    pub(crate) fn remedy(&self) -> Option<&'static str> {
+    pub fn remedy(&self) -> Option<&'static str> {
         let PastError::Refused(refusal) = self else { return None };
         (refusal.message() == status::of(&storage::Error::NoSpace).message()).then_some(
             "the store is full (NOSPACE), so free space first: delete from the largest prefix in `sternpost top` and run \
@@ -72,15 +72,15 @@ impl PastError {
     }
 }
 
-pub(crate) fn one_key(key: impl Into<Bytes>) -> pb::Keys {
+pub fn one_key(key: impl Into<Bytes>) -> pb::Keys {
     pb::Keys { key: key.into(), ..pb::Keys::default() }
 }
 
 /// The calls of one user. A stream that is dropped before its end is reset, and after many resets HTTP/2 closes the
 /// connection: a call that is made for each key reads its answer to the end.
-pub(crate) struct PastClient {
+pub struct PastClient {
     transport: Transport,
-    pub(crate) token: Option<AsciiMetadataValue>,
+    pub token: Option<AsciiMetadataValue>,
     /// Name and password, for the time when the token has ended.
     login: Option<AuthenticateRequest>,
     /// Replaces `token` after another login.
@@ -88,7 +88,7 @@ pub(crate) struct PastClient {
 }
 
 impl PastClient {
-    pub(crate) fn new<S>(service: S) -> PastClient
+    pub fn new<S>(service: S) -> PastClient
     where
         S: tower::Service<http::Request<Body>, Response = http::Response<Body>> + Clone + Send + Sync + 'static,
         S::Error: Into<tower::BoxError>,
@@ -103,7 +103,7 @@ impl PastClient {
     }
 
     /// Gets a token, unless the server has no authentication. Later calls log in again when they have to.
-    pub(crate) async fn log_in(&mut self, login: AuthenticateRequest) -> Result<(), Status> {
+    pub async fn log_in(&mut self, login: AuthenticateRequest) -> Result<(), Status> {
         self.token = self.authenticate(&login).await?;
         self.login = Some(login);
         Ok(())
@@ -155,7 +155,7 @@ impl PastClient {
         }
     }
 
-    pub(crate) async fn stream<Q, R>(&self, path: &'static str, message: Q) -> Result<Streaming<R>, Status>
+    pub async fn stream<Q, R>(&self, path: &'static str, message: Q) -> Result<Streaming<R>, Status>
     where
         Q: Message + Clone + 'static,
         R: Message + Default + 'static,
@@ -163,7 +163,7 @@ impl PastClient {
         self.send_as_user(path, message, MetadataMap::new()).await
     }
 
-    pub(crate) async fn call<Q: Message + Clone + 'static, R: Message + Default + 'static>(
+    pub async fn call<Q: Message + Clone + 'static, R: Message + Default + 'static>(
         &self,
         path: &'static str,
         message: Q,
@@ -178,11 +178,11 @@ impl PastClient {
         only_reply(self.send_as_user("/etcdserverpb.KV/Txn", txn, headers).await?).await
     }
 
-    pub(crate) async fn resolve(&self, request: pb::ResolveRequest) -> Result<pb::ResolveResponse, Status> {
+    pub async fn resolve(&self, request: pb::ResolveRequest) -> Result<pb::ResolveResponse, Status> {
         self.call("/sternpost.v1.History/Resolve", request).await
     }
 
-    pub(crate) async fn versions(&self, request: pb::VersionsRequest) -> Result<ChangeReader, Status> {
+    pub async fn versions(&self, request: pb::VersionsRequest) -> Result<ChangeReader, Status> {
         self.stream("/sternpost.v1.History/Versions", request).await.map(ChangeReader::new)
     }
 
@@ -199,13 +199,13 @@ impl PastClient {
         BackwardWalk { client: self, request: Some(request), page: Vec::new().into_iter() }
     }
 
-    pub(crate) async fn differences(&self, keys: &pb::Keys, from: i64, to: i64) -> Result<ChangeReader, Status> {
+    pub async fn differences(&self, keys: &pb::Keys, from: i64, to: i64) -> Result<ChangeReader, Status> {
         let request = pb::DifferencesRequest { keys: Some(keys.clone()), from, to, marks_corrupt: false };
         self.stream("/sternpost.v1.History/Differences", request).await.map(ChangeReader::new)
     }
 
     /// Like `differences`, but a corrupt version is marked.
-    pub(crate) async fn differences_past_corruption(
+    pub async fn differences_past_corruption(
         &self,
         keys: &pb::Keys,
         from: i64,
@@ -216,7 +216,7 @@ impl PastClient {
     }
 
     /// The deletions between two revisions, both included. A corrupt version is marked. An older server sends puts too.
-    pub(crate) async fn deletions(&self, keys: &pb::Keys, from: i64, upto: i64) -> Result<ChangeReader, Status> {
+    pub async fn deletions(&self, keys: &pb::Keys, from: i64, upto: i64) -> Result<ChangeReader, Status> {
         let keys = Some(keys.clone());
         let request =
             pb::VersionsRequest { keys, from, upto, deletions_only: true, marks_corrupt: true, ..Default::default() };
@@ -235,12 +235,12 @@ impl PastClient {
     }
 
     /// The keys that have any history, without values.
-    pub(crate) async fn known(&self, keys: pb::Keys) -> Result<ChangeReader, Status> {
+    pub async fn known(&self, keys: pb::Keys) -> Result<ChangeReader, Status> {
         let request = pb::RangeRequest { keys: Some(keys), revision: 0, keys_only: true, with_deleted: true };
         self.stream("/sternpost.v1.History/Range", request).await.map(ChangeReader::new)
     }
 
-    pub(crate) async fn get(&self, key: Bytes, revision: i64) -> Result<Option<KeyValue>, Status> {
+    pub async fn get(&self, key: Bytes, revision: i64) -> Result<Option<KeyValue>, Status> {
         Ok(self.range(one_key(key), revision).await?.all().await?.pop().and_then(|found| found.after))
     }
 
@@ -290,7 +290,7 @@ impl BackwardWalk<'_> {
 }
 
 /// The changes of a streamed answer, one by one.
-pub(crate) struct ChangeReader {
+pub struct ChangeReader {
     pieces: Streaming<pb::Changes>,
     piece: std::vec::IntoIter<pb::Change>,
 }
@@ -300,7 +300,7 @@ impl ChangeReader {
         ChangeReader { pieces, piece: Vec::new().into_iter() }
     }
 
-    pub(crate) async fn next(&mut self) -> Result<Option<pb::Change>, Status> {
+    pub async fn next(&mut self) -> Result<Option<pb::Change>, Status> {
         while self.piece.len() == 0 {
             let Some(piece) = self.pieces.message().await? else { break };
             self.piece = piece.changes.into_iter();

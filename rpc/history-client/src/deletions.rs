@@ -14,21 +14,21 @@ const TEXT_CHARS_MAX: usize = 256;
 
 /// What was deleted.
 #[derive(Debug, Default)]
-pub(crate) struct Deletions {
+pub struct Deletions {
     /// By namespace, then by type. Those without a namespace come last.
-    pub(crate) groups: Vec<DeletedGroup>,
+    pub groups: Vec<DeletedGroup>,
     /// The deletions of further groups.
-    pub(crate) ungrouped: u64,
-    pub(crate) events: u64,
-    pub(crate) leases: u64,
-    pub(crate) missed: MissedKeys,
+    pub ungrouped: u64,
+    pub events: u64,
+    pub leases: u64,
+    pub missed: MissedKeys,
 }
 
 /// The deleted keys that are worth an undo by themselves. Their dependents come back with them.
 #[derive(Debug, Default)]
-pub(crate) struct MissedKeys {
+pub struct MissedKeys {
     /// Their numbers by namespace.
-    pub(crate) namespaces: BTreeMap<String, u64>,
+    pub namespaces: BTreeMap<String, u64>,
     /// The number of the others.
     elsewhere: u64,
     /// The beginning that they share; `None` if there are none.
@@ -49,30 +49,30 @@ impl MissedKeys {
     }
 
     /// The namespace that has all of them.
-    pub(crate) fn only_namespace(&self) -> Option<&str> {
+    pub fn only_namespace(&self) -> Option<&str> {
         self.namespaces.keys().next().filter(|_| self.namespaces.len() == 1 && self.elsewhere == 0).map(String::as_str)
     }
 }
 
 /// The deletions of one type in one namespace.
 #[derive(Debug, Default)]
-pub(crate) struct DeletedGroup {
-    pub(crate) namespace: Option<String>,
-    pub(crate) kind: String,
-    pub(crate) count: u64,
+pub struct DeletedGroup {
+    pub namespace: Option<String>,
+    pub kind: String,
+    pub count: u64,
     /// Those that need no undo: the key was made again, a controller owned it, or it had a lease.
-    pub(crate) made_again: u64,
-    pub(crate) controlled: u64,
-    pub(crate) leased: u64,
+    pub made_again: u64,
+    pub controlled: u64,
+    pub leased: u64,
     /// Those that come back only with their owner or namespace, or by name.
-    pub(crate) owned: u64,
-    pub(crate) finished: u64,
+    pub owned: u64,
+    pub finished: u64,
     /// Those whose last value is no longer kept, or corrupt.
-    pub(crate) lost: u64,
+    pub lost: u64,
     /// The first names, each once.
-    pub(crate) names: Vec<String>,
-    pub(crate) has_more_names: bool,
-    pub(crate) last: pb::Moment,
+    pub names: Vec<String>,
+    pub has_more_names: bool,
+    pub last: pb::Moment,
 }
 
 /// `Deletions` while they are read.
@@ -84,7 +84,7 @@ struct DeletionTally<'a> {
 
 impl Deletions {
     /// Both revisions are included. A `from` of 0 means the floor.
-    pub(crate) async fn find(
+    pub async fn find(
         client: &PastClient,
         selection: &KeySelection,
         from: i64,

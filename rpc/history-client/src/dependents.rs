@@ -2,15 +2,17 @@
 
 use std::collections::{HashMap, HashSet};
 
+use rpc_wire::status;
+
 use super::findings::{self, KeyFinding};
 use super::plan::REPLACED;
 use super::relations::{ObjectFacts, UndoAction, holds_data};
+use super::selection::containing;
 use super::{KeySelection, PastClient, PastError, UndoPlan, UndoScope, pb};
-use crate::wire::status;
 
 /// What an undo does about them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Dependents {
+pub enum Dependents {
     Restore,
     /// Warns of those that hold data.
     Warn,
@@ -37,7 +39,7 @@ pub(super) async fn add(client: &PastClient, scope: &UndoScope, plan: &mut UndoP
         [Some(namespace)] => format!("/{namespace}/"),
         _ => String::new(),
     };
-    let nearby = KeySelection { keys: registry.containing(&common), registry: registry.clone(), container: None };
+    let nearby = KeySelection { keys: containing(registry, &common), registry: registry.clone(), container: None };
     let mut by_owner = match lost_objects(client, scope, &nearby, plan).await {
         Err(PastError::Refused(refusal)) if status::denies_permission(&refusal) => {
             let warning = "its dependents are not checked: that needs the right to read all objects";

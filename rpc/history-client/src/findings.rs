@@ -31,7 +31,7 @@ impl KeyFinding {
 
 /// Why a key cannot be restored. It prints as the words behind the key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum LossReason {
+pub enum LossReason {
     NotKept,
     /// The value at the moment is in a gap, but the last one is kept. With a revision before the deletion.
     OnlyLastKept(i64),
@@ -54,7 +54,7 @@ impl fmt::Display for LossReason {
 }
 
 impl LossReason {
-    pub(crate) fn line(self, key: &[u8]) -> String {
+    pub fn line(self, key: &[u8]) -> String {
         format!("{}: {self}", escaped_line(key))
     }
 }

@@ -4,11 +4,11 @@ use std::collections::HashMap;
 
 use bytes::Bytes;
 use objects::{ObjectEdit, active_namespace, edited, escaped_line};
+use rpc_node::registry::NAMESPACES;
 
 use super::plan::UndoStep;
 use super::relations::ObjectFacts;
 use super::{PastClient, PastError, UndoKind, UndoScope, pb};
-use crate::registry::NAMESPACES;
 
 /// Prepares the values of deleted and terminating objects, which are in key order.
 /// An object that was terminating already comes back as it was before that. Its generation goes above every later one.

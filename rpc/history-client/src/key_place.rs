@@ -1,20 +1,19 @@
 //! Says where a key belongs, in the words of a user: namespace, type and name.
 
 use objects::escaped_line;
-
-use crate::registry::{KubeRegistry, folder_of_key, resource_name};
+use rpc_node::registry::{KubeRegistry, folder_of_key, resource_name};
 
 /// The segments that make the folder of a key that is no object's.
 const FOLDER_DEPTH: usize = 2;
 
 /// The parts of a key. They are escaped.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct KeyPlace {
+pub struct KeyPlace {
     /// The namespace that the object is in, or that it is.
-    pub(crate) namespace: Option<String>,
+    pub namespace: Option<String>,
     /// A type such as `configmaps`, or a folder such as `/app/users/`.
-    pub(crate) kind: String,
-    pub(crate) name: String,
+    pub kind: String,
+    pub name: String,
 }
 
 /// The objects that Kubernetes writes and deletes all the time.

@@ -6,13 +6,13 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use std::ops::Range;
 
 use bytes::Bytes;
+use rpc_wire::pb::mvccpb::KeyValue;
 
 use super::findings::{KeyFinding, LossReason, detached};
 use super::left_out::LeftOutReason;
 use super::relations::{self, ObjectFacts, OwnerLink, UndoAction, holds_data};
 use super::teardowns::Teardowns;
 use super::{KeySelection, PastClient, PastError, UndoScope, pb};
-use crate::wire::pb::mvccpb::KeyValue;
 
 /// The last deletion of a key, which may still be under way.
 struct LastDeletion {

@@ -13,7 +13,7 @@ const LISTED_MAX: usize = 3;
 
 /// Why a key is not written. It prints as the words behind the key.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum LeftOutReason {
+pub enum LeftOutReason {
     Event,
     Lease,
     Repaired,
@@ -93,12 +93,12 @@ impl LeftOutReason {
 
 impl UndoPlan {
     /// A line for each key that is left out.
-    pub(crate) fn left_out_keys(&self) -> impl Iterator<Item = String> {
+    pub fn left_out_keys(&self) -> impl Iterator<Item = String> {
         self.left_out.iter().map(line_of_key)
     }
 
     /// A line for each type and reason, with the number of keys. A single key keeps its own line.
-    pub(crate) fn left_out_lines(&self, selection: &KeySelection) -> Vec<String> {
+    pub fn left_out_lines(&self, selection: &KeySelection) -> Vec<String> {
         let mut groups = Vec::<(String, Vec<&(Bytes, LeftOutReason)>)>::new();
         for entry @ (key, why) in &self.left_out {
             let words = why.of_many(&KeyPlace::of(&selection.registry, key).kind);

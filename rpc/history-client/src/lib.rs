@@ -1,5 +1,7 @@
 //! A client of the history, for the commands and the page: times, names of objects, deletions, and plans that undo changes.
 
+#![allow(missing_docs, reason = "an internal crate without a stable API")]
+
 mod client;
 mod deletions;
 mod dependents;
@@ -20,18 +22,18 @@ mod story;
 mod teardowns;
 mod top;
 mod undo_command;
-pub(crate) mod when;
+pub mod when;
 
-pub(crate) use crate::registry::KubeRegistry;
-pub(crate) use crate::wire::pb::sternpost::v1 as pb;
-pub(crate) use client::{PastClient, PastError, one_key};
-pub(crate) use deletions::{DeletedGroup, Deletions};
-pub(crate) use dependents::Dependents;
-pub(crate) use naming::TypedName;
-pub(crate) use plan::{UndoKind, UndoPlan, UndoScope};
-pub(crate) use recent_changes::{RecentChange, recent_changes};
-pub(crate) use selection::KeySelection;
-pub(crate) use splice::Splice;
-pub(crate) use story::{ChangeStory, is_secret};
-pub(crate) use top::top_json;
-pub(crate) use undo_command::{SuggestedUndo, UndoTarget, quoted};
+pub use client::{PastClient, PastError, one_key};
+pub use deletions::{DeletedGroup, Deletions};
+pub use dependents::Dependents;
+pub use naming::TypedName;
+pub use plan::{UndoKind, UndoPlan, UndoScope};
+pub use recent_changes::{RecentChange, recent_changes};
+pub use rpc_node::registry::KubeRegistry;
+pub use rpc_wire::pb::sternpost::v1 as pb;
+pub use selection::{HistoryExtent, KeySelection};
+pub use splice::Splice;
+pub use story::{ChangeStory, is_secret};
+pub use top::top_json;
+pub use undo_command::{SuggestedUndo, UndoTarget, quoted};

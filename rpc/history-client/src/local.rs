@@ -3,23 +3,24 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use rpc_net::memory::Memory;
+use rpc_net::meters::CallTiming;
+use rpc_node::auth::{Passwords, TokenSettings};
+use rpc_node::members::{Node, SingleNode};
+use rpc_node::metrics::Metrics;
+use rpc_services::config::ServiceConfig;
+use rpc_services::{Context, HistoryService};
+use rpc_wire::{API_VERSION, STORAGE_VERSION, raw_reply};
 use storage::{Keyspace, Options};
 use tonic::body::Body;
 use tower::ServiceExt;
 
+use super::PastClient;
 use super::pb::history_server::HistoryServer;
-use super::{KubeRegistry, PastClient};
-use crate::auth::{Passwords, TokenSettings};
-use crate::members::{Node, SingleNode};
-use crate::memory::Memory;
-use crate::metrics::{CallTiming, Metrics};
-use crate::services::config::ServiceConfig;
-use crate::services::{Context, HistoryService};
-use crate::wire::{API_VERSION, STORAGE_VERSION, raw_reply};
 
 impl PastClient {
     /// A client that only reads. `options` are those of the keyspace.
-    pub(crate) fn of_keyspace(keyspace: Keyspace, options: &Options) -> PastClient {
+    pub fn of_keyspace(keyspace: Keyspace, options: &Options) -> PastClient {
         let tokens = TokenSettings { jwt: None, ttl: Duration::ZERO };
         let node = Node::Single(Arc::new(SingleNode::new(keyspace.clone(), tokens, cluster::MemberRow::default())));
         let config = ServiceConfig {
@@ -40,12 +41,5 @@ impl PastClient {
         let with_pieces =
             |reply: http::Response<Body>| raw_reply::unwrap(reply.map(axum::body::Body::new)).map(Body::new);
         PastClient::new(ServiceExt::<http::Request<Body>>::map_response(service, with_pieces))
-    }
-}
-
-impl KubeRegistry {
-    /// True for an object of this namespace or of none. An undo of a namespace looks at no other.
-    pub(crate) fn concerns_namespace(&self, key: &[u8], namespace: &str) -> bool {
-        self.parse(key).is_some_and(|object| object.namespace.is_none_or(|own| own == namespace))
     }
 }

@@ -4,26 +4,27 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use objects::{ReadableValue, escaped_line};
+use rpc_node::registry::{DEFINITIONS, KubeRegistry, ObjectKey};
 
+use super::selection::containing;
 use super::{KeySelection, PastClient, PastError};
-use crate::registry::{DEFINITIONS, KubeRegistry, ObjectKey};
 
 /// What a user has typed.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct TypedName<'a> {
+pub struct TypedName<'a> {
     /// A key, TYPE/NAME or TYPE.
-    pub(crate) word: &'a str,
+    pub word: &'a str,
     /// The NAME behind a TYPE.
-    pub(crate) name: Option<&'a str>,
-    pub(crate) namespace: Option<&'a str>,
-    pub(crate) all_namespaces: bool,
+    pub name: Option<&'a str>,
+    pub namespace: Option<&'a str>,
+    pub all_namespaces: bool,
     /// A name without a history stands for its likeliest key: files may still hold its values.
-    pub(crate) may_have_vanished: bool,
+    pub may_have_vanished: bool,
 }
 
 impl TypedName<'_> {
     /// Takes the word for a key if that key has a history, and otherwise for objects.
-    pub(crate) async fn find(&self, client: &PastClient, registry: KubeRegistry) -> Result<KeySelection, PastError> {
+    pub async fn find(&self, client: &PastClient, registry: KubeRegistry) -> Result<KeySelection, PastError> {
         let literal = KeySelection::key(registry.clone(), self.word.to_owned().into());
         let (kind, name) = match (self.word.split_once('/'), self.name) {
             (Some(_), Some(name)) => {
@@ -81,7 +82,7 @@ impl TypedName<'_> {
         if kind.contains(',') && !self.may_be_key() {
             return Err(format!("{kind} means several types: name one").into());
         }
-        let mut known = client.known(registry.containing(&format!("/{name}"))).await?;
+        let mut known = client.known(containing(&registry, &format!("/{name}"))).await?;
         let mut named = Vec::new();
         while let Some(found) = known.next().await? {
             named.extend(registry.parse(&found.key).is_some_and(|object| object.name == name).then_some(found.key));
@@ -124,7 +125,7 @@ impl TypedName<'_> {
     ) -> Result<Option<KeySelection>, PastError> {
         // One key of each folder; one in the namespace if there is any.
         let mut samples = BTreeMap::<String, Bytes>::new();
-        let mut known = client.known(registry.containing("")).await?;
+        let mut known = client.known(containing(&registry, "")).await?;
         while let Some(found) = known.next().await? {
             if let Some(object) = registry.parse(&found.key)
                 && (self.reaches(&object) || !samples.contains_key(object.folder))

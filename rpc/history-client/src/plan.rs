@@ -4,16 +4,16 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use objects::{FieldChange, ObjectEdit, ReadableValue, ValueChanges, edited, escaped_line};
+use rpc_node::registry::{DEFINITIONS, KubeRegistry, NAMESPACES};
+use rpc_wire::pb::etcdserverpb as etcd;
+use rpc_wire::pb::mvccpb::KeyValue;
+use rpc_wire::status;
 
 use super::families::{self, StepGroup};
 use super::findings::{self, KeyFinding, LossReason};
 use super::left_out::LeftOutReason;
 use super::relations::{self, ObjectFacts, UndoAction};
 use super::{Dependents, KeySelection, PastClient, PastError, dependents, generations, is_secret, pb};
-use crate::registry::{DEFINITIONS, KubeRegistry, NAMESPACES};
-use crate::wire::pb::etcdserverpb as etcd;
-use crate::wire::pb::mvccpb::KeyValue;
-use crate::wire::status;
 
 /// The limits of one transaction, unless the server has lower ones. A larger value has a transaction of its own.
 const TXN_KEYS: usize = 100;
@@ -31,7 +31,7 @@ pub(super) const REPLACED: &str = "it was deleted and made anew; the new one sta
 
 /// The values that an undo writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum UndoKind {
+pub enum UndoKind {
     /// Those at the moment.
     Moment,
     /// The last ones of the keys that were deleted since the moment.
@@ -40,23 +40,23 @@ pub(crate) enum UndoKind {
 
 /// The request for an undo.
 #[derive(Clone, Debug)]
-pub(crate) struct UndoScope {
-    pub(crate) selection: KeySelection,
-    pub(crate) kind: UndoKind,
+pub struct UndoScope {
+    pub selection: KeySelection,
+    pub kind: UndoKind,
     /// The revision of the moment, and the one that the plan starts from.
-    pub(crate) to: i64,
-    pub(crate) now: i64,
+    pub to: i64,
+    pub now: i64,
     /// Also put living keys back.
-    pub(crate) changed: bool,
+    pub changed: bool,
     /// Also delete keys that did not exist.
-    pub(crate) delete_new: bool,
-    pub(crate) dependents: Dependents,
+    pub delete_new: bool,
+    pub dependents: Dependents,
 }
 
 /// One write.
 #[derive(Debug)]
-pub(crate) struct UndoStep {
-    pub(crate) key: Bytes,
+pub struct UndoStep {
+    pub key: Bytes,
     /// `None` deletes the key.
     pub(super) value: Option<Bytes>,
     pub(super) facts: ObjectFacts,
@@ -111,31 +111,31 @@ impl UndoStage {
 
 /// The writes of an undo, in order, and what the user should know about them.
 #[derive(Debug, Default)]
-pub(crate) struct UndoPlan {
-    pub(crate) steps: Vec<UndoStep>,
+pub struct UndoPlan {
+    pub steps: Vec<UndoStep>,
     /// Keys, each with its reason.
-    pub(crate) left_out: Vec<(Bytes, LeftOutReason)>,
+    pub left_out: Vec<(Bytes, LeftOutReason)>,
     /// The keys that should be written, but whose values cannot be read.
-    pub(crate) lost: Vec<(Bytes, LossReason)>,
-    pub(crate) warnings: Vec<(Bytes, String)>,
+    pub lost: Vec<(Bytes, LossReason)>,
+    pub warnings: Vec<(Bytes, String)>,
     /// The numbers of keys that the scope spares.
-    pub(crate) spared_changed: usize,
-    pub(crate) spared_new: usize,
+    pub spared_changed: usize,
+    pub spared_new: usize,
     /// The steps that are written.
-    pub(crate) written: usize,
+    pub written: usize,
     /// The keys that the server refused for their size.
-    pub(crate) too_large: Vec<Bytes>,
+    pub too_large: Vec<Bytes>,
     /// The revision that the plan goes back to.
     to: i64,
 }
 
 impl UndoPlan {
-    pub(crate) async fn new(client: &PastClient, scope: &UndoScope) -> Result<UndoPlan, PastError> {
+    pub async fn new(client: &PastClient, scope: &UndoScope) -> Result<UndoPlan, PastError> {
         UndoPlan::with_progress(client, scope, |_| {}).await
     }
 
     /// Tells `progress` how many keys it has compared.
-    pub(crate) async fn with_progress(
+    pub async fn with_progress(
         client: &PastClient,
         scope: &UndoScope,
         mut progress: impl FnMut(usize),
@@ -278,12 +278,12 @@ impl UndoPlan {
     }
 
     /// Writes the steps until a transaction fails. Returns the revision of the last one.
-    pub(crate) async fn write(&mut self, client: &PastClient) -> Result<i64, PastError> {
+    pub async fn write(&mut self, client: &PastClient) -> Result<i64, PastError> {
         self.write_with_progress(client, |_| {}).await
     }
 
     /// Tells `progress` how many keys it has written.
-    pub(crate) async fn write_with_progress(
+    pub async fn write_with_progress(
         &mut self,
         client: &PastClient,
         mut progress: impl FnMut(usize),
@@ -400,13 +400,13 @@ impl UndoStep {
     }
 
     /// The changes to a living key. A plan does not keep them: they can be far larger than the values.
-    pub(crate) fn fields(&self) -> Vec<FieldChange> {
+    pub fn fields(&self) -> Vec<FieldChange> {
         let values = self.replaced.as_ref().zip(self.value.as_ref());
         values.and_then(|(now, written)| changed_fields(now, written, &self.facts)).unwrap_or_default()
     }
 
     /// True if the fields are those of a Secret.
-    pub(crate) fn is_secret(&self) -> bool {
+    pub fn is_secret(&self) -> bool {
         [&self.value, &self.replaced]
             .into_iter()
             .flatten()
@@ -418,7 +418,7 @@ impl UndoStep {
     }
 
     /// The step's line in a plan.
-    pub(crate) fn line(&self) -> String {
+    pub fn line(&self) -> String {
         let key = escaped_line(&self.key);
         match (&self.value, self.guard) {
             (Some(_), 0) => format!("restore   {key}"),
@@ -428,7 +428,7 @@ impl UndoStep {
     }
 
     /// True if the step overwrites a Kubernetes object.
-    pub(crate) fn replaces_object(&self) -> bool {
+    pub fn replaces_object(&self) -> bool {
         self.facts.is_object && self.guard != 0
     }
 

@@ -13,16 +13,16 @@ const CHANGES_MAX: u64 = 20_000;
 
 /// The newest change of a key.
 #[derive(Clone, Debug)]
-pub(crate) struct RecentChange {
-    pub(crate) key: Bytes,
-    pub(crate) moment: pb::Moment,
+pub struct RecentChange {
+    pub key: Bytes,
+    pub moment: pb::Moment,
     /// `created`, `changed` or `deleted`.
-    pub(crate) verb: &'static str,
-    pub(crate) place: KeyPlace,
+    pub verb: &'static str,
+    pub place: KeyPlace,
 }
 
 /// At most `limit` keys, newest first, without events and leases.
-pub(crate) async fn recent_changes(
+pub async fn recent_changes(
     client: &PastClient,
     selection: &KeySelection,
     limit: usize,

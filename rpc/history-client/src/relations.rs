@@ -5,13 +5,14 @@ use std::fmt;
 
 use bytes::Bytes;
 use objects::{ReadableValue, escaped_line};
+use rpc_wire::pb::mvccpb::KeyValue;
 use serde_json::Value;
 
 use super::key_place::Ephemeral;
 use super::left_out::LeftOutReason;
 use super::plan::UndoStep;
+use super::selection::containing;
 use super::{PastClient, PastError, UndoPlan, UndoScope};
-use crate::wire::pb::mvccpb::KeyValue;
 
 /// What an undo does to a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -256,7 +257,7 @@ pub(super) async fn living_owners(
     let registry = &scope.selection.registry;
     let mut keys = Vec::new();
     if !names.is_empty() {
-        let mut known = client.known(registry.containing("")).await?;
+        let mut known = client.known(containing(registry, "")).await?;
         while let Some(found) = known.next().await? {
             let has_name = registry.parse(&found.key).is_some_and(|object| names.contains(object.name));
             keys.extend((has_name && found.after.is_some()).then_some((found.key, scope.now)));
@@ -296,7 +297,7 @@ pub(super) async fn warn_of_volumes(
 
 impl UndoScope {
     /// The last revision at which the selection was whole, if it is deleted and `to` misses its life.
-    pub(crate) async fn before_deletion(&self, client: &PastClient) -> Result<Option<i64>, PastError> {
+    pub async fn before_deletion(&self, client: &PastClient) -> Result<Option<i64>, PastError> {
         let key = self.selection.container.as_ref().unwrap_or(&self.selection.keys.key);
         let mut versions = client.back_from(key.clone(), self.now);
         let mut whole = None;

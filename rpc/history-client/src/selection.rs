@@ -2,16 +2,16 @@
 
 use bytes::Bytes;
 use objects::escaped_line;
+use rpc_node::registry::{DEFINITIONS, KubeRegistry, NAMESPACES, ObjectKey};
 use storage::{Key, KeyRange, RangeEnd};
 
 use super::key_place::Ephemeral;
 use super::{PastClient, PastError, one_key, pb, when};
-use crate::registry::{DEFINITIONS, KubeRegistry, NAMESPACES, ObjectKey};
 
 /// A set of keys. The server gets `keys`, and `has` sorts its answer out.
 #[derive(Clone, Debug)]
-pub(crate) struct KeySelection {
-    pub(crate) keys: pb::Keys,
+pub struct KeySelection {
+    pub keys: pb::Keys,
     pub(super) registry: KubeRegistry,
     /// The key of a namespace or a definition that is selected with all its objects.
     pub(super) container: Option<Bytes>,
@@ -23,42 +23,40 @@ pub(super) fn with_prefix(prefix: Bytes) -> pb::Keys {
     pb::Keys { range_end, ..one_key(start.bytes().clone()) }
 }
 
-impl KubeRegistry {
-    /// The keys of the registry that contain a text.
-    pub(super) fn containing(&self, text: &str) -> pb::Keys {
-        pb::Keys { contains: text.to_owned().into(), ..with_prefix(self.prefix().to_owned().into()) }
-    }
+/// The keys of the registry that contain a text.
+pub(super) fn containing(registry: &KubeRegistry, text: &str) -> pb::Keys {
+    pb::Keys { contains: text.to_owned().into(), ..with_prefix(registry.prefix().to_owned().into()) }
 }
 
 impl KeySelection {
-    pub(crate) fn key(registry: KubeRegistry, key: Bytes) -> KeySelection {
+    pub fn key(registry: KubeRegistry, key: Bytes) -> KeySelection {
         KeySelection { keys: one_key(key), registry, container: None }
     }
 
-    pub(crate) fn prefix(registry: KubeRegistry, prefix: &str) -> KeySelection {
+    pub fn prefix(registry: KubeRegistry, prefix: &str) -> KeySelection {
         KeySelection { keys: with_prefix(prefix.to_owned().into()), registry, container: None }
     }
 
     /// All objects.
-    pub(crate) fn registry(registry: KubeRegistry) -> KeySelection {
-        KeySelection { keys: registry.containing(""), registry, container: None }
+    pub fn registry(registry: KubeRegistry) -> KeySelection {
+        KeySelection { keys: containing(&registry, ""), registry, container: None }
     }
 
-    pub(crate) fn namespace(registry: KubeRegistry, name: &str) -> KeySelection {
+    pub fn namespace(registry: KubeRegistry, name: &str) -> KeySelection {
         KeySelection::key(registry.clone(), registry.key(NAMESPACES, name)).with_contents()
     }
 
     /// Widens the key of a namespace or a definition to its objects.
-    pub(crate) fn with_contents(self) -> KeySelection {
+    pub fn with_contents(self) -> KeySelection {
         let common = match self.registry.parse(&self.keys.key) {
             Some(ObjectKey { folder: NAMESPACES, name, .. }) => format!("/{name}"),
             Some(ObjectKey { folder: DEFINITIONS, name, .. }) => name.split_once('.').unwrap_or_default().1.to_owned(),
             _ => return self,
         };
-        KeySelection { keys: self.registry.containing(&common), container: Some(self.keys.key), ..self }
+        KeySelection { keys: containing(&self.registry, &common), container: Some(self.keys.key), ..self }
     }
 
-    pub(crate) fn is_one_key(&self) -> bool {
+    pub fn is_one_key(&self) -> bool {
         self.keys.range_end.is_empty()
     }
 
@@ -74,19 +72,19 @@ impl KeySelection {
     }
 
     /// True for a namespace, and for all objects.
-    pub(crate) fn has_all_dependents(&self) -> bool {
+    pub fn has_all_dependents(&self) -> bool {
         match &self.container {
             Some(container) => self.registry.folder(container) == NAMESPACES,
-            None => self.covers(&self.registry.containing("").key) && !self.is_one_key(),
+            None => self.covers(&containing(&self.registry, "").key) && !self.is_one_key(),
         }
     }
 
-    pub(crate) fn has(&self, key: &[u8]) -> bool {
+    pub fn has(&self, key: &[u8]) -> bool {
         self.container.as_ref().is_none_or(|container| container == key || self.containers_of(key).contains(container))
     }
 
     /// True for an event or a lease of Kubernetes.
-    pub(crate) fn is_ephemeral(&self, key: &[u8]) -> bool {
+    pub fn is_ephemeral(&self, key: &[u8]) -> bool {
         Ephemeral::in_folder(self.registry.folder(key)).is_some()
     }
 
@@ -98,7 +96,7 @@ impl KeySelection {
     }
 
     /// True if any of the keys has a history.
-    pub(crate) async fn is_known(&self, client: &PastClient) -> Result<bool, PastError> {
+    pub async fn is_known(&self, client: &PastClient) -> Result<bool, PastError> {
         let mut known = client.known(self.keys.clone()).await?;
         while let Some(found) = known.next().await? {
             if self.has(&found.key) {
@@ -109,12 +107,12 @@ impl KeySelection {
     }
 
     /// True for the empty prefix.
-    pub(crate) fn is_whole_store(&self) -> bool {
+    pub fn is_whole_store(&self) -> bool {
         self.keys == with_prefix(Bytes::new())
     }
 
     /// The key or prefix, for a message.
-    pub(crate) fn label(&self) -> String {
+    pub fn label(&self) -> String {
         if self.is_whole_store() {
             return "the whole store".to_owned();
         }
@@ -137,7 +135,7 @@ impl KeySelection {
     }
 
     /// The gaps of the selection that reach above `from`, without those that every cluster has for its events and leases.
-    pub(crate) fn notable_gaps<'a>(&'a self, gaps: &'a [pb::Gap], from: i64) -> impl Iterator<Item = &'a pb::Gap> {
+    pub fn notable_gaps<'a>(&'a self, gaps: &'a [pb::Gap], from: i64) -> impl Iterator<Item = &'a pb::Gap> {
         let is_routine = |key: &[u8]| [&b"x"[..], b"x/x"].iter().any(|name| self.is_ephemeral(&[key, name].concat()));
         gaps.iter().filter(move |gap| {
             let is_expected = !gap.is_busy && is_routine(&gap.key) && !is_routine(&self.keys.key);
@@ -146,7 +144,7 @@ impl KeySelection {
     }
 
     /// A line for each revision at which a part of the selection begins, if that is after `from`.
-    pub(crate) fn gap_notes(&self, gaps: &[pb::Gap], from: i64) -> Vec<String> {
+    pub fn gap_notes(&self, gaps: &[pb::Gap], from: i64) -> Vec<String> {
         let gaps: Vec<_> = gaps.iter().filter(|gap| gap.begins > from && self.may_be_in(gap)).collect();
         let note = |same: &[&pb::Gap]| {
             let keys: Vec<String> = same
@@ -170,16 +168,23 @@ impl KeySelection {
     }
 }
 
-impl pb::ResolveResponse {
+/// What a resolved moment says about the extent of the history.
+pub trait HistoryExtent {
     /// The note for a moment that lay before the history, and was answered with its beginning.
-    pub(crate) fn floor_note(&self, asked: when::When) -> Option<String> {
+    fn floor_note(&self, asked: when::When) -> Option<String>;
+
+    /// Drops the gaps that hide no deletion.
+    fn for_deletions(self) -> Self;
+}
+
+impl HistoryExtent for pb::ResolveResponse {
+    fn floor_note(&self, asked: when::When) -> Option<String> {
         let floor = self.floor.filter(|floor| floor.revision > 1 && self.asked == Some(*floor))?;
         (asked != when::When::Revision(floor.revision))
             .then(|| format!("the retained history begins at {}: earlier changes are unknown", when::moment(floor)))
     }
 
-    /// Drops the gaps that hide no deletion.
-    pub(crate) fn for_deletions(mut self) -> pb::ResolveResponse {
+    fn for_deletions(mut self) -> pb::ResolveResponse {
         self.gaps.retain(|gap| !gap.keeps_deletions);
         self
     }

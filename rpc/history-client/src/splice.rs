@@ -10,6 +10,10 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use futures_util::stream::{self, BoxStream};
 use futures_util::{StreamExt, TryFutureExt, TryStreamExt};
 use prost::Message;
+use rpc_wire::codec::EtcdCodec;
+use rpc_wire::pb::etcdserverpb::{TxnRequest, TxnResponse};
+use rpc_wire::pb::mvccpb::KeyValue;
+use rpc_wire::{UNDO_HEADER, status};
 use tonic::body::Body;
 use tonic::server::Grpc;
 use tonic::{Request, Response, Status};
@@ -18,15 +22,11 @@ use tower::service_fn;
 use super::client::ChangeReader;
 use super::when::When;
 use super::{PastClient, pb};
-use crate::wire::codec::EtcdCodec;
-use crate::wire::pb::etcdserverpb::{TxnRequest, TxnResponse};
-use crate::wire::pb::mvccpb::KeyValue;
-use crate::wire::{UNDO_HEADER, status};
 
 type Changes = BoxStream<'static, Result<pb::Change, Status>>;
 
 /// The two sources of one history.
-pub(crate) struct Splice {
+pub struct Splice {
     past: PastClient,
     /// The backup's last revision, and its time.
     end: pb::Moment,
@@ -38,7 +38,7 @@ pub(crate) struct Splice {
 }
 
 impl Splice {
-    pub(crate) fn client(past: PastClient, end: pb::Moment, live: PastClient, begun_ms: u64) -> PastClient {
+    pub fn client(past: PastClient, end: pb::Moment, live: PastClient, begun_ms: u64) -> PastClient {
         let splice = Arc::new(Splice { past, end, live, now: AtomicI64::new(0), begun_ms });
         PastClient::new(service_fn(move |call| {
             let splice = Arc::clone(&splice);

@@ -7,23 +7,23 @@ use serde_json::{Value, json};
 use super::{pb, when};
 
 /// True for a key below a folder `secrets`, and for a Secret of Kubernetes under any key.
-pub(crate) fn is_secret(key: &[u8], value: Option<&ReadableValue>) -> bool {
+pub fn is_secret(key: &[u8], value: Option<&ReadableValue>) -> bool {
     let kind = value.and_then(ReadableValue::object).and_then(|object| object.get("kind"));
     key.split(|byte| *byte == b'/').any(|folder| folder == b"secrets") || kind.is_some_and(|kind| kind == "Secret")
 }
 
 /// A change with its values read and compared.
 #[derive(Debug)]
-pub(crate) struct ChangeStory {
-    pub(crate) change: pb::Change,
+pub struct ChangeStory {
+    pub change: pb::Change,
     /// `created`, `changed` or `deleted`.
-    pub(crate) verb: &'static str,
-    pub(crate) changes: ValueChanges,
-    pub(crate) value: Option<ReadableValue>,
+    pub verb: &'static str,
+    pub changes: ValueChanges,
+    pub value: Option<ReadableValue>,
 }
 
 impl ChangeStory {
-    pub(crate) fn new(change: pb::Change) -> ChangeStory {
+    pub fn new(change: pb::Change) -> ChangeStory {
         let [old, value] =
             [&change.before, &change.after].map(|side| side.as_ref().map(|kv| ReadableValue::of(&kv.value)));
         let verb = match &change.after {
@@ -39,7 +39,7 @@ impl ChangeStory {
     }
 
     /// The story without an object's status; `None` if nothing else changed.
-    pub(crate) fn without_status(mut self) -> Option<ChangeStory> {
+    pub fn without_status(mut self) -> Option<ChangeStory> {
         if self.change.before.is_none() || self.value.as_ref().and_then(ReadableValue::object).is_none() {
             return Some(self);
         }
@@ -48,7 +48,7 @@ impl ChangeStory {
     }
 
     /// As in `changed by kubectl-set`.
-    pub(crate) fn headline(&self) -> String {
+    pub fn headline(&self) -> String {
         match self.changes.authors.as_slice() {
             [] => self.verb.to_owned(),
             authors => format!("{} by {}", self.verb, escaped_line(authors.join(", "))),
@@ -56,7 +56,7 @@ impl ChangeStory {
     }
 
     /// The object of `-o json`.
-    pub(crate) fn json(&self) -> Value {
+    pub fn json(&self) -> Value {
         let fields =
             self.changes.fields.iter().map(|field| json!({"path": field.path, "old": field.old, "new": field.new}));
         let key = &self.change.key;

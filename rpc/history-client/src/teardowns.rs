@@ -4,14 +4,14 @@ use std::collections::HashMap;
 use std::ops::RangeInclusive;
 
 use bytes::Bytes;
+use rpc_node::registry::{DEFINITIONS, NAMESPACES};
+use rpc_wire::pb::mvccpb::KeyValue;
+use rpc_wire::status;
 
 use super::findings::detached;
 use super::relations::ObjectFacts;
 use super::selection::with_prefix;
 use super::{KeySelection, PastClient, PastError, UndoScope, pb};
-use crate::registry::{DEFINITIONS, NAMESPACES};
-use crate::wire::pb::mvccpb::KeyValue;
-use crate::wire::status;
 
 /// The end of a teardown that is under way.
 const OPEN: i64 = i64::MAX;

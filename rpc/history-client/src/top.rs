@@ -8,13 +8,13 @@ use super::pb::top_member::State;
 use super::{PastClient, pb};
 
 impl PastClient {
-    pub(crate) async fn top(&self, request: pb::TopRequest) -> Result<pb::TopResponse, Status> {
+    pub async fn top(&self, request: pb::TopRequest) -> Result<pb::TopResponse, Status> {
         self.call("/sternpost.v1.Activity/Top", request).await
     }
 }
 
 /// The object of `top -o json`.
-pub(crate) fn top_json(table: &pb::TopResponse) -> Value {
+pub fn top_json(table: &pb::TopResponse) -> Value {
     let hottest = table.hottest.iter().map(|hot| {
         json!({
             "key": escaped_line(&hot.key),

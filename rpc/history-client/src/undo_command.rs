@@ -10,14 +10,14 @@ pub(super) const TARGET_BYTES_MAX: usize = 512;
 
 /// The arguments of one `sternpost undo --deleted`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct SuggestedUndo {
-    pub(crate) target: UndoTarget,
-    pub(crate) since: i64,
+pub struct SuggestedUndo {
+    pub target: UndoTarget,
+    pub since: i64,
 }
 
 /// The keys of an undo. The texts have no control characters.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum UndoTarget {
+pub enum UndoTarget {
     Namespace(String),
     Key(String),
     /// The empty prefix stands for all keys.
@@ -26,7 +26,7 @@ pub(crate) enum UndoTarget {
 
 impl SuggestedUndo {
     /// The undo for the deletions of a selection after a revision; `None` if all of them are routine.
-    pub(crate) fn of(selection: &KeySelection, deletions: &Deletions, since: i64) -> Option<SuggestedUndo> {
+    pub fn of(selection: &KeySelection, deletions: &Deletions, since: i64) -> Option<SuggestedUndo> {
         let missed = &deletions.missed;
         let shared = missed.shared.as_ref()?;
         let first = &selection.keys.key;
@@ -43,7 +43,7 @@ impl SuggestedUndo {
     }
 
     /// The command, without the flags that reach the server.
-    pub(crate) fn command_line(&self) -> String {
+    pub fn command_line(&self) -> String {
         let target = match &self.target {
             UndoTarget::Namespace(name) if !name.starts_with('-') => format!(" -n {}", quoted(name)),
             UndoTarget::Namespace(name) => format!(" --namespace={}", quoted(name)),
@@ -64,7 +64,7 @@ pub(super) fn plain_start(key: &[u8]) -> String {
 }
 
 /// The text as one word of sh, bash, zsh or fish. In fish a backslash escapes within single quotes too.
-pub(crate) fn quoted(text: &str) -> String {
+pub fn quoted(text: &str) -> String {
     let is_bare = |letter: char| letter.is_ascii_alphanumeric() || "/._-:,@+".contains(letter);
     if !text.is_empty() && text.chars().all(is_bare) {
         return text.to_owned();

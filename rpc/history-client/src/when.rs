@@ -6,14 +6,14 @@ use jiff::tz::{Offset, TimeZone};
 use jiff::{Timestamp, ZonedDateTime};
 
 use super::pb::Moment;
-pub(crate) use super::pb::resolve_request::When;
-use crate::units::duration;
+pub use super::pb::resolve_request::When;
+use rpc_node::units::duration;
 
 /// The spellings, for help and errors.
-pub(crate) const FORMS: &str = "now; a revision; 90s, 1.5h, 2h30m, 1w or 10 minutes [ago]; 10:05[:30]; today or yesterday [10:05]; \
+pub const FORMS: &str = "now; a revision; 90s, 1.5h, 2h30m, 1w or 10 minutes [ago]; 10:05[:30]; today or yesterday [10:05]; \
     2026-12-24 [10:05]; RFC 3339. A zone may follow a time or a date: UTC, +02:00, Europe/Berlin";
 
-pub(crate) fn parse(text: &str) -> Result<When, String> {
+pub fn parse(text: &str) -> Result<When, String> {
     parse_at(text, &ZonedDateTime::now()).ok_or_else(|| format!("not one of: {FORMS}"))
 }
 
@@ -88,16 +88,16 @@ fn clock(text: &str) -> Option<Time> {
 }
 
 /// A time in the notation of strftime; `None` if it is not known.
-pub(crate) fn spelt(time_ms: u64, format: &str) -> Option<String> {
+pub fn spelt(time_ms: u64, format: &str) -> Option<String> {
     let time = Timestamp::from_millisecond(time_ms.try_into().ok().filter(|ms| *ms > 0)?).ok()?;
     Some(time.to_zoned_datetime(TimeZone::system()).strftime(format).to_string())
 }
 
-pub(crate) fn full(time_ms: u64) -> String {
+pub fn full(time_ms: u64) -> String {
     spelt(time_ms, "%F %T %:z").unwrap_or_else(|| "an unknown time".to_owned())
 }
 
-pub(crate) fn moment(Moment { revision, time_ms }: Moment) -> String {
+pub fn moment(Moment { revision, time_ms }: Moment) -> String {
     if time_ms == 0 { format!("revision {revision}") } else { format!("{}, revision {revision}", full(time_ms)) }
 }
 

@@ -3,6 +3,9 @@
 use std::sync::Arc;
 
 use prost::Message;
+use rpc_net::memory::MemoryAccount;
+use rpc_net::memory::replies::{self, Reservation, SMALL_REPLY_BYTES};
+use rpc_wire::{raw_reply, status};
 use storage::access::{Caller, Judged};
 use storage::{Committed, Content, DeleteRange, Op, Pending, RangeEnd, ReadPermit, ToTheEnd, Txn};
 use tonic::{Response, Status};
@@ -10,9 +13,6 @@ use tonic::{Response, Status};
 use super::context::Context;
 use super::range_reply::{self, BegunAnswer};
 use super::reading::{Reading, WhileAwaited};
-use crate::memory::MemoryAccount;
-use crate::memory::replies::{self, Reservation, SMALL_REPLY_BYTES};
-use crate::wire::{raw_reply, status};
 
 /// The largest reply to a write request, in bytes.
 const ANSWER_BYTES_MAX: usize = 64 << 20;

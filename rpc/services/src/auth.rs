@@ -6,26 +6,26 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
 use prost::Message;
+use rpc_node::auth::caller;
+use rpc_wire::convert::Envelope;
+use rpc_wire::pb::etcdserverpb::auth_server::Auth;
+use rpc_wire::pb::{authpb, etcdserverpb as pb};
+use rpc_wire::status;
 use storage::access::{Access, AccessChange, Caller, PasswordHash, Permission, ROOT};
 use tonic::{Request, Response, Status};
 use tracing::info;
 
 use super::context::{Answered, Context};
-use crate::auth::caller;
-use crate::wire::convert::Envelope;
-use crate::wire::pb::etcdserverpb::auth_server::Auth;
-use crate::wire::pb::{authpb, etcdserverpb as pb};
-use crate::wire::status;
 
 /// The service `etcdserverpb.Auth`.
 #[derive(Debug)]
-pub(crate) struct AuthService {
+pub struct AuthService {
     context: Arc<Context>,
 }
 
 impl AuthService {
     /// The service over a keyspace.
-    pub(crate) fn new(context: Arc<Context>) -> AuthService {
+    pub fn new(context: Arc<Context>) -> AuthService {
         AuthService { context }
     }
 

@@ -2,16 +2,16 @@
 
 use std::sync::Arc;
 
+use rpc_wire::pb::sternpost::v1::backup_server::Backup;
+use rpc_wire::pb::sternpost::v1::{UploadNowRequest, UploadNowResponse};
+use rpc_wire::status;
 use tonic::{Request, Response};
 
 use super::context::{Answered, Context};
-use crate::wire::pb::sternpost::v1::backup_server::Backup;
-use crate::wire::pb::sternpost::v1::{UploadNowRequest, UploadNowResponse};
-use crate::wire::status;
 
 /// Uploads the backup on request.
 #[derive(Clone, Debug)]
-pub(crate) struct BackupService(pub(crate) Arc<Context>);
+pub struct BackupService(pub Arc<Context>);
 
 #[tonic::async_trait]
 impl Backup for BackupService {

@@ -4,25 +4,25 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
 use cluster::{MemberChange, MemberRow, MemberTable, Publication};
+use rpc_net::edge::ReachedAddress;
+use rpc_node::members::Node;
+use rpc_wire::pb::etcdserverpb as pb;
+use rpc_wire::pb::etcdserverpb::cluster_server::Cluster;
+use rpc_wire::status;
 use storage::{Entropy, MemberId, Revision, SystemEntropy};
 use tonic::{Request, Response, Status};
 
 use super::context::{Answered, Context};
-use crate::edge::ReachedAddress;
-use crate::members::Node;
-use crate::wire::pb::etcdserverpb as pb;
-use crate::wire::pb::etcdserverpb::cluster_server::Cluster;
-use crate::wire::status;
 
 /// The service `etcdserverpb.Cluster`.
 #[derive(Debug)]
-pub(crate) struct ClusterService {
+pub struct ClusterService {
     context: Arc<Context>,
 }
 
 impl ClusterService {
     /// The service over a keyspace.
-    pub(crate) fn new(context: Arc<Context>) -> ClusterService {
+    pub fn new(context: Arc<Context>) -> ClusterService {
         ClusterService { context }
     }
 
@@ -72,7 +72,7 @@ fn reachable(url: &str, reached: Option<SocketAddr>) -> String {
     }
 }
 
-pub(crate) fn is_peer_url(url: &str) -> bool {
+pub fn is_peer_url(url: &str) -> bool {
     match url.trim().split_once("://") {
         Some(("unix" | "unixs", _)) => true,
         Some(("http" | "https", rest)) => rest.parse::<http::uri::Authority>().is_ok_and(|rest| rest.port().is_some()),

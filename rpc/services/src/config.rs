@@ -3,39 +3,38 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use rpc_node::auth::{Passwords, Tokens};
+use rpc_node::members::Node;
+use rpc_node::metrics::Metrics;
 use tokio::sync::watch;
-
-use crate::auth::{Passwords, Tokens};
-use crate::members::Node;
-use crate::metrics::Metrics;
 
 /// Settings of the services; the flags and the edge fill them in.
 #[derive(Clone, Debug)]
-pub(crate) struct ServiceConfig {
+pub struct ServiceConfig {
     /// The single node or member that serves.
-    pub(crate) node: Node,
+    pub node: Node,
     /// The largest change, in bytes of its envelope.
-    pub(crate) max_request_bytes: usize,
+    pub max_request_bytes: usize,
     /// The longest list of a transaction, and the budget that nested ones share.
-    pub(crate) max_txn_ops: usize,
+    pub max_txn_ops: usize,
     /// A shorter lease is raised to this.
-    pub(crate) min_lease_ttl_seconds: i64,
+    pub min_lease_ttl_seconds: i64,
     /// How often an idle watch that asked for it hears of the revision.
-    pub(crate) progress_interval: Duration,
+    pub progress_interval: Duration,
     /// The quota in bytes; negative means none.
-    pub(crate) quota_bytes: i64,
+    pub quota_bytes: i64,
     /// The version that clients parse to learn what the server can do.
-    pub(crate) version: &'static str,
+    pub version: &'static str,
     /// The version of the storage format, as `Status` shows it.
-    pub(crate) storage_version: &'static str,
+    pub storage_version: &'static str,
     /// Where requests are counted and timed.
-    pub(crate) metrics: Arc<Metrics>,
+    pub metrics: Arc<Metrics>,
     /// Issues tokens and finds their callers.
-    pub(crate) tokens: Arc<Tokens>,
+    pub tokens: Arc<Tokens>,
     /// Hashes and checks passwords.
-    pub(crate) passwords: Passwords,
+    pub passwords: Passwords,
     /// Turns true when the server stops; streams end then.
-    pub(crate) shutdown: watch::Receiver<bool>,
+    pub shutdown: watch::Receiver<bool>,
 }
 
 impl ServiceConfig {

@@ -6,6 +6,12 @@ use std::sync::Arc;
 use futures_util::stream::{self, BoxStream};
 use futures_util::{Stream, StreamExt};
 use prost::Message;
+use rpc_net::memory::replies;
+use rpc_node::members::MemberGate;
+use rpc_node::metrics::Timed;
+use rpc_wire::convert::Envelope;
+use rpc_wire::pb::etcdserverpb::ResponseHeader;
+use rpc_wire::status;
 use storage::access::{Access, Caller, Judged, Rights};
 use storage::log::Standing;
 use storage::{Error, Keyspace, MemberId, Pending, Revision};
@@ -14,20 +20,14 @@ use tonic::{Request, Response, Status};
 
 use super::inline_reads::InlineReads;
 use super::reading::{Reading, WhileAwaited};
-use crate::members::MemberGate;
-use crate::memory::replies;
-use crate::metrics::Timed;
-use crate::services::config::ServiceConfig;
-use crate::wire::convert::Envelope;
-use crate::wire::pb::etcdserverpb::ResponseHeader;
-use crate::wire::status;
+use crate::config::ServiceConfig;
 
 /// The most pieces read ahead, across all replies. Further replies read each piece on demand.
 const AHEAD: usize = 8;
 
 /// The state that the services share.
 #[derive(Debug)]
-pub(crate) struct Context {
+pub struct Context {
     pub(super) keyspace: Keyspace,
     pub(super) config: ServiceConfig,
     pub(super) member: MemberId,
@@ -42,7 +42,7 @@ pub(super) type Answered<T> = Result<Response<T>, Status>;
 
 impl Context {
     /// Creates the context and caches the member and cluster ids.
-    pub(crate) fn new(keyspace: Keyspace, config: ServiceConfig) -> Arc<Context> {
+    pub fn new(keyspace: Keyspace, config: ServiceConfig) -> Arc<Context> {
         let status = keyspace.status();
         Arc::new(Context {
             keyspace,
@@ -66,7 +66,7 @@ impl Context {
     /// The outcome of a write that users and roles may refuse.
     pub(super) async fn judged<T>(&self, write: Pending<Judged<T>>) -> Result<T, Status> {
         let outcome = self.in_time(write).await;
-        if matches!((&self.config.node, &outcome), (crate::members::Node::Member(_), Err(Error::OutcomeUnknown))) {
+        if matches!((&self.config.node, &outcome), (rpc_node::members::Node::Member(_), Err(Error::OutcomeUnknown))) {
             self.config.metrics.peers.write_timed_out();
         }
         outcome.map_err(|error| status::of(&error))?.map_err(status::refused)

@@ -1,13 +1,13 @@
 //! Counts the requests for keys as they arrive, so that refused and failing ones show in `top` too.
 
+use rpc_net::edge::{ClientAddress, ClientName};
+use rpc_node::auth::caller;
+use rpc_node::traffic::{KeySpan, SampledRequest, TrafficClient};
+use rpc_wire::pb::etcdserverpb as pb;
+use rpc_wire::pb::etcdserverpb::request_op::Request as Operation;
 use tonic::Request;
 
 use super::context::Context;
-use crate::auth::caller;
-use crate::edge::{ClientAddress, ClientName};
-use crate::traffic::{KeySpan, SampledRequest, TrafficClient};
-use crate::wire::pb::etcdserverpb as pb;
-use crate::wire::pb::etcdserverpb::request_op::Request as Operation;
 
 /// The sender of a call.
 pub(super) fn client_of<T>(call: &Request<T>) -> TrafficClient {

@@ -3,15 +3,14 @@
 use axum::body::Body;
 use axum::response::Response;
 use http::Request;
+use rpc_node::members::StartReport;
+use rpc_wire::codec::EtcdCodec;
+use rpc_wire::pb::etcdserverpb as pb;
+use rpc_wire::{API_VERSION, STORAGE_VERSION, status};
 use tonic::server::Grpc;
 
-use crate::members::StartReport;
-use crate::wire::codec::EtcdCodec;
-use crate::wire::pb::etcdserverpb as pb;
-use crate::wire::{API_VERSION, STORAGE_VERSION, status};
-
 /// Answers with the ids that are known, no leader, and the stage of the start among the errors.
-pub(crate) async fn answer(request: Request<Body>, report: StartReport) -> Response {
+pub async fn answer(request: Request<Body>, report: StartReport) -> Response {
     let header = pb::ResponseHeader { cluster_id: report.cluster, member_id: report.member.0, ..Default::default() };
     let answer = pb::StatusResponse {
         header: Some(header),

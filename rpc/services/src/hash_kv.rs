@@ -6,9 +6,8 @@
 use std::collections::HashSet;
 
 use prost::Message;
+use rpc_wire::convert;
 use storage::{Change, Error, Keyspace, ReadPermit, Revision};
-
-use crate::wire::convert;
 
 /// How much history is read at a time, in bytes.
 const CHUNK_BYTES: usize = 1 << 20;
@@ -21,18 +20,18 @@ const SEED: &[u8] = b"key";
 
 /// A checksum with the revisions that it depends on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Hashed {
+pub struct Hashed {
     /// CRC-32C.
-    pub(crate) hash: u32,
+    pub hash: u32,
     /// The revision it includes.
-    pub(crate) revision: Revision,
+    pub revision: Revision,
     /// The compacted revision it was computed with.
-    pub(crate) compacted: Revision,
+    pub compacted: Revision,
 }
 
 /// The checksum at a revision; 0 means the current one. `None` if compaction overtook it again and again. Blocks on the
 /// disk. Errors: `Compacted`, `Future`, those of `permit`.
-pub(crate) fn hash(keyspace: &Keyspace, asked: i64, permit: &dyn ReadPermit) -> Result<Option<Hashed>, Error> {
+pub fn hash(keyspace: &Keyspace, asked: i64, permit: &dyn ReadPermit) -> Result<Option<Hashed>, Error> {
     for _ in 0..TRIES {
         let status = keyspace.status();
         let revision = resolve(asked, status.revision, status.compacted)?;

@@ -3,41 +3,40 @@
 use std::pin::Pin;
 
 use futures_util::{Stream, StreamExt};
+use rpc_wire::pb::health::health_check_response::ServingStatus;
+use rpc_wire::pb::health::health_server::Health;
+use rpc_wire::pb::health::{HealthCheckRequest, HealthCheckResponse, HealthListRequest, HealthListResponse};
+use rpc_wire::status;
 use tokio::sync::watch;
 use tokio_stream::wrappers::WatchStream;
 use tonic::{Request, Response, Status};
 
-use crate::wire::pb::health::health_check_response::ServingStatus;
-use crate::wire::pb::health::health_server::Health;
-use crate::wire::pb::health::{HealthCheckRequest, HealthCheckResponse, HealthListRequest, HealthListResponse};
-use crate::wire::status;
-
 /// Says whether the server serves; clones speak for the same server.
 #[derive(Clone, Debug)]
-pub(crate) struct HealthHandle {
+pub struct HealthHandle {
     serving: watch::Sender<bool>,
 }
 
 impl HealthHandle {
     /// A server that serves.
-    pub(crate) fn new() -> HealthHandle {
+    pub fn new() -> HealthHandle {
         HealthHandle { serving: watch::Sender::new(true) }
     }
 
     /// Tells every health check from now on, and everyone who watches.
-    pub(crate) fn set_serving(&self, serving: bool) {
+    pub fn set_serving(&self, serving: bool) {
         self.serving.send_replace(serving);
     }
 
     /// The service that answers for this handle.
-    pub(crate) fn service(&self) -> HealthService {
+    pub fn service(&self) -> HealthService {
         HealthService { serving: self.serving.subscribe() }
     }
 }
 
 /// The service `grpc.health.v1.Health`.
 #[derive(Debug)]
-pub(crate) struct HealthService {
+pub struct HealthService {
     serving: watch::Receiver<bool>,
 }
 

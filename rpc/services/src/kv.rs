@@ -4,6 +4,13 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use futures_util::Stream;
+use rpc_net::memory::replies::{self, SMALL_REPLY_BYTES};
+use rpc_node::auth::caller;
+use rpc_node::metrics::Timed;
+use rpc_wire::convert::{self, Envelope};
+use rpc_wire::pb::etcdserverpb as pb;
+use rpc_wire::pb::etcdserverpb::kv_server::Kv;
+use rpc_wire::{raw_reply, status};
 use storage::access::{Access, Caller, Judged, Rights};
 use storage::{
     DeleteRangeReply, Error, KeyRange, PutReply, RangeEnd, RangeReply, RangeRequest, Revision, Txn, TxnReply,
@@ -17,17 +24,10 @@ use super::range_reply::BegunAnswer;
 use super::reading::WhileAwaited;
 use super::undo_line::UndoLine;
 use super::{range_reply, range_stream};
-use crate::auth::caller;
-use crate::memory::replies::{self, SMALL_REPLY_BYTES};
-use crate::metrics::Timed;
-use crate::wire::convert::{self, Envelope};
-use crate::wire::pb::etcdserverpb as pb;
-use crate::wire::pb::etcdserverpb::kv_server::Kv;
-use crate::wire::{raw_reply, status};
 
 /// The service `etcdserverpb.KV`.
 #[derive(Debug)]
-pub(crate) struct KvService {
+pub struct KvService {
     context: Arc<Context>,
     /// Limits the requests that wait for the sweep. Each occupies a thread for a long time that reads could use.
     sweep: Arc<Semaphore>,
@@ -42,7 +42,7 @@ const EFFORT_MAX: usize = 10_000;
 
 impl KvService {
     /// The service over a keyspace.
-    pub(crate) fn new(context: Arc<Context>) -> KvService {
+    pub fn new(context: Arc<Context>) -> KvService {
         KvService { context, sweep: Arc::new(Semaphore::new(SWEEP_WAITS_MAX)) }
     }
 

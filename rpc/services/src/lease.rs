@@ -5,28 +5,28 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt, stream};
+use rpc_net::memory::replies;
+use rpc_node::auth::{Credentials, caller};
+use rpc_node::metrics::Timed;
+use rpc_wire::convert::{self, Envelope};
+use rpc_wire::pb::etcdserverpb as pb;
+use rpc_wire::pb::etcdserverpb::lease_server::Lease;
+use rpc_wire::status;
 use storage::access::Caller;
 use storage::{LeaseId, RangeEnd, ReadPermit};
 use tonic::{Request, Response, Status, Streaming};
 
 use super::context::Context;
-use crate::auth::{Credentials, caller};
-use crate::memory::replies;
-use crate::metrics::Timed;
-use crate::wire::convert::{self, Envelope};
-use crate::wire::pb::etcdserverpb as pb;
-use crate::wire::pb::etcdserverpb::lease_server::Lease;
-use crate::wire::status;
 
 /// The service `etcdserverpb.Lease`.
 #[derive(Debug)]
-pub(crate) struct LeaseService {
+pub struct LeaseService {
     context: Arc<Context>,
 }
 
 impl LeaseService {
     /// The service over a keyspace.
-    pub(crate) fn new(context: Arc<Context>) -> LeaseService {
+    pub fn new(context: Arc<Context>) -> LeaseService {
         LeaseService { context }
     }
 }

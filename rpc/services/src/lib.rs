@@ -1,16 +1,19 @@
 //! The services of the API: each method converts, asks the keyspace, converts back.
 
+#![allow(missing_docs, reason = "an internal crate without a stable API")]
+
 mod answers;
 mod auth;
 mod backup;
 mod cluster;
-pub(crate) mod config;
+pub mod config;
 mod context;
 mod counting;
-pub(crate) mod early_status;
-pub(crate) mod hash_kv;
+pub mod early_status;
+pub mod hash_kv;
 mod health;
 mod history;
+pub mod http_endpoints;
 mod inline_reads;
 mod kv;
 mod lease;
@@ -32,15 +35,15 @@ mod watch_session;
 #[cfg(test)]
 mod wire_tests;
 
-pub(crate) use auth::AuthService;
-pub(crate) use backup::BackupService;
-pub(crate) use cluster::{ClusterService, is_peer_url};
-pub(crate) use context::Context;
-pub(crate) use health::HealthHandle;
-pub(crate) use history::HistoryService;
-pub(crate) use kv::KvService;
-pub(crate) use lease::LeaseService;
-pub(crate) use lock_and_election::RecipeService;
-pub(crate) use maintenance::MaintenanceService;
-pub(crate) use top::ActivityService;
-pub(crate) use watch::WatchService;
+pub use auth::AuthService;
+pub use backup::BackupService;
+pub use cluster::{ClusterService, is_peer_url};
+pub use context::Context;
+pub use health::HealthHandle;
+pub use history::HistoryService;
+pub use kv::KvService;
+pub use lease::LeaseService;
+pub use lock_and_election::RecipeService;
+pub use maintenance::MaintenanceService;
+pub use top::ActivityService;
+pub use watch::WatchService;

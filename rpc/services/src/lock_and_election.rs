@@ -5,28 +5,28 @@ use std::sync::Arc;
 
 use futures_util::stream::{self, BoxStream, StreamExt, TryStreamExt};
 use prost::Message;
+use rpc_node::auth::caller;
+use rpc_node::traffic::KeySpan;
+use rpc_wire::convert::{self, Envelope};
+use rpc_wire::pb::mvccpb::KeyValue;
+use rpc_wire::pb::v3electionpb::{self as pb, election_server::Election};
+use rpc_wire::pb::v3lockpb::{LockRequest, LockResponse, UnlockRequest, UnlockResponse, lock_server::Lock};
+use rpc_wire::{message_stream, status};
 use storage::{Change, DeleteRange, KeyRange, LeaseId, Op, Revision, Txn};
 use tonic::{Request, Response, Status};
 
 use super::context::{Answered, Context};
 use super::waiting_line::{Contender, KeyWatch, PlaceInLine, line, single};
-use crate::auth::caller;
-use crate::traffic::KeySpan;
-use crate::wire::convert::{self, Envelope};
-use crate::wire::pb::mvccpb::KeyValue;
-use crate::wire::pb::v3electionpb::{self as pb, election_server::Election};
-use crate::wire::pb::v3lockpb::{LockRequest, LockResponse, UnlockRequest, UnlockResponse, lock_server::Lock};
-use crate::wire::{message_stream, status};
 
 /// The services `v3lockpb.Lock` and `v3electionpb.Election`.
 #[derive(Debug)]
-pub(crate) struct RecipeService {
+pub struct RecipeService {
     context: Arc<Context>,
 }
 
 impl RecipeService {
     /// The services over a keyspace.
-    pub(crate) fn new(context: Arc<Context>) -> RecipeService {
+    pub fn new(context: Arc<Context>) -> RecipeService {
         RecipeService { context }
     }
 

@@ -6,27 +6,27 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
 
 use futures_util::Stream;
+use rpc_node::auth::caller;
+use rpc_node::metrics::{Timed, data_limit};
+use rpc_upkeep::rewrite;
+use rpc_wire::convert::{self, Envelope};
+use rpc_wire::pb::etcdserverpb as pb;
+use rpc_wire::pb::etcdserverpb::alarm_request::AlarmAction;
+use rpc_wire::pb::etcdserverpb::downgrade_request::DowngradeAction;
+use rpc_wire::pb::etcdserverpb::maintenance_server::Maintenance;
+use rpc_wire::raw_reply;
+use rpc_wire::status;
 use storage::MemberId;
 use storage::access::{Access, Caller};
 use tonic::{Request, Response, Status};
 
 use super::context::{Answered, Context};
 use super::snapshot;
-use crate::auth::caller;
-use crate::metrics::{Timed, data_limit};
-use crate::services::hash_kv;
-use crate::upkeep::rewrite;
-use crate::wire::convert::{self, Envelope};
-use crate::wire::pb::etcdserverpb as pb;
-use crate::wire::pb::etcdserverpb::alarm_request::AlarmAction;
-use crate::wire::pb::etcdserverpb::downgrade_request::DowngradeAction;
-use crate::wire::pb::etcdserverpb::maintenance_server::Maintenance;
-use crate::wire::raw_reply;
-use crate::wire::status;
+use crate::hash_kv;
 
 /// The service `etcdserverpb.Maintenance`.
 #[derive(Debug)]
-pub(crate) struct MaintenanceService {
+pub struct MaintenanceService {
     context: Arc<Context>,
     /// True from `Downgrade` until it is cancelled or the server ends.
     downgrading: AtomicBool,
@@ -34,7 +34,7 @@ pub(crate) struct MaintenanceService {
 
 impl MaintenanceService {
     /// The service over a keyspace.
-    pub(crate) fn new(context: Arc<Context>) -> MaintenanceService {
+    pub fn new(context: Arc<Context>) -> MaintenanceService {
         MaintenanceService { context, downgrading: AtomicBool::new(false) }
     }
 

@@ -9,6 +9,10 @@ use bytes::Bytes;
 use futures_util::{Stream, StreamExt, stream};
 use parking_lot::{Mutex, MutexGuard};
 use prost::Message;
+use rpc_net::memory::MemoryAccount;
+use rpc_net::memory::replies::{self, Reservation};
+use rpc_wire::pb::etcdserverpb as pb;
+use rpc_wire::{buffers, convert, raw_reply, status};
 use storage::{Entry, Error, Keyspace, Listing, ListingRest, RangeRequest, ReadPermit, Txn};
 use tokio::task::AbortHandle;
 use tonic::Status;
@@ -16,10 +20,6 @@ use tonic::Status;
 use super::context::Context;
 use super::read_ahead;
 use super::reading::WhileAwaited;
-use crate::memory::MemoryAccount;
-use crate::memory::replies::{self, Reservation};
-use crate::wire::pb::etcdserverpb as pb;
-use crate::wire::{buffers, convert, raw_reply, status};
 
 /// The target sizes of the first piece and of later pieces from the disk, in bytes of keys and values. Each is handed to a
 /// blocking thread; for a small piece that costs more than the encoding. The first holds a page of 500 objects of 1 KiB.
@@ -333,11 +333,11 @@ mod tests {
     use super::super::config::ServiceConfig;
     use super::super::reading::Reading;
     use super::*;
-    use crate::auth::{Passwords, TokenSettings};
-    use crate::members::{Node, SingleNode};
-    use crate::memory::{Memory, MemoryBudget};
-    use crate::metrics::Metrics;
     use futures_util::FutureExt;
+    use rpc_net::memory::{Memory, MemoryBudget};
+    use rpc_node::auth::{Passwords, TokenSettings};
+    use rpc_node::members::{Node, SingleNode};
+    use rpc_node::metrics::Metrics;
     use storage::fs::RealFs;
     use storage::{Environment, KeyRange, Options, Put, PutLease, PutValue, RangeRequest, SystemClock, SystemEntropy};
 

@@ -4,14 +4,14 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt, stream};
+use rpc_net::memory::MemoryAccount;
+use rpc_wire::{buffers, convert, raw_reply, status};
 use storage::{At, Content, Error, Key, Listing, RangeRequest, Revision, SortTarget};
 use tonic::Status;
 
 use super::context::Context;
 use super::read_ahead;
 use super::reading::WhileAwaited;
-use crate::memory::MemoryAccount;
-use crate::wire::{buffers, convert, raw_reply, status};
 
 /// The keys of the first piece.
 const FIRST_KEYS: i64 = 10;

@@ -5,12 +5,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::task::{Context, Poll};
 
+use rpc_net::memory::{MemoryAccount, MemoryBudget};
+use rpc_wire::status;
 use storage::{Error, ReadPermit};
 use tokio::task::JoinHandle;
 use tonic::Status;
-
-use crate::memory::{MemoryAccount, MemoryBudget};
-use crate::wire::status;
 
 /// The future of a running read. Dropping it stops the read at its next step.
 pub(super) struct Reading<T> {

@@ -7,14 +7,14 @@ use bytes::Bytes;
 use futures_util::{Stream, stream};
 use prost::Message;
 use ring::digest;
+use rpc_wire::pb::etcdserverpb as pb;
+use rpc_wire::{STORAGE_VERSION, buffers, raw_reply, status};
 use storage::SnapshotStream;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tonic::Status;
 
 use super::context::Context;
-use crate::wire::pb::etcdserverpb as pb;
-use crate::wire::{STORAGE_VERSION, buffers, raw_reply, status};
 
 /// The largest payload of a message, in bytes. A whole message stays below 32 KiB.
 const BLOB_BYTES: usize = 31 << 10;

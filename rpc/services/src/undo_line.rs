@@ -1,12 +1,11 @@
 //! The log line for each transaction of an undo.
 
+use rpc_node::auth::caller;
+use rpc_wire::UNDO_HEADER;
+use rpc_wire::pb::etcdserverpb::{TxnRequest, TxnResponse};
 use storage::access::Caller;
 use tonic::Request;
 use tracing::info;
-
-use crate::auth::caller;
-use crate::wire::UNDO_HEADER;
-use crate::wire::pb::etcdserverpb::{TxnRequest, TxnResponse};
 
 /// A transaction that says that it belongs to an undo.
 pub(super) struct UndoLine {

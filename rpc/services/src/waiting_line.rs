@@ -5,6 +5,8 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use rpc_net::memory::MemoryAccount;
+use rpc_wire::status;
 use storage::access::Caller;
 use storage::{
     Change, Compare, CompareResult, CompareTarget, DeleteRange, Filters, Key, KeyRange, KeyValue, LeaseId, Op, OpReply,
@@ -14,8 +16,6 @@ use storage::{
 use tonic::Status;
 
 use super::context::Context;
-use crate::memory::MemoryAccount;
-use crate::wire::status;
 
 /// The TTL of the lease that a contender without one gets, in seconds.
 const OWN_LEASE_SECONDS: i64 = 60;

@@ -4,6 +4,11 @@ use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 use futures_util::stream::BoxStream;
+use rpc_node::auth::Credentials;
+use rpc_wire::convert::Answer;
+use rpc_wire::message_stream;
+use rpc_wire::pb::etcdserverpb as pb;
+use rpc_wire::pb::etcdserverpb::watch_server::Watch;
 use storage::access::{Access, Caller, Judged};
 use storage::{Error, LargeRevision, WatchId, WatchMessage, WatchSpec, WatchStream};
 use tonic::{Request, Response, Status, Streaming};
@@ -12,21 +17,16 @@ use super::context::Context;
 use super::counting::client_of;
 use super::watch_loop::{Reply, Source, WatchLoop};
 use super::watch_session::Session;
-use crate::auth::Credentials;
-use crate::wire::convert::Answer;
-use crate::wire::message_stream;
-use crate::wire::pb::etcdserverpb as pb;
-use crate::wire::pb::etcdserverpb::watch_server::Watch;
 
 /// The service `etcdserverpb.Watch`.
 #[derive(Debug)]
-pub(crate) struct WatchService {
+pub struct WatchService {
     context: Arc<Context>,
 }
 
 impl WatchService {
     /// The service over a keyspace.
-    pub(crate) fn new(context: Arc<Context>) -> WatchService {
+    pub fn new(context: Arc<Context>) -> WatchService {
         WatchService { context }
     }
 }

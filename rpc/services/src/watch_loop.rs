@@ -14,18 +14,18 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use futures_util::{Stream, StreamExt, stream};
+use rpc_net::memory::replies::Reservation;
+use rpc_wire::convert::Command;
+use rpc_wire::message_stream::MessagePart;
+use rpc_wire::pb::etcdserverpb as pb;
+use rpc_wire::{convert, status};
 use storage::access::{Access, Caller, Judged};
 use storage::{Entropy, Error, LargeRevision, StartAt, SystemEntropy, WatchId, WatchMessage, WatchSpec};
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at, sleep};
 use tonic::Status;
 
-use crate::memory::replies::Reservation;
-use crate::services::watch_pieces::{AnswerPart, LongAnswer, WatchRead};
-use crate::services::watch_session::Session;
-use crate::wire::convert::Command;
-use crate::wire::message_stream::MessagePart;
-use crate::wire::pb::etcdserverpb as pb;
-use crate::wire::{convert, status};
+use crate::watch_pieces::{AnswerPart, LongAnswer, WatchRead};
+use crate::watch_session::Session;
 
 /// The commands accepted between two takes: each may queue an answer in the keyspace.
 const COMMANDS_WAITING_MAX: usize = 128;

@@ -2,6 +2,9 @@
 
 use std::sync::Mutex;
 
+use rpc_net::memory::Memory;
+use rpc_wire::convert::Answer;
+use rpc_wire::pb::etcdserverpb::watch_request::RequestUnion;
 use storage::{Revision, WatchId, WatchSpec};
 use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::task::JoinHandle;
@@ -10,9 +13,6 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::Code;
 
 use super::*;
-use crate::memory::Memory;
-use crate::wire::convert::Answer;
-use crate::wire::pb::etcdserverpb::watch_request::RequestUnion;
 
 /// A keyspace's end that answers each command at once and keeps what is not taken.
 #[derive(Default)]

@@ -5,15 +5,14 @@
 
 use std::collections::VecDeque;
 
+use rpc_net::memory::replies::{self, Reservation};
+use rpc_wire::convert::Answer;
+use rpc_wire::message_stream::{MessagePart, event_bytes};
+use rpc_wire::pb::etcdserverpb as pb;
+use rpc_wire::status;
 use storage::{Error, LargeRevision, RevisionReader};
 use tokio::task::JoinSet;
 use tonic::Status;
-
-use crate::memory::replies::{self, Reservation};
-use crate::wire::convert::Answer;
-use crate::wire::message_stream::{MessagePart, event_bytes};
-use crate::wire::pb::etcdserverpb as pb;
-use crate::wire::status;
 
 pub(super) type AnswerPart = MessagePart<pb::WatchResponse>;
 

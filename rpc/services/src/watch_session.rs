@@ -4,16 +4,16 @@ use std::collections::{HashMap, VecDeque};
 use std::future::poll_fn;
 use std::sync::Arc;
 
+use rpc_net::memory::MemoryAccount;
+use rpc_node::traffic::{CountedWatch, KeySpan, OpenWatches, TrafficClient};
+use rpc_wire::convert::Answer;
+use rpc_wire::pb::etcdserverpb as pb;
+use rpc_wire::status;
 use storage::access::{Access, AccessError, Caller, Judged};
 use storage::{KeyRange, LargeRevision, RangeEnd, Revision, WatchId, WatchMessage, WatchSpec};
 use tonic::Status;
 
-use crate::memory::MemoryAccount;
-use crate::services::watch_pieces::LongAnswer;
-use crate::traffic::{CountedWatch, KeySpan, OpenWatches, TrafficClient};
-use crate::wire::convert::Answer;
-use crate::wire::pb::etcdserverpb as pb;
-use crate::wire::status;
+use crate::watch_pieces::LongAnswer;
 
 /// The memory of a watch without its keys, in bytes.
 const WATCH_BYTES: usize = 1 << 10;

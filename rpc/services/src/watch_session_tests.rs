@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use rpc_net::memory::Memory;
 use storage::{Change, ChangeKind, Error, Event, Key, KeyRange, Revision, RevisionPair};
 
 use super::*;
-use crate::memory::Memory;
 
 fn session() -> Session {
     let header = pb::ResponseHeader { cluster_id: 1, member_id: 2, revision: 0, raft_term: 3 };

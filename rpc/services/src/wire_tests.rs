@@ -5,15 +5,14 @@ use std::pin::Pin;
 use bytes::Bytes;
 use futures_util::Stream;
 use prost::Message;
+use rpc_wire::codec::DEPTH_MAX;
+use rpc_wire::pb::etcdserverpb as pb;
+use rpc_wire::pb::etcdserverpb::kv_server::{Kv, KvServer};
+use rpc_wire::pb::etcdserverpb::request_op::Request as Op;
 use tonic::body::Body;
 use tonic::service::Routes;
 use tonic::{Code, Request, Response, Status};
 use tower::ServiceExt;
-
-use crate::wire::codec::DEPTH_MAX;
-use crate::wire::pb::etcdserverpb as pb;
-use crate::wire::pb::etcdserverpb::kv_server::{Kv, KvServer};
-use crate::wire::pb::etcdserverpb::request_op::Request as Op;
 
 /// Keys that are not there; a transaction succeeds if it was decoded at all, a put says whether its value came through.
 struct Echo;

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::ArgMatches;
+use rpc_net::edge::WebSettings;
+use rpc_node::auth::{JwtKeys, Passwords, TokenSettings};
+use rpc_node::units::duration;
 
 use super::settings::{count, text};
-use crate::auth::{JwtKeys, Passwords, TokenSettings};
-use crate::edge::WebSettings;
-use crate::units::duration;
 
 const TTL_STANDARD: Duration = Duration::from_secs(300);
 const COST_STANDARD: u32 = 10;

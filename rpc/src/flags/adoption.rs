@@ -3,9 +3,9 @@
 use std::path::{Path, PathBuf};
 
 use clap::ArgMatches;
+use rpc_node::members::{AdoptionFlags, DATABASE_FILE, MEMBER_FOLDER};
 
 use super::tls::{is_given, path};
-use crate::members::{AdoptionFlags, DATABASE_FILE, MEMBER_FOLDER};
 
 pub(super) fn flags(matches: &ArgMatches) -> AdoptionFlags {
     AdoptionFlags { is_wanted: is_given(matches, "adopt-etcd-data"), wal_dir: path(matches, "wal-dir") }

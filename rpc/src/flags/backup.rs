@@ -6,11 +6,11 @@ use std::time::Duration;
 use archive::{Bucket, BucketSettings, Identities, Recipients};
 use clap::ArgMatches;
 use clap::parser::ValueSource;
+use rpc_node::backup::{BackupSettings, bucket_settings};
 
 use super::settings::{count, duration};
 use super::table::EFFECTIVE;
 use super::tls::{is_given, list};
-use crate::backup::{BackupSettings, bucket_settings};
 
 const INTERVAL_MIN: Duration = Duration::from_secs(1);
 

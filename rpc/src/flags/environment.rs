@@ -1,8 +1,9 @@
 //! `ETCD_` variables: one for each flag. Setting both is an error.
 
+use rpc_cli::Stop;
+
 use super::grammar::{Given, lookup};
 use super::root_password;
-use crate::commands::Stop;
 
 const PREFIX: &str = "ETCD_";
 const CONFIG_FILE: &str = "config-file";

@@ -6,12 +6,12 @@ use std::time::Duration;
 use clap::builder::{PossibleValuesParser, ValueParser};
 use clap::error::{ContextKind, ContextValue};
 use clap::{Arg, ArgAction, ArgMatches, Command};
+use rpc_cli::Stop;
+use rpc_node::units::{duration, number, size};
 
 use super::help;
 use super::ignored::{INERT, INERT_SWITCHES, REFUSED};
 use super::table::{EFFECTIVE, Flag, Kind};
-use crate::commands::Stop;
-use crate::units::{duration, number, size};
 
 /// The values given, by flag name.
 pub(super) type Given = BTreeMap<String, String>;

@@ -1,7 +1,5 @@
 //! The texts of `-h`, which fits one screen, and of `--help`, which has every flag.
 
-use crate::commands;
-
 pub(super) const ABOUT: &str = "A durable, versioned key-value store that serves the etcd v3 API.";
 
 pub(super) const USAGE: &str = "sternpost [--flag=value]...   run the server
@@ -23,7 +21,7 @@ Usage: {USAGE}
 {}
 The server takes etcd's flags, such as --data-dir and --listen-client-urls.
 `sternpost --help` lists all flags; `sternpost help COMMAND` explains a command.",
-        commands::summary()
+        rpc_cli::summary()
     )
 }
 
@@ -31,7 +29,7 @@ The server takes etcd's flags, such as --data-dir and --listen-client-urls.
 pub(super) fn long_template() -> String {
     format!(
         "{{about}}\n\n{{usage-heading}} {{usage}}\n\n{}\n`sternpost help COMMAND` explains a command.\n{}\n\n{{all-args}}{{after-help}}",
-        commands::summary(),
+        rpc_cli::summary(),
         super::manual::SUMMARY
     )
 }

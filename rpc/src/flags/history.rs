@@ -1,13 +1,13 @@
 //! The flags for kept history and its page.
 
 use clap::ArgMatches;
+use rpc_net::edge::{Address, Endpoint, Serves};
+use rpc_web_ui::UiSettings;
 use storage::{HistoryPolicy, Key};
 
 use super::settings::duration;
 use super::tls::{is_given, list};
 use super::url;
-use crate::edge::{Address, Endpoint, Serves};
-use crate::ui::UiSettings;
 
 pub(super) fn policy(matches: &ArgMatches) -> Option<HistoryPolicy> {
     let mut policy = HistoryPolicy::new(duration(matches, "history-retention"));

@@ -3,9 +3,8 @@
 use std::io;
 
 use clap_complete::Shell;
-
-use crate::commands::{self, Stop};
-use crate::metrics::build::VERSION;
+use rpc_cli::{self, Stop};
+use rpc_node::metrics::build::VERSION;
 
 /// The command's line in the server's help.
 pub(super) const SUMMARY: &str = "`sternpost manual DIR` writes man pages and completions for bash, zsh and fish.";
@@ -24,7 +23,7 @@ pub(super) fn run(arguments: &[String]) -> Stop {
 fn write(dir: &str) -> io::Result<()> {
     std::fs::create_dir_all(dir)?;
     let server = super::grammar::command().no_binary_name(false).version(VERSION);
-    let program = server.subcommands(commands::all()).disable_help_subcommand(true);
+    let program = server.subcommands(rpc_cli::all()).disable_help_subcommand(true);
     for shell in [Shell::Bash, Shell::Zsh, Shell::Fish] {
         clap_complete::generate_to(shell, &mut program.clone(), "sternpost", dir)?;
     }

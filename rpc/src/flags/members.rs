@@ -6,14 +6,14 @@ use std::time::Duration;
 
 use clap::ArgMatches;
 use clap::parser::ValueSource;
+use rpc_net::edge::{ClientCertificates, Endpoint, Limits, Serves, TlsSettings};
+use rpc_node::members::{MemberSettings, NodeFlags, PeerTrust};
+use rpc_node::units::duration;
+use rpc_services::is_peer_url;
 
 use super::settings::{count, text};
 use super::tls::{self, is_given, list, path};
 use super::url;
-use crate::edge::{ClientCertificates, Endpoint, Limits, Serves, TlsSettings};
-use crate::members::{MemberSettings, NodeFlags, PeerTrust};
-use crate::services::is_peer_url;
-use crate::units::duration;
 
 /// Each member needs two connections, and one for a state.
 const CONNECTIONS_MAX: usize = 64;

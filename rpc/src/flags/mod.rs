@@ -28,9 +28,10 @@ mod url;
 
 use std::path::Path;
 
-use crate::commands::Stop;
-use crate::metrics::build;
-use crate::wire::API_VERSION;
+use rpc_cli::Stop;
+use rpc_node::metrics::build;
+use rpc_wire::API_VERSION;
+
 use grammar::Given;
 pub(crate) use log::{LogFormat, LogSettings};
 pub(crate) use settings::Settings;
@@ -48,7 +49,7 @@ pub(crate) fn from_process(arguments: &[String]) -> Result<Settings, Stop> {
     let ours = std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("ETCD_"));
     let pair = |(name, value)| Ok::<_, Stop>((text("variable", name)?, text("variable", value)?));
     let variables = ours.map(pair).collect::<Result<Vec<_>, _>>()?;
-    parse(arguments, &variables, crate::edge::connections_max, &crate::memory::default_options)
+    parse(arguments, &variables, rpc_net::edge::connections_max, &rpc_net::memory::default_options)
 }
 
 /// Reads settings from a command line without the program's name, and from variables. `own` gives the storage defaults for a data

@@ -5,7 +5,6 @@ use std::path::Path;
 use clap::{Arg, Command};
 
 use super::grammar;
-use crate::commands;
 
 const REWRITE: &str = "STERNPOST_WRITE_DOCS";
 const END: &str = "<!-- end of generated -->";
@@ -60,12 +59,12 @@ fn flag_blocks() -> Vec<Block> {
 
 fn command_blocks() -> Vec<Block> {
     // `health` has the connection flags, and no others.
-    let health = commands::all().find(|command| command.get_name() == "health").expect("a command");
+    let health = rpc_cli::all().find(|command| command.get_name() == "health").expect("a command");
     let connection: Vec<&Arg> = shown(&health).collect();
 
     let mut overview = String::from("| command | purpose |\n|---|---|\n");
     let mut sections = String::new();
-    for command in commands::all() {
+    for command in rpc_cli::all() {
         let name = command.get_name();
         overview += &format!("| [`{name}`](#{name}) | {} |\n", cell(&text(command.get_about())));
         sections += &section(name, &command, &connection);

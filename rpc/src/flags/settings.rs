@@ -5,16 +5,16 @@ use std::time::Duration;
 
 use clap::ArgMatches;
 use compaction::Policy;
+use rpc_net::edge::{Endpoint, Limits, Serves, TlsSettings, WebSettings};
+use rpc_net::meters::CallTiming;
+use rpc_node::auth::{Passwords, RootPassword, TokenSettings};
+use rpc_node::backup::BackupSettings;
+use rpc_node::members::{AdoptionFlags, NodeFlags};
+use rpc_web_ui::UiSettings;
 
 use super::log::{self, LogSettings};
 use super::table::{EFFECTIVE, Flag, is_for_members};
 use super::{access, adoption, history, members, tls, url};
-use crate::auth::{Passwords, RootPassword, TokenSettings};
-use crate::backup::BackupSettings;
-use crate::edge::{Endpoint, Limits, Serves, TlsSettings, WebSettings};
-use crate::members::{AdoptionFlags, NodeFlags};
-use crate::metrics::CallTiming;
-use crate::ui::UiSettings;
 
 /// The receive limit exceeds `--max-request-bytes` by this much, for the envelope of a message.
 const ENVELOPE_BYTES: u64 = 512 << 10;
@@ -282,7 +282,7 @@ fn retention(matches: &ArgMatches) -> Result<Policy, String> {
     }
     let period = match number {
         Some(hours) => Duration::from_secs(3600 * u64::from(hours)),
-        None => crate::units::duration::parse(keep).map_err(|_| refused())?,
+        None => rpc_node::units::duration::parse(keep).map_err(|_| refused())?,
     };
     Ok(if period.is_zero() { Policy::KeepAll } else { Policy::Age(period) })
 }

@@ -4,10 +4,10 @@ use std::path::Path;
 use std::time::Duration;
 
 use compaction::Policy;
+use rpc_net::edge::{Address, Endpoint, Serves};
 use tracing::level_filters::LevelFilter;
 
 use super::*;
-use crate::edge::{Address, Endpoint, Serves};
 
 const CONNECTIONS: usize = 100;
 
@@ -363,7 +363,7 @@ fn the_short_help_fits_one_screen_and_both_helps_list_the_commands_first() {
     let Err(Stop::Print(long)) = read("--help", &[]) else { panic!("no help") };
     for help in [short, long] {
         let (before_flags, _) = help.split_once("--data-dir").expect("the flag is named");
-        for command in crate::commands::all() {
+        for command in rpc_cli::all() {
             assert!(before_flags.contains(&format!("\n  {} ", command.get_name())), "{help}");
         }
     }

@@ -3,9 +3,11 @@
 use std::path::Path;
 
 use clap::ArgMatches;
+use rpc_net::edge::{
+    Address, Allowed, ClientCertificates, Endpoint, SelfSigned, Serves, TlsSettings, Versions, suites,
+};
 
 use super::url;
-use crate::edge::{Address, Allowed, ClientCertificates, Endpoint, SelfSigned, Serves, TlsSettings, Versions, suites};
 
 /// The folder of the self-signed certificate, within the data directory.
 const SELF_SIGNED_DIR: &str = "fixtures/client";

@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use crate::edge::{Address, Endpoint, Serves};
+use rpc_net::edge::{Address, Endpoint, Serves};
 
 /// Reads a comma-separated list of URLs to listen on; a repeated one counts once.
 pub(super) fn listen(list: &str, serves: Serves) -> Result<Vec<Endpoint>, String> {

@@ -4,14 +4,14 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::sync::Once;
 
-use storage::{Keyspace, OlderFormat};
+use rpc_net::edge::{Address, Endpoint, Serves};
+use rpc_node::members::RejoinOrder;
+use rpc_node::metrics::build;
+use rpc_wire::API_VERSION;
+use storage::{Environment, Keyspace, OlderFormat};
 use tracing::{info, warn};
 
-use crate::edge::{Address, Endpoint, Serves};
 use crate::flags::Settings;
-use crate::members::RejoinOrder;
-use crate::metrics::build;
-use crate::wire::API_VERSION;
 
 const GROUP_WRITES: u32 = 0o020;
 const OTHERS_WRITE: u32 = 0o002;
@@ -42,7 +42,7 @@ pub(super) async fn older_formats(settings: &Settings, announced: &Once) {
     let history = settings.history.clone();
     let compresses = settings.compresses_values;
     let found = tokio::task::spawn_blocking(move || {
-        Keyspace::older_formats_for(&dir, &crate::commands::environment(), history.as_ref(), compresses)
+        Keyspace::older_formats_for(&dir, &Environment::system(), history.as_ref(), compresses)
     });
     for OlderFormat { part, found, raised, .. } in found.await.unwrap_or_default() {
         announced.call_once(|| starting(settings));

@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, OnceLock};
 
-use crate::edge::{Tls, TlsSettings};
+use rpc_net::edge::{Tls, TlsSettings};
 
 /// Clones share the loaded files.
 #[derive(Clone, Debug)]

@@ -5,7 +5,12 @@ use std::sync::{Arc, Once};
 use std::time::Duration;
 
 use cluster::Departure;
-use storage::MemberDirectory;
+use rpc_net::edge::{self, Listener, TlsSettings};
+use rpc_net::memory::Memory;
+use rpc_node::members::{Growth, Inheritance, Node, StartError, StartProgress};
+use rpc_node::metrics::Metrics;
+use rpc_wire::notice;
+use storage::{Environment, MemberDirectory};
 use tracing::{error, warn};
 
 use super::client_tls::ClientTls;
@@ -13,13 +18,7 @@ use super::lobby::Lobby;
 use super::serving::{ServingNode, WiredNode};
 use super::signals::{Signal, Signals};
 use super::{announce, opening, ready, refuse, restart, root_user};
-use crate::commands;
-use crate::edge::{self, Listener, TlsSettings};
 use crate::flags::Settings;
-use crate::members::{Growth, Inheritance, Node, StartError, StartProgress};
-use crate::memory::Memory;
-use crate::metrics::Metrics;
-use crate::wire::notice;
 
 /// How often a damaged member asks whether the others can do without it.
 const SPARING_INTERVAL: Duration = Duration::from_secs(5);
@@ -145,7 +144,7 @@ impl BoundServer {
         let lobby = Lobby::open(listeners, settings, tls.clone(), metrics, &progress);
         let open = async {
             announce::older_formats(settings, announced).await;
-            let opened = opening::open(settings, commands::environment(), metrics, &progress, inheritance).await;
+            let opened = opening::open(settings, Environment::system(), metrics, &progress, inheritance).await;
             let node = opened.map_err(|error| NoStart::of(error, settings, Vec::new()))?;
             // A self-signed certificate is kept in the data directory, which is locked from here on.
             let tls = tls.load().map_err(NoStart::Refused)?;
@@ -209,5 +208,5 @@ async fn damage_to_replace(node: &Node, settings: &Settings) -> String {
 
 /// The open reports a directory that cannot be read.
 fn is_member(settings: &Settings) -> bool {
-    MemberDirectory::exists(&settings.data_dir, &commands::environment()).unwrap_or_default()
+    MemberDirectory::exists(&settings.data_dir, &Environment::system()).unwrap_or_default()
 }

@@ -10,9 +10,8 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use parking_lot::{Condvar, Mutex};
+use rpc_node::metrics::LOG_LINES_LOST;
 use tracing::warn;
-
-use crate::metrics::LOG_LINES_LOST;
 
 /// The queue's limit in bytes; beyond it the older half is dropped.
 const WAITING_MAX: usize = 1 << 20;

@@ -11,6 +11,14 @@ use axum::body::Body;
 use axum::response::Response;
 use futures_util::future::BoxFuture;
 use http::Request;
+use rpc_net::edge::{
+    self, Admission, ConnectionBudgets, Doors, Grpc, Listener, LoginCheck, Logins, PlacedListener, Serves, ServingEnds,
+};
+use rpc_node::members::{StartProgress, StartStage};
+use rpc_node::metrics::{Checks, Metrics};
+use rpc_services::early_status;
+use rpc_services::http_endpoints::{self, ServerView};
+use rpc_wire::{METHODS, status};
 use storage::AlarmKind;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -19,15 +27,7 @@ use tonic::Status;
 use tower::ServiceExt;
 
 use super::client_tls::ClientTls;
-use crate::edge::{
-    self, Admission, ConnectionBudgets, Doors, Grpc, Listener, LoginCheck, Logins, PlacedListener, Serves, ServingEnds,
-};
 use crate::flags::Settings;
-use crate::members::{StartProgress, StartStage};
-use crate::metrics::{Checks, Metrics};
-use crate::pages::{self, ServerView};
-use crate::services::early_status;
-use crate::wire::{METHODS, status};
 
 /// Most starts end within this time. Their clients wait to be accepted, and their calls take no detour.
 const OPENS_AFTER: Duration = Duration::from_millis(250);
@@ -166,7 +166,7 @@ impl LobbyDesk {
             calls: Arc::clone(&self.metrics.calls),
             memory: Arc::clone(&self.metrics.memory.requests),
         };
-        Doors::new(grpc, pages::routes(self.clone()), pages::probes(self), settings.web.clone())
+        Doors::new(grpc, http_endpoints::routes(self.clone()), http_endpoints::probes(self), settings.web.clone())
     }
 
     /// The services that may answer a call now.

@@ -4,10 +4,9 @@ use std::sync::Arc;
 
 use axum::body::Body;
 use http::Request;
+use rpc_net::edge::{LoginCheck, Logins};
+use rpc_node::auth::{Credentials, Tokens};
 use storage::Keyspace;
-
-use crate::auth::{Credentials, Tokens};
-use crate::edge::{LoginCheck, Logins};
 
 /// The users of a keyspace, and their tokens.
 #[derive(Clone, Debug)]

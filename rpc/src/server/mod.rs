@@ -2,7 +2,6 @@
 
 use std::process::ExitCode;
 
-use crate::commands;
 use crate::flags::{self, Settings};
 use crate::server::life::BoundServer;
 
@@ -32,8 +31,8 @@ const READERS_MAX: usize = 16;
 /// Runs a command or the server and gives the exit code of the process.
 pub(crate) fn run() -> ExitCode {
     panics::end_at_a_panic();
-    let settings = match flags::arguments().map(commands::help_as_flag) {
-        Ok(arguments) => match commands::run(&arguments) {
+    let settings = match flags::arguments().map(rpc_cli::help_as_flag) {
+        Ok(arguments) => match rpc_cli::run(&arguments) {
             Some(code) => return code,
             None => flags::from_process(&arguments),
         },

@@ -5,15 +5,15 @@ use std::sync::{Arc, Once};
 use std::time::Duration;
 
 use cluster::{MemberRow, Publication};
+use rpc_node::members::{Inheritance, KeysHash, Node, Opening, StartError, StartProgress, StartStage, adopt_etcd_data};
+use rpc_node::metrics::Metrics;
+use rpc_services::hash_kv;
 use storage::{Environment, Keyspace, ToTheEnd};
 use tracing::info;
 
 use super::restoring::{open_beside_backup, restore_if_missing};
 use super::{announce, ready};
 use crate::flags::Settings;
-use crate::members::{Inheritance, KeysHash, Node, Opening, StartError, StartProgress, StartStage, adopt_etcd_data};
-use crate::metrics::Metrics;
-use crate::services::hash_kv;
 
 /// How long a start may take before the log says that it is under way.
 const QUIET_START: Duration = Duration::from_secs(1);

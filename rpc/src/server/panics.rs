@@ -6,9 +6,10 @@ use std::path::PathBuf;
 use std::sync::OnceLock;
 use std::time::Instant;
 
+use rpc_node::members::NodeFlags;
+
 use super::{logging, restart};
 use crate::flags::Settings;
-use crate::members::NodeFlags;
 
 /// What decides whether `--rejoin` replaces this process's directory.
 struct StartedServer {

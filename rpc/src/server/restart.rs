@@ -8,8 +8,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use cluster::Departure;
-
-use crate::members::{FetchOrder, RejoinOrder};
+use rpc_node::members::{FetchOrder, RejoinOrder};
 
 /// The running program, even if an upgrade has put another at its path.
 const OWN_PROGRAM: &str = "/proc/self/exe";

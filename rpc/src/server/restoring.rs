@@ -5,13 +5,12 @@ use std::path::{Path, PathBuf};
 
 use archive::{Bucket, Progress, RestoreRequest};
 use cluster::MemberRow;
+use rpc_cli::backup::bump::Bump;
+use rpc_cli::backup::restore::DirectoryRestore;
+use rpc_node::backup::BackupSettings;
+use rpc_node::members::{Node, NodeFlags, Opening, StartError, StartStage};
 use storage::{Keyspace, MemberDirectory};
 use tracing::{info, warn};
-
-use crate::backup::BackupSettings;
-use crate::commands::backup::bump::Bump;
-use crate::commands::backup::restore::DirectoryRestore;
-use crate::members::{Node, NodeFlags, Opening, StartError, StartStage};
 
 /// Does nothing without the flag. Blocks.
 pub(super) fn restore_if_missing(

@@ -3,12 +3,11 @@
 //! This takes four changes. Each follows from the stored users and roles alone, so a start continues what a killed
 //! start began, and several members may work at the same time.
 
+use rpc_node::auth::{Passwords, RootPassword};
+use rpc_node::members::Node;
 use storage::access::{Access, AccessChange, Caller, ROOT};
 use storage::{Error, Revision};
 use tracing::{info, warn};
-
-use crate::auth::{Passwords, RootPassword};
-use crate::members::Node;
 
 /// Resolves when authentication is on, or has to stay off. The error is one line.
 pub(super) async fn provide(node: &Node, password: &RootPassword, passwords: Passwords) -> Result<(), String> {

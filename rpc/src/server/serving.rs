@@ -7,6 +7,14 @@ use std::time::Duration;
 
 use cluster::Departure;
 use compaction::Progress;
+use rpc_net::edge::{self, Doors, Grpc, ServingEnds, Tls};
+use rpc_net::threads::on_own_thread;
+use rpc_node::members::Node;
+use rpc_node::metrics::Metrics;
+use rpc_services::HealthHandle;
+use rpc_services::http_endpoints;
+use rpc_upkeep::backup::RunningBackup;
+use rpc_upkeep::{early_compaction, full_store, report, retention, rewrite, scrub};
 use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout, timeout_at};
@@ -15,15 +23,7 @@ use tracing::{error, info, warn};
 use super::lobby::{Entrance, LobbyConnections, OpenServices};
 use super::signals::{Signal, Signals};
 use super::{ready, refuse, restart, wiring};
-use crate::edge::{self, Doors, Grpc, ServingEnds, Tls};
 use crate::flags::Settings;
-use crate::members::Node;
-use crate::metrics::Metrics;
-use crate::pages;
-use crate::services::HealthHandle;
-use crate::threads::on_own_thread;
-use crate::upkeep::backup::RunningBackup;
-use crate::upkeep::{early_compaction, full_store, report, retention, rewrite, scrub};
 
 /// How long requests may take to finish after a stop signal.
 const DRAIN: Duration = Duration::from_secs(3);
@@ -97,8 +97,13 @@ impl WiredNode {
         let backup =
             settings.backup.as_ref().map(|backup| RunningBackup::start(&node, backup, &settings.data_dir, metrics));
         let ui =
-            crate::ui::start(grpc.clone(), node.clone(), Arc::clone(metrics), settings.ui.clone(), stop.subscribe());
-        let doors = Doors::new(grpc, pages::routes(Arc::clone(&view)), pages::probes(view), settings.web.clone());
+            rpc_web_ui::start(grpc.clone(), node.clone(), Arc::clone(metrics), settings.ui.clone(), stop.subscribe());
+        let doors = Doors::new(
+            grpc,
+            http_endpoints::routes(Arc::clone(&view)),
+            http_endpoints::probes(view),
+            settings.web.clone(),
+        );
         let doors = doors.with_ui(ui).within(entrance.budgets);
         let ends = ServingEnds::at_once(stop.subscribe());
         let later = edge::serve_placed(entrance.listeners, doors, tls, settings.limits.clone(), ends);

@@ -6,35 +6,35 @@ use axum::Router;
 use bytes::Bytes;
 use compaction::Progress;
 use futures_util::future::BoxFuture;
+use rpc_net::edge::{Admission, Logins, Methods};
+use rpc_node::members::Node;
+use rpc_node::metrics::{Checks, Metrics};
+use rpc_services::config::ServiceConfig;
+use rpc_services::http_endpoints::ServerView;
+use rpc_services::{
+    ActivityService, AuthService, BackupService, ClusterService, Context, HealthHandle, HistoryService, KvService,
+    LeaseService, MaintenanceService, RecipeService, WatchService,
+};
+use rpc_wire::pb::etcdserverpb::auth_server::AuthServer;
+use rpc_wire::pb::etcdserverpb::cluster_server::ClusterServer;
+use rpc_wire::pb::etcdserverpb::kv_server::KvServer;
+use rpc_wire::pb::etcdserverpb::lease_server::LeaseServer;
+use rpc_wire::pb::etcdserverpb::maintenance_server::MaintenanceServer;
+use rpc_wire::pb::etcdserverpb::watch_server::WatchServer;
+use rpc_wire::pb::health::health_server::HealthServer;
+use rpc_wire::pb::sternpost::v1::activity_server::ActivityServer;
+use rpc_wire::pb::sternpost::v1::backup_server::BackupServer;
+use rpc_wire::pb::sternpost::v1::history_server::HistoryServer;
+use rpc_wire::pb::v3electionpb::election_server::ElectionServer;
+use rpc_wire::pb::v3lockpb::lock_server::LockServer;
+use rpc_wire::{API_VERSION, METHODS, STORAGE_VERSION, status};
 use storage::{AlarmKind, Content, Key, KeyRange, Keyspace, RangeRequest};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tonic::service::Routes;
 
 use super::logins::UserLogins;
-use crate::edge::{Admission, Logins, Methods};
 use crate::flags::Settings;
-use crate::members::Node;
-use crate::metrics::{Checks, Metrics};
-use crate::pages::ServerView;
-use crate::services::config::ServiceConfig;
-use crate::services::{
-    ActivityService, AuthService, BackupService, ClusterService, Context, HealthHandle, HistoryService, KvService,
-    LeaseService, MaintenanceService, RecipeService, WatchService,
-};
-use crate::wire::pb::etcdserverpb::auth_server::AuthServer;
-use crate::wire::pb::etcdserverpb::cluster_server::ClusterServer;
-use crate::wire::pb::etcdserverpb::kv_server::KvServer;
-use crate::wire::pb::etcdserverpb::lease_server::LeaseServer;
-use crate::wire::pb::etcdserverpb::maintenance_server::MaintenanceServer;
-use crate::wire::pb::etcdserverpb::watch_server::WatchServer;
-use crate::wire::pb::health::health_server::HealthServer;
-use crate::wire::pb::sternpost::v1::activity_server::ActivityServer;
-use crate::wire::pb::sternpost::v1::backup_server::BackupServer;
-use crate::wire::pb::sternpost::v1::history_server::HistoryServer;
-use crate::wire::pb::v3electionpb::election_server::ElectionServer;
-use crate::wire::pb::v3lockpb::lock_server::LockServer;
-use crate::wire::{API_VERSION, METHODS, STORAGE_VERSION, status};
 
 /// The services, as the edge sees them.
 #[derive(Debug)]

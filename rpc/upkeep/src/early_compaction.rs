@@ -6,13 +6,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use compaction::{Fullness, SparedRevisions};
+use rpc_node::metrics::Metrics;
 use storage::{Error, Keyspace, Revision, SpaceUse};
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, timeout};
 use tracing::{debug, warn};
-
-use crate::metrics::Metrics;
 
 /// The pause between two looks at the store. A put that lacks space waits for two of them.
 const INTERVAL: Duration = Duration::from_millis(200);
@@ -22,7 +21,7 @@ const COMPACTION_TIMEOUT: Duration = Duration::from_secs(5);
 const FLUSHED_SHARE: u64 = 32;
 
 /// Watches the store until `stop` turns true.
-pub(crate) async fn run(keyspace: Keyspace, metrics: Arc<Metrics>, mut stop: watch::Receiver<bool>) {
+pub async fn run(keyspace: Keyspace, metrics: Arc<Metrics>, mut stop: watch::Receiver<bool>) {
     let mut compactor = EarlyCompactor {
         keyspace: keyspace.clone(),
         metrics,

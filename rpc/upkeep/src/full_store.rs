@@ -3,14 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use rpc_node::metrics::{FullCause, FullStore, LargestPrefix, Metrics};
+use rpc_node::registry::folder_of_key;
 use storage::{Error, Key, KeyRange, Keyspace, Revision, SpaceUse};
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep};
 use tracing::{debug, warn};
-
-use crate::metrics::{FullCause, FullStore, LargestPrefix, Metrics};
-use crate::registry::folder_of_key;
 
 const INTERVAL: Duration = Duration::from_secs(1);
 /// A store that is full for fewer looks in a row may still help itself, unless it refuses puts.
@@ -25,7 +24,7 @@ const REVISIONS_SHARE: u64 = 8;
 const DEPTHS: [usize; 2] = [2, 3];
 
 /// Keeps `SpaceMetrics::full_store` up to date until `stop` turns true.
-pub(crate) async fn run(keyspace: Keyspace, metrics: Arc<Metrics>, mut stop: watch::Receiver<bool>) {
+pub async fn run(keyspace: Keyspace, metrics: Arc<Metrics>, mut stop: watch::Receiver<bool>) {
     tokio::select! {
         () = follow(&keyspace, &metrics) => {}
         _ = stop.wait_for(|stop| *stop) => {}

@@ -1,9 +1,11 @@
 //! The server's periodic background tasks.
 
-pub(crate) mod backup;
-pub(crate) mod early_compaction;
-pub(crate) mod full_store;
-pub(crate) mod report;
-pub(crate) mod retention;
-pub(crate) mod rewrite;
-pub(crate) mod scrub;
+#![allow(missing_docs, reason = "an internal crate without a stable API")]
+
+pub mod backup;
+pub mod early_compaction;
+pub mod full_store;
+pub mod report;
+pub mod retention;
+pub mod rewrite;
+pub mod scrub;

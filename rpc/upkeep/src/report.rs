@@ -3,12 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use rpc_node::metrics::Metrics;
 use storage::{Distribution, Keyspace};
 use tokio::sync::watch;
 use tokio::time::timeout;
 use tracing::warn;
-
-use crate::metrics::Metrics;
 
 /// The pause between two looks at alarms and compactions.
 const INTERVAL: Duration = Duration::from_millis(200);
@@ -18,7 +17,7 @@ const LOOKS_PER_SYNC_CHECK: usize = 5;
 const SLOW_SYNC_SECONDS: f64 = 1.0;
 
 /// Logs alarms, compactions, losses of history and slow syncs until `stop` turns true.
-pub(crate) async fn run(keyspace: Keyspace, quota_bytes: i64, metrics: Arc<Metrics>, mut stop: watch::Receiver<bool>) {
+pub async fn run(keyspace: Keyspace, quota_bytes: i64, metrics: Arc<Metrics>, mut stop: watch::Receiver<bool>) {
     let mut before = Distribution::default();
     for look in (0..LOOKS_PER_SYNC_CHECK).cycle() {
         let stopped = timeout(INTERVAL, stop.wait_for(|stop| *stop)).await.is_ok();

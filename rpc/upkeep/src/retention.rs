@@ -12,7 +12,7 @@ use tracing::{info, warn};
 const LOOK: Duration = Duration::from_secs(1);
 
 /// Compacts as the policy says, until `stop` turns true. `progress` always has the last results.
-pub(crate) async fn run(
+pub async fn run(
     keyspace: Keyspace,
     policy: Policy,
     progress: watch::Sender<Progress>,

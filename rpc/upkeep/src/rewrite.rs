@@ -4,19 +4,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use compaction::{Proposal, Shrinking, Sizes};
+use rpc_node::metrics::Metrics;
 use storage::{Error, Keyspace, Shrunk};
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tracing::{debug, info, warn};
 
-use crate::metrics::Metrics;
-
 /// Rewrites the file and logs the result. Dropping the future does not cancel the rewrite.
-pub(crate) async fn rewrite(
-    keyspace: &Keyspace,
-    metrics: &Arc<Metrics>,
-    reason: &'static str,
-) -> Result<Shrunk, Error> {
+pub async fn rewrite(keyspace: &Keyspace, metrics: &Arc<Metrics>, reason: &'static str) -> Result<Shrunk, Error> {
     let keyspace = keyspace.clone();
     let metrics = Arc::clone(metrics);
     let task = tokio::spawn(async move {
@@ -39,7 +34,7 @@ pub(crate) async fn rewrite(
 }
 
 /// Asks the policy every `interval` and runs its proposal, until `stop` turns true.
-pub(crate) async fn run(
+pub async fn run(
     keyspace: Keyspace,
     interval: Duration,
     segment_bytes: u64,

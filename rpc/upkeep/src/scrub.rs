@@ -4,21 +4,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use compaction::Scrubbing;
+use rpc_node::metrics::Metrics;
+use rpc_wire::notice::AFTER_DAMAGE;
 use storage::{Error, Keyspace, ScrubStep};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 use tracing::{error, info, warn};
 
-use crate::metrics::Metrics;
-use crate::wire::notice::AFTER_DAMAGE;
-
 /// Scrubs every `interval`, until `stop` turns true or the keyspace ends.
-pub(crate) async fn run(
-    keyspace: Keyspace,
-    interval: Duration,
-    metrics: Arc<Metrics>,
-    mut stop: watch::Receiver<bool>,
-) {
+pub async fn run(keyspace: Keyspace, interval: Duration, metrics: Arc<Metrics>, mut stop: watch::Receiver<bool>) {
     let begun = Instant::now();
     let mut scrubbing = Scrubbing::new(interval, Duration::ZERO);
     loop {

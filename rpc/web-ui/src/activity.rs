@@ -2,10 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use rpc_history_client::{KeySelection, PastClient, PastError, pb};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-
-use crate::history_client::{KeySelection, PastClient, PastError, pb};
 
 /// An answer has the newest changes of its window, at most this many.
 const CHANGES_MAX: usize = 20_000;

@@ -2,6 +2,11 @@
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use bytes::Bytes;
+use rpc_history_client::when::When;
+use rpc_history_client::{KeySelection, PastClient, PastError, pb};
+use rpc_net::memory::MemoryAccount;
+use rpc_node::auth::Credentials;
+use rpc_wire::pb::etcdserverpb as etcd;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tonic::Status;
@@ -11,11 +16,6 @@ use super::values::VersionStyle;
 use super::visitor::{KeyScope, PageVisitor};
 use super::work::PageTurn;
 use super::{PageServer, activity, feed, key_restore, listings, overview, values};
-use crate::auth::Credentials;
-use crate::history_client::when::When;
-use crate::history_client::{KeySelection, PastClient, PastError, pb};
-use crate::memory::MemoryAccount;
-use crate::wire::pb::etcdserverpb as etcd;
 
 #[derive(Default, Deserialize)]
 #[serde(try_from = "String")]
@@ -136,7 +136,7 @@ impl PageVisit<'_> {
 }
 
 fn is_veiled(key: &KeyId, reveal: bool) -> bool {
-    !reveal && crate::history_client::is_secret(&key.0, None)
+    !reveal && rpc_history_client::is_secret(&key.0, None)
 }
 
 pub(super) fn moment(moment: Option<pb::Moment>) -> Value {

@@ -5,17 +5,17 @@ use std::cmp::Reverse;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use bytes::Bytes;
 use objects::escaped_line;
+use rpc_history_client::when::When;
+use rpc_history_client::{
+    DeletedGroup, Deletions, HistoryExtent, KeySelection, PastClient, PastError, RecentChange, SuggestedUndo,
+    UndoTarget, pb, recent_changes, top_json,
+};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::calls::{KeyId, moment};
 use super::listings::NAME_COPIES;
 use super::work::PageTurn;
-use crate::history_client::when::When;
-use crate::history_client::{
-    DeletedGroup, Deletions, KeySelection, PastClient, PastError, RecentChange, SuggestedUndo, UndoTarget, pb,
-    recent_changes, top_json,
-};
 
 /// The most recent changes of an answer.
 const CHANGES_MAX: usize = 200;

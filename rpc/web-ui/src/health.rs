@@ -1,10 +1,9 @@
 //! Judges a cluster: the page is green only if this file finds no problem.
 
+use rpc_node::backup::BackupStatus;
+use rpc_node::members::{Attendee, MemberCondition, Presence};
 use serde::Serialize;
 use storage::{Alarm, AlarmKind};
-
-use crate::backup::BackupStatus;
-use crate::members::{Attendee, MemberCondition, Presence};
 
 /// A member that lacks more revisions is behind. Members answer at different moments, so a busy cluster always shows some lag.
 const LAG_MAX: i64 = 10_000;
@@ -150,7 +149,7 @@ mod tests {
     use storage::MemberId;
 
     use super::*;
-    use crate::backup::BackupExtent;
+    use rpc_node::backup::BackupExtent;
 
     fn sound() -> MemberCondition {
         MemberCondition { revision: 50_000, has_leader: true, ..MemberCondition::default() }

@@ -1,13 +1,13 @@
 //! Plans and writes the restore of one key.
 
 use bytes::Bytes;
+use rpc_history_client::when::When;
+use rpc_history_client::{Dependents, PastClient, PastError, UndoKind, UndoPlan, UndoScope, pb};
 use serde_json::{Value, json};
 
 use super::namespace_restore::with_next_step;
 use super::values::{fields, selection};
 use super::work::PageTurn;
-use crate::history_client::when::When;
-use crate::history_client::{Dependents, PastClient, PastError, UndoKind, UndoPlan, UndoScope, pb};
 
 pub(super) async fn restore(
     client: PastClient,
@@ -77,8 +77,8 @@ mod tests {
     use tower::service_fn;
 
     use super::*;
-    use crate::memory::Memory;
-    use crate::wire::codec::EtcdCodec;
+    use rpc_net::memory::Memory;
+    use rpc_wire::codec::EtcdCodec;
 
     /// The answers of a server without keys.
     async fn answer_nothing(call: http::Request<Body>) -> Result<http::Response<Body>, Infallible> {

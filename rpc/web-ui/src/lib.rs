@@ -1,5 +1,7 @@
 //! The page of `--listen-ui-urls`. Its calls go through the gate like any client's, so users and roles count.
 
+#![allow(missing_docs, reason = "an internal crate without a stable API")]
+
 mod activity;
 mod assets;
 mod calls;
@@ -23,16 +25,16 @@ use axum::response::{IntoResponse, Response};
 use futures_util::StreamExt;
 use http::header::{AUTHORIZATION, CONTENT_LENGTH, CONTENT_TYPE, ORIGIN};
 use http::{Method, Request, StatusCode};
+use rpc_history_client::{PastClient, PastError};
+use rpc_net::edge::{ClientName, Grpc, authority, host_name};
+use rpc_net::memory::MemoryAccount;
+use rpc_node::auth::Credentials;
+use rpc_node::members::Node;
+use rpc_node::metrics::Metrics;
+use rpc_wire::status;
 use serde_json::json;
 use tokio::sync::watch;
 
-use crate::auth::Credentials;
-use crate::edge::{ClientName, Grpc, authority, host_name};
-use crate::history_client::{PastClient, PastError};
-use crate::members::Node;
-use crate::memory::MemoryAccount;
-use crate::metrics::Metrics;
-use crate::wire::status;
 use calls::PageVisit;
 use trends::TrendLog;
 use work::{charged_body, unless_reclaimed};
@@ -47,10 +49,10 @@ const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; c
 
 /// The flags of the page.
 #[derive(Clone, Debug)]
-pub(crate) struct UiSettings {
+pub struct UiSettings {
     /// The names under which the page answers. Any port will do, so that a tunnel works.
-    pub(crate) hosts: Vec<String>,
-    pub(crate) may_write: bool,
+    pub hosts: Vec<String>,
+    pub may_write: bool,
 }
 
 /// What all calls of the page share.
@@ -63,7 +65,7 @@ struct PageServer {
 }
 
 /// The routes of the page. Samples for its charts are taken until `stop` turns true.
-pub(crate) fn start(
+pub fn start(
     grpc: Grpc,
     node: Node,
     metrics: Arc<Metrics>,

@@ -3,11 +3,11 @@
 use base64::prelude::{BASE64_STANDARD, Engine};
 use bytes::Bytes;
 use objects::escaped_line;
+use rpc_history_client::{KeySelection, KubeRegistry, PastClient, PastError, pb};
+use rpc_wire::status;
 use serde_json::{Value, json};
 
 use super::work::PageTurn;
-use crate::history_client::{KeySelection, KubeRegistry, PastClient, PastError, pb};
-use crate::wire::status;
 
 /// A name is sent in base64, and twice as escaped text.
 pub(super) const NAME_COPIES: usize = 24;

@@ -1,15 +1,15 @@
 //! Plans and writes the restore of a namespace, as `sternpost undo -n` does.
 
 use objects::escaped_line;
+use rpc_history_client::when::When;
+use rpc_history_client::{Dependents, HistoryExtent, PastClient, PastError, UndoKind, UndoPlan, UndoScope, pb};
+use rpc_net::memory::MemoryAccount;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::calls::moment;
 use super::visitor::KeyScope;
 use super::work::PageTurn;
-use crate::history_client::when::When;
-use crate::history_client::{Dependents, PastClient, PastError, UndoKind, UndoPlan, UndoScope, pb};
-use crate::memory::MemoryAccount;
 
 /// A plan lists this many steps and warnings, and counts the others.
 const LINES_MAX: usize = 500;

@@ -1,17 +1,17 @@
 //! The state of the cluster and the extent of the history, as the page gets them.
 
 use objects::escaped_line;
+use rpc_history_client::when::When;
+use rpc_history_client::{PastClient, PastError, pb};
+use rpc_node::backup::BackupStatus;
+use rpc_node::members::{Attendee, Presence};
+use rpc_wire::pb::etcdserverpb as etcd;
 use serde_json::{Value, json};
 
 use super::PageServer;
 use super::calls::moment;
 use super::health::{HealthFacts, condition};
 use super::visitor::PageVisitor;
-use crate::backup::BackupStatus;
-use crate::history_client::when::When;
-use crate::history_client::{PastClient, PastError, pb};
-use crate::members::{Attendee, Presence};
-use crate::wire::pb::etcdserverpb as etcd;
 
 pub(super) async fn health(server: &PageServer, store: &etcd::StatusResponse, visitor: &PageVisitor) -> Value {
     let members = server.node.roll_call().await;

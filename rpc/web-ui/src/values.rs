@@ -2,11 +2,11 @@
 
 use bytes::Bytes;
 use objects::{FieldChange, ReadableValue, escaped_line};
+use rpc_history_client::{ChangeStory, KeySelection, KubeRegistry, PastClient, PastError, one_key, pb};
 use serde_json::{Value, json};
 
 use super::calls::moment;
 use super::work::PageTurn;
-use crate::history_client::{ChangeStory, KeySelection, KubeRegistry, PastClient, PastError, one_key, pb};
 
 /// An answer ends after this many versions, or this many bytes of values or changes.
 const VERSIONS_MAX: usize = 30;

@@ -5,6 +5,10 @@
 use base64::prelude::{BASE64_STANDARD, Engine};
 use bytes::Bytes;
 use objects::escaped_line;
+use rpc_history_client::{KeySelection, KubeRegistry, pb};
+use rpc_node::auth::Credentials;
+use rpc_node::members::Node;
+use rpc_wire::status;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use storage::access::{Access, Permission};
@@ -12,10 +16,6 @@ use storage::{Key, KeyRange, RangeEnd};
 use tonic::Status;
 
 use super::calls::KeyId;
-use crate::auth::Credentials;
-use crate::history_client::{KeySelection, KubeRegistry, pb};
-use crate::members::Node;
-use crate::wire::status;
 
 /// The page follows this many separate ranges of a user. A prefix that the user types reaches the others.
 const SPANS_MAX: usize = 100;

@@ -9,13 +9,12 @@ use axum::body::Body;
 use bytes::Bytes;
 use futures_util::stream;
 use objects::{length_and_hash, memory_needed};
+use rpc_net::memory::{MemoryAccount, MemoryBudget};
+use rpc_wire::status;
 use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, SemaphorePermit, mpsc, oneshot};
 use tokio::time::timeout;
 use tonic::Status;
-
-use crate::memory::{MemoryAccount, MemoryBudget};
-use crate::wire::status;
 
 /// The calls that read keys and values at the same time. Further calls wait.
 static TURNS: Semaphore = Semaphore::const_new(2);
@@ -142,7 +141,7 @@ pub(super) fn charged_body(text: String, memory: MemoryAccount) -> Result<Body, 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::memory::Memory;
+    use rpc_net::memory::Memory;
 
     #[tokio::test]
     async fn an_unread_answer_gives_its_memory_to_a_smaller_request() {

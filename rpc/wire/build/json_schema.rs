@@ -6,9 +6,9 @@ use std::fmt::Write as _;
 
 use protox::prost_reflect::{DescriptorPool, FieldDescriptor, Kind, MessageDescriptor, MethodDescriptor};
 
-/// The source code that `wire/json/schema.rs` includes.
+/// The source code that `src/json/schema.rs` includes.
 pub(crate) fn source(pool: &DescriptorPool) -> Result<String, Box<dyn Error>> {
-    let mut out = String::from("pub(crate) static ROUTES: &[JsonRoute] = &[\n");
+    let mut out = String::from("pub static ROUTES: &[JsonRoute] = &[\n");
     let mut wanted = BTreeMap::new();
     for service in pool.services() {
         for method in service.methods() {

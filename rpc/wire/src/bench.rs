@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use storage::{Error, Event, Keyspace, RangeRequest};
 
-use crate::wire::convert;
+use crate::convert;
 
 /// An event's bytes, as all watches that get it share them.
 pub fn event(event: &Event) -> Bytes {

@@ -11,7 +11,7 @@ const KEPT_BYTES: std::ops::RangeInclusive<usize> = 64 << 10..=2 << 20;
 static FREE: Mutex<Vec<Vec<u8>>> = Mutex::new(Vec::new());
 
 /// An empty buffer with room for so many bytes, and at most 25 % more: the budget of replies counts only the bytes in use.
-pub(crate) fn take(bytes: usize) -> Vec<u8> {
+pub fn take(bytes: usize) -> Vec<u8> {
     if bytes < *KEPT_BYTES.start() {
         return Vec::with_capacity(bytes);
     }
@@ -21,7 +21,7 @@ pub(crate) fn take(bytes: usize) -> Vec<u8> {
 }
 
 /// Converts a buffer to `Bytes`. The buffer returns to the pool when the last reference is dropped.
-pub(crate) fn share(mut buffer: Vec<u8>) -> Bytes {
+pub fn share(mut buffer: Vec<u8>) -> Bytes {
     if buffer.capacity() >= *KEPT_BYTES.start() && buffer.len() < buffer.capacity() / 2 {
         buffer.shrink_to_fit();
     }

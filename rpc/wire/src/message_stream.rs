@@ -22,7 +22,7 @@ const PIECE_BYTES: usize = 32 << 10;
 type Messages<M> = BoxStream<'static, Result<M, Status>>;
 
 /// A message of a stream that may be large.
-pub(crate) trait StreamedMessage: Message + 'static {
+pub trait StreamedMessage: Message + 'static {
     /// Removes the encoded events, which all watches share. They are the last field.
     fn take_events(&mut self) -> Vec<Bytes> {
         Vec::new()
@@ -40,7 +40,7 @@ impl StreamedMessage for v3electionpb::LeaderResponse {}
 
 /// A message, or a part of one that is too large for memory.
 #[derive(Debug)]
-pub(crate) enum MessagePart<M> {
+pub enum MessagePart<M> {
     Whole(M),
     /// A message without its events. They follow as further parts, whose [`event_bytes`] add up to `event_bytes`.
     Head {
@@ -51,17 +51,17 @@ pub(crate) enum MessagePart<M> {
 }
 
 /// The bytes that encoded events take in a message.
-pub(crate) fn event_bytes(events: &[Bytes]) -> usize {
+pub fn event_bytes(events: &[Bytes]) -> usize {
     prost::encoding::bytes::encoded_len_repeated(EVENTS, events)
 }
 
 /// A reply that sends `messages`, up to the first error.
-pub(crate) fn reply<M: StreamedMessage>(messages: Messages<M>) -> Response<Messages<M>> {
+pub fn reply<M: StreamedMessage>(messages: Messages<M>) -> Response<Messages<M>> {
     reply_in_parts(messages.map_ok(MessagePart::Whole).boxed())
 }
 
 /// The same for messages that may come in parts. An error within a message breaks the call.
-pub(crate) fn reply_in_parts<M: StreamedMessage>(parts: Messages<MessagePart<M>>) -> Response<Messages<M>> {
+pub fn reply_in_parts<M: StreamedMessage>(parts: Messages<MessagePart<M>>) -> Response<Messages<M>> {
     raw_reply::reply(stream::empty().boxed(), MessagePieces::new(parts))
 }
 

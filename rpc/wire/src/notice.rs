@@ -12,14 +12,14 @@ use tracing::{error, warn};
 const PAUSE: Duration = Duration::from_secs(60);
 
 /// The next step for an operator who learns of damage.
-pub(crate) const AFTER_DAMAGE: &str = "run `sternpost verify DIR` while the server is stopped; \
+pub const AFTER_DAMAGE: &str = "run `sternpost verify DIR` while the server is stopped; \
     then restore a snapshot, or save the intact data with `sternpost verify --salvage NEW DIR`";
 
 static LAST_REFUSAL: Mutex<Option<Instant>> = Mutex::new(None);
 static DAMAGE: LazyLock<watch::Sender<Option<Error>>> = LazyLock::new(watch::Sender::default);
 
 /// Logs an error that needs an operator. Ignores errors that concern only the client.
-pub(crate) fn tell(error: &Error) {
+pub fn tell(error: &Error) {
     match error {
         Error::NoSpace if is_news(Instant::now()) => {
             warn!("no space: puts and lease grants are refused until there is room again");
@@ -35,7 +35,7 @@ pub(crate) fn tell(error: &Error) {
 }
 
 /// Waits until a request of this process has met damaged data.
-pub(crate) async fn damage() -> Error {
+pub async fn damage() -> Error {
     let mut damage = DAMAGE.subscribe();
     let found = damage.wait_for(Option::is_some).await.ok().and_then(|found| found.clone());
     found.expect("the sender lives for ever")

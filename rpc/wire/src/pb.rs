@@ -14,38 +14,46 @@
 )]
 
 /// Keys and events.
-pub(crate) mod mvccpb {
+pub mod mvccpb {
     tonic::include_proto!("mvccpb");
 }
 
 /// Permissions.
-pub(crate) mod authpb {
+pub mod authpb {
     tonic::include_proto!("authpb");
 }
 
 /// The calls.
-pub(crate) mod etcdserverpb {
+pub mod etcdserverpb {
     tonic::include_proto!("etcdserverpb");
 }
 
 /// Locks.
-pub(crate) mod v3lockpb {
+pub mod v3lockpb {
     tonic::include_proto!("v3lockpb");
 }
 
 /// Elections.
-pub(crate) mod v3electionpb {
+pub mod v3electionpb {
     tonic::include_proto!("v3electionpb");
 }
 
 /// The health service of gRPC.
-pub(crate) mod health {
+pub mod health {
     tonic::include_proto!("grpc.health.v1");
 }
 
 /// Sternpost's own calls.
-pub(crate) mod sternpost {
-    pub(crate) mod v1 {
+pub mod sternpost {
+    pub mod v1 {
         tonic::include_proto!("sternpost.v1");
+    }
+}
+
+impl std::ops::AddAssign for sternpost::v1::GroupSizes {
+    fn add_assign(&mut self, more: Self) {
+        self.keys += more.keys;
+        self.bytes += more.bytes;
+        self.old_bytes += more.old_bytes;
     }
 }

@@ -23,20 +23,20 @@ struct Instead(Arc<Mutex<Option<Pieces>>>);
 
 /// A reply that sends `pieces`: one or more messages, each with its prefix. An error ends the reply, even within a
 /// message; the client then sees a broken call.
-pub(crate) fn reply<T>(message: T, pieces: impl Stream<Item = Result<Bytes, Status>> + Send + 'static) -> Response<T> {
+pub fn reply<T>(message: T, pieces: impl Stream<Item = Result<Bytes, Status>> + Send + 'static) -> Response<T> {
     let mut response = Response::new(message);
     response.extensions_mut().insert(Instead(Arc::new(Mutex::new(Some(Box::pin(pieces))))));
     response
 }
 
 /// The gRPC prefix of an uncompressed message of `len` bytes.
-pub(crate) fn prefix(len: u32) -> [u8; 5] {
+pub fn prefix(len: u32) -> [u8; 5] {
     let [a, b, c, d] = len.to_be_bytes();
     [0, a, b, c, d]
 }
 
 /// Replaces a response's body with the pieces attached to it, if any.
-pub(crate) fn unwrap(mut response: HttpResponse) -> HttpResponse {
+pub fn unwrap(mut response: HttpResponse) -> HttpResponse {
     let instead = response.extensions_mut().remove::<Instead>();
     let pieces = instead.and_then(|instead| instead.0.lock().take());
     match pieces {

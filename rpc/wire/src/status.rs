@@ -10,11 +10,11 @@ use storage::access::AccessError;
 use tonic::metadata::MetadataValue;
 use tonic::{Code, Status};
 
-use crate::wire::notice;
-use crate::wire::pb::sternpost::v1::Moment;
+use crate::notice;
+use crate::pb::sternpost::v1::Moment;
 
 /// The status of a refused or failed request. Clients compare the text, letter by letter.
-pub(crate) fn of(error: &Error) -> Status {
+pub fn of(error: &Error) -> Status {
     notice::tell(error);
     let (code, text) = parts(error);
     match error {
@@ -28,7 +28,7 @@ pub(crate) fn of(error: &Error) -> Status {
 }
 
 /// Why a watch was refused, as `cancel_reason` says it.
-pub(crate) fn cancel_reason(error: &Error) -> &'static str {
+pub fn cancel_reason(error: &Error) -> &'static str {
     parts(error).1
 }
 
@@ -66,7 +66,7 @@ fn parts(error: &Error) -> (Code, &'static str) {
 }
 
 /// The codes as labels name them, each at its number.
-pub(crate) const CODE_NAMES: [&str; 17] = [
+pub const CODE_NAMES: [&str; 17] = [
     "OK",
     "Canceled",
     "Unknown",
@@ -91,29 +91,29 @@ const CORRUPT: &str = "etcdserver: corrupt cluster";
 const STOPPED: &str = "etcdserver: server stopped";
 
 /// The server is going away; ends every stream.
-pub(crate) fn stopped() -> Status {
+pub fn stopped() -> Status {
     of(&Error::Stopped)
 }
 
 /// Requests take all the memory that there is for them, and this one takes most of it, or would.
-pub(crate) fn no_memory() -> Status {
+pub fn no_memory() -> Status {
     Status::resource_exhausted("sternpost: there is no memory left for this request")
 }
 
 /// A compaction overtook a watch in the middle of a revision. A client resumes, and then learns of the compaction.
-pub(crate) fn compacted_while_sent() -> Status {
+pub fn compacted_while_sent() -> Status {
     Status::unavailable("sternpost: a revision was compacted while its events were being sent")
 }
 
 /// The open calls of a connection have used up its share of the memory. The call was not begun.
-pub(crate) fn too_many_open_calls() -> Status {
+pub fn too_many_open_calls() -> Status {
     Status::resource_exhausted(
         "sternpost: this connection has too many open calls for the server's memory: end some, or give the server more memory",
     )
 }
 
 /// A request that writes and asks for more than an answer may hold. Nothing was written.
-pub(crate) fn answer_too_large(limit: usize) -> Status {
+pub fn answer_too_large(limit: usize) -> Status {
     Status::resource_exhausted(format!("sternpost: the answer of a request that writes may take {limit} bytes"))
 }
 
@@ -121,7 +121,7 @@ pub(crate) fn answer_too_large(limit: usize) -> Status {
 const FLOOR: &str = "sternpost-floor-bin";
 
 /// A read of history below its floor.
-pub(crate) fn below_floor(floor: Moment) -> Status {
+pub fn below_floor(floor: Moment) -> Status {
     let time = jiff::Timestamp::from_millisecond(floor.time_ms.cast_signed()).ok().filter(|_| floor.time_ms > 0);
     let time = time.map(|time| time.strftime(", %F %R UTC").to_string()).unwrap_or_default();
     let mut status = Status::out_of_range(format!("history begins at revision {}{time}", floor.revision));
@@ -130,55 +130,55 @@ pub(crate) fn below_floor(floor: Moment) -> Status {
 }
 
 /// The floor that such a status names.
-pub(crate) fn floor_in(status: &Status) -> Option<Moment> {
+pub fn floor_in(status: &Status) -> Option<Moment> {
     Moment::decode(status.metadata().get_bin(FLOOR)?.to_bytes().ok()?).ok()
 }
 
 /// A request for the table of `top` that cannot be answered.
-pub(crate) fn bad_top_request(why: &str) -> Status {
+pub fn bad_top_request(why: &str) -> Status {
     Status::invalid_argument(format!("sternpost: {why}"))
 }
 
 /// A server has left a command's call unanswered for so long.
-pub(crate) fn no_answer(patience: std::time::Duration) -> Status {
+pub fn no_answer(patience: std::time::Duration) -> Status {
     Status::deadline_exceeded(format!("no answer within {} seconds", patience.as_secs()))
 }
 
 /// True if the same call may succeed later, or at another member.
-pub(crate) fn is_passing(status: &Status) -> bool {
+pub fn is_passing(status: &Status) -> bool {
     std::error::Error::source(status).is_some()
         || [Code::Unavailable, Code::ResourceExhausted, Code::DeadlineExceeded].contains(&status.code())
 }
 
 /// True if the server has met corrupt data.
-pub(crate) fn is_corruption(status: &Status) -> bool {
+pub fn is_corruption(status: &Status) -> bool {
     status.code() == Code::DataLoss
 }
 
 /// The failure of a connection to a server.
-pub(crate) fn of_transport(error: tower::BoxError) -> Status {
+pub fn of_transport(error: tower::BoxError) -> Status {
     Status::from_error(error)
 }
 
 /// True if a new login may help.
-pub(crate) fn asks_for_login(status: &Status) -> bool {
+pub fn asks_for_login(status: &Status) -> bool {
     [AccessError::UserEmpty, AccessError::LoginVoid, AccessError::OldRevision]
         .into_iter()
         .any(|error| refused(error).message() == status.message())
 }
 
 /// True if the caller lacks a right.
-pub(crate) fn denies_permission(status: &Status) -> bool {
+pub fn denies_permission(status: &Status) -> bool {
     status.code() == Code::PermissionDenied
 }
 
 /// A client wants to log in, and there are no users.
-pub(crate) fn auth_not_enabled() -> Status {
+pub fn auth_not_enabled() -> Status {
     Status::failed_precondition("etcdserver: authentication is not enabled")
 }
 
 /// The status of a request that users and roles refuse.
-pub(crate) fn refused(error: AccessError) -> Status {
+pub fn refused(error: AccessError) -> Status {
     let (code, text) = match error {
         AccessError::UserEmpty => (Code::InvalidArgument, "user name is empty"),
         AccessError::UserNotFound => (Code::FailedPrecondition, "user name not found"),
@@ -199,28 +199,28 @@ pub(crate) fn refused(error: AccessError) -> Status {
 }
 
 /// The same as the `cancel_reason` of a watch. Clients log in again after some of these texts.
-pub(crate) fn refused_watch(error: AccessError) -> String {
+pub fn refused_watch(error: AccessError) -> String {
     let status = refused(error);
     format!("rpc error: code = {:?} desc = {}", status.code(), status.message())
 }
 
 /// The same for a lock or an election.
-pub(crate) fn refused_recipe(error: AccessError) -> Status {
+pub fn refused_recipe(error: AccessError) -> Status {
     of_recipe(refused(error))
 }
 
 /// etcd's locks and elections keep the text of an error and lose its code. `Unavailable` stays, so that clients retry.
-pub(crate) fn of_recipe(status: Status) -> Status {
+pub fn of_recipe(status: Status) -> Status {
     if status.code() == Code::Unavailable { status } else { Status::unknown(status.message()) }
 }
 
 /// The error in the headers or trailers of a reply, if there is one.
-pub(crate) fn failure_in(headers: &HeaderMap) -> Option<Status> {
+pub fn failure_in(headers: &HeaderMap) -> Option<Status> {
     Status::from_header_map(headers).filter(|status| status.code() != Code::Ok)
 }
 
 /// The HTTP status with which the gateway sends an error.
-pub(crate) fn http_status(status: &Status) -> StatusCode {
+pub fn http_status(status: &Status) -> StatusCode {
     match status.code() {
         Code::InvalidArgument | Code::OutOfRange | Code::FailedPrecondition => StatusCode::BAD_REQUEST,
         Code::Unauthenticated => StatusCode::UNAUTHORIZED,
@@ -236,77 +236,77 @@ pub(crate) fn http_status(status: &Status) -> StatusCode {
 }
 
 /// A request of the gateway that is not the JSON of its message.
-pub(crate) fn bad_json(detail: impl Display) -> Status {
+pub fn bad_json(detail: impl Display) -> Status {
     Status::invalid_argument(detail.to_string())
 }
 
 /// A request of the gateway that is too long for any message.
-pub(crate) fn json_too_long(limit: usize) -> Status {
+pub fn json_too_long(limit: usize) -> Status {
     Status::resource_exhausted(format!("grpc: received message larger than max (JSON of more than {limit} bytes)"))
 }
 
 /// A path of the gateway without a call.
-pub(crate) fn no_such_path() -> Status {
+pub fn no_such_path() -> Status {
     Status::not_found("Not Found")
 }
 
 /// A call of the gateway with another method than POST.
-pub(crate) fn only_post() -> Status {
+pub fn only_post() -> Status {
     Status::unimplemented("Method Not Allowed")
 }
 
 /// A wrong name, a wrong password, or a user without one.
-pub(crate) fn login_failed() -> Status {
+pub fn login_failed() -> Status {
     Status::invalid_argument("etcdserver: authentication failed, invalid user ID or password")
 }
 
 /// A login at a server that has only the public key for tokens.
-pub(crate) fn cannot_sign() -> Status {
+pub fn cannot_sign() -> Status {
     Status::unknown("auth: token signing attempted with verify-only key")
 }
 
 /// A new password that bcrypt would cut.
-pub(crate) fn password_too_long() -> Status {
+pub fn password_too_long() -> Status {
     Status::unknown("bcrypt: password length exceeds 72 bytes")
 }
 
 /// A client's own hash of a password is no base64.
-pub(crate) fn unreadable_hash() -> Status {
+pub fn unreadable_hash() -> Status {
     Status::unknown("auth: authentication failed, password was given for no password user")
 }
 
 /// A grant without a permission.
-pub(crate) fn permission_not_given() -> Status {
+pub fn permission_not_given() -> Status {
     Status::invalid_argument("etcdserver: permission not given")
 }
 
 /// A contender's key went while it waited.
-pub(crate) fn session_expired() -> Status {
+pub fn session_expired() -> Status {
     Status::unknown("mutex: session is expired")
 }
 
 /// An election without contenders.
-pub(crate) fn no_leader() -> Status {
+pub fn no_leader() -> Status {
     Status::unknown("election: no leader")
 }
 
 /// A proclamation for a key that is gone.
-pub(crate) fn not_leader() -> Status {
+pub fn not_leader() -> Status {
     Status::unknown("election: not leader")
 }
 
 /// A proclamation or resignation without a key.
-pub(crate) fn leader_not_given() -> Status {
+pub fn leader_not_given() -> Status {
     Status::unknown("\"leader\" field must be provided")
 }
 
 /// A new member has no URL, or one without scheme, host or port.
-pub(crate) fn bad_peer_urls() -> Status {
+pub fn bad_peer_urls() -> Status {
     Status::invalid_argument("etcdserver: given member URLs are invalid")
 }
 
 /// A change of members was not made.
-pub(crate) fn refused_change(refusal: ChangeRefusal) -> Status {
+pub fn refused_change(refusal: ChangeRefusal) -> Status {
     let (code, text) = match refusal {
         ChangeRefusal::NotNow => (Code::FailedPrecondition, "not leader"),
         ChangeRefusal::NotFound => (Code::NotFound, "member not found"),
@@ -323,17 +323,17 @@ pub(crate) fn refused_change(refusal: ChangeRefusal) -> Status {
 }
 
 /// The client asked for a member with a leader.
-pub(crate) fn leaderless() -> Status {
+pub fn leaderless() -> Status {
     Status::unavailable("etcdserver: no leader")
 }
 
 /// This member cannot log or apply. Another one may serve.
-pub(crate) fn stalled(why: &impl std::fmt::Display) -> Status {
+pub fn stalled(why: &impl std::fmt::Display) -> Status {
     Status::unavailable(format!("sternpost: {why}"))
 }
 
 /// Versions were forgotten, but these files were not erased.
-pub(crate) fn not_erased(remains: &[String]) -> Status {
+pub fn not_erased(remains: &[String]) -> Status {
     Status::failed_precondition(format!(
         "the old versions cannot be read any more, but their bytes may still be in {}; \
          remove the cause and run forget again",
@@ -342,47 +342,47 @@ pub(crate) fn not_erased(remains: &[String]) -> Status {
 }
 
 /// A member is to be added to a single node that does not serve its peer URLs.
-pub(crate) fn second_member(why: &str) -> Status {
+pub fn second_member(why: &str) -> Status {
     Status::unimplemented(format!("etcdserver: this server serves no peer URL, so it cannot add a member: {why}"))
 }
 
 /// A single node could not become a member.
-pub(crate) fn not_grown(why: &str) -> Status {
+pub fn not_grown(why: &str) -> Status {
     Status::failed_precondition(format!("etcdserver: this single node cannot become a member: {why}"))
 }
 
 /// The server is starting. `stage` says what it does.
-pub(crate) fn not_ready(stage: impl std::fmt::Display) -> Status {
+pub fn not_ready(stage: impl std::fmt::Display) -> Status {
     Status::unavailable(format!("etcdserver: not ready: the server {stage}"))
 }
 
 /// A write was refused before it began. etcd's Go client sends a write to another endpoint only after this very text.
-pub(crate) fn not_begun() -> Status {
+pub fn not_begun() -> Status {
     Status::unavailable("there is no connection available")
 }
 
 /// The leadership is to go to an unknown member.
-pub(crate) fn bad_transferee() -> Status {
+pub fn bad_transferee() -> Status {
     Status::failed_precondition("etcdserver: bad leader transferee")
 }
 
 /// The target of a downgrade is no version.
-pub(crate) fn downgrade_format() -> Status {
+pub fn downgrade_format() -> Status {
     Status::invalid_argument("etcdserver: wrong downgrade target version format")
 }
 
 /// The target of a downgrade is not the minor version before.
-pub(crate) fn downgrade_target() -> Status {
+pub fn downgrade_target() -> Status {
     Status::invalid_argument("etcdserver: invalid downgrade target version")
 }
 
 /// A second downgrade is asked for.
-pub(crate) fn downgrade_running() -> Status {
+pub fn downgrade_running() -> Status {
     Status::failed_precondition("etcdserver: cluster has a downgrade job in progress")
 }
 
 /// An undefined action on downgrades.
-pub(crate) fn unknown_downgrade_action() -> Status {
+pub fn unknown_downgrade_action() -> Status {
     Status::unknown("etcdserver: unknown method")
 }
 
@@ -397,42 +397,42 @@ pub(crate) fn stream_without_filters() -> Status {
 }
 
 /// An action on alarms that nobody defined.
-pub(crate) fn unknown_alarm_action() -> Status {
+pub fn unknown_alarm_action() -> Status {
     Status::invalid_argument("etcdserver: unknown alarm action")
 }
 
 /// A health check for a service that is not registered.
-pub(crate) fn unknown_service() -> Status {
+pub fn unknown_service() -> Status {
     Status::not_found("unknown service")
 }
 
 /// History went on being compacted while it was being hashed.
-pub(crate) fn hash_disturbed() -> Status {
+pub fn hash_disturbed() -> Status {
     Status::unavailable("etcdserver: compaction overtook the hash, try again")
 }
 
 /// Bytes that are not the message they should be, in the words of grpc-go.
-pub(crate) fn unreadable(detail: impl Display) -> Status {
+pub fn unreadable(detail: impl Display) -> Status {
     Status::internal(format!("grpc: error unmarshalling request: {detail}"))
 }
 
 /// A reply that cannot be encoded, in the words of grpc-go.
-pub(crate) fn unencodable(detail: impl Display) -> Status {
+pub fn unencodable(detail: impl Display) -> Status {
     Status::internal(format!("grpc: error while marshaling: {detail}"))
 }
 
 /// A compressed message that cannot be inflated.
-pub(crate) fn damaged_gzip(why: impl std::fmt::Display) -> Status {
+pub fn damaged_gzip(why: impl std::fmt::Display) -> Status {
     Status::internal(format!("grpc: failed to decompress the message: {why}"))
 }
 
 /// A compressed message that inflates beyond the receive limit.
-pub(crate) fn inflated_too_large(bytes_max: usize) -> Status {
+pub fn inflated_too_large(bytes_max: usize) -> Status {
     Status::resource_exhausted(format!("grpc: received message after decompression larger than max {bytes_max}"))
 }
 
 /// A reply that is longer than a message may be, in the words of grpc-go.
-pub(crate) fn too_long(found: usize, limit: usize) -> Status {
+pub fn too_long(found: usize, limit: usize) -> Status {
     Status::resource_exhausted(format!("grpc: trying to send message larger than max ({found} vs. {limit})"))
 }
 

@@ -8,6 +8,8 @@
     reason = "a test that panics has failed"
 )]
 
+#[cfg(feature = "support")]
+mod busy_threads;
 #[cfg(feature = "model")]
 pub mod model;
 #[cfg(feature = "pki")]
@@ -20,6 +22,8 @@ pub mod support;
 #[cfg(feature = "model")]
 pub mod wire;
 
+#[cfg(feature = "support")]
+pub use busy_threads::while_threads_are_busy;
 pub use replay::replay_command;
 pub use rng::Rng;
 pub use settings::{Size, seed, size, skip};

@@ -7,7 +7,7 @@ use storage::Revision;
 pub(super) const BUMP: i64 = 1_000_000_000;
 
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Bump {
+pub enum Bump {
     Exact(i64),
     /// The least multiple of the default that leads well above every revision in the bucket. Clients may have seen
     /// those of a store that an earlier restore made.

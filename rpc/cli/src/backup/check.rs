@@ -1,13 +1,13 @@
 //! `sternpost backup check`: reads every object, restores into a temporary place, and compares.
 
 use std::io::{Write, stdout};
+use storage::Environment;
 
 use archive::{Catalog, LineCheck, LineId, LineObjects, Moment, Reader};
 use clap::{ArgMatches, Command};
 
 use super::source::{BackupSource, ProgressLines, explain, line_argument};
 use super::{moment, now_ms, of_bucket, size, when_argument};
-use crate::commands::environment;
 
 const ABOUT: &str = "Read every object, restore into $TMPDIR and compare; a hole is a failure too";
 /// A check begins again if the server has pruned all that it had listed.
@@ -70,7 +70,7 @@ fn check_line(source: &BackupSource, catalog: &Catalog, line: &LineObjects) -> R
     let scratch = std::env::temp_dir();
     let reader = Reader { bucket: &source.bucket, identities: &source.identities, scratch: &scratch };
     let mut progress = ProgressLines::expecting(line.objects.iter().map(|object| object.bytes).sum());
-    let checked = archive::check_line(&reader, catalog, line, &environment(), &mut |step| progress.show(step));
+    let checked = archive::check_line(&reader, catalog, line, &Environment::system(), &mut |step| progress.show(step));
     drop(progress);
     let mut checked = checked.map_err(explain)?;
     let report = &mut checked.report;

@@ -1,12 +1,12 @@
 //! `sternpost backup list|check|restore|now|prune|hand-over`: the commands for a backup in a bucket.
 
-pub(crate) mod bump;
+pub mod bump;
 mod check;
 mod hand_over;
 mod list;
 mod owner;
 pub(super) mod past;
-pub(crate) mod restore;
+pub mod restore;
 mod scratch;
 mod source;
 
@@ -14,11 +14,11 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use archive::{Catalog, LineId, Moment, Pruning, PruningOutcome, RestoreRequest};
 use clap::{Arg, ArgAction, ArgMatches, Command};
+use rpc_history_client::pb;
+use rpc_history_client::when::{self, When};
 use storage::Revision;
 
-use crate::commands::{connection, dial};
-use crate::history_client::pb;
-use crate::history_client::when::{self, When};
+use crate::{connection, dial};
 use source::BackupSource;
 
 const HELP: &str = "URL: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER/PREFIX or file:///DIRECTORY.

@@ -3,9 +3,8 @@
 use std::collections::BTreeSet;
 
 use archive::{ArchiveError, Bucket, Catalog, LineId};
-
-use crate::history_client::PastClient;
-use crate::wire::pb::etcdserverpb::{MemberListRequest, MemberListResponse};
+use rpc_history_client::PastClient;
+use rpc_wire::pb::etcdserverpb::{MemberListRequest, MemberListResponse};
 
 /// The id of the server's cluster in hex; `None` if the server does not tell it.
 pub(super) async fn cluster_of(live: &PastClient) -> Option<String> {

@@ -2,32 +2,31 @@
 
 use archive::{ArchiveError, Catalog, Download, LineId, LinePart, Moment, Reader, RestorePlan, RestoreRequest};
 use clap::{Arg, ArgMatches};
-use storage::{Keyspace, Options};
+use rpc_history_client::when::{self, When};
+use rpc_history_client::{KubeRegistry, PastClient, Splice, pb};
+use storage::{Environment, Keyspace, Options};
 
 use super::source::{self, BackupSource, ProgressLines, explain};
 use super::{check_dating, moment_from, now_ms, owner};
-use crate::commands::environment;
-use crate::history_client::when::{self, When};
-use crate::history_client::{KubeRegistry, PastClient, Splice, pb};
 
 /// The flags of a command that name a moment.
 const MOMENTS: [&str; 4] = ["since", "from", "to", "at"];
 
-pub(in crate::commands) fn arguments() -> impl Iterator<Item = Arg> {
+pub(crate) fn arguments() -> impl Iterator<Item = Arg> {
     let url = Arg::new("backup").long("backup").value_name("URL").help("Take the past from the backup at this URL");
     let flags = [url, source::line_argument().requires("backup")].into_iter().chain(source::arguments());
     flags.map(|flag| flag.help_heading("Backup"))
 }
 
 /// The history of the server, after that of a backup if one is named.
-pub(in crate::commands) struct JoinedPast {
-    pub(in crate::commands) client: PastClient,
+pub(crate) struct JoinedPast {
+    pub(crate) client: PastClient,
     /// The server's oldest revision, if changes between the backup's end and that revision are in neither.
-    pub(in crate::commands) hole_end: Option<i64>,
+    pub(crate) hole_end: Option<i64>,
 }
 
 /// Without `--backup` it returns the server's client. The error is one line.
-pub(in crate::commands) async fn join(matches: &ArgMatches, live: PastClient) -> Result<JoinedPast, String> {
+pub(crate) async fn join(matches: &ArgMatches, live: PastClient) -> Result<JoinedPast, String> {
     let Some(url) = text(matches, "backup").map(str::to_owned) else {
         return Ok(JoinedPast { client: live, hole_end: None });
     };
@@ -123,7 +122,7 @@ fn check_owner(
 fn restore(reader: &Reader<'_>, download: &Download, matches: &ArgMatches) -> Result<PastClient, ArchiveError> {
     let place = reader.temporary_directory()?;
     let dir = place.path().join("data");
-    let environment = environment();
+    let environment = Environment::system();
     let mut options = Options::for_directory(environment.fs.as_ref(), &dir);
     options.ballast_bytes = 0;
     options.quota_bytes = None;

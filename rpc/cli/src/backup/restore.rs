@@ -8,14 +8,14 @@ use archive::{
     RestoreRequest,
 };
 use clap::{Arg, ArgMatches, Command, value_parser};
-use storage::{Keyspace, MemberDirectory};
+use rpc_history_client::when::When;
+use rpc_node::backup::note::{self, LineNote};
+use storage::{Environment, Keyspace, MemberDirectory};
 
 use super::bump::{BUMP, Bump};
 use super::source::{BackupSource, ProgressLines, explain, line_argument};
 use super::{check_dating, moment, of_bucket, scratch, switch, when_argument};
-use crate::backup::note::{self, LineNote};
-use crate::commands::{environment, member_flags};
-use crate::history_client::when::When;
+use crate::member_flags;
 
 pub(super) fn arguments() -> Command {
     let dir = Arg::new("data-dir").long("data-dir").value_name("DIR").required(true);
@@ -90,23 +90,23 @@ pub(super) fn run(source: &BackupSource, matches: &ArgMatches) -> Result<String,
 }
 
 /// A restore into one directory.
-pub(crate) struct DirectoryRestore<'a> {
-    pub(crate) bucket: &'a Bucket,
-    pub(crate) identities: &'a Identities,
-    pub(crate) dir: &'a Path,
-    pub(crate) bump: Bump,
+pub struct DirectoryRestore<'a> {
+    pub bucket: &'a Bucket,
+    pub identities: &'a Identities,
+    pub dir: &'a Path,
+    pub bump: Bump,
     /// The place for temporary files, if the user has named one.
-    pub(crate) scratch: Option<&'a Path>,
+    pub scratch: Option<&'a Path>,
 }
 
 impl DirectoryRestore<'_> {
     /// True for a data directory, and for what an interrupted restore has left.
-    pub(crate) fn has_identity(dir: &Path) -> bool {
+    pub fn has_identity(dir: &Path) -> bool {
         dir.join("identity").exists()
     }
 
     /// The directory stays untouched until all objects are downloaded and checked.
-    pub(crate) fn run(
+    pub fn run(
         &self,
         catalog: &Catalog,
         choice: &RestoreRequest,
@@ -119,7 +119,7 @@ impl DirectoryRestore<'_> {
         let download = reader.download_planned(catalog, &plan, &|_| true, progress)?;
 
         let bump = self.bump.amount(download.end().revision, catalog.highest_revision())?;
-        let report = download.restore(self.dir, bump, &environment(), progress)?;
+        let report = download.restore(self.dir, bump, &Environment::system(), progress)?;
         // Without the note, the store would be a stranger to its own backup.
         let parent = LineParent { line: download.line, revision: download.end().revision };
         note::write(self.dir, &LineNote::Restored(parent)).map_err(|error| {
@@ -134,9 +134,9 @@ impl DirectoryRestore<'_> {
     /// Spares the user a download that the import would refuse.
     fn check_directory(&self) -> Result<(), ArchiveError> {
         let dir = self.dir;
-        let is_store =
-            MemberDirectory::is_single_node(dir, &environment())? || MemberDirectory::exists(dir, &environment())?;
-        if DirectoryRestore::has_identity(dir) && Keyspace::is_new(dir, &environment())? {
+        let is_store = MemberDirectory::is_single_node(dir, &Environment::system())?
+            || MemberDirectory::exists(dir, &Environment::system())?;
+        if DirectoryRestore::has_identity(dir) && Keyspace::is_new(dir, &Environment::system())? {
             return Err(ArchiveError::Refused(format!(
                 "{} has no data, but the files of a first start that did not end; stop that server, and empty it",
                 dir.display()

@@ -4,10 +4,10 @@ use std::path::PathBuf;
 
 use archive::{ArchiveError, Bucket, BucketSettings, Catalog, Identities, LineId, Progress};
 use clap::{Arg, ArgAction, ArgMatches, value_parser};
+use rpc_node::backup::bucket_settings;
 
 use super::size;
-use crate::backup::bucket_settings;
-use crate::commands::progress::ProgressLine;
+use crate::progress::ProgressLine;
 
 /// The flags beside the URL. They have the names and the variables of the server's.
 pub(super) fn arguments() -> [Arg; 4] {

@@ -2,11 +2,11 @@
 
 use clap::ArgMatches;
 use clap::parser::ValueSource;
+use rpc_history_client::{DeletedGroup, Deletions, HistoryExtent, PastError, SuggestedUndo, pb, quoted, when};
 
 use super::{Inquiry, counted, print};
-use crate::commands::backup::past;
-use crate::commands::columns::{self, Align};
-use crate::history_client::{DeletedGroup, Deletions, PastError, SuggestedUndo, pb, quoted, when};
+use crate::backup::past;
+use crate::columns::{self, Align};
 
 /// The flags that an undo needs to reach the same keys. Passwords and tokens are not printed.
 const REPEATED_FLAGS: [&str; 6] = ["endpoints", "cacert", "cert", "key", "user", "etcd-prefix"];

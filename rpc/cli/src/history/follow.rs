@@ -4,12 +4,12 @@
 
 use std::time::Duration;
 
+use rpc_history_client::{PastError, pb};
+use rpc_wire::status;
 use tokio::time::{sleep, timeout};
 
 use super::Inquiry;
-use crate::commands::outage::Outage;
-use crate::history_client::{PastError, pb};
-use crate::wire::status;
+use crate::outage::Outage;
 
 const PAUSE: Duration = Duration::from_millis(250);
 /// A server that does not tell its revision within this time counts as gone.

@@ -3,9 +3,9 @@
 use std::io::{IsTerminal, stdin};
 
 use clap::{ArgMatches, Command};
+use rpc_history_client::pb;
 
 use super::{Reach, command, confirm, print, switch};
-use crate::history_client::pb;
 
 const HELP: &str =
     "An existing key keeps its current value. If the etcd API could still read an old version, the store is compacted past it;

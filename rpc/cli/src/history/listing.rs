@@ -2,12 +2,12 @@
 
 use clap::{Arg, ArgMatches, Command, value_parser};
 use objects::{ReadableValue, escaped_json, escaped_line};
+use rpc_history_client::{ChangeStory, HistoryExtent, PastError, is_secret, pb, when};
 
 use super::{
     Inquiry, Reach, after_help, command, deleted, follow, output_argument, print, show_secrets_argument, switch,
     when_argument,
 };
-use crate::history_client::{ChangeStory, PastError, is_secret, pb, when};
 
 const HELP: &str = "The name after \"by\" is a tool, not a person: the field manager that owns the changed fields.
 Deleted values, Secrets too, stay readable for the server's --history-retention; `sternpost forget` ends that for a key.

@@ -11,14 +11,14 @@ use std::io::{self, ErrorKind, Write};
 
 use clap::{Arg, ArgAction, ArgGroup, ArgMatches, Command};
 use objects::{FieldChange, escaped_line};
+use rpc_history_client::when::{self, When};
+use rpc_history_client::{HistoryExtent, KeySelection, KubeRegistry, PastClient, PastError, TypedName, pb};
+use rpc_wire::status;
 use tonic::Status;
 
-use crate::commands::backup::past;
-use crate::commands::connection::{self, ChosenEndpoint};
-use crate::commands::dial;
-use crate::history_client::when::{self, When};
-use crate::history_client::{KeySelection, KubeRegistry, PastClient, PastError, TypedName, pb};
-use crate::wire::status;
+use crate::backup::past;
+use crate::connection::{self, ChosenEndpoint};
+use crate::dial;
 
 /// The keys that a command can work on.
 #[derive(Clone, Copy, PartialEq)]

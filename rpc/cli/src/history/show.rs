@@ -4,9 +4,9 @@ use std::io::{IsTerminal, stdout};
 
 use clap::{ArgMatches, Command};
 use objects::{ReadableValue, escaped_json, escaped_text};
+use rpc_history_client::when;
 
 use super::{Reach, after_help, command, output_argument, print, when_argument, write};
-use crate::history_client::when;
 
 const HELP: &str = "`sternpost show ... -o yaml | kubectl replace -f -` puts an object back through admission.
 With -o json and -o raw the heading goes to stderr. On a terminal, -o raw escapes control characters.";

@@ -2,12 +2,12 @@
 
 use clap::{ArgMatches, Command};
 use objects::escaped_line;
+use rpc_history_client::{Dependents, HistoryExtent, PastClient, PastError, UndoKind, UndoPlan, UndoScope, pb, when};
 
 use super::{
     Inquiry, Reach, after_help, command, confirm, counted, print, show_secrets_argument, switch, when_argument,
 };
-use crate::commands::progress::ProgressLine;
-use crate::history_client::{Dependents, PastClient, PastError, UndoKind, UndoPlan, UndoScope, pb, when};
+use crate::progress::ProgressLine;
 
 const HELP: &str = "--deleted --since WHEN restores the last value of each key that was deleted since then, owners first.
 It leaves out what was removed while its owner lived, finished Jobs and keys with a lease, unless named.

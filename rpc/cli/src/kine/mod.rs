@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use clap::{Arg, ArgMatches, Command, value_parser};
-use storage::{Import, Options, Revision};
+use storage::{Environment, Import, Options, Revision};
 
 mod changes;
 mod client;
@@ -42,7 +42,7 @@ pub(super) fn arguments() -> Command {
         .long("quiet-time")
         .value_name("DURATION")
         .default_value("15s")
-        .value_parser(crate::units::duration::parse)
+        .value_parser(rpc_node::units::duration::parse)
         .help("Refuse a source that changes within this time, or during the import");
     Command::new("kine")
         .about("Import the datastore of k3s or kine: SQLite, PostgreSQL or MySQL")
@@ -72,7 +72,7 @@ fn import(source: &Source, quiet_time: Duration, dir: &Path, options: &Options) 
     let summarized = Instant::now();
     let compacted = Revision(if summary.compacted > 0 { summary.compacted } else { -1 });
     let mut import =
-        Import::begin(dir, compacted, options, &super::environment()).map_err(|error| error.to_string())?;
+        Import::begin(dir, compacted, options, &Environment::system()).map_err(|error| error.to_string())?;
     let translation = copy_rows(source, client, summary, &mut import)?;
     check_unchanged(source, summary, quiet_time.saturating_sub(summarized.elapsed()))?;
 

@@ -147,7 +147,7 @@ fn import_from(dialect: &'static Dialect, script: &str) -> Result<String, String
     let options = Options::for_directory(&RealFs, &dir);
     let outcome = super::import(&source, Duration::ZERO, &dir, &options);
     let is_complete = dir.exists()
-        && storage::Import::begin(&dir, storage::Revision(-1), &options, &crate::commands::environment()).is_err();
+        && storage::Import::begin(&dir, storage::Revision(-1), &options, &storage::Environment::system()).is_err();
     assert_eq!(is_complete, outcome.is_ok(), "{outcome:?}");
     outcome
 }

@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use clap::ArgMatches;
+use rpc_history_client::{PastClient, PastError, pb};
+use rpc_wire::status;
 use tokio::time::timeout;
 
 use super::view;
-use crate::commands::connection::{self, ChosenEndpoint};
-use crate::commands::outage::Outage;
-use crate::history_client::{PastClient, PastError, pb};
-use crate::wire::status;
+use crate::connection::{self, ChosenEndpoint};
+use crate::outage::Outage;
 
 /// A server that takes longer for a table counts as gone.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(15);

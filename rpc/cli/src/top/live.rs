@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use rpc_history_client::{pb, when};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::{mpsc, watch};
 use tokio::time::timeout;
@@ -10,7 +11,6 @@ use super::feed::TableFeed;
 use super::picture::{self, Room};
 use super::terminal::{Terminal, typed_keys};
 use super::view::{self, GROUPINGS};
-use crate::history_client::{pb, when};
 
 const KEYS_HELP: &str = "r resource  n namespace  p prefix  c client  s S sort  q quit";
 /// The rows that are asked for unless the user has set a limit. A screen shows as many as fit.

@@ -11,13 +11,13 @@ use std::time::{Duration, Instant};
 
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
 use objects::escaped_json;
+use rpc_history_client::{KubeRegistry, pb, top_json};
+use rpc_node::traffic::WINDOW_SECONDS;
+use rpc_node::units::duration;
 use tokio::time::sleep;
 
 use super::history::print;
 use super::{connection, dial};
-use crate::history_client::{KubeRegistry, pb, top_json};
-use crate::traffic::WINDOW_SECONDS;
-use crate::units::duration;
 use feed::TableFeed;
 use picture::Room;
 use view::{GROUPINGS, ORDERS};

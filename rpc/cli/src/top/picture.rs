@@ -1,13 +1,13 @@
 //! Turns a table into lines of text.
 
 use objects::escaped_line;
+use rpc_history_client::pb::top_member::State;
+use rpc_history_client::pb::{self, TopOrder};
+use rpc_node::traffic::WINDOW_SECONDS;
+use rpc_node::units::size::text as bytes;
 
 use super::view::{self, GROUPINGS, ORDERS, name_of};
-use crate::commands::columns::{self, Align};
-use crate::history_client::pb::top_member::State;
-use crate::history_client::pb::{self, TopOrder};
-use crate::traffic::WINDOW_SECONDS;
-use crate::units::size::text as bytes;
+use crate::columns::{self, Align};
 
 /// Sizes that are younger need no remark.
 const FRESH_MS: u64 = 5000;

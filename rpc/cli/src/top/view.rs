@@ -1,8 +1,7 @@
 //! The groupings and orders under their names, and the request that the flags mean.
 
 use clap::ArgMatches;
-
-use crate::history_client::pb::{TopGrouping, TopOrder, TopRequest};
+use rpc_history_client::pb::{TopGrouping, TopOrder, TopRequest};
 
 /// A value of a flag.
 #[derive(Clone, Copy)]

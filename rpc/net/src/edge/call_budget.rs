@@ -8,13 +8,13 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use axum::body::Body;
 use http::Request;
+use rpc_wire::status;
 use tonic::Status;
 use tracing::warn;
 
 use super::message_size::header_bytes;
 use crate::memory::MemoryBudget;
-use crate::metrics::RareLine;
-use crate::wire::status;
+use crate::meters::RareLine;
 
 /// The memory of an open call without its headers and messages. An idle watch stream takes about that much.
 const CALL_BYTES: usize = 16 << 10;

@@ -32,7 +32,7 @@ use super::listen::ReachedAddress;
 use super::reply_budget::UnsentReplies;
 use super::tls::ClientName;
 use super::write_buffer::Gathered;
-use crate::metrics::RareLine;
+use crate::meters::RareLine;
 
 /// The greeting: HTTP/2's preface and the head of the SETTINGS frame after it. Clients connect ahead of their first request, so demanding a
 /// request too would close good connections.

@@ -17,7 +17,7 @@ use tokio::time::timeout;
 use tracing::warn;
 
 use super::endpoint::{Endpoint, Serves};
-use crate::metrics::RareLine;
+use crate::meters::RareLine;
 
 /// One place in this many is reserved for the client addresses, in equal shares.
 const KEPT_PART: usize = 4;

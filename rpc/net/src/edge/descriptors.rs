@@ -11,7 +11,7 @@ const CONNECTIONS_MAX: usize = 1_000_000;
 
 /// Raises the soft limit to the hard limit and returns the number of connections allowed; fails if that is too few. Connections must not
 /// use the descriptors of data files: failing to open a segment ends the server.
-pub(crate) fn connections_max() -> Result<usize, String> {
+pub fn connections_max() -> Result<usize, String> {
     let limit = getrlimit(Resource::Nofile);
     let raised = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, maximum: limit.maximum }).is_ok();
     connections_within(if raised { limit.maximum } else { limit.current })

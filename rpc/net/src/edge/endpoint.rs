@@ -6,20 +6,20 @@ use std::path::PathBuf;
 
 /// One URL to listen on.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Endpoint {
+pub struct Endpoint {
     /// Where connections arrive.
-    pub(crate) address: Address,
+    pub address: Address,
     /// True if connections begin with a TLS handshake.
-    pub(crate) tls: bool,
+    pub tls: bool,
     /// The requests served here.
-    pub(crate) serves: Serves,
+    pub serves: Serves,
     /// True if the URL said `localhost`: the address is 127.0.0.1, and `::1` is served too.
-    pub(crate) localhost: bool,
+    pub localhost: bool,
 }
 
 /// An address that a socket can listen on.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Address {
+pub enum Address {
     /// A TCP address.
     Tcp(SocketAddr),
     /// The path of a socket file.
@@ -28,7 +28,7 @@ pub(crate) enum Address {
 
 /// The kinds of request that an endpoint serves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Serves {
+pub enum Serves {
     /// gRPC and the pages.
     Everything,
     /// gRPC alone.
@@ -43,7 +43,7 @@ pub(crate) enum Serves {
 
 impl Endpoint {
     /// True if other machines can reach the keys here without TLS.
-    pub(crate) fn is_open_to_others(&self) -> bool {
+    pub fn is_open_to_others(&self) -> bool {
         let for_others = matches!(self.address, Address::Tcp(address) if !address.ip().is_loopback());
         for_others && !self.tls && matches!(self.serves, Serves::Everything | Serves::Grpc)
     }

@@ -9,6 +9,7 @@ use axum::response::Response;
 use futures_util::future::BoxFuture;
 use http::header::CONTENT_TYPE;
 use http::{Method, Request, Version};
+use rpc_wire::raw_reply;
 use tonic::Status;
 use tower::ServiceExt;
 use tracing::debug;
@@ -25,8 +26,7 @@ use crate::edge::unknown::Methods;
 use crate::edge::{gateway, meter, unknown};
 use crate::memory::MemoryBudget;
 use crate::memory::replies::{self, ReplyBudget};
-use crate::metrics::Calls;
-use crate::wire::raw_reply;
+use crate::meters::Calls;
 
 /// The router of one endpoint; clones share it.
 #[derive(Clone, Debug)]
@@ -51,7 +51,7 @@ struct Routers {
 
 /// The memory of all client connections; clones share it.
 #[derive(Clone, Debug)]
-pub(crate) struct ConnectionBudgets {
+pub struct ConnectionBudgets {
     requests: Arc<MemoryBudget>,
     bodies: Arc<MemoryBudget>,
     calls: Arc<CallBudget>,
@@ -60,7 +60,7 @@ pub(crate) struct ConnectionBudgets {
 
 impl ConnectionBudgets {
     /// The budgets that follow from that of requests.
-    pub(crate) fn beside(requests: &Arc<MemoryBudget>) -> ConnectionBudgets {
+    pub fn beside(requests: &Arc<MemoryBudget>) -> ConnectionBudgets {
         let calls = CallBudget::beside(requests);
         ConnectionBudgets {
             requests: Arc::clone(requests),
@@ -82,10 +82,10 @@ pub(super) struct ConnectionAccounts {
 
 /// An extension of a call that came over TCP.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct ClientAddress(pub(crate) IpAddr);
+pub struct ClientAddress(pub IpAddr);
 
 /// Decides whether a call reaches its service.
-pub(crate) trait Admission: std::fmt::Debug + Send + Sync {
+pub trait Admission: std::fmt::Debug + Send + Sync {
     /// Work that must be done before `admit` can judge this call.
     fn prepare(&self, _: &mut Request<Body>) -> Option<BoxFuture<'static, ()>> {
         None
@@ -97,21 +97,21 @@ pub(crate) trait Admission: std::fmt::Debug + Send + Sync {
 
 /// The gRPC services.
 #[derive(Clone, Debug)]
-pub(crate) struct Grpc {
+pub struct Grpc {
     /// Answers calls.
-    pub(crate) routes: Router,
+    pub routes: Router,
     /// Every call passes it.
-    pub(crate) gate: Arc<dyn Admission>,
+    pub gate: Arc<dyn Admission>,
     /// Decides which connections keep their places.
-    pub(crate) logins: Arc<dyn Logins>,
+    pub logins: Arc<dyn Logins>,
     /// The known services and methods.
-    pub(crate) methods: &'static Methods,
+    pub methods: &'static Methods,
     /// The largest message; a request with a larger one is refused.
-    pub(crate) message_bytes_max: usize,
+    pub message_bytes_max: usize,
     /// Counts calls.
-    pub(crate) calls: Arc<Calls>,
+    pub calls: Arc<Calls>,
     /// The budget for partly received messages.
-    pub(crate) memory: Arc<MemoryBudget>,
+    pub memory: Arc<MemoryBudget>,
 }
 
 impl Front {
@@ -191,7 +191,7 @@ impl Grpc {
         strangers::answer_call(request, from, &*self.logins, |request| self.answer(request, client)).await
     }
 
-    pub(crate) async fn answer(&self, mut request: Request<Body>, client: Option<SocketAddr>) -> Response {
+    pub async fn answer(&self, mut request: Request<Body>, client: Option<SocketAddr>) -> Response {
         let refused = unknown::check(request.uri().path(), self.methods)
             .and_then(|()| message_size::check_encoding(request.headers()))
             .and_then(|()| message_size::check_client_version(request.headers()));
@@ -243,7 +243,7 @@ fn is_grpc(request: &Request<Body>) -> bool {
 
 /// All routers of the server; each endpoint uses some of them.
 #[derive(Debug)]
-pub(crate) struct Doors {
+pub struct Doors {
     grpc: Option<Grpc>,
     pages: Router,
     probes: Router,
@@ -254,23 +254,23 @@ pub(crate) struct Doors {
 
 impl Doors {
     /// `grpc` answers calls and `pages` everything else; `probes` has only the health and metrics pages.
-    pub(crate) fn new(grpc: Grpc, pages: Router, probes: Router, web: WebSettings) -> Doors {
+    pub fn new(grpc: Grpc, pages: Router, probes: Router, web: WebSettings) -> Doors {
         let budgets = Some(ConnectionBudgets::beside(&grpc.memory));
         Doors { budgets, grpc: Some(grpc), pages, probes, ui: Router::new(), web }
     }
 
     /// Draws on `budgets`, which other doors may share.
-    pub(crate) fn within(self, budgets: ConnectionBudgets) -> Doors {
+    pub fn within(self, budgets: ConnectionBudgets) -> Doors {
         Doors { budgets: Some(budgets), ..self }
     }
 
     /// Adds the page for browsers.
-    pub(crate) fn with_ui(self, ui: Router) -> Doors {
+    pub fn with_ui(self, ui: Router) -> Doors {
         Doors { ui, ..self }
     }
 
     /// Peer URLs serve these routes and nothing else.
-    pub(crate) fn for_members(pages: Router) -> Doors {
+    pub fn for_members(pages: Router) -> Doors {
         Doors {
             budgets: None,
             grpc: None,

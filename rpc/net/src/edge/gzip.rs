@@ -9,11 +9,11 @@ use axum::BoxError;
 use bytes::{Bytes, BytesMut};
 use flate2::bufread::MultiGzDecoder;
 use http_body::{Body as HttpBody, Frame};
+use rpc_wire::status;
 use tonic::Status;
 
 use super::message_size::{Checked, PREFIX_BYTES};
 use crate::memory::{MemoryAccount, MemoryBudget};
-use crate::wire::status;
 
 /// Bytes inflated between two checks of the limits.
 const STEP_BYTES: u64 = 64 << 10;

@@ -4,31 +4,31 @@ use std::time::Duration;
 
 /// The limits of connections.
 #[derive(Clone, Debug)]
-pub(crate) struct Limits {
+pub struct Limits {
     /// Open connections on all addresses together. A further connection evicts an idle one, or waits.
-    pub(crate) connections_max: usize,
+    pub connections_max: usize,
     /// Time for the TLS handshake, and again for the greeting; a slower connection is closed.
-    pub(crate) handshake_timeout: Duration,
+    pub handshake_timeout: Duration,
     /// An HTTP/1 connection that takes longer between or within request heads is closed.
-    pub(crate) head_timeout: Duration,
+    pub head_timeout: Duration,
     /// Decoded headers of one request; a request with more is answered with status 431.
-    pub(crate) header_bytes_max: u32,
+    pub header_bytes_max: u32,
     /// Streams open on one connection; a further one is refused.
-    pub(crate) streams_max: u32,
+    pub streams_max: u32,
     /// Streams that the client reset before they were accepted; one more ends the connection.
-    pub(crate) pending_resets_max: usize,
+    pub pending_resets_max: usize,
     /// Streams reset here for the client's mistakes; one more ends the connection.
-    pub(crate) local_resets_max: usize,
+    pub local_resets_max: usize,
     /// Bytes that a client may send on one stream before it must wait.
-    pub(crate) stream_window_bytes: u32,
+    pub stream_window_bytes: u32,
     /// Bytes that a client may send on one connection before it must wait.
-    pub(crate) connection_window_bytes: u32,
+    pub connection_window_bytes: u32,
     /// Bytes buffered per stream for a slow reader; then the sender waits.
-    pub(crate) send_buffer_bytes: usize,
+    pub send_buffer_bytes: usize,
     /// Silence after which a client is pinged.
-    pub(crate) keepalive_interval: Duration,
+    pub keepalive_interval: Duration,
     /// How long a ping may stay unanswered; then the connection is closed.
-    pub(crate) keepalive_timeout: Duration,
+    pub keepalive_timeout: Duration,
     /// The largest message; a request with a larger one ends with ResourceExhausted.
-    pub(crate) message_bytes_max: usize,
+    pub message_bytes_max: usize,
 }

@@ -20,7 +20,7 @@ const PROBE_AFTER: Duration = Duration::from_secs(30);
 
 /// A socket that listens at an endpoint; clones share it, and the last one closes it.
 #[derive(Clone, Debug)]
-pub(crate) struct Listener {
+pub struct Listener {
     endpoint: Endpoint,
     socket: Arc<Socket>,
 }
@@ -44,11 +44,11 @@ pub(crate) enum Accepted {
 
 /// The address of the server that a client connected to.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct ReachedAddress(pub(crate) SocketAddr);
+pub struct ReachedAddress(pub SocketAddr);
 
 /// Listens at every endpoint, or at none; the error names the endpoint. Needs a runtime.
 /// The listeners are in the order of `endpoints`, followed by one on `::1` for each `localhost`.
-pub(crate) async fn bind(endpoints: &[Endpoint]) -> Result<Vec<Listener>, String> {
+pub async fn bind(endpoints: &[Endpoint]) -> Result<Vec<Listener>, String> {
     let mut listeners = Vec::with_capacity(endpoints.len());
     for endpoint in endpoints {
         let bound = bind_one(endpoint.clone()).await;
@@ -120,7 +120,7 @@ fn prepare_tcp(stream: &TcpStream) -> io::Result<()> {
 
 impl Listener {
     /// Where it listens.
-    pub(crate) fn endpoint(&self) -> &Endpoint {
+    pub fn endpoint(&self) -> &Endpoint {
         &self.endpoint
     }
 

@@ -9,12 +9,12 @@ use axum::body::Body;
 use bytes::Bytes;
 use http::{HeaderMap, Request};
 use http_body::{Body as HttpBody, Frame, SizeHint};
+use rpc_wire::status;
 use tonic::Status;
 
 use super::gzip::InflatedBody;
 use crate::memory::{MemoryAccount, MemoryBudget};
-use crate::metrics::Method;
-use crate::wire::status;
+use crate::meters::Method;
 
 /// One byte says whether the message is compressed, four bytes how long it is.
 pub(super) const PREFIX_BYTES: usize = 5;

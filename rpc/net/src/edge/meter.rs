@@ -10,7 +10,7 @@ use http::HeaderMap;
 use http_body::{Body as HttpBody, Frame, SizeHint};
 
 use super::message_size::Messages;
-use crate::metrics::Call;
+use crate::meters::Call;
 
 /// The body of a reply, with the call that it answers.
 #[derive(Debug)]

@@ -28,17 +28,17 @@ mod unix;
 mod unknown;
 mod write_buffer;
 
-pub(crate) use descriptors::connections_max;
-pub(crate) use endpoint::{Address, Endpoint, Serves};
-pub(crate) use front::{Admission, ClientAddress, Grpc};
-pub(crate) use front::{ConnectionBudgets, Doors};
-pub(crate) use limits::Limits;
-pub(crate) use listen::{Listener, ReachedAddress, bind};
-pub(crate) use origins::{WebSettings, authority, host_name};
-pub(crate) use serve::{PlacedListener, ServingEnds, serve, serve_placed};
-pub(crate) use strangers::{LoginCheck, Logins};
-pub(crate) use tls::{
+pub use descriptors::connections_max;
+pub use endpoint::{Address, Endpoint, Serves};
+pub use front::{Admission, ClientAddress, Grpc};
+pub use front::{ConnectionBudgets, Doors};
+pub use limits::Limits;
+pub use listen::{Listener, ReachedAddress, bind};
+pub use origins::{WebSettings, authority, host_name};
+pub use serve::{PlacedListener, ServingEnds, serve, serve_placed};
+pub use strangers::{LoginCheck, Logins};
+pub use tls::{
     Allowed, ClientCertificates, ClientName, DialledStream, Named, SelfSigned, Tls, TlsSettings, Versions, suites,
 };
-pub(crate) use turn::Turn;
-pub(crate) use unknown::Methods;
+pub use turn::Turn;
+pub use unknown::Methods;

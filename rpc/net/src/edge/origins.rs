@@ -11,13 +11,13 @@ use http::{HeaderMap, HeaderValue, Request, StatusCode};
 
 /// The rules for requests that are not gRPC.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct WebSettings {
+pub struct WebSettings {
     /// True if the JSON gateway answers.
-    pub(crate) gateway: bool,
+    pub gateway: bool,
     /// The origins that may call the gateway and read pages; `*` is every origin.
-    pub(crate) origins: Vec<String>,
+    pub origins: Vec<String>,
     /// The host names that are answered without TLS; `*` or none is every name.
-    pub(crate) hosts: Vec<String>,
+    pub hosts: Vec<String>,
 }
 
 impl WebSettings {
@@ -57,12 +57,12 @@ fn is_listed(list: &[String], name: &str) -> bool {
     list.iter().any(|listed| listed == "*" || listed.eq_ignore_ascii_case(name))
 }
 
-pub(crate) fn authority(request: &Request<Body>) -> &str {
+pub fn authority(request: &Request<Body>) -> &str {
     let host = || request.headers().get(HOST)?.to_str().ok();
     request.uri().authority().map(|authority| authority.as_str()).or_else(host).unwrap_or_default()
 }
 
-pub(crate) fn host_name(authority: &str) -> &str {
+pub fn host_name(authority: &str) -> &str {
     match authority.strip_prefix('[') {
         Some(rest) => rest.split_once(']').map_or(authority, |(address, _)| address),
         None => authority.split_once(':').map_or(authority, |(name, _)| name),

@@ -24,41 +24,41 @@ const PAUSE_MAX: Duration = Duration::from_secs(1);
 
 /// A listener with its share of the places for connections. Clones share both.
 #[derive(Clone)]
-pub(crate) struct PlacedListener {
+pub struct PlacedListener {
     listener: Listener,
     places: Arc<AddressPlaces>,
 }
 
 impl PlacedListener {
     /// Divides the places among the listeners.
-    pub(crate) fn share(listeners: Vec<Listener>, limits: &Limits) -> Vec<PlacedListener> {
+    pub fn share(listeners: Vec<Listener>, limits: &Limits) -> Vec<PlacedListener> {
         let places = connection_slots::share(limits.connections_max, listeners.iter().map(Listener::endpoint));
         let placed = |(listener, places)| PlacedListener { listener, places: Arc::new(places) };
         listeners.into_iter().zip(places).map(placed).collect()
     }
 
-    pub(crate) fn endpoint(&self) -> &Endpoint {
+    pub fn endpoint(&self) -> &Endpoint {
         self.listener.endpoint()
     }
 }
 
 /// The two ends of serving, each when its value turns true.
-pub(crate) struct ServingEnds {
+pub struct ServingEnds {
     /// No further connection is accepted.
-    pub(crate) accepting: watch::Receiver<bool>,
+    pub accepting: watch::Receiver<bool>,
     /// The open connections finish their requests and close.
-    pub(crate) connections: watch::Receiver<bool>,
+    pub connections: watch::Receiver<bool>,
 }
 
 impl ServingEnds {
-    pub(crate) fn at_once(stop: watch::Receiver<bool>) -> ServingEnds {
+    pub fn at_once(stop: watch::Receiver<bool>) -> ServingEnds {
         ServingEnds { accepting: stop.clone(), connections: stop }
     }
 }
 
 /// Serves until `stop` turns true, then waits for every connection to finish its requests. Dropping the future closes the remaining
 /// connections. Endpoints with TLS need `tls`.
-pub(crate) async fn serve(
+pub async fn serve(
     listeners: Vec<Listener>,
     doors: Doors,
     tls: Option<Arc<Tls>>,
@@ -69,7 +69,7 @@ pub(crate) async fn serve(
 }
 
 /// Like `serve`, for listeners that another call may go on with while the connections of this one stay open.
-pub(crate) async fn serve_placed(
+pub async fn serve_placed(
     listeners: Vec<PlacedListener>,
     doors: Doors,
     tls: Option<Arc<Tls>>,

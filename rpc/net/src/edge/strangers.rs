@@ -15,10 +15,10 @@ use http_body::{Body as HttpBody, Frame, SizeHint};
 use super::connection_slots::{Occupant, PageAnswer};
 
 /// Tells whether the credentials of a call are valid at the moment of asking.
-pub(crate) type LoginCheck = Box<dyn FnOnce() -> bool + Send>;
+pub type LoginCheck = Box<dyn FnOnce() -> bool + Send>;
 
 /// Knows the valid logins.
-pub(crate) trait Logins: std::fmt::Debug + Send + Sync {
+pub trait Logins: std::fmt::Debug + Send + Sync {
     /// The check of this call. It runs later, because a member may learn of a token while it admits the call.
     fn check_of(&self, request: &Request<Body>) -> LoginCheck;
 }

@@ -18,14 +18,14 @@ const WOKEN: u8 = 2;
 
 /// Wakes the task of a connection, unless its turn has not ended yet.
 #[derive(Debug, Default)]
-pub(crate) struct Turn {
+pub struct Turn {
     state: AtomicU8,
     task: Mutex<Option<Waker>>,
 }
 
 impl Turn {
     /// Starts a turn of the task that `waker` wakes.
-    pub(crate) fn begin(&self, waker: &Waker) {
+    pub fn begin(&self, waker: &Waker) {
         let mut task = self.task.lock();
         if !task.as_ref().is_some_and(|task| task.will_wake(waker)) {
             *task = Some(waker.clone());
@@ -33,17 +33,17 @@ impl Turn {
     }
 
     /// Starts a round that polls everything, which covers all earlier wake-ups.
-    pub(crate) fn go_on(&self) {
+    pub fn go_on(&self) {
         self.state.store(RUNNING, Ordering::SeqCst);
     }
 
     /// Ends the turn; false if there was a wake-up since `go_on`.
-    pub(crate) fn rest(&self) -> bool {
+    pub fn rest(&self) -> bool {
         self.state.compare_exchange(RUNNING, RESTING, Ordering::SeqCst, Ordering::SeqCst).is_ok()
     }
 
     /// Ends the turn with more to do: the runtime gives the task another.
-    pub(crate) fn pause(&self) {
+    pub fn pause(&self) {
         self.state.store(WOKEN, Ordering::SeqCst);
         self.wake_task();
     }

@@ -3,7 +3,7 @@
 use tonic::Status;
 
 /// The services and the methods of each.
-pub(crate) type Methods = [(&'static str, &'static [&'static str])];
+pub type Methods = [(&'static str, &'static [&'static str])];
 
 /// Refuses the path of a call that no service answers.
 pub(super) fn check(path: &str, methods: &Methods) -> Result<(), Status> {

@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 
 /// A limit on the total bytes of all accounts.
 #[derive(Debug)]
-pub(crate) struct MemoryBudget {
+pub struct MemoryBudget {
     bytes_max: usize,
     takers: Mutex<Takers>,
     /// How often an account was refused memory or told to release its memory.
@@ -44,7 +44,7 @@ struct GiveBackCall {
 
 /// One request's share of a budget. Dropping the account releases it.
 #[derive(Debug)]
-pub(crate) struct MemoryAccount {
+pub struct MemoryAccount {
     budget: Arc<MemoryBudget>,
     number: u64,
     call: Arc<GiveBackCall>,
@@ -52,26 +52,26 @@ pub(crate) struct MemoryAccount {
 
 /// The budget refused the memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct NoMemory;
+pub struct NoMemory;
 
 impl MemoryBudget {
     /// An empty budget of `bytes_max` bytes.
-    pub(crate) fn new(bytes_max: usize) -> MemoryBudget {
+    pub fn new(bytes_max: usize) -> MemoryBudget {
         MemoryBudget { bytes_max, takers: Mutex::default(), refusals: AtomicU64::new(0) }
     }
 
     /// The limit and the bytes in use.
-    pub(crate) fn bytes(&self) -> (usize, usize) {
+    pub fn bytes(&self) -> (usize, usize) {
         (self.bytes_max, self.takers.lock().bytes)
     }
 
     /// How often an account was refused memory or told to release its memory.
-    pub(crate) fn refusals(&self) -> u64 {
+    pub fn refusals(&self) -> u64 {
         self.refusals.load(Ordering::Relaxed)
     }
 
     /// Opens an empty account.
-    pub(crate) fn open(self: &Arc<Self>) -> MemoryAccount {
+    pub fn open(self: &Arc<Self>) -> MemoryAccount {
         let mut takers = self.takers.lock();
         let call = Arc::<GiveBackCall>::default();
         takers.came += 1;
@@ -85,7 +85,7 @@ impl MemoryAccount {
     /// Reserves `bytes` more. If the budget is exhausted, reclaims the largest account, provided it is at least as
     /// large as this one would become. Errors: there is no such account, too much reclaimed memory is still held, or
     /// this account is being reclaimed.
-    pub(crate) fn take(&self, bytes: usize) -> Result<(), NoMemory> {
+    pub fn take(&self, bytes: usize) -> Result<(), NoMemory> {
         let mut takers = self.budget.takers.lock();
         let bytes_max = self.budget.bytes_max;
         if self.must_give_back() {
@@ -109,7 +109,7 @@ impl MemoryAccount {
     }
 
     /// Releases `bytes` of the account's memory.
-    pub(crate) fn give_back(&self, bytes: usize) {
+    pub fn give_back(&self, bytes: usize) {
         let mut takers = self.budget.takers.lock();
         let Some(own) = takers.open.get_mut(&self.number) else { return };
         let bytes = bytes.min(own.bytes);
@@ -121,7 +121,7 @@ impl MemoryAccount {
     }
 
     /// Protects the account from being reclaimed, or lifts the protection. Errors: it is already being reclaimed.
-    pub(crate) fn pin(&self, pinned: bool) -> Result<(), NoMemory> {
+    pub fn pin(&self, pinned: bool) -> Result<(), NoMemory> {
         let mut takers = self.budget.takers.lock();
         if self.must_give_back() {
             return Err(NoMemory);
@@ -133,17 +133,17 @@ impl MemoryAccount {
     }
 
     /// The limit of the whole budget, in bytes.
-    pub(crate) fn budget_bytes(&self) -> usize {
+    pub fn budget_bytes(&self) -> usize {
         self.budget.bytes_max
     }
 
     /// True once the account must release its memory.
-    pub(crate) fn must_give_back(&self) -> bool {
+    pub fn must_give_back(&self) -> bool {
         self.call.came.load(Ordering::Relaxed)
     }
 
     /// Ready once the account must release its memory. Wakes only the task that polled last.
-    pub(crate) fn poll_call(&self, context: &mut Context<'_>) -> Poll<()> {
+    pub fn poll_call(&self, context: &mut Context<'_>) -> Poll<()> {
         self.call.waker.register(context.waker());
         if self.must_give_back() { Poll::Ready(()) } else { Poll::Pending }
     }

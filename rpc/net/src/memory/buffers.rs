@@ -19,7 +19,7 @@ const RECENT_STEPS_MAX: usize = 8;
 const SMALL_SHARE: usize = 8;
 
 /// The options of the server for this data directory and this process's memory. The directory need not exist yet.
-pub(crate) fn default_options(dir: &Path) -> Options {
+pub fn default_options(dir: &Path) -> Options {
     let volume = dir.ancestors().chain([Path::new(".")]).find_map(|ancestor| RealFs.volume(ancestor).ok());
     grown(Options::for_directory(&RealFs, dir), available::bytes(), volume.map_or(0, |volume| volume.free))
 }

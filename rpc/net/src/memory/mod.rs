@@ -4,14 +4,14 @@
 mod available;
 mod budget;
 mod buffers;
-pub(crate) mod replies;
+pub mod replies;
 
 use std::sync::Arc;
 
 use storage::Options;
 
-pub(crate) use budget::{MemoryAccount, MemoryBudget};
-pub(crate) use buffers::default_options;
+pub use budget::{MemoryAccount, MemoryBudget};
+pub use buffers::default_options;
 
 /// The memory reserved for the program, its threads and a flush, in bytes.
 const REST_BYTES: usize = 96 << 20;
@@ -21,17 +21,17 @@ const LEAST_BYTES: usize = 32 << 20;
 /// The budgets of a server. Watches are long-lived and have their own, so that short requests neither evict them nor
 /// wait for them.
 #[derive(Clone, Debug)]
-pub(crate) struct Memory {
+pub struct Memory {
     /// For incoming requests, read results and replies.
-    pub(crate) requests: Arc<MemoryBudget>,
+    pub requests: Arc<MemoryBudget>,
     /// For open watches and their keys.
-    pub(crate) watches: Arc<MemoryBudget>,
+    pub watches: Arc<MemoryBudget>,
 }
 
 impl Memory {
     /// Budgets half of the available memory that the keyspace leaves. The other half is for open calls, replies and
     /// unread bodies, whose budgets follow from that of requests.
-    pub(crate) fn beside(keyspace: &Options) -> Memory {
+    pub fn beside(keyspace: &Options) -> Memory {
         // The copy of a rewrite has a cache of its own. `REST_BYTES` has room for one of the standard size.
         let second_cache = keyspace.cache_bytes.saturating_sub(Options::standard().cache_bytes);
         let taken = keyspace.cache_bytes + second_cache + keyspace.recent_bytes + keyspace.queue_bytes + REST_BYTES;
@@ -39,7 +39,7 @@ impl Memory {
     }
 
     /// Splits `bytes`: 25 % for watches, the rest for requests.
-    pub(crate) fn of(bytes: usize) -> Memory {
+    pub fn of(bytes: usize) -> Memory {
         let watches = bytes / 4;
         Memory { requests: Arc::new(MemoryBudget::new(bytes - watches)), watches: Arc::new(MemoryBudget::new(watches)) }
     }

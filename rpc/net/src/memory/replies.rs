@@ -13,7 +13,7 @@ use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 use super::MemoryBudget;
 
 /// A reply up to this size need not wait: its open call counts about as much.
-pub(crate) const SMALL_REPLY_BYTES: usize = 16 << 10;
+pub const SMALL_REPLY_BYTES: usize = 16 << 10;
 /// The memory reserved for a read: the largest value, or the largest piece of a long reply.
 const READ_BYTES: usize = 1536 << 10;
 /// A connection that holds at most so many bytes has no backlog.
@@ -177,11 +177,11 @@ impl ReplyAccount {
 
 /// Room for one piece of a reply at a time. Keep it until the last piece is made.
 #[derive(Debug, Default)]
-pub(crate) struct Reservation(Option<Arc<ReplyAccount>>);
+pub struct Reservation(Option<Arc<ReplyAccount>>);
 
 impl Reservation {
     /// Keeps the reservation as long as `pieces`.
-    pub(crate) fn until_end_of<S: Stream>(self, pieces: S) -> impl Stream<Item = S::Item> {
+    pub fn until_end_of<S: Stream>(self, pieces: S) -> impl Stream<Item = S::Item> {
         pieces.map(move |piece| {
             let _kept = &self;
             piece
@@ -202,7 +202,7 @@ impl Drop for Reservation {
 ///
 /// The connection's other reads queue behind this future. So await it before the reply begins or in a task of its own, never in a reply's
 /// body, which rests while the client does not read. The caller must hold no other reservation.
-pub(crate) fn reserve() -> impl Future<Output = Reservation> + Send + use<> {
+pub fn reserve() -> impl Future<Output = Reservation> + Send + use<> {
     let account = CURRENT.try_with(Option::clone).ok().flatten();
     async move {
         match account {
@@ -214,7 +214,7 @@ pub(crate) fn reserve() -> impl Future<Output = Reservation> + Send + use<> {
 }
 
 /// True if a large reply of the current connection must `reserve`, even if it is built at once.
-pub(crate) fn is_scarce() -> bool {
+pub fn is_scarce() -> bool {
     CURRENT.try_with(|account| account.as_ref().is_some_and(|account| account.budget.is_exceeded())).unwrap_or(false)
 }
 

@@ -6,22 +6,12 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use prometheus::{Histogram, HistogramOpts, HistogramVec, IntCounter, IntCounterVec, Opts, Registry};
+use rpc_wire::status::CODE_NAMES;
+use rpc_wire::{CALLS, CallName};
 use tracing::warn;
 
 use super::RareLine;
 use super::versions::ClientVersions;
-use crate::wire::status::CODE_NAMES;
-
-/// A method, as labels name it.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct CallName {
-    path: &'static str,
-    service: &'static str,
-    method: &'static str,
-    kind: &'static str,
-}
-
-const CALLS: &[CallName] = include!(concat!(env!("OUT_DIR"), "/calls.rs"));
 
 /// Unary methods that take long on purpose, and are never logged as slow.
 const LONG_METHODS: [&str; 8] =
@@ -29,28 +19,28 @@ const LONG_METHODS: [&str; 8] =
 
 /// How the durations of calls are reported.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct CallTiming {
+pub struct CallTiming {
     /// A unary call that takes longer is logged.
-    pub(crate) slow_after: Duration,
+    pub slow_after: Duration,
     /// True for a histogram per method.
-    pub(crate) histograms: bool,
+    pub histograms: bool,
 }
 
 impl CallTiming {
     /// etcd's defaults.
-    pub(crate) const STANDARD: CallTiming = CallTiming { slow_after: Duration::from_millis(100), histograms: false };
+    pub const STANDARD: CallTiming = CallTiming { slow_after: Duration::from_millis(100), histograms: false };
 }
 
 /// The counters of every method, found by its path.
 #[derive(Debug)]
-pub(crate) struct Calls {
+pub struct Calls {
     methods: HashMap<&'static str, Arc<Method>>,
     versions: ClientVersions,
 }
 
 /// The counters of a method.
 #[derive(Debug)]
-pub(crate) struct Method {
+pub struct Method {
     path: &'static str,
     slow_after: Option<Duration>,
     slow_line: RareLine,
@@ -72,7 +62,7 @@ const UNKNOWN: usize = 2;
 
 impl Calls {
     /// Registers the counters, each at 0.
-    pub(super) fn new(registry: &Registry, timing: CallTiming) -> Calls {
+    pub fn new(registry: &Registry, timing: CallTiming) -> Calls {
         let labels = &["grpc_method", "grpc_service", "grpc_type"];
         let vec = |name: &str, help: &str, labels: &[&str]| {
             let vec = IntCounterVec::new(Opts::new(name, help), labels).expect("a valid name");
@@ -120,7 +110,7 @@ impl Calls {
     }
 
     /// Counts the start of a call; `None` for an unknown method. `version` is the client's declared API version.
-    pub(crate) fn begin(&self, path: &str, version: Option<&str>) -> Option<Call> {
+    pub fn begin(&self, path: &str, version: Option<&str>) -> Option<Call> {
         let method = self.methods.get(path)?;
         method.started.inc();
         self.versions.count(version, method.unary);
@@ -130,7 +120,7 @@ impl Calls {
 
 impl Method {
     /// Counts messages received from the client.
-    pub(crate) fn received(&self, messages: u64, bytes: u64) {
+    pub fn received(&self, messages: u64, bytes: u64) {
         self.received.inc_by(messages);
         self.bytes_received.inc_by(bytes);
     }
@@ -138,7 +128,7 @@ impl Method {
 
 /// A call under way; if it is dropped before it has ended, the client has cancelled it.
 #[derive(Debug)]
-pub(crate) struct Call {
+pub struct Call {
     method: Arc<Method>,
     ended: bool,
     begun: Instant,
@@ -148,7 +138,7 @@ pub(crate) struct Call {
 
 impl Call {
     /// The counters of its method.
-    pub(crate) fn method(&self) -> &Arc<Method> {
+    pub fn method(&self) -> &Arc<Method> {
         &self.method
     }
 
@@ -159,14 +149,14 @@ impl Call {
     }
 
     /// Counts messages sent to the client.
-    pub(crate) fn sent(&mut self, messages: u64, bytes: u64) {
+    pub fn sent(&mut self, messages: u64, bytes: u64) {
         self.method.sent.inc_by(messages);
         self.method.bytes_sent.inc_by(bytes);
         self.reply_bytes += bytes;
     }
 
     /// The call ended with this code; the first one counts.
-    pub(crate) fn end(&mut self, code: Option<usize>) {
+    pub fn end(&mut self, code: Option<usize>) {
         if std::mem::replace(&mut self.ended, true) {
             return;
         }
@@ -243,7 +233,7 @@ mod tests {
     #[test]
     fn every_method_that_is_answered_is_counted() {
         let calls = Calls::new(&Registry::new(), CallTiming::STANDARD);
-        for (service, methods) in crate::wire::METHODS {
+        for (service, methods) in rpc_wire::METHODS {
             for method in *methods {
                 assert!(calls.methods.contains_key(format!("/{service}/{method}").as_str()), "{service}/{method}");
             }

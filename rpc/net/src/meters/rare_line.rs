@@ -9,7 +9,7 @@ const PAUSE: Duration = Duration::from_secs(10);
 
 /// The rate limit of one log line.
 #[derive(Debug)]
-pub(crate) struct RareLine(Mutex<Told>);
+pub struct RareLine(Mutex<Told>);
 
 #[derive(Debug)]
 struct Told {
@@ -19,12 +19,12 @@ struct Told {
 
 impl RareLine {
     /// The first line is due at once.
-    pub(crate) const fn new() -> RareLine {
+    pub const fn new() -> RareLine {
         RareLine(Mutex::new(Told { last: None, unsaid: 0 }))
     }
 
     /// If a line is due, returns how many were suppressed since the last one.
-    pub(crate) fn is_due(&self) -> Option<u64> {
+    pub fn is_due(&self) -> Option<u64> {
         self.0.lock().is_due(Instant::now())
     }
 }

@@ -10,7 +10,7 @@ use tokio::sync::{Semaphore, oneshot};
 
 /// Runs a blocking call on a new thread, once `places` has a permit. If the future is dropped, the call continues and keeps the permit.
 /// Errors: no thread could be started.
-pub(crate) async fn on_own_thread<T: Send + 'static>(
+pub async fn on_own_thread<T: Send + 'static>(
     places: &'static Semaphore,
     call: impl FnOnce() -> T + Send + 'static,
 ) -> io::Result<T> {
@@ -23,15 +23,4 @@ pub(crate) async fn on_own_thread<T: Send + 'static>(
     };
     thread::Builder::new().name("short".to_owned()).spawn(work)?;
     answered.await.map_err(io::Error::other)
-}
-
-/// Runs a test while all blocking threads of its runtime are busy.
-#[cfg(test)]
-pub(crate) fn while_threads_are_busy(test: impl Future<Output = ()>) {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().max_blocking_threads(1).build();
-    let runtime = runtime.expect("a runtime");
-    let (end, ended) = std::sync::mpsc::channel::<()>();
-    runtime.spawn_blocking(move || ended.recv());
-    runtime.block_on(test);
-    drop(end);
 }

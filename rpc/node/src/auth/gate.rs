@@ -5,13 +5,13 @@ use std::sync::Arc;
 use axum::body::Body;
 use http::header::AUTHORIZATION;
 use http::{HeaderValue, Request};
+use rpc_net::edge::{Admission, ClientName};
+use rpc_wire::status;
 use storage::Keyspace;
 use storage::access::{Access, AccessError, Caller, Judged};
 use tonic::Status;
 
 use super::tokens::Tokens;
-use crate::edge::{Admission, ClientName};
-use crate::wire::status;
 
 /// The callers that pass the gate while authentication is on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -59,20 +59,20 @@ fn rule(path: &str) -> Option<GateRule> {
 
 /// The gate of a server.
 #[derive(Debug)]
-pub(crate) struct AccessGate {
-    pub(crate) keyspace: Keyspace,
-    pub(crate) tokens: Arc<Tokens>,
+pub struct AccessGate {
+    pub keyspace: Keyspace,
+    pub tokens: Arc<Tokens>,
 }
 
 /// The token and the certificate's name that a call came with. It has no `Debug`, which would show the token.
 #[derive(Clone, Default)]
-pub(crate) struct Credentials {
+pub struct Credentials {
     token: Option<HeaderValue>,
     certificate: Option<Arc<str>>,
 }
 
 /// The caller that the gate found; `Nobody` if it looked for none.
-pub(crate) fn caller<T>(request: &tonic::Request<T>) -> Caller {
+pub fn caller<T>(request: &tonic::Request<T>) -> Caller {
     request.extensions().get().cloned().unwrap_or_default()
 }
 
@@ -105,7 +105,7 @@ impl AccessGate {
 }
 
 impl Credentials {
-    pub(crate) fn sent_with(request: &Request<Body>) -> Credentials {
+    pub fn sent_with(request: &Request<Body>) -> Credentials {
         let headers = request.headers();
         Credentials {
             token: headers.get("token").or_else(|| headers.get(AUTHORIZATION)).cloned(),
@@ -114,19 +114,19 @@ impl Credentials {
     }
 
     /// The credentials that the gate kept for a stream.
-    pub(crate) fn of<T>(request: &tonic::Request<T>) -> Credentials {
+    pub fn of<T>(request: &tonic::Request<T>) -> Credentials {
         request.extensions().get().cloned().unwrap_or_default()
     }
 
     /// The token, if there is one. One that is no text is empty.
-    pub(crate) fn token(&self) -> Option<&str> {
+    pub fn token(&self) -> Option<&str> {
         let token = self.token.as_ref()?.to_str().unwrap_or_default();
         Some(token.strip_prefix("Bearer ").unwrap_or(token))
     }
 
     /// The caller as of now. A token goes before a certificate. Errors: `LoginVoid` for an unknown or expired token;
     /// `OldRevision` for a JWT of other users and roles.
-    pub(crate) fn caller(&self, tokens: &Tokens, access: &Access) -> Judged<Caller> {
+    pub fn caller(&self, tokens: &Tokens, access: &Access) -> Judged<Caller> {
         let Some(token) = self.token().filter(|_| access.is_enabled()) else {
             return Ok(self.certificate.clone().map_or(Caller::Nobody, Caller::Named));
         };
@@ -137,7 +137,7 @@ impl Credentials {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::wire::METHODS;
+    use rpc_wire::METHODS;
 
     #[test]
     fn every_call_has_a_rule_and_a_new_one_has_none() {

@@ -26,7 +26,7 @@ use storage::access::{Access, AccessError, Caller, Judged};
 const TOKEN_BYTES_MAX: usize = 16 << 10;
 
 /// An algorithm with its keys.
-pub(crate) struct JwtKeys {
+pub struct JwtKeys {
     method: String,
     material: KeyMaterial,
 }
@@ -55,7 +55,7 @@ fn login_mark(access: &Access, user: &str) -> Option<LoginMark> {
 
 impl JwtKeys {
     /// From the contents of the key files. The error is one line.
-    pub(crate) fn new(method: &str, private: Option<&[u8]>, public: Option<&[u8]>) -> Result<JwtKeys, String> {
+    pub fn new(method: &str, private: Option<&[u8]>, public: Option<&[u8]>) -> Result<JwtKeys, String> {
         let secret = |algorithm| {
             let secret = private.filter(|secret| !secret.is_empty()).ok_or("priv-key is missing or empty")?;
             Ok(KeyMaterial::Secret(hmac::Key::new(algorithm, secret)))

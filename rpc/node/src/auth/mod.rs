@@ -6,8 +6,8 @@ mod passwords;
 mod root_password;
 mod tokens;
 
-pub(crate) use gate::{AccessGate, Credentials, caller};
-pub(crate) use jwt::JwtKeys;
-pub(crate) use passwords::Passwords;
-pub(crate) use root_password::RootPassword;
-pub(crate) use tokens::{TokenSettings, Tokens};
+pub use gate::{AccessGate, Credentials, caller};
+pub use jwt::JwtKeys;
+pub use passwords::Passwords;
+pub use root_password::RootPassword;
+pub use tokens::{TokenSettings, Tokens};

@@ -3,13 +3,13 @@
 use std::sync::{Arc, LazyLock};
 
 use ring::rand::{SystemRandom, generate};
+use rpc_net::threads::on_own_thread;
+use rpc_wire::status;
 use storage::access::{Access, PasswordHash};
 use tokio::sync::Semaphore;
 use tonic::Status;
 
 use super::tokens::Tokens;
-use crate::threads::on_own_thread;
-use crate::wire::status;
 
 /// bcrypt reads no more of a password.
 pub(super) const PASSWORD_BYTES_MAX: usize = 72;
@@ -27,13 +27,13 @@ static HASHING: Semaphore = Semaphore::const_new(1);
 
 /// bcrypt at the cost of `--bcrypt-cost`.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Passwords {
-    pub(crate) cost: u32,
+pub struct Passwords {
+    pub cost: u32,
 }
 
 impl Passwords {
     /// The hash of a new password, as etcd stores it.
-    pub(crate) async fn hash(self, password: String) -> Result<PasswordHash, Status> {
+    pub async fn hash(self, password: String) -> Result<PasswordHash, Status> {
         if password.len() > PASSWORD_BYTES_MAX {
             return Err(status::password_too_long());
         }
@@ -46,7 +46,7 @@ impl Passwords {
     }
 
     /// A token for the user, if the password is right. A wrong name costs the same work as a wrong password.
-    pub(crate) async fn log_in(
+    pub async fn log_in(
         self,
         access: Arc<Access>,
         tokens: Arc<Tokens>,

@@ -6,11 +6,11 @@ use super::passwords::PASSWORD_BYTES_MAX;
 
 /// `Debug` hides it.
 #[derive(Clone, PartialEq, Eq)]
-pub(crate) struct RootPassword(String);
+pub struct RootPassword(String);
 
 impl RootPassword {
     /// The error is the rest of a sentence about the password.
-    pub(crate) fn new(text: String) -> Result<RootPassword, String> {
+    pub fn new(text: String) -> Result<RootPassword, String> {
         match text.len() {
             0 => Err("is empty".to_owned()),
             1..=PASSWORD_BYTES_MAX => Ok(RootPassword(text)),
@@ -18,7 +18,7 @@ impl RootPassword {
         }
     }
 
-    pub(crate) fn reveal(&self) -> String {
+    pub fn reveal(&self) -> String {
         self.0.clone()
     }
 }

@@ -7,27 +7,27 @@ use std::time::{Duration, Instant, SystemTime};
 
 use parking_lot::{Mutex, MutexGuard};
 use ring::rand::{SystemRandom, generate};
+use rpc_wire::status;
 use storage::MemberId;
 use storage::access::{Access, AccessError, Caller, Judged};
 use tonic::Status;
 
 use super::jwt::{JwtKeys, TokenClaims};
-use crate::wire::status;
 
 /// The tokens that are kept. At the limit the user with the most tokens loses the older half.
 const KEPT_MAX: usize = 100_000;
 
 /// The kind and the lifetime of tokens.
 #[derive(Clone, Debug)]
-pub(crate) struct TokenSettings {
+pub struct TokenSettings {
     /// `None` means simple tokens: random text, which the members keep in memory.
-    pub(crate) jwt: Option<Arc<JwtKeys>>,
+    pub jwt: Option<Arc<JwtKeys>>,
     /// Counts from the last use of a simple token, and from the signing of a JWT.
-    pub(crate) ttl: Duration,
+    pub ttl: Duration,
 }
 
 /// All simple tokens, or the JWTs that were verified before.
-pub(crate) struct Tokens {
+pub struct Tokens {
     settings: TokenSettings,
     issuer: MemberId,
     begun: Instant,
@@ -43,7 +43,7 @@ struct KeptToken {
 }
 
 impl Tokens {
-    pub(crate) fn new(settings: TokenSettings, issuer: MemberId) -> Tokens {
+    pub fn new(settings: TokenSettings, issuer: MemberId) -> Tokens {
         Tokens { settings, issuer, begun: Instant::now(), kept: Mutex::default() }
     }
 
@@ -62,7 +62,7 @@ impl Tokens {
     }
 
     /// The caller of a token that is genuine and has not expired.
-    pub(crate) fn caller(&self, token: &str) -> Option<Caller> {
+    pub fn caller(&self, token: &str) -> Option<Caller> {
         self.claims_at(token, self.now()).map(|claims| claims.caller)
     }
 
@@ -76,7 +76,7 @@ impl Tokens {
     }
 
     /// The lifetime of a token.
-    pub(crate) fn ttl(&self) -> Duration {
+    pub fn ttl(&self) -> Duration {
         self.settings.ttl
     }
 
@@ -98,7 +98,7 @@ impl Tokens {
     }
 
     /// Keeps a simple token that a member has confirmed, unless this server takes only JWTs.
-    pub(crate) fn adopt(&self, token: &str, caller: Caller) {
+    pub fn adopt(&self, token: &str, caller: Caller) {
         if self.settings.jwt.is_some() {
             return;
         }

@@ -18,11 +18,11 @@ const REMINDER_INTERVAL: Duration = Duration::from_secs(600);
 
 /// The backup of one process; clones share it.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct BackupDesk(watch::Sender<DeskState>);
+pub struct BackupDesk(watch::Sender<DeskState>);
 
 /// A kind of work that can fail.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum BackupTask {
+pub enum BackupTask {
     Listing,
     Piece,
     Full,
@@ -30,38 +30,38 @@ pub(crate) enum BackupTask {
 
 /// Counts the requests for an upload at once: all of them, and those for a full.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Tickets {
-    pub(crate) any: u64,
-    pub(crate) full: u64,
+pub struct Tickets {
+    pub any: u64,
+    pub full: u64,
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct DeskState {
+pub struct DeskState {
     /// `None` while the server has no backup.
     settings: Option<BackupSettings>,
     /// The newest line that this member knows.
-    pub(crate) line: Option<LineKey>,
-    pub(crate) is_writer: bool,
-    pub(crate) extent: BackupExtent,
+    pub line: Option<LineKey>,
+    pub is_writer: bool,
+    pub extent: BackupExtent,
     /// When the bucket last had every change.
-    pub(crate) covered_at: Option<Instant>,
+    pub covered_at: Option<Instant>,
     /// The lowest revision that the writer keeps stored, for pieces or for a full.
-    pub(crate) held: Option<Revision>,
+    pub held: Option<Revision>,
     /// The writer must end a hold or a full that lies below this revision.
-    pub(crate) must_release: Revision,
-    pub(crate) asked: Tickets,
-    pub(crate) done: Tickets,
+    pub must_release: Revision,
+    pub asked: Tickets,
+    pub done: Tickets,
     /// Rises when failed work should be tried again at once.
-    pub(crate) nudges: u64,
-    pub(crate) written: BTreeMap<BackupTask, u64>,
-    pub(crate) failed: BTreeMap<BackupTask, u64>,
-    pub(crate) bytes: u64,
-    pub(crate) holes: u64,
-    pub(crate) failed_prunings: u64,
+    pub nudges: u64,
+    pub written: BTreeMap<BackupTask, u64>,
+    pub failed: BTreeMap<BackupTask, u64>,
+    pub bytes: u64,
+    pub holes: u64,
+    pub failed_prunings: u64,
     /// Set while another store owns or contests the prefix: the time of the last line in the log.
-    pub(crate) conflict: Option<Instant>,
+    pub conflict: Option<Instant>,
     /// A leader with other settings has written, perhaps for other recipients.
-    pub(crate) owes_full: bool,
+    pub owes_full: bool,
     /// The tasks that fail at present, each with the time of its last line in the log.
     failing: BTreeMap<BackupTask, Instant>,
     /// The members that are known to have other settings.
@@ -79,16 +79,16 @@ impl DeskState {
 }
 
 impl BackupDesk {
-    pub(crate) fn read<T>(&self, read: impl FnOnce(&DeskState) -> T) -> T {
+    pub fn read<T>(&self, read: impl FnOnce(&DeskState) -> T) -> T {
         read(&self.0.borrow())
     }
 
-    pub(crate) fn change(&self, change: impl FnOnce(&mut DeskState)) {
+    pub fn change(&self, change: impl FnOnce(&mut DeskState)) {
         self.0.send_modify(change);
     }
 
     /// The lag counts from now, until the bucket is known.
-    pub(crate) fn turn_on(&self, settings: &BackupSettings) {
+    pub fn turn_on(&self, settings: &BackupSettings) {
         self.change(|state| {
             state.settings = Some(settings.clone());
             state.covered_at.get_or_insert_with(Instant::now);
@@ -96,7 +96,7 @@ impl BackupDesk {
     }
 
     /// `None` if the server has no backup. Any member answers, with what it has heard from the leader.
-    pub(crate) fn status(&self) -> Option<BackupStatus> {
+    pub fn status(&self) -> Option<BackupStatus> {
         self.read(|state| {
             let interval = state.settings.as_ref()?.interval;
             Some(BackupStatus { interval, lag: state.lag(), extent: state.extent.clone() })
@@ -104,7 +104,7 @@ impl BackupDesk {
     }
 
     /// Begins or ends the work of a writer.
-    pub(crate) fn set_writer(&self, is_writer: bool) {
+    pub fn set_writer(&self, is_writer: bool) {
         self.change(|state| {
             state.is_writer = is_writer;
             state.held = None;
@@ -115,7 +115,7 @@ impl BackupDesk {
     }
 
     /// `why` is set while another store owns or contests the prefix.
-    pub(crate) fn set_conflict(&self, why: Option<&str>) {
+    pub fn set_conflict(&self, why: Option<&str>) {
         let mut is_news = false;
         self.change(|state| {
             let recent = state.conflict.filter(|logged| logged.elapsed() < REMINDER_INTERVAL);
@@ -127,7 +127,7 @@ impl BackupDesk {
         }
     }
 
-    pub(crate) fn succeeded(&self, task: BackupTask, bytes: u64) {
+    pub fn succeeded(&self, task: BackupTask, bytes: u64) {
         let mut has_recovered = false;
         self.change(|state| {
             *state.written.entry(task).or_default() += 1;
@@ -140,7 +140,7 @@ impl BackupDesk {
         }
     }
 
-    pub(crate) fn failed(&self, task: BackupTask, error: &ArchiveError) {
+    pub fn failed(&self, task: BackupTask, error: &ArchiveError) {
         let mut is_news = false;
         self.change(|state| {
             *state.failed.entry(task).or_default() += 1;
@@ -159,7 +159,7 @@ impl BackupDesk {
     }
 
     /// Has all changes uploaded at once, and waits for it. Returns the bucket's revision, or one line.
-    pub(crate) async fn upload_now(&self, full: bool) -> Result<Revision, String> {
+    pub async fn upload_now(&self, full: bool) -> Result<Revision, String> {
         let mut ticket = Tickets::default();
         let mut failures = 0;
         self.change(|state| {
@@ -186,7 +186,7 @@ impl BackupDesk {
 
     /// Waits until the backup no longer keeps versions below a compacted revision. If the bucket does not take them in
     /// time, the backup gets a hole. Dropping the future cancels nothing.
-    pub(crate) async fn give_way(&self, compacted: Revision) {
+    pub async fn give_way(&self, compacted: Revision) {
         let is_released = move |state: &DeskState| state.held.is_none_or(|held| held >= compacted);
         if self.read(is_released) {
             return;
@@ -203,7 +203,7 @@ impl BackupDesk {
         drop(tokio::spawn(release).await);
     }
 
-    pub(crate) fn report(&self) -> BackupReport {
+    pub fn report(&self) -> BackupReport {
         self.read(|state| BackupReport {
             fingerprint: state.settings.as_ref().map(|settings| settings.fingerprint),
             line: state.line.clone(),

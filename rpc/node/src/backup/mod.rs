@@ -1,10 +1,10 @@
-//! What all parts of a server know of its backup in a bucket. `upkeep/backup/` does the work.
+//! What all parts of a server know of its backup in a bucket. `rpc/upkeep` does the work.
 
 mod desk;
-pub(crate) mod note;
+pub mod note;
 mod settings;
 mod status;
 
-pub(crate) use desk::{BackupDesk, BackupTask};
-pub(crate) use settings::{BackupSettings, bucket_settings};
-pub(crate) use status::{BackupExtent, BackupReport, BackupStatus};
+pub use desk::{BackupDesk, BackupTask};
+pub use settings::{BackupSettings, bucket_settings};
+pub use status::{BackupExtent, BackupReport, BackupStatus};

@@ -16,7 +16,7 @@ const FILE: &str = "backup-line";
 /// What a start knows of the past of its directory.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum LineNote {
+pub enum LineNote {
     /// The directory goes on with this line. A copy of the directory has another inode, and does not.
     Writes { line: LineKey, inode: u64 },
     /// The directory has left this line.
@@ -29,14 +29,14 @@ pub(crate) enum LineNote {
 }
 
 /// `None` if the file is missing or damaged.
-pub(crate) fn read(dir: &Path) -> Option<LineNote> {
+pub fn read(dir: &Path) -> Option<LineNote> {
     match serde_json::from_slice(&fs::read(dir.join(FILE)).ok()?).ok()? {
         LineNote::Writes { line, inode } if inode != fs::metadata(dir).ok()?.ino() => Some(LineNote::Copied(line)),
         note => Some(note),
     }
 }
 
-pub(crate) fn keep_line(dir: &Path, line: &LineKey) -> io::Result<()> {
+pub fn keep_line(dir: &Path, line: &LineKey) -> io::Result<()> {
     write(dir, &LineNote::Writes { line: line.clone(), inode: fs::metadata(dir)?.ino() })
 }
 
@@ -48,7 +48,7 @@ pub(crate) fn leave_line(dir: &Path) -> Result<(), storage::Error> {
 }
 
 /// A crash leaves the old note or the new one.
-pub(crate) fn write(dir: &Path, note: &LineNote) -> io::Result<()> {
+pub fn write(dir: &Path, note: &LineNote) -> io::Result<()> {
     let unfinished = dir.join(FILE).with_extension("new");
     let mut file = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&unfinished)?;
     file.write_all(&serde_json::to_vec(note)?)?;

@@ -6,25 +6,25 @@ use archive::{Bucket, BucketSettings, Identities, Recipients};
 
 /// Where and how often a server writes its backup.
 #[derive(Clone, Debug)]
-pub(crate) struct BackupSettings {
-    pub(crate) bucket: Bucket,
+pub struct BackupSettings {
+    pub bucket: Bucket,
     /// `None` leaves the objects unencrypted.
-    pub(crate) recipients: Option<Recipients>,
+    pub recipients: Option<Recipients>,
     /// The most time of changes that can be lost.
-    pub(crate) interval: Duration,
-    pub(crate) full_interval: Duration,
+    pub interval: Duration,
+    pub full_interval: Duration,
     /// How far back a restore can go; `None` never prunes.
-    pub(crate) keep: Option<Duration>,
+    pub keep: Option<Duration>,
     /// The bytes of changes that may wait for the bucket and delay a compaction.
-    pub(crate) lag_bytes_max: u64,
+    pub lag_bytes_max: u64,
     /// Set if a missing data directory is restored at the start.
-    pub(crate) restores_with: Option<Identities>,
+    pub restores_with: Option<Identities>,
     /// A hash of the settings that all members should share.
-    pub(crate) fingerprint: u32,
+    pub fingerprint: u32,
 }
 
 /// A bucket with the credentials of this process.
-pub(crate) fn bucket_settings(url: &str) -> BucketSettings {
+pub fn bucket_settings(url: &str) -> BucketSettings {
     BucketSettings { url: url.to_owned(), variables: variables(), ..BucketSettings::default() }
 }
 

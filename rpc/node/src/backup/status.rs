@@ -10,40 +10,40 @@ const LATE_AFTER: Duration = Duration::from_secs(60);
 
 /// What the bucket has, as far as the writing member knows. Times are in milliseconds since 1970, and 0 if unknown.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct BackupExtent {
+pub struct BackupExtent {
     /// Every moment from this time on can be restored.
-    pub(crate) oldest_ms: u64,
+    pub oldest_ms: u64,
     /// The newest revision that can be restored.
-    pub(crate) revision: i64,
+    pub revision: i64,
     /// The time of the last object, and of the last full.
-    pub(crate) success_ms: u64,
-    pub(crate) full_ms: u64,
+    pub success_ms: u64,
+    pub full_ms: u64,
     /// Why uploads fail at present.
-    pub(crate) failure: Option<String>,
+    pub failure: Option<String>,
 }
 
 /// The state of the backup at one moment.
 #[derive(Clone, Debug)]
-pub(crate) struct BackupStatus {
-    pub(crate) interval: Duration,
+pub struct BackupStatus {
+    pub interval: Duration,
     /// The time since the bucket last had every change.
-    pub(crate) lag: Duration,
-    pub(crate) extent: BackupExtent,
+    pub lag: Duration,
+    pub extent: BackupExtent,
 }
 
 impl BackupStatus {
     /// True if clearly more can be lost than the interval allows.
-    pub(crate) fn is_late(&self) -> bool {
+    pub fn is_late(&self) -> bool {
         self.lag > self.interval.saturating_add(LATE_AFTER)
     }
 }
 
 /// What a member tells the others. It is part of their protocol, so it cannot grow.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct BackupReport {
+pub struct BackupReport {
     /// `None` if the member has no backup.
-    pub(crate) fingerprint: Option<u32>,
-    pub(crate) line: Option<LineKey>,
+    pub fingerprint: Option<u32>,
+    pub line: Option<LineKey>,
     /// The extent and the lag, if this member writes.
-    pub(crate) written: Option<(BackupExtent, Duration)>,
+    pub written: Option<(BackupExtent, Duration)>,
 }

@@ -4,11 +4,11 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use rpc_net::threads::on_own_thread;
 use storage::fs::FileSystem;
 use tokio::sync::Semaphore;
 
 use super::membership::Membership;
-use crate::threads::on_own_thread;
 
 /// A minute of writes at 40 MB/s, and the weight of their entries. An entry weighs 4 KiB or more, so the index of this
 /// log has at most 786,432 entries, which take 24 MiB of memory.

@@ -32,7 +32,7 @@ pub(super) enum BackupAnswer {
 
 impl Node {
     /// Exchanges reports with all members that answer.
-    pub(crate) async fn exchange_backup_reports(&self) {
+    pub async fn exchange_backup_reports(&self) {
         let Node::Member(member) = self else { return };
         let question = &PeerQuestion::Backup(BackupQuestion::Report(member.id(), member.peers.metrics.backup.report()));
         let exchange = async |id: MemberId| {
@@ -46,7 +46,7 @@ impl Node {
     }
 
     /// Has the leader upload all changes, and waits for it. Returns the bucket's revision, or one line.
-    pub(crate) async fn back_up_now(&self, desk: &BackupDesk, full: bool) -> Result<Revision, String> {
+    pub async fn back_up_now(&self, desk: &BackupDesk, full: bool) -> Result<Revision, String> {
         let Node::Member(member) = self else { return desk.upload_now(full).await };
         let leader = member.standing().leader.ok_or("the cluster has no leader")?;
         let question = PeerQuestion::Backup(BackupQuestion::Now { full });

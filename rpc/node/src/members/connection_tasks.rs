@@ -13,9 +13,8 @@ use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use hyper::rt::Executor;
 use parking_lot::Mutex;
+use rpc_net::edge::Turn;
 use tokio::runtime::Handle;
-
-use crate::edge::Turn;
 
 /// How many times wake-ups may extend a turn. The runtime does the rest.
 const ROUNDS_MAX: usize = 4;

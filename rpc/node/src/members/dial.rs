@@ -12,6 +12,7 @@ use http::header::CONTENT_TYPE;
 use http::{Request, Uri};
 use hyper::rt::Executor;
 use hyper_util::rt::{TokioExecutor, TokioIo};
+use rpc_net::edge::{DialledStream, Named};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::{WebPkiSupportedAlgorithms, ring, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
@@ -28,7 +29,6 @@ use super::protocol::{
     UNSTARTED_HEADER,
 };
 use super::settings::{MemberSettings, PeerTrust};
-use crate::edge::{DialledStream, Named};
 
 pub(super) const CLOSED_UNANSWERED: &str = "it closed the connection without an answer; unless it is stopping, it refuses \
     this member's certificate (--peer-cert-file) or expects https; see its log";

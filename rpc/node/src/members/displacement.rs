@@ -7,13 +7,13 @@ use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
+use rpc_net::meters::RareLine;
 use storage::{Keyspace, Revision};
 use tracing::{error, warn};
 
 use super::notes::DirectoryNote;
 use super::protocol::PeerGreeting;
 use super::start_error::StartError;
-use crate::metrics::RareLine;
 
 /// The revision of a keyspace to which no key was ever written.
 const UNWRITTEN: Revision = Revision(1);

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
+use rpc_net::threads::on_own_thread;
 use storage::{Keyspace, MemberId};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
@@ -12,7 +13,6 @@ use tracing::{info, warn};
 use super::membership::Membership;
 use super::protocol::{PeerAnswer, PeerQuestion};
 use crate::metrics::Metrics;
-use crate::threads::on_own_thread;
 
 static ERASING: Semaphore = Semaphore::const_new(1);
 /// How long a member may take. Most of it is the rewrite of its database file.

@@ -5,6 +5,8 @@ use std::sync::{Arc, OnceLock};
 use axum::body::Body;
 use futures_util::future::BoxFuture;
 use http::{HeaderMap, Request};
+use rpc_net::edge::Admission;
+use rpc_wire::status;
 use storage::Error;
 use storage::access::{Caller, ROOT};
 use tokio::time::{sleep, timeout};
@@ -12,12 +14,10 @@ use tonic::Status;
 
 use super::membership::Membership;
 use crate::auth::{AccessGate, Credentials};
-use crate::edge::Admission;
-use crate::wire::status;
 
 /// The gate of a member, around that of a single node.
 #[derive(Debug)]
-pub(crate) struct MemberGate(pub(crate) AccessGate, pub(crate) Arc<Membership>);
+pub struct MemberGate(pub AccessGate, pub Arc<Membership>);
 
 /// How recent the users and roles must be that admit a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -58,7 +58,7 @@ fn recency(path: &str, caller: Option<&Caller>) -> Recency {
 
 impl MemberGate {
     /// True if the client would rather look elsewhere than wait for an election.
-    pub(crate) fn needs_leader(headers: &HeaderMap) -> bool {
+    pub fn needs_leader(headers: &HeaderMap) -> bool {
         headers.get("hasleader").is_some_and(|value| value == "true")
     }
 

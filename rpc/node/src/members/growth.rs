@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use cluster::{MemberChange, MemberTable};
+use rpc_wire::status;
 use storage::MemberId;
 use tokio::sync::{mpsc, oneshot};
 use tonic::Status;
 
 use super::node::Node;
 use crate::auth::Tokens;
-use crate::wire::status;
 
 /// A call of `MemberAdd` that waits for its single node to become a member.
 #[derive(Debug)]
@@ -21,7 +21,7 @@ pub(super) struct Addition {
 
 /// What a member inherits from the single node that it was.
 #[derive(Clone, Debug)]
-pub(crate) struct Inheritance {
+pub struct Inheritance {
     /// As `MemberList` showed them.
     pub(super) peer_urls: Vec<String>,
     pub(super) tokens: Arc<Tokens>,
@@ -29,8 +29,8 @@ pub(crate) struct Inheritance {
 
 /// The calls that ask a single node to grow.
 #[derive(Debug)]
-pub(crate) struct Growth {
-    pub(crate) inheritance: Inheritance,
+pub struct Growth {
+    pub inheritance: Inheritance,
     pub(super) first: Addition,
     /// Calls that reach the single node before its connections end.
     pub(super) later: mpsc::Receiver<Addition>,
@@ -38,7 +38,7 @@ pub(crate) struct Growth {
 
 impl Growth {
     /// Carries the calls out at the member, and answers them.
-    pub(crate) async fn complete(mut self, member: Node) {
+    pub async fn complete(mut self, member: Node) {
         let mut next = Some(self.first);
         while let Some(Addition { id, change, reply }) = next {
             // A voter that nobody starts would cost the majority.
@@ -50,7 +50,7 @@ impl Growth {
     }
 
     /// Tells the first caller why the node stays single. The others learn that it stopped.
-    pub(crate) fn fail(self, why: &str) {
+    pub fn fail(self, why: &str) {
         drop(self.first.reply.send(Err(status::not_grown(why))));
     }
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 use cluster::{
     ChangeRefusal, ClusterHandle, ClusterView, LOG_VERSION, MemberChange, MemberTable, Publication, TICKS_PER_HEARTBEAT,
 };
+use rpc_wire::status;
 use storage::log::Standing;
 use storage::{Keyspace, LeaseId, MemberId};
 use tokio::sync::watch;
@@ -20,17 +21,16 @@ use super::stall::Stall;
 use super::state_comparison::Progress;
 use super::verdict::Verdict;
 use crate::auth::Tokens;
-use crate::wire::status;
 
 /// A call waits this long for a majority, and two election timeouts more, as in etcd.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A running member.
 #[derive(Debug)]
-pub(crate) struct Membership {
-    pub(crate) keyspace: Keyspace,
-    pub(crate) handle: ClusterHandle,
-    pub(crate) tokens: Arc<Tokens>,
+pub struct Membership {
+    pub keyspace: Keyspace,
+    pub handle: ClusterHandle,
+    pub tokens: Arc<Tokens>,
     pub(super) view: watch::Receiver<ClusterView>,
     pub(super) peers: Arc<Peers>,
     pub(super) pulse: Pulse,
@@ -49,37 +49,37 @@ impl Membership {
     }
 
     /// Term, leader and members now.
-    pub(crate) fn view(&self) -> ClusterView {
+    pub fn view(&self) -> ClusterView {
         self.view.borrow().clone()
     }
 
     /// Term and leader now.
-    pub(crate) fn standing(&self) -> Standing {
+    pub fn standing(&self) -> Standing {
         self.view.borrow().standing
     }
 
-    pub(crate) fn leads(&self) -> bool {
+    pub fn leads(&self) -> bool {
         self.view.borrow().standing.leader == Some(self.id())
     }
 
-    pub(crate) fn is_learner(&self) -> bool {
+    pub fn is_learner(&self) -> bool {
         self.view.borrow().table.members.get(&self.id()).is_some_and(|own| own.is_learner)
     }
 
     /// Limits the wait for a majority. A write that times out may still happen.
-    pub(crate) async fn in_time<T>(&self, work: impl Future<Output = T>) -> Result<T, storage::Error> {
+    pub async fn in_time<T>(&self, work: impl Future<Output = T>) -> Result<T, storage::Error> {
         timeout(REQUEST_TIMEOUT + 2 * self.peers.settings.election, work)
             .await
             .map_err(|_| storage::Error::OutcomeUnknown)
     }
 
     /// Renews a lease at the leader. Answers its TTL; `None` if there is no such lease.
-    pub(crate) async fn renew(&self, id: LeaseId) -> Result<Option<i64>, Status> {
+    pub async fn renew(&self, id: LeaseId) -> Result<Option<i64>, Status> {
         self.seconds(PeerQuestion::Renew(id)).await
     }
 
     /// The seconds that a lease has left at the leader.
-    pub(crate) async fn time_to_live(&self, id: LeaseId) -> Result<Option<i64>, Status> {
+    pub async fn time_to_live(&self, id: LeaseId) -> Result<Option<i64>, Status> {
         self.seconds(PeerQuestion::TimeToLive(id)).await
     }
 
@@ -90,7 +90,7 @@ impl Membership {
     }
 
     /// Changes a member through the leader, and answers the new table.
-    pub(crate) async fn change(&self, id: MemberId, change: MemberChange) -> Result<MemberTable, Status> {
+    pub async fn change(&self, id: MemberId, change: MemberChange) -> Result<MemberTable, Status> {
         self.in_time(self.change_whenever(id, change)).await.map_err(|error| status::of(&error))?
     }
 
@@ -124,7 +124,7 @@ impl Membership {
     }
 
     /// Waits for a majority, catches up, and publishes name and client URLs. The error is one line.
-    pub(crate) async fn arrive(&self, client_urls: Vec<String>) -> Result<(), String> {
+    pub async fn arrive(&self, client_urls: Vec<String>) -> Result<(), String> {
         let name = self.peers.settings.name.clone();
         let directory = self.peers.own.directory;
         let own = Publication { name, client_urls, directory, log_version: LOG_VERSION };
@@ -149,7 +149,7 @@ impl Membership {
     }
 
     /// Hands the leadership to a member, and waits until it leads.
-    pub(crate) async fn move_leader(&self, to: MemberId) -> Result<(), Status> {
+    pub async fn move_leader(&self, to: MemberId) -> Result<(), Status> {
         if !self.leads() {
             return Err(status::refused_change(ChangeRefusal::NotNow));
         }
@@ -159,7 +159,7 @@ impl Membership {
     }
 
     /// Hands the leadership on before a stop, which spares the others an election.
-    pub(crate) async fn step_down(&self) {
+    pub async fn step_down(&self) {
         if self.leads() && self.view().table.voters().count() > 1 {
             self.handle.hand_over(None).await;
             let succeeded = self.until(|view| view.standing.leader.is_some_and(|leader| leader != self.id()));
@@ -168,7 +168,7 @@ impl Membership {
     }
 
     /// Resolves after three election timeouts without a leader. Noticing the loss takes the first.
-    pub(crate) async fn leaderless(&self) {
+    pub async fn leaderless(&self) {
         loop {
             self.until(|view| view.standing.leader.is_none()).await;
             if timeout(2 * self.peers.settings.election, self.until(|view| view.standing.leader.is_some()))

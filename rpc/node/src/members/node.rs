@@ -4,6 +4,8 @@ use std::future::pending;
 use std::sync::Arc;
 
 use cluster::{Departure, MemberChange, MemberTable};
+use rpc_net::edge::Admission;
+use rpc_wire::status;
 use storage::access::Caller;
 use storage::log::Standing;
 use storage::{Error, Keyspace, LeaseId, MemberId, Pending, Position};
@@ -18,15 +20,13 @@ use super::single::SingleNode;
 use super::stall::{Stall, VOLUME_SHORT};
 use super::start_error::StartError;
 use crate::auth::{AccessGate, Tokens};
-use crate::edge::Admission;
 use crate::metrics::Metrics;
-use crate::wire::status;
 
 /// An open server; clones share it.
 ///
 /// On the paths of common calls a member's futures are boxed, so that their timers do not enlarge those of a single node.
 #[derive(Clone, Debug)]
-pub(crate) enum Node {
+pub enum Node {
     /// It decides alone, on its own log.
     Single(Arc<SingleNode>),
     /// It shares a log with others, or is ready to.
@@ -34,14 +34,14 @@ pub(crate) enum Node {
 }
 
 impl Node {
-    pub(crate) fn keyspace(&self) -> &Keyspace {
+    pub fn keyspace(&self) -> &Keyspace {
         match self {
             Node::Single(single) => &single.keyspace,
             Node::Member(member) => &member.keyspace,
         }
     }
 
-    pub(crate) fn tokens(&self) -> &Arc<Tokens> {
+    pub fn tokens(&self) -> &Arc<Tokens> {
         match self {
             Node::Single(single) => &single.tokens,
             Node::Member(member) => &member.tokens,
@@ -49,7 +49,7 @@ impl Node {
     }
 
     /// The gate that every call passes.
-    pub(crate) fn gate(&self) -> Arc<dyn Admission> {
+    pub fn gate(&self) -> Arc<dyn Admission> {
         let gate = AccessGate { keyspace: self.keyspace().clone(), tokens: Arc::clone(self.tokens()) };
         match self {
             Node::Single(_) => Arc::new(gate),
@@ -58,7 +58,7 @@ impl Node {
     }
 
     /// Term and leader now.
-    pub(crate) fn standing(&self) -> Standing {
+    pub fn standing(&self) -> Standing {
         match self {
             Node::Single(single) => single.standing(),
             Node::Member(member) => member.shown_standing(),
@@ -66,12 +66,12 @@ impl Node {
     }
 
     /// True for a member without a vote.
-    pub(crate) fn is_learner(&self) -> bool {
+    pub fn is_learner(&self) -> bool {
         matches!(self, Node::Member(member) if member.is_learner())
     }
 
     /// The members, as far as this server knows.
-    pub(crate) fn table(&self) -> MemberTable {
+    pub fn table(&self) -> MemberTable {
         match self {
             Node::Single(single) => single.table(),
             Node::Member(member) => member.handle.store().table(),
@@ -79,7 +79,7 @@ impl Node {
     }
 
     /// The last committed position, given the last applied one.
-    pub(crate) fn committed(&self, applied: Position) -> Position {
+    pub fn committed(&self, applied: Position) -> Position {
         match self {
             Node::Single(_) => applied,
             Node::Member(member) => member.handle.store().committed(),
@@ -88,7 +88,7 @@ impl Node {
 
     /// The size that `Status` reports. A member's log is left out, as etcd leaves its WAL out: it is kept for members
     /// that lag, so `defrag` cannot free it.
-    pub(crate) fn db_size(&self, status: &storage::Status) -> u64 {
+    pub fn db_size(&self, status: &storage::Status) -> u64 {
         match self {
             Node::Single(_) => status.size_bytes,
             // The bytes in use include changes that the file does not have yet.
@@ -97,7 +97,7 @@ impl Node {
     }
 
     /// Waits for work that may need a majority. A write that times out may still happen.
-    pub(crate) async fn in_time<T>(&self, work: Pending<T>) -> Result<T, Error> {
+    pub async fn in_time<T>(&self, work: Pending<T>) -> Result<T, Error> {
         match self {
             Node::Single(_) => work.await,
             Node::Member(member) => Box::pin(member.in_time(work)).await?,
@@ -105,7 +105,7 @@ impl Node {
     }
 
     /// Makes every acknowledged write visible here.
-    pub(crate) async fn barrier(&self) -> Result<(), Error> {
+    pub async fn barrier(&self) -> Result<(), Error> {
         match self {
             Node::Single(single) => single.barrier(),
             Node::Member(member) => {
@@ -115,7 +115,7 @@ impl Node {
     }
 
     /// Renews a lease. Answers its TTL; `None` if there is no such lease.
-    pub(crate) async fn renew(&self, id: LeaseId) -> Result<Option<i64>, Status> {
+    pub async fn renew(&self, id: LeaseId) -> Result<Option<i64>, Status> {
         match self {
             Node::Single(single) => single.keyspace.lease_keep_alive(id).await.map_err(|error| status::of(&error)),
             Node::Member(member) => Box::pin(member.renew(id)).await,
@@ -123,7 +123,7 @@ impl Node {
     }
 
     /// The seconds that a lease has left, given those that this server counts. Only a leader's count is right.
-    pub(crate) async fn time_to_live(&self, id: LeaseId, counted_here: i64) -> Result<Option<i64>, Status> {
+    pub async fn time_to_live(&self, id: LeaseId, counted_here: i64) -> Result<Option<i64>, Status> {
         match self {
             Node::Single(_) => Ok(Some(counted_here)),
             Node::Member(member) => member.time_to_live(id).await,
@@ -131,7 +131,7 @@ impl Node {
     }
 
     /// Changes a member, and answers the new table.
-    pub(crate) async fn change(&self, id: MemberId, change: MemberChange) -> Result<MemberTable, Status> {
+    pub async fn change(&self, id: MemberId, change: MemberChange) -> Result<MemberTable, Status> {
         match self {
             Node::Single(single) => single.change(id, change).await,
             Node::Member(member) => member.change(id, change).await,
@@ -139,7 +139,7 @@ impl Node {
     }
 
     /// Hands the leadership to a member, and waits until it leads.
-    pub(crate) async fn move_leader(&self, to: MemberId) -> Result<(), Status> {
+    pub async fn move_leader(&self, to: MemberId) -> Result<(), Status> {
         match self {
             Node::Single(single) if to == single.id => Ok(()),
             Node::Single(_) => Err(status::bad_transferee()),
@@ -148,7 +148,7 @@ impl Node {
     }
 
     /// Erases forgotten versions from the files of every member. Returns a text for each file that may still have them.
-    pub(crate) async fn erase(&self, metrics: &Arc<Metrics>) -> Vec<String> {
+    pub async fn erase(&self, metrics: &Arc<Metrics>) -> Vec<String> {
         match self {
             Node::Single(single) => erase_here(&single.keyspace, metrics).await,
             Node::Member(member) => member.erase_everywhere().await,
@@ -156,7 +156,7 @@ impl Node {
     }
 
     /// Resolves with the error that ends a stream, so that its client looks elsewhere; `None` if that cannot happen.
-    pub(crate) fn end_of_stream(&self, needs_leader: bool) -> Option<impl Future<Output = Status> + Send + use<>> {
+    pub fn end_of_stream(&self, needs_leader: bool) -> Option<impl Future<Output = Status> + Send + use<>> {
         let Node::Member(member) = self.clone() else { return None };
         Some(async move {
             tokio::select! {
@@ -167,7 +167,7 @@ impl Node {
     }
 
     /// The reason why this server is out of service, if it is.
-    pub(crate) fn stall(&self) -> Option<Stall> {
+    pub fn stall(&self) -> Option<Stall> {
         match self {
             Node::Single(_) => None,
             Node::Member(member) => member.stall(),
@@ -175,25 +175,25 @@ impl Node {
     }
 
     /// The reason why a member refuses puts although no alarm is raised, if it does.
-    pub(crate) fn volume_shortage(&self) -> Option<&'static str> {
+    pub fn volume_shortage(&self) -> Option<&'static str> {
         matches!(self, Node::Member(member) if member.keyspace.is_volume_short()).then_some(VOLUME_SHORT)
     }
 
     /// Makes a new token hold at every member.
-    pub(crate) async fn share_token(&self, token: &str) {
+    pub async fn share_token(&self, token: &str) {
         if let Node::Member(member) = self {
             member.share_token(token).await;
         }
     }
 
     /// Renews a lease the short way of members. `None` if the caller must use `barrier` and `renew`.
-    pub(crate) async fn renew_directly(&self, caller: impl FnOnce() -> Option<Caller>, id: LeaseId) -> Option<Renewal> {
+    pub async fn renew_directly(&self, caller: impl FnOnce() -> Option<Caller>, id: LeaseId) -> Option<Renewal> {
         let Node::Member(member) = self else { return None };
         Box::pin(member.renew_directly(caller()?, id)).await
     }
 
     /// Resolves when a member has caught up with a majority, so that no client sees it go back in time.
-    pub(crate) async fn arrive(&self, client_urls: Vec<String>) -> Result<(), StartError> {
+    pub async fn arrive(&self, client_urls: Vec<String>) -> Result<(), StartError> {
         let Node::Member(member) = self else { return Ok(()) };
         tokio::select! {
             biased;
@@ -203,14 +203,14 @@ impl Node {
     }
 
     /// The peer URLs that other members have named in their calls.
-    pub(crate) fn heard_urls(&self) -> Vec<String> {
+    pub fn heard_urls(&self) -> Vec<String> {
         let Node::Member(member) = self else { return Vec::new() };
         let known = member.peers.known();
         known.values().flat_map(|known| &known.greeting).flat_map(|greeting| greeting.peer_urls.clone()).collect()
     }
 
     /// Resolves when a single node is asked to add a member.
-    pub(crate) async fn growth(&self) -> Growth {
+    pub async fn growth(&self) -> Growth {
         match self {
             Node::Single(single) => single.growth().await,
             Node::Member(_) => pending().await,
@@ -218,21 +218,21 @@ impl Node {
     }
 
     /// Prepares a single node for being opened again as a member.
-    pub(crate) async fn retire(&self) {
+    pub async fn retire(&self) {
         if let Node::Single(single) = self {
             single.retire().await;
         }
     }
 
     /// Hands the leadership on before a stop.
-    pub(crate) async fn step_down(&self) {
+    pub async fn step_down(&self) {
         if let Node::Member(member) = self {
             member.step_down().await;
         }
     }
 
     /// Resolves when the server cannot go on as what it is.
-    pub(crate) async fn departed(&self) -> Departure {
+    pub async fn departed(&self) -> Departure {
         match self {
             Node::Single(single) => Departure::Failed(single.displaced().await),
             Node::Member(member) => member.handle.departed().await,

@@ -9,7 +9,7 @@ use storage::{Error, MemberId};
 
 /// A file that exists while its fact holds. Every method may fail with `Io` or `NoSpace`.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum DirectoryNote {
+pub enum DirectoryNote {
     /// The ids that were removed from the cluster that this single node was, in hex, one per line.
     RemovedMembers,
     /// Every start since the last use of `--force-new-cluster` has had that flag.
@@ -33,7 +33,7 @@ impl DirectoryNote {
         })
     }
 
-    pub(crate) fn read(self, dir: &Path) -> Result<Option<String>, Error> {
+    pub fn read(self, dir: &Path) -> Result<Option<String>, Error> {
         match fs::read_to_string(self.path(dir)) {
             Ok(text) => Ok(Some(text)),
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),

@@ -27,22 +27,22 @@ const NOTHING_EXISTS: &str = "it holds no keyspace, and --initial-cluster-state=
                               is its volume mounted? With --initial-cluster-state=new an empty one is created";
 
 /// What a start needs beside the flags about members.
-pub(crate) struct Opening {
-    pub(crate) dir: PathBuf,
-    pub(crate) options: Options,
-    pub(crate) environment: Environment,
-    pub(crate) tokens: TokenSettings,
-    pub(crate) metrics: Arc<Metrics>,
-    pub(crate) progress: StartProgress,
+pub struct Opening {
+    pub dir: PathBuf,
+    pub options: Options,
+    pub environment: Environment,
+    pub tokens: TokenSettings,
+    pub metrics: Arc<Metrics>,
+    pub progress: StartProgress,
     /// Hashes the keys at a revision. Blocks.
-    pub(crate) hash: fn(&Keyspace, i64) -> Option<KeysHash>,
+    pub hash: fn(&Keyspace, i64) -> Option<KeysHash>,
     /// Set if a single node becomes a member within this process.
-    pub(crate) inheritance: Option<Inheritance>,
+    pub inheritance: Option<Inheritance>,
 }
 
 impl Opening {
     /// `row` is what `MemberList` shows of a single node. Blocks; needs a runtime.
-    pub(crate) fn open(self, mut flags: NodeFlags, row: MemberRow) -> Result<Node, StartError> {
+    pub fn open(self, mut flags: NodeFlags, row: MemberRow) -> Result<Node, StartError> {
         if let Some(settings) = flags.member.as_mut().ok().filter(|settings| settings.rejoins) {
             settings.seat = find_seat(&self, settings)?;
         }

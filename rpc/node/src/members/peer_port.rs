@@ -10,6 +10,7 @@ use axum::response::{IntoResponse, Response};
 use cluster::{MemberTable, packet};
 use http::Request;
 use http::header::CONTENT_TYPE;
+use rpc_net::edge::{self, Doors, Tls};
 use storage::Keyspace;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
@@ -20,7 +21,6 @@ use super::notes::{self, DirectoryNote};
 use super::protocol::{MEDIA_TYPE, PATH, PeerAnswer, PeerGreeting, PeerQuestion, PeerRefusal, PeerRequest};
 use super::settings::MemberSettings;
 use super::start_error::StartError;
-use crate::edge::{self, Doors, Tls};
 
 /// The longest wait for a call before a new directory serves.
 const CALL_WAIT_MAX: Duration = Duration::from_secs(10);

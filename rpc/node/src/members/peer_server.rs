@@ -11,6 +11,7 @@ use cluster::{ChangeRefusal, Departure, packet};
 use futures_util::StreamExt;
 use http::Request;
 use http::header::CONTENT_TYPE;
+use rpc_net::threads::on_own_thread;
 use storage::Error;
 use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, mpsc};
@@ -25,7 +26,6 @@ use super::protocol::{
     LARGE_BYTES, MEDIA_TYPE, PATH, PacketStream, PeerAnswer, PeerGreeting, PeerQuestion, PeerRefusal, PeerRequest,
 };
 use super::traffic_reports::own_traffic;
-use crate::threads::on_own_thread;
 
 /// States that are being sent. Each pins pages of the database file.
 static SENDING: Semaphore = Semaphore::const_new(2);

@@ -179,9 +179,9 @@ impl fmt::Display for PeerRefusal {
 
 /// The answer of `HashKV`. Two hashes compare if their compacted revisions are equal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct KeysHash {
-    pub(crate) compacted: i64,
-    pub(crate) hash: u32,
+pub struct KeysHash {
+    pub compacted: i64,
+    pub hash: u32,
 }
 
 /// A request of another member.

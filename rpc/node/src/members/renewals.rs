@@ -9,11 +9,11 @@ use super::membership::Membership;
 use super::protocol::{PeerAnswer, PeerQuestion};
 
 /// The answer to a renewal.
-pub(crate) struct Renewal {
+pub struct Renewal {
     /// In seconds; 0 if there is no such lease.
-    pub(crate) ttl: i64,
+    pub ttl: i64,
     /// It includes every acknowledged write, and the answer holds at it.
-    pub(crate) revision: Revision,
+    pub revision: Revision,
 }
 
 impl Membership {

@@ -15,7 +15,7 @@ use super::settings::{cluster_id, founder_id, short_hash};
 
 /// One founder of a cluster that begins with restored data.
 #[derive(Clone, Debug)]
-pub(crate) struct RestoredMember {
+pub struct RestoredMember {
     /// The id of a cluster that the same founders begin empty.
     pub(super) cluster: u64,
     pub(super) id: MemberId,
@@ -25,7 +25,7 @@ pub(crate) struct RestoredMember {
 impl RestoredMember {
     /// The member `name` among the founders, whose peer URLs are sorted. `advertised` is compared with its URLs there.
     /// The error is one line.
-    pub(crate) fn among(
+    pub fn among(
         founders: &BTreeMap<String, Vec<String>>,
         name: &str,
         advertised: Option<&[String]>,
@@ -49,12 +49,7 @@ impl RestoredMember {
 
     /// Makes `dir` this member's, and answers the ids of cluster and member. An import or a restore must have filled
     /// the directory, and nothing may have opened it since. Errors: `Io`, `Corrupt`, `NoSpace`.
-    pub(crate) fn take(
-        &self,
-        dir: &Path,
-        options: Options,
-        environment: &Environment,
-    ) -> Result<(u64, MemberId), Error> {
+    pub fn take(&self, dir: &Path, options: Options, environment: &Environment) -> Result<(u64, MemberId), Error> {
         let (mut directory, state) = MemberDirectory::lock_filled(dir, options, environment)?;
         let cluster = successor_id(self.cluster, state);
         let store = RaftStore::open(directory.open_records()?)?;

@@ -15,19 +15,19 @@ use crate::metrics::build;
 
 /// What a member says of itself.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct MemberCondition {
-    pub(crate) version: String,
-    pub(crate) commit: String,
-    pub(crate) revision: i64,
-    pub(crate) used_bytes: u64,
-    pub(crate) has_leader: bool,
+pub struct MemberCondition {
+    pub version: String,
+    pub commit: String,
+    pub revision: i64,
+    pub used_bytes: u64,
+    pub has_leader: bool,
     /// Why it is out of service or refuses puts, with the next step.
-    pub(crate) trouble: Option<String>,
+    pub trouble: Option<String>,
 }
 
 /// The outcome of asking a member.
 #[derive(Clone, Debug)]
-pub(crate) enum Presence {
+pub enum Presence {
     Told(MemberCondition),
     /// It answers, but its release does not know the question.
     Older,
@@ -42,17 +42,17 @@ pub(crate) enum Presence {
 
 /// A member in a roll call.
 #[derive(Clone, Debug)]
-pub(crate) struct Attendee {
-    pub(crate) id: MemberId,
+pub struct Attendee {
+    pub id: MemberId,
     /// Its id in hex, if it has published no name.
-    pub(crate) name: String,
+    pub name: String,
     /// Its client URLs, or else its peer URLs.
-    pub(crate) urls: Vec<String>,
-    pub(crate) is_learner: bool,
-    pub(crate) is_leader: bool,
+    pub urls: Vec<String>,
+    pub is_learner: bool,
+    pub is_leader: bool,
     /// True for the member that asks.
-    pub(crate) is_here: bool,
-    pub(crate) presence: Presence,
+    pub is_here: bool,
+    pub presence: Presence,
 }
 
 impl MemberCondition {
@@ -71,7 +71,7 @@ impl MemberCondition {
 
 impl Node {
     /// All members, by name. A member that hangs delays the answer only until its probes have failed too.
-    pub(crate) async fn roll_call(&self) -> Vec<Attendee> {
+    pub async fn roll_call(&self) -> Vec<Attendee> {
         let here = self.keyspace().status().member;
         let leader = self.standing().leader;
         let attendees = self.table().members.into_iter().map(|(id, row)| async move {
@@ -95,7 +95,7 @@ impl Node {
     }
 
     /// True if the cluster keeps its majority without this member, and no other voter is in trouble.
-    pub(crate) async fn can_be_spared(&self) -> bool {
+    pub async fn can_be_spared(&self) -> bool {
         let attendees = self.roll_call().await;
         let others: Vec<_> = attendees.iter().filter(|other| !other.is_here && !other.is_learner).collect();
         let is_well = |other: &&Attendee| matches!(&other.presence, Presence::Told(own) if own.trouble.is_none());

@@ -6,74 +6,74 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
+use rpc_net::edge::{Endpoint, Limits, Tls, TlsSettings};
 use storage::MemberId;
 
 use super::rejoin::Seat;
-use crate::edge::{Endpoint, Limits, Tls, TlsSettings};
 
 /// The flags that decide between a single node and a member.
 #[derive(Clone, Debug)]
-pub(crate) struct NodeFlags {
+pub struct NodeFlags {
     /// Whether this is a member of a cluster; `None` leaves that to the directory.
-    pub(crate) replicated: Option<bool>,
+    pub replicated: Option<bool>,
     /// True if a keyspace must be there already: an empty directory may be a volume that is not mounted.
-    pub(crate) must_exist: bool,
+    pub must_exist: bool,
     /// True if a flag gives this server's peer URLs.
-    pub(crate) has_peer_urls: bool,
+    pub has_peer_urls: bool,
     /// Why a new directory is refused, if `--initial-cluster` names only somebody else.
-    pub(crate) unlisted: Option<String>,
+    pub unlisted: Option<String>,
     /// The error stops only a member.
-    pub(crate) member: Result<MemberSettings, String>,
+    pub member: Result<MemberSettings, String>,
 }
 
 impl NodeFlags {
     /// True if a single node serves its peer URLs, and can grow.
-    pub(crate) fn listens_alone(&self) -> bool {
+    pub fn listens_alone(&self) -> bool {
         self.has_peer_urls && self.replicated != Some(false)
     }
 }
 
 /// The settings of a member.
 #[derive(Clone, Debug)]
-pub(crate) struct MemberSettings {
-    pub(crate) name: String,
+pub struct MemberSettings {
+    pub name: String,
     /// The sorted peer URLs of each name, this member's included. Only a directory without data uses them.
-    pub(crate) initial_cluster: BTreeMap<String, Vec<String>>,
+    pub initial_cluster: BTreeMap<String, Vec<String>>,
     /// This member's advertised peer URLs, sorted.
-    pub(crate) peer_urls: Vec<String>,
-    pub(crate) token: String,
+    pub peer_urls: Vec<String>,
+    pub token: String,
     /// A directory without data joins the others instead of founding a cluster with them.
-    pub(crate) joins: bool,
+    pub joins: bool,
     /// `--rejoin`: an empty or unfit directory asks the others for a seat.
-    pub(crate) rejoins: bool,
+    pub rejoins: bool,
     /// The seat, once the start has found one.
-    pub(crate) seat: Option<Seat>,
-    pub(crate) force_new_cluster: bool,
+    pub seat: Option<Seat>,
+    pub force_new_cluster: bool,
     /// Why no empty cluster may be bootstrapped, once the start has found a reason.
-    pub(crate) bootstrap_refusal: Option<String>,
-    pub(crate) listen: Vec<Endpoint>,
-    pub(crate) tls: Option<TlsSettings>,
-    pub(crate) trust: PeerTrust,
-    pub(crate) limits: Limits,
-    pub(crate) heartbeat: Duration,
-    pub(crate) election: Duration,
+    pub bootstrap_refusal: Option<String>,
+    pub listen: Vec<Endpoint>,
+    pub tls: Option<TlsSettings>,
+    pub trust: PeerTrust,
+    pub limits: Limits,
+    pub heartbeat: Duration,
+    pub election: Duration,
     /// True if the volume, not `--recent-bytes`, limits the log that is kept for a member that is away.
-    pub(crate) sizes_log_by_volume: bool,
+    pub sizes_log_by_volume: bool,
     /// How often the keys are compared with those of the others.
-    pub(crate) compare_interval: Option<Duration>,
+    pub compare_interval: Option<Duration>,
 }
 
 /// The files for connections to other members.
 #[derive(Clone, Debug)]
-pub(crate) struct PeerTrust {
-    pub(crate) authorities: Option<PathBuf>,
+pub struct PeerTrust {
+    pub authorities: Option<PathBuf>,
     /// Without authorities, any certificate is accepted: `--peer-auto-tls` encrypts and proves nothing.
-    pub(crate) accepts_any: bool,
+    pub accepts_any: bool,
     /// Certificate and key, each with its flag.
-    pub(crate) own: Option<[(&'static str, PathBuf); 2]>,
+    pub own: Option<[(&'static str, PathBuf); 2]>,
     /// The files of the peer URLs, once the start has loaded them. Their revocations and allowed names hold for dialled
     /// members too.
-    pub(crate) rules: Option<Arc<Tls>>,
+    pub rules: Option<Arc<Tls>>,
 }
 
 impl MemberSettings {

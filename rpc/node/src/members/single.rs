@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use cluster::{ChangeRefusal, MemberChange, MemberRow, MemberTable};
 use parking_lot::Mutex;
+use rpc_wire::status;
 use storage::log::Standing;
 use storage::{Error, Keyspace, MemberId};
 use tokio::sync::{mpsc, oneshot};
@@ -14,7 +15,6 @@ use tonic::Status;
 use super::growth::{Addition, Growth, Inheritance};
 use super::peer_port::PeerPort;
 use crate::auth::{TokenSettings, Tokens};
-use crate::wire::status;
 
 /// The term of a single node.
 const TERM: u64 = 2;
@@ -23,7 +23,7 @@ const ADDITIONS_MAX: usize = 8;
 
 /// A running single node.
 #[derive(Debug)]
-pub(crate) struct SingleNode {
+pub struct SingleNode {
     pub(super) keyspace: Keyspace,
     pub(super) tokens: Arc<Tokens>,
     pub(super) id: MemberId,
@@ -40,7 +40,7 @@ pub(crate) struct SingleNode {
 
 impl SingleNode {
     /// A node without peer URLs. `row` is what `MemberList` shows.
-    pub(crate) fn new(keyspace: Keyspace, tokens: TokenSettings, row: MemberRow) -> SingleNode {
+    pub fn new(keyspace: Keyspace, tokens: TokenSettings, row: MemberRow) -> SingleNode {
         let id = keyspace.status().member;
         let (additions, waiting) = mpsc::channel(ADDITIONS_MAX);
         SingleNode {

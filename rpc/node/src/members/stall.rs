@@ -26,7 +26,7 @@ pub(super) const VOLUME_SHORT: &str =
 
 /// Why a member is out of service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Stall {
+pub enum Stall {
     /// Its volume has no room for the log, or for a flush.
     VolumeFull,
     /// It does not apply what the others have committed.
@@ -44,7 +44,7 @@ impl fmt::Display for Stall {
 
 impl Membership {
     /// The reason why this member is out of service, if it is.
-    pub(crate) fn stall(&self) -> Option<Stall> {
+    pub fn stall(&self) -> Option<Stall> {
         *self.stall.borrow()
     }
 

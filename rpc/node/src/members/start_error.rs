@@ -3,12 +3,11 @@
 use std::fmt;
 
 use cluster::Departure;
-
-use crate::wire::notice::AFTER_DAMAGE;
+use rpc_wire::notice::AFTER_DAMAGE;
 
 /// Why a start ends, for a single node and a member alike. Each reason is one line.
 #[derive(Debug)]
-pub(crate) enum StartError {
+pub enum StartError {
     /// The flags, the directory or another member forbid the start.
     Refused(String),
     /// An empty cluster would be bootstrapped beside the backup of another.
@@ -22,7 +21,7 @@ pub(crate) enum StartError {
 }
 
 impl StartError {
-    pub(crate) fn refused(why: impl Into<String>) -> StartError {
+    pub fn refused(why: impl Into<String>) -> StartError {
         StartError::Refused(why.into())
     }
 }

@@ -8,7 +8,7 @@ use tokio::sync::watch;
 
 /// What a start is doing. The text follows "the server".
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) enum StartStage {
+pub enum StartStage {
     /// Nothing is known about the directory yet, and it may be another process's.
     #[default]
     Beginning,
@@ -52,26 +52,26 @@ impl fmt::Display for StartStage {
 
 /// What a start knows so far.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct StartReport {
-    pub(crate) stage: StartStage,
+pub struct StartReport {
+    pub stage: StartStage,
     /// 0 while it is unknown.
-    pub(crate) cluster: u64,
+    pub cluster: u64,
     /// 0 while it is unknown.
-    pub(crate) member: MemberId,
+    pub member: MemberId,
     /// True if clients have other members to turn to.
-    pub(crate) has_colleagues: bool,
+    pub has_colleagues: bool,
 }
 
 /// The report of one start; clones share it.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct StartProgress(Arc<watch::Sender<StartReport>>);
+pub struct StartProgress(Arc<watch::Sender<StartReport>>);
 
 impl StartProgress {
-    pub(crate) fn report(&self) -> StartReport {
+    pub fn report(&self) -> StartReport {
         self.0.borrow().clone()
     }
 
-    pub(crate) fn enter(&self, stage: StartStage) {
+    pub fn enter(&self, stage: StartStage) {
         self.0.send_modify(|report| report.stage = stage);
     }
 
@@ -82,7 +82,7 @@ impl StartProgress {
     }
 
     /// Resolves once the start is not in this stage.
-    pub(crate) async fn left(&self, stage: StartStage) {
+    pub async fn left(&self, stage: StartStage) {
         // `self` has the sender.
         drop(self.0.subscribe().wait_for(|report| report.stage != stage).await);
     }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use cluster::{ClusterHandle, NodeSettings, SharedLog, TICKS_PER_HEARTBEAT};
+use rpc_net::edge::{self, Doors, Tls};
 use storage::{Environment, Error, LogId, MemberDirectory};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
@@ -22,7 +23,6 @@ use super::settings::MemberSettings;
 use super::start_error::StartError;
 use super::start_progress::StartStage;
 use crate::auth::Tokens;
-use crate::edge::{self, Doors, Tls};
 
 /// Opens the directory as a member's and serves the peer URLs until the process ends. Blocks; needs a runtime.
 pub(super) fn start(opening: Opening, mut settings: MemberSettings) -> Result<Arc<Membership>, StartError> {

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
+use rpc_net::threads::on_own_thread;
 use serde::{Deserialize, Serialize};
 use storage::{Fingerprint, Key, KeyRange, MemberId, Position};
 use tokio::sync::Semaphore;
@@ -17,7 +18,6 @@ use tokio::time::{sleep, timeout};
 use super::membership::Membership;
 use super::protocol::{PeerAnswer, PeerQuestion, SMALL_BYTES};
 use super::verdict::Verdict;
-use crate::threads::on_own_thread;
 
 const ROUND_INTERVAL: Duration = Duration::from_secs(5);
 /// A round covers the changes of at most so many frames: half of those that a keyspace remembers.

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use rpc_net::threads::on_own_thread;
 use storage::MemberId;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
@@ -12,7 +13,6 @@ use super::membership::Membership;
 use super::node::Node;
 use super::protocol::{PeerAnswer, PeerQuestion};
 use crate::metrics::Metrics;
-use crate::threads::on_own_thread;
 use crate::traffic::KeyTraffic;
 
 static REPORTING: Semaphore = Semaphore::const_new(1);
@@ -21,17 +21,17 @@ const REPORT_TIMEOUT: Duration = Duration::from_millis(1500);
 
 /// The answer of one member.
 #[derive(Debug)]
-pub(crate) struct TrafficReport {
-    pub(crate) id: MemberId,
+pub struct TrafficReport {
+    pub id: MemberId,
     /// Empty if the member has never started.
-    pub(crate) name: String,
+    pub name: String,
     /// All of it: the member that asks judges a user's rights, since the others may not know the latest ones.
-    pub(crate) traffic: Result<Vec<KeyTraffic>, NoReport>,
+    pub traffic: Result<Vec<KeyTraffic>, NoReport>,
 }
 
 /// Why a member's traffic is missing.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum NoReport {
+pub enum NoReport {
     Silent,
     OlderRelease,
 }
@@ -43,7 +43,7 @@ pub(super) async fn own_traffic(metrics: &Arc<Metrics>) -> Option<Vec<KeyTraffic
 
 impl Node {
     /// Asks all members at the same time. It needs no leader.
-    pub(crate) async fn traffic_reports(&self, metrics: &Arc<Metrics>) -> Vec<TrafficReport> {
+    pub async fn traffic_reports(&self, metrics: &Arc<Metrics>) -> Vec<TrafficReport> {
         let table = &self.table();
         let reports = table.members.keys().map(|id| async move {
             let traffic = match self {

@@ -4,7 +4,7 @@ use prometheus::{IntCounter, IntCounterVec, IntGaugeVec, Opts, Registry};
 
 /// How checks of the server's health ended.
 #[derive(Debug)]
-pub(crate) struct Checks {
+pub struct Checks {
     success: IntCounter,
     failures: IntCounter,
     last: IntGaugeVec,
@@ -34,12 +34,12 @@ impl Checks {
     }
 
     /// Counts a request for `/health`.
-    pub(crate) fn health(&self, well: bool) {
+    pub fn health(&self, well: bool) {
         if well { self.success.inc() } else { self.failures.inc() }
     }
 
     /// Counts the result of a check; `page` has no leading slash.
-    pub(crate) fn check(&self, page: &str, name: &str, well: bool) {
+    pub fn check(&self, page: &str, name: &str, well: bool) {
         self.last.with_label_values(&[name, page]).set(i64::from(well));
         self.all.with_label_values(&[name, if well { "success" } else { "error" }, page]).inc();
     }

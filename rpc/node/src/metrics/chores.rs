@@ -9,7 +9,7 @@ use storage::{Error, ScrubStep, Shrunk};
 
 /// The metrics of rewrites and scrubs.
 #[derive(Debug)]
-pub(crate) struct Chores {
+pub struct Chores {
     rewriting: AtomicUsize,
     rewrites: IntCounterVec,
     rewrite_seconds: Histogram,
@@ -69,12 +69,12 @@ impl Chores {
     }
 
     /// Records the start of a rewrite.
-    pub(crate) fn rewrite_begins(&self) {
+    pub fn rewrite_begins(&self) {
         self.rewriting.fetch_add(1, Ordering::Relaxed);
     }
 
     /// Records the result and duration of a rewrite.
-    pub(crate) fn rewrite_ended(&self, result: &Result<Shrunk, Error>, took: Duration) {
+    pub fn rewrite_ended(&self, result: &Result<Shrunk, Error>, took: Duration) {
         self.rewriting.fetch_sub(1, Ordering::Relaxed);
         let word = match result {
             Ok(_) => "done",
@@ -92,13 +92,13 @@ impl Chores {
     }
 
     /// Records a step of a scrub.
-    pub(crate) fn scrub_step(&self, step: &ScrubStep) {
+    pub fn scrub_step(&self, step: &ScrubStep) {
         self.scrubbed_bytes.inc_by(step.bytes_read);
         self.scrub_damage.inc_by(step.damage.len() as u64);
     }
 
     /// Records a complete scrub.
-    pub(crate) fn scrubbed(&self, took: Duration) {
+    pub fn scrubbed(&self, took: Duration) {
         self.scrubs.inc();
         self.scrubbed_at.set(now());
         self.scrub_took.set(took.as_secs_f64());

@@ -8,7 +8,7 @@ use prometheus::{Histogram, HistogramOpts, HistogramVec, Registry, exponential_b
 
 /// The kinds of requests that are timed, with etcd's names for them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Timed {
+pub enum Timed {
     Range,
     ReadonlyTxn,
     Put,
@@ -25,7 +25,7 @@ const NAMES: [&str; 9] =
 
 /// The durations of requests; a histogram appears with its first observation, as in etcd.
 #[derive(Debug)]
-pub(crate) struct Durations {
+pub struct Durations {
     requests: HistogramVec,
     by_kind: [[OnceLock<Histogram>; 2]; NAMES.len()],
     ranges: HistogramVec,
@@ -65,7 +65,7 @@ impl Durations {
     }
 
     /// Runs a request and records its duration.
-    pub(crate) async fn request<T, E>(&self, kind: Timed, work: impl Future<Output = Result<T, E>>) -> Result<T, E> {
+    pub async fn request<T, E>(&self, kind: Timed, work: impl Future<Output = Result<T, E>>) -> Result<T, E> {
         let begun = Instant::now();
         let outcome = work.await;
         self.observe(kind, outcome.is_ok(), begun.elapsed());
@@ -80,7 +80,7 @@ impl Durations {
     }
 
     /// Reads a range and records the duration.
-    pub(crate) fn range<T, E>(&self, read: impl FnOnce() -> Result<T, E>) -> Result<T, E> {
+    pub fn range<T, E>(&self, read: impl FnOnce() -> Result<T, E>) -> Result<T, E> {
         let begun = Instant::now();
         let outcome = read();
         let histogram = || self.ranges.with_label_values(&[word(outcome.is_ok())]);
@@ -91,12 +91,12 @@ impl Durations {
     }
 
     /// Records the duration of a hash.
-    pub(crate) fn hashed(&self, took: Duration) {
+    pub fn hashed(&self, took: Duration) {
         self.hash.observe(took.as_secs_f64());
     }
 
     /// Records the time to send a whole snapshot.
-    pub(crate) fn snapshot_sent(&self, took: Duration) {
+    pub fn snapshot_sent(&self, took: Duration) {
         self.snapshot.observe(took.as_secs_f64());
     }
 }

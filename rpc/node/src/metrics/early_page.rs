@@ -6,7 +6,7 @@ use super::{Metrics, process, server};
 
 impl Metrics {
     /// The metrics of the process and of its membership. Those of the keyspace are absent, not zero.
-    pub(crate) fn early_page(&self) -> String {
+    pub fn early_page(&self) -> String {
         let mut families = self.registry.gather();
         families.extend(server(0).into_iter().filter(|family| family.name() != "etcd_server_id"));
         families.extend(process::families());

@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use prometheus::proto::MetricFamily;
+use rpc_net::threads::on_own_thread;
 use storage::Keyspace;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
 use super::family::gauge;
-use crate::threads::on_own_thread;
 
 /// How long a page waits for a count. A slower count goes on, for the next page.
 const COUNT_TIMEOUT: Duration = Duration::from_millis(250);
@@ -21,11 +21,11 @@ static COUNTING: Semaphore = Semaphore::const_new(1);
 
 /// The latest count; clones share it.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct KeyCount(Arc<Mutex<Option<i64>>>);
+pub struct KeyCount(Arc<Mutex<Option<i64>>>);
 
 impl KeyCount {
     /// Counts again. A count that fails leaves the metric out.
-    pub(crate) async fn refresh(&self, keyspace: Keyspace) {
+    pub async fn refresh(&self, keyspace: Keyspace) {
         let KeyCount(latest) = self.clone();
         let count = move || {
             let keys = keyspace.count_keys().ok();

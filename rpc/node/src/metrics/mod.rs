@@ -1,8 +1,7 @@
 //! The page for Prometheus: metrics of the server, the keyspace and the process.
 
 mod backup;
-pub(crate) mod build;
-mod calls;
+pub mod build;
 mod checks;
 mod chores;
 mod durations;
@@ -12,13 +11,11 @@ mod key_count;
 mod keyspace;
 mod peers;
 mod process;
-mod rare_line;
 mod space;
 mod state_log;
 mod sternpost;
 #[cfg(test)]
 mod tests;
-mod versions;
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -27,68 +24,67 @@ use prometheus::proto::MetricFamily;
 use prometheus::{Registry, TextEncoder};
 use storage::Keyspace;
 
-pub(crate) use calls::{Call, CallTiming, Calls, Method};
-pub(crate) use checks::Checks;
+pub use checks::Checks;
 pub(crate) use chores::Chores;
-pub(crate) use durations::{Durations, Timed};
+pub use durations::{Durations, Timed};
 use family::gauges;
 use key_count::KeyCount;
-pub(crate) use keyspace::data_limit;
+pub use keyspace::data_limit;
 use peers::PeerMetrics;
-pub(crate) use rare_line::RareLine;
-pub(crate) use space::{FullCause, FullStore, LargestPrefix, SpaceMetrics};
+pub use space::{FullCause, FullStore, LargestPrefix, SpaceMetrics};
 use state_log::StateLog;
 
 use crate::backup::BackupDesk;
-use crate::memory::Memory;
 use crate::traffic::Traffic;
-use crate::wire::API_VERSION;
+use rpc_net::memory::Memory;
+use rpc_net::meters::{CallTiming, Calls};
+use rpc_wire::API_VERSION;
 
 /// The page's content type.
-pub(crate) const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
+pub const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
 /// The cluster's version, as labels give it.
 const CLUSTER_VERSION: &str = "3.7";
 
 /// Log lines that could not be written. Static, because logging starts before `Metrics` exists.
-pub(crate) static LOG_LINES_LOST: AtomicU64 = AtomicU64::new(0);
+pub static LOG_LINES_LOST: AtomicU64 = AtomicU64::new(0);
 
 /// The server's own metrics. Each is looked up once, so counting needs no search by label.
 #[derive(Debug)]
-pub(crate) struct Metrics {
+pub struct Metrics {
     registry: Registry,
     /// The backup in a bucket.
-    pub(crate) backup: BackupDesk,
+    pub backup: BackupDesk,
     /// gRPC calls.
-    pub(crate) calls: std::sync::Arc<Calls>,
+    pub calls: std::sync::Arc<Calls>,
     /// Health checks.
-    pub(crate) checks: Checks,
+    pub checks: Checks,
     /// Rewriting and scrubbing.
-    pub(crate) chores: Chores,
+    pub chores: Chores,
     /// How long requests take.
-    pub(crate) durations: Durations,
+    pub durations: Durations,
     /// The number of keys.
-    pub(crate) keys: KeyCount,
+    pub keys: KeyCount,
     /// The memory budgets of requests.
-    pub(crate) memory: Memory,
+    pub memory: Memory,
     /// Leadership and other members.
-    pub(crate) peers: PeerMetrics,
+    pub peers: PeerMetrics,
     /// What a lack of space has caused.
-    pub(crate) space: SpaceMetrics,
+    pub space: SpaceMetrics,
     /// Logs alarms and compactions.
-    pub(crate) state_log: StateLog,
+    pub state_log: StateLog,
     /// Requests and watches by key and client, for `top`.
-    pub(crate) traffic: Traffic,
+    pub traffic: Traffic,
 }
 
 impl Metrics {
-    #[cfg(test)]
-    pub(crate) fn new(memory: Memory) -> Metrics {
+    /// With the standard timing of calls.
+    pub fn new(memory: Memory) -> Metrics {
         Metrics::with_timing(memory, CallTiming::STANDARD)
     }
 
     /// All metrics at zero, with these memory budgets.
-    pub(crate) fn with_timing(memory: Memory, timing: CallTiming) -> Metrics {
+    pub fn with_timing(memory: Memory, timing: CallTiming) -> Metrics {
         let registry = Registry::new();
         Metrics {
             backup: BackupDesk::default(),
@@ -107,7 +103,7 @@ impl Metrics {
     }
 
     /// Renders the page, in a few milliseconds. A negative `quota_bytes` means no quota; `retention` is the state of automatic compaction.
-    pub(crate) fn page(&self, keyspace: &Keyspace, quota_bytes: i64, retention: &Progress) -> String {
+    pub fn page(&self, keyspace: &Keyspace, quota_bytes: i64, retention: &Progress) -> String {
         let status = keyspace.status();
         let mut told = keyspace.metrics();
         if keyspace.access().is_enabled() {

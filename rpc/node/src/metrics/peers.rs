@@ -18,7 +18,7 @@ const NO_LABELS: &[&str] = &[];
 
 /// The metrics of a member.
 #[derive(Debug)]
-pub(crate) struct PeerMetrics {
+pub struct PeerMetrics {
     has_leader: IntGauge,
     is_leader: IntGauge,
     is_learner: IntGauge,
@@ -92,22 +92,22 @@ impl PeerMetrics {
         }
     }
 
-    pub(crate) fn stand(&self, has_leader: bool, is_leader: bool, is_learner: bool, is_new_leader: bool) {
+    pub fn stand(&self, has_leader: bool, is_leader: bool, is_learner: bool, is_new_leader: bool) {
         self.has_leader.set(has_leader.into());
         self.is_leader.set(is_leader.into());
         self.is_learner.set(is_learner.into());
         self.leader_changes.inc_by(is_new_leader.into());
     }
 
-    pub(crate) fn sent(&self, to: MemberId) -> IntCounter {
+    pub fn sent(&self, to: MemberId) -> IntCounter {
         self.sent.with_label_values(&[hex(to.0)])
     }
 
-    pub(crate) fn received(&self, from: MemberId) -> IntCounter {
+    pub fn received(&self, from: MemberId) -> IntCounter {
         self.received.with_label_values(&[hex(from.0)])
     }
 
-    pub(crate) fn failed(&self, to: MemberId) {
+    pub fn failed(&self, to: MemberId) {
         self.failures.with_label_values(&[hex(to.0)]).inc();
     }
 
@@ -120,7 +120,7 @@ impl PeerMetrics {
     }
 
     /// Takes the probes of a removed member off the page.
-    pub(crate) fn forget(&self, from: MemberId, to: MemberId) {
+    pub fn forget(&self, from: MemberId, to: MemberId) {
         // It may never have been probed.
         drop(self.active.remove_label_values(&[hex(from.0), hex(to.0)]));
         drop(self.round_trips.remove_label_values(&[hex(to.0)]));
@@ -158,7 +158,7 @@ impl PeerMetrics {
     }
 
     /// Counts a write that found no majority in time.
-    pub(crate) fn write_timed_out(&self) {
+    pub fn write_timed_out(&self) {
         self.timed_out_writes.fetch_add(1, Ordering::Relaxed);
     }
 
@@ -167,7 +167,7 @@ impl PeerMetrics {
     }
 
     /// Waits for the leader's position, and counts a wait that is slow or fails.
-    pub(crate) async fn catch_up<T, E>(&self, wait: impl Future<Output = Result<T, E>>) -> Result<T, E> {
+    pub async fn catch_up<T, E>(&self, wait: impl Future<Output = Result<T, E>>) -> Result<T, E> {
         let begun = Instant::now();
         let outcome = wait.await;
         if begun.elapsed() > SLOW_READ {

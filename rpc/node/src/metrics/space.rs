@@ -13,7 +13,7 @@ const VERSIONS: [&str; 2] = ["replaced", "deleted"];
 
 /// Early compactions, early losses of history, and the reason why the store is full.
 #[derive(Debug)]
-pub(crate) struct SpaceMetrics {
+pub struct SpaceMetrics {
     early_compactions: IntCounter,
     dropped_bytes: IntCounterVec,
     full_store: Mutex<Option<FullStore>>,
@@ -21,15 +21,15 @@ pub(crate) struct SpaceMetrics {
 
 /// A store that is full or nearly so, with data that the server must not delete.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct FullStore {
+pub struct FullStore {
     /// True if the volume sets the limit, false for the quota.
-    pub(crate) by_volume: bool,
-    pub(crate) cause: FullCause,
+    pub by_volume: bool,
+    pub cause: FullCause,
 }
 
 /// What fills a store.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum FullCause {
+pub enum FullCause {
     /// Revisions below this one that nobody has compacted.
     Revisions(Revision),
     /// Current values, of which the largest part lies here.
@@ -38,11 +38,11 @@ pub(crate) enum FullCause {
 
 /// The prefix with the most bytes of current values, as clients wrote them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct LargestPrefix {
+pub struct LargestPrefix {
     /// Empty for keys without a folder.
-    pub(crate) prefix: Vec<u8>,
-    pub(crate) keys: u64,
-    pub(crate) bytes: u64,
+    pub prefix: Vec<u8>,
+    pub keys: u64,
+    pub bytes: u64,
 }
 
 impl SpaceMetrics {
@@ -65,12 +65,12 @@ impl SpaceMetrics {
         SpaceMetrics { early_compactions, dropped_bytes, full_store: Mutex::default() }
     }
 
-    pub(crate) fn compacted_early(&self) {
+    pub fn compacted_early(&self) {
         self.early_compactions.inc();
     }
 
     /// Counts and logs a loss. The limit works as it is set, so only a loss for a write is a warning.
-    pub(crate) fn lost_history(&self, loss: &HistoryLoss) {
+    pub fn lost_history(&self, loss: &HistoryLoss) {
         let [limit, write] = CAUSES;
         let [replaced, deleted] = VERSIONS;
         let cause = if loss.cause == LossCause::Limit { limit } else { write };
@@ -87,18 +87,18 @@ impl SpaceMetrics {
     }
 
     /// `None` while the store has room.
-    pub(crate) fn full_store(&self) -> Option<FullStore> {
+    pub fn full_store(&self) -> Option<FullStore> {
         self.full_store.lock().clone()
     }
 
-    pub(crate) fn set_full_store(&self, full_store: Option<FullStore>) {
+    pub fn set_full_store(&self, full_store: Option<FullStore>) {
         *self.full_store.lock() = full_store;
     }
 }
 
 impl FullStore {
     /// The cause and the next step. Only a reader who may list all keys learns the prefix.
-    pub(crate) fn advice(&self, may_see_keys: bool) -> String {
+    pub fn advice(&self, may_see_keys: bool) -> String {
         let (limit, enlarge) =
             if self.by_volume { ("volume", "enlarge the volume") } else { ("quota", "raise --quota-backend-bytes") };
         match &self.cause {

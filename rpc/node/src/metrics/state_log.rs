@@ -8,11 +8,11 @@ use super::keyspace::{data_limit, limit_source, word};
 
 /// The state at the last look.
 #[derive(Debug, Default)]
-pub(crate) struct StateLog(Mutex<Option<Status>>);
+pub struct StateLog(Mutex<Option<Status>>);
 
 impl StateLog {
     /// Logs the changes since the last look. The first look logs the alarms that survived a restart.
-    pub(crate) fn look(&self, keyspace: &Keyspace, quota_bytes: i64) {
+    pub fn look(&self, keyspace: &Keyspace, quota_bytes: i64) {
         let mut last = self.0.lock();
         let now = keyspace.status();
         let limit = data_limit(keyspace, quota_bytes);

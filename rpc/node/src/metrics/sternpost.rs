@@ -2,10 +2,10 @@
 
 use compaction::Progress;
 use prometheus::proto::MetricFamily;
+use rpc_net::memory::{Memory, MemoryBudget};
 use storage::{DataLimit, KeyRange, Keyspace, Metrics, Revision, Status};
 
 use super::family::{Labels, counter, counters, gauge, gauges, histogram};
-use crate::memory::{Memory, MemoryBudget};
 
 /// The families under our own name.
 pub(super) fn families(status: &Status, told: &Metrics) -> Vec<MetricFamily> {

@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 
-pub(crate) const NAMESPACES: &str = "namespaces";
-pub(crate) const DEFINITIONS: &str = "apiextensions.k8s.io/customresourcedefinitions";
+pub const NAMESPACES: &str = "namespaces";
+pub const DEFINITIONS: &str = "apiextensions.k8s.io/customresourcedefinitions";
 
 /// Folders, each with the names that kubectl has for it and that do not follow from the folder's own.
 const ALIASES: &str = "certificatesigningrequests csr, configmaps cm, controllers rc replicationcontrollers, cronjobs cj, \
@@ -15,44 +15,44 @@ const ALIASES: &str = "certificatesigningrequests csr, configmaps cm, controller
 
 /// The apiserver's `--etcd-prefix`, with a slash at its end.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct KubeRegistry(String);
+pub struct KubeRegistry(String);
 
 /// The parts of an object's key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct ObjectKey<'a> {
+pub struct ObjectKey<'a> {
     /// `pods`, `services/specs` or `example.com/widgets`.
-    pub(crate) folder: &'a str,
-    pub(crate) namespace: Option<&'a str>,
-    pub(crate) name: &'a str,
+    pub folder: &'a str,
+    pub namespace: Option<&'a str>,
+    pub name: &'a str,
 }
 
 impl KubeRegistry {
-    pub(crate) const STANDARD: &str = "/registry";
+    pub const STANDARD: &str = "/registry";
 
-    pub(crate) fn new(prefix: &str) -> KubeRegistry {
+    pub fn new(prefix: &str) -> KubeRegistry {
         KubeRegistry(format!("/{}/", prefix.trim_matches('/')).replace("//", "/"))
     }
 
-    pub(crate) fn key(&self, folder: &str, name: &str) -> Bytes {
+    pub fn key(&self, folder: &str, name: &str) -> Bytes {
         format!("{}{folder}/{name}", self.0).into()
     }
 
-    pub(crate) fn prefix(&self) -> &str {
+    pub fn prefix(&self) -> &str {
         &self.0
     }
 
     /// The folder of a built-in type that has further names.
-    pub(crate) fn folder_of(kind: &str) -> Option<&'static str> {
+    pub fn folder_of(kind: &str) -> Option<&'static str> {
         let mut folders = ALIASES.split(", ").filter_map(|line| line.split(' ').next());
         folders.find(|folder| ObjectKey { folder, namespace: None, name: "" }.has_type(&kind.to_lowercase()))
     }
 
     /// Empty for a key that is no object's.
-    pub(crate) fn folder<'a>(&self, key: &'a [u8]) -> &'a str {
+    pub fn folder<'a>(&self, key: &'a [u8]) -> &'a str {
         self.parse(key).map_or("", |object| object.folder)
     }
 
-    pub(crate) fn parse<'a>(&self, key: &'a [u8]) -> Option<ObjectKey<'a>> {
+    pub fn parse<'a>(&self, key: &'a [u8]) -> Option<ObjectKey<'a>> {
         let path = str::from_utf8(key).ok()?.strip_prefix(&self.0)?;
         let (first, mut rest) = path.split_once('/')?;
         if first.contains('.') || first == "services" {
@@ -61,10 +61,15 @@ impl KubeRegistry {
         let (namespace, name) = rest.split_once('/').map_or((None, rest), |(namespace, name)| (Some(namespace), name));
         Some(ObjectKey { folder: path.strip_suffix(rest)?.strip_suffix('/')?, namespace, name })
     }
+
+    /// True for an object of this namespace or of none. An undo of a namespace looks at no other.
+    pub fn concerns_namespace(&self, key: &[u8], namespace: &str) -> bool {
+        self.parse(key).is_some_and(|object| object.namespace.is_none_or(|own| own == namespace))
+    }
 }
 
 /// kubectl's name for the objects of a folder: `nodes`, `widgets.example.com`.
-pub(crate) fn resource_name(folder: &str) -> String {
+pub fn resource_name(folder: &str) -> String {
     match (folder, folder.split_once('/')) {
         ("minions", _) => "nodes".to_owned(),
         ("controllers", _) => "replicationcontrollers".to_owned(),
@@ -78,7 +83,7 @@ pub(crate) fn resource_name(folder: &str) -> String {
 
 /// The first `skipped` bytes of any key, and up to `depth` segments behind them. The key's last segment is no folder,
 /// and neither is a separator at its very beginning.
-pub(crate) fn folder_of_key(key: &[u8], skipped: usize, depth: usize, separator: u8) -> &[u8] {
+pub fn folder_of_key(key: &[u8], skipped: usize, depth: usize, separator: u8) -> &[u8] {
     let separators = key.iter().enumerate().skip(skipped.max(1)).filter(|(_, byte)| **byte == separator);
     let end = separators.take(depth).last().map_or(skipped, |(at, _)| at + 1);
     key.get(..end).unwrap_or(key)
@@ -86,12 +91,12 @@ pub(crate) fn folder_of_key(key: &[u8], skipped: usize, depth: usize, separator:
 
 impl<'a> ObjectKey<'a> {
     /// The namespace that the object is in, or that it is.
-    pub(crate) fn home(&self) -> Option<&'a str> {
+    pub fn home(&self) -> Option<&'a str> {
         self.namespace.or((self.folder == NAMESPACES && !self.name.is_empty()).then_some(self.name))
     }
 
     /// The name of the CustomResourceDefinition that a custom resource has.
-    pub(crate) fn definition(&self) -> Option<String> {
+    pub fn definition(&self) -> Option<String> {
         self.folder
             .split_once('/')
             .filter(|(group, _)| group.contains('.'))
@@ -99,7 +104,7 @@ impl<'a> ObjectKey<'a> {
     }
 
     /// True if kubectl's TYPE, in lower case, means this folder: `cm`, `configmap`, `widgets.v1.example.com`.
-    pub(crate) fn has_type(&self, asked: &str) -> bool {
+    pub fn has_type(&self, asked: &str) -> bool {
         let (word, asked_group) = asked.split_once('.').unwrap_or((asked, ""));
         let (group, plural) = self.folder.split_once('/').unwrap_or(("", self.folder));
         let asked_group = match asked_group.split_once('.') {

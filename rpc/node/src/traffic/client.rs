@@ -11,7 +11,7 @@ const PROGRAM_BYTES_MAX: usize = 48;
 
 /// A client. It has no port, because one program may open many connections.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub(crate) struct TrafficClient {
+pub struct TrafficClient {
     /// The user, or else the name in the certificate; empty without either.
     user: String,
     /// `None` at a unix socket, and for the page.
@@ -21,7 +21,7 @@ pub(crate) struct TrafficClient {
 }
 
 impl TrafficClient {
-    pub(crate) fn new(user: &str, address: Option<IpAddr>, user_agent: &str) -> TrafficClient {
+    pub fn new(user: &str, address: Option<IpAddr>, user_agent: &str) -> TrafficClient {
         let program = user_agent.split(' ').next().unwrap_or_default();
         TrafficClient {
             user: cut(user, USER_BYTES_MAX).to_owned(),
@@ -31,11 +31,11 @@ impl TrafficClient {
     }
 
     /// The same client under a user's name, unless that is empty.
-    pub(crate) fn as_user(&self, user: &str) -> TrafficClient {
+    pub fn as_user(&self, user: &str) -> TrafficClient {
         TrafficClient::new(if user.is_empty() { &self.user } else { user }, self.address, &self.program)
     }
 
-    pub(crate) fn is_user(&self, user: &str) -> bool {
+    pub fn is_user(&self, user: &str) -> bool {
         self.user == user
     }
 }

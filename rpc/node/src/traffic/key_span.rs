@@ -5,31 +5,31 @@ use storage::{KeyRange, RangeEnd};
 
 /// One key, or all keys with a prefix. It covers at least the keys that it was made from.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub(crate) struct KeySpan {
+pub struct KeySpan {
     /// A copy: a part of the request would keep its whole buffer alive.
-    pub(crate) bytes: Vec<u8>,
-    pub(crate) is_prefix: bool,
+    pub bytes: Vec<u8>,
+    pub is_prefix: bool,
 }
 
 impl KeySpan {
     /// A longer key is kept as a prefix of this length.
-    pub(crate) const BYTES_MAX: usize = 256;
+    pub const BYTES_MAX: usize = 256;
 
-    pub(crate) fn key(key: &[u8]) -> KeySpan {
+    pub fn key(key: &[u8]) -> KeySpan {
         KeySpan { is_prefix: key.len() > KeySpan::BYTES_MAX, ..KeySpan::prefix(key) }
     }
 
-    pub(crate) fn prefix(prefix: &[u8]) -> KeySpan {
+    pub fn prefix(prefix: &[u8]) -> KeySpan {
         KeySpan { bytes: KeySpan::cut(prefix).to_vec(), is_prefix: true }
     }
 
     /// The part of a key that a span keeps.
-    pub(crate) fn cut(key: &[u8]) -> &[u8] {
+    pub fn cut(key: &[u8]) -> &[u8] {
         key.get(..KeySpan::BYTES_MAX).unwrap_or(key)
     }
 
     /// A range as the API spells it.
-    pub(crate) fn from_wire(key: &[u8], range_end: &[u8]) -> KeySpan {
+    pub fn from_wire(key: &[u8], range_end: &[u8]) -> KeySpan {
         match range_end {
             [] => KeySpan::key(key),
             [0] => KeySpan::prefix(&[]),
@@ -37,7 +37,7 @@ impl KeySpan {
         }
     }
 
-    pub(crate) fn of(range: &KeyRange) -> KeySpan {
+    pub fn of(range: &KeyRange) -> KeySpan {
         match &range.end {
             RangeEnd::SingleKey => KeySpan::key(range.start.bytes()),
             RangeEnd::Open => KeySpan::prefix(&[]),

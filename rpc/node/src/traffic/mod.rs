@@ -13,39 +13,39 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-pub(crate) use client::TrafficClient;
-pub(crate) use key_span::KeySpan;
-pub(crate) use sample::{RequestSample, SampledRequest, WINDOW_SECONDS};
-pub(crate) use watches::{CountedWatch, OpenWatches};
+pub use client::TrafficClient;
+pub use key_span::KeySpan;
+pub use sample::{RequestSample, SampledRequest, WINDOW_SECONDS};
+pub use watches::{CountedWatch, OpenWatches};
 
 /// The counters of one server.
 #[derive(Debug, Default)]
 pub(crate) struct Traffic {
     /// Apart from the reads, so that a flood of one kind does not blur the other.
-    pub(crate) writes: RequestSample,
-    pub(crate) reads: RequestSample,
-    pub(crate) watches: Arc<OpenWatches>,
+    pub writes: RequestSample,
+    pub reads: RequestSample,
+    pub watches: Arc<OpenWatches>,
 }
 
 /// What one client does with one key or range. Members send it to each other, so its fields are fixed.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct KeyTraffic {
-    pub(crate) keys: KeySpan,
-    pub(crate) client: TrafficClient,
-    pub(crate) rates: TrafficRates,
+pub struct KeyTraffic {
+    pub keys: KeySpan,
+    pub client: TrafficClient,
+    pub rates: TrafficRates,
 }
 
 /// Requests and bytes per second, and open watches. Members send it to each other, so its fields are fixed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub(crate) struct TrafficRates {
-    pub(crate) writes: f64,
-    pub(crate) written_bytes: f64,
-    pub(crate) reads: f64,
-    pub(crate) watchers: u64,
+pub struct TrafficRates {
+    pub writes: f64,
+    pub written_bytes: f64,
+    pub reads: f64,
+    pub watchers: u64,
     /// The kept requests that the rates come from.
-    pub(crate) samples: u64,
+    pub samples: u64,
     /// True if a kept request also stands for others.
-    pub(crate) is_estimate: bool,
+    pub is_estimate: bool,
 }
 
 impl std::ops::AddAssign for TrafficRates {
@@ -61,7 +61,7 @@ impl std::ops::AddAssign for TrafficRates {
 
 impl Traffic {
     /// The rates and watches of each key and client. Under load it takes some milliseconds.
-    pub(crate) fn report(&self) -> Vec<KeyTraffic> {
+    pub fn report(&self) -> Vec<KeyTraffic> {
         let writes = self.writes.window();
         let reads = self.reads.window();
         let watches = self.watches.counts();

@@ -12,22 +12,22 @@ use parking_lot::Mutex;
 use super::{KeySpan, TrafficClient};
 
 /// The seconds that rates are taken over, the running one included.
-pub(crate) const WINDOW_SECONDS: u64 = 10;
+pub const WINDOW_SECONDS: u64 = 10;
 /// The requests that are kept of one second.
 const KEPT_MAX: usize = 1000;
 
 /// One kept request.
 #[derive(Clone, Debug)]
-pub(crate) struct SampledRequest {
-    pub(crate) keys: KeySpan,
-    pub(crate) client: TrafficClient,
+pub struct SampledRequest {
+    pub keys: KeySpan,
+    pub client: TrafficClient,
     /// The key and value of a put.
-    pub(crate) bytes: usize,
+    pub bytes: usize,
 }
 
 /// The sample of one kind of request.
 #[derive(Debug)]
-pub(crate) struct RequestSample {
+pub struct RequestSample {
     begun: Instant,
     seconds: Mutex<Seconds>,
 }
@@ -69,7 +69,7 @@ impl Default for RequestSample {
 
 impl RequestSample {
     /// Counts a request. `describe` is called only if the request is kept.
-    pub(crate) fn count(&self, describe: impl FnOnce() -> SampledRequest) {
+    pub fn count(&self, describe: impl FnOnce() -> SampledRequest) {
         self.count_at(self.begun.elapsed(), describe);
     }
 

@@ -21,17 +21,17 @@ pub(super) struct WatchedKeys {
 
 /// The open watches of a server.
 #[derive(Debug, Default)]
-pub(crate) struct OpenWatches(Mutex<HashMap<Arc<WatchedKeys>, u64>>);
+pub struct OpenWatches(Mutex<HashMap<Arc<WatchedKeys>, u64>>);
 
 /// A watch counts until this is dropped.
 #[derive(Debug)]
-pub(crate) struct CountedWatch {
+pub struct CountedWatch {
     all: Arc<OpenWatches>,
     watched: Arc<WatchedKeys>,
 }
 
 impl OpenWatches {
-    pub(crate) fn open(self: &Arc<Self>, keys: KeySpan, client: TrafficClient) -> CountedWatch {
+    pub fn open(self: &Arc<Self>, keys: KeySpan, client: TrafficClient) -> CountedWatch {
         let mut counts = self.0.lock();
         let mut watched = WatchedKeys { keys, client };
         if counts.len() >= EXACT_MAX && !counts.contains_key(&watched) {

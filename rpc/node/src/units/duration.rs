@@ -19,7 +19,7 @@ const UNITS: [(&[&str], u128); 8] = [
 ];
 
 /// Reads a duration that is not negative.
-pub(crate) fn parse(text: &str) -> Result<Duration, String> {
+pub fn parse(text: &str) -> Result<Duration, String> {
     let nanoseconds = nanoseconds(text).ok_or_else(|| wrong(text))?;
     // Go's durations are 64-bit, so a longer one is a mistake there too.
     i64::try_from(nanoseconds)
@@ -28,12 +28,12 @@ pub(crate) fn parse(text: &str) -> Result<Duration, String> {
 }
 
 /// Reads a duration of any length; what is below a millisecond is dropped.
-pub(crate) fn milliseconds(text: &str) -> Option<u64> {
+pub fn milliseconds(text: &str) -> Option<u64> {
     (nanoseconds(text)? / 1_000_000).try_into().ok()
 }
 
 /// For a flag that counts `unit`s: reads a plain number of them, or a duration.
-pub(crate) fn in_units(text: &str, unit: Duration) -> Result<u64, String> {
+pub fn in_units(text: &str, unit: Duration) -> Result<u64, String> {
     super::number::parse(text).or_else(|_: String| {
         let nanoseconds = parse(text)?.as_nanos();
         let whole =

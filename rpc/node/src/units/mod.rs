@@ -1,6 +1,6 @@
 //! One grammar for the numbers, durations and sizes in flags and commands.
 
 mod amount;
-pub(crate) mod duration;
-pub(crate) mod number;
-pub(crate) mod size;
+pub mod duration;
+pub mod number;
+pub mod size;

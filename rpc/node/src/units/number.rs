@@ -1,7 +1,7 @@
 //! Whole numbers as Go writes them: `1000`, `1_000`, `0x3e8`.
 
 /// Reads a number.
-pub(crate) fn parse<N: TryFrom<i128>>(text: &str) -> Result<N, String> {
+pub fn parse<N: TryFrom<i128>>(text: &str) -> Result<N, String> {
     let number = read(text).ok_or_else(|| format!("{text:?} is not a whole number"))?;
     N::try_from(number).map_err(|_| format!("{text:?} is out of range"))
 }

@@ -3,7 +3,7 @@
 use super::{amount, number};
 
 /// Reads a size in bytes.
-pub(crate) fn parse<N: TryFrom<i128>>(text: &str) -> Result<N, String> {
+pub fn parse<N: TryFrom<i128>>(text: &str) -> Result<N, String> {
     let bytes = number::parse::<i128>(text).ok().or_else(|| with_unit(text));
     let bytes = bytes.ok_or_else(|| format!("{text:?} is not a size such as 1048576, 64MiB or 1.5G"))?;
     N::try_from(bytes).map_err(|_| format!("{text:?} is out of range"))
@@ -24,7 +24,7 @@ fn with_unit(text: &str) -> Option<i128> {
 }
 
 /// At most three digits and a unit.
-pub(crate) fn text(mut amount: f64) -> String {
+pub fn text(mut amount: f64) -> String {
     if amount < 999.5 {
         return if amount == 0.0 { "0".to_owned() } else { format!("{:.0} B", amount.max(1.0)) };
     }

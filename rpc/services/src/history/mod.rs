@@ -9,18 +9,18 @@ use std::sync::Arc;
 
 use futures_util::StreamExt;
 use futures_util::stream::{self, BoxStream};
+use rpc_net::memory::replies;
+use rpc_node::auth::caller;
+use rpc_wire::pb::sternpost::v1 as pb;
+use rpc_wire::pb::sternpost::v1::history_server::History;
+use rpc_wire::pb::sternpost::v1::resolve_request::When;
+use rpc_wire::{message_stream, status};
 use storage::access::{Access, Caller};
 use storage::{Error, HistoryView, Key, KeyRange, Keyspace, RangeEnd, ReadPermit, Revision};
 use tonic::{Request, Response, Status};
 use tracing::info;
 
 use super::context::{Answered, Context};
-use crate::auth::caller;
-use crate::memory::replies;
-use crate::wire::pb::sternpost::v1 as pb;
-use crate::wire::pb::sternpost::v1::history_server::History;
-use crate::wire::pb::sternpost::v1::resolve_request::When;
-use crate::wire::{message_stream, status};
 use pieces::{ChangePieces, KeyFilter, KeyWalk, VersionWalk, WalkKind};
 pub(super) use undo_size::txn_size;
 use values::OnCorruption;
@@ -29,7 +29,7 @@ type ChangeStream = BoxStream<'static, Result<pb::Changes, Status>>;
 
 /// Reads and forgets history.
 #[derive(Clone, Debug)]
-pub(crate) struct HistoryService(pub(crate) Arc<Context>);
+pub struct HistoryService(pub Arc<Context>);
 
 #[tonic::async_trait]
 impl History for HistoryService {

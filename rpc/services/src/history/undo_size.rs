@@ -1,16 +1,15 @@
 //! The size of a transaction for `--max-request-bytes`, which lets an undo restore every value that a put could store.
 
+use rpc_wire::UNDO_HEADER;
+use rpc_wire::convert::Envelope;
+use rpc_wire::pb::etcdserverpb::compare::TargetUnion;
+use rpc_wire::pb::etcdserverpb::request_op::Request::RequestPut;
+use rpc_wire::pb::etcdserverpb::{PutRequest, TxnRequest};
 use tonic::Request;
-
-use crate::wire::UNDO_HEADER;
-use crate::wire::convert::Envelope;
-use crate::wire::pb::etcdserverpb::compare::TargetUnion;
-use crate::wire::pb::etcdserverpb::request_op::Request::RequestPut;
-use crate::wire::pb::etcdserverpb::{PutRequest, TxnRequest};
 
 /// An undo of one key counts as the plain put of its value: the guard repeats the key, and would not fit beside the largest values.
 /// The limit of received messages still applies to the whole.
-pub(in crate::services) fn txn_size(request: &Request<TxnRequest>) -> usize {
+pub(crate) fn txn_size(request: &Request<TxnRequest>) -> usize {
     match guarded_put(request.get_ref()).filter(|_| request.metadata().contains_key(UNDO_HEADER)) {
         Some(PutRequest { key, value, .. }) => {
             Envelope::Put.size(&PutRequest { key: key.clone(), value: value.clone(), ..Default::default() })

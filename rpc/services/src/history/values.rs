@@ -4,12 +4,12 @@ use std::collections::BTreeSet;
 
 use objects::escaped_line;
 use parking_lot::Mutex;
+use rpc_wire::convert;
+use rpc_wire::pb::mvccpb::KeyValue;
 use storage::{Error, HistoryView, PastVersion, RevisionPair};
 use tracing::error;
 
 use super::pb;
-use crate::wire::convert;
-use crate::wire::pb::mvccpb::KeyValue;
 
 /// The corrupt versions that are logged, each once: the web UI asks for the same ones every few seconds.
 const LOGGED_MAX: usize = 1000;

@@ -7,11 +7,11 @@ use std::time::Duration;
 
 use axum::response::Response;
 use http::StatusCode;
+use rpc_net::threads::on_own_thread;
 use storage::AlarmKind;
 use tokio::sync::Semaphore;
 
 use super::{Query, ServerView, answer};
-use crate::threads::on_own_thread;
 
 /// How long a check may take: as long as etcd gives a request.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(7);

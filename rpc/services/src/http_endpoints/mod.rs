@@ -15,13 +15,12 @@ use axum::response::Response;
 use axum::routing::any;
 use futures_util::future::BoxFuture;
 use http::{Method, Request, StatusCode};
+use rpc_node::metrics;
+use rpc_wire::{API_VERSION, STORAGE_VERSION};
 use storage::AlarmKind;
 
-use crate::metrics;
-use crate::wire::{API_VERSION, STORAGE_VERSION};
-
 /// The state of the server that the pages report.
-pub(crate) trait ServerView: Debug + Send + Sync + 'static {
+pub trait ServerView: Debug + Send + Sync + 'static {
     /// The alarms that are raised.
     fn alarms(&self) -> Vec<AlarmKind>;
     /// Reads a key, after all acknowledged writes unless `serializable`. The error is etcd's text. May block on the disk.
@@ -45,7 +44,7 @@ pub(crate) trait ServerView: Debug + Send + Sync + 'static {
 }
 
 /// Every page; another path is not found.
-pub(crate) fn routes(subject: Arc<dyn ServerView>) -> Router {
+pub fn routes(subject: Arc<dyn ServerView>) -> Router {
     let own = format!(r#""sternpost":"{}","commit":"{}""#, metrics::build::VERSION, metrics::build::commit());
     let version =
         format!(r#"{{"etcdserver":"{API_VERSION}","etcdcluster":"3.7.0","storage":"{STORAGE_VERSION}",{own}}}"#);
@@ -53,7 +52,7 @@ pub(crate) fn routes(subject: Arc<dyn ServerView>) -> Router {
 }
 
 /// Only the health and metrics pages.
-pub(crate) fn probes(subject: Arc<dyn ServerView>) -> Router {
+pub fn probes(subject: Arc<dyn ServerView>) -> Router {
     let mut router = Router::new().route("/health", {
         let subject = Arc::clone(&subject);
         get(move |query| health::answer(Arc::clone(&subject), query))

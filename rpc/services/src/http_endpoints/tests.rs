@@ -4,13 +4,13 @@ use std::sync::Arc;
 
 use axum::body::Body;
 use http::{Request, StatusCode};
+use kit::while_threads_are_busy;
+use rpc_net::memory::Memory;
+use rpc_node::metrics::Metrics;
 use storage::AlarmKind;
 use tower::ServiceExt;
 
 use super::*;
-use crate::memory::Memory;
-use crate::metrics::Metrics;
-use crate::threads::while_threads_are_busy;
 
 #[derive(Debug)]
 struct Fake {

@@ -4,13 +4,13 @@ use std::cmp::Reverse;
 use std::time::Instant;
 
 use bytes::Bytes;
+use rpc_node::traffic::KeySpan;
 use storage::{KeySize, Revision};
 
 use super::pb::{self, GroupSizes};
 use super::scope::{KeyGrouping, TopScope};
 use super::size_table::SizeTable;
 use super::viewer::Viewer;
-use crate::traffic::KeySpan;
 
 /// The largest keys that are named.
 const LARGEST_KEYS: usize = 10;

@@ -15,7 +15,7 @@ use tonic::Status;
 use super::census::Census;
 use super::scope::TopScope;
 use super::viewer::Viewer;
-use crate::services::context::Context;
+use crate::context::Context;
 
 /// The counts that are kept for root, and those for all other users together.
 const SLOTS_MAX: usize = 4;

@@ -10,16 +10,16 @@ mod viewer;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use rpc_node::auth::caller;
+use rpc_node::members::{NoReport, TrafficReport};
+use rpc_wire::pb::sternpost::v1 as pb;
+use rpc_wire::pb::sternpost::v1::activity_server::Activity;
+use rpc_wire::pb::sternpost::v1::top_member::State;
+use rpc_wire::status;
 use tokio::sync::{Mutex, Semaphore};
 use tonic::{Request, Response};
 
 use super::context::{Answered, Context};
-use crate::auth::caller;
-use crate::members::{NoReport, TrafficReport};
-use crate::wire::pb::sternpost::v1 as pb;
-use crate::wire::pb::sternpost::v1::activity_server::Activity;
-use crate::wire::pb::sternpost::v1::top_member::State;
-use crate::wire::status;
 use census_slots::{CensusSlots, CensusState};
 use scope::TopScope;
 use table::TopTable;
@@ -33,14 +33,14 @@ static BUILDING: Semaphore = Semaphore::const_new(1);
 
 /// Answers `sternpost top`.
 #[derive(Debug)]
-pub(crate) struct ActivityService {
+pub struct ActivityService {
     context: Arc<Context>,
     censuses: CensusSlots,
     reports: Mutex<Option<(Instant, Arc<[TrafficReport]>)>>,
 }
 
 impl ActivityService {
-    pub(crate) fn new(context: Arc<Context>) -> ActivityService {
+    pub fn new(context: Arc<Context>) -> ActivityService {
         ActivityService { context, censuses: CensusSlots::default(), reports: Mutex::default() }
     }
 

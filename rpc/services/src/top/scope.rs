@@ -1,11 +1,11 @@
 //! The keys that a table is about, and the group that each of them belongs to.
 
 use bytes::Bytes;
+use rpc_node::registry::{KubeRegistry, folder_of_key, resource_name};
+use rpc_node::traffic::KeySpan;
 use storage::{Key, KeyRange};
 
 use super::pb;
-use crate::registry::{KubeRegistry, folder_of_key, resource_name};
-use crate::traffic::KeySpan;
 
 /// The part of a request that a count of sizes depends on.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -23,14 +23,6 @@ pub(super) struct SizeTable {
     latest: Vec<u8>,
 }
 
-impl std::ops::AddAssign for GroupSizes {
-    fn add_assign(&mut self, more: GroupSizes) {
-        self.keys += more.keys;
-        self.bytes += more.bytes;
-        self.old_bytes += more.old_bytes;
-    }
-}
-
 impl SizeTable {
     pub(super) fn add(&mut self, name: Vec<u8>, sizes: GroupSizes) {
         self.latest.clone_from(&name);

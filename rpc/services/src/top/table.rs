@@ -3,13 +3,13 @@
 use std::collections::HashMap;
 
 use objects::escaped_line;
+use rpc_node::traffic::{KeySpan, KeyTraffic, TrafficRates};
 
 use super::census::Census;
 use super::pb::{self, GroupSizes, TopGrouping, TopOrder};
 use super::scope::{KeyGrouping, TopScope};
 use super::size_table::SizeTable;
 use super::viewer::Viewer;
-use crate::traffic::{KeySpan, KeyTraffic, TrafficRates};
 
 const ROWS_STANDARD: usize = 20;
 const ROWS_MAX: usize = 1000;

@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
+use rpc_node::traffic::{KeySpan, TrafficClient};
+use rpc_wire::status;
 use storage::access::{Access, Caller};
 use storage::{Key, KeyRange, RangeEnd};
 use tonic::Status;
 
-use crate::services::context::Context;
-use crate::traffic::{KeySpan, TrafficClient};
-use crate::wire::status;
+use crate::context::Context;
 
 /// A caller with the rights of one moment. Equal viewers see the same.
 #[derive(Clone, Debug)]

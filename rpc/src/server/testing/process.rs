@@ -4,17 +4,17 @@ use std::mem::ManuallyDrop;
 use std::sync::Arc;
 use std::thread::{self, JoinHandle};
 
+use rpc_net::edge::{self, TlsSettings};
+use rpc_net::memory::Memory;
+use rpc_node::members::StartProgress;
+use rpc_node::metrics::Metrics;
 use storage::Environment;
 use storage::fs::{FileSystem, SimFs};
 use tokio::sync::oneshot;
 
 use super::ServerError;
 use super::unsynced_fs::UnsyncedFs;
-use crate::edge::{self, TlsSettings};
 use crate::flags::Settings;
-use crate::members::StartProgress;
-use crate::memory::Memory;
-use crate::metrics::Metrics;
 use crate::server::client_tls::ClientTls;
 use crate::server::lobby::Entrance;
 use crate::server::serving::{ServingNode, WiredNode};

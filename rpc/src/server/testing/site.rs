@@ -4,13 +4,13 @@ use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 
+use rpc_cli::Stop;
+use rpc_net::edge::Address;
 use storage::Options;
 use tempfile::TempDir;
 use tokio::net::TcpSocket;
 
 use super::ServerError;
-use crate::commands::Stop;
-use crate::edge::Address;
 use crate::flags::{self, Settings};
 
 /// The program derives its limit from the process's file descriptors, which it raises. A test server leaves them alone.

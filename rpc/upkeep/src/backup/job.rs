@@ -6,9 +6,9 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use archive::ArchiveError;
+use rpc_node::backup::{BackupDesk, BackupTask};
 
 use super::TICK;
-use crate::backup::{BackupDesk, BackupTask};
 
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(300);

@@ -1,9 +1,9 @@
 //! Keeps the backup from taking disk space or memory that the store needs.
 
+use rpc_net::memory::MemoryAccount;
 use storage::{ChangeHold, Error, Revision};
 
 use super::BackupWork;
-use crate::memory::MemoryAccount;
 
 /// Changes are uploaded before their time once they take this share of the free space.
 const WAITING_SHARE: u64 = 8;

@@ -4,6 +4,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use archive::{FullUpload, LineKey, ObjectKind, PieceCutter, Point, Recipients, StoredObject};
+use rpc_net::memory::MemoryAccount;
+use rpc_node::backup::{BackupExtent, BackupTask};
 use storage::Revision;
 use tracing::{error, info};
 
@@ -13,8 +15,6 @@ use super::owner_watch::OwnerWatch;
 use super::piece_stream::{PieceStream, RoundStart};
 use super::review::Reviews;
 use super::{BackupWork, limits};
-use crate::backup::{BackupExtent, BackupTask};
-use crate::memory::MemoryAccount;
 
 /// The least time between a full and one that is written because the pieces outweigh it.
 const FULL_INTERVAL_MIN: Duration = Duration::from_secs(3600);

@@ -20,17 +20,17 @@ use std::time::{Duration, Instant};
 
 use archive::{ArchiveError, Catalog, LineId, LineKey, LineObjects, LinePart};
 use parking_lot::Mutex;
+use rpc_net::memory::MemoryBudget;
+use rpc_node::backup::note::{self, LineNote};
+use rpc_node::backup::{BackupDesk, BackupSettings};
+use rpc_node::members::Node;
+use rpc_node::metrics::Metrics;
 use storage::{Keyspace, Revision};
 use tokio::runtime::Handle;
 use tokio::task::AbortHandle;
 use tokio::time::{sleep, timeout};
 use tracing::{error, info, warn};
 
-use crate::backup::note::{self, LineNote};
-use crate::backup::{BackupDesk, BackupSettings};
-use crate::members::Node;
-use crate::memory::MemoryBudget;
-use crate::metrics::Metrics;
 use line_writer::LineWriter;
 use start::WriterStart;
 
@@ -42,7 +42,7 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(2);
 const REMINDER_INTERVAL: Duration = Duration::from_secs(600);
 
 /// The backup of a serving node. Dropping it ends the work.
-pub(crate) struct RunningBackup {
+pub struct RunningBackup {
     work: Arc<BackupWork>,
     reports: AbortHandle,
 }
@@ -74,9 +74,9 @@ enum Role {
 
 impl RunningBackup {
     /// The time that the last piece gets.
-    pub(crate) const LAST_PIECE: Duration = Duration::from_secs(2);
+    pub const LAST_PIECE: Duration = Duration::from_secs(2);
 
-    pub(crate) fn start(node: &Node, settings: &BackupSettings, dir: &Path, metrics: &Metrics) -> RunningBackup {
+    pub fn start(node: &Node, settings: &BackupSettings, dir: &Path, metrics: &Metrics) -> RunningBackup {
         let desk = metrics.backup.clone();
         let note = note::read(dir);
         let noted = if let Some(LineNote::Writes { line, .. }) = &note { Some(line) } else { None };
@@ -104,12 +104,12 @@ impl RunningBackup {
     }
 
     /// Call it before the server hands its leadership over.
-    pub(crate) fn prepare_stop(&self) {
+    pub fn prepare_stop(&self) {
         self.work.is_stopping.store(true, Ordering::Relaxed);
     }
 
     /// Uploads the last changes, if this server writes and the bucket is quick.
-    pub(crate) async fn finish(&self) {
+    pub async fn finish(&self) {
         let desk = &self.work.desk;
         if desk.read(|state| state.is_writer)
             && !matches!(timeout(RunningBackup::LAST_PIECE, desk.upload_now(false)).await, Ok(Ok(_)))

@@ -5,12 +5,12 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use archive::{LineId, Piece, PieceCutter, Point, Round, StoredObject};
+use rpc_net::memory::MemoryAccount;
+use rpc_node::backup::BackupTask;
 use storage::{LeaseId, Position, Revision};
 
 use super::job::Job;
 use super::{BackupWork, limits};
-use crate::backup::BackupTask;
-use crate::memory::MemoryAccount;
 
 const UPLOADS_MAX: usize = 4;
 /// A piece takes a sixteenth of the memory for requests, within these bounds.

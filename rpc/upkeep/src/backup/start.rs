@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use archive::{ArchiveError, LineId, PieceCutter, Resumption};
+use rpc_node::backup::BackupTask;
 use storage::Error;
 use tracing::{info, warn};
 
@@ -12,7 +13,6 @@ use super::job::{Backoff, Job};
 use super::line_writer::LineWriter;
 use super::piece_stream::PieceStream;
 use super::{BackupWork, limits};
-use crate::backup::BackupTask;
 
 /// A store that is denied looks for a hand-over at least this often.
 const DENIED_PAUSE_MAX: Duration = Duration::from_secs(30);

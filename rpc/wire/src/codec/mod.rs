@@ -10,15 +10,14 @@ use prost::Message;
 use tonic::Status;
 use tonic::codec::{BufferSettings, Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
 
-use crate::wire::pb::etcdserverpb::TxnRequest;
-use crate::wire::status;
+use crate::pb::etcdserverpb::TxnRequest;
+use crate::status;
 
-#[cfg(test)]
-pub(crate) use nested::DEPTH_MAX;
+pub use nested::DEPTH_MAX;
 
 /// The codec of every service; `T` is sent, `U` received.
 #[derive(Debug)]
-pub(crate) struct EtcdCodec<T, U> {
+pub struct EtcdCodec<T, U> {
     types: PhantomData<(T, U)>,
 }
 
@@ -49,7 +48,7 @@ where
 
 /// Encodes replies.
 #[derive(Debug)]
-pub(crate) struct EtcdEncoder<T> {
+pub struct EtcdEncoder<T> {
     types: PhantomData<T>,
 }
 
@@ -66,7 +65,7 @@ impl<T: Message> Encoder for EtcdEncoder<T> {
 
 /// Decodes requests.
 #[derive(Debug)]
-pub(crate) struct EtcdDecoder<U> {
+pub struct EtcdDecoder<U> {
     types: PhantomData<U>,
 }
 

@@ -5,13 +5,13 @@ use prost::Message;
 use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint};
 use tonic::Status;
 
-use crate::wire::pb::etcdserverpb::request_op::Request;
-use crate::wire::pb::etcdserverpb::{RequestOp, TxnRequest};
-use crate::wire::status;
+use crate::pb::etcdserverpb::request_op::Request;
+use crate::pb::etcdserverpb::{RequestOp, TxnRequest};
+use crate::status;
 
 /// How many transactions may be nested in each other, the outermost included. Everything that walks a decoded
 /// transaction by recursion (conversion, encoding, dropping) is tested at this depth on a small stack.
-pub(crate) const DEPTH_MAX: usize = 512;
+pub const DEPTH_MAX: usize = 512;
 
 /// The tag of `RequestOp.request_txn`.
 const REQUEST_TXN: u32 = 4;

@@ -1,7 +1,7 @@
 //! Nested transactions of every depth, well formed and not.
 
 use super::*;
-use crate::wire::pb::etcdserverpb::PutRequest;
+use crate::pb::etcdserverpb::PutRequest;
 use prost::encoding::encode_varint;
 use tonic::Code;
 

@@ -4,7 +4,7 @@ use prost::Message;
 use prost::encoding::{WireType, encoded_len_varint, key_len};
 use storage::{Entry, Error, Keyspace, Listing};
 
-use crate::wire::pb::etcdserverpb as pb;
+use crate::pb::etcdserverpb as pb;
 
 /// The protobuf tags of `RangeResponse.kvs`, the fields of `KeyValue`, `RangeStreamResponse.range_response`,
 /// `TxnResponse.responses` and `ResponseOp.response_range`.
@@ -20,23 +20,23 @@ const RESPONSES: u32 = 3;
 const RESPONSE_RANGE: u32 = 1;
 
 /// Room for the head of an entry and for the fields that follow the last one.
-pub(crate) const FRAMING_BYTES: usize = 96;
+pub const FRAMING_BYTES: usize = 96;
 
 /// The bytes of keys and values that are read at once. They are encoded while they are still in the processor's cache.
 const STEP_BYTES: usize = 64 << 10;
 
 /// The encoded length of the keys and values of a listing that are not taken yet.
-pub(crate) fn entries_len(listing: &Listing) -> usize {
+pub fn entries_len(listing: &Listing) -> usize {
     listing.entries().map(|entry| listed_len(&entry)).sum()
 }
 
 /// The encoded length of one key and its value within a range reply.
-pub(crate) fn listed_len(entry: &Entry<'_>) -> usize {
+pub fn listed_len(entry: &Entry<'_>) -> usize {
     nested_len(KVS, entry_len(entry))
 }
 
 /// Takes about `max_bytes` of a listing, at least one entry, and appends the encoding to `out`.
-pub(crate) fn take_entries(
+pub fn take_entries(
     keyspace: &Keyspace,
     listing: &mut Listing,
     max_bytes: usize,
@@ -55,29 +55,29 @@ pub(crate) fn take_entries(
 }
 
 /// The bytes of a range reply before its keys: the header.
-pub(crate) fn range_head(header: Option<pb::ResponseHeader>) -> Vec<u8> {
+pub fn range_head(header: Option<pb::ResponseHeader>) -> Vec<u8> {
     pb::RangeResponse { header, ..pb::RangeResponse::default() }.encode_to_vec()
 }
 
 /// The bytes of a range reply after its keys.
-pub(crate) fn range_tail(more: bool, count: i64) -> Vec<u8> {
+pub fn range_tail(more: bool, count: i64) -> Vec<u8> {
     pb::RangeResponse { more, count, ..pb::RangeResponse::default() }.encode_to_vec()
 }
 
 /// The prefix of a range reply of `len` bytes within a `RangeStreamResponse`.
-pub(crate) fn piece_head(len: usize) -> Vec<u8> {
+pub fn piece_head(len: usize) -> Vec<u8> {
     let mut out = Vec::new();
     push_nested(RANGE_RESPONSE, len, &mut out);
     out
 }
 
 /// The bytes of a transaction reply before its ranges.
-pub(crate) fn txn_head(header: Option<pb::ResponseHeader>, succeeded: bool) -> Vec<u8> {
+pub fn txn_head(header: Option<pb::ResponseHeader>, succeeded: bool) -> Vec<u8> {
     pb::TxnResponse { header, succeeded, responses: Vec::new() }.encode_to_vec()
 }
 
 /// The prefix of a range reply of `len` bytes within a transaction reply.
-pub(crate) fn op_head(len: usize) -> Vec<u8> {
+pub fn op_head(len: usize) -> Vec<u8> {
     let mut out = Vec::new();
     push_nested(RESPONSES, nested_len(RESPONSE_RANGE, len), &mut out);
     push_nested(RESPONSE_RANGE, len, &mut out);
@@ -148,7 +148,7 @@ mod tests {
     use super::*;
     use bytes::Bytes;
 
-    use crate::wire::pb::mvccpb;
+    use crate::pb::mvccpb;
 
     /// Encodes a key both ways; a message of it and the length announced must be equal.
     fn check(key: &'static [u8], numbers: [i64; 4], value: &'static [u8]) {

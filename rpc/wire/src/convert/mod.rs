@@ -9,16 +9,16 @@ mod size;
 mod txn;
 mod watch;
 
-pub(crate) use lease::{alarm, alarm_filter, alarm_member, alarm_text, lease_grant};
-pub(crate) use listing::{
+pub use lease::{alarm, alarm_filter, alarm_member, alarm_text, lease_grant};
+pub use listing::{
     FRAMING_BYTES, entries_len, listed_len, op_head, piece_head, range_head, range_tail, take_entries, txn_head,
 };
-pub(crate) use operation::{delete_range, put};
-pub(crate) use range::{range, range_stream};
-pub(crate) use reply::{delete_reply, event, inner_header, key_value, put_reply, range_reply, record, txn_reply};
-pub(crate) use size::Envelope;
-pub(crate) use txn::txn;
-pub(crate) use watch::{Answer, Command, EVENTS, watch_command};
+pub use operation::{delete_range, put};
+pub use range::{range, range_stream};
+pub use reply::{delete_reply, event, inner_header, key_value, put_reply, range_reply, record, txn_reply};
+pub use size::Envelope;
+pub use txn::txn;
+pub use watch::{Answer, Command, EVENTS, watch_command};
 
 #[cfg(test)]
 mod tests;

@@ -2,10 +2,10 @@
 
 use storage::{DeleteRange, Error, Key, KeyRange, LeaseId, Put, PutLease, PutValue};
 
-use crate::wire::pb::etcdserverpb as pb;
+use crate::pb::etcdserverpb as pb;
 
 /// A put.
-pub(crate) fn put(request: pb::PutRequest) -> Result<Put, Error> {
+pub fn put(request: pb::PutRequest) -> Result<Put, Error> {
     let key = Key::new(request.key)?;
     let value = match (request.ignore_value, request.value.is_empty()) {
         (true, false) => return Err(Error::ValueProvided),
@@ -22,7 +22,7 @@ pub(crate) fn put(request: pb::PutRequest) -> Result<Put, Error> {
 }
 
 /// A deletion.
-pub(crate) fn delete_range(request: pb::DeleteRangeRequest) -> Result<DeleteRange, Error> {
+pub fn delete_range(request: pb::DeleteRangeRequest) -> Result<DeleteRange, Error> {
     let start = Key::new(request.key)?;
     Ok(DeleteRange { range: KeyRange::from_wire(start, request.range_end), prev_kv: request.prev_kv })
 }

@@ -3,12 +3,12 @@
 use storage::{At, Content, Error, Filters, Key, KeyRange, RangeRequest, SortOrder, SortTarget};
 use tonic::Status;
 
-use crate::wire::pb::etcdserverpb as pb;
-use crate::wire::pb::etcdserverpb::range_request as wire;
-use crate::wire::status;
+use crate::pb::etcdserverpb as pb;
+use crate::pb::etcdserverpb::range_request as wire;
+use crate::status;
 
 /// A read. A revision of 0 or less means the current one.
-pub(crate) fn range(request: pb::RangeRequest) -> Result<RangeRequest, Error> {
+pub fn range(request: pb::RangeRequest) -> Result<RangeRequest, Error> {
     let at = if request.revision <= 0 { At::Latest } else { At::Revision(request.revision) };
     checked(request, at)
 }
@@ -20,7 +20,7 @@ pub(super) fn range_in_txn(request: pb::RangeRequest) -> Result<RangeRequest, Er
 }
 
 /// A read that is answered in pieces, without filters and without an explicit order but that of the keys.
-pub(crate) fn range_stream(request: pb::RangeRequest) -> Result<RangeRequest, Status> {
+pub fn range_stream(request: pb::RangeRequest) -> Result<RangeRequest, Status> {
     let request = range(request).map_err(|error| status::of(&error))?;
     match (request.order, request.target) {
         (SortOrder::None, _) | (SortOrder::Ascend, SortTarget::Key) => {}

@@ -6,31 +6,31 @@ use storage::{
     Change, ChangeKind, DeleteRangeReply, Event, KeyValue, OpReply, PutReply, RangeReply, Revision, TxnReply,
 };
 
-use crate::wire::pb::etcdserverpb as pb;
-use crate::wire::pb::etcdserverpb::response_op::Response;
-use crate::wire::pb::mvccpb;
+use crate::pb::etcdserverpb as pb;
+use crate::pb::etcdserverpb::response_op::Response;
+use crate::pb::mvccpb;
 
 type Header = Option<pb::ResponseHeader>;
 
 /// The answer to a read.
-pub(crate) fn range_reply(header: Header, reply: RangeReply) -> pb::RangeResponse {
+pub fn range_reply(header: Header, reply: RangeReply) -> pb::RangeResponse {
     let kvs = reply.kvs.into_iter().map(key_value).collect();
     pb::RangeResponse { header, kvs, more: reply.more, count: reply.count }
 }
 
 /// The answer to a put.
-pub(crate) fn put_reply(header: Header, reply: PutReply) -> pb::PutResponse {
+pub fn put_reply(header: Header, reply: PutReply) -> pb::PutResponse {
     pb::PutResponse { header, prev_kv: reply.prev_kv.map(key_value) }
 }
 
 /// The answer to a deletion.
-pub(crate) fn delete_reply(header: Header, reply: DeleteRangeReply) -> pb::DeleteRangeResponse {
+pub fn delete_reply(header: Header, reply: DeleteRangeReply) -> pb::DeleteRangeResponse {
     let prev_kvs = reply.prev_kvs.into_iter().map(key_value).collect();
     pb::DeleteRangeResponse { header, deleted: reply.deleted, prev_kvs }
 }
 
 /// The answer to a transaction. Inner headers carry only the revision; a nested transaction's header is empty.
-pub(crate) fn txn_reply(header: Header, reply: TxnReply) -> pb::TxnResponse {
+pub fn txn_reply(header: Header, reply: TxnReply) -> pb::TxnResponse {
     let responses = reply.responses.into_iter().map(|op| pb::ResponseOp { response: Some(op_reply(op)) }).collect();
     pb::TxnResponse { header, succeeded: reply.succeeded, responses }
 }
@@ -45,12 +45,12 @@ fn op_reply(reply: OpReply) -> Response {
 }
 
 /// The header of an answer within a transaction's.
-pub(crate) fn inner_header(revision: Revision) -> Header {
+pub fn inner_header(revision: Revision) -> Header {
     Some(pb::ResponseHeader { revision: revision.0, ..pb::ResponseHeader::default() })
 }
 
 /// A key with its value.
-pub(crate) fn key_value(kv: KeyValue) -> mvccpb::KeyValue {
+pub fn key_value(kv: KeyValue) -> mvccpb::KeyValue {
     mvccpb::KeyValue {
         key: kv.key,
         create_revision: kv.create_revision,
@@ -62,7 +62,7 @@ pub(crate) fn key_value(kv: KeyValue) -> mvccpb::KeyValue {
 }
 
 /// A change as etcd stores it: a deletion is its key alone.
-pub(crate) fn record(change: &Change) -> mvccpb::KeyValue {
+pub fn record(change: &Change) -> mvccpb::KeyValue {
     match change.key_value() {
         Some(kv) => key_value(kv),
         None => mvccpb::KeyValue { key: change.key.clone(), ..mvccpb::KeyValue::default() },
@@ -70,7 +70,7 @@ pub(crate) fn record(change: &Change) -> mvccpb::KeyValue {
 }
 
 /// The encoding of an event. It is computed on first use and shared by all watches.
-pub(crate) fn event(event: &Event) -> Bytes {
+pub fn event(event: &Event) -> Bytes {
     event.wire.get_or_init(|| encode(event)).clone()
 }
 

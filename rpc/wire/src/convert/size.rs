@@ -9,7 +9,7 @@ const HEADER_BYTES: usize = 14;
 
 /// The field of the envelope that a kind of change travels in.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Envelope {
+pub enum Envelope {
     /// A put.
     Put = 4,
     /// A deletion.
@@ -30,13 +30,13 @@ pub(crate) enum Envelope {
 
 impl Envelope {
     /// The encoded size of a change in its envelope, in bytes.
-    pub(crate) fn size(self, message: &impl Message) -> usize {
+    pub fn size(self, message: &impl Message) -> usize {
         let length = message.encoded_len();
         HEADER_BYTES + key_len(self as u32) + encoded_len_varint(length as u64) + length
     }
 
     /// Refuses a size above the limit.
-    pub(crate) fn check(size: usize, limit: usize) -> Result<(), Error> {
+    pub fn check(size: usize, limit: usize) -> Result<(), Error> {
         if size > limit { Err(Error::RequestTooLarge { size, limit }) } else { Ok(()) }
     }
 }

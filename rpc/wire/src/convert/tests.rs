@@ -7,10 +7,10 @@ use bytes::Bytes;
 use prost::Message;
 use storage::*;
 
-use crate::wire::pb::etcdserverpb as pb;
-use crate::wire::pb::etcdserverpb::request_op::Request;
-use crate::wire::pb::etcdserverpb::watch_request::RequestUnion;
-use crate::wire::pb::mvccpb;
+use crate::pb::etcdserverpb as pb;
+use crate::pb::etcdserverpb::request_op::Request;
+use crate::pb::etcdserverpb::watch_request::RequestUnion;
+use crate::pb::mvccpb;
 
 fn bytes(text: &'static str) -> Bytes {
     Bytes::from_static(text.as_bytes())
@@ -197,7 +197,7 @@ fn a_compare_without_its_own_kind_of_number_compares_with_zero() {
 
 #[test]
 fn nesting_at_the_limit_is_converted_and_dropped_on_a_small_stack() {
-    let depth = crate::wire::codec::DEPTH_MAX;
+    let depth = crate::codec::DEPTH_MAX;
     let test = move || {
         let success = (1..depth).fold(vec![], |ops, _| vec![txn_op(ops)]);
         let converted = txn(pb::TxnRequest { success, ..Default::default() }, depth).expect("valid");

@@ -3,16 +3,16 @@
 use storage::{Compare, CompareResult, CompareTarget, Error, Key, KeyRange, Op, Txn};
 
 use super::{operation, range};
-use crate::wire::pb::etcdserverpb as pb;
-use crate::wire::pb::etcdserverpb::compare::{self as wire, TargetUnion};
-use crate::wire::pb::etcdserverpb::request_op::Request;
+use crate::pb::etcdserverpb as pb;
+use crate::pb::etcdserverpb::compare::{self as wire, TargetUnion};
+use crate::pb::etcdserverpb::request_op::Request;
 
 /// The limit for all lists of a transaction together, as a multiple of the limit for one list. etcd limits only each
 /// path through nested transactions, and there can be tens of thousands of paths.
 const LISTS: usize = 8;
 
 /// Converts a transaction and checks its lengths, keys and fields. The keyspace checks for overlapping writes.
-pub(crate) fn txn(request: pb::TxnRequest, ops_max: usize) -> Result<Txn, Error> {
+pub fn txn(request: pb::TxnRequest, ops_max: usize) -> Result<Txn, Error> {
     let found = size(&request);
     let limit = ops_max.saturating_mul(LISTS);
     if found > limit {

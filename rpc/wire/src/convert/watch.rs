@@ -6,20 +6,20 @@ use prost::encoding::{encoded_len_varint, key_len};
 use storage::{Key, KeyRange, StartAt, WatchId, WatchSpec};
 
 use super::reply;
-use crate::wire::pb::etcdserverpb as pb;
-use crate::wire::pb::etcdserverpb::watch_create_request::FilterType;
-use crate::wire::pb::etcdserverpb::watch_request::RequestUnion;
-use crate::wire::status;
+use crate::pb::etcdserverpb as pb;
+use crate::pb::etcdserverpb::watch_create_request::FilterType;
+use crate::pb::etcdserverpb::watch_request::RequestUnion;
+use crate::status;
 
 /// The tag of `WatchResponse.events`.
-pub(crate) const EVENTS: u32 = 11;
+pub const EVENTS: u32 = 11;
 
 /// The id that answers no watch in particular.
 const NO_WATCH: i64 = -1;
 
 /// One command on a watch stream.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Command {
+pub enum Command {
     /// Open a watch.
     Create {
         /// The keys and options of the watch.
@@ -34,7 +34,7 @@ pub(crate) enum Command {
 }
 
 /// A command; `None` for one that this version does not know, which is ignored.
-pub(crate) fn watch_command(request: pb::WatchRequest) -> Option<Command> {
+pub fn watch_command(request: pb::WatchRequest) -> Option<Command> {
     match request.request_union? {
         RequestUnion::CreateRequest(create) => {
             Some(Command::Create { fragment: create.fragment, spec: watch_spec(create) })
@@ -65,11 +65,11 @@ fn watch_range(key: Bytes, end: Bytes) -> KeyRange {
 
 /// Builds the answers of a stream.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Answer {
+pub struct Answer {
     /// The header, but for the revision.
-    pub(crate) header: pb::ResponseHeader,
+    pub header: pb::ResponseHeader,
     /// The size at which responses are split, for watches that ask for fragments.
-    pub(crate) fragment_bytes: usize,
+    pub fragment_bytes: usize,
 }
 
 impl Answer {
@@ -79,34 +79,34 @@ impl Answer {
     }
 
     /// A watch exists.
-    pub(crate) fn created(&self, id: WatchId, revision: storage::Revision) -> pb::WatchResponse {
+    pub fn created(&self, id: WatchId, revision: storage::Revision) -> pb::WatchResponse {
         pb::WatchResponse { created: true, ..self.at(revision, id.0) }
     }
 
     /// A watch was refused.
-    pub(crate) fn refused(&self, error: &storage::Error, revision: storage::Revision) -> pb::WatchResponse {
+    pub fn refused(&self, error: &storage::Error, revision: storage::Revision) -> pb::WatchResponse {
         let cancel_reason = status::cancel_reason(error).to_owned();
         pb::WatchResponse { created: true, canceled: true, cancel_reason, ..self.at(revision, NO_WATCH) }
     }
 
     /// One watch, or all of the stream, is complete up to a revision.
-    pub(crate) fn progress(&self, id: Option<WatchId>, revision: storage::Revision) -> pb::WatchResponse {
+    pub fn progress(&self, id: Option<WatchId>, revision: storage::Revision) -> pb::WatchResponse {
         self.at(revision, id.map_or(NO_WATCH, |id| id.0))
     }
 
     /// A watch ended as asked.
-    pub(crate) fn canceled(&self, id: WatchId, revision: storage::Revision) -> pb::WatchResponse {
+    pub fn canceled(&self, id: WatchId, revision: storage::Revision) -> pb::WatchResponse {
         pb::WatchResponse { canceled: true, ..self.at(revision, id.0) }
     }
 
     /// A watch ended because of compaction. Clients expect revision 0 in this header.
-    pub(crate) fn compacted(&self, id: WatchId, floor: storage::Revision) -> pb::WatchResponse {
+    pub fn compacted(&self, id: WatchId, floor: storage::Revision) -> pb::WatchResponse {
         let response = self.at(storage::Revision(0), id.0);
         pb::WatchResponse { canceled: true, compact_revision: floor.0, ..response }
     }
 
     /// Events, as one answer.
-    pub(crate) fn events(
+    pub fn events(
         &self,
         id: WatchId,
         revision: storage::Revision,
@@ -117,7 +117,7 @@ impl Answer {
     }
 
     /// An answer, in pieces if it is long.
-    pub(crate) fn split(&self, whole: pb::WatchResponse) -> Vec<pb::WatchResponse> {
+    pub fn split(&self, whole: pb::WatchResponse) -> Vec<pb::WatchResponse> {
         split(whole, self.fragment_bytes)
     }
 }

@@ -6,6 +6,6 @@ mod schema;
 mod tests;
 mod write;
 
-pub(crate) use read::{ValueSplitter, to_message};
-pub(crate) use schema::{JsonRoute, MessageSchema, ROUTES};
-pub(crate) use write::ObjectWriter;
+pub use read::{ValueSplitter, to_message};
+pub use schema::{JsonRoute, MessageSchema, ROUTES};
+pub use write::ObjectWriter;

@@ -17,7 +17,7 @@ static STANDARD: GeneralPurpose = GeneralPurpose::new(&base64::alphabet::STANDAR
 static URL_SAFE: GeneralPurpose = GeneralPurpose::new(&base64::alphabet::URL_SAFE, LENIENT);
 
 /// Encodes a JSON object. An error names the field and the place, never a value: it may be a password.
-pub(crate) fn to_message(schema: &'static MessageSchema, json: &[u8]) -> Result<Vec<u8>, serde_json::Error> {
+pub fn to_message(schema: &'static MessageSchema, json: &[u8]) -> Result<Vec<u8>, serde_json::Error> {
     if !json.trim_ascii_start().starts_with(b"{") {
         return Err(Error::custom("a request is a JSON object"));
     }
@@ -177,7 +177,7 @@ impl<'de> Visitor<'de> for FieldReader<'_> {
 
 /// Cuts a stream of bytes into JSON objects, looking at each byte once. `to_message` checks their syntax.
 #[derive(Default)]
-pub(crate) struct ValueSplitter {
+pub struct ValueSplitter {
     buffer: BytesMut,
     scanned: usize,
     depth: usize,
@@ -186,17 +186,17 @@ pub(crate) struct ValueSplitter {
 }
 
 impl ValueSplitter {
-    pub(crate) fn push(&mut self, bytes: &[u8]) {
+    pub fn push(&mut self, bytes: &[u8]) {
         self.buffer.extend_from_slice(bytes);
     }
 
     /// The bytes that wait for the end of their object.
-    pub(crate) fn waiting(&self) -> usize {
+    pub fn waiting(&self) -> usize {
         self.buffer.len()
     }
 
     /// The next whole object, or a byte that begins none.
-    pub(crate) fn next_value(&mut self) -> Option<BytesMut> {
+    pub fn next_value(&mut self) -> Option<BytesMut> {
         self.buffer.advance(self.buffer.len() - self.buffer.trim_ascii_start().len());
         while let Some(byte) = self.buffer.get(self.scanned) {
             self.scanned += 1;

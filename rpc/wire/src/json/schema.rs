@@ -1,7 +1,7 @@
 //! The fields of every message, and the HTTP path of every call.
 
 /// The fields of a message.
-pub(crate) struct MessageSchema(pub(super) &'static [FieldSchema]);
+pub struct MessageSchema(pub(super) &'static [FieldSchema]);
 
 pub(super) struct FieldSchema {
     pub(super) number: u32,
@@ -27,15 +27,15 @@ pub(super) enum FieldKind {
 }
 
 /// A call of the gateway.
-pub(crate) struct JsonRoute {
+pub struct JsonRoute {
     /// The path behind `/v3`.
-    pub(crate) path: &'static str,
+    pub path: &'static str,
     /// The path of the gRPC call.
-    pub(crate) call: &'static str,
-    pub(crate) request: &'static MessageSchema,
-    pub(crate) response: &'static MessageSchema,
-    pub(crate) streams_requests: bool,
-    pub(crate) streams_responses: bool,
+    pub call: &'static str,
+    pub request: &'static MessageSchema,
+    pub response: &'static MessageSchema,
+    pub streams_requests: bool,
+    pub streams_responses: bool,
 }
 
 include!(concat!(env!("OUT_DIR"), "/json_schema.rs"));

@@ -6,8 +6,8 @@ use prost::Message;
 use storage::fs::sim::Prng;
 
 use super::*;
-use crate::wire::METHODS;
-use crate::wire::pb::etcdserverpb as pb;
+use crate::METHODS;
+use crate::pb::etcdserverpb as pb;
 
 const TXN: &str = concat!(
     r#"{"compare":[{"result":"LESS","target":"MOD","key":"YQ==","mod_revision":"-5"}],"success":["#,

@@ -9,19 +9,19 @@ use prost::encoding::{WireType, decode_key, decode_varint};
 use super::schema::{FieldKind, FieldSchema, MessageSchema};
 
 /// Writes one message as an object.
-pub(crate) struct ObjectWriter {
+pub struct ObjectWriter {
     schema: &'static MessageSchema,
     last: Option<&'static FieldSchema>,
 }
 
 impl ObjectWriter {
-    pub(crate) fn begin(schema: &'static MessageSchema, out: &mut String) -> ObjectWriter {
+    pub fn begin(schema: &'static MessageSchema, out: &mut String) -> ObjectWriter {
         out.push('{');
         ObjectWriter { schema, last: None }
     }
 
     /// Writes the whole fields at the front of `encoded`, and answers their length.
-    pub(crate) fn fields(&mut self, encoded: &[u8], out: &mut String) -> usize {
+    pub fn fields(&mut self, encoded: &[u8], out: &mut String) -> usize {
         let mut rest = encoded;
         while let Some((number, value, bytes)) = take_field(&mut rest) {
             if let Some(field) = self.schema.0.iter().find(|field| field.number == number) {
@@ -32,7 +32,7 @@ impl ObjectWriter {
         encoded.len() - rest.len()
     }
 
-    pub(crate) fn end(&self, out: &mut String) {
+    pub fn end(&self, out: &mut String) {
         out.push_str(if self.last.is_some_and(|last| last.repeated) { "]}" } else { "}" });
     }
 

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::{SinkExt, Stream, StreamExt, TryStreamExt, stream};
+use rpc_wire::status;
 use tokio::io::{self, AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
@@ -20,7 +21,6 @@ use super::requests::json_bytes_max;
 use super::{JsonCall, error_json};
 use crate::edge::connection::GOODBYE;
 use crate::memory::MemoryAccount;
-use crate::wire::status;
 
 /// Time for the client to close its side. Closing a socket with unread bytes resets it, which can destroy the Close frame.
 const LINGER: Duration = Duration::from_secs(2);

@@ -28,8 +28,8 @@ use super::connection_slots::Occupant;
 use super::front::Grpc;
 use super::listen::ReachedAddress;
 use crate::memory::MemoryAccount;
-use crate::wire::json::{JsonRoute, ROUTES};
-use crate::wire::status;
+use rpc_wire::json::{JsonRoute, ROUTES};
+use rpc_wire::status;
 
 /// The path behind the version, if the request is the gateway's.
 pub(super) fn path(request: &Request<Body>) -> Option<&str> {

@@ -8,11 +8,11 @@ use axum::body::Body;
 use axum::response::Response;
 use bytes::{Buf, BytesMut};
 use http_body::Body as HttpBody;
+use rpc_wire::json::{JsonRoute, ObjectWriter};
+use rpc_wire::status;
 use tonic::Status;
 
 use crate::memory::MemoryAccount;
-use crate::wire::json::{JsonRoute, ObjectWriter};
-use crate::wire::status;
 
 /// A single reply above this size is sent in pieces. A stream sends one piece per message: clients parse each chunk.
 const PIECE_BYTES: usize = 256 << 10;

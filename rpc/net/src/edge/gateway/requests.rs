@@ -5,12 +5,12 @@ use std::future::poll_fn;
 use axum::body::Body;
 use bytes::Bytes;
 use futures_util::stream::{self, BoxStream, StreamExt};
+use rpc_wire::json::{self, MessageSchema, ValueSplitter};
+use rpc_wire::{raw_reply, status};
 use tonic::Status;
 
 use crate::edge::front::Grpc;
 use crate::memory::MemoryAccount;
-use crate::wire::json::{self, MessageSchema, ValueSplitter};
-use crate::wire::{raw_reply, status};
 
 /// The largest request as JSON. Base64 and the names of fields make it longer than its message.
 pub(super) fn json_bytes_max(grpc: &Grpc) -> usize {

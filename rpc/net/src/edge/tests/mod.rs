@@ -18,7 +18,7 @@ use tonic_health::server::health_reporter;
 
 use super::*;
 use crate::memory::Memory;
-use crate::metrics::Metrics;
+use crate::meters::{CallTiming, Calls};
 
 const METHODS: &Methods = &[("grpc.health.v1.Health", &["Check", "Watch"])];
 
@@ -63,19 +63,22 @@ async fn start_at(endpoint: Endpoint, routes: Router, tls: Option<Arc<Tls>>, lim
     start_all(&[endpoint], routes, tls, limits).await
 }
 
+fn calls() -> Arc<Calls> {
+    Arc::new(Calls::new(&prometheus::Registry::new(), CallTiming::STANDARD))
+}
+
 /// A server on several endpoints, of which the last is the one that it names.
 async fn start_all(endpoints: &[Endpoint], routes: Router, tls: Option<Arc<Tls>>, limits: Limits) -> Server {
     let listeners = bind(endpoints).await.expect("free addresses");
     let address = listeners.last().expect("a listener").endpoint().address.clone();
-    let metrics = Metrics::new(Memory::of(1 << 30));
     let grpc = Grpc {
         routes,
         gate: Arc::new(OpenGate),
         logins: Arc::new(OpenGate),
         methods: METHODS,
         message_bytes_max: limits.message_bytes_max,
-        calls: Arc::clone(&metrics.calls),
-        memory: Arc::clone(&metrics.memory.requests),
+        calls: calls(),
+        memory: Memory::of(1 << 30).requests,
     };
     let (stop, stopped) = watch::channel(false);
     let doors = Doors::new(grpc, pages().route("/version", get(async || "1")), pages(), super::WebSettings::default());

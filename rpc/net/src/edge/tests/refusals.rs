@@ -66,13 +66,12 @@ async fn gzip_is_inflated_up_to_the_limit() {
 
 /// Passes a gzip body through the edge in pieces, with a memory budget.
 async fn inflated(body: &[u8], piece: usize, memory_bytes: usize) -> Option<Bytes> {
-    let metrics = super::Metrics::new(super::Memory::of(memory_bytes));
-    let call = metrics.calls.begin(CHECK, None).expect("a known method");
+    let memory = super::Memory::of(memory_bytes);
+    let call = super::calls().begin(CHECK, None).expect("a known method");
     let pieces: Vec<std::io::Result<Vec<u8>>> = body.chunks(piece).map(|piece| Ok(piece.to_vec())).collect();
     let body = axum::body::Body::from_stream(futures_util::stream::iter(pieces));
     let request = http::Request::builder().header("grpc-encoding", "gzip").body(body).expect("a request");
-    let request =
-        super::message_size::checked(request, 64 << 20, call.method().clone(), metrics.memory.requests.clone());
+    let request = super::message_size::checked(request, 64 << 20, call.method().clone(), memory.requests.clone());
     axum::body::to_bytes(request.into_body(), usize::MAX).await.ok()
 }
 

@@ -20,7 +20,7 @@ use super::client::{Client, Stream, connect, exchange, message};
 use super::*;
 use crate::edge::tls::ClientName;
 use crate::edge::tls::tests::{settings, write};
-use crate::threads::while_threads_are_busy;
+use kit::while_threads_are_busy;
 
 /// Answers a call with the name of the client.
 async fn who(client: Option<Extension<ClientName>>) -> (HeaderMap, String) {

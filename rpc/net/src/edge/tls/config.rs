@@ -44,7 +44,7 @@ impl TlsSettings {
     }
 
     /// Checks the files that must exist before the start; the error is one line.
-    pub(crate) fn check(&self) -> Result<(), String> {
+    pub fn check(&self) -> Result<(), String> {
         if self.self_signed.is_none() {
             return self.build(None).map(drop);
         }
@@ -91,7 +91,7 @@ impl TlsSettings {
 
 impl Named<'_> {
     /// The certificates in this file, also of version 1, and their private key.
-    pub(crate) fn with_key(&self, key: Named<'_>, provider: &CryptoProvider) -> Result<CertifiedKey, String> {
+    pub fn with_key(&self, key: Named<'_>, provider: &CryptoProvider) -> Result<CertifiedKey, String> {
         let chain = self.certificates()?;
         let checked = CertifiedKey::from_der(chain.iter().map(as_version_3).collect(), key.private_key()?, provider);
         checked.map(|checked| CertifiedKey::new(chain, checked.key)).map_err(|error| match error {

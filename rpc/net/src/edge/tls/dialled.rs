@@ -23,7 +23,7 @@ use super::verifier::Purpose;
 const LOOK_PATIENCE: Duration = Duration::from_millis(500);
 
 /// A connection whose reads and writes fail once changed files refuse the other side.
-pub(crate) struct DialledStream {
+pub struct DialledStream {
     stream: TlsStream<TcpStream>,
     verdict: Verdict,
 }
@@ -36,7 +36,7 @@ enum Verdict {
 
 impl DialledStream {
     /// Takes a connection after its handshake, before any data is sent. Without `rules` it is never refused.
-    pub(crate) async fn judge(stream: TlsStream<TcpStream>, rules: Option<Arc<Tls>>) -> io::Result<DialledStream> {
+    pub async fn judge(stream: TlsStream<TcpStream>, rules: Option<Arc<Tls>>) -> io::Result<DialledStream> {
         let Some(rules) = rules else {
             return Ok(DialledStream { stream, verdict: Verdict::Accepted(std::future::pending().boxed()) });
         };
@@ -56,7 +56,7 @@ impl DialledStream {
     }
 
     /// The failure of a handshake in plain words.
-    pub(crate) fn explain(error: io::Error) -> io::Error {
+    pub fn explain(error: io::Error) -> io::Error {
         match error.get_ref().and_then(|inner| inner.downcast_ref()) {
             Some(rustls::Error::InvalidMessage(_)) => io::Error::other("it does not speak TLS at its https:// URL"),
             Some(inner) => io::Error::other(reason(inner, TlsSettings::PEER_FLAGS)),

@@ -11,11 +11,11 @@ use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKey
 
 /// One file as a flag names it.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Named<'a> {
+pub struct Named<'a> {
     /// The flag, without dashes.
-    pub(crate) flag: &'a str,
+    pub flag: &'a str,
     /// The file.
-    pub(crate) path: &'a Path,
+    pub path: &'a Path,
 }
 
 /// Metadata that changes whenever the file does.
@@ -33,7 +33,7 @@ pub(super) fn stamp(path: &Path) -> Stamp {
 
 impl Named<'_> {
     /// An error text that names this file.
-    pub(crate) fn refuse(&self, why: impl std::fmt::Display) -> String {
+    pub fn refuse(&self, why: impl std::fmt::Display) -> String {
         format!("--{}={}: {why}", self.flag, self.path.display())
     }
 
@@ -42,7 +42,7 @@ impl Named<'_> {
     }
 
     /// Certificates in PEM; one at least.
-    pub(crate) fn certificates(&self) -> Result<Vec<CertificateDer<'static>>, String> {
+    pub fn certificates(&self) -> Result<Vec<CertificateDer<'static>>, String> {
         let bytes = self.read()?;
         let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&bytes).collect();
         let found = found.map_err(|error| self.refuse(not_pem(&error)))?;

@@ -18,7 +18,7 @@ struct MemberVerifier(Verifier);
 
 impl Named<'_> {
     /// The verifier for members whose certificates come from the authorities in this file.
-    pub(crate) fn member_verifier(&self) -> Result<Arc<dyn ServerCertVerifier>, String> {
+    pub fn member_verifier(&self) -> Result<Arc<dyn ServerCertVerifier>, String> {
         let mut authorities = RootCertStore::empty();
         authorities.add_parsable_certificates(self.certificates()?);
         Ok(Arc::new(MemberVerifier(Verifier::new(authorities.roots, Vec::new(), Allowed::Anyone))))

@@ -13,15 +13,15 @@ mod revocation;
 mod self_signed;
 mod settings;
 mod signatures;
-pub(crate) mod suites;
+pub mod suites;
 #[cfg(test)]
 pub(super) mod tests;
 mod verifier;
 mod x509;
 
-pub(crate) use dialled::DialledStream;
-pub(crate) use files::Named;
-pub(crate) use name::ClientName;
+pub use dialled::DialledStream;
+pub use files::Named;
+pub use name::ClientName;
 pub(super) use refusals::tell;
-pub(crate) use reload::Tls;
-pub(crate) use settings::{Allowed, ClientCertificates, SelfSigned, TlsSettings, Versions};
+pub use reload::Tls;
+pub use settings::{Allowed, ClientCertificates, SelfSigned, TlsSettings, Versions};

@@ -10,7 +10,7 @@ use super::x509::{as_version_3, elements, exactly};
 
 /// The common name of a client's verified certificate; an extension of every request of its connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct ClientName(pub(crate) Arc<str>);
+pub struct ClientName(pub Arc<str>);
 
 /// The object identifier 2.5.4.3 in DER.
 const COMMON_NAME: &[u8] = &[6, 3, 0x55, 4, 3];

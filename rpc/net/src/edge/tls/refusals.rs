@@ -7,7 +7,7 @@ use rustls::{AlertDescription, CertificateError};
 use tracing::{debug, warn};
 
 use super::settings::TlsFlags;
-use crate::metrics::RareLine;
+use crate::meters::RareLine;
 
 /// A refused client retries at once.
 static REFUSED: RareLine = RareLine::new();

@@ -23,7 +23,7 @@ static CHECKING: Semaphore = Semaphore::const_new(1);
 
 /// The TLS configuration, reloaded when its files change.
 #[derive(Debug)]
-pub(crate) struct Tls {
+pub struct Tls {
     pub(super) settings: TlsSettings,
     /// The files' stamps before the last attempt to load them. Locked during a check.
     stamps: Mutex<Vec<Stamp>>,
@@ -32,7 +32,7 @@ pub(crate) struct Tls {
 
 impl Tls {
     /// Loads everything, and makes the certificate first if that was asked for. Blocks. The error is one line.
-    pub(crate) fn load(settings: TlsSettings) -> Result<Tls, String> {
+    pub fn load(settings: TlsSettings) -> Result<Tls, String> {
         if let Some(wanted) = &settings.self_signed {
             self_signed::prepare(&settings, wanted)?;
         }

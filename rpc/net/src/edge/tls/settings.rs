@@ -7,26 +7,26 @@ use rustls::pki_types::ServerName;
 
 /// The values of the TLS flags.
 #[derive(Clone, Debug)]
-pub(crate) struct TlsSettings {
+pub struct TlsSettings {
     /// The flags that gave these values.
-    pub(crate) flags: &'static TlsFlags,
+    pub flags: &'static TlsFlags,
     /// The server's certificate and its intermediate certificates.
-    pub(crate) cert_file: PathBuf,
+    pub cert_file: PathBuf,
     /// Its private key.
-    pub(crate) key_file: PathBuf,
+    pub key_file: PathBuf,
     /// If set, both files are made when they are missing.
-    pub(crate) self_signed: Option<SelfSigned>,
+    pub self_signed: Option<SelfSigned>,
     /// Which clients are let in; none: no certificate is asked for.
-    pub(crate) clients: Option<ClientCertificates>,
+    pub clients: Option<ClientCertificates>,
     /// The versions offered.
-    pub(crate) versions: Versions,
+    pub versions: Versions,
     /// The cipher suites offered.
-    pub(crate) suites: Vec<SupportedCipherSuite>,
+    pub suites: Vec<SupportedCipherSuite>,
 }
 
 /// The names that messages give to the flags, without dashes.
 #[derive(Debug)]
-pub(crate) struct TlsFlags {
+pub struct TlsFlags {
     pub(super) cert_file: &'static str,
     pub(super) key_file: &'static str,
     pub(super) trusted_ca_file: &'static str,
@@ -38,7 +38,7 @@ pub(crate) struct TlsFlags {
 
 impl TlsSettings {
     /// The flags for the URLs of clients.
-    pub(crate) const CLIENT_FLAGS: &TlsFlags = &TlsFlags {
+    pub const CLIENT_FLAGS: &TlsFlags = &TlsFlags {
         cert_file: "cert-file",
         key_file: "key-file",
         trusted_ca_file: "trusted-ca-file",
@@ -48,7 +48,7 @@ impl TlsSettings {
     };
 
     /// The flags for the URLs of members.
-    pub(crate) const PEER_FLAGS: &TlsFlags = &TlsFlags {
+    pub const PEER_FLAGS: &TlsFlags = &TlsFlags {
         cert_file: "peer-cert-file",
         key_file: "peer-key-file",
         trusted_ca_file: "peer-trusted-ca-file",
@@ -60,29 +60,29 @@ impl TlsSettings {
 
 /// The settings of a self-signed certificate.
 #[derive(Clone, Debug)]
-pub(crate) struct SelfSigned {
+pub struct SelfSigned {
     /// The names and addresses that it is for.
-    pub(crate) hosts: Vec<String>,
+    pub hosts: Vec<String>,
     /// Its lifetime.
-    pub(crate) validity_days: u32,
+    pub validity_days: u32,
 }
 
 /// The conditions that a client's certificate must meet.
 #[derive(Clone, Debug)]
-pub(crate) struct ClientCertificates {
+pub struct ClientCertificates {
     /// Certificates of the authorities that may have issued it.
-    pub(crate) trusted_ca_file: PathBuf,
+    pub trusted_ca_file: PathBuf,
     /// The list of revoked certificates.
-    pub(crate) crl_file: Option<PathBuf>,
+    pub crl_file: Option<PathBuf>,
     /// The accepted subjects.
-    pub(crate) allowed: Allowed,
+    pub allowed: Allowed,
     /// True if its common name says who the client is.
-    pub(crate) names_the_user: bool,
+    pub names_the_user: bool,
 }
 
 /// The accepted subjects of client certificates.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Allowed {
+pub enum Allowed {
     /// Anyone.
     Anyone,
     /// One of these common names.
@@ -93,9 +93,9 @@ pub(crate) enum Allowed {
 
 /// The versions of TLS that are spoken; one at least.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Versions {
+pub struct Versions {
     /// 1.2.
-    pub(crate) tls12: bool,
+    pub tls12: bool,
     /// 1.3.
-    pub(crate) tls13: bool,
+    pub tls13: bool,
 }

@@ -25,27 +25,27 @@ const NOT_OFFERED: &[&str] = &[
 
 /// The suites that a list of names selects.
 #[derive(Debug)]
-pub(crate) struct Chosen {
+pub struct Chosen {
     /// The suites offered. Those of TLS 1.3 are not configurable and always included.
-    pub(crate) suites: Vec<SupportedCipherSuite>,
+    pub suites: Vec<SupportedCipherSuite>,
     /// Listed names that this server does not offer.
-    pub(crate) left_out: Vec<String>,
+    pub left_out: Vec<String>,
 }
 
 impl Chosen {
     /// True if TLS 1.2 can be spoken with it.
-    pub(crate) fn has_tls12(&self) -> bool {
+    pub fn has_tls12(&self) -> bool {
         self.suites.iter().any(|suite| suite.tls13().is_none())
     }
 }
 
 /// All supported suites.
-pub(crate) fn all() -> Chosen {
+pub fn all() -> Chosen {
     Chosen { suites: ALL_CIPHER_SUITES.to_vec(), left_out: Vec::new() }
 }
 
 /// The suites with these names; the error gives the first unknown name.
-pub(crate) fn choose(names: &[&str]) -> Result<Chosen, String> {
+pub fn choose(names: &[&str]) -> Result<Chosen, String> {
     let mut chosen = Chosen { suites: Vec::new(), left_out: Vec::new() };
     chosen.suites.extend(ALL_CIPHER_SUITES.iter().filter(|suite| suite.tls13().is_some()));
     for name in names {

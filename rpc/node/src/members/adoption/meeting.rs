@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use futures_util::stream;
+use rpc_net::edge::Tls;
 use storage::MemberId;
 use tokio::runtime::Handle;
 use tokio::time::timeout;
@@ -13,7 +14,6 @@ use tracing::info;
 use super::etcd_member::EtcdMember;
 use super::rule::{self, AdoptionState, MemberStates, NextStep};
 use super::waiting_port::WaitingPort;
-use crate::edge::Tls;
 use crate::members::dial;
 use crate::members::etcd_files::EntryId;
 use crate::members::protocol::{PeerAnswer, PeerGreeting, PeerQuestion, PeerRefusal, SMALL_BYTES};

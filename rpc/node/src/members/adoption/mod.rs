@@ -22,7 +22,7 @@ use etcd_member::EtcdMember;
 use meeting::Meeting;
 pub(super) use rule::AdoptionState;
 use workshop::Workshop;
-pub(crate) use workshop::{KEPT_ETCD_FOLDER, OWN_FILES, exchange, free_name};
+pub use workshop::{KEPT_ETCD_FOLDER, OWN_FILES, exchange, free_name};
 
 use super::bootstrap::{Bootstrap, OpenRecords};
 use super::etcd_files::{DATABASE_FILE, EntryId, MEMBER_FOLDER, WAL_FOLDER};
@@ -36,19 +36,15 @@ use super::start_progress::StartStage;
 
 /// The flags about etcd's files.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct AdoptionFlags {
-    pub(crate) is_wanted: bool,
+pub struct AdoptionFlags {
+    pub is_wanted: bool,
     /// etcd's write-ahead log, unless it is in `member/wal`.
-    pub(crate) wal_dir: Option<PathBuf>,
+    pub wal_dir: Option<PathBuf>,
 }
 
 /// Takes the directory over if it is etcd's and the flags ask for that. Finishes an interrupted take-over with any
 /// flags. Blocks; needs a runtime.
-pub(crate) fn adopt_etcd_data(
-    opening: &Opening,
-    flags: &NodeFlags,
-    adoption: &AdoptionFlags,
-) -> Result<(), StartError> {
+pub fn adopt_etcd_data(opening: &Opening, flags: &NodeFlags, adoption: &AdoptionFlags) -> Result<(), StartError> {
     let dir = &opening.dir;
     Workshop::finish_interrupted(dir)?;
     let etcd_folder = dir.join(MEMBER_FOLDER);

@@ -7,13 +7,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use prost::Message;
+use rpc_wire::convert;
+use rpc_wire::pb::etcdserverpb::alarm_request::AlarmAction;
 use storage::access::Caller;
 use storage::{Clock, Environment, Error, Keyspace, LARGE_COMMAND_BYTES_MAX, LeaseId, Options, Revision, StoppedEtcd};
 use tracing::warn;
 
 use crate::members::etcd_files::{RaftEntry, RaftRequest, RequestKind, WalEnding};
-use crate::wire::convert;
-use crate::wire::pb::etcdserverpb::alarm_request::AlarmAction;
 
 const REMEDY: &str = "start etcd on all members again, and stop it with SIGTERM once it is healthy";
 
@@ -153,7 +153,7 @@ mod tests {
     use storage::{KeyRange, RangeRequest};
 
     use super::*;
-    use crate::wire::pb::etcdserverpb as pb;
+    use rpc_wire::pb::etcdserverpb as pb;
 
     fn request(kind: RequestKind) -> RaftRequest {
         RaftRequest { sender: None, kind: Some(kind) }
@@ -192,7 +192,7 @@ mod tests {
         let kinds =
             [grant(), grant(), put("a", 7), put("b", 8), compact(9), revoke(), revoke(), put("c", 0), compact(4)];
         let dir = tempfile::tempdir().unwrap();
-        let environment = crate::commands::environment();
+        let environment = storage::Environment::system();
         let options = Options { ballast_bytes: 0, ..Options::standard() };
         assert_eq!(apply(&kinds.map(request), dir.path(), options.clone(), &environment), Ok(Revision(4)));
         let keyspace = Keyspace::open(dir.path(), options, environment).unwrap();

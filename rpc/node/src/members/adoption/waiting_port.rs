@@ -10,6 +10,7 @@ use axum::response::{IntoResponse, Response};
 use cluster::packet;
 use http::Request;
 use http::header::CONTENT_TYPE;
+use rpc_net::edge::{self, Doors};
 use storage::MemberId;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
@@ -17,7 +18,6 @@ use tokio::time::timeout;
 
 use super::etcd_member::EtcdMember;
 use super::rule::{AdoptionState, EtcdStanding};
-use crate::edge::{self, Doors};
 use crate::members::protocol::{MEDIA_TYPE, PATH, PeerAnswer, PeerGreeting, PeerQuestion, PeerRefusal, PeerRequest};
 use crate::members::settings::MemberSettings;
 

@@ -21,10 +21,10 @@ use crate::members::etcd_files::MEMBER_FOLDER;
 
 const WORKSHOP: &str = "adopting";
 /// etcd's folder after the latest take-over.
-pub(crate) const KEPT_ETCD_FOLDER: &str = "etcd-member";
+pub const KEPT_ETCD_FOLDER: &str = "etcd-member";
 const IDENTITY: &str = "identity";
 /// The files and folders of a data directory beside the identity and the guard.
-pub(crate) const OWN_FILES: [&str; 11] = [
+pub const OWN_FILES: [&str; 11] = [
     "base.redb",
     "base.new",
     "log",
@@ -154,7 +154,7 @@ fn holds_etcd(dir: &Path) -> bool {
 
 /// Swaps etcd's folder and the guard file, so that the name `member` is never missing: etcd would start empty. A file
 /// system that cannot do that, such as NFS, leaves the name missing between two renames.
-pub(crate) fn exchange(folder: &Path, guard: &Path) -> io::Result<()> {
+pub fn exchange(folder: &Path, guard: &Path) -> io::Result<()> {
     match renameat_with(CWD, folder, CWD, guard, RenameFlags::EXCHANGE) {
         Err(Errno::INVAL | Errno::NOSYS | Errno::OPNOTSUPP) => {
             fs::remove_file(guard)?;
@@ -166,7 +166,7 @@ pub(crate) fn exchange(folder: &Path, guard: &Path) -> io::Result<()> {
 }
 
 /// `dir/name`, with a number behind it if that exists.
-pub(crate) fn free_name(dir: &Path, name: &str) -> PathBuf {
+pub fn free_name(dir: &Path, name: &str) -> PathBuf {
     let mut path = dir.join(name);
     let mut number = 1;
     while path.symlink_metadata().is_ok() {

@@ -24,23 +24,23 @@ const HEARD_VARIABLE: &str = "STERNPOST_FETCH_FROM";
 
 /// What a member that is too far behind tells the process that replaces it.
 #[derive(Debug, Default)]
-pub(crate) struct FetchOrder {
+pub struct FetchOrder {
     /// The restarts in a row, this one included.
-    pub(crate) restarts: u32,
+    pub restarts: u32,
     /// The peer URLs that other members named in their calls. They may be newer than this member's table.
-    pub(crate) heard_urls: Vec<String>,
+    pub heard_urls: Vec<String>,
 }
 
 impl FetchOrder {
     /// `None` unless this process has replaced a member that was too far behind.
-    pub(crate) fn of_this_process() -> Option<FetchOrder> {
+    pub fn of_this_process() -> Option<FetchOrder> {
         let restarts = std::env::var(RESTARTS_VARIABLE).ok()?.parse().unwrap_or(1);
         let heard = std::env::var(HEARD_VARIABLE).unwrap_or_default();
         Some(FetchOrder { restarts, heard_urls: heard.split_whitespace().map(str::to_owned).collect() })
     }
 
     /// The order as environment variables.
-    pub(crate) fn variables(&self) -> [(&'static str, String); 2] {
+    pub fn variables(&self) -> [(&'static str, String); 2] {
         [(RESTARTS_VARIABLE, self.restarts.to_string()), (HEARD_VARIABLE, self.heard_urls.join(" "))]
     }
 }

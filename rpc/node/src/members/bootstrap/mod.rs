@@ -13,7 +13,7 @@ use cluster::RaftStore;
 use storage::log::Log;
 use storage::{Error, MemberDirectory};
 
-pub(crate) use fetch::FetchOrder;
+pub use fetch::FetchOrder;
 pub(super) use first_start::check_alone;
 pub(super) use force::{check_majority_is_lost, is_force_spent};
 pub(super) use inquiry::Inquiry;

@@ -27,10 +27,10 @@ const FIRST_WAL_FILE: &str = "0000000000000000-0000000000000000.wal";
 
 /// One member of an etcd that begins with our data.
 #[derive(Debug)]
-pub(crate) struct EtcdFounding {
-    pub(crate) cluster: u64,
-    pub(crate) member: MemberId,
-    pub(crate) table: MemberTable,
+pub struct EtcdFounding {
+    pub cluster: u64,
+    pub member: MemberId,
+    pub table: MemberTable,
 }
 
 impl EtcdFounding {
@@ -38,7 +38,7 @@ impl EtcdFounding {
     ///
     /// That id follows from the state and the members. etcd takes equal logs for equal states, so members that stopped
     /// with different writes or tables must refuse each other.
-    pub(crate) fn write(&self, folder: &Path, state: SnapshotStream) -> Result<(SnapshotInfo, u64), Error> {
+    pub fn write(&self, folder: &Path, state: SnapshotStream) -> Result<(SnapshotInfo, u64), Error> {
         let failure = |error| Error::io(format!("writing {}", folder.display()), &error);
         let database = folder.join(DATABASE_FILE);
         let mut file = create(&database).map_err(failure)?;

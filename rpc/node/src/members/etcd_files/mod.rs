@@ -8,14 +8,14 @@ mod records;
 mod tests;
 mod wal;
 
-pub(crate) use folder::EtcdFounding;
+pub use folder::EtcdFounding;
 pub(super) use member_row::table_of;
 pub(super) use raft_members::RaftMembers;
 pub(super) use records::{RaftEntry, RaftRequest, RequestKind};
 pub(super) use wal::{EntryId, WalEnding};
 
 /// The name of etcd's folder in a data directory, and of the file that keeps etcd out of ours.
-pub(crate) const MEMBER_FOLDER: &str = "member";
+pub const MEMBER_FOLDER: &str = "member";
 /// Within that folder.
-pub(crate) const DATABASE_FILE: &str = "snap/db";
-pub(crate) const WAL_FOLDER: &str = "wal";
+pub const DATABASE_FILE: &str = "snap/db";
+pub const WAL_FOLDER: &str = "wal";

@@ -2,8 +2,7 @@
 
 use bytes::Bytes;
 use prost::Message;
-
-use crate::wire::pb::etcdserverpb as pb;
+use rpc_wire::pb::etcdserverpb as pb;
 
 /// The kinds of a `WalRecord`.
 pub(super) const IDS: i64 = 1;

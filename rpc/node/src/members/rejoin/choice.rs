@@ -10,7 +10,7 @@ use crate::members::settings::cluster_id;
 
 /// The row of a table that a new directory takes.
 #[derive(Clone, Debug)]
-pub(crate) struct Seat {
+pub struct Seat {
     pub(in crate::members) cluster: u64,
     pub(in crate::members) id: MemberId,
     pub(in crate::members) table: MemberTable,

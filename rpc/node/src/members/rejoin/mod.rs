@@ -24,7 +24,7 @@ mod vacancy;
 
 pub(super) use choice::Seat;
 pub(super) use messages::{RejoinAnswer, RejoinQuestion};
-pub(crate) use order::RejoinOrder;
+pub use order::RejoinOrder;
 pub(super) use remains::expire_remains;
-pub(crate) use resize::Resize;
+pub use resize::Resize;
 pub(super) use search::find_seat;

@@ -17,22 +17,22 @@ const PAUSE_MAX: Duration = Duration::from_secs(300);
 
 /// It is not stored: a later process judges the directory anew.
 #[derive(Debug, Default)]
-pub(crate) struct RejoinOrder {
+pub struct RejoinOrder {
     /// Why the directory cannot go on, in one line.
-    pub(crate) reason: String,
+    pub reason: String,
     /// The restarts in a row, this one included.
-    pub(crate) restarts: u32,
+    pub restarts: u32,
 }
 
 impl RejoinOrder {
     /// `None` unless this process has replaced a member with an unfit directory.
-    pub(crate) fn of_this_process() -> Option<RejoinOrder> {
+    pub fn of_this_process() -> Option<RejoinOrder> {
         let restarts = std::env::var(RESTARTS_VARIABLE).ok()?.parse().unwrap_or(1);
         Some(RejoinOrder { reason: std::env::var(REASON_VARIABLE).ok()?, restarts })
     }
 
     /// The order as environment variables.
-    pub(crate) fn variables(&self) -> [(&'static str, String); 2] {
+    pub fn variables(&self) -> [(&'static str, String); 2] {
         [(REASON_VARIABLE, self.reason.replace('\0', " ")), (RESTARTS_VARIABLE, self.restarts.to_string())]
     }
 
@@ -55,7 +55,7 @@ impl MemberSettings {
 
 impl NodeFlags {
     /// The reason for a replacement, if the flags ask for one after this end of a start or a member.
-    pub(crate) fn reason_to_rejoin(&self, dir: &Path, end: &StartError) -> Option<String> {
+    pub fn reason_to_rejoin(&self, dir: &Path, end: &StartError) -> Option<String> {
         self.member.as_ref().ok().filter(|settings| settings.can_be_replaced(dir))?;
         match end {
             StartError::Departed(Departure::Removed) => Some("its member was removed".to_owned()),

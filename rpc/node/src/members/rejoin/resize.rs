@@ -19,13 +19,13 @@ const PAUSE: Duration = Duration::from_millis(250);
 const ABSENT_AFTER: Duration = Duration::from_secs(5);
 
 /// One run of `sternpost resize`.
-pub(crate) struct Resize {
+pub struct Resize {
     /// The sorted peer URLs of each wanted voter, by name.
-    pub(crate) members: BTreeMap<String, Vec<String>>,
-    pub(crate) trust: PeerTrust,
-    pub(crate) timeout: Duration,
+    pub members: BTreeMap<String, Vec<String>>,
+    pub trust: PeerTrust,
+    pub timeout: Duration,
     /// Succeed if no host of the list exists.
-    pub(crate) allows_absence: bool,
+    pub allows_absence: bool,
 }
 
 /// What one look at the cluster has led to.
@@ -38,7 +38,7 @@ enum ResizeStep {
 
 impl Resize {
     /// Tells `report` each change. Answers the last line; the error is one line too.
-    pub(crate) async fn run(&self, report: impl Fn(&str)) -> Result<String, String> {
+    pub async fn run(&self, report: impl Fn(&str)) -> Result<String, String> {
         if self.members.values().flatten().any(|url| url.starts_with("https://")) {
             self.trust.config()?;
         }

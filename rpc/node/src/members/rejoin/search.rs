@@ -4,6 +4,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
+use rpc_net::edge::Tls;
+use rpc_wire::notice::AFTER_DAMAGE;
 use storage::{Error, Keyspace, MemberDirectory, MemberId};
 use tokio::runtime::Handle;
 use tokio::time::sleep;
@@ -15,13 +17,11 @@ use super::messages::{SeatChange, Vacancy};
 use super::order::RejoinOrder;
 use super::remains;
 use super::vacancy::VacantPort;
-use crate::edge::Tls;
 use crate::members::opening::Opening;
 use crate::members::protocol::PeerGreeting;
 use crate::members::settings::MemberSettings;
 use crate::members::start_error::StartError;
 use crate::members::start_progress::{StartProgress, StartStage};
-use crate::wire::notice::AFTER_DAMAGE;
 
 /// An unfit directory ends the process after so long without a leader. The next start tries the directory again, which
 /// matters if the fault has passed and the cluster needs this member.

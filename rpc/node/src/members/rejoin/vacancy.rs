@@ -10,11 +10,11 @@ use cluster::packet;
 use http::Request;
 use http::header::CONTENT_TYPE;
 use parking_lot::Mutex;
+use rpc_net::edge::{self, Doors};
 use tokio::sync::watch;
 use tokio::time::timeout;
 
 use super::messages::{RejoinAnswer, Vacancy};
-use crate::edge::{self, Doors};
 use crate::members::protocol::{MEDIA_TYPE, PATH, PeerAnswer, PeerQuestion, PeerRefusal, PeerRequest};
 use crate::members::settings::MemberSettings;
 

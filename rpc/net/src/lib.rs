@@ -1,0 +1,13 @@
+//! The server's network layer. A module imports only from those below it in this list.
+//!
+//! - `edge`: sockets, TLS, connections and the JSON gateway.
+//! - `meters`: the metrics of gRPC calls.
+//! - `memory`: the memory budget of requests.
+//! - `threads`: threads for short blocking calls.
+
+#![allow(missing_docs, reason = "an internal crate without a stable API")]
+
+pub mod edge;
+pub mod memory;
+pub mod meters;
+pub mod threads;

@@ -1,0 +1,8 @@
+//! What the edge counts and logs: the metrics of gRPC calls, and log lines with a rate limit.
+
+mod calls;
+mod rare_line;
+mod versions;
+
+pub use calls::{Call, CallTiming, Calls, Method};
+pub use rare_line::RareLine;

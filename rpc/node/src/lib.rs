@@ -1,0 +1,19 @@
+//! A single node or a member, below the API. A module imports only from those below it in this list.
+//!
+//! - `members`: the seam between a single node and a member; a member's start and its connections.
+//! - `auth`: the gate for every call, tokens and passwords.
+//! - `metrics`: the figures for Prometheus.
+//! - `backup`: the settings and the state of the backup in a bucket.
+//! - `traffic`: a sample of the requests, and the open watches, by key and client.
+//! - `registry`: the parts of keys, above all of those that Kubernetes writes.
+//! - `units`: the grammar of numbers, durations and sizes.
+
+#![allow(missing_docs, reason = "an internal crate without a stable API")]
+
+pub mod auth;
+pub mod backup;
+pub mod members;
+pub mod metrics;
+pub mod registry;
+pub mod traffic;
+pub mod units;
