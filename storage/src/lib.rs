@@ -10,6 +10,7 @@ pub mod access;
 mod api;
 mod apply;
 mod base;
+mod data_dir;
 mod engine;
 pub mod fs;
 mod keyspace;

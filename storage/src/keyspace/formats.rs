@@ -5,8 +5,8 @@ use std::path::Path;
 use crate::api::history::HistoryPolicy;
 use crate::api::options::Environment;
 use crate::base::{self, Feature, Features};
+use crate::data_dir::Directory;
 use crate::keyspace::Keyspace;
-use crate::keyspace::directory::Directory;
 use crate::log::LocalLog;
 
 /// A part of a data directory that an earlier release wrote.

@@ -16,7 +16,7 @@ use crate::api::request::{AlarmKind, LEASE_TTL_MAX_SECONDS};
 use crate::api::types::{Digest, LeaseId, MemberId, Position, Revision, RevisionPair};
 use crate::apply::command::LARGE_COMMAND_BYTES_MAX;
 use crate::base::{Base, Version};
-use crate::keyspace::directory::Directory;
+use crate::data_dir::Directory;
 use crate::log::LocalLog;
 use crate::recent::PartData;
 use crate::recent::rows::{AlarmRow, Applied, LeaseRow};

@@ -11,7 +11,7 @@ use crate::api::options::Environment;
 use crate::api::types::{MemberId, Position, Revision};
 use crate::apply::State;
 use crate::base::Snapshot;
-use crate::keyspace::directory::Directory;
+use crate::data_dir::Directory;
 use crate::keyspace::open::{check_log, on_a_large_stack};
 use crate::keyspace::replay;
 use crate::log::{LocalLog, Log};

@@ -6,9 +6,9 @@ use super::contents::imported;
 use super::etcd::SavedState;
 use crate::api::error::Error;
 use crate::api::types::Revision;
+use crate::data_dir::Directory;
 use crate::engine::holds::RevisionHold;
 use crate::keyspace::Keyspace;
-use crate::keyspace::directory::Directory;
 use crate::read::Sources;
 
 #[derive(Debug)]

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use super::*;
+use crate::data_dir::Directory;
 use crate::fs::sim::CrashStyle;
 use crate::fs::{FileSystem, OpenMode};
-use crate::keyspace::directory::Directory;
 use crate::log::frame::{FrameBuffer, FrameHeader};
 use crate::log::{LocalLog, Log};
 

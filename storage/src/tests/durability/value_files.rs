@@ -257,7 +257,7 @@ fn values_leave_the_log_before_anybody_else_gets_it() {
     base::Snapshot::of_file(&fs, Path::new("/received"), 1 << 20).unwrap().verify().unwrap();
 
     let environment = machine.environment();
-    let id = keyspace::directory::Directory::open_read_only(&environment.fs, &dir()).unwrap().identity.log;
+    let id = crate::data_dir::Directory::open_read_only(&environment.fs, &dir()).unwrap().identity.log;
     let log: Box<dyn Log> = Box::new(LocalLog::open(environment.fs.clone(), &dir().join("log"), id, 64 << 10).unwrap());
     let keyspace = Keyspace::open_with_log(&dir(), options(), environment, log).unwrap();
     fill(&keyspace, KEYS..2 * KEYS);

@@ -1,0 +1,5 @@
+//! The data directory.
+
+mod directory;
+
+pub(crate) use directory::{Directory, Identity};
