@@ -10,7 +10,9 @@ pub mod access;
 mod api;
 mod apply;
 mod base;
-mod data_dir;
+// For the crates of the server; it promises no stable API.
+#[doc(hidden)]
+pub mod data_dir;
 mod engine;
 pub mod fs;
 mod keyspace;

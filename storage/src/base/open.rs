@@ -239,6 +239,16 @@ pub(crate) fn stored_format(fs: &Arc<dyn FileSystem>, path: &Path) -> Result<u32
     Ok(beside(fs, path, 1 << 20)?.0.stored_format()?.number)
 }
 
+/// True if the file has a format or a feature that this release does not know. False if it cannot be read.
+pub(crate) fn has_newer_format(fs: &Arc<dyn FileSystem>, path: &Path) -> bool {
+    let read = || {
+        let (database, _) = database_beside(file_of_redb(fs, path, OpenMode::Read)?, path, 1 << 20)?;
+        let txn = database.begin_read().in_table("the last commit")?;
+        StoredFormat::read(&txn.open_table(tables::META).in_table("meta")?)
+    };
+    read().is_ok_and(|format| format.features("reading").is_err())
+}
+
 impl Snapshot {
     /// Reads only the rows of `meta` that announce features. Errors: `Corrupt`, `Io`.
     pub(super) fn stored_format(&self) -> Result<StoredFormat, Error> {

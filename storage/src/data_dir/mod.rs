@@ -1,5 +1,29 @@
-//! The data directory.
+//! The data directory: its entries, its state, and every move of its files.
+//!
+//! [`Entry`] is the table of names, and [`inspect`] says what a directory holds. [`Migration`], [`HandBack`] and
+//! [`Replacement`] move entries. Each of the three can be cut off at any step and run again.
 
 mod directory;
+mod entries;
+mod files;
+mod hand_back;
+mod identity;
+mod listing;
+mod migration;
+mod refusal;
+mod replacement;
+mod state;
+#[cfg(test)]
+mod tests;
+mod value_files;
 
-pub(crate) use directory::{Directory, Identity};
+pub(crate) use directory::Directory;
+pub use entries::Entry;
+pub(crate) use entries::SORT_FILE_PREFIX;
+pub use files::{free_name, move_entries, write_atomic};
+pub use hand_back::HandBack;
+pub(crate) use identity::Identity;
+pub use migration::Migration;
+pub(crate) use refusal::Refusal;
+pub use replacement::{ReplacedFiles, Replacement};
+pub use state::{Contents, DirState, EtcdFolder, blocks_restore, inspect, is_ours};

@@ -73,7 +73,7 @@ pub trait FileSystem: Send + Sync + Debug + 'static {
     fn metadata(&self, path: &Path) -> io::Result<Option<Metadata>>;
     /// Opens a file.
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>>;
-    /// Renames a file, replacing the one at `to`. Durable after `sync_dir`.
+    /// Renames a file, replacing the one at `to`, or a directory. Durable after `sync_dir`.
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
     /// Removes a file. Durable after `sync_dir`.
     fn remove(&self, path: &Path) -> io::Result<()>;
@@ -108,6 +108,41 @@ pub trait FileSystem: Send + Sync + Debug + 'static {
     fn sector_bytes(&self, path: &Path) -> u64 {
         let _ = path;
         4096
+    }
+    /// Swaps two files or directories in one step. Durable after `sync_dir`. Fails with `Unsupported` if the file
+    /// system cannot do that.
+    fn exchange(&self, one: &Path, other: &Path) -> io::Result<()> {
+        let _ = (one, other);
+        Err(io::ErrorKind::Unsupported.into())
+    }
+    /// Removes an empty directory. Durable after `sync_dir` of its parent.
+    fn remove_dir(&self, path: &Path) -> io::Result<()> {
+        let _ = path;
+        Err(io::ErrorKind::Unsupported.into())
+    }
+    /// Removes a directory and all that it holds. Follows no symbolic link.
+    fn remove_tree(&self, path: &Path) -> io::Result<()> {
+        if self.is_symlink(path) {
+            return self.remove(path);
+        }
+        for inner in self.list(path)?.iter().map(|name| path.join(name)) {
+            match self.metadata(&inner)? {
+                Some(found) if found.is_dir => self.remove_tree(&inner)?,
+                _ => self.remove(&inner)?,
+            }
+        }
+        self.remove_dir(path)
+    }
+    /// True if a symbolic link is at `path`, even one without a target.
+    fn is_symlink(&self, path: &Path) -> bool {
+        let _ = path;
+        false
+    }
+    /// Locks a directory exclusively, and changes no file. `None` if the file system locks no directories. Fails with
+    /// `WouldBlock` if another process holds the lock.
+    fn lock_dir(&self, path: &Path) -> io::Result<Option<Box<dyn HeldLock>>> {
+        let _ = path;
+        Ok(None)
     }
 }
 

@@ -8,7 +8,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-use rustix::fs::{Advice, FallocateFlags};
+use rustix::fs::{Advice, CWD, FallocateFlags, RenameFlags};
+use rustix::io::Errno;
 
 use crate::fs::direct::{Direct, queue_limit};
 use crate::fs::write_back::{write_back, write_behind};
@@ -172,6 +173,35 @@ impl FileSystem for RealFs {
         let device = rustix::fs::stat(or_here(path)).ok().map(|found| found.st_dev);
         device.and_then(|device| queue_limit(device, "physical_block_size")).unwrap_or(PHYSICAL_UNKNOWN)
     }
+
+    fn exchange(&self, one: &Path, other: &Path) -> io::Result<()> {
+        match rustix::fs::renameat_with(CWD, one, CWD, other, RenameFlags::EXCHANGE) {
+            Err(Errno::INVAL | Errno::NOSYS | Errno::OPNOTSUPP) => Err(ErrorKind::Unsupported.into()),
+            exchanged => Ok(exchanged?),
+        }
+    }
+
+    fn remove_dir(&self, path: &Path) -> io::Result<()> {
+        std::fs::remove_dir(path)
+    }
+
+    fn remove_tree(&self, path: &Path) -> io::Result<()> {
+        std::fs::remove_dir_all(path)
+    }
+
+    fn is_symlink(&self, path: &Path) -> bool {
+        path.is_symlink()
+    }
+
+    fn lock_dir(&self, path: &Path) -> io::Result<Option<Box<dyn HeldLock>>> {
+        let file = StdFile::open(or_here(path))?;
+        match file.try_lock() {
+            Ok(()) => Ok(Some(Box::new(RealLock { file, note: String::new() }))),
+            Err(TryLockError::WouldBlock) => Err(ErrorKind::WouldBlock.into()),
+            // Some network file systems lock no directory.
+            Err(TryLockError::Error(_)) => Ok(None),
+        }
+    }
 }
 
 impl File for RealFile {
@@ -218,8 +248,8 @@ impl File for RealFile {
         loop {
             match rustix::fs::fallocate(&self.file, FallocateFlags::empty(), offset, len) {
                 Ok(()) => return Ok(()),
-                Err(rustix::io::Errno::INTR) => {}
-                Err(rustix::io::Errno::OPNOTSUPP) => return self.write_zeros_to(offset.saturating_add(len)),
+                Err(Errno::INTR) => {}
+                Err(Errno::OPNOTSUPP) => return self.write_zeros_to(offset.saturating_add(len)),
                 Err(error) => return Err(no_room(error.into())),
             }
         }

@@ -8,8 +8,8 @@ use crate::api::error::Error;
 use crate::api::history::HistoryPolicy;
 use crate::api::options::{Environment, Options};
 use crate::fs::{FileSystem, RealFs};
-use crate::keyspace::Keyspace;
 use crate::keyspace::open_error::OpenError;
+use crate::keyspace::{Keyspace, open};
 
 /// The settings of a keyspace that is about to be opened; see [`Keyspace::builder`].
 #[derive(Clone, Debug)]
@@ -100,7 +100,8 @@ impl KeyspaceBuilder {
     /// holds the data of no store. Blocks on the disk.
     pub fn open(self) -> Result<Keyspace, OpenError> {
         let options = self.options.unwrap_or_else(|| Options::for_directory(self.environment.fs.as_ref(), &self.dir));
-        let keyspace = Keyspace::open(&self.dir, options, self.environment).map_err(OpenError::of)?;
+        let opened = open::open(&self.dir, &options, &self.environment).map_err(OpenError::of)?;
+        let keyspace = Keyspace::new(opened, &self.environment);
         keyspace.allow_commands_up_to(self.command_bytes);
         if let HistoryChoice::Replace(policy) = self.history {
             match keyspace.keep_history(policy) {

@@ -9,7 +9,7 @@ use crate::api::types::{Digest, MemberId, Position, WriterId};
 use crate::apply::State;
 use crate::base::copy::transfer::{self, StatePieces};
 use crate::base::{self, Base, Garbage};
-use crate::data_dir::Directory;
+use crate::data_dir::{Contents, Directory};
 use crate::engine::fingerprints::access_checksum;
 use crate::engine::maintain::scrub::ScrubRun;
 use crate::fs::Ballast;
@@ -70,12 +70,12 @@ impl MemberDirectory {
 
     /// True if `dir` is the complete directory of a member. Changes nothing.
     pub fn exists(dir: &Path, environment: &Environment) -> Result<bool, Error> {
-        Directory::is_member(&environment.fs, dir)
+        Ok(Contents::read(environment.fs.as_ref(), dir)? == Contents::Member)
     }
 
     /// True if `dir` is the complete directory of a single node, which [`MemberDirectory::lock`] rewrites. Changes nothing.
     pub fn is_single_node(dir: &Path, environment: &Environment) -> Result<bool, Error> {
-        Directory::is_single_node(&environment.fs, dir)
+        Ok(Contents::read(environment.fs.as_ref(), dir)? == Contents::Single)
     }
 
     /// Locks a directory: a new one, a member's, or that of a single node, which is flushed first.
@@ -109,7 +109,7 @@ impl MemberDirectory {
             doing: format!("open data directory {}", dir.display()),
             reason: "it is not as an import or a restore has left it".to_owned(),
         };
-        if !Directory::is_single_node(&environment.fs, dir)? {
+        if !MemberDirectory::is_single_node(dir, environment)? {
             return Err(refusal());
         }
         let directory = Directory::open(&environment.fs, dir, environment.entropy.as_ref())?;

@@ -18,7 +18,7 @@ use crate::api::types::{Revision, RevisionPair};
 use crate::apply::Reply;
 use crate::apply::command::{COMMAND_BYTES_MAX, Command, LARGE_COMMAND_BYTES_MAX};
 use crate::apply::unread::Settled;
-use crate::data_dir::{Directory, Identity};
+use crate::data_dir::{Contents, Directory, Identity};
 use crate::engine::queue::{QueueEnd, Queued};
 use crate::engine::shared::Shared;
 use crate::engine::space;
@@ -97,7 +97,7 @@ impl Keyspace {
     /// True if `open` would create a keyspace in `dir`, because `dir` is missing or holds the data of no store, or a
     /// creation there never ended. Changes nothing. Errors: `Io`, `Corrupt`.
     pub fn is_new(dir: &Path, environment: &Environment) -> Result<bool, Error> {
-        Directory::is_new(&environment.fs, dir)
+        Ok(Contents::read(environment.fs.as_ref(), dir)?.is_new())
     }
 
     /// Opens the keyspace in `dir` on a log that is not in the directory: shared with others, or simulated. Errors: as

@@ -15,7 +15,7 @@ use crate::api::reply::OpenReport;
 use crate::api::types::{Digest, Position, WriterId};
 use crate::apply::State;
 use crate::base::{self, Base, Snapshot};
-use crate::data_dir::{Directory, Identity};
+use crate::data_dir::{Directory, Identity, Refusal};
 use crate::engine::commit::parking::Parking;
 use crate::engine::commit::value_spans::ValueLimits;
 use crate::engine::commit::{self, Committer, Writer};
@@ -59,7 +59,7 @@ pub(crate) const COMMITTER_STACK: usize = 16 << 20;
 const BATCH_BYTES_MAX: usize = MAX_FRAME_LEN / 4;
 
 /// Opens a data directory with its own log.
-pub(crate) fn open(path: &Path, options: &Options, environment: &Environment) -> Result<Opened, Error> {
+pub(crate) fn open(path: &Path, options: &Options, environment: &Environment) -> Result<Opened, Refusal> {
     let mut directory = Directory::open(&environment.fs, path, environment.entropy.as_ref())?;
     let (ballast, environment) = ballast(&directory, options, environment)?;
     let environment = &environment;
@@ -69,14 +69,15 @@ pub(crate) fn open(path: &Path, options: &Options, environment: &Environment) ->
     let (log, base) = if created {
         let log = LocalLog::create(fs.clone(), &directory.log(), id, options.segment_bytes)?;
         let base = Base::create(fs, &directory.base(), options.cache_bytes)?;
-        failpoint!(Creating, Err);
+        failpoint!(Creating, |error| Err(Refusal::Failure(error)));
         directory.complete()?;
         (log, base)
     } else {
-        failpoint!(OpenLog, Err);
-        let log = open_log(&directory, fs, options.segment_bytes)?;
-        failpoint!(OpenBase, Err);
-        (log, open_base(&directory, fs, options)?)
+        failpoint!(OpenLog, |error| Err(Refusal::Failure(error)));
+        let log =
+            open_log(&directory, fs, options.segment_bytes).map_err(|error| log_refusal(&directory, fs, error))?;
+        failpoint!(OpenBase, |error| Err(Refusal::Failure(error)));
+        (log, open_base(&directory, fs, options).map_err(|error| base_refusal(&directory, fs, error))?)
     };
     let log_bytes_read = log.bytes_read();
     let damage = log.recovery().damage.clone();
@@ -89,6 +90,24 @@ pub(crate) fn open(path: &Path, options: &Options, environment: &Environment) ->
     opened.report.created = created;
     opened.report.damage = damage;
     Ok(opened)
+}
+
+/// Tells a newer format from other failures of `open_log`. The directory is still locked, so its files are unchanged.
+fn log_refusal(directory: &Directory, fs: &Arc<dyn FileSystem>, error: Error) -> Refusal {
+    match error {
+        Error::LogMismatch { .. } if LocalLog::has_newer_format(fs.as_ref(), &directory.log()) => {
+            Refusal::NewerFormat(error)
+        }
+        _ => Refusal::Failure(error),
+    }
+}
+
+/// The same for `open_base`.
+fn base_refusal(directory: &Directory, fs: &Arc<dyn FileSystem>, error: Error) -> Refusal {
+    match error {
+        Error::Io { .. } if base::has_newer_format(fs, &directory.base()) => Refusal::NewerFormat(error),
+        _ => Refusal::Failure(error),
+    }
 }
 
 /// Opens the directory's own log. Tolerates damage in flushed frames; reads the position of base only in that case.

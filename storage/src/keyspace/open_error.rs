@@ -3,6 +3,7 @@
 use std::fmt;
 
 use crate::api::error::Error;
+use crate::data_dir::Refusal;
 
 /// Why [`KeyspaceBuilder::open`](crate::KeyspaceBuilder::open) failed. Each case holds the error, whose text names the
 /// directory or file. The first three cases leave the directory unchanged.
@@ -21,18 +22,12 @@ pub enum OpenError {
 }
 
 impl OpenError {
-    /// Sorts an error of `Keyspace::open`.
-    ///
-    /// `Error` is a closed enum, so these refusals differ only in their words. A second look at the directory could
-    /// not tell them apart either: a lock may be free by then. The tests of the builder provoke each refusal.
-    pub(super) fn of(error: Error) -> OpenError {
-        if names_a_newer_format(&error) {
-            return OpenError::NewerFormat(error);
-        }
-        match &error {
-            Error::Io { reason, .. } if reason.starts_with("another process holds it") => OpenError::Locked(error),
-            Error::Io { doing, .. } if doing.starts_with("open data directory ") => OpenError::Foreign(error),
-            _ => OpenError::Store(error),
+    pub(super) fn of(refusal: Refusal) -> OpenError {
+        match refusal {
+            Refusal::Locked(error) => OpenError::Locked(error),
+            Refusal::NewerFormat(error) => OpenError::NewerFormat(error),
+            Refusal::Foreign(error) => OpenError::Foreign(error),
+            Refusal::Failure(error) => OpenError::Store(error),
         }
     }
 
@@ -44,17 +39,6 @@ impl OpenError {
             | OpenError::Foreign(error)
             | OpenError::Store(error) => error,
         }
-    }
-}
-
-/// True for the refusal of a newer database file, identity file or log.
-fn names_a_newer_format(error: &Error) -> bool {
-    match error {
-        Error::Io { reason, .. } => {
-            reason.ends_with("; use a newer release") || reason.contains("; this version knows format ")
-        }
-        Error::LogMismatch { reason, .. } => reason.contains(", this version reads up to "),
-        _ => false,
     }
 }
 

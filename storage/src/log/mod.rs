@@ -19,9 +19,7 @@ mod tests;
 pub(crate) use colleagues::TERM_WRITER;
 pub use colleagues::{Colleagues, ReadIndex, Standing};
 pub use local::{Held, LocalLog, Recovery};
-pub(crate) use local::{
-    LOG_DIRECTORY, LONG, LogDamage, LogScrub, RECORDS_DIRECTORY, SegmentPin, ValueFiles, ValuePointer, ValueReader,
-};
+pub(crate) use local::{LONG, LogDamage, LogScrub, SegmentPin, ValueFiles, ValuePointer, ValueReader};
 pub use memory::{MemoryLog, Trick};
 
 /// Bytes of frames that are read from a log at once.

@@ -20,7 +20,7 @@ pub use watches::{CountedWatch, OpenWatches};
 
 /// The counters of one server.
 #[derive(Debug, Default)]
-pub(crate) struct Traffic {
+pub struct Traffic {
     /// Apart from the reads, so that a flood of one kind does not blur the other.
     pub writes: RequestSample,
     pub reads: RequestSample,

@@ -6,10 +6,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use crate::api::error::Error;
+use crate::data_dir::SORT_FILE_PREFIX;
 use crate::fs::{File, FileSystem, OpenMode};
-
-/// The name prefix of run files. They are useless once the process has exited.
-pub(crate) const SORT_FILE_PREFIX: &str = "sort-";
 
 /// Bytes per read or write.
 const CHUNK_BYTES: usize = 256 << 10;

@@ -268,6 +268,34 @@ impl FileSystem for SimFs {
         Ok(Volume { total: state.capacity, free: state.free_bytes() })
     }
 
+    fn exchange(&self, one: &Path, other: &Path) -> io::Result<()> {
+        let mut state = lock(&self.state);
+        state.begin(Op::Rename, other, 0)?;
+        state.exchange(one, other)?;
+        if let Some(tape) = &mut state.tape {
+            tape.push_exchange(one, other);
+        }
+        Ok(())
+    }
+
+    fn remove_dir(&self, path: &Path) -> io::Result<()> {
+        let mut state = lock(&self.state);
+        state.begin(Op::Remove, path, 0)?;
+        state.remove_dir(path)?;
+        state.record(path, 0, || Deed::Remove);
+        Ok(())
+    }
+
+    fn lock_dir(&self, path: &Path) -> io::Result<Option<Box<dyn HeldLock>>> {
+        let mut state = lock(&self.state);
+        state.begin(Op::Lock, path, 0)?;
+        state.require_dir(path)?;
+        if state.locks.insert(path.to_owned(), String::new()).is_some() {
+            return Err(ErrorKind::WouldBlock.into());
+        }
+        Ok(Some(Box::new(SimLock { state: self.state.clone(), path: path.to_owned() })))
+    }
+
     fn writes_in_place(&self, _path: &Path) -> bool {
         true
     }

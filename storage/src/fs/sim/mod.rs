@@ -21,10 +21,14 @@
 //! A file's bytes and length are durable after `sync`; a file's name after `sync_dir`. Until then each 512-byte sector,
 //! each length and each name may or may not reach the disk, in any combination, as far as [`CrashStyle`] allows.
 //! Everything random follows from the seed. Paths are compared as they are spelled.
+//!
+//! A new directory is durable at once. A rename, exchange or removal of a directory is durable after `sync_dir` of its
+//! parent. It reaches the disk after the earlier changes of names within that directory, and before the later ones.
 
 mod disk;
 mod fault;
 mod file;
+mod folders;
 mod image;
 mod node;
 mod prng;

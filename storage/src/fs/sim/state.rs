@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
 use crate::fs::sim::fault::{self, Counts, Fault, FaultKind, Op};
+use crate::fs::sim::folders::FolderChange;
 use crate::fs::sim::image::PAGE;
 use crate::fs::sim::node::{CrashStyle, FileNode, WritePath};
 use crate::fs::sim::prng::Prng;
@@ -13,7 +14,7 @@ use crate::fs::sim::tape::{Deed, Tape};
 use crate::locks::lock;
 
 pub(super) type NodeRef = Arc<Mutex<FileNode>>;
-type Names = BTreeMap<PathBuf, NodeRef>;
+pub(super) type Names = BTreeMap<PathBuf, NodeRef>;
 
 /// A change of names that its directory's sync makes durable.
 #[derive(Clone, Debug)]
@@ -21,6 +22,7 @@ enum NameChange {
     Link(PathBuf, NodeRef),
     Unlink(PathBuf),
     Rename(PathBuf, PathBuf, NodeRef),
+    Folder(FolderChange),
 }
 
 #[derive(Debug)]
@@ -29,6 +31,7 @@ pub(super) struct DiskState {
     durable_names: Names,
     unsynced: Vec<NameChange>,
     pub(super) dirs: BTreeSet<PathBuf>,
+    durable_dirs: BTreeSet<PathBuf>,
     pub(super) locks: BTreeMap<PathBuf, String>,
     pub(super) capacity: u64,
     /// The bytes of a physical sector.
@@ -51,6 +54,7 @@ impl DiskState {
             names: Names::new(),
             durable_names: Names::new(),
             unsynced: Vec::new(),
+            durable_dirs: dirs.clone(),
             dirs,
             locks: BTreeMap::new(),
             capacity,
@@ -128,14 +132,22 @@ impl DiskState {
     /// Makes a directory and those above it.
     pub(super) fn add_dirs(&mut self, path: &Path) {
         let missing = path.ancestors().filter(|dir| parent(dir) != *dir && !dir.as_os_str().is_empty());
-        self.dirs.extend(missing.map(Path::to_owned));
+        let missing: Vec<_> = missing.filter(|dir| !self.dirs.contains(*dir)).map(Path::to_owned).collect();
+
+        // The new directory is durable, and so is what has made room for it.
+        self.make_durable(|change| match change {
+            NameChange::Folder(change) => missing.iter().any(|dir| change.overlaps(dir)),
+            _ => false,
+        });
+        self.durable_dirs.extend(missing.iter().cloned());
+        self.dirs.extend(missing);
     }
 
     /// Every file that has a name, had one, or would have one again after a cut.
     pub(super) fn nodes(&self) -> Vec<NodeRef> {
         let unsynced = self.unsynced.iter().filter_map(|change| match change {
             NameChange::Link(_, node) | NameChange::Rename(_, _, node) => Some(node),
-            NameChange::Unlink(_) => None,
+            NameChange::Unlink(_) | NameChange::Folder(_) => None,
         });
         self.names.values().chain(self.durable_names.values()).chain(unsynced).cloned().collect()
     }
@@ -149,21 +161,82 @@ impl DiskState {
 
     pub(super) fn rename(&mut self, from: &Path, to: &Path) -> io::Result<()> {
         self.require_dir(parent(to))?;
-        let node = self.node(from)?;
-        self.unsynced.push(NameChange::Rename(from.to_owned(), to.to_owned(), node));
-        if let Some(change) = self.unsynced.last() {
-            change.apply(&mut self.names);
+        if !self.dirs.contains(from) {
+            let node = self.node(from)?;
+            if self.dirs.contains(to) {
+                return Err(ErrorKind::IsADirectory.into());
+            }
+            self.change(NameChange::Rename(from.to_owned(), to.to_owned(), node));
+            return Ok(());
         }
+
+        if self.names.contains_key(to) {
+            return Err(ErrorKind::NotADirectory.into());
+        }
+        if to.starts_with(from) {
+            return Err(ErrorKind::InvalidInput.into());
+        }
+        self.require_empty(to)?;
+        self.change(NameChange::Folder(FolderChange::Rename(from.to_owned(), to.to_owned())));
         Ok(())
+    }
+
+    pub(super) fn exchange(&mut self, one: &Path, other: &Path) -> io::Result<()> {
+        for path in [one, other].into_iter().filter(|path| !self.dirs.contains(*path)) {
+            self.node(path)?;
+        }
+        if one.starts_with(other) || other.starts_with(one) {
+            return Err(ErrorKind::InvalidInput.into());
+        }
+        self.change(NameChange::Folder(FolderChange::Exchange(one.to_owned(), other.to_owned())));
+        Ok(())
+    }
+
+    pub(super) fn remove_dir(&mut self, dir: &Path) -> io::Result<()> {
+        self.require_dir(dir)?;
+        self.require_empty(dir)?;
+        self.change(NameChange::Folder(FolderChange::Remove(dir.to_owned())));
+        Ok(())
+    }
+
+    fn change(&mut self, change: NameChange) {
+        change.apply(&mut self.names, &mut self.dirs);
+        self.unsynced.push(change);
     }
 
     pub(super) fn sync_dir(&mut self, dir: &Path) -> io::Result<()> {
         self.require_dir(dir)?;
-        let (now, later) = self.unsynced.drain(..).partition(|change| change.touches(dir));
-        self.unsynced = later;
-        let now: Vec<NameChange> = now;
-        now.iter().for_each(|change| change.apply(&mut self.durable_names));
+        self.make_durable(|change| change.paths().any(|path| parent(path) == dir));
         Ok(())
+    }
+
+    fn make_durable(&mut self, is_chosen: impl FnMut(&NameChange) -> bool) {
+        let chosen = self.choose_unsynced(is_chosen);
+        for (change, is_chosen) in std::mem::take(&mut self.unsynced).into_iter().zip(chosen) {
+            if is_chosen {
+                change.apply(&mut self.durable_names, &mut self.durable_dirs);
+            } else {
+                self.unsynced.push(change);
+            }
+        }
+    }
+
+    /// For each unsynced change, whether it is chosen or a chosen one needs it.
+    fn choose_unsynced(&self, is_chosen: impl FnMut(&NameChange) -> bool) -> Vec<bool> {
+        let mut chosen: Vec<bool> = self.unsynced.iter().map(is_chosen).collect();
+        let mut later: Vec<&NameChange> = Vec::new();
+        for (change, is_chosen) in self.unsynced.iter().zip(&mut chosen).rev() {
+            *is_chosen = *is_chosen || later.iter().any(|later| later.is_ordered_with(change));
+            if *is_chosen {
+                later.push(change);
+            }
+        }
+        chosen
+    }
+
+    fn require_empty(&self, dir: &Path) -> io::Result<()> {
+        let has_entries = self.names.keys().chain(&self.dirs).any(|path| parent(path) == dir);
+        if has_entries { Err(ErrorKind::DirectoryNotEmpty.into()) } else { Ok(()) }
     }
 
     pub(super) fn require_dir(&self, dir: &Path) -> io::Result<()> {
@@ -179,17 +252,21 @@ impl DiskState {
     /// The names and files as a power cut may leave them.
     pub(super) fn crashed(&self, style: CrashStyle, seed: u64) -> DiskState {
         let mut random = Prng::new(seed);
-        let names = match style {
-            CrashStyle::KeepNone => self.durable_names.clone(),
-            CrashStyle::KeepAll => self.names.clone(),
-            CrashStyle::Sectors | CrashStyle::Pages | CrashStyle::HeaderBytes => {
-                let mut names = self.durable_names.clone();
-                let kept = self.unsynced.iter().filter(|_| random.chance(50));
-                kept.for_each(|change| change.apply(&mut names));
-                names
-            }
-        };
-        let mut after = DiskState::new(self.dirs.clone(), self.capacity, random.next_u64());
+        let kept = self.choose_unsynced(|_| match style {
+            CrashStyle::KeepNone => false,
+            CrashStyle::KeepAll => true,
+            CrashStyle::Sectors | CrashStyle::Pages | CrashStyle::HeaderBytes => random.chance(50),
+        });
+        let mut names = self.durable_names.clone();
+        let mut dirs = self.durable_dirs.clone();
+        for (change, _) in self.unsynced.iter().zip(kept).filter(|(_, is_kept)| *is_kept) {
+            change.apply(&mut names, &mut dirs);
+        }
+        if style == CrashStyle::KeepAll {
+            names.clone_from(&self.names);
+        }
+
+        let mut after = DiskState::new(dirs, self.capacity, random.next_u64());
         after.sector = self.sector;
         for (path, node) in names {
             let node = lock(&node).crashed(style, self.sector == PAGE, &mut random);
@@ -210,6 +287,7 @@ impl DiskState {
         after.sector = self.sector;
         after.names = self.names.iter().map(|(path, node)| (path.clone(), copy(node))).collect();
         after.durable_names = self.durable_names.iter().map(|(path, node)| (path.clone(), copy(node))).collect();
+        after.durable_dirs.clone_from(&self.durable_dirs);
         after.unsynced = self.unsynced.iter().map(|change| change.with_node(&mut copy)).collect();
         after.last_node = self.last_node;
         after
@@ -217,7 +295,7 @@ impl DiskState {
 }
 
 impl NameChange {
-    fn apply(&self, names: &mut Names) {
+    fn apply(&self, names: &mut Names, dirs: &mut BTreeSet<PathBuf>) {
         match self {
             NameChange::Link(path, node) => _ = names.insert(path.clone(), node.clone()),
             NameChange::Unlink(path) => _ = names.remove(path),
@@ -225,13 +303,26 @@ impl NameChange {
                 names.remove(from);
                 names.insert(to.clone(), node.clone());
             }
+            NameChange::Folder(change) => change.apply(names, dirs),
         }
     }
 
-    fn touches(&self, dir: &Path) -> bool {
-        match self {
-            NameChange::Link(path, _) | NameChange::Unlink(path) => parent(path) == dir,
-            NameChange::Rename(from, to, _) => parent(from) == dir || parent(to) == dir,
+    fn paths(&self) -> impl Iterator<Item = &Path> {
+        let paths: [&Path; 2] = match self {
+            NameChange::Link(path, _) | NameChange::Unlink(path) => [path, path],
+            NameChange::Rename(from, to, _) => [from, to],
+            NameChange::Folder(change) => change.paths(),
+        };
+        paths.into_iter()
+    }
+
+    /// True if the later of the two changes reaches the disk only with the earlier one.
+    fn is_ordered_with(&self, other: &NameChange) -> bool {
+        match (self, other) {
+            (NameChange::Folder(folder), change) | (change, NameChange::Folder(folder)) => {
+                change.paths().any(|path| folder.overlaps(path))
+            }
+            _ => false,
         }
     }
 
@@ -240,6 +331,7 @@ impl NameChange {
             NameChange::Link(path, node) => NameChange::Link(path.clone(), copy(node)),
             NameChange::Unlink(path) => NameChange::Unlink(path.clone()),
             NameChange::Rename(from, to, node) => NameChange::Rename(from.clone(), to.clone(), copy(node)),
+            NameChange::Folder(change) => NameChange::Folder(change.clone()),
         }
     }
 }

@@ -12,7 +12,7 @@
 //! interleaved differently. The caller must ensure that the new order is possible.
 //!
 //! Limits: a tape holds the bytes of every write, so it is for histories that fit into memory. A fault of kind
-//! `Partial` changes the disk without a record: record without faults. Directories are durable at once.
+//! `Partial` changes the disk without a record: record without faults. New directories are durable at once.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -36,9 +36,9 @@ pub enum Deed {
     Sync,
     /// The file was made.
     Create,
-    /// The file was renamed from this path to the step's path.
+    /// The file or directory was renamed from this path to the step's path, or exchanged with what was there.
     Rename(PathBuf),
-    /// The file was removed.
+    /// The file or directory was removed.
     Remove,
     /// The directory was synced.
     SyncDir,
@@ -61,6 +61,8 @@ pub struct Step {
     node: u64,
     /// Whether a write was cached or direct.
     way: WritePath,
+    /// Whether a rename was an exchange.
+    exchanges: bool,
 }
 
 /// A recording.
@@ -77,7 +79,13 @@ impl Tape {
 
     pub(super) fn push(&mut self, deed: Deed, path: &Path, node: u64, way: WritePath) {
         let thread = std::thread::current().name().unwrap_or_default().into();
-        self.steps.push(Step { deed, path: path.to_owned(), thread, node, way });
+        self.steps.push(Step { deed, path: path.to_owned(), thread, node, way, exchanges: false });
+    }
+
+    /// `Deed` is a closed enum, so an exchange is a marked rename.
+    pub(super) fn push_exchange(&mut self, one: &Path, other: &Path) {
+        self.push(Deed::Rename(one.to_owned()), other, 0, WritePath::default());
+        self.steps.last_mut().expect("it was just pushed").exchanges = true;
     }
 
     /// The recorded steps, in order.
@@ -148,7 +156,11 @@ impl Player<'_> {
                 let node = self.state.insert(&step.path, step.node);
                 self.nodes.insert(step.node, node);
             }
+            Deed::Rename(one) if step.exchanges => self.state.exchange(one, &step.path).expect("both were there"),
             Deed::Rename(from) => self.state.rename(from, &step.path).expect("it was there"),
+            Deed::Remove if self.state.dirs.contains(&step.path) => {
+                self.state.remove_dir(&step.path).expect("it was empty")
+            }
             Deed::Remove => self.state.unlink(&step.path).expect("it was there"),
             Deed::SyncDir => self.state.sync_dir(&step.path).expect("it was there"),
             Deed::CreateDir => self.state.add_dirs(&step.path),

@@ -133,3 +133,39 @@ fn a_name_that_is_not_utf_8_is_listed() {
     std::fs::write(dir.path().join(std::ffi::OsStr::from_bytes(b"caf\xe9")), "").unwrap();
     assert_eq!(RealFs.list(dir.path()).unwrap(), ["caf\u{fffd}"]);
 }
+
+#[test]
+fn directories_are_renamed_exchanged_and_removed_with_all_that_they_hold() {
+    check(|fs, root| {
+        let path = |name: &str| root.join(name);
+        fs.create_dir(&path("a/inner")).unwrap();
+        fs.open(&path("a/inner/file"), OpenMode::CreateNew).unwrap();
+        fs.open(&path("guard"), OpenMode::CreateNew).unwrap();
+        fs.create_dir(&path("full/inner")).unwrap();
+
+        assert_eq!(fs.rename(&path("a"), &path("full")).unwrap_err().kind(), ErrorKind::DirectoryNotEmpty);
+        assert_eq!(fs.rename(&path("a"), &path("guard")).unwrap_err().kind(), ErrorKind::NotADirectory);
+        assert_eq!(fs.rename(&path("guard"), &path("a")).unwrap_err().kind(), ErrorKind::IsADirectory);
+        assert_eq!(fs.exchange(&path("a"), &path("none")).unwrap_err().kind(), ErrorKind::NotFound);
+        assert_eq!(fs.remove_dir(&path("a")).unwrap_err().kind(), ErrorKind::DirectoryNotEmpty);
+
+        fs.rename(&path("a"), &path("b")).unwrap();
+        fs.exchange(&path("b"), &path("guard")).unwrap();
+        assert_eq!(fs.list(root).unwrap(), ["b", "full", "guard"]);
+        assert_eq!(fs.list(&path("guard/inner")).unwrap(), ["file"]);
+        assert!(!fs.metadata(&path("b")).unwrap().unwrap().is_dir);
+
+        fs.remove_tree(&path("guard")).unwrap();
+        assert_eq!(fs.list(root).unwrap(), ["b", "full"]);
+    });
+}
+
+#[test]
+fn a_directory_has_one_lock() {
+    check(|fs, root| {
+        let held = fs.lock_dir(root).unwrap();
+        assert_eq!(fs.lock_dir(root).unwrap_err().kind(), ErrorKind::WouldBlock);
+        drop(held);
+        assert!(fs.lock_dir(root).unwrap().is_some());
+    });
+}

@@ -3,5 +3,6 @@
 
 mod ballast;
 mod both;
+mod folders;
 mod sim;
 mod tape;

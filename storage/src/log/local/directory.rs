@@ -21,6 +21,12 @@ impl LocalLog {
         }
     }
 
+    /// True if a newer release wrote one of the segments in `dir`.
+    pub(crate) fn has_newer_format(fs: &dyn FileSystem, dir: &Path) -> bool {
+        let is_newer = |first| matches!(header_of(fs, dir, first), Some(HeaderSector::Newer(_)));
+        recover::list(fs, dir).is_ok_and(|firsts| firsts.into_iter().any(is_newer))
+    }
+
     /// The id in the newest valid header in `dir`.
     pub(crate) fn stored_id(fs: &dyn FileSystem, dir: &Path) -> Option<LogId> {
         recover::list(fs, dir).ok()?.into_iter().rev().find_map(|first| match header_of(fs, dir, first)? {

@@ -17,4 +17,4 @@ pub use local_log::LocalLog;
 pub use recover::Recovery;
 pub(crate) use scrub::{LogDamage, LogScrub};
 pub use skip_damage::Held;
-pub(crate) use value_files::{LOG_DIRECTORY, RECORDS_DIRECTORY, SegmentPin, ValueFiles, ValuePointer, ValueReader};
+pub(crate) use value_files::{SegmentPin, ValueFiles, ValuePointer, ValueReader};

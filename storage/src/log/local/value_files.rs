@@ -19,9 +19,6 @@ use crate::log::local::sectors;
 use crate::log::local::segment::{self, error_at};
 use crate::recent::rows::ValuePlace;
 
-/// The directory of the log, beside the database file: of a single node, and of a member.
-pub(crate) const LOG_DIRECTORY: &str = "log";
-pub(crate) const RECORDS_DIRECTORY: &str = "raft";
 const RETIRED: &str = "val";
 
 /// Keeps a segment's file while it lives.
@@ -47,24 +44,13 @@ pub(crate) struct ValueFiles {
 }
 
 impl ValueFiles {
-    /// Those of a database file. They are a member's if only `raft/` has a log. Both directories have one only during a
-    /// conversion, which carries all values first.
-    pub(crate) fn beside(fs: &Arc<dyn FileSystem>, base: &Path) -> Arc<ValueFiles> {
-        let has_log = |directory: &str| {
-            let names = fs.list(&base.with_file_name(directory));
-            names.is_ok_and(|names| names.iter().any(|name| segment::begins_with_position(name)))
-        };
-        let is_member = has_log(RECORDS_DIRECTORY) && !has_log(LOG_DIRECTORY);
-        ValueFiles::within(fs, base.with_file_name(if is_member { RECORDS_DIRECTORY } else { LOG_DIRECTORY }))
-    }
-
     /// Those of the log in `dir`.
     pub(crate) fn within(fs: &Arc<dyn FileSystem>, dir: PathBuf) -> Arc<ValueFiles> {
         Arc::new(ValueFiles { fs: Arc::clone(fs), dir, pins: Mutex::default(), closed: AtomicBool::new(false) })
     }
 
-    pub(crate) fn are_of_member(&self) -> bool {
-        self.dir.ends_with(RECORDS_DIRECTORY)
+    pub(crate) fn dir(&self) -> &Path {
+        &self.dir
     }
 
     /// From now on, flushes copy all values.

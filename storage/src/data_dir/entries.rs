@@ -1,0 +1,164 @@
+//! The table of the files and folders in a data directory, and of what each operation does with them.
+//!
+//! Three kinds of names have no row, and no operation moves them:
+//! - `NAME.new`, while [`write_atomic`](super::write_atomic) replaces a file, unless that draft needs a rule;
+//! - `NAME.2`, `NAME.3` and so on, for the older folders of [`Entry::EtcdKept`] and [`Entry::HandedBack`];
+//! - temporary files: `sort-*` of a salvage, and `sternpost-*` of a restore from a bucket.
+
+use std::fmt;
+use std::path::{Path, PathBuf};
+
+/// The beginning of the names of a salvage's temporary files.
+pub(crate) const SORT_FILE_PREFIX: &str = "sort-";
+
+/// A file or folder in a data directory.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Entry {
+    /// The WAL of a member, and former segments that hold large values.
+    Raft,
+    /// The same for a single node.
+    Log,
+    /// The database file.
+    Base,
+    /// Its successor while that is written. A start removes it.
+    BaseDraft,
+    /// The last entry of etcd's log that the members have taken over.
+    Adopted,
+    /// Marks `--force-new-cluster` as used.
+    Forced,
+    /// The members that were removed from this single node's former cluster.
+    RemovedMembers,
+    /// Format, cluster id, member id and WAL id.
+    Identity,
+    /// Its successor while that is written.
+    IdentityDraft,
+    /// Disk space that is reserved for a full disk.
+    Ballast,
+    /// The path of the migrated etcd's `--wal-dir`.
+    EtcdWalDir,
+    /// Stops the start, because a cluster expects one of its members here.
+    Displaced,
+    /// The name and the secret of the backup's timeline.
+    BackupLine,
+    /// Its successor while that is written.
+    BackupLineDraft,
+    /// Held while a keyspace is open or read. Names the process that opened it last, or filled it.
+    Lock,
+    /// etcd's folder, or in its place the guard: an empty file that keeps etcd from starting here.
+    EtcdMember,
+    /// Self-signed certificates and their keys. etcd has the same folder.
+    Fixtures,
+    /// Our directory while a migration builds it.
+    Adopting,
+    /// etcd's folder after the latest migration.
+    EtcdKept,
+    /// etcd's folder while a hand-back builds it.
+    HandingBack,
+    /// Our files after the latest hand-back.
+    HandedBack,
+    /// The files of replaced members.
+    Replaced,
+}
+
+/// What a move does with an entry.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Fate {
+    Moves,
+    Stays,
+}
+
+/// What an existing entry means for an operation that is about to fill the directory.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Effect {
+    Blocks,
+    Allows,
+}
+
+pub(super) struct Row {
+    entry: Entry,
+    name: &'static str,
+    pub(super) hand_back: Fate,
+    pub(super) replacement: Fate,
+    /// For a migration in place, beside etcd's folder.
+    pub(super) migration: Effect,
+    /// For a restore into a directory without an identity.
+    pub(super) restore: Effect,
+}
+
+/// Entries move in this order. A replacement must move the WAL first and the identity last.
+#[rustfmt::skip]
+static TABLE: [Row; 22] = {
+    use Effect::{Allows, Blocks};
+    use Fate::{Moves, Stays};
+
+    const fn row(entry: Entry, name: &'static str, hand_back: Fate, replacement: Fate, migration: Effect, restore: Effect) -> Row {
+        Row { entry, name, hand_back, replacement, migration, restore }
+    }
+
+    [
+        //                                             hand-back, replacement, migration, restore
+        row(Entry::Raft,            "raft",            Moves, Moves, Blocks, Blocks),
+        row(Entry::Log,             "log",             Moves, Moves, Blocks, Blocks),
+        row(Entry::Base,            "base.redb",       Moves, Moves, Blocks, Blocks),
+        row(Entry::BaseDraft,       "base.new",        Moves, Moves, Blocks, Blocks),
+        row(Entry::Adopted,         "adopted",         Moves, Moves, Blocks, Blocks),
+        row(Entry::Forced,          "forced",          Moves, Moves, Blocks, Blocks),
+        row(Entry::RemovedMembers,  "removed-members", Moves, Moves, Blocks, Blocks),
+        row(Entry::Identity,        "identity",        Moves, Moves, Blocks, Blocks),
+        row(Entry::IdentityDraft,   "identity.new",    Stays, Stays, Allows, Allows),
+        // A replacement deletes it.
+        row(Entry::Ballast,         "ballast",         Moves, Stays, Blocks, Blocks),
+        row(Entry::EtcdWalDir,      "etcd-wal-dir",    Moves, Stays, Blocks, Blocks),
+        row(Entry::Displaced,       "displaced",       Moves, Stays, Blocks, Blocks),
+        // The members of a cluster share it. A hand-back of 0.3.0 has left it beside etcd's folder.
+        row(Entry::BackupLine,      "backup-line",     Moves, Stays, Allows, Blocks),
+        row(Entry::BackupLineDraft, "backup-line.new", Moves, Stays, Allows, Blocks),
+        // A migration accepts the lock file of a refused start.
+        row(Entry::Lock,            "lock",            Moves, Stays, Blocks, Allows),
+        row(Entry::EtcdMember,      "member",          Stays, Stays, Allows, Allows),
+        row(Entry::Fixtures,        "fixtures",        Stays, Stays, Allows, Blocks),
+        row(Entry::Adopting,        "adopting",        Stays, Stays, Allows, Blocks),
+        // A replacement puts it beside the member's files, where it does not expire.
+        row(Entry::EtcdKept,        "etcd-member",     Stays, Stays, Allows, Blocks),
+        row(Entry::HandingBack,     "handing-back",    Stays, Stays, Allows, Blocks),
+        row(Entry::HandedBack,      "sternpost-data",  Stays, Stays, Allows, Blocks),
+        row(Entry::Replaced,        "replaced",        Stays, Stays, Allows, Blocks),
+    ]
+};
+
+impl Entry {
+    /// The name of the file or folder.
+    pub fn name(self) -> &'static str {
+        self.row().name
+    }
+
+    /// Its path in the data directory `dir`.
+    pub fn path(self, dir: &Path) -> PathBuf {
+        dir.join(self.name())
+    }
+
+    pub(super) fn named(name: &str) -> Option<Entry> {
+        Entry::all_with(|row| row.name == name).next()
+    }
+
+    /// In the order of the table.
+    pub(super) fn all_with(is_wanted: impl Fn(&Row) -> bool) -> impl Iterator<Item = Entry> {
+        TABLE.iter().filter(move |row| is_wanted(row)).map(|row| row.entry)
+    }
+
+    pub(super) fn row(self) -> &'static Row {
+        TABLE.iter().find(|row| row.entry == self).expect("each entry has a row")
+    }
+}
+
+impl AsRef<Path> for Entry {
+    fn as_ref(&self) -> &Path {
+        Path::new(self.name())
+    }
+}
+
+impl fmt::Display for Entry {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.name())
+    }
+}

@@ -1,0 +1,151 @@
+//! What the names in a directory tell: whether it holds data, and whether a first start would harm its files.
+
+use std::path::Path;
+
+use super::entries::{Entry, SORT_FILE_PREFIX};
+use super::identity::{IDENTITY_LEN, MAGIC};
+use super::refusal::Refusal;
+use crate::api::error::Error;
+use crate::fs::{FileSystem, OpenMode};
+use crate::log::LocalLog;
+
+/// The database file in the data directory of an etcd.
+pub(super) const ETCD_FILE: &str = "member/snap/db";
+/// In the lock file of every release.
+pub(super) const IN_EVERY_NOTE: &str = " by process ";
+const LOST_AND_FOUND: &str = "lost+found";
+const NOTE_BYTES_MAX: usize = 8192;
+
+/// Names that give a store away.
+const OTHER_STORES: [(&str, &str); 10] = [
+    ("etcd-member/snap", "an etcd from before an adoption"),
+    ("member/snap", "an etcd"),
+    ("member/wal", "an etcd"),
+    ("snap/db", "an etcd"),
+    ("wal", "an etcd"),
+    ("state.db", "kine"),
+    ("version-2", "ZooKeeper"),
+    ("CURRENT", "LevelDB or RocksDB"),
+    ("PG_VERSION", "PostgreSQL"),
+    ("ibdata1", "MySQL"),
+];
+
+/// Why no keyspace may be created in a directory without an identity. It would hide other data, or overwrite it.
+pub(super) fn obstacle(fs: &dyn FileSystem, path: &Path, names: &[String]) -> Option<String> {
+    let exists = |file: &Path| fs.metadata(file).is_ok_and(|found| found.is_some());
+    let is_empty_dir = |dir: &Path| fs.list(dir).is_ok_and(|files| files.iter().all(|name| is_placeholder(name)));
+    let has_content = |name: &str| exists(&path.join(name)) && !is_empty_dir(&path.join(name));
+    let folders = || std::iter::once(path.to_owned()).chain(names.iter().map(|name| path.join(name)));
+    if let Some(file) = folders().map(|folder| folder.join(ETCD_FILE)).find(|file| exists(file)) {
+        let command = format!("sternpost import etcd {} --data-dir NEW", file.display());
+        return Some(format!(
+            "it holds the data of an etcd; {command} makes a data directory of it, \
+             and --adopt-etcd-data takes it over in place"
+        ));
+    }
+    if let Some((name, store)) = OTHER_STORES.iter().find(|(name, _)| has_content(name)) {
+        return Some(format!("it holds {name}, the data of {store}; choose another directory"));
+    }
+    if let Some(inner) =
+        folders().skip(1).find(|folder| exists(&Entry::Identity.path(folder)) && exists(&Entry::Base.path(folder)))
+    {
+        return Some(format!("it holds the data directory {}; start on that, or choose another", inner.display()));
+    }
+    if let Some(entry) = [Entry::Lock, Entry::IdentityDraft].into_iter().find(|entry| is_foreign(fs, path, *entry)) {
+        return Some(format!(
+            "it holds a file {entry} that a start would overwrite; move it, or choose another directory"
+        ));
+    }
+    if let Some(file) = stored_data(fs, path, names) {
+        let command = format!("sternpost verify --salvage NEW {}", path.display());
+        return Some(format!(
+            "it holds {file} but no identity file; put {} back, save the data with `{command}`, or restore a snapshot",
+            Entry::Identity.path(path).display()
+        ));
+    }
+    let name = reserved_name(fs, path, names)?;
+    Some(format!("it holds {name}, a name that the server reserves; move that file, or choose another directory"))
+}
+
+/// The database file, or else a file of a log.
+pub(super) fn stored_data(fs: &dyn FileSystem, path: &Path, names: &[String]) -> Option<String> {
+    names
+        .iter()
+        .find(|name| *name == Entry::Base.name())
+        .cloned()
+        .or_else(|| file_in_logs(fs, path, LocalLog::owns_file))
+}
+
+/// A file that holds none of our data, but that a start would overwrite, remove or stumble over.
+fn reserved_name(fs: &dyn FileSystem, path: &Path, names: &[String]) -> Option<String> {
+    let is_reserved = |name: &&String| match Entry::named(name) {
+        Some(Entry::Log | Entry::Raft) => fs.list(&path.join(name)).is_err(),
+        Some(Entry::Ballast | Entry::BaseDraft) => true,
+        _ => name.starts_with(SORT_FILE_PREFIX),
+    };
+    names.iter().find(is_reserved).cloned().or_else(|| file_in_logs(fs, path, LocalLog::refuses_file))
+}
+
+/// The first such file in `log/` or `raft/`, with its folder.
+fn file_in_logs(fs: &dyn FileSystem, path: &Path, is_wanted: fn(&str) -> bool) -> Option<String> {
+    [Entry::Log, Entry::Raft]
+        .into_iter()
+        .find_map(|log| Some(format!("{log}/{}", file_in(fs, &log.path(path), is_wanted)?)))
+}
+
+pub(super) fn file_in(fs: &dyn FileSystem, folder: &Path, is_wanted: fn(&str) -> bool) -> Option<String> {
+    fs.list(folder).ok()?.into_iter().find(|name| is_wanted(name))
+}
+
+pub(super) fn is_lock_or_guard(fs: &dyn FileSystem, path: &Path, name: &str) -> bool {
+    let is_empty_file = || matches!(fs.metadata(&path.join(name)), Ok(Some(found)) if !found.is_dir && found.len == 0);
+    name == Entry::Lock.name() || name == Entry::EtcdMember.name() && is_empty_file()
+}
+
+/// True for an entry that an empty folder may have: a hidden file such as `.keep`, or the `lost+found` of a volume.
+pub(super) fn is_placeholder(name: &str) -> bool {
+    name == LOST_AND_FOUND || name.starts_with('.')
+}
+
+/// True if `entry`, the lock file or the new identity, holds something that no interrupted first start has written.
+fn is_foreign(fs: &dyn FileSystem, dir: &Path, entry: Entry) -> bool {
+    let file = entry.path(dir);
+    match fs.metadata(&file) {
+        Ok(Some(found)) if found.is_dir => return true,
+        Ok(Some(found)) if found.len > 0 => {}
+        _ => return false,
+    }
+    let Ok(bytes) = beginning(fs, &file) else { return true };
+    // A crash can leave zeros in place of any bytes.
+    let could_begin_with = |ours: &[u8]| bytes.iter().zip(ours).all(|(found, ours)| *found == 0 || found == ours);
+    if entry == Entry::IdentityDraft {
+        return bytes.len() > IDENTITY_LEN || !could_begin_with(MAGIC);
+    }
+    let is_note = String::from_utf8_lossy(&bytes).contains(IN_EVERY_NOTE);
+    !is_note && !could_begin_with(format!("{} was ", dir.display()).as_bytes())
+}
+
+/// The first bytes of a file, enough for the note in a lock file.
+pub(super) fn beginning(fs: &dyn FileSystem, file: &Path) -> std::io::Result<Vec<u8>> {
+    let file = fs.open(file, OpenMode::Read)?;
+    let mut bytes = vec![0; usize::try_from(file.len()?).unwrap_or(usize::MAX).min(NOTE_BYTES_MAX)];
+    file.read_at(0, &mut bytes).map(|()| bytes)
+}
+
+pub(super) fn names(fs: &dyn FileSystem, path: &Path) -> Result<Vec<String>, Refusal> {
+    match fs.metadata(path) {
+        Ok(None) => Ok(Vec::new()),
+        Ok(Some(metadata)) if !metadata.is_dir => Err(Refusal::foreign(path, "it is a file, not a directory")),
+        Ok(Some(_)) => Ok(list_names(fs, path)?),
+        Err(error) => Err(Error::io(format!("look at {}", path.display()), &error).into()),
+    }
+}
+
+pub(super) fn list_names(fs: &dyn FileSystem, path: &Path) -> Result<Vec<String>, Error> {
+    let mut names = fs.list(path).map_err(|error| Error::io(format!("read {}", path.display()), &error))?;
+    // Neither a half-written identity nor the `lost+found` of an empty volume counts as data.
+    names.retain(|name| name != Entry::IdentityDraft.name() && name != LOST_AND_FOUND);
+    // The server may already listen on a socket in its data directory.
+    names.retain(|name| !fs.is_socket(&path.join(name)));
+    Ok(names)
+}

@@ -1,0 +1,53 @@
+//! What `inspect` and the table of entries say about a directory.
+
+use super::*;
+use crate::data_dir::identity::{CREATING, FILLING};
+use crate::data_dir::{Entry, EtcdFolder, blocks_restore};
+
+fn contents_with_identity(content: Vec<u8>) -> Contents {
+    state(&disk_with(&[("identity".to_owned(), content)].into())).contents
+}
+
+#[test]
+fn the_identity_decides_what_a_directory_holds() {
+    assert_eq!(contents_with_identity(identity(false, CREATING)), Contents::Creating);
+    assert_eq!(contents_with_identity(identity(false, FILLING)), Contents::Filling);
+    assert_eq!(contents_with_identity(identity(false, COMPLETE)), Contents::Single);
+    assert_eq!(contents_with_identity(identity(true, COMPLETE)), Contents::Member);
+    assert!(matches!(contents_with_identity(b"noise".to_vec()), Contents::Corrupt(_)));
+    assert!(matches!(contents_with_identity(b"STERNPST\x09\0\0\0".to_vec()), Contents::Unreadable(_)));
+}
+
+#[test]
+fn without_an_identity_the_names_decide() {
+    let foreign = |has_raft_log| Contents::Foreign { has_raft_log };
+    for (paths, contents, etcd) in [
+        (&[][..], Contents::Empty, EtcdFolder::Missing),
+        (&["member", "server.key"], Contents::Empty, EtcdFolder::Missing),
+        (&["member/other"], Contents::Empty, EtcdFolder::Bare),
+        (&["member/wal/0.wal"], foreign(false), EtcdFolder::WalOnly),
+        (&["member/snap/db"], foreign(false), EtcdFolder::Database),
+        (&["base.redb"], foreign(false), EtcdFolder::Missing),
+        (&["base.redb", SEGMENT], foreign(true), EtcdFolder::Missing),
+    ] {
+        let expected = DirState { contents, etcd, has_pending_migration: false };
+        assert_eq!(state(&disk_with(&files("", paths))), expected, "{paths:?}");
+    }
+}
+
+#[test]
+fn only_the_leftovers_of_a_start_and_hidden_files_allow_a_restore() {
+    assert!(!blocks_restore(&SimFs::new(), dir()));
+    assert!(!blocks_restore(&disk_with(&files("", &["lock", "member", "lost+found/1", ".keep"])), dir()));
+    for path in ["backup-line", "fixtures/peer/cert.pem", "server.key"] {
+        assert!(blocks_restore(&disk_with(&files("", &[path])), dir()), "{path}");
+    }
+}
+
+#[test]
+fn each_name_belongs_to_one_entry() {
+    for entry in Entry::all_with(|_| true) {
+        assert_eq!(Entry::named(entry.name()), Some(entry));
+    }
+    assert_eq!(crate::base::unfinished(&Entry::Base.path(dir())), Entry::BaseDraft.path(dir()));
+}
