@@ -8,6 +8,8 @@ use std::sync::Arc;
 mod ballast;
 mod deferred;
 mod direct;
+#[cfg(test)]
+pub(crate) mod hooked;
 mod overlay;
 mod read_only;
 mod real;

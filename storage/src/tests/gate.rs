@@ -6,7 +6,8 @@ use std::sync::Condvar;
 use std::sync::mpsc;
 
 use super::*;
-use crate::fs::{File, FileSystem, HeldLock, Metadata, OpenMode, Volume};
+use crate::fs::hooked::{FsHooks, HookedFs};
+use crate::fs::{File, FileSystem, OpenMode};
 
 /// What a thread meets in a file system.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,6 +34,11 @@ pub(super) struct Gate {
 }
 
 impl Gate {
+    /// The machine's environment with its disk behind this gate.
+    pub(super) fn environment(&self, machine: &Machine) -> Environment {
+        Environment { fs: HookedFs::over(&machine.disk, self.clone()), ..machine.environment() }
+    }
+
     /// From now on the thread meets this whenever it uses a file.
     pub(super) fn set(&self, thread: &'static str, meets: Meets) {
         *self.shared.0.lock().unwrap() = Plan { thread, meets: Some(meets), at_sync: false, waiting: false };
@@ -71,47 +77,13 @@ impl Gate {
     }
 }
 
-/// A machine's disk behind a gate.
-#[derive(Debug)]
-pub(super) struct GatedFs(pub(super) SimFs, pub(super) Gate);
+impl FsHooks for Gate {
+    fn open(&self, disk: &SimFs, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>> {
+        Ok(Arc::new(GatedFile(disk.open(path, mode)?, self.clone())))
+    }
 
-impl GatedFs {
-    /// The machine's environment with its disk behind a gate.
-    pub(super) fn environment(machine: &Machine, gate: &Gate) -> Environment {
-        Environment { fs: Arc::new(GatedFs(machine.disk.clone(), gate.clone())), ..machine.environment() }
-    }
-}
-
-impl FileSystem for GatedFs {
-    fn create_dir(&self, path: &Path) -> io::Result<()> {
-        self.0.create_dir(path)
-    }
-    fn list(&self, path: &Path) -> io::Result<Vec<String>> {
-        self.0.list(path)
-    }
-    fn metadata(&self, path: &Path) -> io::Result<Option<Metadata>> {
-        self.0.metadata(path)
-    }
-    fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>> {
-        Ok(Arc::new(GatedFile(self.0.open(path, mode)?, self.1.clone())))
-    }
-    fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        self.0.rename(from, to)
-    }
-    fn remove(&self, path: &Path) -> io::Result<()> {
-        self.0.remove(path)
-    }
-    fn sync_dir(&self, path: &Path) -> io::Result<()> {
-        self.0.sync_dir(path)
-    }
-    fn lock(&self, path: &Path, note: &str) -> io::Result<Box<dyn HeldLock>> {
-        self.0.lock(path, note)
-    }
-    fn volume(&self, path: &Path) -> io::Result<Volume> {
-        self.0.volume(path)
-    }
-    fn writes_in_place(&self, path: &Path) -> bool {
-        self.0.writes_in_place(path)
+    fn writes_in_place(&self, disk: &SimFs, path: &Path) -> bool {
+        disk.writes_in_place(path)
     }
 }
 

@@ -1,10 +1,11 @@
 //! A log that is damaged where base has been: the start says so and goes on. Above, it stops.
 
 use super::*;
+use crate::fs::hooked::HookedFs;
 use crate::fs::sim::{CrashStyle, Prng};
 use crate::log::frame::{FrameBuffer, FrameHeader};
 use crate::log::{LocalLog, Log, LogScrub};
-use crate::tests::gate::{Gate, GatedFs, Meets};
+use crate::tests::gate::{Gate, Meets};
 
 /// Small segments that base holds in part: `flushed` puts in base, `more` in the log alone.
 fn after_a_crash(seed: u64, flushed: i64, more: i64) -> (Machine, Vec<KeyValue>) {
@@ -94,7 +95,7 @@ fn a_segment_whose_file_is_used_again_while_it_is_read_is_not_damaged() {
     };
     (0..16).for_each(|_| append(&mut log));
     gate.set("scrub", Meets::Wait);
-    let mut walk = LogScrub::new(Arc::new(GatedFs(disk.clone(), gate.clone())), &path, ID);
+    let mut walk = LogScrub::new(HookedFs::over(&disk, gate.clone()), &path, ID);
     let scrub = std::thread::Builder::new().name("scrub".to_owned());
     let scrub = scrub.spawn(move || walk.step(Position(16), usize::MAX)).unwrap();
     gate.somebody_waits();

@@ -4,51 +4,20 @@ use std::io::{self, ErrorKind};
 use std::path::Path;
 
 use super::*;
+use crate::fs::hooked::{FsHooks, HookedFs};
 use crate::fs::sim::CrashStyle;
-use crate::fs::{File, FileSystem, HeldLock, Metadata, OpenMode, Volume};
+use crate::fs::{File, FileSystem, OpenMode};
 
 /// A disk on which no file of the data directory can be opened for writing.
 #[derive(Debug)]
-struct Remounted(SimFs);
+struct Remounted;
 
-impl FileSystem for Remounted {
-    fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>> {
+impl FsHooks for Remounted {
+    fn open(&self, disk: &SimFs, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>> {
         if path.starts_with(dir()) && mode != OpenMode::Read {
             return Err(ErrorKind::ReadOnlyFilesystem.into());
         }
-        self.0.open(path, mode)
-    }
-
-    fn create_dir(&self, path: &Path) -> io::Result<()> {
-        self.0.create_dir(path)
-    }
-
-    fn list(&self, path: &Path) -> io::Result<Vec<String>> {
-        self.0.list(path)
-    }
-
-    fn metadata(&self, path: &Path) -> io::Result<Option<Metadata>> {
-        self.0.metadata(path)
-    }
-
-    fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        self.0.rename(from, to)
-    }
-
-    fn remove(&self, path: &Path) -> io::Result<()> {
-        self.0.remove(path)
-    }
-
-    fn sync_dir(&self, path: &Path) -> io::Result<()> {
-        self.0.sync_dir(path)
-    }
-
-    fn lock(&self, path: &Path, note: &str) -> io::Result<Box<dyn HeldLock>> {
-        self.0.lock(path, note)
-    }
-
-    fn volume(&self, path: &Path) -> io::Result<Volume> {
-        self.0.volume(path)
+        disk.open(path, mode)
     }
 }
 
@@ -60,7 +29,7 @@ fn the_log_of_a_crashed_keyspace_is_read_from_a_read_only_volume() {
     machine.disk.freeze();
     drop(keyspace);
     let machine = machine.after_power_cut(CrashStyle::KeepAll);
-    let environment = Environment { fs: Arc::new(Remounted(machine.disk.clone())), ..machine.environment() };
+    let environment = Environment { fs: HookedFs::over(&machine.disk, Remounted), ..machine.environment() };
 
     let report = verify(&dir(), &environment.fs, 1 << 20).unwrap();
     assert_eq!((report.damage, report.ahead), (vec![], 1));

@@ -6,7 +6,7 @@ use super::salvaging::{everything, out, roomy, salvaged};
 use super::*;
 use crate::fs::FileSystem;
 use crate::fs::sim::{CrashStyle, Prng};
-use crate::tests::gate::{Gate, GatedFs};
+use crate::tests::gate::Gate;
 
 const HIT: &str = "the key that is hit";
 const LEASE: LeaseId = LeaseId(7);
@@ -243,7 +243,7 @@ fn without_its_numbers_a_key_stays_away_until_it_is_created_anew() {
 #[test]
 fn of_the_frame_that_cannot_be_applied_what_comes_before_the_transaction_is() {
     let (gate, machine) = (Gate::default(), Machine::new(5));
-    let keyspace = Keyspace::open(&dir(), roomy(), GatedFs::environment(&machine, &gate)).unwrap();
+    let keyspace = Keyspace::open(&dir(), roomy(), gate.environment(&machine)).unwrap();
     let value = Bytes::from_static(&[b'v'; 700]);
     keyspace.put(put(HIT, value.clone())).wait().unwrap();
     keyspace.flush().unwrap();

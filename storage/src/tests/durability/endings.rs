@@ -3,7 +3,7 @@
 use super::*;
 use crate::engine::lease_clock::KeepAlive;
 use crate::log::MemoryLog;
-use crate::tests::gate::{Gate, GatedFs, Meets, within};
+use crate::tests::gate::{Gate, Meets, within};
 
 /// Reads come from the disk.
 fn uncached() -> Options {
@@ -12,7 +12,7 @@ fn uncached() -> Options {
 
 fn gated(machine: &Machine) -> (Gate, Keyspace) {
     let gate = Gate::default();
-    let keyspace = Keyspace::open(&dir(), uncached(), GatedFs::environment(machine, &gate)).unwrap();
+    let keyspace = Keyspace::open(&dir(), uncached(), gate.environment(machine)).unwrap();
     (gate, keyspace)
 }
 
@@ -50,7 +50,7 @@ fn a_panic_of_the_committer_ends_the_keyspace() {
 fn a_panic_of_the_maintenance_thread_ends_the_keyspace() {
     for options in [uncached(), small()] {
         let (machine, gate) = (Machine::new(1), Gate::default());
-        let keyspace = Keyspace::open(&dir(), options, GatedFs::environment(&machine, &gate)).unwrap();
+        let keyspace = Keyspace::open(&dir(), options, gate.environment(&machine)).unwrap();
         keyspace.put(put("a", "1")).wait().unwrap();
         gate.set("maintenance", Meets::Panic);
         let other = keyspace.clone();

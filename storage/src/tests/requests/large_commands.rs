@@ -3,7 +3,7 @@
 use super::*;
 use crate::fs::sim::CrashStyle;
 use crate::fs::{FileSystem, OpenMode};
-use crate::tests::gate::{Gate, GatedFs};
+use crate::tests::gate::Gate;
 
 const LARGE: usize = 5 << 20;
 
@@ -43,7 +43,7 @@ fn a_lease_expires_while_large_commands_queue() {
     let machine = Machine::new(1);
     let gate = Gate::default();
     let options = Options { segment_bytes: 8 << 20, recent_bytes: 64 << 20, ..small() };
-    let keyspace = Keyspace::open(&dir(), options, GatedFs::environment(&machine, &gate)).unwrap();
+    let keyspace = Keyspace::open(&dir(), options, gate.environment(&machine)).unwrap();
     let lease = keyspace.lease_grant(None, 3).wait().unwrap().id;
     keyspace.put(Put { lease: PutLease::Attach(lease), ..put("lock", "held") }).wait().unwrap();
 

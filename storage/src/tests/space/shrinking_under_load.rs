@@ -5,7 +5,7 @@ use std::sync::atomic::AtomicBool;
 use super::*;
 use crate::fs::FileSystem;
 use crate::fs::sim::{CrashStyle, Fault, FaultKind};
-use crate::tests::gate::{Gate, GatedFs, within};
+use crate::tests::gate::{Gate, within};
 
 /// What was acknowledged: revision and value.
 type Acknowledged = Vec<(Revision, String)>;
@@ -91,7 +91,7 @@ fn who_asks_on_a_full_disk_is_told_and_does_not_wait_for_room() {
 /// A keyspace whose maintenance thread is held where it first syncs the new file.
 fn held(machine: &Machine) -> (Gate, Keyspace, Pending<Shrunk>) {
     let gate = Gate::default();
-    let keyspace = Keyspace::open(&dir(), small(), GatedFs::environment(machine, &gate)).unwrap();
+    let keyspace = Keyspace::open(&dir(), small(), gate.environment(machine)).unwrap();
     for n in 0..50 {
         keyspace.put(put(&format!("key {n}"), vec![1; 300])).wait().unwrap();
     }

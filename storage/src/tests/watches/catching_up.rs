@@ -1,7 +1,7 @@
 //! Catching up: fair, once only, and never below the floor.
 
 use super::*;
-use crate::tests::gate::{Gate, GatedFs, Meets};
+use crate::tests::gate::{Gate, Meets};
 
 fn everything(from: i64) -> WatchSpec {
     WatchSpec { start: StartAt::Revision(from), ..WatchSpec::new(KeyRange::all()) }
@@ -39,7 +39,7 @@ fn a_watch_with_a_long_way_to_go_holds_up_no_other() {
 fn threads_that_catch_up_at_once_deliver_nothing_twice() {
     let (machine, gate) = (Machine::new(1), Gate::default());
     let options = Options { cache_bytes: 0, ..small() };
-    let keyspace = Keyspace::open(&dir(), options, GatedFs::environment(&machine, &gate)).unwrap();
+    let keyspace = Keyspace::open(&dir(), options, gate.environment(&machine)).unwrap();
     for n in 0..60 {
         keyspace.put(put("a", vec![n; 20_000])).wait().unwrap();
     }
