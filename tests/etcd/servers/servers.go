@@ -45,6 +45,7 @@ type Server struct {
 	Endpoint string // host:port, or unix:PATH
 	DataDir  string
 	LogPath  string
+	WorkDir  string // of the process; empty is that of the caller
 
 	binary string
 	tls    *tls.Config // of its clients; nil is in the clear
@@ -99,6 +100,15 @@ func StartBinary(ctx context.Context, kind Kind, binary, dir string, flags ...st
 func StartURL(
 	ctx context.Context, kind Kind, binary, dir, url string, client *tls.Config, flags ...string,
 ) (*Server, error) {
+	s, err := Prepare(kind, binary, dir, url, client, flags...)
+	if err != nil {
+		return nil, err
+	}
+	return s, s.Run(ctx)
+}
+
+// Prepare is StartURL without the start. A flag overrides the same flag of this package.
+func Prepare(kind Kind, binary, dir, url string, client *tls.Config, flags ...string) (*Server, error) {
 	scheme, address, _ := strings.Cut(url, "://")
 	if strings.HasPrefix(scheme, "unix") {
 		address = "unix:" + address
@@ -122,18 +132,26 @@ func StartURL(
 			"--initial-cluster", "default="+url, "--log-level", "error")
 	}
 	s.args = append(s.args, flags...)
-	return s, s.Run(ctx)
+	return s, nil
 }
 
 // Run starts the process on the directory that it has, and returns once it answers.
 func (s *Server) Run(ctx context.Context) error {
+	if err := s.Spawn(); err != nil {
+		return err
+	}
+	return s.awaitAnswer(ctx)
+}
+
+// Spawn starts the process and returns at once.
+func (s *Server) Spawn() error {
 	log, err := os.OpenFile(s.LogPath, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
 		return err
 	}
 	defer log.Close()
 	cmd := exec.Command(s.binary, s.args...)
-	cmd.Stdout, cmd.Stderr = log, log
+	cmd.Dir, cmd.Stdout, cmd.Stderr = s.WorkDir, log, log
 	// A killed judge leaves no server behind.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	if err := cmd.Start(); err != nil {
@@ -142,7 +160,7 @@ func (s *Server) Run(ctx context.Context) error {
 	ended := make(chan error, 1)
 	go func() { ended <- cmd.Wait() }()
 	s.cmd, s.ended = cmd, ended
-	return s.awaitAnswer(ctx)
+	return nil
 }
 
 func (s *Server) awaitAnswer(ctx context.Context) error {

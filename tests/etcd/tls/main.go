@@ -90,10 +90,10 @@ func files(dir string) *pki {
 func (t *tally) start(kind servers.Kind, row start, dir string) {
 	p := files(dir)
 	s := launch(kind, dir, p, row.flags)
-	defer s.stop()
+	defer s.Kill()
 	found := s.outcome(p.as("good"), p.as("a host"), nil)
 	wanted := expected(kind, row.etcd, row.sternpost)
-	log := string(must(os.ReadFile(s.log)))
+	log := string(must(os.ReadFile(s.LogPath)))
 	// Ours says why in one line.
 	if found == refuses && kind == servers.Sternpost && strings.Count(strings.TrimSpace(log), "\n") != 0 {
 		found += " in more than a line"
@@ -104,9 +104,9 @@ func (t *tally) start(kind servers.Kind, row start, dir string) {
 func (t *tally) house(kind servers.Kind, row house, dir string) {
 	p := files(dir)
 	s := launch(kind, dir, p, row.flags)
-	defer s.stop()
+	defer s.Kill()
 	if found := s.outcome(p.as("good"), p.as("a host"), p.as("none")); found != starts && row.visits[0].etcd != refused {
-		t.note(kind, row.flags, "start", starts, found, false, string(must(os.ReadFile(s.log))))
+		t.note(kind, row.flags, "start", starts, found, false, string(must(os.ReadFile(s.LogPath))))
 		return
 	}
 	for _, visit := range row.visits {

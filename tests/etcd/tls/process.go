@@ -8,11 +8,7 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"os"
-	"os/exec"
-	"path/filepath"
 	"strings"
-	"syscall"
 	"time"
 
 	"google.golang.org/grpc"
@@ -45,11 +41,9 @@ const (
 
 // process is a running server.
 type process struct {
-	cmd    *exec.Cmd
-	ended  chan struct{}
+	*servers.Server
 	client string // host:port of the client URL
 	extra  string // host:port of a second URL that flags may name
-	log    string
 }
 
 // expand writes out what rows abbreviate.
@@ -65,37 +59,15 @@ func expand(flags string, p *pki, client, extra string) []string {
 
 // launch starts a server and returns at once.
 func launch(kind servers.Kind, dir string, p *pki, flags string) *process {
-	client, extra, peer := must(servers.FreePort()), must(servers.FreePort()), must(servers.FreePort())
-	data := must(os.MkdirTemp(dir, string(kind)))
-	args := append([]string{"--data-dir", filepath.Join(data, "data")}, expand(flags, p, client, extra)...)
-	if !strings.Contains(flags, "--listen-client-urls") {
-		args = append(args, "--listen-client-urls=https://"+client)
-	}
-	args = append(args, "--advertise-client-urls=https://"+client)
-	if kind == servers.Etcd {
-		url := "http://" + peer
-		args = append(args, "--listen-peer-urls", url, "--initial-advertise-peer-urls", url, "--initial-cluster", "default="+url,
-			"--log-level", "warn")
-	}
-	s := &process{ended: make(chan struct{}), client: client, extra: extra, log: filepath.Join(data, "log")}
-	log := must(os.Create(s.log))
-	defer log.Close()
-	s.cmd = exec.Command(must(servers.Binary(kind)), args...)
-	s.cmd.Dir, s.cmd.Stdout, s.cmd.Stderr = data, log, log
-	s.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	if err := s.cmd.Start(); err != nil {
+	client, extra := must(servers.FreePort()), must(servers.FreePort())
+	args := expand(flags, p, client, extra)
+	server := must(servers.Prepare(kind, must(servers.Binary(kind)), dir, "https://"+client, nil, args...))
+	// A row's unix socket has a relative path.
+	server.WorkDir = dir
+	if err := server.Spawn(); err != nil {
 		panic(err)
 	}
-	go func() {
-		_ = s.cmd.Wait()
-		close(s.ended)
-	}()
-	return s
-}
-
-func (s *process) stop() {
-	_ = s.cmd.Process.Kill()
-	<-s.ended
+	return &process{Server: server, client: client, extra: extra}
 }
 
 // outcome waits until the server has ended, or answers one of the clients.
@@ -111,11 +83,10 @@ func (s *process) outcome(clients ...*tls.Config) string {
 			conn.Close()
 			deadline, listens = time.Now().Add(deafLimit), true
 		}
-		select {
-		case <-s.ended:
+		if !s.Alive() {
 			return refuses
-		case <-time.After(20 * time.Millisecond):
 		}
+		time.Sleep(20 * time.Millisecond)
 	}
 	if listens {
 		return deaf
