@@ -92,11 +92,17 @@ async fn a_server_that_may_open_nothing_more_serves_or_ends_clearly() {
         tokio::time::sleep(Duration::from_millis(1)).await;
     }
     drop(crowd);
-    match status {
-        Some(status) => clear(&server, status, &"no descriptor is left"),
-        None => server.kill(),
+
+    // The server cannot accept a connection, but the probes still have theirs.
+    let serves = status.is_none() && probes.acknowledged_or_refused(probes.count() + 100).await;
+    if serves {
+        server.kill();
+    } else {
+        let status = server.wait().await;
+        clear(&server, status, &"no descriptor is left");
     }
-    println!("no descriptor left: {status:?}");
+    println!("no descriptor left: the server {}", if serves { "serves" } else { "ended" });
+
     let outcome = probes.finish().await;
     verify(&server, &"no descriptor is left");
     server.start_again().await;
