@@ -13,6 +13,8 @@ mod raft_lines;
 mod reads;
 mod records;
 mod shared_log;
+#[doc(hidden)]
+pub mod start;
 mod stopped_log;
 mod store;
 mod table;

@@ -2,8 +2,10 @@
 
 use std::path::Path;
 
+use cluster::start::{LogState, LogStep, MemberFlags, StartFacts, StartFlags, StartRefusal, StartStep, next_step};
 use cluster::{ClusterHandle, Departure, MemberTable, NodeSettings, RaftStore, SharedLog};
 use raft::{GetEntriesContext, Storage};
+use storage::data_dir::inspect;
 use storage::fs::SimFs;
 use storage::{Environment, Keyspace, LogId, MemberDirectory, MemberId, Options, Position};
 
@@ -41,21 +43,86 @@ pub(crate) struct Launch {
 
 impl Launch {
     /// Blocks. `Behind` asks for another start, with a copy.
-    pub(crate) fn run(self) -> Result<Process, Departure> {
-        let Launch { id, tail_bytes, disk, environment, network, founders, copy } = self;
-        let mut directory = MemberDirectory::lock(Path::new("/data"), options(), &environment)?;
-        let store = RaftStore::open(directory.open_records()?)?;
-        let has_copy = copy.filter(|copy| copy.fits(id, &store)).is_some_and(|StateCopy { point, pieces }| {
+    pub(crate) fn run(mut self) -> Result<Process, Departure> {
+        let dir = Path::new("/data");
+        let member = MemberFlags { lists_several: true, lists_itself: true, ..MemberFlags::default() };
+        let flags = StartFlags {
+            replicated: Some(true),
+            must_exist: self.founders.is_none(),
+            member: Some(member),
+            ..StartFlags::default()
+        };
+        let mut facts = StartFacts { was_behind: self.copy.is_some(), ..StartFacts::default() };
+        let mut locked = None;
+
+        loop {
+            let step = match next_step(&inspect(&self.disk, dir), &flags, &facts) {
+                Ok(step) => step,
+                Err(StartRefusal::Unreadable(error)) => return Err(error.into()),
+                Err(refusal) => panic!("the start is refused: {refusal:?}"),
+            };
+
+            match step {
+                // This world has no etcd, and no second cluster.
+                StartStep::FinishMigration | StartStep::CheckNotDisplaced => {}
+                StartStep::OpenLog => {
+                    let directory = MemberDirectory::lock(dir, options(), &self.environment)?;
+                    let store = RaftStore::open(directory.open_records()?)?;
+                    facts.log = Some(LogState::of(&directory, &store)?);
+                    locked = Some((directory, store));
+                }
+                StartStep::Prepare(step) => {
+                    let (directory, store) = locked.as_mut().unwrap();
+                    self.prepare(step, directory, store)?;
+                }
+                StartStep::Serve => {
+                    let (directory, store) = locked.unwrap();
+                    return self.serve(directory, store);
+                }
+                other => panic!("no flag asks for {other:?}"),
+            }
+            facts.last = Some(step);
+        }
+    }
+
+    fn prepare(&mut self, step: LogStep, directory: &mut MemberDirectory, store: &RaftStore) -> Result<(), Departure> {
+        match step {
+            LogStep::CheckValueFiles => directory.check_value_files()?,
+            LogStep::Resync => {
+                self.take_copy(directory, store);
+                if LogState::of(directory, store)? != LogState::Whole {
+                    return Err(Departure::Behind);
+                }
+            }
+            LogStep::Join => {
+                if !self.take_copy(directory, store) {
+                    return Err(Departure::Behind);
+                }
+                directory.become_member(CLUSTER_ID, self.id)?;
+            }
+            LogStep::Bootstrap => {
+                store.found(Position(0), self.founders.take().unwrap())?;
+                directory.become_member(CLUSTER_ID, self.id)?;
+            }
+            LogStep::StartLog => store.start_at(directory.flushed()?.unwrap_or_default())?,
+            // No start has left the note of `--force-new-cluster`.
+            LogStep::RearmForce => {}
+            other => panic!("no flag asks for {other:?}"),
+        }
+        Ok(())
+    }
+
+    /// True if there is a copy, and it has replaced the database file.
+    fn take_copy(&mut self, directory: &MemberDirectory, store: &RaftStore) -> bool {
+        let id = self.id;
+        self.copy.take().filter(|copy| copy.fits(id, store)).is_some_and(|StateCopy { point, pieces }| {
             let received = directory.receive(pieces.into_iter().map(Ok), |_| store.go_on_from(point));
             received.inspect_err(|error| println!("member {} does not take a copy: {error}", id.0)).is_ok()
-        });
-        if !directory.is_member() {
-            if !has_copy {
-                store.found(Position(0), founders.ok_or(Departure::Behind)?)?;
-            }
-            directory.become_member(CLUSTER_ID, id)?;
-        }
-        store.start_at(directory.flushed()?.filter(|flushed| *flushed >= store.trimmed()).ok_or(Departure::Behind)?)?;
+        })
+    }
+
+    fn serve(self, directory: MemberDirectory, store: RaftStore) -> Result<Process, Departure> {
+        let Launch { id, tail_bytes, disk, network, .. } = self;
         let settings = NodeSettings { id, election_ticks: TICKS_PER_SECOND, tail_bytes };
         // The threads of a dead process may run for a moment longer.
         let send = move |to, messages| !disk.is_frozen() && network.send(id, to, messages);

@@ -1,0 +1,361 @@
+//! Decides each step of a start, without I/O.
+//!
+//! The caller inspects the directory, asks [`next_step`], runs the step, and records it in [`StartFacts::last`]. Steps
+//! come in the order of their declaration, each at most once, so every start ends.
+
+#[cfg(test)]
+mod tests;
+
+use storage::data_dir::{Contents, DirState, EtcdFolder};
+use storage::{Error, MemberDirectory};
+
+use crate::store::RaftStore;
+
+/// The flags that decide a start.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct StartFlags {
+    /// Whether this is a member of a cluster; `None` leaves that to the directory.
+    pub replicated: Option<bool>,
+    /// `--initial-cluster-state=existing`.
+    pub must_exist: bool,
+    /// `--initial-cluster` names only other members.
+    pub is_unlisted: bool,
+    /// `--adopt-etcd-data`.
+    pub adopts: bool,
+    /// `--backup-to`.
+    pub has_backup: bool,
+    /// `--restore-if-missing`.
+    pub restores: bool,
+    /// `None` if the flags of a member are invalid, which stops only a member.
+    pub member: Option<MemberFlags>,
+}
+
+/// The flags that decide the start of a member.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct MemberFlags {
+    /// `--initial-cluster` has several members.
+    pub lists_several: bool,
+    /// `--initial-cluster` has this member's name.
+    pub lists_itself: bool,
+    /// `--rejoin`.
+    pub rejoins: bool,
+    /// `--force-new-cluster`.
+    pub forces: bool,
+}
+
+impl MemberFlags {
+    /// True if other members could replace this directory. A directory of etcd is adopted or refused instead.
+    pub fn can_replace(self, dir: &DirState) -> bool {
+        self.rejoins && self.lists_several && self.lists_itself && dir.etcd == EtcdFolder::Missing
+    }
+}
+
+/// What a start knows beside directory and flags.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct StartFacts {
+    /// The step that has just run.
+    pub last: Option<StartStep>,
+    /// `MemberAdd` turns a single node into a member.
+    pub grows: bool,
+    /// The process has restarted because its directory is unusable.
+    pub was_unusable: bool,
+    /// The process has restarted because it was too far behind.
+    pub was_behind: bool,
+    /// From `CheckBackup`: the bucket has the backup of a store.
+    pub has_backup_of_store: bool,
+    /// From `Replace` or `FindSeat`: a table of members has an entry for this directory.
+    pub has_seat: bool,
+    /// From `CheckForce`: no earlier start has spent `--force-new-cluster`.
+    pub may_force: bool,
+    /// From `OpenLog` and `Reclaim`.
+    pub log: Option<LogState>,
+}
+
+/// A locked directory, as Raft's log sees it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LogState {
+    /// It has no data.
+    New,
+    /// It has the data of a single node.
+    Single,
+    /// A member's, whose log continues the database file.
+    Whole,
+    /// A member's, whose database file is missing or older than the log.
+    Gap,
+    /// A member's that has discarded its data.
+    Disowned,
+}
+
+impl LogState {
+    /// Reads the position of a member's database file. Errors: `Io`, `Corrupt`.
+    pub fn of(directory: &MemberDirectory, store: &RaftStore) -> Result<LogState, Error> {
+        if !directory.is_member() {
+            return Ok(if directory.is_new() { LogState::New } else { LogState::Single });
+        }
+
+        Ok(match directory.flushed()? {
+            Some(flushed) if flushed >= store.trimmed() => LogState::Whole,
+            _ if store.awaits_state() => LogState::Disowned,
+            _ => LogState::Gap,
+        })
+    }
+}
+
+/// One step of a start. A step that fails ends the start.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum StartStep {
+    /// Complete an in-place migration that was interrupted, or remove the empty folder that it has left.
+    FinishMigration,
+    /// Remove etcd's folder if it is empty.
+    ClearEtcdFolder,
+    /// Migrate etcd's data in place.
+    Adopt,
+    /// Warn that etcd's folder lies beside our data.
+    WarnOfEtcdFolder,
+    /// Restore the backup, if there is one.
+    Restore,
+    /// Look whether the bucket has the backup of a store.
+    CheckBackup,
+    /// Ask the cluster for a new member entry, then set the unusable files aside.
+    Replace,
+    /// Ask the other servers for a member entry for this empty directory.
+    FindSeat,
+    /// Refuse a directory that has given way to a cluster.
+    CheckNotDisplaced,
+    /// Turn a member's directory into a single node's.
+    LeaveCluster,
+    /// The last step of a single node.
+    ServeAlone,
+    /// Wait whether a cluster expects a member at these peer URLs.
+    AwaitCallers,
+    /// Lock the directory, and open Raft's log.
+    OpenLog,
+    /// A step on the locked directory.
+    Prepare(LogStep),
+    /// The last step of a member.
+    Serve,
+}
+
+/// A step that prepares a locked directory for Raft.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum LogStep {
+    /// Refuse a database file that lacks a value file.
+    CheckValueFiles,
+    /// Look whether `--force-new-cluster` is spent.
+    CheckForce,
+    /// Take discarded data back, unless a quorum answers.
+    Reclaim,
+    /// Refuse to force while a quorum answers.
+    CheckQuorumIsLost,
+    /// Fetch the state of another member.
+    Resync,
+    /// Make a cluster of one from a single node.
+    Convert,
+    /// Become the member that `--rejoin` has found.
+    TakeSeat,
+    /// Join a running cluster.
+    Join,
+    /// Bootstrap a cluster.
+    Bootstrap,
+    /// Begin Raft's log at the position of the database file.
+    StartLog,
+    /// Remove all other members.
+    Force,
+    /// Let a later `--force-new-cluster` take effect again.
+    RearmForce,
+}
+
+/// Why directory and flags allow no start.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum StartRefusal {
+    /// The directory or its identity cannot be read.
+    Unreadable(Error),
+    /// etcd's folder has a write-ahead log, but no database file.
+    EtcdDatabaseMissing,
+    /// The directory has both our data and etcd's.
+    TwoStores,
+    /// `--restore-if-missing` is given to a member.
+    RestoreOfMember,
+    /// The flags of a member are invalid.
+    InvalidMemberFlags,
+    /// The directory is empty, and the flags say that it has data.
+    NothingExists,
+    /// The directory is empty, and `--initial-cluster` names only other members.
+    Unlisted,
+    /// The directory is empty, and the bucket has the backup of a store.
+    BesideBackup,
+    /// `--force-new-cluster` is given to a member that lacks its state.
+    ForceWithoutState,
+}
+
+/// The step after `facts.last`. Once the directory is locked, `facts.log` counts in place of `dir`.
+///
+/// # Panics
+/// If the start has had its last step, or if `OpenLog` has not set `facts.log`.
+pub fn next_step(dir: &DirState, flags: &StartFlags, facts: &StartFacts) -> Result<StartStep, StartRefusal> {
+    assert!(!matches!(facts.last, Some(StartStep::ServeAlone | StartStep::Serve)), "the start has ended");
+
+    let start = Start { dir, flags, facts };
+    let step = if start.is_ahead(StartStep::OpenLog) { start.before_lock()? } else { start.under_lock()? };
+
+    assert!(start.is_ahead(step), "{step:?} cannot follow {:?}", facts.last);
+    Ok(step)
+}
+
+/// `None` if a part of the start has nothing to do, or nothing more.
+type Decision = Result<Option<StartStep>, StartRefusal>;
+
+struct Start<'a> {
+    dir: &'a DirState,
+    flags: &'a StartFlags,
+    facts: &'a StartFacts,
+}
+
+impl Start<'_> {
+    /// True if neither this step nor a later one has run.
+    fn is_ahead(&self, step: StartStep) -> bool {
+        self.facts.last < Some(step)
+    }
+
+    fn check_readable(&self) -> Result<(), StartRefusal> {
+        self.dir.clone().readable().map(drop).map_err(StartRefusal::Unreadable)
+    }
+
+    fn is_member(&self) -> bool {
+        self.flags.replicated.unwrap_or(self.dir.contents == Contents::Member)
+    }
+
+    fn before_lock(&self) -> Result<StartStep, StartRefusal> {
+        for part in [Start::migration, Start::restore, Start::backup, Start::rejoin] {
+            if let Some(step) = part(self)? {
+                return Ok(step);
+            }
+        }
+
+        self.check_readable()?;
+        if self.is_ahead(StartStep::CheckNotDisplaced) {
+            return Ok(StartStep::CheckNotDisplaced);
+        }
+
+        if self.facts.grows || self.is_member() { self.member() } else { self.single_node() }
+    }
+
+    fn migration(&self) -> Decision {
+        if self.is_ahead(StartStep::FinishMigration) {
+            return Ok(Some(StartStep::FinishMigration));
+        }
+        if !self.is_ahead(StartStep::Adopt) {
+            return Ok(None);
+        }
+
+        let lacks_identity = matches!(self.dir.contents, Contents::Empty | Contents::Foreign { .. });
+        match self.dir.etcd {
+            EtcdFolder::Database => self.beside_etcd_database(),
+            EtcdFolder::Missing => Ok(None),
+            _ if !self.flags.adopts => Ok(None),
+            _ if self.is_ahead(StartStep::ClearEtcdFolder) => Ok(Some(StartStep::ClearEtcdFolder)),
+            EtcdFolder::WalOnly if lacks_identity => Err(StartRefusal::EtcdDatabaseMissing),
+            EtcdFolder::WalOnly | EtcdFolder::Bare => Ok(None),
+        }
+    }
+
+    fn beside_etcd_database(&self) -> Decision {
+        self.check_readable()?;
+
+        match (self.flags.adopts, self.dir.is_store()) {
+            (true, false) => Ok(Some(StartStep::Adopt)),
+            (true, true) => Err(StartRefusal::TwoStores),
+            (false, true) => Ok(Some(StartStep::WarnOfEtcdFolder)),
+            // The open refuses the directory, and names the flag.
+            (false, false) => Ok(None),
+        }
+    }
+
+    fn restore(&self) -> Decision {
+        if !self.flags.restores || !self.is_ahead(StartStep::Restore) {
+            return Ok(None);
+        }
+
+        self.check_readable()?;
+        if self.is_member() {
+            return Err(StartRefusal::RestoreOfMember);
+        }
+
+        Ok((self.dir.is_new() || self.dir.contents == Contents::Filling).then_some(StartStep::Restore))
+    }
+
+    fn backup(&self) -> Decision {
+        if !self.flags.has_backup || self.flags.must_exist || !self.is_ahead(StartStep::CheckBackup) {
+            return Ok(None);
+        }
+
+        self.check_readable()?;
+        Ok(self.dir.is_new().then_some(StartStep::CheckBackup))
+    }
+
+    fn rejoin(&self) -> Decision {
+        let rejoining = self.flags.member.filter(|member| member.rejoins && self.is_ahead(StartStep::Replace));
+        let Some(member) = rejoining else { return Ok(None) };
+
+        let is_damaged = matches!(self.dir.contents, Contents::Corrupt(_) | Contents::Foreign { has_raft_log: true });
+        if (is_damaged || self.facts.was_unusable) && member.can_replace(self.dir) {
+            return Ok(Some(StartStep::Replace));
+        }
+
+        Ok(self.dir.is_new().then_some(StartStep::FindSeat))
+    }
+
+    fn single_node(&self) -> Result<StartStep, StartRefusal> {
+        if self.dir.contents == Contents::Member && self.is_ahead(StartStep::LeaveCluster) {
+            return Ok(StartStep::LeaveCluster);
+        }
+
+        match self.dir.is_new() {
+            true if self.flags.must_exist => Err(StartRefusal::NothingExists),
+            true if self.flags.is_unlisted => Err(StartRefusal::Unlisted),
+            true if self.facts.has_backup_of_store => Err(StartRefusal::BesideBackup),
+            _ => Ok(StartStep::ServeAlone),
+        }
+    }
+
+    fn member(&self) -> Result<StartStep, StartRefusal> {
+        let member = self.flags.member.ok_or(StartRefusal::InvalidMemberFlags)?;
+
+        // A founder with others asks them instead.
+        let founds_alone = self.dir.is_new() && !self.flags.must_exist && !member.rejoins && !member.lists_several;
+        let awaits_callers = founds_alone && self.is_ahead(StartStep::AwaitCallers);
+        Ok(if awaits_callers { StartStep::AwaitCallers } else { StartStep::OpenLog })
+    }
+
+    fn under_lock(&self) -> Result<StartStep, StartRefusal> {
+        let member = self.flags.member.ok_or(StartRefusal::InvalidMemberFlags)?;
+        let log = self.facts.log.expect("OpenLog has run");
+        let is_ahead = |step| self.is_ahead(StartStep::Prepare(step));
+        let may_force = self.facts.may_force;
+        let was_behind = self.facts.was_behind;
+
+        let step = match log {
+            _ if !is_ahead(LogStep::Force) => return Ok(StartStep::Serve),
+            _ if !is_ahead(LogStep::StartLog) && may_force => LogStep::Force,
+            _ if !is_ahead(LogStep::StartLog) && member.forces => return Ok(StartStep::Serve),
+            _ if !is_ahead(LogStep::StartLog) => LogStep::RearmForce,
+            _ if !is_ahead(LogStep::CheckQuorumIsLost) => LogStep::StartLog,
+
+            LogState::Single => LogStep::Convert,
+            LogState::New if self.facts.has_seat => LogStep::TakeSeat,
+            LogState::New if self.flags.must_exist => LogStep::Join,
+            LogState::New => LogStep::Bootstrap,
+
+            _ if was_behind => LogStep::Resync,
+            LogState::Whole if is_ahead(LogStep::CheckValueFiles) => LogStep::CheckValueFiles,
+            _ if member.forces && is_ahead(LogStep::CheckForce) => LogStep::CheckForce,
+
+            LogState::Disowned if may_force && is_ahead(LogStep::Reclaim) => LogStep::Reclaim,
+            LogState::Disowned | LogState::Gap if may_force => return Err(StartRefusal::ForceWithoutState),
+            LogState::Disowned | LogState::Gap => LogStep::Resync,
+            LogState::Whole if may_force => LogStep::CheckQuorumIsLost,
+            LogState::Whole => LogStep::StartLog,
+        };
+        Ok(StartStep::Prepare(step))
+    }
+}
