@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use etcd_client::CompactionOptions;
 use kit::support::page::{Metrics, ask};
+use kit::support::program::number;
 use kit::support::server::Server;
 use kit::{Rng, Size, seed, size};
 
@@ -178,7 +179,7 @@ async fn a_crash_at_each_request_of_writing_pruning_and_restoring_does_no_harm()
         }
         server.kill();
         bucket.heal();
-        assert!(super::place::number(&place.restore(&[]).unwrap().1, "backup_revision") >= saved);
+        assert!(number(&place.restore(&[]).unwrap().1, "backup_revision") >= saved);
         server.start_again().await;
     }
     upload(&server, "");

@@ -2,9 +2,10 @@
 
 use std::fs;
 
+use kit::support::program::number;
 use kit::support::server::Server;
 
-use super::place::{Contents, Place, check_has, copy, number, put, sample, upload};
+use super::place::{Contents, Place, check_has, copy, put, sample, upload};
 
 #[tokio::test]
 async fn a_moved_directory_succeeds_its_line_and_a_rolled_back_one_contests_it() {

@@ -4,7 +4,8 @@ use std::process::Command;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use etcd_client::{CompactionOptions, DeleteOptions, PutOptions, Txn, TxnOp};
-use kit::support::server::{Server, program};
+use kit::support::program::verify;
+use kit::support::server::Server;
 use kit::{Rng, seed, size};
 
 use super::mock_bucket::{Fault, MockBucket};
@@ -76,8 +77,7 @@ async fn every_moment_of_random_work_is_restored_whole() {
     }
     for (time, contents, names) in moments {
         let (mut restored, output) = place.restore(&["--at", &time]).unwrap();
-        let verified = Command::new(program()).arg("verify").arg(restored.data()).output().unwrap();
-        assert!(verified.status.success(), "{verified:?}");
+        verify(&restored.data());
         restored.start_again().await;
         assert!(Contents::of(&restored).await == contents, "{time}: {output}");
         assert_eq!(users(&restored).await, names, "{time}");

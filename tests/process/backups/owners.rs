@@ -3,6 +3,7 @@
 use std::fs;
 
 use kit::support::page::Metrics;
+use kit::support::program::number;
 use kit::support::server::{Server, free_port};
 
 use super::place::{Contents, Place, check_has, put, upload};
@@ -117,6 +118,6 @@ async fn the_stored_prefix_without_claims_goes_on_after_a_restore() {
     place.attach(&mut server);
     server.start_again().await;
     let revision = upload(&server, "--user root:password");
-    assert_eq!(super::place::number(&place.restore(&[]).unwrap().1, "backup_revision"), revision);
+    assert_eq!(number(&place.restore(&[]).unwrap().1, "backup_revision"), revision);
     check_has(&place.run("check", &[]).unwrap(), "the backup is sound");
 }

@@ -6,7 +6,8 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use etcd_client::{Client, GetOptions};
-use kit::support::server::{Server, program};
+use kit::support::program::{Run, number, sternpost};
+use kit::support::server::Server;
 use tempfile::TempDir;
 
 /// With these no library looks for other credentials, and no proxy is used.
@@ -69,12 +70,6 @@ pub(crate) fn noise(rng: &mut kit::Rng, len: usize) -> Vec<u8> {
 /// Runs `backup now`, and returns the bucket's revision.
 pub(crate) fn upload(server: &Server, flags: &str) -> i64 {
     number(&server.run(format!("backup now {flags}").trim()).unwrap(), "revision")
-}
-
-/// A number that was printed as `name=12`.
-pub(super) fn number(line: &str, name: &str) -> i64 {
-    let field = line.split_whitespace().find_map(|field| field.strip_prefix(name)?.strip_prefix('='));
-    field.and_then(|number| number.parse().ok()).unwrap_or_else(|| panic!("no {name} in {line}"))
 }
 
 #[track_caller]
@@ -142,7 +137,7 @@ impl Place {
 
     /// The program with the variables and the flags of this place.
     pub(super) fn command(&self, words: &[&str]) -> Command {
-        let mut command = Command::new(program());
+        let mut command = sternpost("");
         command.args(words).envs(VARIABLES).env("TMPDIR", self.scratch.path()).args(["--identity", &self.identity]);
         command.args(self.endpoint.iter().flat_map(|endpoint| ["--backup-endpoint", endpoint]));
         command.args(self.ca_file.iter().flat_map(|file| ["--backup-ca-file", file]));
@@ -151,8 +146,8 @@ impl Place {
 
     /// Returns all output, as the error if the exit code is 1.
     pub(super) fn output(&self, words: &[&str]) -> Result<String, String> {
-        let ended = self.command(words).output().unwrap();
-        let text = String::from_utf8([ended.stderr, ended.stdout].concat()).unwrap();
+        let ended = self.command(words).run();
+        let text = ended.stderr + &ended.stdout;
         assert!(matches!(ended.status.code(), Some(0 | 1)), "{}: {text}", ended.status);
         if ended.status.success() { Ok(text) } else { Err(text) }
     }

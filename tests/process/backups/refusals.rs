@@ -1,8 +1,7 @@
 //! Settings that cannot work stop the start with one line. None reaches a library that would panic at it.
 
-use std::process::Command;
-
-use kit::support::server::{Server, free_port, program};
+use kit::support::program::{Run, sternpost};
+use kit::support::server::{Server, free_port};
 
 use super::place::{VARIABLES, check_has, sample};
 
@@ -49,16 +48,11 @@ fn a_wrong_setting_is_refused_in_one_line() {
         (s3.clone(), "AWS_ENDPOINT_URL=no url", "AWS_ENDPOINT_URL must be"),
     ] {
         let server = Server::prepare(&[]);
-        let mut command = Command::new(program());
-        command
-            .args(flags.split(' '))
-            .arg("--data-dir")
-            .arg(server.data())
-            .args(["--listen-client-urls", &server.url()]);
-        let ended = command.envs(VARIABLES).envs(variable.split_once('=')).output().unwrap();
-        let complaint = String::from_utf8(ended.stderr).unwrap();
-        check_has(&complaint, part);
-        assert_eq!((ended.status.code(), complaint.lines().count()), (Some(1), 1), "{complaint}");
+        let mut command = sternpost(&flags);
+        command.arg("--data-dir").arg(server.data()).args(["--listen-client-urls", &server.url()]);
+        let ended = command.envs(VARIABLES).envs(variable.split_once('=')).run();
+        ended.check_refusal(part);
+        let complaint = ended.stderr;
         assert!(!server.data().exists() && !complaint.contains("test-secret") && !complaint.contains("AGE-SECRET"));
     }
 }

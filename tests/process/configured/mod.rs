@@ -26,7 +26,7 @@ impl Running {
     pub(crate) fn start(directory: &Path, arguments: &[&str], variables: &[(&str, &str)]) -> Running {
         let program = directory.join("etcd");
         if !program.exists() {
-            std::os::unix::fs::symlink(kit::support::server::program(), &program).expect("a link");
+            std::os::unix::fs::symlink(kit::support::program::program(), &program).expect("a link");
         }
         let log = directory.join("log");
         let file = std::fs::File::create(&log).expect("a file");

@@ -5,7 +5,8 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 
 use kit::support::page::{Metrics, ask};
-use kit::support::server::{free_port, program};
+use kit::support::program::sternpost;
+use kit::support::server::free_port;
 use rustix::fs::{OFlags, fcntl_setfl};
 use rustix::process::{Pid, Signal, kill_process};
 
@@ -20,7 +21,7 @@ struct Unread {
 }
 
 fn command(log: PipeWriter, to: &str) -> Command {
-    let mut command = Command::new(program());
+    let mut command = sternpost("");
     command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
     if to == "stdout" {
         command.stdout(log)

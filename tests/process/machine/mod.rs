@@ -20,19 +20,16 @@ mod stopping;
 mod traps;
 mod volume;
 
-use std::process::Command;
-
-use kit::support::server::{Server, program};
+use kit::support::program::{Run, sternpost};
+use kit::support::server::Server;
 use kit::{Size, skip};
 
 use volume::Volume;
 
 /// Looks at the data directory of a server that does not run; panics if anything is wrong with it.
 fn verify(server: &Server, context: &dyn std::fmt::Display) {
-    let mut command = Command::new(program());
-    let output = command.arg("verify").arg(server.data()).output().expect("it runs");
-    let said = String::from_utf8_lossy(&output.stderr).into_owned();
-    assert!(output.status.success(), "{context}: {said}\n{}", server.log());
+    let ended = sternpost("verify").arg(server.data()).run();
+    assert!(ended.status.success(), "{context}: {}\n{}", ended.stderr, server.log());
 }
 
 /// A volume, or `None` and a skipped test if the machine does not allow one.

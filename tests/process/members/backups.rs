@@ -12,7 +12,7 @@ async fn found(place: &Place) -> Fleet {
     for nth in 0..3 {
         fleet.prepare("http", &[]).await;
         // The members of an earlier release do not know the flags.
-        if fleet.servers[nth].program == kit::support::server::program() {
+        if fleet.servers[nth].program == kit::support::program::program() {
             place.attach(&mut fleet.servers[nth]);
         }
     }

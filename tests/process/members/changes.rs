@@ -3,7 +3,7 @@
 use std::process::Command;
 
 use kit::size;
-use kit::support::server::program;
+use kit::support::program::verify;
 
 use super::fleet::{Fleet, check_refusal, eventually};
 
@@ -46,8 +46,7 @@ async fn the_last_member_goes_on_alone_only_by_force() {
     let mut fleet = Fleet::found("http", &[]).await;
     fleet.put(0, "a", "1").await;
     fleet.servers.iter_mut().for_each(|server| server.kill());
-    let verified = Command::new(program()).arg("verify").arg(fleet.servers[0].data()).output().unwrap();
-    assert!(verified.status.success(), "{verified:?}");
+    verify(&fleet.servers[0].data());
     fleet.servers[0].give(&["--replicated=false"]);
     fleet.check_no_start(0, "the cluster has other members").await;
     fleet.servers[0].give(&["--replicated", "--force-new-cluster"]);

@@ -6,7 +6,8 @@ use std::process::Command;
 use etcd_client::{Member, MemberAddOptions};
 use kit::size;
 use kit::support::page::ask;
-use kit::support::server::{Server, free_port, program};
+use kit::support::program::{Run, sternpost};
+use kit::support::server::{Server, free_port};
 
 use super::fleet::{Fleet, eventually};
 
@@ -63,11 +64,9 @@ impl Fleet {
     async fn resize(&self, count: usize, timeout: &str) -> Result<String, String> {
         let all = self.initial_cluster();
         let entries: Vec<_> = all.trim_start_matches("--initial-cluster=").split(',').take(count).collect();
-        let mut command = Command::new(program());
-        command.args(["resize", &entries.join(","), "--timeout", timeout]);
-        let ended = tokio::task::spawn_blocking(move || command.output().unwrap()).await.unwrap();
-        let [output, complaint] = [ended.stdout, ended.stderr].map(|bytes| String::from_utf8(bytes).unwrap());
-        if ended.status.success() { Ok(output) } else { Err(complaint) }
+        let mut command = sternpost(&format!("resize {} --timeout {timeout}", entries.join(",")));
+        let ended = tokio::task::spawn_blocking(move || command.run()).await.unwrap();
+        if ended.status.success() { Ok(ended.stdout) } else { Err(ended.stderr) }
     }
 }
 
@@ -131,11 +130,7 @@ async fn a_wrong_url_in_the_list_removes_no_member() {
     let all = fleet.initial_cluster();
     let (first_two, _) = all.trim_start_matches("--initial-cluster=").rsplit_once(',').unwrap();
     let list = format!("{first_two},m2=http://127.0.0.1:{}", free_port());
-    let ended = tokio::task::block_in_place(|| Command::new(program()).args(["resize", &list]).output().unwrap());
-    assert!(
-        !ended.status.success() && String::from_utf8_lossy(&ended.stderr).contains("m2 is the member at"),
-        "{ended:?}"
-    );
+    tokio::task::block_in_place(|| sternpost("resize").arg(list).run()).check(1, "m2 is the member at");
     assert_eq!(fleet.members(0).await.len(), 3);
 }
 

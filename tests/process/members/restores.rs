@@ -1,9 +1,9 @@
 //! Clusters whose members have each restored a snapshot.
 
 use std::path::{Path, PathBuf};
-use std::process::{Command, Output};
 
-use kit::support::server::{Server, program};
+use kit::support::program::{Ended, Run, sternpost};
+use kit::support::server::Server;
 
 use super::fleet::{Fleet, eventually};
 
@@ -20,9 +20,8 @@ async fn snapshots() -> (Server, [PathBuf; 2]) {
     (server, files)
 }
 
-fn restore(file: &Path, dir: &Path, flags: &[&str]) -> Output {
-    let mut command = Command::new(program());
-    command.args(["snapshot", "restore"]).arg(file).arg("--data-dir").arg(dir).args(flags).output().unwrap()
+fn restore(file: &Path, dir: &Path, flags: &[&str]) -> Ended {
+    sternpost("snapshot restore").arg(file).arg("--data-dir").arg(dir).args(flags).run()
 }
 
 /// Three members that have restored these files, and are not started.
@@ -34,8 +33,7 @@ async fn restored(files: [&Path; 3]) -> Fleet {
     }
     let all = format!("--initial-cluster={}", entries.join(","));
     for (nth, file) in files.into_iter().enumerate() {
-        let ended = restore(file, &fleet.servers[nth].data(), &[&format!("--name=m{nth}"), &all]);
-        assert!(ended.status.success(), "{ended:?}");
+        restore(file, &fleet.servers[nth].data(), &[&format!("--name=m{nth}"), &all]).printed();
     }
     fleet
 }
@@ -78,8 +76,7 @@ fn wrong_flags_of_members_are_refused_before_anything_is_read() {
         (&["--initial-cluster=a"], "is not NAME=URL"),
         (&["--initial-cluster=a=http://127.0.0.1:1,b=http://127.0.0.1:1"], "comes twice"),
     ] {
-        let ended = restore(&scratch.path().join("missing"), &dir, flags);
-        assert!(ended.status.code() == Some(1) && String::from_utf8_lossy(&ended.stderr).contains(text), "{ended:?}");
+        restore(&scratch.path().join("missing"), &dir, flags).check(1, text);
         assert!(!dir.exists());
     }
 }

@@ -1,12 +1,12 @@
 //! Rights that have ended: of users at a member that lags, of tokens after a restore, and of members' certificates.
 
 use std::path::Path;
-use std::process::Command;
 
 use etcd_client::{Client, ConnectOptions, GetOptions};
 use kit::pki::{Authority, Pair};
 use kit::support::page::ask_with;
-use kit::support::server::{Server, program};
+use kit::support::program::{Run, sternpost};
+use kit::support::server::Server;
 use tokio::task::JoinSet;
 
 use super::fleet::{Fleet, eventually};
@@ -77,9 +77,7 @@ async fn a_jwt_does_not_outlive_a_lost_password() {
     assert!(old.wait().await.success());
     let mut new = Server::prepare(&[&jwt, "--bcrypt-cost=4"]);
     for (words, dir) in [("export etcd copy", old.data()), ("import etcd copy --without-auth", new.data())] {
-        let mut command = Command::new(program());
-        let ended = command.current_dir(&files).args(words.split(' ')).arg("--data-dir").arg(dir).output().unwrap();
-        assert!(ended.status.success(), "{ended:?}");
+        sternpost(words).arg("--data-dir").arg(dir).current_dir(&files).run().printed();
     }
     new.start_again().await;
     guard(&new, &["root"], "new").await;

@@ -5,7 +5,8 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use etcd_client::{Client, ConnectOptions, GetOptions, LeaseTimeToLiveOptions};
-use kit::support::server::{Server, program};
+use kit::support::program::{Run, sternpost};
+use kit::support::server::Server;
 
 use super::fleet::{Fleet, check_refusal, eventually};
 
@@ -34,17 +35,14 @@ struct Export {
 async fn export(member: &Server) -> Export {
     let mut restored = Server::prepare(&[]);
     let file = restored.scratch().join("export.db");
-    let run = |words: &[&str], dir: PathBuf| {
-        let ended = Command::new(program()).args(words).arg(&file).arg("--data-dir").arg(dir).output().unwrap();
-        assert!(ended.status.success(), "{ended:?}");
-        [ended.stdout, ended.stderr].map(|bytes| String::from_utf8(bytes).unwrap())
-    };
+    let run = |line: &str, dir: PathBuf| sternpost(line).arg(&file).arg("--data-dir").arg(dir).run();
     let before = files(&member.data());
-    let [summary, warnings] = run(&["export", "etcd"], member.data());
+    let exported = run("export etcd", member.data());
+    assert!(exported.status.success(), "{exported:?}");
     assert!(files(&member.data()) == before, "the export changed the directory");
-    run(&["snapshot", "restore", "--no-bump"], restored.data());
+    run("snapshot restore --no-bump", restored.data()).printed();
     restored.start_again().await;
-    Export { summary, warnings, restored }
+    Export { summary: exported.stdout, warnings: exported.stderr, restored }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -54,12 +52,9 @@ async fn the_export_of_a_killed_leader_has_every_write_that_it_acknowledged() {
     for number in 1..=5 {
         fleet.put(leader, &format!("k{number}"), "acknowledged").await;
     }
-    let running = Command::new(program())
-        .args(["export", "etcd", "--data-dir"])
-        .args([fleet.servers[leader].data(), fleet.servers[leader].scratch().join("running.db")])
-        .output()
-        .unwrap();
-    assert!(String::from_utf8_lossy(&running.stderr).contains("another process holds it"), "{running:?}");
+    let running = &fleet.servers[leader];
+    let paths = [running.data(), running.scratch().join("running.db")];
+    sternpost("export etcd --data-dir").args(paths).run().check(1, "another process holds it");
     fleet.servers.iter_mut().for_each(Server::kill);
 
     let Export { summary, warnings, restored } = export(&fleet.servers[leader]).await;

@@ -8,7 +8,8 @@ use std::time::{Duration, Instant};
 use etcd_client::{Client, ConnectOptions, GetOptions, PutOptions, WatchOptions};
 use kit::support::history_run::Recording;
 use kit::support::page::ask_with;
-use kit::support::server::{Server, program};
+use kit::support::program::{Run, program};
+use kit::support::server::Server;
 use kit::{seed, size, skip};
 
 use super::fleet::{Fleet, eventually};
@@ -78,8 +79,8 @@ impl Upgrade {
         }
         fleet.start_founders().await;
 
-        let version = Command::new(&older).arg("--version").output().unwrap().stdout;
-        let is_from_0_2 = String::from_utf8_lossy(&version).lines().next().unwrap().contains(" 0.2.");
+        let version = Command::new(&older).arg("--version").run().printed();
+        let is_from_0_2 = version.lines().next().unwrap().contains(" 0.2.");
         Some(Upgrade { fleet, older, is_from_0_2, begun: Instant::now() })
     }
 

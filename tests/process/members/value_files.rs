@@ -6,6 +6,7 @@ use std::process::Command;
 
 use etcd_client::Client;
 use kit::Rng;
+use kit::support::program::verify;
 use kit::support::server::Server;
 
 use super::fleet::{Fleet, eventually};
@@ -59,8 +60,7 @@ async fn values_in_the_log_outlast_a_kill_reach_a_new_member_and_are_forgotten()
     let mut fleet = filled().await;
     fleet.servers.iter_mut().for_each(Server::kill);
     let data = fleet.servers[0].data();
-    let verified = Command::new(&fleet.servers[0].program).arg("verify").arg(&data).output().unwrap();
-    assert!(verified.status.success(), "{verified:?}");
+    verify(&data);
     fleet.start(&[0, 1, 2]).await;
     fleet.grow(0).await;
     for server in &fleet.servers {

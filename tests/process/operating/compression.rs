@@ -3,6 +3,7 @@
 use etcd_client::{Client, CompactionOptions};
 use kit::Rng;
 use kit::support::page::Metrics;
+use kit::support::program::Run;
 use kit::support::server::Server;
 
 use super::connect;
@@ -59,7 +60,7 @@ async fn a_quiet_key_outlasts_busy_ones_and_each_command_names_what_it_lacks() {
     let refusal = server.run("show /pods/a --at 4").unwrap_err();
     assert!(refusal.contains(note) && refusal.contains(": /pods/a"), "{refusal}");
     for command in ["history --prefix /", "diff --prefix / --from 4", "undo --prefix / --to 2 --delete-new --dry-run"] {
-        let output = String::from_utf8(server.client_command(command).output().unwrap().stdout).unwrap();
+        let output = server.client_command(command).run().stdout;
         assert!(output.lines().any(|line| line.starts_with(note) && line.contains("/pods/")), "{command}: {output}");
     }
     assert!(!server.run("history /conf/a").unwrap().contains(note));

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
 use kit::support::client::unary;
-use kit::support::server::{Server, free_port, program};
+use kit::support::program::{Ended, Run, sternpost};
+use kit::support::server::{Server, free_port};
 use kit::wire::*;
 
 /// Starts a server that must refuse, and returns what it said.
@@ -60,24 +60,13 @@ async fn an_unknown_flag_is_refused() {
 #[test]
 fn a_command_ends_with_its_own_exit_code_and_touches_nothing_it_refuses() {
     let scratch = tempfile::TempDir::new().expect("a directory");
-    let run = |line: &str| {
-        let mut command = Command::new(program());
-        let output = command.args(line.split(' ')).current_dir(&scratch).output().expect("it runs");
-        let text = |bytes: Vec<u8>| String::from_utf8(bytes).expect("text");
-        (output.status.code(), text(output.stdout), text(output.stderr))
-    };
-    let (code, help, _) = run("import etcd --help");
-    assert!(code == Some(0) && help.contains("--skip-hash-check"), "{help}");
-    let (code, _, said) = run("import etcd f");
-    assert!(code == Some(2) && said.contains("--data-dir"), "{said}");
-    let (code, _, said) = run("serve");
-    assert!(code == Some(2) && said.contains("\"serve\" is not a flag, and no command"), "{said}");
+    let run = |line: &str| run_in(scratch.path(), line);
+    run("import etcd --help").check(0, "--skip-hash-check");
+    run("import etcd f").check(2, "--data-dir");
+    run("serve").check(2, "\"serve\" is not a flag, and no command");
     std::fs::write(scratch.path().join("f"), vec![1; 8192 + 32]).expect("a file");
-    let (code, _, said) = run("import etcd f --data-dir d");
-    assert_eq!((code, said.lines().count()), (Some(1), 1), "{said}");
-    assert!(said.contains("f is damaged: it does not match the SHA-256 at its end"), "{said}");
-    let (code, _, said) = run("import etcd f --data-dir d --skip-hash-check");
-    assert!(code == Some(1) && said.contains("f is damaged: page 0: not a meta page of bbolt"), "{said}");
+    run("import etcd f --data-dir d").check_refusal("f is damaged: it does not match the SHA-256 at its end");
+    run("import etcd f --data-dir d --skip-hash-check").check(1, "f is damaged: page 0: not a meta page of bbolt");
     assert!(!scratch.path().join("d").exists());
 }
 
@@ -122,17 +111,14 @@ async fn users_are_told_that_there_are_none() {
 
 #[test]
 fn a_reader_that_has_enough_ends_the_help_in_silence() {
-    use std::process::Stdio;
     let (reader, writer) = std::io::pipe().expect("a pipe");
     drop(reader);
-    let ended = Command::new(program()).arg("--help").stdout(writer).stderr(Stdio::piped()).output().expect("it runs");
+    let ended = sternpost("--help").stdout(writer).run();
     assert!(ended.status.success() && ended.stderr.is_empty(), "{ended:?}");
 }
 
-/// Runs a command in `dir`. Returns its exit code, and stdout followed by stderr.
-fn command_in(dir: &Path, line: &str) -> (Option<i32>, String) {
-    let output = Command::new(program()).args(line.split(' ')).current_dir(dir).output().expect("it runs");
-    (output.status.code(), String::from_utf8([output.stdout, output.stderr].concat()).expect("text"))
+fn run_in(dir: &Path, line: &str) -> Ended {
+    sternpost(line).current_dir(dir).run()
 }
 
 /// A server that has stored one key, and was stopped in order.
@@ -159,7 +145,7 @@ async fn a_directory_without_its_log_is_refused_unchanged_and_can_be_salvaged() 
     let said = refusal(Server::prepare(&[]).on(data.clone())).await;
     assert!(said.contains("the directory of the log is missing"), "{said}");
     assert!(files() == before, "not even the lock file changes");
-    let (_, said) = command_in(server.scratch(), &format!("verify --salvage out {}", data.display()));
+    let said = run_in(server.scratch(), &format!("verify --salvage out {}", data.display())).text();
     assert!(said.contains("keys=1 "), "{said}");
 }
 
@@ -168,8 +154,7 @@ async fn the_first_start_after_an_import_warns_of_no_earlier_release() {
     let source = stopped().await;
     let export = format!("export etcd snap --data-dir {}", source.data().display());
     for line in [&export, "import etcd snap --data-dir imported", "snapshot restore snap --data-dir restored"] {
-        let (code, said) = command_in(source.scratch(), line);
-        assert_eq!(code, Some(0), "{said}");
+        run_in(source.scratch(), line).printed();
     }
     for name in ["imported", "restored"] {
         let mut server = Server::prepare(&[]).on(source.scratch().join(name));
@@ -183,9 +168,10 @@ async fn the_first_start_after_an_import_warns_of_no_earlier_release() {
 fn an_import_of_a_directory_names_the_file_in_it() {
     let scratch = tempfile::TempDir::new().expect("a directory");
     std::fs::create_dir_all(scratch.path().join("old/member/snap")).expect("directories");
-    let (code, said) = command_in(scratch.path(), "import etcd old --data-dir new");
-    assert!(code == Some(1) && said.contains("is a directory") && said.contains("snapshot save"), "{said}");
+    let import = || run_in(scratch.path(), "import etcd old --data-dir new");
+    let refused = import();
+    refused.check(1, "is a directory");
+    refused.check(1, "snapshot save");
     std::fs::write(scratch.path().join("old/member/snap/db"), [0; 512]).expect("a file");
-    let (code, said) = command_in(scratch.path(), "import etcd old --data-dir new");
-    assert!(code == Some(1) && said.contains("sternpost import etcd old/member/snap/db"), "{said}");
+    import().check(1, "sternpost import etcd old/member/snap/db");
 }

@@ -1,13 +1,13 @@
 //! Snapshots of a real server: saved by the program under writes, restored, served; and one that nobody hurries to read.
 
 use std::path::Path;
-use std::process::{Command, Output};
 use std::sync::atomic::Ordering;
 
 use kit::seed;
 use kit::support::client::{server_streaming, unary};
 use kit::support::load::{Load, Writer};
-use kit::support::server::{Server, program};
+use kit::support::program::{Ended, Run, number, sternpost, verify};
+use kit::support::server::Server;
 use kit::wire::*;
 use tonic::transport::Channel;
 
@@ -16,22 +16,9 @@ use crate::shrinking::{compact, disk_bytes, hash, revision};
 /// Small bounds, so that flushes run all the time.
 const SMALL: &[&str] = &["--recent-changes", "200", "--recent-bytes", "262144"];
 
-fn sternpost(arguments: &[&str], paths: &[&Path]) -> Output {
-    let mut command = Command::new(program());
-    command.args(arguments).args(paths).output().expect("the program runs")
-}
-
-/// What the program prints, which must succeed.
-fn printed(arguments: &[&str], paths: &[&Path]) -> String {
-    let output = sternpost(arguments, paths);
-    assert!(output.status.success(), "{arguments:?}: {}", String::from_utf8_lossy(&output.stderr));
-    String::from_utf8(output.stdout).expect("text")
-}
-
-/// A number that was printed as `name=12`.
-fn number(line: &str, name: &str) -> i64 {
-    let field = line.split_whitespace().find_map(|field| field.strip_prefix(name)?.strip_prefix('='));
-    field.and_then(|number| number.parse().ok()).unwrap_or_else(|| panic!("no {name} in {line}"))
+/// Runs the words of `line`, followed by paths.
+fn run(line: &str, paths: &[&Path]) -> Ended {
+    sternpost(line).args(paths).run()
 }
 
 async fn everything(channel: &Channel, revision: i64) -> Result<RangeResponse, tonic::Status> {
@@ -55,7 +42,8 @@ async fn what_the_program_saves_under_writes_is_served_after_a_restore() {
     load.acknowledged_more(2000).await;
     let file = server.scratch().join("snapshot");
     let (url, target) = (server.url(), file.clone());
-    let saving = tokio::task::spawn_blocking(move || printed(&["snapshot", "save", "--endpoints", &url], &[&target]));
+    let saving =
+        tokio::task::spawn_blocking(move || run(&format!("snapshot save --endpoints {url}"), &[&target]).printed());
     let saved = saving.await.expect("it is saved");
     load.acknowledged_more(100).await;
     load.stop.store(true, Ordering::SeqCst);
@@ -68,12 +56,12 @@ async fn what_the_program_saves_under_writes_is_served_after_a_restore() {
     assert!(at > 1000 && at < now, "saved at {at}, now at {now}");
     assert_eq!(std::fs::metadata(&file).expect("the file").len() % 512, 32);
     assert!(!server.scratch().join("snapshot.part").exists());
-    let json = printed(&["snapshot", "status", "-w", "json"], &[&file]);
+    let json = run("snapshot status -w json", &[&file]).printed();
     assert!(json.contains(&format!("\"revision\":{at},")), "{json}");
 
     // As it was, at every revision: the hash covers keys and history.
     let kept = server.scratch().join("kept");
-    printed(&["snapshot", "restore", "--no-bump", "--data-dir"], &[&kept, &file]);
+    run("snapshot restore --no-bump --data-dir", &[&kept, &file]).printed();
     let copy = start_on(kept).await;
     let original = everything(&channel, at).await.expect("it is not compacted");
     assert_eq!(number(&saved, "keys"), original.kvs.len() as i64);
@@ -93,7 +81,7 @@ async fn what_the_program_saves_under_writes_is_served_after_a_restore() {
 
     // Raised: no revision from before means anything, what keys say stays.
     let raised = server.scratch().join("raised");
-    printed(&["snapshot", "restore", "--data-dir"], &[&raised, &file]);
+    run("snapshot restore --data-dir", &[&raised, &file]).printed();
     let mut copy = start_on(raised.clone()).await;
     let there = copy.channel();
     let copied = everything(&there, 0).await.expect("it is restored");
@@ -110,19 +98,17 @@ async fn what_the_program_saves_under_writes_is_served_after_a_restore() {
     assert_eq!(copy.wait().await.code(), Some(0));
 
     // What is there is not touched, and what is no snapshot is refused.
-    let again = sternpost(&["snapshot", "restore", "--data-dir"], &[&raised, &file]);
+    let again = run("snapshot restore --data-dir", &[&raised, &file]);
     assert_eq!(again.status.code(), Some(1));
     let bytes = std::fs::read(&file).expect("the file");
     std::fs::write(&file, bytes.get(..bytes.len() / 2).expect("half")).expect("it is cut");
     let other = server.scratch().join("other");
-    for (arguments, paths) in [
-        (vec!["snapshot", "restore", "--data-dir"], vec![other.as_path(), file.as_path()]),
-        (vec!["snapshot", "restore", "--skip-hash-check", "--data-dir"], vec![other.as_path(), file.as_path()]),
-        (vec!["snapshot", "status"], vec![file.as_path()]),
+    for (line, paths) in [
+        ("snapshot restore --data-dir", vec![other.as_path(), file.as_path()]),
+        ("snapshot restore --skip-hash-check --data-dir", vec![other.as_path(), file.as_path()]),
+        ("snapshot status", vec![file.as_path()]),
     ] {
-        let refused = sternpost(&arguments, &paths);
-        assert_eq!(refused.status.code(), Some(1), "{arguments:?}");
-        assert!(String::from_utf8_lossy(&refused.stderr).contains("is damaged"), "{refused:?}");
+        run(line, &paths).check(1, "is damaged");
     }
     assert!(!other.exists());
 }
@@ -210,7 +196,7 @@ async fn users_guard_a_snapshot_come_back_with_it_and_stay_behind_on_request() {
     let mut server = Server::start(&["--bcrypt-cost", "4"]).await;
     let (url, file) = (server.url(), server.scratch().join("snapshot"));
     let save = |url: &str, login: &[&str]| {
-        sternpost(&[&["snapshot", "save", "--endpoints", url], login].concat(), &[&file]).status.success()
+        sternpost("snapshot save --endpoints").arg(url).args(login).arg(&file).run().status.success()
     };
     let mut client = etcd_client::Client::connect([&url], None).await.expect("it connects");
     client.put("k", "v", None).await.expect("it is put");
@@ -221,16 +207,16 @@ async fn users_guard_a_snapshot_come_back_with_it_and_stay_behind_on_request() {
     assert!(!save(&url, &[]) && !save(&url, &["--user=root"]) && !save(&url, &["--user=root:wrong"]));
     assert!(save(&url, &["--user=root", "--password=a:b"]));
     let (guarded, open) = (server.scratch().join("guarded"), server.scratch().join("open"));
-    printed(&["snapshot", "restore", "--data-dir"], &[&guarded, &file]);
+    run("snapshot restore --data-dir", &[&guarded, &file]).printed();
     let copy = start_on(guarded).await;
     assert!(!save(&copy.url(), &[]) && save(&copy.url(), &["--user=root:a:b"]));
 
     // The way back in after a lost password.
     server.kill();
     let before = std::fs::read(server.data().join("base.redb")).expect("the database file");
-    assert_eq!(number(&printed(&["export", "etcd", "--data-dir"], &[&server.data(), &file]), "revision"), 2);
+    assert_eq!(number(&run("export etcd --data-dir", &[&server.data(), &file]).printed(), "revision"), 2);
     assert!(std::fs::read(server.data().join("base.redb")).expect("the database file") == before);
-    printed(&["import", "etcd", "--without-auth", "--data-dir"], &[&open, &file]);
+    run("import etcd --without-auth --data-dir", &[&open, &file]).printed();
     let copy = start_on(open).await;
     assert_eq!(everything(&copy.channel(), 2).await.expect("no user is needed").kvs.len(), 1);
 }
@@ -243,19 +229,15 @@ async fn alarms_fail_the_health_command_and_are_not_imported() {
     {
         let mut server = Server::start(&[]).await;
         let mut client = etcd_client::Client::connect([server.url()], None).await.expect("it connects");
-        printed(&["health", "--endpoints", &server.url()], &[]);
+        server.client_command("health").run().printed();
         client.alarm(AlarmAction::Activate, alarm, None).await.expect("it is raised");
-        let ill = sternpost(&["health", "--endpoints", &server.url()], &[]);
-        assert!(ill.status.code() == Some(1) && String::from_utf8_lossy(&ill.stderr).contains("ALARM"), "{ill:?}");
+        server.client_command("health").run().check(1, "ALARM");
         server.kill();
         let (file, dir) = (server.scratch().join("snapshot"), server.scratch().join("imported"));
-        let alarms = |dir: &Path| number(&printed(&["export", "etcd", "--data-dir"], &[dir, &file]), "alarms");
+        let alarms = |dir: &Path| number(&run("export etcd --data-dir", &[dir, &file]).printed(), "alarms");
         assert_eq!(alarms(&server.data()), 1);
-        let import = sternpost(&["import", "etcd", "--data-dir"], &[&dir, &file]);
-        assert!(
-            import.status.code() == Some(code) && String::from_utf8_lossy(&import.stderr).contains(said),
-            "{import:?}"
-        );
+        let import = run("import etcd --data-dir", &[&dir, &file]);
+        assert!(import.status.code() == Some(code) && import.stderr.contains(said), "{import:?}");
         assert_eq!(dir.exists().then(|| alarms(&dir)), (code == 0).then_some(0));
     }
 }
@@ -277,11 +259,9 @@ async fn the_program_tells_a_sound_directory_from_a_damaged_one() {
     server.start_again().await;
     overwrite(&server.channel(), 1, false).await;
     let data = server.data();
-    let held = sternpost(&["verify"], &[&data]);
-    assert_eq!(held.status.code(), Some(1));
-    assert!(String::from_utf8_lossy(&held.stderr).contains("another process holds it"), "{held:?}");
+    run("verify", &[&data]).check(1, "another process holds it");
     server.kill();
-    let line = printed(&["verify"], &[&data]);
+    let line = verify(&data);
     println!("{line}");
     assert!(line.starts_with("sound ") && number(&line, "frames") > 0 && number(&line, "versions") > 0);
     let mut segments: Vec<_> =
@@ -293,11 +273,10 @@ async fn the_program_tells_a_sound_directory_from_a_damaged_one() {
     let at = bytes.windows(64).rposition(|window| window.starts_with(b"0 1")).expect("a value");
     *bytes.get_mut(at).expect("it is there") ^= 1;
     std::fs::write(newest, &bytes).expect("it is damaged");
-    let damaged = sternpost(&["verify"], &[&data]);
-    assert_eq!(damaged.status.code(), Some(1));
-    let said = String::from_utf8_lossy(&damaged.stderr).into_owned();
-    assert!(said.contains("is damaged") && said.contains("at offset"), "{said}");
-    assert!(said.contains("restore a snapshot") && said.contains("verify --salvage"), "{said}");
+    let damaged = run("verify", &[&data]);
+    for part in ["is damaged", "at offset", "restore a snapshot", "verify --salvage"] {
+        damaged.check(1, part);
+    }
     assert_eq!(std::fs::read(newest).expect("a segment"), bytes);
 
     // What is intact comes out of it, and what is not is named.
@@ -307,20 +286,17 @@ async fn the_program_tells_a_sound_directory_from_a_damaged_one() {
         (std::fs::read(data.join("lock")).expect("the lock"), written)
     };
     let before = lock();
-    let salvage = |out: &Path, data: &Path| sternpost(&["verify", "--salvage"], &[out, data]);
+    let salvage = |out: &Path, data: &Path| run("verify --salvage", &[out, data]);
     let salvaged = salvage(&out, &data);
-    let said = String::from_utf8_lossy(&salvaged.stderr).into_owned();
     // What is lost is in the exit code; what is not is there all the same.
-    assert_eq!(salvaged.status.code(), Some(1), "{salvaged:?}");
-    assert!(said.contains("lost: log") && said.contains("at offset"), "{said}");
-    let line = String::from_utf8(salvaged.stdout).expect("text");
+    salvaged.check(1, "lost: log");
+    salvaged.check(1, "at offset");
+    let line = salvaged.stdout;
     println!("{line}");
     assert!(line.starts_with("salvaged revision=") && number(&line, "keys") > 0, "{line}");
-    assert!(printed(&["verify"], &[&out]).starts_with("sound "));
+    assert!(verify(&out).starts_with("sound "));
     assert_eq!(lock(), before);
-    let refused = salvage(&out, &data);
-    assert_eq!(refused.status.code(), Some(1));
-    assert!(String::from_utf8_lossy(&refused.stderr).contains("holds a keyspace already"), "{refused:?}");
+    salvage(&out, &data).check(1, "holds a keyspace already");
 
     // Whole pages gone: redb may panic over that, the program says what it found.
     let base = out.join("base.redb");
@@ -332,10 +308,10 @@ async fn the_program_tells_a_sound_directory_from_a_damaged_one() {
         bytes.iter_mut().skip(*at).take(4096).for_each(|byte| *byte = 0);
     }
     std::fs::write(&base, &bytes).expect("it is damaged");
-    let damaged = sternpost(&["verify"], &[&out]);
+    let damaged = run("verify", &[&out]);
     assert_eq!(damaged.status.code(), Some(1), "{damaged:?}");
     let salvaged = salvage(&again, &out);
     assert!(matches!(salvaged.status.code(), Some(0 | 1)), "{salvaged:?}");
-    let said = String::from_utf8_lossy(&salvaged.stderr).into_owned();
+    let said = salvaged.stderr;
     assert!(said.contains("lost: ") || said.contains("damaged"), "{said}");
 }

@@ -11,7 +11,8 @@ use std::time::{Duration, Instant};
 
 use kit::pki::{self, Authority, Pair, expired};
 use kit::support::client::{Duplex, unary};
-use kit::support::server::{Server, free_port, program};
+use kit::support::program::{Run, sternpost};
+use kit::support::server::{Server, free_port};
 use kit::wire::*;
 use tonic::transport::Channel;
 
@@ -219,11 +220,8 @@ async fn a_snapshot_is_saved_over_tls() {
     write(&secured.file("own.key"), &own.key);
     let directory = secured.server.scratch().to_owned();
     let url = secured.target.url();
-    let save = |arguments: &str| {
-        let mut command = std::process::Command::new(program());
-        command.args(["snapshot", "save", "saved", "--endpoints", &url]).args(arguments.split_whitespace());
-        let output = command.current_dir(&directory).output().expect("it runs");
-        (output.status.code(), String::from_utf8([output.stdout, output.stderr].concat()).expect("text"))
+    let save = |flags: &str| {
+        sternpost(&format!("snapshot save saved --endpoints {url} {flags}")).current_dir(&directory).run()
     };
     for (arguments, part) in [
         ("", "https needs --cacert"),
@@ -234,12 +232,12 @@ async fn a_snapshot_is_saved_over_tls() {
             "--key=key: the private key is not that of the certificate in own.cert",
         ),
     ] {
-        let (code, said) = save(arguments);
-        assert!(code == Some(1) && said.contains(part) && said.lines().count() == 1, "{arguments}: {said}");
+        let refused = save(arguments);
+        refused.check_refusal(part);
+        assert_eq!(refused.stdout, "");
         assert!(!secured.file("saved").exists(), "{arguments}");
     }
-    let (code, said) = save("--cacert ca --cert own.cert --key own.key");
-    assert!(code == Some(0) && said.contains("revision=2"), "{said}");
+    save("--cacert ca --cert own.cert --key own.key").check(0, "revision=2");
     assert!(secured.file("saved").exists());
 }
 

@@ -4,27 +4,25 @@ use std::path::Path;
 use std::process::Command;
 
 use kit::pki::{Authority, Pair, expired};
-use kit::support::server::{Server, free_port, program};
+use kit::support::program::{Run, sternpost};
+use kit::support::server::{Server, free_port};
 
 use super::connected;
 use super::users::guarded;
 
-/// The exit code, and all that was printed.
-fn ended(command: &mut Command) -> (i32, String) {
-    let output = command.output().unwrap();
-    (output.status.code().unwrap(), String::from_utf8([output.stdout, output.stderr].concat()).unwrap())
-}
-
-fn sternpost(directory: &Path, line: &str) -> Command {
-    let mut command = Command::new(program());
-    command.args(line.split(' ')).current_dir(directory).env_clear();
+/// The program in a directory, without environment variables.
+fn command_in(directory: &Path, line: &str) -> Command {
+    let mut command = sternpost(line);
+    command.current_dir(directory).env_clear();
     command
 }
 
 #[track_caller]
 fn check(directory: &Path, line: &str, code: i32, part: &str) {
-    let (found, said) = ended(&mut sternpost(directory, line));
-    assert!(found == code && said.contains(part) && (code != 1 || said.lines().count() == 1), "{line}: {said}");
+    let ended = command_in(directory, line).run();
+    let said = ended.text();
+    assert!(ended.status.code() == Some(code) && said.contains(part), "{ended:?}");
+    assert!(code != 1 || said.lines().count() == 1, "{ended:?}");
 }
 
 fn save(directory: &Path, name: &str, pair: &Pair) {
@@ -43,8 +41,7 @@ async fn every_command_takes_endpoints_as_etcdctl_does() {
     let absent = "unix://absent";
     for (line, part) in [("snapshot save file", " keys=1 "), ("history a", "created"), ("health", "is healthy")] {
         check(here, &format!("{line} --help"), 0, "[env: ETCDCTL_ENDPOINTS]");
-        let (code, said) = ended(sternpost(here, line).env("ETCDCTL_ENDPOINTS", &url));
-        assert!(code == 0 && said.contains(part), "{line}: {said}");
+        command_in(here, line).env("ETCDCTL_ENDPOINTS", &url).run().check(0, part);
         check(here, &format!("--endpoints {url} {line}"), 0, part);
         check(here, &format!("--user=a:b --endpoints={} {line}", url.trim_start_matches("http://")), 0, part);
         check(here, &format!("{line} --endpoints {absent},{url}"), i32::from(line == "health"), part);
@@ -107,8 +104,9 @@ async fn a_missing_or_wrong_login_names_the_flag() {
 fn help_and_version_are_words_too() {
     let here = tempfile::tempdir().unwrap();
     for (word, flag) in [("help", "--help"), ("version", "--version"), ("help snapshot save", "snapshot save --help")] {
-        let [by_word, by_flag] = [word, flag].map(|line| ended(&mut sternpost(here.path(), line)));
-        assert!(by_word.0 == 0 && by_word == by_flag, "{by_word:?}");
+        let [by_word, by_flag] = [word, flag].map(|line| command_in(here.path(), line).run());
+        assert_eq!(by_word.stderr, by_flag.stderr);
+        assert_eq!(by_word.printed(), by_flag.printed());
     }
     check(here.path(), "help nonsense", 2, "nonsense");
 }

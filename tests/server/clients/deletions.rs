@@ -4,7 +4,8 @@ use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
 
 use etcd_client::{Client, PutOptions};
-use kit::support::server::{Server, program};
+use kit::support::program::{Run, program};
+use kit::support::server::Server;
 
 use super::connected;
 use super::history::{object, write, write_and_compact};
@@ -25,8 +26,7 @@ fn run_undos(server: &Server, line: &str) -> usize {
     let undos: Vec<_> = output.lines().filter_map(|line| line.strip_prefix("  sternpost ")).collect();
     for undo in &undos {
         assert!(undo.ends_with(&server.url()), "{undo}");
-        let ended = Command::new("sh").args(["-c", &format!("\"$0\" {undo} --yes")]).arg(program()).output().unwrap();
-        assert!(ended.status.success(), "{undo}: {ended:?}");
+        Command::new("sh").args(["-c", &format!("\"$0\" {undo} --yes")]).arg(program()).run().printed();
     }
     undos.len()
 }

@@ -4,6 +4,7 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::process::Stdio;
 
 use etcd_client::{Client, CompactionOptions, Compare, CompareOp, DeleteOptions, GetOptions, Txn, TxnOp};
+use kit::support::program::Run;
 use kit::support::server::Server;
 
 use super::users::guarded;
@@ -331,8 +332,8 @@ async fn an_undo_of_many_objects_raises_every_generation() {
     let to = put_all(r#","generation":1"#).await;
     put_all(r#","generation":2"#).await;
     write(&mut client, &["/registry/"]).await;
-    let ended = server.client_command(&format!("undo -n shop widgets --to {to} --yes")).output().unwrap();
-    let progress = String::from_utf8(ended.stderr).unwrap();
+    let ended = server.client_command(&format!("undo -n shop widgets --to {to} --yes")).run();
+    let progress = ended.stderr;
     assert!(ended.status.success() && progress.contains(&format!("wrote 10000 of {count} keys\n")), "{progress}");
     assert_eq!(told(&server, &format!("diff -A --from {to}")).matches("metadata.generation: 1 -> 3").count(), count);
 }
@@ -567,8 +568,8 @@ async fn ambiguous_words_are_refused_and_a_type_may_have_its_version() {
         check_fails(&server, &format!("history -n a {types}"), "means several types");
     }
     for when in ["3M", "2026-01-01T10:05+02:00 UTC"] {
-        let ended = server.client_command("show x").args(["--at", when]).output().unwrap();
-        assert!(String::from_utf8(ended.stderr).unwrap().contains("not one of"), "{when}");
+        let ended = server.client_command("show x").args(["--at", when]).run();
+        assert!(ended.stderr.contains("not one of"), "{when}");
     }
 }
 

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use etcd_client::{Client, Compare, CompareOp, GetOptions, Permission, Txn, TxnOp, WatchOptions};
 use kit::size;
+use kit::support::program::Run;
 use kit::support::server::Server;
 
 use super::connected;
@@ -23,9 +24,7 @@ struct TopOutput(String);
 
 impl TopOutput {
     fn of(server: &Server, flags: &str) -> TopOutput {
-        let ended = server.client_command(format!("top --once {flags}").trim()).output().unwrap();
-        assert!(ended.status.success(), "{ended:?}");
-        TopOutput(String::from_utf8(ended.stdout).unwrap())
+        TopOutput(server.client_command(&format!("top --once {flags}")).run().printed())
     }
 
     /// The cells of each row below a heading.

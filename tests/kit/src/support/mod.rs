@@ -11,6 +11,7 @@ pub mod history_wire;
 pub mod ledger;
 pub mod load;
 pub mod page;
+pub mod program;
 pub mod recorder;
 pub mod remote;
 pub mod server;

@@ -12,6 +12,7 @@ use tempfile::TempDir;
 use tonic::transport::{Channel, Endpoint};
 
 use super::client::unary;
+use super::program::{Run, program, sternpost};
 use super::tracer::{Traced, Trap};
 pub use crate::settings::reference;
 use crate::wire::{RangeRequest, RangeResponse};
@@ -327,20 +328,19 @@ impl Server {
 
     /// A command of the program that calls this server.
     pub fn client_command(&self, line: &str) -> Command {
-        let mut command = Command::new(program());
-        command.args(line.split(' ')).args(["--endpoints", &self.url()]);
+        let mut command = sternpost(line);
+        command.args(["--endpoints", &self.url()]);
         command
     }
 
     /// Runs such a command. Returns its output, or the one line with which it ends with exit code 1.
     pub fn run(&self, line: &str) -> Result<String, String> {
-        let ended = self.client_command(line).output().expect("the program starts");
-        let [output, complaint] = [ended.stdout, ended.stderr].map(|bytes| String::from_utf8(bytes).expect("text"));
+        let ended = self.client_command(line).run();
         if ended.status.success() {
-            return Ok(output);
+            return Ok(ended.stdout);
         }
-        assert_eq!((ended.status.code(), complaint.lines().count()), (Some(1), 1), "{complaint}");
-        Err(complaint)
+        ended.check_refusal("");
+        Err(ended.stderr)
     }
 
     /// Where the server listens.
@@ -362,15 +362,6 @@ impl Drop for Server {
     fn drop(&mut self) {
         self.kill();
     }
-}
-
-/// The program `sternpost` that cargo built with this test, whose own program lies in `deps/` beside it.
-pub fn program() -> PathBuf {
-    let test = std::env::current_exe().expect("this program has a name");
-    let profile = test.ancestors().nth(2).expect("a test lies in a profile's directory");
-    let program = profile.join("sternpost");
-    assert!(program.exists(), "{} is not built", program.display());
-    program
 }
 
 /// A port that nobody listens on, from a range that the system takes none of for connections: one of those could have it while a
