@@ -1,30 +1,23 @@
 //! `sternpost hand-back`: turns the data directory of a stopped server into one on which etcd starts.
 //!
-//! Our files move into a folder, the identity first, and then etcd's new folder takes the place of the guard file. In
-//! between neither program starts, and the command can run again.
+//! [`HandBack`] moves the files. Between its steps neither program starts, and the command can run again.
 
 use std::fs::{self, File};
-use std::io::{self, ErrorKind};
+use std::io;
 use std::os::unix::fs::{MetadataExt, lchown};
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 
 use clap::{Arg, ArgMatches, Command, value_parser};
 use cluster::{MemberRow, MemberTable, Publication, RaftStore, StoppedLog};
-use rpc_node::members::{
-    DirectoryNote, EtcdFounding, KEPT_ETCD_FOLDER, MEMBER_FOLDER, OWN_FILES, WAL_FOLDER, exchange, free_name,
-};
+use rpc_node::members::{DirectoryNote, EtcdFounding, WAL_FOLDER};
 use rpc_services::is_peer_url;
+use storage::data_dir::{Entry, HandBack, free_name};
 use storage::fs::{FileSystem, RealFs};
 use storage::{Environment, Error, Options, SnapshotFile, SnapshotStream, StoppedMember};
 
 use super::{export, verify};
 
-/// Our files after the command.
-const KEPT: &str = "sternpost-data";
-/// etcd's folder while it is written.
-const WORKSHOP: &str = "handing-back";
-const IDENTITY: &str = "identity";
 /// In etcd's `--wal-dir`: the log that was there before.
 const KEPT_LOG: &str = "before-hand-back";
 
@@ -54,32 +47,35 @@ pub(super) fn arguments() -> Command {
 pub(super) fn run(matches: &ArgMatches) -> Result<String, String> {
     let begun = Instant::now();
     let dir = matches.get_one::<PathBuf>("data-dir").expect("clap requires it");
-    let etcd_folder = dir.join(MEMBER_FOLDER);
+    let etcd_folder = Entry::EtcdMember.path(dir);
     if etcd_folder.is_dir() {
         return Err(format!("{} is etcd's folder already; to write it again, move it away", etcd_folder.display()));
     }
-    let is_begun = !dir.join(IDENTITY).exists() && dir.join(KEPT).join(IDENTITY).exists();
+
     let failure = |error| format!("handing {} back: {error}; run the command again", dir.display());
-    if is_begun {
-        move_own_files(dir).map_err(failure)?;
-    }
-    let source = if is_begun { dir.join(KEPT) } else { dir.clone() };
+    let mut hand_back = HandBack::resume(&RealFs, dir).map_err(failure)?;
+    let source = hand_back.source();
     let wal_dir = wal_dir(matches, &source)?;
     let with_next_step = |error| verify::with_next_step(&error, &source);
     let own = OwnData::lock(&source, single_row(matches)?).map_err(with_next_step)?;
     // No server may start before the files are moved, and `own` lets go sooner.
-    let _locked = RealFs.lock(&source.join("lock"), "");
-    let workshop = dir.join(WORKSHOP);
-    remove(&workshop).map_err(failure)?;
-    let summary = own.write(&workshop, matches.get_one("snapshot"));
-    let summary = summary.map_err(|error| error.to_string()).inspect_err(|_| drop(remove(&workshop)))?;
+    let _locked = RealFs.lock(&Entry::Lock.path(&source), "");
+
+    hand_back.clear().map_err(failure)?;
+    let summary = own.write(&hand_back.workshop(), matches.get_one("snapshot"));
+    let summary = summary.map_err(|error| error.to_string()).inspect_err(|_| drop(hand_back.clear()))?;
+    let new_folder = Entry::EtcdMember.path(&hand_back.workshop());
     if let Some(wal_dir) = wal_dir {
-        replace_log(wal_dir, &workshop.join(MEMBER_FOLDER).join(WAL_FOLDER)).map_err(failure)?;
+        replace_log(wal_dir, &new_folder.join(WAL_FOLDER)).map_err(failure)?;
     }
-    if !is_begun {
-        set_own_files_aside(dir).map_err(failure)?;
+
+    hand_back.set_aside().map_err(failure)?;
+    // root may run the command for an etcd that is another user.
+    if rustix::process::geteuid().is_root() {
+        owned_by_etcd(dir).and_then(|owned| give_to(&new_folder, &owned)).map_err(failure)?;
     }
-    install(&workshop, dir).map_err(failure)?;
+    hand_back.install().map_err(failure)?;
+
     if dir.extension().is_some_and(|suffix| suffix == "sternpost") {
         eprintln!("sternpost: start etcd with --data-dir {}; by default it uses another directory", dir.display());
     }
@@ -101,7 +97,7 @@ fn wal_dir<'a>(matches: &'a ArgMatches, source: &Path) -> Result<Option<&'a Path
 
 /// Sets the files of the old log aside, and moves those of the new one there. The folders may be on different volumes.
 fn replace_log(wal_dir: &Path, new_log: &Path) -> io::Result<()> {
-    let kept = free_name(wal_dir, KEPT_LOG);
+    let kept = free_name(&RealFs, wal_dir, KEPT_LOG);
     for entry in fs::read_dir(wal_dir)?.collect::<io::Result<Vec<_>>>()? {
         if entry.path().extension().is_some_and(|kind| kind == "wal") {
             RealFs.create_dir(&kept)?;
@@ -167,7 +163,7 @@ impl OwnData {
             Some(file) => state_of_snapshot(file, &workshop.join("snapshot"), own_state.revision().0)?,
             None => own_state,
         };
-        let (info, cluster) = founding.write(&workshop.join(MEMBER_FOLDER), state)?;
+        let (info, cluster) = founding.write(&Entry::EtcdMember.path(workshop), state)?;
         export::name_quota_for(&info);
         let members = founding.table.members.len();
         if members > 1 && snapshot.is_none() {
@@ -196,46 +192,10 @@ fn state_of_snapshot(path: &Path, scratch: &Path, own_revision: i64) -> Result<S
     SnapshotStream::of_directory(scratch, &environment)
 }
 
-fn set_own_files_aside(dir: &Path) -> io::Result<()> {
-    let kept = dir.join(KEPT);
-    if kept.join(IDENTITY).exists() {
-        fs::rename(&kept, free_name(dir, KEPT))?;
-    }
-    // An earlier release has written no guard.
-    File::create(dir.join(MEMBER_FOLDER))?;
-    RealFs.create_dir(&kept)?;
-    fs::rename(dir.join(IDENTITY), kept.join(IDENTITY))?;
-    move_own_files(dir)
-}
-
-fn move_own_files(dir: &Path) -> io::Result<()> {
-    let kept = dir.join(KEPT);
-    File::create(kept.join(MEMBER_FOLDER))?;
-    for name in OWN_FILES.into_iter().filter(|name| dir.join(name).exists()) {
-        fs::rename(dir.join(name), kept.join(name))?;
-    }
-    RealFs.sync_dir(&kept)?;
-    RealFs.sync_dir(dir)
-}
-
-/// Puts etcd's folder in the place of the guard.
-fn install(workshop: &Path, dir: &Path) -> io::Result<()> {
-    let folder = workshop.join(MEMBER_FOLDER);
-    let guard = dir.join(MEMBER_FOLDER);
-    // root may run the command for an etcd that is another user.
-    if rustix::process::geteuid().is_root() {
-        give_to(&folder, &owned_by_etcd(dir)?)?;
-    }
-    File::create(&guard)?;
-    exchange(&folder, &guard)?;
-    RealFs.sync_dir(dir)?;
-    remove(workshop)
-}
-
 /// A file of the user as whom etcd will run. The image that stands in for etcd's runs as root, whoever that is.
 fn owned_by_etcd(dir: &Path) -> io::Result<fs::Metadata> {
-    let identity = fs::metadata(dir.join(KEPT).join(IDENTITY))?;
-    match fs::metadata(dir.join(KEPT_ETCD_FOLDER)) {
+    let identity = fs::metadata(Entry::Identity.path(&Entry::HandedBack.path(dir)))?;
+    match fs::metadata(Entry::EtcdKept.path(dir)) {
         Ok(adopted) => Ok(adopted),
         Err(_) if identity.uid() == 0 => fs::metadata(dir),
         Err(_) => Ok(identity),
@@ -246,11 +206,4 @@ fn owned_by_etcd(dir: &Path) -> io::Result<fs::Metadata> {
 fn give_to(path: &Path, owned: &fs::Metadata) -> io::Result<()> {
     lchown(path, Some(owned.uid()), Some(owned.gid()))?;
     if path.is_dir() { fs::read_dir(path)?.try_for_each(|entry| give_to(&entry?.path(), owned)) } else { Ok(()) }
-}
-
-fn remove(workshop: &Path) -> io::Result<()> {
-    match fs::remove_dir_all(workshop) {
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
-        removed => removed,
-    }
 }

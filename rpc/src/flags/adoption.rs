@@ -3,7 +3,9 @@
 use std::path::{Path, PathBuf};
 
 use clap::ArgMatches;
-use rpc_node::members::{AdoptionFlags, DATABASE_FILE, MEMBER_FOLDER};
+use rpc_node::members::{AdoptionFlags, DATABASE_FILE};
+use storage::data_dir::{self, Entry};
+use storage::fs::RealFs;
 
 use super::tls::{is_given, path};
 
@@ -34,7 +36,7 @@ fn default_dir(own: &Path, of_etcd: &Path, is_wanted: bool) -> Result<PathBuf, S
 }
 
 fn check_no_data_at(dir: &Path) -> Result<(), String> {
-    if is_ours(dir) || dir.join(MEMBER_FOLDER).join(DATABASE_FILE).exists() {
+    if is_ours(dir) || Entry::EtcdMember.path(dir).join(DATABASE_FILE).exists() {
         return Err(format!(
             "the data directory does not exist in the working directory, but {} holds data; give --data-dir an \
              absolute path",
@@ -44,9 +46,8 @@ fn check_no_data_at(dir: &Path) -> Result<(), String> {
     Ok(())
 }
 
-/// The guard file is there from the moment of the take-over, before the identity.
 fn is_ours(dir: &Path) -> bool {
-    dir.join("identity").exists() || dir.join(MEMBER_FOLDER).is_file() && dir.join("adopting").exists()
+    data_dir::is_ours(&RealFs, dir)
 }
 
 #[cfg(test)]

@@ -8,7 +8,7 @@ use cluster::Departure;
 use rpc_net::edge::{self, Listener, TlsSettings};
 use rpc_net::memory::Memory;
 use rpc_node::members::{Growth, Inheritance, Node, StartError, StartProgress};
-use rpc_node::metrics::Metrics;
+use rpc_node::metrics::{Metrics, Role};
 use rpc_wire::notice;
 use storage::{Environment, MemberDirectory};
 use tracing::{error, warn};
@@ -130,7 +130,8 @@ impl BoundServer {
             Err(NoStart::Refused(why)) if !is_member(&self.settings) => {
                 error!("no member is added, and this node stays single: {why}");
                 growth.fail(&why);
-                self.metrics.peers.stand(true, true, false, true);
+                self.metrics.peers.set_role(Role::Leader);
+                self.metrics.peers.count_leader_change();
                 self.start(None).await
             }
             failed => failed,

@@ -5,13 +5,15 @@ use std::sync::{Arc, Once};
 use std::time::Duration;
 
 use cluster::{MemberRow, Publication};
-use rpc_node::members::{Inheritance, KeysHash, Node, Opening, StartError, StartProgress, StartStage, adopt_etcd_data};
+use rpc_node::members::{
+    BackupSource, Inheritance, KeysHash, Node, Opening, Start, StartError, StartProgress, StartStage,
+};
 use rpc_node::metrics::Metrics;
 use rpc_services::hash_kv;
 use storage::{Environment, Keyspace, ToTheEnd};
 use tracing::info;
 
-use super::restoring::{open_beside_backup, restore_if_missing};
+use super::restoring::BucketBackup;
 use super::{announce, ready};
 use crate::flags::Settings;
 
@@ -49,9 +51,9 @@ pub(super) async fn open(
     // Before a member answers the others, which compare their settings with its own.
     backup.iter().for_each(|backup| metrics.backup.turn_on(backup));
     let opened = tokio::task::spawn_blocking(move || {
-        adopt_etcd_data(&opening, &flags, &adoption)?;
-        restore_if_missing(&opening, backup.as_ref(), &flags)?;
-        let node = open_beside_backup(opening, backup.as_ref(), flags, row)?;
+        let backup = backup.map(BucketBackup);
+        let backup = backup.as_ref().map(|backup| backup as &dyn BackupSource);
+        let node = Start::new(opening, flags, &adoption, backup).run(row)?;
         if recent_follows_data {
             node.keyspace().size_recent_by_data();
         }

@@ -53,6 +53,15 @@ impl Migration {
         Ok(())
     }
 
+    /// Removes a folder `member` in which etcd has stored nothing, so that the guard file can take its name.
+    pub fn remove_empty_etcd_folder(fs: &dyn FileSystem, dir: &Path) {
+        let etcd_folder = Entry::EtcdMember.path(dir);
+        for folder in [etcd_folder.join("snap"), etcd_folder.join("wal"), etcd_folder] {
+            // The start names whatever stays.
+            drop(fs.remove_dir(&folder));
+        }
+    }
+
     /// The workshop, in which the caller builds a data directory.
     pub fn path(&self) -> &Path {
         &self.workshop

@@ -3,10 +3,11 @@
 use std::time::{Duration, Instant};
 
 use kit::support::page::Metrics;
+use kit::support::program::number;
 use kit::support::server::Server;
 use kit::{Rng, Size};
 
-use super::place::{Place, client, noise, number, upload};
+use super::place::{Place, client, noise, upload};
 
 const WRITERS: usize = 16;
 

@@ -10,7 +10,9 @@ use archive::{
 use clap::{Arg, ArgMatches, Command, value_parser};
 use rpc_history_client::when::When;
 use rpc_node::backup::note::{self, LineNote};
-use storage::{Environment, Keyspace, MemberDirectory};
+use storage::data_dir::{Contents, blocks_restore, inspect};
+use storage::fs::RealFs;
+use storage::Environment;
 
 use super::bump::{BUMP, Bump};
 use super::source::{BackupSource, ProgressLines, explain, line_argument};
@@ -100,11 +102,6 @@ pub struct DirectoryRestore<'a> {
 }
 
 impl DirectoryRestore<'_> {
-    /// True for a data directory, and for what an interrupted restore has left.
-    pub fn has_identity(dir: &Path) -> bool {
-        dir.join("identity").exists()
-    }
-
     /// The directory stays untouched until all objects are downloaded and checked.
     pub fn run(
         &self,
@@ -134,21 +131,15 @@ impl DirectoryRestore<'_> {
     /// Spares the user a download that the import would refuse.
     fn check_directory(&self) -> Result<(), ArchiveError> {
         let dir = self.dir;
-        let is_store = MemberDirectory::is_single_node(dir, &Environment::system())?
-            || MemberDirectory::exists(dir, &Environment::system())?;
-        if DirectoryRestore::has_identity(dir) && Keyspace::is_new(dir, &Environment::system())? {
+        let state = inspect(&RealFs, dir).readable()?;
+        if state.contents == Contents::Creating {
             return Err(ArchiveError::Refused(format!(
                 "{} has no data, but the files of a first start that did not end; stop that server, and empty it",
                 dir.display()
             )));
         }
 
-        let mut names = std::fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.file_name());
-        let is_foreign = |name: std::ffi::OsString| {
-            !["lock", "lost+found", "member", "identity.new"].iter().any(|own| name == *own)
-                && !name.as_encoded_bytes().starts_with(b".")
-        };
-        if is_store || (!DirectoryRestore::has_identity(dir) && names.any(is_foreign)) {
+        if state.is_store() || (!state.has_identity() && blocks_restore(&RealFs, dir)) {
             return Err(ArchiveError::Refused(format!(
                 "{} is not empty; choose a missing or empty directory",
                 dir.display()

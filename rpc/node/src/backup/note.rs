@@ -10,8 +10,7 @@ use std::path::Path;
 
 use archive::{LineKey, LineParent};
 use serde::{Deserialize, Serialize};
-
-const FILE: &str = "backup-line";
+use storage::data_dir::Entry;
 
 /// What a start knows of the past of its directory.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -30,7 +29,7 @@ pub enum LineNote {
 
 /// `None` if the file is missing or damaged.
 pub fn read(dir: &Path) -> Option<LineNote> {
-    match serde_json::from_slice(&fs::read(dir.join(FILE)).ok()?).ok()? {
+    match serde_json::from_slice(&fs::read(Entry::BackupLine.path(dir)).ok()?).ok()? {
         LineNote::Writes { line, inode } if inode != fs::metadata(dir).ok()?.ino() => Some(LineNote::Copied(line)),
         note => Some(note),
     }
@@ -44,15 +43,15 @@ pub fn keep_line(dir: &Path, line: &LineKey) -> io::Result<()> {
 pub(crate) fn leave_line(dir: &Path) -> Result<(), storage::Error> {
     let Some(LineNote::Writes { line, .. } | LineNote::Copied(line)) = read(dir) else { return Ok(()) };
     let written = write(dir, &LineNote::Left(line.id));
-    written.map_err(|error| storage::Error::io(format!("write {}", dir.join(FILE).display()), &error))
+    written.map_err(|error| storage::Error::io(format!("write {}", Entry::BackupLine.path(dir).display()), &error))
 }
 
-/// A crash leaves the old note or the new one.
+/// A crash leaves the old note or the new one. Only the owner may read it, because it has a secret.
 pub fn write(dir: &Path, note: &LineNote) -> io::Result<()> {
-    let unfinished = dir.join(FILE).with_extension("new");
+    let unfinished = Entry::BackupLineDraft.path(dir);
     let mut file = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&unfinished)?;
     file.write_all(&serde_json::to_vec(note)?)?;
     file.sync_all()?;
-    fs::rename(&unfinished, dir.join(FILE))?;
+    fs::rename(&unfinished, Entry::BackupLine.path(dir))?;
     fs::File::open(dir)?.sync_all()
 }

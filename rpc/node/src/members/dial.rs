@@ -24,14 +24,12 @@ use tokio_rustls::TlsConnector;
 use tonic::transport::{Channel, Endpoint};
 use tower::ServiceExt;
 
+use super::dial_error::DialError;
 use super::protocol::{
     COMPRESSED_VALUES, FEATURES_HEADER, Lane, MEDIA_TYPE, PATH, PacketStream, PeerGreeting, PeerQuestion,
     UNSTARTED_HEADER,
 };
 use super::settings::{MemberSettings, PeerTrust};
-
-pub(super) const CLOSED_UNANSWERED: &str = "it closed the connection without an answer; unless it is stopping, it refuses \
-    this member's certificate (--peer-cert-file) or expects https; see its log";
 
 /// A connection that is made when it is needed, and again after it broke. A silent one breaks after three election
 /// timeouts: TCP alone would take minutes to find a healed network. Errors are one line.
@@ -88,7 +86,7 @@ pub(super) async fn call(
     greeting: PeerGreeting,
     question: &PeerQuestion,
     more: impl Stream<Item = Vec<u8>> + Send + 'static,
-) -> Result<PacketStream, String> {
+) -> Result<PacketStream, DialError> {
     let mut request = Request::post(PATH).header(CONTENT_TYPE, MEDIA_TYPE).header(FEATURES_HEADER, COMPRESSED_VALUES);
     if greeting.is_to_unstarted {
         request = request.header(UNSTARTED_HEADER, "true");
@@ -96,29 +94,11 @@ pub(super) async fn call(
     let first = cluster::packet(&(PeerGreeting { wall_ms: SystemClock::new().wall_ms(), ..greeting }, question));
     let body = Body::from_stream(stream::iter([first]).chain(more).map(|bytes| io::Result::Ok(Bytes::from(bytes))));
     let request = request.body(tonic::body::Body::new(body)).expect("path and headers are constants");
-    let response = channel.oneshot(request).await.map_err(|error| explained(cause(&error)))?;
+    let response = channel.oneshot(request).await.map_err(|error| DialError::of_transport(&error))?;
     if response.headers().get(CONTENT_TYPE).is_none_or(|kind| kind != MEDIA_TYPE) {
-        return Err("it is no peer URL of a Sternpost; etcd and Sternpost cannot share a cluster".to_owned());
+        return Err(DialError::UnknownProtocol);
     }
     Ok(PacketStream::new(Body::new(response.into_body())))
-}
-
-/// TLS 1.3 refuses a caller's certificate after the handshake, and the HTTP library often loses the reason.
-fn explained(cause: String) -> String {
-    if cause.contains("fatal alert") {
-        format!("it refuses this member's certificate ({cause}); check --peer-cert-file, and see its log")
-    } else if ["connection closed", "broken pipe", "invalid size"]
-        .iter()
-        .any(|text| cause.to_lowercase().contains(text))
-    {
-        CLOSED_UNANSWERED.to_owned()
-    } else {
-        cause
-    }
-}
-
-fn cause(error: &dyn std::error::Error) -> String {
-    error.source().map_or_else(|| error.to_string(), cause)
 }
 
 /// Reads the files for each connection, so that new certificates need no restart.

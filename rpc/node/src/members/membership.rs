@@ -21,6 +21,7 @@ use super::stall::Stall;
 use super::state_comparison::Progress;
 use super::verdict::Verdict;
 use crate::auth::Tokens;
+use crate::metrics::Role;
 
 /// A call waits this long for a majority, and two election timeouts more, as in etcd.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
@@ -194,18 +195,25 @@ impl Membership {
         }
     }
 
+    /// This member's role under a leader, or without one.
+    pub(super) fn role(&self, leader: Option<MemberId>) -> Role {
+        match leader {
+            Some(leader) if leader == self.id() => Role::Leader,
+            _ if self.is_learner() => Role::Learner { has_leader: leader.is_some() },
+            _ => Role::Follower { has_leader: leader.is_some() },
+        }
+    }
+
     /// Logs and counts the changes of leader and voters.
     pub(super) async fn report(self: Arc<Self>) {
         let mut before = ClusterView::default();
         loop {
             let now = self.view();
             let elected = now.standing.leader.filter(|_| now.standing != before.standing);
-            self.peers.metrics.peers.stand(
-                now.standing.leader.is_some(),
-                self.leads(),
-                self.is_learner(),
-                elected.is_some(),
-            );
+            self.peers.metrics.peers.set_role(self.role(now.standing.leader));
+            if elected.is_some() {
+                self.peers.metrics.peers.count_leader_change();
+            }
             match elected {
                 Some(leader) => info!(
                     leader = self.peers.label(leader),

@@ -2,9 +2,11 @@
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
-use std::io::{self, ErrorKind, Write};
+use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
+use storage::data_dir::{Entry, write_atomic};
+use storage::fs::RealFs;
 use storage::{Error, MemberId};
 
 /// A file that exists while its fact holds. Every method may fail with `Io` or `NoSpace`.
@@ -24,13 +26,14 @@ pub enum DirectoryNote {
 
 impl DirectoryNote {
     pub(super) fn path(self, dir: &Path) -> PathBuf {
-        dir.join(match self {
-            DirectoryNote::RemovedMembers => "removed-members",
-            DirectoryNote::Forced => "forced",
-            DirectoryNote::Displaced => "displaced",
-            DirectoryNote::Adopted => "adopted",
-            DirectoryNote::EtcdWalDir => "etcd-wal-dir",
-        })
+        let entry = match self {
+            DirectoryNote::RemovedMembers => Entry::RemovedMembers,
+            DirectoryNote::Forced => Entry::Forced,
+            DirectoryNote::Displaced => Entry::Displaced,
+            DirectoryNote::Adopted => Entry::Adopted,
+            DirectoryNote::EtcdWalDir => Entry::EtcdWalDir,
+        };
+        entry.path(dir)
     }
 
     pub fn read(self, dir: &Path) -> Result<Option<String>, Error> {
@@ -43,16 +46,7 @@ impl DirectoryNote {
 
     /// A crash leaves the old text or the new one.
     pub(super) fn write(self, dir: &Path, text: &str) -> Result<(), Error> {
-        let path = self.path(dir);
-        let unfinished = path.with_extension("new");
-        let write = || {
-            let mut file = File::create(&unfinished)?;
-            file.write_all(text.as_bytes())?;
-            file.sync_all()?;
-            fs::rename(&unfinished, &path)?;
-            File::open(dir)?.sync_all()
-        };
-        write().map_err(|error| self.failure("write", dir, &error))
+        write_atomic(&RealFs, &self.path(dir), text.as_bytes()).map_err(|error| self.failure("write", dir, &error))
     }
 
     pub(super) fn remove(self, dir: &Path) -> Result<(), Error> {

@@ -4,34 +4,30 @@ use std::path::Path;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use axum::Router;
 use axum::body::Body;
-use axum::response::{IntoResponse, Response};
 use cluster::{MemberTable, packet};
-use http::Request;
-use http::header::CONTENT_TYPE;
-use rpc_net::edge::{self, Doors, Tls};
+use rpc_net::edge::{self, Tls};
 use storage::Keyspace;
+use storage::data_dir::Entry;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
 use super::displacement::{self, Tenant};
+use super::listener::{PeerHandler, PeerListener};
 use super::notes::{self, DirectoryNote};
-use super::protocol::{MEDIA_TYPE, PATH, PeerAnswer, PeerGreeting, PeerQuestion, PeerRefusal, PeerRequest};
+use super::protocol::{PeerAnswer, PeerGreeting, PeerQuestion, PeerRefusal, PeerRequest};
 use super::settings::MemberSettings;
 use super::start_error::StartError;
 
 /// The longest wait for a call before a new directory serves.
 const CALL_WAIT_MAX: Duration = Duration::from_secs(10);
-/// How long closing waits for connections. The ports are free at its beginning.
-const CLOSE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The served peer URLs. Dropping it closes them.
 #[derive(Debug)]
 pub(super) struct PeerPort {
     state: Arc<PortState>,
-    stop: watch::Sender<bool>,
+    listener: PeerListener,
 }
 
 #[derive(Debug, Default)]
@@ -61,11 +57,8 @@ impl PeerPort {
         let listeners = Handle::current().block_on(edge::bind(&settings.listen))?;
         let tls = settings.tls.clone().map(Tls::load).transpose()?.map(Arc::new);
         let state = Arc::new(PortState::default());
-        let serving = Arc::clone(&state);
-        let routes = Router::new().route(PATH, axum::routing::post(move |request| Arc::clone(&serving).serve(request)));
-        let (stop, stopped) = watch::channel(false);
-        tokio::spawn(edge::serve(listeners, Doors::for_members(routes), tls, settings.limits.clone(), stopped));
-        Ok(PeerPort { state, stop })
+        let listener = PeerListener::serve(listeners, tls, settings.limits.clone(), Arc::clone(&state));
+        Ok(PeerPort { state, listener })
     }
 
     /// Blocks until a cluster that lists these URLs would have called. Errors: `Refused` if one did.
@@ -84,7 +77,7 @@ impl PeerPort {
             cluster: keyspace.status().cluster,
             table: MemberTable { removed, ..table },
             // A conversion leaves this folder behind, empty.
-            has_unknown_past: dir.join("raft").exists() && DirectoryNote::RemovedMembers.read(dir)?.is_none(),
+            has_unknown_past: Entry::Raft.path(dir).exists() && DirectoryNote::RemovedMembers.read(dir)?.is_none(),
         };
         self.state.node.get_or_init(|| node);
         Ok(())
@@ -99,22 +92,19 @@ impl PeerPort {
 
     /// Frees the ports.
     pub(super) async fn close(&self) {
-        self.stop.send_replace(true);
-        drop(timeout(CLOSE_TIMEOUT, self.stop.closed()).await);
+        self.listener.close().await;
+    }
+}
+
+impl PeerHandler for PortState {
+    async fn handle(self: Arc<Self>, PeerRequest { greeting, question, .. }: PeerRequest) -> Body {
+        // A note may have to be synced.
+        let answer = tokio::task::spawn_blocking(move || self.answer(&greeting, &question)).await;
+        packet(&answer.unwrap_or(PeerAnswer::NotNow)).into()
     }
 }
 
 impl PortState {
-    async fn serve(self: Arc<Self>, request: Request<Body>) -> Response {
-        let PeerRequest { greeting, question, .. } = match PeerRequest::read(request).await {
-            Ok(request) => request,
-            Err(status) => return status.into_response(),
-        };
-        // A note may have to be synced.
-        let answer = tokio::task::spawn_blocking(move || self.answer(&greeting, &question)).await;
-        ([(CONTENT_TYPE, MEDIA_TYPE)], packet(&answer.unwrap_or(PeerAnswer::NotNow))).into_response()
-    }
-
     fn answer(&self, greeting: &PeerGreeting, question: &PeerQuestion) -> PeerAnswer {
         let node = self.node.get();
         if greeting.cluster == 0 {

@@ -4,13 +4,9 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::Router;
 use axum::body::Body;
-use axum::response::{IntoResponse, Response};
 use cluster::{ChangeRefusal, Departure, packet};
 use futures_util::StreamExt;
-use http::Request;
-use http::header::CONTENT_TYPE;
 use rpc_net::threads::on_own_thread;
 use storage::Error;
 use tokio::runtime::Handle;
@@ -20,11 +16,10 @@ use tracing::{info, warn};
 
 use super::adoption;
 use super::displacement::{self, Tenant};
+use super::listener::PeerHandler;
 use super::membership::Membership;
 use super::peers::CLOCKS_APART_MS;
-use super::protocol::{
-    LARGE_BYTES, MEDIA_TYPE, PATH, PacketStream, PeerAnswer, PeerGreeting, PeerQuestion, PeerRefusal, PeerRequest,
-};
+use super::protocol::{LARGE_BYTES, PacketStream, PeerAnswer, PeerGreeting, PeerQuestion, PeerRefusal, PeerRequest};
 use super::traffic_reports::own_traffic;
 
 /// States that are being sent. Each pins pages of the database file.
@@ -33,24 +28,27 @@ static HASHING: Semaphore = Semaphore::const_new(1);
 /// A request that takes no piece of a state is ended after this time.
 const STALLED: Duration = Duration::from_secs(30);
 
-pub(super) fn routes(member: Arc<Membership>, tenant: Tenant) -> Router {
-    let tenant = Arc::new(tenant);
-    let serve = move |request| Arc::clone(&member).serve(request, Arc::clone(&tenant));
-    Router::new().route(PATH, axum::routing::post(serve))
+/// Answers for a member that runs.
+pub(super) struct MemberHandler {
+    pub(super) member: Arc<Membership>,
+    pub(super) tenant: Arc<Tenant>,
+}
+
+impl PeerHandler for MemberHandler {
+    async fn handle(self: Arc<Self>, request: PeerRequest) -> Body {
+        Arc::clone(&self.member).serve(request, &self.tenant).await
+    }
 }
 
 impl Membership {
-    async fn serve(self: Arc<Self>, request: Request<Body>, tenant: Arc<Tenant>) -> Response {
-        let PeerRequest { greeting, question, rest: packets } = match PeerRequest::read(request).await {
-            Ok(request) => request,
-            Err(status) => return status.into_response(),
-        };
+    async fn serve(self: Arc<Self>, request: PeerRequest, tenant: &Arc<Tenant>) -> Body {
+        let PeerRequest { greeting, question, rest: packets } = request;
         let is_newcomer = greeting.cluster == 0 && matches!(question, PeerQuestion::Members | PeerQuestion::Rejoin(_));
         // Founders ask for the members before their cluster exists.
         if ![0, self.peers.own.cluster].contains(&greeting.cluster) && !matches!(question, PeerQuestion::Members) {
-            self.hear_other_cluster(greeting.clone(), Arc::clone(&tenant)).await;
+            self.hear_other_cluster(greeting.clone(), Arc::clone(tenant)).await;
         }
-        let body = match (self.refusal(&greeting).filter(|_| !is_newcomer), question) {
+        match (self.refusal(&greeting).filter(|_| !is_newcomer), question) {
             (Some(refusal), _) => packet(&PeerAnswer::Refused(refusal)).into(),
             (None, PeerQuestion::Messages) => packet(&self.listen(greeting, packets).await).into(),
             (None, PeerQuestion::Probe) => packet(&PeerAnswer::Probed(self.peers.report_for(greeting.from))).into(),
@@ -59,8 +57,7 @@ impl Membership {
             (None, PeerQuestion::StateBytes) => packet(&PeerAnswer::StateBytes(self.state_bytes(&greeting))).into(),
             (None, PeerQuestion::Adoption) => packet(&adoption::answer_of_member(tenant.dir()).await).into(),
             (None, question) => packet(&self.answer(question).await).into(),
-        };
-        ([(CONTENT_TYPE, MEDIA_TYPE)], body).into_response()
+        }
     }
 
     /// A cluster of one that is new may stand in the place of another cluster's member.
@@ -103,7 +100,7 @@ impl Membership {
             let mut known = self.peers.known();
             let known = known.entry(from).or_default();
             let is_first = known.greeting.replace(greeting.clone()).is_none();
-            let had_failed = !std::mem::take(&mut known.failure).is_empty();
+            let had_failed = known.failure.take().is_some();
             is_first || had_failed
         };
         if is_news {

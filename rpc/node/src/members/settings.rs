@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use cluster::start::MemberFlags;
 use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 use rpc_net::edge::{Endpoint, Limits, Tls, TlsSettings};
 use storage::MemberId;
@@ -77,6 +78,15 @@ pub struct PeerTrust {
 }
 
 impl MemberSettings {
+    pub(super) fn start_flags(&self) -> MemberFlags {
+        MemberFlags {
+            lists_several: self.initial_cluster.len() > 1,
+            lists_itself: self.initial_cluster.contains_key(&self.name),
+            rejoins: self.rejoins,
+            forces: self.force_new_cluster,
+        }
+    }
+
     /// This member as `--initial-cluster` should list it.
     pub(super) fn own_entries(&self) -> String {
         self.peer_urls.iter().map(|url| format!("{}={url}", self.name)).collect::<Vec<_>>().join(",")

@@ -76,7 +76,7 @@ impl Membership {
                 self.stall.send_replace(stall);
                 self.peers.metrics.peers.set_stalled(stall.is_some());
                 let leader = self.shown_standing().leader;
-                self.peers.metrics.peers.stand(leader.is_some(), leader == Some(self.id()), self.is_learner(), false);
+                self.peers.metrics.peers.set_role(self.role(leader));
                 match stall {
                     Some(stall) => error!("{stall}; its watches end, and it is not ready"),
                     None => info!("this member serves again"),

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use cluster::{ClusterHandle, NodeSettings, SharedLog, TICKS_PER_HEARTBEAT};
-use rpc_net::edge::{self, Doors, Tls};
+use rpc_net::edge::{self, Tls};
+use storage::data_dir::{Contents, DirState};
 use storage::{Environment, Error, LogId, MemberDirectory};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
@@ -12,10 +13,11 @@ use tracing::{info, warn};
 use super::bootstrap::{Bootstrap, Inquiry, OpenRecords, check_alone, check_majority_is_lost, is_force_spent};
 use super::cluster_clock::ClusterClock;
 use super::displacement::Tenant;
+use super::listener::PeerListener;
 use super::membership::Membership;
 use super::notes;
 use super::opening::Opening;
-use super::peer_server;
+use super::peer_server::MemberHandler;
 use super::peers::Peers;
 use super::pulse::Pulse;
 use super::rejoin::expire_remains;
@@ -23,43 +25,70 @@ use super::settings::MemberSettings;
 use super::start_error::StartError;
 use super::start_progress::StartStage;
 use crate::auth::Tokens;
+use crate::metrics::Role;
 
-/// Opens the directory as a member's and serves the peer URLs until the process ends. Blocks; needs a runtime.
-pub(super) fn start(opening: Opening, mut settings: MemberSettings) -> Result<Arc<Membership>, StartError> {
-    let Opening { dir, options, environment, tokens, metrics, progress, hash, inheritance } = opening;
-    let dir = dir.as_path();
-    let environment = &environment;
+/// A member's directory between its lock and the start of Raft.
+pub(super) struct LockedMember {
+    pub(super) records: OpenRecords,
+    clock: Arc<ClusterClock>,
+}
+
+/// Locks the directory, opens Raft's log, and loads the peer certificates into `settings`. Blocks; needs a runtime.
+pub(super) fn lock(
+    opening: &Opening,
+    settings: &mut MemberSettings,
+    state: &DirState,
+) -> Result<LockedMember, StartError> {
+    let Opening { dir, options, environment, metrics, progress, .. } = opening;
     metrics.peers.begin_as_member();
-    metrics.peers.stand(false, false, false, false);
-    let tail_bytes = 2 * options.recent_bytes as u64;
+    metrics.peers.set_role(Role::Starting);
+
     // The lock rewrites the directory of a single node, and a start that is refused must change nothing.
-    if MemberDirectory::is_single_node(dir, environment)? {
-        check_conversion(&settings)?;
+    if state.contents == Contents::Single {
+        check_conversion(settings)?;
     }
     let clock = Arc::new(ClusterClock::new(Arc::clone(&environment.clock)));
     let environment = &Environment { clock: clock.clone(), ..environment.clone() };
-    let directory = MemberDirectory::lock(dir, options, environment)?;
+    let directory = MemberDirectory::lock(dir, options.clone(), environment)?;
     progress.enter(StartStage::Replaying);
+
     // A port in use must not leave a founded cluster or certificates behind. Others would wait at a port that is not served yet.
-    drop(bind(&settings)?);
-    let tls = load_tls(&settings).map_err(StartError::Refused)?;
-    settings.trust.rules.clone_from(&tls);
-    let records = OpenRecords::open(directory)?;
+    drop(bind(settings)?);
+    settings.trust.rules = load_tls(settings).map_err(StartError::Refused)?;
+
+    let mut records = OpenRecords::open(directory)?;
     // The first comparison after the copy clears it.
     metrics.peers.set_differs(records.store.awaits_state());
-    let bootstrap = Bootstrap { records, dir, settings: &settings, progress: &progress, metrics: &metrics };
-    let OpenRecords { directory, store, own } = bootstrap.prepare()?;
+    if records.directory.is_member() {
+        Bootstrap { records: &mut records, dir, settings, progress, metrics }.report_identity();
+    }
+    Ok(LockedMember { records, clock })
+}
+
+/// Starts Raft, opens the keyspace, and serves the peer URLs until the process ends. Blocks; needs a runtime.
+pub(super) fn serve(
+    opening: Opening,
+    settings: MemberSettings,
+    locked: LockedMember,
+) -> Result<Arc<Membership>, StartError> {
+    let Opening { dir, options, environment, tokens, metrics, progress, hash, inheritance } = opening;
+    let LockedMember { records: OpenRecords { directory, store, own }, clock } = locked;
+    assert!(directory.is_member(), "an earlier step has made it a member's");
+
     progress.enter(StartStage::Replaying);
     if store.table().voters().any(|voter| voter != own.from) {
         clock.await_second_clock();
     }
     let listeners = bind(&settings)?;
+
+    let tail_bytes = 2 * options.recent_bytes as u64;
     let ticks = settings.election.as_micros() / (settings.heartbeat / TICKS_PER_HEARTBEAT).as_micros();
     let node = NodeSettings { id: own.from, election_ticks: usize::try_from(ticks).unwrap_or(usize::MAX), tail_bytes };
     let id = LogId(own.cluster);
     let peers = Arc::new(Peers::new(settings, own, store.clone(), metrics, clock));
     let handle = ClusterHandle::start(node, store.clone(), Arc::clone(&peers).sender())?;
     peers.handle.get_or_init(|| handle.clone());
+
     let has_others = store.table().members.len() > 1;
     let opened = directory.open(Box::new(SharedLog { id, store, member: Some(handle.clone()) }));
     let keyspace = opened.map_err(|error| match error {
@@ -69,9 +98,9 @@ pub(super) fn start(opening: Opening, mut settings: MemberSettings) -> Result<Ar
         },
         other => other.into(),
     })?;
+
     progress.enter(StartStage::AwaitingMajority);
     let tokens = inheritance.map_or_else(|| Arc::new(Tokens::new(tokens, node.id)), |inherited| inherited.tokens);
-    let limits = peers.settings.limits.clone();
     let stall = watch::Sender::default();
     let member =
         Arc::new(Membership { keyspace, view: handle.view(), handle, tokens, peers, stall, pulse: Pulse::new(), hash });
@@ -79,10 +108,11 @@ pub(super) fn start(opening: Opening, mut settings: MemberSettings) -> Result<Ar
     for listener in &listeners {
         info!(address = %listener.endpoint(), member = format_args!("{:x}", node.id.0), name, "waiting for a majority of members");
     }
-    let doors = Doors::for_members(peer_server::routes(Arc::clone(&member), Tenant::new(&member.keyspace, dir)));
-    tokio::spawn(
-        async move { edge::serve(listeners, doors, tls, limits, watch::Sender::new(false).subscribe()).await },
-    );
+
+    let handler = MemberHandler { member: Arc::clone(&member), tenant: Arc::new(Tenant::new(&member.keyspace, &dir)) };
+    let MemberSettings { trust, limits, .. } = &member.peers.settings;
+    PeerListener::serve(listeners, trust.rules.clone(), limits.clone(), Arc::new(handler)).detach();
+
     tokio::spawn(Arc::clone(&member).tick());
     tokio::spawn(Arc::clone(&member).report());
     let beating = Arc::clone(&member);
@@ -92,9 +122,9 @@ pub(super) fn start(opening: Opening, mut settings: MemberSettings) -> Result<Ar
     tokio::spawn(Arc::clone(&member).compare_states());
     tokio::spawn(Arc::clone(&member).share_used_tokens());
     tokio::spawn(Arc::clone(&member).claim_vote());
-    tokio::spawn(expire_remains(Arc::clone(&environment.fs), dir.to_owned(), member.keyspace.clone()));
+    tokio::spawn(expire_remains(Arc::clone(&environment.fs), dir.clone(), member.keyspace.clone()));
     if member.peers.settings.sizes_log_by_volume {
-        tokio::spawn(Arc::clone(&member).size_absence_log(Arc::clone(&environment.fs), dir.to_owned()));
+        tokio::spawn(Arc::clone(&member).size_absence_log(Arc::clone(&environment.fs), dir.clone()));
     }
     if let Some(interval) = member.peers.settings.compare_interval {
         tokio::spawn(Arc::clone(&member).compare_hashes_every(interval));

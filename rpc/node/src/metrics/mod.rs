@@ -31,6 +31,7 @@ use family::gauges;
 use key_count::KeyCount;
 pub use keyspace::data_limit;
 use peers::PeerMetrics;
+pub use peers::Role;
 pub use space::{FullCause, FullStore, LargestPrefix, SpaceMetrics};
 use state_log::StateLog;
 

@@ -45,6 +45,15 @@ fn listed<M: Collector + Clone + 'static>(registry: &Registry, metric: prometheu
     metric.and_then(|metric| registry.register(Box::new(metric.clone())).map(|()| metric)).expect("a valid, new name")
 }
 
+/// What the metrics say of a server's place in its cluster. A single node leads.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Role {
+    Starting,
+    Leader,
+    Follower { has_leader: bool },
+    Learner { has_leader: bool },
+}
+
 impl PeerMetrics {
     pub(super) fn new(registry: &Registry) -> PeerMetrics {
         let gauge = |name, help| listed(registry, IntGauge::new(name, help));
@@ -76,7 +85,8 @@ impl PeerMetrics {
             committed_elsewhere: AtomicU64::new(0),
             timed_out_writes: AtomicU64::new(0),
         };
-        metrics.stand(true, true, false, true);
+        metrics.set_role(Role::Leader);
+        metrics.count_leader_change();
         metrics
     }
 
@@ -92,11 +102,20 @@ impl PeerMetrics {
         }
     }
 
-    pub fn stand(&self, has_leader: bool, is_leader: bool, is_learner: bool, is_new_leader: bool) {
+    pub fn set_role(&self, role: Role) {
+        let has_leader = match role {
+            Role::Starting => false,
+            Role::Leader => true,
+            Role::Follower { has_leader } | Role::Learner { has_leader } => has_leader,
+        };
+
         self.has_leader.set(has_leader.into());
-        self.is_leader.set(is_leader.into());
-        self.is_learner.set(is_learner.into());
-        self.leader_changes.inc_by(is_new_leader.into());
+        self.is_leader.set((role == Role::Leader).into());
+        self.is_learner.set(matches!(role, Role::Learner { .. }).into());
+    }
+
+    pub fn count_leader_change(&self) {
+        self.leader_changes.inc();
     }
 
     pub fn sent(&self, to: MemberId) -> IntCounter {

@@ -15,6 +15,7 @@ use super::etcd_member::EtcdMember;
 use super::rule::{self, AdoptionState, MemberStates, NextStep};
 use super::waiting_port::WaitingPort;
 use crate::members::dial;
+use crate::members::dial_error::DialError;
 use crate::members::etcd_files::EntryId;
 use crate::members::protocol::{PeerAnswer, PeerGreeting, PeerQuestion, PeerRefusal, SMALL_BYTES};
 use crate::members::settings::MemberSettings;
@@ -138,7 +139,7 @@ impl<'a> Meeting<'a> {
                 },
                 Ok(Ok(_)) => "it runs Sternpost, but not on a directory of this etcd".to_owned(),
                 // The advice about certificates would mislead.
-                Ok(Err(why)) if why == dial::CLOSED_UNANSWERED && url.starts_with("http://") => {
+                Ok(Err(DialError::ClosedUnanswered)) if url.starts_with("http://") => {
                     "it runs etcd, or is stopping".to_owned()
                 }
                 Ok(Err(why)) => format!("it runs etcd, is down, or cannot be called ({why})"),
@@ -148,10 +149,10 @@ impl<'a> Meeting<'a> {
         Ok(Err(why))
     }
 
-    async fn ask(&self, to: MemberId, url: &str) -> Result<PeerAnswer, String> {
+    async fn ask(&self, to: MemberId, url: &str) -> Result<PeerAnswer, DialError> {
         let log = &self.etcd.log;
         let greeting = PeerGreeting { cluster: log.cluster, from: log.member, to, ..PeerGreeting::default() };
         let channel = dial::channel(url, &self.settings)?;
-        dial::call(channel, greeting, &PeerQuestion::Adoption, stream::empty()).await?.next(SMALL_BYTES).await
+        Ok(dial::call(channel, greeting, &PeerQuestion::Adoption, stream::empty()).await?.next(SMALL_BYTES).await?)
     }
 }

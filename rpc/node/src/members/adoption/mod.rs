@@ -1,6 +1,6 @@
 //! `--adopt-etcd-data`: takes over the data directory of an etcd in place, before the ordinary start.
 //!
-//! Our directory is built in a folder beside etcd's files (`workshop.rs`), and one rename puts it in their place. Until
+//! Our directory is built in a folder beside etcd's files ([`Migration`]), and one rename puts it in their place. Until
 //! then etcd can start again, and each start of ours begins anew. Several members first meet (`meeting.rs`), and
 //! `rule.rs` says which of them supplies the state.
 
@@ -9,11 +9,12 @@ mod meeting;
 mod replay;
 mod rule;
 mod waiting_port;
-mod workshop;
 
 use std::path::{Path, PathBuf};
 
+use cluster::start::LogStep;
 use cluster::{MemberTable, RaftStore};
+use storage::data_dir::{Entry, Migration};
 use storage::fs::RealFs;
 use storage::{AlarmKind, Environment, Error, MemberDirectory, Options, Position, SnapshotFile};
 use tracing::{info, warn};
@@ -21,11 +22,9 @@ use tracing::{info, warn};
 use etcd_member::EtcdMember;
 use meeting::Meeting;
 pub(super) use rule::AdoptionState;
-use workshop::Workshop;
-pub use workshop::{KEPT_ETCD_FOLDER, OWN_FILES, exchange, free_name};
 
 use super::bootstrap::{Bootstrap, OpenRecords};
-use super::etcd_files::{DATABASE_FILE, EntryId, MEMBER_FOLDER, WAL_FOLDER};
+use super::etcd_files::{DATABASE_FILE, EntryId, WAL_FOLDER};
 use super::notes::DirectoryNote;
 use super::opening::Opening;
 use super::protocol::PeerAnswer;
@@ -33,6 +32,7 @@ use super::restored::{RestoredMember, successor_id};
 use super::settings::{MemberSettings, NodeFlags};
 use super::start_error::StartError;
 use super::start_progress::StartStage;
+use crate::metrics::Role;
 
 /// The flags about etcd's files.
 #[derive(Clone, Debug, Default)]
@@ -42,38 +42,15 @@ pub struct AdoptionFlags {
     pub wal_dir: Option<PathBuf>,
 }
 
-/// Takes the directory over if it is etcd's and the flags ask for that. Finishes an interrupted take-over with any
-/// flags. Blocks; needs a runtime.
-pub fn adopt_etcd_data(opening: &Opening, flags: &NodeFlags, adoption: &AdoptionFlags) -> Result<(), StartError> {
-    let dir = &opening.dir;
-    Workshop::finish_interrupted(dir)?;
-    let etcd_folder = dir.join(MEMBER_FOLDER);
-    if !etcd_folder.join(DATABASE_FILE).exists() {
-        if adoption.is_wanted {
-            remove_if_empty(&etcd_folder);
-            if etcd_folder.join(WAL_FOLDER).exists() && !dir.join("identity").exists() {
-                let database = etcd_folder.join(DATABASE_FILE);
-                let why = format!("{} is missing; put it back, or restore a snapshot", database.display());
-                return Err(not_adopted(StartError::Refused(why)));
-            }
-        }
-        return Ok(());
-    }
-    let is_ours = MemberDirectory::exists(dir, &opening.environment)?
-        || MemberDirectory::is_single_node(dir, &opening.environment)?;
-    match (adoption.is_wanted, is_ours) {
-        (true, false) => Adoption::begin(opening, flags, adoption.wal_dir.as_deref()).map_err(not_adopted)?.carry_out(),
-        (false, false) => Ok(()),
-        (true, true) => Err(StartError::Refused(format!(
-            "it holds both our data and etcd's folder {}; move that folder away to keep our data, or all other files \
-             to adopt etcd's",
-            etcd_folder.display()
-        ))),
-        (false, true) => {
-            warn!(folder = %etcd_folder.display(), "etcd would start on this folder, which is not served; move it away");
-            Ok(())
-        }
-    }
+/// Migrates etcd's data in place. Blocks; needs a runtime.
+pub(super) fn adopt(opening: &Opening, flags: &NodeFlags, adoption: &AdoptionFlags) -> Result<(), StartError> {
+    Adoption::begin(opening, flags, adoption.wal_dir.as_deref()).map_err(not_adopted)?.carry_out()
+}
+
+/// The refusal of etcd's folder with a WAL and without a database file.
+pub(super) fn database_missing(dir: &Path) -> StartError {
+    let database = Entry::EtcdMember.path(dir).join(DATABASE_FILE);
+    not_adopted(StartError::Refused(format!("{} is missing; put it back, or restore a snapshot", database.display())))
 }
 
 /// What a running member answers to one that is about to adopt.
@@ -95,18 +72,18 @@ struct Adoption<'a> {
     opening: &'a Opening,
     flags: &'a NodeFlags,
     etcd: EtcdMember,
-    workshop: Workshop,
+    workshop: Migration,
     /// etcd's log, unless it is in `member/wal`.
     wal_dir: Option<PathBuf>,
 }
 
 impl<'a> Adoption<'a> {
     fn begin(opening: &'a Opening, flags: &'a NodeFlags, wal_dir: Option<&Path>) -> Result<Adoption<'a>, StartError> {
-        let workshop = Workshop::lock(&opening.dir)?;
+        let workshop = Migration::lock(&opening.environment.fs, &opening.dir)?;
         if let Some(path) = workshop.obstacle() {
             return Err(StartError::Refused(format!("the server needs the name {}; move that away", path.display())));
         }
-        let folder = opening.dir.join(MEMBER_FOLDER);
+        let folder = Entry::EtcdMember.path(&opening.dir);
         let mut etcd = EtcdMember::read(&folder, wal_dir)?;
         let absolute = |path: &Path| std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
         let wal_dir = wal_dir.map(absolute).filter(|path| *path != absolute(&folder.join(WAL_FOLDER)));
@@ -118,7 +95,7 @@ impl<'a> Adoption<'a> {
     }
 
     fn carry_out(self) -> Result<(), StartError> {
-        self.opening.metrics.peers.stand(false, false, false, false);
+        self.opening.metrics.peers.set_role(Role::Starting);
         if let Err(error) = self.fill_workshop().and_then(|()| self.note_wal_dir()) {
             // The first error says more than a second one.
             drop(self.workshop.clear());
@@ -126,7 +103,7 @@ impl<'a> Adoption<'a> {
         }
         let kept = self.workshop.take_over()?;
         info!(kept = %kept.display(), "took over the data directory of etcd; delete etcd's files when all is well");
-        self.opening.metrics.peers.stand(true, true, false, false);
+        self.opening.metrics.peers.set_role(Role::Leader);
         self.opening.progress.enter(StartStage::Replaying);
         Ok(())
     }
@@ -233,7 +210,11 @@ impl<'a> Adoption<'a> {
         // The log begins behind the empty database file, as that of a member which is too far behind.
         self.become_member(&mut directory, Position(1))?;
         let Opening { progress, metrics, .. } = self.opening;
-        Bootstrap { records: OpenRecords::open(directory)?, dir, settings, progress, metrics }.prepare().map(drop)
+        let records = &mut OpenRecords::open(directory)?;
+        let mut bootstrap = Bootstrap { records, dir, settings, progress, metrics };
+
+        bootstrap.report_identity();
+        [LogStep::Resync, LogStep::StartLog].into_iter().try_for_each(|step| bootstrap.run(step))
     }
 
     /// Begins raft's log behind a position, with etcd's ids, members and term.
@@ -266,12 +247,4 @@ fn not_adopted(error: StartError) -> StartError {
         other => other.to_string(),
     };
     StartError::Refused(format!("etcd's data is unchanged, and not adopted: {why}"))
-}
-
-/// Removes a folder `member` in which etcd has stored nothing, so that the guard file can take its name.
-fn remove_if_empty(etcd_folder: &Path) {
-    for folder in [etcd_folder.join("snap"), etcd_folder.join(WAL_FOLDER), etcd_folder.to_owned()] {
-        // The ordinary start names whatever stays.
-        drop(std::fs::remove_dir(folder));
-    }
 }

@@ -8,6 +8,7 @@ use tracing::{info, warn};
 
 use super::Bootstrap;
 use super::inquiry::{ClusterReport, OfOneUrl, PeerAddress, PeerReply, within};
+use crate::members::dial_error::DialError;
 use crate::members::protocol::{LARGE_BYTES, PeerAnswer, PeerQuestion};
 use crate::members::start_error::StartError;
 use crate::members::start_progress::StartStage;
@@ -136,7 +137,7 @@ impl Bootstrap<'_> {
     /// `from` names the source in the log.
     fn fetch_from(&self, source: &PeerAddress, from: &str) -> Result<OfOneUrl<()>, StartError> {
         if let Some(lack) = self.lack_of_room(source)? {
-            return Ok(Err(lack));
+            return Ok(Err(lack.into()));
         }
         let reply = self.inquiry().ask(source, &PeerQuestion::State, FETCH_PATIENCE)?;
         let received = reply.and_then(|reply| self.receive(reply, from));
@@ -164,7 +165,7 @@ impl Bootstrap<'_> {
         let store = &self.records.store;
         let PeerAnswer::Point(point) = reply.first else { return Err(reply.complaint()) };
         if point.index < store.committed().0 || !point.table.members.contains_key(&self.records.own.from) {
-            return Err("it has no newer state".to_owned());
+            return Err(DialError::Other("it has no newer state".to_owned()));
         }
         info!(from, position = point.index, "copying the state of another member");
         let mut rest = reply.rest;
@@ -177,12 +178,15 @@ impl Bootstrap<'_> {
                 logged = Instant::now();
                 info!(from, bytes, "still copying the state");
             }
-            match within(FETCH_PATIENCE, rest.next(LARGE_BYTES)) {
+            match within(FETCH_PATIENCE, async { Ok(rest.next(LARGE_BYTES).await?) }) {
                 Ok(PeerAnswer::Piece(piece)) => {
                     bytes += piece.len() as u64;
                     Ok(piece)
                 }
-                other => Err(Error::Io { doing: "receiving".into(), reason: other.err().unwrap_or_default() }),
+                other => Err(Error::Io {
+                    doing: "receiving".into(),
+                    reason: other.err().map(String::from).unwrap_or_default(),
+                }),
             }
         });
         let arrived = |position: Position| {
@@ -198,7 +202,7 @@ impl Bootstrap<'_> {
             Err(Error::NoSpace) => directory.remove_orphaned_values().and(Err(Error::NoSpace)),
             other => other,
         };
-        received.map_err(|error| error.to_string())
+        received.map_err(|error| DialError::Other(error.to_string()))
     }
 }
 

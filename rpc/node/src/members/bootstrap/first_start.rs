@@ -8,8 +8,9 @@ use tracing::info;
 
 use super::Bootstrap;
 use super::fetch::FETCH_PATIENCE;
-use super::inquiry::{NO_ANSWER, PeerAddress, PeerReply};
+use super::inquiry::{PeerAddress, PeerReply};
 use super::running_etcd::runs_etcd;
+use crate::members::dial_error::DialError;
 use crate::members::notes;
 use crate::members::peer_urls::{self, LOOKUP_PATIENCE};
 use crate::members::protocol::{PeerAnswer, PeerQuestion, PeerRefusal};
@@ -34,25 +35,25 @@ pub(in crate::members) fn check_alone(settings: &MemberSettings) -> Result<(), S
 }
 
 impl Bootstrap<'_> {
-    pub(super) fn become_member(&mut self) -> Result<(), StartError> {
+    /// `begin` gives the directory its ids and the beginning of its log.
+    pub(super) fn become_member(
+        &mut self,
+        begin: impl FnOnce(&mut Self) -> Result<(), StartError>,
+    ) -> Result<(), StartError> {
+        assert!(!self.records.directory.is_member(), "a member has its ids");
         self.progress.identify(0, MemberId(0), self.settings.initial_cluster.len() > 1);
-        if !self.records.directory.is_new() {
-            self.convert()?;
-        } else if let Some(seat) = self.settings.seat.clone() {
-            self.take_seat(seat)?;
-        } else if self.settings.joins {
-            self.join()?;
-        } else {
-            self.found()?;
-        }
+        begin(self)?;
+
         if self.settings.force_new_cluster {
             // There is nobody to remove yet, and a later start must not remove those who come.
             self.spend_force()?;
         }
-        Ok(self.records.directory.become_member(self.records.own.cluster, self.records.own.from)?)
+        self.records.directory.become_member(self.records.own.cluster, self.records.own.from)?;
+        self.report_identity();
+        Ok(())
     }
 
-    fn found(&mut self) -> Result<(), StartError> {
+    pub(super) fn found(&mut self) -> Result<(), StartError> {
         let settings = self.settings;
         self.progress.enter(StartStage::Inquiring);
         let founders = settings.initial_cluster.values().map(|urls| (settings.founder_id(urls), urls.clone()));
@@ -69,7 +70,7 @@ impl Bootstrap<'_> {
             }
             is_running |= matches!(reply, Ok(PeerReply { first: PeerAnswer::Members { .. }, .. }));
             // An etcd ends our call at once, so a silent port is not waited for twice.
-            if reply.is_err_and(|why| why != NO_ANSWER) && runs_etcd(&other.url, settings) {
+            if reply.is_err_and(|why| why != DialError::TimedOut) && runs_etcd(&other.url, settings) {
                 return Err(StartError::Refused(format!(
                     "it holds no data, and an etcd runs as member {}; to take that cluster over, give --data-dir the \
                      directory of this member's etcd, and check that its volume is mounted",
@@ -100,7 +101,7 @@ impl Bootstrap<'_> {
         })
     }
 
-    fn convert(&self) -> Result<(), StartError> {
+    pub(super) fn convert(&self) -> Result<(), StartError> {
         check_alone(self.settings)?;
         let mut table = MemberTable::founding([(self.records.own.from, self.settings.peer_urls.clone())]);
         table.removed = notes::removed(self.dir)?;
@@ -112,7 +113,7 @@ impl Bootstrap<'_> {
         Ok(self.records.store.found(flushed, table)?)
     }
 
-    fn join(&mut self) -> Result<(), StartError> {
+    pub(super) fn join(&mut self) -> Result<(), StartError> {
         let settings = self.settings;
         let mut reasons = Vec::new();
         self.progress.enter(StartStage::Inquiring);

@@ -60,24 +60,15 @@ pub(in crate::members) fn check_majority_is_lost(
 }
 
 impl Bootstrap<'_> {
-    /// True if this start is to remove the other members. Errors: `Refused` if it is asked to and must not.
-    pub(super) fn must_force(&self) -> Result<bool, StartError> {
-        if !self.settings.force_new_cluster || is_force_spent(self.dir)? {
-            return Ok(false);
-        }
-        if self.records.store.awaits_state() {
-            check_majority_is_lost(&self.inquiry(), &self.records.store.table(), self.dir)?;
-            warn!("--force-new-cluster: this member takes back the data that it had given up as wrong");
-            self.records.store.reclaim()?;
-        }
-        if !self.records.can_go_on()? {
-            return Err(StartError::refused(
-                "--force-new-cluster needs this member's state, and base.redb is missing or older than the log; \
-                 use another survivor, or start without the flag to fetch the state",
-            ));
-        }
-        check_majority_is_lost(&self.inquiry(), &self.records.store.table(), self.dir)?;
-        Ok(true)
+    pub(super) fn check_quorum_is_lost(&self) -> Result<(), StartError> {
+        check_majority_is_lost(&self.inquiry(), &self.records.store.table(), self.dir)
+    }
+
+    pub(super) fn reclaim(&self) -> Result<(), StartError> {
+        self.check_quorum_is_lost()?;
+
+        warn!("--force-new-cluster: this member takes back the data that it had given up as wrong");
+        Ok(self.records.store.reclaim()?)
     }
 
     pub(super) fn force(&self) -> Result<(), StartError> {

@@ -9,12 +9,10 @@ use tokio::runtime::Handle;
 use tokio::time::timeout;
 
 use crate::members::dial;
+use crate::members::dial_error::DialError;
 use crate::members::protocol::{LARGE_BYTES, PacketStream, PeerAnswer, PeerGreeting, PeerQuestion};
 use crate::members::settings::MemberSettings;
 use crate::members::start_error::StartError;
-
-/// The error of a call that has timed out.
-pub(super) const NO_ANSWER: &str = "no answer in time";
 
 /// Asks in the name of one member. Its methods block, and need a runtime.
 pub(in crate::members) struct Inquiry<'a> {
@@ -41,16 +39,16 @@ pub(super) struct ClusterReport {
     pub(super) table: MemberTable,
 }
 
-/// The error concerns one URL alone, and is one line.
-pub(super) type OfOneUrl<T> = Result<T, String>;
+/// The error concerns one URL alone.
+pub(super) type OfOneUrl<T> = Result<T, DialError>;
 
 impl PeerReply {
     /// Why this is not the answer that was asked for.
-    pub(super) fn complaint(&self) -> String {
-        match self.first {
+    pub(super) fn complaint(&self) -> DialError {
+        DialError::Other(match self.first {
             PeerAnswer::Refused(refusal) => format!("it refuses this member: {refusal}"),
             _ => "it cannot answer now".to_owned(),
-        }
+        })
     }
 
     fn into_report(self) -> OfOneUrl<ClusterReport> {
@@ -109,5 +107,5 @@ impl Inquiry<'_> {
 }
 
 pub(super) fn within<T>(patience: Duration, work: impl Future<Output = OfOneUrl<T>>) -> OfOneUrl<T> {
-    Handle::current().block_on(timeout(patience, work)).map_err(|_| NO_ANSWER)?
+    Handle::current().block_on(timeout(patience, work)).map_err(|_| DialError::TimedOut)?
 }

@@ -10,6 +10,7 @@ mod seat;
 use std::path::Path;
 
 use cluster::RaftStore;
+use cluster::start::{LogState, LogStep};
 use storage::log::Log;
 use storage::{Error, MemberDirectory};
 
@@ -60,15 +61,19 @@ impl OpenRecords {
         })
     }
 
+    pub(super) fn state(&self) -> Result<LogState, Error> {
+        LogState::of(&self.directory, &self.store)
+    }
+
     /// True if the log continues the database file.
     fn can_go_on(&self) -> Result<bool, Error> {
-        Ok(self.directory.flushed()?.is_some_and(|flushed| flushed >= self.store.trimmed()))
+        Ok(self.state()? == LogState::Whole)
     }
 }
 
 /// The preparation of one start. Its methods block, and need a runtime.
 pub(super) struct Bootstrap<'a> {
-    pub(super) records: OpenRecords,
+    pub(super) records: &'a mut OpenRecords,
     pub(super) dir: &'a Path,
     pub(super) settings: &'a MemberSettings,
     pub(super) progress: &'a StartProgress,
@@ -76,34 +81,27 @@ pub(super) struct Bootstrap<'a> {
 }
 
 impl Bootstrap<'_> {
-    /// Founds a cluster, joins one, converts a single node, cuts a cluster down, fetches the state, or does nothing.
-    pub(super) fn prepare(mut self) -> Result<OpenRecords, StartError> {
-        let order = FetchOrder::of_this_process();
-        let mut forces = false;
-        if self.records.directory.is_member() {
-            self.report_identity();
-            if order.is_none() && self.records.can_go_on()? {
-                self.records.check_value_files()?;
+    pub(super) fn run(&mut self, step: LogStep) -> Result<(), StartError> {
+        match step {
+            LogStep::CheckValueFiles => self.records.check_value_files(),
+            LogStep::Reclaim => self.reclaim(),
+            LogStep::CheckQuorumIsLost => self.check_quorum_is_lost(),
+            LogStep::Resync => self.catch_up(&FetchOrder::of_this_process().unwrap_or_default()),
+            LogStep::Convert => self.become_member(|bootstrap| bootstrap.convert()),
+            LogStep::TakeSeat => self.become_member(Self::take_seat),
+            LogStep::Join => self.become_member(Self::join),
+            LogStep::Bootstrap => self.become_member(Self::found),
+            LogStep::StartLog => {
+                Ok(self.records.store.start_at(self.records.directory.flushed()?.unwrap_or_default())?)
             }
-            forces = order.is_none() && self.must_force()?;
-            if order.is_some() || !self.records.can_go_on()? {
-                self.catch_up(&order.unwrap_or_default())?;
-            }
-        } else {
-            self.become_member()?;
-            self.report_identity();
+            LogStep::Force => self.force(),
+            LogStep::RearmForce => Ok(DirectoryNote::Forced.remove(self.dir)?),
+            LogStep::CheckForce => unreachable!("the caller learns this fact itself"),
         }
-        self.records.store.start_at(self.records.directory.flushed()?.unwrap_or_default())?;
-        if forces {
-            self.force()?;
-        } else if !self.settings.force_new_cluster {
-            DirectoryNote::Forced.remove(self.dir)?;
-        }
-        Ok(self.records)
     }
 
-    fn report_identity(&self) {
-        let OpenRecords { store, own, .. } = &self.records;
+    pub(super) fn report_identity(&self) {
+        let OpenRecords { store, own, .. } = &*self.records;
         self.progress.identify(own.cluster, own.from, store.table().members.len() > 1);
     }
 

@@ -4,11 +4,11 @@ use storage::Position;
 
 use super::Bootstrap;
 use super::fetch::FETCH_PATIENCE;
-use crate::members::rejoin::Seat;
 use crate::members::start_error::StartError;
 
 impl Bootstrap<'_> {
-    pub(super) fn take_seat(&mut self, seat: Seat) -> Result<(), StartError> {
+    pub(super) fn take_seat(&mut self) -> Result<(), StartError> {
+        let seat = self.settings.seat.clone().expect("an earlier step has found it");
         self.records.own.cluster = seat.cluster;
         self.records.own.from = seat.id;
         self.progress.identify(seat.cluster, seat.id, seat.table.members.len() > 1);

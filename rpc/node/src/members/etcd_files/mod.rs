@@ -14,8 +14,6 @@ pub(super) use raft_members::RaftMembers;
 pub(super) use records::{RaftEntry, RaftRequest, RequestKind};
 pub(super) use wal::{EntryId, WalEnding};
 
-/// The name of etcd's folder in a data directory, and of the file that keeps etcd out of ours.
-pub const MEMBER_FOLDER: &str = "member";
-/// Within that folder.
+/// Within etcd's folder.
 pub const DATABASE_FILE: &str = "snap/db";
 pub const WAL_FOLDER: &str = "wal";

@@ -16,6 +16,7 @@ use tracing::warn;
 use super::Peers;
 use crate::members::connection_tasks::{EagerHandle, EagerTasks};
 use crate::members::dial;
+use crate::members::dial_error::DialError;
 use crate::members::protocol::{LARGE_BYTES, Lane, PeerAnswer, PeerQuestion};
 
 /// Messages that may wait in one lane; more are dropped. Raft limits the entries among them.
@@ -98,17 +99,23 @@ impl Peers {
         let is_news = {
             let mut known = self.known();
             let before = &mut known.entry(to).or_default().failure;
-            // A refused certificate shows with its reason or without, by chance.
-            let says_less = why == dial::CLOSED_UNANSWERED && before.contains("certificate");
-            !says_less && std::mem::replace(before, why.clone()) != why
+            let is_news = before.as_ref().is_none_or(|before| why.adds_to(before));
+            if is_news {
+                *before = Some(why.clone());
+            }
+            is_news
         };
         if is_news {
-            warn!(member = %self.label(to), why, "a member cannot be reached");
+            warn!(member = %self.label(to), why = why.to_string(), "a member cannot be reached");
         }
         tokio::time::sleep(self.settings.heartbeat / 2).await;
     }
 
-    async fn run_lane(&self, to: MemberId, LaneExit { lane, waiting, tasks }: LaneExit) -> Result<Infallible, String> {
+    async fn run_lane(
+        &self,
+        to: MemberId,
+        LaneExit { lane, waiting, tasks }: LaneExit,
+    ) -> Result<Infallible, DialError> {
         tokio::select! {
             ended = self.send_all(to, lane, waiting, tasks.handle()) => ended,
             never = tasks.drive() => Ok(never),
@@ -121,7 +128,7 @@ impl Peers {
         lane: Lane,
         waiting: mpsc::Receiver<PeerMessage>,
         tasks: EagerHandle,
-    ) -> Result<Infallible, String> {
+    ) -> Result<Infallible, DialError> {
         let (url, greeting) = self.address(to)?;
         let sent = self.metrics.peers.sent(to);
         let packets = ReceiverStream::new(waiting).ready_chunks(TOGETHER_MAX).filter_map(move |messages| {
@@ -134,11 +141,11 @@ impl Peers {
         let channel = dial::channel_on(tasks, &url, &self.settings, lane)?;
         let mut answers = dial::call(channel, greeting, &PeerQuestion::Messages, packets).await?;
         let PeerAnswer::Refused(refusal) = answers.next(LARGE_BYTES).await? else {
-            return Err("it ended the stream".into());
+            return Err(DialError::Other("it ended the stream".to_owned()));
         };
         if let Some((handle, departure)) = self.handle.get().zip(refusal.departure()) {
             handle.depart(departure);
         }
-        Err(format!("it refuses this member: {refusal}"))
+        Err(DialError::Other(format!("it refuses this member: {refusal}")))
     }
 }

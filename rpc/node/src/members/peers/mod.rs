@@ -20,6 +20,7 @@ use super::cluster_clock::ClusterClock;
 use super::dial;
 use super::protocol::{LARGE_BYTES, Lane, PeerAnswer, PeerGreeting, PeerQuestion, PeerRefusal, ProbeReport};
 use super::settings::MemberSettings;
+use crate::members::dial_error::DialError;
 use crate::metrics::Metrics;
 
 /// The other members.
@@ -41,7 +42,7 @@ pub(super) struct KnownPeer {
     /// The greeting of its last stream of messages.
     pub(super) greeting: Option<PeerGreeting>,
     /// The last failure that was logged.
-    pub(super) failure: String,
+    pub(super) failure: Option<DialError>,
     /// Rises with each failed call, and so moves on to the member's next URL.
     url_turn: usize,
     /// Why the last probe failed, if it did.

@@ -9,6 +9,7 @@ use tokio::time::timeout;
 
 use super::messages::{ChangedCluster, RejoinAnswer, RejoinQuestion, SeatChange, Vacancy};
 use crate::members::dial;
+use crate::members::dial_error::DialError;
 use crate::members::protocol::{LARGE_BYTES, PeerAnswer, PeerGreeting, PeerQuestion};
 use crate::members::settings::{MemberSettings, PeerTrust};
 
@@ -96,10 +97,10 @@ impl<'a> Outsider<'a> {
             Ok(PeerAnswer::Rejoin(RejoinAnswer::Refused(why))) => why,
             Ok(_) => "it is no member of a cluster now".to_owned(),
             // An earlier release ends a request that it cannot read as any other program would.
-            Err(why) if why.contains("no peer URL of a Sternpost") => {
+            Err(DialError::UnknownProtocol) => {
                 "its release lacks --rejoin; upgrade it, or move the leadership with etcdctl move-leader".to_owned()
             }
-            Err(why) => why,
+            Err(why) => why.to_string(),
         };
         Err(format!("the leader at {}: {why}", urls.join(",")))
     }
@@ -111,15 +112,15 @@ impl<'a> Outsider<'a> {
         greeting: PeerGreeting,
         question: &PeerQuestion,
         elections: u32,
-    ) -> Result<PeerAnswer, String> {
+    ) -> Result<PeerAnswer, DialError> {
         let patience = elections * self.election.max(Duration::from_secs(1));
-        let mut outcome = Err("it has no URL".to_owned());
+        let mut outcome = Err(DialError::Other("it has no URL".to_owned()));
         for url in urls {
             let call = async {
                 let channel = dial::channel_with(url, self.trust, self.election)?;
-                dial::call(channel, greeting.clone(), question, stream::empty()).await?.next(LARGE_BYTES).await
+                Ok(dial::call(channel, greeting.clone(), question, stream::empty()).await?.next(LARGE_BYTES).await?)
             };
-            outcome = timeout(patience, call).await.unwrap_or_else(|_| Err("no answer in time".to_owned()));
+            outcome = timeout(patience, call).await.unwrap_or(Err(DialError::TimedOut));
             if outcome.is_ok() {
                 break;
             }

@@ -27,4 +27,4 @@ pub(super) use messages::{RejoinAnswer, RejoinQuestion};
 pub use order::RejoinOrder;
 pub(super) use remains::expire_remains;
 pub use resize::Resize;
-pub(super) use search::find_seat;
+pub(super) use search::{find_seat, replace};

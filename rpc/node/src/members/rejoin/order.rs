@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use cluster::Departure;
 use storage::Error;
+use storage::data_dir::inspect;
+use storage::fs::RealFs;
 
-use crate::members::etcd_files::MEMBER_FOLDER;
-use crate::members::settings::{MemberSettings, NodeFlags};
+use crate::members::settings::NodeFlags;
 use crate::members::start_error::StartError;
 
 const REASON_VARIABLE: &str = "STERNPOST_REJOIN_REASON";
@@ -45,18 +46,10 @@ impl RejoinOrder {
     }
 }
 
-impl MemberSettings {
-    /// True if other members could replace this one's directory. A directory of etcd is adopted or refused instead.
-    pub(super) fn can_be_replaced(&self, dir: &Path) -> bool {
-        let has_others = self.initial_cluster.len() > 1 && self.initial_cluster.contains_key(&self.name);
-        self.rejoins && has_others && !dir.join(MEMBER_FOLDER).is_dir()
-    }
-}
-
 impl NodeFlags {
     /// The reason for a replacement, if the flags ask for one after this end of a start or a member.
     pub fn reason_to_rejoin(&self, dir: &Path, end: &StartError) -> Option<String> {
-        self.member.as_ref().ok().filter(|settings| settings.can_be_replaced(dir))?;
+        self.member.as_ref().ok().filter(|settings| settings.start_flags().can_replace(&inspect(&RealFs, dir)))?;
         match end {
             StartError::Departed(Departure::Removed) => Some("its member was removed".to_owned()),
             StartError::Departed(Departure::Forgetful) => Some("it lacks what its member has confirmed".to_owned()),

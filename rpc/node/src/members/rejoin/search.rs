@@ -6,7 +6,8 @@ use std::time::{Duration, Instant};
 use futures_util::future::join_all;
 use rpc_net::edge::Tls;
 use rpc_wire::notice::AFTER_DAMAGE;
-use storage::{Error, Keyspace, MemberDirectory, MemberId};
+use storage::data_dir::{Contents, DirState, Entry};
+use storage::{Error, MemberDirectory, MemberId};
 use tokio::runtime::Handle;
 use tokio::time::sleep;
 use tracing::{info, warn};
@@ -22,6 +23,7 @@ use crate::members::protocol::PeerGreeting;
 use crate::members::settings::MemberSettings;
 use crate::members::start_error::StartError;
 use crate::members::start_progress::{StartProgress, StartStage};
+use crate::metrics::Role;
 
 /// An unfit directory ends the process after so long without a leader. The next start tries the directory again, which
 /// matters if the fault has passed and the cluster needs this member.
@@ -29,45 +31,49 @@ const LEADERLESS_PATIENCE: Duration = Duration::from_secs(300);
 /// How often the log repeats why the server waits.
 const REMINDER_INTERVAL: Duration = Duration::from_secs(60);
 
-/// The seat for a directory that is empty, or that this function has emptied. `None` for any other directory, which
-/// starts as without the flag. Blocks; needs a runtime.
-pub(in crate::members) fn find_seat(opening: &Opening, settings: &MemberSettings) -> Result<Option<Seat>, StartError> {
+/// Finds a seat for an unusable directory's successor, and then sets its files aside. Blocks; needs a runtime.
+pub(in crate::members) fn replace(
+    opening: &Opening,
+    settings: &MemberSettings,
+    state: &DirState,
+) -> Result<Seat, StartError> {
     let Opening { dir, environment, .. } = opening;
-    if let Some(order) = unfitness(opening).filter(|_| settings.can_be_replaced(dir)) {
-        check_own_entry(settings)?;
-        let lock = environment.fs.lock_unsigned(&dir.join("lock"), "a replacement by process");
-        let _lock = lock.map_err(|error| Error::io(format!("lock {}", dir.display()), &error))?;
-        let pause = order.pause(settings.election);
-        warn!(?pause, "the data directory cannot go on, and the cluster is asked to replace it: {}", order.reason);
-        opening.progress.enter(StartStage::Pausing);
-        std::thread::sleep(pause);
-        let found = search(opening, settings, environment.entropy.next_u64(), Some(order.reason))?;
-        remains::set_aside(dir, found.state_bytes, environment)?;
-        return Ok(Some(found.seat));
-    }
-    if !Keyspace::is_new(dir, environment)? {
-        return Ok(None);
-    }
+    let order = RejoinOrder::of_this_process().unwrap_or_else(|| RejoinOrder { reason: damage_of(state), restarts: 1 });
     check_own_entry(settings)?;
+    let lock = environment.fs.lock_unsigned(&Entry::Lock.path(dir), "a replacement by process");
+    let _lock = lock.map_err(|error| Error::io(format!("lock {}", dir.display()), &error))?;
+
+    let pause = order.pause(settings.election);
+    warn!(?pause, "the data directory cannot go on, and the cluster is asked to replace it: {}", order.reason);
+    opening.progress.enter(StartStage::Pausing);
+    std::thread::sleep(pause);
+
+    let found = search(opening, settings, environment.entropy.next_u64(), Some(order.reason))?;
+    remains::set_aside(dir, found.state_bytes, environment)?;
+    Ok(found.seat)
+}
+
+/// Finds a seat for an empty directory. Blocks; needs a runtime.
+pub(in crate::members) fn find_seat(opening: &Opening, settings: &MemberSettings) -> Result<Seat, StartError> {
+    let Opening { dir, environment, .. } = opening;
+    check_own_entry(settings)?;
+
     // The directory keeps this random id until it is a member's, so a restart loses no seat.
     let directory = MemberDirectory::lock(dir, opening.options.clone(), environment)?;
     let (_, MemberId(seed)) = directory.ids();
     let found = search(opening, settings, seed, None)?;
     match settings.bootstrap_refusal.clone().filter(|_| found.founds) {
         Some(why) => Err(StartError::BesideBackup(why)),
-        None => Ok(Some(found.seat)),
+        None => Ok(found.seat),
     }
 }
 
-/// Damage that shows before a start, or that an earlier start of this process has met.
-fn unfitness(Opening { dir, environment, .. }: &Opening) -> Option<RejoinOrder> {
-    let first = |reason| RejoinOrder { reason, restarts: 1 };
-    let has_log = || dir.join("raft").read_dir().is_ok_and(|mut files| files.next().is_some());
-    RejoinOrder::of_this_process().or_else(|| match MemberDirectory::exists(dir, environment) {
-        Err(error @ Error::Corrupt { .. }) => Some(first(error.to_string())),
-        Ok(false) if !dir.join("identity").exists() && has_log() => Some(first("its identity is missing".to_owned())),
-        _ => None,
-    })
+fn damage_of(state: &DirState) -> String {
+    match &state.contents {
+        Contents::Corrupt(error) => error.to_string(),
+        Contents::Foreign { has_raft_log: true } => "its identity is missing".to_owned(),
+        other => unreachable!("{other:?} is no reason for a replacement"),
+    }
 }
 
 fn check_own_entry(settings: &MemberSettings) -> Result<(), StartError> {
@@ -96,7 +102,7 @@ fn search(
     unfit: Option<String>,
 ) -> Result<FoundSeat, StartError> {
     opening.metrics.peers.begin_as_member();
-    opening.metrics.peers.stand(false, false, false, false);
+    opening.metrics.peers.set_role(Role::Starting);
     opening.progress.identify(0, MemberId(0), settings.initial_cluster.len() > 1);
     opening.progress.enter(StartStage::Inquiring);
     let mut settings = settings.clone();

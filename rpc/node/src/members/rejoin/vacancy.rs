@@ -3,30 +3,23 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use axum::Router;
 use axum::body::Body;
-use axum::response::{IntoResponse, Response};
 use cluster::packet;
-use http::Request;
-use http::header::CONTENT_TYPE;
 use parking_lot::Mutex;
-use rpc_net::edge::{self, Doors};
-use tokio::sync::watch;
-use tokio::time::timeout;
+use rpc_net::edge;
 
 use super::messages::{RejoinAnswer, Vacancy};
-use crate::members::protocol::{MEDIA_TYPE, PATH, PeerAnswer, PeerQuestion, PeerRefusal, PeerRequest};
+use crate::members::listener::{PeerHandler, PeerListener};
+use crate::members::protocol::{PeerAnswer, PeerQuestion, PeerRefusal, PeerRequest};
 use crate::members::settings::MemberSettings;
 
 /// The callers that are remembered. A further one displaces the oldest.
 const CALLERS_MAX: usize = 8;
-/// How long closing waits for connections. The ports are free at its beginning.
-const CLOSE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The served peer URLs.
 pub(super) struct VacantPort {
     desk: Arc<VacantDesk>,
-    stop: watch::Sender<bool>,
+    listener: PeerListener,
     opened: Instant,
     /// Within this time, a cluster that lists these URLs calls.
     silence: Duration,
@@ -43,14 +36,11 @@ impl VacantPort {
     pub(super) async fn open(settings: &MemberSettings, own: Vacancy) -> Result<VacantPort, String> {
         let listeners = edge::bind(&settings.listen).await?;
         let desk = Arc::new(VacantDesk { own, callers: Mutex::default() });
-        let serving = Arc::clone(&desk);
-        let routes = Router::new().route(PATH, axum::routing::post(move |request| Arc::clone(&serving).serve(request)));
-        let (stop, stopped) = watch::channel(false);
         let tls = settings.trust.rules.clone();
-        tokio::spawn(edge::serve(listeners, Doors::for_members(routes), tls, settings.limits.clone(), stopped));
+        let listener = PeerListener::serve(listeners, tls, settings.limits.clone(), Arc::clone(&desk));
         // A leader calls with each heartbeat. Without a leader, somebody asks for votes within 1.5 election timeouts.
         let silence = settings.election * 3 / 2 + 2 * settings.heartbeat;
-        Ok(VacantPort { desk, stop, opened: Instant::now(), silence })
+        Ok(VacantPort { desk, listener, opened: Instant::now(), silence })
     }
 
     /// The peer URLs of the members that have called lately. `--initial-cluster` may lack them.
@@ -70,17 +60,12 @@ impl VacantPort {
 
     /// Frees the ports.
     pub(super) async fn close(self) {
-        self.stop.send_replace(true);
-        drop(timeout(CLOSE_TIMEOUT, self.stop.closed()).await);
+        self.listener.close().await;
     }
 }
 
-impl VacantDesk {
-    async fn serve(self: Arc<Self>, request: Request<Body>) -> Response {
-        let PeerRequest { greeting, question, .. } = match PeerRequest::read(request).await {
-            Ok(request) => request,
-            Err(status) => return status.into_response(),
-        };
+impl PeerHandler for VacantDesk {
+    async fn handle(self: Arc<Self>, PeerRequest { greeting, question, .. }: PeerRequest) -> Body {
         let answer = if greeting.cluster == 0 {
             PeerAnswer::Rejoin(RejoinAnswer::Vacant(self.own.clone()))
         } else {
@@ -90,9 +75,11 @@ impl VacantDesk {
             }
             PeerAnswer::Refused(PeerRefusal::Stranger)
         };
-        ([(CONTENT_TYPE, MEDIA_TYPE)], packet(&answer)).into_response()
+        packet(&answer).into()
     }
+}
 
+impl VacantDesk {
     fn note_caller(&self, peer_urls: Vec<String>) {
         let mut callers = self.callers.lock();
         callers.retain(|(known, _)| *known != peer_urls);
