@@ -42,7 +42,7 @@ scene("health is not green with an alarm, a hanging server or none", {}, async (
   await sees("#health.good", "healthy");
   await alarm("ACTIVATE");
   await sees("#health.bad", "alarm CORRUPT");
-  await sees("#problems", "damaged");
+  await sees("#problems", "is corrupt");
   assert.match(await page.title(), /alarm CORRUPT/);
   await alarm("DEACTIVATE");
   await sees("#health.good", "healthy");

@@ -10,9 +10,9 @@ use archive::{
 use clap::{Arg, ArgMatches, Command, value_parser};
 use rpc_history_client::when::When;
 use rpc_node::backup::note::{self, LineNote};
+use storage::Environment;
 use storage::data_dir::{Contents, blocks_restore, inspect};
 use storage::fs::RealFs;
-use storage::Environment;
 
 use super::bump::{BUMP, Bump};
 use super::source::{BackupSource, ProgressLines, explain, line_argument};

@@ -10,7 +10,7 @@ use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 use rpc_net::edge::{Endpoint, Limits, Tls, TlsSettings};
 use storage::MemberId;
 
-use super::rejoin::Seat;
+use super::start::rejoin::Seat;
 
 /// The flags that decide between a single node and a member.
 #[derive(Clone, Debug)]

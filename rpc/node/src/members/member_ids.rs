@@ -1,0 +1,79 @@
+//! The ids of members that `--rejoin` and `resize` add.
+//!
+//! The table has no field for "promote this learner", and older releases could not read a new one. So the id says it:
+//! the lower half of a *marked* id is a hash of its upper half. A random id is marked once in four billion times.
+
+use cluster::MemberTable;
+use storage::MemberId;
+
+use super::settings::short_hash;
+
+const LOWER_HALF: u64 = 0xffff_ffff;
+
+/// What a new member is to become.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Role {
+    /// It begins as a learner, unless it is a founder.
+    Voter,
+    Learner,
+}
+
+impl Role {
+    /// The role of a member of this table, and of its successor.
+    pub(super) fn of(id: MemberId, table: &MemberTable) -> Role {
+        if is_marked(id) || table.voters().any(|voter| voter == id) { Role::Voter } else { Role::Learner }
+    }
+}
+
+/// True if a learner with this id is to be promoted.
+pub(super) fn is_marked(id: MemberId) -> bool {
+    id == marked(id.0)
+}
+
+/// The marked id with the upper half of a number.
+pub(super) fn marked(number: u64) -> MemberId {
+    let upper = number & !LOWER_HALF;
+    MemberId(upper | short_hash(&upper.to_be_bytes()) & LOWER_HALF)
+}
+
+/// The random number of a directory that has never been a member's.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct IdSeed(pub(super) u64);
+
+impl IdSeed {
+    /// The directory's id in a cluster. It skips ids that were removed, and those with which a copy of it has run.
+    pub(super) fn id(self, role: Role, table: &MemberTable) -> MemberId {
+        let numbers = (0_u64..).map(|turn| short_hash([self.0, turn].map(u64::to_be_bytes).as_flattened()));
+        let mut ids = numbers.map(|number| match role {
+            Role::Voter => marked(number),
+            Role::Learner => MemberId(number),
+        });
+        ids.find(|id| !table.removed.contains(id) && table.published(*id).is_none()).expect("a table is finite")
+    }
+
+    /// The directory's id in a cluster that is yet to be founded.
+    pub(super) fn founder_id(self) -> MemberId {
+        self.id(Role::Voter, &MemberTable::default())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_mark_is_fixed() {
+        assert_eq!(marked(0x0123_4567_89ab_cdef), MemberId(0x0123_4567_1714_49b9));
+    }
+
+    #[test]
+    fn only_the_id_of_a_voter_is_marked_and_no_id_is_used_twice() {
+        for seed in (0..100).map(IdSeed) {
+            let mut table = MemberTable::default();
+            assert!(is_marked(seed.founder_id()) && !is_marked(seed.id(Role::Learner, &table)));
+            table.removed.insert(seed.founder_id());
+            let next = seed.id(Role::Voter, &table);
+            assert!(is_marked(next) && next != seed.founder_id());
+        }
+    }
+}

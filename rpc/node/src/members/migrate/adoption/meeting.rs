@@ -1,0 +1,158 @@
+//! The members of an etcd ask each other how far their logs go, until it is this member's turn.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use futures_util::future::join_all;
+use futures_util::stream;
+use rpc_net::edge::Tls;
+use storage::MemberId;
+use tokio::runtime::Handle;
+use tokio::time::timeout;
+use tracing::info;
+
+use super::etcd_member::EtcdMember;
+use super::rule::{self, AdoptionState, MemberStates, NextStep};
+use super::waiting_port::WaitingPort;
+use crate::members::migrate::etcd_files::EntryId;
+use crate::members::protocol::{PeerAnswer, PeerGreeting, PeerQuestion, PeerRefusal, SMALL_BYTES};
+use crate::members::settings::MemberSettings;
+use crate::members::start::progress::{StartProgress, StartStage};
+use crate::members::start_error::StartError;
+use crate::members::transport::dial;
+use crate::members::transport::dial_error::DialError;
+
+/// The pause between two rounds of questions. An etcd that still runs logs each of them.
+const PAUSE_FOR_ANSWERS: Duration = Duration::from_millis(500);
+const PAUSE_FOR_SUPPLIER: Duration = Duration::from_millis(100);
+/// How often the log repeats whom this member waits for.
+const REMINDER_INTERVAL: Duration = Duration::from_secs(30);
+const OF_OTHER_CLUSTER: &str = "it belongs to another cluster; if it has adopted a restored directory alone, restore \
+    this member too, or take that one back to its folder etcd-member and start etcd on all members";
+
+/// This member answers the others until the meeting is closed. Its methods block, and need a runtime.
+pub(super) struct Meeting<'a> {
+    /// With the loaded files of the peer URLs.
+    pub(super) settings: MemberSettings,
+    etcd: &'a EtcdMember,
+    progress: &'a StartProgress,
+    port: WaitingPort,
+}
+
+impl<'a> Meeting<'a> {
+    pub(super) fn open(
+        etcd: &'a EtcdMember,
+        settings: &MemberSettings,
+        progress: &'a StartProgress,
+    ) -> Result<Meeting<'a>, StartError> {
+        let mut settings = settings.clone();
+        let tls = settings.tls.clone().map(Tls::load).transpose().map_err(StartError::Refused)?;
+        settings.trust.rules = tls.map(Arc::new);
+        let port = WaitingPort::open(etcd, &settings).map_err(StartError::Refused)?;
+        Ok(Meeting { settings, etcd, progress, port })
+    }
+
+    /// Waits without a limit: the operator changes one member after the other. Answers the entry up to which another
+    /// member has taken over, or `None` if this member is to supply the state.
+    pub(super) fn await_turn(&self) -> Result<Option<EntryId>, StartError> {
+        let mut logged: Option<(Vec<MemberId>, Instant)> = None;
+        loop {
+            let states = Handle::current().block_on(self.states())?;
+            self.port.report_reached(states.iter().filter(|(_, state)| state.is_ok()).map(|(id, _)| *id).collect());
+            let (awaited, pause) = match rule::next_step(self.etcd.log.member, self.etcd.log.last, &states) {
+                NextStep::Supply => return Ok(None),
+                NextStep::Copy(last) => return Ok(Some(last)),
+                NextStep::Refuse(id) => return Err(self.left_out_by(id)),
+                NextStep::AwaitAnswers(silent) => {
+                    let each = silent.iter().map(|(id, why)| format!("member {}: {why}", self.etcd.label(*id)));
+                    (
+                        format!("all members to run Sternpost; {}", each.collect::<Vec<_>>().join("; ")),
+                        PAUSE_FOR_ANSWERS,
+                    )
+                }
+                NextStep::AwaitSupplier(id) => {
+                    (format!("member {}, which supplies the state", self.etcd.label(id)), PAUSE_FOR_SUPPLIER)
+                }
+                NextStep::AwaitCall(id) => {
+                    let own = self.etcd.label(self.etcd.log.member);
+                    (format!("member {} to reach this member, {own}", self.etcd.label(id)), PAUSE_FOR_SUPPLIER)
+                }
+                NextStep::AwaitRepair(id, flaw) => {
+                    (format!("member {}, which is furthest: {flaw}", self.etcd.label(id)), PAUSE_FOR_ANSWERS)
+                }
+            };
+            // The reasons change by chance, so they alone make no new line.
+            let silent: Vec<_> = states.iter().filter(|(_, state)| state.is_err()).map(|(id, _)| *id).collect();
+            if logged.as_ref().is_none_or(|(before, at)| *before != silent || at.elapsed() >= REMINDER_INTERVAL) {
+                info!("etcd's directory is unchanged; waiting for {awaited}");
+                logged = Some((silent, Instant::now()));
+            }
+            self.progress.enter(StartStage::AwaitingAdopters(awaited));
+            std::thread::sleep(pause);
+        }
+    }
+
+    /// Refuses to adopt a restored directory alone if another member waits with later entries of etcd. They may be
+    /// writes since the restore, or old data that the restore was to replace; only the operator knows.
+    pub(super) fn check_none_is_further(&self) -> Result<(), StartError> {
+        for (id, state) in Handle::current().block_on(self.states())? {
+            if matches!(state, Ok(AdoptionState::Waiting(standing)) if standing.last.term > self.etcd.log.last.term) {
+                return Err(StartError::Refused(format!(
+                    "this directory is as a restore left it, and etcd has served on that of member {}; to keep that \
+                     member's data, start etcd on all members until all are healthy; to drop it, restore that member too",
+                    self.etcd.label(id)
+                )));
+            }
+        }
+        Ok(())
+    }
+
+    /// Frees the peer URLs.
+    pub(super) fn close(self) {
+        Handle::current().block_on(self.port.close());
+    }
+
+    fn left_out_by(&self, id: MemberId) -> StartError {
+        StartError::Refused(format!(
+            "member {} has taken over etcd's data without later entries of this member's log, so etcd has run here \
+             since; to keep those writes, go back to etcd on all members; to drop them, replace this member",
+            self.etcd.label(id)
+        ))
+    }
+
+    async fn states(&self) -> Result<MemberStates, StartError> {
+        let asked = self.etcd.others().map(async |id| Ok((id, self.state_of(id).await?)));
+        let own = (self.etcd.log.member, Ok(AdoptionState::Waiting(self.etcd.standing())));
+        join_all(asked).await.into_iter().chain([Ok(own)]).collect()
+    }
+
+    /// Tries each URL of a member. Errors: `Departed` if the member knows that this one must not run.
+    async fn state_of(&self, id: MemberId) -> Result<Result<AdoptionState, String>, StartError> {
+        let mut why = "it has no peer URL".to_owned();
+        for url in self.etcd.table.members.get(&id).into_iter().flat_map(|row| &row.peer_urls) {
+            why = match timeout(2 * self.settings.election, self.ask(id, url)).await {
+                Ok(Ok(PeerAnswer::Adoption(state))) => return Ok(Ok(state)),
+                Ok(Ok(PeerAnswer::Refused(PeerRefusal::OtherCluster))) => OF_OTHER_CLUSTER.to_owned(),
+                Ok(Ok(PeerAnswer::Refused(refusal))) => match refusal.departure() {
+                    Some(departure) => return Err(departure.into()),
+                    None => format!("it refuses this member: {refusal}"),
+                },
+                Ok(Ok(_)) => "it runs Sternpost, but not on a directory of this etcd".to_owned(),
+                // The advice about certificates would mislead.
+                Ok(Err(DialError::ClosedUnanswered)) if url.starts_with("http://") => {
+                    "it runs etcd, or is stopping".to_owned()
+                }
+                Ok(Err(why)) => format!("it runs etcd, is down, or cannot be called ({why})"),
+                Err(_) => "it does not answer in time".to_owned(),
+            };
+        }
+        Ok(Err(why))
+    }
+
+    async fn ask(&self, to: MemberId, url: &str) -> Result<PeerAnswer, DialError> {
+        let log = &self.etcd.log;
+        let greeting = PeerGreeting { cluster: log.cluster, from: log.member, to, ..PeerGreeting::default() };
+        let channel = dial::channel(url, &self.settings)?;
+        Ok(dial::call(channel, greeting, &PeerQuestion::Adoption, stream::empty()).await?.next(SMALL_BYTES).await?)
+    }
+}

@@ -1,0 +1,254 @@
+//! `--adopt-etcd-data`: takes over the data directory of an etcd in place, before the ordinary start.
+//!
+//! Our directory is built in a folder beside etcd's files ([`Migration`]), and one rename puts it in their place. Until
+//! then etcd can start again, and each start of ours begins anew. Several members first meet (`meeting.rs`), and
+//! `rule.rs` says which of them supplies the state.
+
+mod etcd_member;
+mod meeting;
+mod replay;
+mod rule;
+mod waiting_port;
+
+use std::path::{Path, PathBuf};
+
+use cluster::start::LogStep;
+use cluster::{MemberTable, RaftStore};
+use storage::data_dir::{Entry, Migration};
+use storage::fs::RealFs;
+use storage::{AlarmKind, Environment, Error, MemberDirectory, Options, Position, SnapshotFile};
+use tracing::{info, warn};
+
+use etcd_member::EtcdMember;
+use meeting::Meeting;
+pub(in crate::members) use rule::AdoptionState;
+
+use super::etcd_files::{DATABASE_FILE, EntryId, WAL_FOLDER};
+use crate::members::notes::DirectoryNote;
+use crate::members::protocol::PeerAnswer;
+use crate::members::settings::{MemberSettings, NodeFlags};
+use crate::members::start::bootstrap::{Bootstrap, OpenRecords};
+use crate::members::start::opening::Opening;
+use crate::members::start::progress::StartStage;
+use crate::members::start::restored::{RestoredMember, successor_id};
+use crate::members::start_error::StartError;
+use crate::metrics::Role;
+
+/// The flags about etcd's files.
+#[derive(Clone, Debug, Default)]
+pub struct AdoptionFlags {
+    pub is_wanted: bool,
+    /// etcd's write-ahead log, unless it is in `member/wal`.
+    pub wal_dir: Option<PathBuf>,
+}
+
+/// Migrates etcd's data in place. Blocks; needs a runtime.
+pub(in crate::members) fn adopt(
+    opening: &Opening,
+    flags: &NodeFlags,
+    adoption: &AdoptionFlags,
+) -> Result<(), StartError> {
+    Adoption::begin(opening, flags, adoption.wal_dir.as_deref()).map_err(not_adopted)?.carry_out()
+}
+
+/// The refusal of etcd's folder with a WAL and without a database file.
+pub(in crate::members) fn database_missing(dir: &Path) -> StartError {
+    let database = Entry::EtcdMember.path(dir).join(DATABASE_FILE);
+    not_adopted(StartError::Refused(format!("{} is missing; put it back, or restore a snapshot", database.display())))
+}
+
+/// What a running member answers to one that is about to adopt.
+pub(in crate::members) async fn answer_of_member(dir: &Path) -> PeerAnswer {
+    let dir = dir.to_owned();
+    let state = tokio::task::spawn_blocking(move || noted_state(&dir)).await;
+    state.ok().flatten().map_or(PeerAnswer::NotNow, PeerAnswer::Adoption)
+}
+
+/// `None` unless the directory was adopted together with others.
+fn noted_state(dir: &Path) -> Option<AdoptionState> {
+    let note = DirectoryNote::Adopted.read(dir).ok()??;
+    let (term, index) = note.trim().split_once(' ')?;
+    Some(AdoptionState::TakenOver(EntryId { term: term.parse().ok()?, index: index.parse().ok()? }))
+}
+
+/// The take-over of one directory.
+struct Adoption<'a> {
+    opening: &'a Opening,
+    flags: &'a NodeFlags,
+    etcd: EtcdMember,
+    workshop: Migration,
+    /// etcd's log, unless it is in `member/wal`.
+    wal_dir: Option<PathBuf>,
+}
+
+impl<'a> Adoption<'a> {
+    fn begin(opening: &'a Opening, flags: &'a NodeFlags, wal_dir: Option<&Path>) -> Result<Adoption<'a>, StartError> {
+        let workshop = Migration::lock(&opening.environment.fs, &opening.dir)?;
+        if let Some(path) = workshop.obstacle() {
+            return Err(StartError::Refused(format!("the server needs the name {}; move that away", path.display())));
+        }
+        let folder = Entry::EtcdMember.path(&opening.dir);
+        let mut etcd = EtcdMember::read(&folder, wal_dir)?;
+        let absolute = |path: &Path| std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
+        let wal_dir = wal_dir.map(absolute).filter(|path| *path != absolute(&folder.join(WAL_FOLDER)));
+        if flags.member.as_ref().is_ok_and(|settings| settings.force_new_cluster) {
+            etcd.remove_others();
+        }
+        opening.progress.identify(etcd.log.cluster, etcd.log.member, etcd.table.members.len() > 1);
+        Ok(Adoption { opening, flags, etcd, workshop, wal_dir })
+    }
+
+    fn carry_out(self) -> Result<(), StartError> {
+        self.opening.metrics.peers.set_role(Role::Starting);
+        if let Err(error) = self.fill_workshop().and_then(|()| self.note_wal_dir()) {
+            // The first error says more than a second one.
+            drop(self.workshop.clear());
+            return Err(not_adopted(error));
+        }
+        let kept = self.workshop.take_over()?;
+        info!(kept = %kept.display(), "took over the data directory of etcd; delete etcd's files when all is well");
+        self.opening.metrics.peers.set_role(Role::Leader);
+        self.opening.progress.enter(StartStage::Replaying);
+        Ok(())
+    }
+
+    fn fill_workshop(&self) -> Result<(), StartError> {
+        match (self.etcd.table.members.len(), self.flags.replicated) {
+            (1, Some(true)) => self.supply(),
+            (1, _) => self.adopt_as_single_node(),
+            (_, Some(false)) => Err(StartError::refused("--replicated=false, and etcd has other members; remove them")),
+            _ if self.etcd.log.is_as_restored() => self.adopt_restored(),
+            _ => self.adopt_together(self.flags.member.as_ref().map_err(StartError::refused)?),
+        }
+    }
+
+    /// `hand-back` must know of the old log: etcd would apply it to the new database file.
+    fn note_wal_dir(&self) -> Result<(), StartError> {
+        let Some(path) = &self.wal_dir else { return Ok(()) };
+        Ok(DirectoryNote::EtcdWalDir.write(self.workshop.path(), &format!("{}\n", path.display()))?)
+    }
+
+    /// A single node has a fixed term. Its cluster gets a new id, because the term of one cluster must never fall.
+    fn adopt_as_single_node(&self) -> Result<(), StartError> {
+        self.import()?;
+        let (directory, state) =
+            MemberDirectory::lock_filled(self.workshop.path(), self.options(), self.environment())?;
+        directory.stay_single(successor_id(self.etcd.log.cluster, state), self.etcd.log.member)?;
+        self.replay()
+    }
+
+    /// The others have restored a snapshot too, and no etcd has written since. So nobody waits or copies.
+    fn adopt_restored(&self) -> Result<(), StartError> {
+        self.import()?;
+        if let Ok(settings) = &self.flags.member {
+            let meeting = Meeting::open(&self.etcd, settings, &self.opening.progress)?;
+            meeting.check_none_is_further()?;
+            meeting.close();
+        }
+        let member = RestoredMember { cluster: self.etcd.log.cluster, id: self.etcd.log.member, table: self.table() };
+        Ok(member.take(self.workshop.path(), self.options(), self.environment()).map(drop)?)
+    }
+
+    fn adopt_together(&self, settings: &MemberSettings) -> Result<(), StartError> {
+        if self.flags.has_peer_urls {
+            self.etcd.warn_of_other_urls(&settings.peer_urls);
+        }
+        let meeting = Meeting::open(&self.etcd, settings, &self.opening.progress)?;
+        let mut taken = meeting.await_turn()?;
+        if taken.is_none() {
+            self.supply()?;
+            // Some members may have gone back to etcd during the import, and taken writes.
+            taken = meeting.await_turn()?;
+        }
+        if taken.is_some() {
+            self.copy(&meeting.settings)?;
+        }
+        meeting.close();
+        let last = taken.unwrap_or(self.etcd.log.last);
+        Ok(DirectoryNote::Adopted.write(self.workshop.path(), &format!("{} {}\n", last.term, last.index))?)
+    }
+
+    /// Fills the workshop from etcd's database file.
+    fn import(&self) -> Result<(), StartError> {
+        self.etcd.requests.as_ref().map_err(StartError::refused)?;
+        self.opening.progress.enter(StartStage::Importing);
+        self.workshop.clear()?;
+        let mut file = SnapshotFile::open_database(&RealFs, &self.etcd.database, false)?;
+        let alarms = file.take_alarms();
+        if alarms.contains(&AlarmKind::Corrupt) {
+            return Err(StartError::refused(
+                "etcd's CORRUPT alarm is raised: its members disagree; restore a snapshot",
+            ));
+        }
+        if !alarms.is_empty() {
+            warn!("etcd's NOSPACE alarm is left behind");
+        }
+        let report = file.restore(self.workshop.path(), 0, &self.options(), self.environment())?;
+        info!(revision = %file.info().revision, keys = report.keys, "imported the database file of etcd");
+        Ok(())
+    }
+
+    fn replay(&self) -> Result<(), StartError> {
+        let requests = self.etcd.requests.as_ref().map_err(StartError::refused)?;
+        if !requests.is_empty() {
+            let revision = replay::apply(requests, self.workshop.path(), self.options(), self.environment())?;
+            info!(requests = requests.len(), %revision, "applied the requests that only etcd's write-ahead log had");
+        }
+        Ok(())
+    }
+
+    /// Fills the workshop with the first state of the cluster.
+    fn supply(&self) -> Result<(), StartError> {
+        self.import()?;
+        self.replay()?;
+        let mut directory = MemberDirectory::lock(self.workshop.path(), self.options(), self.environment())?;
+        let flushed = directory.flushed()?.unwrap_or_default();
+        Ok(self.become_member(&mut directory, flushed)?)
+    }
+
+    /// Fills the workshop with the state of a member that has taken over.
+    fn copy(&self, settings: &MemberSettings) -> Result<(), StartError> {
+        self.workshop.clear()?;
+        let dir = self.workshop.path();
+        let mut directory = MemberDirectory::lock(dir, self.options(), self.environment())?;
+        // The log begins behind the empty database file, as that of a member which is too far behind.
+        self.become_member(&mut directory, Position(1))?;
+        let Opening { progress, metrics, .. } = self.opening;
+        let records = &mut OpenRecords::open(directory)?;
+        let mut bootstrap = Bootstrap { records, dir, settings, progress, metrics };
+
+        bootstrap.report_identity();
+        [LogStep::Resync, LogStep::StartLog].into_iter().try_for_each(|step| bootstrap.run(step))
+    }
+
+    /// Begins raft's log behind a position, with etcd's ids, members and term.
+    fn become_member(&self, directory: &mut MemberDirectory, position: Position) -> Result<(), Error> {
+        let store = RaftStore::open(directory.open_records()?)?;
+        store.found(position, self.table())?;
+        store.raise_first_term(self.etcd.log.term)?;
+        directory.become_member(self.etcd.log.cluster, self.etcd.log.member)
+    }
+
+    fn table(&self) -> MemberTable {
+        self.etcd.table.clone()
+    }
+
+    /// etcd has accepted this data, so no quota refuses it.
+    fn options(&self) -> Options {
+        Options { quota_bytes: None, ballast_bytes: 0, ..self.opening.options.clone() }
+    }
+
+    fn environment(&self) -> &Environment {
+        &self.opening.environment
+    }
+}
+
+/// The usual advice after damage and departures concerns a directory of ours, so it does not apply.
+fn not_adopted(error: StartError) -> StartError {
+    let why = match error {
+        StartError::Storage(Error::NoSpace) => "the volume has no room for a second copy; enlarge it".to_owned(),
+        StartError::Storage(error) => error.to_string(),
+        other => other.to_string(),
+    };
+    StartError::Refused(format!("etcd's data is unchanged, and not adopted: {why}"))
+}

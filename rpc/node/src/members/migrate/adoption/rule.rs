@@ -1,0 +1,122 @@
+//! Decides which member of an etcd supplies the state.
+//!
+//! It is the one whose log is furthest by raft's order, and it applies all of that log. Every acknowledged write is
+//! there. The highest `consistent_index` would not do, nor would the highest commit: a killed etcd has stored neither
+//! for the last writes that it acknowledged.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+use storage::MemberId;
+
+use crate::members::migrate::etcd_files::EntryId;
+
+/// What a member has of etcd's history.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(in crate::members) struct EtcdStanding {
+    pub(super) last: EntryId,
+    /// Its `consistent_index`.
+    pub(super) applied_index: u64,
+    /// Why it cannot supply the state.
+    pub(super) flaw: Option<String>,
+    /// The members that have answered its last round of questions.
+    pub(super) reached: BTreeSet<MemberId>,
+}
+
+/// What a member answers to the others.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(in crate::members) enum AdoptionState {
+    /// etcd could still start on its directory.
+    Waiting(EtcdStanding),
+    /// Its state began with etcd's history up to this entry.
+    TakenOver(EntryId),
+}
+
+/// The answer of each member, this one included; or why there is none.
+pub(super) type MemberStates = BTreeMap<MemberId, Result<AdoptionState, String>>;
+
+/// What a member does next.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum NextStep {
+    Supply,
+    /// Another member has taken over etcd's history up to this entry.
+    Copy(EntryId),
+    /// Another member has taken over without entries that this one has: etcd has run on since.
+    Refuse(MemberId),
+    /// These members have not answered, for these reasons.
+    AwaitAnswers(Vec<(MemberId, String)>),
+    AwaitSupplier(MemberId),
+    /// This member is furthest, but that one cannot call it, and so could not copy the state.
+    AwaitCall(MemberId),
+    /// The furthest member cannot supply the state.
+    AwaitRepair(MemberId, String),
+}
+
+pub(super) fn next_step(own: MemberId, own_last: EntryId, states: &MemberStates) -> NextStep {
+    let mut silent = Vec::new();
+    let mut waiting = Vec::new();
+    for (id, state) in states {
+        match state {
+            Ok(AdoptionState::TakenOver(last)) if *last < own_last => return NextStep::Refuse(*id),
+            Ok(AdoptionState::TakenOver(last)) => return NextStep::Copy(*last),
+            Ok(AdoptionState::Waiting(standing)) => waiting.push((*id, standing)),
+            Err(why) => silent.push((*id, why.clone())),
+        }
+    }
+    let cut_off = waiting.iter().find(|(id, has)| *id != own && !has.reached.contains(&own)).map(|(id, _)| *id);
+    let furthest = waiting.into_iter().max_by_key(|(id, has)| (has.last, has.flaw.is_none(), has.applied_index, *id));
+    match furthest.filter(|_| silent.is_empty()) {
+        None => NextStep::AwaitAnswers(silent),
+        Some((id, EtcdStanding { flaw: Some(flaw), .. })) => NextStep::AwaitRepair(id, flaw.clone()),
+        Some((id, _)) if id == own => cut_off.map_or(NextStep::Supply, NextStep::AwaitCall),
+        Some((id, _)) => NextStep::AwaitSupplier(id),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const OWN_LAST: EntryId = EntryId { term: 3, index: 20 };
+
+    fn waiting(term: u64, index: u64, applied_index: u64) -> Result<AdoptionState, String> {
+        Ok(AdoptionState::Waiting(standing(term, index, applied_index)))
+    }
+
+    fn standing(term: u64, index: u64, applied_index: u64) -> EtcdStanding {
+        EtcdStanding { last: EntryId { term, index }, applied_index, flaw: None, reached: [MemberId(1)].into() }
+    }
+
+    fn cut_off(term: u64, index: u64) -> Result<AdoptionState, String> {
+        Ok(AdoptionState::Waiting(EtcdStanding { reached: BTreeSet::new(), ..standing(term, index, 1) }))
+    }
+
+    fn flawed(term: u64, index: u64) -> Result<AdoptionState, String> {
+        let flaw = Some("flaw".to_owned());
+        Ok(AdoptionState::Waiting(EtcdStanding { flaw, ..standing(term, index, 19) }))
+    }
+
+    fn taken(term: u64, index: u64) -> Result<AdoptionState, String> {
+        Ok(AdoptionState::TakenOver(EntryId { term, index }))
+    }
+
+    #[test]
+    fn the_furthest_log_supplies_the_state_once_all_have_answered() {
+        let silent = || Err("silent".to_owned());
+        for (second, third, expected) in [
+            (waiting(3, 19, 19), waiting(2, 90, 18), NextStep::Supply),
+            (waiting(3, 21, 10), waiting(3, 20, 20), NextStep::AwaitSupplier(MemberId(2))),
+            (waiting(3, 20, 16), waiting(4, 19, 9), NextStep::AwaitSupplier(MemberId(3))),
+            (waiting(3, 20, 16), waiting(3, 20, 14), NextStep::AwaitSupplier(MemberId(2))),
+            (waiting(3, 19, 19), silent(), NextStep::AwaitAnswers(vec![(MemberId(3), "silent".to_owned())])),
+            (flawed(3, 20), waiting(3, 1, 1), NextStep::Supply),
+            (flawed(3, 21), waiting(3, 1, 1), NextStep::AwaitRepair(MemberId(2), "flaw".to_owned())),
+            (waiting(3, 19, 19), cut_off(3, 19), NextStep::AwaitCall(MemberId(3))),
+            (silent(), taken(3, 20), NextStep::Copy(OWN_LAST)),
+            (taken(3, 19), silent(), NextStep::Refuse(MemberId(2))),
+        ] {
+            let states = [(MemberId(1), waiting(3, 20, 15)), (MemberId(2), second), (MemberId(3), third)].into();
+            assert_eq!(next_step(MemberId(1), OWN_LAST, &states), expected, "{states:?}");
+        }
+    }
+}

@@ -1,0 +1,19 @@
+//! The files in etcd's folder `member`, beside its database file: read for an adoption, written for the way back.
+
+mod folder;
+mod member_row;
+mod raft_members;
+mod records;
+#[cfg(test)]
+mod tests;
+mod wal;
+
+pub use folder::EtcdFounding;
+pub(super) use member_row::table_of;
+pub(super) use raft_members::RaftMembers;
+pub(in crate::members) use records::{RaftEntry, RaftRequest, RequestKind};
+pub(in crate::members) use wal::{EntryId, WalEnding};
+
+/// Within etcd's folder.
+pub const DATABASE_FILE: &str = "snap/db";
+pub const WAL_FOLDER: &str = "wal";

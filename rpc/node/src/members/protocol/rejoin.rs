@@ -1,0 +1,56 @@
+//! What servers without a seat, and `resize`, exchange with members. New questions and answers go last in their lists.
+
+use std::collections::BTreeMap;
+
+use cluster::MemberTable;
+use serde::{Deserialize, Serialize};
+use storage::MemberId;
+
+/// A request to the leader of one cluster. The sender is no member.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(in crate::members) struct RejoinQuestion {
+    /// An address may have passed to a member of another cluster.
+    pub(in crate::members) cluster: u64,
+    pub(in crate::members) change: SeatChange,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(in crate::members) enum SeatChange {
+    /// Swaps a member for a learner with its peer URLs.
+    Swap {
+        old: MemberId,
+        new: MemberId,
+    },
+    /// Adds a row for a voter that is yet to start at these peer URLs.
+    Reserve(Vec<String>),
+    Remove(MemberId),
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(in crate::members) enum RejoinAnswer {
+    /// The answer of a server without a seat to the question for the members.
+    Vacant(Vacancy),
+    Changed(ChangedCluster),
+    /// The reason, in one line.
+    Refused(String),
+}
+
+/// The cluster after a change.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(in crate::members) struct ChangedCluster {
+    pub(in crate::members) table: MemberTable,
+    /// The size of the state that a new member copies.
+    pub(in crate::members) state_bytes: u64,
+}
+
+/// A server without a seat, as it describes itself.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(in crate::members) struct Vacancy {
+    pub(in crate::members) name: String,
+    pub(in crate::members) token: String,
+    pub(in crate::members) initial_cluster: BTreeMap<String, Vec<String>>,
+    /// The number from which its member id follows.
+    pub(in crate::members) seed: u64,
+    /// Why it takes no part in founding a cluster.
+    pub(in crate::members) objection: Option<String>,
+}

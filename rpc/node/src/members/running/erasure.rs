@@ -1,0 +1,78 @@
+//! Takes the bytes of forgotten versions out of the files: of this server, and of every member.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use futures_util::future::join_all;
+use rpc_net::threads::on_own_thread;
+use storage::{Keyspace, MemberId};
+use tokio::sync::Semaphore;
+use tokio::time::timeout;
+use tracing::{info, warn};
+
+use super::membership::Membership;
+use crate::members::protocol::{PeerAnswer, PeerQuestion};
+use crate::metrics::Metrics;
+
+static ERASING: Semaphore = Semaphore::const_new(1);
+/// How long a member may take. Most of it is the rewrite of its database file.
+const ERASURE_TIMEOUT: Duration = Duration::from_secs(15 * 60);
+
+/// Erases the files of this server. Returns those that may still have the bytes, each with the reason. Dropping the
+/// future cancels nothing that has begun.
+pub(crate) async fn erase_here(keyspace: &Keyspace, metrics: &Arc<Metrics>) -> Vec<String> {
+    metrics.backup.give_way(keyspace.status().compacted).await;
+    let keyspace = keyspace.clone();
+    let metrics = Arc::clone(metrics);
+    let erase = move || {
+        let begun = Instant::now();
+        metrics.chores.rewrite_begins();
+        let erasure = keyspace.erase_forgotten();
+        metrics.chores.rewrite_ended(&erasure.rewritten, begun.elapsed());
+        let remains: Vec<_> = erasure.remains.iter().map(ToString::to_string).collect();
+        if remains.is_empty() {
+            info!(seconds = begun.elapsed().as_secs_f64(), "erased forgotten versions from the files");
+        } else {
+            warn!(files = remains.join(", "), "forgotten versions may still be in files");
+        }
+        remains
+    };
+    on_own_thread(&ERASING, erase).await.unwrap_or_else(|error| all_files(&error.to_string()))
+}
+
+fn all_files(why: &str) -> Vec<String> {
+    vec![format!("base.redb and the log ({why})")]
+}
+
+impl Membership {
+    /// Erases the files of all members at the same time. Returns a text for each member that may still have the bytes.
+    pub(crate) async fn erase_everywhere(&self) -> Vec<String> {
+        let table = &self.handle.store().table();
+        let erased = table.members.keys().map(|id| async move {
+            let remains = timeout(ERASURE_TIMEOUT, self.erase_at(*id)).await;
+            let remains = remains.unwrap_or_else(|_| all_files("it has not finished in time"));
+            let name = table.published(*id).map(|own| format!(" ({})", own.name)).unwrap_or_default();
+            (!remains.is_empty()).then(|| format!("member {:x}{name}: {}", id.0, remains.join(", ")))
+        });
+        join_all(erased).await.into_iter().flatten().collect()
+    }
+
+    async fn erase_at(&self, id: MemberId) -> Vec<String> {
+        if id == self.id() {
+            return self.erase().await;
+        }
+        match self.peers.ask(id, &PeerQuestion::Erase).await {
+            PeerAnswer::Erased(remains) => remains,
+            _ => all_files("it does not answer, or runs an earlier release"),
+        }
+    }
+
+    /// Erases the files of this member, once it knows what was forgotten.
+    pub(super) async fn erase(&self) -> Vec<String> {
+        match self.in_time(self.keyspace.caught_up()).await {
+            Ok(Ok(())) => erase_here(&self.keyspace, &self.peers.metrics).await,
+            Ok(Err(error)) => all_files(&error.to_string()),
+            Err(_) => all_files("it has not caught up with the leader"),
+        }
+    }
+}

@@ -1,0 +1,24 @@
+//! A server that runs, as a single node or as a member: its calls, its answers to peers, and its background tasks.
+
+mod absence_log;
+pub(super) mod backup_reports;
+pub(super) mod displacement;
+mod erasure;
+pub(super) mod gate;
+pub(super) mod growth;
+mod hash_comparison;
+mod logins;
+pub(super) mod membership;
+pub(super) mod node;
+pub(super) mod peer_port;
+pub(super) mod peer_server;
+mod promotion;
+pub(super) mod pulse;
+mod renewals;
+pub(super) mod roll_call;
+mod seat_changes;
+pub(super) mod single;
+mod stall;
+pub(super) mod state_comparison;
+pub(super) mod traffic_reports;
+mod verdict;

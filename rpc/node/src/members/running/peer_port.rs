@@ -1,0 +1,153 @@
+//! The peer URLs of a single node, at which it hears whether a cluster expects a member in its place.
+
+use std::path::Path;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use axum::body::Body;
+use cluster::{MemberTable, packet};
+use rpc_net::edge::{self, Tls};
+use storage::Keyspace;
+use storage::data_dir::Entry;
+use tokio::runtime::Handle;
+use tokio::sync::watch;
+use tokio::time::timeout;
+
+use super::displacement::{self, Tenant};
+use crate::members::notes::{self, DirectoryNote};
+use crate::members::protocol::{PeerAnswer, PeerGreeting, PeerQuestion, PeerRefusal, PeerRequest};
+use crate::members::settings::MemberSettings;
+use crate::members::start_error::StartError;
+use crate::members::transport::listener::{PeerHandler, PeerListener};
+
+/// The longest wait for a call before a new directory serves.
+const CALL_WAIT_MAX: Duration = Duration::from_secs(10);
+
+/// The served peer URLs. Dropping it closes them.
+#[derive(Debug)]
+pub(in crate::members) struct PeerPort {
+    state: Arc<PortState>,
+    listener: PeerListener,
+}
+
+#[derive(Debug, Default)]
+struct PortState {
+    /// Unset while a new directory waits for calls.
+    node: OnceLock<ListeningNode>,
+    /// Why this node must not serve, once a cluster has called.
+    displaced: watch::Sender<Option<String>>,
+}
+
+#[derive(Debug)]
+struct ListeningNode {
+    tenant: Tenant,
+    cluster: u64,
+    /// It has only this node, and those that were removed.
+    table: MemberTable,
+    /// True if a release that kept no list of the removed members has made it a single node.
+    has_unknown_past: bool,
+}
+
+impl PeerPort {
+    /// Blocks; needs a runtime. The error is one line.
+    pub(in crate::members) fn open(settings: &MemberSettings) -> Result<PeerPort, String> {
+        if settings.listen.is_empty() {
+            return Err("--listen-peer-urls is empty".to_owned());
+        }
+        let listeners = Handle::current().block_on(edge::bind(&settings.listen))?;
+        let tls = settings.tls.clone().map(Tls::load).transpose()?.map(Arc::new);
+        let state = Arc::new(PortState::default());
+        let listener = PeerListener::serve(listeners, tls, settings.limits.clone(), Arc::clone(&state));
+        Ok(PeerPort { state, listener })
+    }
+
+    /// Blocks until a cluster that lists these URLs would have called. Errors: `Refused` if one did.
+    pub(in crate::members) fn await_calls(&self, settings: &MemberSettings) -> Result<(), StartError> {
+        // A leader calls with each heartbeat. Without a leader, somebody asks for votes within 1.5 election timeouts.
+        let silence = (settings.election * 3 / 2 + 2 * settings.heartbeat).min(CALL_WAIT_MAX);
+        let called = Handle::current().block_on(timeout(silence, self.displaced()));
+        called.map_or(Ok(()), |why| Err(StartError::Refused(why)))
+    }
+
+    /// Answers for this node from now on. `table` has its row. Errors: those of reading the notes.
+    pub(in crate::members) fn answer_for(
+        &self,
+        keyspace: &Keyspace,
+        dir: &Path,
+        table: MemberTable,
+    ) -> Result<(), StartError> {
+        let removed = notes::removed(dir)?;
+        let node = ListeningNode {
+            tenant: Tenant::new(keyspace, dir),
+            cluster: keyspace.status().cluster,
+            table: MemberTable { removed, ..table },
+            // A conversion leaves this folder behind, empty.
+            has_unknown_past: Entry::Raft.path(dir).exists() && DirectoryNote::RemovedMembers.read(dir)?.is_none(),
+        };
+        self.state.node.get_or_init(|| node);
+        Ok(())
+    }
+
+    /// Resolves, with one line, when this node must stop serving.
+    pub(super) async fn displaced(&self) -> String {
+        let mut displaced = self.state.displaced.subscribe();
+        let why = displaced.wait_for(Option::is_some).await.ok().and_then(|why| why.clone());
+        why.expect("`self` has the sender")
+    }
+
+    /// Frees the ports.
+    pub(in crate::members) async fn close(&self) {
+        self.listener.close().await;
+    }
+}
+
+impl PeerHandler for PortState {
+    async fn handle(self: Arc<Self>, PeerRequest { greeting, question, .. }: PeerRequest) -> Body {
+        // A note may have to be synced.
+        let answer = tokio::task::spawn_blocking(move || self.answer(&greeting, &question)).await;
+        packet(&answer.unwrap_or(PeerAnswer::NotNow)).into()
+    }
+}
+
+impl PortState {
+    fn answer(&self, greeting: &PeerGreeting, question: &PeerQuestion) -> PeerAnswer {
+        let node = self.node.get();
+        if greeting.cluster == 0 {
+            // A new member that was started too early learns that it has to be added.
+            let members = |node: &ListeningNode| PeerAnswer::Members {
+                cluster: node.cluster,
+                leader: node.table.voters().next(),
+                table: node.table.clone(),
+            };
+            return node.map_or(PeerAnswer::NotNow, members);
+        }
+        let of_own_cluster = node.filter(|node| node.cluster == greeting.cluster);
+        if of_own_cluster.is_some_and(|node| node.table.removed.contains(&greeting.from)) {
+            return PeerAnswer::Refused(PeerRefusal::Removed);
+        }
+        // Founders ask for the members before their cluster exists. The refusal ends their start.
+        if !matches!(question, PeerQuestion::Members) {
+            self.hear(greeting);
+        }
+        PeerAnswer::Refused(if of_own_cluster.is_some() { PeerRefusal::Stranger } else { PeerRefusal::OtherCluster })
+    }
+
+    /// Reacts to the call of a running cluster.
+    fn hear(&self, greeting: &PeerGreeting) {
+        let why = match self.node.get() {
+            None => Some(displacement::reason(greeting)),
+            // The caller was not removed. So the cluster has grown from this directory, which is an old copy.
+            Some(node) if greeting.cluster == node.cluster && !node.has_unknown_past => {
+                Some(node.tenant.give_way(greeting))
+            }
+            Some(node) if greeting.cluster == node.cluster => {
+                displacement::warn_of_stray_call(greeting);
+                None
+            }
+            Some(node) => node.tenant.hear_other_cluster(greeting),
+        };
+        if why.is_some() {
+            self.displaced.send_replace(why);
+        }
+    }
+}

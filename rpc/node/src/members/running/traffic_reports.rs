@@ -1,0 +1,77 @@
+//! Collects the traffic that each member serves.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use rpc_net::threads::on_own_thread;
+use storage::MemberId;
+use tokio::sync::Semaphore;
+use tokio::time::timeout;
+
+use super::membership::Membership;
+use super::node::Node;
+use crate::members::protocol::{PeerAnswer, PeerQuestion};
+use crate::metrics::Metrics;
+use crate::traffic::KeyTraffic;
+
+static REPORTING: Semaphore = Semaphore::const_new(1);
+/// A member that takes longer is left out.
+const REPORT_TIMEOUT: Duration = Duration::from_millis(1500);
+
+/// The answer of one member.
+#[derive(Debug)]
+pub struct TrafficReport {
+    pub id: MemberId,
+    /// Empty if the member has never started.
+    pub name: String,
+    /// All of it: the member that asks judges a user's rights, since the others may not know the latest ones.
+    pub traffic: Result<Vec<KeyTraffic>, NoReport>,
+}
+
+/// Why a member's traffic is missing.
+#[derive(Clone, Copy, Debug)]
+pub enum NoReport {
+    Silent,
+    OlderRelease,
+}
+
+pub(super) async fn own_traffic(metrics: &Arc<Metrics>) -> Option<Vec<KeyTraffic>> {
+    let metrics = Arc::clone(metrics);
+    on_own_thread(&REPORTING, move || metrics.traffic.report()).await.ok()
+}
+
+impl Node {
+    /// Asks all members at the same time. It needs no leader.
+    pub async fn traffic_reports(&self, metrics: &Arc<Metrics>) -> Vec<TrafficReport> {
+        let table = &self.table();
+        let reports = table.members.keys().map(|id| async move {
+            let traffic = match self {
+                Node::Member(member) if *id != member.id() => {
+                    timeout(REPORT_TIMEOUT, member.traffic_of(*id)).await.unwrap_or(Err(NoReport::Silent))
+                }
+                _ => own_traffic(metrics).await.ok_or(NoReport::Silent),
+            };
+            let name = table.published(*id).map(|own| own.name.clone()).unwrap_or_default();
+            TrafficReport { id: *id, name, traffic }
+        });
+        join_all(reports).await
+    }
+}
+
+impl Membership {
+    async fn traffic_of(&self, id: MemberId) -> Result<Vec<KeyTraffic>, NoReport> {
+        let ask = async || match self.peers.ask(id, &PeerQuestion::Traffic).await {
+            PeerAnswer::Traffic(traffic) => Some(traffic),
+            _ => None,
+        };
+        if let Some(traffic) = ask().await {
+            return Ok(traffic);
+        }
+        // An older release ends the request as a broken connection does, but it answers this question.
+        match self.peers.ask(id, &PeerQuestion::Members).await {
+            PeerAnswer::Members { .. } => ask().await.ok_or(NoReport::OlderRelease),
+            _ => Err(NoReport::Silent),
+        }
+    }
+}

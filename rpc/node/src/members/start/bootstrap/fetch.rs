@@ -1,0 +1,219 @@
+//! Fetches the state of another member, for a new member and for one that the log has left behind.
+
+use std::time::{Duration, Instant};
+
+use cluster::MemberTable;
+use storage::{Error, Position};
+use tracing::{info, warn};
+
+use super::Bootstrap;
+use super::inquiry::{ClusterReport, OfOneUrl, PeerAddress, PeerReply, within};
+use crate::members::protocol::{LARGE_BYTES, PeerAnswer, PeerQuestion};
+use crate::members::start::progress::StartStage;
+use crate::members::start_error::StartError;
+use crate::members::transport::dial_error::DialError;
+
+/// How long a member without a usable state asks for one before it gives up, and how long each piece may take.
+pub(super) const FETCH_PATIENCE: Duration = Duration::from_secs(60);
+/// The longest pause between two fetches.
+const PAUSE_MAX: Duration = Duration::from_secs(30);
+/// How often the log shows the progress of a copy.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
+
+const RESTARTS_VARIABLE: &str = "STERNPOST_FETCH_STATE";
+const HEARD_VARIABLE: &str = "STERNPOST_FETCH_FROM";
+
+/// What a member that is too far behind tells the process that replaces it.
+#[derive(Debug, Default)]
+pub struct FetchOrder {
+    /// The restarts in a row, this one included.
+    pub restarts: u32,
+    /// The peer URLs that other members named in their calls. They may be newer than this member's table.
+    pub heard_urls: Vec<String>,
+}
+
+impl FetchOrder {
+    /// `None` unless this process has replaced a member that was too far behind.
+    pub fn of_this_process() -> Option<FetchOrder> {
+        let restarts = std::env::var(RESTARTS_VARIABLE).ok()?.parse().unwrap_or(1);
+        let heard = std::env::var(HEARD_VARIABLE).unwrap_or_default();
+        Some(FetchOrder { restarts, heard_urls: heard.split_whitespace().map(str::to_owned).collect() })
+    }
+
+    /// The order as environment variables.
+    pub fn variables(&self) -> [(&'static str, String); 2] {
+        [(RESTARTS_VARIABLE, self.restarts.to_string()), (HEARD_VARIABLE, self.heard_urls.join(" "))]
+    }
+}
+
+/// The pause after so many failures in a row: half an election timeout, doubled for each.
+fn pause_after(failures: u32, election: Duration) -> Duration {
+    (election / 2).saturating_mul(2_u32.saturating_pow(failures)).min(PAUSE_MAX)
+}
+
+impl Bootstrap<'_> {
+    /// Fetches the state for a directory that is a member's already.
+    pub(super) fn catch_up(&self, order: &FetchOrder) -> Result<(), StartError> {
+        if order.restarts > 1 {
+            let pause = pause_after(order.restarts - 1, self.settings.election);
+            warn!(restarts = order.restarts, ?pause, "the last fetch did not bring this member back");
+            self.pause(pause);
+        }
+        let patience = if self.records.can_go_on()? { Duration::ZERO } else { FETCH_PATIENCE };
+        match self.fetch(self.records.store.table(), &order.heard_urls, patience) {
+            // The others may need this member's vote. The leader will say again that it is behind.
+            Err(StartError::Refused(why)) if self.records.can_go_on()? => warn!("{why}"),
+            fetched => fetched?,
+        }
+        Ok(())
+    }
+
+    /// Tries until `patience` is over, once at least.
+    pub(super) fn fetch(
+        &self,
+        table: MemberTable,
+        heard_urls: &[String],
+        patience: Duration,
+    ) -> Result<(), StartError> {
+        let begun = Instant::now();
+        let mut known = ClusterReport { cluster: self.records.own.cluster, leader: None, table };
+        let mut failures = 0;
+        loop {
+            self.progress.enter(StartStage::Inquiring);
+            self.survey(&mut known, heard_urls)?;
+            let mut sources = self.inquiry().others(&known.table);
+            // Only the leader can keep the log meanwhile.
+            sources.sort_by_key(|source| Some(source.id) != known.leader);
+            let mut reasons = Vec::new();
+            for source in &sources {
+                let from = self.settings.label(&known.table, source.id);
+                match self.fetch_from(source, &from)? {
+                    Ok(()) => {
+                        info!(from, position = %self.records.store.trimmed(), "fetched the state of another member");
+                        return Ok(());
+                    }
+                    Err(why) => reasons.push(format!("member {from}: {why}")),
+                }
+            }
+            let why = if sources.is_empty() { "there is no other member".to_owned() } else { reasons.join("; ") };
+            if sources.is_empty() || begun.elapsed() >= patience {
+                return Err(StartError::Refused(format!("no member sends its state: {why}")));
+            }
+            let pause = pause_after(failures, self.settings.election);
+            warn!(?pause, "no member sends its state: {why}");
+            self.pause(pause);
+            failures += 1;
+        }
+    }
+
+    fn pause(&self, pause: Duration) {
+        self.progress.enter(StartStage::Pausing);
+        std::thread::sleep(pause);
+    }
+
+    /// Learns the leader and the newest table. Members that have moved are found through the flags and `heard_urls`.
+    fn survey(&self, known: &mut ClusterReport, heard_urls: &[String]) -> Result<(), StartError> {
+        let inquiry = self.inquiry();
+        let others = inquiry.others(&known.table);
+        let mut reports = Vec::new();
+        for other in &others {
+            reports.extend(inquiry.report_of(other)?);
+        }
+        if reports.iter().all(|report| report.leader.is_none()) {
+            let hints = heard_urls.iter().chain(self.settings.listed_others().map(|(_, url)| url));
+            let new_hints = hints.filter(|url| others.iter().all(|other| other.url != **url));
+            reports.extend(new_hints.flat_map(|url| inquiry.report_at(url)));
+        }
+        known.leader = None;
+        for report in reports {
+            if report.cluster == known.cluster && report.table.edition >= known.table.edition {
+                known.leader = report.leader.or(known.leader);
+                known.table = report.table;
+            }
+        }
+        Ok(())
+    }
+
+    /// `from` names the source in the log.
+    fn fetch_from(&self, source: &PeerAddress, from: &str) -> Result<OfOneUrl<()>, StartError> {
+        if let Some(lack) = self.lack_of_room(source)? {
+            return Ok(Err(lack.into()));
+        }
+        let reply = self.inquiry().ask(source, &PeerQuestion::State, FETCH_PATIENCE)?;
+        let received = reply.and_then(|reply| self.receive(reply, from));
+        self.metrics.peers.set_copying(None);
+        Ok(received)
+    }
+
+    /// Why the state of a member would not fit. A copy that fails at its end costs the sender and the link for nothing.
+    fn lack_of_room(&self, source: &PeerAddress) -> Result<Option<String>, StartError> {
+        let reply = self.inquiry().ask(source, &PeerQuestion::StateBytes, self.settings.election)?;
+        // An earlier release does not know the question.
+        let Ok(PeerReply { first: PeerAnswer::StateBytes(needed), .. }) = reply else { return Ok(None) };
+        let directory = &self.records.directory;
+        if directory.room_to_receive()? < needed {
+            directory.remove_orphaned_values()?;
+        }
+        let free = directory.room_to_receive()?;
+        Ok((free < needed).then(|| {
+            let dir = self.dir.display();
+            format!("its state takes {} MiB, and {dir} has {} MiB free; enlarge that volume", needed >> 20, free >> 20)
+        }))
+    }
+
+    fn receive(&self, reply: PeerReply, from: &str) -> OfOneUrl<()> {
+        let store = &self.records.store;
+        let PeerAnswer::Point(point) = reply.first else { return Err(reply.complaint()) };
+        if point.index < store.committed().0 || !point.table.members.contains_key(&self.records.own.from) {
+            return Err(DialError::Other("it has no newer state".to_owned()));
+        }
+        info!(from, position = point.index, "copying the state of another member");
+        let mut rest = reply.rest;
+        let mut logged = Instant::now();
+        let mut bytes = 0;
+        let pieces = std::iter::repeat_with(|| {
+            self.progress.enter(StartStage::Copying { bytes });
+            self.metrics.peers.set_copying(Some(bytes));
+            if logged.elapsed() >= PROGRESS_INTERVAL {
+                logged = Instant::now();
+                info!(from, bytes, "still copying the state");
+            }
+            match within(FETCH_PATIENCE, async { Ok(rest.next(LARGE_BYTES).await?) }) {
+                Ok(PeerAnswer::Piece(piece)) => {
+                    bytes += piece.len() as u64;
+                    Ok(piece)
+                }
+                other => Err(Error::Io {
+                    doing: "receiving".into(),
+                    reason: other.err().map(String::from).unwrap_or_default(),
+                }),
+            }
+        });
+        let arrived = |position: Position| {
+            if position.0 != point.index {
+                let reason = format!("the state was announced for {}", point.index);
+                return Err(Error::LogMismatch { position, reason });
+            }
+            store.go_on_from(point)
+        };
+        let directory = &self.records.directory;
+        let received = match directory.receive(pieces, arrived) {
+            // A copy needs a little more room than the state has bytes.
+            Err(Error::NoSpace) => directory.remove_orphaned_values().and(Err(Error::NoSpace)),
+            other => other,
+        };
+        received.map_err(|error| DialError::Other(error.to_string()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn pauses_double_up_to_their_limit() {
+        let pauses =
+            [0, 1, 2, 5, 6, u32::MAX].map(|failures| pause_after(failures, Duration::from_secs(1)).as_millis());
+        assert_eq!(pauses, [500, 1000, 2000, 16_000, 30_000, 30_000]);
+    }
+}

@@ -1,0 +1,111 @@
+//! Questions to other members before raft runs.
+
+use std::time::Duration;
+
+use cluster::MemberTable;
+use futures_util::stream;
+use storage::MemberId;
+use tokio::runtime::Handle;
+use tokio::time::timeout;
+
+use crate::members::protocol::{LARGE_BYTES, PacketStream, PeerAnswer, PeerGreeting, PeerQuestion};
+use crate::members::settings::MemberSettings;
+use crate::members::start_error::StartError;
+use crate::members::transport::dial;
+use crate::members::transport::dial_error::DialError;
+
+/// Asks in the name of one member. Its methods block, and need a runtime.
+pub(in crate::members) struct Inquiry<'a> {
+    pub(in crate::members) settings: &'a MemberSettings,
+    pub(in crate::members) own: &'a PeerGreeting,
+}
+
+/// One URL of another member.
+pub(super) struct PeerAddress {
+    pub(super) id: MemberId,
+    pub(super) url: String,
+}
+
+/// The answer to one question.
+pub(super) struct PeerReply {
+    pub(super) first: PeerAnswer,
+    pub(super) rest: PacketStream,
+}
+
+/// A cluster as one of its members describes it.
+pub(super) struct ClusterReport {
+    pub(super) cluster: u64,
+    pub(super) leader: Option<MemberId>,
+    pub(super) table: MemberTable,
+}
+
+/// The error concerns one URL alone.
+pub(super) type OfOneUrl<T> = Result<T, DialError>;
+
+impl PeerReply {
+    /// Why this is not the answer that was asked for.
+    pub(super) fn complaint(&self) -> DialError {
+        DialError::Other(match self.first {
+            PeerAnswer::Refused(refusal) => format!("it refuses this member: {refusal}"),
+            _ => "it cannot answer now".to_owned(),
+        })
+    }
+
+    fn into_report(self) -> OfOneUrl<ClusterReport> {
+        match self.first {
+            PeerAnswer::Members { cluster, leader, table } => Ok(ClusterReport { cluster, leader, table }),
+            _ => Err(self.complaint()),
+        }
+    }
+}
+
+impl Inquiry<'_> {
+    /// Every URL of the other members of a table.
+    pub(super) fn others(&self, table: &MemberTable) -> Vec<PeerAddress> {
+        let others = table.members.iter().filter(|(id, _)| **id != self.own.from);
+        others.flat_map(|(id, row)| row.peer_urls.iter().map(|url| PeerAddress { id: *id, url: url.clone() })).collect()
+    }
+
+    /// Errors: `Departed` if the other member knows that this one must not run.
+    pub(super) fn ask(
+        &self,
+        to: &PeerAddress,
+        question: &PeerQuestion,
+        patience: Duration,
+    ) -> Result<OfOneUrl<PeerReply>, StartError> {
+        let reply = self.call(&to.url, PeerGreeting { to: to.id, ..self.own.clone() }, question, patience);
+        if let Ok(PeerReply { first: PeerAnswer::Refused(refusal), .. }) = &reply
+            && let Some(departure) = refusal.departure()
+        {
+            return Err(departure.into());
+        }
+        Ok(reply)
+    }
+
+    /// Asks a member of this cluster for its table. Errors: as `ask`.
+    pub(super) fn report_of(&self, member: &PeerAddress) -> Result<OfOneUrl<ClusterReport>, StartError> {
+        Ok(self.ask(member, &PeerQuestion::Members, self.settings.election)?.and_then(PeerReply::into_report))
+    }
+
+    /// Asks whichever member answers at a URL for its table. It may belong to any cluster.
+    pub(super) fn report_at(&self, url: &str) -> OfOneUrl<ClusterReport> {
+        self.call(url, PeerGreeting::default(), &PeerQuestion::Members, 3 * self.settings.election)?.into_report()
+    }
+
+    fn call(
+        &self,
+        url: &str,
+        greeting: PeerGreeting,
+        question: &PeerQuestion,
+        patience: Duration,
+    ) -> OfOneUrl<PeerReply> {
+        within(patience, async {
+            let mut rest = dial::call(dial::channel(url, self.settings)?, greeting, question, stream::empty()).await?;
+            Ok(PeerReply { first: rest.next(LARGE_BYTES).await?, rest })
+        })
+    }
+}
+
+pub(super) fn within<T>(patience: Duration, work: impl Future<Output = OfOneUrl<T>>) -> OfOneUrl<T> {
+    Handle::current().block_on(timeout(patience, work)).map_err(|_| DialError::TimedOut)?
+}

@@ -1,0 +1,185 @@
+//! The start of a member: its directory, raft, its keyspace and its peer URLs; and the way back to a single node.
+
+use std::sync::Arc;
+
+use cluster::{ClusterHandle, NodeSettings, SharedLog, TICKS_PER_HEARTBEAT};
+use rpc_net::edge::{self, Tls};
+use storage::data_dir::{Contents, DirState};
+use storage::{Environment, Error, LogId, MemberDirectory};
+use tokio::runtime::Handle;
+use tokio::sync::watch;
+use tracing::{info, warn};
+
+use super::bootstrap::{Bootstrap, Inquiry, OpenRecords, check_alone, check_majority_is_lost, is_force_spent};
+use super::opening::Opening;
+use super::progress::StartStage;
+use super::rejoin::expire_remains;
+use crate::auth::Tokens;
+use crate::members::notes;
+use crate::members::running::displacement::Tenant;
+use crate::members::running::membership::Membership;
+use crate::members::running::peer_server::MemberHandler;
+use crate::members::running::pulse::Pulse;
+use crate::members::settings::MemberSettings;
+use crate::members::start_error::StartError;
+use crate::members::transport::cluster_clock::ClusterClock;
+use crate::members::transport::listener::PeerListener;
+use crate::members::transport::peers::Peers;
+use crate::metrics::Role;
+
+/// A member's directory between its lock and the start of Raft.
+pub(super) struct LockedMember {
+    pub(in crate::members) records: OpenRecords,
+    clock: Arc<ClusterClock>,
+}
+
+/// Locks the directory, opens Raft's log, and loads the peer certificates into `settings`. Blocks; needs a runtime.
+pub(in crate::members) fn lock(
+    opening: &Opening,
+    settings: &mut MemberSettings,
+    state: &DirState,
+) -> Result<LockedMember, StartError> {
+    let Opening { dir, options, environment, metrics, progress, .. } = opening;
+    metrics.peers.begin_as_member();
+    metrics.peers.set_role(Role::Starting);
+
+    // The lock rewrites the directory of a single node, and a start that is refused must change nothing.
+    if state.contents == Contents::Single {
+        check_conversion(settings)?;
+    }
+    let clock = Arc::new(ClusterClock::new(Arc::clone(&environment.clock)));
+    let environment = &Environment { clock: clock.clone(), ..environment.clone() };
+    let directory = MemberDirectory::lock(dir, options.clone(), environment)?;
+    progress.enter(StartStage::Replaying);
+
+    // A port in use must not leave a founded cluster or certificates behind. Others would wait at a port that is not served yet.
+    drop(bind(settings)?);
+    settings.trust.rules = load_tls(settings).map_err(StartError::Refused)?;
+
+    let mut records = OpenRecords::open(directory)?;
+    // The first comparison after the copy clears it.
+    metrics.peers.set_differs(records.store.awaits_state());
+    if records.directory.is_member() {
+        Bootstrap { records: &mut records, dir, settings, progress, metrics }.report_identity();
+    }
+    Ok(LockedMember { records, clock })
+}
+
+/// Starts Raft, opens the keyspace, and serves the peer URLs until the process ends. Blocks; needs a runtime.
+pub(in crate::members) fn serve(
+    opening: Opening,
+    settings: MemberSettings,
+    locked: LockedMember,
+) -> Result<Arc<Membership>, StartError> {
+    let Opening { dir, options, environment, tokens, metrics, progress, hash, inheritance } = opening;
+    let LockedMember { records: OpenRecords { directory, store, own }, clock } = locked;
+    assert!(directory.is_member(), "an earlier step has made it a member's");
+
+    progress.enter(StartStage::Replaying);
+    if store.table().voters().any(|voter| voter != own.from) {
+        clock.await_second_clock();
+    }
+    let listeners = bind(&settings)?;
+
+    let tail_bytes = 2 * options.recent_bytes as u64;
+    let ticks = settings.election.as_micros() / (settings.heartbeat / TICKS_PER_HEARTBEAT).as_micros();
+    let node = NodeSettings { id: own.from, election_ticks: usize::try_from(ticks).unwrap_or(usize::MAX), tail_bytes };
+    let id = LogId(own.cluster);
+    let peers = Arc::new(Peers::new(settings, own, store.clone(), metrics, clock));
+    let handle = ClusterHandle::start(node, store.clone(), Arc::clone(&peers).sender())?;
+    peers.handle.get_or_init(|| handle.clone());
+
+    let has_others = store.table().members.len() > 1;
+    let opened = directory.open(Box::new(SharedLog { id, store, member: Some(handle.clone()) }));
+    let keyspace = opened.map_err(|error| match error {
+        Error::LogMismatch { .. } if has_others => StartError::Damaged {
+            error,
+            advice: "base.redb is not this member's: move it away, and the next start copies another member's",
+        },
+        other => other.into(),
+    })?;
+
+    progress.enter(StartStage::AwaitingMajority);
+    let tokens = inheritance.map_or_else(|| Arc::new(Tokens::new(tokens, node.id)), |inherited| inherited.tokens);
+    let stall = watch::Sender::default();
+    let member =
+        Arc::new(Membership { keyspace, view: handle.view(), handle, tokens, peers, stall, pulse: Pulse::new(), hash });
+    let name = member.peers.settings.name.as_str();
+    for listener in &listeners {
+        info!(address = %listener.endpoint(), member = format_args!("{:x}", node.id.0), name, "waiting for a majority of members");
+    }
+
+    let handler = MemberHandler { member: Arc::clone(&member), tenant: Arc::new(Tenant::new(&member.keyspace, &dir)) };
+    let MemberSettings { trust, limits, .. } = &member.peers.settings;
+    PeerListener::serve(listeners, trust.rules.clone(), limits.clone(), Arc::new(handler)).detach();
+
+    tokio::spawn(Arc::clone(&member).tick());
+    tokio::spawn(Arc::clone(&member).report());
+    let beating = Arc::clone(&member);
+    tokio::spawn(async move { beating.pulse.keep_beating().await });
+    tokio::spawn(Arc::clone(&member.peers).probe_all());
+    tokio::spawn(Arc::clone(&member).watch_for_stalls());
+    tokio::spawn(Arc::clone(&member).compare_states());
+    tokio::spawn(Arc::clone(&member).share_used_tokens());
+    tokio::spawn(Arc::clone(&member).claim_vote());
+    tokio::spawn(expire_remains(Arc::clone(&environment.fs), dir.clone(), member.keyspace.clone()));
+    if member.peers.settings.sizes_log_by_volume {
+        tokio::spawn(Arc::clone(&member).size_absence_log(Arc::clone(&environment.fs), dir.clone()));
+    }
+    if let Some(interval) = member.peers.settings.compare_interval {
+        tokio::spawn(Arc::clone(&member).compare_hashes_every(interval));
+    }
+    Ok(member)
+}
+
+/// Every reason not to turn a single node into a member that can be known without its directory.
+fn check_conversion(settings: &MemberSettings) -> Result<(), StartError> {
+    check_alone(settings)?;
+    if let Some(tls) = &settings.tls {
+        tls.check().map_err(StartError::Refused)?;
+        settings.trust.config().map_err(StartError::Refused)?;
+    }
+    bind(settings).map(drop)
+}
+
+fn bind(settings: &MemberSettings) -> Result<Vec<edge::Listener>, StartError> {
+    Handle::current().block_on(edge::bind(&settings.listen)).map_err(StartError::Refused)
+}
+
+fn load_tls(settings: &MemberSettings) -> Result<Option<Arc<Tls>>, String> {
+    if settings.listen.iter().any(|endpoint| !endpoint.tls) || settings.trust.authorities.is_none() {
+        warn!("peer URLs without mutual TLS: everybody who reaches them can read and write everything");
+    }
+    let Some(tls) = settings.tls.clone() else { return Ok(None) };
+    settings.trust.config()?;
+    Tls::load(tls).map(|tls| Some(Arc::new(tls)))
+}
+
+/// Turns the last member of a cluster into a single node; with `--force-new-cluster` any member. Blocks.
+pub(super) fn leave_cluster(opening: &Opening, settings: Option<&MemberSettings>) -> Result<(), StartError> {
+    let directory = MemberDirectory::lock(&opening.dir, opening.options.clone(), &opening.environment)?;
+    let OpenRecords { directory, store, own } = OpenRecords::open(directory)?;
+    directory.check_value_files()?;
+    if let Some(settings) = settings.filter(|settings| settings.force_new_cluster)
+        && !is_force_spent(&opening.dir)?
+    {
+        check_majority_is_lost(&Inquiry { settings, own: &own }, &store.table(), &opening.dir)?;
+        crate::backup::note::leave_line(&opening.dir)?;
+        store.reclaim()?;
+    } else if !store.table().members.keys().eq([&own.from]) {
+        return Err(StartError::refused("--replicated=false: the cluster has other members; remove them first"));
+    }
+    store.start_at(directory.flushed()?.ok_or_else(|| StartError::refused("base.redb is missing"))?)?;
+    store.force_alone(own.from)?;
+    notes::keep_removed(&opening.dir, &store.table().removed)?;
+    let log = SharedLog { id: LogId(own.cluster), store, member: None };
+    directory.become_single(Box::new(log)).map_err(|error| match error {
+        Error::NoSpace => StartError::refused(
+            "--replicated=false: the volume has no room to move the data of raft/ into base.redb; \
+             free some space, or start without that flag",
+        ),
+        other => other.into(),
+    })?;
+    info!("this member is a single node from now on");
+    Ok(())
+}

@@ -1,0 +1,9 @@
+//! The start of a single node or a member: it bootstraps, joins, converts, forces or fetches.
+
+pub(super) mod bootstrap;
+mod member;
+pub(super) mod opening;
+pub(super) mod progress;
+pub(super) mod rejoin;
+pub(super) mod restored;
+pub(super) mod steps;

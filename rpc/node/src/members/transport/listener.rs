@@ -1,0 +1,63 @@
+//! Serves the peer URLs: it reads each request's greeting and question, and sends the answer of a handler.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Router;
+use axum::body::Body;
+use axum::response::IntoResponse;
+use http::Request;
+use http::header::CONTENT_TYPE;
+use rpc_net::edge::{self, Doors, Limits, Listener, Tls};
+use tokio::sync::watch;
+use tokio::time::timeout;
+
+use crate::members::protocol::{MEDIA_TYPE, PATH, PeerRequest};
+
+/// How long closing waits for connections. The ports are free at its beginning.
+const CLOSE_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// What a server answers at its peer URLs in one phase of its life.
+pub(in crate::members) trait PeerHandler: Send + Sync + 'static {
+    /// The packets of the answer.
+    fn handle(self: Arc<Self>, request: PeerRequest) -> impl Future<Output = Body> + Send;
+}
+
+/// The served peer URLs. Dropping it closes them.
+#[derive(Debug)]
+pub(in crate::members) struct PeerListener {
+    stop: watch::Sender<bool>,
+}
+
+impl PeerListener {
+    /// Needs a runtime.
+    pub(in crate::members) fn serve(
+        sockets: Vec<Listener>,
+        tls: Option<Arc<Tls>>,
+        limits: Limits,
+        handler: Arc<impl PeerHandler>,
+    ) -> PeerListener {
+        let respond = move |request: Request<Body>| async move {
+            match PeerRequest::read(request).await {
+                Ok(request) => ([(CONTENT_TYPE, MEDIA_TYPE)], handler.handle(request).await).into_response(),
+                Err(status) => status.into_response(),
+            }
+        };
+        let routes = Router::new().route(PATH, axum::routing::post(respond));
+
+        let (stop, stopped) = watch::channel(false);
+        tokio::spawn(edge::serve(sockets, Doors::for_members(routes), tls, limits, stopped));
+        PeerListener { stop }
+    }
+
+    /// Serves until the runtime ends.
+    pub(in crate::members) fn detach(self) {
+        tokio::spawn(async move { self.stop.closed().await });
+    }
+
+    /// Frees the ports.
+    pub(in crate::members) async fn close(&self) {
+        self.stop.send_replace(true);
+        drop(timeout(CLOSE_TIMEOUT, self.stop.closed()).await);
+    }
+}

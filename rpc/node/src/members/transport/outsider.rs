@@ -1,0 +1,136 @@
+//! Questions of somebody who is no member.
+
+use std::time::Duration;
+
+use cluster::MemberTable;
+use futures_util::stream;
+use storage::MemberId;
+use tokio::time::timeout;
+
+use super::dial;
+use super::dial_error::DialError;
+use crate::members::protocol::{
+    ChangedCluster, LARGE_BYTES, PeerAnswer, PeerGreeting, PeerQuestion, RejoinAnswer, RejoinQuestion, SeatChange,
+    Vacancy,
+};
+use crate::members::settings::{MemberSettings, PeerTrust};
+
+/// The election timeouts that a question may take. A change includes a call back and a roll call.
+const LOOK_ELECTIONS: u32 = 3;
+const CHANGE_ELECTIONS: u32 = 10;
+
+/// Makes a new connection for each question, so that it finds a name at its present address. Errors are one line.
+#[derive(Clone, Copy)]
+pub(in crate::members) struct Outsider<'a> {
+    pub(in crate::members) trust: &'a PeerTrust,
+    pub(in crate::members) election: Duration,
+}
+
+/// Who answers at a peer URL.
+#[derive(Clone, Debug)]
+pub(in crate::members) enum Occupant {
+    Member(ClusterSight),
+    Vacant(Vacancy),
+}
+
+/// A cluster as one of its members sees it.
+#[derive(Clone, Debug)]
+pub(in crate::members) struct ClusterSight {
+    pub(in crate::members) id: u64,
+    pub(in crate::members) leader: Option<MemberId>,
+    pub(in crate::members) table: MemberTable,
+}
+
+impl ClusterSight {
+    /// One sight per cluster: its newest table, and a leader if any member knows one.
+    pub(in crate::members) fn merge<'a>(occupants: impl IntoIterator<Item = &'a Occupant>) -> Vec<ClusterSight> {
+        let mut clusters = Vec::<ClusterSight>::new();
+        for occupant in occupants {
+            let Occupant::Member(sight) = occupant else { continue };
+            match clusters.iter_mut().find(|known| known.id == sight.id) {
+                Some(known) if sight.table.edition > known.table.edition => {
+                    *known = ClusterSight { leader: sight.leader.or(known.leader), ..sight.clone() };
+                }
+                Some(known) => known.leader = known.leader.or(sight.leader),
+                None => clusters.push(sight.clone()),
+            }
+        }
+        clusters
+    }
+
+    /// The member with these peer URLs. Names are not resolved: the address of one pod may pass to another.
+    pub(in crate::members) fn member_at(&self, peer_urls: &[String]) -> Option<MemberId> {
+        self.table.members.iter().find(|(_, row)| row.peer_urls == peer_urls).map(|(id, _)| *id)
+    }
+
+    pub(in crate::members) fn urls_of(&self, id: MemberId) -> &[String] {
+        self.table.members.get(&id).map_or(&[], |row| &row.peer_urls)
+    }
+}
+
+impl<'a> Outsider<'a> {
+    pub(in crate::members) fn new(settings: &'a MemberSettings) -> Outsider<'a> {
+        Outsider { trust: &settings.trust, election: settings.election }
+    }
+
+    /// Asks who is at the peer URLs of one server.
+    pub(in crate::members) async fn look_at(self, urls: &[String]) -> Result<Occupant, String> {
+        self.look_as(PeerGreeting::default(), urls).await
+    }
+
+    /// The same in the name of a member.
+    pub(in crate::members) async fn look_as(self, greeting: PeerGreeting, urls: &[String]) -> Result<Occupant, String> {
+        match self.ask(urls, greeting, &PeerQuestion::Members, LOOK_ELECTIONS).await? {
+            PeerAnswer::Members { cluster, leader, table } => {
+                Ok(Occupant::Member(ClusterSight { id: cluster, leader, table }))
+            }
+            PeerAnswer::Rejoin(RejoinAnswer::Vacant(vacancy)) => Ok(Occupant::Vacant(vacancy)),
+            PeerAnswer::Refused(refusal) => Err(refusal.to_string()),
+            _ => Err("it cannot answer now".to_owned()),
+        }
+    }
+
+    /// Asks the leader for a change.
+    pub(in crate::members) async fn change(
+        self,
+        cluster: &ClusterSight,
+        change: SeatChange,
+    ) -> Result<ChangedCluster, String> {
+        let urls = cluster.urls_of(cluster.leader.ok_or("the cluster has no leader")?);
+        let question = PeerQuestion::Rejoin(RejoinQuestion { cluster: cluster.id, change });
+        let why = match self.ask(urls, PeerGreeting::default(), &question, CHANGE_ELECTIONS).await {
+            Ok(PeerAnswer::Rejoin(RejoinAnswer::Changed(changed))) => return Ok(changed),
+            Ok(PeerAnswer::Rejoin(RejoinAnswer::Refused(why))) => why,
+            Ok(_) => "it is no member of a cluster now".to_owned(),
+            // An earlier release ends a request that it cannot read as any other program would.
+            Err(DialError::UnknownProtocol) => {
+                "its release lacks --rejoin; upgrade it, or move the leadership with etcdctl move-leader".to_owned()
+            }
+            Err(why) => why.to_string(),
+        };
+        Err(format!("the leader at {}: {why}", urls.join(",")))
+    }
+
+    /// The answer at the first URL that gives one.
+    async fn ask(
+        self,
+        urls: &[String],
+        greeting: PeerGreeting,
+        question: &PeerQuestion,
+        elections: u32,
+    ) -> Result<PeerAnswer, DialError> {
+        let patience = elections * self.election.max(Duration::from_secs(1));
+        let mut outcome = Err(DialError::Other("it has no URL".to_owned()));
+        for url in urls {
+            let call = async {
+                let channel = dial::channel_with(url, self.trust, self.election)?;
+                Ok(dial::call(channel, greeting.clone(), question, stream::empty()).await?.next(LARGE_BYTES).await?)
+            };
+            outcome = timeout(patience, call).await.unwrap_or(Err(DialError::TimedOut));
+            if outcome.is_ok() {
+                break;
+            }
+        }
+        outcome
+    }
+}

@@ -1,0 +1,146 @@
+//! The way out to other members: two connections for raft's messages to each, and a third for questions and probes.
+
+mod link;
+mod probes;
+mod return_path;
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, OnceLock};
+use std::time::Instant;
+
+use cluster::{ClusterHandle, Departure, MemberTable, PeerMessage, RaftStore};
+use futures_util::stream;
+use parking_lot::{Mutex, MutexGuard};
+use storage::MemberId;
+use tokio::sync::mpsc;
+use tonic::transport::Channel;
+
+pub(in crate::members) use self::probes::CLOCKS_APART_MS;
+use super::cluster_clock::ClusterClock;
+use super::dial;
+use super::dial_error::DialError;
+use crate::members::protocol::{LARGE_BYTES, Lane, PeerAnswer, PeerGreeting, PeerQuestion, PeerRefusal, ProbeReport};
+use crate::members::settings::MemberSettings;
+use crate::metrics::Metrics;
+
+/// The other members.
+#[derive(Debug)]
+pub(in crate::members) struct Peers {
+    pub(in crate::members) settings: MemberSettings,
+    /// This member, without a receiver.
+    pub(in crate::members) own: PeerGreeting,
+    pub(in crate::members) store: RaftStore,
+    pub(in crate::members) handle: OnceLock<ClusterHandle>,
+    pub(in crate::members) metrics: Arc<Metrics>,
+    pub(in crate::members) clock: Arc<ClusterClock>,
+    known: Mutex<BTreeMap<MemberId, KnownPeer>>,
+}
+
+/// The facts about a member that are not in the table.
+#[derive(Debug, Default)]
+pub(super) struct KnownPeer {
+    /// The greeting of its last stream of messages.
+    pub(in crate::members) greeting: Option<PeerGreeting>,
+    /// The last failure that was logged.
+    pub(in crate::members) failure: Option<DialError>,
+    /// Rises with each failed call, and so moves on to the member's next URL.
+    url_turn: usize,
+    /// Why the last probe failed, if it did.
+    probe_failure: Option<String>,
+    /// When the first of the probes that failed in a row began.
+    silent_since: Option<Instant>,
+    /// The answer to the last probe.
+    report: Option<ProbeReport>,
+    /// True if it keeps reporting that it cannot call this member.
+    cannot_call: bool,
+    /// The lanes that it collects.
+    collected: BTreeMap<Lane, mpsc::Sender<PeerMessage>>,
+    questions: Option<(String, Channel)>,
+}
+
+impl MemberSettings {
+    /// As `Peers::label`, for a member that has not started yet.
+    pub(in crate::members) fn label(&self, table: &MemberTable, id: MemberId) -> String {
+        let Some(row) = table.members.get(&id) else { return format!("{:x}", id.0) };
+        let listed = || self.initial_cluster.iter().find(|(_, urls)| **urls == row.peer_urls).map(|(name, _)| name);
+        let name = row.published.as_ref().map(|own| &own.name).or_else(listed).map_or("unstarted", String::as_str);
+        format!("{:x} ({name} at {})", id.0, row.peer_urls.join(","))
+    }
+}
+
+impl PeerRefusal {
+    /// The end of this member, if the refusal is final.
+    pub(in crate::members) fn departure(self) -> Option<Departure> {
+        match self {
+            PeerRefusal::Removed => Some(Departure::Removed),
+            PeerRefusal::OtherDirectory => Some(Departure::Forgetful),
+            PeerRefusal::OtherCluster | PeerRefusal::Stranger => None,
+        }
+    }
+}
+
+impl Peers {
+    pub(in crate::members) fn new(
+        settings: MemberSettings,
+        own: PeerGreeting,
+        store: RaftStore,
+        metrics: Arc<Metrics>,
+        clock: Arc<ClusterClock>,
+    ) -> Peers {
+        Peers { settings, own, store, handle: OnceLock::new(), metrics, clock, known: Mutex::default() }
+    }
+
+    /// A member for a line of the log: its id, its name if that is known, and its peer URLs.
+    pub(in crate::members) fn label(&self, id: MemberId) -> String {
+        self.settings.label(&self.store.table(), id)
+    }
+
+    pub(in crate::members) fn known(&self) -> MutexGuard<'_, BTreeMap<MemberId, KnownPeer>> {
+        self.known.lock()
+    }
+
+    /// The answer of a member; `NotNow` if it cannot be reached.
+    pub(in crate::members) async fn ask(&self, to: MemberId, question: &PeerQuestion) -> PeerAnswer {
+        self.try_to_ask(to, question).await.unwrap_or(PeerAnswer::NotNow)
+    }
+
+    async fn try_to_ask(&self, to: MemberId, question: &PeerQuestion) -> Result<PeerAnswer, String> {
+        let (url, greeting) = self.address(to)?;
+        let channel = match &mut self.known().entry(to).or_default().questions {
+            Some((connected, channel)) if *connected == url => channel.clone(),
+            other => other.insert((url.clone(), dial::channel(&url, &self.settings)?)).1.clone(),
+        };
+        dial::call(channel, greeting, question, stream::empty()).await?.next(LARGE_BYTES).await
+    }
+
+    fn url_turn(&self, of: MemberId) -> usize {
+        self.known().get(&of).map_or(0, |known| known.url_turn)
+    }
+
+    /// Moves on after a failure in `turn`, unless another failure has done so.
+    fn try_next_url(&self, of: MemberId, turn: usize) {
+        let mut known = self.known();
+        let known = known.entry(of).or_default();
+        known.url_turn = known.url_turn.max(turn + 1);
+    }
+
+    /// A URL of a member, and the greeting for it.
+    fn address(&self, to: MemberId) -> Result<(String, PeerGreeting), String> {
+        let table = self.store.table();
+        let known = self.known();
+        let listed = |id| table.members.get(&id).map(|row| row.peer_urls.clone()).unwrap_or_default();
+        let newer =
+            known.get(&to).and_then(|known| known.greeting.as_ref()).filter(|told| told.edition > table.edition);
+        let urls = newer.map_or_else(|| listed(to), |told| told.peer_urls.clone());
+        let url =
+            urls.get(known.get(&to).map_or(0, |known| known.url_turn) % urls.len().max(1)).ok_or("it has no URL")?;
+        let greeting = PeerGreeting {
+            to,
+            edition: table.edition,
+            peer_urls: listed(self.own.from),
+            is_to_unstarted: table.published(to).is_none(),
+            ..self.own.clone()
+        };
+        Ok((url.clone(), greeting))
+    }
+}
