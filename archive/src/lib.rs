@@ -26,13 +26,14 @@ mod typed_file;
 mod writing;
 
 pub use bucket::{Bucket, BucketSettings, ClaimLog, LinePart};
-pub use catalog::{Catalog, Hole, LineObjects, Point, Span, StoredObject};
+pub use catalog::{Catalog, Hole, LineObjects, Span, StoredObject};
 pub use error::ArchiveError;
 pub use format::claim::Claim;
 pub use format::keys::{Identities, Recipients};
 pub use format::line::{LineId, LineKey, LineParent};
 pub use format::name::{ObjectKind, ObjectName};
 pub use format::piece::Piece;
+pub use format::point::Point;
 pub use misdating::Misdating;
 pub use ownership::{Admission, OwnerConflict, Ownership, StoreOrigin};
 pub use reading::check::{CheckReport, LineCheck, check_line};

@@ -2,8 +2,9 @@
 
 use std::fmt;
 
-use crate::catalog::{LineObjects, Point};
+use crate::catalog::LineObjects;
 use crate::format::line::LineId;
+use crate::format::point::Point;
 use crate::reading::choice::Moment;
 
 /// Two clocks may differ by so much.

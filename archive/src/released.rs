@@ -3,9 +3,10 @@
 use storage::{ChangeHold, Environment, Error, Keyspace, Revision};
 
 use crate::bucket::Bucket;
-use crate::catalog::{Catalog, LineObjects, Point};
+use crate::catalog::{Catalog, LineObjects};
 use crate::error::ArchiveError;
 use crate::format::line::{LineId, LineKey};
+use crate::format::point::Point;
 use crate::reading::check::{CheckReport, check_line};
 use crate::reading::choice::{Moment, RestoreRequest};
 use crate::reading::download::{Download, Progress, Reader, RestorePlan};

@@ -8,6 +8,7 @@ pub(crate) mod line;
 pub(crate) mod name;
 pub(crate) mod piece;
 mod piece_bytes;
+pub(crate) mod point;
 
 /// The number of the format. It names the folder of all objects, and stands in each piece.
 pub(crate) const FORMAT: u32 = 1;

@@ -6,7 +6,7 @@ use storage::Revision;
 
 use super::FORMAT;
 use super::line::{LineId, RevisionTag};
-use crate::catalog::Point;
+use crate::format::point::Point;
 
 /// No store reaches this revision or this time, and sums below them cannot overflow.
 const NUMBER_MAX: i64 = i64::MAX / 2;

@@ -8,7 +8,7 @@ use storage::{Change, LeaseId, Revision};
 
 use super::line::{LineId, LineSecret, RevisionTag};
 use super::name::{ObjectKind, ObjectName};
-use crate::catalog::Point;
+use crate::format::point::Point;
 
 /// All changes up to the next mark happen within this time after a mark.
 pub(crate) const MARK_SPAN_MS: u64 = 1000;

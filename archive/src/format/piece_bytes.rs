@@ -21,7 +21,7 @@ use storage::{Change, ChangeKind, LeaseId, Revision, RevisionPair};
 use super::FORMAT;
 use super::line::{LineSecret, RevisionTag};
 use super::piece::{LeaseTtls, Piece, TableChanges};
-use crate::catalog::Point;
+use crate::format::point::Point;
 
 const MAGIC: &[u8; 8] = b"STERNCHG";
 const AUTH_ENABLED_BIT: u64 = 1 << 63;

@@ -6,11 +6,11 @@ use storage::access::Access;
 use storage::{Revision, SnapshotFile};
 
 use super::choice::Moment;
-use crate::catalog::Point;
 use crate::error::ArchiveError;
 use crate::format::line::RevisionTag;
 use crate::format::name::ObjectName;
 use crate::format::piece::{LeaseTtls, Piece};
+use crate::format::point::Point;
 
 /// The state beside the keys, at the end of the pieces that were joined so far.
 #[derive(Clone, Debug)]

@@ -8,11 +8,12 @@ use super::chain::Chain;
 use super::choice::{Moment, RestoreRequest};
 use super::download::{Progress, Reader, RestorePlan};
 use super::import::{KeyHash, key_hash};
-use crate::catalog::{Catalog, LineObjects, Point};
+use crate::catalog::{Catalog, LineObjects};
 use crate::error::ArchiveError;
 use crate::format::line::LineId;
 use crate::format::name::ObjectName;
 use crate::format::piece::Piece;
+use crate::format::point::Point;
 
 const SCAN_KEYS: usize = 1024;
 

@@ -3,9 +3,10 @@
 use storage::Revision;
 
 use crate::bucket::LinePart;
-use crate::catalog::{Catalog, Hole, LineObjects, Point, Span, StoredObject, spelt_time};
+use crate::catalog::{Catalog, Hole, LineObjects, Span, StoredObject};
 use crate::error::ArchiveError;
 use crate::format::line::LineId;
+use crate::format::point::{Point, spelt_time};
 
 /// A restore lists the pieces of this many fulls, so that an earlier one can stand in.
 const FULLS_TRIED_MAX: usize = 4;

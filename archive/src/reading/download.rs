@@ -17,13 +17,14 @@ use super::choice::{Moment, RestoreRequest, Route};
 use super::packed::{PackedFile, PackedWriter};
 use super::prefetch::PieceDownloads;
 use crate::bucket::{Bucket, LinePart};
-use crate::catalog::{Catalog, LineObjects, Point, StoredObject};
+use crate::catalog::{Catalog, LineObjects, StoredObject};
 use crate::error::ArchiveError;
 use crate::format::envelope;
 use crate::format::keys::Identities;
 use crate::format::line::LineId;
 use crate::format::name::ObjectName;
 use crate::format::piece::Piece;
+use crate::format::point::Point;
 
 const BUFFER_BYTES: usize = 256 << 10;
 

@@ -8,12 +8,13 @@ use storage::{Keyspace, SnapshotStream};
 use super::read_ahead::with_read_ahead;
 use super::stored_tag;
 use crate::bucket::{Bucket, PartUpload};
-use crate::catalog::{Point, StoredObject};
+use crate::catalog::StoredObject;
 use crate::error::ArchiveError;
 use crate::format::envelope;
 use crate::format::keys::Recipients;
 use crate::format::line::{LineKey, RevisionTag};
 use crate::format::name::{self, ObjectKind, ObjectName};
+use crate::format::point::Point;
 
 /// S3 takes 10,000 parts of an object, and the snapshot may grow a little in its envelope.
 const PARTS_MAX: u64 = 9_000;

@@ -2,8 +2,9 @@
 
 use storage::Revision;
 
-use crate::catalog::{Hole, LineObjects, Point, StoredObject};
+use crate::catalog::{Hole, LineObjects, StoredObject};
 use crate::format::name::ObjectName;
+use crate::format::point::Point;
 
 /// Moments that could be restored, and no longer can.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

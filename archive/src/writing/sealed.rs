@@ -3,13 +3,14 @@
 use bytes::Bytes;
 
 use crate::bucket::Bucket;
-use crate::catalog::{Point, StoredObject};
+use crate::catalog::StoredObject;
 use crate::error::ArchiveError;
 use crate::format::envelope;
 use crate::format::keys::Recipients;
 use crate::format::line::LineId;
 use crate::format::name::ObjectName;
 use crate::format::piece::Piece;
+use crate::format::point::Point;
 
 /// A compressed and encrypted piece.
 #[derive(Debug)]

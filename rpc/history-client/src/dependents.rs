@@ -7,18 +7,9 @@ use rpc_wire::status;
 use super::findings::{self, KeyFinding};
 use super::plan::REPLACED;
 use super::relations::{ObjectFacts, UndoAction, holds_data};
+use super::scope::Dependents;
 use super::selection::containing;
 use super::{KeySelection, PastClient, PastError, UndoPlan, UndoScope, pb};
-
-/// What an undo does about them.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Dependents {
-    Restore,
-    /// Warns of those that hold data.
-    Warn,
-    /// Does not look for them, which reads a whole namespace.
-    Unchecked,
-}
 
 /// Adds steps or warnings.
 pub(super) async fn add(client: &PastClient, scope: &UndoScope, plan: &mut UndoPlan) -> Result<(), PastError> {

@@ -1,12 +1,10 @@
 //! Finds the keys that an undo may write, and those that it cannot restore.
 
 use std::collections::{BTreeMap, HashSet};
-use std::fmt;
 
 use bytes::Bytes;
-use objects::escaped_line;
 
-use super::left_out::LeftOutReason;
+use super::left_out::{LeftOutReason, LossReason};
 use super::relations::{ObjectFacts, UndoAction};
 use super::{KeySelection, PastClient, PastError, UndoKind, UndoScope, last_values, pb};
 
@@ -26,36 +24,6 @@ impl KeyFinding {
             KeyFinding::Change(change) => &change.key,
             KeyFinding::LeftOut(key, _) | KeyFinding::Lost(key, _) | KeyFinding::Replaced(key) => key,
         }
-    }
-}
-
-/// Why a key cannot be restored. It prints as the words behind the key.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum LossReason {
-    NotKept,
-    /// The value at the moment is in a gap, but the last one is kept. With a revision before the deletion.
-    OnlyLastKept(i64),
-    Corrupt,
-}
-
-impl fmt::Display for LossReason {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            LossReason::NotKept => f.write_str("its value is no longer kept; --backup URL may have it"),
-            LossReason::OnlyLastKept(since) => write!(
-                f,
-                "its value at that moment is no longer kept; --deleted --since {since} restores its last value"
-            ),
-            LossReason::Corrupt => f.write_str(
-                "its stored version is corrupt; --backup URL may have it, and `sternpost forget` of the key removes it",
-            ),
-        }
-    }
-}
-
-impl LossReason {
-    pub fn line(self, key: &[u8]) -> String {
-        format!("{}: {self}", escaped_line(key))
     }
 }
 

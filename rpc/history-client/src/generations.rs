@@ -6,8 +6,8 @@ use bytes::Bytes;
 use objects::{ObjectEdit, active_namespace, edited, escaped_line};
 use rpc_node::registry::NAMESPACES;
 
-use super::plan::UndoStep;
 use super::relations::ObjectFacts;
+use super::steps::UndoStep;
 use super::{PastClient, PastError, UndoKind, UndoScope, pb};
 
 /// Prepares the values of deleted and terminating objects, which are in key order.

@@ -8,8 +8,8 @@ use std::ops::Range;
 use bytes::Bytes;
 use rpc_wire::pb::mvccpb::KeyValue;
 
-use super::findings::{KeyFinding, LossReason, detached};
-use super::left_out::LeftOutReason;
+use super::findings::{KeyFinding, detached};
+use super::left_out::{LeftOutReason, LossReason};
 use super::relations::{self, ObjectFacts, OwnerLink, UndoAction, holds_data};
 use super::teardowns::Teardowns;
 use super::{KeySelection, PastClient, PastError, UndoScope, pb};

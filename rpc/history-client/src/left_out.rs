@@ -121,3 +121,33 @@ impl UndoPlan {
 fn line_of_key((key, why): &(Bytes, LeftOutReason)) -> String {
     format!("{}: {why}", escaped_line(key))
 }
+
+/// Why a key cannot be restored. It prints as the words behind the key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LossReason {
+    NotKept,
+    /// The value at the moment is in a gap, but the last one is kept. With a revision before the deletion.
+    OnlyLastKept(i64),
+    Corrupt,
+}
+
+impl fmt::Display for LossReason {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            LossReason::NotKept => f.write_str("its value is no longer kept; --backup URL may have it"),
+            LossReason::OnlyLastKept(since) => write!(
+                f,
+                "its value at that moment is no longer kept; --deleted --since {since} restores its last value"
+            ),
+            LossReason::Corrupt => f.write_str(
+                "its stored version is corrupt; --backup URL may have it, and `sternpost forget` of the key removes it",
+            ),
+        }
+    }
+}
+
+impl LossReason {
+    pub fn line(self, key: &[u8]) -> String {
+        format!("{}: {self}", escaped_line(key))
+    }
+}

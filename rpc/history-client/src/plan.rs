@@ -10,10 +10,12 @@ use rpc_wire::pb::mvccpb::KeyValue;
 use rpc_wire::status;
 
 use super::families::{self, StepGroup};
-use super::findings::{self, KeyFinding, LossReason};
+use super::findings::{self, KeyFinding};
 use super::left_out::LeftOutReason;
 use super::relations::{self, ObjectFacts, UndoAction};
-use super::{Dependents, KeySelection, PastClient, PastError, dependents, generations, is_secret, pb};
+use super::scope::{UndoKind, UndoScope};
+use super::steps::{UndoPlan, UndoStage, UndoStep};
+use super::{Dependents, PastClient, PastError, dependents, generations, is_secret, pb};
 
 /// The limits of one transaction, unless the server has lower ones. A larger value has a transaction of its own.
 const TXN_KEYS: usize = 100;
@@ -28,68 +30,6 @@ const MADE_AT_ONCE: [(&str, &str); 2] = [("configmaps", "kube-root-ca.crt"), ("s
 const HEAD_START: Duration = Duration::from_secs(2);
 
 pub(super) const REPLACED: &str = "it was deleted and made anew; the new one stays";
-
-/// The values that an undo writes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum UndoKind {
-    /// Those at the moment.
-    Moment,
-    /// The last ones of the keys that were deleted since the moment.
-    Deletions,
-}
-
-/// The request for an undo.
-#[derive(Clone, Debug)]
-pub struct UndoScope {
-    pub selection: KeySelection,
-    pub kind: UndoKind,
-    /// The revision of the moment, and the one that the plan starts from.
-    pub to: i64,
-    pub now: i64,
-    /// Also put living keys back.
-    pub changed: bool,
-    /// Also delete keys that did not exist.
-    pub delete_new: bool,
-    pub dependents: Dependents,
-}
-
-/// One write.
-#[derive(Debug)]
-pub struct UndoStep {
-    pub key: Bytes,
-    /// `None` deletes the key.
-    pub(super) value: Option<Bytes>,
-    pub(super) facts: ObjectFacts,
-    /// The revision at which the key had the value.
-    pub(super) as_of: i64,
-    /// The `mod_revision` that the key must still have; 0 if it must be missing.
-    guard: i64,
-    /// The step replaces a terminating object.
-    stops_deletion: bool,
-    /// The `create_revision` of the deleted or terminating key that the step brings back.
-    pub(super) revives: Option<i64>,
-    /// The uid that the object has after the step.
-    pub(super) uid: String,
-    pub(super) stage: UndoStage,
-    /// An owner and its dependents.
-    pub(super) family: StepGroup,
-    /// Within a family, a workload and the data that it owns.
-    pub(super) branch: StepGroup,
-    /// The value that the step replaces.
-    pub(super) replaced: Option<Bytes>,
-}
-
-/// The order of writes. Deletions come last, and their stages in reverse.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum UndoStage {
-    /// A namespace and what it has of `MADE_AT_ONCE`, which share a transaction.
-    Namespace(String),
-    Definition,
-    Content,
-    ContentDeletion,
-    DefinitionDeletion,
-    NamespaceDeletion,
-}
 
 impl UndoStage {
     fn of(registry: &KubeRegistry, key: &[u8], facts: &ObjectFacts, deletes: bool) -> UndoStage {
@@ -107,26 +47,6 @@ impl UndoStage {
             _ => UndoStage::Content,
         }
     }
-}
-
-/// The writes of an undo, in order, and what the user should know about them.
-#[derive(Debug, Default)]
-pub struct UndoPlan {
-    pub steps: Vec<UndoStep>,
-    /// Keys, each with its reason.
-    pub left_out: Vec<(Bytes, LeftOutReason)>,
-    /// The keys that should be written, but whose values cannot be read.
-    pub lost: Vec<(Bytes, LossReason)>,
-    pub warnings: Vec<(Bytes, String)>,
-    /// The numbers of keys that the scope spares.
-    pub spared_changed: usize,
-    pub spared_new: usize,
-    /// The steps that are written.
-    pub written: usize,
-    /// The keys that the server refused for their size.
-    pub too_large: Vec<Bytes>,
-    /// The revision that the plan goes back to.
-    to: i64,
 }
 
 impl UndoPlan {

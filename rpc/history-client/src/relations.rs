@@ -10,8 +10,8 @@ use serde_json::Value;
 
 use super::key_place::Ephemeral;
 use super::left_out::LeftOutReason;
-use super::plan::UndoStep;
 use super::selection::containing;
+use super::steps::UndoStep;
 use super::{PastClient, PastError, UndoPlan, UndoScope};
 
 /// What an undo does to a key.

@@ -1,7 +1,5 @@
 //! The calls of the page, as JSON. A key travels as base64, beside its escaped text.
 
-use base64::prelude::{BASE64_STANDARD, Engine};
-use bytes::Bytes;
 use rpc_history_client::when::When;
 use rpc_history_client::{KeySelection, PastClient, PastError, pb};
 use rpc_net::memory::MemoryAccount;
@@ -11,23 +9,12 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use tonic::Status;
 
+use super::json_forms::KeyId;
 use super::namespace_restore::NamespaceRestore;
 use super::values::VersionStyle;
 use super::visitor::{KeyScope, PageVisitor};
 use super::work::PageTurn;
 use super::{PageServer, activity, feed, key_restore, listings, overview, values};
-
-#[derive(Default, Deserialize)]
-#[serde(try_from = "String")]
-pub(super) struct KeyId(pub(super) Bytes);
-
-impl TryFrom<String> for KeyId {
-    type Error = base64::DecodeError;
-
-    fn try_from(text: String) -> Result<KeyId, Self::Error> {
-        BASE64_STANDARD.decode(text).map(|bytes| KeyId(bytes.into()))
-    }
-}
 
 /// Revision 0 is the newest. The values of Secrets are sent only with `reveal`.
 #[derive(Deserialize)]
@@ -137,10 +124,6 @@ impl PageVisit<'_> {
 
 fn is_veiled(key: &KeyId, reveal: bool) -> bool {
     !reveal && rpc_history_client::is_secret(&key.0, None)
-}
-
-pub(super) fn moment(moment: Option<pb::Moment>) -> Value {
-    moment.map(|moment| json!({"revision": moment.revision, "time": moment.time_ms})).into()
 }
 
 impl PageCall {

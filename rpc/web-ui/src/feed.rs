@@ -13,7 +13,7 @@ use rpc_history_client::{
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::calls::{KeyId, moment};
+use super::json_forms::{KeyId, moment};
 use super::listings::NAME_COPIES;
 use super::work::PageTurn;
 

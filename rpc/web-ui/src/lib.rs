@@ -7,6 +7,7 @@ mod assets;
 mod calls;
 mod feed;
 mod health;
+mod json_forms;
 mod key_restore;
 mod listings;
 mod namespace_restore;

@@ -7,7 +7,7 @@ use rpc_net::memory::MemoryAccount;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::calls::moment;
+use super::json_forms::moment;
 use super::visitor::KeyScope;
 use super::work::PageTurn;
 

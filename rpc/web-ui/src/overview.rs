@@ -9,8 +9,8 @@ use rpc_wire::pb::etcdserverpb as etcd;
 use serde_json::{Value, json};
 
 use super::PageServer;
-use super::calls::moment;
 use super::health::{HealthFacts, condition};
+use super::json_forms::moment;
 use super::visitor::PageVisitor;
 
 pub(super) async fn health(server: &PageServer, store: &etcd::StatusResponse, visitor: &PageVisitor) -> Value {

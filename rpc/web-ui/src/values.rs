@@ -5,7 +5,7 @@ use objects::{FieldChange, ReadableValue, escaped_line};
 use rpc_history_client::{ChangeStory, KeySelection, KubeRegistry, PastClient, PastError, one_key, pb};
 use serde_json::{Value, json};
 
-use super::calls::moment;
+use super::json_forms::moment;
 use super::work::PageTurn;
 
 /// An answer ends after this many versions, or this many bytes of values or changes.

@@ -15,7 +15,7 @@ use storage::access::{Access, Permission};
 use storage::{Key, KeyRange, RangeEnd};
 use tonic::Status;
 
-use super::calls::KeyId;
+use super::json_forms::KeyId;
 
 /// The page follows this many separate ranges of a user. A prefix that the user types reaches the others.
 const SPANS_MAX: usize = 100;

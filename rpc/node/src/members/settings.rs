@@ -5,12 +5,11 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use cluster::MemberTable;
 use cluster::start::MemberFlags;
 use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 use rpc_net::edge::{Endpoint, Limits, Tls, TlsSettings};
 use storage::MemberId;
-
-use super::start::rejoin::Seat;
 
 /// The flags that decide between a single node and a member.
 #[derive(Clone, Debug)]
@@ -116,6 +115,14 @@ pub(super) fn cluster_id(founders: impl Iterator<Item = MemberId>) -> u64 {
 
 pub(super) fn short_hash(bytes: &[u8]) -> u64 {
     u64::from_be_bytes(*digest(&SHA1_FOR_LEGACY_USE_ONLY, bytes).as_ref().first_chunk().expect("SHA-1 has 20 bytes"))
+}
+
+/// The row of a table that a new directory takes.
+#[derive(Clone, Debug)]
+pub struct Seat {
+    pub(in crate::members) cluster: u64,
+    pub(in crate::members) id: MemberId,
+    pub(in crate::members) table: MemberTable,
 }
 
 #[cfg(test)]

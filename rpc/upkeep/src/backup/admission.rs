@@ -13,9 +13,9 @@ use rpc_node::backup::note::LineNote;
 use storage::{Revision, SystemEntropy};
 use tracing::{info, warn};
 
-use super::BackupWork;
 use super::job::Interest;
 use super::owner_watch::LOOK_INTERVAL;
+use crate::backup::work::BackupWork;
 
 /// The time that a running owner has for its refusal.
 const REFUSAL_WAIT: Duration = LOOK_INTERVAL.saturating_mul(3);

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use archive::ArchiveError;
 use rpc_node::backup::{BackupDesk, BackupTask};
 
-use super::TICK;
+use crate::backup::work::TICK;
 
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(300);

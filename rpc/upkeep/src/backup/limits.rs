@@ -3,7 +3,7 @@
 use rpc_net::memory::MemoryAccount;
 use storage::{ChangeHold, Error, Revision};
 
-use super::BackupWork;
+use crate::backup::work::BackupWork;
 
 /// Changes are uploaded before their time once they take this share of the free space.
 const WAITING_SHARE: u64 = 8;

@@ -11,10 +11,11 @@ use tracing::{error, info};
 
 use super::admission::AdmittedLine;
 use super::job::{Backoff, Job};
+use super::limits;
 use super::owner_watch::OwnerWatch;
 use super::piece_stream::{PieceStream, RoundStart};
 use super::review::Reviews;
-use super::{BackupWork, limits};
+use crate::backup::work::BackupWork;
 
 /// The least time between a full and one that is written because the pieces outweigh it.
 const FULL_INTERVAL_MIN: Duration = Duration::from_secs(3600);

@@ -11,18 +11,18 @@ mod owner_watch;
 mod piece_stream;
 mod review;
 mod start;
+mod work;
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use archive::{ArchiveError, Catalog, LineId, LineKey, LineObjects, LinePart};
+use archive::{ArchiveError, Catalog, LineId, LineObjects, LinePart};
 use parking_lot::Mutex;
-use rpc_net::memory::MemoryBudget;
+use rpc_node::backup::BackupSettings;
 use rpc_node::backup::note::{self, LineNote};
-use rpc_node::backup::{BackupDesk, BackupSettings};
 use rpc_node::members::Node;
 use rpc_node::metrics::Metrics;
 use storage::{Keyspace, Revision};
@@ -31,11 +31,10 @@ use tokio::task::AbortHandle;
 use tokio::time::{sleep, timeout};
 use tracing::{error, info, warn};
 
+use crate::backup::work::{BackupWork, TICK};
 use line_writer::LineWriter;
 use start::WriterStart;
 
-/// The longest time between two looks at the keyspace and at requests.
-const TICK: Duration = Duration::from_millis(100);
 /// The time between two exchanges with the other members.
 const REPORT_INTERVAL: Duration = Duration::from_secs(2);
 /// The time between two lines about a backup that is late on another member.
@@ -45,25 +44,6 @@ const REMINDER_INTERVAL: Duration = Duration::from_secs(600);
 pub struct RunningBackup {
     work: Arc<BackupWork>,
     reports: AbortHandle,
-}
-
-/// What the thread and its jobs share.
-struct BackupWork {
-    node: Node,
-    settings: BackupSettings,
-    desk: BackupDesk,
-    memory: Arc<MemoryBudget>,
-    runtime: Handle,
-    dir: PathBuf,
-    /// What the directory knew of its past at the start.
-    note: Option<LineNote>,
-    /// The line that the directory names now.
-    noted: Mutex<Option<LineId>>,
-    /// The line with which this leader has asked for the prefix, until the store uses it.
-    candidate: Mutex<Option<LineKey>>,
-    /// The server stops, so a writer goes on even if it no longer leads.
-    is_stopping: AtomicBool,
-    has_ended: AtomicBool,
 }
 
 enum Role {

@@ -6,8 +6,8 @@ use std::time::Duration;
 use archive::{ArchiveError, Claim, ClaimLog, LineId};
 use tracing::{debug, warn};
 
-use super::BackupWork;
 use super::job::Interest;
+use crate::backup::work::BackupWork;
 
 /// The time between two HEAD requests. Other stores rely on it, so it is no setting.
 pub(super) const LOOK_INTERVAL: Duration = Duration::from_secs(1);

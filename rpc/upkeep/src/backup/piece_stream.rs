@@ -10,7 +10,8 @@ use rpc_node::backup::BackupTask;
 use storage::{LeaseId, Position, Revision};
 
 use super::job::Job;
-use super::{BackupWork, limits};
+use super::limits;
+use crate::backup::work::BackupWork;
 
 const UPLOADS_MAX: usize = 4;
 /// A piece takes a sixteenth of the memory for requests, within these bounds.

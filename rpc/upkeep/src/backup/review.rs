@@ -11,8 +11,8 @@ use parking_lot::Mutex;
 use storage::Revision;
 use tracing::{debug, error, info, warn};
 
-use super::BackupWork;
 use super::job::Job;
+use crate::backup::work::BackupWork;
 
 /// The time between two reviews is this many intervals, within bounds.
 const REVIEW_INTERVALS: u32 = 30;

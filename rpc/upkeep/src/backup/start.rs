@@ -10,9 +10,10 @@ use tracing::{info, warn};
 
 use super::admission::{AdmittedLine, Application, Verdict};
 use super::job::{Backoff, Job};
+use super::limits;
 use super::line_writer::LineWriter;
 use super::piece_stream::PieceStream;
-use super::{BackupWork, limits};
+use crate::backup::work::BackupWork;
 
 /// A store that is denied looks for a hand-over at least this often.
 const DENIED_PAUSE_MAX: Duration = Duration::from_secs(30);

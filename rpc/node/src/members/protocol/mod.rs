@@ -2,7 +2,9 @@
 //!
 //! A request has a greeting and a question. New questions and answers go last in their lists.
 
+mod adoption;
 mod rejoin;
+mod reports;
 
 use std::fmt;
 use std::time::Duration;
@@ -19,11 +21,10 @@ use storage::access::Caller;
 use storage::{LeaseId, MemberId, Position};
 use tokio::time::timeout;
 
+pub(super) use self::adoption::{AdoptionState, EntryId, EtcdStanding};
 pub(super) use self::rejoin::{ChangedCluster, RejoinAnswer, RejoinQuestion, SeatChange, Vacancy};
-use super::migrate::adoption::AdoptionState;
-use super::running::backup_reports::{BackupAnswer, BackupQuestion};
-use super::running::roll_call::MemberCondition;
-use super::running::state_comparison::{StateAnswer, StateQuestion};
+pub use self::reports::MemberCondition;
+pub(super) use self::reports::{BackupAnswer, BackupQuestion, StateAnswer, StateQuestion};
 use crate::traffic::KeyTraffic;
 
 /// The path has the version of the protocol.

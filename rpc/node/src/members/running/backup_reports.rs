@@ -3,32 +3,16 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use serde::{Deserialize, Serialize};
 use storage::{MemberId, Revision};
 use tokio::time::{sleep, timeout};
 
 use super::membership::Membership;
 use super::node::Node;
 use crate::backup::{BackupDesk, BackupReport};
-use crate::members::protocol::{PeerAnswer, PeerQuestion};
+use crate::members::protocol::{BackupAnswer, BackupQuestion, PeerAnswer, PeerQuestion};
 
 /// A member that has not answered after this time is left out of one exchange.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// A release without backups ends the request at such a question, and goes on.
-#[derive(Clone, Serialize, Deserialize)]
-pub(in crate::members) enum BackupQuestion {
-    /// The sender and its report. The answer is the receiver's report.
-    Report(MemberId, BackupReport),
-    /// Upload at once, perhaps a full too.
-    Now { full: bool },
-}
-
-#[derive(Serialize, Deserialize)]
-pub(in crate::members) enum BackupAnswer {
-    Report(BackupReport),
-    Uploaded(Result<Revision, String>),
-}
 
 impl Node {
     /// Exchanges reports with all members that answer.

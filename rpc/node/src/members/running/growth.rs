@@ -31,9 +31,9 @@ pub struct Inheritance {
 #[derive(Debug)]
 pub struct Growth {
     pub inheritance: Inheritance,
-    pub(in crate::members) first: Addition,
+    pub(super) first: Addition,
     /// Calls that reach the single node before its connections end.
-    pub(in crate::members) later: mpsc::Receiver<Addition>,
+    pub(super) later: mpsc::Receiver<Addition>,
 }
 
 impl Growth {

@@ -3,27 +3,14 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use serde::{Deserialize, Serialize};
 use storage::{Keyspace, MemberId};
 use tokio::time::timeout;
 
 use super::membership::Membership;
 use super::node::Node;
 use super::stall::VOLUME_SHORT;
-use crate::members::protocol::{PeerAnswer, PeerQuestion};
+use crate::members::protocol::{MemberCondition, PeerAnswer, PeerQuestion};
 use crate::metrics::build;
-
-/// What a member says of itself.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub struct MemberCondition {
-    pub version: String,
-    pub commit: String,
-    pub revision: i64,
-    pub used_bytes: u64,
-    pub has_leader: bool,
-    /// Why it is out of service or refuses puts, with the next step.
-    pub trouble: Option<String>,
-}
 
 /// The outcome of asking a member.
 #[derive(Clone, Debug)]

@@ -10,14 +10,13 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use rpc_net::threads::on_own_thread;
-use serde::{Deserialize, Serialize};
-use storage::{Fingerprint, Key, KeyRange, MemberId, Position};
+use storage::{Key, KeyRange, MemberId, Position};
 use tokio::sync::Semaphore;
 use tokio::time::{sleep, timeout};
 
 use super::membership::Membership;
 use super::verdict::Verdict;
-use crate::members::protocol::{PeerAnswer, PeerQuestion, SMALL_BYTES};
+use crate::members::protocol::{PeerAnswer, PeerQuestion, SMALL_BYTES, StateAnswer, StateQuestion};
 
 const ROUND_INTERVAL: Duration = Duration::from_secs(5);
 /// A round covers the changes of at most so many frames: half of those that a keyspace remembers.
@@ -25,23 +24,6 @@ const FRAMES_MAX: u64 = 8192;
 /// A longer key is cut in the question, which must fit a small packet.
 const KEY_BYTES_MAX: usize = SMALL_BYTES / 2;
 static SAMPLING: Semaphore = Semaphore::const_new(2);
-
-/// The part of the state that one round compares.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(in crate::members) struct StateQuestion {
-    /// The position of the last round.
-    since: Position,
-    position: Position,
-    first_key: Key,
-}
-
-/// One member's answer. A part is `None` if the member cannot tell it, for example after a restart or a compaction.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(in crate::members) struct StateAnswer {
-    fingerprint: Fingerprint,
-    changes: Option<u64>,
-    keys: Option<u32>,
-}
 
 impl StateAnswer {
     /// The first part in which two answers differ.

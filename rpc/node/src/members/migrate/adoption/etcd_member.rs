@@ -9,10 +9,10 @@ use storage::{MemberId, StoppedEtcd};
 use tracing::warn;
 
 use super::replay;
-use super::rule::EtcdStanding;
 use crate::members::migrate::etcd_files::{
     DATABASE_FILE, EntryId, RaftMembers, RaftRequest, WAL_FOLDER, WalEnding, table_of,
 };
+use crate::members::protocol::EtcdStanding;
 use crate::members::start_error::StartError;
 
 /// No etcd can start on the files until this is dropped.

@@ -12,10 +12,10 @@ use tokio::time::timeout;
 use tracing::info;
 
 use super::etcd_member::EtcdMember;
-use super::rule::{self, AdoptionState, MemberStates, NextStep};
+use super::rule::{self, MemberStates, NextStep};
 use super::waiting_port::WaitingPort;
 use crate::members::migrate::etcd_files::EntryId;
-use crate::members::protocol::{PeerAnswer, PeerGreeting, PeerQuestion, PeerRefusal, SMALL_BYTES};
+use crate::members::protocol::{AdoptionState, PeerAnswer, PeerGreeting, PeerQuestion, PeerRefusal, SMALL_BYTES};
 use crate::members::settings::MemberSettings;
 use crate::members::start::progress::{StartProgress, StartStage};
 use crate::members::start_error::StartError;

@@ -21,11 +21,10 @@ use tracing::{info, warn};
 
 use etcd_member::EtcdMember;
 use meeting::Meeting;
-pub(in crate::members) use rule::AdoptionState;
 
 use super::etcd_files::{DATABASE_FILE, EntryId, WAL_FOLDER};
 use crate::members::notes::DirectoryNote;
-use crate::members::protocol::PeerAnswer;
+use crate::members::protocol::{AdoptionState, PeerAnswer};
 use crate::members::settings::{MemberSettings, NodeFlags};
 use crate::members::start::bootstrap::{Bootstrap, OpenRecords};
 use crate::members::start::opening::Opening;

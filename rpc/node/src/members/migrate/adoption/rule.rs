@@ -4,33 +4,12 @@
 //! there. The highest `consistent_index` would not do, nor would the highest commit: a killed etcd has stored neither
 //! for the last writes that it acknowledged.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
-use serde::{Deserialize, Serialize};
 use storage::MemberId;
 
 use crate::members::migrate::etcd_files::EntryId;
-
-/// What a member has of etcd's history.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(in crate::members) struct EtcdStanding {
-    pub(super) last: EntryId,
-    /// Its `consistent_index`.
-    pub(super) applied_index: u64,
-    /// Why it cannot supply the state.
-    pub(super) flaw: Option<String>,
-    /// The members that have answered its last round of questions.
-    pub(super) reached: BTreeSet<MemberId>,
-}
-
-/// What a member answers to the others.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(in crate::members) enum AdoptionState {
-    /// etcd could still start on its directory.
-    Waiting(EtcdStanding),
-    /// Its state began with etcd's history up to this entry.
-    TakenOver(EntryId),
-}
+use crate::members::protocol::{AdoptionState, EtcdStanding};
 
 /// The answer of each member, this one included; or why there is none.
 pub(super) type MemberStates = BTreeMap<MemberId, Result<AdoptionState, String>>;
@@ -75,6 +54,8 @@ pub(super) fn next_step(own: MemberId, own_last: EntryId, states: &MemberStates)
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
     use super::*;
 
     const OWN_LAST: EntryId = EntryId { term: 3, index: 20 };

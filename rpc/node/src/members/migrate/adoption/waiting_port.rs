@@ -11,8 +11,9 @@ use tokio::runtime::Handle;
 use tokio::sync::watch;
 
 use super::etcd_member::EtcdMember;
-use super::rule::{AdoptionState, EtcdStanding};
-use crate::members::protocol::{PeerAnswer, PeerGreeting, PeerQuestion, PeerRefusal, PeerRequest};
+use crate::members::protocol::{
+    AdoptionState, EtcdStanding, PeerAnswer, PeerGreeting, PeerQuestion, PeerRefusal, PeerRequest,
+};
 use crate::members::settings::MemberSettings;
 use crate::members::transport::listener::{PeerHandler, PeerListener};
 

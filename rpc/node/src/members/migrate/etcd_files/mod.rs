@@ -8,11 +8,12 @@ mod records;
 mod tests;
 mod wal;
 
+pub(in crate::members) use crate::members::protocol::EntryId;
 pub use folder::EtcdFounding;
 pub(super) use member_row::table_of;
 pub(super) use raft_members::RaftMembers;
 pub(in crate::members) use records::{RaftEntry, RaftRequest, RequestKind};
-pub(in crate::members) use wal::{EntryId, WalEnding};
+pub(in crate::members) use wal::WalEnding;
 
 /// Within etcd's folder.
 pub const DATABASE_FILE: &str = "snap/db";

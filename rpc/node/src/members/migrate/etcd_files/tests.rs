@@ -9,8 +9,9 @@ use storage::{Error, MemberId, StoppedEtcd};
 use super::records::{
     self, ConfChange, ConfState, HardState, RaftEntry, RaftSnapshot, SnapFile, SnapshotPlace, WalIds, WalSnapshot,
 };
-use super::wal::{EntryId, WalEnding, WalWriter};
+use super::wal::{WalEnding, WalWriter};
 use super::{RaftMembers, table_of};
+use crate::members::protocol::EntryId;
 
 const IDS: WalIds = WalIds { member: 7, cluster: 9 };
 

@@ -11,24 +11,16 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use prost::Message;
-use serde::{Deserialize, Serialize};
 use storage::{Error, MemberId};
 
 use super::records::{self, HardState, RaftEntry, WalIds, WalRecord, WalSnapshot};
+use crate::members::protocol::EntryId;
 
 const HEAD_BYTES: u64 = 8;
 /// A write that a crash has torn leaves whole sectors of zeros.
 const SECTOR_BYTES: u64 = 512;
 /// The limit of a record, and of the entries that are kept. A stopped etcd lacks a fraction of a second.
 const KEPT_BYTES_MAX: u64 = 256 << 20;
-
-/// An entry of etcd's log. The order is raft's: a log that ends with the greater id has every committed entry of the
-/// other log.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(in crate::members) struct EntryId {
-    pub(in crate::members) term: u64,
-    pub(in crate::members) index: u64,
-}
 
 /// The end of one member's log.
 #[derive(Debug, Default)]

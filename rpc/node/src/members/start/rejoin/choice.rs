@@ -5,16 +5,8 @@ use storage::MemberId;
 
 use crate::members::member_ids::{IdSeed, Role, is_marked};
 use crate::members::protocol::Vacancy;
-use crate::members::settings::cluster_id;
+use crate::members::settings::{Seat, cluster_id};
 use crate::members::transport::outsider::{ClusterSight, Occupant};
-
-/// The row of a table that a new directory takes.
-#[derive(Clone, Debug)]
-pub struct Seat {
-    pub(in crate::members) cluster: u64,
-    pub(in crate::members) id: MemberId,
-    pub(in crate::members) table: MemberTable,
-}
 
 /// The answer of one other server.
 pub(super) struct Neighbour {

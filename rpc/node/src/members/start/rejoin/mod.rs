@@ -17,7 +17,6 @@ mod resize;
 mod search;
 mod vacancy;
 
-pub(super) use choice::Seat;
 pub use order::RejoinOrder;
 pub(super) use remains::expire_remains;
 pub use resize::Resize;

@@ -12,12 +12,12 @@ use tokio::runtime::Handle;
 use tokio::time::sleep;
 use tracing::{info, warn};
 
-use super::choice::{Applicant, Choice, Neighbour, Seat};
+use super::choice::{Applicant, Choice, Neighbour};
 use super::order::RejoinOrder;
 use super::remains;
 use super::vacancy::VacantPort;
 use crate::members::protocol::{PeerGreeting, SeatChange, Vacancy};
-use crate::members::settings::MemberSettings;
+use crate::members::settings::{MemberSettings, Seat};
 use crate::members::start::opening::Opening;
 use crate::members::start::progress::{StartProgress, StartStage};
 use crate::members::start_error::StartError;

@@ -38,7 +38,7 @@ pub(in crate::members) struct Peers {
 
 /// The facts about a member that are not in the table.
 #[derive(Debug, Default)]
-pub(super) struct KnownPeer {
+pub(in crate::members) struct KnownPeer {
     /// The greeting of its last stream of messages.
     pub(in crate::members) greeting: Option<PeerGreeting>,
     /// The last failure that was logged.

@@ -1,0 +1,37 @@
+//! The request for an undo.
+
+use super::KeySelection;
+
+/// The request for an undo.
+#[derive(Clone, Debug)]
+pub struct UndoScope {
+    pub selection: KeySelection,
+    pub kind: UndoKind,
+    /// The revision of the moment, and the one that the plan starts from.
+    pub to: i64,
+    pub now: i64,
+    /// Also put living keys back.
+    pub changed: bool,
+    /// Also delete keys that did not exist.
+    pub delete_new: bool,
+    pub dependents: Dependents,
+}
+
+/// The values that an undo writes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum UndoKind {
+    /// Those at the moment.
+    Moment,
+    /// The last ones of the keys that were deleted since the moment.
+    Deletions,
+}
+
+/// What an undo does about them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Dependents {
+    Restore,
+    /// Warns of those that hold data.
+    Warn,
+    /// Does not look for them, which reads a whole namespace.
+    Unchecked,
+}

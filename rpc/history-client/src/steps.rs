@@ -1,0 +1,65 @@
+//! The plan of an undo, as data.
+
+use bytes::Bytes;
+
+use super::families::StepGroup;
+use super::left_out::{LeftOutReason, LossReason};
+use super::relations::ObjectFacts;
+
+/// The writes of an undo, in order, and what the user should know about them.
+#[derive(Debug, Default)]
+pub struct UndoPlan {
+    pub steps: Vec<UndoStep>,
+    /// Keys, each with its reason.
+    pub left_out: Vec<(Bytes, LeftOutReason)>,
+    /// The keys that should be written, but whose values cannot be read.
+    pub lost: Vec<(Bytes, LossReason)>,
+    pub warnings: Vec<(Bytes, String)>,
+    /// The numbers of keys that the scope spares.
+    pub spared_changed: usize,
+    pub spared_new: usize,
+    /// The steps that are written.
+    pub written: usize,
+    /// The keys that the server refused for their size.
+    pub too_large: Vec<Bytes>,
+    /// The revision that the plan goes back to.
+    pub(super) to: i64,
+}
+
+/// One write.
+#[derive(Debug)]
+pub struct UndoStep {
+    pub key: Bytes,
+    /// `None` deletes the key.
+    pub(super) value: Option<Bytes>,
+    pub(super) facts: ObjectFacts,
+    /// The revision at which the key had the value.
+    pub(super) as_of: i64,
+    /// The `mod_revision` that the key must still have; 0 if it must be missing.
+    pub(super) guard: i64,
+    /// The step replaces a terminating object.
+    pub(super) stops_deletion: bool,
+    /// The `create_revision` of the deleted or terminating key that the step brings back.
+    pub(super) revives: Option<i64>,
+    /// The uid that the object has after the step.
+    pub(super) uid: String,
+    pub(super) stage: UndoStage,
+    /// An owner and its dependents.
+    pub(super) family: StepGroup,
+    /// Within a family, a workload and the data that it owns.
+    pub(super) branch: StepGroup,
+    /// The value that the step replaces.
+    pub(super) replaced: Option<Bytes>,
+}
+
+/// The order of writes. Deletions come last, and their stages in reverse.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum UndoStage {
+    /// A namespace and what it has of `MADE_AT_ONCE`, which share a transaction.
+    Namespace(String),
+    Definition,
+    Content,
+    ContentDeletion,
+    DefinitionDeletion,
+    NamespaceDeletion,
+}

@@ -1,0 +1,35 @@
+//! What the backup's thread and its jobs share.
+
+use archive::{LineId, LineKey};
+use parking_lot::Mutex;
+use rpc_net::memory::MemoryBudget;
+use rpc_node::backup::note::LineNote;
+use rpc_node::backup::{BackupDesk, BackupSettings};
+use rpc_node::members::Node;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::time::Duration;
+use tokio::runtime::Handle;
+
+/// The longest time between two looks at the keyspace and at requests.
+pub(super) const TICK: Duration = Duration::from_millis(100);
+
+/// What the thread and its jobs share.
+pub(super) struct BackupWork {
+    pub(super) node: Node,
+    pub(super) settings: BackupSettings,
+    pub(super) desk: BackupDesk,
+    pub(super) memory: Arc<MemoryBudget>,
+    pub(super) runtime: Handle,
+    pub(super) dir: PathBuf,
+    /// What the directory knew of its past at the start.
+    pub(super) note: Option<LineNote>,
+    /// The line that the directory names now.
+    pub(super) noted: Mutex<Option<LineId>>,
+    /// The line with which this leader has asked for the prefix, until the store uses it.
+    pub(super) candidate: Mutex<Option<LineKey>>,
+    /// The server stops, so a writer goes on even if it no longer leads.
+    pub(super) is_stopping: AtomicBool,
+    pub(super) has_ended: AtomicBool,
+}
