@@ -114,7 +114,8 @@ impl Retention {
     /// Takes the figures of a commit of base.
     pub(super) fn take_base(&mut self, base: &Snapshot) {
         let before = std::mem::replace(&mut self.stored, StoredVersions::of(base));
-        if before.encodings != self.stored.encodings {
+        let has_other_gaps = before.kept.as_ref().map(KeptHistory::gaps) != self.kept().map(KeptHistory::gaps);
+        if has_other_gaps || before.encodings != self.stored.encodings {
             self.count.upto = None;
         }
     }

@@ -276,6 +276,11 @@ mod slow {
     }
 
     #[test]
+    fn a_new_gap_is_counted_without_a_new_compaction() {
+        check_life(4_457_016_649_848_422, &mut Coverage::default());
+    }
+
+    #[test]
     fn history_from_the_seed_of_the_run_equals_the_model() {
         for seed in seeds(size(3, 28, 200)) {
             check_life(seed, &mut Coverage::default());
