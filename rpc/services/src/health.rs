@@ -17,6 +17,12 @@ pub struct HealthHandle {
     serving: watch::Sender<bool>,
 }
 
+impl Default for HealthHandle {
+    fn default() -> HealthHandle {
+        HealthHandle::new()
+    }
+}
+
 impl HealthHandle {
     /// A server that serves.
     pub fn new() -> HealthHandle {

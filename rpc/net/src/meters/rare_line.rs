@@ -8,10 +8,10 @@ use parking_lot::Mutex;
 const PAUSE: Duration = Duration::from_secs(10);
 
 /// The rate limit of one log line.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct RareLine(Mutex<Told>);
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Told {
     last: Option<Instant>,
     unsaid: u64,
