@@ -109,6 +109,18 @@ async fn a_server_that_may_open_nothing_more_serves_or_ends_clearly() {
     outcome.is_there(&server).await;
 }
 
+/// The address space that the program's own file takes. It depends on the profile of the build.
+async fn loaded_mib() -> u64 {
+    let server = Server::start(SMALL).await;
+    let program = std::fs::read_link(format!("/proc/{}/exe", server.pid())).expect("the server runs");
+    let maps = std::fs::read_to_string(format!("/proc/{}/maps", server.pid())).expect("the server runs");
+
+    let address = |text: &str| u64::from_str_radix(text, 16).expect("an address");
+    let own = maps.lines().filter(|line| line.ends_with(&*program.to_string_lossy()));
+    let ranges = own.filter_map(|line| line.split_once(' ')?.0.split_once('-'));
+    ranges.map(|(start, end)| address(end) - address(start)).sum::<u64>().div_ceil(1 << 20)
+}
+
 /// Reads everything again and again, until it is refused.
 async fn read_on(channel: Channel) {
     let all = RangeRequest { key: vec![0], range_end: vec![0], ..Default::default() };
@@ -118,8 +130,9 @@ async fn read_on(channel: Channel) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_server_with_little_memory_serves_or_ends_clearly() {
     let (mut refused, mut died, mut served) = (0, 0, 0);
+    let loaded_mib = loaded_mib().await;
     // With less the system cannot even load the program.
-    for mib in [56, 72, 104, 152, 280, 1024, 4096] {
+    for mib in [12, 28, 60, 108, 236, 980, 4052].map(|spare_mib| loaded_mib + spare_mib) {
         let mut server = Server::prepare(SMALL);
         server.limit(Some(format!("ulimit -v {}", mib * 1024)));
         server.spawn();
