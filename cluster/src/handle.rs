@@ -4,8 +4,10 @@
 //! input that needs no disk: a read, a heartbeat, a confirmation.
 
 use std::fmt;
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
+use std::sync::{Arc, OnceLock, Weak};
+use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -15,11 +17,13 @@ use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::message::PeerMessage;
 use crate::node::{ClusterView, Departure, NodeInput, NodeSettings, RaftNode, Surroundings};
-use crate::store::RaftStore;
+use crate::store::{OldEntryReader, RaftStore};
 use crate::table::{ChangeRefusal, MemberChange, MemberTable};
 
 /// Inputs that may wait. Then messages and reads wait too.
 const INPUTS_MAX: usize = 16_384;
+/// The reader of old entries closes its files after so long without an order.
+const READER_IDLE: Duration = Duration::from_secs(1);
 
 /// A running member; clones share it. The thread ends with the last clone.
 #[derive(Clone)]
@@ -48,17 +52,24 @@ struct Told {
     view: watch::Sender<ClusterView>,
     departure: watch::Sender<Option<Departure>>,
     wake: OnceLock<Box<dyn Fn() + Send + Sync>>,
+    broken_links: AtomicU64,
 }
 
 struct ThreadSurroundings {
     told: Arc<Told>,
     send: Box<dyn FnMut(MemberId, Vec<PeerMessage>) -> bool + Send>,
     committed: Position,
+    /// The reader of old entries ends with this.
+    orders: Sender<u64>,
 }
 
 impl Surroundings for ThreadSurroundings {
     fn send(&mut self, to: MemberId, messages: Vec<PeerMessage>) -> bool {
         (self.send)(to, messages)
+    }
+
+    fn read_ahead(&mut self, first: u64) -> bool {
+        self.orders.send(first).is_ok()
     }
 
     fn changed(&mut self, view: &ClusterView) {
@@ -80,8 +91,17 @@ impl ClusterHandle {
         let node = RaftNode::new(settings, store.clone())?;
         let view = watch::Sender::new(node.view.clone());
         let (inputs, received) = mpsc::channel(INPUTS_MAX);
-        let told = Arc::new(Told { store, view, departure: watch::Sender::new(None), wake: OnceLock::new() });
-        let around = ThreadSurroundings { told: Arc::clone(&told), send: Box::new(send), committed: Position(0) };
+        let (orders, ordered) = channel();
+        let reader = OldEntryReader::new(store.clone());
+        let told = Arc::new(Told {
+            store,
+            view,
+            departure: watch::Sender::new(None),
+            wake: OnceLock::new(),
+            broken_links: AtomicU64::new(0),
+        });
+        let around =
+            ThreadSurroundings { told: Arc::clone(&told), send: Box::new(send), committed: Position(0), orders };
         let node = Mutex::new(Some((node, around)));
         let seat = Arc::new(NodeSeat {
             node,
@@ -90,11 +110,10 @@ impl ClusterHandle {
             proposal: Mutex::default(),
         });
         let of_thread = Arc::clone(&seat);
-        let work = move || run(&of_thread, received);
-        std::thread::Builder::new()
-            .name("raft".to_owned())
-            .spawn(work)
-            .map_err(|error| Error::io("start the raft thread", &error))?;
+        spawn("raft", move || run(&of_thread, received))?;
+
+        let (of_reader, to_node) = (Arc::downgrade(&seat), inputs.downgrade());
+        spawn("raft-reader", move || read_old_entries(reader, &ordered, &of_reader, &to_node))?;
         Ok(ClusterHandle { inputs, told, seat })
     }
 
@@ -128,6 +147,14 @@ impl ClusterHandle {
     /// Delivers the message of another member.
     pub async fn deliver(&self, from: MemberId, message: PeerMessage) {
         self.give(NodeInput::Message(from, message)).await;
+    }
+
+    /// Says that the connection to a member has broken. If that is the leader, a waiting write is proposed again at once.
+    pub fn report_broken_link(&self, to: MemberId) {
+        if self.standing().leader == Some(to) {
+            self.give_surely(NodeInput::LinkBroken);
+            self.told.broken_links.fetch_add(1, Ordering::SeqCst);
+        }
     }
 
     /// Changes a member, if this one leads. Answers the committed table.
@@ -207,6 +234,37 @@ impl ClusterHandle {
     }
 }
 
+fn spawn(name: &str, work: impl FnOnce() + Send + 'static) -> Result<(), Error> {
+    let spawned = std::thread::Builder::new().name(name.to_owned()).spawn(work);
+    spawned.map(drop).map_err(|error| Error::io(format!("start the {name} thread"), &error))
+}
+
+/// Fulfils the node's orders. It keeps neither the node nor its queue alive.
+fn read_old_entries(
+    mut reader: OldEntryReader,
+    orders: &Receiver<u64>,
+    seat: &Weak<NodeSeat>,
+    inputs: &mpsc::WeakSender<NodeInput>,
+) {
+    while let Ok(mut first) = orders.recv() {
+        loop {
+            reader.read(first);
+
+            let Some((seat, inputs)) = seat.upgrade().zip(inputs.upgrade()) else { return };
+            seat.queued.fetch_add(1, Ordering::SeqCst);
+            // The queue closes when the member ends, and so do the orders.
+            drop(inputs.blocking_send(NodeInput::EntriesRead));
+            drop((seat, inputs));
+
+            match orders.recv_timeout(READER_IDLE) {
+                Ok(next) => first = next,
+                Err(RecvTimeoutError::Timeout | RecvTimeoutError::Disconnected) => break,
+            }
+        }
+        reader.rest();
+    }
+}
+
 /// Handles inputs. Drops the node if the member has ended.
 fn work_on(seated: &mut Option<(RaftNode, ThreadSurroundings)>, inputs: impl IntoIterator<Item = NodeInput>) {
     seated.take_if(|(_, around)| around.told.departure.borrow().is_some());
@@ -259,6 +317,10 @@ impl Colleagues for ClusterHandle {
         if let Ok(place) = self.inputs.try_reserve() {
             self.enqueue(place, NodeInput::Wake);
         }
+    }
+
+    fn broken_links(&self) -> u64 {
+        self.told.broken_links.load(Ordering::SeqCst)
     }
 
     fn read_index(&self) -> ReadIndex {

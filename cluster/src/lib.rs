@@ -6,6 +6,8 @@
 //! [behind](Departure::Behind).
 
 mod encoding;
+#[doc(hidden)]
+pub mod guards;
 mod handle;
 mod message;
 mod node;

@@ -1,6 +1,6 @@
 //! Reads that wait for the leader's commit index. One question serves all reads that came before it was asked.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
 use bytes::Bytes;
 use storage::{MemberId, Position};
@@ -16,14 +16,14 @@ pub(crate) struct PendingReads {
     in_flight: bool,
     /// Each with the number of the last question before it.
     waiting: VecDeque<(u64, oneshot::Sender<Position>)>,
-    /// The newest question of each other member.
-    seen: BTreeMap<MemberId, Bytes>,
+    /// Counts the questions of other members.
+    tagged: u64,
 }
 
 impl PendingReads {
     pub(crate) fn new(member: MemberId, starts: u64) -> PendingReads {
         let asker = [member.0, starts].map(u64::to_be_bytes).concat();
-        PendingReads { asker, asked: 0, in_flight: false, waiting: VecDeque::new(), seen: BTreeMap::new() }
+        PendingReads { asker, asked: 0, in_flight: false, waiting: VecDeque::new(), tagged: 0 }
     }
 
     pub(crate) fn add(&mut self, reply: oneshot::Sender<Position>) {
@@ -56,13 +56,17 @@ impl PendingReads {
         }
     }
 
-    /// False for a repeated question. Old confirmations of it would also confirm the newer questions before it.
-    pub(crate) fn is_new(&mut self, from: MemberId, name: &Bytes) -> bool {
-        let seen = self.seen.entry(from).or_default();
-        let is_new = *name > *seen;
-        if is_new {
-            *seen = name.clone();
-        }
-        is_new
+    /// Gives the question of another member a name that this leader has never used.
+    ///
+    /// A name may come twice: a message is repeated, or a directory has gone back to a copy. Old confirmations of that
+    /// name would also confirm the newer questions before it.
+    pub(crate) fn tag(&mut self, name: &mut Bytes) {
+        self.tagged += 1;
+        *name = [&name[..], &self.tagged.to_be_bytes()[..]].concat().into();
+    }
+
+    /// Restores the name for the answer.
+    pub(crate) fn untag(name: &mut Bytes) {
+        name.truncate(name.len().saturating_sub(size_of::<u64>()));
     }
 }

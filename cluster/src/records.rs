@@ -6,7 +6,7 @@ use bytes::Bytes;
 use raft::prelude::{Entry, EntryType};
 use serde::{Deserialize, Serialize};
 use storage::log::frame::{Frame, FrameBuffer, FrameHeader, MAX_FRAME_LEN};
-use storage::log::{AppendError, FramePlace, LocalLog, Log};
+use storage::log::{AppendError, FramePlace, LocalLog, Log, StoredFrame};
 use storage::{Digest, Error, Position};
 
 use crate::encoding::{decode, encode};
@@ -32,6 +32,10 @@ pub(crate) enum RaftRecord {
 
 impl RaftRecord {
     fn entry(&self) -> Option<&LogEntry> {
+        if let RaftRecord::Entry(entry) = self { Some(entry) } else { None }
+    }
+
+    pub(crate) fn into_entry(self) -> Option<LogEntry> {
         if let RaftRecord::Entry(entry) = self { Some(entry) } else { None }
     }
 
@@ -178,16 +182,22 @@ impl RecordLog {
     pub(crate) fn read(&mut self, from: Position) -> Result<Vec<(Position, RaftRecord)>, Error> {
         let mut records = Vec::new();
         for stored in self.log.read(from, READ_BYTES)? {
-            for record in Frame::decode(&stored.bytes)?.records {
-                if !(1..=FORMAT).contains(&record.kind) {
-                    let reason = format!("it has format {}, this release reads formats up to {FORMAT}", record.kind);
-                    return Err(Error::Io { doing: format!("reading {PLACE}"), reason });
-                }
-                records.push((stored.position, decode(PLACE, &record.payload)?));
-            }
+            records.extend(decode_frame(&stored)?.into_iter().map(|record| (stored.position, record)));
         }
         Ok(records)
     }
+}
+
+pub(crate) fn decode_frame(stored: &StoredFrame) -> Result<Vec<RaftRecord>, Error> {
+    let mut records = Vec::new();
+    for record in Frame::decode(&stored.bytes)?.records {
+        if !(1..=FORMAT).contains(&record.kind) {
+            let reason = format!("it has format {}, this release reads formats up to {FORMAT}", record.kind);
+            return Err(Error::Io { doing: format!("reading {PLACE}"), reason });
+        }
+        records.push(decode(PLACE, &record.payload)?);
+    }
+    Ok(records)
 }
 
 fn plain_error(error: AppendError) -> Error {

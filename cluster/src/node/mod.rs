@@ -1,5 +1,6 @@
 //! One member's raft: takes inputs, syncs what must be synced, and only then lets the messages go that depend on it.
 
+mod catch_up;
 mod changes;
 mod flow;
 mod history;
@@ -90,6 +91,10 @@ pub(crate) enum NodeInput {
     Transfer(MemberId, TransferStep),
     /// Gives log and database file up, for this reason.
     StartOver(String),
+    /// Old entries are in memory now.
+    EntriesRead,
+    /// The connection to the leader has broken, perhaps with a proposal on it.
+    LinkBroken,
     /// Frees the flushed part of the log, whoever may need it.
     ShedLog,
 }
@@ -100,6 +105,10 @@ pub(crate) trait Surroundings {
     fn send(&mut self, to: MemberId, messages: Vec<PeerMessage>) -> bool;
     /// The view or the committed position may have changed.
     fn changed(&mut self, view: &ClusterView);
+    /// Has old entries from this index on read elsewhere; `NodeInput::EntriesRead` follows. False leaves it to the node.
+    fn read_ahead(&mut self, _first: u64) -> bool {
+        false
+    }
 }
 
 pub(crate) struct RaftNode {
@@ -196,6 +205,8 @@ impl RaftNode {
             NodeInput::HoldFor(id) => self.hold_for(id),
             NodeInput::Transfer(id, step) => self.note_transfer(id, step),
             NodeInput::StartOver(reason) => return Err(self.start_over(&reason)),
+            NodeInput::EntriesRead => self.send_read_entries(),
+            NodeInput::LinkBroken => self.proposals.forget(self.settings.id),
             NodeInput::ShedLog => self.store.shed_for_others()?,
         }
         Ok(())
@@ -229,6 +240,7 @@ impl RaftNode {
         }
         self.proposals.expire(self.ticks);
         self.tick_holds();
+        self.drop_unneeded_entries();
         let upto = self.holds.limit(self.raw.raft.raft_log.applied);
         // A member that answers gets its entries first: without them it would have to fetch the state.
         let others = self.view.table.members.keys().filter(|id| self.leads() && self.is_alive(**id));
@@ -258,7 +270,10 @@ impl RaftNode {
             // Passed on, they would lose their sender. The sender asks the new leader itself.
             MessageType::MsgPropose | MessageType::MsgReadIndex if !self.leads() => {}
             MessageType::MsgPropose => self.take_proposal(message),
-            MessageType::MsgReadIndex if !message.entries.iter().all(|name| self.reads.is_new(from, &name.data)) => {}
+            MessageType::MsgReadIndex => {
+                message.entries.iter_mut().for_each(|name| self.reads.tag(&mut name.data));
+                drop(self.raw.step(message));
+            }
             MessageType::MsgRequestPreVote | MessageType::MsgRequestVote if self.is_odd_candidate(&message) => {}
             MessageType::MsgHeartbeatResponse if is_for_leader => self.take_heartbeat_answer(message),
             MessageType::MsgAppendResponse if is_for_leader && !message.reject => self.take_confirmation(message),
@@ -303,6 +318,9 @@ impl RaftNode {
                 self.holds.name_one(message, self.leads());
             }
             MessageType::MsgHeartbeatResponse => self.holds.name_one(message, false),
+            MessageType::MsgReadIndexResp => {
+                message.entries.iter_mut().for_each(|name| PendingReads::untag(&mut name.data))
+            }
             _ => {}
         }
     }
@@ -322,6 +340,7 @@ impl RaftNode {
     fn work_off(&mut self, around: &mut impl Surroundings) -> Result<(), Departure> {
         loop {
             self.reads.question().into_iter().for_each(|name| self.raw.read_index(name));
+            self.order_old_entries(around);
             if !self.raw.has_ready() {
                 return Ok(());
             }

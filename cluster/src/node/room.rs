@@ -46,7 +46,12 @@ impl RaftNode {
             NodeInput::Transfer(id, step) => self.note_transfer(id, step),
             NodeInput::StartOver(reason) => return Err(self.start_over(&reason)),
             NodeInput::ShedLog => self.store.shed_for_others()?,
-            NodeInput::Wake | NodeInput::Message(..) | NodeInput::Propose(_) | NodeInput::HandOver(_) => {}
+            NodeInput::Wake
+            | NodeInput::EntriesRead
+            | NodeInput::LinkBroken
+            | NodeInput::Message(..)
+            | NodeInput::Propose(_)
+            | NodeInput::HandOver(_) => {}
         }
         Ok(())
     }

@@ -9,6 +9,7 @@ mod tests;
 use storage::data_dir::{Contents, DirState, EtcdFolder};
 use storage::{Error, MemberDirectory};
 
+use crate::guards::defect::Defect;
 use crate::store::RaftStore;
 
 /// The flags that decide a start.
@@ -57,10 +58,8 @@ pub struct StartFacts {
     pub last: Option<StartStep>,
     /// `MemberAdd` turns a single node into a member.
     pub grows: bool,
-    /// The process has restarted because its directory is unusable.
-    pub was_unusable: bool,
-    /// The process has restarted because it was too far behind.
-    pub was_behind: bool,
+    /// Why the process has restarted, if it has.
+    pub defect: Option<Defect>,
     /// From `CheckBackup`: the bucket has the backup of a store.
     pub has_backup_of_store: bool,
     /// From `Replace` or `FindSeat`: a table of members has an entry for this directory.
@@ -147,6 +146,8 @@ pub enum LogStep {
     Reclaim,
     /// Refuse to force while a quorum answers.
     CheckQuorumIsLost,
+    /// Copy discarded data to `diverged/`.
+    KeepDisowned,
     /// Fetch the state of another member.
     Resync,
     /// Make a cluster of one from a single node.
@@ -186,6 +187,8 @@ pub enum StartRefusal {
     BesideBackup,
     /// `--force-new-cluster` is given to a member that lacks its state.
     ForceWithoutState,
+    /// The member has lost entries that it confirmed.
+    LostLog,
 }
 
 /// The step after `facts.last`. Once the directory is locked, `facts.log` counts in place of `dir`.
@@ -289,7 +292,6 @@ impl Start<'_> {
             return Ok(None);
         }
 
-        self.check_readable()?;
         Ok(self.dir.is_new().then_some(StartStep::CheckBackup))
     }
 
@@ -298,7 +300,7 @@ impl Start<'_> {
         let Some(member) = rejoining else { return Ok(None) };
 
         let is_damaged = matches!(self.dir.contents, Contents::Corrupt(_) | Contents::Foreign { has_raft_log: true });
-        if (is_damaged || self.facts.was_unusable) && member.can_replace(self.dir) {
+        if (is_damaged || self.facts.defect.is_some_and(Defect::needs_new_id)) && member.can_replace(self.dir) {
             return Ok(Some(StartStep::Replace));
         }
 
@@ -332,13 +334,15 @@ impl Start<'_> {
         let log = self.facts.log.expect("OpenLog has run");
         let is_ahead = |step| self.is_ahead(StartStep::Prepare(step));
         let may_force = self.facts.may_force;
-        let was_behind = self.facts.was_behind;
+        let wants_snapshot = self.facts.defect.is_some_and(|defect| !defect.needs_new_id());
+        let resync = if log == LogState::Disowned { LogStep::KeepDisowned } else { LogStep::Resync };
 
         let step = match log {
             _ if !is_ahead(LogStep::Force) => return Ok(StartStep::Serve),
             _ if !is_ahead(LogStep::StartLog) && may_force => LogStep::Force,
             _ if !is_ahead(LogStep::StartLog) && member.forces => return Ok(StartStep::Serve),
             _ if !is_ahead(LogStep::StartLog) => LogStep::RearmForce,
+            _ if self.facts.last == Some(StartStep::Prepare(LogStep::KeepDisowned)) => LogStep::Resync,
             _ if !is_ahead(LogStep::CheckQuorumIsLost) => LogStep::StartLog,
 
             LogState::Single => LogStep::Convert,
@@ -346,13 +350,14 @@ impl Start<'_> {
             LogState::New if self.flags.must_exist => LogStep::Join,
             LogState::New => LogStep::Bootstrap,
 
-            _ if was_behind => LogStep::Resync,
+            _ if wants_snapshot && !self.dir.has_lost_log => resync,
             LogState::Whole if is_ahead(LogStep::CheckValueFiles) => LogStep::CheckValueFiles,
             _ if member.forces && is_ahead(LogStep::CheckForce) => LogStep::CheckForce,
+            _ if self.dir.has_lost_log && !may_force => return Err(StartRefusal::LostLog),
 
             LogState::Disowned if may_force && is_ahead(LogStep::Reclaim) => LogStep::Reclaim,
             LogState::Disowned | LogState::Gap if may_force => return Err(StartRefusal::ForceWithoutState),
-            LogState::Disowned | LogState::Gap => LogStep::Resync,
+            LogState::Disowned | LogState::Gap => resync,
             LogState::Whole if may_force => LogStep::CheckQuorumIsLost,
             LogState::Whole => LogStep::StartLog,
         };

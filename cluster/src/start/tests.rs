@@ -14,7 +14,13 @@ corrupt           |                              | Unreadable
 unreadable        |                              | Unreadable
 member            |                              | CheckValueFiles StartLog RearmForce Serve
 gap               |                              | Resync StartLog RearmForce Serve
-disowned          |                              | Resync StartLog RearmForce Serve
+lost-log          |                              | CheckValueFiles LostLog
+lost-log          | behind                       | CheckValueFiles LostLog
+lost-log          | force                        | CheckValueFiles CheckForce CheckQuorumIsLost StartLog Force Serve
+lost-log          | force spent                  | CheckValueFiles CheckForce LostLog
+lost-log          | rejoin several unusable      | Replace TakeSeat StartLog RearmForce Serve
+disowned          | behind                       | KeepDisowned Resync StartLog RearmForce Serve
+disowned          |                              | KeepDisowned Resync StartLog RearmForce Serve
 member            | behind                       | Resync StartLog RearmForce Serve
 
 empty             | existing                     | NothingExists
@@ -49,7 +55,8 @@ corrupt           | rejoin                       | Unreadable
 corrupt           | rejoin several unlisted      | Unreadable
 corrupt etcd-bare | rejoin several               | Unreadable
 unreadable        | rejoin several               | Unreadable
-corrupt           | rejoin several backup        | Unreadable
+corrupt           | backup                       | Unreadable
+corrupt           | rejoin several backup        | Replace TakeSeat StartLog RearmForce Serve
 corrupt           | rejoin several backup existing | Replace TakeSeat StartLog RearmForce Serve
 
 foreign etcd      |                              | ServeAlone
@@ -82,7 +89,7 @@ fn directory(words: &[&str]) -> DirState {
         Some("creating") => Contents::Creating,
         Some("filling") => Contents::Filling,
         Some("single") => Contents::Single,
-        Some("member" | "gap" | "disowned") => Contents::Member,
+        Some("member" | "gap" | "disowned" | "lost-log") => Contents::Member,
         Some("foreign") => Contents::Foreign { has_raft_log: false },
         Some("raft-only") => Contents::Foreign { has_raft_log: true },
         Some("corrupt") => Contents::Corrupt(Error::corrupt("identity", "its checksum does not fit")),
@@ -97,7 +104,7 @@ fn directory(words: &[&str]) -> DirState {
         other => panic!("{other:?} is no folder of etcd"),
     };
 
-    DirState { contents, etcd, has_pending_migration: false }
+    DirState { contents, etcd, has_pending_migration: false, has_lost_log: words.contains(&"lost-log") }
 }
 
 fn flags(has: impl Fn(&str) -> bool) -> StartFlags {
@@ -126,8 +133,7 @@ fn run(dir_words: &[&str], words: &[&str]) -> Vec<String> {
     let mut dir = directory(dir_words);
     let mut facts = StartFacts {
         grows: has("grows"),
-        was_unusable: has("unusable"),
-        was_behind: has("behind"),
+        defect: has("unusable").then_some(Defect::Unusable).or(has("behind").then_some(Defect::Behind)),
         ..StartFacts::default()
     };
     let mut names = Vec::new();

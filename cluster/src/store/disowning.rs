@@ -20,6 +20,19 @@ impl RaftStore {
         self.index().awaits_state
     }
 
+    /// The position before the first entry, also of a disowned log.
+    pub(crate) fn log_start(&self) -> Position {
+        Position(self.index().point.index)
+    }
+
+    /// True if a state at this point is of use: it is not older than the log's commit, or the log continues it for a
+    /// member that `lacks_file`.
+    #[doc(hidden)]
+    pub fn can_go_on_from(&self, point: &LogPoint, lacks_file: bool) -> bool {
+        let is_continued = !self.awaits_state() && self.index().term(point.index) == Some(point.term);
+        point.index >= self.committed().0 || (lacks_file && is_continued)
+    }
+
     #[cfg(test)]
     pub(crate) fn is_disowned(&self) -> bool {
         self.index().is_disowned

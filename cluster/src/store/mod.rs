@@ -4,6 +4,7 @@
 
 mod absence;
 mod disowning;
+mod read_ahead;
 mod room;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -15,6 +16,8 @@ use raft::{GetEntriesContext, RaftState, StorageError};
 use storage::log::{FramePlace, LocalLog, Log};
 use storage::{Error, MemberId, Position};
 
+pub(crate) use self::read_ahead::OldEntryReader;
+use self::read_ahead::ReadAhead;
 use crate::encoding::encode;
 use crate::records::{HardRecord, LogEntry, LogPoint, PLACE, RaftRecord, RecordLog, Reserve, WrittenFrame};
 use crate::table::MemberTable;
@@ -50,6 +53,7 @@ struct LogIndex {
     tables: BTreeMap<u64, MemberTable>,
     cached: VecDeque<LogEntry>,
     cached_bytes: u64,
+    read_ahead: ReadAhead,
     /// The last position in the database file.
     flushed: u64,
     disk_bytes: u64,
@@ -426,12 +430,17 @@ impl raft::Storage for RaftStore {
         low: u64,
         high: u64,
         max_size: impl Into<Option<u64>>,
-        _: GetEntriesContext,
+        context: GetEntriesContext,
     ) -> raft::Result<Vec<Entry>> {
         if low <= self.trimmed().0 {
             return Err(StorageError::Compacted.into());
         }
-        let entries = self.read(low, high, max_size.into().unwrap_or(u64::MAX)).map_err(|error| {
+        let max_bytes = max_size.into().unwrap_or(u64::MAX);
+        if context.can_async() && self.is_only_on_disk(low) {
+            let entries = self.index().take_read_entries(low, high, max_bytes);
+            return if entries.is_empty() { Err(StorageError::LogTemporarilyUnavailable.into()) } else { Ok(entries) };
+        }
+        let entries = self.read(low, high, max_bytes).map_err(|error| {
             self.index().failure = Some(error);
             StorageError::LogTemporarilyUnavailable
         })?;

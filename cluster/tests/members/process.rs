@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use cluster::guards::defect::{Defect, keep_disowned};
 use cluster::start::{LogState, LogStep, MemberFlags, StartFacts, StartFlags, StartRefusal, StartStep, next_step};
 use cluster::{ClusterHandle, Departure, MemberTable, NodeSettings, RaftStore, SharedLog};
 use raft::{GetEntriesContext, Storage};
@@ -52,7 +53,7 @@ impl Launch {
             member: Some(member),
             ..StartFlags::default()
         };
-        let mut facts = StartFacts { was_behind: self.copy.is_some(), ..StartFacts::default() };
+        let mut facts = StartFacts { defect: self.copy.as_ref().map(|_| Defect::Behind), ..StartFacts::default() };
         let mut locked = None;
 
         loop {
@@ -88,6 +89,7 @@ impl Launch {
     fn prepare(&mut self, step: LogStep, directory: &mut MemberDirectory, store: &RaftStore) -> Result<(), Departure> {
         match step {
             LogStep::CheckValueFiles => directory.check_value_files()?,
+            LogStep::KeepDisowned => drop(keep_disowned(directory, store, &self.disk, Path::new("/data"))?),
             LogStep::Resync => {
                 self.take_copy(directory, store);
                 if LogState::of(directory, store)? != LogState::Whole {

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
-use rpc_node::members::{PeerTrust, Resize};
+use rpc_node::members::{Login, PeerTrust, Resize};
 use rpc_node::units::duration;
 use rpc_services::is_peer_url;
 
@@ -16,7 +16,8 @@ type MemberList = BTreeMap<String, Vec<String>>;
 const AFTER_HELP: &str = "Run the command before you start new servers with --rejoin, and before you stop the servers to remove. A new member becomes
 a voter when it has caught up. Voters that are not in the list are removed; learners from `etcdctl member add` stay.
 
-The command calls the peer URLs, so it needs a member's certificate and no RBAC user.";
+The command calls the peer URLs, with a member's certificate if they need one. Without mutual TLS there, a cluster with
+authentication needs --user.";
 
 pub(super) fn arguments() -> Command {
     let file = |name: &'static str| Arg::new(name).long(name).value_name("FILE").value_parser(value_parser!(PathBuf));
@@ -34,6 +35,28 @@ pub(super) fn arguments() -> Command {
         .arg(file("peer-cert-file").requires("peer-key-file").help("A certificate that members accept"))
         .arg(file("peer-key-file").requires("peer-cert-file").help("Its private key"))
         .arg(switch("peer-auto-tls").conflicts_with("peer-trusted-ca-file").help("Accept any certificate of a member"))
+        .arg(
+            Arg::new("initial-cluster-token")
+                .long("initial-cluster-token")
+                .value_name("TOKEN")
+                .help("Change only a cluster with this token"),
+        )
+        .arg(
+            Arg::new("user")
+                .long("user")
+                .value_name("NAME[:PASSWORD]")
+                .env("ETCDCTL_USER")
+                .hide_env_values(true)
+                .help("A user with the role root"),
+        )
+        .arg(
+            Arg::new("password")
+                .long("password")
+                .value_name("PASSWORD")
+                .env("ETCDCTL_PASSWORD")
+                .hide_env_values(true)
+                .help("Its password"),
+        )
         .arg(
             Arg::new("timeout")
                 .long("timeout")
@@ -60,6 +83,13 @@ fn member_list(text: &str) -> Result<MemberList, String> {
     Ok(members)
 }
 
+/// As in etcdctl, `--password` leaves a colon to the name.
+fn login(user: &str, password: Option<&String>) -> Result<Login, String> {
+    let given = password.map(|password| (user, password.as_str())).or_else(|| user.split_once(':'));
+    let (user, password) = given.ok_or("--user needs a password: give NAME:PASSWORD, or --password")?;
+    Ok(Login { user: user.to_owned(), password: password.to_owned() })
+}
+
 /// Prints each change as it is made, and returns the summary line.
 pub(super) fn run(matches: &ArgMatches) -> Result<String, String> {
     let file = |flag: &'static str| matches.get_one::<PathBuf>(flag).map(|path| (flag, path.clone()));
@@ -71,6 +101,8 @@ pub(super) fn run(matches: &ArgMatches) -> Result<String, String> {
             own: file("peer-cert-file").zip(file("peer-key-file")).map(Into::into),
             rules: None,
         },
+        token: matches.get_one("initial-cluster-token").cloned(),
+        login: matches.get_one::<String>("user").map(|user| login(user, matches.get_one("password"))).transpose()?,
         timeout: *matches.get_one::<Duration>("timeout").expect("it has a default"),
         allows_absence: matches.get_flag("if-present"),
     };

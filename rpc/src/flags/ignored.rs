@@ -72,7 +72,6 @@ pub(super) const INERT_SWITCHES: &[&str] = &[
     "discovery-insecure-skip-tls-verify",
     "discovery-insecure-transport",
     "enable-distributed-tracing",
-    "enable-lease-checkpoint",
     "enable-lease-checkpoint-persist",
     "enable-log-rotation",
     "enable-pprof",

@@ -111,9 +111,17 @@ fn build(matches: &ArgMatches, data_dir: &Path, limits: Limits) -> Result<Member
         },
         heartbeat,
         election,
+        checkpoints_leases: is_given(matches, "enable-lease-checkpoint") || has_checkpoint_gate(matches),
         sizes_log_by_volume: !matches.contains_id("recent-bytes"),
         compare_interval: Some(compare_interval).filter(|interval| !interval.is_zero()),
     })
+}
+
+/// etcd 3.6 has a feature gate in place of the flag.
+fn has_checkpoint_gate(matches: &ArgMatches) -> bool {
+    let gates = matches.get_one::<String>("feature-gates").into_iter().flat_map(|gates| gates.split(','));
+    let mut values = gates.filter_map(|gate| gate.split_once('=')).filter(|(name, _)| name.trim() == "LeaseCheckpoint");
+    values.next_back().is_some_and(|(_, value)| super::grammar::switch(value.trim()) == Ok(true))
 }
 
 fn listener_tls(

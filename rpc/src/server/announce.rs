@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::Once;
 
 use rpc_net::edge::{Address, Endpoint, Serves};
-use rpc_node::members::RejoinOrder;
+use rpc_node::members::RestartOrder;
 use rpc_node::metrics::build;
 use rpc_wire::API_VERSION;
 use storage::{Environment, Keyspace, OlderFormat};
@@ -35,7 +35,7 @@ pub(super) fn starting(settings: &Settings) {
 /// Warns about each format that the start will raise.
 pub(super) async fn older_formats(settings: &Settings, announced: &Once) {
     // A file that is about to be replaced may make redb panic again.
-    if RejoinOrder::of_this_process().is_some() {
+    if RestartOrder::of_this_process().is_some() {
         return;
     }
     let dir = settings.data_dir.clone();

@@ -4,10 +4,10 @@ use std::process::ExitCode;
 use std::sync::{Arc, Once};
 use std::time::Duration;
 
-use cluster::Departure;
+use cluster::guards::defect::Defect;
 use rpc_net::edge::{self, Listener, TlsSettings};
 use rpc_net::memory::Memory;
-use rpc_node::members::{Growth, Inheritance, Node, StartError, StartProgress};
+use rpc_node::members::{Growth, Inheritance, Node, RestartOrder, StartError, StartProgress};
 use rpc_node::metrics::{Metrics, Role};
 use rpc_wire::notice;
 use storage::{Environment, MemberDirectory};
@@ -20,8 +20,8 @@ use super::signals::{Signal, Signals};
 use super::{announce, opening, ready, refuse, restart, root_user};
 use crate::flags::Settings;
 
-/// How often a damaged member asks whether the others can do without it.
-const SPARING_INTERVAL: Duration = Duration::from_secs(5);
+/// A member that has just stepped out for a corrupt row does so again only after this time: it may have got no snapshot.
+const HEALING_INTERVAL: Duration = Duration::from_secs(600);
 
 /// What outlives a node.
 pub(super) struct BoundServer {
@@ -37,10 +37,7 @@ pub(super) struct BoundServer {
 /// Why a start gave no node.
 enum NoStart {
     Signal(Signal),
-    /// With the peer URLs that were heard meanwhile.
-    Behind(Vec<String>),
-    /// `--rejoin` is to replace the directory, for this reason.
-    Unfit(String),
+    Defective(RestartOrder),
     /// One line.
     Refused(String),
 }
@@ -66,11 +63,8 @@ impl BoundServer {
                 Ok(serving) => serving,
                 // Interrupting a start is as safe as a crash, so the exit does not wait for it.
                 Err(NoStart::Signal(signal)) => return signal.exit_code(),
-                Err(NoStart::Behind(heard)) => {
-                    return self.signals.end_or(|| restart::start_again_behind(heard, Duration::ZERO));
-                }
-                Err(NoStart::Unfit(reason)) => {
-                    return self.signals.end_or(|| restart::start_again_unfit(reason, Duration::ZERO));
+                Err(NoStart::Defective(order)) => {
+                    return self.signals.end_or(|| restart::start_again(order, Duration::ZERO));
                 }
                 Err(NoStart::Refused(why)) => return refuse(why),
             };
@@ -90,14 +84,15 @@ impl BoundServer {
         let node = Node::clone(&serving.node);
         // An address refuses connections, and a socket file is gone, once its last listener is dropped.
         let mut let_go = || self.listeners.clear();
+        let remedy = |end: StartError| self.settings.node.remedy(&self.settings.data_dir, &end, Some(&node));
         Err(tokio::select! {
             // A departure fails the keyspace too, and has the better words.
             biased;
             departure = node.departed() => {
                 let_go();
-                match self.settings.node.reason_to_rejoin(&self.settings.data_dir, &departure.clone().into()) {
-                    Some(reason) => serving.end_to_rejoin(reason, &mut self.signals).await,
-                    None => serving.end_after_departure(departure, &mut self.signals).await,
+                match remedy(departure.clone().into()) {
+                    Some(order) => serving.end_to_heal(order, &mut self.signals).await,
+                    None => serving.end_after_departure(departure).await,
                 }
             }
             signal = self.signals.next() => {
@@ -106,14 +101,14 @@ impl BoundServer {
             }
             error = node.keyspace().failed() => {
                 let_go();
-                match self.settings.node.reason_to_rejoin(&self.settings.data_dir, &error.clone().into()) {
-                    Some(reason) => serving.end_to_rejoin(reason, &mut self.signals).await,
+                match remedy(error.clone().into()) {
+                    Some(order) => serving.end_to_heal(order, &mut self.signals).await,
                     None => serving.end_after_failure(&error).await,
                 }
             }
-            reason = damage_to_replace(&node, &self.settings) => {
+            order = corrupt_row_to_heal(&node) => {
                 let_go();
-                serving.end_to_rejoin(reason, &mut self.signals).await
+                serving.end_to_heal(order, &mut self.signals).await
             }
             growth = node.growth() => return Ok(growth),
         })
@@ -146,13 +141,13 @@ impl BoundServer {
         let open = async {
             announce::older_formats(settings, announced).await;
             let opened = opening::open(settings, Environment::system(), metrics, &progress, inheritance).await;
-            let node = opened.map_err(|error| NoStart::of(error, settings, Vec::new()))?;
+            let node = opened.map_err(|error| NoStart::of(error, settings, None))?;
             // A self-signed certificate is kept in the data directory, which is locked from here on.
             let tls = tls.load().map_err(NoStart::Refused)?;
             let wired = WiredNode::new(node, settings, metrics);
             lobby.learn(wired.services.clone());
             let arrived = wired.node.arrive(settings.advertise_client_urls.clone()).await;
-            arrived.map_err(|error| NoStart::of(error, settings, wired.node.heard_urls()))?;
+            arrived.map_err(|error| NoStart::of(error, settings, Some(&wired.node)))?;
             if let Some(password) = &settings.root_password {
                 root_user::provide(&wired.node, password, settings.passwords).await.map_err(NoStart::Refused)?;
             }
@@ -183,28 +178,24 @@ impl BoundServer {
 }
 
 impl NoStart {
-    fn of(error: StartError, settings: &Settings, heard_urls: Vec<String>) -> NoStart {
-        if let Some(reason) = settings.node.reason_to_rejoin(&settings.data_dir, &error) {
-            return NoStart::Unfit(reason);
-        }
-        match error {
-            StartError::Departed(Departure::Behind) => NoStart::Behind(heard_urls),
-            other => NoStart::Refused(format!("cannot open {}: {other}", settings.data_dir.display())),
+    fn of(error: StartError, settings: &Settings, node: Option<&Node>) -> NoStart {
+        match settings.node.remedy(&settings.data_dir, &error, node) {
+            Some(order) => NoStart::Defective(order),
+            None => NoStart::Refused(format!("cannot open {}: {error}", settings.data_dir.display())),
         }
     }
 }
 
-/// Waits until a request has met damage that `--rejoin` mends, and the others can do without this member. Until then
-/// it serves its sound keys.
-async fn damage_to_replace(node: &Node, settings: &Settings) -> String {
-    let damage = notice::damage().await;
-    let Some(reason) = settings.node.reason_to_rejoin(&settings.data_dir, &damage.into()) else {
-        return std::future::pending().await;
-    };
-    while !node.can_be_spared().await {
-        tokio::time::sleep(SPARING_INTERVAL).await;
+/// Waits until a request has met a corrupt row, and the leader lets this member step out. Until then it serves its
+/// intact keys.
+async fn corrupt_row_to_heal(node: &Node) -> RestartOrder {
+    if RestartOrder::of_this_process().is_some_and(|order| order.defect == Defect::CorruptRows) {
+        tokio::time::sleep(HEALING_INTERVAL).await;
     }
-    reason
+
+    let corruption = notice::damage().await;
+    node.await_leave().await;
+    RestartOrder::new(Defect::CorruptRows, corruption)
 }
 
 /// The open reports a directory that cannot be read.

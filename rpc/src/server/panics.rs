@@ -6,14 +6,15 @@ use std::path::PathBuf;
 use std::sync::OnceLock;
 use std::time::Instant;
 
-use rpc_node::members::NodeFlags;
+use cluster::guards::defect::Defect;
+use rpc_node::members::RestartOrder;
+use storage::{Environment, MemberDirectory};
 
 use super::{logging, restart};
 use crate::flags::Settings;
 
-/// What decides whether `--rejoin` replaces this process's directory.
+/// What decides whether a snapshot replaces this process's database file.
 struct StartedServer {
-    flags: NodeFlags,
     data_dir: PathBuf,
     since: Instant,
 }
@@ -25,22 +26,22 @@ pub(super) fn end_at_a_panic() {
     std::panic::set_hook(Box::new(|panic| {
         let what = panic.to_string().replace('\n', " ");
         logging::say(&format!("sternpost: ended by a fault, or by damage to the database file: {what}"));
-        if let Some(server) = SERVER.get().filter(|_| is_in_redb(panic)) {
+        let is_member = |server: &&StartedServer| {
+            MemberDirectory::exists(&server.data_dir, &Environment::system()).unwrap_or_default()
+        };
+        if let Some(server) = SERVER.get().filter(|_| is_in_redb(panic)).filter(is_member) {
             let damage = storage::Error::Corrupt { place: "base.redb".to_owned(), reason: what };
-            if let Some(reason) = server.flags.reason_to_rejoin(&server.data_dir, &damage.into()) {
-                // It returns only after a failure, and the exit follows.
-                drop(restart::start_again_unfit(reason, server.since.elapsed()));
-            }
+            // It returns only after a failure, and the exit follows.
+            drop(restart::start_again(RestartOrder::new(Defect::CorruptFile, damage), server.since.elapsed()));
         }
         logging::finish();
         std::process::exit(1);
     }));
 }
 
-/// From now on, a panic in redb counts as damage that `--rejoin` can mend.
+/// From now on, a panic in redb counts as corruption, which a member heals by a snapshot.
 pub(super) fn learn_server(settings: &Settings) {
-    let flags = settings.node.clone();
-    SERVER.get_or_init(|| StartedServer { flags, data_dir: settings.data_dir.clone(), since: Instant::now() });
+    SERVER.get_or_init(|| StartedServer { data_dir: settings.data_dir.clone(), since: Instant::now() });
 }
 
 /// redb panics on a page that it does not expect.

@@ -7,8 +7,8 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-use cluster::Departure;
-use rpc_node::members::{FetchOrder, RejoinOrder};
+use cluster::guards::defect::Defect;
+use rpc_node::members::RestartOrder;
 
 /// The running program, even if an upgrade has put another at its path.
 const OWN_PROGRAM: &str = "/proc/self/exe";
@@ -17,35 +17,23 @@ const RECOVERED_AFTER: Duration = Duration::from_secs(60);
 
 /// Starts the program again in this process. For the files that is a crash, which they survive. `served` is how long
 /// this process has served. Returns only with an error.
-pub(super) fn start_again_behind(heard_urls: Vec<String>, served: Duration) -> std::io::Error {
-    tracing::warn!("{}", Departure::Behind);
-    super::logging::finish();
-    let earlier = FetchOrder::of_this_process().filter(|_| served < RECOVERED_AFTER).unwrap_or_default();
-    let order = FetchOrder { restarts: earlier.restarts.saturating_add(1), heard_urls };
-    own_command().envs(order.variables()).exec()
-}
-
-/// The same for a member with `--rejoin` whose directory cannot go on, for this reason.
-pub(super) fn start_again_unfit(reason: String, served: Duration) -> std::io::Error {
-    super::logging::finish();
-    let earlier = RejoinOrder::of_this_process().filter(|_| served < RECOVERED_AFTER).unwrap_or_default();
-    let order = RejoinOrder { reason, restarts: earlier.restarts.saturating_add(1) };
-    own_command().envs(order.variables()).exec()
-}
-
-/// This process's command line, without the order of an earlier restart.
-fn own_command() -> Command {
-    let mut command = Command::new(OWN_PROGRAM);
-    command.arg0(first_argument()).args(std::env::args_os().skip(1));
-    for (variable, _) in FetchOrder::default().variables().into_iter().chain(RejoinOrder::default().variables()) {
-        command.env_remove(variable);
+pub(super) fn start_again(mut order: RestartOrder, served: Duration) -> std::io::Error {
+    if order.defect == Defect::Behind {
+        tracing::warn!("{}", order.reason);
     }
-    command
+    super::logging::finish();
+
+    let is_same_remedy = |earlier: &RestartOrder| earlier.defect.needs_new_id() == order.defect.needs_new_id();
+    let earlier = RestartOrder::of_this_process().filter(|earlier| served < RECOVERED_AFTER && is_same_remedy(earlier));
+    order.restarts = earlier.map_or(0, |earlier| earlier.restarts).saturating_add(1);
+
+    let mut command = Command::new(OWN_PROGRAM);
+    command.arg0(first_argument()).args(std::env::args_os().skip(1)).env(RestartOrder::VARIABLE, order.text()).exec()
 }
 
 /// Gives a restarted process its name back: the system calls it `exe`, after the path that it was started by.
 pub(super) fn restore_name() {
-    if (FetchOrder::of_this_process().is_some() || RejoinOrder::of_this_process().is_some())
+    if RestartOrder::of_this_process().is_some()
         && let Some(name) = Path::new(&first_argument()).file_name()
     {
         // Only `ps` and its kind notice a failure.

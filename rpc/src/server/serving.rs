@@ -9,7 +9,7 @@ use cluster::Departure;
 use compaction::Progress;
 use rpc_net::edge::{self, Doors, Grpc, ServingEnds, Tls};
 use rpc_net::threads::on_own_thread;
-use rpc_node::members::Node;
+use rpc_node::members::{Node, RestartOrder};
 use rpc_node::metrics::Metrics;
 use rpc_services::HealthHandle;
 use rpc_services::http_endpoints;
@@ -202,12 +202,9 @@ impl ServingNode {
     }
 
     /// A removed member ends with 0, so that its supervisor does not start it again.
-    pub(super) async fn end_after_departure(&mut self, departure: Departure, signals: &mut Signals) -> ExitCode {
+    pub(super) async fn end_after_departure(&mut self, departure: Departure) -> ExitCode {
         self.hang_up().await;
         match departure {
-            Departure::Behind => {
-                signals.end_or(|| restart::start_again_behind(self.node.heard_urls(), self.since.elapsed()))
-            }
             Departure::Removed => {
                 warn!("{departure}");
                 ExitCode::SUCCESS
@@ -216,10 +213,10 @@ impl ServingNode {
         }
     }
 
-    /// Starts again as a server that asks the cluster for a new seat. Returns only after a failure.
-    pub(super) async fn end_to_rejoin(&mut self, reason: String, signals: &mut Signals) -> ExitCode {
+    /// Starts again to heal a defect. Returns only after a failure.
+    pub(super) async fn end_to_heal(&mut self, order: RestartOrder, signals: &mut Signals) -> ExitCode {
         self.hang_up().await;
-        signals.end_or(|| restart::start_again_unfit(reason, self.since.elapsed()))
+        signals.end_or(|| restart::start_again(order, self.since.elapsed()))
     }
 
     async fn hang_up(&mut self) {

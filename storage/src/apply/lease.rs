@@ -9,6 +9,10 @@ use crate::apply::{LeaseEvent, Outcome, Reply, State};
 use crate::read::Sources;
 use crate::recent::rows::LeaseRow;
 
+/// No lease has this id. Its expiry, with a term in place of the mark, is a checkpoint: every release applies that as
+/// a no-op.
+pub(crate) const CHECKPOINT: LeaseId = LeaseId(0);
+
 impl State {
     pub(super) fn lease_grant(
         &mut self,
@@ -66,8 +70,10 @@ impl State {
     /// A new leader does not know the renewals that the last one answered. The new marks void that one's expiries.
     pub(super) fn renew_all_leases(&mut self, sources: &Sources, news: &mut Vec<LeaseEvent>) {
         for id in self.leases.keys().copied().collect::<Vec<_>>() {
-            self.lease_renew(sources, id, news);
+            self.lease_renew(sources, id, &mut Vec::new());
+            news.push(LeaseEvent::Restarted(id, self.mark_of_frame()));
         }
+        news.push(LeaseEvent::TermBegun);
     }
 
     pub(super) fn lease_expire(
@@ -83,7 +89,12 @@ impl State {
                 news.push(LeaseEvent::ExpiryIgnored(id));
                 Ok(Reply::Done(self.applied.revision, false))
             }
-            None => Ok(Reply::Done(self.applied.revision, false)),
+            None => {
+                // A single node has no term, and logs its time in the same way.
+                let is_checkpoint = id == CHECKPOINT && mark.0 > 0 && mark.0 == self.term();
+                news.extend(is_checkpoint.then_some(LeaseEvent::Checkpoint));
+                Ok(Reply::Done(self.applied.revision, false))
+            }
         }
     }
 

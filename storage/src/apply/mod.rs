@@ -24,7 +24,7 @@ use crate::recent::rows::{AlarmRow, Applied, LeaseRow, WriterRow};
 pub(crate) mod branches;
 pub(crate) mod command;
 pub(crate) mod judge;
-mod lease;
+pub(crate) mod lease;
 pub(crate) mod overlap;
 #[cfg(test)]
 #[allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "tests")]
@@ -57,6 +57,12 @@ pub(crate) enum LeaseEvent {
     Granted(LeaseId, i64, Position),
     /// A renewal was logged, with its mark.
     Renewed(LeaseId, Position),
+    /// A new term has given it a new mark.
+    Restarted(LeaseId, Position),
+    /// A new term has restarted all leases.
+    TermBegun,
+    /// The leader of this term has logged a checkpoint.
+    Checkpoint,
     /// Revoked or expired.
     Gone(LeaseId),
     /// An expiry came too late: the lease had been renewed.

@@ -28,6 +28,8 @@ pub enum Entry {
     Forced,
     /// The members that were removed from this single node's former cluster.
     RemovedMembers,
+    /// The member has lost entries that it confirmed, and must not vote again.
+    LostLog,
     /// Format, cluster id, member id and WAL id.
     Identity,
     /// Its successor while that is written.
@@ -58,6 +60,8 @@ pub enum Entry {
     HandedBack,
     /// The files of replaced members.
     Replaced,
+    /// Files that may have writes which the cluster lacks. Only an operator removes them.
+    Diverged,
 }
 
 /// What a move does with an entry.
@@ -87,7 +91,7 @@ pub(super) struct Row {
 
 /// Entries move in this order. A replacement must move the WAL first and the identity last.
 #[rustfmt::skip]
-static TABLE: [Row; 22] = {
+static TABLE: [Row; 24] = {
     use Effect::{Allows, Blocks};
     use Fate::{Moves, Stays};
 
@@ -104,6 +108,7 @@ static TABLE: [Row; 22] = {
         row(Entry::Adopted,         "adopted",         Moves, Moves, Blocks, Blocks),
         row(Entry::Forced,          "forced",          Moves, Moves, Blocks, Blocks),
         row(Entry::RemovedMembers,  "removed-members", Moves, Moves, Blocks, Blocks),
+        row(Entry::LostLog,         "lost-log",        Moves, Moves, Blocks, Blocks),
         row(Entry::Identity,        "identity",        Moves, Moves, Blocks, Blocks),
         row(Entry::IdentityDraft,   "identity.new",    Stays, Stays, Allows, Allows),
         // A replacement deletes it.
@@ -123,6 +128,7 @@ static TABLE: [Row; 22] = {
         row(Entry::HandingBack,     "handing-back",    Stays, Stays, Allows, Blocks),
         row(Entry::HandedBack,      "sternpost-data",  Stays, Stays, Allows, Blocks),
         row(Entry::Replaced,        "replaced",        Stays, Stays, Allows, Blocks),
+        row(Entry::Diverged,        "diverged",        Stays, Stays, Allows, Blocks),
     ]
 };
 

@@ -4,6 +4,7 @@
 //! [`Replacement`] move entries. Each of the three can be cut off at any step and run again.
 
 mod directory;
+mod diverged;
 mod entries;
 mod files;
 mod hand_back;
@@ -18,6 +19,7 @@ mod tests;
 mod value_files;
 
 pub(crate) use directory::Directory;
+pub use diverged::DivergedFiles;
 pub use entries::Entry;
 pub(crate) use entries::SORT_FILE_PREFIX;
 pub use files::{free_name, move_entries, write_atomic};

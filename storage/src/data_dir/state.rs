@@ -19,6 +19,8 @@ pub struct DirState {
     pub etcd: EtcdFolder,
     /// A migration has stopped after its exchange. [`Migration::finish_interrupted`](super::Migration) completes it.
     pub has_pending_migration: bool,
+    /// It has the file [`Entry::LostLog`].
+    pub has_lost_log: bool,
 }
 
 /// What the identity file says about a directory, or what its absence means.
@@ -64,7 +66,12 @@ pub fn inspect(fs: &dyn FileSystem, dir: &Path) -> DirState {
         Error::Corrupt { .. } => Contents::Corrupt(error),
         _ => Contents::Unreadable(error),
     });
-    DirState { contents, etcd: EtcdFolder::read(fs, dir), has_pending_migration: migration::is_pending(fs, dir) }
+    DirState {
+        contents,
+        etcd: EtcdFolder::read(fs, dir),
+        has_pending_migration: migration::is_pending(fs, dir),
+        has_lost_log: exists(fs, &Entry::LostLog.path(dir)),
+    }
 }
 
 /// True if the directory has an identity file, even one that cannot be read, or if a migration has made its exchange.

@@ -9,6 +9,7 @@ use tokio::sync::oneshot;
 use crate::api::error::Error;
 use crate::api::types::{LeaseId, Position};
 use crate::apply::LeaseEvent;
+use crate::engine::lease_checkpoints::{CheckpointCount, Checkpoints};
 use crate::locks::lock;
 use crate::recent::rows::{Lease, LeaseRow};
 
@@ -59,6 +60,9 @@ struct LeaseClockInner {
     ended: bool,
     /// The log is shared: no renewal is logged, and only the leader knows the deadlines.
     shared: bool,
+    /// Every renewal is logged after all, for the sake of checkpoints.
+    logs_renewals: bool,
+    checkpoints: Checkpoints,
 }
 
 #[derive(Debug)]
@@ -66,6 +70,7 @@ struct Timer {
     ttl: i64,
     deadline: Duration,
     mark: Position,
+    renewed: CheckpointCount,
     /// A renewal since the grant or the start is in the log, so that a start gives the full TTL.
     logged: bool,
     /// Set while an expiry is pending. Holds the keep-alives that wait for its outcome.
@@ -79,13 +84,33 @@ impl LeaseClock {
         for (id, row) in leases {
             let left = Duration::from_millis(u64::try_from(row.left_ms(last_ms)).unwrap_or(0));
             // This process's first frame restarts all leases in the state, so no renewal counts as logged.
-            inner.insert(*id, Timer::new(row.ttl, now + left, row.mark));
+            inner.insert(*id, row.ttl, now + left, row.mark);
         }
     }
 
     /// Switches to the rules of a shared log.
     pub(crate) fn share(&self) {
         self.lock().shared = true;
+    }
+
+    /// Logs every later renewal.
+    pub(crate) fn log_renewals(&self) {
+        self.lock().logs_renewals = true;
+    }
+
+    /// The condition for a checkpoint: renewals are logged, and there is a lease.
+    pub(crate) fn wants_checkpoint(&self) -> bool {
+        let inner = self.lock();
+        inner.logs_renewals && !inner.leases.is_empty()
+    }
+
+    /// Gives a lease that has not run out its whole TTL, and promises nothing.
+    pub(crate) fn extend(&self, id: LeaseId, now: Duration) {
+        let mut inner = self.lock();
+        let running = inner.leases.get(&id).filter(|timer| timer.expiring.is_none() && timer.deadline > now);
+        if let Some(ttl) = running.map(|timer| timer.ttl) {
+            inner.set_deadline(id, now + seconds(ttl));
+        }
     }
 
     /// Updates the timers from a frame's lease events.
@@ -96,8 +121,11 @@ impl LeaseClock {
         let mut inner = self.lock();
         for news in news {
             match *news {
-                LeaseEvent::Granted(id, ttl, mark) => inner.insert(id, Timer::new(ttl, now + seconds(ttl), mark)),
+                LeaseEvent::Granted(id, ttl, mark) => inner.insert(id, ttl, now + seconds(ttl), mark),
                 LeaseEvent::Renewed(id, mark) => inner.renewed(id, mark, now),
+                LeaseEvent::Restarted(id, mark) => inner.restarted(id, mark, now),
+                LeaseEvent::TermBegun => inner.checkpoints.begin_term(),
+                LeaseEvent::Checkpoint => inner.checkpoints.add_one(),
                 LeaseEvent::Gone(id) => inner.gone(id),
                 LeaseEvent::ExpiryIgnored(id) => inner.settle(id, now),
             }
@@ -124,7 +152,7 @@ impl LeaseClock {
         }
         let ttl = timer.ttl;
         let logged = timer.logged;
-        if logged || inner.shared {
+        if (logged || inner.shared) && !inner.logs_renewals {
             inner.set_deadline(id, now + seconds(ttl));
             KeepAlive::Renewed(ttl)
         } else {
@@ -218,7 +246,8 @@ impl LeaseClock {
 }
 
 impl LeaseClockInner {
-    fn insert(&mut self, id: LeaseId, timer: Timer) {
+    fn insert(&mut self, id: LeaseId, ttl: i64, deadline: Duration, mark: Position) {
+        let timer = Timer { ttl, deadline, mark, renewed: self.checkpoints.count(), logged: false, expiring: None };
         self.by_deadline.insert((timer.deadline, id));
         self.leases.insert(id, timer);
     }
@@ -244,10 +273,23 @@ impl LeaseClockInner {
         if let Some(timer) = self.leases.get_mut(&id) {
             timer.logged = true;
             timer.mark = mark;
+            timer.renewed = self.checkpoints.count();
             let ttl = timer.ttl;
             self.set_deadline(id, now + seconds(ttl));
             self.settle(id, now);
         }
+    }
+
+    /// Handles the start of a term: the lease goes on from the checkpoints, or else with its whole TTL.
+    fn restarted(&mut self, id: LeaseId, mark: Position, now: Duration) {
+        let Some(timer) = self.leases.get_mut(&id) else { return };
+        let Some(remaining) = self.checkpoints.remaining(seconds(timer.ttl), timer.renewed) else {
+            return self.renewed(id, mark, now);
+        };
+
+        timer.mark = mark;
+        self.set_deadline(id, now + remaining);
+        self.settle(id, now);
     }
 
     fn gone(&mut self, id: LeaseId) {
@@ -265,12 +307,6 @@ impl LeaseClockInner {
         tell(&mut timer.expiring.take().unwrap_or_default(), &Ok(true));
         let deadline = timer.deadline.max(now);
         self.set_deadline(id, deadline);
-    }
-}
-
-impl Timer {
-    fn new(ttl: i64, deadline: Duration, mark: Position) -> Timer {
-        Timer { ttl, deadline, mark, logged: false, expiring: None }
     }
 }
 

@@ -36,7 +36,11 @@ impl Meters {
                     self.lease_ttl.observe(u64::try_from(*ttl).unwrap_or(0));
                 }
                 LeaseEvent::Gone(_) => self.leases_revoked.add(1),
-                LeaseEvent::Renewed(..) | LeaseEvent::ExpiryIgnored(_) => {}
+                LeaseEvent::Renewed(..)
+                | LeaseEvent::Restarted(..)
+                | LeaseEvent::TermBegun
+                | LeaseEvent::Checkpoint
+                | LeaseEvent::ExpiryIgnored(_) => {}
             }
         }
     }

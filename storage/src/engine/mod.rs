@@ -5,6 +5,7 @@ pub(crate) mod fingerprints;
 pub(crate) mod history_losses;
 pub(crate) mod history_rule;
 pub(crate) mod holds;
+pub(crate) mod lease_checkpoints;
 pub(crate) mod lease_clock;
 pub(crate) mod maintain;
 mod meter_updates;

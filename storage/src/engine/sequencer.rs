@@ -33,6 +33,8 @@ pub(crate) struct Agreement {
     pub(crate) other_history: Notify,
     /// Committed frames wait, because memory and disk are full.
     pub(crate) lacks_room: AtomicBool,
+    /// The other members with free space are no quorum.
+    pub(crate) is_volume_needed: AtomicBool,
     /// When the committer last took commands from the queue, in milliseconds of the monotonic clock.
     taken_ms: AtomicU64,
 }
@@ -48,6 +50,7 @@ impl Sequencer {
             fingerprints: Mutex::default(),
             other_history: Notify::new(),
             lacks_room: AtomicBool::new(false),
+            is_volume_needed: AtomicBool::new(false),
             taken_ms: AtomicU64::new(0),
         }))
     }

@@ -1,10 +1,14 @@
 //! The lease API: grant, keep alive, revoke, inspect.
 
+use std::time::Duration;
+
 use crate::api::error::Error;
 use crate::api::reply::{LeaseGrantReply, LeaseTimeToLive};
-use crate::api::types::{LeaseId, Revision};
+use crate::api::types::{LeaseId, Position, Revision};
 use crate::apply::Reply;
 use crate::apply::command::Command;
+use crate::apply::lease::CHECKPOINT;
+use crate::engine::lease_checkpoints;
 use crate::engine::lease_clock::KeepAlive;
 use crate::keyspace::Keyspace;
 use crate::keyspace::pending::Pending;
@@ -57,6 +61,8 @@ impl Keyspace {
                     return Err(error);
                 }
                 if keyspace.inner.shared.sequencer.is_shared() {
+                    // The wait for apply must not count against the lease.
+                    keyspace.inner.shared.lease_clock.extend(id, keyspace.inner.shared.clock.monotonic());
                     // A term that is not applied after this began after the call, and gives the lease its whole TTL.
                     keyspace.caught_up().await?;
                     if !keyspace.keeps_time() {
@@ -85,6 +91,28 @@ impl Keyspace {
                 }
             }
         })
+    }
+
+    /// Lets leases keep their remaining TTL when this member's leadership ends: from now on it logs every renewal.
+    /// Call this before the first renewal, and then [`Keyspace::checkpoint_leases`] again and again, with the returned
+    /// pause after each reply.
+    pub fn enable_lease_checkpoints(&self) -> Duration {
+        self.inner.shared.lease_clock.log_renewals();
+        lease_checkpoints::INTERVAL
+    }
+
+    /// Logs a checkpoint if they are enabled, this member leads, and there is a lease. Errors: those of a write.
+    pub fn checkpoint_leases(&self) -> Pending<()> {
+        let shared = &self.inner.shared;
+        let standing = shared.sequencer.agreement().map(|agreement| agreement.colleagues.standing());
+        let own_term = standing.filter(|standing| standing.leader == Some(shared.room.member));
+
+        match own_term.filter(|_| shared.lease_clock.wants_checkpoint()) {
+            Some(standing) => {
+                self.send(Command::LeaseExpire(CHECKPOINT, Position(standing.term)), |reply| done(reply).map(drop))
+            }
+            None => Pending::new(async { Ok(()) }),
+        }
     }
 
     /// A lease's time and, if asked for, its keys; `None` if there is no such lease. Blocks on the disk.

@@ -2,6 +2,7 @@
 
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use crate::api::error::Error;
 use crate::api::options::{Environment, Options};
@@ -60,12 +61,22 @@ pub struct MemberDirectory {
     meters: Meters,
     /// The segments of `raft/` that the database file points into.
     value_files: Arc<ValueFiles>,
+    /// The database file is corrupt, and stays until `receive` has its successor.
+    is_file_overlooked: AtomicBool,
 }
 
 impl MemberDirectory {
     fn new(directory: Directory, ballast: Arc<Ballast>, environment: Environment, options: Options) -> MemberDirectory {
         let value_files = ValueFiles::within(&environment.fs, directory.records());
-        MemberDirectory { directory, ballast, environment, options, meters: Meters::default(), value_files }
+        MemberDirectory {
+            directory,
+            ballast,
+            environment,
+            options,
+            meters: Meters::default(),
+            value_files,
+            is_file_overlooked: AtomicBool::new(false),
+        }
     }
 
     /// True if `dir` is the complete directory of a member. Changes nothing.
@@ -147,8 +158,18 @@ impl MemberDirectory {
         (self.directory.identity.cluster, self.directory.identity.member)
     }
 
+    /// Treats a corrupt database file as missing, before `open_records`. Changes no file: the database file and its
+    /// value files stay until [`MemberDirectory::receive`] has verified a new one.
+    pub fn overlook_database_file(&mut self) {
+        self.value_files = ValueFiles::within(&self.environment.fs, self.directory.records());
+        *self.is_file_overlooked.get_mut() = true;
+    }
+
     /// The last frame in the database file; `None` if there is no such file.
     pub fn flushed(&self) -> Result<Option<Position>, Error> {
+        if self.is_file_overlooked.load(Ordering::Relaxed) {
+            return Ok(None);
+        }
         let fs = &self.environment.fs;
         let file = self.directory.base();
         let found = fs.metadata(&file).map_err(|error| Error::io(format!("look at {}", file.display()), &error))?;
@@ -181,7 +202,7 @@ impl MemberDirectory {
 
     /// Deletes the value files if there is no database file. One that was moved away is of no use afterwards.
     pub fn remove_orphaned_values(&self) -> Result<(), Error> {
-        if self.flushed()?.is_some() {
+        if self.flushed()?.is_some() || self.is_file_overlooked.load(Ordering::Relaxed) {
             return Ok(());
         }
         self.value_files.find_retired()?;
@@ -211,6 +232,7 @@ impl MemberDirectory {
         // Half a copy would fill the volume until the next try. The error of the copy says more than a second one.
         received.inspect_err(|_| drop(self.directory.remove_leftovers()))?;
         fs.rename(&new, &file).map_err(|error| Error::io(format!("rename {}", new.display()), &error))?;
+        self.is_file_overlooked.store(false, Ordering::Relaxed);
         self.directory.remove_leftovers()?;
         // The new file is durable, and points into no log.
         self.value_files.remove_unpinned().map(drop)
@@ -231,7 +253,7 @@ impl MemberDirectory {
 
     /// Opens the keyspace of a member on its shared log.
     pub fn open(self, log: Box<dyn Log>) -> Result<Keyspace, Error> {
-        let MemberDirectory { directory, ballast, environment, options, meters, value_files } = self;
+        let MemberDirectory { directory, ballast, environment, options, meters, value_files, .. } = self;
         let mut base = open::open_base(&directory, &environment.fs, &options)?;
         base.share_value_files(&value_files).inspect_err(|_| base.halt())?;
         let opened = open::start(directory, base, log, meters, (ScrubRun::default(), ballast), &options, &environment)?;

@@ -81,6 +81,16 @@ impl Keyspace {
         })
     }
 
+    /// Says whether the other members with free space are no quorum. While that holds, a
+    /// [short volume](Keyspace::is_volume_short) here raises NOSPACE, so that no member takes puts.
+    pub fn set_volume_needed(&self, is_needed: bool) {
+        let shared = &self.inner.shared;
+        let Some(agreement) = shared.sequencer.agreement() else { return };
+        if agreement.is_volume_needed.swap(is_needed, Ordering::Relaxed) != is_needed {
+            shared.wake_maintenance();
+        }
+    }
+
     /// True while this member cannot apply the frames of the others, because its memory and its volume are full.
     pub fn lacks_room_to_follow(&self) -> bool {
         let agreement = self.inner.shared.sequencer.agreement();

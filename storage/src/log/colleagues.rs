@@ -37,6 +37,10 @@ pub trait Colleagues: Debug + Send + Sync {
     fn on_change(&self, wake: Box<dyn Fn() + Send + Sync>);
     /// Hands a frame over, without waiting. It comes back through `Log::read` once, several times, or never.
     fn propose(&self, frame: Bytes);
+    /// Counts the broken connections to a leader. Each may have lost a frame.
+    fn broken_links(&self) -> u64 {
+        0
+    }
     /// The position that a read which begins now must have seen. Without a majority there is no answer.
     fn read_index(&self) -> ReadIndex;
 }

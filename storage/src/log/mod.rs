@@ -18,7 +18,7 @@ mod tests;
 
 pub(crate) use colleagues::TERM_WRITER;
 pub use colleagues::{Colleagues, ReadIndex, Standing};
-pub use local::{Held, LocalLog, Recovery};
+pub use local::{FrameReader, Held, LocalLog, Recovery};
 pub(crate) use local::{LONG, LogDamage, LogScrub, SegmentPin, ValueFiles, ValuePointer, ValueReader};
 pub use memory::{MemoryLog, Trick};
 

@@ -76,6 +76,18 @@ impl Passwords {
     }
 }
 
+/// Checks a password without a login. It waits and works as a login does.
+pub(crate) async fn is_password_of(access: Arc<Access>, name: String, password: String) -> bool {
+    let Ok(_waiting) = WAITING.try_acquire() else { return false };
+
+    let check = move || {
+        let hash = access.user(&name).ok().and_then(|user| user.password.as_ref());
+        let hash = hash.and_then(|hash| str::from_utf8(&hash.0).ok());
+        Ok(hash.is_some_and(|hash| bcrypt::verify(&password, hash).unwrap_or_default()))
+    };
+    aside(&CHECKING, check).await.unwrap_or_default()
+}
+
 async fn aside<T: Send + 'static>(
     places: &'static Semaphore,
     work: impl FnOnce() -> Result<T, Status> + Send + 'static,

@@ -16,6 +16,8 @@ pub enum DirectoryNote {
     RemovedMembers,
     /// Every start since the last use of `--force-new-cluster` has had that flag.
     Forced,
+    /// The member has lost entries that it confirmed.
+    LostLog,
     /// A cluster expects one of its members at this node's peer URLs. The text says so to the operator.
     Displaced,
     /// The term and the index of the last entry of etcd's log that the members have adopted.
@@ -29,6 +31,7 @@ impl DirectoryNote {
         let entry = match self {
             DirectoryNote::RemovedMembers => Entry::RemovedMembers,
             DirectoryNote::Forced => Entry::Forced,
+            DirectoryNote::LostLog => Entry::LostLog,
             DirectoryNote::Displaced => Entry::Displaced,
             DirectoryNote::Adopted => Entry::Adopted,
             DirectoryNote::EtcdWalDir => Entry::EtcdWalDir,

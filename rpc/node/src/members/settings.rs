@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cluster::MemberTable;
+use cluster::guards::identity::ServerIdentity;
 use cluster::start::MemberFlags;
 use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 use rpc_net::edge::{Endpoint, Limits, Tls, TlsSettings};
@@ -59,6 +60,8 @@ pub struct MemberSettings {
     pub election: Duration,
     /// True if the volume, not `--recent-bytes`, limits the log that is kept for a member that is away.
     pub sizes_log_by_volume: bool,
+    /// `--enable-lease-checkpoint`.
+    pub checkpoints_leases: bool,
     /// How often the keys are compared with those of the others.
     pub compare_interval: Option<Duration>,
 }
@@ -84,6 +87,15 @@ impl MemberSettings {
             rejoins: self.rejoins,
             forces: self.force_new_cluster,
         }
+    }
+
+    pub(super) fn identity(&self) -> ServerIdentity {
+        ServerIdentity { token: self.token.clone(), name: self.name.clone() }
+    }
+
+    /// True if every caller at the peer URLs has shown a certificate of the members' CA.
+    pub(super) fn has_mutual_tls(&self) -> bool {
+        self.listen.iter().all(|endpoint| endpoint.tls) && self.trust.authorities.is_some()
     }
 
     /// This member as `--initial-cluster` should list it.

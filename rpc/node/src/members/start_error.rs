@@ -3,6 +3,7 @@
 use std::fmt;
 
 use cluster::Departure;
+use cluster::guards::defect::Defect;
 use rpc_wire::notice::AFTER_DAMAGE;
 
 /// Why a start ends, for a single node and a member alike. Each reason is one line.
@@ -14,8 +15,8 @@ pub enum StartError {
     BesideBackup(String),
     /// The directory cannot be read or written.
     Storage(storage::Error),
-    /// A member's files are damaged or do not fit together.
-    Damaged { error: storage::Error, advice: &'static str },
+    /// A member's files are corrupt or do not fit together. The advice is for a start that has no remedy.
+    Defective { defect: Defect, error: storage::Error, advice: &'static str },
     /// A member has learnt that it cannot go on.
     Departed(Departure),
 }
@@ -23,6 +24,15 @@ pub enum StartError {
 impl StartError {
     pub fn refused(why: impl Into<String>) -> StartError {
         StartError::Refused(why.into())
+    }
+
+    /// An error of the database file of a member that has colleagues.
+    pub(super) fn of_database_file(error: storage::Error) -> StartError {
+        let advice = "base.redb is not this member's: move it away, and the next start copies another member's";
+        match Defect::of_keyspace(&error) {
+            Some(defect) => StartError::Defective { defect, error, advice },
+            None => error.into(),
+        }
     }
 }
 
@@ -46,7 +56,7 @@ impl fmt::Display for StartError {
                 write!(f, "{error}; {AFTER_DAMAGE}")
             }
             StartError::Storage(error) => error.fmt(f),
-            StartError::Damaged { error, advice } => write!(f, "{error}; {advice}"),
+            StartError::Defective { error, advice, .. } => write!(f, "{error}; {advice}"),
             StartError::Departed(departure @ Departure::Forgetful) => {
                 write!(f, "{departure}. If you have just restored it, keep it: another member was not restored")
             }

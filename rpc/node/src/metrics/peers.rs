@@ -33,6 +33,7 @@ pub struct PeerMetrics {
     copying: IntGaugeVec,
     copied_bytes: IntGaugeVec,
     differs: IntGaugeVec,
+    diverged: IntGaugeVec,
     stalled: IntGaugeVec,
     behind: IntGaugeVec,
     clock_offset: IntGaugeVec,
@@ -79,6 +80,10 @@ impl PeerMetrics {
             copying: own_gauge("sternpost_member_copying", "1 while this member fetches the state of another."),
             copied_bytes: own_gauge("sternpost_member_copied_bytes", "Bytes of that state that have arrived."),
             differs: own_gauge("sternpost_member_differs", "1 if the state here differs from that of other members."),
+            diverged: own_gauge(
+                "sternpost_member_diverged_folders",
+                "Kept folders that may have writes which the cluster lacks.",
+            ),
             stalled: own_gauge("sternpost_member_stalled", "1 while this member cannot log or apply."),
             behind: own_gauge("sternpost_member_behind_frames", "Frames committed elsewhere and not applied here."),
             clock_offset: own_gauge("sternpost_member_clock_offset_seconds", "This clock minus that of the members."),
@@ -93,8 +98,15 @@ impl PeerMetrics {
     /// Forgets the leadership of a single node.
     pub(crate) fn begin_as_member(&self) {
         self.leader_changes.reset();
-        for gauge in [&self.copying, &self.copied_bytes, &self.differs, &self.stalled, &self.behind, &self.clock_offset]
-        {
+        for gauge in [
+            &self.copying,
+            &self.copied_bytes,
+            &self.differs,
+            &self.diverged,
+            &self.stalled,
+            &self.behind,
+            &self.clock_offset,
+        ] {
             gauge.with_label_values(NO_LABELS);
         }
         for counter in [&self.slow_reads, &self.failed_reads] {
@@ -153,6 +165,10 @@ impl PeerMetrics {
 
     pub(crate) fn set_differs(&self, differs: bool) {
         self.differs.with_label_values(NO_LABELS).set(differs.into());
+    }
+
+    pub(crate) fn set_diverged_folders(&self, count: usize) {
+        self.diverged.with_label_values(NO_LABELS).set(count.try_into().unwrap_or(i64::MAX));
     }
 
     pub(crate) fn set_stalled(&self, is_stalled: bool) {

@@ -30,7 +30,7 @@ fn without_an_identity_the_names_decide() {
         (&["base.redb"], foreign(false), EtcdFolder::Missing),
         (&["base.redb", SEGMENT], foreign(true), EtcdFolder::Missing),
     ] {
-        let expected = DirState { contents, etcd, has_pending_migration: false };
+        let expected = DirState { contents, etcd, has_pending_migration: false, has_lost_log: false };
         assert_eq!(state(&disk_with(&files("", paths))), expected, "{paths:?}");
     }
 }

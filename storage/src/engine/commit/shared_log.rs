@@ -37,19 +37,26 @@ const GENERATIONS_PER_START: u64 = 1 << 20;
 /// A frame on its way to the leader.
 struct Proposal {
     bytes: Bytes,
-    /// The leadership and the time at which it was last proposed.
-    sent: Option<(Standing, Duration)>,
+    /// The way and the time at which it was last proposed.
+    sent: Option<(WayToLeader, Duration)>,
+}
+
+/// A frame may be lost whenever this changes.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct WayToLeader {
+    standing: Standing,
+    broken_links: u64,
 }
 
 impl Proposal {
-    /// Proposes the frame if the leadership has changed, or the last copy may be lost.
+    /// Proposes the frame if its way has changed, or the last copy may be lost.
     fn send_if_due(&mut self, colleagues: &dyn Colleagues, now: Duration) {
         let factor = u32::try_from(1 + self.bytes.len() / SLOW_LINK_BYTES).unwrap_or(u32::MAX);
         let again = PROPOSE_AGAIN.saturating_mul(factor).min(PROPOSE_AGAIN_MAX);
-        let standing = colleagues.standing();
-        if self.sent.is_none_or(|(then, at)| then != standing || now >= at + again) {
+        let way = WayToLeader { standing: colleagues.standing(), broken_links: colleagues.broken_links() };
+        if self.sent.is_none_or(|(then, at)| then != way || now >= at + again) {
             colleagues.propose(self.bytes.clone());
-            self.sent = Some((standing, now));
+            self.sent = Some((way, now));
         }
     }
 }

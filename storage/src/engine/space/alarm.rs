@@ -4,10 +4,12 @@
 //! |---|---|---|
 //! | quota | NOSPACE alarm | NOSPACE alarm, which stops all members |
 //! | volume | NOSPACE alarm | no alarm: the member refuses its own clients' puts |
+//! | volumes, so that no quorum has room | | NOSPACE alarm |
 //!
 //! Raising and clearing the alarm are logged, like every state change. A short volume is noted in memory only.
 
 use std::sync::Mutex;
+use std::sync::atomic::Ordering;
 
 use tokio::sync::oneshot;
 use tokio::sync::oneshot::error::TryRecvError;
@@ -62,7 +64,17 @@ pub(super) fn review(shared: &Shared) -> Result<(), Error> {
         review_overrun(&mut shared.published());
         review_own_volume(shared)?;
     }
+    if quorum_lacks_room(shared) {
+        raise(shared)?;
+    }
     review_alarm(shared)
+}
+
+/// True if this member's volume is short, and the others are no quorum without it.
+fn quorum_lacks_room(shared: &Shared) -> bool {
+    let is_needed =
+        shared.sequencer.agreement().is_some_and(|agreement| agreement.is_volume_needed.load(Ordering::Relaxed));
+    is_needed && shared.published().disk.volume_short
 }
 
 /// Notes whether writes have arrived since the last look although no room is left.
@@ -112,7 +124,7 @@ fn review_alarm(shared: &Shared) -> Result<(), Error> {
         // Deletions are swept only after they are flushed.
         shared.request_flush();
     }
-    if has_room && !room.sticky {
+    if has_room && !room.sticky && !quorum_lacks_room(shared) {
         let command = Command::OutOfRoom(room.member, false);
         let bytes = command.bytes()?;
         // If the queue is full, a later review retries.

@@ -11,6 +11,7 @@ use crate::api::error::Error;
 use crate::api::types::{Digest, LogId, Position};
 use crate::fs::{Aligned, FileSystem};
 use crate::log::frame::{FrameBuffer, LARGE_FRAME_LEN_MAX, MAX_FRAME_LEN};
+use crate::log::local::frame_reader::FrameReader;
 use crate::log::local::recover::{Recovery, place};
 use crate::log::local::sectors::{Layout, Use, data_offset};
 use crate::log::local::segment::{AHEAD, FRAMES_AT, Header, NoSegment, Segment, error_at};
@@ -535,6 +536,14 @@ impl LocalLog {
             position = self.read_segment(position, &mut budget, &mut frames)?;
         }
         Ok(frames)
+    }
+
+    /// A reader of the segment that holds `position`; `None` if the log lacks that frame. Reads nothing. Errors: `Io`.
+    pub fn reader_at(&self, position: Position) -> Result<Option<FrameReader>, Error> {
+        let later = self.segments.partition_point(|segment| segment.header.first <= position);
+        let end = self.segments.get(later).map_or(self.end, |next| next.header.first);
+        let segment = later.checked_sub(1).and_then(|number| self.segments.get(number)).filter(|_| position < end);
+        segment.map(|segment| FrameReader::of(segment, self.id, end)).transpose()
     }
 
     /// The segment that holds `position`, and where in it the frame lies.

@@ -1,6 +1,7 @@
 //! The log on this machine's disk: write-ahead segment files in one directory.
 
 mod directory;
+mod frame_reader;
 mod local_log;
 mod recover;
 mod scrub;
@@ -12,6 +13,7 @@ mod tail;
 mod value_files;
 mod window;
 
+pub use frame_reader::FrameReader;
 pub(crate) use local_log::LONG;
 pub use local_log::LocalLog;
 pub use recover::Recovery;

@@ -3,14 +3,15 @@
 //! A request has a greeting and a question. New questions and answers go last in their lists.
 
 mod adoption;
+pub(super) mod headers;
 mod rejoin;
 mod reports;
 
-use std::fmt;
 use std::time::Duration;
 
 use axum::body::{Body, BodyDataStream};
 use bytes::Bytes;
+pub(super) use cluster::guards::identity::{PeerGreeting, PeerRefusal};
 use cluster::{ChangeRefusal, LogPoint, MemberChange, MemberTable, PacketReader, PeerMessage};
 use futures_util::StreamExt;
 use http::header::CONTENT_TYPE;
@@ -22,6 +23,7 @@ use storage::{LeaseId, MemberId, Position};
 use tokio::time::timeout;
 
 pub(super) use self::adoption::{AdoptionState, EntryId, EtcdStanding};
+pub use self::headers::Login;
 pub(super) use self::rejoin::{ChangedCluster, RejoinAnswer, RejoinQuestion, SeatChange, Vacancy};
 pub use self::reports::MemberCondition;
 pub(super) use self::reports::{BackupAnswer, BackupQuestion, StateAnswer, StateQuestion};
@@ -31,39 +33,15 @@ use crate::traffic::KeyTraffic;
 pub(super) const PATH: &str = "/sternpost/member/1";
 /// A web page cannot send this type to another origin.
 pub(super) const MEDIA_TYPE: &str = "application/x-sternpost-packets";
-pub(super) const UNSTARTED_HEADER: &str = "sternpost-to-unstarted";
-/// Lists the features of the database file that the sender reads. Without it, the sender gets a state without them.
-pub(super) const FEATURES_HEADER: &str = "sternpost-features";
-pub(super) const COMPRESSED_VALUES: &str = "compressed-values";
 /// The limits of a packet: from a stranger, and from a member.
 pub(super) const SMALL_BYTES: usize = 64 << 10;
 pub(super) const LARGE_BYTES: usize = storage::log::frame::LARGE_FRAME_LEN_MAX;
 /// A request that brings no greeting is ended after this time.
 const GREETING_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The sender of a request. The ids are 0 while a new member does not know them.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(super) struct PeerGreeting {
-    pub(super) cluster: u64,
-    pub(super) from: MemberId,
-    pub(super) to: MemberId,
-    /// The random id of the sender's directory.
-    pub(super) directory: u64,
-    /// The edition of the sender's table, and its peer URLs there: a member that lags may not know its leader.
-    pub(super) edition: u64,
-    pub(super) peer_urls: Vec<String>,
-    pub(super) wall_ms: u64,
-    /// The receiver was added and has never started. It travels as `UNSTARTED_HEADER`, as the packet cannot grow.
-    #[serde(skip)]
-    pub(super) is_to_unstarted: bool,
-    /// The sender reads compressed values. It travels in `FEATURES_HEADER`.
-    #[serde(skip)]
-    pub(super) reads_compressed: bool,
-}
-
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) enum PeerQuestion {
-    /// Raft's messages follow. The only answer is a refusal.
+    /// Raft's messages follow. The answers are signs of life, for a sender with a claim, and a refusal.
     Messages,
     Members,
     /// The whole state: a point, then pieces.
@@ -101,6 +79,8 @@ pub(super) enum PeerQuestion {
     Traffic,
     /// The receiver's row in the page for browsers.
     Condition,
+    /// This member asks the leader whether it may step out for a snapshot transfer.
+    Leave(MemberId),
 }
 
 /// One of the two connections that carry raft's messages to a member.
@@ -142,6 +122,9 @@ pub(super) enum PeerAnswer {
     Backup(BackupAnswer),
     Traffic(Vec<KeyTraffic>),
     Condition(MemberCondition),
+    LeaveGranted,
+    /// The connection of a stream of messages still works.
+    Listening,
 }
 
 /// The answer to a probe.
@@ -152,32 +135,8 @@ pub(super) struct ProbeReport {
     pub(super) committed: u64,
     /// Why this member cannot call the one that asks.
     pub(super) cannot_call: Option<String>,
-    /// True if every member that answers this one can also call it.
+    /// False if a quorum cannot call this member.
     pub(super) is_callable: bool,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) enum PeerRefusal {
-    OtherCluster,
-    /// The receiver is another member, or does not know the sender.
-    Stranger,
-    Removed,
-    /// The sender has run on another directory before.
-    OtherDirectory,
-}
-
-impl fmt::Display for PeerRefusal {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            PeerRefusal::OtherCluster => {
-                "it belongs to another cluster; compare --initial-cluster and its token, \
-                 and after a restore give all members the same snapshot"
-            }
-            PeerRefusal::Stranger => "another member answers at that URL, or it does not know this one yet",
-            PeerRefusal::Removed => "this member was removed",
-            PeerRefusal::OtherDirectory => "this member has run on another data directory before",
-        })
-    }
 }
 
 /// The answer of `HashKV`. Two hashes compare if their compacted revisions are equal.
@@ -191,6 +150,7 @@ pub struct KeysHash {
 pub(super) struct PeerRequest {
     pub(super) greeting: PeerGreeting,
     pub(super) question: PeerQuestion,
+    pub(super) login: Option<Login>,
     /// The packets behind the question.
     pub(super) rest: PacketStream,
 }
@@ -201,13 +161,13 @@ impl PeerRequest {
         if request.headers().get(CONTENT_TYPE).is_none_or(|kind| kind != MEDIA_TYPE) {
             return Err(StatusCode::UNSUPPORTED_MEDIA_TYPE);
         }
-        let is_to_unstarted = request.headers().contains_key(UNSTARTED_HEADER);
-        let reads_compressed = request.headers().get_all(FEATURES_HEADER).iter().any(|name| name == COMPRESSED_VALUES);
-        let mut rest = PacketStream::new(request.into_body());
+        let (head, body) = request.into_parts();
+        let mut rest = PacketStream::new(body);
         let Ok(Ok((greeting, question))) = timeout(GREETING_TIMEOUT, rest.next(SMALL_BYTES)).await else {
             return Err(StatusCode::BAD_REQUEST);
         };
-        Ok(PeerRequest { greeting: PeerGreeting { is_to_unstarted, reads_compressed, ..greeting }, question, rest })
+        let (greeting, login) = headers::read(&head.headers, greeting).ok_or(StatusCode::BAD_REQUEST)?;
+        Ok(PeerRequest { greeting, question, login, rest })
     }
 }
 
@@ -230,10 +190,19 @@ impl PacketStream {
             if let Some(value) = self.reader.take(bytes_max).map_err(|error| error.to_string())? {
                 return Ok(value);
             }
-            let bytes =
-                self.body.next().await.ok_or("the other member ended the call")?.map_err(|error| error.to_string())?;
+            let bytes = self
+                .body
+                .next()
+                .await
+                .ok_or("the other member ended the call")?
+                .map_err(|error| first_cause(&error))?;
             self.received += bytes.len() as u64;
             self.reader.push(&bytes);
         }
     }
+}
+
+/// The outer errors of a body say only that it could not be read.
+fn first_cause(error: &dyn std::error::Error) -> String {
+    error.source().map_or_else(|| error.to_string(), first_cause)
 }

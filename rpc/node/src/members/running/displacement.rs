@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
+use cluster::guards::identity::{Kinship, ServerIdentity};
 use rpc_net::meters::RareLine;
 use storage::{Keyspace, Revision};
 use tracing::{error, warn};
@@ -27,6 +28,7 @@ static STRAY_CALL: RareLine = RareLine::new();
 pub(in crate::members) struct Tenant {
     keyspace: Keyspace,
     dir: PathBuf,
+    identity: ServerIdentity,
     /// `None` if the keyspace had keys at the start.
     began_empty: Option<Instant>,
     /// The reason, once it has given way.
@@ -34,10 +36,11 @@ pub(in crate::members) struct Tenant {
 }
 
 impl Tenant {
-    pub(in crate::members) fn new(keyspace: &Keyspace, dir: &Path) -> Tenant {
+    pub(in crate::members) fn new(keyspace: &Keyspace, dir: &Path, identity: ServerIdentity) -> Tenant {
         Tenant {
             keyspace: keyspace.clone(),
             dir: dir.to_owned(),
+            identity,
             began_empty: (keyspace.revision() <= UNWRITTEN).then(Instant::now),
             displaced: OnceLock::new(),
         }
@@ -47,11 +50,10 @@ impl Tenant {
         &self.dir
     }
 
-    /// Gives way if the keyspace is new, and answers the reason.
+    /// Gives way if the keyspace is new and the caller means this very server, and answers the reason.
     pub(super) fn hear_other_cluster(&self, greeting: &PeerGreeting) -> Option<String> {
         let is_new = self.began_empty.is_some_and(|began| began.elapsed() < NEW_FOR);
-        // A member that has never started had no volume to lose: that call is more likely a mistyped URL.
-        if !greeting.is_to_unstarted && (is_new || self.keyspace.revision() <= UNWRITTEN) {
+        if self.identity.kinship(greeting) == Kinship::Own && (is_new || self.keyspace.revision() <= UNWRITTEN) {
             return Some(self.give_way(greeting));
         }
         warn_of_stray_call(greeting);

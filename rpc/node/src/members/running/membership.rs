@@ -1,19 +1,24 @@
 //! A running member, as the services see it.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use cluster::guards::defect::store_departure;
 use cluster::{
-    ChangeRefusal, ClusterHandle, ClusterView, LOG_VERSION, MemberChange, MemberTable, Publication, TICKS_PER_HEARTBEAT,
+    ChangeRefusal, ClusterHandle, ClusterView, Departure, LOG_VERSION, MemberChange, MemberTable, Publication,
+    TICKS_PER_HEARTBEAT,
 };
 use rpc_wire::status;
+use storage::fs::RealFs;
 use storage::log::Standing;
 use storage::{Keyspace, LeaseId, MemberId};
 use tokio::sync::watch;
 use tokio::time::{MissedTickBehavior, sleep, timeout};
 use tonic::Status;
-use tracing::{info, warn};
+use tracing::{error, info, warn};
 
+use super::leave::Leaves;
 use super::pulse::Pulse;
 use super::stall::Stall;
 use super::state_comparison::Progress;
@@ -34,7 +39,9 @@ pub struct Membership {
     pub tokens: Arc<Tokens>,
     pub(in crate::members) view: watch::Receiver<ClusterView>,
     pub(in crate::members) peers: Arc<Peers>,
+    pub(in crate::members) dir: PathBuf,
     pub(in crate::members) pulse: Pulse,
+    pub(in crate::members) leaves: Leaves,
     pub(in crate::members) stall: watch::Sender<Option<Stall>>,
     /// Hashes the keys at a revision. Blocks.
     pub(in crate::members) hash: fn(&Keyspace, i64) -> Option<KeysHash>,
@@ -65,6 +72,20 @@ impl Membership {
 
     pub fn is_learner(&self) -> bool {
         self.view.borrow().table.members.get(&self.id()).is_some_and(|own| own.is_learner)
+    }
+
+    /// Resolves when this member cannot go on, and later starts will know that too. May sync a file.
+    pub(super) async fn departed(&self) -> Departure {
+        let departure = self.handle.departed().await;
+        if let Err(error) = store_departure(&departure, &self.peers.own, self.handle.store(), &RealFs, &self.dir) {
+            error!(%error, "do not start this member again: it would vote without the entries that it has lost");
+        }
+        departure
+    }
+
+    /// Resolves once a quorum has accepted this member's directory, which follows the comparison of its state.
+    pub(in crate::members) async fn published(&self) {
+        self.until(|view| self.peers.own.is_published_in(&view.table)).await;
     }
 
     /// Limits the wait for a majority. A write that times out may still happen.

@@ -197,16 +197,9 @@ impl Node {
         let Node::Member(member) = self else { return Ok(()) };
         tokio::select! {
             biased;
-            departure = member.handle.departed() => Err(departure.into()),
+            departure = member.departed() => Err(departure.into()),
             arrived = member.arrive(client_urls) => arrived.map_err(StartError::Refused),
         }
-    }
-
-    /// The peer URLs that other members have named in their calls.
-    pub fn heard_urls(&self) -> Vec<String> {
-        let Node::Member(member) = self else { return Vec::new() };
-        let known = member.peers.known();
-        known.values().flat_map(|known| &known.greeting).flat_map(|greeting| greeting.peer_urls.clone()).collect()
     }
 
     /// Resolves when a single node is asked to add a member.
@@ -224,6 +217,14 @@ impl Node {
         }
     }
 
+    /// Resolves when the others can do without this server for a snapshot transfer. A single node waits for ever.
+    pub async fn await_leave(&self) {
+        match self {
+            Node::Single(_) => pending().await,
+            Node::Member(member) => member.await_leave().await,
+        }
+    }
+
     /// Hands the leadership on before a stop.
     pub async fn step_down(&self) {
         if let Node::Member(member) = self {
@@ -235,7 +236,7 @@ impl Node {
     pub async fn departed(&self) -> Departure {
         match self {
             Node::Single(single) => Departure::Failed(single.displaced().await),
-            Node::Member(member) => member.handle.departed().await,
+            Node::Member(member) => member.departed().await,
         }
     }
 }

@@ -5,6 +5,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use axum::body::Body;
+use cluster::guards::identity::{Kinship, ServerIdentity};
 use cluster::{MemberTable, packet};
 use rpc_net::edge::{self, Tls};
 use storage::Keyspace;
@@ -30,8 +31,9 @@ pub(in crate::members) struct PeerPort {
     listener: PeerListener,
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct PortState {
+    identity: ServerIdentity,
     /// Unset while a new directory waits for calls.
     node: OnceLock<ListeningNode>,
     /// Why this node must not serve, once a cluster has called.
@@ -56,7 +58,11 @@ impl PeerPort {
         }
         let listeners = Handle::current().block_on(edge::bind(&settings.listen))?;
         let tls = settings.tls.clone().map(Tls::load).transpose()?.map(Arc::new);
-        let state = Arc::new(PortState::default());
+        let state = Arc::new(PortState {
+            identity: settings.identity(),
+            node: OnceLock::new(),
+            displaced: watch::Sender::default(),
+        });
         let listener = PeerListener::serve(listeners, tls, settings.limits.clone(), Arc::clone(&state));
         Ok(PeerPort { state, listener })
     }
@@ -78,7 +84,7 @@ impl PeerPort {
     ) -> Result<(), StartError> {
         let removed = notes::removed(dir)?;
         let node = ListeningNode {
-            tenant: Tenant::new(keyspace, dir),
+            tenant: Tenant::new(keyspace, dir, self.state.identity.clone()),
             cluster: keyspace.status().cluster,
             table: MemberTable { removed, ..table },
             // A conversion leaves this folder behind, empty.
@@ -135,6 +141,10 @@ impl PortState {
     /// Reacts to the call of a running cluster.
     fn hear(&self, greeting: &PeerGreeting) {
         let why = match self.node.get() {
+            None if self.identity.kinship(greeting) == Kinship::Foreign => {
+                displacement::warn_of_stray_call(greeting);
+                None
+            }
             None => Some(displacement::reason(greeting)),
             // The caller was not removed. So the cluster has grown from this directory, which is an old copy.
             Some(node) if greeting.cluster == node.cluster && !node.has_unknown_past => {

@@ -11,6 +11,7 @@ use rpc_net::threads::on_own_thread;
 use storage::Error;
 use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, mpsc};
+use tokio::time::sleep;
 use tokio_stream::wrappers::ReceiverStream;
 use tracing::{info, warn};
 
@@ -44,15 +45,24 @@ impl PeerHandler for MemberHandler {
 
 impl Membership {
     async fn serve(self: Arc<Self>, request: PeerRequest, tenant: &Arc<Tenant>) -> Body {
-        let PeerRequest { greeting, question, rest: packets } = request;
+        let PeerRequest { greeting, question, login, rest: packets } = request;
         let is_newcomer = greeting.cluster == 0 && matches!(question, PeerQuestion::Members | PeerQuestion::Rejoin(_));
         // Founders ask for the members before their cluster exists.
         if ![0, self.peers.own.cluster].contains(&greeting.cluster) && !matches!(question, PeerQuestion::Members) {
             self.hear_other_cluster(greeting.clone(), Arc::clone(tenant)).await;
         }
-        match (self.refusal(&greeting).filter(|_| !is_newcomer), question) {
+
+        let refusal = if is_newcomer {
+            self.peers.settings.identity().refusal_of_outsider(&greeting)
+        } else {
+            self.refusal(&greeting)
+        };
+        match (refusal, question) {
             (Some(refusal), _) => packet(&PeerAnswer::Refused(refusal)).into(),
-            (None, PeerQuestion::Messages) => packet(&self.listen(greeting, packets).await).into(),
+            (None, PeerQuestion::Messages) => self.listen_and_answer(greeting, packets),
+            (None, PeerQuestion::Rejoin(question)) => {
+                packet(&PeerAnswer::Rejoin(self.answer_outsider(question, login).await)).into()
+            }
             (None, PeerQuestion::Probe) => packet(&PeerAnswer::Probed(self.peers.report_for(greeting.from))).into(),
             (None, PeerQuestion::Collect(lane)) => self.peers.messages_for(greeting.from, lane),
             (None, PeerQuestion::State) => self.state(greeting).await,
@@ -74,18 +84,28 @@ impl Membership {
     }
 
     fn refusal(&self, greeting: &PeerGreeting) -> Option<PeerRefusal> {
-        let table = self.view().table;
-        let from = greeting.from;
-        let heard = self.peers.known().get(&from).and_then(|known| Some(known.greeting.as_ref()?.directory));
-        let directory = table.published(from).map(|own| own.directory).or(heard);
-        let is_known = table.members.contains_key(&from) || greeting.edition > table.edition;
-        match () {
-            () if greeting.cluster != self.peers.own.cluster => Some(PeerRefusal::OtherCluster),
-            () if table.removed.contains(&from) => Some(PeerRefusal::Removed),
-            () if directory.is_some_and(|known| known != greeting.directory) => Some(PeerRefusal::OtherDirectory),
-            () if greeting.to != self.id() || from == self.id() || !is_known => Some(PeerRefusal::Stranger),
-            () => None,
-        }
+        let heard = self.peers.known().get(&greeting.from).and_then(|known| Some(known.greeting.as_ref()?.directory));
+        self.peers.own.refusal_of(greeting, &self.view().table, heard)
+    }
+
+    /// Gives signs of life while it listens, so that the sender notices a connection that has died in silence.
+    fn listen_and_answer(self: Arc<Self>, greeting: PeerGreeting, packets: PacketStream) -> Body {
+        let (answers, waiting) = mpsc::channel(1);
+        // An earlier release takes any answer for the end of the stream.
+        let wants_signs = greeting.claim.is_some();
+
+        tokio::spawn(async move {
+            let signs = async {
+                while answers.send(packet(&PeerAnswer::Listening)).await.is_ok() {
+                    sleep(self.peers.patience() / 3).await;
+                }
+            };
+            tokio::select! {
+                last = self.listen(greeting, packets) => drop(answers.send(packet(&last)).await),
+                () = signs, if wants_signs => {}
+            }
+        });
+        Body::from_stream(ReceiverStream::new(waiting).map(Ok::<_, Infallible>))
     }
 
     /// Delivers a member's messages until its stream ends, or it is no member any more.
@@ -151,7 +171,7 @@ impl Membership {
             PeerQuestion::Backup(question) => Some(PeerAnswer::Backup(self.answer_about_backup(question).await)),
             PeerQuestion::Condition => Some(PeerAnswer::Condition(self.condition())),
             PeerQuestion::Erase => Some(PeerAnswer::Erased(self.erase().await)),
-            PeerQuestion::Rejoin(question) => Some(PeerAnswer::Rejoin(self.answer_outsider(question).await)),
+            PeerQuestion::Leave(id) => self.grant_leave(id).await.then_some(PeerAnswer::LeaveGranted),
             PeerQuestion::Traffic => own_traffic(&self.peers.metrics).await.map(PeerAnswer::Traffic),
             _ => None,
         };

@@ -1,5 +1,6 @@
 //! Asks every member how it fares, for the page. It needs no leader.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -80,14 +81,6 @@ impl Node {
         attendees.sort_by(|one, other| one.name.cmp(&other.name));
         attendees
     }
-
-    /// True if the cluster keeps its majority without this member, and no other voter is in trouble.
-    pub async fn can_be_spared(&self) -> bool {
-        let attendees = self.roll_call().await;
-        let others: Vec<_> = attendees.iter().filter(|other| !other.is_here && !other.is_learner).collect();
-        let is_well = |other: &&Attendee| matches!(&other.presence, Presence::Told(own) if own.trouble.is_none());
-        others.len() >= 2 && others.iter().all(is_well)
-    }
 }
 
 impl Membership {
@@ -98,6 +91,15 @@ impl Membership {
             trouble: self.stall().map(|stall| stall.to_string()).or(shortage),
             ..MemberCondition::of(&self.keyspace)
         }
+    }
+
+    /// The conditions of the voters that tell theirs.
+    pub(super) async fn conditions(&self) -> BTreeMap<MemberId, MemberCondition> {
+        let table = self.view().table;
+        let asked = table.voters().map(|id| async move {
+            if let Presence::Told(condition) = self.presence_of(id).await { Some((id, condition)) } else { None }
+        });
+        join_all(asked).await.into_iter().flatten().collect()
     }
 
     async fn presence_of(&self, id: MemberId) -> Presence {

@@ -2,14 +2,17 @@
 
 use std::time::Instant;
 
+use cluster::guards::identity::ServerIdentity;
 use cluster::{ChangeRefusal, MemberChange, MemberRow, MemberTable};
+use storage::access::Caller;
 use storage::{Entropy, MemberId, SystemEntropy};
 use tokio::sync::Mutex;
 use tracing::info;
 
 use super::membership::Membership;
+use crate::auth::is_password_of;
 use crate::members::member_ids::{IdSeed, Role, marked};
-use crate::members::protocol::{ChangedCluster, RejoinAnswer, RejoinQuestion, SeatChange};
+use crate::members::protocol::{ChangedCluster, Login, RejoinAnswer, RejoinQuestion, SeatChange};
 use crate::members::transport::outsider::{Occupant, Outsider};
 
 /// The election timeouts for which the next voter waits until the last successor is promoted. A successor that is lost
@@ -20,7 +23,11 @@ const SUCCESSOR_ELECTIONS: u32 = 120;
 static LAST_SUCCESSOR: Mutex<Option<(MemberId, Instant)>> = Mutex::const_new(None);
 
 impl Membership {
-    pub(in crate::members) async fn answer_outsider(&self, question: RejoinQuestion) -> RejoinAnswer {
+    pub(in crate::members) async fn answer_outsider(
+        &self,
+        question: RejoinQuestion,
+        login: Option<Login>,
+    ) -> RejoinAnswer {
         if question.cluster != self.peers.own.cluster {
             return RejoinAnswer::Refused("it belongs to another cluster".to_owned());
         }
@@ -28,8 +35,14 @@ impl Membership {
             match question.change {
                 _ if !self.leads() => Err(explain(ChangeRefusal::NotNow)),
                 SeatChange::Swap { old, new } => self.swap(old, new).await,
-                SeatChange::Reserve(peer_urls) => self.reserve_seat(peer_urls).await,
-                SeatChange::Remove(id) => self.remove_seat(id).await,
+                SeatChange::Reserve(peer_urls) => {
+                    self.check_resize(login).await?;
+                    self.reserve_seat(peer_urls).await
+                }
+                SeatChange::Remove(id) => {
+                    self.check_resize(login).await?;
+                    self.remove_seat(id).await
+                }
             }
         };
         match self.in_time(change).await.unwrap_or_else(|_| Err(explain(ChangeRefusal::Unhealthy))) {
@@ -38,6 +51,25 @@ impl Membership {
             }
             Err(why) => RejoinAnswer::Refused(why),
         }
+    }
+
+    /// With authentication on, the proof is a member's certificate, or the password of a user with the role root.
+    async fn check_resize(&self, login: Option<Login>) -> Result<(), String> {
+        if !self.peers.settings.rejoins {
+            return Err("it runs without --rejoin; change its members with etcdctl member add and remove".to_owned());
+        }
+        self.keyspace.caught_up().await.map_err(|error| error.to_string())?;
+        let access = self.keyspace.access();
+        if !access.is_enabled() || self.peers.settings.has_mutual_tls() {
+            return Ok(());
+        }
+
+        let Login { user, password } = login.ok_or("authentication is on; give --user and its password")?;
+        let is_root = access.check_root(&Caller::Named(user.as_str().into())).is_ok();
+        if is_password_of(access, user, password).await && is_root {
+            return Ok(());
+        }
+        Err("the password is wrong, or the user lacks the role root".to_owned())
     }
 
     async fn swap(&self, old: MemberId, new: MemberId) -> Result<MemberTable, String> {
@@ -69,7 +101,10 @@ impl Membership {
         let table = self.view().table;
         let urls = &table.members.get(&old).ok_or_else(|| explain(ChangeRefusal::NotFound))?.peer_urls;
         match Outsider::new(&self.peers.settings).look_at(urls).await {
-            Ok(Occupant::Vacant(vacancy)) if IdSeed(vacancy.seed).id(Role::of(old, &table), &table) == new => Ok(()),
+            Ok(Occupant::Vacant(vacancy)) if IdSeed(vacancy.seed).id(Role::of(old, &table), &table) == new => {
+                let successor = ServerIdentity { token: vacancy.token, name: vacancy.name };
+                successor.check_succeeds(old, &table, &self.peers.settings.token).map_err(|why| why.to_string())
+            }
             Ok(_) => Err(format!("another server answers it at {}", urls.join(","))),
             Err(why) => Err(format!("it cannot call this server at {}: {why}", urls.join(","))),
         }

@@ -2,23 +2,23 @@
 //!
 //! Raft alone does not notice: a member whose committer waits still answers heartbeats, and may go on leading.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
+use cluster::guards::quorum::applied_by_others;
 use futures_util::future::join_all;
-use storage::AlarmKind;
-use storage::log::{Colleagues, Standing};
+use storage::log::Standing;
+use storage::{AlarmKind, Position};
 use tokio::time::{sleep, timeout};
 use tracing::{error, info, warn};
 
 use super::membership::Membership;
 use crate::members::protocol::{PeerAnswer, PeerQuestion};
 
-/// A member with a leader is stalled if it cannot catch up within so many election timeouts. A slow flush delays a
-/// sound member too, so one timeout is too short where the cause is unknown.
-const CATCH_UP_ELECTIONS: u32 = 3;
-/// It gets so many more once the others are known to be ahead.
-const GRACE_ELECTIONS: u32 = 2;
+/// A member is stalled if it has not applied, within so many election timeouts, what a quorum had applied at their
+/// beginning. A slow flush delays a healthy member too, so one timeout is too short where the cause is unknown.
+const CATCH_UP_ELECTIONS: u32 = 5;
 
 /// A member says this before its volume is full. It stays ready, because deletions must still reach it.
 pub(super) const VOLUME_SHORT: &str =
@@ -100,12 +100,15 @@ impl Membership {
         let caught_up = self.keyspace.caught_up();
         tokio::pin!(caught_up);
         let mut full_before = self.stall() == Some(Stall::VolumeFull);
+        let mut of_quorum = None;
+
         for _ in 0..2 * CATCH_UP_ELECTIONS {
             let is_full = self.handle.is_out_of_room() || self.keyspace.lacks_room_to_follow();
             if is_full && full_before {
                 return Some(Stall::VolumeFull);
             }
             full_before = is_full;
+
             let has_caught_up = timeout(self.peers.settings.election / 2, &mut caught_up).await.is_ok();
             if has_caught_up {
                 return None;
@@ -114,25 +117,25 @@ impl Membership {
             if !is_full && (standing.leader.is_none() || self.standing() != standing) {
                 return self.stall().filter(|stall| *stall == Stall::NoProgress && self.standing().leader.is_some());
             }
+
+            // The others get ahead of a leader that hangs only after their election.
+            if of_quorum.is_none() {
+                of_quorum = self.applied_by_quorum().await.filter(|theirs| *theirs > self.keyspace.status().applied);
+            }
         }
-        if !self.is_left_behind().await {
-            return None;
-        }
-        // The others may have finished the same long frame a moment ago.
-        let has_caught_up = timeout(GRACE_ELECTIONS * self.peers.settings.election, caught_up).await.is_ok();
-        (!has_caught_up).then_some(Stall::NoProgress)
+
+        // A large deletion, or equally slow disks, delay all members alike.
+        of_quorum.filter(|theirs| *theirs > self.keyspace.status().applied).map(|_| Stall::NoProgress)
     }
 
-    /// False if raft works here, and the others are no further than this member: a large deletion delays them all.
-    async fn is_left_behind(&self) -> bool {
-        let election = self.peers.settings.election;
-        if timeout(election, self.handle.read_index()).await.is_err() {
-            return true;
-        }
-        let ask = |id| timeout(election, self.peers.ask(id, &PeerQuestion::Applied));
-        let answers = join_all(self.others().into_iter().map(ask)).await;
-        let own = self.keyspace.status().applied;
-        answers.into_iter().any(|answer| matches!(answer, Ok(PeerAnswer::Applied(position)) if position > own))
+    async fn applied_by_quorum(&self) -> Option<Position> {
+        let ask = |id| async move {
+            let answer = timeout(self.peers.settings.election / 2, self.peers.ask(id, &PeerQuestion::Applied)).await;
+            if let Ok(PeerAnswer::Applied(position)) = answer { Some((id, position)) } else { None }
+        };
+        let applied: BTreeMap<_, _> =
+            join_all(self.others().into_iter().map(ask)).await.into_iter().flatten().collect();
+        applied_by_others(self.id(), &self.view().table, |id| applied.get(&id).copied())
     }
 
     /// A member clears its own NOSPACE when it has room again. One that was removed never will.

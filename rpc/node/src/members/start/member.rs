@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use cluster::guards::defect::Defect;
 use cluster::{ClusterHandle, NodeSettings, SharedLog, TICKS_PER_HEARTBEAT};
 use rpc_net::edge::{self, Tls};
 use storage::data_dir::{Contents, DirState};
@@ -13,10 +14,11 @@ use tracing::{info, warn};
 use super::bootstrap::{Bootstrap, Inquiry, OpenRecords, check_alone, check_majority_is_lost, is_force_spent};
 use super::opening::Opening;
 use super::progress::StartStage;
-use super::rejoin::expire_remains;
+use super::remains::{expire_remains, report_diverged};
 use crate::auth::Tokens;
-use crate::members::notes;
+use crate::members::notes::{self, DirectoryNote};
 use crate::members::running::displacement::Tenant;
+use crate::members::running::leave::Leaves;
 use crate::members::running::membership::Membership;
 use crate::members::running::peer_server::MemberHandler;
 use crate::members::running::pulse::Pulse;
@@ -38,6 +40,7 @@ pub(in crate::members) fn lock(
     opening: &Opening,
     settings: &mut MemberSettings,
     state: &DirState,
+    defect: Option<Defect>,
 ) -> Result<LockedMember, StartError> {
     let Opening { dir, options, environment, metrics, progress, .. } = opening;
     metrics.peers.begin_as_member();
@@ -56,7 +59,8 @@ pub(in crate::members) fn lock(
     drop(bind(settings)?);
     settings.trust.rules = load_tls(settings).map_err(StartError::Refused)?;
 
-    let mut records = OpenRecords::open(directory)?;
+    let mut records = OpenRecords::open_beside_corruption(directory, defect.filter(|defect| !defect.needs_new_id()))?;
+    check_owner(&records, settings)?;
     // The first comparison after the copy clears it.
     metrics.peers.set_differs(records.store.awaits_state());
     if records.directory.is_member() {
@@ -72,7 +76,7 @@ pub(in crate::members) fn serve(
     locked: LockedMember,
 ) -> Result<Arc<Membership>, StartError> {
     let Opening { dir, options, environment, tokens, metrics, progress, hash, inheritance } = opening;
-    let LockedMember { records: OpenRecords { directory, store, own }, clock } = locked;
+    let LockedMember { records: OpenRecords { directory, store, own, .. }, clock } = locked;
     assert!(directory.is_member(), "an earlier step has made it a member's");
 
     progress.enter(StartStage::Replaying);
@@ -91,25 +95,34 @@ pub(in crate::members) fn serve(
 
     let has_others = store.table().members.len() > 1;
     let opened = directory.open(Box::new(SharedLog { id, store, member: Some(handle.clone()) }));
-    let keyspace = opened.map_err(|error| match error {
-        Error::LogMismatch { .. } if has_others => StartError::Damaged {
-            error,
-            advice: "base.redb is not this member's: move it away, and the next start copies another member's",
-        },
-        other => other.into(),
-    })?;
+    let keyspace =
+        opened.map_err(|error| if has_others { StartError::of_database_file(error) } else { error.into() })?;
 
     progress.enter(StartStage::AwaitingMajority);
     let tokens = inheritance.map_or_else(|| Arc::new(Tokens::new(tokens, node.id)), |inherited| inherited.tokens);
     let stall = watch::Sender::default();
-    let member =
-        Arc::new(Membership { keyspace, view: handle.view(), handle, tokens, peers, stall, pulse: Pulse::new(), hash });
+    let member = Arc::new(Membership {
+        keyspace,
+        view: handle.view(),
+        handle,
+        tokens,
+        peers,
+        dir: dir.clone(),
+        stall,
+        pulse: Pulse::new(),
+        leaves: Leaves::new(),
+        hash,
+    });
     let name = member.peers.settings.name.as_str();
     for listener in &listeners {
         info!(address = %listener.endpoint(), member = format_args!("{:x}", node.id.0), name, "waiting for a majority of members");
     }
 
-    let handler = MemberHandler { member: Arc::clone(&member), tenant: Arc::new(Tenant::new(&member.keyspace, &dir)) };
+    if member.peers.settings.checkpoints_leases {
+        Arc::clone(&member).start_lease_checkpoints();
+    }
+    let tenant = Arc::new(Tenant::new(&member.keyspace, &dir, member.peers.settings.identity()));
+    let handler = MemberHandler { member: Arc::clone(&member), tenant };
     let MemberSettings { trust, limits, .. } = &member.peers.settings;
     PeerListener::serve(listeners, trust.rules.clone(), limits.clone(), Arc::new(handler)).detach();
 
@@ -122,7 +135,9 @@ pub(in crate::members) fn serve(
     tokio::spawn(Arc::clone(&member).compare_states());
     tokio::spawn(Arc::clone(&member).share_used_tokens());
     tokio::spawn(Arc::clone(&member).claim_vote());
-    tokio::spawn(expire_remains(Arc::clone(&environment.fs), dir.clone(), member.keyspace.clone()));
+    tokio::spawn(Arc::clone(&member).watch_room_of_quorum());
+    tokio::spawn(expire_remains(Arc::clone(&environment.fs), Arc::clone(&member)));
+    tokio::spawn(report_diverged(Arc::clone(&environment.fs), dir.clone(), Arc::clone(&member.peers.metrics)));
     if member.peers.settings.sizes_log_by_volume {
         tokio::spawn(Arc::clone(&member).size_absence_log(Arc::clone(&environment.fs), dir.clone()));
     }
@@ -130,6 +145,31 @@ pub(in crate::members) fn serve(
         tokio::spawn(Arc::clone(&member).compare_hashes_every(interval));
     }
     Ok(member)
+}
+
+/// Refuses the directory of another member. Two processes with one id would vote twice.
+fn check_owner(records: &OpenRecords, settings: &MemberSettings) -> Result<(), StartError> {
+    let table = records.store.table();
+    let id = records.own.from;
+    let owner = settings.label(&table, id);
+
+    if !settings.force_new_cluster && settings.identity().other_owner(&settings.peer_urls, id, &table).is_some() {
+        return Err(StartError::Refused(format!(
+            "it is the directory of member {owner}, and the flags describe another member; mount the right volume, \
+             or replace this member, which needs an empty directory"
+        )));
+    }
+
+    let has_other_name = table.published(id).is_some_and(|published| published.name != settings.name);
+    if has_other_name
+        && table.members.len() > 1
+        && table.members.get(&id).is_some_and(|row| row.peer_urls != settings.peer_urls)
+    {
+        warn!(
+            "this is the directory of member {owner}, and the flags give another name and other peer URLs; never run a copy beside the original"
+        );
+    }
+    Ok(())
 }
 
 /// Every reason not to turn a single node into a member that can be known without its directory.
@@ -147,7 +187,7 @@ fn bind(settings: &MemberSettings) -> Result<Vec<edge::Listener>, StartError> {
 }
 
 fn load_tls(settings: &MemberSettings) -> Result<Option<Arc<Tls>>, String> {
-    if settings.listen.iter().any(|endpoint| !endpoint.tls) || settings.trust.authorities.is_none() {
+    if !settings.has_mutual_tls() {
         warn!("peer URLs without mutual TLS: everybody who reaches them can read and write everything");
     }
     let Some(tls) = settings.tls.clone() else { return Ok(None) };
@@ -158,7 +198,7 @@ fn load_tls(settings: &MemberSettings) -> Result<Option<Arc<Tls>>, String> {
 /// Turns the last member of a cluster into a single node; with `--force-new-cluster` any member. Blocks.
 pub(super) fn leave_cluster(opening: &Opening, settings: Option<&MemberSettings>) -> Result<(), StartError> {
     let directory = MemberDirectory::lock(&opening.dir, opening.options.clone(), &opening.environment)?;
-    let OpenRecords { directory, store, own } = OpenRecords::open(directory)?;
+    let OpenRecords { directory, store, own, .. } = OpenRecords::open(directory)?;
     directory.check_value_files()?;
     if let Some(settings) = settings.filter(|settings| settings.force_new_cluster)
         && !is_force_spent(&opening.dir)?
@@ -171,6 +211,7 @@ pub(super) fn leave_cluster(opening: &Opening, settings: Option<&MemberSettings>
     }
     store.start_at(directory.flushed()?.ok_or_else(|| StartError::refused("base.redb is missing"))?)?;
     store.force_alone(own.from)?;
+    DirectoryNote::LostLog.remove(&opening.dir)?;
     notes::keep_removed(&opening.dir, &store.table().removed)?;
     let log = SharedLog { id: LogId(own.cluster), store, member: None };
     directory.become_single(Box::new(log)).map_err(|error| match error {

@@ -2,17 +2,18 @@
 
 use std::path::Path;
 
-use cluster::MemberRow;
 use cluster::start::{LogStep, StartFacts, StartFlags, StartRefusal, StartStep, next_step};
+use cluster::{Departure, MemberRow};
 use storage::data_dir::{DirState, Entry, Migration, inspect};
 use storage::fs::FileSystem;
 use tokio::runtime::Handle;
 use tracing::warn;
 
-use super::bootstrap::{Bootstrap, FetchOrder, is_force_spent};
+use super::bootstrap::{Bootstrap, is_force_spent};
 use super::member::{self, LockedMember};
 use super::opening::Opening;
-use super::rejoin::{self, RejoinOrder};
+use super::rejoin;
+use super::restart_order::RestartOrder;
 use crate::members::migrate::adoption::{self, AdoptionFlags};
 use crate::members::running::displacement::check_not_displaced;
 use crate::members::running::node::Node;
@@ -25,8 +26,8 @@ const NOTHING_EXISTS: &str = "it holds no keyspace, and --initial-cluster-state=
                               is its volume mounted? With --initial-cluster-state=new an empty one is created";
 const RESTORE_OF_MEMBER: &str =
     "--restore-if-missing: a member gets its data from the others; restore a cluster with `sternpost backup restore`";
-const FORCE_WITHOUT_STATE: &str = "--force-new-cluster needs this member's state, and base.redb is missing or older than \
-                                   the log; use another survivor, or start without the flag to fetch the state";
+const FORCE_WITHOUT_STATE: &str = "--force-new-cluster needs this member's state, and base.redb is missing, corrupt \
+                                   or older than the log; use another survivor, or start without the flag to fetch the state";
 
 /// The backup, as a start uses it. The methods block.
 pub trait BackupSource {
@@ -72,8 +73,7 @@ impl<'a> Start<'a> {
         }
         let facts = StartFacts {
             grows: opening.inheritance.is_some(),
-            was_unusable: RejoinOrder::of_this_process().is_some(),
-            was_behind: FetchOrder::of_this_process().is_some(),
+            defect: RestartOrder::of_this_process().map(|order| order.defect),
             ..StartFacts::default()
         };
 
@@ -145,7 +145,7 @@ impl<'a> Start<'a> {
                 }
             }
             StartStep::OpenLog => {
-                let locked = member::lock(opening, member_settings(&mut self.flags)?, state)?;
+                let locked = member::lock(opening, member_settings(&mut self.flags)?, state, self.facts.defect)?;
                 self.facts.log = Some(locked.records.state()?);
                 self.locked = Some(locked);
             }
@@ -192,6 +192,7 @@ impl<'a> Start<'a> {
         let dir = &self.opening.dir;
         let line = match refusal {
             StartRefusal::Unreadable(error) => return error.into(),
+            StartRefusal::LostLog => return Departure::Forgetful.into(),
             StartRefusal::EtcdDatabaseMissing => return adoption::database_missing(dir),
             StartRefusal::TwoStores => &format!(
                 "it holds both our data and etcd's folder {}; move that folder away to keep our data, or all other \

@@ -25,10 +25,7 @@ use tonic::transport::{Channel, Endpoint};
 use tower::ServiceExt;
 
 use super::dial_error::DialError;
-use crate::members::protocol::{
-    COMPRESSED_VALUES, FEATURES_HEADER, Lane, MEDIA_TYPE, PATH, PacketStream, PeerGreeting, PeerQuestion,
-    UNSTARTED_HEADER,
-};
+use crate::members::protocol::{Lane, Login, MEDIA_TYPE, PATH, PacketStream, PeerGreeting, PeerQuestion, headers};
 use crate::members::settings::{MemberSettings, PeerTrust};
 
 /// A connection that is made when it is needed, and again after it broke. A silent one breaks after three election
@@ -43,7 +40,7 @@ pub(super) fn channel_with(url: &str, trust: &PeerTrust, election: Duration) -> 
 }
 
 /// The same for a lane, with another place for its tasks.
-pub(super) fn channel_on(
+pub(in crate::members) fn channel_on(
     tasks: impl Executor<BoxFuture<'static, ()>> + Send + Sync + 'static,
     url: &str,
     settings: &MemberSettings,
@@ -87,13 +84,21 @@ pub(in crate::members) async fn call(
     question: &PeerQuestion,
     more: impl Stream<Item = Vec<u8>> + Send + 'static,
 ) -> Result<PacketStream, DialError> {
-    let mut request = Request::post(PATH).header(CONTENT_TYPE, MEDIA_TYPE).header(FEATURES_HEADER, COMPRESSED_VALUES);
-    if greeting.is_to_unstarted {
-        request = request.header(UNSTARTED_HEADER, "true");
-    }
+    call_as(None, channel, greeting, question, more).await
+}
+
+/// The same in the name of a user.
+pub(super) async fn call_as(
+    login: Option<&Login>,
+    channel: Channel,
+    greeting: PeerGreeting,
+    question: &PeerQuestion,
+    more: impl Stream<Item = Vec<u8>> + Send + 'static,
+) -> Result<PacketStream, DialError> {
+    let request = headers::write(Request::post(PATH).header(CONTENT_TYPE, MEDIA_TYPE), &greeting, login);
     let first = cluster::packet(&(PeerGreeting { wall_ms: SystemClock::new().wall_ms(), ..greeting }, question));
     let body = Body::from_stream(stream::iter([first]).chain(more).map(|bytes| io::Result::Ok(Bytes::from(bytes))));
-    let request = request.body(tonic::body::Body::new(body)).expect("path and headers are constants");
+    let request = request.body(tonic::body::Body::new(body)).expect("the headers are constants or base64");
     let response = channel.oneshot(request).await.map_err(|error| DialError::of_transport(&error))?;
     if response.headers().get(CONTENT_TYPE).is_none_or(|kind| kind != MEDIA_TYPE) {
         return Err(DialError::UnknownProtocol);

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use cluster::MemberTable;
+use cluster::guards::identity::Claim;
 use futures_util::stream;
 use storage::MemberId;
 use tokio::time::timeout;
@@ -10,8 +11,8 @@ use tokio::time::timeout;
 use super::dial;
 use super::dial_error::DialError;
 use crate::members::protocol::{
-    ChangedCluster, LARGE_BYTES, PeerAnswer, PeerGreeting, PeerQuestion, RejoinAnswer, RejoinQuestion, SeatChange,
-    Vacancy,
+    ChangedCluster, LARGE_BYTES, Login, PeerAnswer, PeerGreeting, PeerQuestion, RejoinAnswer, RejoinQuestion,
+    SeatChange, Vacancy,
 };
 use crate::members::settings::{MemberSettings, PeerTrust};
 
@@ -24,6 +25,10 @@ const CHANGE_ELECTIONS: u32 = 10;
 pub(in crate::members) struct Outsider<'a> {
     pub(in crate::members) trust: &'a PeerTrust,
     pub(in crate::members) election: Duration,
+    /// Members of a cluster with another token refuse it.
+    pub(in crate::members) token: Option<&'a str>,
+    /// Only the leader gets it, with a change.
+    pub(in crate::members) login: Option<&'a Login>,
 }
 
 /// Who answers at a peer URL.
@@ -70,7 +75,7 @@ impl ClusterSight {
 
 impl<'a> Outsider<'a> {
     pub(in crate::members) fn new(settings: &'a MemberSettings) -> Outsider<'a> {
-        Outsider { trust: &settings.trust, election: settings.election }
+        Outsider { trust: &settings.trust, election: settings.election, token: Some(&settings.token), login: None }
     }
 
     /// Asks who is at the peer URLs of one server.
@@ -101,6 +106,7 @@ impl<'a> Outsider<'a> {
         let why = match self.ask(urls, PeerGreeting::default(), &question, CHANGE_ELECTIONS).await {
             Ok(PeerAnswer::Rejoin(RejoinAnswer::Changed(changed))) => return Ok(changed),
             Ok(PeerAnswer::Rejoin(RejoinAnswer::Refused(why))) => why,
+            Ok(PeerAnswer::Refused(refusal)) => refusal.to_string(),
             Ok(_) => "it is no member of a cluster now".to_owned(),
             // An earlier release ends a request that it cannot read as any other program would.
             Err(DialError::UnknownProtocol) => {
@@ -120,11 +126,18 @@ impl<'a> Outsider<'a> {
         elections: u32,
     ) -> Result<PeerAnswer, DialError> {
         let patience = elections * self.election.max(Duration::from_secs(1));
+        let claim = Claim { token: self.token.map(str::to_owned), expected: None };
+        let greeting = PeerGreeting { claim: Some(claim), ..greeting };
+        let login = self.login.filter(|_| matches!(question, PeerQuestion::Rejoin(_)));
+
         let mut outcome = Err(DialError::Other("it has no URL".to_owned()));
         for url in urls {
             let call = async {
                 let channel = dial::channel_with(url, self.trust, self.election)?;
-                Ok(dial::call(channel, greeting.clone(), question, stream::empty()).await?.next(LARGE_BYTES).await?)
+                Ok(dial::call_as(login, channel, greeting.clone(), question, stream::empty())
+                    .await?
+                    .next(LARGE_BYTES)
+                    .await?)
             };
             outcome = timeout(patience, call).await.unwrap_or(Err(DialError::TimedOut));
             if outcome.is_ok() {

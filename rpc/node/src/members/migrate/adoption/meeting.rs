@@ -133,10 +133,12 @@ impl<'a> Meeting<'a> {
             why = match timeout(2 * self.settings.election, self.ask(id, url)).await {
                 Ok(Ok(PeerAnswer::Adoption(state))) => return Ok(Ok(state)),
                 Ok(Ok(PeerAnswer::Refused(PeerRefusal::OtherCluster))) => OF_OTHER_CLUSTER.to_owned(),
-                Ok(Ok(PeerAnswer::Refused(refusal))) => match refusal.departure() {
-                    Some(departure) => return Err(departure.into()),
-                    None => format!("it refuses this member: {refusal}"),
-                },
+                Ok(Ok(PeerAnswer::Refused(refusal))) => {
+                    match PeerGreeting::default().departure_after(refusal, &self.etcd.table) {
+                        Some(departure) => return Err(departure.into()),
+                        None => format!("it refuses this member: {refusal}"),
+                    }
+                }
                 Ok(Ok(_)) => "it runs Sternpost, but not on a directory of this etcd".to_owned(),
                 // The advice about certificates would mislead.
                 Ok(Err(DialError::ClosedUnanswered)) if url.starts_with("http://") => {

@@ -3,6 +3,8 @@
 use std::time::{Duration, Instant};
 
 use cluster::MemberTable;
+use cluster::guards::defect::Defect;
+use rpc_wire::notice::AFTER_DAMAGE;
 use storage::{Error, Position};
 use tracing::{info, warn};
 
@@ -10,6 +12,7 @@ use super::Bootstrap;
 use super::inquiry::{ClusterReport, OfOneUrl, PeerAddress, PeerReply, within};
 use crate::members::protocol::{LARGE_BYTES, PeerAnswer, PeerQuestion};
 use crate::members::start::progress::StartStage;
+use crate::members::start::restart_order::RestartOrder;
 use crate::members::start_error::StartError;
 use crate::members::transport::dial_error::DialError;
 
@@ -20,32 +23,6 @@ const PAUSE_MAX: Duration = Duration::from_secs(30);
 /// How often the log shows the progress of a copy.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 
-const RESTARTS_VARIABLE: &str = "STERNPOST_FETCH_STATE";
-const HEARD_VARIABLE: &str = "STERNPOST_FETCH_FROM";
-
-/// What a member that is too far behind tells the process that replaces it.
-#[derive(Debug, Default)]
-pub struct FetchOrder {
-    /// The restarts in a row, this one included.
-    pub restarts: u32,
-    /// The peer URLs that other members named in their calls. They may be newer than this member's table.
-    pub heard_urls: Vec<String>,
-}
-
-impl FetchOrder {
-    /// `None` unless this process has replaced a member that was too far behind.
-    pub fn of_this_process() -> Option<FetchOrder> {
-        let restarts = std::env::var(RESTARTS_VARIABLE).ok()?.parse().unwrap_or(1);
-        let heard = std::env::var(HEARD_VARIABLE).unwrap_or_default();
-        Some(FetchOrder { restarts, heard_urls: heard.split_whitespace().map(str::to_owned).collect() })
-    }
-
-    /// The order as environment variables.
-    pub fn variables(&self) -> [(&'static str, String); 2] {
-        [(RESTARTS_VARIABLE, self.restarts.to_string()), (HEARD_VARIABLE, self.heard_urls.join(" "))]
-    }
-}
-
 /// The pause after so many failures in a row: half an election timeout, doubled for each.
 fn pause_after(failures: u32, election: Duration) -> Duration {
     (election / 2).saturating_mul(2_u32.saturating_pow(failures)).min(PAUSE_MAX)
@@ -53,9 +30,12 @@ fn pause_after(failures: u32, election: Duration) -> Duration {
 
 impl Bootstrap<'_> {
     /// Fetches the state for a directory that is a member's already.
-    pub(super) fn catch_up(&self, order: &FetchOrder) -> Result<(), StartError> {
+    pub(super) fn catch_up(&self, order: &RestartOrder) -> Result<(), StartError> {
+        if order.defect != Defect::Behind {
+            warn!("{}; this member fetches a snapshot, and keeps its files until that has arrived", order.reason);
+        }
         if order.restarts > 1 {
-            let pause = pause_after(order.restarts - 1, self.settings.election);
+            let pause = order.pause(self.settings.election);
             warn!(restarts = order.restarts, ?pause, "the last fetch did not bring this member back");
             self.pause(pause);
         }
@@ -63,6 +43,12 @@ impl Bootstrap<'_> {
         match self.fetch(self.records.store.table(), &order.heard_urls, patience) {
             // The others may need this member's vote. The leader will say again that it is behind.
             Err(StartError::Refused(why)) if self.records.can_go_on()? => warn!("{why}"),
+            Err(StartError::Refused(why)) if order.defect == Defect::CorruptFile => {
+                return Err(StartError::Refused(format!(
+                    "{}; {why}; if no member has healthy data, {AFTER_DAMAGE}",
+                    order.reason
+                )));
+            }
             fetched => fetched?,
         }
         Ok(())
@@ -157,14 +143,15 @@ impl Bootstrap<'_> {
         let free = directory.room_to_receive()?;
         Ok((free < needed).then(|| {
             let dir = self.dir.display();
-            format!("its state takes {} MiB, and {dir} has {} MiB free; enlarge that volume", needed >> 20, free >> 20)
+            format!("its state takes {} MiB, and {dir} has {} MiB free; enlarge that volume, or delete what is in replaced/", needed >> 20, free >> 20)
         }))
     }
 
     fn receive(&self, reply: PeerReply, from: &str) -> OfOneUrl<()> {
         let store = &self.records.store;
         let PeerAnswer::Point(point) = reply.first else { return Err(reply.complaint()) };
-        if point.index < store.committed().0 || !point.table.members.contains_key(&self.records.own.from) {
+        let lacks_file = self.records.directory.is_member() && self.records.directory.flushed() == Ok(None);
+        if !store.can_go_on_from(&point, lacks_file) || !point.table.members.contains_key(&self.records.own.from) {
             return Err(DialError::Other("it has no newer state".to_owned()));
         }
         info!(from, position = point.index, "copying the state of another member");

@@ -74,6 +74,7 @@ impl Bootstrap<'_> {
     pub(super) fn force(&self) -> Result<(), StartError> {
         crate::backup::note::leave_line(self.dir)?;
         let position = self.records.store.force_alone(self.records.own.from)?;
+        DirectoryNote::LostLog.remove(self.dir)?;
         // After a crash in between, the next start cuts down a cluster that has one member already.
         self.spend_force()?;
         self.report_identity();

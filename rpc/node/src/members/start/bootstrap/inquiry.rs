@@ -1,14 +1,16 @@
 //! Questions to other members before raft runs.
 
+use std::rc::Rc;
 use std::time::Duration;
 
 use cluster::MemberTable;
 use futures_util::stream;
+use hyper_util::rt::TokioExecutor;
 use storage::MemberId;
 use tokio::runtime::Handle;
 use tokio::time::timeout;
 
-use crate::members::protocol::{LARGE_BYTES, PacketStream, PeerAnswer, PeerGreeting, PeerQuestion};
+use crate::members::protocol::{LARGE_BYTES, Lane, PacketStream, PeerAnswer, PeerGreeting, PeerQuestion};
 use crate::members::settings::MemberSettings;
 use crate::members::start_error::StartError;
 use crate::members::transport::dial;
@@ -24,6 +26,8 @@ pub(in crate::members) struct Inquiry<'a> {
 pub(super) struct PeerAddress {
     pub(super) id: MemberId,
     pub(super) url: String,
+    /// The table that has this member.
+    table: Rc<MemberTable>,
 }
 
 /// The answer to one question.
@@ -62,8 +66,10 @@ impl PeerReply {
 impl Inquiry<'_> {
     /// Every URL of the other members of a table.
     pub(super) fn others(&self, table: &MemberTable) -> Vec<PeerAddress> {
+        let shared = Rc::new(table.clone());
         let others = table.members.iter().filter(|(id, _)| **id != self.own.from);
-        others.flat_map(|(id, row)| row.peer_urls.iter().map(|url| PeerAddress { id: *id, url: url.clone() })).collect()
+        let urls = others.flat_map(|(id, row)| row.peer_urls.iter().map(move |url| (*id, url.clone())));
+        urls.map(|(id, url)| PeerAddress { id, url, table: Rc::clone(&shared) }).collect()
     }
 
     /// Errors: `Departed` if the other member knows that this one must not run.
@@ -73,9 +79,11 @@ impl Inquiry<'_> {
         question: &PeerQuestion,
         patience: Duration,
     ) -> Result<OfOneUrl<PeerReply>, StartError> {
-        let reply = self.call(&to.url, PeerGreeting { to: to.id, ..self.own.clone() }, question, patience);
+        // A table that only this start has heard of must not make a stranger known.
+        let greeting = PeerGreeting { edition: 0, ..self.own.addressed(to.id, &to.table, &self.settings.token) };
+        let reply = self.call(&to.url, greeting, question, patience);
         if let Ok(PeerReply { first: PeerAnswer::Refused(refusal), .. }) = &reply
-            && let Some(departure) = refusal.departure()
+            && let Some(departure) = self.own.departure_after(*refusal, &to.table)
         {
             return Err(departure.into());
         }
@@ -99,8 +107,11 @@ impl Inquiry<'_> {
         question: &PeerQuestion,
         patience: Duration,
     ) -> OfOneUrl<PeerReply> {
+        // The answer to a ping waits behind a snapshot, as it does behind entries.
+        let lane = if matches!(question, PeerQuestion::State) { Lane::Entries } else { Lane::Signals };
         within(patience, async {
-            let mut rest = dial::call(dial::channel(url, self.settings)?, greeting, question, stream::empty()).await?;
+            let channel = dial::channel_on(TokioExecutor::new(), url, self.settings, lane)?;
+            let mut rest = dial::call(channel, greeting, question, stream::empty()).await?;
             Ok(PeerReply { first: rest.next(LARGE_BYTES).await?, rest })
         })
     }

@@ -10,16 +10,19 @@ mod seat;
 use std::path::Path;
 
 use cluster::RaftStore;
+use cluster::guards::defect::{Defect, OpenedLog, keep_disowned, open_log};
 use cluster::start::{LogState, LogStep};
-use storage::log::Log;
+use storage::fs::RealFs;
+use storage::log::{LocalLog, Log};
 use storage::{Error, MemberDirectory};
+use tracing::warn;
 
-pub use fetch::FetchOrder;
 pub(super) use first_start::check_alone;
 pub(in crate::members) use force::{check_majority_is_lost, is_force_spent};
 pub(super) use inquiry::Inquiry;
 
 use super::progress::StartProgress;
+use super::restart_order::RestartOrder;
 use crate::members::notes::DirectoryNote;
 use crate::members::protocol::PeerGreeting;
 use crate::members::settings::MemberSettings;
@@ -32,33 +35,44 @@ pub(in crate::members) struct OpenRecords {
     pub(in crate::members) store: RaftStore,
     /// This member, without a receiver.
     pub(in crate::members) own: PeerGreeting,
+    /// Why the database file counts as missing, if the open has found it corrupt.
+    corrupt_file: Option<Error>,
 }
 
 impl OpenRecords {
     pub(in crate::members) fn open(directory: MemberDirectory) -> Result<OpenRecords, StartError> {
-        let advice = |error| match error {
-            Error::Corrupt { .. } => {
-                StartError::Damaged { error, advice: "remove the member, and add it again with an empty directory" }
-            }
-            other => other.into(),
-        };
         // `open_records` reads the database file too, whose damage needs other advice.
         directory.flushed()?;
-        let log = directory.open_records().map_err(advice)?;
-        let (cluster, from) = directory.ids();
-        let own = PeerGreeting { cluster, from, directory: log.id().0, ..PeerGreeting::default() };
-        Ok(OpenRecords { directory, store: RaftStore::open(log).map_err(advice)?, own })
+        let log = directory.open_records().map_err(error_of_log)?;
+        OpenRecords::on(directory, log, None)
     }
 
-    /// Refuses a database file that lacks a value file, before the start has changed anything.
+    /// The same, but a corrupt database file counts as missing if another member can send a snapshot.
+    pub(in crate::members) fn open_beside_corruption(
+        mut directory: MemberDirectory,
+        defect: Option<Defect>,
+    ) -> Result<OpenRecords, StartError> {
+        let OpenedLog { log, corrupt_file } = open_log(&mut directory, defect).map_err(error_of_log)?;
+        let records = OpenRecords::on(directory, log, corrupt_file)?;
+
+        match records.corrupt_file {
+            Some(error) if records.store.table().members.len() == 1 => Err(error.into()),
+            _ => Ok(records),
+        }
+    }
+
+    fn on(directory: MemberDirectory, log: LocalLog, corrupt_file: Option<Error>) -> Result<OpenRecords, StartError> {
+        let (cluster, from) = directory.ids();
+        let own = PeerGreeting { cluster, from, directory: log.id().0, ..PeerGreeting::default() };
+        Ok(OpenRecords { directory, store: RaftStore::open(log).map_err(error_of_log)?, own, corrupt_file })
+    }
+
+    /// Finds a missing value file before the start has changed anything.
     fn check_value_files(&self) -> Result<(), StartError> {
-        self.directory.check_value_files().map_err(|error| match error {
-            Error::Corrupt { .. } if self.store.table().members.len() > 1 => StartError::Damaged {
-                error,
-                advice: "put it back, or move base.redb away: the next start then copies another member's",
-            },
-            other => other.into(),
-        })
+        let has_others = self.store.table().members.len() > 1;
+        self.directory
+            .check_value_files()
+            .map_err(|error| if has_others { StartError::of_database_file(error) } else { error.into() })
     }
 
     pub(in crate::members) fn state(&self) -> Result<LogState, Error> {
@@ -68,6 +82,14 @@ impl OpenRecords {
     /// True if the log continues the database file.
     fn can_go_on(&self) -> Result<bool, Error> {
         Ok(self.state()? == LogState::Whole)
+    }
+}
+
+fn error_of_log(error: Error) -> StartError {
+    let advice = "remove the member, and add it again with an empty directory";
+    match error {
+        Error::Corrupt { .. } => StartError::Defective { defect: Defect::Unusable, error, advice },
+        other => other.into(),
     }
 }
 
@@ -86,7 +108,8 @@ impl Bootstrap<'_> {
             LogStep::CheckValueFiles => self.records.check_value_files(),
             LogStep::Reclaim => self.reclaim(),
             LogStep::CheckQuorumIsLost => self.check_quorum_is_lost(),
-            LogStep::Resync => self.catch_up(&FetchOrder::of_this_process().unwrap_or_default()),
+            LogStep::KeepDisowned => self.keep_disowned(),
+            LogStep::Resync => self.catch_up(&self.reason_to_resync()),
             LogStep::Convert => self.become_member(|bootstrap| bootstrap.convert()),
             LogStep::TakeSeat => self.become_member(Self::take_seat),
             LogStep::Join => self.become_member(Self::join),
@@ -103,6 +126,32 @@ impl Bootstrap<'_> {
     pub(in crate::members) fn report_identity(&self) {
         let OpenRecords { store, own, .. } = &*self.records;
         self.progress.identify(own.cluster, own.from, store.table().members.len() > 1);
+    }
+
+    fn keep_disowned(&self) -> Result<(), StartError> {
+        let OpenRecords { directory, store, .. } = &*self.records;
+        match keep_disowned(directory, store, &RealFs, self.dir) {
+            Ok(folder) => {
+                folder.inspect(|folder| warn!(path = %folder.display(), "the files of this member are copied before a snapshot replaces them"));
+                Ok(())
+            }
+            Err(error) => Err(StartError::Refused(format!(
+                "its files may have writes that the cluster lacks, and cannot be copied to diverged/: {error}; \
+                 enlarge the volume, or save the directory elsewhere and replace the member"
+            ))),
+        }
+    }
+
+    fn reason_to_resync(&self) -> RestartOrder {
+        let order = RestartOrder::of_this_process();
+        match &self.records.corrupt_file {
+            Some(error) => RestartOrder {
+                defect: Defect::CorruptFile,
+                reason: error.to_string(),
+                ..order.unwrap_or_else(|| RestartOrder::new(Defect::CorruptFile, ""))
+            },
+            None => order.unwrap_or_else(|| RestartOrder::new(Defect::Behind, "")),
+        }
     }
 
     fn inquiry(&self) -> Inquiry<'_> {

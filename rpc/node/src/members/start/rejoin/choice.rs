@@ -1,6 +1,7 @@
 //! What a server without a seat does, given the answers of the others.
 
 use cluster::MemberTable;
+use cluster::guards::identity::ServerIdentity;
 use storage::MemberId;
 
 use crate::members::member_ids::{IdSeed, Role, is_marked};
@@ -58,6 +59,12 @@ impl Applicant<'_> {
     fn choose_in(&self, cluster: ClusterSight) -> Choice {
         let table = &cluster.table;
         let old = cluster.member_at(self.peer_urls).expect("the caller has looked");
+        // A member with another token has refused to answer.
+        let identity = ServerIdentity { token: self.own.token.clone(), name: self.own.name.clone() };
+        if let Err(mismatch) = identity.check_succeeds(old, table, &self.own.token) {
+            return Choice::Wait(mismatch.to_string());
+        }
+
         let role = Role::of(old, table);
         let seed = IdSeed(self.own.seed);
         let new = seed.id(role, table);
@@ -200,9 +207,13 @@ mod tests {
         check_waits(choose(&empty("b", 4), [member(7, false, &table), vacant(empty("c", 5))]), "no leader");
         assert!(matches!(choose(&empty("b", 4), [member(7, true, &table), silent()]), Choice::Swap { .. }));
         // A copy of the directory from before its first start has forgotten its votes too.
-        table.members.values_mut().for_each(|row| row.published = Some(Publication::default()));
+        table
+            .members
+            .values_mut()
+            .for_each(|row| row.published = Some(Publication { name: "b".to_owned(), ..Publication::default() }));
         let choice = choose(&empty("b", 2), [member(7, true, &table), silent()]);
         assert!(matches!(choice, Choice::Swap { old, new, .. } if old != new && is_marked(new)), "{choice:?}");
+        check_waits(choose(&empty("c", 6), [member(7, true, &table), silent()]), "member at these peer URLs is \"b\"");
     }
 
     #[test]

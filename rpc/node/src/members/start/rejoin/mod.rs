@@ -8,16 +8,13 @@
 //! - Only the first listed member founds a cluster, and only from the ids of directories that all say they are empty.
 //!   A directory takes one seat. So two clusters never both have a majority.
 //! - The leader swaps a lost member for a learner in one change of the table, which needs a majority of the old voters.
+//! - A seat goes only to a server with the cluster's token and the member's name.
 //! - Old files are moved aside only when the table has a seat for their successor.
 
 mod choice;
-mod order;
-mod remains;
 mod resize;
 mod search;
 mod vacancy;
 
-pub use order::RejoinOrder;
-pub(super) use remains::expire_remains;
 pub use resize::Resize;
 pub(super) use search::{find_seat, replace};

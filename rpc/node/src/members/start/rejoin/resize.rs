@@ -8,7 +8,7 @@ use storage::MemberId;
 use tokio::time::sleep;
 
 use crate::members::member_ids::Role;
-use crate::members::protocol::SeatChange;
+use crate::members::protocol::{Login, SeatChange};
 use crate::members::settings::PeerTrust;
 use crate::members::transport::outsider::{ClusterSight, Occupant, Outsider};
 
@@ -23,6 +23,9 @@ pub struct Resize {
     /// The sorted peer URLs of each wanted voter, by name.
     pub members: BTreeMap<String, Vec<String>>,
     pub trust: PeerTrust,
+    /// With it, members of a cluster with another token are not touched.
+    pub token: Option<String>,
+    pub login: Option<Login>,
     pub timeout: Duration,
     /// Succeed if no host of the list exists.
     pub allows_absence: bool,
@@ -75,10 +78,15 @@ impl Resize {
 
     /// Makes one change at most.
     async fn step(&self) -> Result<ResizeStep, String> {
-        let outsider = Outsider { trust: &self.trust, election: ELECTION };
+        let outsider = Outsider {
+            trust: &self.trust,
+            election: ELECTION,
+            token: self.token.as_deref(),
+            login: self.login.as_ref(),
+        };
         let occupants = join_all(self.members.values().map(|urls| outsider.look_at(urls))).await;
         let cluster = self.cluster_among(&occupants)?;
-        if let Some(why) = self.misspelling(&cluster) {
+        if let Some(why) = self.misspelling(&cluster).or_else(|| self.misnomer(&cluster)) {
             return Ok(ResizeStep::Refused(why));
         }
         let mut refusals = Vec::new();
@@ -108,6 +116,14 @@ impl Resize {
             let listed = self.members.get(name).filter(|urls| cluster.member_at(urls).is_none())?.join(",");
             let known = cluster.urls_of(*id).join(",");
             Some(format!("{name} is the member at {known}, and the list says {listed}; etcdctl member update moves it"))
+        })
+    }
+
+    /// A listed URL whose member has another name. The list may be meant for another cluster.
+    fn misnomer(&self, cluster: &ClusterSight) -> Option<String> {
+        self.members.iter().find_map(|(listed, urls)| {
+            let name = &cluster.table.published(cluster.member_at(urls)?)?.name;
+            (name != listed).then(|| format!("the member at {} is {name}, and the list says {listed}", urls.join(",")))
         })
     }
 

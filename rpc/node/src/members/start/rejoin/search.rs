@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use cluster::guards::defect::Defect;
 use futures_util::future::join_all;
 use rpc_net::edge::Tls;
 use rpc_wire::notice::AFTER_DAMAGE;
@@ -13,13 +14,13 @@ use tokio::time::sleep;
 use tracing::{info, warn};
 
 use super::choice::{Applicant, Choice, Neighbour};
-use super::order::RejoinOrder;
-use super::remains;
 use super::vacancy::VacantPort;
 use crate::members::protocol::{PeerGreeting, SeatChange, Vacancy};
 use crate::members::settings::{MemberSettings, Seat};
 use crate::members::start::opening::Opening;
 use crate::members::start::progress::{StartProgress, StartStage};
+use crate::members::start::remains;
+use crate::members::start::restart_order::RestartOrder;
 use crate::members::start_error::StartError;
 use crate::members::transport::outsider::{ClusterSight, Occupant, Outsider};
 use crate::metrics::Role;
@@ -37,7 +38,8 @@ pub(in crate::members) fn replace(
     state: &DirState,
 ) -> Result<Seat, StartError> {
     let Opening { dir, environment, .. } = opening;
-    let order = RejoinOrder::of_this_process().unwrap_or_else(|| RejoinOrder { reason: damage_of(state), restarts: 1 });
+    let order = RestartOrder::of_this_process().filter(|order| order.defect.needs_new_id());
+    let order = order.unwrap_or_else(|| RestartOrder::new(Defect::Unusable, damage_of(state)));
     check_own_entry(settings)?;
     let lock = environment.fs.lock_unsigned(&Entry::Lock.path(dir), "a replacement by process");
     let _lock = lock.map_err(|error| Error::io(format!("lock {}", dir.display()), &error))?;
@@ -48,7 +50,7 @@ pub(in crate::members) fn replace(
     std::thread::sleep(pause);
 
     let found = search(opening, settings, environment.entropy.next_u64(), Some(order.reason))?;
-    remains::set_aside(dir, found.state_bytes, environment)?;
+    remains::set_aside(environment.fs.as_ref(), dir, order.defect)?;
     Ok(found.seat)
 }
 
@@ -87,8 +89,6 @@ fn check_own_entry(settings: &MemberSettings) -> Result<(), StartError> {
 
 struct FoundSeat {
     seat: Seat,
-    /// 0 if it is unknown.
-    state_bytes: u64,
     /// True if all members are empty.
     founds: bool,
 }
@@ -162,15 +162,16 @@ impl SeatSearch<'_> {
         }
     }
 
-    /// Asks the listed members, and those that have called.
+    /// Asks the listed members. Only a server that lists nobody else asks those that have called: its flags may be older
+    /// than its cluster.
     async fn ask_around(&self) -> Vec<Neighbour> {
         let listed = &self.settings.initial_cluster;
         let mut questions = Vec::new();
         for (name, urls) in listed.iter().filter(|(name, _)| **name != self.settings.name) {
             questions.push(self.ask(Some(name.clone()), urls.clone()));
         }
-        for urls in self.port.callers().into_iter().filter(|urls| listed.values().all(|known| known != urls)) {
-            questions.push(self.ask(None, urls));
+        if questions.is_empty() {
+            questions.extend(self.port.callers().into_iter().map(|urls| self.ask(None, urls)));
         }
         join_all(questions).await
     }
@@ -187,7 +188,7 @@ impl SeatSearch<'_> {
             Choice::Found(seat) => {
                 self.port.expectation().map_or(Ok(()), Err)?;
                 info!(members = seat.table.members.len(), "all members are empty, and this one founds the cluster");
-                return Ok(FoundSeat { seat, state_bytes: 0, founds: true });
+                return Ok(FoundSeat { seat, founds: true });
             }
             Choice::Take(seat) => seat,
             Choice::TakeIfUnheard { cluster, old, .. } if self.is_unheard(&cluster, old).await => {
@@ -198,10 +199,10 @@ impl SeatSearch<'_> {
                 let old = self.settings.label(&cluster.table, old);
                 info!(old, new = format_args!("{:x}", new.0), "the leader has given this server the seat of a member");
                 let seat = Seat { cluster: cluster.id, id: new, table: changed.table };
-                return Ok(FoundSeat { seat, state_bytes: changed.state_bytes, founds: false });
+                return Ok(FoundSeat { seat, founds: false });
             }
         };
-        Ok(FoundSeat { seat, state_bytes: 0, founds: false })
+        Ok(FoundSeat { seat, founds: false })
     }
 
     /// True if the leader knows of no directory that has run as this learner. It would refuse the greeting otherwise.

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use axum::body::Body;
+use cluster::guards::identity::{Kinship, ServerIdentity};
 use cluster::packet;
 use parking_lot::Mutex;
 use rpc_net::edge;
@@ -26,6 +27,7 @@ pub(super) struct VacantPort {
 
 struct VacantDesk {
     own: Vacancy,
+    identity: ServerIdentity,
     /// The peer URLs of running members, each with the time of its last call. The oldest is first.
     callers: Mutex<Vec<(Vec<String>, Instant)>>,
 }
@@ -34,7 +36,7 @@ impl VacantPort {
     /// The error is one line.
     pub(super) async fn open(settings: &MemberSettings, own: Vacancy) -> Result<VacantPort, String> {
         let listeners = edge::bind(&settings.listen).await?;
-        let desk = Arc::new(VacantDesk { own, callers: Mutex::default() });
+        let desk = Arc::new(VacantDesk { own, identity: settings.identity(), callers: Mutex::default() });
         let tls = settings.trust.rules.clone();
         let listener = PeerListener::serve(listeners, tls, settings.limits.clone(), Arc::clone(&desk));
         // A leader calls with each heartbeat. Without a leader, somebody asks for votes within 1.5 election timeouts.
@@ -51,7 +53,10 @@ impl VacantPort {
     /// Why a cluster may expect a member here, if one may.
     pub(super) fn expectation(&self) -> Option<String> {
         match self.callers().first() {
-            Some(urls) => Some(format!("a member at {} calls, and gives no answer", urls.join(",").escape_debug())),
+            Some(urls) => Some(format!(
+                "a member at {} calls, and expects a member of its cluster here",
+                urls.join(",").escape_debug()
+            )),
             None if self.opened.elapsed() < self.silence => Some("a running cluster may yet call".to_owned()),
             None => None,
         }
@@ -69,7 +74,7 @@ impl PeerHandler for VacantDesk {
             PeerAnswer::Rejoin(RejoinAnswer::Vacant(self.own.clone()))
         } else {
             // Founders without the flag ask for the members before their cluster exists.
-            if !matches!(question, PeerQuestion::Members) {
+            if !matches!(question, PeerQuestion::Members) && self.identity.kinship(&greeting) != Kinship::Foreign {
                 self.note_caller(greeting.peer_urls);
             }
             PeerAnswer::Refused(PeerRefusal::Stranger)

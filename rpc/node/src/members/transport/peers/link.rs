@@ -10,6 +10,7 @@ use storage::MemberId;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
+use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
 use tracing::warn;
 
@@ -25,8 +26,11 @@ pub(super) const WAITING_MAX: usize = 4096;
 const TOGETHER_MAX: usize = 16;
 /// Raft writes messages with up to so many bytes of entries itself. Larger ones would delay its sync.
 const EAGER_BYTES_MAX: usize = 16 << 10;
+/// A connection is dead when the receiver's signs of life stay away for so many times `Peers::patience`. They travel
+/// against the stream, so they never wait behind its entries.
+const SILENT_PATIENCES: u32 = 2;
 
-/// Both lanes to a member. They end together: only the signals can tell a dead link from a slow one in good time.
+/// Both lanes to a member. They end together.
 struct PeerLink {
     signals: LaneEntrance,
     entries: LaneEntrance,
@@ -94,6 +98,7 @@ impl Peers {
             ended = self.run_lane(to, signals) => ended,
             ended = self.run_lane(to, entries) => ended,
         };
+        self.handle.get().inspect(|handle| handle.report_broken_link(to));
         self.metrics.peers.failed(to);
         self.try_next_url(to, turn);
         let is_news = {
@@ -140,12 +145,17 @@ impl Peers {
         });
         let channel = dial::channel_on(tasks, &url, &self.settings, lane)?;
         let mut answers = dial::call(channel, greeting, &PeerQuestion::Messages, packets).await?;
-        let PeerAnswer::Refused(refusal) = answers.next(LARGE_BYTES).await? else {
-            return Err(DialError::Other("it ended the stream".to_owned()));
-        };
-        if let Some((handle, departure)) = self.handle.get().zip(refusal.departure()) {
-            handle.depart(departure);
+
+        // A receiver of 0.3.0 or earlier gives no signs of life, so the first answer has no deadline.
+        let mut answer = answers.next(LARGE_BYTES).await?;
+        while matches!(answer, PeerAnswer::Listening) {
+            let next = timeout(SILENT_PATIENCES * self.patience(), answers.next(LARGE_BYTES)).await;
+            answer = next.map_err(|_| DialError::Other("no byte arrives on a connection".to_owned()))??;
         }
-        Err(DialError::Other(format!("it refuses this member: {refusal}")))
+
+        Err(DialError::Other(match answer {
+            PeerAnswer::Refused(refusal) => format!("it refuses this member: {refusal}"),
+            _ => "it ended the stream".to_owned(),
+        }))
     }
 }

@@ -8,7 +8,8 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
-use cluster::{ClusterHandle, Departure, MemberTable, PeerMessage, RaftStore};
+use cluster::guards::identity::Reception;
+use cluster::{ClusterHandle, MemberTable, PeerMessage, RaftStore};
 use futures_util::stream;
 use parking_lot::{Mutex, MutexGuard};
 use storage::MemberId;
@@ -19,7 +20,7 @@ pub(in crate::members) use self::probes::CLOCKS_APART_MS;
 use super::cluster_clock::ClusterClock;
 use super::dial;
 use super::dial_error::DialError;
-use crate::members::protocol::{LARGE_BYTES, Lane, PeerAnswer, PeerGreeting, PeerQuestion, PeerRefusal, ProbeReport};
+use crate::members::protocol::{LARGE_BYTES, Lane, PeerAnswer, PeerGreeting, PeerQuestion, ProbeReport};
 use crate::members::settings::MemberSettings;
 use crate::metrics::Metrics;
 
@@ -47,6 +48,7 @@ pub(in crate::members) struct KnownPeer {
     url_turn: usize,
     /// Why the last probe failed, if it did.
     probe_failure: Option<String>,
+    reception: Reception,
     /// When the first of the probes that failed in a row began.
     silent_since: Option<Instant>,
     /// The answer to the last probe.
@@ -65,17 +67,6 @@ impl MemberSettings {
         let listed = || self.initial_cluster.iter().find(|(_, urls)| **urls == row.peer_urls).map(|(name, _)| name);
         let name = row.published.as_ref().map(|own| &own.name).or_else(listed).map_or("unstarted", String::as_str);
         format!("{:x} ({name} at {})", id.0, row.peer_urls.join(","))
-    }
-}
-
-impl PeerRefusal {
-    /// The end of this member, if the refusal is final.
-    pub(in crate::members) fn departure(self) -> Option<Departure> {
-        match self {
-            PeerRefusal::Removed => Some(Departure::Removed),
-            PeerRefusal::OtherDirectory => Some(Departure::Forgetful),
-            PeerRefusal::OtherCluster | PeerRefusal::Stranger => None,
-        }
     }
 }
 
@@ -134,13 +125,6 @@ impl Peers {
         let urls = newer.map_or_else(|| listed(to), |told| told.peer_urls.clone());
         let url =
             urls.get(known.get(&to).map_or(0, |known| known.url_turn) % urls.len().max(1)).ok_or("it has no URL")?;
-        let greeting = PeerGreeting {
-            to,
-            edition: table.edition,
-            peer_urls: listed(self.own.from),
-            is_to_unstarted: table.published(to).is_none(),
-            ..self.own.clone()
-        };
-        Ok((url.clone(), greeting))
+        Ok((url.clone(), self.own.addressed(to, &table, &self.settings.token)))
     }
 }

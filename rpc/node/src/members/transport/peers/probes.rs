@@ -5,6 +5,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use cluster::guards::identity::Reception;
 use storage::MemberId;
 use storage::log::Colleagues;
 use tokio::sync::watch;
@@ -29,6 +30,7 @@ impl Peers {
         let mut probes = BTreeMap::<MemberId, AbortHandle>::new();
         let mut was_clock_off = false;
         let mut handed_over = None::<Instant>;
+        let mut has_had_leader = false;
         loop {
             let members = self.store.table().members;
             for id in members.keys().filter(|id| **id != self.own.from) {
@@ -39,6 +41,8 @@ impl Peers {
                 self.metrics.peers.forget(self.own.from, id);
             }
             self.clock.retain(|id| members.contains_key(&id) || !self.store.table().removed.contains(&id));
+            has_had_leader |= self.handle.get().is_some_and(|handle| handle.standing().leader.is_some());
+            self.heed_refusals(has_had_leader);
             was_clock_off = self.check_own_clock(was_clock_off);
             let reports = self.reports();
             self.metrics.peers.set_committed_elsewhere(reports.values().map(|told| told.committed).max().unwrap_or(0));
@@ -48,6 +52,16 @@ impl Peers {
                 handed_over = Some(Instant::now());
             }
             sleep(self.settings.election / 2).await;
+        }
+    }
+
+    /// Ends this member if the answers to its probes show that it must not run.
+    fn heed_refusals(&self, has_had_leader: bool) {
+        let table = self.store.table();
+        let reception = |id| self.known().get(&id).map(|known| known.reception).unwrap_or_default();
+        if let Some((handle, departure)) = self.handle.get().zip(self.own.expulsion(&table, has_had_leader, reception))
+        {
+            handle.depart(departure);
         }
     }
 
@@ -93,7 +107,8 @@ impl Peers {
                         here = %self.label(self.own.from),
                         why,
                         "a member cannot call this one, and sends over the connections from here; \
-                         check this member's peer URLs and the certificates of both"
+                         if only that member says so, check its resolver, firewall and certificate; \
+                         else check this member's peer URLs and certificate"
                     ),
                     None if report.is_some() => info!(member = %self.label(id), "a member can call this one again"),
                     None => {}
@@ -133,10 +148,19 @@ impl Peers {
             }
         };
         let outcome = timeout(self.patience(), asked).await.unwrap_or_else(|_| Err("it does not answer".to_owned()));
+        let reception = match &outcome {
+            Ok((PeerAnswer::Refused(refusal), _)) => Reception::Refuses(*refusal),
+            Ok(_) => Reception::Accepts,
+            Err(_) => Reception::Silent,
+        };
+        let outcome =
+            if let Reception::Refuses(refusal) = reception { Err(format!("it refuses: {refusal}")) } else { outcome };
+
         self.metrics.peers.probed(self.own.from, id, outcome.as_ref().ok().map(|(_, round_trip)| *round_trip));
         {
             let mut known = self.known();
             let known = known.entry(id).or_default();
+            known.reception = reception;
             known.probe_failure = outcome.as_ref().err().cloned();
             known.silent_since = outcome.is_err().then(|| known.silent_since.unwrap_or(begun));
         }
@@ -155,10 +179,7 @@ impl Peers {
 
     async fn timed(&self, id: MemberId, question: &PeerQuestion) -> Result<(PeerAnswer, Duration), String> {
         let begun = Instant::now();
-        match self.try_to_ask(id, question).await? {
-            PeerAnswer::Refused(refusal) => Err(format!("it refuses: {refusal}")),
-            answer => Ok((answer, begun.elapsed())),
-        }
+        Ok((self.try_to_ask(id, question).await?, begun.elapsed()))
     }
 
     /// The last reports of the members that answer.
@@ -168,9 +189,11 @@ impl Peers {
         members.into_keys().filter_map(|id| Some((id, known.get(&id)?.report.clone()?))).collect()
     }
 
+    /// A member that alone cannot call is the broken one, so only the word of a quorum counts.
     fn is_callable(&self) -> bool {
-        let members = self.store.table().members;
-        !self.known().iter().any(|(id, known)| known.cannot_call && members.contains_key(id))
+        let table = self.store.table();
+        let known = self.known();
+        !table.majority(|id| known.get(&id).is_some_and(|known| known.cannot_call))
     }
 
     /// Renewals of leases and changes of members need a leader that can be called. True if it tried.
@@ -181,7 +204,7 @@ impl Peers {
         let table = self.store.table();
         let callable = table.voters().filter_map(|id| Some((id, reports.get(&id).filter(|told| told.is_callable)?)));
         let Some((successor, _)) = callable.max_by_key(|(_, told)| told.committed) else { return false };
-        info!(to = %self.label(successor), "this member hands the leadership to one that all can call");
+        info!(to = %self.label(successor), "this member hands the leadership on, because a quorum cannot call it");
         handle.hand_over(Some(successor)).await;
         true
     }

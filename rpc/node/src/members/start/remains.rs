@@ -1,17 +1,22 @@
-//! The files of a member that was replaced. They stay for a day, in `replaced/SECONDS/` of the data directory.
+//! The files that a remedy leaves behind, and their end.
 //!
-//! They may have the only copy of writes that a forced cluster lacks. They expire because they also have old Secrets, and
-//! because an image without a shell offers no way to delete them.
+//! Those of a replaced member stay in `replaced/SECONDS/` until its successor's state is verified, and then for a day.
+//! They expire because they have old Secrets, and because an image without a shell offers no way to delete them.
+//! Files in `diverged/` may be the last copy of acknowledged writes: they raise an alert, and never expire.
 
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use storage::data_dir::Replacement;
+use cluster::guards::defect::Defect;
+use storage::Error;
+use storage::data_dir::{DivergedFiles, Replacement};
 use storage::fs::FileSystem;
-use storage::{Environment, Error, Keyspace};
-use tracing::{info, warn};
+use tracing::{error, info, warn};
+
+use crate::members::running::membership::Membership;
+use crate::metrics::Metrics;
 
 const KEPT_FOR: Duration = Duration::from_secs(24 * 3600);
 /// How often a running member looks whether the files have expired, or their room is needed.
@@ -19,23 +24,48 @@ const EXPIRY_INTERVAL: Duration = Duration::from_secs(2);
 /// Less free space than this and the size of the database file is short.
 const SPARE_BYTES: u64 = 32 << 20;
 
-/// Empties a locked data directory for a new member, whose copy of the state takes `state_bytes`.
-pub(super) fn set_aside(dir: &Path, state_bytes: u64, environment: &Environment) -> Result<(), Error> {
+/// Empties a locked data directory for a new member. Deletes no data.
+pub(super) fn set_aside(fs: &dyn FileSystem, dir: &Path, defect: Defect) -> Result<(), Error> {
     let failure = |error| Error::io(format!("move the files of {} aside", dir.display()), &error);
-    let fs = environment.fs.as_ref();
-    let folder = Replacement::of(fs, dir).set_aside(seconds_now()).map_err(failure)?;
+    let replacement = Replacement::of(fs, dir);
 
-    // The copy needs room for its log and for rewrites too.
-    if fs.volume(dir).map_err(failure)?.free < state_bytes.saturating_mul(2) {
-        warn!("the files of the replaced member are deleted: the volume has no room for them beside a new copy");
-        return delete_expired(fs, dir, u64::MAX).map(drop).map_err(failure);
+    if defect == Defect::Disclaimed {
+        return replacement.set_aside_as_diverged(seconds_now()).map(drop).map_err(failure);
     }
+    let folder = replacement.set_aside(seconds_now()).map_err(failure)?;
     warn!(path = %folder.display(), "the files of the replaced member are kept for a day");
     Ok(())
 }
 
+/// Reports the folders in `diverged/`. Ends when an operator has removed them.
+pub(super) async fn report_diverged(fs: Arc<dyn FileSystem>, dir: PathBuf, metrics: Arc<Metrics>) {
+    let mut reported = Vec::new();
+    loop {
+        let (fs, dir) = (Arc::clone(&fs), dir.clone());
+        let listed = tokio::task::spawn_blocking(move || DivergedFiles::of(fs.as_ref(), &dir).list()).await;
+        if let Ok(Ok(folders)) = listed {
+            for folder in folders.iter().filter(|folder| !reported.contains(*folder)) {
+                error!(
+                    path = %folder.display(),
+                    "this folder may have acknowledged writes that the cluster lacks; \
+                     save what you need with `sternpost export etcd`, then delete it"
+                );
+            }
+            metrics.peers.set_diverged_folders(folders.len());
+            if folders.is_empty() {
+                return;
+            }
+            reported = folders;
+        }
+        tokio::time::sleep(EXPIRY_INTERVAL).await;
+    }
+}
+
 /// Deletes the files of replaced members as they expire, or when the volume is short. Ends when there are none.
-pub(in crate::members) async fn expire_remains(fs: Arc<dyn FileSystem>, dir: PathBuf, keyspace: Keyspace) {
+pub(super) async fn expire_remains(fs: Arc<dyn FileSystem>, member: Arc<Membership>) {
+    member.published().await;
+
+    let Membership { dir, keyspace, .. } = &*member;
     loop {
         let fs = Arc::clone(&fs);
         let dir = dir.clone();

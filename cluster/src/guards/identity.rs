@@ -1,0 +1,280 @@
+//! Identity first: who calls, whom it expects, and whose refusal counts.
+//!
+//! Ids alone prove nothing. A second installation with the same flags has the same cluster id and member ids, and an
+//! address may pass to any server. The token, the member name and the random id of the directory tell them apart.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+use storage::MemberId;
+
+use crate::node::Departure;
+use crate::table::MemberTable;
+
+/// A member may be restarted without its first flags, so a default proves no difference.
+const DEFAULT_TOKEN: &str = "etcd-cluster";
+const DEFAULT_NAME: &str = "default";
+
+/// The sender of a request. The ids are 0 while a new member does not know them. The packet cannot grow, so the later
+/// fields travel in headers.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct PeerGreeting {
+    /// The id of the sender's cluster.
+    pub cluster: u64,
+    /// The sender.
+    pub from: MemberId,
+    /// The member that it means to call.
+    pub to: MemberId,
+    /// The random id of the sender's directory.
+    pub directory: u64,
+    /// The edition of the sender's table: a member that lags may not know its leader.
+    pub edition: u64,
+    /// The sender's peer URLs in that table.
+    pub peer_urls: Vec<String>,
+    /// The sender's clock.
+    pub wall_ms: u64,
+    /// The receiver was added and has never started.
+    #[serde(skip)]
+    pub is_to_unstarted: bool,
+    /// The sender reads compressed values.
+    #[serde(skip)]
+    pub reads_compressed: bool,
+    /// `None` from 0.3.0 and earlier.
+    #[serde(skip)]
+    pub claim: Option<Claim>,
+}
+
+/// What a caller says beyond ids.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Claim {
+    /// Its `--initial-cluster-token`; `None` from a command that was given none.
+    pub token: Option<String>,
+    /// The receiver as the caller's table has it; `None` if that member has never started.
+    pub expected: Option<ExpectedMember>,
+}
+
+/// A member as it has published itself.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ExpectedMember {
+    /// Its name.
+    pub name: String,
+    /// The random id of its directory.
+    pub directory: u64,
+}
+
+/// Why a member refuses a call.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum PeerRefusal {
+    /// The cluster ids or the tokens differ.
+    OtherCluster,
+    /// The receiver is another member, or does not know the sender.
+    Stranger,
+    /// The sender was removed.
+    Removed,
+    /// The sender has run on another directory before.
+    OtherDirectory,
+}
+
+/// A server as its flags describe it.
+#[derive(Clone, Debug)]
+pub struct ServerIdentity {
+    /// `--initial-cluster-token`.
+    pub token: String,
+    /// `--name`.
+    pub name: String,
+}
+
+/// How the member of a running cluster is related to the server without that cluster's data that it calls.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Kinship {
+    /// It means this server. A new store gives way to it.
+    Own,
+    /// It may mean this server. It stops a bootstrap, and nothing that runs.
+    Unsure,
+    /// It means another server, whose address has passed to this one. It is ignored.
+    Foreign,
+}
+
+/// How another member has answered this one's last probe.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Reception {
+    /// Not at all.
+    #[default]
+    Silent,
+    /// As a member.
+    Accepts,
+    /// With a refusal.
+    Refuses(PeerRefusal),
+}
+
+impl PeerGreeting {
+    /// This member's greeting for another member of its table.
+    #[must_use]
+    pub fn addressed(&self, to: MemberId, table: &MemberTable, token: &str) -> PeerGreeting {
+        let expected =
+            table.published(to).map(|own| ExpectedMember { name: own.name.clone(), directory: own.directory });
+
+        PeerGreeting {
+            to,
+            edition: table.edition,
+            peer_urls: table.members.get(&self.from).map(|row| row.peer_urls.clone()).unwrap_or_default(),
+            is_to_unstarted: expected.is_none(),
+            claim: Some(Claim { token: Some(token.to_owned()), expected }),
+            ..self.clone()
+        }
+    }
+
+    /// Why this member refuses a caller that speaks as a member. `heard_directory` is that of the caller's earlier calls.
+    pub fn refusal_of(
+        &self,
+        caller: &PeerGreeting,
+        table: &MemberTable,
+        heard_directory: Option<u64>,
+    ) -> Option<PeerRefusal> {
+        if caller.cluster != self.cluster {
+            return Some(PeerRefusal::OtherCluster);
+        }
+
+        // A verdict ends the caller. So it comes only from the member that the caller means, or from its successor.
+        let is_meant =
+            caller.to == self.from && caller.expected().is_none_or(|meant| meant.directory == self.directory);
+        if !is_meant && !table.removed.contains(&caller.to) {
+            return Some(PeerRefusal::Stranger);
+        }
+        if table.removed.contains(&caller.from) {
+            return Some(PeerRefusal::Removed);
+        }
+        let directory = table.published(caller.from).map(|own| own.directory).or(heard_directory);
+        if directory.is_some_and(|known| known != caller.directory) {
+            return Some(PeerRefusal::OtherDirectory);
+        }
+
+        let is_known = table.members.contains_key(&caller.from) || caller.edition > table.edition;
+        (!is_meant || !is_known || caller.from == self.from).then_some(PeerRefusal::Stranger)
+    }
+
+    /// True if a quorum has accepted this member on this directory.
+    pub fn is_published_in(&self, table: &MemberTable) -> bool {
+        table.published(self.from).is_some_and(|own| own.directory == self.directory)
+    }
+
+    /// The end of this member, if another member's refusal can be true.
+    pub fn departure_after(&self, refusal: PeerRefusal, table: &MemberTable) -> Option<Departure> {
+        match refusal {
+            PeerRefusal::Removed => Some(Departure::Removed),
+            PeerRefusal::OtherDirectory if !self.is_published_in(table) => Some(Departure::Forgetful),
+            PeerRefusal::OtherDirectory | PeerRefusal::OtherCluster | PeerRefusal::Stranger => None,
+        }
+    }
+
+    /// The same for a running member, which no refusal ends while a quorum works with it.
+    ///
+    /// That needs `has_had_leader` too: members that return after a `--force-new-cluster` elsewhere accept each other,
+    /// and must not elect a second leader.
+    pub fn expulsion(
+        &self,
+        table: &MemberTable,
+        has_had_leader: bool,
+        reception: impl Fn(MemberId) -> Reception,
+    ) -> Option<Departure> {
+        let accepts = |id| id == self.from || reception(id) == Reception::Accepts;
+        if has_had_leader && table.majority(accepts) {
+            return None;
+        }
+
+        table.members.keys().find_map(|id| match reception(*id) {
+            Reception::Refuses(refusal) => self.departure_after(refusal, table),
+            Reception::Silent | Reception::Accepts => None,
+        })
+    }
+
+    fn token(&self) -> Option<&str> {
+        self.claim.as_ref()?.token.as_deref()
+    }
+
+    fn expected(&self) -> Option<&ExpectedMember> {
+        self.claim.as_ref()?.expected.as_ref()
+    }
+}
+
+impl ServerIdentity {
+    /// Judges the call of a cluster whose data this server lacks.
+    pub fn kinship(&self, caller: &PeerGreeting) -> Kinship {
+        let compare = |told: Option<&str>, own: &str, default: &str| match told {
+            Some(told) if told == own => Kinship::Own,
+            Some(told) if told != default && own != default => Kinship::Foreign,
+            _ => Kinship::Unsure,
+        };
+        let token = compare(caller.token(), &self.token, DEFAULT_TOKEN);
+        let name = compare(caller.expected().map(|meant| meant.name.as_str()), &self.name, DEFAULT_NAME);
+
+        match (token, name) {
+            (Kinship::Foreign, _) | (_, Kinship::Foreign) => Kinship::Foreign,
+            (Kinship::Own, Kinship::Own) => Kinship::Own,
+            _ => Kinship::Unsure,
+        }
+    }
+
+    /// Why this member refuses a caller that is no member: a server that looks for its entry, or `resize`.
+    pub fn refusal_of_outsider(&self, caller: &PeerGreeting) -> Option<PeerRefusal> {
+        caller.token().is_some_and(|token| token != self.token).then_some(PeerRefusal::OtherCluster)
+    }
+
+    /// Checks that this server may take the entry of a member, in a cluster with this token.
+    pub fn check_succeeds(&self, old: MemberId, table: &MemberTable, token: &str) -> Result<(), Mismatch> {
+        match table.published(old) {
+            _ if self.token != token => Err(Mismatch::Token),
+            Some(published) if published.name != self.name => Err(Mismatch::Name(published.name.clone())),
+            _ => Ok(()),
+        }
+    }
+
+    /// The owner of this server's directory, if the flags describe another member of the directory's table.
+    pub fn other_owner<'a>(&self, peer_urls: &[String], owner: MemberId, table: &'a MemberTable) -> Option<&'a str> {
+        let owner_name = &table.published(owner).filter(|published| published.name != self.name)?.name;
+        let is_this_server = |id: &MemberId| {
+            let has_name = table.published(*id).is_some_and(|published| published.name == self.name);
+            has_name || table.members.get(id).is_some_and(|row| row.peer_urls == peer_urls)
+        };
+
+        table.members.keys().filter(|id| **id != owner).any(is_this_server).then_some(owner_name)
+    }
+}
+
+/// Why a server at a member's peer URLs is not that member's successor.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Mismatch {
+    /// The tokens differ.
+    Token,
+    /// The member has this other name.
+    Name(String),
+}
+
+impl fmt::Display for Mismatch {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Mismatch::Token => f.write_str("the cluster has another --initial-cluster-token"),
+            Mismatch::Name(name) => write!(
+                f,
+                "the cluster's member at these peer URLs is {name:?}; give this server that --name, or remove the member"
+            ),
+        }
+    }
+}
+
+impl fmt::Display for PeerRefusal {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            PeerRefusal::OtherCluster => {
+                "it belongs to another cluster; compare --initial-cluster and its token, \
+                 and after a restore give all members the same snapshot"
+            }
+            PeerRefusal::Stranger => {
+                "another member answers at that URL, it runs on another data directory than before, \
+                 or it does not know this one yet"
+            }
+            PeerRefusal::Removed => "this member was removed",
+            PeerRefusal::OtherDirectory => "this member has run on another data directory before",
+        })
+    }
+}

@@ -1,0 +1,9 @@
+//! The checks before each automatic step that admits, stops, replaces or overwrites a member.
+//!
+//! The server and the simulation both decide here. Only [`defect`] touches files.
+
+pub mod defect;
+pub mod identity;
+pub mod quorum;
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,65 @@
+//! A remedy never costs the quorum: when a member may step out, stall, or stop the puts of all.
+
+use std::time::Duration;
+
+use storage::{MemberId, Position};
+
+use crate::table::MemberTable;
+
+/// The election timeouts within which a member that may step out has done so. From then on its silence shows it.
+const LEAVING_ELECTIONS: u32 = 5;
+
+/// The leader's permissions to step out for a snapshot transfer, one member at a time.
+#[derive(Debug, Default)]
+pub struct LeaveDesk {
+    term: u64,
+    /// A member may be on its way out until then.
+    closed_until: Duration,
+}
+
+/// A member that asks to step out.
+#[derive(Clone, Copy, Debug)]
+pub struct LeaveRequest {
+    /// The member.
+    pub from: MemberId,
+    /// The leader's term.
+    pub term: u64,
+    /// The time on the leader's monotonic clock.
+    pub now: Duration,
+    /// The election timeout.
+    pub election: Duration,
+}
+
+impl LeaveDesk {
+    /// True if all other voters are healthy, are a quorum, and none has just been allowed to step out.
+    pub fn grant(&mut self, request: LeaveRequest, table: &MemberTable, is_healthy: impl Fn(MemberId) -> bool) -> bool {
+        let leaving_until = request.now + LEAVING_ELECTIONS * request.election;
+        if self.term != request.term {
+            // The last leader may have given a permission.
+            *self = LeaveDesk { term: request.term, closed_until: leaving_until };
+        }
+
+        let can_be_spared =
+            table.majority(|id| id != request.from) && table.voters().all(|id| id == request.from || is_healthy(id));
+        let is_granted = can_be_spared && request.now >= self.closed_until;
+        if is_granted {
+            self.closed_until = leaving_until;
+        }
+        is_granted
+    }
+}
+
+/// The last position that a quorum without this member is known to have applied. A member stalls only behind it.
+pub fn applied_by_others(
+    own: MemberId,
+    table: &MemberTable,
+    applied: impl Fn(MemberId) -> Option<Position>,
+) -> Option<Position> {
+    let of_other = |id| applied(id).filter(|_| id != own);
+    table.voters().filter_map(of_other).filter(|position| table.majority(|id| of_other(id) >= Some(*position))).max()
+}
+
+/// True if the other members with free space are no quorum. A short volume here then stops the puts of all members.
+pub fn is_volume_needed(own: MemberId, table: &MemberTable, has_room: impl Fn(MemberId) -> bool) -> bool {
+    table.voters().any(|id| id == own) && !table.majority(|id| id != own && has_room(id))
+}

@@ -1,0 +1,1 @@
+//! The guards, one rule at a time.

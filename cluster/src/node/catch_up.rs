@@ -1,0 +1,48 @@
+//! Sends a follower the entries that have left the cache, without reading the disk on this thread.
+
+use storage::MemberId;
+
+use super::{RaftNode, Surroundings};
+use crate::store::OldEntryReader;
+
+impl RaftNode {
+    /// Passes on what raft has asked the store for in vain.
+    pub(super) fn order_old_entries(&mut self, around: &mut impl Surroundings) {
+        while let Some(first) = self.store.next_order() {
+            if !around.read_ahead(first) {
+                OldEntryReader::new(self.store.clone()).read(first);
+                self.send_read_entries();
+            }
+        }
+    }
+
+    /// Sends each follower as much as is in memory and its window takes. The first miss orders more.
+    pub(super) fn send_read_entries(&mut self) {
+        for id in self.followers_behind_cache() {
+            while let Some(next) = self.next_old_entry(id) {
+                self.raw.raft.send_append(id.0);
+                if self.next_old_entry(id) == Some(next) {
+                    break;
+                }
+            }
+        }
+    }
+
+    /// Frees the memory of entries for which no follower waits.
+    pub(super) fn drop_unneeded_entries(&self) {
+        if !self.followers_behind_cache().into_iter().any(|id| self.is_alive(id)) {
+            self.store.drop_read_entries();
+        }
+    }
+
+    fn followers_behind_cache(&self) -> Vec<MemberId> {
+        let others = self.view.table.members.keys().copied().filter(|id| *id != self.settings.id);
+        others.filter(|id| self.next_old_entry(*id).is_some()).collect()
+    }
+
+    /// The next entry for a follower of this leader, if only the disk has it.
+    fn next_old_entry(&self, id: MemberId) -> Option<u64> {
+        let next = self.raw.raft.prs().get(id.0).filter(|_| self.leads())?.next_idx;
+        self.store.is_only_on_disk(next).then_some(next)
+    }
+}

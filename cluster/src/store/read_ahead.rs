@@ -1,0 +1,151 @@
+//! Entries that have left the cache, on their way from the disk to a follower.
+//!
+//! Raft asks for them, misses, and leaves an order. An [`OldEntryReader`] reads them without the lock of the log, so a
+//! slow disk delays neither a heartbeat nor a write.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use raft::prelude::Entry;
+use storage::log::FrameReader;
+use storage::{Error, Position};
+
+use super::{CACHED_BYTES, FRAME_BYTES, LogIndex, RaftStore, weight};
+use crate::records::{LogEntry, PLACE, RaftRecord, decode_frame};
+
+/// The weight that one order reads at least.
+const BATCH_BYTES: u64 = FRAME_BYTES;
+/// The weight that may wait in memory.
+const WAITING_BYTES_MAX: u64 = 2 * CACHED_BYTES;
+/// The places in the log at which a reader can go on without a search: one for each follower that catches up.
+const CURSORS_MAX: usize = 4;
+
+#[derive(Debug, Default)]
+pub(super) struct ReadAhead {
+    ready: BTreeMap<u64, LogEntry>,
+    /// The first index of each order that the node has yet to pass on.
+    orders: BTreeSet<u64>,
+    /// The same for orders that are being read.
+    in_progress: BTreeSet<u64>,
+}
+
+impl LogIndex {
+    /// Entries from `low` on that were read, of about `max_bytes`. If there is none, it leaves an order.
+    pub(super) fn take_read_entries(&mut self, low: u64, high: u64, max_bytes: u64) -> Vec<Entry> {
+        let mut entries = Vec::new();
+        let mut bytes = 0;
+        for index in low..high {
+            // Another leader may have replaced an entry since it was read.
+            let read = self.read_ahead.ready.remove(&index).filter(|entry| self.term(index) == Some(entry.term));
+            let Some(entry) = read else { break };
+
+            bytes += size_of::<Entry>() as u64 + entry.content.len() as u64;
+            if bytes > max_bytes && index > low {
+                self.read_ahead.ready.insert(index, entry);
+                break;
+            }
+            entries.push(entry.into());
+        }
+
+        if entries.is_empty() && !self.read_ahead.in_progress.contains(&low) {
+            self.read_ahead.orders.insert(low);
+        }
+        entries
+    }
+}
+
+impl RaftStore {
+    /// True for an entry of the log that has left the cache.
+    pub(crate) fn is_only_on_disk(&self, at: u64) -> bool {
+        let index = self.index();
+        index.slot(at).is_some() && index.cached(at).is_none()
+    }
+
+    /// The first index of an order, which [`OldEntryReader::read`] must get. After a failed read there is none: the next
+    /// tick ends the member.
+    pub(crate) fn next_order(&self) -> Option<u64> {
+        let mut index = self.index();
+        let first = index.read_ahead.orders.pop_first().filter(|_| index.failure.is_none())?;
+        index.read_ahead.in_progress.insert(first);
+        Some(first)
+    }
+
+    pub(crate) fn drop_read_entries(&self) {
+        self.index().read_ahead.ready.clear();
+    }
+}
+
+/// Fulfils orders.
+pub(crate) struct OldEntryReader {
+    store: RaftStore,
+    /// The one that was used last is last.
+    cursors: Vec<FrameReader>,
+}
+
+impl OldEntryReader {
+    pub(crate) fn new(store: RaftStore) -> OldEntryReader {
+        OldEntryReader { store, cursors: Vec::new() }
+    }
+
+    /// Closes its files, which the log may have deleted.
+    pub(crate) fn rest(&mut self) {
+        self.cursors.clear();
+    }
+
+    /// Blocks until a batch of entries from `first` on is in memory, or the log has dropped them.
+    pub(crate) fn read(&mut self, first: u64) {
+        let batch = self.read_batch(first);
+
+        let mut index = self.store.index();
+        index.read_ahead.in_progress.remove(&first);
+        match batch {
+            Ok(batch) => {
+                let ready = &mut index.read_ahead.ready;
+                if ready.values().map(weight).sum::<u64>() > WAITING_BYTES_MAX {
+                    ready.clear();
+                }
+                ready.extend(batch.into_iter().map(|entry| (entry.index, entry)));
+            }
+            Err(error) => index.failure = Some(error),
+        }
+    }
+
+    fn read_batch(&mut self, first: u64) -> Result<Vec<LogEntry>, Error> {
+        let mut batch = Vec::new();
+        let mut bytes = 0;
+        while bytes < BATCH_BYTES {
+            let next = first + batch.len() as u64;
+            let Some(place) = self.place_of(next) else { break };
+
+            let entries = match self.entries_at(place, next) {
+                Ok(entries) => entries,
+                // The log has dropped the frame meanwhile, and may have reused its file.
+                Err(_) if self.place_of(next) != Some(place) => break,
+                Err(error) => return Err(error),
+            };
+            bytes += entries.iter().map(weight).sum::<u64>();
+            batch.extend(entries);
+        }
+        Ok(batch)
+    }
+
+    /// The entries of a frame from `first` on that still belong to the log; one at least.
+    fn entries_at(&mut self, place: Position, first: u64) -> Result<Vec<LogEntry>, Error> {
+        let missing = || Error::corrupt(PLACE, format!("entry {first} is missing"));
+        let mut cursor = match self.cursors.iter().rposition(|cursor| cursor.reaches(place)) {
+            Some(nth) => self.cursors.remove(nth),
+            None => self.store.records().log.reader_at(place)?.ok_or_else(missing)?,
+        };
+        let frame = cursor.read(place)?;
+        self.cursors.extend(cursor.reaches(place.next()).then_some(cursor));
+        self.cursors.drain(..self.cursors.len().saturating_sub(CURSORS_MAX));
+
+        let entries = decode_frame(&frame)?.into_iter().filter_map(RaftRecord::into_entry);
+        let entries = entries.skip_while(|entry| entry.index < first);
+        let entries: Vec<_> = entries.take_while(|entry| self.place_of(entry.index) == Some(place)).collect();
+        if entries.first().is_some_and(|entry| entry.index == first) { Ok(entries) } else { Err(missing()) }
+    }
+
+    fn place_of(&self, entry: u64) -> Option<Position> {
+        self.store.index().slot(entry).map(|slot| slot.place)
+    }
+}

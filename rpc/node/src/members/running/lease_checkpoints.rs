@@ -1,0 +1,22 @@
+//! `--enable-lease-checkpoint`: while this member leads, it logs what lets leases keep their remaining TTL.
+
+use std::sync::Arc;
+
+use tokio::time::sleep;
+
+use super::membership::Membership;
+
+impl Membership {
+    /// Call this before the member answers a renewal.
+    pub(in crate::members) fn start_lease_checkpoints(self: Arc<Self>) {
+        let pause = self.keyspace.enable_lease_checkpoints();
+
+        tokio::spawn(async move {
+            loop {
+                // A missing checkpoint only lets leases live longer.
+                drop(self.keyspace.checkpoint_leases().await);
+                sleep(pause).await;
+            }
+        });
+    }
+}

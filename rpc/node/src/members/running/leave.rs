@@ -1,0 +1,72 @@
+//! A member with a corrupt row steps out for a snapshot transfer only with the leader's permission.
+
+use std::time::{Duration, Instant};
+
+use cluster::guards::quorum::{LeaveDesk, LeaveRequest};
+use parking_lot::Mutex;
+use storage::MemberId;
+use tokio::time::{sleep, timeout};
+use tracing::{info, warn};
+
+use super::membership::Membership;
+use crate::members::protocol::{PeerAnswer, PeerQuestion};
+
+/// How long a member asks before its log says that it waits.
+const QUIET_FOR: Duration = Duration::from_secs(30);
+
+/// The leader's side.
+#[derive(Debug)]
+pub(in crate::members) struct Leaves {
+    desk: Mutex<LeaveDesk>,
+    opened: Instant,
+}
+
+impl Leaves {
+    pub(in crate::members) fn new() -> Leaves {
+        Leaves { desk: Mutex::default(), opened: Instant::now() }
+    }
+}
+
+impl Membership {
+    /// Resolves when this member may step out, and does not lead.
+    pub(super) async fn await_leave(&self) {
+        let granted = async {
+            while !timeout(2 * self.peers.patience(), self.ask_for_leave()).await.unwrap_or_default() {
+                sleep(self.peers.settings.election).await;
+            }
+        };
+        tokio::pin!(granted);
+
+        if timeout(QUIET_FOR, &mut granted).await.is_err() {
+            warn!("this member fetches a snapshot once all other voters are healthy, and are a quorum without it");
+            granted.await;
+        }
+        self.step_down().await;
+    }
+
+    async fn ask_for_leave(&self) -> bool {
+        match self.standing().leader {
+            Some(leader) if leader == self.id() => self.grant_leave(leader).await,
+            Some(leader) => {
+                matches!(self.peers.ask(leader, &PeerQuestion::Leave(self.id())).await, PeerAnswer::LeaveGranted)
+            }
+            None => false,
+        }
+    }
+
+    pub(super) async fn grant_leave(&self, from: MemberId) -> bool {
+        // The time comes first: an answer of the roll call may be older than the departure that a later time implies.
+        let now = self.leaves.opened.elapsed();
+        let conditions = self.conditions().await;
+        let is_healthy = |id| conditions.get(&id).is_some_and(|told| told.has_leader && told.trouble.is_none());
+
+        let view = self.view();
+        let request = LeaveRequest { from, term: view.standing.term, now, election: self.peers.settings.election };
+        let is_granted =
+            view.standing.leader == Some(self.id()) && self.leaves.desk.lock().grant(request, &view.table, is_healthy);
+        if is_granted {
+            info!(member = self.peers.label(from), "a member may step out to fetch a snapshot");
+        }
+        is_granted
+    }
+}
