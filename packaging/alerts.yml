@@ -46,6 +46,13 @@ groups:
         annotations:
           summary: "The state of {{ $labels.instance }} has differed from that of other members; read its log."
           description: "See docs/operate/troubleshooting.md#members in Sternpost's manual."
+      - alert: SternpostMemberDiverged
+        expr: sternpost_member_diverged_folders > 0
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }} keeps files in diverged/ that may have writes which the cluster lost."
+          description: "See docs/operate/disaster-recovery.md#diverged-files in Sternpost's manual."
       - alert: SternpostMemberStalled
         expr: sternpost_member_stalled == 1
         for: 1m

@@ -227,6 +227,7 @@ def members():
         ("sternpost_member_behind_frames", 5000, "SternpostMemberBehind"),
         ("sternpost_member_copying", 1, "SternpostMemberCopying"),
         ("sternpost_member_differs", 1, "SternpostMemberDiffers"),
+        ("sternpost_member_diverged_folders", 1, "SternpostMemberDiverged"),
         ("sternpost_member_stalled", 1, "SternpostMemberStalled"),
         ("sternpost_member_clock_offset_seconds", -60, "SternpostMemberClockOff"),
     ]:

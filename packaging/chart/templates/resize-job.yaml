@@ -39,6 +39,19 @@ spec:
             {{- if .Release.IsInstall }}
             - --if-present
             {{- end }}
+          {{- /* Variables, because an image of 0.3.0 refuses unknown flags. A first installation has no Secret yet. */}}
+          {{- if include "sternpost.hasRoot" . }}
+          {{- $rbac := .Values.auth.rbac }}
+          env:
+            - name: ROOT_PASSWORD
+              valueFrom:
+                secretKeyRef:
+                  name: {{ $rbac.existingSecret | default (include "sternpost.fullname" .) | quote }}
+                  key: {{ and $rbac.existingSecret $rbac.existingSecretPasswordKey | default "etcd-root-password" | quote }}
+                  optional: true
+            - name: ETCDCTL_USER
+              value: root:$(ROOT_PASSWORD)
+          {{- end }}
           resources:
             requests: {cpu: 10m, memory: 64Mi}
             limits: {cpu: 500m, memory: 64Mi}

@@ -135,37 +135,46 @@ async fn a_wrong_url_in_the_list_removes_no_member() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn each_damage_replaces_the_member_and_keeps_its_files() {
-    let damages: [fn(&Path); 6] = [
+async fn only_a_lost_log_costs_the_id_and_its_files_are_kept() {
+    let of_file: [fn(&Path); 2] = [
         // The header stays, so redb opens the file, and panics at a page.
         |dir| {
             let mut bytes = std::fs::read(dir.join("base.redb")).unwrap();
             bytes.iter_mut().skip(4096).for_each(|byte| *byte = 0x5a);
             std::fs::write(dir.join("base.redb"), bytes).unwrap();
         },
-        |dir| overwrite_files(&dir.join("raft")),
         |dir| std::fs::write(dir.join("base.redb"), vec![0x5a; 1 << 20]).unwrap(),
+    ];
+    let of_log: [fn(&Path); 4] = [
+        |dir| overwrite_files(&dir.join("raft")),
         |dir| std::fs::write(dir.join("identity"), "damaged").unwrap(),
         |dir| std::fs::remove_file(dir.join("identity")).unwrap(),
         |dir| std::fs::remove_dir_all(dir.join("raft")).unwrap(),
     ];
     let mut fleet = founded().await;
-    for (earlier, damage) in damages.into_iter().take(size(2, 6, 6)).enumerate() {
+    let dir = fleet.servers[1].data();
+    let mut keeps_id_after = async |damage: fn(&Path)| {
         fleet.await_voters(&[0, 1, 2]).await;
         let old = fleet.id(1).await;
         fleet.servers[1].kill();
-        let dir = fleet.servers[1].data();
         damage(&dir);
         fleet.start(&[1]).await;
-        assert_ne!(fleet.id(1).await, old);
+        fleet.await_voters(&[0, 1, 2]).await;
+        fleet.id(1).await == old
+    };
+
+    for damage in of_file.into_iter().take(size(1, 2, 2)) {
+        assert!(keeps_id_after(damage).await);
+    }
+    for (earlier, damage) in of_log.into_iter().take(size(1, 4, 4)).enumerate() {
+        assert!(!keeps_id_after(damage).await);
         let kept = dir.join("replaced").read_dir().unwrap().map(|entry| entry.unwrap().path());
         assert_eq!(kept.filter(|folder| folder.join("base.redb").exists()).count(), earlier + 1);
     }
-    fleet.await_voters(&[0, 1, 2]).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_member_whose_read_meets_damage_is_replaced_once_it_can_be_spared() {
+async fn a_member_whose_read_meets_damage_fetches_a_snapshot_once_it_can_be_spared() {
     const VALUE: &str = "RIGHT-7f3a9c";
     let mut fleet = founded().await;
     fleet.await_voters(&[0, 1, 2]).await;
@@ -184,12 +193,12 @@ async fn a_member_whose_read_meets_damage_is_replaced_once_it_can_be_spared() {
     fleet.put(0, "b", "2").await;
     assert!(fleet.client(1).await.get("k", None).await.is_err());
     fleet.put(1, "b", "3").await;
-    assert_eq!(fleet.id(1).await, old);
+    assert!(!fleet.servers[1].log().contains("fetches a snapshot, and"));
 
     fleet.start(&[2]).await;
-    fleet.servers[1].await_line("the cluster is asked to replace it").await;
+    fleet.servers[1].await_line("fetched the state").await;
     assert_eq!(fleet.get(1, "k").await.as_deref(), Some(VALUE));
-    assert_ne!(fleet.id(1).await, old);
+    assert_eq!(fleet.id(1).await, old);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

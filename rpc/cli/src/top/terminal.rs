@@ -1,12 +1,11 @@
 //! Takes over a terminal, and gives it back as it was.
 //!
-//! The program `stty` tells the size and turns the line editor off. Without it, the size comes from `COLUMNS` and
-//! `LINES`, and a key needs Enter.
+//! Without `/dev/tty`, the size comes from `COLUMNS` and `LINES`, and a key needs Enter.
 
 use std::fs::File;
 use std::io::{IsTerminal, Read, Write, stdin, stdout};
-use std::process::{Command, Stdio};
 
+use rustix::termios::{LocalModes, OptionalActions, SpecialCodeIndex, Termios, tcgetattr, tcgetwinsize, tcsetattr};
 use tokio::sync::mpsc;
 
 use super::picture::Room;
@@ -14,21 +13,31 @@ use super::picture::Room;
 /// The second screen, no cursor, and no wrapping of long lines; and the way back.
 const ENTER: &str = "\x1b[?1049h\x1b[?25l\x1b[?7l";
 const LEAVE: &str = "\x1b[?7h\x1b[?25h\x1b[?1049l";
+/// The value of a special code that no key has.
+const DISABLED: u8 = 0;
 /// The keys that wait to be handled.
 const KEYS_WAITING_MAX: usize = 16;
 
 /// The terminal at stdout, until this is dropped.
 pub(super) struct Terminal {
-    /// Its earlier settings, as `stty` spells them.
-    settings: Option<String>,
+    /// Its earlier settings.
+    settings: Option<Termios>,
     pub(super) room: Room,
 }
 
 impl Terminal {
     pub(super) fn take() -> Terminal {
-        let terminal = Terminal { settings: stty(&["-g"]), room: measure() };
-        // Ctrl-Z is off: the shell would come back to a terminal in this state.
-        stty(&["-icanon", "-echo", "min", "1", "time", "0", "susp", "undef"]);
+        let terminal = Terminal { settings: device().and_then(|device| tcgetattr(device).ok()), room: measure() };
+
+        if let Some(mut settings) = terminal.settings.clone() {
+            settings.local_modes.remove(LocalModes::ICANON | LocalModes::ECHO);
+            settings.special_codes[SpecialCodeIndex::VMIN] = 1;
+            settings.special_codes[SpecialCodeIndex::VTIME] = 0;
+            // Ctrl-Z is off: the shell would come back to a terminal in this state.
+            settings.special_codes[SpecialCodeIndex::VSUSP] = DISABLED;
+            apply(&settings);
+        }
+
         send(ENTER);
         terminal
     }
@@ -49,7 +58,7 @@ impl Drop for Terminal {
     fn drop(&mut self) {
         send(LEAVE);
         if let Some(settings) = &self.settings {
-            stty(&[settings]);
+            apply(settings);
         }
     }
 }
@@ -71,19 +80,22 @@ fn send(text: &str) {
 }
 
 fn measure() -> Room {
-    let told = stty(&["size"]).unwrap_or_default();
-    let mut numbers = told.split(' ');
-    let mut next = |variable, standard| {
-        let texts = numbers.next().map(str::to_owned).into_iter().chain(std::env::var(variable));
-        texts.filter_map(|text| text.parse::<u16>().ok()).find(|number| *number > 0).map_or(standard, usize::from)
+    let size = device().and_then(|device| tcgetwinsize(device).ok());
+    let length = |told: Option<u16>, variable, standard| {
+        let given = std::env::var(variable).ok().and_then(|text| text.parse().ok());
+        told.into_iter().chain(given).find(|number| *number > 0).map_or(standard, usize::from)
     };
-    let height = next("LINES", 24);
-    Room { height, width: next("COLUMNS", 80), is_styled: true }
+
+    let height = length(size.map(|size| size.ws_row), "LINES", 24);
+    Room { height, width: length(size.map(|size| size.ws_col), "COLUMNS", 80), is_styled: true }
 }
 
-/// The output of `stty` for this process's terminal; `None` if it fails.
-fn stty(arguments: &[&str]) -> Option<String> {
-    let terminal = File::open("/dev/tty").ok()?;
-    let output = Command::new("stty").args(arguments).stdin(terminal).stderr(Stdio::null()).output().ok()?;
-    output.status.success().then(|| String::from_utf8_lossy(&output.stdout).trim().to_owned())
+/// A terminal that refuses its settings still shows the picture.
+fn apply(settings: &Termios) {
+    device().and_then(|device| tcsetattr(device, OptionalActions::Drain, settings).ok());
+}
+
+/// This process's terminal.
+fn device() -> Option<File> {
+    File::open("/dev/tty").ok()
 }

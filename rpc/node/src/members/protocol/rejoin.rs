@@ -33,6 +33,8 @@ pub(in crate::members) enum RejoinAnswer {
     Changed(ChangedCluster),
     /// The reason, in one line.
     Refused(String),
+    /// The same for a refusal that asking again does not change. Only for a sender with a claim.
+    Forbidden(String),
 }
 
 /// The cluster after a change.

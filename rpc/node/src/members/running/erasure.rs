@@ -5,6 +5,8 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use rpc_net::threads::on_own_thread;
+use storage::data_dir::{DivergedFiles, Replacement};
+use storage::fs::RealFs;
 use storage::{Keyspace, MemberId};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
@@ -67,10 +69,18 @@ impl Membership {
         }
     }
 
+    /// The old directories that remedies have left. They may be the last copy of other writes, so nothing erases them.
+    fn kept_folders(&self) -> Vec<String> {
+        let replaced =
+            Replacement::of(&RealFs, &self.dir).list().unwrap_or_default().into_iter().map(|files| files.path);
+        let diverged = DivergedFiles::of(&RealFs, &self.dir).list().unwrap_or_default();
+        replaced.chain(diverged).map(|folder| format!("{} (delete it by hand)", folder.display())).collect()
+    }
+
     /// Erases the files of this member, once it knows what was forgotten.
     pub(super) async fn erase(&self) -> Vec<String> {
         match self.in_time(self.keyspace.caught_up()).await {
-            Ok(Ok(())) => erase_here(&self.keyspace, &self.peers.metrics).await,
+            Ok(Ok(())) => [erase_here(&self.keyspace, &self.peers.metrics).await, self.kept_folders()].concat(),
             Ok(Err(error)) => all_files(&error.to_string()),
             Err(_) => all_files("it has not caught up with the leader"),
         }

@@ -61,7 +61,7 @@ impl Membership {
             (Some(refusal), _) => packet(&PeerAnswer::Refused(refusal)).into(),
             (None, PeerQuestion::Messages) => self.listen_and_answer(greeting, packets),
             (None, PeerQuestion::Rejoin(question)) => {
-                packet(&PeerAnswer::Rejoin(self.answer_outsider(question, login).await)).into()
+                packet(&PeerAnswer::Rejoin(self.answer_outsider(question, &greeting, login).await)).into()
             }
             (None, PeerQuestion::Probe) => packet(&PeerAnswer::Probed(self.peers.report_for(greeting.from))).into(),
             (None, PeerQuestion::Collect(lane)) => self.peers.messages_for(greeting.from, lane),

@@ -12,7 +12,7 @@ use tracing::info;
 use super::membership::Membership;
 use crate::auth::is_password_of;
 use crate::members::member_ids::{IdSeed, Role, marked};
-use crate::members::protocol::{ChangedCluster, Login, RejoinAnswer, RejoinQuestion, SeatChange};
+use crate::members::protocol::{ChangedCluster, Login, PeerGreeting, RejoinAnswer, RejoinQuestion, SeatChange};
 use crate::members::transport::outsider::{Occupant, Outsider};
 
 /// The election timeouts for which the next voter waits until the last successor is promoted. A successor that is lost
@@ -26,23 +26,31 @@ impl Membership {
     pub(in crate::members) async fn answer_outsider(
         &self,
         question: RejoinQuestion,
+        greeting: &PeerGreeting,
         login: Option<Login>,
     ) -> RejoinAnswer {
         if question.cluster != self.peers.own.cluster {
             return RejoinAnswer::Refused("it belongs to another cluster".to_owned());
         }
+        if !self.leads() {
+            return RejoinAnswer::Refused(explain(ChangeRefusal::NotNow));
+        }
+        if !matches!(question.change, SeatChange::Swap { .. }) {
+            if !matches!(self.in_time(self.keyspace.caught_up()).await, Ok(Ok(()))) {
+                return RejoinAnswer::Refused(explain(ChangeRefusal::Unhealthy));
+            }
+            match self.check_resize(login).await {
+                Ok(()) => {}
+                Err(why) if greeting.claim.is_some() => return RejoinAnswer::Forbidden(why),
+                Err(why) => return RejoinAnswer::Refused(why),
+            }
+        }
+
         let change = async {
             match question.change {
-                _ if !self.leads() => Err(explain(ChangeRefusal::NotNow)),
                 SeatChange::Swap { old, new } => self.swap(old, new).await,
-                SeatChange::Reserve(peer_urls) => {
-                    self.check_resize(login).await?;
-                    self.reserve_seat(peer_urls).await
-                }
-                SeatChange::Remove(id) => {
-                    self.check_resize(login).await?;
-                    self.remove_seat(id).await
-                }
+                SeatChange::Reserve(peer_urls) => self.reserve_seat(peer_urls).await,
+                SeatChange::Remove(id) => self.remove_seat(id).await,
             }
         };
         match self.in_time(change).await.unwrap_or_else(|_| Err(explain(ChangeRefusal::Unhealthy))) {
@@ -58,7 +66,6 @@ impl Membership {
         if !self.peers.settings.rejoins {
             return Err("it runs without --rejoin; change its members with etcdctl member add and remove".to_owned());
         }
-        self.keyspace.caught_up().await.map_err(|error| error.to_string())?;
         let access = self.keyspace.access();
         if !access.is_enabled() || self.peers.settings.has_mutual_tls() {
             return Ok(());

@@ -31,6 +31,16 @@ pub(in crate::members) struct Outsider<'a> {
     pub(in crate::members) login: Option<&'a Login>,
 }
 
+/// Why the leader has not made a change.
+#[derive(Debug, thiserror::Error)]
+pub(in crate::members) enum ChangeFailure {
+    #[error("{0}")]
+    NotNow(String),
+    /// Asking again does not help.
+    #[error("{0}")]
+    Forbidden(String),
+}
+
 /// Who answers at a peer URL.
 #[derive(Clone, Debug)]
 pub(in crate::members) enum Occupant {
@@ -100,12 +110,17 @@ impl<'a> Outsider<'a> {
         self,
         cluster: &ClusterSight,
         change: SeatChange,
-    ) -> Result<ChangedCluster, String> {
-        let urls = cluster.urls_of(cluster.leader.ok_or("the cluster has no leader")?);
+    ) -> Result<ChangedCluster, ChangeFailure> {
+        let leader = cluster.leader.ok_or_else(|| ChangeFailure::NotNow("the cluster has no leader".to_owned()))?;
+        let urls = cluster.urls_of(leader);
+        let of_leader = |why: String| format!("the leader at {}: {why}", urls.join(","));
         let question = PeerQuestion::Rejoin(RejoinQuestion { cluster: cluster.id, change });
         let why = match self.ask(urls, PeerGreeting::default(), &question, CHANGE_ELECTIONS).await {
             Ok(PeerAnswer::Rejoin(RejoinAnswer::Changed(changed))) => return Ok(changed),
             Ok(PeerAnswer::Rejoin(RejoinAnswer::Refused(why))) => why,
+            Ok(PeerAnswer::Rejoin(RejoinAnswer::Forbidden(why))) => {
+                return Err(ChangeFailure::Forbidden(of_leader(why)));
+            }
             Ok(PeerAnswer::Refused(refusal)) => refusal.to_string(),
             Ok(_) => "it is no member of a cluster now".to_owned(),
             // An earlier release ends a request that it cannot read as any other program would.
@@ -114,7 +129,7 @@ impl<'a> Outsider<'a> {
             }
             Err(why) => why.to_string(),
         };
-        Err(format!("the leader at {}: {why}", urls.join(",")))
+        Err(ChangeFailure::NotNow(of_leader(why)))
     }
 
     /// The answer at the first URL that gives one.

@@ -10,7 +10,7 @@ use tokio::time::sleep;
 use crate::members::member_ids::Role;
 use crate::members::protocol::{Login, SeatChange};
 use crate::members::settings::PeerTrust;
-use crate::members::transport::outsider::{ClusterSight, Occupant, Outsider};
+use crate::members::transport::outsider::{ChangeFailure, ClusterSight, Occupant, Outsider};
 
 /// The default of servers. It only scales the time that a question may take.
 const ELECTION: Duration = Duration::from_secs(1);
@@ -93,13 +93,16 @@ impl Resize {
         for change in self.changes_of(&cluster) {
             let outcome = match change {
                 SeatChange::Remove(id) if is_voter(&cluster, id) && !self.can_stand_alone(&cluster, &occupants) => {
-                    Err("no voter is removed until a majority of the listed members are voters and answer".to_owned())
+                    Err(ChangeFailure::NotNow(
+                        "no voter is removed until a majority of the listed members are voters and answer".to_owned(),
+                    ))
                 }
                 _ => outsider.change(&cluster, change.clone()).await,
             };
             match outcome {
                 Ok(_) => return Ok(ResizeStep::Changed(describe(&change, &cluster))),
-                Err(why) => refusals.push(why),
+                Err(ChangeFailure::Forbidden(why)) => return Ok(ResizeStep::Refused(why)),
+                Err(ChangeFailure::NotNow(why)) => refusals.push(why),
             }
         }
         refusals.dedup();

@@ -195,7 +195,8 @@ impl SeatSearch<'_> {
                 Seat { cluster: cluster.id, id: old, table: cluster.table }
             }
             Choice::TakeIfUnheard { cluster, old, new } | Choice::Swap { cluster, old, new } => {
-                let changed = Outsider::new(self.settings).change(&cluster, SeatChange::Swap { old, new }).await?;
+                let changed = Outsider::new(self.settings).change(&cluster, SeatChange::Swap { old, new }).await;
+                let changed = changed.map_err(|failure| failure.to_string())?;
                 let old = self.settings.label(&cluster.table, old);
                 info!(old, new = format_args!("{:x}", new.0), "the leader has given this server the seat of a member");
                 let seat = Seat { cluster: cluster.id, id: new, table: changed.table };
