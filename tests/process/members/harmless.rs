@@ -194,8 +194,8 @@ async fn two_corrupt_database_files_stay_until_a_snapshot_comes_from_a_member_wi
     fleet.stop(0).await;
     fleet.put(1, "b", "2").await;
     let files = [1, 2].map(|nth| fleet.servers[nth].data().join("base.redb"));
+    fleet.servers.iter_mut().for_each(Server::kill);
     for (nth, file) in [1, 2].into_iter().zip(&files) {
-        fleet.servers[nth].kill();
         std::fs::write(file, vec![0x5a; 1 << 20]).unwrap();
         fleet.servers[nth].spawn();
         fleet.servers[nth].await_line("no member sends its state").await;

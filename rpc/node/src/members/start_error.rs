@@ -28,11 +28,15 @@ impl StartError {
 
     /// An error of the database file of a member that has colleagues.
     pub(super) fn of_database_file(error: storage::Error) -> StartError {
-        let advice = "base.redb is not this member's: move it away, and the next start copies another member's";
-        match Defect::of_keyspace(&error) {
-            Some(defect) => StartError::Defective { defect, error, advice },
-            None => error.into(),
-        }
+        let Some(defect) = Defect::of_keyspace(&error) else { return error.into() };
+
+        let advice = match defect {
+            Defect::CorruptFile => {
+                "put the file back, use another survivor, or start without --force-new-cluster to fetch a snapshot"
+            }
+            _ => "base.redb is not this member's: move it away, and the next start copies another member's",
+        };
+        StartError::Defective { defect, error, advice }
     }
 }
 

@@ -9,6 +9,7 @@ use storage::Error;
 use storage::data_dir::inspect;
 use storage::fs::RealFs;
 
+use crate::members::notes::DirectoryNote;
 use crate::members::running::node::Node;
 use crate::members::settings::NodeFlags;
 use crate::members::start_error::StartError;
@@ -96,7 +97,18 @@ impl NodeFlags {
 
         let can_replace =
             || self.member.as_ref().is_ok_and(|settings| settings.start_flags().can_replace(&inspect(&RealFs, dir)));
-        (!order.defect.needs_new_id() || can_replace()).then_some(order)
+        // The operator has said that the other members are gone.
+        let is_forced = || {
+            self.member.as_ref().is_ok_and(|settings| settings.force_new_cluster)
+                && DirectoryNote::Forced.read(dir) == Ok(None)
+        };
+
+        let can_help = match order.defect {
+            Defect::Behind | Defect::CorruptRows => true,
+            Defect::CorruptFile => !is_forced(),
+            Defect::Unusable | Defect::Disclaimed => can_replace(),
+        };
+        can_help.then_some(order)
     }
 }
 
