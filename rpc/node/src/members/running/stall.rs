@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
+use std::time::Instant;
 
 use cluster::guards::quorum::applied_by_others;
 use futures_util::future::join_all;
@@ -100,9 +101,12 @@ impl Membership {
         let caught_up = self.keyspace.caught_up();
         tokio::pin!(caught_up);
         let mut full_before = self.stall() == Some(Stall::VolumeFull);
-        let mut of_quorum = None;
+        let patience = CATCH_UP_ELECTIONS * self.peers.settings.election;
+        let begun = Instant::now();
+        // A position that a quorum had applied at this time.
+        let mut behind = None::<(Position, Instant)>;
 
-        for _ in 0..2 * CATCH_UP_ELECTIONS {
+        loop {
             let is_full = self.handle.is_out_of_room() || self.keyspace.lacks_room_to_follow();
             if is_full && full_before {
                 return Some(Stall::VolumeFull);
@@ -118,14 +122,15 @@ impl Membership {
                 return self.stall().filter(|stall| *stall == Stall::NoProgress && self.standing().leader.is_some());
             }
 
-            // The others get ahead of a leader that hangs only after their election.
-            if of_quorum.is_none() {
-                of_quorum = self.applied_by_quorum().await.filter(|theirs| *theirs > self.keyspace.status().applied);
-            }
+            let is_ahead = |theirs: &Position| *theirs > self.keyspace.status().applied;
+            behind = match behind.filter(|(theirs, _)| is_ahead(theirs)) {
+                Some((_, since)) if since.elapsed() >= patience => return Some(Stall::NoProgress),
+                // A large deletion, or equally slow disks, delay all members alike.
+                None if begun.elapsed() >= patience => return None,
+                None => self.applied_by_quorum().await.filter(is_ahead).map(|theirs| (theirs, Instant::now())),
+                waiting => waiting,
+            };
         }
-
-        // A large deletion, or equally slow disks, delay all members alike.
-        of_quorum.filter(|theirs| *theirs > self.keyspace.status().applied).map(|_| Stall::NoProgress)
     }
 
     async fn applied_by_quorum(&self) -> Option<Position> {
