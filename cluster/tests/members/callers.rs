@@ -62,7 +62,7 @@ impl World {
         patience: Duration,
     ) -> Option<WriteId> {
         let machine = &self.machines[nth];
-        let keyspace = &machine.process()?.keyspace;
+        let keyspace = &machine.member()?.keyspace;
         let id = self.ledger.begin(machine.id, self.time.now());
         let value = PutValue::Set(id.value(value_bytes));
         let pending = keyspace.put(Put { key: Key::new(key.to_owned()).unwrap(), value, lease, prev_kv: false });
@@ -81,14 +81,14 @@ impl World {
             let writer = *self.calls_rng.pick(&ALL);
             self.write(writer, self.load.value_bytes, patience);
             let reader = *self.calls_rng.pick(&ALL);
-            if let Some(process) = self.machines[reader].process() {
+            if let Some(process) = self.machines[reader].member() {
                 self.call(reader, patience, Request::Read(self.ledger.floor, process.keyspace.caught_up()));
             }
         }
         if self.keeps_lease && self.time.now().subsec_millis() == 0 {
             for nth in ALL {
                 let machine = &self.machines[nth];
-                if let Some(process) = machine.process().filter(|process| process.leader() == Some(machine.id)) {
+                if let Some(process) = machine.member().filter(|process| process.leads()) {
                     self.call(nth, REQUEST_TIMEOUT, Request::Renewal(process.keyspace.lease_keep_alive(KEPT_LEASE)));
                 }
             }

@@ -10,6 +10,8 @@ use storage::{Clock, Entropy};
 /// One tick of a server with the default heartbeat.
 pub(crate) const TICK: Duration = Duration::from_millis(25);
 pub(crate) const TICKS_PER_SECOND: usize = 40;
+pub(crate) const HEARTBEAT: Duration = Duration::from_millis(100);
+pub(crate) const ELECTION: Duration = seconds(1);
 /// The wall clock when a world begins.
 const BEGIN_MS: u64 = 1_800_000_000_000;
 
@@ -26,6 +28,10 @@ pub(crate) struct WorldTime {
 impl WorldTime {
     pub(crate) fn now(&self) -> Duration {
         TICK * self.ticks.load(Ordering::SeqCst) as u32
+    }
+
+    pub(crate) fn is_at_multiple_of(&self, interval: Duration) -> bool {
+        self.now().as_millis().is_multiple_of(interval.as_millis())
     }
 
     pub(crate) fn wall_ms(&self) -> u64 {

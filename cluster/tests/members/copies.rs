@@ -4,7 +4,7 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use cluster::{LogPoint, RaftStore, StateTransfer};
-use storage::MemberId;
+use storage::{Keyspace, MemberId};
 
 use crate::clock::{TICK, seconds};
 use crate::process::Process;
@@ -19,16 +19,10 @@ pub(crate) struct StateCopy {
 }
 
 impl StateCopy {
-    fn read(source: &Process) -> Option<StateCopy> {
-        let store = source.handle.store();
-        let pieces = source.keyspace.state_pieces(store.committed()).ok()?;
+    fn read(keyspace: &Keyspace, store: &RaftStore) -> Option<StateCopy> {
+        let pieces = keyspace.state_pieces(store.committed()).ok()?;
         let point = store.point_at(pieces.position())?;
         Some(StateCopy { point, pieces: pieces.collect::<Result<_, _>>().ok()? })
-    }
-
-    /// True if the server would take it.
-    pub(crate) fn fits(&self, id: MemberId, store: &RaftStore) -> bool {
-        self.point.index >= store.committed().0 && self.point.table.members.contains_key(&id)
     }
 
     fn bytes(&self) -> usize {
@@ -43,7 +37,8 @@ pub(crate) enum TransferStep {
 }
 
 pub(crate) struct Transfer {
-    pub(crate) source: MemberId,
+    /// The place of the sender.
+    pub(crate) source: usize,
     /// Keeps the log. Dropping it tells the source that the transfer has failed.
     hold: Option<StateTransfer>,
     reader: Option<JoinHandle<Option<StateCopy>>>,
@@ -53,10 +48,11 @@ pub(crate) struct Transfer {
 }
 
 impl Transfer {
-    pub(crate) fn begin(source: MemberId, process: &Process, to: MemberId) -> Transfer {
+    pub(crate) fn begin(source: usize, process: &Process, to: MemberId) -> Transfer {
         let hold = at_once(process.handle.begin_transfer(to));
-        let process = process.clone();
-        let reader = Some(std::thread::spawn(move || StateCopy::read(&process)));
+        let keyspace = process.keyspace.clone();
+        let store = process.handle.store().clone();
+        let reader = Some(std::thread::spawn(move || StateCopy::read(&keyspace, &store)));
         Transfer { source, hold, reader, copy: None, arrived_bytes: 0, silence: Duration::ZERO }
     }
 

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use kit::Rng;
-use storage::fs::sim::CrashStyle;
 
 use crate::callers::{Load, REQUEST_TIMEOUT};
 use crate::clock::{TICK, seconds};
@@ -27,10 +26,10 @@ impl World {
         self.note(format!("member {} is cut off: {cut:?}", self.id(hit).0));
         for other in others(hit) {
             if matches!(cut, Cut::Incoming | Cut::Both) {
-                self.network.cut(self.id(other), self.id(hit));
+                self.network.cut(self.address(other), self.address(hit));
             }
             if matches!(cut, Cut::Outgoing | Cut::Both) {
-                self.network.cut(self.id(hit), self.id(other));
+                self.network.cut(self.address(hit), self.address(other));
             }
         }
     }
@@ -38,8 +37,8 @@ impl World {
     pub(crate) fn throttle(&mut self, hit: usize, bytes_per_second: usize) {
         self.note(format!("the links of member {} carry {bytes_per_second} bytes a second", self.id(hit).0));
         for other in others(hit) {
-            self.network.throttle(self.id(other), self.id(hit), bytes_per_second);
-            self.network.throttle(self.id(hit), self.id(other), bytes_per_second);
+            self.network.throttle(self.address(other), self.address(hit), bytes_per_second);
+            self.network.throttle(self.address(hit), self.address(other), bytes_per_second);
         }
     }
 
@@ -99,7 +98,7 @@ impl World {
                 3 => self.throttle(hit, 30 << 10),
                 4 => {
                     self.note(format!("the connections to member {} break", self.id(hit).0));
-                    self.network.break_connections_to(self.id(hit));
+                    self.network.break_connections_to(self.address(hit));
                 }
                 5 => {
                     self.note(format!("member {} is to lead", self.id(hit).0));
@@ -155,7 +154,7 @@ impl World {
 
     /// A member starts from a copy of its disk that is two starts old. A new leader does not know what it has confirmed.
     pub(crate) fn old_directory(&mut self, hit: usize, has_new_leader: bool) {
-        let old = self.machines[hit].disk.crash(CrashStyle::KeepAll, 0);
+        let old = self.machines[hit].copy_of_disk();
         for _ in 0..2 {
             self.stop(hit);
             self.start(hit);
@@ -169,7 +168,7 @@ impl World {
         }
         self.note(format!("the directory of member {} goes back", self.id(hit).0));
         self.machines[hit].disk = old;
-        self.machines[hit].condition = Condition::WentBack;
+        self.machines[hit].condition = Condition::Mistaken;
         self.start(hit);
         self.expect_healing_or_end(hit);
     }
@@ -181,7 +180,7 @@ impl World {
         let odd = self.leader();
         let [back, down] = others(odd);
         let common = self.process(odd).keyspace.revision();
-        let old = self.machines[back].disk.crash(CrashStyle::KeepAll, 0);
+        let old = self.machines[back].copy_of_disk();
         self.stop(down);
         (0..lost_writes).for_each(|_| self.expect_service(&[odd]));
         self.come_to_rest(&[odd, back]);

@@ -15,6 +15,13 @@ const LATE: Duration = seconds(8);
 const MARK: &str = "write#";
 const DIGITS: usize = 8;
 
+/// The keys of every other cluster begin with this. The ledger knows none of them.
+pub(crate) const FOREIGN_PREFIX: &str = "foreign/";
+
+pub(crate) fn is_foreign(key: &[u8]) -> bool {
+    key.starts_with(FOREIGN_PREFIX.as_bytes())
+}
+
 /// The number of a write. Its value begins with it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct WriteId(usize);

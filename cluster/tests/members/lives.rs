@@ -8,6 +8,7 @@ use storage::LeaseId;
 use crate::callers::Load;
 use crate::clock::seconds;
 use crate::faults::Cut;
+use crate::flags::Replacer;
 use crate::ledger::Told;
 use crate::world::{ALL, LONG_TAIL, SHORT_TAIL, World, others};
 
@@ -70,7 +71,8 @@ fn strike(world: &mut World, kind: FaultKind, rng: &mut Rng) {
 
 fn live(seed: u64) {
     let mut rng = Rng::new(seed);
-    let mut world = World::found(seed, *rng.pick(&[SHORT_TAIL, SHORT_TAIL, LONG_TAIL]));
+    let tail_bytes = *rng.pick(&[SHORT_TAIL, SHORT_TAIL, LONG_TAIL]);
+    let mut world = World::found(seed, tail_bytes, *rng.pick(&[Replacer::Operator, Replacer::Rejoin]));
     world.load = *rng.pick(&[Load::LIGHT, Load::BULKY]);
     for (kind, lease) in all_kinds_shuffled(&mut rng).into_iter().zip(100..) {
         // Nobody renews this lease, so it expires during the fault or after it.

@@ -4,7 +4,6 @@ use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use cluster::Departure;
 use kit::Rng;
 use storage::fs::SimFs;
 use storage::fs::sim::CrashStyle;
@@ -12,17 +11,22 @@ use storage::{Environment, MemberId, Revision};
 
 use crate::clock::{MachineClock, SeededEntropy, WorldTime};
 use crate::copies::Transfer;
+use crate::flags::ServerFlags;
+use crate::launch::{Inquiry, NoStart, StartOrders};
 use crate::process::Process;
+use crate::seats::SeatSearch;
 
 pub(crate) enum Phase {
     Off,
-    Starting(JoinHandle<Result<Process, Departure>>),
-    Running(Process),
-    /// It is behind, and asks for a copy at this time.
-    Behind(Duration),
-    Fetching(Transfer),
+    Starting(JoinHandle<Result<Process, NoStart>>),
+    Running(Box<Process>),
+    Searching(SeatSearch),
+    /// It asks for a copy at this time.
+    Behind(Duration, Box<Inquiry>),
+    /// With the places of the members that it asks if this transfer fails.
+    Fetching(Transfer, Vec<usize>),
     /// It has said what it needs, and waits for an operator.
-    Ended(Departure),
+    Ended(String),
 }
 
 /// What was done to a member's directory, as far as it excuses the member.
@@ -31,19 +35,34 @@ pub(crate) enum Condition {
     Sound,
     /// The member may lag or end.
     Full,
-    /// The directory is an old copy. The member may end.
-    WentBack,
+    /// The directory is an old copy, another member's, or empty. The member may end.
+    Mistaken,
     /// It has applied writes that the majority has lost. The member may end, and nothing that it says is judged.
     Odd,
+    /// A sound member of another cluster. It must have only that cluster's keys.
+    Foreign,
+    /// The directory is of an earlier installation, and must have only its keys. The member may end, and has no clients.
+    Leftover,
+}
+
+impl Condition {
+    pub(crate) fn may_end(self) -> bool {
+        !matches!(self, Condition::Sound | Condition::Foreign)
+    }
 }
 
 pub(crate) struct Machine {
+    /// The member that it has last run as.
     pub(crate) id: MemberId,
+    pub(crate) flags: ServerFlags,
+    pub(crate) orders: StartOrders,
     pub(crate) disk: SimFs,
     pub(crate) clock: Arc<MachineClock>,
     entropy: Arc<SeededEntropy>,
     pub(crate) phase: Phase,
     pub(crate) condition: Condition,
+    /// A row of its database file was corrupted, so a read may fail.
+    pub(crate) has_corrupt_row: bool,
     /// The changes of its process are in the ledger up to here.
     pub(crate) observed: Revision,
     /// The copies of the state that it has received.
@@ -51,14 +70,17 @@ pub(crate) struct Machine {
 }
 
 impl Machine {
-    pub(crate) fn new(id: MemberId, time: &WorldTime, seed: u64) -> Machine {
+    pub(crate) fn new(flags: ServerFlags, time: &WorldTime, seed: u64) -> Machine {
         Machine {
-            id,
+            id: flags.entry.id,
+            flags,
+            orders: StartOrders::default(),
             disk: SimFs::new(),
             clock: Arc::new(MachineClock::new(time.clone())),
             entropy: Arc::new(SeededEntropy(Mutex::new(Rng::new(seed)))),
             phase: Phase::Off,
             condition: Condition::Sound,
+            has_corrupt_row: false,
             observed: Revision::FIRST,
             copies: 0,
         }
@@ -70,6 +92,20 @@ impl Machine {
 
     pub(crate) fn process(&self) -> Option<&Process> {
         if let Phase::Running(process) = &self.phase { Some(process) } else { None }
+    }
+
+    pub(crate) fn process_mut(&mut self) -> Option<&mut Process> {
+        if let Phase::Running(process) = &mut self.phase { Some(process) } else { None }
+    }
+
+    /// Its process, unless that runs on a leftover.
+    pub(crate) fn member(&self) -> Option<&Process> {
+        self.process().filter(|_| self.condition != Condition::Leftover)
+    }
+
+    /// A copy of its disk, as a snapshot of the volume would have it.
+    pub(crate) fn copy_of_disk(&self) -> SimFs {
+        self.disk.crash(CrashStyle::KeepAll, 0)
     }
 
     /// The number of former segments of its log that hold values.
@@ -89,7 +125,8 @@ impl Machine {
         let phase = match &self.phase {
             Phase::Off => "off".to_owned(),
             Phase::Starting(_) => "starting".to_owned(),
-            Phase::Running(Process { keyspace, handle }) => {
+            Phase::Running(process) => {
+                let Process { keyspace, handle, .. } = &**process;
                 let status = keyspace.status();
                 let standing = handle.view().borrow().standing;
                 let committed = handle.store().committed();
@@ -98,10 +135,11 @@ impl Machine {
                     status.applied, status.revision, status.alarms
                 )
             }
-            Phase::Behind(_) => "behind".to_owned(),
-            Phase::Fetching(transfer) => format!("fetching from member {}", transfer.source.0),
-            Phase::Ended(departure) => format!("ended: {departure}"),
+            Phase::Searching(_) => "looking for a seat".to_owned(),
+            Phase::Behind(..) => "behind".to_owned(),
+            Phase::Fetching(transfer, _) => format!("fetching from place {}", transfer.source),
+            Phase::Ended(reason) => format!("ended: {reason}"),
         };
-        format!("member {} ({:?}): {phase}", self.id.0, self.condition)
+        format!("member {} at {:?} ({:?}): {phase}", self.id.0, self.flags.address, self.condition)
     }
 }

@@ -1,10 +1,10 @@
-//! The links between members. As in TCP, a connection keeps the order, and a cut holds messages until it heals.
+//! The links between addresses. As in TCP, a connection keeps the order, and a cut holds messages until it heals.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use cluster::PeerMessage;
-use storage::MemberId;
+use cluster::guards::identity::PeerGreeting;
 
 use crate::clock::TICKS_PER_SECOND;
 
@@ -15,20 +15,40 @@ const HEAD_BYTES: usize = 40;
 /// The bytes per second of a sound link.
 const FAST: usize = 100 << 20;
 
+/// The peer URL of a machine. It may pass to another one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Address(pub(crate) usize);
+
+impl Address {
+    pub(crate) fn of(urls: &[String]) -> Option<Address> {
+        urls.first().map(|url| Address(url.parse().unwrap()))
+    }
+
+    pub(crate) fn urls(self) -> Vec<String> {
+        vec![self.0.to_string()]
+    }
+}
+
+/// A message with the greeting of its connection.
+pub(crate) struct Envelope {
+    pub(crate) greeting: Arc<PeerGreeting>,
+    pub(crate) message: PeerMessage,
+}
+
 /// One connection.
 #[derive(Default)]
 struct Lane {
-    waiting: VecDeque<PeerMessage>,
+    waiting: VecDeque<Envelope>,
     /// The bytes of the first message that have passed.
     passed: usize,
 }
 
 impl Lane {
     /// The messages that are complete after so many more bytes.
-    fn carry(&mut self, bytes: usize) -> Vec<PeerMessage> {
+    fn carry(&mut self, bytes: usize) -> Vec<Envelope> {
         let mut arrived = Vec::new();
         self.passed += bytes;
-        while let Some(size) = self.waiting.front().map(|first| HEAD_BYTES + first.entry_bytes()) {
+        while let Some(size) = self.waiting.front().map(|first| HEAD_BYTES + first.message.entry_bytes()) {
             if size > self.passed {
                 return arrived;
             }
@@ -40,7 +60,7 @@ impl Lane {
     }
 }
 
-/// One direction between two members. As in the server, entries have a connection of their own.
+/// One direction between two addresses. As in the server, entries have a connection of their own.
 struct Link {
     /// For small messages, and for entries.
     lanes: [Lane; 2],
@@ -60,63 +80,63 @@ impl Link {
     }
 
     /// Busy lanes share the bandwidth.
-    fn carry(&mut self) -> Vec<PeerMessage> {
+    fn carry(&mut self) -> Vec<Envelope> {
         let busy = self.lanes.iter().filter(|lane| !lane.waiting.is_empty()).count();
         let share = self.bytes_per_tick() / busy.max(1);
         self.lanes.iter_mut().flat_map(|lane| lane.carry(share)).collect()
     }
 
-    fn send(&mut self, message: PeerMessage) -> bool {
-        let waiting = &mut self.lanes[usize::from(message.belongs_with_entries())].waiting;
+    fn send(&mut self, envelope: Envelope) -> bool {
+        let waiting = &mut self.lanes[usize::from(envelope.message.belongs_with_entries())].waiting;
         let has_room = waiting.len() < WAITING_MAX;
-        waiting.extend(has_room.then_some(message));
+        waiting.extend(has_room.then_some(envelope));
         has_room
     }
 }
 
 pub(crate) struct Delivery {
-    pub(crate) from: MemberId,
-    pub(crate) to: MemberId,
-    pub(crate) messages: Vec<PeerMessage>,
+    pub(crate) to: Address,
+    pub(crate) envelopes: Vec<Envelope>,
 }
 
 /// All links, by sender and receiver; clones share them.
 #[derive(Clone, Default)]
-pub(crate) struct Network(Arc<Mutex<BTreeMap<(MemberId, MemberId), Link>>>);
+pub(crate) struct Network(Arc<Mutex<BTreeMap<(Address, Address), Link>>>);
 
 impl Network {
     /// False if messages are dropped.
-    pub(crate) fn send(&self, from: MemberId, to: MemberId, messages: Vec<PeerMessage>) -> bool {
+    pub(crate) fn send(&self, from: Address, to: Address, greeting: PeerGreeting, messages: Vec<PeerMessage>) -> bool {
+        let greeting = Arc::new(greeting);
         let mut links = self.links();
         let link = links.entry((from, to)).or_default();
-        messages.into_iter().all(|message| link.send(message))
+        messages.into_iter().all(|message| link.send(Envelope { greeting: Arc::clone(&greeting), message }))
     }
 
     /// The messages that arrive in this tick.
     pub(crate) fn carry(&self) -> Vec<Delivery> {
-        self.links().iter_mut().map(|(&(from, to), link)| Delivery { from, to, messages: link.carry() }).collect()
+        self.links().iter_mut().map(|(&(_, to), link)| Delivery { to, envelopes: link.carry() }).collect()
     }
 
-    pub(crate) fn bytes_per_tick(&self, from: MemberId, to: MemberId) -> usize {
+    pub(crate) fn bytes_per_tick(&self, from: Address, to: Address) -> usize {
         self.links().entry((from, to)).or_default().bytes_per_tick()
     }
 
     /// True if a question and its answer pass.
-    pub(crate) fn connects(&self, one: MemberId, other: MemberId) -> bool {
+    pub(crate) fn connects(&self, one: Address, other: Address) -> bool {
         self.bytes_per_tick(one, other) > 0 && self.bytes_per_tick(other, one) > 0
     }
 
-    pub(crate) fn cut(&self, from: MemberId, to: MemberId) {
+    pub(crate) fn cut(&self, from: Address, to: Address) {
         self.links().entry((from, to)).or_default().is_cut = true;
     }
 
-    pub(crate) fn throttle(&self, from: MemberId, to: MemberId, bytes_per_second: usize) {
+    pub(crate) fn throttle(&self, from: Address, to: Address, bytes_per_second: usize) {
         self.links().entry((from, to)).or_default().bytes_per_second = bytes_per_second;
     }
 
-    /// Loses the messages on their way to a member.
-    pub(crate) fn break_connections_to(&self, member: MemberId) {
-        for (_, link) in self.links().iter_mut().filter(|((_, to), _)| *to == member) {
+    /// Loses the messages on their way to an address.
+    pub(crate) fn break_connections_to(&self, address: Address) {
+        for (_, link) in self.links().iter_mut().filter(|((_, to), _)| *to == address) {
             link.lanes = Default::default();
         }
     }
@@ -129,7 +149,7 @@ impl Network {
         }
     }
 
-    fn links(&self) -> MutexGuard<'_, BTreeMap<(MemberId, MemberId), Link>> {
+    fn links(&self) -> MutexGuard<'_, BTreeMap<(Address, Address), Link>> {
         self.0.lock().unwrap()
     }
 }

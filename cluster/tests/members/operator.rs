@@ -2,13 +2,16 @@
 
 use std::time::Duration;
 
-use cluster::{LOG_VERSION, MemberChange, MemberRow, MemberTable, Publication};
+use cluster::{MemberChange, MemberRow, MemberTable};
+use storage::fs::SimFs;
 use storage::{KeyRange, LeaseId, MemberId, PutLease, RangeRequest};
 
 use crate::callers::{KEPT_LEASE, KEPT_LEASE_TTL, Load, REQUEST_TIMEOUT};
 use crate::clock::seconds;
+use crate::flags::{Replacer, Seat};
 use crate::ledger::Told;
-use crate::machine::{Condition, Machine, Phase};
+use crate::machine::{Condition, Phase};
+use crate::process::Process;
 use crate::threads::at_once;
 use crate::world::{ALL, World};
 
@@ -17,10 +20,11 @@ pub(crate) const RECOVERY: Duration = seconds(15);
 
 impl World {
     /// Three members that serve, and a lease that is renewed from now on.
-    pub(crate) fn found(seed: u64, tail_bytes: u64) -> World {
-        let mut world = World::new(seed, tail_bytes);
-        ALL.into_iter().for_each(|nth| world.start(nth));
-        ALL.into_iter().for_each(|nth| world.publish(nth));
+    pub(crate) fn found(seed: u64, tail_bytes: u64, replacer: Replacer) -> World {
+        let mut world = World::new(seed, tail_bytes, replacer);
+        ALL.into_iter().for_each(|nth| world.start_founder(nth));
+        world.await_established(&ALL);
+
         world.grant(KEPT_LEASE, KEPT_LEASE_TTL);
         world.keeps_lease = true;
         world.expect_service(&ALL);
@@ -34,7 +38,7 @@ impl World {
 
     fn present_leader(&self) -> Option<usize> {
         let follows = |nth: usize, leader: usize| {
-            self.machines[nth].process().is_some_and(|process| process.leader() == Some(self.id(leader)))
+            self.machines[nth].member().is_some_and(|process| process.leader() == Some(self.id(leader)))
         };
         let followers = |leader: usize| ALL.into_iter().filter(|nth| follows(*nth, leader)).count();
         ALL.into_iter().find(|leader| follows(*leader, *leader) && followers(*leader) >= 2)
@@ -69,41 +73,62 @@ impl World {
         });
     }
 
-    /// The rules of a new version of the log begin when all members have published it.
-    fn publish(&mut self, nth: usize) {
-        let id = self.id(nth);
-        let own = Publication { name: format!("m{}", id.0), log_version: LOG_VERSION, ..Publication::default() };
-        self.change(id, &MemberChange::Publish(own), |table| table.published(id).is_some());
+    /// Waits until these members have published their directories, and vote.
+    pub(crate) fn await_established(&mut self, members: &[usize]) {
+        self.run_until("the members are published, and vote", RECOVERY, |world| {
+            let is_established = |nth: &usize| world.machines[*nth].process().is_some_and(Process::is_established);
+            members.iter().all(is_established).then_some(())
+        });
     }
 
-    /// Removes a member, and adds one with an empty disk.
-    fn replace(&mut self, nth: usize) {
-        let old = self.id(nth);
-        let new = MemberId(ALL.into_iter().map(|nth| self.id(nth).0).max().unwrap() + 1);
-        self.note(format!("member {} replaces member {}", new.0, old.0));
-        self.change(old, &MemberChange::Remove, |table| table.removed.contains(&old));
-        self.change(new, &MemberChange::Add(MemberRow::default()), |table| table.members.contains_key(&new));
-        self.machines[nth] = Machine::new(new, &self.time, self.calls_rng.number());
+    /// Gives a server that is off an empty disk and a new id. With `--rejoin` the server asks for the id itself.
+    pub(crate) fn replace(&mut self, nth: usize) {
+        self.note(format!("the operator replaces the member at {:?}", self.address(nth)));
+        if self.machines[nth].flags.replacer == Replacer::Operator {
+            self.renew_entry(nth);
+        }
+
+        self.machines[nth].disk = SimFs::new();
         self.start(nth);
-        self.expect_service(&[nth]);
-        self.publish(nth);
+        self.await_established(&[nth]);
+    }
+
+    /// Removes the member at a server's address, and adds a new one there.
+    fn renew_entry(&mut self, nth: usize) {
+        let Seat { cluster, id: old, .. } = self.machines[nth].flags.entry;
+        let new = self.unused_id();
+        let row = MemberRow { peer_urls: self.address(nth).urls(), ..MemberRow::default() };
+
+        self.change(old, &MemberChange::Remove, |table| table.removed.contains(&old));
+        self.change(new, &MemberChange::Add(row), |table| table.members.contains_key(&new));
+
+        let leader = self.leader();
+        let table = self.process(leader).handle.store().table();
+        self.machines[nth].id = new;
+        self.machines[nth].flags.entry = Seat { cluster, id: new, table };
     }
 
     /// Expects a member with a wrong directory to heal itself or to end. In the second case it is replaced.
     pub(crate) fn expect_healing_or_end(&mut self, nth: usize) {
-        let has_ended = self.run_until("the member has the majority's state, or ends", RECOVERY, |world| {
+        self.await_healing_or_end(nth);
+        if let Phase::Ended(_) = self.machines[nth].phase {
+            self.replace(nth);
+        }
+
+        self.await_established(&[nth]);
+        self.hang_up(nth);
+        self.machines[nth].condition = Condition::Sound;
+    }
+
+    pub(crate) fn await_healing_or_end(&mut self, nth: usize) {
+        self.run_until("the member has the majority's state, or ends", RECOVERY, |world| {
             if let Phase::Ended(_) = world.machines[nth].phase {
-                return Some(true);
+                return Some(());
             }
             let own = world.machines[nth].process()?.keyspace.status();
             let leader = world.present_leader().filter(|leader| *leader != nth)?;
-            (own.digest == world.process(leader).keyspace.status().digest).then_some(false)
+            (own.digest == world.process(leader).keyspace.status().digest).then_some(())
         });
-        if has_ended {
-            self.replace(nth);
-        }
-        self.hang_up(nth);
-        self.machines[nth].condition = Condition::Sound;
     }
 
     /// Expects each of these members to take a write. A caller that gets an error tries again.

@@ -1,154 +1,70 @@
-//! A member's process, started in the same steps as in the server.
+//! A member's running process, and the reasons for its end.
 
-use std::path::Path;
+use std::sync::Arc;
 
-use cluster::guards::defect::{Defect, keep_disowned};
-use cluster::start::{LogState, LogStep, MemberFlags, StartFacts, StartFlags, StartRefusal, StartStep, next_step};
-use cluster::{ClusterHandle, Departure, MemberTable, NodeSettings, RaftStore, SharedLog};
+use cluster::guards::defect::{Defect, store_departure};
+use cluster::guards::identity::{Kinship, PeerGreeting, PeerRefusal};
+use cluster::{ClusterHandle, Departure, MemberTable};
 use raft::{GetEntriesContext, Storage};
-use storage::data_dir::inspect;
 use storage::fs::SimFs;
-use storage::{Environment, Keyspace, LogId, MemberDirectory, MemberId, Options, Position};
+use storage::{Error, Keyspace, MemberId};
 
-use crate::clock::TICKS_PER_SECOND;
-use crate::copies::StateCopy;
-use crate::network::Network;
+use crate::duties::Duties;
+use crate::launch::data_dir;
+use crate::network::Envelope;
+use crate::peers::Peers;
 use crate::threads::at_once;
 
-const CLUSTER_ID: u64 = 7;
+/// Why a process or a start ends.
+pub(crate) struct ProcessEnd {
+    /// `None` if no remedy helps.
+    pub(crate) defect: Option<Defect>,
+    pub(crate) reason: String,
+}
 
-/// Small buffers, so that a few seconds of writes cause flushes and new segments.
-fn options() -> Options {
-    Options {
-        recent_bytes: 512 << 10,
-        recent_changes: 64,
-        cache_bytes: 1 << 20,
-        segment_bytes: 64 << 10,
-        batch_bytes: 64 << 10,
-        ballast_bytes: 256 << 10,
-        ..Options::standard()
+impl ProcessEnd {
+    pub(crate) fn of_departure(departure: &Departure, knows_removal: bool) -> ProcessEnd {
+        ProcessEnd { defect: Defect::of_departure(departure, knows_removal), reason: departure.to_string() }
+    }
+
+    pub(crate) fn of_keyspace(error: Error) -> ProcessEnd {
+        ProcessEnd { defect: Defect::of_keyspace(&error), reason: error.to_string() }
     }
 }
 
-/// Everything that a start needs.
-pub(crate) struct Launch {
-    pub(crate) id: MemberId,
-    pub(crate) tail_bytes: u64,
-    pub(crate) disk: SimFs,
-    pub(crate) environment: Environment,
-    pub(crate) network: Network,
-    /// `None` for a member that joins.
-    pub(crate) founders: Option<MemberTable>,
-    pub(crate) copy: Option<StateCopy>,
-}
-
-impl Launch {
-    /// Blocks. `Behind` asks for another start, with a copy.
-    pub(crate) fn run(mut self) -> Result<Process, Departure> {
-        let dir = Path::new("/data");
-        let member = MemberFlags { lists_several: true, lists_itself: true, ..MemberFlags::default() };
-        let flags = StartFlags {
-            replicated: Some(true),
-            must_exist: self.founders.is_none(),
-            member: Some(member),
-            ..StartFlags::default()
-        };
-        let mut facts = StartFacts { defect: self.copy.as_ref().map(|_| Defect::Behind), ..StartFacts::default() };
-        let mut locked = None;
-
-        loop {
-            let step = match next_step(&inspect(&self.disk, dir), &flags, &facts) {
-                Ok(step) => step,
-                Err(StartRefusal::Unreadable(error)) => return Err(error.into()),
-                Err(refusal) => panic!("the start is refused: {refusal:?}"),
-            };
-
-            match step {
-                // This world has no etcd, and no second cluster.
-                StartStep::FinishMigration | StartStep::CheckNotDisplaced => {}
-                StartStep::OpenLog => {
-                    let directory = MemberDirectory::lock(dir, options(), &self.environment)?;
-                    let store = RaftStore::open(directory.open_records()?)?;
-                    facts.log = Some(LogState::of(&directory, &store)?);
-                    locked = Some((directory, store));
-                }
-                StartStep::Prepare(step) => {
-                    let (directory, store) = locked.as_mut().unwrap();
-                    self.prepare(step, directory, store)?;
-                }
-                StartStep::Serve => {
-                    let (directory, store) = locked.unwrap();
-                    return self.serve(directory, store);
-                }
-                other => panic!("no flag asks for {other:?}"),
-            }
-            facts.last = Some(step);
-        }
-    }
-
-    fn prepare(&mut self, step: LogStep, directory: &mut MemberDirectory, store: &RaftStore) -> Result<(), Departure> {
-        match step {
-            LogStep::CheckValueFiles => directory.check_value_files()?,
-            LogStep::KeepDisowned => drop(keep_disowned(directory, store, &self.disk, Path::new("/data"))?),
-            LogStep::Resync => {
-                self.take_copy(directory, store);
-                if LogState::of(directory, store)? != LogState::Whole {
-                    return Err(Departure::Behind);
-                }
-            }
-            LogStep::Join => {
-                if !self.take_copy(directory, store) {
-                    return Err(Departure::Behind);
-                }
-                directory.become_member(CLUSTER_ID, self.id)?;
-            }
-            LogStep::Bootstrap => {
-                store.found(Position(0), self.founders.take().unwrap())?;
-                directory.become_member(CLUSTER_ID, self.id)?;
-            }
-            LogStep::StartLog => store.start_at(directory.flushed()?.unwrap_or_default())?,
-            // No start has left the note of `--force-new-cluster`.
-            LogStep::RearmForce => {}
-            other => panic!("no flag asks for {other:?}"),
-        }
-        Ok(())
-    }
-
-    /// True if there is a copy, and it has replaced the database file.
-    fn take_copy(&mut self, directory: &MemberDirectory, store: &RaftStore) -> bool {
-        let id = self.id;
-        self.copy.take().filter(|copy| copy.fits(id, store)).is_some_and(|StateCopy { point, pieces }| {
-            let received = directory.receive(pieces.into_iter().map(Ok), |_| store.go_on_from(point));
-            received.inspect_err(|error| println!("member {} does not take a copy: {error}", id.0)).is_ok()
-        })
-    }
-
-    fn serve(self, directory: MemberDirectory, store: RaftStore) -> Result<Process, Departure> {
-        let Launch { id, tail_bytes, disk, network, .. } = self;
-        let settings = NodeSettings { id, election_ticks: TICKS_PER_SECOND, tail_bytes };
-        // The threads of a dead process may run for a moment longer.
-        let send = move |to, messages| !disk.is_frozen() && network.send(id, to, messages);
-        let handle = ClusterHandle::start(settings, store.clone(), send)?;
-        let log = SharedLog { id: LogId(CLUSTER_ID), store, member: Some(handle.clone()) };
-        let keyspace = directory.open(Box::new(log))?;
-        // Members may differ in this, and pass their states to each other.
-        match keyspace.compress_values(!id.0.is_multiple_of(3)) {
-            Ok(()) | Err(storage::Error::NoSpace) => Ok(Process { keyspace, handle }),
-            Err(error) => Err(error.into()),
-        }
-    }
-}
-
-#[derive(Clone)]
 pub(crate) struct Process {
     pub(crate) keyspace: Keyspace,
     pub(crate) handle: ClusterHandle,
+    pub(crate) peers: Arc<Peers>,
+    pub(crate) duties: Duties,
 }
 
 impl Process {
+    pub(crate) fn new(keyspace: Keyspace, handle: ClusterHandle, peers: Arc<Peers>) -> Process {
+        Process { duties: Duties::new(&keyspace), keyspace, handle, peers }
+    }
+
+    pub(crate) fn id(&self) -> MemberId {
+        self.peers.own.from
+    }
+
     /// The leader that it shows to its clients.
     pub(crate) fn leader(&self) -> Option<MemberId> {
         self.handle.view().borrow().standing.leader
+    }
+
+    pub(crate) fn leads(&self) -> bool {
+        self.leader() == Some(self.id())
+    }
+
+    pub(crate) fn table(&self) -> Arc<MemberTable> {
+        Arc::clone(&self.handle.view().borrow().table)
+    }
+
+    /// True if it knows that a quorum has accepted it as a voter on this directory.
+    pub(crate) fn is_established(&self) -> bool {
+        let table = self.table();
+        self.peers.own.is_published_in(&table) && table.voters().any(|voter| voter == self.id())
     }
 
     /// True if the server would end its watches, fail its probes and name the full volume.
@@ -156,14 +72,53 @@ impl Process {
         self.handle.is_out_of_room() || self.keyspace.lacks_room_to_follow()
     }
 
+    /// True if it would name a trouble in a roll call.
+    pub(crate) fn has_trouble(&self) -> bool {
+        self.says_full() || self.keyspace.is_volume_short()
+    }
+
     pub(crate) fn tick(&self) {
         at_once(self.handle.tick());
         self.keyspace.poke();
     }
 
-    /// Why the server would end now.
-    pub(crate) fn departure(&self) -> Option<Departure> {
-        at_once(self.handle.departed()).or_else(|| at_once(self.keyspace.failed()).map(Departure::from))
+    pub(crate) fn refusal_of(&self, caller: &PeerGreeting) -> Option<PeerRefusal> {
+        self.peers.refusal_of(caller, &self.table())
+    }
+
+    /// Hands a message to raft, unless its greeting is refused.
+    pub(crate) fn receive(&self, Envelope { greeting, message }: Envelope) {
+        match self.refusal_of(&greeting) {
+            None => {
+                let from = greeting.from;
+                self.peers.note_heard(greeting);
+                at_once(self.handle.deliver(from, message));
+            }
+            Some(PeerRefusal::OtherCluster) if self.gives_way_to(&greeting) => {
+                self.handle.depart(Departure::Failed("another cluster expects this server".to_owned()));
+            }
+            Some(_) => {}
+        }
+    }
+
+    /// Every cluster of one is new in this world.
+    fn gives_way_to(&self, caller: &PeerGreeting) -> bool {
+        self.table().members.len() == 1 && self.peers.identity.kinship(caller) == Kinship::Own
+    }
+
+    pub(crate) fn has_ended(&self) -> bool {
+        at_once(self.handle.departed()).is_some() || at_once(self.keyspace.failed()).is_some()
+    }
+
+    /// Why the server ends now. Stores what later starts must know.
+    pub(crate) fn conclude(&self, disk: &SimFs) -> Option<ProcessEnd> {
+        let Some(departure) = at_once(self.handle.departed()) else {
+            return at_once(self.keyspace.failed()).map(ProcessEnd::of_keyspace);
+        };
+
+        let store = self.handle.store();
+        store_departure(&departure, &self.peers.own, store, disk, data_dir()).unwrap();
+        Some(ProcessEnd::of_departure(&departure, store.newest_table().removed.contains(&self.id())))
     }
 
     /// The frames in its log that it has not applied.

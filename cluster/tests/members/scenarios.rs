@@ -3,12 +3,13 @@
 use crate::callers::{Load, REQUEST_TIMEOUT};
 use crate::clock::{TICK, seconds};
 use crate::faults::Cut;
+use crate::flags::Replacer;
 use crate::machine::Phase;
 use crate::world::{ALL, LONG_TAIL, SHORT_TAIL, World, others};
 
 /// A cluster at rest, with its leader and one follower.
 fn cluster(tail_bytes: u64) -> (World, usize, usize) {
-    let mut world = World::found(kit::seed(), tail_bytes);
+    let mut world = World::found(kit::seed(), tail_bytes, Replacer::Operator);
     let leader = world.leader();
     (world, leader, others(leader)[0])
 }
@@ -63,7 +64,7 @@ fn fall_behind_during_a_copy(world: &mut World, leader: usize, late: usize) {
     world.run_for(seconds(4));
     world.load = Load::NONE;
     world.start(late);
-    let fetches = |world: &mut World| matches!(world.machines[late].phase, Phase::Fetching(_)).then_some(());
+    let fetches = |world: &mut World| matches!(world.machines[late].phase, Phase::Fetching(..)).then_some(());
     world.run_until("the member asks for a copy", seconds(5), fetches);
     world.throttle(late, 1 << 10);
     for _ in 0..24 {
@@ -81,7 +82,7 @@ fn one_copy_is_enough_if_the_connection_breaks_while_the_member_catches_up() {
     let copied = world.run_until("the member starts from its copy", seconds(5), committed);
     world.run_until("the member gets entries", seconds(5), |world| committed(world).filter(|now| *now > copied));
     world.run_for(4 * TICK);
-    world.network.break_connections_to(world.id(late));
+    world.network.break_connections_to(world.address(late));
     world.check_end();
     assert_eq!(world.machines[late].copies, 1, "copies of the state");
 }

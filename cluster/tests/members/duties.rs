@@ -1,0 +1,209 @@
+//! The tasks beside a running member's raft, at the server's intervals. A question and its answer take no time.
+
+use std::time::Duration;
+
+use cluster::guards::defect::Defect;
+use cluster::guards::identity::{PeerGreeting, PeerRefusal, Reception};
+use cluster::guards::quorum::{LeaveDesk, LeaveRequest, is_volume_needed};
+use cluster::{LOG_VERSION, MemberChange, Publication};
+use storage::{Keyspace, MemberId, Pending};
+
+use crate::clock::{ELECTION, HEARTBEAT};
+use crate::machine::{Condition, Phase};
+use crate::network::Address;
+use crate::process::{Process, ProcessEnd};
+use crate::threads::at_once;
+use crate::world::{ALL, World, others};
+
+/// What the tasks of one process remember.
+pub(crate) struct Duties {
+    /// The first read of the process; `None` once it has caught up.
+    arrival: Option<Pending<()>>,
+    has_had_leader: bool,
+    /// A read has met a corrupt row.
+    pub(crate) has_met_corruption: bool,
+    /// It may step out, and does so at this time even if it still leads.
+    leaves_by: Option<Duration>,
+    leave_desk: LeaveDesk,
+}
+
+impl Duties {
+    pub(crate) fn new(keyspace: &Keyspace) -> Duties {
+        Duties {
+            arrival: Some(keyspace.caught_up()),
+            has_had_leader: false,
+            has_met_corruption: false,
+            leaves_by: None,
+            leave_desk: LeaveDesk::default(),
+        }
+    }
+}
+
+/// The outcome of a call in a member's name.
+pub(crate) enum Answer {
+    Silence,
+    Refused(PeerRefusal),
+    /// By the machine at this place.
+    Accepted(usize),
+}
+
+impl World {
+    pub(crate) fn greet(&self, nth: usize, address: Address, greeting: &PeerGreeting) -> Answer {
+        let Some(other) = self.reached_from(nth, address) else { return Answer::Silence };
+        match &self.machines[other].phase {
+            Phase::Running(process) => process.refusal_of(greeting).map_or(Answer::Accepted(other), Answer::Refused),
+            Phase::Searching(_) => Answer::Refused(PeerRefusal::Stranger),
+            _ => Answer::Silence,
+        }
+    }
+
+    fn ask(&self, nth: usize, to: MemberId) -> Answer {
+        let process = self.process(nth);
+        if to == process.id() {
+            return Answer::Accepted(nth);
+        }
+        process.peers.route_to(to).map_or(Answer::Silence, |(address, greeting)| self.greet(nth, address, &greeting))
+    }
+
+    /// The place of a member that takes questions from the one at `nth`.
+    fn colleague(&self, nth: usize, id: MemberId) -> Option<usize> {
+        if let Answer::Accepted(other) = self.ask(nth, id) { Some(other) } else { None }
+    }
+
+    fn leader_of(&self, nth: usize) -> Option<usize> {
+        self.colleague(nth, self.process(nth).leader()?)
+    }
+
+    fn duties(&mut self, nth: usize) -> &mut Duties {
+        &mut self.machines[nth].process_mut().expect("the member runs").duties
+    }
+
+    /// One tick of a running member's tasks. Answers its end, if it steps out.
+    pub(crate) fn do_duties(&mut self, nth: usize) -> Option<ProcessEnd> {
+        self.arrive(nth);
+        if self.time.is_at_multiple_of(HEARTBEAT) {
+            self.watch_room_of_quorum(nth);
+        }
+        if self.time.is_at_multiple_of(ELECTION / 2) {
+            self.heed_refusals(nth);
+        }
+        if self.time.is_at_multiple_of(ELECTION) {
+            self.hand_over_if_full(nth);
+            self.compare(nth);
+            self.ask_for_leave(nth);
+        }
+
+        let process = self.process(nth);
+        let steps_out = process.duties.leaves_by.is_some_and(|latest| !process.leads() || latest <= self.time.now());
+        steps_out.then(|| ProcessEnd { defect: Some(Defect::CorruptRows), reason: "it has a corrupt row".to_owned() })
+    }
+
+    /// A member that has caught up publishes its directory, and then asks for its vote.
+    fn arrive(&mut self, nth: usize) -> Option<()> {
+        let arrival = &mut self.duties(nth).arrival;
+        if let Some(read) = arrival
+            && at_once(read).is_some()
+        {
+            *arrival = None;
+        }
+
+        let process = self.process(nth);
+        if process.duties.arrival.is_some() || process.is_established() {
+            return None;
+        }
+
+        let leader = self.process(self.leader_of(nth)?);
+        let change = match process.peers.own.is_published_in(&leader.table()) {
+            true => MemberChange::Promote,
+            false => MemberChange::Publish(publication(process)),
+        };
+        at_once(leader.handle.change(process.id(), change)).map(drop)
+    }
+
+    fn heed_refusals(&mut self, nth: usize) {
+        let has_leader = self.process(nth).leader().is_some();
+        self.duties(nth).has_had_leader |= has_leader;
+
+        let process = self.process(nth);
+        let reception = |id| match self.ask(nth, id) {
+            Answer::Silence => Reception::Silent,
+            Answer::Refused(refusal) => Reception::Refuses(refusal),
+            Answer::Accepted(_) => Reception::Accepts,
+        };
+        let table = process.handle.store().table();
+        if let Some(departure) = process.peers.own.expulsion(&table, process.duties.has_had_leader, reception) {
+            process.handle.depart(departure);
+        }
+    }
+
+    fn watch_room_of_quorum(&self, nth: usize) {
+        let process = self.process(nth);
+        let has_room = |id| self.colleague(nth, id).is_some_and(|other| !self.process(other).has_trouble());
+
+        let is_short = process.keyspace.is_volume_short();
+        process.keyspace.set_volume_needed(is_short && is_volume_needed(process.id(), &process.table(), has_room));
+    }
+
+    fn hand_over_if_full(&self, nth: usize) {
+        let process = self.process(nth);
+        if process.says_full() {
+            at_once(process.handle.hand_over(None));
+        }
+    }
+
+    /// A process that has stepped out for a corrupt row does not ask again: the server waits ten minutes.
+    fn ask_for_leave(&mut self, nth: usize) {
+        let duties = &self.process(nth).duties;
+        let has_stepped_out = self.machines[nth].orders.defect == Some(Defect::CorruptRows);
+        let wants_leave = duties.has_met_corruption && duties.leaves_by.is_none() && !has_stepped_out;
+        let from = self.id(nth);
+
+        if wants_leave && self.leader_of(nth).is_some_and(|leader| self.grant_leave(leader, from)) {
+            at_once(self.process(nth).handle.hand_over(None));
+            self.duties(nth).leaves_by = Some(self.time.now() + ELECTION);
+        }
+    }
+
+    fn grant_leave(&mut self, leader: usize, from: MemberId) -> bool {
+        let process = self.process(leader);
+        let table = process.table();
+        let is_healthy = |id: &MemberId| {
+            let told = self.colleague(leader, *id).map(|other| self.process(other));
+            told.is_some_and(|other| other.leader().is_some() && !other.has_trouble())
+        };
+        let healthy: Vec<_> = table.voters().filter(is_healthy).collect();
+
+        let term = process.handle.view().borrow().standing.term;
+        let request = LeaveRequest { from, term, now: self.time.now(), election: ELECTION };
+        process.leads() && self.duties(leader).leave_desk.grant(request, &table, |id| healthy.contains(&id))
+    }
+
+    /// A member starts over if both others have another fingerprint. Only an odd member may ever differ.
+    fn compare(&self, nth: usize) {
+        let machine = &self.machines[nth];
+        let Some(process) = machine.member().filter(|_| ALL.contains(&nth)) else { return };
+        let position = process.keyspace.status().applied;
+        let own = process.keyspace.fingerprint(position);
+
+        let differs = |other: usize| {
+            let other = &self.machines[other];
+            let theirs = other.member().and_then(|process| process.keyspace.fingerprint(position));
+            let differs = theirs.is_some() && theirs != own;
+            let is_excused = [machine, other].iter().any(|machine| machine.condition == Condition::Odd);
+            assert!(is_excused || !differs, "members {} and {} differ at {position}", machine.id.0, other.id.0);
+            differs && self.colleague(nth, other.id).is_some()
+        };
+        if others(nth).map(differs) == [true; 2] {
+            process.handle.start_over("the others have another state");
+        }
+    }
+}
+
+fn publication(process: &Process) -> Publication {
+    Publication {
+        name: process.peers.identity.name.clone(),
+        client_urls: Vec::new(),
+        directory: process.peers.own.directory,
+        log_version: LOG_VERSION,
+    }
+}

@@ -1,0 +1,256 @@
+//! The start of a member's process, in the same steps as in the server.
+//!
+//! A start cannot wait for the network, because time stands still while it works. It ends with a wish instead, and the
+//! next start gets the outcome.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use cluster::guards::defect::{Defect, keep_disowned, open_log};
+use cluster::guards::identity::PeerGreeting;
+use cluster::start::{LogState, LogStep, StartFacts, StartRefusal, StartStep, next_step};
+use cluster::{ClusterHandle, Departure, MemberTable, NodeSettings, RaftStore, SharedLog};
+use storage::data_dir::{Replacement, inspect};
+use storage::fs::SimFs;
+use storage::log::Log;
+use storage::{Environment, Error, LogId, MemberDirectory, Options, Position};
+
+use crate::clock::TICKS_PER_SECOND;
+use crate::copies::StateCopy;
+use crate::flags::{Seat, ServerFlags};
+use crate::network::Network;
+use crate::peers::Peers;
+use crate::process::{Process, ProcessEnd};
+
+pub(crate) fn data_dir() -> &'static Path {
+    Path::new("/data")
+}
+
+/// Small buffers, so that a few seconds of writes cause flushes and new segments.
+fn options() -> Options {
+    Options {
+        recent_bytes: 512 << 10,
+        recent_changes: 64,
+        cache_bytes: 1 << 20,
+        segment_bytes: 64 << 10,
+        batch_bytes: 64 << 10,
+        ballast_bytes: 256 << 10,
+        ..Options::standard()
+    }
+}
+
+/// What a server remembers over its restarts in place.
+#[derive(Clone, Default)]
+pub(crate) struct StartOrders {
+    pub(crate) defect: Option<Defect>,
+    pub(crate) seat: Option<Seat>,
+}
+
+/// The copy of the state that a start can use.
+pub(crate) enum Fetched {
+    NotAsked,
+    Nothing,
+    Copy(StateCopy),
+}
+
+/// A member that asks the others for their state.
+pub(crate) struct Inquiry {
+    pub(crate) own: PeerGreeting,
+    pub(crate) table: MemberTable,
+}
+
+/// Why a start gave no process.
+pub(crate) enum NoStart {
+    WantsSeat,
+    WantsCopy(Box<Inquiry>),
+    Ended(ProcessEnd),
+}
+
+impl From<ProcessEnd> for NoStart {
+    fn from(end: ProcessEnd) -> NoStart {
+        NoStart::Ended(end)
+    }
+}
+
+impl From<Departure> for NoStart {
+    fn from(departure: Departure) -> NoStart {
+        ProcessEnd::of_departure(&departure, true).into()
+    }
+}
+
+impl From<Error> for NoStart {
+    fn from(error: Error) -> NoStart {
+        let is_unusable = matches!(error, Error::Corrupt { .. } | Error::LogMismatch { .. });
+        ProcessEnd { defect: is_unusable.then_some(Defect::Unusable), reason: error.to_string() }.into()
+    }
+}
+
+/// Everything that a start needs.
+pub(crate) struct Launch {
+    pub(crate) flags: ServerFlags,
+    pub(crate) orders: StartOrders,
+    pub(crate) fetched: Fetched,
+    pub(crate) tail_bytes: u64,
+    pub(crate) disk: SimFs,
+    pub(crate) environment: Environment,
+    pub(crate) network: Network,
+}
+
+/// A locked directory with its log.
+struct OpenRecords {
+    directory: MemberDirectory,
+    store: RaftStore,
+    own: PeerGreeting,
+}
+
+impl OpenRecords {
+    fn state(&self) -> Result<LogState, Error> {
+        LogState::of(&self.directory, &self.store)
+    }
+
+    fn wish_for_copy(&self, table: MemberTable) -> NoStart {
+        NoStart::WantsCopy(Box::new(Inquiry { own: self.own.clone(), table }))
+    }
+
+    /// True if the copy is of use, and has replaced the database file.
+    fn take(&self, StateCopy { point, pieces }: StateCopy) -> bool {
+        let OpenRecords { directory, store, own } = self;
+        let lacks_file = directory.is_member() && directory.flushed() == Ok(None);
+        if !store.can_go_on_from(&point, lacks_file) || !point.table.members.contains_key(&own.from) {
+            return false;
+        }
+
+        let received = directory.receive(pieces.into_iter().map(Ok), |_| store.go_on_from(point));
+        received.inspect_err(|error| println!("member {} does not take a copy: {error}", own.from.0)).is_ok()
+    }
+}
+
+impl Launch {
+    /// Blocks.
+    pub(crate) fn run(mut self) -> Result<Process, NoStart> {
+        let flags = self.flags.of_start();
+        let mut facts = StartFacts { defect: self.orders.defect, ..StartFacts::default() };
+        let mut locked = None;
+
+        loop {
+            let step = match next_step(&inspect(&self.disk, data_dir()), &flags, &facts) {
+                Ok(step) => step,
+                Err(StartRefusal::Unreadable(error)) => return Err(error.into()),
+                Err(StartRefusal::LostLog) => return Err(Departure::Forgetful.into()),
+                Err(refusal) => panic!("the start is refused: {refusal:?}"),
+            };
+
+            match step {
+                // This world has no etcd, and a server that gives way is not started again.
+                StartStep::FinishMigration | StartStep::CheckNotDisplaced => {}
+                StartStep::Replace | StartStep::FindSeat if self.orders.seat.is_none() => {
+                    return Err(NoStart::WantsSeat);
+                }
+                StartStep::Replace => {
+                    self.set_aside()?;
+                    facts.has_seat = true;
+                }
+                StartStep::FindSeat => facts.has_seat = true,
+                StartStep::OpenLog => facts.log = Some(locked.insert(self.lock()?).state()?),
+                StartStep::Prepare(step) => self.prepare(step, locked.as_mut().unwrap())?,
+                StartStep::Serve => return self.serve(locked.unwrap()),
+                other => panic!("no flag asks for {other:?}"),
+            }
+            facts.last = Some(step);
+        }
+    }
+
+    fn set_aside(&self) -> Result<(), Error> {
+        let replacement = Replacement::of(&self.disk, data_dir());
+        let seconds = self.environment.clock.wall_ms() / 1000;
+
+        let moved = match self.orders.defect {
+            Some(Defect::Disclaimed) => replacement.set_aside_as_diverged(seconds),
+            _ => replacement.set_aside(seconds),
+        };
+        moved.map(drop).map_err(|error| Error::io("move the files aside", &error))
+    }
+
+    fn lock(&self) -> Result<OpenRecords, NoStart> {
+        let mut directory = MemberDirectory::lock(data_dir(), options(), &self.environment)?;
+        let log = open_log(&mut directory, self.orders.defect.filter(|defect| !defect.needs_new_id()))?.log;
+        let (cluster, from) = directory.ids();
+        let own = PeerGreeting { cluster, from, directory: log.id().0, ..PeerGreeting::default() };
+        let store = RaftStore::open(log)?;
+
+        if let Some(owner) = self.flags.identity.other_owner(&self.flags.address.urls(), from, &store.table()) {
+            return Err(ProcessEnd { defect: None, reason: format!("it is the directory of {owner}") }.into());
+        }
+        Ok(OpenRecords { directory, store, own })
+    }
+
+    fn prepare(&mut self, step: LogStep, records: &mut OpenRecords) -> Result<(), NoStart> {
+        let OpenRecords { directory, store, .. } = &*records;
+        match step {
+            LogStep::CheckValueFiles => directory.check_value_files().map_err(ProcessEnd::of_keyspace)?,
+            LogStep::KeepDisowned => drop(keep_disowned(directory, store, &self.disk, data_dir())?),
+            LogStep::Resync => self.resync(records)?,
+            LogStep::TakeSeat => self.become_member(self.orders.seat.clone().unwrap(), records)?,
+            LogStep::Join | LogStep::Bootstrap => self.become_member(self.flags.entry.clone(), records)?,
+            LogStep::StartLog => store.start_at(directory.flushed()?.unwrap_or_default())?,
+            // No start has left the note of `--force-new-cluster`.
+            LogStep::RearmForce => {}
+            other => panic!("no flag asks for {other:?}"),
+        }
+        Ok(())
+    }
+
+    /// A member that gets no copy goes on with its own state, if it has one: the others may need its vote.
+    fn resync(&mut self, records: &OpenRecords) -> Result<(), NoStart> {
+        let has_asked = !matches!(self.fetched, Fetched::NotAsked);
+        self.take_copy(records);
+
+        if has_asked && records.state()? == LogState::Whole {
+            return Ok(());
+        }
+        Err(records.wish_for_copy(records.store.table()))
+    }
+
+    fn become_member(&mut self, seat: Seat, records: &mut OpenRecords) -> Result<(), NoStart> {
+        records.own.cluster = seat.cluster;
+        records.own.from = seat.id;
+
+        if seat.is_of_founder() {
+            records.store.found(Position(0), seat.table)?;
+        } else if !self.take_copy(records) {
+            return Err(records.wish_for_copy(seat.table));
+        }
+        Ok(records.directory.become_member(seat.cluster, seat.id)?)
+    }
+
+    fn take_copy(&mut self, records: &OpenRecords) -> bool {
+        match std::mem::replace(&mut self.fetched, Fetched::Nothing) {
+            Fetched::Copy(copy) => records.take(copy),
+            Fetched::NotAsked | Fetched::Nothing => false,
+        }
+    }
+
+    fn serve(self, OpenRecords { directory, store, own }: OpenRecords) -> Result<Process, NoStart> {
+        let Launch { flags, tail_bytes, disk, network, .. } = self;
+        let id = own.from;
+        let log_id = LogId(own.cluster);
+        let peers = Arc::new(Peers::new(own, flags.identity, store.clone()));
+
+        let of_sender = Arc::clone(&peers);
+        let send = move |to, messages| {
+            // The threads of a dead process may run for a moment longer.
+            let route = of_sender.route_to(to).filter(|_| !disk.is_frozen());
+            route.is_some_and(|(address, greeting)| network.send(flags.address, address, greeting, messages))
+        };
+        let settings = NodeSettings { id, election_ticks: TICKS_PER_SECOND, tail_bytes };
+        let handle = ClusterHandle::start(settings, store.clone(), send)?;
+
+        let log = SharedLog { id: log_id, store, member: Some(handle.clone()) };
+        let keyspace = directory.open(Box::new(log)).map_err(ProcessEnd::of_keyspace)?;
+        // Members may differ in this, and pass their states to each other.
+        match keyspace.compress_values(!id.0.is_multiple_of(3)) {
+            Ok(()) | Err(Error::NoSpace) => Ok(Process::new(keyspace, handle, peers)),
+            Err(error) => Err(error.into()),
+        }
+    }
+}

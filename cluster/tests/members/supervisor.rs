@@ -1,0 +1,187 @@
+//! Takes a server from phase to phase: its starts, its ends, and the remedy that each end leads to.
+
+use std::time::Duration;
+
+use cluster::guards::defect::Defect;
+use cluster::guards::identity::PeerGreeting;
+use storage::data_dir::inspect;
+
+use crate::clock::ELECTION;
+use crate::copies::{Transfer, TransferStep};
+use crate::duties::Answer;
+use crate::launch::{Fetched, Inquiry, Launch, NoStart, StartOrders, data_dir};
+use crate::machine::{Condition, Phase};
+use crate::network::Address;
+use crate::process::{Process, ProcessEnd};
+use crate::seats::SeatSearch;
+use crate::world::World;
+
+/// The pause before a member asks for a copy.
+const FETCH_PAUSE: Duration = Duration::from_millis(500);
+
+impl World {
+    pub(crate) fn start(&mut self, nth: usize) {
+        self.start_with(nth, Fetched::NotAsked);
+    }
+
+    /// Starts a founder that knows the other founders to be empty.
+    pub(crate) fn start_founder(&mut self, nth: usize) {
+        let machine = &mut self.machines[nth];
+        machine.orders.seat = Some(machine.flags.entry.clone());
+        self.start(nth);
+    }
+
+    fn start_with(&mut self, nth: usize, fetched: Fetched) {
+        let machine = &mut self.machines[nth];
+        let launch = Launch {
+            flags: machine.flags.clone(),
+            orders: machine.orders.clone(),
+            fetched,
+            tail_bytes: self.tail_bytes,
+            disk: machine.disk.clone(),
+            environment: machine.environment(),
+            network: self.network.clone(),
+        };
+        machine.phase = Phase::Starting(std::thread::spawn(move || launch.run()));
+    }
+
+    /// Cuts a server's power. What it has sent may still arrive.
+    pub(crate) fn stop(&mut self, nth: usize) {
+        self.end_process(nth);
+        self.machines[nth].orders = StartOrders::default();
+    }
+
+    /// For the files, a restart in place counts as a power cut too.
+    fn end_process(&mut self, nth: usize) {
+        self.observe(nth);
+        self.show_log(nth);
+        self.hang_up(nth);
+        self.network.break_connections_to(self.address(nth));
+        self.machines[nth].cut_power(self.calls_rng.number());
+    }
+
+    /// Does for a member what the server does around its keyspace.
+    pub(crate) fn supervise(&mut self, nth: usize) {
+        let machine = &self.machines[nth];
+        if let Some(process) = machine.process() {
+            let end = process.conclude(&machine.disk).or_else(|| self.do_duties(nth));
+            return end.into_iter().for_each(|end| self.remedy(nth, end));
+        }
+
+        match std::mem::replace(&mut self.machines[nth].phase, Phase::Off) {
+            Phase::Starting(start) if start.is_finished() => match start.join().unwrap() {
+                Ok(process) => self.begin_to_run(nth, process),
+                Err(why) => self.follow_up(nth, why),
+            },
+            Phase::Searching(search) if self.time.is_at_multiple_of(ELECTION / 4) => self.search(nth, search),
+            Phase::Behind(due, inquiry) if due <= self.time.now() => self.begin_fetch(nth, &inquiry),
+            Phase::Fetching(transfer, later_sources) => self.fetch(nth, transfer, later_sources),
+            unchanged => self.machines[nth].phase = unchanged,
+        }
+    }
+
+    fn begin_to_run(&mut self, nth: usize, process: Process) {
+        let machine = &mut self.machines[nth];
+        let is_new_member = machine.orders.seat.take().is_some();
+        if is_new_member && machine.condition == Condition::Leftover {
+            machine.condition = Condition::Sound;
+        }
+
+        machine.id = process.id();
+        machine.phase = Phase::Running(Box::new(process));
+    }
+
+    fn follow_up(&mut self, nth: usize, why: NoStart) {
+        match why {
+            NoStart::Ended(end) => self.remedy(nth, end),
+            NoStart::WantsSeat => {
+                let search = SeatSearch::new(self.unused_id(), self.time.now());
+                self.machines[nth].phase = Phase::Searching(search);
+            }
+            NoStart::WantsCopy(inquiry) => {
+                self.end_process(nth);
+                let machine = &mut self.machines[nth];
+                // The start has set the unusable files aside.
+                machine.orders.defect.take_if(|defect| defect.needs_new_id());
+                machine.phase = Phase::Behind(self.time.now() + FETCH_PAUSE, inquiry);
+            }
+        }
+    }
+
+    /// Restarts the server if that can heal it. Only a member with an excuse may end, or lose its id.
+    fn remedy(&mut self, nth: usize, ProcessEnd { defect, reason }: ProcessEnd) {
+        self.note(format!("member {} departs ({defect:?}): {reason}", self.id(nth).0));
+        self.end_process(nth);
+
+        let machine = &mut self.machines[nth];
+        let keeps_id = defect.is_some_and(|defect| !Defect::needs_new_id(defect));
+        assert!(keeps_id || machine.condition.may_end(), "sound member {} ends: {reason}", machine.id.0);
+
+        let can_replace = machine.flags.of_member().can_replace(&inspect(&machine.disk, data_dir()));
+        machine.orders = StartOrders { defect: defect.filter(|_| keeps_id || can_replace), seat: None };
+        match machine.orders.defect {
+            Some(_) => self.start(nth),
+            None => machine.phase = Phase::Ended(reason),
+        }
+    }
+
+    fn search(&mut self, nth: usize, search: SeatSearch) {
+        let Some(seat) = self.look_for_seat(nth, &search) else {
+            self.machines[nth].phase = Phase::Searching(search);
+            return;
+        };
+
+        self.note(format!("{:?} becomes member {} of cluster {}", self.address(nth), seat.id.0, seat.cluster));
+        self.machines[nth].id = seat.id;
+        self.machines[nth].orders.seat = Some(seat);
+        self.start(nth);
+    }
+
+    /// Asks the members that accept this one, the leader first.
+    fn begin_fetch(&mut self, nth: usize, Inquiry { own, table }: &Inquiry) {
+        let token = &self.machines[nth].flags.identity.token;
+        let mut sources = Vec::new();
+        for (id, row) in table.members.iter().filter(|(id, _)| **id != own.from) {
+            let greeting = PeerGreeting { edition: 0, ..own.addressed(*id, table, token) };
+            match self.greet(nth, Address::of(&row.peer_urls).unwrap(), &greeting) {
+                Answer::Accepted(source) => sources.push(source),
+                Answer::Refused(refusal) => {
+                    if let Some(departure) = own.departure_after(refusal, table) {
+                        return self.follow_up(nth, departure.into());
+                    }
+                }
+                Answer::Silence => {}
+            }
+        }
+
+        sources.sort_by_key(|source| self.process(*source).leads());
+        self.fetch_from_last(nth, sources);
+    }
+
+    fn fetch_from_last(&mut self, nth: usize, mut sources: Vec<usize>) {
+        sources.retain(|source| self.machines[*source].process().is_some());
+        let Some(source) = sources.pop() else { return self.start_with(nth, Fetched::Nothing) };
+
+        let transfer = Transfer::begin(source, self.process(source), self.id(nth));
+        self.machines[nth].phase = Phase::Fetching(transfer, sources);
+    }
+
+    fn fetch(&mut self, nth: usize, mut transfer: Transfer, later_sources: Vec<usize>) {
+        let source = transfer.source;
+        let step = match self.machines[source].process() {
+            Some(_) => transfer.step(self.network.bytes_per_tick(self.address(source), self.address(nth))),
+            None => TransferStep::Failed,
+        };
+
+        match step {
+            TransferStep::Going => self.machines[nth].phase = Phase::Fetching(transfer, later_sources),
+            TransferStep::Failed => self.fetch_from_last(nth, later_sources),
+            TransferStep::Arrived(copy) => {
+                let [to, from] = [nth, source].map(|nth| self.id(nth).0);
+                self.note(format!("member {to} has the state at {} of member {from}", copy.point.index));
+                self.machines[nth].copies += 1;
+                self.start_with(nth, Fetched::Copy(copy));
+            }
+        }
+    }
+}
