@@ -1,1 +1,259 @@
 //! The guards, one rule at a time.
+
+#![allow(clippy::unwrap_used, reason = "tests")]
+
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use storage::data_dir::inspect;
+use storage::fs::{FileSystem, SimFs};
+use storage::log::LocalLog;
+use storage::{Error, LogId, MemberId, Position};
+
+use super::defect::{Defect, store_departure};
+use super::identity::{Claim, Kinship, Mismatch, PeerGreeting, PeerRefusal, Reception, ServerIdentity};
+use super::quorum::{LeaveDesk, LeaveRequest, applied_by_others, is_volume_needed};
+use crate::{Departure, MemberChange, MemberRow, MemberTable, Publication, RaftStore};
+
+const A: MemberId = MemberId(1);
+const B: MemberId = MemberId(2);
+const C: MemberId = MemberId(3);
+/// It was added, and has never started.
+const LEARNER: MemberId = MemberId(4);
+const REMOVED: MemberId = MemberId(5);
+const UNKNOWN: MemberId = MemberId(6);
+const TOKEN: &str = "production";
+const OTHER_DIRECTORY: u64 = 999;
+
+fn name(id: MemberId) -> String {
+    format!("m{}", id.0)
+}
+
+fn urls(id: MemberId) -> Vec<String> {
+    vec![format!("http://{}:2380", name(id))]
+}
+
+/// A member on the directory that it has published.
+fn member(id: MemberId) -> PeerGreeting {
+    PeerGreeting { cluster: 7, from: id, directory: 100 + id.0, ..PeerGreeting::default() }
+}
+
+fn on_other_directory(id: MemberId) -> PeerGreeting {
+    PeerGreeting { directory: OTHER_DIRECTORY, ..member(id) }
+}
+
+fn server(token: &str, name: &str) -> ServerIdentity {
+    ServerIdentity { token: token.to_owned(), name: name.to_owned() }
+}
+
+fn table() -> MemberTable {
+    let founders = MemberTable::founding([A, B, C, REMOVED].map(|id| (id, urls(id))));
+    let publish = |id| {
+        let own = Publication { name: name(id), directory: member(id).directory, ..Publication::default() };
+        (id, MemberChange::Publish(own))
+    };
+    let learner = MemberChange::Add(MemberRow { peer_urls: urls(LEARNER), is_learner: true, published: None });
+
+    let changes = [publish(A), publish(B), publish(C), (REMOVED, MemberChange::Remove), (LEARNER, learner)];
+    changes.iter().fold(founders, |table, (id, change)| table.changed(*id, change).unwrap())
+}
+
+#[test]
+fn a_member_admits_only_known_callers_that_mean_it() {
+    use PeerRefusal::*;
+    let table = table();
+    let call = |caller: PeerGreeting, to| caller.addressed(to, &table, TOKEN);
+    let from_newer_table = PeerGreeting { edition: table.edition + 1, ..call(member(UNKNOWN), A) };
+
+    for (case, caller, refusal) in [
+        ("a member", call(member(B), A), None),
+        ("an earlier release", PeerGreeting { claim: None, ..call(member(B), A) }, None),
+        ("a first start", call(member(LEARNER), A), None),
+        ("a member of a newer table", from_newer_table, None),
+        ("an unknown member", call(member(UNKNOWN), A), Some(Stranger)),
+        ("a clone of the receiver", call(member(A), A), Some(Stranger)),
+        ("a call for another member", call(member(B), C), Some(Stranger)),
+        ("a call for a predecessor", call(member(B), REMOVED), Some(Stranger)),
+        ("another cluster", call(PeerGreeting { cluster: 8, ..member(B) }, A), Some(OtherCluster)),
+        ("a removed member", call(member(REMOVED), A), Some(Removed)),
+        ("a wiped member", call(on_other_directory(B), A), Some(OtherDirectory)),
+    ] {
+        assert_eq!(member(A).refusal_of(&caller, &table, None), refusal, "{case}");
+    }
+}
+
+#[test]
+fn an_unpublished_member_must_keep_the_directory_of_its_first_call() {
+    let caller = member(LEARNER).addressed(A, &table(), TOKEN);
+    let refusal = |heard| member(A).refusal_of(&caller, &table(), Some(heard));
+
+    assert_eq!([caller.directory, OTHER_DIRECTORY].map(refusal), [None, Some(PeerRefusal::OtherDirectory)]);
+}
+
+#[test]
+fn a_leftover_passes_no_verdict_on_a_caller_that_expects_another_directory() {
+    for caller in [member(B), on_other_directory(B), member(REMOVED)] {
+        let refusal = on_other_directory(A).refusal_of(&caller.addressed(A, &table(), TOKEN), &table(), None);
+        assert_eq!(refusal, Some(PeerRefusal::Stranger), "{caller:?}");
+    }
+}
+
+#[test]
+fn a_refusal_ends_a_member_only_if_it_can_be_true_and_no_quorum_works_with_the_member() {
+    use PeerRefusal::*;
+    use Reception::*;
+
+    for (own, has_had_leader, [of_b, of_c], departure) in [
+        (member(A), true, [Refuses(Removed), Silent], Some(Departure::Removed)),
+        (member(A), true, [Refuses(Removed), Accepts], None),
+        (member(A), false, [Refuses(Removed), Accepts], Some(Departure::Removed)),
+        (member(A), false, [Refuses(OtherDirectory); 2], None),
+        (member(A), false, [Refuses(Stranger), Refuses(OtherCluster)], None),
+        (member(A), false, [Silent; 2], None),
+        (on_other_directory(A), false, [Silent, Refuses(OtherDirectory)], Some(Departure::Forgetful)),
+    ] {
+        let reception = |id| match id {
+            B => of_b,
+            C => of_c,
+            _ => Silent,
+        };
+        assert_eq!(own.expulsion(&table(), has_had_leader, reception), departure, "{has_had_leader} {of_b:?} {of_c:?}");
+    }
+}
+
+#[test]
+fn a_caller_means_a_server_only_with_its_token_and_its_name() {
+    for (own, called, kinship) in [
+        (server(TOKEN, "m1"), A, Kinship::Own),
+        (server("staging", "m1"), A, Kinship::Foreign),
+        (server(TOKEN, "other"), A, Kinship::Foreign),
+        (server("etcd-cluster", "other"), A, Kinship::Foreign),
+        (server("etcd-cluster", "m1"), A, Kinship::Unsure),
+        (server(TOKEN, "default"), A, Kinship::Unsure),
+        (server(TOKEN, "m4"), LEARNER, Kinship::Unsure),
+    ] {
+        assert_eq!(own.kinship(&member(B).addressed(called, &table(), TOKEN)), kinship, "{own:?}");
+    }
+    assert_eq!(server("staging", "other").kinship(&member(B)), Kinship::Unsure, "an earlier release");
+}
+
+#[test]
+fn an_outsider_with_another_token_is_refused() {
+    let refusal = |token: Option<&str>| {
+        let claim = Some(Claim { token: token.map(str::to_owned), expected: None });
+        server(TOKEN, "m1").refusal_of_outsider(&PeerGreeting { claim, ..PeerGreeting::default() })
+    };
+
+    assert_eq!([Some(TOKEN), None, Some("staging")].map(refusal), [None, None, Some(PeerRefusal::OtherCluster)]);
+}
+
+#[test]
+fn a_successor_needs_the_token_and_the_published_name() {
+    for (own, old, outcome) in [
+        (server(TOKEN, "m1"), A, Ok(())),
+        (server(TOKEN, "any"), LEARNER, Ok(())),
+        (server(TOKEN, "other"), A, Err(Mismatch::Name(name(A)))),
+        (server("staging", "m1"), A, Err(Mismatch::Token)),
+        (server("staging", "any"), LEARNER, Err(Mismatch::Token)),
+    ] {
+        assert_eq!(own.check_succeeds(old, &table(), TOKEN), outcome, "{own:?}");
+    }
+}
+
+#[test]
+fn a_directory_is_anothers_if_the_flags_describe_another_member() {
+    for (case, own_name, at, owner) in [
+        ("the owner", "m1", A, None),
+        ("a renamed owner", "new", A, None),
+        ("a renamed and moved owner", "new", UNKNOWN, None),
+        ("another member's name", "m2", UNKNOWN, Some("m1")),
+        ("another member's URLs", "new", B, Some("m1")),
+    ] {
+        assert_eq!(server(TOKEN, own_name).other_owner(&urls(at), A, &table()), owner, "{case}");
+    }
+}
+
+#[test]
+fn only_a_member_without_a_usable_log_needs_a_new_id() {
+    let mismatch = Error::LogMismatch { position: Position(1), reason: String::new() };
+
+    for (found, defect, needs_new_id) in [
+        (Defect::of_departure(&Departure::Behind, true), Defect::Behind, false),
+        (Defect::of_keyspace(&Error::corrupt("base", "")), Defect::CorruptFile, false),
+        (Defect::of_keyspace(&mismatch), Defect::Unusable, true),
+        (Defect::of_departure(&Departure::Forgetful, false), Defect::Unusable, true),
+        (Defect::of_departure(&Departure::Removed, true), Defect::Unusable, true),
+        (Defect::of_departure(&Departure::Removed, false), Defect::Disclaimed, true),
+    ] {
+        assert_eq!((found, defect.needs_new_id()), (Some(defect), needs_new_id));
+    }
+    assert!(!Defect::CorruptRows.needs_new_id());
+    assert_eq!(Defect::of_departure(&Departure::Failed(String::new()), true), None);
+    assert_eq!(Defect::of_keyspace(&Error::NoSpace), None);
+}
+
+#[test]
+fn a_lost_log_is_stored_only_in_a_published_directory() {
+    for (departure, own, is_stored) in [
+        (Departure::Forgetful, member(A), true),
+        (Departure::Forgetful, on_other_directory(A), false),
+        (Departure::Behind, member(A), false),
+        (Departure::Removed, member(A), false),
+    ] {
+        let disk = SimFs::new();
+        let dir = Path::new("/data");
+        disk.create_dir(dir).unwrap();
+        let log = LocalLog::create(Arc::new(disk.clone()), &dir.join("raft"), LogId(1), 1 << 20).unwrap();
+        let store = RaftStore::open(log).unwrap();
+        store.found(Position(0), table()).unwrap();
+
+        store_departure(&departure, &own, &store, &disk, dir).unwrap();
+        assert_eq!(inspect(&disk, dir).has_lost_log, is_stored, "{departure:?} {own:?}");
+    }
+}
+
+#[test]
+fn the_leader_lets_one_member_at_a_time_step_out() {
+    let mut desk = LeaveDesk::default();
+
+    for (case, seconds, term, from, unhealthy, is_granted) in [
+        ("the last leader may have granted one", 0, 2, A, None, false),
+        ("another voter is unhealthy", 5, 2, A, Some(C), false),
+        ("only the asker is unhealthy", 5, 2, A, Some(A), true),
+        ("the first is on its way out", 9, 2, B, None, false),
+        ("the first is out", 10, 2, B, Some(A), false),
+        ("the first is back", 11, 2, B, Some(LEARNER), true),
+        ("a new term", 60, 3, C, None, false),
+    ] {
+        let request = LeaveRequest { from, term, now: Duration::from_secs(seconds), election: Duration::from_secs(1) };
+        assert_eq!(desk.grant(request, &table(), |id| Some(id) != unhealthy), is_granted, "{case}");
+    }
+}
+
+#[test]
+fn neither_of_two_voters_may_step_out() {
+    let pair = table().changed(C, &MemberChange::Remove).unwrap();
+    let request = LeaveRequest { from: A, term: 0, now: Duration::from_secs(60), election: Duration::from_secs(1) };
+
+    assert_eq!([table(), pair].map(|table| LeaveDesk::default().grant(request, &table, |_| true)), [true, false]);
+}
+
+#[test]
+fn only_a_quorum_of_other_voters_can_be_ahead() {
+    for (applied, of_others) in
+        [(&[(A, 1), (B, 9), (C, 7)][..], Some(Position(7))), (&[(A, 9), (B, 9)], None), (&[(B, 9), (LEARNER, 9)], None)]
+    {
+        let of_member = |id| applied.iter().find(|(told, _)| *told == id).map(|(_, position)| Position(*position));
+        assert_eq!(applied_by_others(A, &table(), of_member), of_others, "{applied:?}");
+    }
+}
+
+#[test]
+fn a_voters_volume_is_needed_unless_a_quorum_of_others_has_room() {
+    for (own, with_room, is_needed) in
+        [(A, &[B, C][..], false), (A, &[A, B], true), (A, &[B, LEARNER], true), (LEARNER, &[], false)]
+    {
+        assert_eq!(is_volume_needed(own, &table(), |id| with_room.contains(&id)), is_needed, "{own:?} {with_room:?}");
+    }
+}
