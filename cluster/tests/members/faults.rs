@@ -48,7 +48,7 @@ impl World {
     }
 
     /// Lets time pass, and expects the other members to serve.
-    fn go_on_without(&mut self, hit: usize, time: Duration) {
+    pub(crate) fn go_on_without(&mut self, hit: usize, time: Duration) {
         self.run_for(time);
         self.expect_service(&others(hit));
     }
@@ -150,55 +150,5 @@ impl World {
             self.start(hit);
         }
         self.machines[hit].condition = Condition::Sound;
-    }
-
-    /// A member starts from a copy of its disk that is two starts old. A new leader does not know what it has confirmed.
-    pub(crate) fn old_directory(&mut self, hit: usize, has_new_leader: bool) {
-        let old = self.machines[hit].copy_of_disk();
-        for _ in 0..2 {
-            self.stop(hit);
-            self.start(hit);
-            self.expect_service(&[hit]);
-        }
-        self.stop(hit);
-        self.expect_service(&others(hit));
-        if has_new_leader {
-            let leader = self.leader();
-            self.move_leader(others(hit).into_iter().find(|other| *other != leader).unwrap());
-        }
-        self.note(format!("the directory of member {} goes back", self.id(hit).0));
-        self.machines[hit].disk = old;
-        self.machines[hit].condition = Condition::Mistaken;
-        self.start(hit);
-        self.expect_healing_or_end(hit);
-    }
-
-    /// Writes reach the leader and one follower, whose directory then goes back. The followers go on without them.
-    pub(crate) fn lost_majority(&mut self, lost_writes: usize, new_writes: usize) {
-        let load = self.load;
-        self.come_to_rest(&ALL);
-        let odd = self.leader();
-        let [back, down] = others(odd);
-        let common = self.process(odd).keyspace.revision();
-        let old = self.machines[back].copy_of_disk();
-        self.stop(down);
-        (0..lost_writes).for_each(|_| self.expect_service(&[odd]));
-        self.come_to_rest(&[odd, back]);
-        self.cut_off(odd, Cut::Both);
-        self.stop(back);
-        self.note(format!("members {} and {} are back at revision {common}", self.id(back).0, self.id(down).0));
-        self.machines[back].disk = old;
-        self.machines[odd].condition = Condition::Odd;
-        self.machines[odd].observed = common;
-        self.ledger.go_back_to(common);
-        self.start(back);
-        self.start(down);
-        (0..new_writes).for_each(|_| self.expect_service(&[back, down]));
-        self.heal();
-        self.run_for(seconds(2));
-        self.write(odd, 0, REQUEST_TIMEOUT);
-        self.load = load;
-        self.go_on_without(odd, seconds(2));
-        self.expect_healing_or_end(odd);
     }
 }

@@ -44,6 +44,8 @@ fn options() -> Options {
 pub(crate) struct StartOrders {
     pub(crate) defect: Option<Defect>,
     pub(crate) seat: Option<Seat>,
+    /// The places of the members that it asks next, if a copy fails.
+    pub(crate) later_sources: Vec<usize>,
 }
 
 /// The copy of the state that a start can use.
@@ -202,10 +204,10 @@ impl Launch {
 
     /// A member that gets no copy goes on with its own state, if it has one: the others may need its vote.
     fn resync(&mut self, records: &OpenRecords) -> Result<(), NoStart> {
-        let has_asked = !matches!(self.fetched, Fetched::NotAsked);
-        self.take_copy(records);
+        let has_asked_all = !matches!(self.fetched, Fetched::NotAsked) && self.orders.later_sources.is_empty();
+        let has_copy = self.take_copy(records);
 
-        if has_asked && records.state()? == LogState::Whole {
+        if (has_copy || has_asked_all) && records.state()? == LogState::Whole {
             return Ok(());
         }
         Err(records.wish_for_copy(records.store.table()))

@@ -23,7 +23,7 @@ pub(crate) fn is_foreign(key: &[u8]) -> bool {
 }
 
 /// The number of a write. Its value begins with it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct WriteId(usize);
 
 impl WriteId {
@@ -32,11 +32,20 @@ impl WriteId {
     }
 
     /// One padding in eight compresses. The others may stay in the log.
+    pub(crate) fn compresses(self) -> bool {
+        self.0.is_multiple_of(8)
+    }
+
     pub(crate) fn value(self, padding: usize) -> Bytes {
         let mut rng = Rng::new(self.0 as u64);
-        let mut word = || if self.0.is_multiple_of(8) { [b'.'; 8] } else { rng.number().to_le_bytes() };
+        let mut word = || if self.compresses() { [b'.'; 8] } else { rng.number().to_le_bytes() };
         let words: Vec<_> = (0..padding.div_ceil(8)).map(|_| word()).collect();
         [self.label().as_bytes(), &words.as_flattened()[..padding]].concat().into()
+    }
+
+    /// The writes whose labels are anywhere in the bytes.
+    pub(crate) fn all_in(bytes: &[u8]) -> impl Iterator<Item = WriteId> {
+        (0..bytes.len()).filter(|at| bytes[*at] == MARK.as_bytes()[0]).filter_map(|at| WriteId::of(&bytes[at..]))
     }
 
     /// The write whose label the bytes begin with.
@@ -124,8 +133,7 @@ impl Ledger {
 
     /// Notes the writes in a frame that a member has in its log.
     pub(crate) fn note_logged(&mut self, frame: &[u8], now: Duration) {
-        let starts = (0..frame.len()).filter(|at| frame[*at] == MARK.as_bytes()[0]);
-        for id in starts.filter_map(|at| WriteId::of(&frame[at..])) {
+        for id in WriteId::all_in(frame) {
             let write = &mut self.writes[id.0];
             write.was_logged |= !matches!(write.told, Told::Unknown(failed) if now > failed + LATE);
         }
@@ -159,14 +167,18 @@ impl Ledger {
         self.latest_begun = self.latest_begun.max(write.begun);
     }
 
-    /// The majority has lost everything after a revision.
-    pub(crate) fn go_back_to(&mut self, revision: Revision) {
+    /// The majority has lost everything after a revision. Answers the acknowledged writes among that.
+    pub(crate) fn go_back_to(&mut self, revision: Revision) -> Vec<WriteId> {
         self.order.retain(|kept, _| *kept <= revision);
         self.floor = self.floor.min(revision);
-        for write in self.writes.iter_mut().filter(|write| write.applied > Some(revision)) {
+
+        let mut lost = Vec::new();
+        for (number, write) in self.writes.iter_mut().enumerate().filter(|(_, write)| write.applied > Some(revision)) {
+            lost.extend(matches!(write.told, Told::Acknowledged(_)).then_some(WriteId(number)));
             write.applied = None;
             write.told = Told::Void;
         }
+        lost
     }
 
     /// Every answer agrees with the order.

@@ -1,16 +1,19 @@
-//! Seeded lives of clusters: every kind of fault in a random order, under load.
+//! Seeded lives of clusters: every kind of fault and mistake in a random order, under load.
 
 use std::panic::catch_unwind;
 
 use kit::Rng;
 use storage::LeaseId;
+use storage::fs::SimFs;
 
 use crate::callers::Load;
 use crate::clock::seconds;
 use crate::faults::Cut;
 use crate::flags::Replacer;
 use crate::ledger::Told;
+use crate::second_cluster::{Difference, Listing, earlier_installation};
 use crate::world::{ALL, LONG_TAIL, SHORT_TAIL, World, others};
+use crate::wrong_disks::NewHistory;
 
 const DAY_MS: i64 = 86_400_000;
 
@@ -27,6 +30,15 @@ enum FaultKind {
     FullVolume,
     OldDirectory,
     LostMajority,
+    OldDiskFoundOut,
+    WipedDisk,
+    ClonedDisk,
+    RecycledAddress,
+    Leftover,
+    TwoLeftovers,
+    UnequalVolumes,
+    CorruptRows,
+    CorruptFiles,
 }
 
 fn all_kinds_shuffled(rng: &mut Rng) -> Vec<FaultKind> {
@@ -43,12 +55,21 @@ fn all_kinds_shuffled(rng: &mut Rng) -> Vec<FaultKind> {
         FullVolume,
         OldDirectory,
         LostMajority,
+        OldDiskFoundOut,
+        WipedDisk,
+        ClonedDisk,
+        RecycledAddress,
+        Leftover,
+        TwoLeftovers,
+        UnequalVolumes,
+        CorruptRows,
+        CorruptFiles,
     ];
     kinds.sort_by_cached_key(|_| rng.number());
     kinds
 }
 
-fn strike(world: &mut World, kind: FaultKind, rng: &mut Rng) {
+fn strike(world: &mut World, kind: FaultKind, earlier: &[SimFs; 3], rng: &mut Rng) {
     let leader = world.leader();
     let follower = *rng.pick(&others(leader));
     let hit = *rng.pick(&[leader, follower]);
@@ -65,19 +86,31 @@ fn strike(world: &mut World, kind: FaultKind, rng: &mut Rng) {
         FaultKind::WrongClock => world.wrong_clock(hit, *rng.pick(&[-30 * DAY_MS, -20_000, 20_000, 30 * DAY_MS]), time),
         FaultKind::FullVolume => world.full_volume(hit, time),
         FaultKind::OldDirectory => world.old_directory(hit, rng.chance(50)),
-        FaultKind::LostMajority => world.lost_majority(1 + rng.below(30), 1 + rng.below(30)),
+        FaultKind::LostMajority => world.lost_majority(1 + rng.below(30), NewHistory::Writes(1 + rng.below(30))),
+        FaultKind::OldDiskFoundOut => world.old_disk_found_out(1 + rng.below(30)),
+        FaultKind::WipedDisk => world.wiped_disk(hit),
+        FaultKind::ClonedDisk => world.cloned_disk(hit, *rng.pick(&others(hit))),
+        FaultKind::RecycledAddress => {
+            world.recycled_address(hit, *rng.pick(&Difference::ALL), *rng.pick(&Listing::ALL))
+        }
+        FaultKind::Leftover => world.leftovers(&[hit], earlier),
+        FaultKind::TwoLeftovers => world.leftovers(&others(hit), earlier),
+        FaultKind::UnequalVolumes => world.unequal_volumes(hit),
+        FaultKind::CorruptRows => world.corrupt_rows(hit),
+        FaultKind::CorruptFiles => world.corrupt_files(hit),
     }
 }
 
 fn live(seed: u64) {
     let mut rng = Rng::new(seed);
+    let earlier = earlier_installation(seed, rng.below(2));
     let tail_bytes = *rng.pick(&[SHORT_TAIL, SHORT_TAIL, LONG_TAIL]);
     let mut world = World::found(seed, tail_bytes, *rng.pick(&[Replacer::Operator, Replacer::Rejoin]));
     world.load = *rng.pick(&[Load::LIGHT, Load::BULKY]);
     for (kind, lease) in all_kinds_shuffled(&mut rng).into_iter().zip(100..) {
         // Nobody renews this lease, so it expires during the fault or after it.
         world.grant(LeaseId(lease), rng.between(2, 6));
-        strike(&mut world, kind, &mut rng);
+        strike(&mut world, kind, &earlier, &mut rng);
         world.expect_service(&ALL);
     }
     world.check_end();

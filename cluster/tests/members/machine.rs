@@ -23,8 +23,7 @@ pub(crate) enum Phase {
     Searching(SeatSearch),
     /// It asks for a copy at this time.
     Behind(Duration, Box<Inquiry>),
-    /// With the places of the members that it asks if this transfer fails.
-    Fetching(Transfer, Vec<usize>),
+    Fetching(Transfer),
     /// It has said what it needs, and waits for an operator.
     Ended(String),
 }
@@ -137,7 +136,7 @@ impl Machine {
             }
             Phase::Searching(_) => "looking for a seat".to_owned(),
             Phase::Behind(..) => "behind".to_owned(),
-            Phase::Fetching(transfer, _) => format!("fetching from place {}", transfer.source),
+            Phase::Fetching(transfer) => format!("fetching from place {}", transfer.source),
             Phase::Ended(reason) => format!("ended: {reason}"),
         };
         format!("member {} at {:?} ({:?}): {phase}", self.id.0, self.flags.address, self.condition)

@@ -13,7 +13,7 @@ use crate::ledger::Told;
 use crate::machine::{Condition, Phase};
 use crate::process::Process;
 use crate::threads::at_once;
-use crate::world::{ALL, World};
+use crate::world::{ALL, World, others};
 
 /// Sound members serve within this time after a fault has begun or ended.
 pub(crate) const RECOVERY: Duration = seconds(15);
@@ -126,8 +126,12 @@ impl World {
                 return Some(());
             }
             let own = world.machines[nth].process()?.keyspace.status();
-            let leader = world.present_leader().filter(|leader| *leader != nth)?;
-            (own.digest == world.process(leader).keyspace.status().digest).then_some(())
+            let leader = world.present_leader()?;
+            let agrees = |other: usize| {
+                let follower = world.machines[other].member().filter(|other| other.leader() == Some(world.id(leader)));
+                follower.is_some_and(|follower| follower.keyspace.status().digest == own.digest)
+            };
+            others(nth).into_iter().any(agrees).then_some(())
         });
     }
 

@@ -6,6 +6,7 @@ use crate::faults::Cut;
 use crate::flags::Replacer;
 use crate::machine::Phase;
 use crate::world::{ALL, LONG_TAIL, SHORT_TAIL, World, others};
+use crate::wrong_disks::NewHistory;
 
 /// A cluster at rest, with its leader and one follower.
 fn cluster(tail_bytes: u64) -> (World, usize, usize) {
@@ -32,7 +33,7 @@ fn writes_that_timed_out_stay_dead_when_a_partition_heals() {
 #[test]
 fn a_member_with_another_history_ends_no_other() {
     let (mut world, ..) = cluster(LONG_TAIL);
-    world.lost_majority(3, 5);
+    world.lost_majority(3, NewHistory::Writes(5));
     world.check_end();
 }
 
@@ -64,7 +65,7 @@ fn fall_behind_during_a_copy(world: &mut World, leader: usize, late: usize) {
     world.run_for(seconds(4));
     world.load = Load::NONE;
     world.start(late);
-    let fetches = |world: &mut World| matches!(world.machines[late].phase, Phase::Fetching(..)).then_some(());
+    let fetches = |world: &mut World| matches!(world.machines[late].phase, Phase::Fetching(_)).then_some(());
     world.run_until("the member asks for a copy", seconds(5), fetches);
     world.throttle(late, 1 << 10);
     for _ in 0..24 {

@@ -75,18 +75,15 @@ impl World {
             },
             Phase::Searching(search) if self.time.is_at_multiple_of(ELECTION / 4) => self.search(nth, search),
             Phase::Behind(due, inquiry) if due <= self.time.now() => self.begin_fetch(nth, &inquiry),
-            Phase::Fetching(transfer, later_sources) => self.fetch(nth, transfer, later_sources),
+            Phase::Fetching(transfer) => self.fetch(nth, transfer),
             unchanged => self.machines[nth].phase = unchanged,
         }
     }
 
     fn begin_to_run(&mut self, nth: usize, process: Process) {
         let machine = &mut self.machines[nth];
-        let is_new_member = machine.orders.seat.take().is_some();
-        if is_new_member && machine.condition == Condition::Leftover {
-            machine.condition = Condition::Sound;
-        }
-
+        machine.orders.seat = None;
+        machine.orders.later_sources.clear();
         machine.id = process.id();
         machine.phase = Phase::Running(Box::new(process));
     }
@@ -102,7 +99,10 @@ impl World {
                 self.end_process(nth);
                 let machine = &mut self.machines[nth];
                 // The start has set the unusable files aside.
-                machine.orders.defect.take_if(|defect| defect.needs_new_id());
+                let is_replaced = machine.orders.defect.take_if(|defect| defect.needs_new_id()).is_some();
+                if is_replaced && machine.condition == Condition::Leftover {
+                    machine.condition = Condition::Sound;
+                }
                 machine.phase = Phase::Behind(self.time.now() + FETCH_PAUSE, inquiry);
             }
         }
@@ -118,7 +118,7 @@ impl World {
         assert!(keeps_id || machine.condition.may_end(), "sound member {} ends: {reason}", machine.id.0);
 
         let can_replace = machine.flags.of_member().can_replace(&inspect(&machine.disk, data_dir()));
-        machine.orders = StartOrders { defect: defect.filter(|_| keeps_id || can_replace), seat: None };
+        machine.orders = StartOrders { defect: defect.filter(|_| keeps_id || can_replace), ..StartOrders::default() };
         match machine.orders.defect {
             Some(_) => self.start(nth),
             None => machine.phase = Phase::Ended(reason),
@@ -139,6 +139,10 @@ impl World {
 
     /// Asks the members that accept this one, the leader first.
     fn begin_fetch(&mut self, nth: usize, Inquiry { own, table }: &Inquiry) {
+        if !self.machines[nth].orders.later_sources.is_empty() {
+            return self.fetch_from_next(nth);
+        }
+
         let token = &self.machines[nth].flags.identity.token;
         let mut sources = Vec::new();
         for (id, row) in table.members.iter().filter(|(id, _)| **id != own.from) {
@@ -155,18 +159,21 @@ impl World {
         }
 
         sources.sort_by_key(|source| self.process(*source).leads());
-        self.fetch_from_last(nth, sources);
+        self.machines[nth].orders.later_sources = sources;
+        self.fetch_from_next(nth);
     }
 
-    fn fetch_from_last(&mut self, nth: usize, mut sources: Vec<usize>) {
-        sources.retain(|source| self.machines[*source].process().is_some());
-        let Some(source) = sources.pop() else { return self.start_with(nth, Fetched::Nothing) };
-
-        let transfer = Transfer::begin(source, self.process(source), self.id(nth));
-        self.machines[nth].phase = Phase::Fetching(transfer, sources);
+    fn fetch_from_next(&mut self, nth: usize) {
+        while let Some(source) = self.machines[nth].orders.later_sources.pop() {
+            if let Some(process) = self.machines[source].process() {
+                self.machines[nth].phase = Phase::Fetching(Transfer::begin(source, process, self.id(nth)));
+                return;
+            }
+        }
+        self.start_with(nth, Fetched::Nothing);
     }
 
-    fn fetch(&mut self, nth: usize, mut transfer: Transfer, later_sources: Vec<usize>) {
+    fn fetch(&mut self, nth: usize, mut transfer: Transfer) {
         let source = transfer.source;
         let step = match self.machines[source].process() {
             Some(_) => transfer.step(self.network.bytes_per_tick(self.address(source), self.address(nth))),
@@ -174,8 +181,8 @@ impl World {
         };
 
         match step {
-            TransferStep::Going => self.machines[nth].phase = Phase::Fetching(transfer, later_sources),
-            TransferStep::Failed => self.fetch_from_last(nth, later_sources),
+            TransferStep::Going => self.machines[nth].phase = Phase::Fetching(transfer),
+            TransferStep::Failed => self.fetch_from_next(nth),
             TransferStep::Arrived(copy) => {
                 let [to, from] = [nth, source].map(|nth| self.id(nth).0);
                 self.note(format!("member {to} has the state at {} of member {from}", copy.point.index));
