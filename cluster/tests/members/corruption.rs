@@ -37,12 +37,13 @@ fn truncate(disk: &SimFs) {
 
 impl World {
     /// Both members meet their row as they start. They serve on, and step out for a copy one after the other.
-    pub(crate) fn corrupt_rows(&mut self, spared: usize) {
+    pub(crate) fn corrupt_rows(&mut self, spared: usize, leader: usize) {
         let hit = others(spared);
         let stored = self.write_random_value(spared);
         self.expect_service(&hit);
 
         self.note(format!("all members but {} have a corrupt row", self.id(spared).0));
+        let copies = hit.map(|nth| self.machines[nth].copies);
         hit.into_iter().for_each(|nth| self.process(nth).keyspace.flush().unwrap());
         hit.into_iter().for_each(|nth| self.stop(nth));
         for nth in hit {
@@ -51,8 +52,8 @@ impl World {
             self.start(nth);
         }
         self.expect_service(&ALL);
+        self.move_leader(leader);
 
-        let copies = hit.map(|nth| self.machines[nth].copies);
         self.run_until("both members get a copy", 2 * RECOVERY, |world| {
             let running = world.machines.iter().filter_map(Machine::process).count();
             assert!(running >= 2, "members step out together, and cost the quorum");

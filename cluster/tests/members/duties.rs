@@ -22,8 +22,8 @@ pub(crate) struct Duties {
     has_had_leader: bool,
     /// A read has met a corrupt row.
     pub(crate) has_met_corruption: bool,
-    /// It may step out, and does so at this time even if it still leads.
-    leaves_by: Option<Duration>,
+    /// When it was allowed to step out.
+    leave_granted: Option<Duration>,
     leave_desk: LeaveDesk,
 }
 
@@ -33,7 +33,7 @@ impl Duties {
             arrival: Some(keyspace.caught_up()),
             has_had_leader: false,
             has_met_corruption: false,
-            leaves_by: None,
+            leave_granted: None,
             leave_desk: LeaveDesk::default(),
         }
     }
@@ -93,8 +93,10 @@ impl World {
             self.ask_for_leave(nth);
         }
 
+        // The permission travels for a moment, and a leader waits for its successor.
         let process = self.process(nth);
-        let steps_out = process.duties.leaves_by.is_some_and(|latest| !process.leads() || latest <= self.time.now());
+        let delay = if process.leads() { ELECTION } else { HEARTBEAT };
+        let steps_out = process.duties.leave_granted.is_some_and(|granted| granted + delay <= self.time.now());
         steps_out.then(|| ProcessEnd { defect: Some(Defect::CorruptRows), reason: "it has a corrupt row".to_owned() })
     }
 
@@ -155,12 +157,12 @@ impl World {
     fn ask_for_leave(&mut self, nth: usize) {
         let duties = &self.process(nth).duties;
         let has_stepped_out = self.machines[nth].orders.defect == Some(Defect::CorruptRows);
-        let wants_leave = duties.has_met_corruption && duties.leaves_by.is_none() && !has_stepped_out;
+        let wants_leave = duties.has_met_corruption && duties.leave_granted.is_none() && !has_stepped_out;
         let from = self.id(nth);
 
         if wants_leave && self.leader_of(nth).is_some_and(|leader| self.grant_leave(leader, from)) {
             at_once(self.process(nth).handle.hand_over(None));
-            self.duties(nth).leaves_by = Some(self.time.now() + ELECTION);
+            self.duties(nth).leave_granted = Some(self.time.now());
         }
     }
 

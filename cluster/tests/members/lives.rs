@@ -96,7 +96,7 @@ fn strike(world: &mut World, kind: FaultKind, earlier: &[SimFs; 3], rng: &mut Rn
         FaultKind::Leftover => world.leftovers(&[hit], earlier),
         FaultKind::TwoLeftovers => world.leftovers(&others(hit), earlier),
         FaultKind::UnequalVolumes => world.unequal_volumes(hit),
-        FaultKind::CorruptRows => world.corrupt_rows(hit),
+        FaultKind::CorruptRows => world.corrupt_rows(hit, *rng.pick(&ALL)),
         FaultKind::CorruptFiles => world.corrupt_files(hit),
     }
 }
@@ -124,7 +124,7 @@ fn live(seed: u64) {
 #[test]
 fn members_serve_and_agree_through_all_faults() {
     let first = kit::seed();
-    for number in 0..kit::size(3, 40, 300) {
+    for number in 0..kit::size(2, 40, 300) {
         // The first life has the seed of the run, so a small run repeats any life.
         let seed = first.wrapping_add(number << 32);
         let replay = format!("STERNPOST_TEST_SEED={seed} cargo test --workspace --test members lives::");

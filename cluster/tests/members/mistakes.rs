@@ -91,7 +91,12 @@ fn one_large_volume_does_not_fill_the_other_two() {
 
 #[test]
 fn two_members_with_corrupt_rows_step_out_one_after_the_other() {
-    check_with(Replacer::Rejoin, |world, _, follower| world.corrupt_rows(follower));
+    check_with(Replacer::Rejoin, |world, leader, _| world.corrupt_rows(leader, leader));
+}
+
+#[test]
+fn a_member_passes_over_a_leader_whose_copy_is_corrupt() {
+    check_with(Replacer::Operator, |world, leader, follower| world.corrupt_rows(follower, leader));
 }
 
 #[test]
