@@ -3,12 +3,14 @@
 use crate::callers::{Load, REQUEST_TIMEOUT};
 use crate::clock::{TICK, seconds};
 use crate::faults::Cut;
+use crate::flags::Replacer;
 use crate::machine::Phase;
 use crate::world::{ALL, LONG_TAIL, SHORT_TAIL, World, others};
+use crate::wrong_disks::NewHistory;
 
 /// A cluster at rest, with its leader and one follower.
 fn cluster(tail_bytes: u64) -> (World, usize, usize) {
-    let mut world = World::found(kit::seed(), tail_bytes);
+    let mut world = World::found(kit::seed(), tail_bytes, Replacer::Operator);
     let leader = world.leader();
     (world, leader, others(leader)[0])
 }
@@ -31,7 +33,7 @@ fn writes_that_timed_out_stay_dead_when_a_partition_heals() {
 #[test]
 fn a_member_with_another_history_ends_no_other() {
     let (mut world, ..) = cluster(LONG_TAIL);
-    world.lost_majority(3, 5);
+    world.lost_majority(3, NewHistory::Writes(5));
     world.check_end();
 }
 
@@ -81,7 +83,7 @@ fn one_copy_is_enough_if_the_connection_breaks_while_the_member_catches_up() {
     let copied = world.run_until("the member starts from its copy", seconds(5), committed);
     world.run_until("the member gets entries", seconds(5), |world| committed(world).filter(|now| *now > copied));
     world.run_for(4 * TICK);
-    world.network.break_connections_to(world.id(late));
+    world.network.break_connections_to(world.address(late));
     world.check_end();
     assert_eq!(world.machines[late].copies, 1, "copies of the state");
 }
