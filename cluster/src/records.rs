@@ -68,7 +68,7 @@ pub(crate) struct LogEntry {
 pub(crate) struct HardRecord {
     pub(crate) term: u64,
     pub(crate) vote: u64,
-    /// May lag: a change of it alone is not written.
+    /// May lag: a change of it alone is written only once the log rests.
     pub(crate) commit: u64,
     pub(crate) starts: u64,
 }

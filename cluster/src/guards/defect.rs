@@ -2,10 +2,11 @@
 //!
 //! A defect has two exits. With an intact log the member fetches a snapshot under its id; without one it needs a new id.
 
+use std::io;
 use std::path::{Path, PathBuf};
 
 use storage::data_dir::{DivergedFiles, Entry, write_atomic};
-use storage::fs::FileSystem;
+use storage::fs::{FileSystem, OpenMode};
 use storage::log::LocalLog;
 use storage::{Error, MemberDirectory};
 
@@ -13,6 +14,7 @@ use super::identity::PeerGreeting;
 use crate::node::Departure;
 use crate::store::RaftStore;
 
+const TERMS_BYTES_MAX: u64 = 64 << 10;
 const LOST_LOG: &str = "This directory lacks entries that its member has confirmed, so the member must not vote again.\n\
                         Remove the member, and add it again with an empty directory.\n";
 
@@ -82,6 +84,40 @@ pub fn store_departure(
 
     let path = Entry::LostLog.path(dir);
     write_atomic(fs, &path, LOST_LOG.as_bytes()).map_err(|error| Error::io(format!("write {}", path.display()), &error))
+}
+
+/// The file that keeps the starts of terms beyond the trimming of the log. Without it, a leader notices fewer
+/// contradictions.
+#[derive(Debug)]
+pub struct TermsFile {
+    path: PathBuf,
+    written: Vec<u8>,
+}
+
+impl TermsFile {
+    /// Gives `store` what earlier processes knew. Call this before Raft starts.
+    pub fn recall(store: &RaftStore, fs: &dyn FileSystem, dir: &Path) -> TermsFile {
+        let path = Entry::Terms.path(dir);
+        let read = || {
+            let file = fs.open(&path, OpenMode::Read)?;
+            let mut bytes = vec![0; usize::try_from(file.len()?.min(TERMS_BYTES_MAX)).unwrap_or_default()];
+            file.read_at(0, &mut bytes).map(|()| bytes)
+        };
+
+        let written = read().unwrap_or_default();
+        store.recall_term_starts(&written);
+        TermsFile { path, written }
+    }
+
+    /// Writes the file if a term has begun.
+    pub fn update(&mut self, store: &RaftStore, fs: &dyn FileSystem) -> io::Result<()> {
+        let starts = store.term_starts();
+        if starts != self.written {
+            write_atomic(fs, &self.path, &starts)?;
+            self.written = starts;
+        }
+        Ok(())
+    }
 }
 
 /// The log of a locked directory.

@@ -73,6 +73,9 @@ pub enum PeerRefusal {
     Removed,
     /// The sender has run on another directory before.
     OtherDirectory,
+    /// The sender was removed, and so was the member that it means. No directory vouches for that, and a leftover of an
+    /// earlier installation says the same. Only for a sender with a claim.
+    BothRemoved,
 }
 
 /// A server as its flags describe it.
@@ -142,7 +145,11 @@ impl PeerGreeting {
             return Some(PeerRefusal::Stranger);
         }
         if table.removed.contains(&caller.from) {
-            return Some(PeerRefusal::Removed);
+            return Some(if is_meant || caller.claim.is_none() {
+                PeerRefusal::Removed
+            } else {
+                PeerRefusal::BothRemoved
+            });
         }
         let directory = table.published(caller.from).map(|own| own.directory).or(heard_directory);
         if directory.is_some_and(|known| known != caller.directory) {
@@ -163,7 +170,10 @@ impl PeerGreeting {
         match refusal {
             PeerRefusal::Removed => Some(Departure::Removed),
             PeerRefusal::OtherDirectory if !self.is_published_in(table) => Some(Departure::Forgetful),
-            PeerRefusal::OtherDirectory | PeerRefusal::OtherCluster | PeerRefusal::Stranger => None,
+            PeerRefusal::OtherDirectory
+            | PeerRefusal::OtherCluster
+            | PeerRefusal::Stranger
+            | PeerRefusal::BothRemoved => None,
         }
     }
 
@@ -180,6 +190,12 @@ impl PeerGreeting {
         let accepts = |id| id == self.from || reception(id) == Reception::Accepts;
         if has_had_leader && table.majority(accepts) {
             return None;
+        }
+
+        let says_both_removed = |id| reception(id) == Reception::Refuses(PeerRefusal::BothRemoved);
+        let others: Vec<_> = table.voters().filter(|id| *id != self.from).collect();
+        if table.majority(says_both_removed) || matches!(others[..], [only] if says_both_removed(only)) {
+            return Some(Departure::Removed);
         }
 
         table.members.keys().find_map(|id| match reception(*id) {
@@ -274,6 +290,7 @@ impl fmt::Display for PeerRefusal {
                  or it does not know this one yet"
             }
             PeerRefusal::Removed => "this member was removed",
+            PeerRefusal::BothRemoved => "it says that this member was removed, and it is not the member that was there",
             PeerRefusal::OtherDirectory => "this member has run on another data directory before",
         })
     }

@@ -4,9 +4,11 @@
 //! history of the elected leader holds, and the odd member starts over from a copy of its state.
 
 use raft::prelude::{Message, MessageType};
+use storage::Error;
 use tracing::error;
 
 use super::{Departure, RaftNode, notes};
+use crate::store::read_term_starts;
 
 impl RaftNode {
     /// Checks a message of the leader of this term or a later one.
@@ -23,7 +25,8 @@ impl RaftNode {
             MessageType::MsgReadIndexResp => Some(message.index).filter(|index| self.contradicts(*index, message.term)),
             MessageType::MsgAppend | MessageType::MsgSnapshot => {
                 let entries = message.entries.iter().map(|entry| (entry.index, entry.term));
-                let mut places = [(message.index, message.log_term)].into_iter().chain(entries);
+                let trimmed = read_term_starts(&message.context);
+                let mut places = trimmed.into_iter().chain([(message.index, message.log_term)]).chain(entries);
                 places.find(|(index, term)| self.contradicts(*index, *term)).map(|(index, _)| index)
             }
             _ => None,
@@ -34,6 +37,16 @@ impl RaftNode {
              up to position {}",
             message.from, log.committed
         )))
+    }
+
+    /// After a crash, only a stored commit keeps another leader from replacing the last write without notice.
+    pub(super) fn store_commit_at_rest(&mut self) -> Result<(), Error> {
+        if !self.ticks.is_multiple_of(self.settings.election_ticks) {
+            return Ok(());
+        }
+
+        let commit = self.store.hard().commit;
+        if std::mem::replace(&mut self.resting_commit, commit) == commit { self.store.store_commit() } else { Ok(()) }
     }
 
     /// True for a candidate that raft would vote for, although it lacks entries that are committed here.

@@ -118,6 +118,8 @@ pub(crate) struct RaftNode {
     settings: NodeSettings,
     reads: PendingReads,
     ticks: usize,
+    /// The commit at the last look, one election timeout after the other.
+    resting_commit: u64,
     /// Term and index of the last confirmation that was sent since the last heartbeat.
     confirmed: Option<(u64, u64)>,
     /// The tick of each member's last message.
@@ -172,6 +174,7 @@ impl RaftNode {
             settings,
             reads: PendingReads::new(settings.id, hard.starts),
             ticks: 0,
+            resting_commit: 0,
             confirmed: None,
             heard: BTreeMap::new(),
             changes: BTreeMap::new(),
@@ -241,6 +244,7 @@ impl RaftNode {
         self.proposals.expire(self.ticks);
         self.tick_holds();
         self.drop_unneeded_entries();
+        self.store_commit_at_rest()?;
         let upto = self.holds.limit(self.raw.raft.raft_log.applied);
         // A member that answers gets its entries first: without them it would have to fetch the state.
         let others = self.view.table.members.keys().filter(|id| self.leads() && self.is_alive(**id));
@@ -318,6 +322,7 @@ impl RaftNode {
                 self.holds.name_one(message, self.leads());
             }
             MessageType::MsgHeartbeatResponse => self.holds.name_one(message, false),
+            MessageType::MsgSnapshot => message.context = self.store.term_starts().into(),
             MessageType::MsgReadIndexResp => {
                 message.entries.iter_mut().for_each(|name| PendingReads::untag(&mut name.data))
             }

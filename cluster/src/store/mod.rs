@@ -6,6 +6,7 @@ mod absence;
 mod disowning;
 mod read_ahead;
 mod room;
+mod terms;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -18,6 +19,8 @@ use storage::{Error, MemberId, Position};
 
 pub(crate) use self::read_ahead::OldEntryReader;
 use self::read_ahead::ReadAhead;
+use self::terms::TermStarts;
+pub(crate) use self::terms::read_term_starts;
 use crate::encoding::encode;
 use crate::records::{HardRecord, LogEntry, LogPoint, PLACE, RaftRecord, RecordLog, Reserve, WrittenFrame};
 use crate::table::MemberTable;
@@ -48,6 +51,9 @@ struct LogIndex {
     /// The frame that has the point.
     point_place: Position,
     hard: HardRecord,
+    /// The commit that the disk has. That of `hard` may be higher.
+    stored_commit: u64,
+    term_starts: TermStarts,
     slots: VecDeque<EntrySlot>,
     /// The tables among the entries.
     tables: BTreeMap<u64, MemberTable>,
@@ -90,12 +96,16 @@ fn weight(entry: &LogEntry) -> u64 {
 impl LogIndex {
     fn learn(&mut self, place: Position, content: Option<FramePlace>, record: RaftRecord) -> Result<(), Error> {
         match record {
-            RaftRecord::Hard(hard) => self.hard = hard,
+            RaftRecord::Hard(hard) => {
+                self.hard = hard;
+                self.stored_commit = hard.commit;
+            }
             RaftRecord::Disowned(is_disowned) => self.is_disowned = is_disowned,
             RaftRecord::Entry(entry) => {
                 if self.slots.back().is_some_and(|last| last.index >= entry.index) {
                     self.forget_from(entry.index);
                 }
+                self.term_starts.learn(entry.index, entry.term);
                 self.tables.extend(entry.table()?.map(|table| (entry.index, table)));
                 let upto = self.slots.back().map_or(0, |last| last.upto) + weight(&entry);
                 self.slots.push_back(EntrySlot { index: entry.index, term: entry.term, place, content, upto });
@@ -121,6 +131,7 @@ impl LogIndex {
     fn forget_from(&mut self, index: u64) {
         self.slots.truncate(self.slots.partition_point(|slot| slot.index < index));
         self.tables.split_off(&index);
+        self.term_starts.forget_from(index);
         let kept = self.cached.partition_point(|entry| entry.index < index);
         self.cached_bytes -= self.cached.drain(kept..).map(|entry| weight(&entry)).sum::<u64>();
     }
@@ -270,6 +281,16 @@ impl RaftStore {
     pub(crate) fn set_committed(&self, index: u64) {
         let hard = &mut self.index().hard;
         hard.commit = hard.commit.max(index);
+    }
+
+    /// Syncs the commit, unless the disk has it or lacks room.
+    pub(crate) fn store_commit(&self) -> Result<(), Error> {
+        let hard = self.hard();
+        if self.index().stored_commit >= hard.commit {
+            return Ok(());
+        }
+        self.write(Vec::new(), hard, Reserve::Kept)
+            .or_else(|error| if error == Error::NoSpace { Ok(()) } else { Err(error) })
     }
 
     pub(crate) fn set_flushed(&self, index: u64) {

@@ -50,7 +50,6 @@ fn a_contradicted_member_keeps_the_last_copy_of_lost_writes() {
 }
 
 #[test]
-#[ignore = "a notice of a snapshot shows no contradiction, so the member overwrites its files"]
 fn a_member_keeps_the_last_copy_if_the_leader_has_trimmed_the_contradiction() {
     check_with(Replacer::Rejoin, |world, _, _| world.lost_majority(5, NewHistory::BeyondTail));
 }
@@ -78,7 +77,6 @@ fn two_leftovers_neither_end_nor_overwrite_the_last_member() {
 }
 
 #[test]
-#[ignore = "a member without a leader believes the successor of any removed member"]
 fn a_leftover_that_knows_all_founders_as_removed_ends_no_member() {
     let earlier = earlier_installation(kit::seed(), ALL.len());
     check_with(Replacer::Operator, |world, _, follower| world.leftovers(&[follower], &earlier));

@@ -30,6 +30,8 @@ pub enum Entry {
     RemovedMembers,
     /// The member has lost entries that it confirmed, and must not vote again.
     LostLog,
+    /// Where each term of Raft began.
+    Terms,
     /// Format, cluster id, member id and WAL id.
     Identity,
     /// Its successor while that is written.
@@ -91,7 +93,7 @@ pub(super) struct Row {
 
 /// Entries move in this order. A replacement must move the WAL first and the identity last.
 #[rustfmt::skip]
-static TABLE: [Row; 24] = {
+static TABLE: [Row; 25] = {
     use Effect::{Allows, Blocks};
     use Fate::{Moves, Stays};
 
@@ -109,6 +111,7 @@ static TABLE: [Row; 24] = {
         row(Entry::Forced,          "forced",          Moves, Moves, Blocks, Blocks),
         row(Entry::RemovedMembers,  "removed-members", Moves, Moves, Blocks, Blocks),
         row(Entry::LostLog,         "lost-log",        Moves, Moves, Blocks, Blocks),
+        row(Entry::Terms,           "terms",           Moves, Moves, Allows, Blocks),
         row(Entry::Identity,        "identity",        Moves, Moves, Blocks, Blocks),
         row(Entry::IdentityDraft,   "identity.new",    Stays, Stays, Allows, Allows),
         // A replacement deletes it.

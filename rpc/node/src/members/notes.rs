@@ -18,6 +18,8 @@ pub enum DirectoryNote {
     Forced,
     /// The member has lost entries that it confirmed.
     LostLog,
+    /// Where the terms of this member's history began. It is no text, and only removed from here.
+    Terms,
     /// A cluster expects one of its members at this node's peer URLs. The text says so to the operator.
     Displaced,
     /// The term and the index of the last entry of etcd's log that the members have adopted.
@@ -32,6 +34,7 @@ impl DirectoryNote {
             DirectoryNote::RemovedMembers => Entry::RemovedMembers,
             DirectoryNote::Forced => Entry::Forced,
             DirectoryNote::LostLog => Entry::LostLog,
+            DirectoryNote::Terms => Entry::Terms,
             DirectoryNote::Displaced => Entry::Displaced,
             DirectoryNote::Adopted => Entry::Adopted,
             DirectoryNote::EtcdWalDir => Entry::EtcdWalDir,
@@ -53,7 +56,7 @@ impl DirectoryNote {
     }
 
     pub(super) fn remove(self, dir: &Path) -> Result<(), Error> {
-        if self.read(dir)?.is_none() {
+        if !self.path(dir).try_exists().map_err(|error| self.failure("look at", dir, &error))? {
             return Ok(());
         }
         let removed = fs::remove_file(self.path(dir)).and_then(|()| File::open(dir)?.sync_all());

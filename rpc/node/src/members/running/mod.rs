@@ -23,5 +23,6 @@ mod seat_changes;
 pub(super) mod single;
 mod stall;
 pub(super) mod state_comparison;
+mod terms;
 pub(super) mod traffic_reports;
 mod verdict;

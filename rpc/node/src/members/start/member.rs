@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use cluster::guards::defect::Defect;
+use cluster::guards::defect::{Defect, TermsFile};
 use cluster::{ClusterHandle, NodeSettings, SharedLog, TICKS_PER_HEARTBEAT};
 use rpc_net::edge::{self, Tls};
 use storage::data_dir::{Contents, DirState};
@@ -90,6 +90,7 @@ pub(in crate::members) fn serve(
     let node = NodeSettings { id: own.from, election_ticks: usize::try_from(ticks).unwrap_or(usize::MAX), tail_bytes };
     let id = LogId(own.cluster);
     let peers = Arc::new(Peers::new(settings, own, store.clone(), metrics, clock));
+    let terms = TermsFile::recall(&store, environment.fs.as_ref(), &dir);
     let handle = ClusterHandle::start(node, store.clone(), Arc::clone(&peers).sender())?;
     peers.handle.get_or_init(|| handle.clone());
 
@@ -128,6 +129,7 @@ pub(in crate::members) fn serve(
 
     tokio::spawn(Arc::clone(&member).tick());
     tokio::spawn(Arc::clone(&member).report());
+    tokio::spawn(Arc::clone(&member).keep_terms(terms));
     let beating = Arc::clone(&member);
     tokio::spawn(async move { beating.pulse.keep_beating().await });
     tokio::spawn(Arc::clone(&member.peers).probe_all());

@@ -10,7 +10,7 @@ use super::Bootstrap;
 use super::fetch::FETCH_PATIENCE;
 use super::inquiry::{PeerAddress, PeerReply};
 use super::running_etcd::runs_etcd;
-use crate::members::notes;
+use crate::members::notes::{self, DirectoryNote};
 use crate::members::peer_urls::{self, LOOKUP_PATIENCE};
 use crate::members::protocol::{PeerAnswer, PeerQuestion, PeerRefusal};
 use crate::members::settings::{MemberSettings, cluster_id};
@@ -42,6 +42,8 @@ impl Bootstrap<'_> {
     ) -> Result<(), StartError> {
         assert!(!self.records.directory.is_member(), "a member has its ids");
         self.progress.identify(0, MemberId(0), self.settings.initial_cluster.len() > 1);
+        // The terms of a new cluster begin anew.
+        DirectoryNote::Terms.remove(self.dir)?;
         begin(self)?;
 
         if self.settings.force_new_cluster {

@@ -1,0 +1,34 @@
+//! Writes down where each term began, before the log is trimmed beyond that.
+
+use std::sync::Arc;
+
+use cluster::guards::defect::TermsFile;
+use storage::fs::RealFs;
+use tracing::warn;
+
+use super::membership::Membership;
+
+impl Membership {
+    pub(in crate::members) async fn keep_terms(self: Arc<Self>, mut file: TermsFile) {
+        let mut view = self.view.clone();
+        loop {
+            let term = view.borrow().standing.term;
+            // A leader answers reads once the start of its term is committed.
+            if self.keyspace.caught_up().await.is_err() {
+                return;
+            }
+
+            let store = self.handle.store().clone();
+            let update = move || {
+                if let Err(error) = file.update(&store, &RealFs) {
+                    warn!(%error, "the file terms is not updated before the next election");
+                }
+                file
+            };
+            let Ok(updated) = tokio::task::spawn_blocking(update).await else { return };
+            file = updated;
+
+            drop(view.wait_for(|now| now.standing.term != term).await);
+        }
+    }
+}
