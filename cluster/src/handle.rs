@@ -112,7 +112,8 @@ impl ClusterHandle {
         let of_thread = Arc::clone(&seat);
         spawn("raft", move || run(&of_thread, received))?;
 
-        let (of_reader, to_node) = (Arc::downgrade(&seat), inputs.downgrade());
+        let of_reader = Arc::downgrade(&seat);
+        let to_node = inputs.downgrade();
         spawn("raft-reader", move || read_old_entries(reader, &ordered, &of_reader, &to_node))?;
         Ok(ClusterHandle { inputs, told, seat })
     }

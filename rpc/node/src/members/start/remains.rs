@@ -41,7 +41,8 @@ pub(super) fn set_aside(fs: &dyn FileSystem, dir: &Path, defect: Defect) -> Resu
 pub(super) async fn report_diverged(fs: Arc<dyn FileSystem>, dir: PathBuf, metrics: Arc<Metrics>) {
     let mut reported = Vec::new();
     loop {
-        let (fs, dir) = (Arc::clone(&fs), dir.clone());
+        let fs = Arc::clone(&fs);
+        let dir = dir.clone();
         let listed = tokio::task::spawn_blocking(move || DivergedFiles::of(fs.as_ref(), &dir).list()).await;
         if let Ok(Ok(folders)) = listed {
             for folder in folders.iter().filter(|folder| !reported.contains(*folder)) {
