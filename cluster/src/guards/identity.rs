@@ -3,6 +3,7 @@
 //! Ids alone prove nothing. A second installation with the same flags has the same cluster id and member ids, and an
 //! address may pass to any server. The token, the member name and the random id of the directory tell them apart.
 
+use std::collections::BTreeSet;
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
@@ -204,6 +205,25 @@ impl PeerGreeting {
         })
     }
 
+    /// The members whose verdicts no longer count, given those of `before`: a quorum has gone on with this member in
+    /// spite of them. Else one member that was forced by mistake would end the others at their next restart.
+    pub fn overruled(
+        &self,
+        before: &BTreeSet<MemberId>,
+        table: &MemberTable,
+        has_leader: bool,
+        reception: impl Fn(MemberId) -> Reception,
+    ) -> BTreeSet<MemberId> {
+        let has_quorum = has_leader && table.majority(|id| id == self.from || reception(id) == Reception::Accepts);
+        let is_overruled = |id: &MemberId| match reception(*id) {
+            Reception::Accepts => false,
+            Reception::Refuses(PeerRefusal::Removed) if has_quorum => true,
+            Reception::Refuses(_) | Reception::Silent => before.contains(id),
+        };
+
+        table.members.keys().copied().filter(is_overruled).collect()
+    }
+
     fn token(&self) -> Option<&str> {
         self.claim.as_ref()?.token.as_deref()
     }
@@ -234,6 +254,21 @@ impl ServerIdentity {
     /// Why this member refuses a caller that is no member: a server that looks for its entry, or `resize`.
     pub fn refusal_of_outsider(&self, caller: &PeerGreeting) -> Option<PeerRefusal> {
         caller.token().is_some_and(|token| token != self.token).then_some(PeerRefusal::OtherCluster)
+    }
+
+    /// Why this member refuses to send messages over a caller's own connection. That caller has not been reached at its
+    /// member's peer URLs, so with another token it is a clone.
+    pub fn refusal_of_collector(&self, caller: &PeerGreeting) -> Option<PeerRefusal> {
+        let is_foreign = |token: &str| token != self.token && ![token, &self.token].contains(&DEFAULT_TOKEN);
+        caller.token().is_some_and(is_foreign).then_some(PeerRefusal::OtherCluster)
+    }
+
+    /// True if neither this server's name nor its peer URLs are those of the directory's member. A default name proves
+    /// nothing.
+    pub fn is_unlike(&self, peer_urls: &[String], owner: MemberId, table: &MemberTable) -> bool {
+        let has_other_name = table.published(owner).is_some_and(|published| published.name != self.name);
+        let has_other_urls = table.members.get(&owner).is_some_and(|row| row.peer_urls != peer_urls);
+        has_other_name && has_other_urls && self.name != DEFAULT_NAME && table.members.len() > 1
     }
 
     /// Checks that this server may take the entry of a member, in a cluster with this token.

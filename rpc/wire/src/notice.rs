@@ -25,7 +25,7 @@ pub fn tell(error: &Error) {
             warn!("no space: puts and lease grants are refused until there is room again");
         }
         Error::Corrupt { .. } | Error::LogMismatch { .. } | Error::Io { .. } => {
-            error!(%error, "a request met damage; {AFTER_DAMAGE}");
+            error!(%error, "a request met damage; {AFTER_DAMAGE}. A member of three or more first tries to heal itself");
             if matches!(error, Error::Corrupt { .. }) {
                 DAMAGE.send_replace(Some(error.clone()));
             }

@@ -32,6 +32,8 @@ pub enum Entry {
     LostLog,
     /// Where each term of Raft began.
     Terms,
+    /// Members that call this one removed, although a quorum has gone on with it.
+    Overruled,
     /// Format, cluster id, member id and WAL id.
     Identity,
     /// Its successor while that is written.
@@ -93,7 +95,7 @@ pub(super) struct Row {
 
 /// Entries move in this order. A replacement must move the WAL first and the identity last.
 #[rustfmt::skip]
-static TABLE: [Row; 25] = {
+static TABLE: [Row; 26] = {
     use Effect::{Allows, Blocks};
     use Fate::{Moves, Stays};
 
@@ -112,6 +114,7 @@ static TABLE: [Row; 25] = {
         row(Entry::RemovedMembers,  "removed-members", Moves, Moves, Blocks, Blocks),
         row(Entry::LostLog,         "lost-log",        Moves, Moves, Blocks, Blocks),
         row(Entry::Terms,           "terms",           Moves, Moves, Allows, Blocks),
+        row(Entry::Overruled,       "overruled",       Moves, Moves, Allows, Blocks),
         row(Entry::Identity,        "identity",        Moves, Moves, Blocks, Blocks),
         row(Entry::IdentityDraft,   "identity.new",    Stays, Stays, Allows, Allows),
         // A replacement deletes it.

@@ -6,7 +6,7 @@ use std::process::Command;
 use etcd_client::Client;
 use kit::support::page::Metrics;
 use kit::support::program::{Run, sternpost};
-use kit::support::server::Server;
+use kit::support::server::{Server, free_port};
 
 use super::fleet::{Fleet, eventually};
 
@@ -100,6 +100,35 @@ async fn a_member_on_the_directory_of_another_says_so() {
 
     fleet.swap_in(2, &clone);
     fleet.check_no_start(2, "(m1 at").await;
+
+    let elsewhere = format!("http://127.0.0.1:{}", free_port());
+    fleet.servers[2].give(&["--name=x", "--listen-peer-urls", &elsewhere, "--initial-advertise-peer-urls", &elsewhere]);
+    fleet.check_no_start(2, "another name and other peer URLs").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_member_that_was_forced_by_mistake_ends_no_quorum_even_at_a_restart() {
+    let mut fleet = Fleet::found("http", QUICK).await;
+    fleet.put(0, "a", "1").await;
+    fleet.await_voters(&[0, 1, 2]).await;
+    fleet.stop(2).await;
+    fleet.cut(&[(0, 2), (1, 2), (2, 0), (2, 1)]);
+    fleet.servers[2].give(&["--force-new-cluster"]);
+    fleet.start(&[2]).await;
+    fleet.put(0, "b", "2").await;
+
+    fleet.cut(&[]);
+    for nth in [0, 1] {
+        fleet.servers[nth].await_line("a member calls this one removed").await;
+        eventually(async || std::fs::read(fleet.servers[nth].data().join("overruled"))).await;
+    }
+    fleet.stop(0).await;
+    fleet.stop(1).await;
+    fleet.servers[0].spawn();
+    fleet.servers[0].await_line("it refuses this member: this member was removed").await;
+
+    fleet.start(&[1]).await;
+    assert_eq!(fleet.get(0, "b").await.unwrap(), "2");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -20,6 +20,8 @@ pub enum DirectoryNote {
     LostLog,
     /// Where the terms of this member's history began. It is no text, and only removed from here.
     Terms,
+    /// The ids of the members whose verdicts no longer count, as in `RemovedMembers`.
+    Overruled,
     /// A cluster expects one of its members at this node's peer URLs. The text says so to the operator.
     Displaced,
     /// The term and the index of the last entry of etcd's log that the members have adopted.
@@ -35,6 +37,7 @@ impl DirectoryNote {
             DirectoryNote::Forced => Entry::Forced,
             DirectoryNote::LostLog => Entry::LostLog,
             DirectoryNote::Terms => Entry::Terms,
+            DirectoryNote::Overruled => Entry::Overruled,
             DirectoryNote::Displaced => Entry::Displaced,
             DirectoryNote::Adopted => Entry::Adopted,
             DirectoryNote::EtcdWalDir => Entry::EtcdWalDir,
@@ -63,21 +66,21 @@ impl DirectoryNote {
         removed.map_err(|error| self.failure("remove", dir, &error))
     }
 
+    /// Writes ids in hex, one per line.
+    pub(super) fn write_ids(self, dir: &Path, ids: &BTreeSet<MemberId>) -> Result<(), Error> {
+        let lines: Vec<_> = ids.iter().map(|id| format!("{:x}\n", id.0)).collect();
+        self.write(dir, &lines.concat())
+    }
+
+    /// None without the file. Errors: also `Corrupt`.
+    pub(super) fn read_ids(self, dir: &Path) -> Result<BTreeSet<MemberId>, Error> {
+        let no_id =
+            |line| Error::corrupt(self.path(dir).display().to_string(), format!("{line:?} is no id of a member"));
+        let text = self.read(dir)?.unwrap_or_default();
+        text.lines().map(|line| u64::from_str_radix(line, 16).map(MemberId).map_err(|_| no_id(line))).collect()
+    }
+
     fn failure(self, verb: &str, dir: &Path, error: &io::Error) -> Error {
         Error::io(format!("{verb} {}", self.path(dir).display()), error)
     }
-}
-
-/// Keeps the removed members while the directory has no table of members.
-pub(super) fn keep_removed(dir: &Path, removed: &BTreeSet<MemberId>) -> Result<(), Error> {
-    let lines: Vec<_> = removed.iter().map(|id| format!("{:x}\n", id.0)).collect();
-    DirectoryNote::RemovedMembers.write(dir, &lines.concat())
-}
-
-/// The members that `keep_removed` kept. Errors: also `Corrupt`.
-pub(super) fn removed(dir: &Path) -> Result<BTreeSet<MemberId>, Error> {
-    let note = DirectoryNote::RemovedMembers;
-    let no_id = |line| Error::corrupt(note.path(dir).display().to_string(), format!("{line:?} is no id of a member"));
-    let text = note.read(dir)?.unwrap_or_default();
-    text.lines().map(|line| u64::from_str_radix(line, 16).map(MemberId).map_err(|_| no_id(line))).collect()
 }

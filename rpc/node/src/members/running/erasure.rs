@@ -1,5 +1,6 @@
 //! Takes the bytes of forgotten versions out of the files: of this server, and of every member.
 
+use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -42,6 +43,13 @@ pub(crate) async fn erase_here(keyspace: &Keyspace, metrics: &Arc<Metrics>) -> V
     on_own_thread(&ERASING, erase).await.unwrap_or_else(|error| all_files(&error.to_string()))
 }
 
+/// The old directories that remedies have left. They may be the last copy of other writes, so nothing erases them.
+pub(super) fn kept_folders(dir: &Path) -> Vec<String> {
+    let replaced = Replacement::of(&RealFs, dir).list().unwrap_or_default().into_iter().map(|files| files.path);
+    let diverged = DivergedFiles::of(&RealFs, dir).list().unwrap_or_default();
+    replaced.chain(diverged).map(|folder| format!("{} (delete it by hand)", folder.display())).collect()
+}
+
 fn all_files(why: &str) -> Vec<String> {
     vec![format!("base.redb and the log ({why})")]
 }
@@ -69,18 +77,10 @@ impl Membership {
         }
     }
 
-    /// The old directories that remedies have left. They may be the last copy of other writes, so nothing erases them.
-    fn kept_folders(&self) -> Vec<String> {
-        let replaced =
-            Replacement::of(&RealFs, &self.dir).list().unwrap_or_default().into_iter().map(|files| files.path);
-        let diverged = DivergedFiles::of(&RealFs, &self.dir).list().unwrap_or_default();
-        replaced.chain(diverged).map(|folder| format!("{} (delete it by hand)", folder.display())).collect()
-    }
-
     /// Erases the files of this member, once it knows what was forgotten.
     pub(super) async fn erase(&self) -> Vec<String> {
         match self.in_time(self.keyspace.caught_up()).await {
-            Ok(Ok(())) => [erase_here(&self.keyspace, &self.peers.metrics).await, self.kept_folders()].concat(),
+            Ok(Ok(())) => [erase_here(&self.keyspace, &self.peers.metrics).await, kept_folders(&self.dir)].concat(),
             Ok(Err(error)) => all_files(&error.to_string()),
             Err(_) => all_files("it has not caught up with the leader"),
         }

@@ -42,6 +42,8 @@ pub struct Membership {
     pub(in crate::members) dir: PathBuf,
     pub(in crate::members) pulse: Pulse,
     pub(in crate::members) leaves: Leaves,
+    /// Only an operator clears NOSPACE.
+    pub(in crate::members) has_sticky_alarms: bool,
     pub(in crate::members) stall: watch::Sender<Option<Stall>>,
     /// Hashes the keys at a revision. Blocks.
     pub(in crate::members) hash: fn(&Keyspace, i64) -> Option<KeysHash>,

@@ -11,7 +11,7 @@ use storage::log::Standing;
 use storage::{Error, Keyspace, LeaseId, MemberId, Pending, Position};
 use tonic::Status;
 
-use super::erasure::erase_here;
+use super::erasure::{erase_here, kept_folders};
 use super::gate::MemberGate;
 use super::growth::Growth;
 use super::membership::Membership;
@@ -150,7 +150,10 @@ impl Node {
     /// Erases forgotten versions from the files of every member. Returns a text for each file that may still have them.
     pub async fn erase(&self, metrics: &Arc<Metrics>) -> Vec<String> {
         match self {
-            Node::Single(single) => erase_here(&single.keyspace, metrics).await,
+            Node::Single(single) => {
+                let kept = single.dir.as_deref().map(kept_folders).unwrap_or_default();
+                [erase_here(&single.keyspace, metrics).await, kept].concat()
+            }
             Node::Member(member) => member.erase_everywhere().await,
         }
     }

@@ -15,7 +15,7 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 
 use super::displacement::{self, Tenant};
-use crate::members::notes::{self, DirectoryNote};
+use crate::members::notes::DirectoryNote;
 use crate::members::protocol::{PeerAnswer, PeerGreeting, PeerQuestion, PeerRefusal, PeerRequest};
 use crate::members::settings::MemberSettings;
 use crate::members::start_error::StartError;
@@ -82,7 +82,7 @@ impl PeerPort {
         dir: &Path,
         table: MemberTable,
     ) -> Result<(), StartError> {
-        let removed = notes::removed(dir)?;
+        let removed = DirectoryNote::RemovedMembers.read_ids(dir)?;
         let node = ListeningNode {
             tenant: Tenant::new(keyspace, dir, self.state.identity.clone()),
             cluster: keyspace.status().cluster,

@@ -64,7 +64,11 @@ impl Membership {
                 packet(&PeerAnswer::Rejoin(self.answer_outsider(question, &greeting, login).await)).into()
             }
             (None, PeerQuestion::Probe) => packet(&PeerAnswer::Probed(self.peers.report_for(greeting.from))).into(),
-            (None, PeerQuestion::Collect(lane)) => self.peers.messages_for(greeting.from, lane),
+            (None, PeerQuestion::Collect(lane)) => match self.peers.settings.identity().refusal_of_collector(&greeting)
+            {
+                Some(refusal) => packet(&PeerAnswer::Refused(refusal)).into(),
+                None => self.peers.messages_for(greeting.from, lane),
+            },
             (None, PeerQuestion::State) => self.state(greeting).await,
             (None, PeerQuestion::StateBytes) => packet(&PeerAnswer::StateBytes(self.state_bytes(&greeting))).into(),
             (None, PeerQuestion::Adoption) => packet(&adoption::answer_of_member(tenant.dir()).await).into(),

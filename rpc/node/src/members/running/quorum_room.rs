@@ -3,8 +3,9 @@
 use std::sync::Arc;
 
 use cluster::guards::quorum::is_volume_needed;
-use tokio::time::sleep;
-use tracing::warn;
+use storage::{AlarmKind, MemberId};
+use tokio::time::{sleep, timeout};
+use tracing::{info, warn};
 
 use super::membership::Membership;
 
@@ -15,11 +16,8 @@ impl Membership {
         loop {
             sleep(self.peers.settings.heartbeat).await;
 
-            let is_needed = self.keyspace.is_volume_short() && {
-                let conditions = self.conditions().await;
-                let has_room = |id| conditions.get(&id).is_some_and(|told| told.trouble.is_none());
-                is_volume_needed(self.id(), &self.view().table, has_room)
-            };
+            let is_needed =
+                self.keyspace.is_volume_short() && is_volume_needed(self.id(), &self.view().table, self.rooms().await);
             self.keyspace.set_volume_needed(is_needed);
 
             if is_needed && !was_needed {
@@ -29,5 +27,31 @@ impl Membership {
             }
             was_needed = is_needed;
         }
+    }
+
+    /// A member clears its own NOSPACE when it has room again. The leader does it for one that was removed, and for one
+    /// that is silent while a quorum has free space. If the quota is reached, the next put raises the alarm again.
+    pub(super) async fn clear_alarms_of_absent_members(&self) {
+        let table = self.view().table;
+        for alarm in self.keyspace.status().alarms.into_iter().filter(|alarm| alarm.kind == AlarmKind::NoSpace) {
+            let is_silent = self.peers.silence_of(alarm.member).is_some_and(|(_, since)| since > self.peers.patience());
+            let is_stale = table.removed.contains(&alarm.member)
+                || (is_silent
+                    && !self.has_sticky_alarms
+                    && !is_volume_needed(alarm.member, &table, self.rooms().await));
+
+            // The next look tries again.
+            if is_stale
+                && let Ok(Ok(_)) = timeout(self.peers.settings.election, self.keyspace.set_alarm(alarm, false)).await
+            {
+                info!(member = self.peers.label(alarm.member), "cleared the NOSPACE alarm of an absent member");
+            }
+        }
+    }
+
+    /// Asks which voters have free space.
+    async fn rooms(&self) -> impl Fn(MemberId) -> bool + use<> {
+        let conditions = self.conditions().await;
+        move |id| conditions.get(&id).is_some_and(|told| told.trouble.is_none())
     }
 }

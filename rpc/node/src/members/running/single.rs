@@ -1,6 +1,7 @@
 //! A single node, as the calls about members see it: a cluster of one that leads itself.
 
 use std::future::pending;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -29,6 +30,8 @@ pub struct SingleNode {
     pub(in crate::members) id: MemberId,
     /// Without it the node cannot grow, and the text says why.
     pub(in crate::members) port: Result<PeerPort, String>,
+    /// `None` for a command that works on a stopped store.
+    pub(in crate::members) dir: Option<PathBuf>,
     /// From the flags, until `MemberUpdate` replaces the peer URLs.
     row: Mutex<MemberRow>,
     additions: mpsc::Sender<Addition>,
@@ -47,6 +50,7 @@ impl SingleNode {
             keyspace,
             tokens: Arc::new(Tokens::new(tokens, id)),
             id,
+            dir: None,
             port: Err("restart it with --listen-peer-urls and --initial-advertise-peer-urls".to_owned()),
             row: Mutex::new(row),
             additions,

@@ -9,8 +9,8 @@ use std::time::Instant;
 
 use cluster::guards::quorum::applied_by_others;
 use futures_util::future::join_all;
+use storage::Position;
 use storage::log::Standing;
-use storage::{AlarmKind, Position};
 use tokio::time::{sleep, timeout};
 use tracing::{error, info, warn};
 
@@ -90,7 +90,7 @@ impl Membership {
                 match stall {
                     // The raft thread may be the one that hangs.
                     Some(_) => drop(timeout(self.peers.settings.election, self.handle.hand_over(None)).await),
-                    None => self.clear_alarms_of_removed_members().await,
+                    None => self.clear_alarms_of_absent_members().await,
                 }
             }
         }
@@ -141,16 +141,5 @@ impl Membership {
         let applied: BTreeMap<_, _> =
             join_all(self.others().into_iter().map(ask)).await.into_iter().flatten().collect();
         applied_by_others(self.id(), &self.view().table, |id| applied.get(&id).copied())
-    }
-
-    /// A member clears its own NOSPACE when it has room again. One that was removed never will.
-    async fn clear_alarms_of_removed_members(&self) {
-        let table = self.view().table;
-        for alarm in self.keyspace.status().alarms {
-            if alarm.kind == AlarmKind::NoSpace && table.removed.contains(&alarm.member) {
-                // The next look tries again.
-                drop(timeout(self.peers.settings.election, self.keyspace.set_alarm(alarm, false)).await);
-            }
-        }
     }
 }

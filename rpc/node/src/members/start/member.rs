@@ -16,7 +16,7 @@ use super::opening::Opening;
 use super::progress::StartStage;
 use super::remains::{expire_remains, report_diverged};
 use crate::auth::Tokens;
-use crate::members::notes::{self, DirectoryNote};
+use crate::members::notes::DirectoryNote;
 use crate::members::running::displacement::Tenant;
 use crate::members::running::leave::Leaves;
 use crate::members::running::membership::Membership;
@@ -112,6 +112,7 @@ pub(in crate::members) fn serve(
         stall,
         pulse: Pulse::new(),
         leaves: Leaves::new(),
+        has_sticky_alarms: options.sticky_no_space,
         hash,
     });
     let name = member.peers.settings.name.as_str();
@@ -132,7 +133,7 @@ pub(in crate::members) fn serve(
     tokio::spawn(Arc::clone(&member).keep_terms(terms));
     let beating = Arc::clone(&member);
     tokio::spawn(async move { beating.pulse.keep_beating().await });
-    tokio::spawn(Arc::clone(&member.peers).probe_all());
+    tokio::spawn(Arc::clone(&member.peers).probe_all(dir.clone()));
     tokio::spawn(Arc::clone(&member).watch_for_stalls());
     tokio::spawn(Arc::clone(&member).compare_states());
     tokio::spawn(Arc::clone(&member).share_used_tokens());
@@ -162,14 +163,11 @@ fn check_owner(records: &OpenRecords, settings: &MemberSettings) -> Result<(), S
         )));
     }
 
-    let has_other_name = table.published(id).is_some_and(|published| published.name != settings.name);
-    if has_other_name
-        && table.members.len() > 1
-        && table.members.get(&id).is_some_and(|row| row.peer_urls != settings.peer_urls)
-    {
-        warn!(
-            "this is the directory of member {owner}, and the flags give another name and other peer URLs; never run a copy beside the original"
-        );
+    if !settings.force_new_cluster && settings.identity().is_unlike(&settings.peer_urls, id, &table) {
+        return Err(StartError::Refused(format!(
+            "it is the directory of member {owner}, and the flags give another name and other peer URLs; a copy needs \
+             --force-new-cluster, and a member that has moved keeps its name for one start"
+        )));
     }
     Ok(())
 }
@@ -214,7 +212,7 @@ pub(super) fn leave_cluster(opening: &Opening, settings: Option<&MemberSettings>
     store.start_at(directory.flushed()?.ok_or_else(|| StartError::refused("base.redb is missing"))?)?;
     store.force_alone(own.from)?;
     DirectoryNote::LostLog.remove(&opening.dir)?;
-    notes::keep_removed(&opening.dir, &store.table().removed)?;
+    DirectoryNote::RemovedMembers.write_ids(&opening.dir, &store.table().removed)?;
     let log = SharedLog { id: LogId(own.cluster), store, member: None };
     directory.become_single(Box::new(log)).map_err(|error| match error {
         Error::NoSpace => StartError::refused(

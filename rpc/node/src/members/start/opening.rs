@@ -4,10 +4,13 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use cluster::MemberRow;
+use storage::data_dir::Entry;
+use storage::fs::RealFs;
 use storage::{Environment, Keyspace, Options};
 use tracing::warn;
 
 use super::progress::{StartProgress, StartStage};
+use super::remains::report_diverged;
 use crate::auth::TokenSettings;
 use crate::members::protocol::KeysHash;
 use crate::members::running::growth::Inheritance;
@@ -42,6 +45,11 @@ impl Opening {
         }
         let keyspace = Keyspace::open(&self.dir, self.options, self.environment)?;
         let mut node = SingleNode::new(keyspace, self.tokens, row);
+        node.dir = Some(self.dir.clone());
+        if Entry::Diverged.path(&self.dir).exists() {
+            tokio::spawn(report_diverged(Arc::new(RealFs), self.dir.clone(), Arc::clone(&self.metrics)));
+        }
+
         match early_port.or_else(|| flags.listens_alone().then(open_port)) {
             Some(Ok(port)) => {
                 port.answer_for(&node.keyspace, &self.dir, node.table())?;

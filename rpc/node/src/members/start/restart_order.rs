@@ -82,6 +82,7 @@ impl NodeFlags {
             StartError::Departed(departure) => {
                 RestartOrder::new(Defect::of_departure(departure, knows_removal)?, reason_of(departure))
             }
+            StartError::Disclaimed => RestartOrder::new(Defect::Disclaimed, reason_of(&Departure::Removed)),
             StartError::Defective { defect, error, .. } => RestartOrder::new(*defect, error),
             StartError::Storage(error) if has_others => RestartOrder::new(Defect::of_keyspace(error)?, error),
             StartError::Storage(error @ (Error::Corrupt { .. } | Error::LogMismatch { .. })) => {

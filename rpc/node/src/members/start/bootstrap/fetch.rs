@@ -2,8 +2,8 @@
 
 use std::time::{Duration, Instant};
 
-use cluster::MemberTable;
 use cluster::guards::defect::Defect;
+use cluster::{Departure, MemberTable};
 use rpc_wire::notice::AFTER_DAMAGE;
 use storage::{Error, Position};
 use tracing::{info, warn};
@@ -48,6 +48,11 @@ impl Bootstrap<'_> {
                     "{}; {why}; if no member has healthy data, {AFTER_DAMAGE}",
                     order.reason
                 )));
+            }
+            Err(StartError::Departed(Departure::Removed))
+                if !self.records.store.newest_table().removed.contains(&self.records.own.from) =>
+            {
+                return Err(StartError::Disclaimed);
             }
             fetched => fetched?,
         }
@@ -189,6 +194,7 @@ impl Bootstrap<'_> {
             Err(Error::NoSpace) => directory.remove_orphaned_values().and(Err(Error::NoSpace)),
             other => other,
         };
+        let received = received.inspect_err(|error| warn!(from, %error, "the copy of the state has failed"));
         received.map_err(|error| DialError::Other(error.to_string()))
     }
 }

@@ -10,7 +10,7 @@ use super::Bootstrap;
 use super::fetch::FETCH_PATIENCE;
 use super::inquiry::{PeerAddress, PeerReply};
 use super::running_etcd::runs_etcd;
-use crate::members::notes::{self, DirectoryNote};
+use crate::members::notes::DirectoryNote;
 use crate::members::peer_urls::{self, LOOKUP_PATIENCE};
 use crate::members::protocol::{PeerAnswer, PeerQuestion, PeerRefusal};
 use crate::members::settings::{MemberSettings, cluster_id};
@@ -106,7 +106,7 @@ impl Bootstrap<'_> {
     pub(super) fn convert(&self) -> Result<(), StartError> {
         check_alone(self.settings)?;
         let mut table = MemberTable::founding([(self.records.own.from, self.settings.peer_urls.clone())]);
-        table.removed = notes::removed(self.dir)?;
+        table.removed = DirectoryNote::RemovedMembers.read_ids(self.dir)?;
         let flushed = self.records.directory.flushed()?.ok_or_else(|| StartError::refused("base.redb is missing"))?;
         info!(
             "this single node becomes a cluster of one; \

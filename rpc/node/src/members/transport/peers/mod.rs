@@ -3,6 +3,7 @@
 mod link;
 mod probes;
 mod return_path;
+mod verdicts;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};

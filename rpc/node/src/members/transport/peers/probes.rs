@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -14,6 +15,7 @@ use tokio::time::{sleep, timeout};
 use tracing::{debug, info, warn};
 
 use super::Peers;
+use super::verdicts::Verdicts;
 use crate::members::protocol::{PeerAnswer, PeerQuestion, ProbeReport};
 
 /// Clocks that differ more are worth a warning.
@@ -26,11 +28,11 @@ const HAND_OVER_ELECTIONS: u32 = 30;
 
 impl Peers {
     /// Probes the members of the table, as it changes.
-    pub(in crate::members) async fn probe_all(self: Arc<Self>) {
+    pub(in crate::members) async fn probe_all(self: Arc<Self>, dir: PathBuf) {
         let mut probes = BTreeMap::<MemberId, AbortHandle>::new();
         let mut was_clock_off = false;
         let mut handed_over = None::<Instant>;
-        let mut has_had_leader = false;
+        let mut verdicts = Verdicts::recall(dir);
         loop {
             let members = self.store.table().members;
             for id in members.keys().filter(|id| **id != self.own.from) {
@@ -41,8 +43,7 @@ impl Peers {
                 self.metrics.peers.forget(self.own.from, id);
             }
             self.clock.retain(|id| members.contains_key(&id) || !self.store.table().removed.contains(&id));
-            has_had_leader |= self.handle.get().is_some_and(|handle| handle.standing().leader.is_some());
-            self.heed_refusals(has_had_leader);
+            verdicts.heed(&self);
             was_clock_off = self.check_own_clock(was_clock_off);
             let reports = self.reports();
             self.metrics.peers.set_committed_elsewhere(reports.values().map(|told| told.committed).max().unwrap_or(0));
@@ -52,16 +53,6 @@ impl Peers {
                 handed_over = Some(Instant::now());
             }
             sleep(self.settings.election / 2).await;
-        }
-    }
-
-    /// Ends this member if the answers to its probes show that it must not run.
-    fn heed_refusals(&self, has_had_leader: bool) {
-        let table = self.store.table();
-        let reception = |id| self.known().get(&id).map(|known| known.reception).unwrap_or_default();
-        if let Some((handle, departure)) = self.handle.get().zip(self.own.expulsion(&table, has_had_leader, reception))
-        {
-            handle.depart(departure);
         }
     }
 

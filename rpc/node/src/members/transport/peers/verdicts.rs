@@ -1,0 +1,57 @@
+//! Ends this member if the refusals of its probes show that it must not run.
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+
+use cluster::guards::identity::Reception;
+use storage::MemberId;
+use storage::log::Colleagues;
+use tracing::{error, warn};
+
+use super::Peers;
+use crate::members::notes::DirectoryNote;
+
+/// What this member remembers beside the last answers.
+pub(super) struct Verdicts {
+    dir: PathBuf,
+    has_had_leader: bool,
+    overruled: BTreeSet<MemberId>,
+}
+
+impl Verdicts {
+    pub(super) fn recall(dir: PathBuf) -> Verdicts {
+        let read = DirectoryNote::Overruled.read_ids(&dir);
+        let overruled =
+            read.inspect_err(|error| warn!(%error, "every member's refusal counts again")).unwrap_or_default();
+        Verdicts { dir, has_had_leader: false, overruled }
+    }
+
+    /// Syncs a file if the overruled members change.
+    pub(super) fn heed(&mut self, peers: &Peers) {
+        let Some(handle) = peers.handle.get() else { return };
+        let table = peers.store.table();
+        let has_leader = handle.standing().leader.is_some();
+        let reception = |id| peers.known().get(&id).map(|known| known.reception).unwrap_or_default();
+        self.has_had_leader |= has_leader;
+
+        let overruled = peers.own.overruled(&self.overruled, &table, has_leader, reception);
+        if overruled != self.overruled {
+            for id in overruled.difference(&self.overruled) {
+                error!(
+                    member = peers.label(*id),
+                    "a member calls this one removed, and a quorum goes on without that member; \
+                     if it was started with --force-new-cluster, two clusters run: stop one"
+                );
+            }
+            if let Err(error) = DirectoryNote::Overruled.write_ids(&self.dir, &overruled) {
+                warn!(%error, "the next start may believe that this member was removed");
+            }
+            self.overruled = overruled;
+        }
+
+        let counted = |id| if self.overruled.contains(&id) { Reception::Silent } else { reception(id) };
+        if let Some(departure) = peers.own.expulsion(&table, self.has_had_leader, counted) {
+            handle.depart(departure);
+        }
+    }
+}
