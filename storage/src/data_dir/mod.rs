@@ -28,4 +28,4 @@ pub(crate) use identity::Identity;
 pub use migration::Migration;
 pub(crate) use refusal::Refusal;
 pub use replacement::{ReplacedFiles, Replacement};
-pub use state::{Contents, DirState, EtcdFolder, blocks_restore, inspect, is_ours};
+pub use state::{Contents, DirState, EtcdFolder, blocks_restore, directory_id, inspect, is_ours};

@@ -80,6 +80,11 @@ pub fn is_ours(fs: &dyn FileSystem, dir: &Path) -> bool {
         || is_plain_file(fs, &Entry::EtcdMember.path(dir)) && exists(fs, &Entry::Adopting.path(dir))
 }
 
+/// The random id by which members know a directory; `None` if it has no identity. Errors: `Io`, `Corrupt`.
+pub fn directory_id(fs: &dyn FileSystem, dir: &Path) -> Result<Option<u64>, Error> {
+    Ok(read_identity(fs, dir, &names(fs, dir)?)?.map(|(identity, _)| identity.log.0))
+}
+
 /// True if the directory has an entry that rules out a restore. Only for a directory without an identity: a restore
 /// erases what an unfinished one has left.
 pub fn blocks_restore(fs: &dyn FileSystem, dir: &Path) -> bool {

@@ -6,14 +6,17 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use crate::api::error::Error;
 use crate::api::options::{Environment, Options};
+use crate::api::reply::Alarm;
 use crate::api::types::{Digest, MemberId, Position, WriterId};
 use crate::apply::State;
+use crate::apply::command::Command;
 use crate::base::copy::transfer::{self, StatePieces};
 use crate::base::{self, Base, Garbage};
 use crate::data_dir::{Contents, Directory};
 use crate::engine::fingerprints::access_checksum;
 use crate::engine::maintain::scrub::ScrubRun;
 use crate::fs::Ballast;
+use crate::keyspace::leases::done;
 use crate::keyspace::pending::{Pending, block_on};
 use crate::keyspace::{Keyspace, open};
 use crate::log::{LocalLog, Log, TERM_WRITER, ValueFiles};
@@ -36,6 +39,16 @@ impl Keyspace {
     /// True if this keyspace renews and expires leases: it is alone, or leads and has applied the start of its term.
     pub fn keeps_time(&self) -> bool {
         self.inner.shared.keeps_time()
+    }
+
+    /// True if a client has raised this alarm. Such an alarm never ends by itself.
+    pub fn is_alarm_asked_for(&self, alarm: Alarm) -> bool {
+        self.inner.shared.published().alarms_asked_for.contains(&alarm)
+    }
+
+    /// Clears the NOSPACE that a member has raised by itself, and none that an operator has. Replies whether there was one.
+    pub fn clear_shortage_of(&self, member: MemberId) -> Pending<bool> {
+        self.send(Command::OutOfRoom(member, false), |reply| done(reply).map(|(_, was_raised)| was_raised))
     }
 
     /// The whole state at `position` or later, for [`MemberDirectory::receive`]. Blocks until the position is applied

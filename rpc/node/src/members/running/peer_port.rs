@@ -9,7 +9,8 @@ use cluster::guards::identity::{Kinship, ServerIdentity};
 use cluster::{MemberTable, packet};
 use rpc_net::edge::{self, Tls};
 use storage::Keyspace;
-use storage::data_dir::Entry;
+use storage::data_dir::{Entry, directory_id};
+use storage::fs::RealFs;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::time::timeout;
@@ -43,7 +44,7 @@ struct PortState {
 #[derive(Debug)]
 struct ListeningNode {
     tenant: Tenant,
-    cluster: u64,
+    own: PeerGreeting,
     /// It has only this node, and those that were removed.
     table: MemberTable,
     /// True if a release that kept no list of the removed members has made it a single node.
@@ -83,9 +84,11 @@ impl PeerPort {
         table: MemberTable,
     ) -> Result<(), StartError> {
         let removed = DirectoryNote::RemovedMembers.read_ids(dir)?;
+        let status = keyspace.status();
+        let directory = directory_id(&RealFs, dir)?.unwrap_or_default();
         let node = ListeningNode {
             tenant: Tenant::new(keyspace, dir, self.state.identity.clone()),
-            cluster: keyspace.status().cluster,
+            own: PeerGreeting { cluster: status.cluster, from: status.member, directory, ..PeerGreeting::default() },
             table: MemberTable { removed, ..table },
             // A conversion leaves this folder behind, empty.
             has_unknown_past: Entry::Raft.path(dir).exists() && DirectoryNote::RemovedMembers.read(dir)?.is_none(),
@@ -121,15 +124,16 @@ impl PortState {
         if greeting.cluster == 0 {
             // A new member that was started too early learns that it has to be added.
             let members = |node: &ListeningNode| PeerAnswer::Members {
-                cluster: node.cluster,
+                cluster: node.own.cluster,
                 leader: node.table.voters().next(),
                 table: node.table.clone(),
             };
             return node.map_or(PeerAnswer::NotNow, members);
         }
-        let of_own_cluster = node.filter(|node| node.cluster == greeting.cluster);
-        if of_own_cluster.is_some_and(|node| node.table.removed.contains(&greeting.from)) {
-            return PeerAnswer::Refused(PeerRefusal::Removed);
+        let of_own_cluster = node.filter(|node| node.own.cluster == greeting.cluster);
+        if let Some(node) = of_own_cluster.filter(|node| node.table.removed.contains(&greeting.from)) {
+            let refusal = node.own.refusal_of(greeting, &node.table, None);
+            return PeerAnswer::Refused(refusal.unwrap_or(PeerRefusal::Stranger));
         }
         // Founders ask for the members before their cluster exists. The refusal ends their start.
         if !matches!(question, PeerQuestion::Members) {
@@ -147,10 +151,10 @@ impl PortState {
             }
             None => Some(displacement::reason(greeting)),
             // The caller was not removed. So the cluster has grown from this directory, which is an old copy.
-            Some(node) if greeting.cluster == node.cluster && !node.has_unknown_past => {
+            Some(node) if greeting.cluster == node.own.cluster && !node.has_unknown_past => {
                 Some(node.tenant.give_way(greeting))
             }
-            Some(node) if greeting.cluster == node.cluster => {
+            Some(node) if greeting.cluster == node.own.cluster => {
                 displacement::warn_of_stray_call(greeting);
                 None
             }

@@ -34,17 +34,19 @@ impl Membership {
     pub(super) async fn clear_alarms_of_absent_members(&self) {
         let table = self.view().table;
         for alarm in self.keyspace.status().alarms.into_iter().filter(|alarm| alarm.kind == AlarmKind::NoSpace) {
-            let is_silent = self.peers.silence_of(alarm.member).is_some_and(|(_, since)| since > self.peers.patience());
-            let is_stale = table.removed.contains(&alarm.member)
-                || (is_silent
-                    && !self.has_sticky_alarms
-                    && !is_volume_needed(alarm.member, &table, self.rooms().await));
+            let member = alarm.member;
+            let election = self.peers.settings.election;
 
-            // The next look tries again.
-            if is_stale
-                && let Ok(Ok(_)) = timeout(self.peers.settings.election, self.keyspace.set_alarm(alarm, false)).await
+            // After a timeout, the next look tries again.
+            if table.removed.contains(&member) {
+                drop(timeout(election, self.keyspace.set_alarm(alarm, false)).await);
+            } else if self.peers.is_absent(member)
+                && !self.has_sticky_alarms
+                && !self.keyspace.is_alarm_asked_for(alarm)
+                && !is_volume_needed(member, &table, self.rooms().await)
+                && let Ok(Ok(true)) = timeout(election, self.keyspace.clear_shortage_of(member)).await
             {
-                info!(member = self.peers.label(alarm.member), "cleared the NOSPACE alarm of an absent member");
+                info!(member = self.peers.label(member), "cleared the NOSPACE alarm of an absent member");
             }
         }
     }

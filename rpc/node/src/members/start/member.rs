@@ -203,7 +203,7 @@ pub(super) fn leave_cluster(opening: &Opening, settings: Option<&MemberSettings>
     if let Some(settings) = settings.filter(|settings| settings.force_new_cluster)
         && !is_force_spent(&opening.dir)?
     {
-        check_majority_is_lost(&Inquiry { settings, own: &own }, &store.table(), &opening.dir)?;
+        check_majority_is_lost(&Inquiry { settings, own: &own, dir: &opening.dir }, &store.table(), &opening.dir)?;
         crate::backup::note::leave_line(&opening.dir)?;
         store.reclaim()?;
     } else if !store.table().members.keys().eq([&own.from]) {

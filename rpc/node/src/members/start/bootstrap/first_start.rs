@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use cluster::MemberTable;
+use cluster::{Departure, MemberTable};
 use storage::{MemberId, Position};
 use tracing::info;
 
@@ -69,6 +69,10 @@ impl Bootstrap<'_> {
             let reply = self.inquiry().ask(&other, &PeerQuestion::Members, settings.election)?;
             if let Ok(PeerReply { first: PeerAnswer::Refused(PeerRefusal::OtherCluster), .. }) = reply {
                 return Err(self.other_cluster(&table, &other));
+            }
+            // A directory that has never run loses nothing by believing this.
+            if let Ok(PeerReply { first: PeerAnswer::Refused(PeerRefusal::BothRemoved), .. }) = reply {
+                return Err(Departure::Removed.into());
             }
             is_running |= matches!(reply, Ok(PeerReply { first: PeerAnswer::Members { .. }, .. }));
             // An etcd ends our call at once, so a silent port is not waited for twice.

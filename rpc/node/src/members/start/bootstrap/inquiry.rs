@@ -1,5 +1,6 @@
 //! Questions to other members before raft runs.
 
+use std::path::Path;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -10,6 +11,7 @@ use storage::MemberId;
 use tokio::runtime::Handle;
 use tokio::time::timeout;
 
+use crate::members::notes::DirectoryNote;
 use crate::members::protocol::{LARGE_BYTES, Lane, PacketStream, PeerAnswer, PeerGreeting, PeerQuestion};
 use crate::members::settings::MemberSettings;
 use crate::members::start_error::StartError;
@@ -20,6 +22,7 @@ use crate::members::transport::dial_error::DialError;
 pub(in crate::members) struct Inquiry<'a> {
     pub(in crate::members) settings: &'a MemberSettings,
     pub(in crate::members) own: &'a PeerGreeting,
+    pub(in crate::members) dir: &'a Path,
 }
 
 /// One URL of another member.
@@ -84,6 +87,7 @@ impl Inquiry<'_> {
         let reply = self.call(&to.url, greeting, question, patience);
         if let Ok(PeerReply { first: PeerAnswer::Refused(refusal), .. }) = &reply
             && let Some(departure) = self.own.departure_after(*refusal, &to.table)
+            && !DirectoryNote::Overruled.read_ids(self.dir).unwrap_or_default().contains(&to.id)
         {
             return Err(departure.into());
         }

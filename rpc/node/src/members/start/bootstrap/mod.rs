@@ -155,6 +155,6 @@ impl Bootstrap<'_> {
     }
 
     fn inquiry(&self) -> Inquiry<'_> {
-        Inquiry { settings: self.settings, own: &self.records.own }
+        Inquiry { settings: self.settings, own: &self.records.own, dir: self.dir }
     }
 }

@@ -75,6 +75,11 @@ impl Peers {
         Some((known.probe_failure.clone()?, known.silent_since?.elapsed()))
     }
 
+    /// True if a member has neither answered for a while, nor takes part over its own connections.
+    pub(in crate::members) fn is_absent(&self, id: MemberId) -> bool {
+        self.silence_of(id).is_some_and(|(_, since)| since > self.patience()) && self.return_path(id).is_none()
+    }
+
     /// Probes one member for ever, and collects its messages while it cannot call.
     async fn attend_to(self: Arc<Self>, id: MemberId) -> Infallible {
         let (collects, told) = watch::channel(false);

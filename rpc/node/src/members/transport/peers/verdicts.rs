@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
+use std::time::Instant;
 
 use cluster::guards::identity::Reception;
 use storage::MemberId;
@@ -16,6 +17,8 @@ pub(super) struct Verdicts {
     dir: PathBuf,
     has_had_leader: bool,
     overruled: BTreeSet<MemberId>,
+    /// Since when a quorum has worked with this member against the word of a further one.
+    contested_since: Option<Instant>,
 }
 
 impl Verdicts {
@@ -23,7 +26,7 @@ impl Verdicts {
         let read = DirectoryNote::Overruled.read_ids(&dir);
         let overruled =
             read.inspect_err(|error| warn!(%error, "every member's refusal counts again")).unwrap_or_default();
-        Verdicts { dir, has_had_leader: false, overruled }
+        Verdicts { dir, has_had_leader: false, overruled, contested_since: None }
     }
 
     /// Syncs a file if the overruled members change.
@@ -35,7 +38,12 @@ impl Verdicts {
         self.has_had_leader |= has_leader;
 
         let overruled = peers.own.overruled(&self.overruled, &table, has_leader, reception);
-        if overruled != self.overruled {
+        // The answers to one round of probes differ in age, so an ordinary removal looks the same for a moment.
+        let is_contested = !overruled.is_subset(&self.overruled);
+        self.contested_since = is_contested.then(|| self.contested_since.unwrap_or_else(Instant::now));
+        let is_settled = self.contested_since.is_none_or(|since| since.elapsed() > peers.patience());
+
+        if overruled != self.overruled && is_settled {
             for id in overruled.difference(&self.overruled) {
                 error!(
                     member = peers.label(*id),
