@@ -93,6 +93,7 @@ const EFFECTS: &[(&str, &str)] = &[
     ("--force-new-cluster", "force_new_cluster: true"),
     ("--force-new-cluster-on=default", "force_new_cluster: true"),
     ("--rejoin", "rejoins: true"),
+    ("--enable-lease-checkpoint", "checkpoints_leases: true"),
     ("--adopt-etcd-data --wal-dir=/wal", "AdoptionFlags { is_wanted: true, wal_dir: Some(\"/wal\") }"),
     ("--corrupt-check-time=1m", "compare_interval: Some(60s)"),
     (
