@@ -124,7 +124,7 @@ fn live(seed: u64) {
 #[test]
 fn members_serve_and_agree_through_all_faults() {
     let first = kit::seed();
-    for number in 0..kit::size(2, 30, 150) {
+    for number in 0..kit::size(3, 40, 150) {
         // The first life has the seed of the run, so a small run repeats any life.
         let seed = first.wrapping_add(number << 32);
         let replay = format!("STERNPOST_TEST_SEED={seed} cargo test --workspace --test members lives::");

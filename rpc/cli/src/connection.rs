@@ -79,7 +79,7 @@ pub(super) fn targets(matches: &ArgMatches) -> Result<Vec<Target>, String> {
     endpoints.into_iter().map(|endpoint| Target::new(endpoint, &trust)).collect()
 }
 
-fn login(matches: &ArgMatches) -> Result<Option<AuthenticateRequest>, String> {
+pub(super) fn login(matches: &ArgMatches) -> Result<Option<AuthenticateRequest>, String> {
     let Some(user) = text(matches, "user") else { return Ok(None) };
     let login = text(matches, "password").map(|password| (user, password)).or_else(|| user.split_once(':'));
     let (name, password) = match login {

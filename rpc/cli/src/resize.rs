@@ -4,12 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::time::Duration;
 
+use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
 use rpc_node::members::{Login, PeerTrust, Resize};
 use rpc_node::units::duration;
 use rpc_services::is_peer_url;
 
-use super::dial;
+use super::{connection, dial};
 
 type MemberList = BTreeMap<String, Vec<String>>;
 
@@ -17,11 +18,12 @@ const AFTER_HELP: &str = "Run the command before you start new servers with --re
 a voter when it has caught up. Voters that are not in the list are removed; learners from `etcdctl member add` stay.
 
 The command calls the peer URLs, with a member's certificate if they need one. Without mutual TLS there, a cluster with
-authentication needs --user.";
+authentication needs --user with the role root.";
 
 pub(super) fn arguments() -> Command {
     let file = |name: &'static str| Arg::new(name).long(name).value_name("FILE").value_parser(value_parser!(PathBuf));
     let switch = |name: &'static str| Arg::new(name).long(name).action(ArgAction::SetTrue);
+    let is_login = |flag: &Arg| ["user", "password"].contains(&flag.get_id().as_str());
     Command::new("resize")
         .about("Add and remove members of a cluster that runs with --rejoin")
         .after_help(AFTER_HELP)
@@ -41,22 +43,7 @@ pub(super) fn arguments() -> Command {
                 .value_name("TOKEN")
                 .help("Change only a cluster with this token"),
         )
-        .arg(
-            Arg::new("user")
-                .long("user")
-                .value_name("NAME[:PASSWORD]")
-                .env("ETCDCTL_USER")
-                .hide_env_values(true)
-                .help("A user with the role root"),
-        )
-        .arg(
-            Arg::new("password")
-                .long("password")
-                .value_name("PASSWORD")
-                .env("ETCDCTL_PASSWORD")
-                .hide_env_values(true)
-                .help("Its password"),
-        )
+        .args(connection::arguments().into_iter().filter(is_login).map(|flag| flag.help_heading(None)))
         .arg(
             Arg::new("timeout")
                 .long("timeout")
@@ -83,11 +70,13 @@ fn member_list(text: &str) -> Result<MemberList, String> {
     Ok(members)
 }
 
-/// As in etcdctl, `--password` leaves a colon to the name.
-fn login(user: &str, password: Option<&String>) -> Result<Login, String> {
-    let given = password.map(|password| (user, password.as_str())).or_else(|| user.split_once(':'));
-    let (user, password) = given.ok_or("--user needs a password: give NAME:PASSWORD, or --password")?;
-    Ok(Login { user: user.to_owned(), password: password.to_owned() })
+/// `ETCDCTL_USER` may be set for other commands, so without a password it gives no login, and no error.
+fn login(matches: &ArgMatches) -> Result<Option<Login>, String> {
+    match connection::login(matches) {
+        Ok(login) => Ok(login.map(|login| Login { user: login.name, password: login.password })),
+        Err(_) if matches.value_source("user") == Some(ValueSource::EnvVariable) => Ok(None),
+        Err(why) => Err(why),
+    }
 }
 
 /// Prints each change as it is made, and returns the summary line.
@@ -102,7 +91,7 @@ pub(super) fn run(matches: &ArgMatches) -> Result<String, String> {
             rules: None,
         },
         token: matches.get_one("initial-cluster-token").cloned(),
-        login: matches.get_one::<String>("user").map(|user| login(user, matches.get_one("password"))).transpose()?,
+        login: login(matches)?,
         timeout: *matches.get_one::<Duration>("timeout").expect("it has a default"),
         allows_absence: matches.get_flag("if-present"),
     };

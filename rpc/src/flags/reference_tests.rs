@@ -84,7 +84,9 @@ fn section(words: &str, command: &Command, connection: &[&Arg]) -> String {
         parts.push(format!("```text\n{}\n```", usage.trim_start_matches("Usage: ")));
     }
 
-    let (common, own): (Vec<&Arg>, Vec<&Arg>) = shown(command).partition(|argument| connection.contains(argument));
+    let connects = connection.iter().all(|flag| shown(command).any(|argument| argument == *flag));
+    let (common, own): (Vec<&Arg>, Vec<&Arg>) =
+        shown(command).partition(|argument| connects && connection.contains(argument));
     if !own.is_empty() {
         parts.push(table(own.into_iter()));
     }

@@ -176,6 +176,9 @@ async fn a_contradicted_member_keeps_the_writes_that_the_others_have_lost() {
     Metrics::reach(&url, "sternpost_member_diverged_folders", 1.0).await;
     let diverged = fleet.servers[complete].data().join("diverged");
     let kept = diverged.read_dir().unwrap().next().unwrap().unwrap().path();
+    let forgotten = tokio::task::block_in_place(|| fleet.servers[complete].run("forget a"));
+    assert!(forgotten.as_ref().is_err_and(|why| why.contains("diverged")), "{forgotten:?}");
+
     let mut revived = Server::prepare(&["--force-new-cluster", "--replicated=false"]).on(kept);
     for nth in [back, absent] {
         fleet.stop(nth).await;
@@ -205,14 +208,22 @@ async fn two_members_with_corrupt_rows_heal_in_turn_under_their_ids() {
     for nth in [1, 2] {
         assert!(fleet.client(nth).await.get(format!("k{nth}"), None).await.is_err());
     }
-    fleet.servers[0].await_line("a member may step out").await;
-    assert_eq!(fleet.servers[0].log().matches("a member may step out").count(), 1);
 
     for (nth, id) in [1, 2].into_iter().zip(ids) {
         fleet.servers[nth].await_line("fetched the state").await;
         assert_eq!(fleet.get(nth, &format!("k{nth}")).await.unwrap(), format!("{VALUE}{nth}"));
         assert_eq!(fleet.id(nth).await, id);
     }
+
+    // Each line begins with its time.
+    let times = |part: &str| {
+        let logs: String = fleet.servers.iter().map(Server::log).collect();
+        let lines = logs.lines().filter(|line| line.contains(part));
+        let mut times: Vec<_> = lines.map(|line| line.split(' ').next().unwrap().to_owned()).collect();
+        times.sort();
+        times
+    };
+    assert!(times("fetched the state")[0] < *times("a member may step out").last().unwrap());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -253,6 +264,8 @@ async fn resize_needs_the_names_the_token_and_with_authentication_root() {
     let first = all.split(',').next().unwrap();
     let resize = |line: String| tokio::task::block_in_place(|| sternpost(&format!("resize {line}")).run());
     resize(all.clone()).check(0, "has the members m0, m1, m2");
+    let mut beside_variable = sternpost(&format!("resize {all}"));
+    tokio::task::block_in_place(|| beside_variable.env("ETCDCTL_USER", "root").run()).check(0, "has the members");
     resize(first.to_owned()).check(1, "authentication is on");
     resize(format!("{first} --user root:wrong")).check(1, "the password is wrong");
     resize(format!("{first} --user ann:secret")).check(1, "lacks the role root");

@@ -1,5 +1,7 @@
 //! The TTL of a lease across elections.
 
+use std::time::Instant;
+
 use super::fleet::{Fleet, eventually};
 
 const TTL: i64 = 600;
@@ -9,6 +11,7 @@ async fn ttl_after_an_election(flags: &[&str], renews: bool) -> i64 {
     let mut fleet = Fleet::found("http", flags).await;
     let [leader, follower, other] = fleet.roles().await;
     let mut client = fleet.client(follower).await;
+    let before_grant = Instant::now();
     let lease = eventually(async || client.lease_grant(TTL, None).await).await.id();
     eventually(async || {
         let left = client.lease_time_to_live(lease, None).await.map(|left| left.ttl()).ok();
@@ -22,7 +25,11 @@ async fn ttl_after_an_election(flags: &[&str], renews: bool) -> i64 {
 
     fleet.servers[leader].kill();
     fleet.leader_among(&[follower, other]).await;
-    eventually(async || client.lease_time_to_live(lease, None).await).await.ttl()
+    let left = eventually(async || client.lease_time_to_live(lease, None).await).await.ttl();
+
+    let age = i64::try_from(before_grant.elapsed().as_secs()).unwrap() + 1;
+    assert!(left >= TTL - age, "the lease ends early: {left} s are left after at most {age}");
+    left
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -34,5 +41,4 @@ async fn only_with_checkpoints_a_lease_keeps_its_age_and_no_renewal_is_lost() {
     );
 
     assert!(kept < plain.min(renewed) - 1, "{kept} beside {plain} and {renewed}");
-    assert!(kept >= TTL - 20, "{kept}");
 }

@@ -125,9 +125,6 @@ async fn put_on(channel: Channel, stop: Arc<AtomicBool>) -> Duration {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_transaction_ends_a_server_with_a_gigabyte() {
-    if kit::Size::chosen() == kit::Size::Small {
-        return kit::skip("it needs STERNPOST_TEST_SIZE=long");
-    }
     let seed = seed();
     let mut server = Server::prepare(&[]);
     server.limit(Some("ulimit -d 1048576".to_owned()));
@@ -157,9 +154,6 @@ async fn no_transaction_ends_a_server_with_a_gigabyte() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn keys_that_do_not_fit_into_memory_are_listed_but_not_sorted() {
     const KEYS: u64 = 250_000;
-    if kit::Size::chosen() == kit::Size::Small {
-        return kit::skip("it needs STERNPOST_TEST_SIZE=long");
-    }
     let mut server = Server::prepare(&["--recent-bytes", "8388608", "--cache-bytes", "8388608"]);
     server.limit(Some("ulimit -S -d 262144".to_owned()));
     server.start_again().await;

@@ -142,9 +142,6 @@ async fn overwrite(channel: &Channel, rounds: u64, compacting: bool) -> i64 {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_snapshot_that_nobody_reads_pins_nothing_and_is_ended() {
-    if kit::Size::chosen() == kit::Size::Small {
-        return kit::skip("it needs STERNPOST_TEST_SIZE=long");
-    }
     // Compressed, a round would be too small to show in the size of the file.
     let flags = ["--recent-changes=2000", "--recent-bytes=4194304", "--history-retention=0", "--compress-values=false"];
     let server = Server::start(&flags).await;

@@ -9,6 +9,5 @@ mod tokens;
 pub use gate::{AccessGate, Credentials, caller};
 pub use jwt::JwtKeys;
 pub use passwords::Passwords;
-pub(crate) use passwords::is_password_of;
 pub use root_password::RootPassword;
 pub use tokens::{TokenSettings, Tokens};

@@ -45,7 +45,7 @@ impl Passwords {
         .await
     }
 
-    /// A token for the user, if the password is right. A wrong name costs the same work as a wrong password.
+    /// A token for the user, if the password is right.
     pub async fn log_in(
         self,
         access: Arc<Access>,
@@ -53,6 +53,17 @@ impl Passwords {
         name: String,
         password: String,
     ) -> Result<String, Status> {
+        self.check(access, name, password, move |name, access| tokens.issue(name, access)).await
+    }
+
+    /// Runs `admit` if the password is right. A wrong name costs the same work as a wrong password.
+    pub(crate) async fn check<T: Send + 'static>(
+        self,
+        access: Arc<Access>,
+        name: String,
+        password: String,
+        admit: impl FnOnce(&str, &Access) -> Result<T, Status> + Send + 'static,
+    ) -> Result<T, Status> {
         let _waiting =
             WAITING.try_acquire().map_err(|_| status::of(&storage::Error::TooManyRequests { queued: WAITING_MAX }))?;
         // A waiting login keeps little of a large request.
@@ -64,7 +75,7 @@ impl Passwords {
             let matches =
                 |hash: &Option<PasswordHash>| bcrypt::verify(&password, str::from_utf8(&hash.as_ref()?.0).ok()?).ok();
             match access.user(&name).ok().and_then(|user| matches(&user.password)) {
-                Some(true) => return tokens.issue(&name, &access),
+                Some(true) => return admit(&name, &access),
                 Some(false) => {}
                 // Stored hashes may have another cost than the flag.
                 None if access.users().any(|(_, user)| std::hint::black_box(matches(&user.password)).is_some()) => {}
@@ -74,18 +85,6 @@ impl Passwords {
         })
         .await
     }
-}
-
-/// Checks a password without a login. It waits and works as a login does.
-pub(crate) async fn is_password_of(access: Arc<Access>, name: String, password: String) -> bool {
-    let Ok(_waiting) = WAITING.try_acquire() else { return false };
-
-    let check = move || {
-        let hash = access.user(&name).ok().and_then(|user| user.password.as_ref());
-        let hash = hash.and_then(|hash| str::from_utf8(&hash.0).ok());
-        Ok(hash.is_some_and(|hash| bcrypt::verify(&password, hash).unwrap_or_default()))
-    };
-    aside(&CHECKING, check).await.unwrap_or_default()
 }
 
 async fn aside<T: Send + 'static>(

@@ -41,7 +41,7 @@ pub(in crate::members) enum RejoinAnswer {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(in crate::members) struct ChangedCluster {
     pub(in crate::members) table: MemberTable,
-    /// The size of the state that a new member copies.
+    /// The size of the state that a new member copies. Only a receiver of 0.3.0 reads it.
     pub(in crate::members) state_bytes: u64,
 }
 

@@ -1,5 +1,6 @@
 //! Takes the bytes of forgotten versions out of the files: of this server, and of every member.
 
+use std::io;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -45,9 +46,15 @@ pub(crate) async fn erase_here(keyspace: &Keyspace, metrics: &Arc<Metrics>) -> V
 
 /// The old directories that remedies have left. They may be the last copy of other writes, so nothing erases them.
 pub(super) fn kept_folders(dir: &Path) -> Vec<String> {
-    let replaced = Replacement::of(&RealFs, dir).list().unwrap_or_default().into_iter().map(|files| files.path);
-    let diverged = DivergedFiles::of(&RealFs, dir).list().unwrap_or_default();
-    replaced.chain(diverged).map(|folder| format!("{} (delete it by hand)", folder.display())).collect()
+    let list = || {
+        let replaced = Replacement::of(&RealFs, dir).list()?.into_iter().map(|files| files.path);
+        io::Result::Ok(replaced.chain(DivergedFiles::of(&RealFs, dir).list()?))
+    };
+
+    match list() {
+        Ok(folders) => folders.map(|folder| format!("{} (delete it by hand)", folder.display())).collect(),
+        Err(error) => vec![format!("replaced/ and diverged/ in {} ({error})", dir.display())],
+    }
 }
 
 fn all_files(why: &str) -> Vec<String> {

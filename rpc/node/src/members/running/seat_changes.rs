@@ -4,13 +4,13 @@ use std::time::Instant;
 
 use cluster::guards::identity::ServerIdentity;
 use cluster::{ChangeRefusal, MemberChange, MemberRow, MemberTable};
-use storage::access::Caller;
+use storage::access::{Access, Caller};
 use storage::{Entropy, MemberId, SystemEntropy};
 use tokio::sync::Mutex;
 use tracing::info;
 
 use super::membership::Membership;
-use crate::auth::is_password_of;
+use crate::auth::Passwords;
 use crate::members::member_ids::{IdSeed, Role, marked};
 use crate::members::protocol::{ChangedCluster, Login, PeerGreeting, RejoinAnswer, RejoinQuestion, SeatChange};
 use crate::members::transport::outsider::{Occupant, Outsider};
@@ -72,8 +72,9 @@ impl Membership {
         }
 
         let Login { user, password } = login.ok_or("authentication is on; give --user and its password")?;
-        let is_root = access.check_root(&Caller::Named(user.as_str().into())).is_ok();
-        if is_password_of(access, user, password).await && is_root {
+        let is_root = |name: &str, access: &Access| Ok(access.check_root(&Caller::Named(name.into())).is_ok());
+        // The cost counts only if no user has a password.
+        if matches!(Passwords { cost: bcrypt::DEFAULT_COST }.check(access, user, password, is_root).await, Ok(true)) {
             return Ok(());
         }
         Err("the password is wrong, or the user lacks the role root".to_owned())
