@@ -42,11 +42,11 @@ enum ResizeStep {
 impl Resize {
     /// Tells `report` each change. Answers the last line; the error is one line too.
     pub async fn run(&self, report: impl Fn(&str)) -> Result<String, String> {
-        if self.members.values().flatten().any(|url| url.starts_with("https://")) {
-            self.trust.config()?;
-        }
         if self.allows_absence && self.is_absent().await {
             return Ok("no host of the list exists, so there is no cluster to resize".to_owned());
+        }
+        if self.members.values().flatten().any(|url| url.starts_with("https://")) {
+            self.trust.config()?;
         }
         let begun = Instant::now();
         loop {
