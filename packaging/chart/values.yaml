@@ -14,6 +14,10 @@ global:
   imageRegistry: ""
   imagePullSecrets: []
   defaultStorageClass: ""
+  compatibility:
+    openshift:
+      # Leaves runAsUser, runAsGroup and fsGroup to OpenShift: auto (where its API exists), force or disabled.
+      adaptSecurityContext: auto
 
 # The project publishes no image. Push the image of packaging/build to your own registry, and set `registry` and `repository`.
 # The default name only finds an image that was loaded into the node: the chart never pulls it, whatever `pullPolicy` says.
@@ -84,14 +88,20 @@ extraEnvVars: []
 # The names of a ConfigMap and a Secret whose keys become variables.
 extraEnvVarsCM: ""
 extraEnvVarsSecret: ""
+# Sets ETCDCTL_ENDPOINTS and the variables for TLS in the pods. etcdctl then refuses the flags of the same names.
+etcdctlVariables: false
 
 # Only after a majority is lost for good: the pod that becomes the only member at its next start.
 survivor: ""
 
-# The Job that adds and removes members before an upgrade or a rollback.
+# The Job that adds and removes members before an upgrade or a rollback that changes replicaCount.
 resizeJob:
   enabled: true
+  # Also with an unchanged replicaCount. Set it for one upgrade, to undo a resize that failed halfway.
+  always: false
   timeout: 2m
+  # Ends a Job whose pod never starts. Keep it above the timeout.
+  activeDeadlineSeconds: 900
   # A sidecar that a service mesh injects would keep the Job from ending.
   podAnnotations: {}
 

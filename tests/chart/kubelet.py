@@ -139,8 +139,10 @@ class Pod:
         code, text = self.plane.call("PATCH", f"{self.path}/status", {"status": status})
         assert code == 200, text
 
-    def data(self, kind, name):
+    def data(self, kind, name, *, optional=False):
         found = self.plane.get(f"{self.objects}/{kind}/{name}")
+        if optional and not found:
+            return {}
         assert found, f"{self.name} needs {kind}/{name}"
         decode = (lambda text: base64.b64decode(text).decode()) if kind == "secrets" else str
         return {key: decode(value) for key, value in found["data"].items()}
@@ -155,8 +157,13 @@ class Pod:
             match variable:
                 case {"valueFrom": {"fieldRef": {"fieldPath": "metadata.name"}}}:
                     value = self.name
-                case {"valueFrom": {"secretKeyRef": {"name": name, "key": key}}}:
-                    value = self.data("secrets", name)[key]
+                case {"valueFrom": source}:
+                    [(field, reference)] = source.items()
+                    kind = {"configMapKeyRef": "configmaps", "secretKeyRef": "secrets"}[field]
+                    data = self.data(kind, reference["name"], optional=reference.get("optional"))
+                    if reference.get("optional") and reference["key"] not in data:
+                        continue
+                    value = data[reference["key"]]
                 case _:
                     value = expand(variable["value"], variables)
             variables[variable["name"]] = value
@@ -172,8 +179,8 @@ class Pod:
                 claim = self.plane.get(f"{self.objects}/persistentvolumeclaims/{name}")
                 folder = self.plane.work / "volumes" / claim["metadata"]["uid"]
                 (folder / "lost+found").mkdir(parents=True, exist_ok=True)
-            case {"secret": {"secretName": name}}:
-                files = self.data("secrets", name)
+            case {"secret": secret}:
+                files = self.data("secrets", secret["secretName"], optional=secret.get("optional"))
             case {"configMap": {"name": name}}:
                 files = self.data("configmaps", name)
             case _:

@@ -36,6 +36,19 @@ class Release:
     def upgrade(self, settings):
         self.helm("upgrade", CHART, "--reuse-values", "--set", settings)
 
+    def run_rendered_job(self, settings: str) -> str:
+        """Runs the hook as Argo CD does, from `helm template`. It must succeed. Returns its log."""
+        job = self.helm("template", CHART, "--set", settings, "--show-only=templates/resize-job.yaml")
+        run("kubectl", "create", "--filename=-", stdin=job)
+
+        ended = f"{self.objects}/pods?labelSelector=job-name&fieldSelector=status.phase!=Pending,status.phase!=Running"
+        [pod] = until("the end of the Job", lambda: self.plane.get(ended)["items"])
+        log = self.kubelet.pods[self.namespace, pod["metadata"]["name"]].log()
+        assert pod["status"]["phase"] == "Succeeded", log
+
+        run("kubectl", "delete", "--cascade=foreground", "--filename=-", stdin=job)
+        return log
+
     def host(self, ordinal):
         return f"{FULLNAME}-{ordinal}.{FULLNAME}-headless.{self.namespace}.svc.cluster.local"
 

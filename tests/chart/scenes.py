@@ -9,6 +9,8 @@ import subprocess
 import sys
 import tempfile
 import time
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 from control_plane import CHART, SERVER, ControlPlane, run, until
@@ -32,6 +34,7 @@ REFUSED_VALUES = {
     "metrics.serviceMonitor.enabled=true": "need metrics.enabled",
     "disasterRecovery.enabled=true": "lacks disasterRecovery",
     "image.repository=bitnami/etcd": "needs Sternpost's",
+    "global.compatibility.openshift.adaptSecurityContext=on": "auto, force or disabled",
 }
 PULL_POLICIES = {
     "image.tag=next": "Never",
@@ -72,6 +75,8 @@ def values(kubelet):
         policies = re.findall(r"imagePullPolicy: (\w+)", run("helm", "template", NAME, CHART, "--set", settings))
         assert set(policies) == {policy}, (settings, policies)
     passed("the default image name is never pulled")
+    openshift_ids()
+    etcdctl_variables()
 
     run("kubectl", "create", "--filename", HERE / "monitoring-types.yaml")
     run("kubectl", "wait", "--for=condition=Established", "--filename", HERE / "monitoring-types.yaml")
@@ -107,6 +112,82 @@ def values(kubelet):
     check_failure(lambda: run(*resize), "no listed member runs")
     assert "no cluster to resize" in run(*resize, "--if-present")
     passed("the Job passes before a first installation")
+
+
+def openshift_ids() -> None:
+    def ids(*arguments: str) -> list[str]:
+        return re.findall(r"(?:runAsUser|runAsGroup|fsGroup): (\d+)", run("helm", "template", NAME, CHART, *arguments))
+
+    openshift = "--api-versions=security.openshift.io/v1"
+    adapt = "--set=global.compatibility.openshift.adaptSecurityContext"
+    assert ids() == ids(openshift, f"{adapt}=disabled") == ["1001"] * 6
+    assert ids(openshift) == ids(f"{adapt}=force") == ids(openshift, "--set=global.compatibility=null") == []
+    passed("OpenShift chooses the user and the groups")
+
+
+def etcdctl_variables() -> None:
+    install = ["helm", "install", NAME, CHART, "--dry-run=client", "--values", HERE / "everything.yaml"]
+    with_flags = run(*install)
+    assert "ETCDCTL_" not in with_flags.partition("MANIFEST:")[2]
+    flags = dict(re.findall(r" --(\w+)=(\S+)", with_flags.partition("NOTES:")[2]))
+    assert flags.keys() == {"endpoints", "cacert", "cert", "key"}, flags
+
+    with_variables = run(*install, "--set=etcdctlVariables=true").partition("MANIFEST:")[2]
+    variables = re.findall(r'ETCDCTL_(\w+)\s+value: "(.*)"', with_variables.replace("$(MY_POD_NAME)", f"{FULLNAME}-0"))
+    assert {name.lower(): value for name, value in variables} == flags, variables
+    assert "--endpoints" not in with_variables
+    passed("etcdctl gets flags or variables, never both")
+
+
+def hooks(kubelet: Kubelet) -> None:
+    """The Job needs a member only when the size changes."""
+    release = Release(kubelet, "hooks")
+    assert "no cluster to resize" in release.run_rendered_job(
+        "auth.peer.secureTransport=true,auth.peer.existingSecret=tls"
+    )
+    passed("a rendered Job passes before its Secrets exist")
+
+    release.install(SMALL | {"replicaCount": 1, "auth": {"rbac": {"create": False}}})
+    founder = release.await_members(1)
+    with crashing(release):
+        assert "unchanged" in release.run_rendered_job("replicaCount=1")
+        release.helm("rollback")
+    assert release.await_members(1) == founder
+    passed("a rendered Job and a rollback pass while the only member crashes")
+
+    pods = set(kubelet.pods)
+    with crashing(release):
+        release.upgrade("logLevel=info")
+    assert release.await_members(1) == founder and set(kubelet.pods) == pods
+    passed("an upgrade repairs it too, without a Job")
+
+    assert "added" in release.run_rendered_job("replicaCount=3,auth.rbac.create=false")
+    release.upgrade("resizeJob.always=true")
+    assert release.await_members(1) == founder
+    passed("resizeJob.always undoes a resize that no upgrade has followed")
+
+    release.upgrade("resizeJob.always=false,replicaCount=3")
+    ids = release.await_members(3)
+    for fixed in ("persistence.size=9Gi", "persistence.enabled=false", f"nameOverride=a,fullnameOverride={FULLNAME}"):
+        check_failure(lambda fixed=fixed: release.upgrade(f"replicaCount=1,{fixed}"), "change replicaCount without")
+    assert release.await_members(3) == ids
+    passed("a change that a StatefulSet refuses removes no member")
+    release.uninstall()
+
+
+@contextmanager
+def crashing(release: Release) -> Iterator[None]:
+    """The first pod crashes on a wrong value, which the body must take back."""
+    incidents = release.kubelet.incidents
+    release.upgrade("logLevel=wrong")
+    until("a crash", lambda: incidents)
+    crashed = release.pod(0)
+
+    yield
+
+    until("a new pod", lambda: release.pod(0) is not crashed)
+    assert all(incident.startswith(f"{crashed.name} has ended") for incident in incidents), incidents
+    incidents.clear()
 
 
 class Observer:
@@ -253,7 +334,7 @@ def secured(kubelet):
 
 
 def main():
-    scenes = {scene.__name__: scene for scene in (values, faults, secured)}
+    scenes = {scene.__name__: scene for scene in (values, hooks, faults, secured)}
     chosen = [scenes[name] for name in sys.argv[1:] or scenes]
     with tempfile.TemporaryDirectory(prefix="sternpost-chart.", ignore_cleanup_errors=True) as work:
         work = Path(work)

@@ -11,7 +11,7 @@ imagePullSecrets:
   {{- end }}
 {{- end }}
 {{- if .Values.podSecurityContext.enabled }}
-securityContext: {{- omit .Values.podSecurityContext "enabled" | toYaml | nindent 2 }}
+securityContext: {{- include "sternpost.securityContext" (dict "root" . "context" .Values.podSecurityContext) | nindent 2 }}
 {{- end }}
 {{- with .Values.nodeSelector }}
 nodeSelector: {{- toYaml . | nindent 2 }}
@@ -29,8 +29,23 @@ image: {{ include "sternpost.image" . | quote }}
 imagePullPolicy: {{ include "sternpost.pullPolicy" . }}
 terminationMessagePolicy: FallbackToLogsOnError
 {{- if .Values.containerSecurityContext.enabled }}
-securityContext: {{- omit .Values.containerSecurityContext "enabled" | toYaml | nindent 2 }}
+securityContext: {{- include "sternpost.securityContext" (dict "root" . "context" .Values.containerSecurityContext) | nindent 2 }}
 {{- end }}
+{{- end }}
+
+{{- define "sternpost.openshiftAdaptation" -}}
+{{ ((.Values.global.compatibility).openshift).adaptSecurityContext | default "auto" }}
+{{- end }}
+
+{{- /* Takes `root` and `context`. OpenShift assigns ids from the namespace's range, and refuses a pod that names others. */ -}}
+{{- define "sternpost.securityContext" -}}
+{{- $context := omit .context "enabled" -}}
+{{- $adaptation := include "sternpost.openshiftAdaptation" .root -}}
+{{- $isOpenShift := .root.Capabilities.APIVersions.Has "security.openshift.io/v1" -}}
+{{- if or (eq $adaptation "force") (and (eq $adaptation "auto") $isOpenShift) -}}
+{{- $context = omit $context "runAsUser" "runAsGroup" "fsGroup" -}}
+{{- end -}}
+{{ toYaml $context }}
 {{- end }}
 
 {{- /* The name of the Secret with certificates, if one is mounted. Takes auth.client or auth.peer. */ -}}

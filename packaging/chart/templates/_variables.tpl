@@ -21,24 +21,21 @@ ETCD_AUTO_COMPACTION_MODE: {{ quote .Values.autoCompactionMode }}
 {{- $retention := .Values.autoCompactionRetention }}
 ETCD_AUTO_COMPACTION_RETENTION: {{ kindIs "string" $retention | ternary $retention (int64 $retention) | quote }}
 
-{{- /* The ETCDCTL_ variables are for `kubectl exec`. */}}
-ETCDCTL_ENDPOINTS: {{ $clientScheme }}://{{ $client.secureTransport | ternary $host "localhost" }}:{{ $ports.client }}
 {{- if include "sternpost.tlsSecret" $client }}
-{{- $cert := printf "/etc/sternpost/client/%s" $client.certFilename }}
-{{- $key := printf "/etc/sternpost/client/%s" $client.certKeyFilename }}
-{{- $authority := printf "/etc/sternpost/client/%s" ($client.caFilename | default "ca.crt") }}
-ETCD_CERT_FILE: {{ $cert }}
-ETCD_KEY_FILE: {{ $key }}
-ETCDCTL_CACERT: {{ $authority }}
+ETCD_CERT_FILE: /etc/sternpost/client/{{ $client.certFilename }}
+ETCD_KEY_FILE: /etc/sternpost/client/{{ $client.certKeyFilename }}
 {{- if $client.enableAuthentication }}
 ETCD_CLIENT_CERT_AUTH: "true"
-ETCD_TRUSTED_CA_FILE: {{ $authority }}
-ETCDCTL_CERT: {{ $cert }}
-ETCDCTL_KEY: {{ $key }}
+ETCD_TRUSTED_CA_FILE: /etc/sternpost/client/{{ $client.caFilename | default "ca.crt" }}
 {{- end }}
 {{- else if $client.secureTransport }}
 ETCD_AUTO_TLS: "true"
-ETCDCTL_CACERT: /var/lib/etcd/data/fixtures/client/cert.pem
+{{- end }}
+
+{{- if .Values.etcdctlVariables }}
+{{- range $flag, $value := include "sternpost.etcdctlFlags" (dict "root" . "pod" "$(MY_POD_NAME)") | fromYaml }}
+ETCDCTL_{{ upper $flag }}: {{ $value }}
+{{- end }}
 {{- end }}
 
 {{- range $flag, $value := include "sternpost.peerTlsFlags" . | fromYaml }}
@@ -54,5 +51,21 @@ ETCD_BACKUP_UNENCRYPTED: "true"
 {{- else }}
 ETCD_BACKUP_RECIPIENTS: /etc/sternpost/backup/recipients
 {{- end }}
+{{- end }}
+{{- end }}
+
+{{- /* The flags with which etcdctl reaches the member of its own pod, by name. Takes `root` and `pod`. */ -}}
+{{- define "sternpost.etcdctlFlags" -}}
+{{- $client := .root.Values.auth.client -}}
+{{- $host := $client.secureTransport | ternary (printf "%s.%s" .pod (include "sternpost.domain" .root)) "localhost" -}}
+endpoints: {{ include "sternpost.scheme" $client }}://{{ $host }}:{{ .root.Values.containerPorts.client }}
+{{- if include "sternpost.tlsSecret" $client }}
+cacert: /etc/sternpost/client/{{ $client.caFilename | default "ca.crt" }}
+{{- if $client.enableAuthentication }}
+cert: /etc/sternpost/client/{{ $client.certFilename }}
+key: /etc/sternpost/client/{{ $client.certKeyFilename }}
+{{- end }}
+{{- else if $client.secureTransport }}
+cacert: /var/lib/etcd/data/fixtures/client/cert.pem
 {{- end }}
 {{- end }}

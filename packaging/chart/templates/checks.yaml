@@ -5,6 +5,21 @@
 {{- fail "replicaCount must be 1, 3 or 5" }}
 {{- end }}
 
+{{- /* The apiserver would refuse the StatefulSet only after the Job has changed the members. */}}
+{{- with lookup "apps/v1" "StatefulSet" .Release.Namespace $fullname }}
+{{- $claims := include "sternpost.claimsChecksum" $ }}
+{{- $keepsClaims := eq $claims (dig "metadata" "annotations" "checksum/claims" $claims .) }}
+{{- $keepsSelector := deepEqual .spec.selector.matchLabels (include "sternpost.memberLabels" $ | fromYaml) }}
+{{- if and (ne (int .spec.replicas) (int $.Values.replicaCount)) (not (and $keepsClaims $keepsSelector)) }}
+{{- fail "a StatefulSet cannot change its persistence or nameOverride; change replicaCount without them" }}
+{{- end }}
+{{- end }}
+
+{{- $adaptation := include "sternpost.openshiftAdaptation" . }}
+{{- if not (has $adaptation (list "auto" "force" "disabled")) }}
+{{- fail "global.compatibility.openshift.adaptSecurityContext must be auto, force or disabled" }}
+{{- end }}
+
 {{- if gt (len $fullname) 52 }}
 {{- fail (printf "the name %s has more than the 52 characters of a StatefulSet; set fullnameOverride" $fullname) }}
 {{- end }}

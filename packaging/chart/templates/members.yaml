@@ -8,3 +8,7 @@ metadata: {{- include "sternpost.metadata" (dict "root" . "suffix" "-members") |
 data:
   ETCD_INITIAL_CLUSTER: {{ include "sternpost.members" . | quote }}
   ETCD_FORCE_NEW_CLUSTER_ON: {{ quote .Values.survivor }}
+  {{- /* For the next Job. A survivor drops the other members, so that Job must add them even to an unchanged list. */}}
+  {{- if not .Values.survivor }}
+  RESIZED_TO: {{ include "sternpost.members" . | quote }}
+  {{- end }}

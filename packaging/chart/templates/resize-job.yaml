@@ -1,9 +1,17 @@
 {{- /*
 Members must be removed while their pods still run: afterwards the others may lack a majority. Helm changes nothing if
 the Job fails. While a survivor is named, there is no majority to ask.
+
+An unchanged list must not need a running member. An upgrade then starts no Job. A rollback and `helm template` cannot
+look the installed list up, so their Job compares the lists itself.
 */ -}}
 {{- if .Values.resizeJob.enabled }}
-{{- $hooks := empty .Values.survivor | ternary "pre-upgrade,pre-rollback" "pre-rollback" }}
+{{- $configMap := printf "%s-members" (include "sternpost.fullname" .) }}
+{{- $previous := lookup "v1" "ConfigMap" .Release.Namespace $configMap | dig "data" "RESIZED_TO" "" }}
+{{- $hooks := "pre-rollback" }}
+{{- if and (not .Values.survivor) (or .Values.resizeJob.always (ne $previous (include "sternpost.members" .))) }}
+{{- $hooks = "pre-upgrade,pre-rollback" }}
+{{- end }}
 {{- $annotations := dict "helm.sh/hook" $hooks "helm.sh/hook-delete-policy" "before-hook-creation,hook-succeeded" }}
 {{- $labels := include "sternpost.releaseLabels" . | fromYaml | merge (dict "app.kubernetes.io/component" "resize") }}
 {{- $secret := include "sternpost.tlsSecret" .Values.auth.peer }}
@@ -12,6 +20,9 @@ kind: Job
 metadata: {{- include "sternpost.metadata" (dict "root" . "suffix" "-resize" "labels" $labels "annotations" $annotations) | nindent 2 }}
 spec:
   backoffLimit: 0
+  {{- with .Values.resizeJob.activeDeadlineSeconds }}
+  activeDeadlineSeconds: {{ int . }}
+  {{- end }}
   template:
     metadata:
       labels: {{- merge (dict) $labels (.Values.commonLabels | default dict) | toYaml | nindent 8 }}
@@ -39,10 +50,18 @@ spec:
             {{- if .Release.IsInstall }}
             - --if-present
             {{- end }}
-          {{- /* Variables, because an image of 0.3.0 refuses unknown flags. A first installation has no Secret yet. */}}
-          {{- if include "sternpost.hasRoot" . }}
-          {{- $rbac := .Values.auth.rbac }}
+          {{- /* Variables, because an image of 0.3.0 refuses unknown flags. A first installation has no ConfigMap or Secret yet. */}}
           env:
+            {{- if not .Values.resizeJob.always }}
+            - name: STERNPOST_RESIZE_PREVIOUS
+              valueFrom:
+                configMapKeyRef:
+                  name: {{ quote $configMap }}
+                  key: RESIZED_TO
+                  optional: true
+            {{- end }}
+            {{- if include "sternpost.hasRoot" . }}
+            {{- $rbac := .Values.auth.rbac }}
             - name: ROOT_PASSWORD
               valueFrom:
                 secretKeyRef:
@@ -51,7 +70,7 @@ spec:
                   optional: true
             - name: ETCDCTL_USER
               value: root:$(ROOT_PASSWORD)
-          {{- end }}
+            {{- end }}
           resources:
             requests: {cpu: 10m, memory: 64Mi}
             limits: {cpu: 500m, memory: 64Mi}
@@ -64,5 +83,6 @@ spec:
         - name: peer-tls
           secret:
             secretName: {{ quote $secret }}
+            optional: true
           {{- end }}
 {{- end }}

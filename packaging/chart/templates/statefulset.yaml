@@ -1,11 +1,12 @@
 {{- $fullname := include "sternpost.fullname" . }}
 {{- $memberLabels := include "sternpost.memberLabels" . | fromYaml }}
 {{- $recipients := include "sternpost.recipients" . }}
+{{- $annotations := dict "checksum/claims" (include "sternpost.claimsChecksum" .) }}
 {{- $replaced := dict }}
 {{- range .Values.extraEnvVars }}{{ $_ := set $replaced .name true }}{{ end -}}
 apiVersion: apps/v1
 kind: StatefulSet
-metadata: {{- include "sternpost.metadata" (dict "root" .) | nindent 2 }}
+metadata: {{- include "sternpost.metadata" (dict "root" . "annotations" $annotations) | nindent 2 }}
 spec:
   replicas: {{ .Values.replicaCount }}
   serviceName: {{ $fullname }}-headless
@@ -157,26 +158,6 @@ spec:
         {{- with .Values.extraVolumes }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
-  {{- if .Values.persistence.enabled }}
-  {{- $volume := .Values.persistence }}
-  volumeClaimTemplates:
-    - metadata:
-        name: data
-        {{- with $volume.labels }}
-        labels: {{- toYaml . | nindent 10 }}
-        {{- end }}
-        {{- with $volume.annotations }}
-        annotations: {{- toYaml . | nindent 10 }}
-        {{- end }}
-      spec:
-        accessModes: {{- toYaml $volume.accessModes | nindent 10 }}
-        resources:
-          requests:
-            storage: {{ quote $volume.size }}
-        {{- with $volume.storageClass | default .Values.global.defaultStorageClass | default .Values.global.storageClass }}
-        storageClassName: {{ eq . "-" | ternary "" . | quote }}
-        {{- end }}
-        {{- with $volume.selector }}
-        selector: {{- toYaml . | nindent 10 }}
-        {{- end }}
+  {{- with include "sternpost.claims" . }}
+  volumeClaimTemplates: {{- nindent 4 . }}
   {{- end }}

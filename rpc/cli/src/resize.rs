@@ -53,6 +53,15 @@ pub(super) fn arguments() -> Command {
                 .help("How long to try"),
         )
         .arg(switch("if-present").help("Succeed if no host name of the list resolves, as before a first installation"))
+        .arg(
+            Arg::new("previous")
+                .long("previous")
+                .env("STERNPOST_RESIZE_PREVIOUS")
+                .hide_env_values(true)
+                .value_name("MEMBERS")
+                .value_parser(member_list)
+                .help("The list of the last resize; if the new list equals it, succeed without calling a member"),
+        )
 }
 
 fn member_list(text: &str) -> Result<MemberList, String> {
@@ -81,9 +90,14 @@ fn login(matches: &ArgMatches) -> Result<Option<Login>, String> {
 
 /// Prints each change as it is made, and returns the summary line.
 pub(super) fn run(matches: &ArgMatches) -> Result<String, String> {
+    let members = matches.get_one::<MemberList>("MEMBERS").expect("clap requires it");
+    if matches.get_one("previous") == Some(members) {
+        return Ok("the list is unchanged, so no member was called".to_owned());
+    }
+
     let file = |flag: &'static str| matches.get_one::<PathBuf>(flag).map(|path| (flag, path.clone()));
     let resize = Resize {
-        members: matches.get_one::<MemberList>("MEMBERS").expect("clap requires it").clone(),
+        members: members.clone(),
         trust: PeerTrust {
             authorities: matches.get_one("peer-trusted-ca-file").cloned(),
             accepts_any: matches.get_flag("peer-auto-tls"),
