@@ -6,7 +6,7 @@
 #[cfg(test)]
 mod tests;
 
-use storage::data_dir::{Contents, DirState, EtcdFolder};
+use storage::data_dir::{Contents, DirState, EtcdFolder, Layout};
 use storage::{Error, MemberDirectory};
 
 use crate::guards::defect::Defect;
@@ -103,10 +103,8 @@ impl LogState {
 /// One step of a start. A step that fails ends the start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum StartStep {
-    /// Complete an in-place migration that was interrupted, or remove the empty folder that it has left.
+    /// Complete an interrupted exchange of the folder `member`, or a move into it.
     FinishMigration,
-    /// Remove etcd's folder if it is empty.
-    ClearEtcdFolder,
     /// Migrate etcd's data in place.
     Adopt,
     /// Warn that etcd's folder lies beside our data.
@@ -121,6 +119,8 @@ pub enum StartStep {
     FindSeat,
     /// Refuse a directory that has given way to a cluster.
     CheckNotDisplaced,
+    /// Move the files of a flat directory into `member/`.
+    Nest,
     /// Turn a member's directory into a single node's.
     LeaveCluster,
     /// The last step of a single node.
@@ -240,7 +240,15 @@ impl Start<'_> {
             return Ok(StartStep::CheckNotDisplaced);
         }
 
-        if self.facts.grows || self.is_member() { self.member() } else { self.single_node() }
+        // A start that its flags refuse moves nothing.
+        let step = if self.facts.grows || self.is_member() { self.member()? } else { self.single_node()? };
+        Ok(if self.is_ahead(StartStep::Nest) && self.nests() { StartStep::Nest } else { step })
+    }
+
+    fn nests(&self) -> bool {
+        let is_flat_store = self.dir.is_store() && self.dir.layout == Layout::Flat;
+        let is_hindered = self.dir.etcd == EtcdFolder::WalOnly || self.dir.has_lost_log || self.facts.grows;
+        self.flags.adopts && is_flat_store && !is_hindered
     }
 
     fn migration(&self) -> Decision {
@@ -254,11 +262,8 @@ impl Start<'_> {
         let lacks_identity = matches!(self.dir.contents, Contents::Empty | Contents::Foreign { .. });
         match self.dir.etcd {
             EtcdFolder::Database => self.beside_etcd_database(),
-            EtcdFolder::Missing => Ok(None),
-            _ if !self.flags.adopts => Ok(None),
-            _ if self.is_ahead(StartStep::ClearEtcdFolder) => Ok(Some(StartStep::ClearEtcdFolder)),
-            EtcdFolder::WalOnly if lacks_identity => Err(StartRefusal::EtcdDatabaseMissing),
-            EtcdFolder::WalOnly | EtcdFolder::Bare => Ok(None),
+            EtcdFolder::WalOnly if self.flags.adopts && lacks_identity => Err(StartRefusal::EtcdDatabaseMissing),
+            EtcdFolder::Missing | EtcdFolder::WalOnly | EtcdFolder::Bare => Ok(None),
         }
     }
 

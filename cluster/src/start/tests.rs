@@ -65,9 +65,18 @@ single etcd       |                              | WarnOfEtcdFolder ServeAlone
 single etcd       | adopt                        | TwoStores
 member etcd       | adopt                        | TwoStores
 corrupt etcd      | adopt                        | Unreadable
-empty etcd-bare   | adopt                        | ClearEtcdFolder ServeAlone
-foreign etcd-wal  | adopt                        | ClearEtcdFolder EtcdDatabaseMissing
-single etcd-wal   | adopt                        | ClearEtcdFolder ServeAlone
+empty etcd-bare   | adopt                        | ServeAlone
+foreign etcd-wal  | adopt                        | EtcdDatabaseMissing
+single etcd-wal   | adopt                        | ServeAlone
+single            | adopt                        | Nest ServeAlone
+single etcd-bare  | adopt                        | Nest ServeAlone
+single nested     | adopt                        | ServeAlone
+single nested     |                              | ServeAlone
+member            | adopt                        | Nest CheckValueFiles StartLog RearmForce Serve
+member            | adopt alone                  | Nest LeaveCluster ServeAlone
+member            | adopt invalid                | InvalidMemberFlags
+lost-log          | adopt                        | CheckValueFiles LostLog
+corrupt           | adopt                        | Unreadable
 
 empty             | backup                       | CheckBackup ServeAlone
 empty             | backup stored                | CheckBackup BesideBackup
@@ -97,14 +106,15 @@ fn directory(words: &[&str]) -> DirState {
         other => panic!("{other:?} is no directory"),
     };
     let etcd = match words.get(1).copied() {
-        None => EtcdFolder::Missing,
+        None | Some("nested") => EtcdFolder::Missing,
         Some("etcd") => EtcdFolder::Database,
         Some("etcd-wal") => EtcdFolder::WalOnly,
         Some("etcd-bare") => EtcdFolder::Bare,
         other => panic!("{other:?} is no folder of etcd"),
     };
 
-    DirState { contents, etcd, has_pending_migration: false, has_lost_log: words.contains(&"lost-log") }
+    let layout = if words.contains(&"nested") { Layout::Nested } else { Layout::Flat };
+    DirState { contents, etcd, layout, has_lost_log: words.contains(&"lost-log") }
 }
 
 fn flags(has: impl Fn(&str) -> bool) -> StartFlags {
@@ -155,7 +165,8 @@ fn run(dir_words: &[&str], words: &[&str]) -> Vec<String> {
         }
 
         match step {
-            StartStep::Adopt | StartStep::LeaveCluster => dir = directory(&["single"]),
+            StartStep::Adopt => dir = directory(&["single", "nested"]),
+            StartStep::LeaveCluster => dir = directory(&["single"]),
             StartStep::Restore if has("stored") => dir = directory(&["single"]),
             StartStep::CheckBackup => facts.has_backup_of_store = has("stored"),
             StartStep::Replace | StartStep::FindSeat => {

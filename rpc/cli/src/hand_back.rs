@@ -1,6 +1,6 @@
 //! `sternpost hand-back`: turns the data directory of a stopped server into one on which etcd starts.
 //!
-//! [`HandBack`] moves the files. Between its steps neither program starts, and the command can run again.
+//! [`HandBack`] moves the files. After an interruption, the command can run again.
 
 use std::fs::{self, File};
 use std::io;
@@ -10,7 +10,7 @@ use std::time::Instant;
 
 use clap::{Arg, ArgMatches, Command, value_parser};
 use cluster::{MemberRow, MemberTable, Publication, RaftStore, StoppedLog};
-use rpc_node::members::{DirectoryNote, EtcdFounding, WAL_FOLDER};
+use rpc_node::members::{DirectoryNote, EtcdFounding, StoredRow, WAL_FOLDER};
 use rpc_services::is_peer_url;
 use storage::data_dir::{Entry, HandBack, free_name};
 use storage::fs::{FileSystem, RealFs};
@@ -20,6 +20,8 @@ use super::{export, verify};
 
 /// In etcd's `--wal-dir`: the log that was there before.
 const KEPT_LOG: &str = "before-hand-back";
+/// For etcd's files beside the database file, and for the members in it.
+const SPARE_BYTES: u64 = 1 << 20;
 
 const AFTER_HELP: &str = "Keys, revisions, leases, users, roles and members are kept. Sternpost's files move to DIR/sternpost-data.
 
@@ -35,11 +37,10 @@ pub(super) fn arguments() -> Command {
         .arg(path("data-dir", "DIR").required(true).help("Data directory of a single node or a member"))
         .arg(path("snapshot", "FILE").help("Take the data from this snapshot, and only the members from DIR"))
         .arg(path("wal-dir", "DIR").help("etcd's --wal-dir, if it has one; the WAL in that directory is set aside"))
-        .arg(flag("name", "NAME").default_value("default").help("etcd's --name, for a single node"))
+        .arg(flag("name", "NAME").help("etcd's --name, for a single node [default: the stored one, or default]"))
         .arg(
             flag("initial-advertise-peer-urls", "URLS")
-                .default_value("http://localhost:2380")
-                .help("etcd's peer URLs, for a single node"),
+                .help("etcd's peer URLs, for a single node [default: the stored ones, or http://localhost:2380]"),
         )
 }
 
@@ -47,17 +48,12 @@ pub(super) fn arguments() -> Command {
 pub(super) fn run(matches: &ArgMatches) -> Result<String, String> {
     let begun = Instant::now();
     let dir = matches.get_one::<PathBuf>("data-dir").expect("clap requires it");
-    let etcd_folder = Entry::EtcdMember.path(dir);
-    if etcd_folder.is_dir() {
-        return Err(format!("{} is etcd's folder already; to write it again, move it away", etcd_folder.display()));
-    }
-
     let failure = |error| format!("handing {} back: {error}; run the command again", dir.display());
-    let mut hand_back = HandBack::resume(&RealFs, dir).map_err(failure)?;
+    let hand_back = HandBack::resume(&RealFs, dir).map_err(|error| error.to_string())?;
     let source = hand_back.source();
     let wal_dir = wal_dir(matches, &source)?;
     let with_next_step = |error| verify::with_next_step(&error, &source);
-    let own = OwnData::lock(&source, single_row(matches)?).map_err(with_next_step)?;
+    let own = OwnData::lock(&source, single_row(matches, &source)?).map_err(with_next_step)?;
     // No server may start before the files are moved, and `own` lets go sooner.
     let _locked = RealFs.lock(&Entry::Lock.path(&source), "");
 
@@ -69,10 +65,9 @@ pub(super) fn run(matches: &ArgMatches) -> Result<String, String> {
         replace_log(wal_dir, &new_folder.join(WAL_FOLDER)).map_err(failure)?;
     }
 
-    hand_back.set_aside().map_err(failure)?;
     // root may run the command for an etcd that is another user.
     if rustix::process::geteuid().is_root() {
-        owned_by_etcd(dir).and_then(|owned| give_to(&new_folder, &owned)).map_err(failure)?;
+        owned_by_etcd(dir, &source).and_then(|owned| give_to(&new_folder, &owned)).map_err(failure)?;
     }
     hand_back.install().map_err(failure)?;
 
@@ -118,14 +113,19 @@ fn replace_log(wal_dir: &Path, new_log: &Path) -> io::Result<()> {
     fs::remove_dir_all(new_log)
 }
 
-/// A single node stores neither name nor peer URLs.
-fn single_row(matches: &ArgMatches) -> Result<MemberRow, String> {
-    let text = |name: &str| matches.get_one::<String>(name).expect("it has a default");
-    let peer_urls: Vec<_> = text("initial-advertise-peer-urls").split(',').map(|url| url.trim().to_owned()).collect();
+/// The entry of a single node: from the flags, else as it is stored, else with etcd's defaults.
+fn single_row(matches: &ArgMatches, source: &Path) -> Result<MemberRow, String> {
+    let stored = StoredRow::read(source).map_err(|error| error.to_string())?.unwrap_or_default();
+    let name = matches.get_one("name").cloned().unwrap_or(stored.name);
+    let peer_urls = match matches.get_one::<String>("initial-advertise-peer-urls") {
+        Some(given) => given.split(',').map(|url| url.trim().to_owned()).collect(),
+        None => stored.peer_urls,
+    };
+
     if let Some(url) = peer_urls.iter().find(|url| !is_peer_url(url)) {
         return Err(format!("--initial-advertise-peer-urls: {url:?} is no URL such as https://10.0.0.1:2380"));
     }
-    let published = Some(Publication { name: text("name").clone(), ..Publication::default() });
+    let published = Some(Publication { name, ..Publication::default() });
     Ok(MemberRow { peer_urls, is_learner: false, published })
 }
 
@@ -163,6 +163,8 @@ impl OwnData {
             Some(file) => state_of_snapshot(file, &workshop.join("snapshot"), own_state.revision().0)?,
             None => own_state,
         };
+        check_room(workshop, state.remaining_bytes())?;
+
         let (info, cluster) = founding.write(&Entry::EtcdMember.path(workshop), state)?;
         export::name_quota_for(&info);
         let members = founding.table.members.len();
@@ -180,6 +182,23 @@ impl OwnData {
     }
 }
 
+/// Refuses to begin a database file that would not fit into `place`, which need not exist.
+fn check_room(place: &Path, file_bytes: u64) -> Result<(), Error> {
+    let needed = file_bytes + SPARE_BYTES;
+    match place.ancestors().find_map(|folder| RealFs.volume(folder).ok()) {
+        Some(volume) if volume.free < needed => Err(Error::Io {
+            doing: "writing etcd's folder".to_owned(),
+            reason: format!(
+                "it needs {} MiB, because etcd does not compress, and the volume has {} MiB free; enlarge it, or write \
+                 to another one with `sternpost export etcd`",
+                needed.div_ceil(1 << 20),
+                volume.free >> 20
+            ),
+        }),
+        _ => Ok(()),
+    }
+}
+
 /// Restores a snapshot into a scratch directory, from which etcd's file is written.
 fn state_of_snapshot(path: &Path, scratch: &Path, own_revision: i64) -> Result<SnapshotStream, Error> {
     let environment = Environment::system();
@@ -188,13 +207,14 @@ fn state_of_snapshot(path: &Path, scratch: &Path, own_revision: i64) -> Result<S
     if revision < own_revision {
         eprintln!("sternpost: warning: the snapshot has revision {revision}, and this directory has {own_revision}");
     }
+    check_room(scratch, file.info().size_bytes)?;
     file.restore(scratch, 0, &Options::for_directory(&RealFs, scratch), &environment)?;
     SnapshotStream::of_directory(scratch, &environment)
 }
 
 /// A file of the user as whom etcd will run. The image that stands in for etcd's runs as root, whoever that is.
-fn owned_by_etcd(dir: &Path) -> io::Result<fs::Metadata> {
-    let identity = fs::metadata(Entry::Identity.path(&Entry::HandedBack.path(dir)))?;
+fn owned_by_etcd(dir: &Path, source: &Path) -> io::Result<fs::Metadata> {
+    let identity = fs::metadata(Entry::Identity.path(source))?;
     match fs::metadata(Entry::EtcdKept.path(dir)) {
         Ok(adopted) => Ok(adopted),
         Err(_) if identity.uid() == 0 => fs::metadata(dir),

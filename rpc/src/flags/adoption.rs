@@ -9,6 +9,9 @@ use storage::fs::RealFs;
 
 use super::tls::{is_given, path};
 
+/// Bitnami's image sets `ETCD_DATA_DIR` to this, and ours does not.
+const BITNAMI_DIR: &str = "/bitnami/etcd/data";
+
 pub(super) fn flags(matches: &ArgMatches) -> AdoptionFlags {
     AdoptionFlags { is_wanted: is_given(matches, "adopt-etcd-data"), wal_dir: path(matches, "wal-dir") }
 }
@@ -21,6 +24,9 @@ pub(super) fn data_dir(matches: &ArgMatches, name: &str) -> Result<PathBuf, Stri
     let [own, of_etcd] = ["sternpost", "etcd"].map(|suffix| PathBuf::from(format!("{name}.{suffix}")));
     let dir = given.clone().map_or_else(|| default_dir(&own, &of_etcd, is_wanted), Ok)?;
     if is_wanted && !dir.exists() {
+        if given.is_none() {
+            check_no_data_at(Path::new(BITNAMI_DIR))?;
+        }
         // Some images of etcd run in `/`, and ours does not.
         check_no_data_at(&Path::new("/").join(given.unwrap_or(of_etcd)))?;
     }
@@ -38,8 +44,8 @@ fn default_dir(own: &Path, of_etcd: &Path, is_wanted: bool) -> Result<PathBuf, S
 fn check_no_data_at(dir: &Path) -> Result<(), String> {
     if is_ours(dir) || Entry::EtcdMember.path(dir).join(DATABASE_FILE).exists() {
         return Err(format!(
-            "the data directory does not exist in the working directory, but {} holds data; give --data-dir an \
-             absolute path",
+            "the data directory does not exist in the working directory, but {} holds data; give --data-dir or \
+             ETCD_DATA_DIR that absolute path",
             dir.display()
         ));
     }
@@ -71,6 +77,8 @@ mod tests {
             (&["etcd/member/snap/db"], false, Some("own")),
             (&["etcd/member/snap/db", "own/identity"], true, Some("own")),
             (&["etcd/identity"], false, Some("etcd")),
+            (&["etcd/member/identity"], false, Some("etcd")),
+            (&["etcd/member/identity.moving"], false, Some("etcd")),
             (&["etcd/member", "etcd/adopting/identity"], false, Some("etcd")),
             (&["etcd/identity", "own/identity"], true, None),
         ] {
@@ -82,7 +90,9 @@ mod tests {
 
     #[test]
     fn data_in_the_working_directory_of_another_image_is_not_overlooked() {
-        for (file, holds_data) in [("member/snap/db", true), ("identity", true), ("other", false)] {
+        for (file, holds_data) in
+            [("member/snap/db", true), ("identity", true), ("member/identity", true), ("other", false)]
+        {
             assert_eq!(check_no_data_at(with_files(&[file]).path()).is_err(), holds_data, "{file}");
         }
     }

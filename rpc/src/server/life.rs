@@ -84,7 +84,7 @@ impl BoundServer {
         let node = Node::clone(&serving.node);
         // An address refuses connections, and a socket file is gone, once its last listener is dropped.
         let mut let_go = || self.listeners.clear();
-        let remedy = |end: StartError| self.settings.node.remedy(&self.settings.data_dir, &end, Some(&node));
+        let remedy = |end: StartError| self.settings.node.remedy(&self.settings.store_dir(), &end, Some(&node));
         Err(tokio::select! {
             // A departure fails the keyspace too, and has the better words.
             biased;
@@ -179,7 +179,7 @@ impl BoundServer {
 
 impl NoStart {
     fn of(error: StartError, settings: &Settings, node: Option<&Node>) -> NoStart {
-        match settings.node.remedy(&settings.data_dir, &error, node) {
+        match settings.node.remedy(&settings.store_dir(), &error, node) {
             Some(order) => NoStart::Defective(order),
             None => NoStart::Refused(format!("cannot open {}: {error}", settings.data_dir.display())),
         }

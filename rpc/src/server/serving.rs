@@ -95,7 +95,7 @@ impl WiredNode {
             tokio::spawn(scrub::run(keyspace.clone(), interval, Arc::clone(metrics), stop.subscribe()));
         }
         let backup =
-            settings.backup.as_ref().map(|backup| RunningBackup::start(&node, backup, &settings.data_dir, metrics));
+            settings.backup.as_ref().map(|backup| RunningBackup::start(&node, backup, &settings.store_dir(), metrics));
         let ui =
             rpc_web_ui::start(grpc.clone(), node.clone(), Arc::clone(metrics), settings.ui.clone(), stop.subscribe());
         let doors = Doors::new(

@@ -7,7 +7,11 @@ use std::sync::{Arc, Mutex};
 use super::entries::{Entry, SORT_FILE_PREFIX};
 use super::files::write_atomic;
 use super::identity::{COMPLETE, CREATING, FILLING, Identity, encode, random_id, read_identity};
-use super::listing::{beginning, file_in, is_lock_or_guard, list_names, names, obstacle, stored_data};
+use super::layout::{locate, locate_whole};
+use super::listing::{
+    beginning, file_in, is_lock_or_guard, list_names, names, obstacle, obstacle_to_start, stored_data,
+};
+use super::member_folder::add_guards;
 use super::refusal::Refusal;
 use crate::api::env::Entropy;
 use crate::api::error::Error;
@@ -61,27 +65,15 @@ impl Directory {
         entropy: &dyn Entropy,
         unfinished: u32,
     ) -> Result<Directory, Refusal> {
+        let path = &locate_whole(fs.as_ref(), path)?;
         let absolute = fs.absolute(path).map_err(|error| Refusal::foreign(path, &error.to_string()))?;
-        let names = names(fs.as_ref(), path)?;
-        let known = read_identity(fs.as_ref(), path, &names)?;
-        if let Some(reason) = known.is_none().then(|| obstacle(fs.as_ref(), path, &names)).flatten() {
-            return Err(Refusal::foreign(path, &reason));
-        }
-        if known.is_none()
-            && unfinished == FILLING
-            && !names.iter().all(|name| is_lock_or_guard(fs.as_ref(), path, name))
-        {
-            return Err(Refusal::foreign(path, "it holds other files; choose a missing or empty directory"));
-        }
-        check_state(path, known, unfinished)?;
+        admit(fs.as_ref(), path, unfinished)?;
         fs.create_dir(path).map_err(|error| Error::io(format!("create {}", path.display()), &error))?;
         let deed = if unfinished == FILLING { FILLED } else { OPENED };
         let note = format!("{} {deed} {}\n", path.display(), std::process::id());
-        let lock = take_lock(fs, path, &note)?;
-        // Read the identity again: it may have changed before the lock was taken.
-        let known = read_identity(fs.as_ref(), path, &list_names(fs.as_ref(), path)?)?;
-        check_state(path, known, unfinished)?;
-        let (identity, fresh) = match known {
+        let lock = take_lock(fs.as_ref(), path, &note)?;
+        // Look again: another process may have filled the directory, or moved its files, before the lock was taken.
+        let (identity, fresh) = match admit(fs.as_ref(), path, unfinished)? {
             Some((identity, state)) => (identity, state != COMPLETE),
             None => (random_id(entropy), true),
         };
@@ -99,6 +91,7 @@ impl Directory {
     /// Locks a complete directory for reading, and changes nothing. If the lock file is missing, no process has the
     /// directory open. Errors: `Io`, also if it is locked or incomplete; `Corrupt`.
     pub(crate) fn open_read_only(fs: &Arc<dyn FileSystem>, path: &Path) -> Result<Directory, Error> {
+        let path = &locate_whole(fs.as_ref(), path)?;
         Directory::open_read_only_as(fs, path, || complete_identity(fs, path))
     }
 
@@ -109,6 +102,7 @@ impl Directory {
             Err(loss @ Error::Corrupt { .. }) => loss,
             opened => return Ok((opened?, None)),
         };
+        let path = &locate(fs.as_ref(), path);
         let is_member = file_in(fs.as_ref(), &Entry::Raft.path(path), LocalLog::owns_file).is_some();
         let Some(log) = LocalLog::stored_id(fs.as_ref(), &Entry::Log.path(path)).filter(|_| !is_member) else {
             let advice = if is_member { "replace this member, or restore a snapshot" } else { "restore a snapshot" };
@@ -130,7 +124,7 @@ impl Directory {
     ) -> Result<Directory, Error> {
         identity()?;
         let lock = if names(fs.as_ref(), path)?.iter().any(|name| name == Entry::Lock.name()) {
-            Some(take_lock(fs, path, "")?)
+            Some(take_lock(fs.as_ref(), path, "")?)
         } else {
             None
         };
@@ -169,24 +163,31 @@ impl Directory {
     pub(crate) fn accept(&self) -> Result<(), Error> {
         self.sign()?;
         self.keep_etcd_out()?;
+        self.keep_etcd_out_of_parent()?;
         self.remove_leftovers()?;
         let repaired = lock(&self.repairs).drain(..).try_for_each(|repairs| repairs.carry_out());
         repaired.map_err(|error| Error::io("recovering", &error))
     }
 
     /// Creates the guard, which is durable after the next sync. Without it, etcd would start here, empty and ready.
-    /// Earlier releases accept the guard only beside an identity.
+    /// A start accepts the guard only beside an identity.
     fn keep_etcd_out(&self) -> Result<(), Error> {
         let guard = Entry::EtcdMember.path(&self.path);
         let create = || match self.fs.metadata(&guard)? {
             Some(_) => Ok(()),
             None => self.fs.open(&guard, OpenMode::CreateNew).map(drop),
         };
-        match create() {
-            // A full disk must not stop a start, and the next one tries again.
-            Err(error) if error.kind() == ErrorKind::StorageFull => Ok(()),
-            created => created.map_err(|error| Error::io(format!("create {}", guard.display()), &error)),
+        unless_full(create()).map_err(|error| Error::io(format!("create {}", guard.display()), &error))
+    }
+
+    /// The same for the directory above a folder `member`. Installers take these guards for a sign of data, so an
+    /// unfinished folder has none.
+    fn keep_etcd_out_of_parent(&self) -> Result<(), Error> {
+        if !self.path.ends_with(Entry::EtcdMember) {
+            return Ok(());
         }
+        let added = unless_full(add_guards(self.fs.as_ref(), &self.path));
+        added.map_err(|error| Error::io(format!("create snap and wal in {}", self.path.display()), &error))
     }
 
     /// Names this process in the lock file.
@@ -209,6 +210,7 @@ impl Directory {
 
     /// Marks the directory complete. From now on, a missing base or log is an error.
     pub(crate) fn complete(&mut self) -> Result<(), Error> {
+        self.keep_etcd_out_of_parent()?;
         self.sync()?;
         self.write_identity(COMPLETE)?;
         self.fresh = false;
@@ -314,6 +316,23 @@ fn complete_identity(fs: &Arc<dyn FileSystem>, path: &Path) -> Result<Identity, 
     }
 }
 
+/// The identity and the state of a directory that may be opened; `None` if it may be created.
+fn admit(fs: &dyn FileSystem, path: &Path, unfinished: u32) -> Result<Option<(Identity, u32)>, Refusal> {
+    let names = names(fs, path)?;
+    let known = read_identity(fs, path, &names)?;
+    check_state(path, known, unfinished)?;
+
+    let reason = match known {
+        Some(_) => None,
+        None if unfinished == FILLING => obstacle(fs, path, &names).or_else(|| {
+            let is_empty = names.iter().all(|name| is_lock_or_guard(fs, path, name));
+            (!is_empty).then(|| "it holds other files; choose a missing or empty directory".to_owned())
+        }),
+        None => obstacle_to_start(fs, path, &names),
+    };
+    reason.map_or(Ok(known), |reason| Err(Refusal::foreign(path, &reason)))
+}
+
 /// Only a normal start may redo an unfinished creation, and only an import may redo an unfinished import.
 fn check_state(path: &Path, known: Option<(Identity, u32)>, unfinished: u32) -> Result<(), Refusal> {
     match known {
@@ -328,9 +347,14 @@ fn check_state(path: &Path, known: Option<(Identity, u32)>, unfinished: u32) -> 
     }
 }
 
-fn take_lock(fs: &Arc<dyn FileSystem>, path: &Path, note: &str) -> Result<Box<dyn HeldLock>, Refusal> {
+pub(super) fn take_lock(fs: &dyn FileSystem, path: &Path, note: &str) -> Result<Box<dyn HeldLock>, Refusal> {
     fs.lock_unsigned(&Entry::Lock.path(path), note).map_err(|error| match error.kind() {
         ErrorKind::WouldBlock => Refusal::locked(path, error.to_string().trim()),
         _ => Error::io(format!("lock {}", path.display()), &error).into(),
     })
+}
+
+/// A full disk must not stop a start, and the next one tries again.
+fn unless_full(outcome: std::io::Result<()>) -> std::io::Result<()> {
+    outcome.or_else(|error| if error.kind() == ErrorKind::StorageFull { Ok(()) } else { Err(error) })
 }

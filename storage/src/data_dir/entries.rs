@@ -28,6 +28,8 @@ pub enum Entry {
     Forced,
     /// The members that were removed from this single node's former cluster.
     RemovedMembers,
+    /// The name and the peer URLs of a single node.
+    OwnMember,
     /// The member has lost entries that it confirmed, and must not vote again.
     LostLog,
     /// Where each term of Raft began.
@@ -50,8 +52,18 @@ pub enum Entry {
     BackupLineDraft,
     /// Held while a keyspace is open or read. Names the process that opened it last, or filled it.
     Lock,
-    /// etcd's folder, or in its place the guard: an empty file that keeps etcd from starting here.
+    /// etcd's folder, ours, or the guard: an empty file that keeps etcd from starting here.
     EtcdMember,
+    /// In our folder `member`: an empty file where etcd needs a folder, so that it does not start.
+    SnapGuard,
+    /// In our folder `member`: an empty folder, by which installers know a member that has data.
+    WalFolder,
+    /// The folder that is about to replace the guard.
+    MemberDraft,
+    /// The old `member`, between the two renames that stand in for an exchange.
+    Outgoing,
+    /// The identity while the files move into `member/`.
+    MovingIdentity,
     /// Self-signed certificates and their keys. etcd has the same folder.
     Fixtures,
     /// Our directory while a migration builds it.
@@ -85,56 +97,62 @@ pub(super) enum Effect {
 pub(super) struct Row {
     entry: Entry,
     name: &'static str,
+    /// Of a flat directory.
     pub(super) hand_back: Fate,
     pub(super) replacement: Fate,
-    /// For a migration in place, beside etcd's folder.
-    pub(super) migration: Effect,
+    /// Into `member/`. The identity has steps of its own.
+    pub(super) nesting: Fate,
     /// For a restore into a directory without an identity.
     pub(super) restore: Effect,
 }
 
 /// Entries move in this order. A replacement must move the WAL first and the identity last.
 #[rustfmt::skip]
-static TABLE: [Row; 26] = {
+static TABLE: [Row; 32] = {
     use Effect::{Allows, Blocks};
     use Fate::{Moves, Stays};
 
-    const fn row(entry: Entry, name: &'static str, hand_back: Fate, replacement: Fate, migration: Effect, restore: Effect) -> Row {
-        Row { entry, name, hand_back, replacement, migration, restore }
+    const fn row(entry: Entry, name: &'static str, hand_back: Fate, replacement: Fate, nesting: Fate, restore: Effect) -> Row {
+        Row { entry, name, hand_back, replacement, nesting, restore }
     }
 
     [
-        //                                             hand-back, replacement, migration, restore
-        row(Entry::Raft,            "raft",            Moves, Moves, Blocks, Blocks),
-        row(Entry::Log,             "log",             Moves, Moves, Blocks, Blocks),
-        row(Entry::Base,            "base.redb",       Moves, Moves, Blocks, Blocks),
-        row(Entry::BaseDraft,       "base.new",        Moves, Moves, Blocks, Blocks),
-        row(Entry::Adopted,         "adopted",         Moves, Moves, Blocks, Blocks),
-        row(Entry::Forced,          "forced",          Moves, Moves, Blocks, Blocks),
-        row(Entry::RemovedMembers,  "removed-members", Moves, Moves, Blocks, Blocks),
-        row(Entry::LostLog,         "lost-log",        Moves, Moves, Blocks, Blocks),
-        row(Entry::Terms,           "terms",           Moves, Moves, Allows, Blocks),
-        row(Entry::Overruled,       "overruled",       Moves, Moves, Allows, Blocks),
-        row(Entry::Identity,        "identity",        Moves, Moves, Blocks, Blocks),
-        row(Entry::IdentityDraft,   "identity.new",    Stays, Stays, Allows, Allows),
+        //                                             hand-back, replacement, nesting, restore
+        row(Entry::Raft,            "raft",            Moves, Moves, Moves, Blocks),
+        row(Entry::Log,             "log",             Moves, Moves, Moves, Blocks),
+        row(Entry::Base,            "base.redb",       Moves, Moves, Moves, Blocks),
+        row(Entry::BaseDraft,       "base.new",        Moves, Moves, Moves, Blocks),
+        row(Entry::Adopted,         "adopted",         Moves, Moves, Moves, Blocks),
+        row(Entry::Forced,          "forced",          Moves, Moves, Moves, Blocks),
+        row(Entry::RemovedMembers,  "removed-members", Moves, Moves, Moves, Blocks),
+        row(Entry::OwnMember,       "own-member",      Moves, Moves, Moves, Blocks),
+        row(Entry::LostLog,         "lost-log",        Moves, Moves, Moves, Blocks),
+        row(Entry::Terms,           "terms",           Moves, Moves, Moves, Blocks),
+        row(Entry::Overruled,       "overruled",       Moves, Moves, Moves, Blocks),
+        row(Entry::Identity,        "identity",        Moves, Moves, Stays, Blocks),
+        row(Entry::IdentityDraft,   "identity.new",    Stays, Stays, Stays, Allows),
         // A replacement deletes it.
-        row(Entry::Ballast,         "ballast",         Moves, Stays, Blocks, Blocks),
-        row(Entry::EtcdWalDir,      "etcd-wal-dir",    Moves, Stays, Blocks, Blocks),
-        row(Entry::Displaced,       "displaced",       Moves, Stays, Blocks, Blocks),
+        row(Entry::Ballast,         "ballast",         Moves, Stays, Moves, Blocks),
+        row(Entry::EtcdWalDir,      "etcd-wal-dir",    Moves, Stays, Moves, Blocks),
+        row(Entry::Displaced,       "displaced",       Moves, Stays, Moves, Blocks),
         // The members of a cluster share it. A hand-back of 0.3.0 has left it beside etcd's folder.
-        row(Entry::BackupLine,      "backup-line",     Moves, Stays, Allows, Blocks),
-        row(Entry::BackupLineDraft, "backup-line.new", Moves, Stays, Allows, Blocks),
-        // A migration accepts the lock file of a refused start.
-        row(Entry::Lock,            "lock",            Moves, Stays, Blocks, Allows),
-        row(Entry::EtcdMember,      "member",          Stays, Stays, Allows, Allows),
-        row(Entry::Fixtures,        "fixtures",        Stays, Stays, Allows, Blocks),
-        row(Entry::Adopting,        "adopting",        Stays, Stays, Allows, Blocks),
+        row(Entry::BackupLine,      "backup-line",     Moves, Stays, Moves, Blocks),
+        row(Entry::BackupLineDraft, "backup-line.new", Moves, Stays, Moves, Blocks),
+        row(Entry::Lock,            "lock",            Moves, Stays, Moves, Allows),
+        row(Entry::EtcdMember,      "member",          Stays, Stays, Stays, Allows),
+        row(Entry::SnapGuard,       "snap",            Stays, Stays, Stays, Allows),
+        row(Entry::WalFolder,       "wal",             Stays, Stays, Stays, Allows),
+        row(Entry::MemberDraft,     "member.incoming", Stays, Stays, Stays, Blocks),
+        row(Entry::Outgoing,        "member.outgoing", Stays, Stays, Stays, Blocks),
+        row(Entry::MovingIdentity,  "identity.moving", Stays, Stays, Stays, Blocks),
+        row(Entry::Fixtures,        "fixtures",        Stays, Stays, Stays, Blocks),
+        row(Entry::Adopting,        "adopting",        Stays, Stays, Stays, Blocks),
         // A replacement puts it beside the member's files, where it does not expire.
-        row(Entry::EtcdKept,        "etcd-member",     Stays, Stays, Allows, Blocks),
-        row(Entry::HandingBack,     "handing-back",    Stays, Stays, Allows, Blocks),
-        row(Entry::HandedBack,      "sternpost-data",  Stays, Stays, Allows, Blocks),
-        row(Entry::Replaced,        "replaced",        Stays, Stays, Allows, Blocks),
-        row(Entry::Diverged,        "diverged",        Stays, Stays, Allows, Blocks),
+        row(Entry::EtcdKept,        "etcd-member",     Stays, Stays, Stays, Blocks),
+        row(Entry::HandingBack,     "handing-back",    Stays, Stays, Stays, Blocks),
+        row(Entry::HandedBack,      "sternpost-data",  Stays, Stays, Stays, Blocks),
+        row(Entry::Replaced,        "replaced",        Stays, Stays, Moves, Blocks),
+        row(Entry::Diverged,        "diverged",        Stays, Stays, Moves, Blocks),
     ]
 };
 

@@ -3,7 +3,8 @@
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
-use crate::fs::{FileSystem, OpenMode};
+use crate::api::error::Error;
+use crate::fs::{FileSystem, HeldLock, OpenMode};
 
 /// Creates or replaces a small file durably, by way of `NAME.new`. A power cut leaves the old content or the new one.
 pub fn write_atomic(fs: &dyn FileSystem, path: &Path, content: &[u8]) -> io::Result<()> {
@@ -58,17 +59,15 @@ pub fn free_name(fs: &dyn FileSystem, dir: &Path, name: &str) -> PathBuf {
     path
 }
 
-/// Swaps etcd's folder and a guard file, so that the name `member` is never missing: etcd would start empty. A file
-/// system that cannot do that, such as NFS, leaves the name missing between two renames.
-pub(super) fn exchange_with_guard(fs: &dyn FileSystem, folder: &Path, guard: &Path) -> io::Result<()> {
-    match fs.exchange(folder, guard) {
-        Err(error) if error.kind() == ErrorKind::Unsupported => {
-            fs.remove(guard)?;
-            fs.rename(folder, guard)?;
-            create_guard(fs, folder)
+/// Locks the data directory itself, which changes no file. Whoever renames `member` holds this lock.
+pub(super) fn lock_for_moves(fs: &dyn FileSystem, dir: &Path) -> Result<Option<Box<dyn HeldLock>>, Error> {
+    let doing = format!("lock {}", dir.display());
+    fs.lock_dir(dir).map_err(|error| match error.kind() {
+        ErrorKind::WouldBlock => {
+            Error::Io { doing, reason: "another process is adopting it, or moving its files".to_owned() }
         }
-        exchanged => exchanged,
-    }
+        _ => Error::io(doing, &error),
+    })
 }
 
 /// Creates an empty file, unless there is a file. Its name is durable after `sync_dir`.
@@ -95,10 +94,15 @@ pub(super) fn is_plain_file(fs: &dyn FileSystem, path: &Path) -> bool {
     !fs.is_symlink(path) && matches!(fs.metadata(path), Ok(Some(found)) if !found.is_dir)
 }
 
+/// Follows symbolic links.
+pub(super) fn is_folder(fs: &dyn FileSystem, path: &Path) -> bool {
+    matches!(fs.metadata(path), Ok(Some(found)) if found.is_dir)
+}
+
 pub(super) fn unless_missing(outcome: io::Result<()>) -> io::Result<()> {
     outcome.or_else(|error| if error.kind() == ErrorKind::NotFound { Ok(()) } else { Err(error) })
 }
 
-fn parent(path: &Path) -> &Path {
+pub(super) fn parent(path: &Path) -> &Path {
     path.parent().unwrap_or(Path::new(""))
 }

@@ -1,5 +1,7 @@
 //! The moves of a hand-back: etcd's folder is built in a workshop, and then takes the place of our files.
 //!
+//! For a nested directory that is one exchange (`member_folder.rs`). A flat one first sets its files aside:
+//!
 //! ```text
 //! 1. member   identity ...  handing-back/member/        our server can start
 //! 2. member   sternpost-data/{identity}  ...            the identity moves first
@@ -13,33 +15,48 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use super::entries::{Entry, Fate};
-use super::files::{create_guard, exchange_with_guard, exists, free_name, move_entries, unless_missing};
-use crate::fs::FileSystem;
+use super::files::{create_guard, exists, free_name, is_taken, lock_for_moves, move_entries, unless_missing};
+use super::layout::{has_snap_guard, locate, may_hold_our_data};
+use super::member_folder::MemberFolder;
+use super::state::{EtcdFolder, inspect};
+use crate::api::error::Error;
+use crate::fs::{FileSystem, HeldLock};
 
 /// The hand-back of one data directory.
 #[derive(Debug)]
 pub struct HandBack<'a> {
     fs: &'a dyn FileSystem,
     dir: &'a Path,
-    /// True after step 3.
-    is_set_aside: bool,
+    source: PathBuf,
+    _lock: Option<Box<dyn HeldLock>>,
 }
 
 impl<'a> HandBack<'a> {
-    /// Finishes step 3 if an earlier hand-back has moved the identity. Changes nothing otherwise.
-    pub fn resume(fs: &'a dyn FileSystem, dir: &'a Path) -> io::Result<HandBack<'a>> {
+    /// Finishes the moves that an earlier hand-back has begun. Errors: `Io`, also if `member` is etcd's.
+    pub fn resume(fs: &'a dyn FileSystem, dir: &'a Path) -> Result<HandBack<'a>, Error> {
+        let doing = format!("handing {} back", dir.display());
+        let member = Entry::EtcdMember.path(dir);
+        let lock = lock_for_moves(fs, dir)?;
+        MemberFolder { fs, dir }.settle().map_err(|error| Error::io(&doing, &error))?;
+        if inspect(fs, dir).etcd != EtcdFolder::Missing {
+            let reason = format!("{} is etcd's folder already; to write it again, move it away", member.display());
+            return Err(Error::Io { doing, reason });
+        }
+
+        let kept = Entry::HandedBack.path(dir);
         let has_identity = |dir: &Path| exists(fs, &Entry::Identity.path(dir));
-        let is_set_aside = !has_identity(dir) && has_identity(&Entry::HandedBack.path(dir));
-        let hand_back = HandBack { fs, dir, is_set_aside };
-        if is_set_aside {
-            hand_back.move_own_files()?;
+        let is_set_aside = !has_identity(dir) && !may_hold_our_data(fs, &member) && has_identity(&kept);
+        let source = if is_set_aside { kept } else { locate(fs, dir) };
+        let hand_back = HandBack { fs, dir, source, _lock: lock };
+        if is_set_aside && !has_snap_guard(fs, &hand_back.source) {
+            hand_back.move_own_files().map_err(|error| Error::io(doing, &error))?;
         }
         Ok(hand_back)
     }
 
     /// The directory that has our files now.
     pub fn source(&self) -> PathBuf {
-        if self.is_set_aside { self.kept() } else { self.dir.to_owned() }
+        self.source.clone()
     }
 
     /// The workshop, in which the caller builds etcd's folder `member`.
@@ -52,35 +69,32 @@ impl<'a> HandBack<'a> {
         unless_missing(self.fs.remove_tree(&self.workshop()))
     }
 
-    /// Steps 2 and 3. The caller holds the lock of [`HandBack::source`].
-    pub fn set_aside(&mut self) -> io::Result<()> {
-        if self.is_set_aside {
-            return Ok(());
+    /// Puts etcd's folder, which is complete and durable, in place. The caller holds the lock of [`HandBack::source`].
+    pub fn install(self) -> io::Result<()> {
+        if self.source == self.dir {
+            self.set_aside()?;
         }
+
+        MemberFolder { fs: self.fs, dir: self.dir }.replace_with(&Entry::EtcdMember.path(&self.workshop()))?;
+        self.clear()
+    }
+
+    /// Steps 2 and 3.
+    fn set_aside(&self) -> io::Result<()> {
         let kept = self.kept();
         if exists(self.fs, &Entry::Identity.path(&kept)) {
             self.fs.rename(&kept, &free_name(self.fs, self.dir, Entry::HandedBack.name()))?;
         }
 
         // An earlier release has written no guard.
-        create_guard(self.fs, &Entry::EtcdMember.path(self.dir))?;
+        let guard = Entry::EtcdMember.path(self.dir);
+        if !is_taken(self.fs, &guard) {
+            create_guard(self.fs, &guard)?;
+        }
         self.fs.create_dir(&kept)?;
         move_entries(self.fs, self.dir, &kept, [Entry::Identity])?;
 
-        self.move_own_files()?;
-        self.is_set_aside = true;
-        Ok(())
-    }
-
-    /// Step 4. etcd's folder in the workshop is complete and durable.
-    pub fn install(self) -> io::Result<()> {
-        assert!(self.is_set_aside, "etcd must not start beside our files");
-        let guard = Entry::EtcdMember.path(self.dir);
-        create_guard(self.fs, &guard)?;
-
-        exchange_with_guard(self.fs, &Entry::EtcdMember.path(&self.workshop()), &guard)?;
-        self.fs.sync_dir(self.dir)?;
-        self.clear()
+        self.move_own_files()
     }
 
     fn move_own_files(&self) -> io::Result<()> {

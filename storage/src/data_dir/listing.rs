@@ -1,9 +1,11 @@
 //! What the names in a directory tell: whether it holds data, and whether a first start would harm its files.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use super::entries::{Entry, SORT_FILE_PREFIX};
+use super::files::{exists, is_plain_file};
 use super::identity::{IDENTITY_LEN, MAGIC};
+use super::layout::{has_snap_guard, locate};
 use super::refusal::Refusal;
 use crate::api::error::Error;
 use crate::fs::{FileSystem, OpenMode};
@@ -12,13 +14,12 @@ use crate::log::LocalLog;
 /// The database file in the data directory of an etcd.
 pub(super) const ETCD_FILE: &str = "member/snap/db";
 /// In the lock file of every release.
-pub(super) const IN_EVERY_NOTE: &str = " by process ";
+const IN_EVERY_NOTE: &str = " by process ";
 const LOST_AND_FOUND: &str = "lost+found";
 const NOTE_BYTES_MAX: usize = 8192;
 
 /// Names that give a store away.
-const OTHER_STORES: [(&str, &str); 10] = [
-    ("etcd-member/snap", "an etcd from before an adoption"),
+const OTHER_STORES: [(&str, &str); 9] = [
     ("member/snap", "an etcd"),
     ("member/wal", "an etcd"),
     ("snap/db", "an etcd"),
@@ -29,6 +30,44 @@ const OTHER_STORES: [(&str, &str); 10] = [
     ("PG_VERSION", "PostgreSQL"),
     ("ibdata1", "MySQL"),
 ];
+
+/// Why no empty store may begin in a directory without an identity.
+pub(super) fn obstacle_to_start(fs: &dyn FileSystem, path: &Path, names: &[String]) -> Option<String> {
+    obstacle(fs, path, names).or_else(|| trace_of_data(fs, path))
+}
+
+/// A sign that the directory has had data which is now elsewhere.
+fn trace_of_data(fs: &dyn FileSystem, path: &Path) -> Option<String> {
+    if let Some(former) = former_member_folder(fs, path) {
+        let store = if has_snap_guard(fs, &former) { "an earlier server" } else { "an etcd from before an adoption" };
+        return Some(format!(
+            "it holds {}, the data of {store}; rename that folder to member, or choose another directory",
+            former.display()
+        ));
+    }
+
+    // A first start writes its identity before any guard, so only a replacement leaves a guard without one.
+    let guard = [Entry::SnapGuard, Entry::EtcdMember].into_iter().find(|guard| {
+        (*guard == Entry::EtcdMember || path.ends_with(Entry::EtcdMember)) && is_plain_file(fs, &guard.path(path))
+    })?;
+    let is_replaced = [Entry::Replaced, Entry::Diverged].iter().any(|kept| exists(fs, &kept.path(path)));
+    (!is_replaced).then(|| {
+        format!(
+            "it holds the guard file {guard} but no data, so it is only a part of a data directory; copy all of that \
+             directory, or restore a snapshot; to begin an empty store, remove member"
+        )
+    })
+}
+
+/// A folder that was `member` until a migration, a hand-back or an operator renamed it.
+pub fn former_member_folder(fs: &dyn FileSystem, dir: &Path) -> Option<PathBuf> {
+    let is_former = |folder: &PathBuf| {
+        !folder.ends_with(Entry::EtcdMember)
+            && exists(fs, &Entry::SnapGuard.path(folder))
+            && (folder.ends_with(Entry::EtcdKept) || exists(fs, &Entry::Identity.path(folder)))
+    };
+    fs.list(dir).ok()?.iter().map(|name| dir.join(name)).find(is_former)
+}
 
 /// Why no keyspace may be created in a directory without an identity. It would hide other data, or overwrite it.
 pub(super) fn obstacle(fs: &dyn FileSystem, path: &Path, names: &[String]) -> Option<String> {
@@ -46,9 +85,8 @@ pub(super) fn obstacle(fs: &dyn FileSystem, path: &Path, names: &[String]) -> Op
     if let Some((name, store)) = OTHER_STORES.iter().find(|(name, _)| has_content(name)) {
         return Some(format!("it holds {name}, the data of {store}; choose another directory"));
     }
-    if let Some(inner) =
-        folders().skip(1).find(|folder| exists(&Entry::Identity.path(folder)) && exists(&Entry::Base.path(folder)))
-    {
+    let is_store = |store: PathBuf| exists(&Entry::Identity.path(&store)) && exists(&Entry::Base.path(&store));
+    if let Some(inner) = folders().skip(1).find(|folder| is_store(locate(fs, folder)) && !has_snap_guard(fs, folder)) {
         return Some(format!("it holds the data directory {}; start on that, or choose another", inner.display()));
     }
     if let Some(entry) = [Entry::Lock, Entry::IdentityDraft].into_iter().find(|entry| is_foreign(fs, path, *entry)) {
@@ -80,7 +118,7 @@ pub(super) fn stored_data(fs: &dyn FileSystem, path: &Path, names: &[String]) ->
 fn reserved_name(fs: &dyn FileSystem, path: &Path, names: &[String]) -> Option<String> {
     let is_reserved = |name: &&String| match Entry::named(name) {
         Some(Entry::Log | Entry::Raft) => fs.list(&path.join(name)).is_err(),
-        Some(Entry::Ballast | Entry::BaseDraft) => true,
+        Some(Entry::Ballast | Entry::BaseDraft | Entry::Outgoing) => true,
         _ => name.starts_with(SORT_FILE_PREFIX),
     };
     names.iter().find(is_reserved).cloned().or_else(|| file_in_logs(fs, path, LocalLog::refuses_file))
@@ -99,7 +137,13 @@ pub(super) fn file_in(fs: &dyn FileSystem, folder: &Path, is_wanted: fn(&str) ->
 
 pub(super) fn is_lock_or_guard(fs: &dyn FileSystem, path: &Path, name: &str) -> bool {
     let is_empty_file = || matches!(fs.metadata(&path.join(name)), Ok(Some(found)) if !found.is_dir && found.len == 0);
-    name == Entry::Lock.name() || name == Entry::EtcdMember.name() && is_empty_file()
+    let is_empty_folder = || fs.list(&path.join(name)).is_ok_and(|names| names.is_empty());
+    match Entry::named(name) {
+        Some(Entry::Lock) => true,
+        Some(Entry::EtcdMember) => is_empty_file(),
+        Some(Entry::SnapGuard | Entry::WalFolder) => is_empty_file() || is_empty_folder(),
+        _ => false,
+    }
 }
 
 /// True for an entry that an empty folder may have: a hidden file such as `.keep`, or the `lost+found` of a volume.

@@ -1,7 +1,7 @@
 //! The data directory: its entries, its state, and every move of its files.
 //!
-//! [`Entry`] is the table of names, and [`inspect`] says what a directory holds. [`Migration`], [`HandBack`] and
-//! [`Replacement`] move entries. Each of the three can be cut off at any step and run again.
+//! [`Entry`] is the table of names, [`locate`] finds the folder with our files, and [`inspect`] says what it holds.
+//! [`Migration`], [`Nesting`], [`HandBack`] and [`Replacement`] move entries. Each can be cut off at any step and run again.
 
 mod directory;
 mod diverged;
@@ -9,8 +9,11 @@ mod entries;
 mod files;
 mod hand_back;
 mod identity;
+mod layout;
 mod listing;
+mod member_folder;
 mod migration;
+mod nesting;
 mod refusal;
 mod replacement;
 mod state;
@@ -25,7 +28,10 @@ pub(crate) use entries::SORT_FILE_PREFIX;
 pub use files::{free_name, move_entries, write_atomic};
 pub use hand_back::HandBack;
 pub(crate) use identity::Identity;
+pub use layout::{Layout, locate};
+pub use listing::former_member_folder;
 pub use migration::Migration;
+pub use nesting::{Nesting, NestingOutcome};
 pub(crate) use refusal::Refusal;
 pub use replacement::{ReplacedFiles, Replacement};
-pub use state::{Contents, DirState, EtcdFolder, blocks_restore, directory_id, inspect, is_ours};
+pub use state::{Contents, DirState, EtcdFolder, blocks_restore, directory_id, inspect, inspect_for, is_ours};

@@ -3,10 +3,10 @@
 use std::path::Path;
 
 use super::entries::{Effect, Entry};
-use super::files::{exists, is_plain_file};
+use super::files::{exists, is_folder, is_plain_file};
 use super::identity::{COMPLETE, CREATING, read_identity};
-use super::listing::{ETCD_FILE, is_placeholder, names, obstacle};
-use super::migration;
+use super::layout::{Layout, has_snap_guard, locate, locate_whole};
+use super::listing::{ETCD_FILE, is_placeholder, names, obstacle_to_start};
 use crate::api::error::Error;
 use crate::fs::FileSystem;
 
@@ -17,8 +17,8 @@ pub struct DirState {
     pub contents: Contents,
     /// etcd's folder, which may lie beside our data.
     pub etcd: EtcdFolder,
-    /// A migration has stopped after its exchange. [`Migration::finish_interrupted`](super::Migration) completes it.
-    pub has_pending_migration: bool,
+    /// Where our data lies; `Flat` if there is none.
+    pub layout: Layout,
     /// It has the file [`Entry::LostLog`].
     pub has_lost_log: bool,
 }
@@ -50,11 +50,11 @@ pub enum Contents {
 /// What stands under the name `member`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum EtcdFolder {
-    /// Nothing, or our guard file.
+    /// Nothing, our guard file, or our folder.
     Missing,
     /// A folder with neither a database file nor a WAL.
     Bare,
-    /// A folder with `wal`, which may be empty, and without a database file.
+    /// A folder with a WAL, and without a database file.
     WalOnly,
     /// A folder with a database file.
     Database,
@@ -62,26 +62,35 @@ pub enum EtcdFolder {
 
 /// Reads the state of a directory. Takes no lock, and changes nothing.
 pub fn inspect(fs: &dyn FileSystem, dir: &Path) -> DirState {
-    let contents = Contents::read(fs, dir).unwrap_or_else(|error| match error {
+    inspect_for(fs, dir, Layout::Flat)
+}
+
+/// The same for a start that would give a new store this layout.
+pub fn inspect_for(fs: &dyn FileSystem, dir: &Path, layout: Layout) -> DirState {
+    let store = layout.place(fs, dir);
+    let contents = Contents::read(fs, &store).unwrap_or_else(|error| match error {
         Error::Corrupt { .. } => Contents::Corrupt(error),
         _ => Contents::Unreadable(error),
     });
     DirState {
         contents,
         etcd: EtcdFolder::read(fs, dir),
-        has_pending_migration: migration::is_pending(fs, dir),
-        has_lost_log: exists(fs, &Entry::LostLog.path(dir)),
+        layout: Layout::of(fs, dir),
+        has_lost_log: exists(fs, &Entry::LostLog.path(&store)),
     }
 }
 
-/// True if the directory has an identity file, even one that cannot be read, or if a migration has made its exchange.
+/// True if the directory has an identity file, even one that cannot be read, our folder `member`, or an unfinished move.
 pub fn is_ours(fs: &dyn FileSystem, dir: &Path) -> bool {
     exists(fs, &Entry::Identity.path(dir))
+        || locate(fs, dir) != dir
+        || exists(fs, &Entry::Outgoing.path(dir))
         || is_plain_file(fs, &Entry::EtcdMember.path(dir)) && exists(fs, &Entry::Adopting.path(dir))
 }
 
 /// The random id by which members know a directory; `None` if it has no identity. Errors: `Io`, `Corrupt`.
 pub fn directory_id(fs: &dyn FileSystem, dir: &Path) -> Result<Option<u64>, Error> {
+    let dir = &locate(fs, dir);
     Ok(read_identity(fs, dir, &names(fs, dir)?)?.map(|(identity, _)| identity.log.0))
 }
 
@@ -92,7 +101,7 @@ pub fn blocks_restore(fs: &dyn FileSystem, dir: &Path) -> bool {
         Some(entry) => entry.row().restore == Effect::Blocks,
         None => !is_placeholder(name),
     };
-    fs.list(dir).is_ok_and(|names| names.iter().any(blocks))
+    fs.list(&locate(fs, dir)).is_ok_and(|names| names.iter().any(blocks))
 }
 
 impl DirState {
@@ -123,13 +132,14 @@ impl DirState {
 impl Contents {
     /// Gives an error in place of `Corrupt` and `Unreadable`.
     pub(crate) fn read(fs: &dyn FileSystem, dir: &Path) -> Result<Contents, Error> {
+        let dir = &locate_whole(fs, dir)?;
         let names = names(fs, dir)?;
         Ok(match read_identity(fs, dir, &names)? {
             Some((identity, _)) if identity.replicated => Contents::Member,
             Some((_, COMPLETE)) => Contents::Single,
             Some((_, CREATING)) => Contents::Creating,
             Some(_) => Contents::Filling,
-            None if obstacle(fs, dir, &names).is_none() => Contents::Empty,
+            None if obstacle_to_start(fs, dir, &names).is_none() => Contents::Empty,
             None => {
                 let has_raft_log = fs.list(&Entry::Raft.path(dir)).is_ok_and(|files| !files.is_empty());
                 Contents::Foreign { has_raft_log }
@@ -145,11 +155,12 @@ impl Contents {
 impl EtcdFolder {
     fn read(fs: &dyn FileSystem, dir: &Path) -> EtcdFolder {
         let folder = Entry::EtcdMember.path(dir);
-        if !matches!(fs.metadata(&folder), Ok(Some(found)) if found.is_dir) {
-            EtcdFolder::Missing
-        } else if exists(fs, &dir.join(ETCD_FILE)) {
+        let has_files = |names: Vec<String>| !names.iter().all(|name| is_placeholder(name));
+        if exists(fs, &dir.join(ETCD_FILE)) {
             EtcdFolder::Database
-        } else if exists(fs, &folder.join("wal")) {
+        } else if !is_folder(fs, &folder) || has_snap_guard(fs, &folder) || locate(fs, dir) == folder {
+            EtcdFolder::Missing
+        } else if fs.list(&Entry::WalFolder.path(&folder)).is_ok_and(has_files) {
             EtcdFolder::WalOnly
         } else {
             EtcdFolder::Bare

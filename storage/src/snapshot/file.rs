@@ -220,8 +220,10 @@ impl SnapshotFile {
 fn not_a_file(fs: &dyn FileSystem, dir: &Path) -> String {
     let is_file =
         |name: &&str| fs.metadata(&dir.join(name)).is_ok_and(|found| found.is_some_and(|found| !found.is_dir));
-    let advice = match ["member/snap/db", "snap/db", "db", "base.redb"].into_iter().find(is_file) {
-        Some("base.redb") => "`sternpost export etcd FILE --data-dir DIR` makes a snapshot of it".to_owned(),
+    let advice = match ["member/snap/db", "snap/db", "db", "base.redb", "member/base.redb"].into_iter().find(is_file) {
+        Some("base.redb" | "member/base.redb") => {
+            "`sternpost export etcd FILE --data-dir DIR` makes a snapshot of it".to_owned()
+        }
         Some(name) => format!("stop its etcd, and run `sternpost import etcd {}`", dir.join(name).display()),
         None => "name the file that `etcdctl snapshot save` wrote".to_owned(),
     };

@@ -41,6 +41,7 @@ func cases(versions []servers.Version) []story {
 	add(newest, "a log elsewhere, and a second folder of etcd", oddDirectories)
 	add(newest, "a log elsewhere is replaced on the way back", handBackWithWalDir)
 	add(newest, "a name of ours in etcd's directory", takenName)
+	add(newest, "a rollback to a copy of the directory", rollBack)
 	add(newest, "an empty directory founds nothing beside an etcd", emptyBesideEtcd)
 	return stories
 }
@@ -279,7 +280,11 @@ func withRejoin(t *trial, version servers.Version) {
 	}
 	c.each(func(n *node) { n.expect("home", "etcd") })
 	c[2].kill()
-	check(os.WriteFile(filepath.Join(c[2].dataDir, "identity"), []byte("damaged"), 0o600))
+	check(os.WriteFile(filepath.Join(c[2].dataDir, "member/identity"), []byte("damaged"), 0o600))
+	c[2].startSternpost()
+	c[2].expect("home", "etcd")
+	c[2].kill()
+	check(os.RemoveAll(filepath.Join(c[2].dataDir, "member")))
 	c[2].startSternpost()
 	c[2].expect("home", "etcd")
 	c.expectHistory(c[0].history())
@@ -329,12 +334,13 @@ func oddDirectories(t *trial, version servers.Version) {
 	n.flags = with
 	n.startSternpost()
 	n.expect("home", "etcd")
+	n.put("home", "sternpost")
 	n.kill()
 	// Some runbooks replace only the folder `member` by a restored one.
-	check(os.Remove(filepath.Join(n.dataDir, "member")))
+	check(os.RemoveAll(filepath.Join(n.dataDir, "member")))
 	check(os.Rename(filepath.Join(n.dataDir, "etcd-member"), filepath.Join(n.dataDir, "member")))
 	n.startSternpost()
-	t.awaitRefusal(n.process, "both our data and etcd's folder")
+	n.expect("home", "etcd")
 }
 
 func handBackWithWalDir(t *trial, version servers.Version) {
@@ -354,12 +360,37 @@ func handBackWithWalDir(t *trial, version servers.Version) {
 
 func takenName(t *trial, version servers.Version) {
 	n := t.startEtcds(version, 1)[0]
+	n.put("home", "etcd")
 	n.terminate()
 	taken := filepath.Join(n.dataDir, "log")
 	check(os.MkdirAll(filepath.Join(taken, "of-the-user"), 0o700))
 	n.startSternpost()
-	t.awaitRefusal(n.process, taken)
-	t.holds(n.isEtcds(), "etcd is locked out")
+	n.expect("home", "etcd")
+	must(os.Stat(filepath.Join(taken, "of-the-user")))
+}
+
+// rollBack copies the directory before an upgrade. Then it deletes `member`, and copies the backup over the rest.
+func rollBack(t *trial, version servers.Version) {
+	n := t.startEtcds(version, 1)[0]
+	for i, startOld := range []func(){n.startEtcd, n.startSternpost} {
+		backup := fmt.Sprint(n.dataDir, ".backup", i)
+		n.put("home", backup)
+		n.terminate()
+		t.command("cp", "-r", n.dataDir, backup)
+
+		n.startSternpost()
+		// More than two segments of the WAL.
+		for range 10 {
+			n.put("home", strings.Repeat("x", 1<<20))
+		}
+		n.terminate()
+
+		check(os.RemoveAll(filepath.Join(n.dataDir, "member")))
+		t.command("cp", "-rT", backup, n.dataDir)
+		startOld()
+		n.expect("home", backup)
+		n.changeImage(syscall.SIGTERM)
+	}
 }
 
 func emptyBesideEtcd(t *trial, version servers.Version) {

@@ -264,7 +264,7 @@ func (n *node) expectNoEtcd() {
 
 // handBack returns the id of etcd's cluster.
 func (n *node) handBack(more ...string) string {
-	args := []string{"hand-back", "--data-dir", n.dataDir, "--name", n.name, "--initial-advertise-peer-urls", n.peerURL}
+	args := []string{"hand-back", "--data-dir", n.dataDir}
 	return field(n.t.command(n.t.sternpost, append(args, more...)...), "cluster")
 }
 
@@ -294,6 +294,6 @@ func field(said, name string) string {
 
 // isEtcds is true while etcd can start on the directory.
 func (n *node) isEtcds() bool {
-	found, err := os.Stat(filepath.Join(n.dataDir, "member"))
+	found, err := os.Stat(filepath.Join(n.dataDir, "member/snap"))
 	return err == nil && found.IsDir()
 }

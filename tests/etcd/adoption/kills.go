@@ -23,7 +23,8 @@ var steps = []string{"?rename,?renameat", "renameat2", "?mkdir,mkdirat", "?rmdir
 
 func kills(version servers.Version) []story {
 	var stories []story
-	for _, calls := range append(steps, "fdatasync") {
+	// The take-over removes no folder.
+	for _, calls := range slices.Concat(steps[:3], []string{"fdatasync"}) {
 		stories = append(stories, story{"one node, killed at " + calls, func(t *trial) { killTakeOver(t, version, 1, 0, calls) }})
 	}
 	for _, calls := range steps {
@@ -54,7 +55,7 @@ func (n *node) keep() func() {
 
 // expectGuard fails if etcd would start empty.
 func (n *node) expectGuard() {
-	_, err := os.Stat(filepath.Join(n.dataDir, "member"))
+	_, err := os.Stat(filepath.Join(n.dataDir, "member/snap"))
 	n.t.holds(err == nil, "etcd would start empty: %v", err)
 }
 

@@ -110,3 +110,24 @@ async fn a_second_restore_rises_above_the_first_and_a_line_without_its_full_is_n
     check_has(&place.run("check", &[]).unwrap_err(), "has pieces, but no full");
     check_has(&place.restore(&[]).err().unwrap(), "has later changes");
 }
+
+#[tokio::test]
+async fn a_line_survives_the_move_into_member_and_restores_that_folder() {
+    let place = Place::directory();
+    let mut server = place.start(&[]).await;
+    upload(&server, "");
+    server.kill();
+
+    server.give(&["--adopt-etcd-data", "--restore-if-missing", "--backup-identity-file", &sample("classic.key")]);
+    server.start_again().await;
+    put(&server, "a", "1").await;
+    upload(&server, "");
+    assert_eq!(place.lines(), 1);
+
+    let contents = Contents::of(&server).await;
+    server.kill();
+    fs::remove_dir_all(server.data().join("member")).unwrap();
+    server.start_again().await;
+    assert_eq!(Contents::of(&server).await, contents);
+    assert_eq!(fs::read_dir(server.data()).unwrap().count(), 1);
+}

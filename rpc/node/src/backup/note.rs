@@ -29,9 +29,24 @@ pub enum LineNote {
 
 /// `None` if the file is missing or damaged.
 pub fn read(dir: &Path) -> Option<LineNote> {
-    match serde_json::from_slice(&fs::read(Entry::BackupLine.path(dir)).ok()?).ok()? {
+    match stored(dir)? {
         LineNote::Writes { line, inode } if inode != fs::metadata(dir).ok()?.ino() => Some(LineNote::Copied(line)),
         note => Some(note),
+    }
+}
+
+fn stored(dir: &Path) -> Option<LineNote> {
+    serde_json::from_slice(&fs::read(Entry::BackupLine.path(dir)).ok()?).ok()
+}
+
+/// Keeps the line of a directory whose files have moved into `dir`, its folder `member`. That is no copy.
+pub fn follow_move(dir: &Path) -> io::Result<()> {
+    let Some(former) = dir.parent().filter(|_| dir.ends_with(Entry::EtcdMember)) else { return Ok(()) };
+    match stored(dir) {
+        Some(LineNote::Writes { line, inode }) if fs::metadata(former).is_ok_and(|former| former.ino() == inode) => {
+            keep_line(dir, &line)
+        }
+        _ => Ok(()),
     }
 }
 

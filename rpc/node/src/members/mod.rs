@@ -9,6 +9,7 @@ mod running;
 mod settings;
 mod start;
 mod start_error;
+mod stored_row;
 mod transport;
 
 pub use migrate::adoption::AdoptionFlags;
@@ -29,3 +30,4 @@ pub use start::restart_order::RestartOrder;
 pub use start::restored::RestoredMember;
 pub use start::steps::{BackupSource, Start};
 pub use start_error::StartError;
+pub use stored_row::StoredRow;

@@ -14,6 +14,8 @@ use storage::{Error, MemberId};
 pub enum DirectoryNote {
     /// The ids that were removed from the cluster that this single node was, in hex, one per line.
     RemovedMembers,
+    /// The name and the peer URLs of a single node; `StoredRow` has the format.
+    OwnMember,
     /// Every start since the last use of `--force-new-cluster` has had that flag.
     Forced,
     /// The member has lost entries that it confirmed.
@@ -34,6 +36,7 @@ impl DirectoryNote {
     pub(super) fn path(self, dir: &Path) -> PathBuf {
         let entry = match self {
             DirectoryNote::RemovedMembers => Entry::RemovedMembers,
+            DirectoryNote::OwnMember => Entry::OwnMember,
             DirectoryNote::Forced => Entry::Forced,
             DirectoryNote::LostLog => Entry::LostLog,
             DirectoryNote::Terms => Entry::Terms,

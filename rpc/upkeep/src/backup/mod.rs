@@ -58,6 +58,9 @@ impl RunningBackup {
 
     pub fn start(node: &Node, settings: &BackupSettings, dir: &Path, metrics: &Metrics) -> RunningBackup {
         let desk = metrics.backup.clone();
+        if let Err(error) = note::follow_move(dir) {
+            warn!(%error, "the backup takes the moved data directory for a copy");
+        }
         let note = note::read(dir);
         let noted = if let Some(LineNote::Writes { line, .. }) = &note { Some(line) } else { None };
         let noted = noted.inspect(|line| desk.change(|state| state.line = Some((*line).clone()))).map(|line| line.id);

@@ -9,17 +9,16 @@ fn etcds() -> Files {
 
 /// As the command.
 fn hand_back(disk: &SimFs) -> std::io::Result<()> {
-    if state(disk).etcd != EtcdFolder::Missing {
-        return Ok(());
-    }
-    let mut hand_back = HandBack::resume(disk, dir())?;
+    let hand_back = match HandBack::resume(disk, dir()) {
+        Err(_) if state(disk).etcd == EtcdFolder::Database => return Ok(()),
+        resumed => resumed.map_err(std::io::Error::other)?,
+    };
     for needed in ["identity", "base.redb", SEGMENT] {
         disk.open(&hand_back.source().join(needed), crate::fs::OpenMode::Read)?;
     }
 
     hand_back.clear()?;
     write(disk, &within("handing-back", &etcds()))?;
-    hand_back.set_aside()?;
     hand_back.install()
 }
 
@@ -66,4 +65,26 @@ fn a_finished_hand_back_is_durable_and_leaves_no_secret_of_the_backup_behind() {
 
     assert_eq!(disk.list(dir()).unwrap(), ["member", "sternpost-data"]);
     assert!(holds(&disk.crash(CrashStyle::KeepNone, 0), &all([&etcds(), &within("sternpost-data", &ours)])));
+}
+
+#[test]
+fn the_hand_back_of_a_nested_directory_leaves_a_whole_folder_at_every_step() {
+    let ours = files("ours", &["base.redb", "identity", "member", SEGMENT]);
+    let earlier = files("an earlier hand-back", &["base.redb", "identity"]);
+    let before = all([&nested("member", &ours), &within("sternpost-data", &earlier)]);
+    let after = all([&etcds(), &nested("sternpost-data", &ours), &within("sternpost-data.2", &earlier)]);
+
+    for disk in interruptions(&disk_with(&before), |disk| hand_back(disk).is_ok()) {
+        assert!(holds(&disk, &before) || holds(&disk, &etcds()));
+
+        // The second try may follow the removal of the first one's folder.
+        let without_folder = disk.restart();
+        if holds(&disk, &etcds()) {
+            without_folder.remove_tree(&dir().join("member")).unwrap();
+        }
+        for disk in [disk, without_folder] {
+            hand_back(&disk).unwrap();
+            assert_eq!(files_on(&disk), after);
+        }
+    }
 }

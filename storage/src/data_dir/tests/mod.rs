@@ -2,7 +2,9 @@
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 mod hand_back;
+mod layout;
 mod migration;
+mod nesting;
 mod replacement;
 mod state;
 
@@ -37,7 +39,7 @@ fn identity(replicated: bool, state: u32) -> Vec<u8> {
 /// A guard is empty, an identity is a member's, and any other file holds `owner` and its path.
 fn files(owner: &str, paths: &[&str]) -> Files {
     let content = |path: &str| match path {
-        "member" => Vec::new(),
+        "member" | "snap" => Vec::new(),
         "identity" => identity(true, COMPLETE),
         _ => format!("{owner}: {path}").into_bytes(),
     };
@@ -46,6 +48,11 @@ fn files(owner: &str, paths: &[&str]) -> Files {
 
 fn within(folder: &str, files: &Files) -> Files {
     files.iter().map(|(path, content)| (format!("{folder}/{path}"), content.clone())).collect()
+}
+
+/// Our folder `member` under this name.
+fn nested(folder: &str, ours: &Files) -> Files {
+    within(folder, &all([ours, &files("", &["snap"])]))
 }
 
 fn all<const N: usize>(parts: [&Files; N]) -> Files {

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::data_dir::identity::{CREATING, FILLING};
-use crate::data_dir::{Entry, EtcdFolder, blocks_restore};
+use crate::data_dir::{Entry, EtcdFolder, Layout, blocks_restore};
 
 fn contents_with_identity(content: Vec<u8>) -> Contents {
     state(&disk_with(&[("identity".to_owned(), content)].into())).contents
@@ -23,14 +23,15 @@ fn without_an_identity_the_names_decide() {
     let foreign = |has_raft_log| Contents::Foreign { has_raft_log };
     for (paths, contents, etcd) in [
         (&[][..], Contents::Empty, EtcdFolder::Missing),
-        (&["member", "server.key"], Contents::Empty, EtcdFolder::Missing),
+        (&["server.key"], Contents::Empty, EtcdFolder::Missing),
+        (&["member", "server.key"], foreign(false), EtcdFolder::Missing),
         (&["member/other"], Contents::Empty, EtcdFolder::Bare),
         (&["member/wal/0.wal"], foreign(false), EtcdFolder::WalOnly),
         (&["member/snap/db"], foreign(false), EtcdFolder::Database),
         (&["base.redb"], foreign(false), EtcdFolder::Missing),
         (&["base.redb", SEGMENT], foreign(true), EtcdFolder::Missing),
     ] {
-        let expected = DirState { contents, etcd, has_pending_migration: false, has_lost_log: false };
+        let expected = DirState { contents, etcd, layout: Layout::Flat, has_lost_log: false };
         assert_eq!(state(&disk_with(&files("", paths))), expected, "{paths:?}");
     }
 }

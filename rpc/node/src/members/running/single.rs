@@ -16,6 +16,7 @@ use tonic::Status;
 use super::growth::{Addition, Growth, Inheritance};
 use super::peer_port::PeerPort;
 use crate::auth::{TokenSettings, Tokens};
+use crate::members::stored_row::StoredRow;
 
 /// The term of a single node.
 const TERM: u64 = 2;
@@ -32,8 +33,8 @@ pub struct SingleNode {
     pub(in crate::members) port: Result<PeerPort, String>,
     /// `None` for a command that works on a stopped store.
     pub(in crate::members) dir: Option<PathBuf>,
-    /// From the flags, until `MemberUpdate` replaces the peer URLs.
-    row: Mutex<MemberRow>,
+    /// From the flags and the [`StoredRow`].
+    row: Arc<Mutex<MemberRow>>,
     additions: mpsc::Sender<Addition>,
     /// `growth` takes it.
     waiting: Mutex<Option<mpsc::Receiver<Addition>>>,
@@ -52,7 +53,7 @@ impl SingleNode {
             id,
             dir: None,
             port: Err("restart it with --listen-peer-urls and --initial-advertise-peer-urls".to_owned()),
-            row: Mutex::new(row),
+            row: Arc::new(Mutex::new(row)),
             additions,
             waiting: Mutex::new(Some(waiting)),
             is_retired: AtomicBool::new(false),
@@ -80,13 +81,24 @@ impl SingleNode {
             MemberChange::Add(_) => return self.add(id, change).await,
             _ if self.is_retired.load(Ordering::SeqCst) => return Err(status::stopped()),
             _ if id != self.id => ChangeRefusal::NotFound,
-            MemberChange::Move(urls) => {
-                self.row.lock().peer_urls = urls;
-                return Ok(self.table());
-            }
+            MemberChange::Move(urls) => return self.move_to(urls).await,
             MemberChange::Promote => ChangeRefusal::NoLearner,
             _ => ChangeRefusal::TooFewStarted,
         }))
+    }
+
+    async fn move_to(&self, peer_urls: Vec<String>) -> Result<MemberTable, Status> {
+        let row = Arc::clone(&self.row);
+        let dir = self.dir.clone();
+        let store = move || {
+            // The lock puts concurrent updates into the same order on the disk and in memory.
+            let mut row = row.lock();
+            let moved = MemberRow { peer_urls, ..row.clone() };
+            dir.iter().try_for_each(|dir| StoredRow::of(&moved).write(dir)).map(|()| *row = moved)
+        };
+
+        tokio::task::spawn_blocking(store).await.map_err(|_| status::stopped())?.map_err(|error| status::of(&error))?;
+        Ok(self.table())
     }
 
     async fn add(&self, id: MemberId, change: MemberChange) -> Result<MemberTable, Status> {

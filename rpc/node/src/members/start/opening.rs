@@ -1,10 +1,10 @@
 //! What each step of a start works with, and the last step of a single node.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use cluster::MemberRow;
-use storage::data_dir::Entry;
+use storage::data_dir::{Entry, Layout};
 use storage::fs::RealFs;
 use storage::{Environment, Keyspace, Options};
 use tracing::warn;
@@ -19,6 +19,7 @@ use crate::members::running::peer_port::PeerPort;
 use crate::members::running::single::SingleNode;
 use crate::members::settings::{MemberSettings, NodeFlags};
 use crate::members::start_error::StartError;
+use crate::members::stored_row::StoredRow;
 use crate::metrics::{Metrics, Role};
 
 /// What a start needs beside the flags about members.
@@ -36,14 +37,30 @@ pub struct Opening {
 }
 
 impl Opening {
-    pub(super) fn open_single(self, flags: &NodeFlags, row: MemberRow, is_new: bool) -> Result<Node, StartError> {
+    /// `new` is the layout of a store that begins with this start.
+    pub(super) fn open_single(
+        self,
+        flags: &NodeFlags,
+        row: MemberRow,
+        new: Option<Layout>,
+    ) -> Result<Node, StartError> {
         let open_port = || flags.member.as_ref().map_err(String::clone).and_then(PeerPort::open);
         // The port may create a certificate in the directory, so one with data is locked first.
-        let early_port = (flags.listens_alone() && is_new).then(open_port);
+        let early_port = (flags.listens_alone() && new.is_some()).then(open_port);
         if let (Some(Ok(port)), Ok(settings)) = (&early_port, &flags.member) {
             self.await_calls(port, settings)?;
         }
+        let stored = StoredRow::read(&self.dir)?;
         let keyspace = Keyspace::open(&self.dir, self.options, self.environment)?;
+        if new == Some(Layout::Nested) {
+            // Some installers of etcd pass the `--initial-` flags only to an empty directory.
+            StoredRow::of(&row).write_if_chosen(&self.dir)?;
+        }
+        let row = match stored {
+            Some(stored) => with_stored_urls(row, &stored, &self.dir),
+            None => row,
+        };
+
         let mut node = SingleNode::new(keyspace, self.tokens, row);
         node.dir = Some(self.dir.clone());
         if Entry::Diverged.path(&self.dir).exists() {
@@ -73,4 +90,23 @@ impl Opening {
         self.progress.enter(StartStage::Replaying);
         Ok(())
     }
+}
+
+/// The row of the flags, with the peer URLs of the locked directory.
+fn with_stored_urls(row: MemberRow, stored: &StoredRow, dir: &Path) -> MemberRow {
+    let given = StoredRow::of(&row);
+    if given.is_chosen() && given.peer_urls.iter().any(|url| !stored.peer_urls.contains(url)) {
+        warn!(
+            stored = stored.peer_urls.join(","),
+            "--initial-advertise-peer-urls differs from the stored peer URLs, which stay; `etcdctl member update` changes them"
+        );
+    }
+
+    let row = MemberRow { peer_urls: stored.peer_urls.clone(), ..row };
+    if given.name != stored.name
+        && let Err(error) = StoredRow::of(&row).write(dir)
+    {
+        warn!(%error, "the name of this node is not stored, so `hand-back` needs --name");
+    }
+    row
 }

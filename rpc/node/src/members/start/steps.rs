@@ -1,10 +1,12 @@
 //! Runs a start: it inspects the directory, asks [`next_step`], runs that step, and begins again.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use cluster::start::{LogStep, StartFacts, StartFlags, StartRefusal, StartStep, next_step};
 use cluster::{Departure, MemberRow};
-use storage::data_dir::{DirState, Entry, Migration, inspect};
+use storage::data_dir::{
+    Contents, DirState, Entry, Layout, Migration, Nesting, NestingOutcome, former_member_folder, inspect_for, locate,
+};
 use storage::fs::FileSystem;
 use tokio::runtime::Handle;
 use tracing::warn;
@@ -15,15 +17,19 @@ use super::opening::Opening;
 use super::rejoin;
 use super::restart_order::RestartOrder;
 use crate::members::migrate::adoption::{self, AdoptionFlags};
+use crate::members::notes::DirectoryNote;
 use crate::members::running::displacement::check_not_displaced;
 use crate::members::running::node::Node;
 use crate::members::running::peer_port::PeerPort;
 use crate::members::settings::{MemberSettings, NodeFlags};
 use crate::members::start_error::StartError;
+use crate::members::stored_row::StoredRow;
 
 /// Why `--initial-cluster-state=existing` does not start.
 const NOTHING_EXISTS: &str = "it holds no keyspace, and --initial-cluster-state=existing says that there is one; \
                               is its volume mounted? With --initial-cluster-state=new an empty one is created";
+const MIXED_FOLDER: &str = "its folder member holds both our data and etcd's; move snap/ and wal/ out of it to keep our \
+                            data, or all other files to adopt etcd's";
 const RESTORE_OF_MEMBER: &str =
     "--restore-if-missing: a member gets its data from the others; restore a cluster with `sternpost backup restore`";
 const FORCE_WITHOUT_STATE: &str = "--force-new-cluster needs this member's state, and base.redb is missing, corrupt \
@@ -43,6 +49,8 @@ pub trait BackupSource {
 
 /// One start of a single node or a member.
 pub struct Start<'a> {
+    /// `--data-dir`. Each step finds the folder with our files in `opening.dir`.
+    data_dir: PathBuf,
     opening: Opening,
     flags: NodeFlags,
     adoption: &'a AdoptionFlags,
@@ -77,21 +85,40 @@ impl<'a> Start<'a> {
             ..StartFacts::default()
         };
 
-        Start { opening, flags, adoption, backup, facts, beside_backup: None, locked: None }
+        Start {
+            data_dir: opening.dir.clone(),
+            opening,
+            flags,
+            adoption,
+            backup,
+            facts,
+            beside_backup: None,
+            locked: None,
+        }
     }
 
     /// `row` is what `MemberList` shows of a single node. Blocks; needs a runtime.
     pub fn run(mut self, row: MemberRow) -> Result<Node, StartError> {
         let flags = self.start_flags();
+        let layout = if flags.adopts { Layout::Nested } else { Layout::Flat };
         loop {
-            let state = inspect(self.fs(), &self.opening.dir);
+            let state = inspect_for(self.fs(), &self.data_dir, layout);
             let step = next_step(&state, &flags, &self.facts).map_err(|refusal| self.explain(refusal))?;
+            self.opening.dir = match step {
+                StartStep::FinishMigration | StartStep::Adopt | StartStep::Nest => self.data_dir.clone(),
+                _ => layout.place(self.fs(), &self.data_dir),
+            };
 
             match step {
-                StartStep::ServeAlone => return self.opening.open_single(&self.flags, row, state.is_new()),
+                StartStep::ServeAlone => {
+                    self.warn_of_former_data(&state);
+                    return self.opening.open_single(&self.flags, row, state.is_new().then_some(layout));
+                }
                 StartStep::Serve => {
                     let settings = self.flags.member.map_err(StartError::Refused)?;
                     let locked = self.locked.expect("OpenLog has run");
+                    // Raft's log has the peer URLs from here on.
+                    DirectoryNote::OwnMember.remove(&self.opening.dir)?;
                     return member::serve(self.opening, settings, locked).map(Node::Member);
                 }
                 _ => self.take(step, &state).inspect_err(|error| self.undo_preparation(error))?,
@@ -118,10 +145,10 @@ impl<'a> Start<'a> {
 
         match step {
             StartStep::FinishMigration => Migration::finish_interrupted(&opening.environment.fs, dir)?,
-            StartStep::ClearEtcdFolder => Migration::remove_empty_etcd_folder(self.fs(), dir),
+            StartStep::Nest => self.nest()?,
             StartStep::Adopt => adoption::adopt(opening, &self.flags, self.adoption)?,
             StartStep::WarnOfEtcdFolder => {
-                let folder = Entry::EtcdMember.path(dir);
+                let folder = Entry::EtcdMember.path(&self.data_dir);
                 warn!(folder = %folder.display(), "etcd would start on this folder, which is not served; move it away");
             }
             StartStep::Restore => self.backup.expect("the flags have a backup").restore(opening)?,
@@ -145,7 +172,13 @@ impl<'a> Start<'a> {
                 }
             }
             StartStep::OpenLog => {
-                let locked = member::lock(opening, member_settings(&mut self.flags)?, state, self.facts.defect)?;
+                let settings = member_settings(&mut self.flags)?;
+                if state.contents == Contents::Single
+                    && let Some(stored) = StoredRow::read(dir)?
+                {
+                    settings.peer_urls = stored.peer_urls;
+                }
+                let locked = member::lock(opening, settings, state, self.facts.defect)?;
                 self.facts.log = Some(locked.records.state()?);
                 self.locked = Some(locked);
             }
@@ -162,6 +195,30 @@ impl<'a> Start<'a> {
             StartStep::ServeAlone | StartStep::Serve => unreachable!("`run` takes the last step"),
         }
         Ok(())
+    }
+
+    fn nest(&self) -> Result<(), StartError> {
+        let folder = Entry::EtcdMember.path(&self.data_dir);
+        match Nesting::of(self.fs(), &self.data_dir).run()? {
+            NestingOutcome::Moved => warn!(
+                folder = %folder.display(),
+                "moved the data into this folder; to go back to 0.3.0, follow docs/operate/upgrade.md#downgrade"
+            ),
+            NestingOutcome::StaysFlat(error) => warn!(
+                folder = %folder.display(),
+                %error,
+                "the data cannot move into this folder, and stays beside it; back up the whole data directory"
+            ),
+        }
+        Ok(())
+    }
+
+    fn warn_of_former_data(&self, state: &DirState) {
+        if state.is_new()
+            && let Some(former) = former_member_folder(self.fs(), &self.data_dir)
+        {
+            warn!(not_served = %former.display(), "the folder member has no data, so an empty store begins");
+        }
     }
 
     fn check_backup(&mut self) {
@@ -182,18 +239,23 @@ impl<'a> Start<'a> {
 
         let fs = self.fs();
         let dir = &self.opening.dir;
-        for name in fs.list(dir).unwrap_or_default().iter().filter(|name| !earlier.entries.contains(name)) {
+        // The guard goes before the identity: alone, it would stop the next start.
+        for name in fs.list(dir).unwrap_or_default().iter().rev().filter(|name| !earlier.entries.contains(name)) {
             let path = dir.join(name);
             drop(fs.remove(&path).or_else(|_| fs.remove_tree(&path)));
+        }
+        if *dir != self.data_dir {
+            drop(fs.remove_dir(dir));
         }
     }
 
     fn explain(&self, refusal: StartRefusal) -> StartError {
-        let dir = &self.opening.dir;
+        let dir = &self.data_dir;
         let line = match refusal {
             StartRefusal::Unreadable(error) => return error.into(),
             StartRefusal::LostLog => return Departure::Forgetful.into(),
             StartRefusal::EtcdDatabaseMissing => return adoption::database_missing(dir),
+            StartRefusal::TwoStores if *dir != locate(self.fs(), dir) => MIXED_FOLDER,
             StartRefusal::TwoStores => &format!(
                 "it holds both our data and etcd's folder {}; move that folder away to keep our data, or all other \
                  files to adopt etcd's",
