@@ -31,6 +31,7 @@ use crate::members::start::opening::Opening;
 use crate::members::start::progress::StartStage;
 use crate::members::start::restored::{RestoredMember, successor_id};
 use crate::members::start_error::StartError;
+use crate::members::stored_row::StoredRow;
 use crate::metrics::Role;
 
 /// The flags about etcd's files.
@@ -133,6 +134,7 @@ impl<'a> Adoption<'a> {
         let (directory, state) =
             MemberDirectory::lock_filled(self.workshop.path(), self.options(), self.environment())?;
         directory.stay_single(successor_id(self.etcd.log.cluster, state), self.etcd.log.member)?;
+        self.table().members.values().try_for_each(|own| StoredRow::of(own).write_if_chosen(self.workshop.path()))?;
         self.replay()
     }
 
