@@ -3,6 +3,7 @@
 mod backups;
 mod configured;
 mod machine;
+mod member_folder;
 mod members;
 mod memory;
 mod operating;

@@ -45,7 +45,7 @@ pub(super) fn arguments() -> Command {
 /// Imports, prints warnings to stderr, and returns the summary line.
 pub(super) fn run(matches: &ArgMatches) -> Result<String, String> {
     let (store, matches) = matches.subcommand().expect("clap requires one");
-    let dir = matches.get_one::<PathBuf>("data-dir").expect("clap requires it");
+    let dir = &crate::new_directory::place(matches.get_one::<PathBuf>("data-dir").expect("clap requires it"));
     let options = Options {
         recent_bytes: RECENT_BYTES,
         recent_changes: RECENT_CHANGES,

@@ -20,6 +20,7 @@ mod history;
 mod import;
 mod kine;
 mod member_flags;
+mod new_directory;
 mod outage;
 mod password_prompt;
 mod progress;

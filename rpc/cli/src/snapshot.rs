@@ -88,7 +88,7 @@ pub(super) fn run(matches: &ArgMatches) -> Result<String, String> {
             let bump = if matches.get_flag("no-bump") { 0 } else { bump };
             let named = || PathBuf::from(format!("{}.sternpost", text("name")));
             let dir = matches.get_one::<PathBuf>("data-dir").cloned().unwrap_or_else(named);
-            restore(path("FILE"), &dir, bump, matches)
+            restore(path("FILE"), &crate::new_directory::place(&dir), bump, matches)
         }
     }
 }

@@ -35,7 +35,7 @@ pub(super) fn arguments() -> Command {
 pub(super) fn run(matches: &ArgMatches) -> Result<String, String> {
     let dir = matches.get_one::<PathBuf>("DIR").expect("clap requires it");
     match matches.get_one::<PathBuf>("salvage") {
-        Some(out) => salvage(dir, out),
+        Some(out) => salvage(dir, &crate::new_directory::place(out)),
         None => verify(dir),
     }
 }

@@ -17,7 +17,7 @@ use storage::fs::RealFs;
 use super::bump::{BUMP, Bump};
 use super::source::{BackupSource, ProgressLines, explain, line_argument};
 use super::{check_dating, moment, of_bucket, scratch, switch, when_argument};
-use crate::member_flags;
+use crate::{member_flags, new_directory};
 
 pub(super) fn arguments() -> Command {
     let dir = Arg::new("data-dir").long("data-dir").value_name("DIR").required(true);
@@ -47,7 +47,7 @@ pub(super) fn run(source: &BackupSource, matches: &ArgMatches) -> Result<String,
     }
     let line = matches.get_one("line").copied();
     let choice = RestoreRequest { at: moment(at)?, line, until_damage: matches.get_flag("until-damage"), later: None };
-    let dir: &PathBuf = matches.get_one("data-dir").expect("clap requires it");
+    let dir = &new_directory::place(matches.get_one::<PathBuf>("data-dir").expect("clap requires it"));
     let bump = match matches.get_one("bump-revision") {
         Some(amount) => Bump::Exact(*amount),
         None if matches.get_flag("no-bump") => Bump::Exact(0),
