@@ -25,10 +25,14 @@ def await_renewal(host: Host, old: set[bytes]) -> None:
 
 
 def migrate(cluster: Cluster) -> None:
-    """two etcds become Sternpost when their image changes"""
+    """two etcds pass the check, and become Sternpost when their image changes"""
     hosts = cluster.hosts[:2]
     cluster.join(hosts[1])
     ids = cluster.await_voters(*hosts)
+
+    check = """exec "$0" check-migration $(sed -n 's/^ *- --/--/p' /etc/kubernetes/manifests/etcd.yaml)"""
+    for host in hosts:
+        run(*host.command("sh", "-c", check, SERVER))
 
     for host in hosts:
         run("sed", "--in-place", f"s|image: .*|image: {REGISTRY}/etcd:{TAG}|", host.manifests / "etcd.yaml")
