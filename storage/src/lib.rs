@@ -20,6 +20,8 @@ mod locks;
 #[cfg_attr(doc, doc(hidden))]
 pub mod log;
 mod meters;
+#[doc(hidden)]
+pub mod migration;
 mod offline;
 mod read;
 mod recent;

@@ -6,6 +6,7 @@ mod rows;
 #[cfg(test)]
 mod tests;
 pub(super) mod wal;
+pub(super) mod wal_frames;
 mod write;
 
 pub(super) use read::EtcdFile;

@@ -1,25 +1,22 @@
 //! Reads etcd's write-ahead log, to learn whether it has writes that the database file lacks.
 //!
 //! ```text
-//! file     SEQUENCE-INDEX.wal, both in hexadecimal; INDEX follows the last entry of the previous file
-//! frame    u64, little-endian: length of the record in 56 bits, padding in the next 3 · record · padding; 0 ends a file
 //! record   protobuf: 1 kind (2 for an entry) · 2 checksum · 3 data
 //! entry    protobuf: 1 kind (0 for a request) · 2 term · 3 index · 4 data
 //! ```
 //!
-//! The reader skips all data, so its memory is one window, whatever the records claim. It compares no checksums.
+//! The reader compares no checksums.
 
-use std::ops::Range;
 use std::path::Path;
 
+use super::protobuf::StoredMessage;
+use super::wal_frames::{RecordFault, visit_wal};
 use crate::api::error::Error;
-use crate::fs::{File, FileSystem, OpenMode};
+use crate::fs::FileSystem;
 
-/// The bytes that are read at once.
-const WINDOW_BYTES: u64 = 64 << 10;
-const ENTRY: u64 = 2;
-const RECORD_KINDS: std::ops::RangeInclusive<u64> = 1..=5;
-const REQUEST: u64 = 0;
+const ENTRY: i64 = 2;
+const RECORD_KINDS: std::ops::RangeInclusive<i64> = 1..=5;
+const REQUEST: i64 = 0;
 /// The first byte of a put, a delete and a transaction.
 const KEY_WRITES: [u8; 3] = [4 << 3 | 2, 5 << 3 | 2, 6 << 3 | 2];
 
@@ -38,31 +35,17 @@ pub(in crate::snapshot) fn first_missing(
     dir: &Path,
     applied: AppliedEntries,
 ) -> Result<Option<u64>, Error> {
-    let doing = |path: &Path| format!("reading {}", path.display());
-    let names = fs.list(dir).map_err(|error| Error::io(doing(dir), &error))?;
-    let files: Vec<_> = names.iter().filter_map(|name| Some((first_index(name)?, dir.join(name)))).collect();
-    if files.is_empty() {
-        return Err(Error::Io { doing: doing(dir), reason: "it holds no *.wal file of etcd".into() });
-    }
-    let needed = files.iter().rposition(|(first, _)| *first <= applied.index).unwrap_or(0);
     let mut missing = None;
-    for (_, path) in files.iter().skip(needed) {
-        let file = fs.open(path, OpenMode::Read).map_err(|error| Error::io(doing(path), &error))?;
-        let len = file.len().map_err(|error| Error::io(doing(path), &error))?;
-        let mut reader = WalReader { file: &*file, path, len, window: Vec::new(), window_at: 0, at: 0 };
-        while let Some(entry) = reader.next_entry()? {
+    visit_wal(fs, dir, applied.index, |record| {
+        if let Some(entry) = entry_of(record)? {
             // A new leader replaces the entries from this index on.
             missing = missing.filter(|first| *first < entry.index);
             let counts = entry.request.is_some_and(|first| applied.counts_all || KEY_WRITES.contains(&first));
             missing = missing.or((counts && entry.index > applied.index).then_some(entry.index));
         }
-    }
+        Ok(())
+    })?;
     Ok(missing)
-}
-
-fn first_index(name: &str) -> Option<u64> {
-    let (_, index) = name.strip_suffix(".wal")?.split_once('-')?;
-    u64::from_str_radix(index, 16).ok()
 }
 
 struct WalEntry {
@@ -71,133 +54,36 @@ struct WalEntry {
     request: Option<u8>,
 }
 
-/// The fields of a record or an entry that matter.
-#[derive(Default)]
-struct WalMessage {
-    kind: u64,
-    index: u64,
-    /// The place of the data in the file.
-    data: Range<u64>,
-}
-
-struct WalReader<'a> {
-    file: &'a dyn File,
-    path: &'a Path,
-    len: u64,
-    window: Vec<u8>,
-    window_at: u64,
-    /// The offset of the next byte.
-    at: u64,
-}
-
-impl WalReader<'_> {
-    fn next_entry(&mut self) -> Result<Option<WalEntry>, Error> {
-        while self.at < self.len {
-            let mut head = [0; 8];
-            for byte in &mut head {
-                *byte = self.byte(self.len)?;
-            }
-            let head = u64::from_le_bytes(head);
-            if head == 0 {
-                break;
-            }
-            let place = self.skip(head & (u64::MAX >> 8), self.len)?;
-            let next = place.end + (head >> 56 & 7);
-            let record = self.message(place)?;
-            if !RECORD_KINDS.contains(&record.kind) {
-                return Err(self.damage("a record of an unknown kind"));
-            }
-            let entry = (record.kind == ENTRY).then(|| self.entry(record.data)).transpose()?;
-            self.at = next;
-            if entry.is_some() {
-                return Ok(entry);
-            }
-        }
-        Ok(None)
+/// `None` for a record of another kind.
+fn entry_of(record: &[u8]) -> Result<Option<WalEntry>, RecordFault> {
+    let record = StoredMessage::read(record).map_err(|_| RecordFault::Garbled)?;
+    match record.number(1) {
+        ENTRY => {}
+        kind if RECORD_KINDS.contains(&kind) => return Ok(None),
+        kind => return Err(RecordFault::Refused(format!("a record of the unknown kind {kind}"))),
     }
 
-    fn entry(&mut self, place: Range<u64>) -> Result<WalEntry, Error> {
-        let WalMessage { kind, index, data } = self.message(place)?;
-        if index == 0 {
-            return Err(self.damage("an entry without an index"));
-        }
-        self.at = data.start;
-        let request = (kind == REQUEST && !data.is_empty()).then(|| self.byte(data.end)).transpose()?;
-        Ok(WalEntry { index, request })
-    }
-
-    fn message(&mut self, Range { start, end }: Range<u64>) -> Result<WalMessage, Error> {
-        let mut message = WalMessage::default();
-        self.at = start;
-        while self.at < end {
-            let tag = self.varint(end)?;
-            match (tag >> 3, tag & 7) {
-                (1, 0) => message.kind = self.varint(end)?,
-                (3, 0) => message.index = self.varint(end)?,
-                (2.., 0) => _ = self.varint(end)?,
-                (3 | 4, 2) => message.data = self.varint(end).and_then(|len| self.skip(len, end))?,
-                _ => return Err(self.damage("an unknown field")),
-            }
-        }
-        Ok(message)
-    }
-
-    fn varint(&mut self, end: u64) -> Result<u64, Error> {
-        let mut number = 0;
-        for shift in (0..u64::BITS).step_by(7) {
-            let byte = self.byte(end)?;
-            number |= u64::from(byte & 0x7F) << shift;
-            if byte < 0x80 {
-                return Ok(number);
-            }
-        }
-        Err(self.damage("a number without an end"))
-    }
-
-    /// Passes `len` bytes that must lie before `end`, and returns their place.
-    fn skip(&mut self, len: u64, end: u64) -> Result<Range<u64>, Error> {
-        let start = self.at;
-        let behind = start.checked_add(len).filter(|behind| *behind <= end);
-        self.at = behind.ok_or_else(|| self.damage("a record is cut short"))?;
-        Ok(start..self.at)
-    }
-
-    fn byte(&mut self, end: u64) -> Result<u8, Error> {
-        let at = self.skip(1, end)?.start;
-        loop {
-            let within = at.checked_sub(self.window_at).and_then(|within| usize::try_from(within).ok());
-            if let Some(byte) = within.and_then(|within| self.window.get(within)) {
-                return Ok(*byte);
-            }
-            self.window.resize(usize::try_from(WINDOW_BYTES.min(self.len - at)).unwrap_or(1), 0);
-            self.window_at = at;
-            let read = self.file.read_at(at, &mut self.window);
-            read.map_err(|error| Error::io(format!("reading {}", self.path.display()), &error))?;
-        }
-    }
-
-    fn damage(&self, reason: &str) -> Error {
-        Error::corrupt(format!("{} at offset {}", self.path.display(), self.at), reason)
-    }
+    let entry = StoredMessage::read(record.bytes(3)).ok().filter(|entry| entry.number(3) != 0);
+    let entry = entry.ok_or(RecordFault::Garbled)?;
+    let request = entry.bytes(4).first().copied().filter(|_| entry.number(1) == REQUEST);
+    Ok(Some(WalEntry { index: entry.number(3).cast_unsigned(), request }))
 }
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::cast_possible_truncation, reason = "tests")]
 mod tests {
     use super::*;
-    use crate::fs::SimFs;
     use crate::fs::sim::Prng;
+    use crate::fs::{OpenMode, SimFs};
     use crate::snapshot::etcd::protobuf::{push_bytes, push_number};
+    use crate::snapshot::push_wal_frame;
 
     fn frame(out: &mut Vec<u8>, kind: i64, data: &[u8]) {
         let mut record = Vec::new();
         push_number(&mut record, 1, kind);
         push_number(&mut record, 2, 0xFEDC_BA98);
         push_bytes(&mut record, 3, data);
-        let padding = (record.len().next_multiple_of(8) - record.len()) as u64;
-        out.extend((record.len() as u64 | if padding == 0 { 0 } else { (0x80 | padding) << 56 }).to_le_bytes());
-        out.extend(record);
-        out.resize(out.len().next_multiple_of(8), 0);
+        push_wal_frame(out, &record);
     }
 
     type Files = Vec<(usize, Vec<u8>)>;
@@ -255,6 +141,17 @@ mod tests {
             lacking += u32::from(expected.is_some());
         }
         assert!((100..350).contains(&lacking), "{lacking}");
+    }
+
+    #[test]
+    fn only_the_last_file_may_end_with_a_torn_record() {
+        let mut whole = Vec::new();
+        frame(&mut whole, ENTRY, b"\x18\x01\x22\x01\x22");
+        let torn = whole[..whole.len() - 9].to_vec();
+
+        assert_eq!(read(&[(0, whole)], AppliedEntries::default()), Ok(Some(1)));
+        assert_eq!(read(&[(0, torn.clone())], AppliedEntries::default()), Ok(None));
+        assert!(matches!(read(&[(0, torn), (2, Vec::new())], AppliedEntries::default()), Err(Error::Corrupt { .. })));
     }
 
     #[test]
