@@ -7,6 +7,7 @@ use std::process::ExitCode;
 use clap::{ArgMatches, Command};
 
 pub mod backup;
+pub mod check_migration;
 mod columns;
 mod connection;
 mod dial;
@@ -41,7 +42,7 @@ struct CommandEntry {
     run: fn(&ArgMatches) -> Result<String, String>,
 }
 
-/// Every command, in the order of the help.
+/// Every command that this crate runs, in the order of the help.
 const COMMANDS: &[CommandEntry] = &[
     CommandEntry { arguments: top::arguments, run: top::run },
     CommandEntry { arguments: history::listing::history_arguments, run: history::listing::history },
@@ -142,17 +143,16 @@ fn without_passwords(stop: Stop, arguments: &[String]) -> Stop {
 
 /// The arguments of every command.
 pub fn all() -> impl Iterator<Item = Command> {
-    COMMANDS.iter().map(|entry| (entry.arguments)())
+    COMMANDS.iter().map(|entry| (entry.arguments)()).chain([check_migration::arguments()])
 }
 
 /// What the server's help says of the commands.
 pub fn summary() -> String {
-    let line = |entry: &CommandEntry| {
-        let command = (entry.arguments)();
+    let line = |command: Command| {
         let about = command.get_about().map(ToString::to_string).unwrap_or_default();
-        format!("  {:<10} {about}\n", command.get_name())
+        format!("  {:<15} {about}\n", command.get_name())
     };
-    format!("Commands:\n{}", COMMANDS.iter().map(line).collect::<String>())
+    format!("Commands:\n{}", all().map(line).collect::<String>())
 }
 
 #[cfg(test)]

@@ -90,7 +90,7 @@ impl Cluster for ClusterService {
         if request.into_inner().linearizable {
             self.context.barrier().await?;
         }
-        let members = self.listed(self.context.config.node.table(), reached);
+        let members = self.listed(self.context.config.node.listed_table().await, reached);
         Ok(Response::new(pb::MemberListResponse { header: self.header(), members }))
     }
 

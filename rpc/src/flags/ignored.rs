@@ -59,7 +59,6 @@ pub(super) const INERT: &[&str] = &[
     "snapshot",
     "snapshot-catchup-entries",
     "snapshot-count",
-    "v2-deprecation",
     "wait-cluster-ready-timeout",
     "wal-dir",
     "warning-unary-request-duration",

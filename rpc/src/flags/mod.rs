@@ -5,6 +5,7 @@ mod adoption;
 mod backup;
 #[cfg(test)]
 mod backup_tests;
+mod check_migration;
 mod environment;
 mod file;
 mod grammar;
@@ -49,6 +50,9 @@ pub(crate) fn from_process(arguments: &[String]) -> Result<Settings, Stop> {
     let ours = std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("ETCD_"));
     let pair = |(name, value)| Ok::<_, Stop>((text("variable", name)?, text("variable", value)?));
     let variables = ours.map(pair).collect::<Result<Vec<_>, _>>()?;
+    if let Some((_, rest)) = arguments.split_first().filter(|(first, _)| *first == rpc_cli::check_migration::NAME) {
+        return Err(check_migration::run(rest, variables));
+    }
     parse(arguments, &variables, rpc_net::edge::connections_max, &rpc_net::memory::default_options)
 }
 

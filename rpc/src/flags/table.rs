@@ -70,6 +70,8 @@ pub(super) const EFFECTIVE: &[Flag] = &[
     flag(MEMBER, "data-dir", Kind::Text, "DIR", "", "Data directory [default: ${name}.sternpost]"),
     flag(MEMBER, "adopt-etcd-data", Kind::Switch, "BOOL", "false",
         "Migrate an etcd data directory in place, and keep the data in member/; the members of a cluster wait for each other"),
+    flag(MEMBER, "v2-deprecation", Kind::Text, "STAGE", "write-only",
+        "With write-only-drop-data, write-only-skip-check or gone, a migration drops the keys of etcd's v2 API instead of refusing them"),
     flag(MEMBER, "listen-client-urls", Kind::Text, "URLS", "http://localhost:2379",
         "Addresses for clients, comma-separated: http://IP:PORT, http://[IP6]:PORT, unix://PATH; with TLS: https:// and unixs://"),
     flag(MEMBER, "listen-client-http-urls", Kind::Text, "URLS", "",

@@ -59,7 +59,7 @@ pub(crate) use schema::tables::TableId;
 use schema::transaction::{BaseTxn, RowObserver};
 use schema::value_files::UsedValueFiles;
 use usage::Usage;
-pub(crate) use usage::{COMMIT_BYTES, worst_part_bytes};
+pub(crate) use usage::{COMMIT_BYTES, DELETION_BYTES, worst_part_bytes};
 pub(crate) use write::flush::{Garbage, LargeValues};
 
 /// The contents of the small tables, loaded into memory at startup.

@@ -21,7 +21,7 @@ pub(super) const PAGE_BYTES: u64 = cost::PAGE_BYTES as u64;
 /// redb's own tables, and ours while they are empty.
 pub(super) const EMPTY_BYTES: u64 = 256 << 10;
 /// The bytes that a deletion occupies until it is swept, for a key of typical length.
-const DELETION_BYTES: u64 = 384;
+pub(crate) const DELETION_BYTES: u64 = 384;
 /// The overhead per version: numbers and checksum in `history`, and a few bytes in `index`.
 pub(super) const VERSION_BYTES: u64 = 40;
 /// The overhead per index row: a second copy of the key, a revision and a checksum.

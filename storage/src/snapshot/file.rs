@@ -231,7 +231,7 @@ fn not_a_file(fs: &dyn FileSystem, dir: &Path) -> String {
 }
 
 /// Adds the file's path to an error.
-fn placed(error: Error, path: &Path) -> Error {
+pub(super) fn placed(error: Error, path: &Path) -> Error {
     match error {
         Error::Corrupt { place, reason } => Error::Corrupt { place: format!("{place} {}", path.display()), reason },
         Error::Io { reason, .. } => Error::Io { doing: format!("reading {}", path.display()), reason },

@@ -14,6 +14,7 @@ mod stopped_etcd;
 
 pub use closed::StoppedMember;
 pub use contents::SnapshotInfo;
+pub use etcd::size::estimate_import;
 pub use etcd::wal_frames::{RecordFault, push_wal_frame, visit_wal};
 pub use file::SnapshotFile;
 pub use save::SnapshotStream;

@@ -5,7 +5,10 @@ use std::io::ErrorKind;
 use std::path::Path;
 
 use super::bolt::Bolt;
+use super::etcd::{check_version, read_alarm};
+use super::file::placed;
 use crate::api::error::Error;
+use crate::api::reply::Alarm;
 use crate::api::types::MemberId;
 use crate::fs::{FileSystem, HeldLock, OpenMode};
 
@@ -26,7 +29,7 @@ impl EtcdMembers {
     }
 }
 
-/// The file `member/snap/db`. No etcd can start on it until this is dropped.
+/// The file `member/snap/db`. After `lock`, no etcd can start on it until this is dropped.
 #[derive(Debug, Default)]
 pub struct StoppedEtcd {
     /// The members, and how far the file has applied the log.
@@ -39,14 +42,21 @@ pub struct StoppedEtcd {
     pub conf_state: Vec<u8>,
     /// True if an alarm is raised.
     pub has_alarm: bool,
+    /// The raised alarms.
+    pub alarms: BTreeSet<Alarm>,
+    /// The cluster version: major and minor. A new or restored file has none.
+    pub release: Option<(u64, u64)>,
+    storage_version: Option<Vec<u8>>,
     _lock: Option<Box<dyn HeldLock>>,
 }
 
 impl StoppedEtcd {
-    /// Locks and reads the file. Errors: `Io`, also if an etcd is running on it; `Corrupt`.
+    /// Locks and reads the file. Errors: `Io`, also if an etcd is running on it or its storage version is newer;
+    /// `Corrupt`.
     pub fn lock(fs: &dyn FileSystem, path: &Path) -> Result<StoppedEtcd, Error> {
         let doing = format!("reading {}", path.display());
-        let file = fs.open(path, OpenMode::Read).map_err(|error| Error::io(&doing, &error))?;
+        // Locking would create a missing file.
+        fs.open(path, OpenMode::Read).map_err(|error| Error::io(&doing, &error))?;
         let lock = match fs.lock(path, "") {
             Err(error) if error.kind() == ErrorKind::WouldBlock => {
                 return Err(Error::Io { doing, reason: "an etcd is running on it: stop it first".into() });
@@ -54,9 +64,20 @@ impl StoppedEtcd {
             // Continue without a lock if the file system has none.
             lock => lock.ok(),
         };
-        let len = file.len().map_err(|error| Error::io(&doing, &error))?;
-        let mut etcd = StoppedEtcd { _lock: lock, ..StoppedEtcd::default() };
-        let read = Bolt::open(file, len).and_then(|bolt| etcd.read(&bolt));
+        Ok(StoppedEtcd { _lock: lock, ..StoppedEtcd::peek(fs, path)? })
+    }
+
+    /// Reads the file without a lock. Errors: as `lock`; `Io` also if etcd has committed meanwhile.
+    pub fn peek(fs: &dyn FileSystem, path: &Path) -> Result<StoppedEtcd, Error> {
+        let doing = format!("reading {}", path.display());
+        let bolt = open_bolt(fs, path)?;
+        let mut etcd = StoppedEtcd::default();
+        let read = etcd.read(&bolt);
+        if !bolt.is_same_commit(&open_bolt(fs, path)?) {
+            return Err(Error::Io { doing, reason: "etcd has changed it meanwhile; try again".into() });
+        }
+
+        etcd.storage_version.as_deref().map(check_version).transpose().map_err(|error| placed(error, path))?;
         read.map(|()| etcd).map_err(|reason| Error::corrupt(path.display().to_string(), reason))
     }
 
@@ -66,6 +87,7 @@ impl StoppedEtcd {
                 b"consistent_index" => self.members.applied_index = number(&value)?,
                 b"term" => self.applied_term = Some(number(&value)?),
                 b"confState" => self.conf_state = value,
+                b"storageVersion" => self.storage_version = Some(value),
                 _ => {}
             }
         }
@@ -75,9 +97,25 @@ impl StoppedEtcd {
         for (key, _) in rows(bolt, "members_removed")? {
             self.removed.insert(member_id(&key)?);
         }
-        self.has_alarm = !rows(bolt, "alarm")?.is_empty();
+        for (key, _) in rows(bolt, "alarm")? {
+            self.alarms.extend(read_alarm(&key)?);
+        }
+        self.has_alarm = !self.alarms.is_empty();
+        self.release = rows(bolt, "cluster")?.get(b"clusterVersion".as_slice()).and_then(|text| release(text));
         Ok(())
     }
+}
+
+pub(super) fn open_bolt(fs: &dyn FileSystem, path: &Path) -> Result<Bolt, Error> {
+    let failure = |error| Error::io(format!("reading {}", path.display()), &error);
+    let file = fs.open(path, OpenMode::Read).map_err(failure)?;
+    let len = file.len().map_err(failure)?;
+    Bolt::open(file, len).map_err(|reason| Error::corrupt(path.display().to_string(), reason))
+}
+
+fn release(version: &[u8]) -> Option<(u64, u64)> {
+    let mut numbers = str::from_utf8(version).ok()?.split('.');
+    Some((numbers.next()?.parse().ok()?, numbers.next()?.parse().ok()?))
 }
 
 /// The entries of a small bucket. A missing bucket is empty.

@@ -33,7 +33,7 @@ func main() {
 		versions = append(versions, orExit(servers.Obtain(name, os.Getenv("ETCD_CACHE"))))
 	}
 	stories := map[string][]story{
-		"cases":   cases(versions),
+		"cases":   append(cases(versions), obstacles(versions)...),
 		"stops":   stops(versions),
 		"kills":   kills(versions[len(versions)-1]),
 		"kubeadm": kubeadmStories(versions),

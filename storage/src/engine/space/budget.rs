@@ -128,6 +128,11 @@ fn capacity(all: u64) -> u64 {
     all / 18 * 8
 }
 
+/// The disk space in which so many page bytes may be in use: the inverse of the budget.
+pub(super) fn space_for(limits: &Limits, pages: u64) -> u64 {
+    [limits.log, limits.flush, COMMIT_BYTES].into_iter().fold(pages.div_ceil(8).saturating_mul(18), u64::saturating_add)
+}
+
 /// The disk space for a copy of `in_use` bytes, including preallocated blocks.
 fn copy_bytes(in_use: u64) -> u64 {
     in_use.saturating_add(in_use / 8)

@@ -8,6 +8,7 @@ mod alarm;
 mod budget;
 mod compactor;
 mod disk_use;
+mod forecast;
 
 use std::io;
 use std::path::PathBuf;
@@ -28,6 +29,7 @@ use crate::log::LONG;
 pub(crate) use alarm::stop_puts;
 pub(crate) use compactor::{COMPACTOR_KEY, is_compactor_put, lift_alarms};
 pub(crate) use disk_use::{Admission, DiskUse, Shortage, SpaceRequest};
+pub use forecast::{DataSize, LogKind};
 
 /// The volume to measure and the limits that apply to it.
 #[derive(Debug)]
@@ -76,6 +78,11 @@ impl Limits {
             flush: worst_part_bytes(options.recent_changes / 2, options.recent_bytes / 2),
             log: (2 * options.recent_bytes as u64).saturating_add(SEGMENTS_BESIDE * LONG * options.segment_bytes),
         }
+    }
+
+    /// A shared log keeps as much again for members that lag.
+    pub(crate) fn with_shared_log(self) -> Limits {
+        Limits { log: self.log.saturating_mul(2), ..self }
     }
 }
 

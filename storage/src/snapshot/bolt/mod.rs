@@ -30,6 +30,7 @@ use bytes::Bytes;
 use crate::fs::File;
 
 mod cursor;
+mod live;
 mod page;
 #[cfg(test)]
 pub(super) mod samples;

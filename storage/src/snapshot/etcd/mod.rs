@@ -3,12 +3,13 @@
 mod protobuf;
 mod read;
 mod rows;
+pub(super) mod size;
 #[cfg(test)]
 mod tests;
 pub(super) mod wal;
 pub(super) mod wal_frames;
 mod write;
 
-pub(super) use read::EtcdFile;
-pub(super) use rows::change_bytes;
+pub(super) use read::{EtcdFile, check_version};
+pub(super) use rows::{change_bytes, read_alarm};
 pub(super) use write::{EtcdWriter, SavedState};

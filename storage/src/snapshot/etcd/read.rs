@@ -275,7 +275,7 @@ fn compacted(finished: Option<i64>, scheduled: Option<i64>) -> Revision {
     Revision(scheduled.filter(|scheduled| *scheduled > 0).map_or(finished, |scheduled| scheduled.max(finished)))
 }
 
-fn check_version(value: &[u8]) -> Result<(), Error> {
+pub(in crate::snapshot) fn check_version(value: &[u8]) -> Result<(), Error> {
     let text = String::from_utf8_lossy(value);
     let shown = rows::shown(value);
     let mut numbers = text.split('.').map(str::parse::<u64>);

@@ -155,7 +155,7 @@ pub(super) fn alarm(alarm: &Alarm) -> BucketRow {
     (key, Vec::new())
 }
 
-pub(super) fn read_alarm(key: &[u8]) -> Result<Option<Alarm>, String> {
+pub(in crate::snapshot) fn read_alarm(key: &[u8]) -> Result<Option<Alarm>, String> {
     let stored = StoredMessage::read(key)?;
     let kind = match stored.number(2) {
         0 => return Ok(None),

@@ -9,6 +9,7 @@ use sha2::{Digest, Sha256};
 
 use crate::fs::{FileSystem, OpenMode, SimFs};
 use crate::snapshot::bolt::samples::{BoltItem, Tree, file};
+use crate::snapshot::{StoppedEtcd, estimate_import};
 use crate::*;
 
 const PAGE: usize = 4096;
@@ -265,8 +266,13 @@ fn no_byte_that_is_changed_makes_an_import_panic() {
     for at in (1024..sound.len()).step_by(3) {
         let mut damaged = sound.clone();
         damaged[at] ^= 1 << (at % 8);
-        match Machine::new(&damaged).import("") {
-            Ok(_) => imported += 1,
+        let machine = Machine::new(&damaged);
+        let estimate = estimate_import(&machine.fs, Path::new("/in/file"));
+        match machine.import("") {
+            Ok(said) => {
+                assert!(said.contains(&format!("versions={} ", estimate.unwrap().versions)), "{at}: {said}");
+                imported += 1;
+            }
             Err(_) => refused += 1,
         }
     }
@@ -293,4 +299,17 @@ fn the_file_of_an_etcd_that_runs_is_refused() {
     assert!(said.contains("an etcd is running on it"), "{said}");
     drop(held);
     machine.import("").unwrap();
+}
+
+#[test]
+fn the_file_of_an_etcd_that_runs_tells_its_release_and_size() {
+    let path = Path::new("/in/file");
+    let tree = with(history(), bucket("cluster", [value("clusterVersion", "3.5.0")]));
+    let machine = Machine::new(&file(PAGE, &tree));
+    let _held = machine.fs.lock(path, "").unwrap();
+    assert_eq!(StoppedEtcd::peek(&machine.fs, path).unwrap().release, Some((3, 5)));
+    assert_eq!(estimate_import(&machine.fs, path).unwrap().versions, 6);
+
+    let newer = Machine::new(&file(PAGE, &with(tree, bucket("meta", [value("storageVersion", "3.8.0")]))));
+    assert!(StoppedEtcd::peek(&newer.fs, path).unwrap_err().to_string().contains("3.8.0"));
 }

@@ -9,7 +9,7 @@ use rpc_net::edge::Tls;
 use storage::MemberId;
 use tokio::runtime::Handle;
 use tokio::time::timeout;
-use tracing::info;
+use tracing::{error, info};
 
 use super::etcd_member::EtcdMember;
 use super::rule::{self, MemberStates, NextStep};
@@ -27,8 +27,19 @@ const PAUSE_FOR_ANSWERS: Duration = Duration::from_millis(500);
 const PAUSE_FOR_SUPPLIER: Duration = Duration::from_millis(100);
 /// How often the log repeats whom this member waits for.
 const REMINDER_INTERVAL: Duration = Duration::from_secs(30);
+/// The limits of the pause before a member that has failed offers the state again. It doubles with each failure.
+const RETRY_PAUSE_MIN: Duration = Duration::from_secs(5);
+const RETRY_PAUSE_MAX: Duration = Duration::from_secs(300);
 const OF_OTHER_CLUSTER: &str = "it belongs to another cluster; if it has adopted a restored directory alone, restore \
     this member too, or take that one back to its folder etcd-member and start etcd on all members";
+
+/// What this member is to do.
+pub(super) enum Turn {
+    /// With the answers of all members.
+    Supply(MemberStates),
+    /// Another member has taken over up to this entry.
+    Copy(EntryId),
+}
 
 /// This member answers the others until the meeting is closed. Its methods block, and need a runtime.
 pub(super) struct Meeting<'a> {
@@ -37,31 +48,37 @@ pub(super) struct Meeting<'a> {
     etcd: &'a EtcdMember,
     progress: &'a StartProgress,
     port: WaitingPort,
+    retry_at: Instant,
+    retry_pause: Duration,
 }
 
 impl<'a> Meeting<'a> {
+    /// With a flaw, this member supplies the state only if no other one can.
     pub(super) fn open(
         etcd: &'a EtcdMember,
         settings: &MemberSettings,
         progress: &'a StartProgress,
+        flaw: Option<String>,
     ) -> Result<Meeting<'a>, StartError> {
         let mut settings = settings.clone();
         let tls = settings.tls.clone().map(Tls::load).transpose().map_err(StartError::Refused)?;
         settings.trust.rules = tls.map(Arc::new);
-        let port = WaitingPort::open(etcd, &settings).map_err(StartError::Refused)?;
-        Ok(Meeting { settings, etcd, progress, port })
+        let port = WaitingPort::open(etcd, &settings, flaw).map_err(StartError::Refused)?;
+        Ok(Meeting { settings, etcd, progress, port, retry_at: Instant::now(), retry_pause: RETRY_PAUSE_MIN })
     }
 
-    /// Waits without a limit: the operator changes one member after the other. Answers the entry up to which another
-    /// member has taken over, or `None` if this member is to supply the state.
-    pub(super) fn await_turn(&self) -> Result<Option<EntryId>, StartError> {
-        let mut logged: Option<(Vec<MemberId>, Instant)> = None;
+    /// Waits without a limit: the operator changes one member after the other.
+    pub(super) fn await_turn(&self) -> Result<Turn, StartError> {
+        let mut logged: Option<(_, Instant)> = None;
         loop {
             let states = Handle::current().block_on(self.states())?;
             self.port.report_reached(states.iter().filter(|(_, state)| state.is_ok()).map(|(id, _)| *id).collect());
-            let (awaited, pause) = match rule::next_step(self.etcd.log.member, self.etcd.log.last, &states) {
-                NextStep::Supply => return Ok(None),
-                NextStep::Copy(last) => return Ok(Some(last)),
+
+            let step = rule::next_step(self.etcd.log.member, self.etcd.log.last, &states);
+            let kind = std::mem::discriminant(&step);
+            let (mut awaited, pause) = match step {
+                NextStep::Supply => return Ok(Turn::Supply(states)),
+                NextStep::Copy(last) => return Ok(Turn::Copy(last)),
                 NextStep::Refuse(id) => return Err(self.left_out_by(id)),
                 NextStep::AwaitAnswers(silent) => {
                     let each = silent.iter().map(|(id, why)| format!("member {}: {why}", self.etcd.label(*id)));
@@ -78,18 +95,50 @@ impl<'a> Meeting<'a> {
                     (format!("member {} to reach this member, {own}", self.etcd.label(id)), PAUSE_FOR_SUPPLIER)
                 }
                 NextStep::AwaitRepair(id, flaw) => {
+                    if Instant::now() >= self.retry_at {
+                        self.port.report_flaw(None);
+                    }
                     (format!("member {}, which is furthest: {flaw}", self.etcd.label(id)), PAUSE_FOR_ANSWERS)
                 }
             };
+            if let Some(flaw) = self.port.standing().flaw.filter(|flaw| !awaited.ends_with(flaw)) {
+                awaited = format!("{awaited}; an obstacle on this member: {flaw}");
+            }
+
             // The reasons change by chance, so they alone make no new line.
             let silent: Vec<_> = states.iter().filter(|(_, state)| state.is_err()).map(|(id, _)| *id).collect();
-            if logged.as_ref().is_none_or(|(before, at)| *before != silent || at.elapsed() >= REMINDER_INTERVAL) {
+            let situation = (kind, silent);
+            if logged.as_ref().is_none_or(|(before, at)| *before != situation || at.elapsed() >= REMINDER_INTERVAL) {
                 info!("etcd's directory is unchanged; waiting for {awaited}");
-                logged = Some((silent, Instant::now()));
+                logged = Some((situation, Instant::now()));
             }
             self.progress.enter(StartStage::AwaitingAdopters(awaited));
             std::thread::sleep(pause);
         }
+    }
+
+    /// Leaves the turn to a member with an equal log. Without one, the turn comes back after a pause.
+    pub(super) fn step_back(&mut self, flaw: String) {
+        error!("this member cannot supply the state: {flaw}");
+        self.port.report_flaw(Some(flaw));
+
+        self.retry_at = Instant::now() + self.retry_pause;
+        self.retry_pause = (2 * self.retry_pause).min(RETRY_PAUSE_MAX);
+    }
+
+    /// True if this member is the supplier for good. During its import, others may have gone back to etcd and taken
+    /// writes, or have recovered from a failure.
+    ///
+    /// It falls silent first, and then needs the answers of all. So of two members that try, at most one succeeds.
+    pub(super) fn claim_turn(&self) -> Result<bool, StartError> {
+        self.port.set_silent(true);
+        let states = Handle::current().block_on(self.states())?;
+
+        // The silence itself may have cost another member its call.
+        let step = rule::next_step(self.etcd.log.member, self.etcd.log.last, &states);
+        let is_supplier = matches!(step, NextStep::Supply | NextStep::AwaitCall(_));
+        self.port.set_silent(is_supplier);
+        Ok(is_supplier)
     }
 
     /// Refuses to adopt a restored directory alone if another member waits with later entries of etcd. They may be
@@ -122,7 +171,7 @@ impl<'a> Meeting<'a> {
 
     async fn states(&self) -> Result<MemberStates, StartError> {
         let asked = self.etcd.others().map(async |id| Ok((id, self.state_of(id).await?)));
-        let own = (self.etcd.log.member, Ok(AdoptionState::Waiting(self.etcd.standing())));
+        let own = (self.etcd.log.member, Ok(AdoptionState::Waiting(self.port.standing())));
         join_all(asked).await.into_iter().chain([Ok(own)]).collect()
     }
 
@@ -139,7 +188,7 @@ impl<'a> Meeting<'a> {
                         None => format!("it refuses this member: {refusal}"),
                     }
                 }
-                Ok(Ok(_)) => "it runs Sternpost, but not on a directory of this etcd".to_owned(),
+                Ok(Ok(_)) => "it runs Sternpost, and is taking over or has no directory of this etcd".to_owned(),
                 // The advice about certificates would mislead.
                 Ok(Err(DialError::ClosedUnanswered)) if url.starts_with("http://") => {
                     "it runs etcd, or is stopping".to_owned()

@@ -4,8 +4,11 @@
 //! then etcd can start again, and each start of ours begins anew. Several members first meet (`meeting.rs`), and
 //! `rule.rs` says which of them supplies the state.
 
+mod check;
 mod etcd_member;
+mod finding;
 mod meeting;
+mod note;
 mod replay;
 mod rule;
 mod waiting_port;
@@ -16,11 +19,16 @@ use cluster::start::LogStep;
 use cluster::{MemberTable, RaftStore};
 use storage::data_dir::{Entry, Migration};
 use storage::fs::RealFs;
-use storage::{AlarmKind, Environment, Error, MemberDirectory, Options, Position, SnapshotFile};
+use storage::migration::{DataSize, estimate_import};
+use storage::{Environment, Error, MemberDirectory, Options, Position, SnapshotFile};
 use tracing::{info, warn};
 
+pub use check::MigrationCheck;
 use etcd_member::EtcdMember;
-use meeting::Meeting;
+pub use finding::{Finding, Severity, Topic};
+use meeting::{Meeting, Turn};
+use note::AdoptionNote;
+use replay::{Doubt, MaySkip, Replay};
 
 use super::etcd_files::{DATABASE_FILE, EntryId, WAL_FOLDER};
 use crate::members::notes::DirectoryNote;
@@ -40,6 +48,8 @@ pub struct AdoptionFlags {
     pub is_wanted: bool,
     /// etcd's write-ahead log, unless it is in `member/wal`.
     pub wal_dir: Option<PathBuf>,
+    /// `--v2-deprecation` gives up the keys of the v2 API.
+    pub drops_v2_keys: bool,
 }
 
 /// Migrates etcd's data in place. Blocks; needs a runtime.
@@ -48,7 +58,7 @@ pub(in crate::members) fn adopt(
     flags: &NodeFlags,
     adoption: &AdoptionFlags,
 ) -> Result<(), StartError> {
-    Adoption::begin(opening, flags, adoption.wal_dir.as_deref()).map_err(not_adopted)?.carry_out()
+    Adoption::begin(opening, flags, adoption).map_err(not_adopted)?.carry_out()
 }
 
 /// The refusal of etcd's folder with a WAL and without a database file.
@@ -59,22 +69,15 @@ pub(in crate::members) fn database_missing(dir: &Path) -> StartError {
 
 /// What a running member answers to one that is about to adopt.
 pub(in crate::members) async fn answer_of_member(dir: &Path) -> PeerAnswer {
-    let dir = dir.to_owned();
-    let state = tokio::task::spawn_blocking(move || noted_state(&dir)).await;
-    state.ok().flatten().map_or(PeerAnswer::NotNow, PeerAnswer::Adoption)
-}
-
-/// `None` unless the directory was adopted together with others.
-fn noted_state(dir: &Path) -> Option<AdoptionState> {
-    let note = DirectoryNote::Adopted.read(dir).ok()??;
-    let (term, index) = note.trim().split_once(' ')?;
-    Some(AdoptionState::TakenOver(EntryId { term: term.parse().ok()?, index: index.parse().ok()? }))
+    let note = AdoptionNote::read(dir).await;
+    note.map_or(PeerAnswer::NotNow, |note| PeerAnswer::Adoption(AdoptionState::TakenOver(note.last)))
 }
 
 /// The take-over of one directory.
 struct Adoption<'a> {
     opening: &'a Opening,
     flags: &'a NodeFlags,
+    check: MigrationCheck<'a>,
     etcd: EtcdMember,
     workshop: Migration,
     /// etcd's log, unless it is in `member/wal`.
@@ -82,7 +85,14 @@ struct Adoption<'a> {
 }
 
 impl<'a> Adoption<'a> {
-    fn begin(opening: &'a Opening, flags: &'a NodeFlags, wal_dir: Option<&Path>) -> Result<Adoption<'a>, StartError> {
+    fn begin(
+        opening: &'a Opening,
+        flags: &'a NodeFlags,
+        adoption: &'a AdoptionFlags,
+    ) -> Result<Adoption<'a>, StartError> {
+        let check = MigrationCheck { dir: &opening.dir, flags, adoption, options: &opening.options };
+        let wal_dir = adoption.wal_dir.as_deref();
+
         let workshop = Migration::lock(&opening.environment.fs, &opening.dir)?;
         if let Some(path) = workshop.obstacle() {
             return Err(StartError::Refused(format!("the server needs the name {}; move that away", path.display())));
@@ -95,7 +105,7 @@ impl<'a> Adoption<'a> {
             etcd.remove_others();
         }
         opening.progress.identify(etcd.log.cluster, etcd.log.member, etcd.table.members.len() > 1);
-        Ok(Adoption { opening, flags, etcd, workshop, wal_dir })
+        Ok(Adoption { opening, flags, check, etcd, workshop, wal_dir })
     }
 
     fn carry_out(self) -> Result<(), StartError> {
@@ -113,13 +123,33 @@ impl<'a> Adoption<'a> {
     }
 
     fn fill_workshop(&self) -> Result<(), StartError> {
+        let flaw = self.check_first()?;
+
+        let is_forced = self.flags.member.as_ref().is_ok_and(|settings| settings.force_new_cluster);
+        let is_overruled = |_, doubt| is_forced && doubt == Doubt::Members;
         match (self.etcd.table.members.len(), self.flags.replicated) {
-            (1, Some(true)) => self.supply(),
-            (1, _) => self.adopt_as_single_node(),
-            (_, Some(false)) => Err(StartError::refused("--replicated=false, and etcd has other members; remove them")),
+            (1, Some(true)) => self.supply(&is_overruled),
+            (1, _) => self.adopt_as_single_node(&is_overruled),
             _ if self.etcd.log.is_as_restored() => self.adopt_restored(),
-            _ => self.adopt_together(self.flags.member.as_ref().map_err(StartError::refused)?),
+            _ => self.adopt_together(self.flags.member.as_ref().map_err(StartError::refused)?, flaw),
         }
+    }
+
+    /// Refuses the start at an obstacle. A lack of space or unreadable keys are only returned, as this member's flaw:
+    /// the others can go on if it stays to answer them.
+    fn check_first(&self) -> Result<Option<String>, StartError> {
+        let data = estimate_import(&RealFs, &self.etcd.database);
+        let mut flaw = data.as_ref().err().map(Error::to_string);
+
+        for Finding { topic, severity, text } in self.check.of_files(&self.etcd, data.unwrap_or_default())? {
+            match severity {
+                Severity::Fine => {}
+                Severity::Warning => warn!("{text}"),
+                Severity::Obstacle if topic == Topic::Space => flaw = Some(text),
+                Severity::Obstacle => return Err(StartError::Refused(text)),
+            }
+        }
+        Ok(flaw.inspect(|text| warn!("{text}")))
     }
 
     /// `hand-back` must know of the old log: etcd would apply it to the new database file.
@@ -129,20 +159,23 @@ impl<'a> Adoption<'a> {
     }
 
     /// A single node has a fixed term. Its cluster gets a new id, because the term of one cluster must never fall.
-    fn adopt_as_single_node(&self) -> Result<(), StartError> {
+    fn adopt_as_single_node(&self, may_skip: MaySkip) -> Result<(), StartError> {
+        let replay = self.etcd.plan_replay(may_skip)?;
         self.import()?;
         let (directory, state) =
             MemberDirectory::lock_filled(self.workshop.path(), self.options(), self.environment())?;
         directory.stay_single(successor_id(self.etcd.log.cluster, state), self.etcd.log.member)?;
         self.table().members.values().try_for_each(|own| StoredRow::of(own).write_if_chosen(self.workshop.path()))?;
-        self.replay()
+        self.replay(replay)
     }
 
     /// The others have restored a snapshot too, and no etcd has written since. So nobody waits or copies.
     fn adopt_restored(&self) -> Result<(), StartError> {
+        // Refuses a database file that does not fit the log.
+        self.etcd.plan_replay(&|_, _| false)?;
         self.import()?;
         if let Ok(settings) = &self.flags.member {
-            let meeting = Meeting::open(&self.etcd, settings, &self.opening.progress)?;
+            let meeting = Meeting::open(&self.etcd, settings, &self.opening.progress, None)?;
             meeting.check_none_is_further()?;
             meeting.close();
         }
@@ -150,58 +183,72 @@ impl<'a> Adoption<'a> {
         Ok(member.take(self.workshop.path(), self.options(), self.environment()).map(drop)?)
     }
 
-    fn adopt_together(&self, settings: &MemberSettings) -> Result<(), StartError> {
-        if self.flags.has_peer_urls {
-            self.etcd.warn_of_other_urls(&settings.peer_urls);
-        }
-        let meeting = Meeting::open(&self.etcd, settings, &self.opening.progress)?;
-        let mut taken = meeting.await_turn()?;
-        if taken.is_none() {
-            self.supply()?;
-            // Some members may have gone back to etcd during the import, and taken writes.
-            taken = meeting.await_turn()?;
-        }
-        if taken.is_some() {
-            self.copy(&meeting.settings)?;
-        }
+    fn adopt_together(&self, settings: &MemberSettings, flaw: Option<String>) -> Result<(), StartError> {
+        let mut meeting = Meeting::open(&self.etcd, settings, &self.opening.progress, flaw)?;
+        let last = self.supply_or_copy(&mut meeting)?;
         meeting.close();
-        let last = taken.unwrap_or(self.etcd.log.last);
-        Ok(DirectoryNote::Adopted.write(self.workshop.path(), &format!("{} {}\n", last.term, last.index))?)
+
+        let note = AdoptionNote { last, members: self.etcd.rows.clone() };
+        Ok(DirectoryNote::Adopted.write(self.workshop.path(), &note.text())?)
     }
 
-    /// Fills the workshop from etcd's database file.
+    /// Returns the last entry of etcd that the state has.
+    fn supply_or_copy(&self, meeting: &mut Meeting) -> Result<EntryId, StartError> {
+        let EtcdMember { log, table, .. } = &self.etcd;
+        let mut is_filled = false;
+        loop {
+            match meeting.await_turn()? {
+                Turn::Copy(last) => return self.copy(&meeting.settings).map(|()| last),
+                Turn::Supply(_) if is_filled => {
+                    if meeting.claim_turn()? {
+                        return Ok(log.last);
+                    }
+                }
+                Turn::Supply(states) => {
+                    // Each of the two witnesses could have lost the end of its log.
+                    let is_unacknowledged =
+                        |entry, _| log.has_left_uncommitted(entry) && rule::lacks_quorum(entry, table, &states);
+                    match self.supply(&is_unacknowledged) {
+                        Ok(()) => is_filled = true,
+                        Err(error) => {
+                            // The next try reports what stays.
+                            drop(self.workshop.clear());
+                            meeting.step_back(cause_of(error));
+                        }
+                    }
+                }
+            }
+        }
+    }
+
+    /// Fills the workshop from etcd's database file, unless the store would then lack the space to take puts.
     fn import(&self) -> Result<(), StartError> {
-        self.etcd.requests.as_ref().map_err(StartError::refused)?;
         self.opening.progress.enter(StartStage::Importing);
         self.workshop.clear()?;
         let mut file = SnapshotFile::open_database(&RealFs, &self.etcd.database, false)?;
-        let alarms = file.take_alarms();
-        if alarms.contains(&AlarmKind::Corrupt) {
-            return Err(StartError::refused(
-                "etcd's CORRUPT alarm is raised: its members disagree; restore a snapshot",
-            ));
-        }
-        if !alarms.is_empty() {
-            warn!("etcd's NOSPACE alarm is left behind");
-        }
+        file.take_alarms();
         let report = file.restore(self.workshop.path(), 0, &self.options(), self.environment())?;
         info!(revision = %file.info().revision, keys = report.keys, "imported the database file of etcd");
-        Ok(())
+
+        let data = DataSize { used_bytes: report.used_bytes, versions: report.versions };
+        let space = self.check.space(&self.etcd, data, report.size_bytes)?;
+        if space.severity == Severity::Obstacle { Err(StartError::Refused(space.text)) } else { Ok(()) }
     }
 
-    fn replay(&self) -> Result<(), StartError> {
-        let requests = self.etcd.requests.as_ref().map_err(StartError::refused)?;
-        if !requests.is_empty() {
-            let revision = replay::apply(requests, self.workshop.path(), self.options(), self.environment())?;
-            info!(requests = requests.len(), %revision, "applied the requests that only etcd's write-ahead log had");
+    fn replay(&self, replay: Replay) -> Result<(), StartError> {
+        let requests = replay.count();
+        if requests > 0 {
+            let revision = replay.apply(self.workshop.path(), self.options(), self.environment())?;
+            info!(requests, %revision, "applied the requests that only etcd's write-ahead log had");
         }
         Ok(())
     }
 
     /// Fills the workshop with the first state of the cluster.
-    fn supply(&self) -> Result<(), StartError> {
+    fn supply(&self, may_skip: MaySkip) -> Result<(), StartError> {
+        let replay = self.etcd.plan_replay(may_skip)?;
         self.import()?;
-        self.replay()?;
+        self.replay(replay)?;
         let mut directory = MemberDirectory::lock(self.workshop.path(), self.options(), self.environment())?;
         let flushed = directory.flushed()?.unwrap_or_default();
         Ok(self.become_member(&mut directory, flushed)?)
@@ -244,12 +291,15 @@ impl<'a> Adoption<'a> {
     }
 }
 
-/// The usual advice after damage and departures concerns a directory of ours, so it does not apply.
 fn not_adopted(error: StartError) -> StartError {
-    let why = match error {
+    StartError::Refused(format!("etcd's data is unchanged, and not adopted: {}", cause_of(error)))
+}
+
+/// The usual advice after damage and departures concerns a directory of ours, so it does not apply.
+fn cause_of(error: StartError) -> String {
+    match error {
         StartError::Storage(Error::NoSpace) => "the volume has no room for a second copy; enlarge it".to_owned(),
         StartError::Storage(error) => error.to_string(),
         other => other.to_string(),
-    };
-    StartError::Refused(format!("etcd's data is unchanged, and not adopted: {why}"))
+    }
 }

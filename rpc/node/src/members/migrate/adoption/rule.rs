@@ -2,10 +2,11 @@
 //!
 //! It is the one whose log is furthest by raft's order, and it applies all of that log. Every acknowledged write is
 //! there. The highest `consistent_index` would not do, nor would the highest commit: a killed etcd has stored neither
-//! for the last writes that it acknowledged.
+//! for the last writes that it acknowledged. Of several equal logs, one whose member has not failed supplies.
 
 use std::collections::BTreeMap;
 
+use cluster::MemberTable;
 use storage::MemberId;
 
 use crate::members::migrate::etcd_files::EntryId;
@@ -27,7 +28,7 @@ pub(super) enum NextStep {
     AwaitSupplier(MemberId),
     /// This member is furthest, but that one cannot call it, and so could not copy the state.
     AwaitCall(MemberId),
-    /// The furthest member cannot supply the state.
+    /// No member with the furthest log can supply the state.
     AwaitRepair(MemberId, String),
 }
 
@@ -50,6 +51,17 @@ pub(super) fn next_step(own: MemberId, own_last: EntryId, states: &MemberStates)
         Some((id, _)) if id == own => cut_off.map_or(NextStep::Supply, NextStep::AwaitCall),
         Some((id, _)) => NextStep::AwaitSupplier(id),
     }
+}
+
+/// True if no member has applied the entry, and no quorum has it. That alone does not prove it unacknowledged: a member
+/// may have lost the end of its log.
+pub(super) fn lacks_quorum(entry: EntryId, table: &MemberTable, states: &MemberStates) -> bool {
+    let standing = |id| match states.get(&id) {
+        Some(Ok(AdoptionState::Waiting(standing))) => Some(standing),
+        _ => None,
+    };
+    table.members.keys().all(|id| standing(*id).is_some_and(|has| has.applied_index < entry.index))
+        && !table.majority(|id| standing(id).is_some_and(|has| has.last >= entry))
 }
 
 #[cfg(test)]
@@ -79,6 +91,20 @@ mod tests {
 
     fn taken(term: u64, index: u64) -> Result<AdoptionState, String> {
         Ok(AdoptionState::TakenOver(EntryId { term, index }))
+    }
+
+    #[test]
+    fn an_entry_lacks_a_quorum_only_by_the_word_of_all_members() {
+        let table = MemberTable::founding((1..=4).map(|id| (MemberId(id), Vec::new())));
+        for (third, fourth, expected) in [
+            (waiting(3, 20, 19), waiting(2, 90, 9), true),
+            (waiting(3, 20, 19), waiting(3, 20, 19), false),
+            (waiting(3, 20, 20), waiting(3, 1, 1), false),
+            (waiting(3, 19, 19), Err("silent".to_owned()), false),
+        ] {
+            let states = table.voters().zip([waiting(3, 20, 19), waiting(3, 19, 19), third, fourth]).collect();
+            assert_eq!(lacks_quorum(OWN_LAST, &table, &states), expected, "{states:?}");
+        }
     }
 
     #[test]

@@ -2,13 +2,14 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use axum::body::Body;
 use cluster::packet;
+use parking_lot::Mutex;
 use rpc_net::edge;
 use storage::MemberId;
 use tokio::runtime::Handle;
-use tokio::sync::watch;
 
 use super::etcd_member::EtcdMember;
 use crate::members::protocol::{
@@ -20,29 +21,53 @@ use crate::members::transport::listener::{PeerHandler, PeerListener};
 /// The served peer URLs. Dropping it closes them.
 pub(super) struct WaitingPort {
     listener: PeerListener,
-    standing: watch::Sender<EtcdStanding>,
+    member: Arc<WaitingMember>,
 }
 
 struct WaitingMember {
     cluster: u64,
     id: MemberId,
-    standing: watch::Receiver<EtcdStanding>,
+    standing: Mutex<EtcdStanding>,
+    is_silent: AtomicBool,
 }
 
 impl WaitingPort {
     /// Blocks; needs a runtime. The error is one line.
-    pub(super) fn open(etcd: &EtcdMember, settings: &MemberSettings) -> Result<WaitingPort, String> {
+    pub(super) fn open(
+        etcd: &EtcdMember,
+        settings: &MemberSettings,
+        flaw: Option<String>,
+    ) -> Result<WaitingPort, String> {
         let listeners = Handle::current().block_on(edge::bind(&settings.listen))?;
-        let standing = watch::Sender::new(etcd.standing());
-        let member =
-            Arc::new(WaitingMember { cluster: etcd.log.cluster, id: etcd.log.member, standing: standing.subscribe() });
-        let listener = PeerListener::serve(listeners, settings.trust.rules.clone(), settings.limits.clone(), member);
-        Ok(WaitingPort { listener, standing })
+        let standing = Mutex::new(etcd.standing(flaw));
+        let member = Arc::new(WaitingMember {
+            cluster: etcd.log.cluster,
+            id: etcd.log.member,
+            standing,
+            is_silent: false.into(),
+        });
+        let listener =
+            PeerListener::serve(listeners, settings.trust.rules.clone(), settings.limits.clone(), member.clone());
+        Ok(WaitingPort { listener, member })
     }
 
     /// Tells later callers whom this member can call.
     pub(super) fn report_reached(&self, members: BTreeSet<MemberId>) {
-        self.standing.send_modify(|standing| standing.reached = members);
+        self.member.standing.lock().reached = members;
+    }
+
+    /// Tells later callers why this member cannot supply the state.
+    pub(super) fn report_flaw(&self, flaw: Option<String>) {
+        self.member.standing.lock().flaw = flaw;
+    }
+
+    pub(super) fn standing(&self) -> EtcdStanding {
+        self.member.standing.lock().clone()
+    }
+
+    /// While this member is silent, no other one can choose a supplier.
+    pub(super) fn set_silent(&self, is_silent: bool) {
+        self.member.is_silent.store(is_silent, Ordering::SeqCst);
     }
 
     /// Frees the ports.
@@ -66,7 +91,9 @@ impl WaitingMember {
                 PeerAnswer::Refused(PeerRefusal::OtherCluster)
             }
             PeerQuestion::Adoption if greeting.to != self.id => PeerAnswer::Refused(PeerRefusal::Stranger),
-            PeerQuestion::Adoption => PeerAnswer::Adoption(AdoptionState::Waiting(self.standing.borrow().clone())),
+            PeerQuestion::Adoption if !self.is_silent.load(Ordering::SeqCst) => {
+                PeerAnswer::Adoption(AdoptionState::Waiting(self.standing.lock().clone()))
+            }
             _ => PeerAnswer::NotNow,
         }
     }

@@ -79,7 +79,7 @@ impl EtcdFounding {
         wal.begin(&WalIds { member: self.member.0, cluster });
         wal.push(records::SNAPSHOT, &WalSnapshot::default());
         wal.push(records::SNAPSHOT, &WalSnapshot { index: INDEX, term: TERM, members: Some(self.conf_state()) });
-        wal.push(records::HARD_STATE, &HardState { term: TERM, commit: INDEX });
+        wal.push(records::HARD_STATE, &HardState { term: TERM, vote: 0, commit: INDEX });
         wal.bytes
     }
 

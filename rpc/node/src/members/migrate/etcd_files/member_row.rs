@@ -7,16 +7,19 @@ use serde::{Deserialize, Serialize};
 use storage::{MemberId, StoppedEtcd};
 
 use super::raft_members::RaftMembers;
+use super::v2_store::V2Store;
 
-#[derive(Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub(super) struct EtcdMemberRow {
-    pub(super) id: u64,
+pub(in crate::members) struct EtcdMemberRow {
+    pub(in crate::members) id: u64,
     #[serde(rename = "peerURLs")]
     pub(super) peer_urls: Vec<String>,
     #[serde(rename = "isLearner")]
     pub(super) is_learner: bool,
-    pub(super) name: String,
+    pub(in crate::members) name: String,
+    #[serde(rename = "clientURLs", skip_serializing_if = "Vec::is_empty")]
+    pub(in crate::members) client_urls: Vec<String>,
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -27,28 +30,41 @@ struct StoredConfState {
 impl EtcdMemberRow {
     pub(super) fn of(id: MemberId, row: &MemberRow) -> EtcdMemberRow {
         let name = row.published.as_ref().map(|own| own.name.clone()).unwrap_or_default();
-        EtcdMemberRow { id: id.0, peer_urls: row.peer_urls.clone(), is_learner: row.is_learner, name }
+        EtcdMemberRow {
+            id: id.0,
+            peer_urls: row.peer_urls.clone(),
+            is_learner: row.is_learner,
+            name,
+            client_urls: Vec::new(),
+        }
     }
 }
 
-/// etcd's members as a first table, and the name of each. The error is one line.
+/// etcd's members as a first table, and etcd's row of each. The error is one line.
 pub(in crate::members) fn table_of(
     etcd: &StoppedEtcd,
     members: Option<&RaftMembers>,
-) -> Result<(MemberTable, Vec<(MemberId, String)>), String> {
+    v2_store: Option<&V2Store>,
+) -> Result<(MemberTable, Vec<EtcdMemberRow>), String> {
     let raft: StoredConfState = serde_json::from_slice(&etcd.conf_state).unwrap_or_default();
     let mut table = MemberTable { removed: etcd.removed.clone(), ..MemberTable::founding([]) };
-    let mut names = Vec::new();
+    // etcd 3.4 keeps its rows up to date, but not its applied index.
+    let v2_store = v2_store.filter(|_| etcd.applied_term.is_some());
+
+    let mut rows = Vec::new();
     for (id, json) in current_rows(etcd, members)?.iter().filter(|(id, _)| !etcd.removed.contains(id)) {
         let row = serde_json::from_slice(json).map_err(|error| format!("etcd's member {:x}: {error}", id.0));
-        let EtcdMemberRow { mut peer_urls, is_learner, name, .. } = row?;
-        peer_urls.sort();
+        let stored: EtcdMemberRow = row?;
         // Some releases of etcd 3.5 promote a learner without changing its row.
-        let is_learner = is_learner && !raft.voters.contains(&id.0);
-        table.members.insert(*id, MemberRow { peer_urls, is_learner, published: None });
-        names.push((*id, name));
+        let is_learner = stored.is_learner && !raft.voters.contains(&id.0);
+        let updated = v2_store.and_then(|store| store.members.get(id)).filter(|row| !row.peer_urls.is_empty());
+
+        let mut row = EtcdMemberRow { id: id.0, is_learner, ..updated.cloned().unwrap_or(stored) };
+        row.peer_urls.sort();
+        table.members.insert(*id, MemberRow { peer_urls: row.peer_urls.clone(), is_learner, published: None });
+        rows.push(row);
     }
-    Ok((table, names))
+    Ok((table, rows))
 }
 
 /// The rows of the database file, corrected by what raft knows.

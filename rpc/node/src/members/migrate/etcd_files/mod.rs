@@ -6,13 +6,17 @@ mod raft_members;
 mod records;
 #[cfg(test)]
 mod tests;
+mod v2_store;
 mod wal;
 
 pub(in crate::members) use crate::members::protocol::EntryId;
 pub use folder::EtcdFounding;
-pub(super) use member_row::table_of;
+pub(super) use member_row::{EtcdMemberRow, table_of};
 pub(super) use raft_members::RaftMembers;
-pub(in crate::members) use records::{RaftEntry, RaftRequest, RequestKind};
+#[cfg(test)]
+pub(super) use records::RequestSender;
+pub(in crate::members) use records::{RaftEntry, RaftRequest, RequestKind, V2Request};
+pub(super) use v2_store::V2Store;
 pub(in crate::members) use wal::WalEnding;
 
 /// Within etcd's folder.

@@ -11,7 +11,7 @@ use prost::Message;
 use storage::MemberId;
 
 use super::DATABASE_FILE;
-use super::records::{self, ConfChange, RaftEntry, RaftSnapshot, SnapFile, SnapshotPlace, WalRecord, WalSnapshot};
+use super::records::{self, ConfChange, RaftEntry, RaftSnapshot, SnapFile, WalRecord, WalSnapshot};
 use super::wal::visit_records;
 
 #[derive(Debug, Default)]
@@ -36,7 +36,7 @@ struct ChangeLog {
 impl RaftMembers {
     /// `None` unless the files of the folder `member` and of its log tell the whole story up to the applied entry.
     pub(in crate::members) fn read(folder: &Path, wal_dir: &Path, applied_index: u64) -> Option<RaftMembers> {
-        let snapshot = newest_snapshot(folder.join(DATABASE_FILE).parent()?)?;
+        let snapshot = newest_snapshot(folder)?.place.unwrap_or_default();
         let mut log = ChangeLog { changes: Vec::new(), snapshot_index: snapshot.index, covered: snapshot.index };
         visit_records(wal_dir, snapshot.index, |record| log.learn(record).ok_or_else(String::new)).ok()?;
         if log.covered < applied_index {
@@ -88,13 +88,13 @@ impl ChangeLog {
     }
 }
 
-/// Without a file, the place before the first entry.
-fn newest_snapshot(dir: &Path) -> Option<SnapshotPlace> {
-    let paths = fs::read_dir(dir).ok()?.flatten().map(|entry| entry.path());
+/// The newest `.snap` file in etcd's folder `member`. Without one, the empty state before the first entry.
+pub(super) fn newest_snapshot(folder: &Path) -> Option<RaftSnapshot> {
+    let paths = fs::read_dir(folder.join(DATABASE_FILE).parent()?).ok()?.flatten().map(|entry| entry.path());
     let Some(newest) = paths.filter(|path| path.extension().is_some_and(|kind| kind == "snap")).max() else {
-        return Some(SnapshotPlace::default());
+        return Some(RaftSnapshot::default());
     };
     let file = SnapFile::decode(fs::read(newest).ok()?.as_slice()).ok()?;
     let snapshot = RaftSnapshot::decode(file.snapshot.as_slice()).ok()?;
-    snapshot.place.filter(|_| crc32c::crc32c(&file.snapshot) == file.checksum)
+    (snapshot.place.is_some() && crc32c::crc32c(&file.snapshot) == file.checksum).then_some(snapshot)
 }

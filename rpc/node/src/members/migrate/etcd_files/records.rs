@@ -4,6 +4,8 @@ use bytes::Bytes;
 use prost::Message;
 use rpc_wire::pb::etcdserverpb as pb;
 
+use crate::members::protocol::EntryId;
+
 /// The kinds of a `WalRecord`.
 pub(super) const IDS: i64 = 1;
 pub(super) const ENTRY: i64 = 2;
@@ -46,10 +48,46 @@ pub(in crate::members) struct RaftEntry {
     pub(in crate::members) data: Bytes,
 }
 
+impl RaftEntry {
+    pub(in crate::members) fn id(&self) -> EntryId {
+        EntryId { term: self.term, index: self.index }
+    }
+}
+
+/// A request of the v2 API. etcd up to 3.6 also publishes names and versions with it.
+#[derive(Clone, PartialEq, Message)]
+pub(in crate::members) struct V2Request {
+    #[prost(string, tag = "2")]
+    pub(super) method: String,
+    #[prost(bytes = "vec", tag = "3")]
+    pub(super) path: Vec<u8>,
+    #[prost(bytes = "vec", tag = "4")]
+    pub(super) value: Vec<u8>,
+    #[prost(bool, tag = "5")]
+    pub(super) is_dir: bool,
+    #[prost(bytes = "vec", tag = "6")]
+    pub(super) prev_value: Vec<u8>,
+    #[prost(uint64, tag = "7")]
+    pub(super) prev_index: u64,
+    #[prost(bool, tag = "8")]
+    pub(super) prev_exists: bool,
+    #[prost(bool, tag = "12")]
+    pub(super) is_recursive: bool,
+}
+
+impl V2Request {
+    /// `None` for any other entry. Only these requests have a method.
+    pub(in crate::members) fn of(entry: &RaftEntry) -> Option<V2Request> {
+        V2Request::decode(entry.data.clone()).ok().filter(|request| entry.kind == 0 && !request.method.is_empty())
+    }
+}
+
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct HardState {
     #[prost(uint64, tag = "1")]
     pub(super) term: u64,
+    #[prost(uint64, tag = "2")]
+    pub(super) vote: u64,
     #[prost(uint64, tag = "3")]
     pub(super) commit: u64,
 }
@@ -65,6 +103,7 @@ pub(super) struct ConfState {
 /// The kinds of a `ConfChange`.
 pub(super) const ADD_VOTER: i32 = 0;
 pub(super) const REMOVE: i32 = 1;
+pub(super) const UPDATE: i32 = 2;
 pub(super) const ADD_LEARNER: i32 = 3;
 
 /// The data of an entry that changes the members.
@@ -74,7 +113,7 @@ pub(super) struct ConfChange {
     pub(super) kind: i32,
     #[prost(uint64, tag = "3")]
     pub(super) member: u64,
-    /// An added member, in JSON.
+    /// An added or updated member, in JSON.
     #[prost(bytes = "vec", tag = "4")]
     pub(super) row: Vec<u8>,
 }
@@ -140,7 +179,6 @@ pub(in crate::members) struct RequestSender {
     pub(in crate::members) access_revision: u64,
 }
 
-/// The changes of users and roles stay undecoded.
 #[derive(Clone, PartialEq, prost::Oneof)]
 pub(in crate::members) enum RequestKind {
     #[prost(message, tag = "4")]
@@ -157,26 +195,26 @@ pub(in crate::members) enum RequestKind {
     LeaseRevoke(pb::LeaseRevokeRequest),
     #[prost(message, tag = "10")]
     Alarm(pb::AlarmRequest),
-    #[prost(bytes, tag = "1000")]
-    AuthEnable(Vec<u8>),
-    #[prost(bytes, tag = "1011")]
-    AuthDisable(Vec<u8>),
-    #[prost(bytes, tag = "1100")]
-    UserAdd(Vec<u8>),
-    #[prost(bytes, tag = "1101")]
-    UserDelete(Vec<u8>),
-    #[prost(bytes, tag = "1103")]
-    UserChangePassword(Vec<u8>),
-    #[prost(bytes, tag = "1104")]
-    UserGrantRole(Vec<u8>),
-    #[prost(bytes, tag = "1105")]
-    UserRevokeRole(Vec<u8>),
-    #[prost(bytes, tag = "1200")]
-    RoleAdd(Vec<u8>),
-    #[prost(bytes, tag = "1201")]
-    RoleDelete(Vec<u8>),
-    #[prost(bytes, tag = "1203")]
-    RoleGrantPermission(Vec<u8>),
-    #[prost(bytes, tag = "1204")]
-    RoleRevokePermission(Vec<u8>),
+    #[prost(message, tag = "1000")]
+    AuthEnable(pb::AuthEnableRequest),
+    #[prost(message, tag = "1011")]
+    AuthDisable(pb::AuthDisableRequest),
+    #[prost(message, tag = "1100")]
+    UserAdd(pb::AuthUserAddRequest),
+    #[prost(message, tag = "1101")]
+    UserDelete(pb::AuthUserDeleteRequest),
+    #[prost(message, tag = "1103")]
+    UserChangePassword(pb::AuthUserChangePasswordRequest),
+    #[prost(message, tag = "1104")]
+    UserGrantRole(pb::AuthUserGrantRoleRequest),
+    #[prost(message, tag = "1105")]
+    UserRevokeRole(pb::AuthUserRevokeRoleRequest),
+    #[prost(message, tag = "1200")]
+    RoleAdd(pb::AuthRoleAddRequest),
+    #[prost(message, tag = "1201")]
+    RoleDelete(pb::AuthRoleDeleteRequest),
+    #[prost(message, tag = "1203")]
+    RoleGrantPermission(pb::AuthRoleGrantPermissionRequest),
+    #[prost(message, tag = "1204")]
+    RoleRevokePermission(pb::AuthRoleRevokePermissionRequest),
 }

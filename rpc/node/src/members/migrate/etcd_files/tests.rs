@@ -10,7 +10,7 @@ use super::records::{
     self, ConfChange, ConfState, HardState, RaftEntry, RaftSnapshot, SnapFile, SnapshotPlace, WalIds, WalSnapshot,
 };
 use super::wal::{WalEnding, WalWriter};
-use super::{RaftMembers, table_of};
+use super::{RaftMembers, V2Request, V2Store, table_of};
 use crate::members::protocol::EntryId;
 
 const IDS: WalIds = WalIds { member: 7, cluster: 9 };
@@ -40,7 +40,7 @@ fn random_log(rng: &mut Prng) -> RandomLog {
         }
         let data = vec![0x22; [0, 1, 9, 2000][rng.below(4) as usize]].into();
         log.entries.push(RaftEntry { kind: 0, term, index: log.entries.len() as u64 + 1, data });
-        writer.push(records::HARD_STATE, &HardState { term, commit: 0 });
+        writer.push(records::HARD_STATE, &HardState { term, vote: 0, commit: 0 });
         writer.push(records::ENTRY, log.entries.last().unwrap());
     }
     log.files.push((first, writer.bytes));
@@ -55,19 +55,15 @@ fn read(files: &[(usize, Vec<u8>)], applied: EntryId) -> Result<WalEnding, Error
     WalEnding::read(dir.path(), applied)
 }
 
-fn id(entry: &RaftEntry) -> EntryId {
-    EntryId { term: entry.term, index: entry.index }
-}
-
 #[test]
 fn the_entries_behind_the_database_file_are_found() {
     for seed in 0..200 {
         let mut rng = Prng::new(seed);
         let log = random_log(&mut rng);
         let applied = rng.below(log.entries.len() as u64) as usize;
-        let ending = read(&log.files, id(&log.entries[applied])).unwrap();
+        let ending = read(&log.files, log.entries[applied].id()).unwrap();
         assert_eq!(ending.entries, log.entries[applied + 1..], "seed {seed}");
-        assert_eq!((ending.cluster, ending.member, ending.last), (9, MemberId(7), id(log.entries.last().unwrap())));
+        assert_eq!((ending.cluster, ending.member, ending.last), (9, MemberId(7), log.entries.last().unwrap().id()));
         assert!(ending.is_whole() && !ending.is_as_restored(), "seed {seed}");
     }
 }
@@ -137,7 +133,7 @@ fn members(snapshot: &[u64], changes: &[(u64, i32, u64)], applied_index: u64) ->
     std::fs::write(folder.path().join("0-0.wal"), writer.bytes).unwrap();
     let mut etcd = StoppedEtcd::default();
     etcd.members.rows = [1, 2, 3].map(|id| (MemberId(id), b"{}".to_vec())).into();
-    let (table, _) = table_of(&etcd, RaftMembers::read(folder.path(), folder.path(), applied_index).as_ref())?;
+    let (table, _) = table_of(&etcd, RaftMembers::read(folder.path(), folder.path(), applied_index).as_ref(), None)?;
     Ok(table.members.keys().map(|id| id.0).collect())
 }
 
@@ -151,4 +147,76 @@ fn raft_corrects_the_rows_of_the_database_file() {
     assert_eq!(members(&[1], &[(3, ADD_VOTER, 2)], 3), Ok(vec![1, 2, 3]), "a gap in the log");
     assert_eq!(members(&[1], &[], 2), Ok(vec![1, 2, 3]), "the file is ahead of the log");
     assert!(members(&[1, 4], &[], 1).unwrap_err().contains("lacks its member 4"));
+}
+
+#[test]
+fn only_a_leader_that_closed_its_log_vouches_for_an_uncommitted_entry() {
+    for (vote, commit, beside, expected) in
+        [(7, 0, "other", true), (8, 0, "other", false), (7, 1, "other", false), (7, 0, "0.tmp", false)]
+    {
+        let entry = RaftEntry { term: 2, index: 1, ..RaftEntry::default() };
+        let mut writer = WalWriter::default();
+        writer.begin(&IDS);
+        writer.push(records::ENTRY, &entry);
+        writer.push(records::HARD_STATE, &HardState { term: 2, vote, commit });
+        writer.push(records::HARD_STATE, &HardState { term: 3, vote: IDS.member, commit });
+        let dir = tempfile::tempdir().unwrap();
+        std::fs::write(dir.path().join("0-0.wal"), writer.bytes).unwrap();
+        std::fs::write(dir.path().join(beside), "").unwrap();
+
+        let log = WalEnding::read(dir.path(), EntryId::default()).unwrap();
+        assert_eq!(log.has_left_uncommitted(entry.id()), expected, "{vote} {commit} {beside}");
+    }
+}
+
+/// The store after these entries, which are applied up to index 5.
+fn v2_store(entries: &[RaftEntry]) -> V2Store {
+    let folder = tempfile::tempdir().unwrap();
+    std::fs::create_dir(folder.path().join("snap")).unwrap();
+    let mut writer = WalWriter::default();
+    writer.begin(&IDS);
+    entries.iter().for_each(|entry| writer.push(records::ENTRY, entry));
+    std::fs::write(folder.path().join("0-0.wal"), writer.bytes).unwrap();
+
+    V2Store::read(folder.path(), folder.path(), 5).unwrap()
+}
+
+#[test]
+fn a_v2_key_counts_until_it_is_surely_deleted() {
+    let request =
+        |method: &str, path: &str| V2Request { method: method.into(), path: path.into(), ..Default::default() };
+    let log = [
+        (1, request("PUT", "/0/version")),
+        (2, request("PUT", "/1/a/b")),
+        (3, request("POST", "/1/a")),
+        (4, request("PUT", "/1/ab")),
+        (5, V2Request { is_recursive: true, ..request("DELETE", "/1/a") }),
+        (6, V2Request { prev_index: 9, ..request("DELETE", "/1/ab") }),
+        (7, request("DELETE", "/1/ab")),
+        (7, V2Request { is_dir: true, ..request("PUT", "/1/folder") }),
+    ];
+    let log = log.map(|(index, request)| RaftEntry { kind: 0, term: 2, index, data: request.encode_to_vec().into() });
+
+    let counts: Vec<_> = (1..=log.len()).map(|len| v2_store(&log[..len]).keys.len()).collect();
+    assert_eq!(counts, [0, 1, 2, 3, 1, 1, 0, 1]);
+}
+
+#[test]
+fn a_member_has_the_last_url_that_etcd_accepted() {
+    use records::{ADD_VOTER, UPDATE};
+    let log = [
+        (1, ADD_VOTER, 1, "a"),
+        (2, ADD_VOTER, 2, "b"),
+        (3, UPDATE, 1, "c"),
+        (4, UPDATE, 2, "c"),
+        (5, UPDATE, 3, "of no member"),
+        (6, UPDATE, 1, "not applied"),
+    ];
+    let log = log.map(|(index, kind, member, url)| {
+        let row = format!(r#"{{"peerURLs":["{url}"]}}"#).into();
+        RaftEntry { kind: 1, term: 2, index, data: ConfChange { kind, member, row }.encode_to_vec().into() }
+    });
+
+    let urls: Vec<_> = v2_store(&log).members.into_values().flat_map(|row| row.peer_urls).collect();
+    assert_eq!(urls, ["c", "b"]);
 }

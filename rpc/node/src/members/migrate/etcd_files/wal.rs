@@ -1,10 +1,11 @@
 //! Reads the end of etcd's write-ahead log: the entries that its database file lacks.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 
 use bytes::Bytes;
 use prost::Message;
-use storage::fs::RealFs;
+use storage::fs::{FileSystem, RealFs};
 use storage::migration::{RecordFault, push_wal_frame, visit_wal};
 use storage::{Error, MemberId};
 
@@ -26,6 +27,10 @@ pub(in crate::members) struct WalEnding {
     /// The entries after the applied one, committed or not. They may begin later, see `is_whole`.
     pub(in crate::members) entries: Vec<RaftEntry>,
     applied: EntryId,
+    committed_index: u64,
+    /// The terms in which this member has voted for itself, as every leader has.
+    own_terms: BTreeSet<u64>,
+    is_closed: bool,
     has_snapshot: bool,
     kept_bytes: u64,
 }
@@ -43,6 +48,8 @@ impl WalEnding {
         // etcd applies committed entries while it writes them, so the database file may be ahead.
         ending.skip_to(applied);
         ending.term = ending.term.max(ending.last.term);
+        // etcd keeps its next file ready as `0.tmp` or `1.tmp`, and removes it when it closes the log.
+        ending.is_closed = RealFs.list(dir).is_ok_and(|names| !names.iter().any(|name| name.ends_with(".tmp")));
         Ok(ending)
     }
 
@@ -55,6 +62,12 @@ impl WalEnding {
     /// True if a restore wrote this log, and no leader has added to it. The first leader has term 2.
     pub(in crate::members) fn is_as_restored(&self) -> bool {
         self.has_snapshot && self.last.term == 1
+    }
+
+    /// True if this member led the entry's term, and stopped in order without having committed the entry.
+    /// A killed etcd has not written its last commit index.
+    pub(in crate::members) fn has_left_uncommitted(&self, entry: EntryId) -> bool {
+        self.is_closed && self.own_terms.contains(&entry.term) && entry.index > self.committed_index
     }
 
     fn learn(&mut self, record: WalRecord) -> Result<(), String> {
@@ -71,7 +84,12 @@ impl WalEnding {
                 self.has_snapshot |= index > 0;
                 self.skip_to(EntryId { term, index });
             }
-            records::HARD_STATE => self.term = HardState::decode(record.data).map_err(undecodable)?.term,
+            records::HARD_STATE => {
+                let HardState { term, vote, commit } = HardState::decode(record.data).map_err(undecodable)?;
+                self.term = term;
+                self.committed_index = self.committed_index.max(commit);
+                self.own_terms.extend((vote == self.member.0).then_some(term));
+            }
             records::CHECKSUM => {}
             kind => return Err(format!("a record of the unknown kind {kind}")),
         }
@@ -79,7 +97,7 @@ impl WalEnding {
     }
 
     fn append(&mut self, entry: RaftEntry) -> Result<(), String> {
-        self.last = EntryId { term: entry.term, index: entry.index };
+        self.last = entry.id();
         // A new leader replaces the entries from this index on.
         self.entries.truncate(self.entries.partition_point(|kept| kept.index < entry.index));
         if entry.index > self.applied.index {

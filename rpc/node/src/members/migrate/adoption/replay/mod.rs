@@ -1,0 +1,205 @@
+//! Applies the requests that only etcd's write-ahead log has, as etcd would at its next start.
+//!
+//! Uncommitted entries count too. Their clients were told no outcome, and no later write was committed without them.
+//! To cut them off would be less safe: a member that has lost its log makes a committed entry look the same.
+
+mod request;
+#[cfg(test)]
+mod tests;
+mod verdict;
+
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use storage::access::{AccessChange, AccessError, Caller};
+use storage::{Alarm, Clock, Environment, Error, Keyspace, LARGE_COMMAND_BYTES_MAX, Options, Revision, StoppedEtcd};
+use tracing::warn;
+
+use crate::members::migrate::etcd_files::{EntryId, RaftEntry};
+use crate::members::start_error::StartError;
+use request::{Action, LoggedRequest};
+use verdict::{EtcdRights, Verdict};
+
+const REMEDY: &str = "start etcd on all members again, and stop it with SIGTERM once it is healthy";
+
+/// An entry that only etcd can apply.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub(super) enum Doubt {
+    #[error("a change of members")]
+    Members,
+    #[error("a change of users or roles")]
+    Access,
+    #[error("a CORRUPT alarm")]
+    Corruption,
+    #[error("a request that some releases of etcd allow and others refuse")]
+    Disputed,
+    #[error("an unknown request")]
+    Unknown,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub(super) enum ReplayError {
+    #[error("etcd's database file is older than its write-ahead log begins; {REMEDY}")]
+    Gap,
+    #[error("only etcd's write-ahead log has {doubt}, at index {index}; {REMEDY}")]
+    InDoubt { doubt: Doubt, index: u64 },
+    #[error(transparent)]
+    Storage(#[from] Error),
+}
+
+impl From<ReplayError> for StartError {
+    fn from(error: ReplayError) -> StartError {
+        match error {
+            ReplayError::Storage(error) => error.into(),
+            other => StartError::Refused(other.to_string()),
+        }
+    }
+}
+
+/// Says whether nobody can miss an entry.
+pub(super) type MaySkip<'a> = &'a dyn Fn(EntryId, Doubt) -> bool;
+
+/// The requests behind the database file.
+pub(super) struct Replay<'a> {
+    requests: Vec<LoggedRequest>,
+    release: Option<(u64, u64)>,
+    /// etcd's NOSPACE alarms before the next request.
+    alarms: BTreeSet<Alarm>,
+    may_skip: MaySkip<'a>,
+}
+
+impl<'a> Replay<'a> {
+    /// Decodes the entries, so that most doubts show before the import.
+    pub(super) fn plan(
+        entries: &[RaftEntry],
+        etcd: &StoppedEtcd,
+        may_skip: MaySkip<'a>,
+    ) -> Result<Replay<'a>, ReplayError> {
+        let mut replay = Replay { requests: Vec::new(), release: etcd.release, alarms: etcd.alarms.clone(), may_skip };
+        // etcd 3.4 stores its index only with a change of a key, so the file does not tell whether it has the others.
+        let index_lags = etcd.applied_term.is_none();
+
+        let mut presumed = None;
+        for entry in entries {
+            match LoggedRequest::of(entry) {
+                Ok(Some(LoggedRequest { action: Action::Access(_), .. })) if index_lags => {
+                    presumed = Some((Doubt::Access, entry.index));
+                }
+                Ok(request) => replay.requests.extend(request),
+                Err(doubt) if index_lags && doubt != Doubt::Unknown => presumed = Some((doubt, entry.index)),
+                Err(doubt) => replay.skip(entry.id(), doubt)?,
+            }
+        }
+
+        if let Some((what, index)) = presumed {
+            warn!(
+                index,
+                "etcd 3.4 has logged {what} near its end; if it was killed right after that, repeat the change"
+            );
+        }
+        Ok(replay)
+    }
+
+    pub(super) fn count(&self) -> usize {
+        self.requests.len()
+    }
+
+    /// Applies the requests to the single node in `dir`, and answers its revision.
+    pub(super) fn apply(
+        mut self,
+        dir: &Path,
+        options: Options,
+        environment: &Environment,
+    ) -> Result<Revision, ReplayError> {
+        let clock = Arc::new(StoppedClock { wall_ms: environment.clock.wall_ms() });
+        let keyspace = Keyspace::open(dir, options, Environment { clock, ..environment.clone() })?;
+        keyspace.allow_commands_up_to(LARGE_COMMAND_BYTES_MAX);
+
+        let requests = std::mem::take(&mut self.requests);
+        let applied = requests.into_iter().try_for_each(|request| {
+            let entry = request.entry;
+            match self.apply_one(&keyspace, request) {
+                Ok(Verdict::Disputed) => self.skip(entry, Doubt::Disputed),
+                Err(error) if !is_refusal_of_etcd(&error) => Err(error.into()),
+                _ => Ok(()),
+            }
+        });
+
+        let revision = keyspace.revision();
+        let closed = keyspace.close();
+        applied?;
+        Ok(closed.map(|()| revision)?)
+    }
+
+    fn apply_one(&mut self, keyspace: &Keyspace, request: LoggedRequest) -> Result<Verdict, Error> {
+        let LoggedRequest { caller, action, .. } = request;
+        let by_rights = EtcdRights::new(keyspace, &keyspace.access(), &caller, self.release).judge(&action)?;
+        let verdict = if self.alarms.is_empty() { by_rights } else { by_rights.max(verdict::without_space(&action)) };
+        if verdict != Verdict::Allowed {
+            return Ok(verdict);
+        }
+
+        match action {
+            Action::Put(put) => _ = keyspace.commit_put(put).wait()?,
+            Action::Delete(range) => _ = keyspace.commit_delete_range(range).wait()?,
+            Action::Txn(txn) => _ = keyspace.commit_txn(txn, usize::MAX).wait()?,
+            Action::Compact(revision) => _ = keyspace.compact(revision).wait()?,
+            Action::Grant { lease, ttl } => _ = keyspace.lease_grant(Some(lease), ttl).wait()?,
+            Action::Revoke(lease) => _ = keyspace.lease_revoke(lease).wait()?,
+            Action::Raise(alarm) => _ = self.alarms.insert(alarm),
+            Action::Disarm(alarm) => _ = self.alarms.remove(&alarm),
+            Action::Access(change) => return change_access(keyspace, &caller, change),
+        }
+        Ok(Verdict::Allowed)
+    }
+
+    fn skip(&self, entry: EntryId, doubt: Doubt) -> Result<(), ReplayError> {
+        if !(self.may_skip)(entry, doubt) {
+            return Err(ReplayError::InDoubt { doubt, index: entry.index });
+        }
+        warn!(index = entry.index, "the migration leaves out {doubt} that etcd has logged and not completed");
+        Ok(())
+    }
+}
+
+/// For these changes etcd asks for the role `root`, however old the token is.
+fn change_access(keyspace: &Keyspace, caller: &Caller, change: AccessChange) -> Result<Verdict, Error> {
+    let is_grant = matches!(change, AccessChange::GrantPermission(..));
+    Ok(match keyspace.on_behalf_of(Caller::Named(caller.name().into())).change_access(change).wait()? {
+        Ok(_) => Verdict::Allowed,
+        // Early releases grant a permission that covers no key.
+        Err(AccessError::InvalidChange) if is_grant => Verdict::Disputed,
+        Err(_) => Verdict::Refused,
+    })
+}
+
+/// True if etcd refuses the request in the same state. Any other error would lose a write.
+fn is_refusal_of_etcd(error: &Error) -> bool {
+    matches!(
+        error,
+        Error::KeyNotFound
+            | Error::Compacted { .. }
+            | Error::Future { .. }
+            | Error::LeaseNotFound(_)
+            | Error::LeaseExists(_)
+            | Error::LeaseTtlTooLarge { .. }
+    )
+}
+
+/// No lease may expire between two requests: that would take a revision which etcd has given to another write.
+#[derive(Debug)]
+struct StoppedClock {
+    wall_ms: u64,
+}
+
+impl Clock for StoppedClock {
+    fn monotonic(&self) -> Duration {
+        Duration::ZERO
+    }
+
+    fn wall_ms(&self) -> u64 {
+        self.wall_ms
+    }
+}
