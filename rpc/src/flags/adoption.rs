@@ -13,7 +13,9 @@ use super::tls::{is_given, path};
 const BITNAMI_DIR: &str = "/bitnami/etcd/data";
 
 pub(super) fn flags(matches: &ArgMatches) -> AdoptionFlags {
-    AdoptionFlags { is_wanted: is_given(matches, "adopt-etcd-data"), wal_dir: path(matches, "wal-dir") }
+    let stage = super::settings::text(matches, "v2-deprecation");
+    let drops_v2_keys = ["write-only-drop-data", "write-only-skip-check", "gone"].contains(&stage);
+    AdoptionFlags { is_wanted: is_given(matches, "adopt-etcd-data"), wal_dir: path(matches, "wal-dir"), drops_v2_keys }
 }
 
 /// The data directory. A server that stands in for etcd must find etcd's, before and after the take-over; else it would

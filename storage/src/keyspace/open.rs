@@ -201,8 +201,7 @@ pub(super) fn start(
     let sequencer = Sequencer::of(log.as_ref());
     let mut room = DataVolume::new(&environment.fs, directory.base(), directory.identity.member, ballast, options);
     if sequencer.is_shared() {
-        // A shared log keeps as much again for members that lag.
-        room.limits.log = room.limits.log.saturating_mul(2);
+        room.limits = room.limits.with_shared_log();
     }
     let shared = Arc::new(Shared::new(head, options, sequencer, environment.clock.clone(), meters, room, base));
     let bounds = Bounds {
