@@ -95,7 +95,8 @@ const EFFECTS: &[(&str, &str)] = &[
     ("--rejoin", "rejoins: true"),
     ("--enable-lease-checkpoint", "checkpoints_leases: true"),
     ("--feature-gates=A=true,LeaseCheckpoint=true", "checkpoints_leases: true"),
-    ("--adopt-etcd-data --wal-dir=/wal", "AdoptionFlags { is_wanted: true, wal_dir: Some(\"/wal\") }"),
+    ("--adopt-etcd-data --wal-dir=/wal", "is_wanted: true, wal_dir: Some(\"/wal\"), drops_v2_keys: false"),
+    ("--v2-deprecation=write-only-drop-data", "drops_v2_keys: true"),
     ("--corrupt-check-time=1m", "compare_interval: Some(60s)"),
     (
         "--peer-client-cert-file=/c --peer-client-key-file=/k",
