@@ -2,11 +2,10 @@
 //!
 //! A defect has two exits. With an intact log the member fetches a snapshot under its id; without one it needs a new id.
 
-use std::io;
 use std::path::{Path, PathBuf};
 
 use storage::data_dir::{DivergedFiles, Entry, write_atomic};
-use storage::fs::{FileSystem, OpenMode};
+use storage::fs::FileSystem;
 use storage::log::LocalLog;
 use storage::{Error, MemberDirectory};
 
@@ -14,7 +13,6 @@ use super::identity::PeerGreeting;
 use crate::node::Departure;
 use crate::store::RaftStore;
 
-const TERMS_BYTES_MAX: u64 = 64 << 10;
 const LOST_LOG: &str = "This directory lacks entries that its member has confirmed, so the member must not vote again.\n\
                         Remove the member, and add it again with an empty directory.\n";
 
@@ -28,30 +26,28 @@ pub enum Defect {
     CorruptRows,
     /// The database file cannot be used.
     CorruptFile,
-    /// The log is lost or corrupt, or the member was removed.
+    /// The log is lost or corrupt.
     Unusable,
-    /// The cluster has removed the member outside its log, as `--force-new-cluster` does. So it may lack this member's
-    /// writes.
-    Disclaimed,
+    /// The member was removed. After a `--force-new-cluster`, the cluster may lack its writes.
+    Removed,
 }
 
 impl Defect {
     /// Every defect.
     pub const ALL: [Defect; 5] =
-        [Defect::Behind, Defect::CorruptRows, Defect::CorruptFile, Defect::Unusable, Defect::Disclaimed];
+        [Defect::Behind, Defect::CorruptRows, Defect::CorruptFile, Defect::Unusable, Defect::Removed];
 
     /// False if a snapshot under the same id is the remedy.
     pub fn needs_new_id(self) -> bool {
-        matches!(self, Defect::Unusable | Defect::Disclaimed)
+        matches!(self, Defect::Unusable | Defect::Removed)
     }
 
-    /// The defect behind a departure; `None` if no remedy helps. `knows_removal` says whether the member's log has its
-    /// removal, committed or not.
-    pub fn of_departure(departure: &Departure, knows_removal: bool) -> Option<Defect> {
+    /// The defect behind a departure; `None` if no remedy helps.
+    pub fn of_departure(departure: &Departure) -> Option<Defect> {
         match departure {
             Departure::Behind => Some(Defect::Behind),
-            Departure::Removed if !knows_removal => Some(Defect::Disclaimed),
-            Departure::Removed | Departure::Forgetful => Some(Defect::Unusable),
+            Departure::Removed => Some(Defect::Removed),
+            Departure::Forgetful => Some(Defect::Unusable),
             Departure::Failed(_) => None,
         }
     }
@@ -84,40 +80,6 @@ pub fn store_departure(
 
     let path = Entry::LostLog.path(dir);
     write_atomic(fs, &path, LOST_LOG.as_bytes()).map_err(|error| Error::io(format!("write {}", path.display()), &error))
-}
-
-/// The file that keeps the starts of terms beyond the trimming of the log. Without it, a leader notices fewer
-/// contradictions.
-#[derive(Debug)]
-pub struct TermsFile {
-    path: PathBuf,
-    written: Vec<u8>,
-}
-
-impl TermsFile {
-    /// Gives `store` what earlier processes knew. Call this before Raft starts.
-    pub fn recall(store: &RaftStore, fs: &dyn FileSystem, dir: &Path) -> TermsFile {
-        let path = Entry::Terms.path(dir);
-        let read = || {
-            let file = fs.open(&path, OpenMode::Read)?;
-            let mut bytes = vec![0; usize::try_from(file.len()?.min(TERMS_BYTES_MAX)).unwrap_or_default()];
-            file.read_at(0, &mut bytes).map(|()| bytes)
-        };
-
-        let written = read().unwrap_or_default();
-        store.recall_term_starts(&written);
-        TermsFile { path, written }
-    }
-
-    /// Writes the file if a term has begun.
-    pub fn update(&mut self, store: &RaftStore, fs: &dyn FileSystem) -> io::Result<()> {
-        let starts = store.term_starts();
-        if starts != self.written {
-            write_atomic(fs, &self.path, &starts)?;
-            self.written = starts;
-        }
-        Ok(())
-    }
 }
 
 /// The log of a locked directory.
@@ -160,8 +122,11 @@ pub fn keep_disowned(
     }
 
     let name = format!("term-{}-position-{}", store.hard().term, flushed.unwrap_or_default());
-    let kept = DivergedFiles::of(fs, dir).keep(&name);
-    kept.map(Some).map_err(|error| {
+    keep_files(fs, dir, &name).map(Some)
+}
+
+pub(super) fn keep_files(fs: &dyn FileSystem, dir: &Path, name: &str) -> Result<PathBuf, Error> {
+    DivergedFiles::of(fs, dir).keep(name).map_err(|error| {
         Error::io(format!("copy this member's files to {}", Entry::Diverged.path(dir).display()), &error)
     })
 }

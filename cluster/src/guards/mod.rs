@@ -1,9 +1,10 @@
 //! The checks before each automatic step that admits, stops, replaces or overwrites a member.
 //!
-//! The server and the simulation both decide here. Only [`defect`] touches files.
+//! The server and the simulation both decide here. Only [`defect`] and [`last_copy`] touch files.
 
 pub mod defect;
 pub mod identity;
+pub mod last_copy;
 pub mod quorum;
 #[cfg(test)]
 mod tests;

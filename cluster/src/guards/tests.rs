@@ -179,17 +179,16 @@ fn only_a_member_without_a_usable_log_needs_a_new_id() {
     let mismatch = Error::LogMismatch { position: Position(1), reason: String::new() };
 
     for (found, defect, needs_new_id) in [
-        (Defect::of_departure(&Departure::Behind, true), Defect::Behind, false),
+        (Defect::of_departure(&Departure::Behind), Defect::Behind, false),
         (Defect::of_keyspace(&Error::corrupt("base", "")), Defect::CorruptFile, false),
         (Defect::of_keyspace(&mismatch), Defect::Unusable, true),
-        (Defect::of_departure(&Departure::Forgetful, false), Defect::Unusable, true),
-        (Defect::of_departure(&Departure::Removed, true), Defect::Unusable, true),
-        (Defect::of_departure(&Departure::Removed, false), Defect::Disclaimed, true),
+        (Defect::of_departure(&Departure::Forgetful), Defect::Unusable, true),
+        (Defect::of_departure(&Departure::Removed), Defect::Removed, true),
     ] {
         assert_eq!((found, defect.needs_new_id()), (Some(defect), needs_new_id));
     }
     assert!(!Defect::CorruptRows.needs_new_id());
-    assert_eq!(Defect::of_departure(&Departure::Failed(String::new()), true), None);
+    assert_eq!(Defect::of_departure(&Departure::Failed(String::new())), None);
     assert_eq!(Defect::of_keyspace(&Error::NoSpace), None);
 }
 

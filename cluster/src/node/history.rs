@@ -8,7 +8,6 @@ use storage::Error;
 use tracing::error;
 
 use super::{Departure, RaftNode, notes};
-use crate::store::read_term_starts;
 
 impl RaftNode {
     /// Checks a message of the leader of this term or a later one.
@@ -25,8 +24,7 @@ impl RaftNode {
             MessageType::MsgReadIndexResp => Some(message.index).filter(|index| self.contradicts(*index, message.term)),
             MessageType::MsgAppend | MessageType::MsgSnapshot => {
                 let entries = message.entries.iter().map(|entry| (entry.index, entry.term));
-                let trimmed = read_term_starts(&message.context);
-                let mut places = trimmed.into_iter().chain([(message.index, message.log_term)]).chain(entries);
+                let mut places = std::iter::once((message.index, message.log_term)).chain(entries);
                 places.find(|(index, term)| self.contradicts(*index, *term)).map(|(index, _)| index)
             }
             _ => None,

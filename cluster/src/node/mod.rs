@@ -322,7 +322,6 @@ impl RaftNode {
                 self.holds.name_one(message, self.leads());
             }
             MessageType::MsgHeartbeatResponse => self.holds.name_one(message, false),
-            MessageType::MsgSnapshot => message.context = self.store.term_starts().into(),
             MessageType::MsgReadIndexResp => {
                 message.entries.iter_mut().for_each(|name| PendingReads::untag(&mut name.data))
             }

@@ -14,6 +14,13 @@ impl RaftStore {
         self.write(vec![RaftRecord::Disowned(true)], self.hard(), Reserve::Used)
     }
 
+    /// The same without another `open`, for a log on which Raft does not run.
+    pub(crate) fn disown_at_once(&self) -> Result<(), Error> {
+        self.disown()?;
+        self.index().awaits_state = true;
+        Ok(())
+    }
+
     /// True if the member has given its data up, and has fetched no state since `open`. Meanwhile `trimmed` is beyond
     /// every database file, and `committed` is zero.
     pub fn awaits_state(&self) -> bool {
@@ -23,14 +30,6 @@ impl RaftStore {
     /// The position before the first entry, also of a disowned log.
     pub(crate) fn log_start(&self) -> Position {
         Position(self.index().point.index)
-    }
-
-    /// True if a state at this point is of use: it is not older than the log's commit, or the log continues it for a
-    /// member that `lacks_file`.
-    #[doc(hidden)]
-    pub fn can_go_on_from(&self, point: &LogPoint, lacks_file: bool) -> bool {
-        let is_continued = !self.awaits_state() && self.index().term(point.index) == Some(point.term);
-        point.index >= self.committed().0 || (lacks_file && is_continued)
     }
 
     #[cfg(test)]

@@ -19,8 +19,8 @@ use storage::{Error, MemberId, Position};
 
 pub(crate) use self::read_ahead::OldEntryReader;
 use self::read_ahead::ReadAhead;
-use self::terms::TermStarts;
-pub(crate) use self::terms::read_term_starts;
+pub(crate) use self::terms::EntryName;
+pub use self::terms::TermEnds;
 use crate::encoding::encode;
 use crate::records::{HardRecord, LogEntry, LogPoint, PLACE, RaftRecord, RecordLog, Reserve, WrittenFrame};
 use crate::table::MemberTable;
@@ -53,7 +53,8 @@ struct LogIndex {
     hard: HardRecord,
     /// The commit that the disk has. That of `hard` may be higher.
     stored_commit: u64,
-    term_starts: TermStarts,
+    /// The terms up to the point.
+    trimmed_terms: TermEnds,
     slots: VecDeque<EntrySlot>,
     /// The tables among the entries.
     tables: BTreeMap<u64, MemberTable>,
@@ -105,7 +106,6 @@ impl LogIndex {
                 if self.slots.back().is_some_and(|last| last.index >= entry.index) {
                     self.forget_from(entry.index);
                 }
-                self.term_starts.learn(entry.index, entry.term);
                 self.tables.extend(entry.table()?.map(|table| (entry.index, table)));
                 let upto = self.slots.back().map_or(0, |last| last.upto) + weight(&entry);
                 self.slots.push_back(EntrySlot { index: entry.index, term: entry.term, place, content, upto });
@@ -118,8 +118,14 @@ impl LogIndex {
                 self.cached.push_back(entry);
             }
             RaftRecord::Point(point, keeps_rest) => {
-                self.forget_from(if keeps_rest { u64::MAX } else { 0 });
-                self.slots.drain(..self.slots.partition_point(|slot| slot.index <= point.index));
+                if !keeps_rest {
+                    self.forget_from(0);
+                    self.trimmed_terms = TermEnds::default();
+                }
+                for slot in self.slots.drain(..self.slots.partition_point(|slot| slot.index <= point.index)) {
+                    self.trimmed_terms.learn(EntryName { term: slot.term, index: slot.index });
+                }
+                self.trimmed_terms.learn(EntryName::of(&point));
                 self.tables.retain(|index, _| *index > point.index);
                 self.point = point;
                 self.point_place = place;
@@ -131,7 +137,6 @@ impl LogIndex {
     fn forget_from(&mut self, index: u64) {
         self.slots.truncate(self.slots.partition_point(|slot| slot.index < index));
         self.tables.split_off(&index);
-        self.term_starts.forget_from(index);
         let kept = self.cached.partition_point(|entry| entry.index < index);
         self.cached_bytes -= self.cached.drain(kept..).map(|entry| weight(&entry)).sum::<u64>();
     }

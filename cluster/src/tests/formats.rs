@@ -74,3 +74,13 @@ fn a_forced_cluster_keeps_entries_that_were_not_known_to_be_committed() {
     assert_eq!(store.read(1, store.committed().0, u64::MAX).unwrap(), [entry(1), entry(2)]);
     assert!(store.table().voters().eq([MemberId(2)]) && store.table().removed.contains(&MemberId(1)));
 }
+
+#[test]
+fn the_bytes_of_the_terms_are_fixed() {
+    let (_disk, store) = new_store();
+    store.found(Position(6), table()).unwrap();
+    let entries = [(7, 2), (8, 2), (9, 4), (10, 5)].map(|(index, term)| LogEntry { term, ..entry(index) });
+    store.append(entries.into(), HardRecord { commit: 9, ..store.hard() }).unwrap();
+
+    assert_eq!(packet(&store::TermEnds::of(&store))[8..], [3, 1, 6, 2, 8, 4, 9]);
+}

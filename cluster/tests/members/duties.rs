@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use cluster::guards::defect::Defect;
 use cluster::guards::identity::{PeerGreeting, PeerRefusal, Reception};
+use cluster::guards::last_copy::TermsFile;
 use cluster::guards::quorum::{LeaveDesk, LeaveRequest, is_volume_needed};
 use cluster::{LOG_VERSION, MemberChange, Publication};
 use storage::{Keyspace, MemberId, Pending};
@@ -25,16 +26,18 @@ pub(crate) struct Duties {
     /// When it was allowed to step out.
     leave_granted: Option<Duration>,
     leave_desk: LeaveDesk,
+    terms: TermsFile,
 }
 
 impl Duties {
-    pub(crate) fn new(keyspace: &Keyspace) -> Duties {
+    pub(crate) fn new(keyspace: &Keyspace, terms: TermsFile) -> Duties {
         Duties {
             arrival: Some(keyspace.caught_up()),
             has_had_leader: false,
             has_met_corruption: false,
             leave_granted: None,
             leave_desk: LeaveDesk::default(),
+            terms,
         }
     }
 }
@@ -83,6 +86,7 @@ impl World {
         self.arrive(nth);
         if self.time.is_at_multiple_of(HEARTBEAT) {
             self.watch_room_of_quorum(nth);
+            self.keep_terms(nth);
         }
         if self.time.is_at_multiple_of(ELECTION / 2) {
             self.heed_refusals(nth);
@@ -98,6 +102,13 @@ impl World {
         let delay = if process.leads() { ELECTION } else { HEARTBEAT };
         let steps_out = process.duties.leave_granted.is_some_and(|granted| granted + delay <= self.time.now());
         steps_out.then(|| ProcessEnd { defect: Some(Defect::CorruptRows), reason: "it has a corrupt row".to_owned() })
+    }
+
+    /// A full volume delays this.
+    fn keep_terms(&mut self, nth: usize) {
+        let store = self.process(nth).handle.store().clone();
+        let disk = self.machines[nth].disk.clone();
+        drop(self.duties(nth).terms.update(&store, &disk));
     }
 
     /// A member that has caught up publishes its directory, and then asks for its vote.

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use cluster::guards::defect::{Defect, keep_disowned, open_log};
 use cluster::guards::identity::PeerGreeting;
+use cluster::guards::last_copy::{RemovedMember, SnapshotReceiver, TermEnds, TermsFile};
 use cluster::start::{LogState, LogStep, StartFacts, StartRefusal, StartStep, next_step};
 use cluster::{ClusterHandle, Departure, MemberTable, NodeSettings, RaftStore, SharedLog};
 use storage::data_dir::{Replacement, inspect};
@@ -76,7 +77,7 @@ impl From<ProcessEnd> for NoStart {
 
 impl From<Departure> for NoStart {
     fn from(departure: Departure) -> NoStart {
-        ProcessEnd::of_departure(&departure, true).into()
+        ProcessEnd::of_departure(&departure).into()
     }
 }
 
@@ -115,14 +116,12 @@ impl OpenRecords {
     }
 
     /// True if the copy is of use, and has replaced the database file.
-    fn take(&self, StateCopy { point, pieces }: StateCopy) -> bool {
+    fn take(&self, StateCopy { offer, pieces }: StateCopy, disk: &SimFs) -> bool {
         let OpenRecords { directory, store, own } = self;
-        let lacks_file = directory.is_member() && directory.flushed() == Ok(None);
-        if !store.can_go_on_from(&point, lacks_file) || !point.table.members.contains_key(&own.from) {
-            return false;
-        }
+        let receiver = SnapshotReceiver { id: own.from, directory, store, fs: disk, dir: data_dir() };
+        let Some(accepted) = receiver.accept(offer).transpose() else { return false };
 
-        let received = directory.receive(pieces.into_iter().map(Ok), |_| store.go_on_from(point));
+        let received = accepted.and_then(|snapshot| snapshot.install(pieces.into_iter().map(Ok)));
         received.inspect_err(|error| println!("member {} does not take a copy: {error}", own.from.0)).is_ok()
     }
 }
@@ -167,10 +166,19 @@ impl Launch {
         let seconds = self.environment.clock.wall_ms() / 1000;
 
         let moved = match self.orders.defect {
-            Some(Defect::Disclaimed) => replacement.set_aside_as_diverged(seconds),
+            Some(Defect::Removed) if self.may_have_last_copy()? => replacement.set_aside_as_diverged(seconds),
             _ => replacement.set_aside(seconds),
         };
         moved.map(drop).map_err(|error| Error::io("move the files aside", &error))
+    }
+
+    /// In this world the leader tells a removed member no terms.
+    fn may_have_last_copy(&self) -> Result<bool, Error> {
+        let seat = self.orders.seat.as_ref().unwrap();
+        let directory = MemberDirectory::lock(data_dir(), options(), &self.environment)?;
+
+        Ok(directory.is_member()
+            && !RemovedMember::read(directory)?.is_included_in(seat.cluster, &seat.table, &TermEnds::default()))
     }
 
     fn lock(&self) -> Result<OpenRecords, NoStart> {
@@ -227,7 +235,7 @@ impl Launch {
 
     fn take_copy(&mut self, records: &OpenRecords) -> bool {
         match std::mem::replace(&mut self.fetched, Fetched::Nothing) {
-            Fetched::Copy(copy) => records.take(copy),
+            Fetched::Copy(copy) => records.take(copy, &self.disk),
             Fetched::NotAsked | Fetched::Nothing => false,
         }
     }
@@ -236,6 +244,7 @@ impl Launch {
         let Launch { flags, tail_bytes, disk, network, .. } = self;
         let id = own.from;
         let log_id = LogId(own.cluster);
+        let terms = TermsFile::recall(&store, &disk, data_dir());
         let peers = Arc::new(Peers::new(own, flags.identity, store.clone()));
 
         let of_sender = Arc::clone(&peers);
@@ -251,7 +260,7 @@ impl Launch {
         let keyspace = directory.open(Box::new(log)).map_err(ProcessEnd::of_keyspace)?;
         // Members may differ in this, and pass their states to each other.
         match keyspace.compress_values(!id.0.is_multiple_of(3)) {
-            Ok(()) | Err(Error::NoSpace) => Ok(Process::new(keyspace, handle, peers)),
+            Ok(()) | Err(Error::NoSpace) => Ok(Process::new(keyspace, handle, peers, terms)),
             Err(error) => Err(error.into()),
         }
     }

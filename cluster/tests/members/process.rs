@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use cluster::guards::defect::{Defect, store_departure};
 use cluster::guards::identity::{Kinship, PeerGreeting, PeerRefusal};
+use cluster::guards::last_copy::TermsFile;
 use cluster::{ClusterHandle, Departure, MemberTable};
 use raft::{GetEntriesContext, Storage};
 use storage::fs::SimFs;
@@ -23,8 +24,8 @@ pub(crate) struct ProcessEnd {
 }
 
 impl ProcessEnd {
-    pub(crate) fn of_departure(departure: &Departure, knows_removal: bool) -> ProcessEnd {
-        ProcessEnd { defect: Defect::of_departure(departure, knows_removal), reason: departure.to_string() }
+    pub(crate) fn of_departure(departure: &Departure) -> ProcessEnd {
+        ProcessEnd { defect: Defect::of_departure(departure), reason: departure.to_string() }
     }
 
     pub(crate) fn of_keyspace(error: Error) -> ProcessEnd {
@@ -40,8 +41,8 @@ pub(crate) struct Process {
 }
 
 impl Process {
-    pub(crate) fn new(keyspace: Keyspace, handle: ClusterHandle, peers: Arc<Peers>) -> Process {
-        Process { duties: Duties::new(&keyspace), keyspace, handle, peers }
+    pub(crate) fn new(keyspace: Keyspace, handle: ClusterHandle, peers: Arc<Peers>, terms: TermsFile) -> Process {
+        Process { duties: Duties::new(&keyspace, terms), keyspace, handle, peers }
     }
 
     pub(crate) fn id(&self) -> MemberId {
@@ -118,7 +119,7 @@ impl Process {
 
         let store = self.handle.store();
         store_departure(&departure, &self.peers.own, store, disk, data_dir()).unwrap();
-        Some(ProcessEnd::of_departure(&departure, store.newest_table().removed.contains(&self.id())))
+        Some(ProcessEnd::of_departure(&departure))
     }
 
     /// The frames in its log that it has not applied.

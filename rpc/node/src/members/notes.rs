@@ -20,7 +20,7 @@ pub enum DirectoryNote {
     Forced,
     /// The member has lost entries that it confirmed.
     LostLog,
-    /// Where the terms of this member's history began. It is no text, and only removed from here.
+    /// Where the terms of this member's history ended. It is no text, and only removed from here.
     Terms,
     /// The ids of the members whose verdicts no longer count, as in `RemovedMembers`.
     Overruled,

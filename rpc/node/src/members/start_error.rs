@@ -19,8 +19,6 @@ pub enum StartError {
     Defective { defect: Defect, error: storage::Error, advice: &'static str },
     /// A member has learnt that it cannot go on.
     Departed(Departure),
-    /// Another member calls this one removed, and the log here lacks that removal.
-    Disclaimed,
 }
 
 impl StartError {
@@ -67,7 +65,6 @@ impl fmt::Display for StartError {
                 write!(f, "{departure}. If you have just restored it, keep it: another member was not restored")
             }
             StartError::Departed(departure) => departure.fmt(f),
-            StartError::Disclaimed => Departure::Removed.fmt(f),
         }
     }
 }

@@ -12,6 +12,7 @@ use std::time::Duration;
 use axum::body::{Body, BodyDataStream};
 use bytes::Bytes;
 pub(super) use cluster::guards::identity::{PeerGreeting, PeerRefusal};
+use cluster::guards::last_copy::TermEnds;
 use cluster::{ChangeRefusal, LogPoint, MemberChange, MemberTable, PacketReader, PeerMessage};
 use futures_util::StreamExt;
 use http::header::CONTENT_TYPE;
@@ -44,7 +45,7 @@ pub(super) enum PeerQuestion {
     /// Raft's messages follow. The answers are signs of life, for a sender with a claim, and a refusal.
     Messages,
     Members,
-    /// The whole state: a point, then pieces.
+    /// The whole state: a point, then pieces. A sender with a claim gets signs of life in each pause.
     State,
     Change(MemberId, MemberChange),
     Renew(LeaseId),
@@ -81,6 +82,8 @@ pub(super) enum PeerQuestion {
     Condition,
     /// This member asks the leader whether it may step out for a snapshot transfer.
     Leave(MemberId),
+    /// Where the terms of the receiver's log ended.
+    Terms,
 }
 
 /// One of the two connections that carry raft's messages to a member.
@@ -123,8 +126,9 @@ pub(super) enum PeerAnswer {
     Traffic(Vec<KeyTraffic>),
     Condition(MemberCondition),
     LeaveGranted,
-    /// The connection of a stream of messages still works.
+    /// The connection of a stream of messages, or of a state, still works.
     Listening,
+    Terms(TermEnds),
 }
 
 /// The answer to a probe.
@@ -177,11 +181,13 @@ pub(super) struct PacketStream {
     reader: PacketReader,
     /// The bytes that arrived since this was last set to zero.
     pub(super) received: u64,
+    /// The stream fails when no byte arrives for so long.
+    pub(super) silence_max: Option<Duration>,
 }
 
 impl PacketStream {
     pub(super) fn new(body: Body) -> PacketStream {
-        PacketStream { body: body.into_data_stream(), reader: PacketReader::default(), received: 0 }
+        PacketStream { body: body.into_data_stream(), reader: PacketReader::default(), received: 0, silence_max: None }
     }
 
     /// The next packet. Dropping the future loses nothing. The error is one line.
@@ -190,12 +196,12 @@ impl PacketStream {
             if let Some(value) = self.reader.take(bytes_max).map_err(|error| error.to_string())? {
                 return Ok(value);
             }
-            let bytes = self
-                .body
-                .next()
-                .await
-                .ok_or("the other member ended the call")?
-                .map_err(|error| first_cause(&error))?;
+
+            let chunk = match self.silence_max {
+                Some(limit) => timeout(limit, self.body.next()).await.map_err(|_| "no byte arrives on a connection")?,
+                None => self.body.next().await,
+            };
+            let bytes = chunk.ok_or("the other member ended the call")?.map_err(|error| first_cause(&error))?;
             self.received += bytes.len() as u64;
             self.reader.push(&bytes);
         }

@@ -5,13 +5,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body;
+use cluster::guards::last_copy::TermEnds;
 use cluster::{ChangeRefusal, Departure, packet};
-use futures_util::StreamExt;
+use futures_util::{StreamExt, stream};
 use rpc_net::threads::on_own_thread;
 use storage::Error;
 use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, mpsc};
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use tracing::{info, warn};
 
@@ -46,7 +47,8 @@ impl PeerHandler for MemberHandler {
 impl Membership {
     async fn serve(self: Arc<Self>, request: PeerRequest, tenant: &Arc<Tenant>) -> Body {
         let PeerRequest { greeting, question, login, rest: packets } = request;
-        let is_newcomer = greeting.cluster == 0 && matches!(question, PeerQuestion::Members | PeerQuestion::Rejoin(_));
+        let is_newcomer = greeting.cluster == 0
+            && matches!(question, PeerQuestion::Members | PeerQuestion::Rejoin(_) | PeerQuestion::Terms);
         // Founders ask for the members before their cluster exists.
         if ![0, self.peers.own.cluster].contains(&greeting.cluster) && !matches!(question, PeerQuestion::Members) {
             self.hear_other_cluster(greeting.clone(), Arc::clone(tenant)).await;
@@ -176,6 +178,7 @@ impl Membership {
             PeerQuestion::Condition => Some(PeerAnswer::Condition(self.condition())),
             PeerQuestion::Erase => Some(PeerAnswer::Erased(self.erase().await)),
             PeerQuestion::Leave(id) => self.grant_leave(id).await.then_some(PeerAnswer::LeaveGranted),
+            PeerQuestion::Terms => Some(PeerAnswer::Terms(TermEnds::of(self.handle.store()))),
             PeerQuestion::Traffic => own_traffic(&self.peers.metrics).await.map(PeerAnswer::Traffic),
             _ => None,
         };
@@ -189,6 +192,9 @@ impl Membership {
 
     async fn state(self: Arc<Self>, receiver: PeerGreeting) -> Body {
         let to = receiver.from;
+        // An earlier release knows no signs of life.
+        let pause_max = if receiver.claim.is_some() { self.peers.patience() / 3 } else { Duration::MAX };
+
         let transfer = self.handle.begin_transfer(to).await;
         let (packets, waiting) = mpsc::channel(2);
         let runtime = Handle::current();
@@ -207,7 +213,12 @@ impl Membership {
                 Err(error) => warn!(%member, %error, "a member did not get the state"),
             }
         }));
-        Body::from_stream(ReceiverStream::new(waiting).map(Ok::<_, Infallible>))
+
+        Body::from_stream(stream::unfold(waiting, move |mut waiting| async move {
+            let next =
+                timeout(pause_max, waiting.recv()).await.unwrap_or_else(|_| Some(packet(&PeerAnswer::Listening)));
+            Some((Ok::<_, Infallible>(next?), waiting))
+        }))
     }
 
     fn send_state(&self, receiver: &PeerGreeting, send: impl Fn(PeerAnswer) -> Result<(), Error>) -> Result<(), Error> {

@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use cluster::guards::defect::{Defect, TermsFile};
+use cluster::guards::defect::Defect;
+use cluster::guards::last_copy::TermsFile;
 use cluster::{ClusterHandle, NodeSettings, SharedLog, TICKS_PER_HEARTBEAT};
 use rpc_net::edge::{self, Tls};
 use storage::data_dir::{Contents, DirState};

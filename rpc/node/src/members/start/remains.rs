@@ -9,7 +9,6 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use cluster::guards::defect::Defect;
 use storage::Error;
 use storage::data_dir::{DivergedFiles, Replacement};
 use storage::fs::FileSystem;
@@ -24,12 +23,19 @@ const EXPIRY_INTERVAL: Duration = Duration::from_secs(2);
 /// Less free space than this and the size of the database file is short.
 const SPARE_BYTES: u64 = 32 << 20;
 
+/// How the files of a replaced member are kept.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Keeping {
+    ForADay,
+    AsDiverged,
+}
+
 /// Empties a locked data directory for a new member. Deletes no data.
-pub(super) fn set_aside(fs: &dyn FileSystem, dir: &Path, defect: Defect) -> Result<(), Error> {
+pub(super) fn set_aside(fs: &dyn FileSystem, dir: &Path, keeping: Keeping) -> Result<(), Error> {
     let failure = |error| Error::io(format!("move the files of {} aside", dir.display()), &error);
     let replacement = Replacement::of(fs, dir);
 
-    if defect == Defect::Disclaimed {
+    if keeping == Keeping::AsDiverged {
         return replacement.set_aside_as_diverged(seconds_now()).map(drop).map_err(failure);
     }
     let folder = replacement.set_aside(seconds_now()).map_err(failure)?;

@@ -74,15 +74,12 @@ impl NodeFlags {
     /// The restart that can heal this end of a start, or of a `node`. A new id needs `--rejoin`.
     pub fn remedy(&self, dir: &Path, end: &StartError, node: Option<&Node>) -> Option<RestartOrder> {
         let member = node.and_then(|node| if let Node::Member(member) = node { Some(member) } else { None });
-        let knows_removal =
-            member.is_none_or(|member| member.handle.store().newest_table().removed.contains(&member.id()));
         let has_others = member.is_some_and(|member| !member.others().is_empty());
 
         let mut order = match end {
             StartError::Departed(departure) => {
-                RestartOrder::new(Defect::of_departure(departure, knows_removal)?, reason_of(departure))
+                RestartOrder::new(Defect::of_departure(departure)?, reason_of(departure))
             }
-            StartError::Disclaimed => RestartOrder::new(Defect::Disclaimed, reason_of(&Departure::Removed)),
             StartError::Defective { defect, error, .. } => RestartOrder::new(*defect, error),
             StartError::Storage(error) if has_others => RestartOrder::new(Defect::of_keyspace(error)?, error),
             StartError::Storage(error @ (Error::Corrupt { .. } | Error::LogMismatch { .. })) => {
@@ -107,7 +104,7 @@ impl NodeFlags {
         let can_help = match order.defect {
             Defect::Behind | Defect::CorruptRows => true,
             Defect::CorruptFile => !is_forced(),
-            Defect::Unusable | Defect::Disclaimed => can_replace(),
+            Defect::Unusable | Defect::Removed => can_replace(),
         };
         can_help.then_some(order)
     }

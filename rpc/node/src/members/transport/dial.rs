@@ -77,6 +77,11 @@ fn connect(
     Ok(endpoint.connect_with_connector_lazy(tower::service_fn(move |uri| shake_hands(uri, trust.clone()))))
 }
 
+/// A connection is dead when its signs of life stay away for so long. Unlike pings, they never wait behind other data.
+pub(in crate::members) fn silence_max(settings: &MemberSettings) -> Duration {
+    6 * settings.election.max(Duration::from_secs(1))
+}
+
 /// Sends a question and the packets of `more`; returns when the answer begins.
 pub(in crate::members) async fn call(
     channel: Channel,

@@ -2,18 +2,21 @@
 
 use std::time::{Duration, Instant};
 
+use cluster::MemberTable;
 use cluster::guards::defect::Defect;
-use cluster::{Departure, MemberTable};
+use cluster::guards::last_copy::{SnapshotOffer, SnapshotReceiver, TermEnds};
 use rpc_wire::notice::AFTER_DAMAGE;
-use storage::{Error, Position};
+use storage::Error;
+use storage::fs::RealFs;
 use tracing::{info, warn};
 
-use super::Bootstrap;
 use super::inquiry::{ClusterReport, OfOneUrl, PeerAddress, PeerReply, within};
-use crate::members::protocol::{LARGE_BYTES, PeerAnswer, PeerQuestion};
+use super::{Bootstrap, OpenRecords};
+use crate::members::protocol::{LARGE_BYTES, PacketStream, PeerAnswer, PeerQuestion};
 use crate::members::start::progress::StartStage;
 use crate::members::start::restart_order::RestartOrder;
 use crate::members::start_error::StartError;
+use crate::members::transport::dial;
 use crate::members::transport::dial_error::DialError;
 
 /// How long a member without a usable state asks for one before it gives up, and how long each piece may take.
@@ -48,11 +51,6 @@ impl Bootstrap<'_> {
                     "{}; {why}; if no member has healthy data, {AFTER_DAMAGE}",
                     order.reason
                 )));
-            }
-            Err(StartError::Departed(Departure::Removed))
-                if !self.records.store.newest_table().removed.contains(&self.records.own.from) =>
-            {
-                return Err(StartError::Disclaimed);
             }
             fetched => fetched?,
         }
@@ -130,8 +128,20 @@ impl Bootstrap<'_> {
         if let Some(lack) = self.lack_of_room(source)? {
             return Ok(Err(lack.into()));
         }
-        let reply = self.inquiry().ask(source, &PeerQuestion::State, FETCH_PATIENCE)?;
-        let received = reply.and_then(|reply| self.receive(reply, from));
+
+        let patience = dial::silence_max(self.settings);
+        let (terms, silence_max) = match self.inquiry().ask(source, &PeerQuestion::Terms, patience)? {
+            Ok(PeerReply { first: PeerAnswer::Terms(terms), .. }) => (terms, patience),
+            // An earlier release knows neither the question nor signs of life.
+            Err(DialError::UnknownProtocol) => (TermEnds::default(), FETCH_PATIENCE),
+            Ok(other) => return Ok(Err(other.complaint())),
+            Err(why) => return Ok(Err(why)),
+        };
+
+        let received = self.inquiry().ask(source, &PeerQuestion::State, silence_max)?.and_then(|mut reply| {
+            reply.rest.silence_max = Some(silence_max);
+            self.receive(reply, terms, from)
+        });
         self.metrics.peers.set_copying(None);
         Ok(received)
     }
@@ -152,14 +162,24 @@ impl Bootstrap<'_> {
         }))
     }
 
-    fn receive(&self, reply: PeerReply, from: &str) -> OfOneUrl<()> {
-        let store = &self.records.store;
-        let PeerAnswer::Point(point) = reply.first else { return Err(reply.complaint()) };
-        let lacks_file = self.records.directory.is_member() && self.records.directory.flushed() == Ok(None);
-        if !store.can_go_on_from(&point, lacks_file) || !point.table.members.contains_key(&self.records.own.from) {
-            return Err(DialError::Other("it has no newer state".to_owned()));
+    fn receive(&self, mut reply: PeerReply, terms: TermEnds, from: &str) -> OfOneUrl<()> {
+        if matches!(reply.first, PeerAnswer::Listening) {
+            reply.first = next_part(&mut reply.rest)?;
         }
-        info!(from, position = point.index, "copying the state of another member");
+        let PeerAnswer::Point(point) = reply.first else { return Err(reply.complaint()) };
+        let position = point.index;
+
+        let OpenRecords { directory, store, own, .. } = &*self.records;
+        let receiver = SnapshotReceiver { id: own.from, directory, store, fs: &RealFs, dir: self.dir };
+        let accepted = receiver.accept(SnapshotOffer { point, terms }).map_err(|error| {
+            format!(
+                "its state may lack writes of this member, whose files cannot be copied to diverged/: {error}; \
+                 enlarge the volume, or save the directory elsewhere and replace this member"
+            )
+        })?;
+        let snapshot = accepted.ok_or_else(|| DialError::Other("it has no newer state".to_owned()))?;
+
+        info!(from, position, "copying the state of another member");
         let mut rest = reply.rest;
         let mut logged = Instant::now();
         let mut bytes = 0;
@@ -170,7 +190,7 @@ impl Bootstrap<'_> {
                 logged = Instant::now();
                 info!(from, bytes, "still copying the state");
             }
-            match within(FETCH_PATIENCE, async { Ok(rest.next(LARGE_BYTES).await?) }) {
+            match next_part(&mut rest) {
                 Ok(PeerAnswer::Piece(piece)) => {
                     bytes += piece.len() as u64;
                     Ok(piece)
@@ -181,15 +201,8 @@ impl Bootstrap<'_> {
                 }),
             }
         });
-        let arrived = |position: Position| {
-            if position.0 != point.index {
-                let reason = format!("the state was announced for {}", point.index);
-                return Err(Error::LogMismatch { position, reason });
-            }
-            store.go_on_from(point)
-        };
-        let directory = &self.records.directory;
-        let received = match directory.receive(pieces, arrived) {
+
+        let received = match snapshot.install(pieces) {
             // A copy needs a little more room than the state has bytes.
             Err(Error::NoSpace) => directory.remove_orphaned_values().and(Err(Error::NoSpace)),
             other => other,
@@ -197,6 +210,18 @@ impl Bootstrap<'_> {
         let received = received.inspect_err(|error| warn!(from, %error, "the copy of the state has failed"));
         received.map_err(|error| DialError::Other(error.to_string()))
     }
+}
+
+/// The next answer that is no sign of life.
+fn next_part(answers: &mut PacketStream) -> OfOneUrl<PeerAnswer> {
+    within(FETCH_PATIENCE, async {
+        loop {
+            match answers.next(LARGE_BYTES).await? {
+                PeerAnswer::Listening => {}
+                part => return Ok(part),
+            }
+        }
+    })
 }
 
 #[cfg(test)]

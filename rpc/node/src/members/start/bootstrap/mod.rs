@@ -133,7 +133,7 @@ impl Bootstrap<'_> {
         match keep_disowned(directory, store, &RealFs, self.dir) {
             Ok(folder) => {
                 folder.inspect(|folder| warn!(path = %folder.display(), "the files of this member are copied before a snapshot replaces them"));
-                Ok(DirectoryNote::Terms.remove(self.dir)?)
+                Ok(())
             }
             Err(error) => Err(StartError::Refused(format!(
                 "its files may have writes that the cluster lacks, and cannot be copied to diverged/: {error}; \

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use cluster::guards::defect::Defect;
+use cluster::guards::last_copy::{RemovedMember, TermEnds};
 use futures_util::future::join_all;
 use rpc_net::edge::Tls;
 use rpc_wire::notice::AFTER_DAMAGE;
@@ -19,7 +20,7 @@ use crate::members::protocol::{PeerGreeting, SeatChange, Vacancy};
 use crate::members::settings::{MemberSettings, Seat};
 use crate::members::start::opening::Opening;
 use crate::members::start::progress::{StartProgress, StartStage};
-use crate::members::start::remains;
+use crate::members::start::remains::{self, Keeping};
 use crate::members::start::restart_order::RestartOrder;
 use crate::members::start_error::StartError;
 use crate::members::transport::outsider::{ClusterSight, Occupant, Outsider};
@@ -41,6 +42,9 @@ pub(in crate::members) fn replace(
     let order = RestartOrder::of_this_process().filter(|order| order.defect.needs_new_id());
     let order = order.unwrap_or_else(|| RestartOrder::new(Defect::Unusable, damage_of(state)));
     check_own_entry(settings)?;
+
+    let removed = (order.defect == Defect::Removed && state.contents == Contents::Member)
+        .then(|| MemberDirectory::lock(dir, opening.options.clone(), environment).and_then(RemovedMember::read));
     let lock = environment.fs.lock_unsigned(&Entry::Lock.path(dir), "a replacement by process");
     let _lock = lock.map_err(|error| Error::io(format!("lock {}", dir.display()), &error))?;
 
@@ -49,9 +53,14 @@ pub(in crate::members) fn replace(
     opening.progress.enter(StartStage::Pausing);
     std::thread::sleep(pause);
 
-    let found = search(opening, settings, environment.entropy.next_u64(), Some(order.reason))?;
-    remains::set_aside(environment.fs.as_ref(), dir, order.defect)?;
-    Ok(found.seat)
+    let FoundSeat { seat, terms, .. } = search(opening, settings, environment.entropy.next_u64(), Some(order.reason))?;
+    let keeping = match removed {
+        Some(Ok(removed)) if removed.is_included_in(seat.cluster, &seat.table, &terms) => Keeping::ForADay,
+        Some(_) => Keeping::AsDiverged,
+        None => Keeping::ForADay,
+    };
+    remains::set_aside(environment.fs.as_ref(), dir, keeping)?;
+    Ok(seat)
 }
 
 /// Finds a seat for an empty directory. Blocks; needs a runtime.
@@ -91,6 +100,8 @@ struct FoundSeat {
     seat: Seat,
     /// True if all members are empty.
     founds: bool,
+    /// Those of the cluster's leader, if this directory has data.
+    terms: TermEnds,
 }
 
 /// Serves the peer URLs until there is a seat. `unfit` is the reason why the directory cannot go on, if it has data.
@@ -188,7 +199,7 @@ impl SeatSearch<'_> {
             Choice::Found(seat) => {
                 self.port.expectation().map_or(Ok(()), Err)?;
                 info!(members = seat.table.members.len(), "all members are empty, and this one founds the cluster");
-                return Ok(FoundSeat { seat, founds: true });
+                return Ok(FoundSeat { seat, founds: true, terms: TermEnds::default() });
             }
             Choice::Take(seat) => seat,
             Choice::TakeIfUnheard { cluster, old, .. } if self.is_unheard(&cluster, old).await => {
@@ -199,11 +210,20 @@ impl SeatSearch<'_> {
                 let changed = changed.map_err(|failure| failure.to_string())?;
                 let old = self.settings.label(&cluster.table, old);
                 info!(old, new = format_args!("{:x}", new.0), "the leader has given this server the seat of a member");
-                let seat = Seat { cluster: cluster.id, id: new, table: changed.table };
-                return Ok(FoundSeat { seat, founds: false });
+                Seat { cluster: cluster.id, id: new, table: changed.table }
             }
         };
-        Ok(FoundSeat { seat, founds: false })
+
+        let terms = self.terms_of(seat.cluster, neighbours).await.unwrap_or_default();
+        Ok(FoundSeat { seat, founds: false, terms })
+    }
+
+    async fn terms_of(&self, cluster: u64, neighbours: &[Neighbour]) -> Option<TermEnds> {
+        self.unfit.as_ref()?;
+
+        let sights = ClusterSight::merge(neighbours.iter().flat_map(|neighbour| &neighbour.occupant));
+        let sight = sights.iter().find(|sight| sight.id == cluster)?;
+        Some(Outsider::new(self.settings).terms_at(sight.urls_of(sight.leader?)).await)
     }
 
     /// True if the leader knows of no directory that has run as this learner. It would refuse the greeting otherwise.

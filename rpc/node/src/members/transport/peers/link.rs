@@ -10,7 +10,6 @@ use storage::MemberId;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
-use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
 use tracing::warn;
 
@@ -26,9 +25,6 @@ pub(super) const WAITING_MAX: usize = 4096;
 const TOGETHER_MAX: usize = 16;
 /// Raft writes messages with up to so many bytes of entries itself. Larger ones would delay its sync.
 const EAGER_BYTES_MAX: usize = 16 << 10;
-/// A connection is dead when the receiver's signs of life stay away for so many times `Peers::patience`. They travel
-/// against the stream, so they never wait behind its entries.
-const SILENT_PATIENCES: u32 = 2;
 
 /// Both lanes to a member. They end together.
 struct PeerLink {
@@ -148,9 +144,9 @@ impl Peers {
 
         // A receiver of 0.3.0 or earlier gives no signs of life, so the first answer has no deadline.
         let mut answer = answers.next(LARGE_BYTES).await?;
+        answers.silence_max = Some(dial::silence_max(&self.settings));
         while matches!(answer, PeerAnswer::Listening) {
-            let next = timeout(SILENT_PATIENCES * self.patience(), answers.next(LARGE_BYTES)).await;
-            answer = next.map_err(|_| DialError::Other("no byte arrives on a connection".to_owned()))??;
+            answer = answers.next(LARGE_BYTES).await?;
         }
 
         Err(DialError::Other(match answer {
