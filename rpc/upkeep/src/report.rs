@@ -15,10 +15,13 @@ const INTERVAL: Duration = Duration::from_millis(200);
 const LOOKS_PER_SYNC_CHECK: usize = 5;
 /// etcd's threshold for a slow sync.
 const SLOW_SYNC_SECONDS: f64 = 1.0;
+/// Writes that wait so long for flushes between two checks are logged.
+const SLOW_FLUSH_WAIT: Duration = Duration::from_millis(500);
 
-/// Logs alarms, compactions, losses of history and slow syncs until `stop` turns true.
+/// Logs alarms, compactions, losses of history, slow syncs and waits for flushes until `stop` turns true.
 pub async fn run(keyspace: Keyspace, quota_bytes: i64, metrics: Arc<Metrics>, mut stop: watch::Receiver<bool>) {
     let mut before = Distribution::default();
+    let mut waited_before = Duration::ZERO;
     for look in (0..LOOKS_PER_SYNC_CHECK).cycle() {
         let stopped = timeout(INTERVAL, stop.wait_for(|stop| *stop)).await.is_ok();
         metrics.state_log.look(&keyspace, quota_bytes);
@@ -29,6 +32,15 @@ pub async fn run(keyspace: Keyspace, quota_bytes: i64, metrics: Arc<Metrics>, mu
                 warn!(above_seconds, "slow sync of the log: all writes waited for the disk");
             }
             before = now;
+
+            let waited = keyspace.flush_wait_time() - waited_before;
+            waited_before += waited;
+            if waited >= SLOW_FLUSH_WAIT {
+                warn!(
+                    ?waited,
+                    "slow flush: all writes waited for the database file; use a faster disk, or raise --recent-bytes"
+                );
+            }
         }
         if stopped {
             return;

@@ -1,6 +1,7 @@
 //! Metrics of an open keyspace, and checks of its stored data.
 
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use crate::api::error::Error;
 use crate::api::metrics::{Metrics, RecentPart};
@@ -45,6 +46,16 @@ impl Keyspace {
     pub fn is_volume_short(&self) -> bool {
         let disk = &self.inner.shared.published().disk;
         disk.out_of_room || disk.volume_short || (disk.alarm_raised && disk.budget.is_limited_by_volume())
+    }
+
+    /// How often all writes have had to wait for a flush, because the memory for recent changes was full.
+    pub fn flush_waits(&self) -> u64 {
+        self.inner.shared.meters.flush_waits.get()
+    }
+
+    /// The length of those waits together. It grows at least once a second while one lasts.
+    pub fn flush_wait_time(&self) -> Duration {
+        Duration::from_micros(self.inner.shared.meters.flush_wait_micros.get())
     }
 
     /// The metrics. Looks at every stream of watches.

@@ -51,6 +51,9 @@ pub(crate) struct Meters {
     /// Every durable commit of base.
     pub(crate) commit: Histogram,
     pub(crate) flush: Histogram,
+    /// The times that writes stopped for a flush, and their length so far.
+    pub(crate) flush_waits: Counter,
+    pub(crate) flush_wait_micros: Counter,
     pub(crate) changes_flushed: Counter,
     pub(crate) dropped_by_flush: Counter,
     pub(crate) sweep_step: Histogram,
@@ -104,6 +107,8 @@ impl Default for Meters {
             slow_applies: Counter::default(),
             commit: disk(),
             flush: disk(),
+            flush_waits: Counter::default(),
+            flush_wait_micros: Counter::default(),
             changes_flushed: Counter::default(),
             dropped_by_flush: Counter::default(),
             sweep_step: disk(),

@@ -133,6 +133,7 @@ impl Metrics {
         families.extend(self.keys.family());
         families.extend(sternpost::families(&status, &told));
         families.push(sternpost::data_limit(limit));
+        families.extend(sternpost::flush_waits(keyspace));
         families.extend(sternpost::history(keyspace));
         families.extend(sternpost::retention(retention));
         families.extend(sternpost::requests(&self.memory));

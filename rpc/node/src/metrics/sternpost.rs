@@ -62,6 +62,15 @@ pub(super) fn history(keyspace: &Keyspace) -> [MetricFamily; 6] {
     ]
 }
 
+/// The waits of writes for a flush.
+pub(super) fn flush_waits(keyspace: &Keyspace) -> [MetricFamily; 2] {
+    let seconds = keyspace.flush_wait_time().as_secs_f64();
+    [
+        counter("sternpost_flush_waits_total", "Times that all writes waited for a flush.", keyspace.flush_waits()),
+        counter("sternpost_flush_wait_seconds_total", "How long they waited.", seconds),
+    ]
+}
+
 fn memory(told: &Metrics) -> Vec<MetricFamily> {
     let parts = [("active", told.recent_active), ("flushing", told.recent_frozen)];
     let labels = parts.map(|(part, _)| [("part", part)]);

@@ -20,6 +20,7 @@ const ROOM_SHARE: u64 = 4;
 impl Committer {
     /// Slows down near the limit of `recent` and waits at the limit. Returns false if memory and disk are both full.
     pub(super) fn wait_for_flushes(&mut self) -> Result<bool, Error> {
+        let mut has_waited = false;
         loop {
             let (flushing, out_of_room, fill) = {
                 let head = self.shared.published();
@@ -44,10 +45,23 @@ impl Committer {
             if out_of_room {
                 return Ok(false);
             }
-            if self.shared.queue.pause(Duration::from_secs(1)) {
+
+            self.shared.meters.flush_waits.add(u64::from(!has_waited));
+            has_waited = true;
+            if self.pause_for_flush() {
                 return self.shared.failure().map_or(Ok(true), Err);
             }
         }
+    }
+
+    /// Each pause is counted as it ends, so that a flush that hangs shows meanwhile. True if the end must be abrupt.
+    fn pause_for_flush(&self) -> bool {
+        let begun = self.shared.clock.monotonic();
+        let is_cut_off = self.shared.queue.pause(Duration::from_secs(1));
+
+        let waited = self.shared.clock.monotonic().saturating_sub(begun);
+        self.shared.meters.flush_wait_micros.add(u64::try_from(waited.as_micros()).unwrap_or(u64::MAX));
+        is_cut_off
     }
 
     /// Hands the active part to the maintenance thread if the part is full or base has not reached the `asked` position.

@@ -94,6 +94,35 @@ fn a_flush_on_its_way_stops_neither_writes_nor_the_status() {
 }
 
 #[test]
+fn a_wait_for_a_flush_is_counted_while_it_lasts() {
+    let machine = Machine::new(1);
+    let (gate, keyspace) = gated(&machine);
+    keyspace.put(put("a", "1")).wait().unwrap();
+    keyspace.flush().unwrap();
+    assert_eq!((keyspace.flush_waits(), keyspace.flush_wait_time()), (0, Duration::ZERO));
+
+    gate.hold_at_sync("maintenance");
+    let other = keyspace.clone();
+    let writer = std::thread::spawn(move || {
+        while other.flush_waits() == 0 {
+            other.put(put("a", vec![7; 4000])).wait().unwrap();
+        }
+    });
+    let other = keyspace.clone();
+    within("a counted wait", move || {
+        while other.flush_wait_time().is_zero() {
+            machine.clock.advance(other.flush_waits());
+            other.poke();
+            std::thread::yield_now();
+        }
+    });
+    assert_eq!(keyspace.flush_waits(), 1);
+
+    gate.open();
+    writer.join().unwrap();
+}
+
+#[test]
 fn a_log_that_fails_leaves_readable_what_lies_on_the_disk_alone() {
     let (machine, log) = (Machine::new(1), MemoryLog::new(LogId(7)));
     let open = || Keyspace::open_with_log(&dir(), uncached(), machine.environment(), Box::new(log.clone())).unwrap();
