@@ -254,6 +254,27 @@ impl Queue {
         self.lock().flush.take()
     }
 
+    /// Takes the renewals of leases out of turn, if more than `bytes` of commands wait.
+    pub(crate) fn take_renewals_behind(&self, bytes: usize) -> Vec<Queued> {
+        let is_renewal = |queued: &Queued| matches!(queued.command, Command::LeaseRenew(_));
+        let mut inner = self.lock();
+        if inner.held || inner.end.is_some() || inner.bytes <= bytes || !inner.waiting.iter().any(is_renewal) {
+            return Vec::new();
+        }
+
+        let mut room = bytes;
+        let (renewals, others): (Vec<_>, Vec<_>) = inner.waiting.drain(..).partition(|queued| {
+            let is_taken = room > 0 && is_renewal(queued);
+            if is_taken {
+                room = room.saturating_sub(queued.bytes + RECORD_HEAD_LEN);
+            }
+            is_taken
+        });
+        inner.waiting = others.into();
+        inner.bytes -= renewals.iter().map(|queued| queued.bytes).sum::<usize>();
+        renewals
+    }
+
     /// Drops the commands whose callers are gone.
     pub(crate) fn drop_abandoned(&self) {
         let mut inner = self.lock();

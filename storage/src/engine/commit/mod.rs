@@ -114,9 +114,21 @@ impl Committer {
                     let commands = self.admit(commands)?;
                     self.commit_all(commands)?;
                     self.freeze_if(flush);
+                    self.commit_waiting_renewals()?;
                 }
             }
         }
+    }
+
+    /// With checkpoints every renewal is logged. Behind a long queue its lease could end first, so renewals and the
+    /// other commands take turns.
+    fn commit_waiting_renewals(&mut self) -> Result<(), Error> {
+        if !self.shared.lease_clock.wants_checkpoint() {
+            return Ok(());
+        }
+
+        let renewals = self.shared.queue.take_renewals_behind(self.bounds.batch_bytes);
+        if renewals.is_empty() { Ok(()) } else { self.commit_all(renewals) }
     }
 
     /// Commits the commands. Expiries that are due go into each frame, or right behind it, so that no load delays them.

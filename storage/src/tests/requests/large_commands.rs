@@ -62,6 +62,35 @@ fn a_lease_expires_while_large_commands_queue() {
 }
 
 #[test]
+fn with_checkpoints_a_renewal_passes_the_large_commands_that_queue() {
+    for has_checkpoints in [false, true] {
+        let options = Options { segment_bytes: 8 << 20, recent_bytes: 64 << 20, ..small() };
+        let keyspace = Keyspace::open(&dir(), options, Machine::new(1).environment()).unwrap();
+        if has_checkpoints {
+            keyspace.enable_lease_checkpoints();
+        }
+        let lease = keyspace.lease_grant(None, 3).wait().unwrap().id;
+
+        // The renewal finds the lease only if it passes the revocation.
+        let queue = &keyspace.inner.shared.queue;
+        queue.hold(true);
+        let puts = [(); 2].map(|()| keyspace.put(put("large", vec![7; 1_100_000])));
+        let revocation = keyspace.lease_revoke(lease);
+        let renewal = keyspace.lease_keep_alive(lease);
+        let renewal = std::thread::spawn(move || renewal.wait());
+        while queue.waiting().0 < 4 {
+            assert!(!renewal.is_finished(), "the renewal is not logged");
+            std::thread::yield_now();
+        }
+        queue.hold(false);
+
+        assert_eq!(renewal.join().unwrap(), Ok(has_checkpoints.then_some(3)));
+        assert_eq!(puts.map(|put| put.wait().unwrap().revision), [Revision(2), Revision(3)]);
+        revocation.wait().unwrap();
+    }
+}
+
+#[test]
 fn kept_values_count_against_the_frame_and_the_transaction() {
     let options = Options { segment_bytes: 8 << 20, recent_bytes: 64 << 20, ..small() };
     let keyspace = Keyspace::open(&dir(), options, Machine::new(1).environment()).unwrap();
