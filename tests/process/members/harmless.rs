@@ -15,18 +15,18 @@ const VALUE: &str = "RIGHT-7f3a9c";
 
 impl Fleet {
     /// Copies the directory of a member that does not run.
-    fn copy_of(&self, nth: usize) -> PathBuf {
+    pub(super) fn copy_of(&self, nth: usize) -> PathBuf {
         let copy = self.servers[nth].scratch().join("copy");
         assert!(Command::new("cp").arg("-a").arg(self.servers[nth].data()).arg(&copy).status().unwrap().success());
         copy
     }
 
-    fn swap_in(&mut self, nth: usize, copy: &Path) {
+    pub(super) fn swap_in(&mut self, nth: usize, copy: &Path) {
         self.wipe(nth);
         std::fs::rename(copy, self.servers[nth].data()).unwrap();
     }
 
-    async fn move_leader(&self, to: usize, among: &[usize]) {
+    pub(super) async fn move_leader(&self, to: usize, among: &[usize]) {
         let id = self.id(to).await;
         eventually(async || self.client(self.leader_among(among).await).await.move_leader(id).await).await;
     }
@@ -91,6 +91,23 @@ async fn a_leftover_of_an_earlier_installation_ends_nobody() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_removed_founder_with_an_empty_directory_believes_the_successor_of_another() {
+    let mut fleet = Fleet::found("http", QUICK).await;
+    fleet.put(0, "a", "1").await;
+    fleet.await_voters(&[0, 1, 2]).await;
+    fleet.wipe(1);
+    fleet.servers[1].give(&["--rejoin"]);
+    fleet.start(&[1]).await;
+    fleet.await_voters(&[0, 1, 2]).await;
+    fleet.shrink(0, 1).await;
+    fleet.await_voters(&[1, 2]).await;
+
+    fleet.servers[2].kill();
+    fleet.wipe(0);
+    fleet.check_no_start(0, "permanently removed").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_on_the_directory_of_another_says_so() {
     let mut fleet = Fleet::found("http", QUICK).await;
     fleet.put(0, "a", "1").await;
@@ -128,6 +145,12 @@ async fn a_member_that_was_forced_by_mistake_ends_no_quorum_even_at_a_restart() 
     fleet.servers[0].await_line("it refuses this member: this member was removed").await;
 
     fleet.start(&[1]).await;
+    assert_eq!(fleet.get(0, "b").await.unwrap(), "2");
+
+    // A member that looks for a snapshot asks the forced one too.
+    fleet.stop(0).await;
+    std::fs::write(fleet.servers[0].data().join("base.redb"), vec![0x5a; 1 << 20]).unwrap();
+    fleet.start(&[0]).await;
     assert_eq!(fleet.get(0, "b").await.unwrap(), "2");
 }
 

@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "a test that panics has failed")]
 
+mod alarms;
 mod backups;
 mod changes;
 mod faults;
@@ -9,6 +10,7 @@ mod fleet;
 mod forgetting;
 mod harmless;
 mod healing;
+mod last_copy;
 mod leases;
 mod rejoining;
 mod relay;

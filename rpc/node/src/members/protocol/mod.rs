@@ -212,3 +212,20 @@ impl PacketStream {
 fn first_cause(error: &dyn std::error::Error) -> String {
     error.source().map_or_else(|| error.to_string(), first_cause)
 }
+
+#[cfg(test)]
+mod tests {
+    use futures_util::stream;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_stream_that_falls_silent_within_a_packet_fails() {
+        let chunks = [cluster::packet(&7_u8), vec![1]].map(std::io::Result::Ok);
+        let mut packets = PacketStream::new(Body::from_stream(stream::iter(chunks).chain(stream::pending())));
+        packets.silence_max = Some(Duration::from_millis(1));
+
+        assert_eq!(packets.next(SMALL_BYTES).await, Ok(7_u8));
+        assert_eq!(packets.next::<u8>(SMALL_BYTES).await, Err("no byte arrives on a connection".to_owned()));
+    }
+}

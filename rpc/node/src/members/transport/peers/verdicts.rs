@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use cluster::guards::identity::Reception;
 use storage::MemberId;
@@ -29,6 +29,14 @@ impl Verdicts {
         Verdicts { dir, has_had_leader: false, overruled, contested_since: None }
     }
 
+    /// False until a further member has been overruled for all of `patience`. The answers to one round of probes differ
+    /// in age, so an ordinary removal looks the same for a moment.
+    fn is_settled(&mut self, overruled: &BTreeSet<MemberId>, now: Instant, patience: Duration) -> bool {
+        let is_contested = !overruled.is_subset(&self.overruled);
+        self.contested_since = is_contested.then(|| self.contested_since.unwrap_or(now));
+        self.contested_since.is_none_or(|since| now - since > patience)
+    }
+
     /// Syncs a file if the overruled members change.
     pub(super) fn heed(&mut self, peers: &Peers) {
         let Some(handle) = peers.handle.get() else { return };
@@ -38,10 +46,7 @@ impl Verdicts {
         self.has_had_leader |= has_leader;
 
         let overruled = peers.own.overruled(&self.overruled, &table, has_leader, reception);
-        // The answers to one round of probes differ in age, so an ordinary removal looks the same for a moment.
-        let is_contested = !overruled.is_subset(&self.overruled);
-        self.contested_since = is_contested.then(|| self.contested_since.unwrap_or_else(Instant::now));
-        let is_settled = self.contested_since.is_none_or(|since| since.elapsed() > peers.patience());
+        let is_settled = self.is_settled(&overruled, Instant::now(), peers.patience());
 
         if overruled != self.overruled && is_settled {
             for id in overruled.difference(&self.overruled) {
@@ -61,5 +66,24 @@ impl Verdicts {
         if let Some(departure) = peers.own.expulsion(&table, self.has_had_leader, counted) {
             handle.depart(departure);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_lasting_dispute_overrules_a_member() {
+        let dir = tempfile::tempdir().expect("a folder");
+        let mut verdicts = Verdicts::recall(dir.path().to_owned());
+        let begun = Instant::now();
+        let one = Some(MemberId(1));
+
+        let settled = [(0, one), (2, None), (4, one), (6, one), (8, one)].map(|(second, overruled)| {
+            let now = begun + Duration::from_secs(second);
+            verdicts.is_settled(&overruled.into_iter().collect(), now, Duration::from_secs(3))
+        });
+        assert_eq!(settled, [false, true, false, false, true]);
     }
 }

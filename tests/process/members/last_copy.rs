@@ -1,0 +1,166 @@
+//! A member's files go to `diverged/` if the cluster may lack their writes, and only then.
+
+use std::path::PathBuf;
+
+use etcd_client::MemberAddOptions;
+use kit::support::page::Metrics;
+use kit::support::server::Server;
+
+use super::fleet::{Fleet, eventually};
+use super::forgetting::files_with;
+
+const LOST: &str = "LOST-5d21e8";
+const DIVERGED_FOLDERS: &str = "sternpost_member_diverged_folders";
+
+async fn founded() -> Fleet {
+    let fleet = Fleet::found("http", &[]).await;
+    fleet.put(0, "a", "1").await;
+    fleet.await_voters(&[0, 1, 2]).await;
+    fleet
+}
+
+impl Fleet {
+    /// Stops member 0 with writes that the other two go on without.
+    async fn lose_writes(&mut self, count: usize) {
+        self.move_leader(0, &[0, 1, 2]).await;
+        self.stop(1).await;
+        let old = self.copy_of(1);
+        self.start(&[1]).await;
+        self.stop(2).await;
+        for _ in 0..count {
+            self.put(0, "lost", LOST).await;
+        }
+
+        self.swap_in(1, &old);
+        self.stop(0).await;
+        self.start(&[1, 2]).await;
+        // A busy machine may have caused elections that only member 0 remembers.
+        for nth in [1, 2, 1, 2] {
+            self.move_leader(nth, &[1, 2]).await;
+        }
+    }
+
+    /// Adds member 3 as a learner, which needs all voters, and does not start it.
+    async fn announce_new_member(&mut self) {
+        let url = self.prepare("http", &["--initial-cluster-state=existing"]).await;
+        let all = self.initial_cluster();
+        self.servers[3].give(&[&all]);
+
+        let learner = Some(MemberAddOptions::new().with_is_learner());
+        eventually(async || self.client(0).await.member_add([url.as_str()], learner.clone()).await).await;
+    }
+
+    /// Starts member 0 under a leader whose log begins with a snapshot from a later term.
+    async fn return_to_a_new_member(&mut self) {
+        self.put(1, "b", "2").await;
+        self.start(&[3]).await;
+        let id = self.id(3).await;
+        eventually(async || self.client(1).await.member_promote(id).await).await;
+        self.move_leader(3, &[1, 2, 3]).await;
+
+        self.start(&[0]).await;
+        self.servers[0].await_line("fetched the state").await;
+        self.check_equal(&[3, 0]).await;
+    }
+
+    /// Gives the stopped member 0 a new entry, and lets it take that.
+    async fn return_after_removal(&mut self, voters: &[usize]) {
+        let url = self.wiring.borrow().urls[0].clone();
+        let listed: Vec<_> = voters.iter().map(|nth| format!("m{nth}={}", self.wiring.borrow().urls[*nth])).collect();
+        self.servers[0].give(&["--rejoin", "--initial-cluster", &listed.join(",")]);
+        eventually(async || self.client(1).await.member_add([url.as_str()], None).await).await;
+
+        self.start(&[0]).await;
+        self.await_voters(voters).await;
+    }
+
+    async fn remove_stopped(&self, id: u64) {
+        eventually(async || self.client(1).await.member_remove(id).await).await;
+    }
+
+    /// The folders of member 0 in `diverged/`.
+    fn diverged(&self) -> Vec<PathBuf> {
+        let listed = self.servers[0].data().join("diverged").read_dir();
+        listed.into_iter().flatten().map(|entry| entry.unwrap().path()).collect()
+    }
+
+    async fn check_lost_writes_are_kept(&self) {
+        assert_eq!(self.get(0, "lost").await, None);
+        let [folder] = &self.diverged()[..] else { panic!("it keeps {:?}", self.diverged()) };
+        assert!(!files_with(folder, LOST.as_bytes()).is_empty());
+        Metrics::reach(&self.servers[0].url(), DIVERGED_FOLDERS, 1.0).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_member_with_a_corrupt_file_keeps_lost_writes_whichever_history_is_longer() {
+    for count in [1, 40] {
+        let mut fleet = founded().await;
+        fleet.lose_writes(count).await;
+        std::fs::write(fleet.servers[0].data().join("base.redb"), vec![0x5a; 1 << 20]).unwrap();
+
+        fleet.start(&[0]).await;
+        fleet.check_lost_writes_are_kept().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn lost_writes_are_kept_if_the_leader_has_skipped_their_term_by_a_snapshot() {
+    let mut fleet = founded().await;
+    fleet.announce_new_member().await;
+    fleet.lose_writes(1).await;
+
+    fleet.return_to_a_new_member().await;
+    fleet.check_lost_writes_are_kept().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_vouches_for_the_terms_that_it_has_skipped_by_a_snapshot() {
+    let mut fleet = founded().await;
+    fleet.announce_new_member().await;
+    fleet.move_leader(0, &[0, 1, 2]).await;
+    fleet.servers[0].kill();
+
+    fleet.return_to_a_new_member().await;
+    assert!(fleet.diverged().is_empty());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_member_that_was_removed_while_it_was_down_raises_no_alert() {
+    let mut fleet = founded().await;
+    let id = fleet.id(0).await;
+    fleet.stop(0).await;
+    fleet.remove_stopped(id).await;
+
+    fleet.return_after_removal(&[0, 1, 2]).await;
+    assert!(fleet.diverged().is_empty());
+    assert!(fleet.servers[0].data().join("replaced").exists());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_member_that_was_removed_by_a_forgetful_quorum_keeps_its_writes() {
+    let mut fleet = founded().await;
+    let id = fleet.id(0).await;
+    fleet.lose_writes(1).await;
+    fleet.remove_stopped(id).await;
+
+    fleet.return_after_removal(&[0, 1, 2]).await;
+    fleet.check_lost_writes_are_kept().await;
+}
+
+#[tokio::test]
+async fn a_single_node_reports_the_folders_from_its_time_as_a_member() {
+    let mut server = Server::start(&[]).await;
+    server.kill();
+    let folder = server.data().join("diverged/term-3-entry-9");
+    std::fs::create_dir_all(&folder).unwrap();
+
+    server.start_again().await;
+    assert!(server.await_line("acknowledged writes that the cluster lacks").await.contains("term-3-entry-9"));
+    Metrics::reach(&server.url(), DIVERGED_FOLDERS, 1.0).await;
+    let complaint = server.run("forget a").unwrap_err();
+    assert!(complaint.contains("diverged"), "{complaint}");
+
+    std::fs::remove_dir(folder).unwrap();
+    Metrics::reach(&server.url(), DIVERGED_FOLDERS, 0.0).await;
+}
