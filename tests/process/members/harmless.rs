@@ -88,6 +88,21 @@ async fn a_leftover_of_an_earlier_installation_ends_nobody() {
 
     fleet.put(0, "b", "2").await;
     assert_eq!(fleet.get(1, "a").await.unwrap(), "1");
+
+    // As a single node, the leftover knows the ids of the others as removed.
+    fleet.servers.iter_mut().for_each(Server::kill);
+    fleet.servers[2].give(&["--force-new-cluster", "--replicated=false"]);
+    fleet.start(&[2]).await;
+    fleet.stop(2).await;
+    for flag in ["--force-new-cluster", "--replicated=false", &fleet.initial_cluster()] {
+        fleet.servers[2].take_back(flag);
+    }
+    fleet.start(&[2]).await;
+
+    fleet.servers[0].spawn();
+    fleet.servers[0].await_line("it runs on another data directory").await;
+    fleet.start(&[1]).await;
+    assert_eq!(fleet.get(0, "b").await.unwrap(), "2");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

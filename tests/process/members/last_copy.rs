@@ -67,7 +67,7 @@ impl Fleet {
     async fn return_after_removal(&mut self, voters: &[usize]) {
         let url = self.wiring.borrow().urls[0].clone();
         let listed: Vec<_> = voters.iter().map(|nth| format!("m{nth}={}", self.wiring.borrow().urls[*nth])).collect();
-        self.servers[0].give(&["--rejoin", "--initial-cluster", &listed.join(",")]);
+        self.servers[0].give(&["--rejoin", "--initial-cluster-state=existing", "--initial-cluster", &listed.join(",")]);
         eventually(async || self.client(1).await.member_add([url.as_str()], None).await).await;
 
         self.start(&[0]).await;
@@ -145,6 +145,30 @@ async fn a_member_that_was_removed_by_a_forgetful_quorum_keeps_its_writes() {
     fleet.remove_stopped(id).await;
 
     fleet.return_after_removal(&[0, 1, 2]).await;
+    fleet.check_lost_writes_are_kept().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_member_keeps_its_writes_if_a_forced_cluster_has_used_their_term_again() {
+    let mut fleet = founded().await;
+    fleet.move_leader(0, &[0, 1, 2]).await;
+    fleet.put(1, "b", "2").await;
+    fleet.stop(1).await;
+    // The force takes one term, and the election after it another.
+    for nth in [2, 0] {
+        fleet.move_leader(nth, &[0, 2]).await;
+    }
+    fleet.put(0, "lost", LOST).await;
+    fleet.servers[2].kill();
+    fleet.stop(0).await;
+
+    fleet.servers[1].give(&["--force-new-cluster"]);
+    fleet.start(&[1]).await;
+    for _ in 0..10 {
+        fleet.put(1, "b", "3").await;
+    }
+
+    fleet.return_after_removal(&[0, 1]).await;
     fleet.check_lost_writes_are_kept().await;
 }
 
