@@ -9,7 +9,6 @@ mod cluster;
 pub mod config;
 mod context;
 mod counting;
-pub mod early_status;
 pub mod hash_kv;
 mod health;
 mod history;

@@ -1,4 +1,6 @@
-//! Answers at the client URLs while the server starts: probes, metrics and `Status`, and nothing from the keyspace.
+//! Answers at the client URLs while the server starts: probes and metrics, and nothing from the keyspace.
+//!
+//! `Status` fails like any other call, because kubeadm takes every answer to it for a healthy member.
 //!
 //! A call waits if this server is the only one, and is refused at once if the client can turn to another member. Once
 //! the server is ready, the lobby keeps its connections and passes their calls on.
@@ -16,7 +18,6 @@ use rpc_net::edge::{
 };
 use rpc_node::members::{StartProgress, StartStage};
 use rpc_node::metrics::{Checks, Metrics};
-use rpc_services::early_status;
 use rpc_services::http_endpoints::{self, ServerView};
 use rpc_wire::{METHODS, status};
 use storage::AlarmKind;
@@ -36,7 +37,6 @@ const CALL_PATIENCE: Duration = Duration::from_secs(7);
 /// How long a failed start waits for the lobby's connections.
 const CLOSE_TIMEOUT: Duration = Duration::from_millis(200);
 
-const STATUS: &str = "/etcdserverpb.Maintenance/Status";
 const MEMBER_LIST: &str = "/etcdserverpb.Cluster/MemberList";
 
 /// The services and pages of an open keyspace.
@@ -135,7 +135,7 @@ impl Lobby {
         Lobby { desk, entrance, stop_accepting, connections: LobbyConnections { stop, task } }
     }
 
-    /// Lets the open keyspace answer `Status`, `MemberList` and the pages.
+    /// Lets the open keyspace answer `MemberList` and the pages.
     pub(super) fn learn(&self, services: OpenServices) {
         self.desk.open.get_or_init(|| services);
     }
@@ -171,14 +171,14 @@ impl LobbyDesk {
 
     /// The services that may answer a call now.
     fn services_for(&self, path: &str) -> Option<&Grpc> {
-        let passes = *self.is_ready.borrow() || [STATUS, MEMBER_LIST].contains(&path);
+        let passes = *self.is_ready.borrow() || path == MEMBER_LIST;
         self.open.get().filter(|_| passes).map(|open| &open.grpc)
     }
 
     async fn route(self: Arc<Self>, request: Request<Body>) -> Response {
-        match self.open.get().filter(|_| request.extensions().get::<AnsweredEarly>().is_none()) {
+        match self.open.get() {
             Some(open) => open.grpc.routes.clone().oneshot(request).await.unwrap_or_else(|never| match never {}),
-            None => early_status::answer(request, self.progress.report()).await,
+            None => self.not_ready().into_http(),
         }
     }
 
@@ -191,16 +191,12 @@ impl LobbyDesk {
     }
 }
 
-/// Marks a call that was admitted before users and roles were known. It must not reach the services.
-#[derive(Clone, Copy)]
-struct AnsweredEarly;
-
 impl Admission for LobbyDesk {
     fn prepare(&self, request: &mut Request<Body>) -> Option<BoxFuture<'static, ()>> {
         if let Some(services) = self.services_for(request.uri().path()) {
             return services.gate.prepare(request);
         }
-        if request.uri().path() == STATUS || self.progress.report().has_colleagues {
+        if self.progress.report().has_colleagues {
             return None;
         }
         // A server that is alone is up to date when it is ready, so the call needs no further preparation.
@@ -212,19 +208,16 @@ impl Admission for LobbyDesk {
         if let Some(services) = self.services_for(request.uri().path()) {
             return services.gate.admit(request);
         }
-        if request.uri().path() == STATUS {
-            request.extensions_mut().insert(AnsweredEarly);
-            return Ok(());
-        }
-        Err(if is_write_of_etcds_client(request) { status::not_begun() } else { self.not_ready() })
+        Err(if needs_text_to_retry(request) { status::not_begun() } else { self.not_ready() })
     }
 }
 
-/// etcd's Go client repeats a read after any `Unavailable`, but a write only after one certain text.
-fn is_write_of_etcds_client(request: &Request<Body>) -> bool {
-    let method = request.uri().path().strip_prefix("/etcdserverpb.KV/");
-    request.headers().contains_key("client-api-version")
-        && matches!(method, Some("Put" | "DeleteRange" | "Txn" | "Compact"))
+/// etcd's Go client retries the listed calls after any `Unavailable`, so they can name the cause. It retries writes,
+/// logins and locks only after one certain text.
+fn needs_text_to_retry(request: &Request<Body>) -> bool {
+    let method = request.uri().path().strip_prefix("/etcdserverpb.");
+    let is_always_retried = matches!(method, Some("KV/Range" | "Cluster/MemberList" | "Maintenance/Status"));
+    request.headers().contains_key("client-api-version") && !is_always_retried
 }
 
 impl Logins for LobbyDesk {

@@ -356,7 +356,7 @@ pub fn not_ready(stage: impl std::fmt::Display) -> Status {
     Status::unavailable(format!("etcdserver: not ready: the server {stage}"))
 }
 
-/// A write was refused before it began. etcd's Go client sends a write to another endpoint only after this very text.
+/// A call was refused before it began. etcd's Go client sends a write or a login to another endpoint only after this very text.
 pub fn not_begun() -> Status {
     Status::unavailable("there is no connection available")
 }

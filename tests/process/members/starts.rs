@@ -8,7 +8,7 @@ use std::time::Duration;
 use etcd_client::{ConnectOptions, MemberAddOptions};
 use hyper_util::rt::TokioIo;
 use kit::support::client::unary;
-use kit::support::page::ask;
+use kit::support::page::{Metrics, ask};
 use kit::support::server::{Server, free_port};
 use kit::wire::{RangeRequest, RangeResponse};
 
@@ -24,6 +24,16 @@ async fn seed() -> Fleet {
     fleet.start(&[0]).await;
     fleet.put(0, "a", "1").await;
     fleet
+}
+
+async fn refusal_of_go_client(server: &Server, call: &str) -> String {
+    let mut client = tonic::client::Grpc::new(server.endpoint().connect().await.unwrap());
+    let mut request = tonic::Request::new(());
+    request.metadata_mut().insert("client-api-version", "3.7".parse().unwrap());
+
+    client.ready().await.unwrap();
+    let codec = tonic_prost::ProstCodec::<(), ()>::default();
+    client.unary(request, format!("/{call}").parse().unwrap(), codec).await.unwrap_err().message().to_owned()
 }
 
 async fn member_count(fleet: &Fleet, nth: usize) -> usize {
@@ -180,7 +190,6 @@ async fn a_single_node_serves_without_its_peer_port_and_says_why_it_cannot_grow(
 async fn a_member_without_a_majority_is_alive_and_not_ready() {
     let mut fleet = Fleet::found("http", &[]).await;
     fleet.put(0, "a", "1").await;
-    let id = fleet.id(0).await;
     fleet.servers.iter_mut().for_each(Server::kill);
     let socket = fleet.servers[0].scratch().join("notify");
     let supervisor = UnixDatagram::bind(&socket).unwrap();
@@ -196,7 +205,12 @@ async fn a_member_without_a_majority_is_alive_and_not_ready() {
     assert!(ask(&url, "GET", "/metrics").await.1.contains("\netcd_server_has_leader 0\n"));
     let (code, text) = ask(&url, "GET", "/readyz").await;
     assert!(code == 503 && text.contains("not ready: the server waits for a majority"), "{text}");
-    assert_eq!(fleet.id(0).await, id);
+    check_refusal(fleet.client(0).await.status().await, "not ready");
+    assert!(Metrics::of(&url).await.value("etcd_server_proposals_committed_total") > 0.0);
+    for call in ["etcdserverpb.Auth/Authenticate", "etcdserverpb.KV/Put", "v3lockpb.Lock/Lock"] {
+        assert_eq!(refusal_of_go_client(&fleet.servers[0], call).await, "there is no connection available");
+    }
+    assert!(refusal_of_go_client(&fleet.servers[0], "etcdserverpb.KV/Range").await.contains("not ready"));
     let serializable = etcd_client::GetOptions::new().with_serializable();
     check_refusal(fleet.client(0).await.get("a", Some(serializable)).await, "not ready");
     let mut message = [0; 64];
