@@ -3,6 +3,7 @@
 //! A request has a greeting and a question. New questions and answers go last in their lists.
 
 mod adoption;
+pub(super) mod etcd_call;
 pub(super) mod headers;
 mod rejoin;
 mod reports;

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use cluster::guards::identity::{Kinship, ServerIdentity};
 use rpc_net::meters::RareLine;
-use storage::{Keyspace, Revision};
+use storage::{Keyspace, MemberId, Revision};
 use tracing::{error, warn};
 
 use crate::members::notes::DirectoryNote;
@@ -52,8 +52,17 @@ impl Tenant {
 
     /// Gives way if the keyspace is new and the caller means this very server, and answers the reason.
     pub(super) fn hear_other_cluster(&self, greeting: &PeerGreeting) -> Option<String> {
+        self.hear(greeting, self.identity.kinship(greeting))
+    }
+
+    /// The same for an etcd, which names neither token nor member. The id of a `founder` is a hash of token and URLs.
+    pub(super) fn hear_etcd(&self, caller: &PeerGreeting, founder: MemberId) -> Option<String> {
+        self.hear(caller, if caller.to == founder { Kinship::Own } else { Kinship::Unsure })
+    }
+
+    fn hear(&self, greeting: &PeerGreeting, kinship: Kinship) -> Option<String> {
         let is_new = self.began_empty.is_some_and(|began| began.elapsed() < NEW_FOR);
-        if self.identity.kinship(greeting) == Kinship::Own && (is_new || self.keyspace.revision() <= UNWRITTEN) {
+        if kinship == Kinship::Own && (is_new || self.keyspace.revision() <= UNWRITTEN) {
             return Some(self.give_way(greeting));
         }
         warn_of_stray_call(greeting);

@@ -8,9 +8,9 @@ use axum::body::Body;
 use cluster::guards::identity::{Kinship, ServerIdentity};
 use cluster::{MemberTable, packet};
 use rpc_net::edge::{self, Tls};
-use storage::Keyspace;
 use storage::data_dir::{Entry, directory_id};
 use storage::fs::RealFs;
+use storage::{Keyspace, MemberId};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::time::timeout;
@@ -35,6 +35,8 @@ pub(in crate::members) struct PeerPort {
 #[derive(Debug)]
 struct PortState {
     identity: ServerIdentity,
+    /// The id that these flags give a founder.
+    founder: MemberId,
     /// Unset while a new directory waits for calls.
     node: OnceLock<ListeningNode>,
     /// Why this node must not serve, once a cluster has called.
@@ -61,6 +63,7 @@ impl PeerPort {
         let tls = settings.tls.clone().map(Tls::load).transpose()?.map(Arc::new);
         let state = Arc::new(PortState {
             identity: settings.identity(),
+            founder: settings.founder_id(&settings.peer_urls),
             node: OnceLock::new(),
             displaced: watch::Sender::default(),
         });
@@ -115,6 +118,16 @@ impl PeerHandler for PortState {
         // A note may have to be synced.
         let answer = tokio::task::spawn_blocking(move || self.answer(&greeting, &question)).await;
         packet(&answer.unwrap_or(PeerAnswer::NotNow)).into()
+    }
+
+    fn hear_etcd(&self, caller: &PeerGreeting) {
+        let why = match self.node.get() {
+            None => Some(displacement::reason(caller)),
+            Some(node) => node.tenant.hear_etcd(caller, self.founder),
+        };
+        if why.is_some() {
+            self.displaced.send_replace(why);
+        }
     }
 }
 

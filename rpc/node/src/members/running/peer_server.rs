@@ -41,6 +41,15 @@ impl PeerHandler for MemberHandler {
     async fn handle(self: Arc<Self>, request: PeerRequest) -> Body {
         Arc::clone(&self.member).serve(request, &self.tenant).await
     }
+
+    fn hear_etcd(&self, caller: &PeerGreeting) {
+        let settings = &self.member.peers.settings;
+        if self.member.was_always_alone()
+            && let Some(why) = self.tenant.hear_etcd(caller, settings.founder_id(&settings.peer_urls))
+        {
+            self.member.handle.depart(Departure::Failed(why));
+        }
+    }
 }
 
 impl Membership {
@@ -76,10 +85,14 @@ impl Membership {
         }
     }
 
+    fn was_always_alone(&self) -> bool {
+        let table = self.view().table;
+        table.members.len() <= 1 && table.removed.is_empty()
+    }
+
     /// A cluster of one that is new may stand in the place of another cluster's member.
     async fn hear_other_cluster(&self, greeting: PeerGreeting, tenant: Arc<Tenant>) {
-        let table = self.view().table;
-        if table.members.len() > 1 || !table.removed.is_empty() {
+        if !self.was_always_alone() {
             return displacement::warn_of_stray_call(&greeting);
         }
         if let Ok(Some(why)) = tokio::task::spawn_blocking(move || tenant.hear_other_cluster(&greeting)).await {

@@ -6,13 +6,13 @@ use std::time::Duration;
 use axum::Router;
 use axum::body::Body;
 use axum::response::IntoResponse;
-use http::Request;
 use http::header::CONTENT_TYPE;
+use http::{HeaderMap, Request, StatusCode};
 use rpc_net::edge::{self, Doors, Limits, Listener, Tls};
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-use crate::members::protocol::{MEDIA_TYPE, PATH, PeerRequest};
+use crate::members::protocol::{MEDIA_TYPE, PATH, PeerGreeting, PeerRequest, etcd_call};
 
 /// How long closing waits for connections. The ports are free at its beginning.
 const CLOSE_TIMEOUT: Duration = Duration::from_millis(500);
@@ -21,6 +21,9 @@ const CLOSE_TIMEOUT: Duration = Duration::from_millis(500);
 pub(in crate::members) trait PeerHandler: Send + Sync + 'static {
     /// The packets of the answer.
     fn handle(self: Arc<Self>, request: PeerRequest) -> impl Future<Output = Body> + Send;
+
+    /// A running etcd has called, and gets no stream. May block.
+    fn hear_etcd(&self, _caller: &PeerGreeting) {}
 }
 
 /// The served peer URLs. Dropping it closes them.
@@ -37,13 +40,22 @@ impl PeerListener {
         limits: Limits,
         handler: Arc<impl PeerHandler>,
     ) -> PeerListener {
+        let called = Arc::clone(&handler);
+        let hear_etcd = move |headers: HeaderMap| async move {
+            if let Some(caller) = etcd_call::greeting(&headers) {
+                drop(tokio::task::spawn_blocking(move || called.hear_etcd(&caller)).await);
+            }
+            StatusCode::NOT_FOUND
+        };
         let respond = move |request: Request<Body>| async move {
             match PeerRequest::read(request).await {
                 Ok(request) => ([(CONTENT_TYPE, MEDIA_TYPE)], handler.handle(request).await).into_response(),
                 Err(status) => status.into_response(),
             }
         };
-        let routes = Router::new().route(PATH, axum::routing::post(respond));
+        let routes = Router::new()
+            .route(PATH, axum::routing::post(respond))
+            .route(etcd_call::STREAM_PATHS, axum::routing::get(hear_etcd));
 
         let (stop, stopped) = watch::channel(false);
         tokio::spawn(edge::serve(sockets, Doors::for_members(routes), tls, limits, stopped));
