@@ -174,7 +174,7 @@ func selfSigned(t *trial, version servers.Version) {
 	c.each((*node).terminate)
 	c.each((*node).startSternpost)
 	c.each(func(n *node) { n.expect("home", "etcd") })
-	must(os.Stat(filepath.Join(c[0].dataDir, "fixtures/peer/key.etcd.pem")))
+	must(os.Stat(filepath.Join(c[0].dataDir, "fixtures/peer/key.sternpost.pem")))
 }
 
 func waitingMember(t *trial, version servers.Version) {

@@ -32,13 +32,19 @@ pub struct Tls {
 
 impl Tls {
     /// Loads everything, and makes the certificate first if that was asked for. Blocks. The error is one line.
-    pub fn load(settings: TlsSettings) -> Result<Tls, String> {
-        if let Some(wanted) = &settings.self_signed {
-            self_signed::prepare(&settings, wanted)?;
+    pub fn load(mut settings: TlsSettings) -> Result<Tls, String> {
+        if let Some(wanted) = settings.self_signed.clone() {
+            self_signed::spare_files_of_etcd(&mut settings);
+            self_signed::prepare(&settings, &wanted)?;
         }
         let stamps = stamps(&settings);
         let loaded = watch::Sender::new(Arc::new(settings.build(None)?));
         Ok(Tls { settings, stamps: Mutex::new(stamps), loaded })
+    }
+
+    /// Puts a self-signed certificate in the place of etcd's, once the data directory is ours. Blocks.
+    pub fn replace_files_of_etcd(&self) -> std::io::Result<()> {
+        self.settings.self_signed.as_ref().map_or(Ok(()), |_| self_signed::replace_files_of_etcd(&self.settings))
     }
 
     /// The configuration for the next handshake. Blocks to check the files, and reloads them if one has changed. A failed reload keeps the

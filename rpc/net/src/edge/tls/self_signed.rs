@@ -2,7 +2,7 @@
 
 use std::fs::{self, OpenOptions};
 use std::io::{self, Write};
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, fchown};
 use std::path::Path;
 use std::time::{Duration, SystemTime};
 
@@ -18,11 +18,12 @@ use super::settings::{SelfSigned, TlsSettings};
 const DAY: Duration = Duration::from_secs(24 * 3600);
 /// The name of the curve P-521 in DER. etcd makes its keys on that curve, and the TLS library cannot use them.
 const P_521: &[u8] = &[0x06, 0x05, 0x2b, 0x81, 0x04, 0x00, 0x23];
+/// The extension of our files beside those of etcd.
+const BESIDE_ETCD: &str = "sternpost.pem";
 
 /// Makes certificate and key unless both are there and the certificate is still good. The error is one line.
 pub(super) fn prepare(settings: &TlsSettings, wanted: &SelfSigned) -> Result<(), String> {
     let TlsSettings { cert_file, key_file, flags, .. } = settings;
-    set_aside_files_of_etcd(settings)?;
     if cert_file.exists() && key_file.exists() && !has_expired(Named { flag: flags.auto_tls, path: cert_file })? {
         return Ok(());
     }
@@ -35,18 +36,32 @@ pub(super) fn prepare(settings: &TlsSettings, wanted: &SelfSigned) -> Result<(),
     Ok(())
 }
 
-/// An adopted directory has etcd's certificate and key. They stay under other names.
-fn set_aside_files_of_etcd(settings: &TlsSettings) -> Result<(), String> {
-    let TlsSettings { cert_file, key_file, flags, .. } = settings;
-    let key = Named { flag: flags.auto_tls, path: key_file }.private_key();
-    if !key.is_ok_and(|key| memchr::memmem::find(key.secret_der(), P_521).is_some()) {
+/// Chooses other file names while the usual ones hold etcd's key: etcd must still start if the migration is called off.
+pub(super) fn spare_files_of_etcd(settings: &mut TlsSettings) {
+    let key = Named { flag: settings.flags.auto_tls, path: &settings.key_file }.private_key();
+    if key.is_ok_and(|key| memchr::memmem::find(key.secret_der(), P_521).is_some()) {
+        settings.cert_file.set_extension(BESIDE_ETCD);
+        settings.key_file.set_extension(BESIDE_ETCD);
+    }
+}
+
+/// Copies files that have those other names to the usual ones, where clients look. etcd's stay as `*.etcd.pem`.
+pub(super) fn replace_files_of_etcd(settings: &TlsSettings) -> io::Result<()> {
+    let TlsSettings { cert_file, key_file, .. } = settings;
+    if !key_file.to_string_lossy().ends_with(BESIDE_ETCD) {
         return Ok(());
     }
-    // The certificate goes first, so that an existing certificate always has its key.
-    for path in [cert_file, key_file].into_iter().filter(|path| path.exists()) {
-        let aside = path.with_extension("etcd.pem");
-        fs::rename(path, aside).map_err(|error| format!("cannot rename {}: {error}", path.display()))?;
+
+    // The key comes last: while it is etcd's, the next start repeats this.
+    for own in [cert_file, key_file] {
+        let usual = own.with_extension("").with_extension("pem");
+        let aside = usual.with_extension("etcd.pem");
+        if usual.exists() && !aside.exists() {
+            write(&aside, &fs::read_to_string(&usual)?)?;
+        }
+        write(&usual, &fs::read_to_string(own)?)?;
     }
+
     warn!(path = %cert_file.display(), "etcd's self-signed certificate is replaced: its curve P-521 is not supported");
     Ok(())
 }
@@ -87,7 +102,47 @@ fn write(path: &Path, text: &str) -> io::Result<()> {
     }
     let part = path.with_extension("part");
     let mut file = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&part)?;
+    if let Ok(replaced) = path.metadata() {
+        // After a hand-back, etcd's user reads the file again. Only root may give it away.
+        drop(fchown(&file, Some(replaced.uid()), Some(replaced.gid())));
+    }
     file.write_all(text.as_bytes())?;
     file.sync_all()?;
     fs::rename(&part, path)
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "tests")]
+mod tests {
+    use base64::Engine;
+
+    use super::super::{Tls, Versions, suites};
+    use super::*;
+
+    #[test]
+    fn the_files_of_etcd_change_only_after_the_migration() {
+        let dir = tempfile::tempdir().unwrap();
+        let read = |name: &str| fs::read_to_string(dir.path().join(name)).unwrap();
+        let curve = base64::engine::general_purpose::STANDARD.encode(P_521);
+        let key = format!("-----BEGIN EC PRIVATE KEY-----\n{curve}\n-----END EC PRIVATE KEY-----\n");
+        let settings = TlsSettings {
+            self_signed: Some(SelfSigned { hosts: vec!["localhost".to_owned()], validity_days: 1 }),
+            flags: TlsSettings::PEER_FLAGS,
+            cert_file: dir.path().join("cert.pem"),
+            key_file: dir.path().join("key.pem"),
+            clients: None,
+            versions: Versions { tls12: true, tls13: true },
+            suites: suites::all().suites,
+        };
+        fs::write(&settings.key_file, &key).unwrap();
+        fs::write(&settings.cert_file, "of etcd").unwrap();
+
+        let tls = Tls::load(settings.clone()).unwrap();
+        assert_eq!([read("cert.pem"), read("key.pem")], ["of etcd", &key]);
+
+        tls.replace_files_of_etcd().unwrap();
+        Tls::load(settings).unwrap();
+        assert_eq!(read("cert.pem"), read("cert.sternpost.pem"));
+        assert_eq!([read("cert.etcd.pem"), read("key.etcd.pem")], ["of etcd", &key]);
+    }
 }
