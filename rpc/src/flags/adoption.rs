@@ -36,7 +36,7 @@ fn default_dir(own: &Path, of_etcd: &Path, is_wanted: bool) -> Result<PathBuf, S
 }
 
 fn check_no_data_at(dir: &Path) -> Result<(), String> {
-    if is_ours(dir) || Entry::EtcdMember.path(dir).join(DATABASE_FILE).exists() {
+    if holds_data(dir) {
         return Err(format!(
             "the data directory does not exist in the working directory, but {} holds data; give --data-dir an \
              absolute path",
@@ -44,6 +44,11 @@ fn check_no_data_at(dir: &Path) -> Result<(), String> {
         ));
     }
     Ok(())
+}
+
+/// True for our data and for etcd's.
+pub(super) fn holds_data(dir: &Path) -> bool {
+    is_ours(dir) || Entry::EtcdMember.path(dir).join(DATABASE_FILE).exists()
 }
 
 fn is_ours(dir: &Path) -> bool {

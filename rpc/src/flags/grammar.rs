@@ -10,7 +10,7 @@ use rpc_cli::Stop;
 use rpc_node::units::{duration, number, size};
 
 use super::help;
-use super::ignored::{INERT, INERT_SWITCHES, REFUSED};
+use super::ignored::{DISCOVERY, INERT, INERT_SWITCHES, REFUSED};
 use super::table::{EFFECTIVE, Flag, Kind};
 
 /// The values given, by flag name.
@@ -24,7 +24,7 @@ pub(super) fn lookup(name: &str) -> Option<(&str, Kind)> {
 fn known(name: &str) -> Option<(&str, Kind)> {
     let kind = if let Some(flag) = EFFECTIVE.iter().find(|flag| flag.name == name) {
         flag.kind
-    } else if REFUSED.iter().any(|refusal| refusal.name == name) {
+    } else if DISCOVERY.contains(&name) || REFUSED.iter().any(|refusal| refusal.name == name) {
         Kind::Text
     } else if INERT_SWITCHES.contains(&name) || name == "version" {
         Kind::Switch
@@ -101,7 +101,8 @@ pub(super) fn nearest(name: &str) -> Option<String> {
 }
 
 pub(super) fn command() -> Command {
-    let foreign = INERT.iter().chain(INERT_SWITCHES).copied().chain(REFUSED.iter().map(|refusal| refusal.name));
+    let foreign =
+        INERT.iter().chain(INERT_SWITCHES).chain(DISCOVERY).copied().chain(REFUSED.iter().map(|refusal| refusal.name));
     Command::new("sternpost")
         .no_binary_name(true)
         .disable_version_flag(true)

@@ -104,7 +104,8 @@ pub(super) struct Refusal {
     pub(super) why: &'static str,
 }
 
-const NO_DISCOVERY: &str = "there is no discovery; name the members with --initial-cluster";
+/// These flags ask for discovery. As in etcd, they matter only to a directory without data.
+pub(super) const DISCOVERY: &[&str] = &["discovery", "discovery-endpoints", "discovery-srv", "discovery-token"];
 
 const API_V2: &str = "version 2 of the API is not served";
 
@@ -129,10 +130,6 @@ const fn refuse(name: &'static str, harmless: fn(&str) -> bool, why: &'static st
 
 /// Every flag that may be refused.
 pub(super) const REFUSED: &[Refusal] = &[
-    refuse("discovery-token", str::is_empty, NO_DISCOVERY),
-    refuse("discovery-endpoints", str::is_empty, NO_DISCOVERY),
-    refuse("discovery-srv", str::is_empty, NO_DISCOVERY),
-    refuse("discovery", str::is_empty, NO_DISCOVERY),
     refuse("proxy", |value| value.is_empty() || value == "off", "there is no proxy here"),
     refuse("enable-v2v3", str::is_empty, API_V2),
 ];

@@ -85,6 +85,7 @@ pub(crate) fn parse(
     notes.extend(ignored::warnings(&given));
     let connections_max = connections_max().map_err(Stop::refused)?;
     let settings = settings::build(&matches, connections_max, without_effect, notes, own).map_err(Stop::refused)?;
+    check_no_discovery(&given, &settings.data_dir)?;
     Ok(Settings { root_password: root_password::read(variables).map_err(Stop::refused)?, ..settings })
 }
 
@@ -113,12 +114,22 @@ fn without_effect(given: &Given) -> Result<Vec<String>, Stop> {
             }
         } else if ignored::INERT.contains(&name.as_str())
             || ignored::INERT_SWITCHES.contains(&name.as_str())
+            || ignored::DISCOVERY.contains(&name.as_str()) && !value.is_empty()
             || table::is_for_members(name)
         {
             inert.push(format!("--{name}"));
         }
     }
     Ok(inert)
+}
+
+fn check_no_discovery(given: &Given, data_dir: &Path) -> Result<(), Stop> {
+    match given.iter().find(|(name, value)| ignored::DISCOVERY.contains(&name.as_str()) && !value.is_empty()) {
+        Some((name, value)) if !adoption::holds_data(data_dir) => Err(Stop::refused(format_args!(
+            "--{name}={value}: there is no discovery; name the members with --initial-cluster"
+        ))),
+        _ => Ok(()),
+    }
 }
 
 fn text(what: &str, value: std::ffi::OsString) -> Result<String, Stop> {

@@ -227,6 +227,17 @@ fn flags_of_etcd_without_effect_are_accepted_and_named() {
 }
 
 #[test]
+fn discovery_has_no_effect_on_a_directory_with_data() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let line = format!("--discovery-srv=example.com --data-dir={}", dir.path().display());
+    check_refused(&line, &[], "there is no discovery");
+
+    std::fs::create_dir_all(dir.path().join("member/snap")).expect("a folder");
+    std::fs::write(dir.path().join("member/snap/db"), "").expect("a file");
+    assert_eq!(accepted(&line).without_effect, ["--discovery-srv"]);
+}
+
+#[test]
 fn what_must_not_be_ignored_is_refused() {
     for name in ["discovery-endpoints", "discovery-token"] {
         check_refused(&format!("--{name}=x"), &[], &format!("--{name}=x: "));
