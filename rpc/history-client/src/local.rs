@@ -7,7 +7,7 @@ use rpc_net::memory::Memory;
 use rpc_net::meters::CallTiming;
 use rpc_node::auth::{Passwords, TokenSettings};
 use rpc_node::members::{Node, SingleNode};
-use rpc_node::metrics::Metrics;
+use rpc_node::state::ServerState;
 use rpc_services::config::ServiceConfig;
 use rpc_services::{Context, HistoryService};
 use rpc_wire::{API_VERSION, STORAGE_VERSION, raw_reply};
@@ -33,7 +33,7 @@ impl PastClient {
             quota_bytes: -1,
             version: API_VERSION,
             storage_version: STORAGE_VERSION,
-            metrics: Arc::new(Metrics::with_timing(Memory::beside(options), CallTiming::STANDARD)),
+            state: Arc::new(ServerState::new(Memory::beside(options), CallTiming::STANDARD)),
             passwords: Passwords { cost: 0 },
             shutdown: tokio::sync::watch::channel(false).1,
         };

@@ -2,6 +2,7 @@
 //!
 //! - `members`: the seam between a single node and a member; a member's start and its connections.
 //! - `auth`: the gate for every call, tokens and passwords.
+//! - `state`: what the parts of one server share.
 //! - `metrics`: the figures for Prometheus.
 //! - `backup`: the settings and the state of the backup in a bucket.
 //! - `traffic`: a sample of the requests, and the open watches, by key and client.
@@ -15,5 +16,6 @@ pub mod backup;
 pub mod members;
 pub mod metrics;
 pub mod registry;
+pub mod state;
 pub mod traffic;
 pub mod units;

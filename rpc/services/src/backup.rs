@@ -19,7 +19,7 @@ impl Backup for BackupService {
         self.0.barrier().await?;
         let config = &self.0.config;
         let outcome = tokio::select! {
-            outcome = config.node.back_up_now(&config.metrics.backup, request.get_ref().full) => outcome,
+            outcome = config.node.back_up_now(&config.state.backup, request.get_ref().full) => outcome,
             () = self.0.stopping() => return Err(status::stopped()),
         };
         Ok(Response::new(match outcome {

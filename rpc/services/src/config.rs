@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use rpc_node::auth::{Passwords, Tokens};
 use rpc_node::members::Node;
-use rpc_node::metrics::Metrics;
+use rpc_node::state::ServerState;
 use tokio::sync::watch;
 
 /// Settings of the services; the flags and the edge fill them in.
@@ -27,8 +27,8 @@ pub struct ServiceConfig {
     pub version: &'static str,
     /// The version of the storage format, as `Status` shows it.
     pub storage_version: &'static str,
-    /// Where requests are counted and timed.
-    pub metrics: Arc<Metrics>,
+    /// Budgets, backup and metrics.
+    pub state: Arc<ServerState>,
     /// Issues tokens and finds their callers.
     pub tokens: Arc<Tokens>,
     /// Hashes and checks passwords.

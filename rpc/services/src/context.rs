@@ -67,7 +67,7 @@ impl Context {
     pub(super) async fn judged<T>(&self, write: Pending<Judged<T>>) -> Result<T, Status> {
         let outcome = self.in_time(write).await;
         if matches!((&self.config.node, &outcome), (rpc_node::members::Node::Member(_), Err(Error::OutcomeUnknown))) {
-            self.config.metrics.peers.write_timed_out();
+            self.config.state.metrics.peers.write_timed_out();
         }
         outcome.map_err(|error| status::of(&error))?.map_err(status::refused)
     }
@@ -126,7 +126,7 @@ impl Context {
 
     /// Runs a request and records its duration.
     pub(super) async fn timed<T, E>(&self, kind: Timed, work: impl Future<Output = Result<T, E>>) -> Result<T, E> {
-        self.config.metrics.durations.request(kind, work).await
+        self.config.state.metrics.durations.request(kind, work).await
     }
 
     /// Runs a call that may wait for the disk on a blocking thread.
@@ -154,7 +154,7 @@ impl Context {
         F: FnOnce(&Context, &WhileAwaited) -> Result<T, Error> + Send + 'static,
     {
         let context = Arc::clone(self);
-        Reading::begin(&self.config.metrics.memory.requests, move |permit| call(&context, permit))
+        Reading::begin(&self.config.state.memory.requests, move |permit| call(&context, permit))
     }
 
     /// Runs a single-key read. It runs inline unless such reads recently waited for the disk.

@@ -67,11 +67,11 @@ impl<T> CallCounter<'_, T> {
 
     pub(super) fn read(&self, keys: impl FnOnce() -> KeySpan) {
         let describe = || SampledRequest { keys: keys(), client: client_of(self.call), bytes: 0 };
-        self.context.config.metrics.traffic.reads.count(describe);
+        self.context.config.state.traffic.reads.count(describe);
     }
 
     pub(super) fn write(&self, keys: impl FnOnce() -> KeySpan, bytes: usize) {
         let describe = || SampledRequest { keys: keys(), client: client_of(self.call), bytes };
-        self.context.config.metrics.traffic.writes.count(describe);
+        self.context.config.state.traffic.writes.count(describe);
     }
 }

@@ -53,7 +53,8 @@ impl KvService {
         {
             return Ok(reply);
         }
-        let read = move |context: &Context| context.config.metrics.durations.range(|| context.keyspace.range(&request));
+        let read =
+            move |context: &Context| context.config.state.metrics.durations.range(|| context.keyspace.range(&request));
         self.context.short_reply(read).await
     }
 
@@ -67,14 +68,14 @@ impl KvService {
     /// Reads a range. Returns the first piece of the reply.
     async fn list(&self, request: RangeRequest) -> Result<BegunAnswer, Status> {
         let read = move |context: &Context, permit: &WhileAwaited| {
-            context.config.metrics.durations.range(|| range_reply::range(context, &request, permit))
+            context.config.state.metrics.durations.range(|| range_reply::range(context, &request, permit))
         };
         BegunAnswer::read(&self.context, read).await
     }
 
     /// Waits until the sweep reaches a compacted revision. Returns early on a full disk; the compaction still holds.
     async fn wait_swept(&self, revision: Revision) -> Result<(), Status> {
-        self.context.config.metrics.backup.give_way(revision).await;
+        self.context.config.state.backup.give_way(revision).await;
         let swept = move |context: &Context| match context.keyspace.wait_swept(revision) {
             Err(Error::NoSpace) => {
                 warn!(%revision, "no room to remove what was compacted yet");

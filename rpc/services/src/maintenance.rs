@@ -86,7 +86,7 @@ impl MaintenanceService {
         };
         let pending = self.context.keyspace.on_behalf_of(caller).set_alarm(alarm, raised);
         let (revision, touched) = self.context.timed(Timed::Alarm, self.context.judged(pending)).await?;
-        self.context.config.metrics.state_log.look(&self.context.keyspace, self.context.config.quota_bytes);
+        self.context.config.state.metrics.state_log.look(&self.context.keyspace, self.context.config.quota_bytes);
         let alarms = touched.then(|| convert::alarm_member(&alarm)).into_iter().collect();
         Ok(pb::AlarmResponse { header: self.context.header(revision), alarms })
     }
@@ -95,7 +95,7 @@ impl MaintenanceService {
         let begun = Instant::now();
         let hashed =
             self.context.reading(move |context, permit| hash_kv::hash(&context.keyspace, revision, permit)).await?;
-        self.context.config.metrics.durations.hashed(begun.elapsed());
+        self.context.config.state.metrics.durations.hashed(begun.elapsed());
         let hashed = hashed.ok_or_else(status::hash_disturbed)?;
         Ok(pb::HashKvResponse {
             header: self.context.header_now(),
@@ -146,8 +146,8 @@ impl Maintenance for MaintenanceService {
     }
 
     async fn defragment(&self, _: Request<pb::DefragmentRequest>) -> Result<Response<pb::DefragmentResponse>, Status> {
-        self.context.config.metrics.backup.give_way(self.context.keyspace.status().compacted).await;
-        let shrunk = rewrite::rewrite(&self.context.keyspace, &self.context.config.metrics, "asked for").await;
+        self.context.config.state.backup.give_way(self.context.keyspace.status().compacted).await;
+        let shrunk = rewrite::rewrite(&self.context.keyspace, &self.context.config.state.metrics, "asked for").await;
         shrunk.map_err(|error| status::of(&error))?;
         // Like etcd's, this answer has no header.
         Ok(Response::new(pb::DefragmentResponse::default()))

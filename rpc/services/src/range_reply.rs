@@ -337,7 +337,7 @@ mod tests {
     use rpc_net::memory::{Memory, MemoryBudget};
     use rpc_node::auth::{Passwords, TokenSettings};
     use rpc_node::members::{Node, SingleNode};
-    use rpc_node::metrics::Metrics;
+    use rpc_node::state::ServerState;
     use storage::fs::RealFs;
     use storage::{Environment, KeyRange, Options, Put, PutLease, PutValue, RangeRequest, SystemClock, SystemEntropy};
 
@@ -385,7 +385,7 @@ mod tests {
             quota_bytes: -1,
             version: "",
             storage_version: "",
-            metrics: Arc::new(Metrics::new(Memory::of(400 << 20))),
+            state: Arc::new(ServerState::new(Memory::of(400 << 20), rpc_net::meters::CallTiming::STANDARD)),
             tokens: Arc::clone(node.tokens()),
             node,
             passwords: Passwords { cost: 0 },

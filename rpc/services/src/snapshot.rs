@@ -40,7 +40,7 @@ pub(super) fn messages(context: Arc<Context>) -> impl Stream<Item = Result<Bytes
         };
         match piece {
             Ok(None) => {
-                context.config.metrics.durations.snapshot_sent(begun.elapsed());
+                context.config.state.metrics.durations.snapshot_sent(begun.elapsed());
                 None
             }
             Ok(Some(piece)) => Some((Ok(encoded(piece)), Some((context, Some(stages))))),

@@ -151,7 +151,7 @@ impl Contender {
     }
 
     pub(super) fn watch(&self, range: KeyRange, after: Revision) -> Result<KeyWatch, Status> {
-        let memory = self.context.config.metrics.memory.watches.open();
+        let memory = self.context.config.state.memory.watches.open();
         memory.take(WAITER_BYTES + 4 * range.start.bytes().len()).map_err(|_| status::no_memory())?;
         let stream = Arc::new(self.context.keyspace.watch_stream());
         stream.create(WatchSpec { start: StartAt::Revision(after.0 + 1), ..WatchSpec::new(range.clone()) });

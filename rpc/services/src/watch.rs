@@ -43,9 +43,9 @@ impl Watch for WatchService {
             header: self.context.header_at(storage::Revision(0)),
             fragment_bytes: self.context.config.max_message_bytes(),
         };
-        let metrics = &self.context.config.metrics;
-        let session = Session::new(answer, metrics.memory.watches.open())
-            .counted_in(Arc::clone(&metrics.traffic.watches), client_of(&request));
+        let state = &self.context.config.state;
+        let session = Session::new(answer, state.memory.watches.open())
+            .counted_in(Arc::clone(&state.traffic.watches), client_of(&request));
         let context = Arc::clone(&self.context);
         let credentials = Credentials::of(&request);
         let stream = Arc::new(ClientWatches { stream: context.keyspace.watch_stream(), context, credentials });

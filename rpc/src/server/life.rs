@@ -8,7 +8,8 @@ use cluster::guards::defect::Defect;
 use rpc_net::edge::{self, Listener, TlsSettings};
 use rpc_net::memory::Memory;
 use rpc_node::members::{Growth, Inheritance, Node, RestartOrder, StartError, StartProgress};
-use rpc_node::metrics::{Metrics, Role};
+use rpc_node::metrics::Role;
+use rpc_node::state::ServerState;
 use rpc_wire::notice;
 use storage::{Environment, MemberDirectory};
 use tracing::{error, warn};
@@ -28,7 +29,7 @@ pub(super) struct BoundServer {
     settings: Settings,
     listeners: Vec<Listener>,
     tls: ClientTls,
-    metrics: Arc<Metrics>,
+    state: Arc<ServerState>,
     signals: Signals,
     /// The log stays silent until a start has succeeded or turns out slow, so that a refusal is one line.
     announced: Once,
@@ -50,9 +51,9 @@ impl BoundServer {
         let listeners = edge::bind(&settings.listen).await?;
         settings.advertise_client_urls = announce::client_urls(&settings, listeners.iter().map(Listener::endpoint));
         settings.learn_directory(is_member(&settings));
-        let metrics = Arc::new(Metrics::with_timing(Memory::beside(&settings.storage), settings.timing));
+        let state = Arc::new(ServerState::new(Memory::beside(&settings.storage), settings.timing));
         let tls = ClientTls::new(settings.tls.clone());
-        Ok(BoundServer { settings, listeners, tls, metrics, signals, announced: Once::new() })
+        Ok(BoundServer { settings, listeners, tls, state, signals, announced: Once::new() })
     }
 
     /// Serves until a signal or a final error.
@@ -125,8 +126,8 @@ impl BoundServer {
             Err(NoStart::Refused(why)) if !is_member(&self.settings) => {
                 error!("no member is added, and this node stays single: {why}");
                 growth.fail(&why);
-                self.metrics.peers.set_role(Role::Leader);
-                self.metrics.peers.count_leader_change();
+                self.state.metrics.peers.set_role(Role::Leader);
+                self.state.metrics.peers.count_leader_change();
                 self.start(None).await
             }
             failed => failed,
@@ -135,19 +136,19 @@ impl BoundServer {
 
     /// Everything before the first request, with the lobby answering meanwhile.
     async fn start(&mut self, inheritance: Option<Inheritance>) -> Result<ServingNode, NoStart> {
-        let BoundServer { settings, listeners, tls, metrics, signals, announced } = self;
+        let BoundServer { settings, listeners, tls, state, signals, announced } = self;
         let progress = StartProgress::default();
-        let lobby = Lobby::open(listeners, settings, tls.clone(), metrics, &progress);
+        let lobby = Lobby::open(listeners, settings, tls.clone(), state, &progress);
         let open = async {
             announce::older_formats(settings, announced).await;
-            let opened = opening::open(settings, Environment::system(), metrics, &progress, inheritance).await;
+            let opened = opening::open(settings, Environment::system(), state, &progress, inheritance).await;
             let node = opened.map_err(|error| NoStart::of(error, settings, None))?;
             // A self-signed certificate is kept in the data directory, which is locked from here on.
             let tls = tls.load().map_err(NoStart::Refused)?;
             if let Some(Err(error)) = tls.as_ref().map(|tls| tls.replace_files_of_etcd()) {
                 warn!(%error, "fixtures/client/cert.pem is still etcd's; clients need cert.sternpost.pem");
             }
-            let wired = WiredNode::new(node, settings, metrics);
+            let wired = WiredNode::new(node, settings, state);
             lobby.learn(wired.services.clone());
             let arrived = wired.node.arrive(settings.advertise_client_urls.clone()).await;
             arrived.map_err(|error| NoStart::of(error, settings, Some(&wired.node)))?;
@@ -171,7 +172,7 @@ impl BoundServer {
         announced.call_once(|| announce::starting(settings));
         announce::opened(&settings.data_dir, wired.node.keyspace());
         let (entrance, early) = lobby.admit_all();
-        let serving = wired.serve(settings, metrics, entrance, tls, Some(early));
+        let serving = wired.serve(settings, state, entrance, tls, Some(early));
         listeners.iter().map(Listener::endpoint).for_each(announce::listening);
         if let Err(error) = ready::tell("READY=1") {
             warn!(%error, "cannot tell the supervisor that the server is ready");

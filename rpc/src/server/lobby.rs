@@ -17,7 +17,8 @@ use rpc_net::edge::{
     self, Admission, ConnectionBudgets, Doors, Grpc, Listener, LoginCheck, Logins, PlacedListener, Serves, ServingEnds,
 };
 use rpc_node::members::{StartProgress, StartStage};
-use rpc_node::metrics::{Checks, Metrics};
+use rpc_node::metrics::Checks;
+use rpc_node::state::ServerState;
 use rpc_services::http_endpoints::{self, ServerView};
 use rpc_wire::{METHODS, status};
 use storage::AlarmKind;
@@ -61,9 +62,9 @@ pub(super) struct Entrance {
 }
 
 impl Entrance {
-    pub(super) fn new(listeners: Vec<Listener>, settings: &Settings, metrics: &Metrics) -> Entrance {
+    pub(super) fn new(listeners: Vec<Listener>, settings: &Settings, state: &ServerState) -> Entrance {
         let listeners = PlacedListener::share(listeners, &settings.limits);
-        Entrance { listeners, budgets: ConnectionBudgets::beside(&metrics.memory.requests) }
+        Entrance { listeners, budgets: ConnectionBudgets::beside(&state.memory.requests) }
     }
 }
 
@@ -85,7 +86,7 @@ impl LobbyConnections {
 #[derive(Debug)]
 struct LobbyDesk {
     progress: StartProgress,
-    metrics: Arc<Metrics>,
+    state: Arc<ServerState>,
     /// Set when the keyspace is open. A member's may still be behind.
     open: OnceLock<OpenServices>,
     is_ready: watch::Sender<bool>,
@@ -97,16 +98,16 @@ impl Lobby {
         listeners: &[Listener],
         settings: &Settings,
         tls: ClientTls,
-        metrics: &Arc<Metrics>,
+        state: &Arc<ServerState>,
         progress: &StartProgress,
     ) -> Lobby {
         let desk = Arc::new(LobbyDesk {
             progress: progress.clone(),
-            metrics: Arc::clone(metrics),
+            state: Arc::clone(state),
             open: OnceLock::new(),
             is_ready: watch::Sender::new(false),
         });
-        let entrance = Entrance::new(listeners.to_vec(), settings, metrics);
+        let entrance = Entrance::new(listeners.to_vec(), settings, state);
         let doors = Arc::clone(&desk).doors(settings).within(entrance.budgets.clone());
         // Browsers wait.
         let listeners =
@@ -163,8 +164,8 @@ impl LobbyDesk {
             logins: self.clone(),
             methods: METHODS,
             message_bytes_max: settings.limits.message_bytes_max,
-            calls: Arc::clone(&self.metrics.calls),
-            memory: Arc::clone(&self.metrics.memory.requests),
+            calls: Arc::clone(&self.state.metrics.calls),
+            memory: Arc::clone(&self.state.memory.requests),
         };
         Doors::new(grpc, http_endpoints::routes(self.clone()), http_endpoints::probes(self), settings.web.clone())
     }
@@ -252,10 +253,10 @@ impl ServerView for LobbyDesk {
     }
 
     fn metrics(&self) -> String {
-        self.view().map_or_else(|| self.metrics.early_page(), ServerView::metrics)
+        self.view().map_or_else(|| self.state.metrics.early_page(), ServerView::metrics)
     }
 
     fn checks(&self) -> &Checks {
-        &self.metrics.checks
+        &self.state.metrics.checks
     }
 }

@@ -8,7 +8,7 @@ use cluster::{MemberRow, Publication};
 use rpc_node::members::{
     BackupSource, Inheritance, KeysHash, Node, Opening, Start, StartError, StartProgress, StartStage,
 };
-use rpc_node::metrics::Metrics;
+use rpc_node::state::ServerState;
 use rpc_services::hash_kv;
 use storage::{Environment, Keyspace, ToTheEnd};
 use tracing::info;
@@ -27,7 +27,7 @@ const EXTENSION: Duration = Duration::from_secs(90);
 pub(super) async fn open(
     settings: &Settings,
     environment: Environment,
-    metrics: &Arc<Metrics>,
+    state: &Arc<ServerState>,
     progress: &StartProgress,
     inheritance: Option<Inheritance>,
 ) -> Result<Node, StartError> {
@@ -36,7 +36,7 @@ pub(super) async fn open(
         options: settings.storage.clone(),
         environment,
         tokens: settings.tokens.clone(),
-        metrics: Arc::clone(metrics),
+        state: Arc::clone(state),
         progress: progress.clone(),
         hash,
         inheritance,
@@ -49,7 +49,7 @@ pub(super) async fn open(
     let recent_follows_data = settings.recent_follows_data;
     let compresses = settings.compresses_values;
     // Before a member answers the others, which compare their settings with its own.
-    backup.iter().for_each(|backup| metrics.backup.turn_on(backup));
+    backup.iter().for_each(|backup| state.backup.turn_on(backup));
     let opened = tokio::task::spawn_blocking(move || {
         let backup = backup.map(BucketBackup);
         let backup = backup.as_ref().map(|backup| backup as &dyn BackupSource);

@@ -10,7 +10,7 @@ use compaction::Progress;
 use rpc_net::edge::{self, Doors, Grpc, ServingEnds, Tls};
 use rpc_net::threads::on_own_thread;
 use rpc_node::members::{Node, RestartOrder};
-use rpc_node::metrics::Metrics;
+use rpc_node::state::ServerState;
 use rpc_services::HealthHandle;
 use rpc_services::http_endpoints;
 use rpc_upkeep::backup::RunningBackup;
@@ -45,19 +45,19 @@ pub(super) struct WiredNode {
 }
 
 impl WiredNode {
-    pub(super) fn new(node: Node, settings: &Settings, metrics: &Arc<Metrics>) -> WiredNode {
+    pub(super) fn new(node: Node, settings: &Settings, state: &Arc<ServerState>) -> WiredNode {
         let (stop, stopped) = watch::channel(false);
-        let api = wiring::api(&node, settings, metrics, stopped);
+        let api = wiring::api(&node, settings, state, stopped);
         let (retention, retained) = watch::channel(Progress::default());
-        let view = wiring::subject(&node, settings, metrics, retained);
+        let view = wiring::subject(&node, settings, state, retained);
         let grpc = Grpc {
             routes: api.grpc,
             gate: api.gate,
             logins: api.logins,
             methods: api.methods,
             message_bytes_max: settings.limits.message_bytes_max,
-            calls: Arc::clone(&metrics.calls),
-            memory: Arc::clone(&metrics.memory.requests),
+            calls: Arc::clone(&state.metrics.calls),
+            memory: Arc::clone(&state.memory.requests),
         };
         WiredNode { node, services: OpenServices { grpc, view }, health: api.health, stop, retention }
     }
@@ -66,7 +66,7 @@ impl WiredNode {
     pub(super) fn serve(
         self,
         settings: &Settings,
-        metrics: &Arc<Metrics>,
+        state: &Arc<ServerState>,
         entrance: Entrance,
         tls: Option<Arc<Tls>>,
         lobby: Option<LobbyConnections>,
@@ -74,12 +74,12 @@ impl WiredNode {
         let WiredNode { node, services: OpenServices { grpc, view }, health, stop, retention } = self;
         let keyspace = node.keyspace();
         let quota_bytes = wiring::quota_bytes(settings);
-        metrics.state_log.look(keyspace, quota_bytes);
-        tokio::spawn(report::run(keyspace.clone(), quota_bytes, Arc::clone(metrics), stop.subscribe()));
+        state.metrics.state_log.look(keyspace, quota_bytes);
+        tokio::spawn(report::run(keyspace.clone(), quota_bytes, Arc::clone(&state.metrics), stop.subscribe()));
         tokio::spawn(retention::run(keyspace.clone(), settings.retention, retention, stop.subscribe()));
-        tokio::spawn(full_store::run(keyspace.clone(), Arc::clone(metrics), stop.subscribe()));
+        tokio::spawn(full_store::run(keyspace.clone(), Arc::clone(&state.metrics), stop.subscribe()));
         if settings.compacts_early {
-            tokio::spawn(early_compaction::run(keyspace.clone(), Arc::clone(metrics), stop.subscribe()));
+            tokio::spawn(early_compaction::run(keyspace.clone(), Arc::clone(state), stop.subscribe()));
         }
         if let Some(interval) = settings.shrink_interval {
             let segment_bytes = settings.storage.segment_bytes;
@@ -87,17 +87,17 @@ impl WiredNode {
                 keyspace.clone(),
                 interval,
                 segment_bytes,
-                Arc::clone(metrics),
+                Arc::clone(&state.metrics),
                 stop.subscribe(),
             ));
         }
         if let Some(interval) = settings.scrub_interval {
-            tokio::spawn(scrub::run(keyspace.clone(), interval, Arc::clone(metrics), stop.subscribe()));
+            tokio::spawn(scrub::run(keyspace.clone(), interval, Arc::clone(&state.metrics), stop.subscribe()));
         }
         let backup =
-            settings.backup.as_ref().map(|backup| RunningBackup::start(&node, backup, &settings.data_dir, metrics));
+            settings.backup.as_ref().map(|backup| RunningBackup::start(&node, backup, &settings.data_dir, state));
         let ui =
-            rpc_web_ui::start(grpc.clone(), node.clone(), Arc::clone(metrics), settings.ui.clone(), stop.subscribe());
+            rpc_web_ui::start(grpc.clone(), node.clone(), Arc::clone(state), settings.ui.clone(), stop.subscribe());
         let doors = Doors::new(
             grpc,
             http_endpoints::routes(Arc::clone(&view)),

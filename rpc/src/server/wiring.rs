@@ -8,7 +8,8 @@ use compaction::Progress;
 use futures_util::future::BoxFuture;
 use rpc_net::edge::{Admission, Logins, Methods};
 use rpc_node::members::Node;
-use rpc_node::metrics::{Checks, Metrics};
+use rpc_node::metrics::Checks;
+use rpc_node::state::ServerState;
 use rpc_services::config::ServiceConfig;
 use rpc_services::http_endpoints::ServerView;
 use rpc_services::{
@@ -52,7 +53,7 @@ pub(crate) struct Api {
 }
 
 /// The services over a keyspace; their streams end when `stop` turns true.
-pub(crate) fn api(node: &Node, settings: &Settings, metrics: &Arc<Metrics>, stop: watch::Receiver<bool>) -> Api {
+pub(crate) fn api(node: &Node, settings: &Settings, state: &Arc<ServerState>, stop: watch::Receiver<bool>) -> Api {
     let keyspace = node.keyspace();
     // A request may take a third more in the log than on the wire.
     keyspace.allow_commands_up_to(settings.max_request_bytes / 3 * 4);
@@ -69,7 +70,7 @@ pub(crate) fn api(node: &Node, settings: &Settings, metrics: &Arc<Metrics>, stop
         quota_bytes: quota_bytes(settings),
         version: API_VERSION,
         storage_version: STORAGE_VERSION,
-        metrics: Arc::clone(metrics),
+        state: Arc::clone(state),
         shutdown: stop,
     };
     let (routes, health) = routes(keyspace.clone(), config);
@@ -85,14 +86,14 @@ pub(super) fn quota_bytes(settings: &Settings) -> i64 {
 pub(crate) fn subject(
     node: &Node,
     settings: &Settings,
-    metrics: &Arc<Metrics>,
+    state: &Arc<ServerState>,
     retention: watch::Receiver<Progress>,
 ) -> Arc<dyn ServerView> {
-    let metrics = Arc::clone(metrics);
+    let state = Arc::clone(state);
     Arc::new(Server {
         node: node.clone(),
         runtime: Handle::current(),
-        metrics,
+        state,
         quota_bytes: quota_bytes(settings),
         retention,
     })
@@ -102,7 +103,7 @@ pub(crate) fn subject(
 struct Server {
     node: Node,
     runtime: Handle,
-    metrics: Arc<Metrics>,
+    state: Arc<ServerState>,
     quota_bytes: i64,
     retention: watch::Receiver<Progress>,
 }
@@ -142,16 +143,16 @@ impl ServerView for Server {
     }
 
     fn refresh_metrics(&self) -> BoxFuture<'_, ()> {
-        Box::pin(self.metrics.keys.refresh(self.node.keyspace().clone()))
+        Box::pin(self.state.metrics.keys.refresh(self.node.keyspace().clone()))
     }
 
     fn metrics(&self) -> String {
         let retention = self.retention.borrow().clone();
-        self.metrics.page(self.node.keyspace(), self.quota_bytes, &retention)
+        self.state.metrics_page(self.node.keyspace(), self.quota_bytes, &retention)
     }
 
     fn checks(&self) -> &Checks {
-        &self.metrics.checks
+        &self.state.metrics.checks
     }
 }
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use compaction::{Fullness, SparedRevisions};
-use rpc_node::metrics::Metrics;
+use rpc_node::state::ServerState;
 use storage::{Error, Keyspace, Revision, SpaceUse};
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
@@ -21,10 +21,10 @@ const COMPACTION_TIMEOUT: Duration = Duration::from_secs(5);
 const FLUSHED_SHARE: u64 = 32;
 
 /// Watches the store until `stop` turns true.
-pub async fn run(keyspace: Keyspace, metrics: Arc<Metrics>, mut stop: watch::Receiver<bool>) {
+pub async fn run(keyspace: Keyspace, state: Arc<ServerState>, mut stop: watch::Receiver<bool>) {
     let mut compactor = EarlyCompactor {
         keyspace: keyspace.clone(),
-        metrics,
+        state,
         begun: Instant::now(),
         spared: SparedRevisions::default(),
         gain: CountedGain::default(),
@@ -56,7 +56,7 @@ enum Outlook {
 
 struct EarlyCompactor {
     keyspace: Keyspace,
-    metrics: Arc<Metrics>,
+    state: Arc<ServerState>,
     begun: Instant,
     spared: SparedRevisions,
     gain: CountedGain,
@@ -137,7 +137,7 @@ impl EarlyCompactor {
     async fn compact(&self, revision: Revision, fullness: &Fullness) -> Result<Outlook, Error> {
         match timeout(COMPACTION_TIMEOUT, self.keyspace.compact(revision.0)).await {
             Ok(Ok(current)) => {
-                self.metrics.space.compacted_early();
+                self.state.metrics.space.compacted_early();
                 let Fullness { used: used_bytes, limit: limit_bytes, .. } = *fullness;
                 warn!(
                     %revision, %current, used_bytes, limit_bytes,
@@ -151,7 +151,7 @@ impl EarlyCompactor {
         }
 
         // A backup that lags would keep the compacted versions stored.
-        self.metrics.backup.give_way(revision).await;
+        self.state.backup.give_way(revision).await;
         Ok(Outlook::MayCompact)
     }
 

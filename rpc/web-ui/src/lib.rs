@@ -31,7 +31,7 @@ use rpc_net::edge::{ClientName, Grpc, authority, host_name};
 use rpc_net::memory::MemoryAccount;
 use rpc_node::auth::Credentials;
 use rpc_node::members::Node;
-use rpc_node::metrics::Metrics;
+use rpc_node::state::ServerState;
 use rpc_wire::status;
 use serde_json::json;
 use tokio::sync::watch;
@@ -60,7 +60,7 @@ pub struct UiSettings {
 struct PageServer {
     grpc: Grpc,
     node: Node,
-    metrics: Arc<Metrics>,
+    state: Arc<ServerState>,
     settings: UiSettings,
     trends: TrendLog,
 }
@@ -69,13 +69,13 @@ struct PageServer {
 pub fn start(
     grpc: Grpc,
     node: Node,
-    metrics: Arc<Metrics>,
+    state: Arc<ServerState>,
     settings: UiSettings,
     stop: watch::Receiver<bool>,
 ) -> Router {
     let trends = TrendLog::default();
     tokio::spawn(trends.clone().record(node.keyspace().clone(), stop));
-    let server = Arc::new(PageServer { grpc, node, metrics, settings, trends });
+    let server = Arc::new(PageServer { grpc, node, state, settings, trends });
     Router::new().fallback(move |request| async move {
         let headers = [
             ("content-security-policy", POLICY),

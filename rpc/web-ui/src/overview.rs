@@ -16,8 +16,8 @@ use super::visitor::PageVisitor;
 pub(super) async fn health(server: &PageServer, store: &etcd::StatusResponse, visitor: &PageVisitor) -> Value {
     let members = server.node.roll_call().await;
     let keyspace = server.node.keyspace();
-    let backup = server.metrics.backup.status();
-    let full_store = server.metrics.space.full_store().map(|full| full.advice(visitor.reads_all()));
+    let backup = server.state.backup.status();
+    let full_store = server.state.metrics.space.full_store().map(|full| full.advice(visitor.reads_all()));
     let facts = HealthFacts {
         backup: backup.as_ref(),
         members: &members,

@@ -36,7 +36,6 @@ pub use space::{FullCause, FullStore, LargestPrefix, SpaceMetrics};
 use state_log::StateLog;
 
 use crate::backup::BackupDesk;
-use crate::traffic::Traffic;
 use rpc_net::memory::Memory;
 use rpc_net::meters::{CallTiming, Calls};
 use rpc_wire::API_VERSION;
@@ -54,8 +53,6 @@ pub static LOG_LINES_LOST: AtomicU64 = AtomicU64::new(0);
 #[derive(Debug)]
 pub struct Metrics {
     registry: Registry,
-    /// The backup in a bucket.
-    pub backup: BackupDesk,
     /// gRPC calls.
     pub calls: std::sync::Arc<Calls>,
     /// Health checks.
@@ -66,45 +63,40 @@ pub struct Metrics {
     pub durations: Durations,
     /// The number of keys.
     pub keys: KeyCount,
-    /// The memory budgets of requests.
-    pub memory: Memory,
     /// Leadership and other members.
     pub peers: PeerMetrics,
     /// What a lack of space has caused.
     pub space: SpaceMetrics,
     /// Logs alarms and compactions.
     pub state_log: StateLog,
-    /// Requests and watches by key and client, for `top`.
-    pub traffic: Traffic,
 }
 
 impl Metrics {
-    /// With the standard timing of calls.
-    pub fn new(memory: Memory) -> Metrics {
-        Metrics::with_timing(memory, CallTiming::STANDARD)
-    }
-
-    /// All metrics at zero, with these memory budgets.
-    pub fn with_timing(memory: Memory, timing: CallTiming) -> Metrics {
+    /// All metrics at zero.
+    pub fn new(timing: CallTiming) -> Metrics {
         let registry = Registry::new();
         Metrics {
-            backup: BackupDesk::default(),
             calls: std::sync::Arc::new(Calls::new(&registry, timing)),
             checks: Checks::new(&registry),
             chores: Chores::new(&registry),
             durations: Durations::new(&registry),
             keys: KeyCount::default(),
-            memory,
             peers: PeerMetrics::new(&registry),
             space: SpaceMetrics::new(&registry),
             state_log: StateLog::default(),
-            traffic: Traffic::default(),
             registry,
         }
     }
 
     /// Renders the page, in a few milliseconds. A negative `quota_bytes` means no quota; `retention` is the state of automatic compaction.
-    pub fn page(&self, keyspace: &Keyspace, quota_bytes: i64, retention: &Progress) -> String {
+    pub fn page(
+        &self,
+        keyspace: &Keyspace,
+        quota_bytes: i64,
+        retention: &Progress,
+        memory: &Memory,
+        backup: &BackupDesk,
+    ) -> String {
         let status = keyspace.status();
         let mut told = keyspace.metrics();
         if keyspace.access().is_enabled() {
@@ -135,13 +127,13 @@ impl Metrics {
         families.push(sternpost::data_limit(limit));
         families.extend(sternpost::history(keyspace));
         families.extend(sternpost::retention(retention));
-        families.extend(sternpost::requests(&self.memory));
+        families.extend(sternpost::requests(memory));
         families.push(family::counter(
             "sternpost_log_lines_lost_total",
             "Lines of the log that were lost, as nobody took them in time.",
             LOG_LINES_LOST.load(Ordering::Relaxed),
         ));
-        families.extend(backup::families(&self.backup));
+        families.extend(backup::families(backup));
         families.extend(process::families());
         families.retain(|family| !family.get_metric().is_empty());
         families.sort_unstable_by(|a, b| a.name().cmp(b.name()));

@@ -43,8 +43,8 @@ fn check(page: &str, samples: &[&str]) {
 fn the_page_has_the_numbers_of_what_was_done() {
     let dir = tempfile::tempdir().expect("a directory");
     let keyspace = keyspace(&dir);
-    let metrics = Metrics::new(Memory::of(1 << 30));
-    let before = metrics.page(&keyspace, 1000, &Progress::default());
+    let metrics = Metrics::new(CallTiming::STANDARD);
+    let before = metrics.page(&keyspace, 1000, &Progress::default(), &Memory::of(1 << 30), &BackupDesk::default());
     check(
         &before,
         &[
@@ -66,7 +66,7 @@ fn the_page_has_the_numbers_of_what_was_done() {
     let mut progress = Progress::default();
     progress.propose(Revision(3), Duration::ZERO);
     progress.accept(Duration::from_millis(250));
-    let page = metrics.page(&keyspace, -1, &progress);
+    let page = metrics.page(&keyspace, -1, &progress, &Memory::of(1 << 30), &BackupDesk::default());
     check(
         &page,
         &[
@@ -107,10 +107,10 @@ fn the_page_has_the_numbers_of_what_was_done() {
 fn the_page_is_well_formed() {
     let dir = tempfile::tempdir().expect("a directory");
     let keyspace = keyspace(&dir);
-    let metrics = Metrics::new(Memory::of(1 << 30));
+    let metrics = Metrics::new(CallTiming::STANDARD);
     metrics.checks.health(true);
     metrics.checks.check("livez", "serializable_read", false);
-    let page = metrics.page(&keyspace, 1000, &Progress::default());
+    let page = metrics.page(&keyspace, 1000, &Progress::default(), &Memory::of(1 << 30), &BackupDesk::default());
     let (mut families, mut samples) = (Vec::new(), BTreeSet::new());
     for line in page.lines() {
         if let Some(help) = line.strip_prefix("# HELP ") {

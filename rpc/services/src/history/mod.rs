@@ -103,11 +103,11 @@ impl History for HistoryService {
         let begins = self.0.judged(keyspace.on_behalf_of(caller).forget(range, last.unwrap_or(Revision(-1)))).await?;
         info!(revision = %begins, "forgot the old versions of a range");
         // Also without a version here: free pages and the log outlive a compaction, and another member may keep more.
-        let remains = self.0.config.node.erase(&self.0.config.metrics).await;
+        let remains = self.0.config.node.erase(&self.0.config.state).await;
         if !remains.is_empty() {
             return Err(status::not_erased(&remains));
         }
-        let is_backed_up = self.0.config.metrics.backup.status().is_some();
+        let is_backed_up = self.0.config.state.backup.status().is_some();
         Ok(Response::new(pb::ForgetResponse { had_versions: last.is_some(), compacted, erased: true, is_backed_up }))
     }
 }

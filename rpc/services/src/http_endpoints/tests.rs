@@ -5,7 +5,7 @@ use std::sync::Arc;
 use axum::body::Body;
 use http::{Request, StatusCode};
 use kit::while_threads_are_busy;
-use rpc_net::memory::Memory;
+use rpc_net::meters::CallTiming;
 use rpc_node::metrics::Metrics;
 use storage::AlarmKind;
 use tower::ServiceExt;
@@ -40,7 +40,7 @@ impl ServerView for Fake {
 }
 
 fn subject(alarms: &[AlarmKind], reads: [Result<(), String>; 2]) -> Arc<dyn ServerView> {
-    Arc::new(Fake { alarms: alarms.to_vec(), reads, metrics: Metrics::new(Memory::of(1 << 30)) })
+    Arc::new(Fake { alarms: alarms.to_vec(), reads, metrics: Metrics::new(CallTiming::STANDARD) })
 }
 
 fn well() -> Arc<dyn ServerView> {

@@ -50,7 +50,7 @@ impl ActivityService {
             return Arc::clone(reports);
         }
         let config = &self.context.config;
-        let reports: Arc<[TrafficReport]> = config.node.traffic_reports(&config.metrics).await.into();
+        let reports: Arc<[TrafficReport]> = config.node.traffic_reports(&config.state).await.into();
         *shared = Some((Instant::now(), Arc::clone(&reports)));
         reports
     }
@@ -81,7 +81,7 @@ impl Activity for ActivityService {
             let mut table = TopTable::new(&scope, request.by(), sizes.last.as_deref());
             let traffic = reports.iter().filter_map(|report| report.traffic.as_ref().ok()).flatten();
             traffic.for_each(|traffic| table.add(traffic, &viewer));
-            let full_store = context.config.metrics.space.full_store();
+            let full_store = context.config.state.metrics.space.full_store();
             Ok(pb::TopResponse {
                 full_store: full_store.map(|full| full.advice(!viewer.is_limited())).unwrap_or_default(),
                 revision: revision.0,

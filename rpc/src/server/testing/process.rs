@@ -7,7 +7,7 @@ use std::thread::{self, JoinHandle};
 use rpc_net::edge::{self, TlsSettings};
 use rpc_net::memory::Memory;
 use rpc_node::members::StartProgress;
-use rpc_node::metrics::Metrics;
+use rpc_node::state::ServerState;
 use storage::Environment;
 use storage::fs::{FileSystem, SimFs};
 use tokio::sync::oneshot;
@@ -126,12 +126,12 @@ async fn start(settings: &Settings, disk: Option<SimFs>) -> Result<ServingNode, 
     let environment = Environment { fs, ..Environment::system() };
     settings.tls.as_ref().map(TlsSettings::check).transpose()?;
     let listeners = edge::bind(&settings.listen).await?;
-    let metrics = Arc::new(Metrics::with_timing(Memory::beside(&settings.storage), settings.timing));
-    let opened = opening::open(settings, environment, &metrics, &StartProgress::default(), None).await;
+    let state = Arc::new(ServerState::new(Memory::beside(&settings.storage), settings.timing));
+    let opened = opening::open(settings, environment, &state, &StartProgress::default(), None).await;
     let node = opened.map_err(|error| format!("cannot open {}: {error}", settings.data_dir.display()))?;
     let tls = ClientTls::new(settings.tls.clone()).load()?;
-    let entrance = Entrance::new(listeners, settings, &metrics);
-    Ok(WiredNode::new(node, settings, &metrics).serve(settings, &metrics, entrance, tls, None))
+    let entrance = Entrance::new(listeners, settings, &state);
+    Ok(WiredNode::new(node, settings, &state).serve(settings, &state, entrance, tls, None))
 }
 
 /// Serves until it is told to end, or until the keyspace fails.

@@ -24,7 +24,7 @@ use parking_lot::Mutex;
 use rpc_node::backup::BackupSettings;
 use rpc_node::backup::note::{self, LineNote};
 use rpc_node::members::Node;
-use rpc_node::metrics::Metrics;
+use rpc_node::state::ServerState;
 use storage::{Keyspace, Revision};
 use tokio::runtime::Handle;
 use tokio::task::AbortHandle;
@@ -56,8 +56,8 @@ impl RunningBackup {
     /// The time that the last piece gets.
     pub const LAST_PIECE: Duration = Duration::from_secs(2);
 
-    pub fn start(node: &Node, settings: &BackupSettings, dir: &Path, metrics: &Metrics) -> RunningBackup {
-        let desk = metrics.backup.clone();
+    pub fn start(node: &Node, settings: &BackupSettings, dir: &Path, state: &ServerState) -> RunningBackup {
+        let desk = state.backup.clone();
         let note = note::read(dir);
         let noted = if let Some(LineNote::Writes { line, .. }) = &note { Some(line) } else { None };
         let noted = noted.inspect(|line| desk.change(|state| state.line = Some((*line).clone()))).map(|line| line.id);
@@ -67,7 +67,7 @@ impl RunningBackup {
             node: node.clone(),
             settings: settings.clone(),
             desk,
-            memory: Arc::clone(&metrics.memory.requests),
+            memory: Arc::clone(&state.memory.requests),
             runtime: Handle::current(),
             dir: dir.to_owned(),
             note,

@@ -18,7 +18,7 @@ impl Node {
     /// Exchanges reports with all members that answer.
     pub async fn exchange_backup_reports(&self) {
         let Node::Member(member) = self else { return };
-        let question = &PeerQuestion::Backup(BackupQuestion::Report(member.id(), member.peers.metrics.backup.report()));
+        let question = &PeerQuestion::Backup(BackupQuestion::Report(member.id(), member.server.backup.report()));
         let exchange = async |id: MemberId| {
             if let Ok(PeerAnswer::Backup(BackupAnswer::Report(report))) =
                 timeout(REPORT_TIMEOUT, member.peers.ask(id, question)).await
@@ -48,7 +48,7 @@ impl Node {
 
 impl Membership {
     pub(super) async fn answer_about_backup(&self, question: BackupQuestion) -> BackupAnswer {
-        let desk = &self.peers.metrics.backup;
+        let desk = &self.server.backup;
         match question {
             BackupQuestion::Report(from, report) => {
                 self.hear_backup_report(from, report);
@@ -62,7 +62,7 @@ impl Membership {
     }
 
     fn hear_backup_report(&self, from: MemberId, report: BackupReport) {
-        self.peers.metrics.backup.hear(from, &self.peers.label(from), report);
+        self.server.backup.hear(from, &self.peers.label(from), report);
     }
 
     async fn no_longer_leading(&self) {

@@ -16,7 +16,7 @@ use tracing::{info, warn};
 
 use super::membership::Membership;
 use crate::members::protocol::{PeerAnswer, PeerQuestion};
-use crate::metrics::Metrics;
+use crate::state::ServerState;
 
 static ERASING: Semaphore = Semaphore::const_new(1);
 /// How long a member may take. Most of it is the rewrite of its database file.
@@ -24,15 +24,15 @@ const ERASURE_TIMEOUT: Duration = Duration::from_secs(15 * 60);
 
 /// Erases the files of this server. Returns those that may still have the bytes, each with the reason. Dropping the
 /// future cancels nothing that has begun.
-pub(crate) async fn erase_here(keyspace: &Keyspace, metrics: &Arc<Metrics>) -> Vec<String> {
-    metrics.backup.give_way(keyspace.status().compacted).await;
+pub(crate) async fn erase_here(keyspace: &Keyspace, state: &Arc<ServerState>) -> Vec<String> {
+    state.backup.give_way(keyspace.status().compacted).await;
     let keyspace = keyspace.clone();
-    let metrics = Arc::clone(metrics);
+    let state = Arc::clone(state);
     let erase = move || {
         let begun = Instant::now();
-        metrics.chores.rewrite_begins();
+        state.metrics.chores.rewrite_begins();
         let erasure = keyspace.erase_forgotten();
-        metrics.chores.rewrite_ended(&erasure.rewritten, begun.elapsed());
+        state.metrics.chores.rewrite_ended(&erasure.rewritten, begun.elapsed());
         let remains: Vec<_> = erasure.remains.iter().map(ToString::to_string).collect();
         if remains.is_empty() {
             info!(seconds = begun.elapsed().as_secs_f64(), "erased forgotten versions from the files");
@@ -87,7 +87,7 @@ impl Membership {
     /// Erases the files of this member, once it knows what was forgotten.
     pub(super) async fn erase(&self) -> Vec<String> {
         match self.in_time(self.keyspace.caught_up()).await {
-            Ok(Ok(())) => [erase_here(&self.keyspace, &self.peers.metrics).await, kept_folders(&self.dir)].concat(),
+            Ok(Ok(())) => [erase_here(&self.keyspace, &self.server).await, kept_folders(&self.dir)].concat(),
             Ok(Err(error)) => all_files(&error.to_string()),
             Err(_) => all_files("it has not caught up with the leader"),
         }

@@ -27,6 +27,7 @@ use crate::auth::Tokens;
 use crate::members::protocol::{KeysHash, PeerAnswer, PeerQuestion};
 use crate::members::transport::peers::Peers;
 use crate::metrics::Role;
+use crate::state::ServerState;
 
 /// A call waits this long for a majority, and two election timeouts more, as in etcd.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
@@ -39,6 +40,7 @@ pub struct Membership {
     pub tokens: Arc<Tokens>,
     pub(in crate::members) view: watch::Receiver<ClusterView>,
     pub(in crate::members) peers: Arc<Peers>,
+    pub(in crate::members) server: Arc<ServerState>,
     pub(in crate::members) dir: PathBuf,
     pub(in crate::members) pulse: Pulse,
     pub(in crate::members) leaves: Leaves,

@@ -20,7 +20,7 @@ use super::single::SingleNode;
 use super::stall::{Stall, VOLUME_SHORT};
 use crate::auth::{AccessGate, Tokens};
 use crate::members::start_error::StartError;
-use crate::metrics::Metrics;
+use crate::state::ServerState;
 
 /// An open server; clones share it.
 ///
@@ -148,11 +148,11 @@ impl Node {
     }
 
     /// Erases forgotten versions from the files of every member. Returns a text for each file that may still have them.
-    pub async fn erase(&self, metrics: &Arc<Metrics>) -> Vec<String> {
+    pub async fn erase(&self, state: &Arc<ServerState>) -> Vec<String> {
         match self {
             Node::Single(single) => {
                 let kept = single.dir.as_deref().map(kept_folders).unwrap_or_default();
-                [erase_here(&single.keyspace, metrics).await, kept].concat()
+                [erase_here(&single.keyspace, state).await, kept].concat()
             }
             Node::Member(member) => member.erase_everywhere().await,
         }

@@ -189,7 +189,7 @@ impl Membership {
             PeerQuestion::Condition => Some(PeerAnswer::Condition(self.condition())),
             PeerQuestion::Erase => Some(PeerAnswer::Erased(self.erase().await)),
             PeerQuestion::Leave(id) => self.grant_leave(id).await.then_some(PeerAnswer::LeaveGranted),
-            PeerQuestion::Traffic => own_traffic(&self.peers.metrics).await.map(PeerAnswer::Traffic),
+            PeerQuestion::Traffic => own_traffic(&self.server).await.map(PeerAnswer::Traffic),
             _ => None,
         };
         answer.unwrap_or(PeerAnswer::NotNow)

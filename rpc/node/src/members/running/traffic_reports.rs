@@ -12,7 +12,7 @@ use tokio::time::timeout;
 use super::membership::Membership;
 use super::node::Node;
 use crate::members::protocol::{PeerAnswer, PeerQuestion};
-use crate::metrics::Metrics;
+use crate::state::ServerState;
 use crate::traffic::KeyTraffic;
 
 static REPORTING: Semaphore = Semaphore::const_new(1);
@@ -36,21 +36,21 @@ pub enum NoReport {
     OlderRelease,
 }
 
-pub(super) async fn own_traffic(metrics: &Arc<Metrics>) -> Option<Vec<KeyTraffic>> {
-    let metrics = Arc::clone(metrics);
-    on_own_thread(&REPORTING, move || metrics.traffic.report()).await.ok()
+pub(super) async fn own_traffic(state: &Arc<ServerState>) -> Option<Vec<KeyTraffic>> {
+    let state = Arc::clone(state);
+    on_own_thread(&REPORTING, move || state.traffic.report()).await.ok()
 }
 
 impl Node {
     /// Asks all members at the same time. It needs no leader.
-    pub async fn traffic_reports(&self, metrics: &Arc<Metrics>) -> Vec<TrafficReport> {
+    pub async fn traffic_reports(&self, state: &Arc<ServerState>) -> Vec<TrafficReport> {
         let table = &self.table();
         let reports = table.members.keys().map(|id| async move {
             let traffic = match self {
                 Node::Member(member) if *id != member.id() => {
                     timeout(REPORT_TIMEOUT, member.traffic_of(*id)).await.unwrap_or(Err(NoReport::Silent))
                 }
-                _ => own_traffic(metrics).await.ok_or(NoReport::Silent),
+                _ => own_traffic(state).await.ok_or(NoReport::Silent),
             };
             let name = table.published(*id).map(|own| own.name.clone()).unwrap_or_default();
             TrafficReport { id: *id, name, traffic }

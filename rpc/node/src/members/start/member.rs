@@ -42,7 +42,8 @@ pub(in crate::members) fn lock(
     state: &DirState,
     defect: Option<Defect>,
 ) -> Result<LockedMember, StartError> {
-    let Opening { dir, options, environment, metrics, progress, .. } = opening;
+    let Opening { dir, options, environment, progress, .. } = opening;
+    let metrics = &opening.state.metrics;
     metrics.peers.begin_as_member();
     metrics.peers.set_role(Role::Starting);
 
@@ -64,7 +65,7 @@ pub(in crate::members) fn lock(
     // The first comparison after the copy clears it.
     metrics.peers.set_differs(records.store.awaits_state());
     if records.directory.is_member() {
-        Bootstrap { records: &mut records, dir, settings, progress, metrics }.report_identity();
+        Bootstrap { records: &mut records, dir, settings, progress, metrics }.report_colleagues();
     }
     Ok(LockedMember { records, clock })
 }
@@ -75,7 +76,7 @@ pub(in crate::members) fn serve(
     settings: MemberSettings,
     locked: LockedMember,
 ) -> Result<Arc<Membership>, StartError> {
-    let Opening { dir, options, environment, tokens, metrics, progress, hash, inheritance } = opening;
+    let Opening { dir, options, environment, tokens, state, progress, hash, inheritance } = opening;
     let LockedMember { records: OpenRecords { directory, store, own, .. }, clock } = locked;
     assert!(directory.is_member(), "an earlier step has made it a member's");
 
@@ -89,7 +90,7 @@ pub(in crate::members) fn serve(
     let ticks = settings.election.as_micros() / (settings.heartbeat / TICKS_PER_HEARTBEAT).as_micros();
     let node = NodeSettings { id: own.from, election_ticks: usize::try_from(ticks).unwrap_or(usize::MAX), tail_bytes };
     let id = LogId(own.cluster);
-    let peers = Arc::new(Peers::new(settings, own, store.clone(), metrics, clock));
+    let peers = Arc::new(Peers::new(settings, own, store.clone(), Arc::clone(&state.metrics), clock));
     let terms = TermsFile::recall(&store, environment.fs.as_ref(), &dir);
     let handle = ClusterHandle::start(node, store.clone(), Arc::clone(&peers).sender())?;
     peers.handle.get_or_init(|| handle.clone());
@@ -108,6 +109,7 @@ pub(in crate::members) fn serve(
         handle,
         tokens,
         peers,
+        server: state,
         dir: dir.clone(),
         stall,
         pulse: Pulse::new(),

@@ -19,7 +19,8 @@ use crate::members::running::peer_port::PeerPort;
 use crate::members::running::single::SingleNode;
 use crate::members::settings::{MemberSettings, NodeFlags};
 use crate::members::start_error::StartError;
-use crate::metrics::{Metrics, Role};
+use crate::metrics::Role;
+use crate::state::ServerState;
 
 /// What a start needs beside the flags about members.
 pub struct Opening {
@@ -27,7 +28,7 @@ pub struct Opening {
     pub options: Options,
     pub environment: Environment,
     pub tokens: TokenSettings,
-    pub metrics: Arc<Metrics>,
+    pub state: Arc<ServerState>,
     pub progress: StartProgress,
     /// Hashes the keys at a revision. Blocks.
     pub hash: fn(&Keyspace, i64) -> Option<KeysHash>,
@@ -47,7 +48,7 @@ impl Opening {
         let mut node = SingleNode::new(keyspace, self.tokens, row);
         node.dir = Some(self.dir.clone());
         if Entry::Diverged.path(&self.dir).exists() {
-            tokio::spawn(report_diverged(Arc::new(RealFs), self.dir.clone(), Arc::clone(&self.metrics)));
+            tokio::spawn(report_diverged(Arc::new(RealFs), self.dir.clone(), Arc::clone(&self.state.metrics)));
         }
 
         match early_port.or_else(|| flags.listens_alone().then(open_port)) {
@@ -67,9 +68,9 @@ impl Opening {
 
     pub(super) fn await_calls(&self, port: &PeerPort, settings: &MemberSettings) -> Result<(), StartError> {
         self.progress.enter(StartStage::AwaitingCallers);
-        self.metrics.peers.set_role(Role::Starting);
+        self.state.metrics.peers.set_role(Role::Starting);
         port.await_calls(settings)?;
-        self.metrics.peers.set_role(Role::Leader);
+        self.state.metrics.peers.set_role(Role::Leader);
         self.progress.enter(StartStage::Replaying);
         Ok(())
     }

@@ -3,7 +3,6 @@
 use std::fmt;
 use std::sync::Arc;
 
-use storage::MemberId;
 use tokio::sync::watch;
 
 /// What a start is doing. The text follows "the server".
@@ -54,10 +53,6 @@ impl fmt::Display for StartStage {
 #[derive(Clone, Debug, Default)]
 pub struct StartReport {
     pub stage: StartStage,
-    /// 0 while it is unknown.
-    pub cluster: u64,
-    /// 0 while it is unknown.
-    pub member: MemberId,
     /// True if clients have other members to turn to.
     pub has_colleagues: bool,
 }
@@ -75,10 +70,8 @@ impl StartProgress {
         self.0.send_modify(|report| report.stage = stage);
     }
 
-    pub(in crate::members) fn identify(&self, cluster: u64, member: MemberId, has_colleagues: bool) {
-        self.0.send_modify(|report| {
-            *report = StartReport { stage: report.stage.clone(), cluster, member, has_colleagues }
-        });
+    pub(in crate::members) fn set_has_colleagues(&self, has_colleagues: bool) {
+        self.0.send_modify(|report| report.has_colleagues = has_colleagues);
     }
 
     /// Resolves once the start is not in this stage.

@@ -151,7 +151,8 @@ impl<'a> Start<'a> {
             }
             StartStep::Prepare(LogStep::CheckForce) => self.facts.may_force = !is_force_spent(dir)?,
             StartStep::Prepare(step) => {
-                let Opening { progress, metrics, .. } = opening;
+                let progress = &opening.progress;
+                let metrics = &opening.state.metrics;
                 let settings = member_settings(&mut self.flags)?;
                 let records = &mut self.locked.as_mut().expect("OpenLog has run").records;
                 Bootstrap { records, dir, settings, progress, metrics }.run(step)?;

@@ -93,12 +93,12 @@ impl<'a> Adoption<'a> {
         if flags.member.as_ref().is_ok_and(|settings| settings.force_new_cluster) {
             etcd.remove_others();
         }
-        opening.progress.identify(etcd.log.cluster, etcd.log.member, etcd.table.members.len() > 1);
+        opening.progress.set_has_colleagues(etcd.table.members.len() > 1);
         Ok(Adoption { opening, flags, etcd, workshop, wal_dir })
     }
 
     fn carry_out(self) -> Result<(), StartError> {
-        self.opening.metrics.peers.set_role(Role::Starting);
+        self.opening.state.metrics.peers.set_role(Role::Starting);
         if let Err(error) = self.fill_workshop().and_then(|()| self.note_wal_dir()) {
             // The first error says more than a second one.
             drop(self.workshop.clear());
@@ -106,7 +106,7 @@ impl<'a> Adoption<'a> {
         }
         let kept = self.workshop.take_over()?;
         info!(kept = %kept.display(), "took over the data directory of etcd; delete etcd's files when all is well");
-        self.opening.metrics.peers.set_role(Role::Leader);
+        self.opening.state.metrics.peers.set_role(Role::Leader);
         self.opening.progress.enter(StartStage::Replaying);
         Ok(())
     }
@@ -212,11 +212,12 @@ impl<'a> Adoption<'a> {
         let mut directory = MemberDirectory::lock(dir, self.options(), self.environment())?;
         // The log begins behind the empty database file, as that of a member which is too far behind.
         self.become_member(&mut directory, Position(1))?;
-        let Opening { progress, metrics, .. } = self.opening;
+        let progress = &self.opening.progress;
+        let metrics = &self.opening.state.metrics;
         let records = &mut OpenRecords::open(directory)?;
         let mut bootstrap = Bootstrap { records, dir, settings, progress, metrics };
 
-        bootstrap.report_identity();
+        bootstrap.report_colleagues();
         [LogStep::Resync, LogStep::StartLog].into_iter().try_for_each(|step| bootstrap.run(step))
     }
 

@@ -41,7 +41,7 @@ impl Bootstrap<'_> {
         begin: impl FnOnce(&mut Self) -> Result<(), StartError>,
     ) -> Result<(), StartError> {
         assert!(!self.records.directory.is_member(), "a member has its ids");
-        self.progress.identify(0, MemberId(0), self.settings.initial_cluster.len() > 1);
+        self.progress.set_has_colleagues(self.settings.initial_cluster.len() > 1);
         // The terms of a new cluster begin anew.
         DirectoryNote::Terms.remove(self.dir)?;
         begin(self)?;
@@ -51,7 +51,7 @@ impl Bootstrap<'_> {
             self.spend_force()?;
         }
         self.records.directory.become_member(self.records.own.cluster, self.records.own.from)?;
-        self.report_identity();
+        self.report_colleagues();
         Ok(())
     }
 
@@ -134,7 +134,7 @@ impl Bootstrap<'_> {
             if let Some(id) = self.own_id(&report.table) {
                 self.records.own.cluster = report.cluster;
                 self.records.own.from = id;
-                self.progress.identify(report.cluster, id, true);
+                self.progress.set_has_colleagues(true);
                 return self.fetch(report.table, &[], FETCH_PATIENCE);
             }
             let own = settings.peer_urls.join(",");

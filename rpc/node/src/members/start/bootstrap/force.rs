@@ -77,7 +77,7 @@ impl Bootstrap<'_> {
         DirectoryNote::LostLog.remove(self.dir)?;
         // After a crash in between, the next start cuts down a cluster that has one member already.
         self.spend_force()?;
-        self.report_identity();
+        self.report_colleagues();
         warn!(
             %position,
             "--force-new-cluster: all other members are removed, and writes after this position are lost; drop the flag"

@@ -123,9 +123,8 @@ impl Bootstrap<'_> {
         }
     }
 
-    pub(in crate::members) fn report_identity(&self) {
-        let OpenRecords { store, own, .. } = &*self.records;
-        self.progress.identify(own.cluster, own.from, store.table().members.len() > 1);
+    pub(in crate::members) fn report_colleagues(&self) {
+        self.progress.set_has_colleagues(self.records.store.table().members.len() > 1);
     }
 
     fn keep_disowned(&self) -> Result<(), StartError> {

@@ -11,7 +11,7 @@ impl Bootstrap<'_> {
         let seat = self.settings.seat.clone().expect("an earlier step has found it");
         self.records.own.cluster = seat.cluster;
         self.records.own.from = seat.id;
-        self.progress.identify(seat.cluster, seat.id, seat.table.members.len() > 1);
+        self.progress.set_has_colleagues(seat.table.members.len() > 1);
         // A table that has never changed is that of the founders, whose log begins empty.
         if seat.table.edition == 0 {
             return Ok(self.records.store.found(Position(0), seat.table)?);

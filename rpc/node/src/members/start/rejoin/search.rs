@@ -100,9 +100,9 @@ fn search(
     seed: u64,
     unfit: Option<String>,
 ) -> Result<FoundSeat, StartError> {
-    opening.metrics.peers.begin_as_member();
-    opening.metrics.peers.set_role(Role::Starting);
-    opening.progress.identify(0, MemberId(0), settings.initial_cluster.len() > 1);
+    opening.state.metrics.peers.begin_as_member();
+    opening.state.metrics.peers.set_role(Role::Starting);
+    opening.progress.set_has_colleagues(settings.initial_cluster.len() > 1);
     opening.progress.enter(StartStage::Inquiring);
     let mut settings = settings.clone();
     settings.trust.rules = settings.tls.clone().map(Tls::load).transpose().map_err(StartError::Refused)?.map(Arc::new);

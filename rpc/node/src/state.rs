@@ -1,0 +1,36 @@
+//! What the parts of one server share. It outlives a single node that becomes a member.
+
+use std::sync::Arc;
+
+use compaction::Progress;
+use rpc_net::memory::Memory;
+use rpc_net::meters::CallTiming;
+use storage::Keyspace;
+
+use crate::backup::BackupDesk;
+use crate::metrics::Metrics;
+use crate::traffic::Traffic;
+
+/// Code that only counts takes `metrics` alone.
+#[derive(Debug)]
+pub struct ServerState {
+    /// The backup in a bucket.
+    pub backup: BackupDesk,
+    /// The memory budgets of requests.
+    pub memory: Memory,
+    /// Requests and watches by key and client, for `top`.
+    pub traffic: Traffic,
+    pub metrics: Arc<Metrics>,
+}
+
+impl ServerState {
+    pub fn new(memory: Memory, timing: CallTiming) -> ServerState {
+        let metrics = Arc::new(Metrics::new(timing));
+        ServerState { backup: BackupDesk::default(), memory, traffic: Traffic::default(), metrics }
+    }
+
+    /// The page for Prometheus; see [`Metrics::page`].
+    pub fn metrics_page(&self, keyspace: &Keyspace, quota_bytes: i64, retention: &Progress) -> String {
+        self.metrics.page(keyspace, quota_bytes, retention, &self.memory, &self.backup)
+    }
+}
