@@ -1,4 +1,6 @@
-//! Answers at the client URLs while the server starts: probes, metrics and `Status`, and nothing from the keyspace.
+//! Answers at the client URLs while the server starts: probes and metrics, and nothing from the keyspace.
+//!
+//! `Status` fails like any other call, because kubeadm takes every answer to it for a healthy member.
 //!
 //! A call waits if this server is the only one, and is refused at once if the client can turn to another member. Once
 //! the server is ready, the lobby keeps its connections and passes their calls on.
@@ -15,8 +17,8 @@ use rpc_net::edge::{
     self, Admission, ConnectionBudgets, Doors, Grpc, Listener, LoginCheck, Logins, PlacedListener, Serves, ServingEnds,
 };
 use rpc_node::members::{StartProgress, StartStage};
-use rpc_node::metrics::{Checks, Metrics};
-use rpc_services::early_status;
+use rpc_node::metrics::Checks;
+use rpc_node::state::ServerState;
 use rpc_services::http_endpoints::{self, ServerView};
 use rpc_wire::{METHODS, status};
 use storage::AlarmKind;
@@ -36,7 +38,6 @@ const CALL_PATIENCE: Duration = Duration::from_secs(7);
 /// How long a failed start waits for the lobby's connections.
 const CLOSE_TIMEOUT: Duration = Duration::from_millis(200);
 
-const STATUS: &str = "/etcdserverpb.Maintenance/Status";
 const MEMBER_LIST: &str = "/etcdserverpb.Cluster/MemberList";
 
 /// The services and pages of an open keyspace.
@@ -61,9 +62,9 @@ pub(super) struct Entrance {
 }
 
 impl Entrance {
-    pub(super) fn new(listeners: Vec<Listener>, settings: &Settings, metrics: &Metrics) -> Entrance {
+    pub(super) fn new(listeners: Vec<Listener>, settings: &Settings, state: &ServerState) -> Entrance {
         let listeners = PlacedListener::share(listeners, &settings.limits);
-        Entrance { listeners, budgets: ConnectionBudgets::beside(&metrics.memory.requests) }
+        Entrance { listeners, budgets: ConnectionBudgets::beside(&state.memory.requests) }
     }
 }
 
@@ -85,7 +86,7 @@ impl LobbyConnections {
 #[derive(Debug)]
 struct LobbyDesk {
     progress: StartProgress,
-    metrics: Arc<Metrics>,
+    state: Arc<ServerState>,
     /// Set when the keyspace is open. A member's may still be behind.
     open: OnceLock<OpenServices>,
     is_ready: watch::Sender<bool>,
@@ -97,16 +98,16 @@ impl Lobby {
         listeners: &[Listener],
         settings: &Settings,
         tls: ClientTls,
-        metrics: &Arc<Metrics>,
+        state: &Arc<ServerState>,
         progress: &StartProgress,
     ) -> Lobby {
         let desk = Arc::new(LobbyDesk {
             progress: progress.clone(),
-            metrics: Arc::clone(metrics),
+            state: Arc::clone(state),
             open: OnceLock::new(),
             is_ready: watch::Sender::new(false),
         });
-        let entrance = Entrance::new(listeners.to_vec(), settings, metrics);
+        let entrance = Entrance::new(listeners.to_vec(), settings, state);
         let doors = Arc::clone(&desk).doors(settings).within(entrance.budgets.clone());
         // Browsers wait.
         let listeners =
@@ -135,7 +136,7 @@ impl Lobby {
         Lobby { desk, entrance, stop_accepting, connections: LobbyConnections { stop, task } }
     }
 
-    /// Lets the open keyspace answer `Status`, `MemberList` and the pages.
+    /// Lets the open keyspace answer `MemberList` and the pages.
     pub(super) fn learn(&self, services: OpenServices) {
         self.desk.open.get_or_init(|| services);
     }
@@ -163,22 +164,22 @@ impl LobbyDesk {
             logins: self.clone(),
             methods: METHODS,
             message_bytes_max: settings.limits.message_bytes_max,
-            calls: Arc::clone(&self.metrics.calls),
-            memory: Arc::clone(&self.metrics.memory.requests),
+            calls: Arc::clone(&self.state.metrics.calls),
+            memory: Arc::clone(&self.state.memory.requests),
         };
         Doors::new(grpc, http_endpoints::routes(self.clone()), http_endpoints::probes(self), settings.web.clone())
     }
 
     /// The services that may answer a call now.
     fn services_for(&self, path: &str) -> Option<&Grpc> {
-        let passes = *self.is_ready.borrow() || [STATUS, MEMBER_LIST].contains(&path);
+        let passes = *self.is_ready.borrow() || path == MEMBER_LIST;
         self.open.get().filter(|_| passes).map(|open| &open.grpc)
     }
 
     async fn route(self: Arc<Self>, request: Request<Body>) -> Response {
-        match self.open.get().filter(|_| request.extensions().get::<AnsweredEarly>().is_none()) {
+        match self.open.get() {
             Some(open) => open.grpc.routes.clone().oneshot(request).await.unwrap_or_else(|never| match never {}),
-            None => early_status::answer(request, self.progress.report()).await,
+            None => self.not_ready().into_http(),
         }
     }
 
@@ -191,16 +192,12 @@ impl LobbyDesk {
     }
 }
 
-/// Marks a call that was admitted before users and roles were known. It must not reach the services.
-#[derive(Clone, Copy)]
-struct AnsweredEarly;
-
 impl Admission for LobbyDesk {
     fn prepare(&self, request: &mut Request<Body>) -> Option<BoxFuture<'static, ()>> {
         if let Some(services) = self.services_for(request.uri().path()) {
             return services.gate.prepare(request);
         }
-        if request.uri().path() == STATUS || self.progress.report().has_colleagues {
+        if self.progress.report().has_colleagues {
             return None;
         }
         // A server that is alone is up to date when it is ready, so the call needs no further preparation.
@@ -212,19 +209,16 @@ impl Admission for LobbyDesk {
         if let Some(services) = self.services_for(request.uri().path()) {
             return services.gate.admit(request);
         }
-        if request.uri().path() == STATUS {
-            request.extensions_mut().insert(AnsweredEarly);
-            return Ok(());
-        }
-        Err(if is_write_of_etcds_client(request) { status::not_begun() } else { self.not_ready() })
+        Err(if needs_text_to_retry(request) { status::not_begun() } else { self.not_ready() })
     }
 }
 
-/// etcd's Go client repeats a read after any `Unavailable`, but a write only after one certain text.
-fn is_write_of_etcds_client(request: &Request<Body>) -> bool {
-    let method = request.uri().path().strip_prefix("/etcdserverpb.KV/");
-    request.headers().contains_key("client-api-version")
-        && matches!(method, Some("Put" | "DeleteRange" | "Txn" | "Compact"))
+/// etcd's Go client retries the listed calls after any `Unavailable`, so they can name the cause. It retries writes,
+/// logins and locks only after one certain text.
+fn needs_text_to_retry(request: &Request<Body>) -> bool {
+    let method = request.uri().path().strip_prefix("/etcdserverpb.");
+    let is_always_retried = matches!(method, Some("KV/Range" | "Cluster/MemberList" | "Maintenance/Status"));
+    request.headers().contains_key("client-api-version") && !is_always_retried
 }
 
 impl Logins for LobbyDesk {
@@ -259,10 +253,10 @@ impl ServerView for LobbyDesk {
     }
 
     fn metrics(&self) -> String {
-        self.view().map_or_else(|| self.metrics.early_page(), ServerView::metrics)
+        self.view().map_or_else(|| self.state.metrics.early_page(), ServerView::metrics)
     }
 
     fn checks(&self) -> &Checks {
-        &self.metrics.checks
+        &self.state.metrics.checks
     }
 }

@@ -4,6 +4,7 @@
 
 mod alarms;
 mod backups;
+mod beside_etcd;
 mod changes;
 mod faults;
 mod fleet;
