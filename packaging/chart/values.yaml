@@ -89,7 +89,8 @@ extraEnvVars: []
 extraEnvVarsCM: ""
 extraEnvVarsSecret: ""
 # Sets ETCDCTL_ENDPOINTS and the variables for TLS in the pods. etcdctl then refuses the flags of the same names.
-etcdctlVariables: false
+# true, false, or auto: only with client TLS or another client port.
+etcdctlVariables: auto
 
 # Only after a majority is lost for good: the pod that becomes the only member at its next start.
 survivor: ""

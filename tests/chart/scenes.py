@@ -127,15 +127,16 @@ def openshift_ids() -> None:
 
 def etcdctl_variables() -> None:
     install = ["helm", "install", NAME, CHART, "--dry-run=client", "--values", HERE / "everything.yaml"]
-    with_flags = run(*install)
+    with_flags = run(*install, "--set=etcdctlVariables=false")
     assert "ETCDCTL_" not in with_flags.partition("MANIFEST:")[2]
     flags = dict(re.findall(r" --(\w+)=(\S+)", with_flags.partition("NOTES:")[2]))
     assert flags.keys() == {"endpoints", "cacert", "cert", "key"}, flags
 
-    with_variables = run(*install, "--set=etcdctlVariables=true").partition("MANIFEST:")[2]
+    with_variables = run(*install).partition("MANIFEST:")[2]
     variables = re.findall(r'ETCDCTL_(\w+)\s+value: "(.*)"', with_variables.replace("$(MY_POD_NAME)", f"{FULLNAME}-0"))
     assert {name.lower(): value for name, value in variables} == flags, variables
     assert "--endpoints" not in with_variables
+    assert "ETCDCTL_ENDPOINTS" not in run("helm", "template", NAME, CHART)
     passed("etcdctl gets flags or variables, never both")
 
 

@@ -32,7 +32,7 @@ ETCD_TRUSTED_CA_FILE: /etc/sternpost/client/{{ $client.caFilename | default "ca.
 ETCD_AUTO_TLS: "true"
 {{- end }}
 
-{{- if .Values.etcdctlVariables }}
+{{- if include "sternpost.setsEtcdctlVariables" . }}
 {{- range $flag, $value := include "sternpost.etcdctlFlags" (dict "root" . "pod" "$(MY_POD_NAME)") | fromYaml }}
 ETCDCTL_{{ upper $flag }}: {{ $value }}
 {{- end }}
@@ -68,4 +68,11 @@ key: /etc/sternpost/client/{{ $client.certKeyFilename }}
 {{- else if $client.secureTransport }}
 cacert: /var/lib/etcd/data/fixtures/client/cert.pem
 {{- end }}
+{{- end }}
+
+{{- /* Empty for false. By default, the pods get the variables only if etcdctl's own defaults miss the member. */ -}}
+{{- define "sternpost.setsEtcdctlVariables" -}}
+{{- $needed := or .Values.auth.client.secureTransport (ne (int .Values.containerPorts.client) 2379) -}}
+{{- $choice := toString .Values.etcdctlVariables -}}
+{{- if or (eq $choice "true") (and $needed (ne $choice "false")) }}true{{ end -}}
 {{- end }}
