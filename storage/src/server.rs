@@ -14,6 +14,7 @@ pub use crate::api::request::AlarmKind;
 pub use crate::api::types::{Digest, LogId, MemberId, Position, WriterId};
 pub use crate::base::copy::transfer::StatePieces;
 pub use crate::engine::fingerprints::Fingerprint;
+pub use crate::engine::slow_writes::SlowWrites;
 pub use crate::keyspace::change_hold::ChangeHold;
 pub use crate::keyspace::committed::Committed;
 pub use crate::keyspace::formats::OlderFormat;

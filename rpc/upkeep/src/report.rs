@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rpc_node::metrics::Metrics;
-use storage::{Distribution, Keyspace};
+use storage::{Distribution, Keyspace, SlowWrites};
 use tokio::sync::watch;
 use tokio::time::timeout;
 use tracing::warn;
@@ -18,7 +18,7 @@ const SLOW_SYNC_SECONDS: f64 = 1.0;
 /// Writes that wait so long for flushes between two checks are logged.
 const SLOW_FLUSH_WAIT: Duration = Duration::from_millis(500);
 
-/// Logs alarms, compactions, losses of history, slow syncs and waits for flushes until `stop` turns true.
+/// Logs alarms, compactions, losses of history, slow writes and syncs, and waits for flushes until `stop` turns true.
 pub async fn run(keyspace: Keyspace, quota_bytes: i64, metrics: Arc<Metrics>, mut stop: watch::Receiver<bool>) {
     let mut before = Distribution::default();
     let mut waited_before = Duration::ZERO;
@@ -27,6 +27,7 @@ pub async fn run(keyspace: Keyspace, quota_bytes: i64, metrics: Arc<Metrics>, mu
         metrics.state_log.look(&keyspace, quota_bytes);
         if look == 0 || stopped {
             keyspace.take_history_losses().iter().for_each(|loss| metrics.space.lost_history(loss));
+            keyspace.take_slow_writes().iter().for_each(log_slow_writes);
             let now = keyspace.metrics().log_sync;
             if let Some(above_seconds) = slowest_since(&before, &now).filter(|bound| *bound >= SLOW_SYNC_SECONDS) {
                 warn!(above_seconds, "slow sync of the log: all writes waited for the disk");
@@ -46,6 +47,10 @@ pub async fn run(keyspace: Keyspace, quota_bytes: i64, metrics: Arc<Metrics>, mu
             return;
         }
     }
+}
+
+fn log_slow_writes(SlowWrites { count, total, queue, flush, conditions, wal, apply, .. }: &SlowWrites) {
+    warn!(count, ?total, ?queue, ?flush, ?conditions, ?wal, ?apply, "slow writes, with the longest wait of each stage");
 }
 
 /// The lower bound of the highest bucket that has grown.

@@ -13,4 +13,5 @@ pub(crate) mod queue;
 pub(crate) mod retention;
 pub(crate) mod sequencer;
 pub(crate) mod shared;
+pub(crate) mod slow_writes;
 pub(crate) mod space;

@@ -23,6 +23,8 @@ pub(crate) struct Queued {
     /// The `Effort` limit for its conditions.
     pub(crate) effort_max: usize,
     pub(crate) reply: Option<oneshot::Sender<Settled>>,
+    /// The time of the call on the monotonic clock; `None` for the store's own commands.
+    pub(crate) called: Option<Duration>,
 }
 
 impl Queued {
@@ -320,7 +322,9 @@ mod tests {
 
     fn push(queue: &Queue, commands: usize) {
         for _ in 0..commands {
-            queue.push(Queued { command: Command::Compact(0), bytes: 1, effort_max: 0, reply: None }).unwrap();
+            queue
+                .push(Queued { command: Command::Compact(0), bytes: 1, effort_max: 0, reply: None, called: None })
+                .unwrap();
         }
     }
 

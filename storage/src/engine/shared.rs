@@ -24,6 +24,7 @@ use crate::engine::maintain::test_pace::Pace;
 use crate::engine::queue::{Queue, QueueEnd};
 use crate::engine::retention::Retention;
 use crate::engine::sequencer::Sequencer;
+use crate::engine::slow_writes::SlowWriteTally;
 use crate::engine::space::{Admission, DataVolume, DiskUse, SpaceRequest};
 use crate::locks::{CountedCondvar, lock};
 use crate::meters::Meters;
@@ -92,6 +93,7 @@ pub(crate) struct Shared {
     pub(crate) counts: RangeCounts,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) meters: Meters,
+    pub(crate) slow_writes: SlowWriteTally,
     /// Requests to rewrite base. Each names the position that base must have reached first.
     pub(crate) rewrites: Requests<Position, Shrunk>,
     pub(crate) room: DataVolume,
@@ -130,6 +132,7 @@ impl Shared {
             counts: RangeCounts::default(),
             clock,
             meters,
+            slow_writes: SlowWriteTally::default(),
             rewrites: Requests::default(),
             room,
             pace: Pace::new(options.tuning.by_turns),

@@ -333,7 +333,8 @@ impl Keyspace {
             space::check_room(shared, &command, command_bytes(bytes as u64))?;
         }
         let (reply, receiver) = oneshot::channel();
-        shared.queue.push(Queued { command, bytes, effort_max, reply: Some(reply) })?;
+        let called = Some(shared.clock.monotonic());
+        shared.queue.push(Queued { command, bytes, effort_max, reply: Some(reply), called })?;
         Ok(receiver)
     }
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 use crate::api::error::Error;
 use crate::api::metrics::{Metrics, RecentPart};
 use crate::api::reply::{DataLimit, ScrubStep};
+use crate::engine::slow_writes::SlowWrites;
 use crate::keyspace::Keyspace;
 use crate::keyspace::pending::Pending;
 use crate::recent::Part;
@@ -56,6 +57,11 @@ impl Keyspace {
     /// The length of those waits together. It grows at least once a second while one lasts.
     pub fn flush_wait_time(&self) -> Duration {
         Duration::from_micros(self.inner.shared.meters.flush_wait_micros.get())
+    }
+
+    /// The slow writes since the last call, if there were any. A write that never reached the log does not count.
+    pub fn take_slow_writes(&self) -> Option<SlowWrites> {
+        self.inner.shared.slow_writes.take()
     }
 
     /// The metrics. Looks at every stream of watches.

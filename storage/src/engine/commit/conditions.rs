@@ -194,7 +194,7 @@ mod tests {
     }
 
     fn queued(txn: Txn) -> Queued {
-        Queued { command: Command::Txn(txn, None), bytes: 1, effort_max: 100, reply: None }
+        Queued { command: Command::Txn(txn, None), bytes: 1, effort_max: 100, reply: None, called: None }
     }
 
     /// The verdicts on an empty keyspace: `d` decided, `-` unchanged, `x` refused.

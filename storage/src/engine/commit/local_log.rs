@@ -114,6 +114,6 @@ impl Committer {
         let command = Command::LeaseExpire(LeaseId(0), Position(0));
         let bytes = command.bytes()?;
         self.time_kept = now;
-        self.batch(vec![Queued { command, bytes, effort_max: 0, reply: None }], &[]).map(drop)
+        self.batch(vec![Queued { command, bytes, effort_max: 0, reply: None, called: None }], &[]).map(drop)
     }
 }

@@ -30,6 +30,7 @@ use crate::engine::lease_clock::{Due, EXPIRIES_PER_FRAME};
 use crate::engine::queue::{QueueEnd, Queued, Wake};
 use crate::engine::sequencer::Sequencer;
 use crate::engine::shared::Shared;
+use crate::engine::slow_writes::FrameTimes;
 use crate::engine::space;
 use crate::log::frame::{Frame, FrameBuffer, FrameHeader, RECORD_HEAD_LEN};
 use crate::log::{Log, StoredFrame};
@@ -174,6 +175,7 @@ impl Committer {
 
     /// Commits one frame. Returns the commands that must wait for the next frame.
     fn batch(&mut self, mut commands: Vec<Queued>, mut due: &[Due]) -> Result<Vec<Queued>, Error> {
+        let taken = self.shared.clock.monotonic();
         if !self.wait_for_flushes()? {
             self.hold_back(due);
             due = &[];
@@ -186,7 +188,9 @@ impl Committer {
         if let Some(agreement) = self.shared.sequencer.agreement() {
             self.drop_late(agreement, &mut commands);
         }
+        let admitted = self.shared.clock.monotonic();
         let rest = self.decide(&mut commands)?;
+        let decided = self.shared.clock.monotonic();
         if commands.is_empty() && due.is_empty() {
             return Ok(rest);
         }
@@ -222,6 +226,10 @@ impl Committer {
             }
         }
         failpoint!(Answer);
+        let applied = self.shared.clock.monotonic();
+        let times = FrameTimes { taken, admitted, decided, logged: self.time_kept, applied };
+        self.shared.slow_writes.note(times, batch.commands.iter().filter_map(|queued| queued.called));
+
         let values = values.stored(batch.outcomes.as_deref().unwrap_or_default());
         batch.answer();
         self.note_places(self.log.last_appended(), &values);

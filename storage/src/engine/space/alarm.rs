@@ -53,7 +53,7 @@ fn raise(shared: &Shared) -> Result<(), Error> {
     let command = Command::OutOfRoom(shared.room.member, true);
     let bytes = command.bytes()?;
     let (reply, outcome) = oneshot::channel();
-    let pushed = shared.queue.push(Queued { command, bytes, effort_max: 0, reply: Some(reply) });
+    let pushed = shared.queue.push(Queued { command, bytes, effort_max: 0, reply: Some(reply), called: None });
     *queued = pushed.is_ok().then_some(outcome);
     Ok(())
 }
@@ -128,7 +128,7 @@ fn review_alarm(shared: &Shared) -> Result<(), Error> {
         let command = Command::OutOfRoom(room.member, false);
         let bytes = command.bytes()?;
         // If the queue is full, a later review retries.
-        drop(shared.queue.push(Queued { command, bytes, effort_max: 0, reply: None }));
+        drop(shared.queue.push(Queued { command, bytes, effort_max: 0, reply: None, called: None }));
     }
     Ok(())
 }

@@ -94,6 +94,32 @@ fn a_flush_on_its_way_stops_neither_writes_nor_the_status() {
 }
 
 #[test]
+fn a_slow_sync_shows_as_the_wait_of_its_write_and_as_the_queue_of_the_next() {
+    let machine = Machine::new(1);
+    let (gate, keyspace) = gated(&machine);
+    keyspace.put(put("a", "1")).wait().unwrap();
+    assert_eq!(keyspace.take_slow_writes(), None);
+
+    gate.hold_at_sync("committer");
+    let first = keyspace.put(put("a", "2"));
+    gate.somebody_waits();
+    machine.clock.advance(50);
+    let second = keyspace.put(put("a", "3"));
+    machine.clock.advance(150);
+    let in_time = keyspace.put(put("a", "4"));
+    machine.clock.advance(100);
+    gate.open();
+    for write in [first, second, in_time] {
+        write.wait().unwrap();
+    }
+
+    let [wal, queue] = [300, 250].map(Duration::from_millis);
+    let expected = crate::SlowWrites { count: 2, total: wal, wal, queue, ..Default::default() };
+    assert_eq!(keyspace.take_slow_writes(), Some(expected));
+    assert_eq!(keyspace.take_slow_writes(), None);
+}
+
+#[test]
 fn a_wait_for_a_flush_is_counted_while_it_lasts() {
     let machine = Machine::new(1);
     let (gate, keyspace) = gated(&machine);
