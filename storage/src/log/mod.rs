@@ -18,6 +18,7 @@ mod tests;
 
 pub(crate) use colleagues::TERM_WRITER;
 pub use colleagues::{Colleagues, ReadIndex, Standing};
+pub use local::spare_descriptors::keep_value_files_open;
 pub use local::{FrameReader, Held, LocalLog, Recovery};
 pub(crate) use local::{LONG, LogDamage, LogScrub, SegmentPin, ValueFiles, ValuePointer, ValueReader};
 pub use memory::{MemoryLog, Trick};

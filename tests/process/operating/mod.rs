@@ -2,6 +2,7 @@
 
 mod compression;
 mod full_store;
+mod open_files;
 
 use std::os::unix::fs::PermissionsExt;
 

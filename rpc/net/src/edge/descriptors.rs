@@ -4,17 +4,31 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 /// Descriptors kept for data files, listeners and the runtime.
 const KEPT: u64 = 150;
+/// Value files get `1 / VALUE_FILES_SHARE` of the descriptors above the usual soft limit.
+const VALUE_FILES_SHARE: u64 = 16;
+const USUAL_LIMIT: u64 = 1024;
+/// With the standard size of a segment, so many files hold 16 GiB.
+const VALUE_FILES_MAX: usize = 4096;
 /// With fewer connections the server would look alive but be useless.
 const CONNECTIONS_MIN: usize = 16;
 /// Bounds the memory of connections when descriptors are unlimited.
 const CONNECTIONS_MAX: usize = 1_000_000;
 
-/// Raises the soft limit to the hard limit and returns the number of connections allowed; fails if that is too few. Connections must not
-/// use the descriptors of data files: failing to open a segment ends the server.
+/// Raises the soft limit to the hard limit, gives value files their share, and returns the number of connections allowed; fails if that
+/// is too few. Connections must not use the descriptors of data files: failing to open a segment ends the server.
 pub fn connections_max() -> Result<usize, String> {
     let limit = getrlimit(Resource::Nofile);
     let raised = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, maximum: limit.maximum }).is_ok();
-    connections_within(if raised { limit.maximum } else { limit.current })
+    let descriptors = if raised { limit.maximum } else { limit.current };
+
+    let value_files = value_files_within(descriptors);
+    storage::log::keep_value_files_open(value_files);
+    connections_within(descriptors.map(|descriptors| descriptors - value_files as u64))
+}
+
+fn value_files_within(descriptors: Option<u64>) -> usize {
+    let share = descriptors.unwrap_or(u64::MAX).saturating_sub(USUAL_LIMIT) / VALUE_FILES_SHARE;
+    usize::try_from(share).map_or(VALUE_FILES_MAX, |share| share.min(VALUE_FILES_MAX))
 }
 
 fn connections_within(descriptors: Option<u64>) -> Result<usize, String> {
@@ -30,6 +44,12 @@ fn connections_within(descriptors: Option<u64>) -> Result<usize, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn value_files_stay_open_only_where_descriptors_are_plentiful() {
+        let limits = [Some(166), Some(1024), Some(4096), Some(524_288), None];
+        assert_eq!(limits.map(value_files_within), [0, 0, 192, 4096, 4096]);
+    }
 
     #[test]
     fn what_is_not_kept_for_data_is_for_connections() {

@@ -105,7 +105,7 @@ impl Snapshot {
 
     /// The value of the put at `at`, wherever it lies. Errors: `Io`; `Corrupt`, also if there is none.
     pub(crate) fn value(&self, at: RevisionPair) -> Result<Bytes, Error> {
-        self.value_of(&self.fetched(self.version_behind(&mut None, at)?, &mut self.files.reader())?)
+        self.value_of(&self.fetched(self.version_behind(&mut None, at)?, &mut self.files.caching_reader())?)
     }
 
     fn value_of(&self, version: &PinnedValue<'_>) -> Result<Bytes, Error> {
@@ -148,7 +148,7 @@ impl Snapshot {
     /// `value`.
     pub(crate) fn on_pages(&self, places: &[RevisionPair]) -> Result<Vec<PinnedValue<'_>>, Error> {
         let mut last = None;
-        let mut reader = self.files.reader();
+        let mut reader = self.files.caching_reader();
         in_disk_order(places, |at| {
             let version = self.fetched(self.version_behind(&mut last, at)?, &mut reader)?;
             if version.row()?.value.len().is_some() { Ok(version) } else { Err(disagree(at)) }
@@ -159,7 +159,7 @@ impl Snapshot {
     /// Errors: as `value`.
     pub(crate) fn values(&self, places: &[RevisionPair]) -> Result<Vec<Bytes>, Error> {
         let mut last = None;
-        let mut reader = self.files.reader();
+        let mut reader = self.files.caching_reader();
         in_disk_order(places, |at| self.value_of(&self.fetched(self.version_behind(&mut last, at)?, &mut reader)?))
     }
 
@@ -187,7 +187,7 @@ impl Snapshot {
         let mut rows = self.history.lower_bound(Bound::Included(start.as_slice())).in_table("history")?;
         let mut bytes = 0;
         let mut last = None;
-        let mut reader = self.files.reader();
+        let mut reader = self.files.caching_reader();
         let wanted = |at: RevisionPair, bytes: usize, last: Option<Revision>| {
             at.main <= upto && (bytes < max_bytes || last.is_none_or(|last| last == at.main))
         };

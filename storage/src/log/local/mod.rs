@@ -8,6 +8,7 @@ mod scrub;
 mod sectors;
 mod segment;
 mod skip_damage;
+pub(super) mod spare_descriptors;
 mod spares;
 mod tail;
 mod value_files;

@@ -8,7 +8,7 @@ use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::SeqCst;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 
 use crate::api::error::Error;
 use crate::api::types::Position;
@@ -17,6 +17,7 @@ use crate::locks::lock;
 use crate::log::local::recover;
 use crate::log::local::sectors;
 use crate::log::local::segment::{self, error_at};
+use crate::log::local::spare_descriptors::SpareDescriptor;
 use crate::recent::rows::ValuePlace;
 
 const RETIRED: &str = "val";
@@ -25,6 +26,8 @@ const RETIRED: &str = "val";
 #[derive(Debug, Default)]
 pub(crate) struct SegmentPin {
     retired: AtomicBool,
+    /// The retired file, if it is kept open. It closes with the pin, so its removal frees its space.
+    kept: OnceLock<(Arc<OpenSegment>, SpareDescriptor)>,
 }
 
 impl SegmentPin {
@@ -137,16 +140,35 @@ impl ValueFiles {
         }
     }
 
-    /// A reader of values in pinned segments.
+    /// A reader of values in pinned segments. It opens each file by its name, so it notices a missing one.
     pub(crate) fn reader(&self) -> ValueReader<'_> {
-        ValueReader { files: self, open: None, sectors: Vec::new() }
+        ValueReader { files: self, opener: ValueFiles::open, open: None, sectors: Vec::new() }
+    }
+
+    /// A reader for requests, which leaves retired files open for the next one.
+    pub(crate) fn caching_reader(&self) -> ValueReader<'_> {
+        ValueReader { opener: ValueFiles::open_and_keep, ..self.reader() }
+    }
+
+    fn open_and_keep(&self, segment: Position) -> Result<Arc<OpenSegment>, Error> {
+        let pin = lock(&self.pins).get(&segment).filter(|pin| pin.is_retired()).cloned();
+        let Some(pin) = pin else { return self.open(segment) };
+        if let Some((kept, _)) = pin.kept.get() {
+            return Ok(Arc::clone(kept));
+        }
+
+        let open = self.open(segment)?;
+        if let Some(descriptor) = SpareDescriptor::take() {
+            pin.kept.get_or_init(|| (Arc::clone(&open), descriptor));
+        }
+        Ok(open)
     }
 
     /// The last name to try is the later one, so a rename in between does no harm.
-    fn open(&self, segment: Position) -> Result<OpenSegment, Error> {
+    fn open(&self, segment: Position) -> Result<Arc<OpenSegment>, Error> {
         for path in [true, false, true].into_iter().map(|retired| self.path(segment, retired)) {
             match self.fs.open(&path, OpenMode::Read) {
-                Ok(file) => return Ok(OpenSegment { segment, path, file }),
+                Ok(file) => return Ok(Arc::new(OpenSegment { segment, path, file })),
                 Err(error) if error.kind() == ErrorKind::NotFound => {}
                 Err(error) => return Err(error_at("opening", &path, &error)),
             }
@@ -172,16 +194,18 @@ pub(crate) struct ValuePointer {
     pub(crate) checksum: u32,
 }
 
+#[derive(Debug)]
 struct OpenSegment {
     segment: Position,
     path: PathBuf,
     file: Arc<dyn File>,
 }
 
-/// Has one file open at most, so the number of descriptors does not grow with the data.
+/// Has one file of its own open at most, so the number of descriptors does not grow with the data.
 pub(crate) struct ValueReader<'a> {
     files: &'a ValueFiles,
-    open: Option<OpenSegment>,
+    opener: fn(&ValueFiles, Position) -> Result<Arc<OpenSegment>, Error>,
+    open: Option<Arc<OpenSegment>>,
     sectors: Vec<u8>,
 }
 
@@ -189,7 +213,8 @@ impl ValueReader<'_> {
     /// Errors: `Corrupt`, with file and offset; `Io`.
     pub(crate) fn read(&mut self, ValuePointer { place, len, checksum }: ValuePointer) -> Result<Vec<u8>, Error> {
         let open = self.open.take().filter(|open| open.segment == place.segment);
-        let OpenSegment { path, file, .. } = self.open.insert(open.map_or_else(|| self.files.open(place.segment), Ok)?);
+        let open = open.map_or_else(|| (self.opener)(self.files, place.segment), Ok)?;
+        let OpenSegment { path, file, .. } = &**self.open.insert(open);
         let (offset, stretch) = sectors::stretch_of_data(place.offset, len as usize);
         let damaged = |reason| Err(Error::corrupt(recover::place(path, offset), reason));
         self.sectors.resize(stretch, 0);

@@ -1,0 +1,31 @@
+//! The file descriptors that value files may keep between reads. The limit is the process's, so all keyspaces share it.
+
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
+
+static LIMIT: AtomicUsize = AtomicUsize::new(0);
+static TAKEN: AtomicUsize = AtomicUsize::new(0);
+
+/// Lets the keyspaces of this process keep up to `files_max` value files open, which saves two system calls for each
+/// read of a large value. By default they keep none. A file stays open until it is removed, or its keyspace is dropped.
+pub fn keep_value_files_open(files_max: usize) {
+    LIMIT.store(files_max, Relaxed);
+}
+
+/// The right to keep one file open.
+#[derive(Debug)]
+pub(super) struct SpareDescriptor(());
+
+impl SpareDescriptor {
+    /// Nothing is evicted at the limit: a list visits all files in turn, so it would evict each before its next use.
+    pub(super) fn take() -> Option<SpareDescriptor> {
+        let one_more = |taken: usize| (taken < LIMIT.load(Relaxed)).then_some(taken + 1);
+        TAKEN.fetch_update(Relaxed, Relaxed, one_more).ok().map(|_| SpareDescriptor(()))
+    }
+}
+
+impl Drop for SpareDescriptor {
+    fn drop(&mut self) {
+        TAKEN.fetch_sub(1, Relaxed);
+    }
+}
