@@ -15,14 +15,6 @@ impl PastClient {
 
 /// The object of `top -o json`.
 pub fn top_json(table: &pb::TopResponse) -> Value {
-    let hottest = table.hottest.iter().map(|hot| {
-        json!({
-            "key": escaped_line(&hot.key),
-            "is_prefix": hot.is_prefix,
-            "writes_per_second": rounded(hot.writes),
-            "reads_per_second": rounded(hot.reads),
-        })
-    });
     let largest = table.largest.iter();
     let largest = largest
         .map(|large| json!({"key": escaped_line(&large.key), "is_prefix": large.is_prefix, "bytes": large.bytes}));
@@ -33,13 +25,24 @@ pub fn top_json(table: &pb::TopResponse) -> Value {
         "rows": table.rows.iter().map(row).collect::<Value>(),
         "rest": table.rest.as_ref().map(row),
         "total": table.total.as_ref().map(row),
-        "hottest": hottest.collect::<Value>(),
+        "hottest": table.hottest.iter().map(hot_key).collect::<Value>(),
+        "contended": table.contended.iter().map(hot_key).collect::<Value>(),
         "largest": largest.collect::<Value>(),
         "sizes": table.sizes.map(|count| json!({"revision": count.revision, "age_ms": count.age_ms})),
         "full_store": Some(&table.full_store).filter(|advice| !advice.is_empty()),
         "counting": table.is_counting,
         "count_failure": Some(&table.count_failure).filter(|why| !why.is_empty()),
         "members": table.members.iter().map(member).collect::<Value>(),
+    })
+}
+
+fn hot_key(hot: &pb::HotKey) -> Value {
+    json!({
+        "key": escaped_line(&hot.key),
+        "is_prefix": hot.is_prefix,
+        "writes_per_second": rounded(hot.writes),
+        "reads_per_second": rounded(hot.reads),
+        "conflicts_per_second": rounded(hot.conflicts),
     })
 }
 
@@ -53,6 +56,7 @@ fn row(row: &pb::TopRow) -> Value {
         "written_bytes_per_second": rounded(row.written_bytes),
         "reads_per_second": rounded(row.reads),
         "watchers": row.watchers,
+        "conflicts_per_second": rounded(row.conflicts),
     })
 }
 

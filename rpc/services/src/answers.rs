@@ -79,6 +79,20 @@ impl Context {
         M: Message + Default + 'static,
     {
         let committed = self.judged(request).await?;
+        self.answer_to(committed, room, message).await
+    }
+
+    /// The reply to a write that was carried out.
+    pub(super) async fn answer_to<T, M>(
+        self: &Arc<Self>,
+        committed: Committed<T>,
+        room: Room,
+        message: fn(&Context, T) -> M,
+    ) -> Result<Response<M>, Status>
+    where
+        T: Send + 'static,
+        M: Message + Default + 'static,
+    {
         if committed.is_complete() {
             let reply = committed.read(&ToTheEnd).map_err(|error| status::of(&error))?;
             let reply = message(self, reply);

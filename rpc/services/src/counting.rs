@@ -19,6 +19,30 @@ pub(super) fn client_of<T>(call: &Request<T>) -> TrafficClient {
     TrafficClient::new(user, address, agent.unwrap_or_default())
 }
 
+/// True if a branch has more than reads.
+fn writes(branch: &[pb::RequestOp]) -> bool {
+    branch.iter().any(|op| !matches!(op.request, None | Some(Operation::RequestRange(_))))
+}
+
+/// A transaction that writes only if its conditions hold. It counts for the keys of its first condition.
+pub(super) struct CompareAndSwap(SampledRequest);
+
+impl CompareAndSwap {
+    pub(super) fn of(call: &Request<pb::TxnRequest>) -> Option<CompareAndSwap> {
+        let txn = call.get_ref();
+        let condition = txn.compare.first().filter(|_| writes(&txn.success) && !writes(&txn.failure))?;
+
+        let keys = KeySpan::from_wire(&condition.key, &condition.range_end);
+        Some(CompareAndSwap(SampledRequest { keys, client: client_of(call), bytes: 0 }))
+    }
+
+    pub(super) fn count_conflict(self, context: &Context) {
+        let state = &context.config.state;
+        state.metrics.conflicts.count(&self.0.keys.bytes, &self.0.client);
+        state.traffic.conflicts.count(|| self.0);
+    }
+}
+
 /// Counts the operations of one call.
 pub(super) struct CallCounter<'a, T> {
     context: &'a Context,
@@ -47,9 +71,6 @@ impl<T> CallCounter<'_, T> {
     /// Counts the branch that the client hopes for: the first, unless only the second writes. The conditions count as
     /// reads if that branch is empty. The decoder has limited the nesting.
     pub(super) fn txn(&self, txn: &pb::TxnRequest) {
-        let writes = |branch: &[pb::RequestOp]| {
-            branch.iter().any(|op| !matches!(op.request, None | Some(Operation::RequestRange(_))))
-        };
         let takes_second = txn.success.is_empty() || !writes(&txn.success) && writes(&txn.failure);
         let branch = if takes_second { &txn.failure } else { &txn.success };
         for operation in branch.iter().filter_map(|op| op.request.as_ref()) {

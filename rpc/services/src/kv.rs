@@ -20,6 +20,7 @@ use tonic::{Request, Response, Status};
 use tracing::warn;
 
 use super::context::Context;
+use super::counting::CompareAndSwap;
 use super::range_reply::BegunAnswer;
 use super::reading::WhileAwaited;
 use super::undo_line::UndoLine;
@@ -182,6 +183,7 @@ impl Kv for KvService {
 
     async fn txn(&self, request: Request<pb::TxnRequest>) -> Result<Response<pb::TxnResponse>, Status> {
         self.context.count(&request).txn(request.get_ref());
+        let swap = CompareAndSwap::of(&request);
         let undo = UndoLine::of(&request);
         let caller = caller(&request);
         let size = super::history::txn_size(&request);
@@ -206,7 +208,11 @@ impl Kv for KvService {
         let done = async {
             let (txn, room) = self.context.reserve_for_reply(&caller, txn).await?;
             let txn = self.context.keyspace.on_behalf_of(caller).commit_txn(txn, EFFORT_MAX);
-            self.context.carried_out(txn, room, message).await
+            let committed = self.context.judged(txn).await?;
+            if let Some(swap) = swap.filter(|_| !committed.succeeded()) {
+                swap.count_conflict(&self.context);
+            }
+            self.context.answer_to(committed, room, message).await
         };
         let reply = self.context.timed(Timed::Txn, done).await?;
         if let Some(undo) = undo {

@@ -52,6 +52,7 @@ pub(super) async fn top(client: &PastClient, query: TopQuery) -> Result<Value, P
     let table = client.top(request).await?;
     let mut answer = top_json(&table);
     add_ids(answer.get_mut("hottest"), table.hottest.iter().map(|hot| &hot.key));
+    add_ids(answer.get_mut("contended"), table.contended.iter().map(|hot| &hot.key));
     add_ids(answer.get_mut("largest"), table.largest.iter().map(|large| &large.key));
     Ok(answer)
 }

@@ -54,6 +54,13 @@ impl<T> Committed<T> {
     }
 }
 
+impl Committed<TxnReply> {
+    /// True if the conditions held. Reads nothing.
+    pub fn succeeded(&self) -> bool {
+        matches!(&self.reply, Reply::Txn(reply) if reply.succeeded)
+    }
+}
+
 impl<T> fmt::Debug for Committed<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Committed").field("complete", &self.is_complete()).finish_non_exhaustive()

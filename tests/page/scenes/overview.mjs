@@ -94,6 +94,14 @@ scene("top groups and sorts as its link says", {at: "#/top"}, async () => {
   await sees("#tree", "busy/");
 });
 
+scene("top names the key of a failed compare-and-swap", {at: "#/top?order=conflicts"}, async () => {
+  const key = btoa("/registry/leases/shop/leader");
+  await server.etcd("kv/txn", {compare: [{key, target: "MOD", mod_revision: 1}], success: [{request_put: {key}}]});
+  await sees("#contended tbody tr:first-child", "/registry/leases/shop/leader");
+  await sees("#groups tbody tr:first-child", "leases");
+  await picture("conflicts");
+});
+
 scene("the view Changes names deletions and their undo", {at: "#/changes"}, async () => {
   await server.put("/registry/configmaps/shop/conf", "1");
   await server.put("/registry/events/shop/noise", "1");

@@ -1,5 +1,6 @@
 //! `top` sums over the members, and names those that it lacks.
 
+use etcd_client::{Compare, CompareOp, Txn, TxnOp};
 use rustix::process::Signal;
 
 use super::fleet::{Fleet, eventually};
@@ -26,6 +27,16 @@ async fn every_member_counts_or_is_named_also_without_a_majority() {
     let table = await_table(&fleet, 0, &[0, 1, 2], &all).await;
     let total = table.lines().find(|line| line.ends_with("(total)")).unwrap();
     assert!(total.trim_start().starts_with("1 "), "each member has the same key: {table}");
+
+    eventually(async || {
+        let stale = Txn::new().when([Compare::version("/lost/a", CompareOp::Equal, 7)]);
+        let lost = fleet.client(1).await.txn(stale.and_then([TxnOp::delete("/lost/a", None)])).await;
+        lost.map_err(|error| error.to_string())?;
+        let table = await_table(&fleet, 0, &[], &[]).await;
+        if table.contains("MOST CONTENDED KEYS") { Ok(()) } else { Err(table) }
+    })
+    .await;
+
     fleet.servers[2].signal(Signal::STOP);
     await_table(&fleet, 0, &[1], &["at 2 of 3 members", "member m2 does not answer", "/read/at-m1/"]).await;
     fleet.servers[1].kill();

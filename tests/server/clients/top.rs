@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use etcd_client::{Client, Compare, CompareOp, GetOptions, Permission, Txn, TxnOp, WatchOptions};
 use kit::size;
+use kit::support::page::Metrics;
 use kit::support::program::Run;
 use kit::support::server::Server;
 
@@ -17,6 +18,7 @@ const KEYS: usize = 0;
 const WRITES: usize = 3;
 const READS: usize = 5;
 const WATCHERS: usize = 6;
+const CONFLICTS: usize = 7;
 
 /// The output of `top --once`.
 #[derive(Debug)]
@@ -114,7 +116,10 @@ async fn sizes_are_summed_by_resource_namespace_and_prefix_from_memory_and_file(
     assert_eq!(sizes("--by prefix --prefix /registry/pods/ --sort old")[0], "/registry/pods/shop/=1,120 B,210 B");
     assert_eq!(sizes("--etcd-prefix /other --depth 1 --sort keys")[0], "/registry/=4,770 B,210 B");
     let json = server.run("top --once -n blog -o json").unwrap();
-    assert!(json.contains(r#""rows":[{"bytes":200,"keys":1,"name":"pods","old_bytes":0,"#), "{json}");
+    assert!(
+        json.contains(r#""rows":[{"bytes":200,"conflicts_per_second":0.0,"keys":1,"name":"pods","old_bytes":0,"#),
+        "{json}"
+    );
     // A later table has later writes.
     put_sized(&mut client, "/registry/pods/blog/c", 40).await;
     await_table(&server, "-n blog", async || {}, |table| table.number("pods", KEYS) == 2.0).await;
@@ -207,4 +212,38 @@ async fn tables_go_on_after_a_restart_and_bad_requests_are_named() {
     assert_eq!(top.wait().unwrap().code(), Some(141));
     let complaint = server.run(&format!("top --once --prefix {}", "x".repeat(300))).unwrap_err();
     assert!(complaint.contains("may have 256 bytes"), "{complaint}");
+}
+
+#[tokio::test]
+async fn only_a_transaction_that_loses_its_write_is_a_conflict() {
+    let (server, mut client) = connected().await;
+    let if_version = |key, version| Txn::new().when([Compare::version(key, CompareOp::Equal, version)]);
+    let put = |key| [TxnOp::put(key, "v", None)];
+    let get_all = || [TxnOp::get("/", Some(GetOptions::new().with_prefix()))];
+    let (pod, node) = ("/registry/pods/shop/a", "/registry/minions/n");
+
+    let mut conflicts = 0.0;
+    let mut requests = async || {
+        for (txn, succeeds) in [
+            (if_version(pod, -1).and_then(put(pod)), false),
+            (if_version(pod, -1).and_then([TxnOp::delete(pod, None)]).or_else(get_all()), false),
+            (if_version("/absent", 0).and_then(put(node).into_iter().chain(get_all()).collect::<Vec<_>>()), true),
+            (if_version(node, -1).and_then(put(node)).or_else(put(node)), false),
+            (if_version(node, -1).and_then(get_all()), false),
+        ] {
+            assert_eq!(client.txn(txn).await.unwrap().succeeded(), succeeds);
+        }
+        conflicts += 2.0;
+    };
+    let table =
+        await_table(&server, "--sort conflicts", &mut requests, |table| table.number("pods", CONFLICTS) > 0.0).await;
+    assert_eq!(table.names("WRITTEN/s")[0], "pods");
+    assert_eq!(table.names("CONTENDED"), [pod]);
+    assert_eq!(table.number("(total)", CONFLICTS), table.number("pods", CONFLICTS));
+
+    let clients =
+        await_table(&server, "--by client --sort conflicts", requests, |table| table.0.contains("CONTENDED")).await;
+    let sample =
+        format!(r#"sternpost_txn_conflicts_total{{client="{}",resource="pods"}}"#, clients.names("WRITTEN/s")[0]);
+    assert_eq!(Metrics::of(&server.url()).await.value(&sample), conflicts);
 }

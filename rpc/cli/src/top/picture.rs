@@ -30,10 +30,10 @@ pub(super) struct Room {
 impl Room {
     pub(super) const UNLIMITED: Room = Room { width: usize::MAX, height: usize::MAX, is_styled: false };
 
-    /// The keys that each of the two lists shows.
-    fn listed_keys(self) -> usize {
-        let spare = self.height.saturating_sub(ROWS_MIN + 4 + 2 * LIST_FRAME_LINES);
-        (spare / 2).min(self.height / 7)
+    /// The keys that each of so many lists shows.
+    fn listed_keys(self, lists: usize) -> usize {
+        let spare = self.height.saturating_sub(ROWS_MIN + 4 + lists * LIST_FRAME_LINES);
+        (spare / lists).min(self.height / 7)
     }
 
     fn lines(self, aligns: &[Align], rows: Vec<Vec<String>>) -> Vec<String> {
@@ -47,10 +47,20 @@ impl Room {
 
 pub(super) fn lines(table: &pb::TopResponse, request: &pb::TopRequest, room: Room) -> Vec<String> {
     let head = [vec![title(table, request)], notes(table), vec![String::new()]].concat();
-    let lists = [hottest(&table.hottest, room), largest(&table.largest, room)].concat();
+    let keys_max = room.listed_keys(if table.contended.is_empty() { 2 } else { 3 });
+    let lists = [
+        contended(first(&table.contended, keys_max), room),
+        hottest(first(&table.hottest, keys_max), room),
+        largest(first(&table.largest, keys_max), room),
+    ]
+    .concat();
     // The heading and the total take two more lines.
     let rows_max = room.height.saturating_sub(head.len() + lists.len() + 2).max(1);
     [head, groups(table, request, room, rows_max), lists].concat()
+}
+
+fn first<T>(rows: &[T], count: usize) -> &[T] {
+    rows.get(..count).unwrap_or(rows)
 }
 
 fn title(table: &pb::TopResponse, request: &pb::TopRequest) -> String {
@@ -100,9 +110,12 @@ fn groups(table: &pb::TopResponse, request: &pb::TopRequest, room: Room, rows_ma
     if room.width < WIDE_MIN && columns.len() == ORDERS.len() && request.order() != TopOrder::WrittenBytes {
         columns.retain(|column| column.value != TopOrder::WrittenBytes);
     }
+    if table.contended.is_empty() && request.order() != TopOrder::Conflicts {
+        columns.retain(|column| column.value != TopOrder::Conflicts);
+    }
     let mut heading: Vec<_> = columns.iter().map(|column| heading_of(column.value).to_owned()).collect();
     heading.push(name_of(&GROUPINGS, request.by()).to_uppercase());
-    let shown = table.rows.get(..rows_max).unwrap_or(&table.rows);
+    let shown = first(&table.rows, rows_max);
     let name = match shown.len() as u64 {
         all if all == table.groups && table.rest.is_none() => "(total)".to_owned(),
         some => format!("(total, with {} more)", more_groups(table, some)),
@@ -129,6 +142,7 @@ fn heading_of(column: TopOrder) -> &'static str {
         TopOrder::WrittenBytes => "WRITTEN/s",
         TopOrder::Reads => "READS/s",
         TopOrder::Watchers => "WATCH",
+        TopOrder::Conflicts => "CONFLICTS/s",
     }
 }
 
@@ -142,7 +156,13 @@ fn cell(row: &pb::TopRow, column: TopOrder) -> String {
         TopOrder::WrittenBytes => bytes(row.written_bytes),
         TopOrder::Reads => rate(row.reads),
         TopOrder::Watchers => row.watchers.to_string(),
+        TopOrder::Conflicts => rate(row.conflicts),
     }
+}
+
+fn contended(keys: &[pb::HotKey], room: Room) -> Vec<String> {
+    let rows = keys.iter().map(|hot| vec![rate(hot.conflicts), rate(hot.writes), key_text(&hot.key, hot.is_prefix)]);
+    key_list(&["CONFLICTS/s", "WRITES/s", "MOST CONTENDED KEYS"], rows, room)
 }
 
 fn hottest(keys: &[pb::HotKey], room: Room) -> Vec<String> {
@@ -155,11 +175,11 @@ fn largest(keys: &[pb::LargeKey], room: Room) -> Vec<String> {
     key_list(&["   BYTES", "LARGEST KEYS"], rows, room)
 }
 
-/// An empty line, a heading and the first rows; nothing if there is no row or no room.
+/// An empty line, a heading and the rows; nothing if there is no row.
 fn key_list(heading: &[&str], rows: impl Iterator<Item = Vec<String>>, room: Room) -> Vec<String> {
     let aligns = [vec![Align::Right; heading.len() - 1], vec![Align::Left]].concat();
     let heading = heading.iter().map(ToString::to_string).collect();
-    let rows: Vec<_> = [heading].into_iter().chain(rows.take(room.listed_keys())).collect();
+    let rows: Vec<_> = [heading].into_iter().chain(rows).collect();
     if rows.len() == 1 { Vec::new() } else { [vec![String::new()], room.lines(&aligns, rows)].concat() }
 }
 
@@ -198,6 +218,12 @@ mod tests {
             assert!(lines.len() <= height && lines.iter().all(|line| line.len() <= 90), "{lines:#?}");
             assert!(lines.iter().any(|line| line.ends_with("/0/")) && lines.iter().any(|line| line.contains("(total")));
             assert_eq!(lines.iter().any(|line| line.contains("HOTTEST")), height >= 15, "{height}");
+
+            let contended = pb::TopResponse { contended: table.hottest.clone(), ..table.clone() };
+            let lines =
+                super::lines(&contended, &pb::TopRequest::default(), Room { width: 90, height, is_styled: false });
+            assert!(lines.len() <= height && lines.iter().all(|line| line.len() <= 90), "{lines:#?}");
+            assert_eq!(lines.iter().any(|line| line.contains("CONTENDED")), height >= 18, "{height}");
         }
     }
 }

@@ -18,7 +18,7 @@ pub(super) const GROUPINGS: [Choice<TopGrouping>; 4] = [
 ];
 
 /// In the order of the columns.
-pub(super) const ORDERS: [Choice<TopOrder>; 7] = [
+pub(super) const ORDERS: [Choice<TopOrder>; 8] = [
     Choice { name: "keys", value: TopOrder::Keys },
     Choice { name: "bytes", value: TopOrder::Bytes },
     Choice { name: "old", value: TopOrder::OldBytes },
@@ -26,6 +26,7 @@ pub(super) const ORDERS: [Choice<TopOrder>; 7] = [
     Choice { name: "written", value: TopOrder::WrittenBytes },
     Choice { name: "reads", value: TopOrder::Reads },
     Choice { name: "watchers", value: TopOrder::Watchers },
+    Choice { name: "conflicts", value: TopOrder::Conflicts },
 ];
 
 pub(super) fn name_of<T: PartialEq>(choices: &[Choice<T>], value: T) -> &'static str {

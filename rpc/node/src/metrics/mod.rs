@@ -4,6 +4,7 @@ mod backup;
 pub mod build;
 mod checks;
 mod chores;
+mod conflicts;
 mod durations;
 mod early_page;
 mod family;
@@ -26,6 +27,7 @@ use storage::Keyspace;
 
 pub use checks::Checks;
 pub(crate) use chores::Chores;
+use conflicts::ConflictCounts;
 pub use durations::{Durations, Timed};
 use family::gauges;
 use key_count::KeyCount;
@@ -59,6 +61,8 @@ pub struct Metrics {
     pub checks: Checks,
     /// Rewriting and scrubbing.
     pub chores: Chores,
+    /// Failed compare-and-swaps.
+    pub conflicts: ConflictCounts,
     /// How long requests take.
     pub durations: Durations,
     /// The number of keys.
@@ -79,6 +83,7 @@ impl Metrics {
             calls: std::sync::Arc::new(Calls::new(&registry, timing)),
             checks: Checks::new(&registry),
             chores: Chores::new(&registry),
+            conflicts: ConflictCounts::default(),
             durations: Durations::new(&registry),
             keys: KeyCount::default(),
             peers: PeerMetrics::new(&registry),
@@ -123,6 +128,7 @@ impl Metrics {
         ));
         families.extend(keyspace::families(&status, &told));
         families.extend(self.keys.family());
+        families.extend(self.conflicts.families(keyspace.access().is_enabled()));
         families.extend(sternpost::families(&status, &told));
         families.push(sternpost::data_limit(limit));
         families.extend(sternpost::flush_waits(keyspace));

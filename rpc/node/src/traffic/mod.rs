@@ -24,6 +24,8 @@ pub struct Traffic {
     /// Apart from the reads, so that a flood of one kind does not blur the other.
     pub writes: RequestSample,
     pub reads: RequestSample,
+    /// Failed compare-and-swaps. Each is among the writes too.
+    pub conflicts: RequestSample,
     pub watches: Arc<OpenWatches>,
 }
 
@@ -46,6 +48,9 @@ pub struct TrafficRates {
     pub samples: u64,
     /// True if a kept request also stands for others.
     pub is_estimate: bool,
+    /// Release 0.3.0 lacks this field, so it travels beside the others.
+    #[serde(skip)]
+    pub conflicts: f64,
 }
 
 impl std::ops::AddAssign for TrafficRates {
@@ -53,6 +58,7 @@ impl std::ops::AddAssign for TrafficRates {
         self.writes += more.writes;
         self.written_bytes += more.written_bytes;
         self.reads += more.reads;
+        self.conflicts += more.conflicts;
         self.watchers += more.watchers;
         self.samples += more.samples;
         self.is_estimate |= more.is_estimate;
@@ -64,6 +70,7 @@ impl Traffic {
     pub fn report(&self) -> Vec<KeyTraffic> {
         let writes = self.writes.window();
         let reads = self.reads.window();
+        let conflicts = self.conflicts.window();
         let watches = self.watches.counts();
         let mut sums = HashMap::<(&KeySpan, &TrafficClient), TrafficRates>::new();
         let one_sample = |is_estimate| TrafficRates { samples: 1, is_estimate, ..TrafficRates::default() };
@@ -77,6 +84,13 @@ impl Traffic {
         for (request, weight) in reads.requests() {
             *sums.entry((&request.keys, &request.client)).or_default() +=
                 TrafficRates { reads: weight.per_second, ..one_sample(weight.is_estimate) };
+        }
+        for (request, weight) in conflicts.requests() {
+            *sums.entry((&request.keys, &request.client)).or_default() += TrafficRates {
+                conflicts: weight.per_second,
+                is_estimate: weight.is_estimate,
+                ..TrafficRates::default()
+            };
         }
         for (watched, count) in &watches {
             sums.entry((&watched.keys, &watched.client)).or_default().watchers += count;

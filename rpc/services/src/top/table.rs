@@ -86,6 +86,7 @@ impl<'a> TopTable<'a> {
             groups: count as u64,
             has_unnamed_groups: sizes.is_some_and(|table| table.rest.is_some()),
             hottest: self.hottest(order),
+            contended: self.contended(),
             largest: self.census.map(|census| census.largest.clone()).unwrap_or_default(),
             is_sampled: total.rates.is_estimate,
             ..pb::TopResponse::default()
@@ -112,7 +113,19 @@ impl<'a> TopTable<'a> {
             _ => [rates.writes + rates.reads, rates.writes],
         };
         let is_known = |rates: &TrafficRates| rates.samples >= if rates.is_estimate { HOT_SAMPLES_MIN } else { 1 };
-        let mut keys: Vec<_> = self.keys.iter().filter(|(_, rates)| is_known(rates)).collect();
+        self.first_keys(is_known, heat)
+    }
+
+    fn contended(&self) -> Vec<pb::HotKey> {
+        self.first_keys(|rates| rates.conflicts > 0.0, |rates| [rates.conflicts, rates.writes])
+    }
+
+    fn first_keys(
+        &self,
+        counts: impl Fn(&TrafficRates) -> bool,
+        heat: impl Fn(&TrafficRates) -> [f64; 2],
+    ) -> Vec<pb::HotKey> {
+        let mut keys: Vec<_> = self.keys.iter().filter(|(_, rates)| counts(rates)).collect();
         keys.sort_unstable_by(|(one, its_rates), (other, rates)| {
             heat(rates).partial_cmp(&heat(its_rates)).unwrap_or(std::cmp::Ordering::Equal).then(one.cmp(other))
         });
@@ -121,6 +134,7 @@ impl<'a> TopTable<'a> {
             is_prefix: keys.is_prefix,
             writes: rates.writes,
             reads: rates.reads,
+            conflicts: rates.conflicts,
         });
         hot.collect()
     }
@@ -135,6 +149,7 @@ impl<'a> GroupSums<'a> {
             TopOrder::WrittenBytes => self.rates.written_bytes,
             TopOrder::Reads => self.rates.reads,
             TopOrder::Watchers => self.rates.watchers as f64,
+            TopOrder::Conflicts => self.rates.conflicts,
             TopOrder::Keys => sizes.keys as f64,
             TopOrder::Bytes => sizes.bytes as f64,
             TopOrder::OldBytes => sizes.old_bytes as f64,
@@ -163,6 +178,7 @@ impl<'a> GroupSums<'a> {
             written_bytes: self.rates.written_bytes,
             reads: self.rates.reads,
             watchers: self.rates.watchers,
+            conflicts: self.rates.conflicts,
         }
     }
 }

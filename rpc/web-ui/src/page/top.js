@@ -14,6 +14,7 @@ const ROWS_MAX = 1000;
 export const MEASURES = {
   writes: {title: "Writes/s", field: "writes_per_second", format: decimal},
   written_bytes: {title: "Written/s", field: "written_bytes_per_second", format: size, isWide: true},
+  conflicts: {title: "Conflicts/s", field: "conflicts_per_second", format: decimal, isWide: true},
   reads: {title: "Reads/s", field: "reads_per_second", format: decimal, isWide: true},
   watchers: {title: "Watchers", field: "watchers", format: count, isWide: true},
   keys: {title: "Keys", field: "keys", format: count},
@@ -105,6 +106,7 @@ async function load({ask}) {
     make("div", {class: "halves"},
       card("hottest", "Hottest keys", null, body(keyTable(top.hottest, [MEASURES.writes, MEASURES.reads], "No key was used in the last 10 s."))),
       card("largest", "Largest keys", null, body(keyTable(top.largest, [{...MEASURES.bytes, title: "Size"}], "No key is counted.")))),
+    card("contended", "Most contended keys", null, body(keyTable(top.contended, [MEASURES.conflicts, MEASURES.writes], "No compare-and-swap failed in the last 10 s."))),
   ];
 }
 

@@ -85,6 +85,8 @@ pub(super) enum PeerQuestion {
     Leave(MemberId),
     /// Where the terms of the receiver's log ended.
     Terms,
+    /// Like `Traffic`, with the rate of conflicts beside each row.
+    TrafficAndConflicts,
 }
 
 /// One of the two connections that carry raft's messages to a member.
@@ -130,6 +132,7 @@ pub(super) enum PeerAnswer {
     /// The connection of a stream of messages, or of a state, still works.
     Listening,
     Terms(TermEnds),
+    TrafficAndConflicts(Vec<(f64, KeyTraffic)>),
 }
 
 /// The answer to a probe.

@@ -18,7 +18,7 @@ use tracing::{info, warn};
 
 use super::displacement::{self, Tenant};
 use super::membership::Membership;
-use super::traffic_reports::own_traffic;
+use super::traffic_reports::{answer_with_conflicts, own_traffic};
 use crate::members::migrate::adoption;
 use crate::members::protocol::{
     LARGE_BYTES, PacketStream, PeerAnswer, PeerGreeting, PeerQuestion, PeerRefusal, PeerRequest,
@@ -193,6 +193,7 @@ impl Membership {
             PeerQuestion::Leave(id) => self.grant_leave(id).await.then_some(PeerAnswer::LeaveGranted),
             PeerQuestion::Terms => Some(PeerAnswer::Terms(TermEnds::of(self.handle.store()))),
             PeerQuestion::Traffic => own_traffic(&self.server).await.map(PeerAnswer::Traffic),
+            PeerQuestion::TrafficAndConflicts => own_traffic(&self.server).await.map(answer_with_conflicts),
             _ => None,
         };
         answer.unwrap_or(PeerAnswer::NotNow)

@@ -13,7 +13,7 @@ use super::membership::Membership;
 use super::node::Node;
 use crate::members::protocol::{PeerAnswer, PeerQuestion};
 use crate::state::ServerState;
-use crate::traffic::KeyTraffic;
+use crate::traffic::{KeyTraffic, TrafficRates};
 
 static REPORTING: Semaphore = Semaphore::const_new(1);
 /// A member that takes longer is left out.
@@ -41,6 +41,20 @@ pub(super) async fn own_traffic(state: &Arc<ServerState>) -> Option<Vec<KeyTraff
     on_own_thread(&REPORTING, move || state.traffic.report()).await.ok()
 }
 
+pub(super) fn answer_with_conflicts(traffic: Vec<KeyTraffic>) -> PeerAnswer {
+    PeerAnswer::TrafficAndConflicts(traffic.into_iter().map(|row| (row.rates.conflicts, row)).collect())
+}
+
+fn traffic_in(answer: PeerAnswer) -> Option<Vec<KeyTraffic>> {
+    let joined =
+        |(conflicts, row): (f64, KeyTraffic)| KeyTraffic { rates: TrafficRates { conflicts, ..row.rates }, ..row };
+    match answer {
+        PeerAnswer::Traffic(rows) => Some(rows),
+        PeerAnswer::TrafficAndConflicts(rows) => Some(rows.into_iter().map(joined).collect()),
+        _ => None,
+    }
+}
+
 impl Node {
     /// Asks all members at the same time. It needs no leader.
     pub async fn traffic_reports(&self, state: &Arc<ServerState>) -> Vec<TrafficReport> {
@@ -61,16 +75,14 @@ impl Node {
 
 impl Membership {
     async fn traffic_of(&self, id: MemberId) -> Result<Vec<KeyTraffic>, NoReport> {
-        let ask = async || match self.peers.ask(id, &PeerQuestion::Traffic).await {
-            PeerAnswer::Traffic(traffic) => Some(traffic),
-            _ => None,
-        };
-        if let Some(traffic) = ask().await {
+        if let Some(traffic) = traffic_in(self.peers.ask(id, &PeerQuestion::TrafficAndConflicts).await) {
             return Ok(traffic);
         }
         // An older release ends the request as a broken connection does, but it answers this question.
         match self.peers.ask(id, &PeerQuestion::Members).await {
-            PeerAnswer::Members { .. } => ask().await.ok_or(NoReport::OlderRelease),
+            PeerAnswer::Members { .. } => {
+                traffic_in(self.peers.ask(id, &PeerQuestion::Traffic).await).ok_or(NoReport::OlderRelease)
+            }
             _ => Err(NoReport::Silent),
         }
     }
