@@ -55,6 +55,21 @@ impl ChangeStory {
         }
     }
 
+    /// The `metadata` of the new version, if it is an object of Kubernetes.
+    fn metadata(&self) -> Option<&Value> {
+        self.value.as_ref()?.object().filter(|object| object.get("kind").is_some())?.get("metadata")
+    }
+
+    /// `None` for a kind without one, such as a ConfigMap.
+    pub fn generation(&self) -> Option<i64> {
+        self.metadata()?.get("generation")?.as_i64().filter(|generation| *generation > 0)
+    }
+
+    /// The apiserver does not store it: it is the key's `mod_revision`, as a string.
+    fn resource_version(&self) -> Option<String> {
+        self.metadata().and(self.change.after.as_ref()).map(|version| version.mod_revision.to_string())
+    }
+
     /// The object of `-o json`.
     pub fn json(&self) -> Value {
         let fields =
@@ -66,10 +81,33 @@ impl ChangeStory {
             "key_base64": BASE64_STANDARD.encode(key),
             "revision": moment.map(|moment| moment.revision),
             "time": moment.and_then(|moment| when::spelt(moment.time_ms, "%FT%T%:z")),
+            "resource_version": self.resource_version(),
+            "generation": self.generation(),
             "action": self.verb,
             "by": self.changes.authors,
             "changes": fields.collect::<Value>(),
             "value": self.value.as_ref().map(ReadableValue::json),
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rpc_wire::pb::mvccpb::KeyValue;
+
+    use super::*;
+
+    #[test]
+    fn only_objects_of_kubernetes_have_a_resource_version_and_a_generation() {
+        for (value, expected) in [
+            (r#"{"kind": "Widget", "metadata": {"generation": 3}}"#, json!(["87", 3])),
+            (r#"{"kind": "ConfigMap", "metadata": {}}"#, json!(["87", null])),
+            (r#"{"metadata": {"generation": 3}}"#, json!([null, null])),
+            ("text", json!([null, null])),
+        ] {
+            let after = Some(KeyValue { value: value.into(), mod_revision: 87, ..KeyValue::default() });
+            let told = ChangeStory::new(pb::Change { after, ..pb::Change::default() }).json();
+            assert_eq!(json!([told.get("resource_version"), told.get("generation")]), expected, "{value}");
+        }
     }
 }

@@ -175,7 +175,8 @@ impl Inquiry<'_> {
             }
             let time = when::spelt(time_ms, "%T").unwrap_or_else(|| "earlier ".to_owned());
             let key = if self.selection.is_one_key() { String::new() } else { key + "  " };
-            print(format_args!("{time}  rev {revision}  {key}{}", story.headline()))?;
+            let generation = story.generation().map(|number| format!("  (generation {number})")).unwrap_or_default();
+            print(format_args!("{time}  rev {revision}  {key}{}{generation}", story.headline()))?;
         } else {
             print(format_args!("{}   {key}", story.verb))?;
         }
