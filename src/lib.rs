@@ -3,8 +3,8 @@
 //!
 //! # Features
 //!
-//! The default feature `server` builds the program `sternpost`, and the module `testing`, which runs that server within
-//! a test. With `default-features = false`, cargo builds the keyspace alone.
+//! The default feature `server` builds the program `sternpost`, and the modules `embed` and `testing`, which run that
+//! server within a program or a test. With `default-features = false`, cargo builds the keyspace alone.
 
 #[doc(hidden)]
 pub use storage::*;
@@ -23,9 +23,10 @@ pub use storage::{
 
 #[cfg(feature = "server")]
 #[doc(inline)]
-pub use rpc::testing;
+pub use rpc::{embed, testing};
 
 #[cfg(doctest)]
 #[doc = include_str!("../docs/develop/library.md")]
+#[doc = include_str!("../docs/develop/embedded-server.md")]
 #[doc = include_str!("../docs/develop/test-tools.md")]
 struct ProgramsInDocs;

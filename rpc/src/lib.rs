@@ -12,7 +12,7 @@ mod server;
 
 #[doc(hidden)]
 pub use rpc_wire::bench as measured;
-pub use server::testing;
+pub use server::{embed, testing};
 
 /// Names the commit that the program reports beside its version. The first call counts.
 pub fn name_commit(commit: &'static str) {

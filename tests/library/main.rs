@@ -1,5 +1,6 @@
 //! The crate `sternpost` as its users see it: the builder, requests, watches, the test server, and released items.
 
+mod embedded_server;
 mod opening;
 mod released;
 mod requests;

@@ -7,6 +7,7 @@ use crate::server::life::BoundServer;
 
 mod announce;
 mod client_tls;
+pub mod embed;
 mod json_lines;
 mod life;
 mod line_queue;

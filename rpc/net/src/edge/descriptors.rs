@@ -26,6 +26,12 @@ pub fn connections_max() -> Result<usize, String> {
     connections_within(descriptors.map(|descriptors| descriptors - value_files as u64))
 }
 
+/// The number of connections allowed within another program, which keeps its limit and half of its descriptors.
+pub fn connections_max_of_guest() -> usize {
+    let half = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX) / 2;
+    usize::try_from(half).unwrap_or(usize::MAX).clamp(CONNECTIONS_MIN, CONNECTIONS_MAX)
+}
+
 fn value_files_within(descriptors: Option<u64>) -> usize {
     let share = descriptors.unwrap_or(u64::MAX).saturating_sub(USUAL_LIMIT) / VALUE_FILES_SHARE;
     usize::try_from(share).map_or(VALUE_FILES_MAX, |share| share.min(VALUE_FILES_MAX))

@@ -28,7 +28,7 @@ mod unix;
 mod unknown;
 mod write_buffer;
 
-pub use descriptors::connections_max;
+pub use descriptors::{connections_max, connections_max_of_guest};
 pub use endpoint::{Address, Endpoint, Serves};
 pub use front::{Admission, ClientAddress, Grpc};
 pub use front::{ConnectionBudgets, Doors};

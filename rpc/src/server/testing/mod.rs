@@ -20,19 +20,20 @@
 
 mod builder;
 mod error;
-mod process;
 mod site;
 mod unsynced_fs;
 
 use std::path::Path;
+use std::sync::Arc;
 
-use storage::fs::SimFs;
 use storage::fs::sim::CrashStyle;
+use storage::fs::{FileSystem, SimFs};
 
+use super::embed::process::{Ending, Host, ServerProcess};
 pub use builder::ServerBuilder;
 pub use error::ServerError;
-use process::{Ending, ServerProcess};
 use site::ServerSite;
+use unsynced_fs::UnsyncedFs;
 
 /// A single node on a free port of 127.0.0.1. Dropping it ends the server and removes its directory.
 #[derive(Debug)]
@@ -108,13 +109,21 @@ impl Server {
         if self.disk.as_ref().is_some_and(SimFs::is_frozen) {
             self.crash().await;
         }
-        self.process = Some(ServerProcess::start(self.site.settings.clone(), self.disk.clone()).await?);
+
+        let fs: Arc<dyn FileSystem> = match self.disk.clone() {
+            Some(disk) => Arc::new(disk),
+            None => Arc::new(UnsyncedFs),
+        };
+        let host = Host { fs, simulated_disk: self.disk.clone(), at_drop: Ending::Crash };
+        let (process, _) = ServerProcess::start(self.site.settings.clone(), host).await.map_err(ServerError::new)?;
+        self.process = Some(process);
         Ok(())
     }
 
     async fn end(&mut self, ending: Ending) {
         if let Some(process) = self.process.take() {
-            process.end(ending).await;
+            // After a crash or a failed disk, an error is expected.
+            drop(process.end(ending).await);
         }
     }
 }

@@ -4,14 +4,14 @@ use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 
-use rpc_cli::Stop;
 use rpc_net::edge::Address;
 use storage::Options;
 use tempfile::TempDir;
 use tokio::net::TcpSocket;
 
 use super::ServerError;
-use crate::flags::{self, Settings};
+use crate::flags::Settings;
+use crate::server::embed::single_node_settings;
 
 /// The program derives its limit from the process's file descriptors, which it raises. A test server leaves them alone.
 const CONNECTIONS_MAX: usize = 10_000;
@@ -40,12 +40,8 @@ impl ServerSite {
         let settings = settings(&endpoint, directory.path(), flags)?;
 
         let first_address = settings.listen.first().map(|endpoint| &endpoint.address);
-        let is_in_place = settings.data_dir == directory.path() && first_address == Some(&Address::Tcp(address));
-        if !is_in_place || settings.node.replicated != Some(false) {
-            return Err(ServerError::new(
-                "it is a single node with a directory and a port of its own; \
-                 leave out --data-dir, --listen-client-urls, --replicated and --config-file",
-            ));
+        if first_address != Some(&Address::Tcp(address)) {
+            return Err(ServerError::new("it is a single node with a port of its own; leave out --listen-client-urls"));
         }
         Ok(ServerSite { endpoint, directory, settings, _reservation: reservation })
     }
@@ -61,15 +57,7 @@ fn reserve_port() -> io::Result<(TcpSocket, SocketAddr)> {
 }
 
 fn settings(endpoint: &str, directory: &Path, flags: &[String]) -> Result<Settings, ServerError> {
-    let mut arguments = vec![
-        format!("--data-dir={}", directory.display()),
-        format!("--listen-client-urls={endpoint}"),
-        "--replicated=false".to_owned(),
-    ];
-    arguments.extend_from_slice(flags);
-    let options = |_: &Path| Options { ballast_bytes: 0, ..Options::for_volume(VOLUME_BYTES) };
-    flags::parse(&arguments, &[], || Ok(CONNECTIONS_MAX), &options).map_err(|stop| match stop {
-        Stop::Print(_) => ServerError::new("--help and --version start no server"),
-        Stop::Usage(text) | Stop::Refused(text) => ServerError::new(text),
-    })
+    let flags = [&[format!("--listen-client-urls={endpoint}")], flags].concat();
+    let options = Options { ballast_bytes: 0, ..Options::for_volume(VOLUME_BYTES) };
+    single_node_settings(directory, &flags, CONNECTIONS_MAX, &options).map_err(ServerError::new)
 }

@@ -1,0 +1,79 @@
+//! `sternpost::embed::Server`: one keyspace for the program and for its clients.
+
+use std::net::TcpStream;
+use std::path::Path;
+
+use etcd_client::Client;
+use sternpost::embed::{Server, ServerBuilder, StartError};
+use sternpost::server::MemberDirectory;
+use sternpost::{Environment, Error, Keyspace, Put};
+
+fn on_a_free_port(dir: &Path) -> ServerBuilder {
+    Server::builder(dir).listen("http://127.0.0.1:0")
+}
+
+#[tokio::test]
+async fn the_program_and_its_clients_share_one_order_of_changes() {
+    let dir = tempfile::tempdir().unwrap();
+    let server = on_a_free_port(dir.path()).start().await.unwrap();
+    let mut client = Client::connect([server.endpoint()], None).await.unwrap();
+    let mut watch = client.watch("a", None).await.unwrap();
+    assert!(watch.message().await.unwrap().unwrap().created());
+
+    let inside = server.keyspace().put(Put::new("a", "inside").unwrap()).await.unwrap();
+    let seen = watch.message().await.unwrap().unwrap();
+    assert_eq!(seen.events()[0].kv().unwrap().mod_revision(), inside.revision.0);
+
+    client.put("a", "outside", None).await.unwrap();
+    assert_eq!(server.keyspace().get("a").unwrap().unwrap().value, "outside");
+    assert_eq!(client.member_list().await.unwrap().members()[0].client_urls(), [server.endpoint()]);
+    server.shutdown().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_shutdown_and_a_drop_free_port_and_directory_and_keep_the_data() {
+    for is_dropped in [false, true] {
+        let dir = tempfile::tempdir().unwrap();
+        // Other tests take their ports on 127.0.0.1.
+        let server = Server::builder(&dir).listen("http://127.0.0.2:0").start().await.unwrap();
+        let address = server.endpoint().replace("http://", "");
+        let keyspace = server.keyspace().clone();
+        keyspace.put(Put::new("a", "1").unwrap()).await.unwrap();
+
+        if is_dropped {
+            drop(server)
+        } else {
+            server.shutdown().await.unwrap()
+        }
+
+        assert!(TcpStream::connect(address).is_err());
+        assert_eq!(keyspace.put(Put::new("a", "2").unwrap()).await, Err(Error::Stopped));
+        assert_eq!(Keyspace::builder(dir.path()).open().unwrap().get("a").unwrap().unwrap().value, "1");
+    }
+}
+
+#[tokio::test]
+async fn a_refused_start_has_the_kind_of_its_cause() {
+    let dir = tempfile::tempdir().unwrap();
+    let [used, unused] = ["used", "unused"].map(|name| dir.path().join(name));
+    let first = on_a_free_port(&used).start().await.unwrap();
+
+    assert!(matches!(on_a_free_port(&used).start().await, Err(StartError::DataDir(_))));
+    assert!(matches!(Server::builder(&unused).listen(first.endpoint()).start().await, Err(StartError::Listen(_))));
+    for flag in ["--unknown", "--data-dir=elsewhere", "--replicated", "--help"] {
+        assert!(matches!(on_a_free_port(&unused).flag(flag).start().await, Err(StartError::Settings(_))), "{flag}");
+    }
+    assert!(!unused.exists());
+}
+
+#[tokio::test]
+async fn the_directory_of_a_member_is_not_converted() {
+    let peer_url = format!("http://127.0.0.1:{}", kit::support::server::free_port());
+    let [listen, advertise] = ["listen", "initial-advertise"].map(|flag| format!("--{flag}-peer-urls={peer_url}"));
+    let mut member = kit::support::server::Server::start(&["--replicated", &listen, &advertise]).await;
+    member.kill();
+
+    let error = on_a_free_port(&member.data()).start().await.unwrap_err();
+    assert!(error.to_string().contains("member of a cluster"), "{error}");
+    assert!(MemberDirectory::exists(&member.data(), &Environment::system()).unwrap());
+}
