@@ -4,6 +4,8 @@
 
 use std::path::PathBuf;
 
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC};
+
 use super::source::Source;
 use super::{mysql, postgres, sqlite};
 
@@ -43,11 +45,11 @@ pub(super) fn cut(text: &str, separator: char) -> (&str, &str) {
 
 /// Decodes `%XX`. A plus stays a plus.
 pub(super) fn percent_decode(text: &str) -> String {
-    let pair = format!("={}", text.replace('+', "%2B").replace('&', "%26"));
-    form_urlencoded::parse(pair.as_bytes()).map(|(_, value)| value).collect()
+    percent_encoding::percent_decode_str(text).decode_utf8_lossy().into_owned()
 }
 
 /// Encodes all bytes that have a meaning in a URL as `%XX`.
 pub(super) fn percent_encode(bytes: &[u8]) -> String {
-    form_urlencoded::byte_serialize(bytes).collect::<String>().replace('+', "%20")
+    const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'*').remove(b'-').remove(b'.').remove(b'_');
+    percent_encoding::percent_encode(bytes, RESERVED).to_string()
 }
