@@ -9,7 +9,7 @@ use kit::support::bulk::{MIB, load_keys, scan};
 use kit::support::client::unary;
 use kit::support::server::Server;
 use kit::wire::*;
-use kit::{Rng, seed};
+use kit::{Rng, Size, seed};
 use rustix::process::{Resource, getrlimit, prlimit};
 use tonic::transport::Channel;
 use tonic::{Code, Request, Status};
@@ -125,6 +125,10 @@ async fn put_on(channel: Channel, stop: Arc<AtomicBool>) -> Duration {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_transaction_ends_a_server_with_a_gigabyte() {
+    if Size::chosen() == Size::Small {
+        return kit::skip("it needs STERNPOST_TEST_SIZE=long");
+    }
+
     let seed = seed();
     let mut server = Server::prepare(&[]);
     server.limit(Some("ulimit -d 1048576".to_owned()));
@@ -153,6 +157,10 @@ async fn no_transaction_ends_a_server_with_a_gigabyte() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn keys_that_do_not_fit_into_memory_are_listed_but_not_sorted() {
+    if Size::chosen() == Size::Small {
+        return kit::skip("it needs STERNPOST_TEST_SIZE=long");
+    }
+
     const KEYS: u64 = 250_000;
     let mut server = Server::prepare(&["--recent-bytes", "8388608", "--cache-bytes", "8388608"]);
     server.limit(Some("ulimit -S -d 262144".to_owned()));
