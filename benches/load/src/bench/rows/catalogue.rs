@@ -1,8 +1,8 @@
 //! What the rows are called, and what they do.
 
 use crate::bench::rows::{
-    Group, Row, apiserver, cluster, growth, history, large, lease, life, many_keys, members, pods, put, read, restore,
-    snapshot, space, tool, users, watch,
+    Group, Row, apiserver, backup, cluster, growth, history, large, lease, life, many_keys, members, pods, put, read,
+    restore, snapshot, space, tool, users, watch,
 };
 use crate::bench::server::Kind;
 use crate::bench::server::Transport::{Clear, MutualTls};
@@ -467,6 +467,14 @@ pub(super) const GROUPS: &[Group] = &[
             name: "history",
             about: "CPU time of lists and of the Kubernetes mix, with kept history and without",
             work: |cell| Box::pin(history::cost(cell)),
+        }],
+    ),
+    alone(
+        &[Kind::Sternpost],
+        &[Row {
+            name: "backup",
+            about: "p99 of 2000 puts of 1 KiB a second, with an encrypted backup to a directory and without",
+            work: |cell| Box::pin(backup::cost(cell)),
         }],
     ),
     alone(

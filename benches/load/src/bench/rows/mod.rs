@@ -1,6 +1,7 @@
 //! The rows: what each measures and what is wanted of it. Those of a group share a server and what it was filled with.
 
 mod apiserver;
+mod backup;
 mod catalogue;
 mod cluster;
 mod growth;
