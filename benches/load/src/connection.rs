@@ -3,7 +3,7 @@
 use std::future::poll_fn;
 use std::sync::Arc;
 
-use bytes::{Buf, BufMut, Bytes, BytesMut};
+use bytes::{BufMut, Bytes, BytesMut};
 use h2::client::{Builder, SendRequest};
 use h2::{RecvStream, SendStream};
 use http::header::{CONTENT_TYPE, HeaderName, HeaderValue, TE, USER_AGENT};
@@ -11,11 +11,12 @@ use http::uri::{Authority, PathAndQuery, Scheme};
 use http::{HeaderMap, Request, Uri};
 use prost::Message;
 use rustls::ClientConfig;
-use tokio::io::{BufReader, copy_bidirectional_with_sizes, duplex};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader, DuplexStream, duplex, join, split};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
-use tonic::Status;
+use tonic::{Code, Status};
 
+use crate::chunks::Chunks;
 use crate::{Common, Failure};
 
 /// Bytes that the socket gets or gives at once. What comes is looked at while it is in the processor's cache.
@@ -46,25 +47,17 @@ impl Connection {
     /// Connects to a URL.
     pub(crate) async fn open(endpoint: &str, tls: Option<Arc<ClientConfig>>) -> Result<Connection, Failure> {
         let server = endpoint.parse::<Uri>()?.into_parts().authority.ok_or("the endpoint names no server")?;
-        let mut socket = TcpStream::connect(server.as_str()).await?;
+        let socket = TcpStream::connect(server.as_str()).await?;
         socket.set_nodelay(true)?;
-        // h2 reads 8 KiB at a time and writes each long frame by itself. Behind a pipe that takes no system calls, and the
-        // requests of all clients go out in one write.
-        let (pipe, mut end) = duplex(AT_ONCE);
-        let scheme = if let Some(tls) = tls {
-            // rustls reads 4 KiB at a time.
-            let socket = BufReader::with_capacity(AT_ONCE, socket);
-            let mut socket = TlsConnector::from(tls).connect(server.host().to_owned().try_into()?, socket).await?;
-            tokio::spawn(async move { copy_bidirectional_with_sizes(&mut socket, &mut end, AT_ONCE, AT_ONCE).await });
-            Scheme::HTTPS
+        // h2 reads 8 KiB at a time, and rustls 4 KiB. The buffer saves their system calls.
+        let socket = BufReader::with_capacity(AT_ONCE, socket);
+
+        let (scheme, requests) = if let Some(tls) = tls {
+            let socket = TlsConnector::from(tls).connect(server.host().to_owned().try_into()?, socket).await?;
+            (Scheme::HTTPS, handshake(socket).await?)
         } else {
-            tokio::spawn(async move { copy_bidirectional_with_sizes(&mut socket, &mut end, AT_ONCE, AT_ONCE).await });
-            Scheme::HTTP
+            (Scheme::HTTP, handshake(socket).await?)
         };
-        let mut builder = Builder::new();
-        builder.initial_window_size(REPLY_WINDOW).initial_connection_window_size(WINDOW);
-        let (requests, connection) = builder.handshake(pipe).await?;
-        tokio::spawn(connection);
         Ok(Connection { requests, scheme, server, token: None })
     }
 
@@ -117,12 +110,36 @@ impl Connection {
         if answer.headers().contains_key(STATUS) {
             check(answer.headers())?;
         }
-        Ok((Requests { body }, Replies { body: answer.into_body(), begun: BytesMut::new() }))
+        Ok((Requests { body }, Replies { body: answer.into_body(), begun: Chunks::default() }))
     }
 }
 
+/// Speaks HTTP/2 over a socket, until all calls have ended and all clones of the result are dropped.
+async fn handshake(socket: impl AsyncRead + AsyncWrite + Send + 'static) -> Result<SendRequest<Bytes>, Failure> {
+    // h2 writes each long frame by itself. Behind a pipe, the requests of all clients go out in one write.
+    let (incoming, outgoing) = split(socket);
+    let (pipe, end) = duplex(AT_ONCE);
+    tokio::spawn(forward(end, outgoing));
+
+    let mut builder = Builder::new();
+    builder.initial_window_size(REPLY_WINDOW).initial_connection_window_size(WINDOW);
+    let (requests, connection) = builder.handshake(join(incoming, pipe)).await?;
+    tokio::spawn(connection);
+    Ok(requests)
+}
+
+async fn forward(mut pipe: DuplexStream, mut socket: impl AsyncWrite + Unpin) -> std::io::Result<()> {
+    let mut bytes = Vec::with_capacity(AT_ONCE);
+    while pipe.read_buf(&mut bytes).await? > 0 {
+        socket.write_all(&bytes).await?;
+        socket.flush().await?;
+        bytes.clear();
+    }
+    socket.shutdown().await
+}
+
 /// A message behind a zero and its length.
-fn framed(request: &impl Message) -> Result<Bytes, Failure> {
+pub(crate) fn framed(request: &impl Message) -> Result<Bytes, Failure> {
     let length = request.encoded_len();
     let mut message = BytesMut::with_capacity(5 + length);
     message.put_u8(0);
@@ -147,7 +164,7 @@ impl Requests {
 pub(crate) struct Replies {
     body: RecvStream,
     /// The bytes that `message` has read and not yet returned.
-    begun: BytesMut,
+    begun: Chunks,
 }
 
 impl Replies {
@@ -161,20 +178,21 @@ impl Replies {
         Ok(Some(chunk))
     }
 
-    /// The next whole message; nothing after the last one. Errors: those of `next`.
-    pub(crate) async fn message(&mut self) -> Result<Option<BytesMut>, Failure> {
+    /// The next message and its length. Fields that `M` lacks are skipped in place. Errors: the stream has ended.
+    pub(crate) async fn message<M: Message + Default>(&mut self) -> Result<(M, usize), Failure> {
         loop {
-            if let Some(([_, length @ ..], rest)) = self.begun.split_first_chunk::<5>() {
-                let length = usize::try_from(u32::from_be_bytes(*length))?;
-                if rest.len() >= length {
-                    self.begun.advance(5);
-                    return Ok(Some(self.begun.split_to(length)));
-                }
+            if let Some(message) = self.begun.message()? {
+                return Ok(message);
             }
-            let Some(chunk) = self.next().await? else { return Ok(None) };
-            self.begun.extend_from_slice(&chunk);
+            let chunk = self.next().await?.ok_or("the stream has ended")?;
+            self.begun.push(chunk);
         }
     }
+}
+
+/// The gRPC code of a call that the server has refused.
+pub(crate) fn code_of(failure: &Failure) -> Option<Code> {
+    failure.downcast_ref().map(Status::code)
 }
 
 fn check(headers: &HeaderMap) -> Result<(), Failure> {

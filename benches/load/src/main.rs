@@ -2,6 +2,7 @@
 
 mod bench;
 mod beside;
+mod chunks;
 mod cluster;
 mod connection;
 mod drive;

@@ -6,7 +6,7 @@ use std::fs;
 /// The use of one process up to a moment; all zero where it cannot be read.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Usage {
-    /// CPU time in user mode and in the kernel, in microseconds.
+    /// CPU time in user mode and in the kernel, with that of ended children, in microseconds.
     pub(crate) cpu_micros: u64,
     /// Resident memory, in KiB.
     pub(crate) resident_kib: u64,
@@ -52,14 +52,26 @@ fn cpu_times(stat: &str) -> impl Iterator<Item = u64> {
     fields.skip(11).map(|ticks| ticks.parse::<u64>().unwrap_or(0) * TICK_MICROS)
 }
 
-/// The CPU time of the running threads of a process so far, by their names, in microseconds.
-pub(crate) fn thread_micros(pid: u32) -> BTreeMap<String, u64> {
-    let mut micros = BTreeMap::new();
-    for thread in fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten() {
-        let file = |name: &str| fs::read_to_string(thread.path().join(name)).unwrap_or_default();
-        *micros.entry(file("comm").trim().to_owned()).or_default() += cpu_times(&file("stat")).take(2).sum::<u64>();
-    }
-    micros
+/// The CPU time of this process so far, without that of the servers that it has stopped, in microseconds.
+pub(crate) fn own_micros() -> u64 {
+    cpu_times(&fs::read_to_string("/proc/self/stat").unwrap_or_default()).take(2).sum()
+}
+
+/// The name of a thread, and its CPU time so far.
+#[derive(Clone, Debug)]
+pub(crate) struct ThreadUsage {
+    pub(crate) name: String,
+    pub(crate) cpu_micros: u64,
+}
+
+/// The running threads of a process, by their ids.
+pub(crate) fn threads(pid: u32) -> BTreeMap<u32, ThreadUsage> {
+    let read = |thread: fs::DirEntry| {
+        let stat = fs::read_to_string(thread.path().join("stat")).ok()?;
+        let (id, name) = stat.rsplit_once(')')?.0.split_once(" (")?;
+        Some((id.parse().ok()?, ThreadUsage { name: name.to_owned(), cpu_micros: cpu_times(&stat).take(2).sum() }))
+    };
+    fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten().filter_map(read).collect()
 }
 
 /// The CPU time of all processes so far, in microseconds.

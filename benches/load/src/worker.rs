@@ -41,7 +41,7 @@ pub(crate) enum Order {
 pub(crate) const PUT: &str = "/etcdserverpb.KV/Put";
 pub(crate) const TXN: &str = "/etcdserverpb.KV/Txn";
 pub(crate) const RANGE: &str = "/etcdserverpb.KV/Range";
-const RANGE_STREAM: &str = "/etcdserverpb.KV/RangeStream";
+pub(crate) const RANGE_STREAM: &str = "/etcdserverpb.KV/RangeStream";
 
 /// Bytes of the objects that `Kubernetes` puts now and then, and how many there are.
 const OBJECT_BYTES: usize = 10 * 1024;

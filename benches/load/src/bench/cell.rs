@@ -12,9 +12,9 @@ use crate::drive::{self, workers};
 use crate::worker::{Order, Work};
 use crate::{Common, Failure};
 
-/// Bytes of values that a transaction may carry when a store is filled: etcd takes 1.5 MiB.
-const FILL_BYTES: u64 = 1 << 20;
-/// Puts that it may carry: etcd takes 128.
+/// A fill puts values of this size one by one. etcd trims its WAL only every 10,000 entries, however large they are.
+const FILL_ALONE_BYTES: usize = 4096;
+/// The puts of smaller values in one transaction: etcd takes 128.
 const FILL_PUTS: u64 = 100;
 /// Turns of one seed: runs with different seeds ask for different keys.
 const TURNS_OF_SEED: u64 = 1_000_000_007;
@@ -105,12 +105,15 @@ impl Cell<'_> {
         Ok(())
     }
 
-    /// Makes about `puts` puts of the first `keys` keys, in large transactions: in an order without neighbours, from the `first`th on.
+    /// Makes about `puts` puts of the first `keys` keys: in an order without neighbours, from the `first`th on.
     pub(crate) async fn put_all(&self, first: u64, puts: u64, keys: u64, value_bytes: usize) -> Result<(), Failure> {
         // kine has no transactions of several puts.
-        let most = if self.server.kind == Kind::Kine { 1 } else { FILL_PUTS };
-        let batch = (FILL_BYTES / u64::try_from(value_bytes)?.max(1)).clamp(1, most.min(keys));
-        let size = Size { clients: 16, connections: 4, keys, value_bytes };
+        let (batch, clients) = match self.server.kind {
+            Kind::Kine => (1, 16),
+            _ if value_bytes >= FILL_ALONE_BYTES => (1, 128),
+            _ => (keys.clamp(1, FILL_PUTS), 16),
+        };
+        let size = Size { clients, connections: 4, keys, value_bytes };
         let common = Common { first: first / batch, count: puts.div_ceil(batch), ..self.common(size) };
         let work = Work::Put { batch, order: Order::Scattered };
         drive::drive(workers(&common, work).await?, &common).await?;

@@ -12,6 +12,7 @@ use rustls::{ClientConfig, RootCertStore};
 use crate::Failure;
 
 /// The paths of the files, and a client that uses them.
+#[derive(Clone)]
 pub(crate) struct Certificates {
     pub(crate) authority: String,
     pub(crate) certificate: String,

@@ -1,7 +1,7 @@
 //! Measuring side by side: rows of work, the servers in turn, several rounds, fresh data.
 
 mod cell;
-mod certificates;
+pub(crate) mod certificates;
 mod figures;
 mod heap;
 mod machine;

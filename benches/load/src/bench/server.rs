@@ -21,6 +21,10 @@ const PATIENCE: Duration = Duration::from_secs(300);
 /// Between two looks whether it is done.
 const LOOK: Duration = Duration::from_millis(2);
 
+/// etcd keeps this many WAL files, and deletes older ones every 30 seconds.
+const ETCD_WAL_FILES: usize = 5;
+const ETCD_PURGE: Duration = Duration::from_secs(31);
+
 /// kine's defaults, except that a start does not rewrite the database.
 const SQLITE: &str = "_journal_mode=WAL&_busy_timeout=30000&_synchronous=NORMAL&_txlock=immediate&_stmt_cache_size=20\
                       &cache=shared&_kine_disable_startup_vacuum";
@@ -253,6 +257,18 @@ impl Server {
             sleep(LOOK).await;
         }
         Ok(began.elapsed())
+    }
+
+    /// Waits until an etcd has deleted the WAL files that it no longer needs, so that they do not count as its size.
+    pub(crate) async fn await_wal_purge(&self) {
+        let wal_files = || {
+            let files = std::fs::read_dir(Path::new(&self.data).join("member/wal")).into_iter().flatten().flatten();
+            files.filter(|file| file.path().extension().is_some_and(|extension| extension == "wal")).count()
+        };
+        let began = Instant::now();
+        while wal_files() > ETCD_WAL_FILES && began.elapsed() < ETCD_PURGE {
+            sleep(LOOK).await;
+        }
     }
 
     /// From the next start on it runs under another program, which must become the server by `exec`.

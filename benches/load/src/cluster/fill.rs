@@ -7,31 +7,29 @@ use std::time::Instant;
 use tokio::task::JoinSet;
 
 use crate::Failure;
-use crate::cluster::link::Link;
+use crate::cluster::link::{Link, Member};
 use crate::cluster::objects::{Resource, first_version};
 use crate::cluster::run::Run;
 use crate::cluster::writes::{EVENTS_PER_LEASE, grant};
-use crate::connection::Connection;
 use crate::pb::etcdserverpb as pb;
 use crate::pb::etcdserverpb::request_op::Request;
 use crate::samples::{Identity, START_S, Sample};
 use crate::worker::{RANGE, TXN, op};
 
-/// The most puts and bytes of values in one transaction: etcd takes 128 and 1.5 MiB.
-const PUTS_MAX: u64 = 100;
-const BYTES_MAX: u64 = 1 << 20;
+/// Values share a transaction up to this size. etcd trims its WAL only every 10,000 entries, however large they are.
+const BYTES_MAX: usize = 16 << 10;
 /// The transactions under way.
-const AT_ONCE: usize = 4;
+const AT_ONCE: usize = 64;
 
 /// Fills the store. Errors: it cannot be reached, or is not empty.
 pub(super) async fn all(run: &Rc<Run>) -> Result<(), Failure> {
     for member in run.members.iter() {
-        check_empty(&member.endpoint).await.map_err(|failure| format!("{}: {failure}", member.endpoint))?;
+        check_empty(member).await.map_err(|failure| format!("{}: {failure}", member.endpoint))?;
     }
     let began = Instant::now();
     for resource in Resource::ALL {
         let objects = run.objects.of(resource);
-        let batch = (BYTES_MAX / objects.sample.value.len() as u64).clamp(1, PUTS_MAX);
+        let batch = puts_per_txn(&objects.sample);
         let count = objects.slots.len() as u64;
         concurrently(batches(0..count, batch).map(|slots| put_objects(Rc::clone(run), resource, slots))).await?;
     }
@@ -43,13 +41,17 @@ pub(super) async fn all(run: &Rc<Run>) -> Result<(), Failure> {
 }
 
 /// A run would add invented objects to a real cluster, and compact its history.
-async fn check_empty(endpoint: &str) -> Result<(), Failure> {
+async fn check_empty(member: &Member) -> Result<(), Failure> {
     let request = pb::RangeRequest { key: vec![0], range_end: vec![0], count_only: true, ..Default::default() };
-    let reply: pb::RangeResponse = Connection::open(endpoint, None).await?.call(RANGE, &request).await?;
+    let reply: pb::RangeResponse = member.connect().await?.call(RANGE, &request).await?;
     if reply.count > 0 {
         return Err(format!("the store has {} keys; start it on an empty data directory", reply.count).into());
     }
     Ok(())
+}
+
+fn puts_per_txn(sample: &Sample) -> u64 {
+    (BYTES_MAX / sample.value.len()).max(1) as u64
 }
 
 fn batches(all: Range<u64>, size: u64) -> impl Iterator<Item = Range<u64>> {
@@ -88,7 +90,7 @@ async fn put_events(run: Rc<Run>, events: Range<u64>) -> Result<(), Failure> {
     let remaining_s = run.plan.event_ttl_s * events.start / run.plan.events;
     let lease = grant(&run, link, remaining_s).await?;
     let created_s = START_S + remaining_s - run.plan.event_ttl_s;
-    for batch in batches(events, PUTS_MAX) {
+    for batch in batches(events, puts_per_txn(&run.event)) {
         put(&run, link, &run.event, batch.map(|number| first_version(number, run.plan.pods, created_s)), lease).await?;
     }
     Ok(())

@@ -2,8 +2,10 @@
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Instant;
 
+use rustls::ClientConfig;
 use tokio::sync::Mutex;
 
 use crate::Failure;
@@ -13,7 +15,19 @@ use crate::connection::Connection;
 /// A member of the store, or its only node.
 pub(super) struct Member {
     pub(super) endpoint: String,
+    tls: Option<Arc<ClientConfig>>,
     pub(super) presence: Cell<Presence>,
+}
+
+impl Member {
+    pub(super) fn new(endpoint: String, tls: Option<Arc<ClientConfig>>) -> Member {
+        Member { endpoint, tls, presence: Presence::Untouched.into() }
+    }
+
+    pub(super) async fn connect(&self) -> Result<Connection, Failure> {
+        // Boxed, or the task of every request would have room for a TLS handshake.
+        Box::pin(Connection::open(&self.endpoint, self.tls.clone())).await
+    }
 }
 
 /// What the run has done to a member.
@@ -56,7 +70,7 @@ impl Link {
             return (Route { turn, opened: *opened }, Ok(connection.clone()));
         }
         let route = Route { turn, opened: Instant::now() };
-        let connection = Connection::open(&self.member(route).endpoint, None).await;
+        let connection = self.member(route).connect().await;
         // Another call may have left this member meanwhile.
         if self.turn.get() == turn {
             self.open.replace(connection.as_ref().ok().map(|connection| (connection.clone(), route.opened)));

@@ -7,12 +7,16 @@ mod fill;
 mod ledger;
 mod link;
 mod objects;
+mod overload;
+mod phase;
 mod plan;
 mod reads;
+mod renewals;
 mod run;
 mod schedule;
 mod store;
 mod tally;
+mod timeline;
 mod upkeep;
 mod usage;
 mod verdict;
@@ -26,11 +30,12 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::LocalSet;
 
 use crate::bench::server::{Binaries, Kind};
-use crate::process::Usage;
-use crate::{Common, Failure};
-use plan::{Plan, Profile, Scales};
+use crate::{Common, Failure, process};
+use overload::OverloadOptions;
+use plan::{ApiserverOptions, Plan, Profile, Scales};
 use run::Run;
 use store::Store;
+use timeline::TimelineFile;
 use usage::UsageLog;
 use verdict::Judged;
 use watches::Watchers;
@@ -42,12 +47,22 @@ pub(crate) struct Arguments {
     profile: Profile,
     #[command(flatten)]
     scales: Scales,
-    /// Starts these servers in turn: sternpost, etcd or both. Without it, --endpoint names an empty store, or its members.
+    #[command(flatten)]
+    apiservers: ApiserverOptions,
+    #[command(flatten)]
+    overload: OverloadOptions,
+    /// Starts these servers in turn: sternpost, etcd or etcd-apart. Without it, --endpoint names an empty store, or its members.
     #[arg(long, value_delimiter = ',', conflicts_with_all = ["endpoint", "server_pid", "data_dir"])]
     servers: Vec<Kind>,
     /// Starts three members. A follower is stopped at minute 22, and the leader is killed at minute 26.
     #[arg(long, requires = "servers")]
     members: bool,
+    /// Clients connect with mutual TLS. etcd is then fastest as etcd-apart.
+    #[arg(long, requires = "servers", conflicts_with = "endpoint")]
+    tls: bool,
+    /// Writes the latencies of each second to this CSV file, for benches/plot.
+    #[arg(long, value_name = "FILE")]
+    timeline: Option<PathBuf>,
     /// A further flag for the servers, as in --flag=--history-retention=0.
     #[arg(long = "flag", requires = "servers", allow_hyphen_values = true)]
     flags: Vec<String>,
@@ -80,41 +95,59 @@ pub(crate) async fn run(common: &Common, arguments: &Arguments) -> Result<(), Fa
 }
 
 async fn run_each(common: &Common, arguments: &Arguments) -> Result<(), Failure> {
-    if let Some(other) = arguments.servers.iter().find(|kind| ![Kind::Sternpost, Kind::Etcd].contains(kind)) {
-        return Err(format!("--servers takes sternpost and etcd, not {}", other.name()).into());
+    if let Some(other) =
+        arguments.servers.iter().find(|kind| ![Kind::Sternpost, Kind::Etcd, Kind::EtcdApart].contains(kind))
+    {
+        return Err(format!("--servers takes sternpost, etcd and etcd-apart, not {}", other.name()).into());
     }
+    let timeline = arguments.timeline.as_deref().map(TimelineFile::create).transpose()?;
+
     let plan = Plan::new(arguments.profile, arguments.scales);
     println!("{plan}");
     let mut failed = Vec::new();
     if arguments.servers.is_empty() {
         let store = Store::running(common, &arguments.data_dir)?;
-        failed.extend(judge(plan, store, arguments.judge).await?);
+        failed.extend(judge(plan, store, arguments, timeline.as_ref()).await?);
     }
     for &kind in &arguments.servers {
         let store = Store::start(kind, arguments, plan.quota_bytes).await?;
-        failed.extend(judge(plan, store, arguments.judge).await?);
+        failed.extend(judge(plan, store, arguments, timeline.as_ref()).await?);
     }
     if failed.is_empty() { Ok(()) } else { Err(format!("not passed: {}", failed.join("; ")).into()) }
 }
 
 /// Fills one store, puts it under load and prints the report. Answers the store's name if it has failed.
-async fn judge(plan: Plan, mut store: Store, judged: Judged) -> Result<Option<String>, Failure> {
+async fn judge(
+    plan: Plan,
+    mut store: Store,
+    arguments: &Arguments,
+    timeline: Option<&TimelineFile>,
+) -> Result<Option<String>, Failure> {
     println!("\n{}", store.name);
-    let run = Rc::new(Run::new(plan, &store.endpoints));
+    let run = Rc::new(Run::new(plan, arguments.apiservers, Rc::clone(&store.members)));
     fill::all(&run).await?;
+    upkeep::sweep_fill(&run, &store).await?;
+
     let mut watchers = Watchers::begin(&run);
+    watches::await_creation(&run).await?;
     let mut usage = UsageLog::new(&store);
     let written_before = store.written_bytes()?;
-    let generator_before = Usage::of(std::process::id());
+    let generator_before = process::own_micros();
 
     run.begin();
     let load = async {
-        let acts = upkeep::acts(&run, &mut store, &mut watchers);
+        let acts = async {
+            upkeep::acts(&run, &mut store, &mut watchers).await?;
+            overload::apply(&run, arguments.overload).await?;
+            run.end();
+            Ok(())
+        };
         tokio::try_join!(schedule::keep(&run), upkeep::compactions(&run), usage.record(&run), acts)
     };
     let mut outcome = load.await.map(drop);
     let lasted = run.elapsed();
-    let generator_micros = Usage::of(std::process::id()).cpu_micros - generator_before.cpu_micros;
+    let generator_micros = process::own_micros() - generator_before;
+    outcome = outcome.and(usage.look(&run).await);
     usage.written_to_disk = store.written_bytes()?.zip(written_before).map(|(after, before)| after - before);
     if outcome.is_ok() {
         watches::await_events(&run).await;
@@ -124,6 +157,13 @@ async fn judge(plan: Plan, mut store: Store, judged: Judged) -> Result<Option<St
 
     verdict::print_figures(&run, lasted, generator_micros);
     usage.print(&run, lasted);
-    let conditions = verdict::conditions(&run, &usage, &outcome);
-    Ok((!verdict::print(&conditions, judged)).then(|| store.name.clone()))
+    let mut conditions = verdict::conditions(&run, &usage, &outcome);
+    conditions.extend(overload::conditions(&run, &usage));
+    let passed = verdict::print(&conditions, arguments.judge);
+
+    if let Some(file) = timeline {
+        let tally = run.tally.borrow();
+        file.append(&tally.timeline.csv(&store.name, &tally.phases))?;
+    }
+    Ok((!passed).then(|| store.name.clone()))
 }

@@ -49,6 +49,17 @@ fn factor(text: &str) -> Result<f64, String> {
     factor.ok_or_else(|| "a factor from 0.0001 to 100 is expected".to_owned())
 }
 
+/// How the apiservers store and list their objects.
+#[derive(Clone, Copy, Debug, clap::Args)]
+pub(super) struct ApiserverOptions {
+    /// Values are random bytes of the same lengths, as with encryption at rest. They do not compress.
+    #[arg(long)]
+    pub(super) random_values: bool,
+    /// The restarting apiserver lists in pages, as before Kubernetes 1.37, instead of streaming.
+    #[arg(long)]
+    pub(super) paged_lists: bool,
+}
+
 /// What a run does. Rates are per second, of all apiservers together.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Plan {

@@ -2,17 +2,21 @@
 
 use std::time::Instant;
 
+use tonic::Code;
+
 use crate::Failure;
 use crate::cluster::audit;
 use crate::cluster::link::Link;
 use crate::cluster::objects::{Resource, in_turn};
-use crate::cluster::run::Run;
+use crate::cluster::phase::Phase;
+use crate::cluster::run::{LONG_PATIENCE, Run};
+use crate::connection::code_of;
 use crate::keys::mix;
 use crate::listed::{self, Listed, Part};
 use crate::pb::etcdserverpb as pb;
 use crate::report::record;
 use crate::samples::Sample;
-use crate::worker::RANGE;
+use crate::worker::{RANGE, RANGE_STREAM};
 
 /// The objects of a page when an apiserver fills its cache.
 const PAGE: i64 = 10_000;
@@ -49,13 +53,35 @@ pub(super) async fn keys(run: &Run, resource: Option<Resource>, turn: u64, plann
     let apiserver = run.apiserver(turn);
     let sample = resource.map_or(&run.event, |resource| &run.objects.of(resource).sample);
     let link = resource.map_or(&apiserver.event_link, |resource| apiserver.links.of(resource));
-    let listed = list(run, link, &pb::RangeRequest { keys_only: true, ..everything(sample) }).await?;
+    let request = pb::RangeRequest { keys_only: true, ..everything(sample) };
+    let listed = run.during(Phase::KeyList, list(run, link, &request)).await?;
     record(&mut run.tally.borrow_mut().key_lists, planned.elapsed());
     check_count(sample, listed.keys, listed.count)
 }
 
+/// Lists all objects of a resource, as a stream if the store can. Answers the revision of the list.
+pub(super) async fn all_objects(run: &Run, link: &Link, sample: &Sample) -> Result<i64, Failure> {
+    if run.options.paged_lists {
+        return pages(run, link, sample).await;
+    }
+
+    let answer = run.insist_for(LONG_PATIENCE, link, RANGE_STREAM, async |connection| {
+        match listed::fetch(connection, RANGE_STREAM, Part::RangeStreamResponse, &everything(sample)).await {
+            Err(failure) if code_of(&failure) == Some(Code::Unimplemented) => Ok(None),
+            result => result.map(Some),
+        }
+    });
+    let Some(listed) = answer.await?.reply else {
+        run.say(&format!("the store has no RangeStream, so {} is listed in pages", sample.prefix));
+        return pages(run, link, sample).await;
+    };
+
+    check_count(sample, listed.keys, listed.count)?;
+    Ok(listed.revision)
+}
+
 /// Lists all objects of a resource in pages, at the revision of the first page. Answers that revision.
-pub(super) async fn pages(run: &Run, link: &Link, sample: &Sample) -> Result<i64, Failure> {
+async fn pages(run: &Run, link: &Link, sample: &Sample) -> Result<i64, Failure> {
     let mut request = pb::RangeRequest { limit: PAGE, ..everything(sample) };
     let mut page = list(run, link, &request).await?;
     let count = page.count;

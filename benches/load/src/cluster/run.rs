@@ -10,22 +10,28 @@ use tokio::time::{sleep, sleep_until, timeout};
 
 use crate::Failure;
 use crate::cluster::ledger::Ledger;
-use crate::cluster::link::{Link, Member, Presence};
+use crate::cluster::link::{Link, Member};
 use crate::cluster::objects::{ByResource, Objects, Resource, in_turn};
-use crate::cluster::plan::Plan;
+use crate::cluster::overload::Overload;
+use crate::cluster::phase::Phase;
+use crate::cluster::plan::{ApiserverOptions, Plan};
 use crate::cluster::tally::Tally;
+use crate::cluster::timeline::Timeline;
 use crate::cluster::writes::EventLease;
-use crate::connection::Connection;
+use crate::connection::{Connection, code_of};
 use crate::samples::{START_S, Sample};
 
 /// A request that has no answer after this time ends the run.
 pub(super) const PATIENCE: Duration = Duration::from_secs(60);
+/// The same for a call that walks the whole store.
+pub(super) const LONG_PATIENCE: Duration = Duration::from_secs(600);
 /// The pause after a failed attempt doubles from the first to the last.
 const FIRST_PAUSE: Duration = Duration::from_millis(20);
 pub(super) const LAST_PAUSE: Duration = Duration::from_millis(320);
 
 pub(super) struct Run {
     pub(super) plan: Plan,
+    pub(super) options: ApiserverOptions,
     pub(super) members: Rc<[Member]>,
     pub(super) apiservers: Vec<Apiserver>,
     pub(super) objects: ByResource<Objects>,
@@ -34,6 +40,8 @@ pub(super) struct Run {
     /// The newest revision that a write was acknowledged with.
     pub(super) revision: Cell<i64>,
     pub(super) tally: RefCell<Tally>,
+    /// Set just before the overload begins.
+    pub(super) overload: Cell<Option<Overload>>,
     began: Cell<Instant>,
     is_over: watch::Sender<bool>,
 }
@@ -54,29 +62,30 @@ pub(super) struct Answer<T> {
 }
 
 impl Run {
-    pub(super) fn new(plan: Plan, endpoints: &[String]) -> Run {
-        let member = |endpoint: &String| Member { endpoint: endpoint.clone(), presence: Presence::Untouched.into() };
-        let members: Rc<[Member]> = endpoints.iter().map(member).collect();
+    pub(super) fn new(plan: Plan, options: ApiserverOptions, members: Rc<[Member]>) -> Run {
         let apiserver = |number| Apiserver {
             links: ByResource::new(|_| Link::new(&members, number)),
             event_link: Link::new(&members, number),
             ledgers: ByResource::new(|_| RefCell::default()),
             is_restarting: Cell::new(false),
         };
+        let stored = |sample: Sample| if options.random_values { sample.with_random_values() } else { sample };
         let objects = |resource| match resource {
-            Resource::Pods => Objects::new(resource, Sample::pod(plan.pod_bytes), plan.pods),
-            Resource::Nodes => Objects::new(resource, Sample::node(), plan.nodes),
-            Resource::Leases => Objects::new(resource, Sample::lease(), plan.nodes),
+            Resource::Pods => Objects::new(resource, stored(Sample::pod(plan.pod_bytes)), plan.pods),
+            Resource::Nodes => Objects::new(resource, stored(Sample::node()), plan.nodes),
+            Resource::Leases => Objects::new(resource, stored(Sample::lease()), plan.nodes),
         };
         Run {
             plan,
+            options,
             apiservers: (0..plan.apiservers as u64).map(apiserver).collect(),
             members,
             objects: ByResource::new(objects),
-            event: Sample::event(),
+            event: stored(Sample::event()),
             event_lease: Mutex::new(None),
             revision: Cell::new(0),
             tally: RefCell::new(Tally::new()),
+            overload: Cell::new(None),
             began: Cell::new(Instant::now()),
             is_over: watch::Sender::new(false),
         }
@@ -85,6 +94,7 @@ impl Run {
     /// Starts the clock of the schedule.
     pub(super) fn begin(&self) {
         self.began.set(Instant::now());
+        self.tally.borrow_mut().timeline = Timeline::new(self.began());
     }
 
     pub(super) fn began(&self) -> Instant {
@@ -115,6 +125,14 @@ impl Run {
         }
     }
 
+    /// Counts the requests that are planned during `work` for a phase.
+    pub(super) async fn during<T>(&self, phase: Phase, work: impl Future<Output = T>) -> T {
+        self.tally.borrow_mut().phases.enter(phase, Instant::now());
+        let result = work.await;
+        self.tally.borrow_mut().phases.leave(phase, Instant::now());
+        result
+    }
+
     /// Prints a line of progress.
     pub(super) fn say(&self, text: &str) {
         println!("  minute {:>4.1}: {text}", self.elapsed().div_duration_f64(self.plan.minute));
@@ -143,6 +161,17 @@ impl Run {
         what: &str,
         work: impl AsyncFn(&mut Connection) -> Result<T, Failure>,
     ) -> Result<Answer<T>, Failure> {
+        self.insist_for(PATIENCE, link, what, work).await
+    }
+
+    /// The same with another patience.
+    pub(super) async fn insist_for<T>(
+        &self,
+        patience: Duration,
+        link: &Link,
+        what: &str,
+        work: impl AsyncFn(&mut Connection) -> Result<T, Failure>,
+    ) -> Result<Answer<T>, Failure> {
         let attempts = async {
             let mut pause = FIRST_PAUSE;
             loop {
@@ -153,10 +182,10 @@ impl Run {
                 pause = (pause * 2).min(LAST_PAUSE);
             }
         };
-        Ok(timeout(PATIENCE, attempts).await.map_err(|_| format!("{what} has not succeeded within {PATIENCE:?}"))?)
+        Ok(timeout(patience, attempts).await.map_err(|_| format!("{what} has not succeeded within {patience:?}"))?)
     }
 
-    /// Tries `work` once. A failure is counted, and moves the link to the next member.
+    /// Tries `work` once. A failure is counted, and moves the link to the next member, unless the overload explains it.
     pub(super) async fn attempt<T>(
         &self,
         link: &Link,
@@ -172,6 +201,10 @@ impl Run {
             Ok(reply) => return Some(reply),
             Err(failure) => failure,
         };
+        if self.tally.borrow_mut().accept_refusal(code_of(&failure), Instant::now()) {
+            return None;
+        }
+
         let describe = || format!("{what} at {}: {failure}", link.member(route).endpoint);
         self.tally.borrow_mut().note_failure(link.was_cut(route), Instant::now(), describe);
         link.leave(route);

@@ -7,10 +7,10 @@ use tokio::task::JoinSet;
 
 use crate::Failure;
 use crate::cluster::objects::Resource;
+use crate::cluster::overload::OPEN_PER_APISERVER;
 use crate::cluster::plan::{Plan, WRITES_PER_POD};
 use crate::cluster::run::Run;
 use crate::cluster::{reads, writes};
-use crate::report::record;
 
 /// The time between two writes that replace one pod.
 const POD_STEP: Duration = Duration::from_secs(1);
@@ -58,35 +58,45 @@ impl Beat {
     }
 
     /// The planned time of the next request, from the start of the run.
-    fn next(&self) -> Duration {
-        self.first + Duration::from_secs_f64(self.turn as f64 / self.per_second)
+    fn next(&self, run: &Run) -> Duration {
+        let usual = self.first + Duration::from_secs_f64(self.turn as f64 / self.per_second);
+        run.overload.get().map_or(usual, |overload| overload.hasten(usual))
     }
 }
 
 /// Begins requests until the run is over, and waits for their answers. Errors: the first wrong or missing answer.
 pub(super) async fn keep(run: &Rc<Run>) -> Result<(), Failure> {
     let mut beats = Beat::all(&run.plan);
-    let mut open = JoinSet::new();
-    while run.reaches(beats.iter().map(Beat::next).min().unwrap_or_default()).await {
+    let mut open: JoinSet<Result<(), Failure>> = JoinSet::new();
+    while run.reaches(beats.iter().map(|beat| beat.next(run)).min().unwrap_or_default()).await {
+        while let Some(ended) = open.try_join_next() {
+            ended??;
+        }
+
         let now = run.elapsed();
+        // Decided once for all kinds of request, so that dropping keeps their mix.
+        let is_full = open.len() >= OPEN_PER_APISERVER * run.plan.apiservers;
+        let dropped = run.overload.get().filter(|_| is_full).map(|overload| overload.start()..overload.end());
         for beat in &mut beats {
-            while beat.next() <= now && open.len() <= OPEN_MAX {
-                open.spawn_local(request(Rc::clone(run), beat.action, beat.turn, run.began() + beat.next()));
+            while beat.next(run) <= now && open.len() <= OPEN_MAX {
+                let planned = beat.next(run);
+                if dropped.as_ref().is_some_and(|dropped| dropped.contains(&planned)) {
+                    run.tally.borrow_mut().dropped += 1;
+                } else {
+                    open.spawn_local(request(Rc::clone(run), beat.action, beat.turn, run.began() + planned));
+                }
                 beat.turn += 1;
             }
         }
         if open.len() > OPEN_MAX {
             return Err(format!("more than {OPEN_MAX} requests wait for their answers; lower --scale-rate").into());
         }
-        while let Some(ended) = open.try_join_next() {
-            ended??;
-        }
     }
     open.join_all().await.into_iter().collect()
 }
 
 async fn request(run: Rc<Run>, action: Action, turn: u64, planned: Instant) -> Result<(), Failure> {
-    record(&mut run.tally.borrow_mut().lateness, planned.elapsed());
+    run.tally.borrow_mut().note_lateness(planned, planned.elapsed());
     match action {
         Action::Write(resource) => writes::object(&run, resource, turn, planned).await,
         Action::Event => writes::event(&run, turn, planned).await,

@@ -7,11 +7,12 @@ use std::time::{Duration, Instant};
 
 use tokio::time::sleep;
 
+use crate::bench::certificates::Certificates;
 use crate::bench::place::Place;
 use crate::bench::server::{Kind, Server};
 use crate::cluster::Arguments;
+use crate::cluster::link::Member;
 use crate::cluster::run::{LAST_PAUSE, PATIENCE};
-use crate::connection::Connection;
 use crate::pb::etcdserverpb as pb;
 use crate::{Common, Failure};
 
@@ -19,7 +20,7 @@ const STATUS: &str = "/etcdserverpb.Maintenance/Status";
 
 pub(super) struct Store {
     pub(super) name: String,
-    pub(super) endpoints: Vec<String>,
+    pub(super) members: Rc<[Member]>,
     /// The process of each member, as far as it is known.
     pub(super) pids: Rc<[Cell<Option<u32>>]>,
     pub(super) directories: Vec<PathBuf>,
@@ -36,7 +37,7 @@ impl Store {
         }
         Ok(Store {
             name: common.endpoint.clone(),
-            endpoints: common.endpoint.split(',').map(str::to_owned).collect(),
+            members: common.endpoint.split(',').map(|endpoint| Member::new(endpoint.to_owned(), None)).collect(),
             pids: common.server_pid.iter().map(|pid| Cell::new(Some(*pid))).collect(),
             directories: directories.to_vec(),
             servers: Vec::new(),
@@ -51,8 +52,10 @@ impl Store {
             return Err("--loop-gib needs root".into());
         }
         place.make_fresh(u64::from(arguments.loop_gib.unwrap_or(0)) << 10, false)?;
+        let tls = arguments.tls.then(|| Certificates::make(&place.path())).transpose()?;
         let prepare = |name: &str| {
             let mut server = Server::new(kind, &arguments.binaries, &place.path().join(name), &[])?;
+            server.tls.clone_from(&tls);
             server.last_flags =
                 [&[format!("--quota-backend-bytes={quota_bytes}")], arguments.flags.as_slice()].concat();
             Ok::<Server, Failure>(server)
@@ -65,9 +68,11 @@ impl Store {
             server.run().await?;
             servers.push(server);
         }
+
+        let client = tls.map(|tls| tls.client);
         Ok(Store {
             name: format!("{}, {}", kind.name(), if arguments.members { "three members" } else { "one node" }),
-            endpoints: servers.iter().map(Server::endpoint).collect(),
+            members: servers.iter().map(|server| Member::new(server.endpoint(), client.clone())).collect(),
             pids: servers.iter().map(|server| Cell::new(server.pid())).collect(),
             directories: vec![place.path()],
             servers,
@@ -85,12 +90,19 @@ impl Store {
         self.place.as_ref().filter(|place| place.has_own_disk()).map(|place| place.written(None)).transpose()
     }
 
+    /// Waits until the servers have deleted the WAL of the fill.
+    pub(super) async fn await_wal_purge(&self) {
+        for server in &self.servers {
+            server.await_wal_purge().await;
+        }
+    }
+
     /// The index of the leader.
     pub(super) async fn leader(&self) -> Result<usize, Failure> {
         let began = Instant::now();
         while began.elapsed() < PATIENCE {
-            for (index, endpoint) in self.endpoints.iter().enumerate() {
-                if is_leader(endpoint).await.map_err(|failure| format!("the status of {endpoint}: {failure}"))? {
+            for (index, member) in self.members.iter().enumerate() {
+                if is_leader(member).await.map_err(|failure| format!("the status of {}: {failure}", member.endpoint))? {
                     return Ok(index);
                 }
             }
@@ -121,8 +133,7 @@ impl Store {
     }
 }
 
-async fn is_leader(endpoint: &str) -> Result<bool, Failure> {
-    let status: pb::StatusResponse =
-        Connection::open(endpoint, None).await?.call(STATUS, &pb::StatusRequest {}).await?;
+async fn is_leader(member: &Member) -> Result<bool, Failure> {
+    let status: pb::StatusResponse = member.connect().await?.call(STATUS, &pb::StatusRequest {}).await?;
     Ok(status.header.is_some_and(|header| header.member_id == status.leader))
 }

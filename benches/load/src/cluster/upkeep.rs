@@ -8,7 +8,8 @@ use tonic::{Code, Status};
 
 use crate::Failure;
 use crate::cluster::link::{Link, Presence};
-use crate::cluster::run::{PATIENCE, Run};
+use crate::cluster::phase::{ELECTION, Phase};
+use crate::cluster::run::{LONG_PATIENCE, PATIENCE, Run};
 use crate::cluster::store::Store;
 use crate::cluster::watches::{Watchers, ledgers};
 use crate::connection::Connection;
@@ -25,35 +26,38 @@ const FOLLOWER_STOPS_AT: u32 = 22;
 const LEADER_DIES_AT: u32 = 26;
 const END_AT: u32 = 30;
 
-/// Carries out the single acts, and ends the run. An act that takes too long delays the next, and the end.
+/// Carries out the single acts, until minute 30. An act that takes too long delays the next, and the end.
 pub(super) async fn acts(run: &Rc<Run>, store: &mut Store, watchers: &mut Watchers) -> Result<(), Failure> {
     let minute = run.plan.minute;
     run.reaches(minute * RESTART_AT).await;
     let began = Instant::now();
-    watchers.restart_first(run).await?;
+    run.during(Phase::List, watchers.restart_first(run)).await?;
     run.say(&format!("an apiserver has restarted, and listed everything in {:.1?}", began.elapsed()));
 
     run.reaches(minute * SNAPSHOT_AT).await;
     let began = Instant::now();
-    let bytes = snapshot(run).await.map_err(|failure| format!("the snapshot: {failure}"))?;
+    let bytes =
+        run.during(Phase::Snapshot, snapshot(run)).await.map_err(|failure| format!("the snapshot: {failure}"))?;
     run.say(&format!("a snapshot of {:.1} MB took {:.1?}", bytes as f64 / 1e6, began.elapsed()));
 
     if store.has_own_members() {
         run.reaches(minute * FOLLOWER_STOPS_AT).await;
         let follower = (store.leader().await? + 1) % run.members.len();
         set_presence(run, follower, Presence::Away);
-        store.stop(follower).await?;
-        bring_back(run, store, follower, "the stopped follower").await?;
+        run.during(Phase::MemberDown, store.stop(follower)).await?;
+        run.during(Phase::MemberDown, bring_back(run, store, follower, "the stopped follower")).await?;
 
         run.reaches(minute * LEADER_DIES_AT).await;
         let leader = store.leader().await?;
         set_presence(run, leader, Presence::Away);
-        run.tally.borrow_mut().leader_killed = Some(Instant::now());
+        run.tally.borrow_mut().phases.leader_killed = Some(Instant::now());
+        let election_end = run.elapsed() + ELECTION;
         store.kill(leader).await?;
-        bring_back(run, store, leader, "the killed leader").await?;
+        run.during(Phase::MemberDown, bring_back(run, store, leader, "the killed leader")).await?;
+        // Without new writes, the wait for a call to the dead leader would look like a pause of all writes.
+        run.reaches(election_end).await;
     }
     run.reaches(minute * END_AT).await;
-    run.end();
     Ok(())
 }
 
@@ -83,6 +87,21 @@ async fn snapshot(run: &Run) -> Result<u64, Failure> {
     if bytes == 0 { Err("it is empty".into()) } else { Ok(bytes) }
 }
 
+/// Compacts the fill and waits for its sweep, which would otherwise be charged to the writes of the run.
+pub(super) async fn sweep_fill(run: &Run, store: &Store) -> Result<(), Failure> {
+    let began = Instant::now();
+    let request = pb::CompactionRequest { revision: run.revision.get(), physical: true };
+    // Each member waits only for its own sweep.
+    for turn in 0..run.members.len() as u64 {
+        let link = Link::new(&run.members, turn);
+        run.insist_for(LONG_PATIENCE, &link, COMPACT, async |connection| compact(connection, &request).await).await?;
+    }
+
+    store.await_wal_purge().await;
+    println!("  swept in {:.1?}", began.elapsed());
+    Ok(())
+}
+
 /// Compacts in each period, to the revision of one period before.
 pub(super) async fn compactions(run: &Run) -> Result<(), Failure> {
     let link = Link::new(&run.members, 0);
@@ -93,16 +112,21 @@ pub(super) async fn compactions(run: &Run) -> Result<(), Failure> {
         // With short minutes, a list or a watch can be a whole period behind without being slow.
         let revision = ledgers(run).map(|ledger| ledger.borrow().delivered).fold(earlier, i64::min);
         earlier = run.revision.get();
-        run.insist(&link, COMPACT, async |connection| compact(connection, revision).await).await?;
+        let request = pb::CompactionRequest { revision, physical: false };
+        let compacted = run.insist(&link, COMPACT, async |connection| compact(connection, &request).await);
+        run.during(Phase::Compaction, compacted).await?;
         run.say(&format!("compacted to revision {revision} of {earlier}"));
+
+        // The store sweeps after its answer, and does not say for how long.
+        run.during(Phase::Compaction, run.reaches(next + run.plan.minute)).await;
         next += period;
     }
     Ok(())
 }
 
-async fn compact(connection: &mut Connection, revision: i64) -> Result<(), Failure> {
+async fn compact(connection: &mut Connection, request: &pb::CompactionRequest) -> Result<(), Failure> {
     let is_done_already = |status: &Status| status.code() == Code::OutOfRange && status.message().contains("compacted");
-    match connection.call::<()>(COMPACT, &pb::CompactionRequest { revision, physical: false }).await {
+    match connection.call::<()>(COMPACT, request).await {
         Err(failure) if failure.downcast_ref().is_some_and(is_done_already) => Ok(()),
         result => result,
     }

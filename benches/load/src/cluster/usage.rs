@@ -1,4 +1,4 @@
-//! What the store uses during a run: disk space, bytes written, memory, and the CPU time of each serial thread.
+//! What the store uses during a run: disk space, bytes written, memory, and the CPU time of its threads.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -11,10 +11,12 @@ use crate::bench::place::bytes_below;
 use crate::cluster::run::Run;
 use crate::cluster::store::Store;
 use crate::cluster::upkeep::COMPACTION_PERIOD;
-use crate::process::{self, Usage};
+use crate::process::{self, ThreadUsage, Usage};
 
 /// The threads of which Sternpost has one each, so that more cores do not help them.
 const SERIAL_THREADS: [&str; 4] = ["committer", "hub", "raft", "maintenance"];
+/// The threads that serve connections and long reads.
+const RPC_THREADS: &str = "rpc";
 /// Disk use must be flat from this minute on.
 pub(super) const FLAT_FROM: u32 = 15;
 const LOOKS_PER_MINUTE: u32 = 10;
@@ -25,6 +27,8 @@ pub(super) struct UsageLog {
     directories: Vec<PathBuf>,
     /// The size of the data directories, at times of the run.
     disk: Vec<(Duration, u64)>,
+    /// The heap of all servers together, at the same times.
+    heap_kib: Vec<(Duration, u64)>,
     /// By member and process: a member that was started again has several.
     processes: BTreeMap<(usize, u32), Process>,
     /// The bytes that have reached the store's own disk, if it has one.
@@ -39,30 +43,37 @@ struct Process {
     heap_kib_max: u64,
 }
 
+impl Process {
+    fn running(pid: u32) -> Process {
+        let first = Look::at(pid);
+        Process { last: first.clone(), first, heap_kib_max: 0 }
+    }
+}
+
 #[derive(Clone, Default)]
 struct Look {
     usage: Usage,
-    /// CPU time by the name of the thread.
-    thread_micros: BTreeMap<String, u64>,
+    threads: BTreeMap<u32, ThreadUsage>,
 }
 
 impl Look {
     fn at(pid: u32) -> Look {
-        Look { usage: Usage::of(pid), thread_micros: process::thread_micros(pid) }
+        Look { usage: Usage::of(pid), threads: process::threads(pid) }
     }
 
-    fn micros_of(&self, thread: &str) -> u64 {
-        self.thread_micros.get(thread).copied().unwrap_or(0)
+    fn micros_of(&self, name: &str) -> u64 {
+        self.threads.values().filter(|thread| thread.name == name).map(|thread| thread.cpu_micros).sum()
     }
 }
 
 impl UsageLog {
     pub(super) fn new(store: &Store) -> UsageLog {
-        let first = |(member, pid)| ((member, pid), Process { first: Look::at(pid), ..Process::default() });
+        let first = |(member, pid)| ((member, pid), Process::running(pid));
         UsageLog {
             pids: Rc::clone(&store.pids),
             directories: store.directories.clone(),
             disk: Vec::new(),
+            heap_kib: Vec::new(),
             processes: known(&store.pids).into_iter().map(first).collect(),
             written_to_disk: None,
         }
@@ -72,29 +83,48 @@ impl UsageLog {
     pub(super) async fn record(&mut self, run: &Run) -> Result<(), Failure> {
         let pause = (run.plan.minute / LOOKS_PER_MINUTE).min(LOOK_MAX);
         while run.reaches(run.elapsed() + pause).await {
-            let pids = known(&self.pids);
-            let directories = self.directories.clone();
-            // On another thread, so that no request begins late.
-            let look = move || {
-                let looks: Vec<_> = pids.into_iter().map(|(member, pid)| ((member, pid), Look::at(pid))).collect();
-                let bytes = directories.iter().map(|directory| bytes_below(directory, &[""]));
-                (looks, bytes.sum::<Result<u64, Failure>>())
-            };
-            let (looks, bytes) = tokio::task::spawn_blocking(look).await?;
-            self.disk.push((run.elapsed(), bytes?));
-            for (key, look) in looks.into_iter().filter(|(_, look)| look.usage.resident_kib > 0) {
-                let process = self.processes.entry(key).or_default();
-                process.heap_kib_max = process.heap_kib_max.max(look.usage.heap_kib);
-                process.last = look;
-            }
+            self.look(run).await?;
         }
         Ok(())
     }
 
-    /// The largest size in the first period of compaction from `FLAT_FROM` on, and in the last period of the run.
-    pub(super) fn disk_peaks(&self, minute: Duration) -> Option<(u64, u64)> {
+    /// Looks at the store once. Errors: a data directory cannot be read.
+    pub(super) async fn look(&mut self, run: &Run) -> Result<(), Failure> {
+        let pids = known(&self.pids);
+        let directories = self.directories.clone();
+        // On another thread, so that no request begins late.
+        let look = move || {
+            let looks: Vec<_> = pids.into_iter().map(|(member, pid)| ((member, pid), Look::at(pid))).collect();
+            let bytes = directories.iter().map(|directory| bytes_below(directory, &[""]));
+            (looks, bytes.sum::<Result<u64, Failure>>())
+        };
+        let (looks, bytes) = tokio::task::spawn_blocking(look).await?;
+
+        self.disk.push((run.elapsed(), bytes?));
+        self.heap_kib.push((run.elapsed(), looks.iter().map(|(_, look)| look.usage.heap_kib).sum()));
+        for (key, look) in looks.into_iter().filter(|(_, look)| look.usage.resident_kib > 0) {
+            let process = self.processes.entry(key).or_default();
+            process.heap_kib_max = process.heap_kib_max.max(look.usage.heap_kib);
+            process.last.usage = look.usage;
+            // Idle threads end, and their CPU time must still count.
+            process.last.threads.extend(look.threads);
+        }
+        Ok(())
+    }
+
+    /// The largest heap before a time of the run, and from then on.
+    pub(super) fn heap_peaks_kib(&self, border: Duration) -> Option<(u64, u64)> {
+        let (early, late) = self.heap_kib.split_at(self.heap_kib.partition_point(|(time, _)| *time < border));
+        let peak = |looks: &[(Duration, u64)]| looks.iter().map(|(_, kib)| *kib).max().filter(|kib| *kib > 0);
+        peak(early).zip(peak(late))
+    }
+
+    /// The largest size in the first period of compaction from `FLAT_FROM` on, and in the last period before any overload.
+    pub(super) fn disk_peaks(&self, run: &Run) -> Option<(u64, u64)> {
+        let minute = run.plan.minute;
         let period = minute * COMPACTION_PERIOD;
         let end = self.disk.last().filter(|_| !self.directories.is_empty())?.0;
+        let end = run.overload.get().map_or(end, |overload| overload.start());
         let peak_after = |from: Duration| {
             let within = self.disk.iter().filter(|(time, _)| (from..=from + period).contains(time));
             within.map(|(_, bytes)| *bytes).max()
@@ -111,7 +141,7 @@ impl UsageLog {
         if self.pids.is_empty() {
             return;
         }
-        let writes = run.tally.borrow().writes.len().max(1) as f64;
+        let writes = run.tally.borrow().sum(|_| true).writes.len().max(1) as f64;
         let by_processes = (0..self.pids.len()).map(|member| self.used(member, |look| look.usage.written)).sum();
         let written = self.written_to_disk.unwrap_or(by_processes) as f64;
         let counter = if self.written_to_disk.is_some() { "the disk" } else { "/proc, which counts whole folios" };
@@ -124,15 +154,23 @@ impl UsageLog {
             let all = share(self.used(member, |look| look.usage.cpu_micros));
             let mut line =
                 format!("  server {}: heap {heap_mib} MiB at most; {:.1} % of a core", member + 1, all * 100.0);
-            for thread in SERIAL_THREADS {
-                if self.of_member(member).any(|process| process.last.thread_micros.contains_key(thread)) {
+            for thread in SERIAL_THREADS.into_iter().chain([RPC_THREADS]) {
+                if self.of_member(member).any(|process| process.last.threads.values().any(|seen| seen.name == thread)) {
                     let micros = self.used(member, |look| look.micros_of(thread));
                     line += &format!(", {thread} {:.1} %", share(micros) * 100.0);
-                    busiest = busiest.filter(|(_, most)| *most >= micros).or(Some((thread, micros)));
+                    if thread != RPC_THREADS {
+                        busiest = busiest.filter(|(_, most)| *most >= micros).or(Some((thread, micros)));
+                    }
                 }
             }
             println!("{line}");
         }
+
+        let micros: u64 = (0..self.pids.len()).map(|member| self.used(member, |look| look.usage.cpu_micros)).sum();
+        println!(
+            "  CPU time of the store: {:.0} µs a write, with all reads, events and upkeep",
+            micros as f64 / writes
+        );
         if let Some((thread, micros)) = busiest.filter(|(_, micros)| *micros > 0) {
             let ceiling = writes / (micros as f64 / 1e6);
             println!("  ceiling, by arithmetic: the thread {thread} would fill a core at {ceiling:.0} writes a second");

@@ -4,13 +4,16 @@ use std::time::Duration;
 
 use crate::Failure;
 use crate::cluster::run::Run;
+use crate::cluster::tally::Tally;
 use crate::cluster::usage::{FLAT_FROM, UsageLog};
 use crate::cluster::watches::ledgers;
-use crate::report::Latencies;
+use crate::report::{Latencies, quantile_ms};
 
-const WRITE_P99_MS_MAX: f64 = 50.0;
-const EVENT_P99_MS_MAX: f64 = 100.0;
+pub(super) const WRITE_P99_MS_MAX: f64 = 50.0;
+pub(super) const EVENT_P99_MS_MAX: f64 = 100.0;
 const SILENCE_MAX: Duration = Duration::from_secs(1);
+/// Two rounds of an election, each after twice the default election timeout at most.
+const ELECTION_SILENCE_MAX: Duration = Duration::from_secs(4);
 /// Disk use counts as flat if its peak grows by no more than this factor.
 const DISK_GROWTH_MAX: f64 = 1.1;
 
@@ -36,11 +39,11 @@ impl Condition {
         Condition { name: name.to_owned(), holds: Some(holds), seen, is_about_answers: true }
     }
 
-    fn on_cost(name: String, holds: Option<bool>, seen: String) -> Condition {
+    pub(super) fn on_cost(name: String, holds: Option<bool>, seen: String) -> Condition {
         Condition { name, holds, seen, is_about_answers: false }
     }
 
-    fn on_p99(what: &str, latencies: &Latencies, limit_ms: f64) -> Condition {
+    pub(super) fn on_p99(what: &str, latencies: &Latencies, limit_ms: f64) -> Condition {
         let p99 = quantile_ms(latencies, 0.99);
         let holds = !latencies.is_empty() && p99 < limit_ms;
         Condition::on_cost(format!("p99 of {what} below {limit_ms} ms"), Some(holds), format!("{p99:.1} ms"))
@@ -66,25 +69,33 @@ pub(super) fn conditions(run: &Run, usage: &UsageLog, outcome: &Result<(), Failu
         lost + invented == 0,
         format!("{lost} lost, {invented} without a write"),
     );
-    let mut silence = format!("{:.0?} at most", tally.silence);
-    if tally.leader_killed.is_some() {
-        silence += &format!("; {:.0?} in the election", tally.election_silence);
-    }
-    let peaks = usage.disk_peaks(run.plan.minute).map(|(early, late)| (early as f64 / 1e6, late as f64 / 1e6));
-    vec![
+    let silence = format!("{} ms at most", tally.silence.as_millis());
+    let judged = tally.sum(|phase| !phase.is_judged_apart());
+    let peaks = usage.disk_peaks(run).map(|(early, late)| (early as f64 / 1e6, late as f64 / 1e6));
+    let mut conditions = vec![
         Condition::on_answers("all requests are answered, and rightly", outcome.is_ok(), ending),
         Condition::on_answers("no error", tally.errors == 0, errors),
         // A run that has ended early leaves events under way.
         if outcome.is_ok() { events } else { Condition { holds: None, seen: String::new(), ..events } },
-        Condition::on_p99("writes", &tally.writes, WRITE_P99_MS_MAX),
-        Condition::on_p99("events", &tally.events, EVENT_P99_MS_MAX),
+        Condition::on_p99("writes", &judged.writes, WRITE_P99_MS_MAX),
+        Condition::on_p99("events", &judged.events, EVENT_P99_MS_MAX),
         Condition::on_cost("no second without a write".to_owned(), Some(tally.silence < SILENCE_MAX), silence),
         Condition::on_cost(
             format!("disk use flat from minute {FLAT_FROM}"),
             peaks.map(|(early, late)| late <= early * DISK_GROWTH_MAX),
             peaks.map_or_else(String::new, |(early, late)| format!("{early:.1} MB then, {late:.1} MB at the end")),
         ),
-    ]
+    ];
+
+    if tally.phases.leader_killed.is_some() {
+        conditions.push(Condition::on_cost(
+            format!("the election pauses writes for less than {ELECTION_SILENCE_MAX:?}"),
+            // A run that has ended early may have ended within the pause.
+            outcome.is_ok().then_some(tally.election_silence < ELECTION_SILENCE_MAX),
+            format!("{} ms", tally.election_silence.as_millis()),
+        ));
+    }
+    conditions
 }
 
 /// Prints the conditions. True if none of the judged ones has failed.
@@ -106,10 +117,11 @@ pub(super) fn print(conditions: &[Condition], judged: Judged) -> bool {
 /// Prints the rates and latencies. The load generator has used `generator_micros` of CPU time.
 pub(super) fn print_figures(run: &Run, lasted: Duration, generator_micros: u64) {
     let tally = run.tally.borrow();
+    let all = tally.sum(|_| true);
     let per_second = |number: u64| number as f64 / lasted.as_secs_f64();
     println!(
         "  {lasted:.1?}: {:.0} writes a second with {:.2} MB, {} of all were late at first; {:.2} MB a second to the watches",
-        per_second(tally.writes.len()),
+        per_second(all.writes.len()),
         per_second(tally.value_bytes) / 1e6,
         tally.late_writes,
         per_second(tally.watch_bytes) / 1e6,
@@ -119,18 +131,33 @@ pub(super) fn print_figures(run: &Run, lasted: Duration, generator_micros: u64) 
         "ms from the planned time", "count", "p50", "p99", "p99.9", "max"
     );
     for (name, latencies) in [
-        ("writes", &tally.writes),
-        ("events", &tally.events),
+        ("writes", &all.writes),
+        ("events", &all.events),
         ("gets and revisions", &tally.reads),
         ("lists of keys", &tally.key_lists),
         ("the load generator begins", &tally.lateness),
     ] {
-        let columns = [0.5, 0.99, 0.999, 1.0].map(|quantile| format!("{:>9.1}", quantile_ms(latencies, quantile)));
-        println!("  {name:<28} {:>10} {}", latencies.len(), columns.join(" "));
+        println!("{}", table_row(name, latencies));
     }
-    println!("  load generator: {:.1} % of a core; it cannot use more than one", per_second(generator_micros) / 1e4);
+    print_phases(&tally);
+    println!(
+        "  load generator: {:.1} % of a core; it cannot use more than one; {} µs a write",
+        per_second(generator_micros) / 1e4,
+        generator_micros / all.writes.len().max(1),
+    );
 }
 
-fn quantile_ms(latencies: &Latencies, quantile: f64) -> f64 {
-    latencies.value_at_quantile(quantile) as f64 / 1000.0
+fn print_phases(tally: &Tally) {
+    println!(
+        "  {:<28} {:>10} {:>9} {:>9} {:>9} {:>9} {:>11}",
+        "by phase, ms of writes", "count", "p50", "p99", "p99.9", "max", "events' p99"
+    );
+    for (phase, latencies) in &tally.by_phase {
+        println!("{} {:>11.1}", table_row(phase.name(), &latencies.writes), quantile_ms(&latencies.events, 0.99));
+    }
+}
+
+fn table_row(name: &str, latencies: &Latencies) -> String {
+    let columns = [0.5, 0.99, 0.999, 1.0].map(|quantile| format!("{:>9.1}", quantile_ms(latencies, quantile)));
+    format!("  {name:<28} {:>10} {}", latencies.len(), columns.join(" "))
 }

@@ -18,7 +18,6 @@ use crate::cluster::run::{LAST_PAUSE, PATIENCE, Run};
 use crate::connection::{Connection, Replies, Requests};
 use crate::pb::etcdserverpb as pb;
 use crate::pb::etcdserverpb::watch_request::RequestUnion;
-use crate::report::record;
 
 const WATCH: &str = "/etcdserverpb.Watch/Watch";
 
@@ -90,7 +89,7 @@ impl Watchers {
         let fill_cache = async |resource| {
             let link = apiserver.links.of(resource);
             link.close();
-            let revision = reads::pages(run, link, &run.objects.of(resource).sample).await?;
+            let revision = reads::all_objects(run, link, &run.objects.of(resource).sample).await?;
             apiserver.ledgers.of(resource).borrow_mut().resume_after(revision, Instant::now());
             tasks.borrow_mut().spawn_local(follow(Rc::clone(run), 0, resource));
             Ok::<(), Failure>(())
@@ -104,6 +103,19 @@ impl Watchers {
 /// The ledgers of all watches.
 pub(super) fn ledgers(run: &Run) -> impl Iterator<Item = &RefCell<Ledger>> {
     run.apiservers.iter().flat_map(|apiserver| Resource::ALL.map(|resource| apiserver.ledgers.of(resource)))
+}
+
+/// Waits until all watches are created, so that their handshakes delay no write. Errors: not within `PATIENCE`.
+pub(super) async fn await_creation(run: &Run) -> Result<(), Failure> {
+    let began = Instant::now();
+    while run.tally.borrow().watches_created < run.apiservers.len() * (Resource::ALL.len() + QUIET_WATCHES) {
+        if began.elapsed() > PATIENCE {
+            let cause = run.tally.borrow().first_error.clone().unwrap_or_else(|| "no answer".to_owned());
+            return Err(format!("the watches are not created after {PATIENCE:?}: {cause}").into());
+        }
+        sleep(LOOK).await;
+    }
+    Ok(())
 }
 
 /// Waits until all watches have reached the last write, `PATIENCE` at most. The ledgers then tell what is missing.
@@ -135,7 +147,7 @@ async fn follow(run: Rc<Run>, number: u64, resource: Resource) {
 
 async fn take_events(run: &Run, ledger: &RefCell<Ledger>, mut replies: Replies) -> Result<Infallible, Failure> {
     loop {
-        let (reply, bytes) = next_reply(&mut replies).await?;
+        let (reply, bytes) = next_reply(run, &mut replies).await?;
         let arrived = Instant::now();
         let mut ledger = ledger.borrow_mut();
         let mut tally = run.tally.borrow_mut();
@@ -149,7 +161,7 @@ async fn take_events(run: &Run, ledger: &RefCell<Ledger>, mut replies: Replies) 
                 tally.note_error(|| format!("the event of revision {mod_revision} has a wrong prev_kv"));
             }
             match ledger.receive(mod_revision, arrived) {
-                Ok(Some(latency)) => record(&mut tally.events, latency),
+                Ok(Some(latency)) => tally.note_event(arrived - latency, latency),
                 Ok(None) => {}
                 Err(failure) => tally.note_error(|| failure.to_string()),
             }
@@ -180,7 +192,7 @@ async fn watch_quietly(run: Rc<Run>, apiserver: u64, directory: String) {
     let request = create(format!("{directory}/").into(), format!("{directory}0").into(), 0);
     let watch = async |connection: &mut Connection| {
         let (_requests, mut replies) = connection.converse(WATCH, &request).await?;
-        while next_reply(&mut replies).await?.0.events.is_empty() {}
+        while next_reply(&run, &mut replies).await?.0.events.is_empty() {}
         Err::<Infallible, Failure>(format!("{directory} has an event").into())
     };
     loop {
@@ -202,11 +214,11 @@ fn create(key: Vec<u8>, range_end: Vec<u8>, start_revision: i64) -> pb::WatchReq
 }
 
 /// The next reply and its length. Errors: the watch has ended.
-async fn next_reply(replies: &mut Replies) -> Result<(WatchReply, usize), Failure> {
-    let message = replies.message().await?.ok_or("the stream has ended")?;
-    let reply = WatchReply::decode(message.as_ref())?;
+async fn next_reply(run: &Run, replies: &mut Replies) -> Result<(WatchReply, usize), Failure> {
+    let (reply, bytes) = replies.message::<WatchReply>().await?;
     if reply.canceled {
         return Err(format!("the store has cancelled it: {:?}", reply.cancel_reason).into());
     }
-    Ok((reply, message.len()))
+    run.tally.borrow_mut().watches_created += usize::from(reply.created);
+    Ok((reply, bytes))
 }

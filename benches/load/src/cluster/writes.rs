@@ -6,16 +6,16 @@ use crate::Failure;
 use crate::cluster::link::Link;
 use crate::cluster::objects::{Object, Resource, first_version};
 use crate::cluster::run::{Answer, Run};
+use crate::cluster::tally::Pause;
 use crate::keys::mix;
 use crate::pb::etcdserverpb as pb;
 use crate::pb::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use crate::pb::etcdserverpb::request_op::Request;
 use crate::pb::etcdserverpb::response_op::Response;
 use crate::pb::mvccpb::KeyValue;
-use crate::report::record;
 use crate::worker::{TXN, op};
 
-const GRANT: &str = "/etcdserverpb.Lease/LeaseGrant";
+pub(super) const GRANT: &str = "/etcdserverpb.Lease/LeaseGrant";
 
 /// One write in so many has a wrong revision at first.
 const LATE_ONE_IN: u64 = 100;
@@ -43,6 +43,7 @@ struct Write {
 
 /// Makes the next write of the object whose turn it is.
 pub(super) async fn object(run: &Run, resource: Resource, turn: u64, planned: Instant) -> Result<(), Failure> {
+    run.tally.borrow_mut().begin_write(planned);
     let objects = run.objects.of(resource);
     let mut object = objects.slot(turn).lock().await;
     let next = objects.next_version(&object, run.now_s());
@@ -65,7 +66,7 @@ pub(super) async fn object(run: &Run, resource: Resource, turn: u64, planned: In
     };
     for apiserver in &run.apiservers {
         if let Some(latency) = apiserver.ledgers.of(resource).borrow_mut().acknowledge(revision, planned) {
-            record(&mut tally.events, latency);
+            tally.note_event(planned, latency);
         }
     }
     Ok(())
@@ -73,6 +74,7 @@ pub(super) async fn object(run: &Run, resource: Resource, turn: u64, planned: In
 
 /// Creates an event.
 pub(super) async fn event(run: &Run, turn: u64, planned: Instant) -> Result<(), Failure> {
+    run.tally.borrow_mut().begin_write(planned);
     let link = &run.apiserver(turn).event_link;
     let identity = first_version(run.plan.events + turn, run.plan.pods, run.now_s());
     let write = Write {
@@ -122,7 +124,10 @@ impl Write {
         };
         run.revision.set(run.revision.get().max(revision.unwrap_or(0)));
         let mut tally = run.tally.borrow_mut();
-        tally.note_write(self.planned, Instant::now());
+        if let Some(Pause { since, lasted, phase }) = tally.note_write(self.planned, Instant::now()) {
+            let second = since.saturating_duration_since(run.began()).as_secs_f64();
+            run.say(&format!("writes paused for {} ms from second {second:.2} ({})", lasted.as_millis(), phase.name()));
+        }
         tally.value_bytes += self.value.as_ref().map_or(0, Vec::len) as u64;
         Ok(revision)
     }

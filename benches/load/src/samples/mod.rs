@@ -46,6 +46,11 @@ impl Sample {
         Sample::new("/registry/events/", "ns-nnnn1/web-wwwww1-wwwwwwww2-xxxx1.yyyyyyyyyyyyyyy1", value.into())
     }
 
+    /// The same keys with random values of the same length, as with encryption at rest.
+    pub(crate) fn with_random_values(self) -> Sample {
+        Sample { value: Template::noise(self.value.len()), ..self }
+    }
+
     fn new(prefix: &'static str, name: &str, value: Vec<u8>) -> Sample {
         Sample { prefix, key: Template::new(format!("{prefix}{name}").into()), value: Template::new(value) }
     }
@@ -106,6 +111,15 @@ mod tests {
         let replica = differing_bytes(&pod, &Identity { number: 2, ..FIRST });
         let stranger = differing_bytes(&pod, &Identity { number: 2, workload: 2, ..FIRST });
         assert!((170..230).contains(&update) && update < replica && replica + 300 < stranger);
+    }
+
+    #[test]
+    fn a_random_value_is_repeatable_and_shares_nothing_with_others() {
+        let pod = Sample::pod(POD_BYTES).with_random_values();
+        assert_eq!(differing_bytes(&pod, &FIRST), 0);
+        for other in [Identity { version: 2, ..FIRST }, Identity { number: 2, ..FIRST }] {
+            assert!(differing_bytes(&pod, &other) > POD_BYTES * 9 / 10);
+        }
     }
 
     #[test]

@@ -5,7 +5,7 @@
 
 use std::ops::Range;
 
-use crate::keys::mix;
+use crate::keys::{mix, value};
 
 /// What tells one version of one object from all others.
 #[derive(Clone, Copy, Debug)]
@@ -46,6 +46,8 @@ enum Blank {
     Written,
     /// The lower bytes of a timestamp's nanoseconds.
     Nanos,
+    /// Random bytes, new in each version.
+    Noise,
 }
 
 /// The tags of a timestamp's two fields.
@@ -59,6 +61,11 @@ impl Template {
         let mut blanks = text_blanks(&bytes);
         blanks.extend(time_blanks(&bytes));
         Template { bytes, blanks }
+    }
+
+    /// A template that is one blank of random bytes.
+    pub(crate) fn noise(length: usize) -> Template {
+        Template { bytes: vec![0; length], blanks: vec![(0..length, Blank::Noise)] }
     }
 
     /// The length of every filled copy, in bytes.
@@ -84,6 +91,7 @@ impl Template {
                 Blank::Created => overwrite_varint(text, identity.created_s),
                 Blank::Written => overwrite_varint(text, identity.written_s),
                 Blank::Nanos => overwrite_varint(text, of_version),
+                Blank::Noise => text.copy_from_slice(&value(of_version ^ own, text.len())),
             }
         }
         bytes

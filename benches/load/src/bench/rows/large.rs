@@ -70,6 +70,7 @@ pub(crate) async fn life(cell: &mut Cell<'_>) -> Result<Figures, Failure> {
     let snapshot_bytes = steps.take(cell, "snapshot", read_snapshot(&common)).await?;
     note(&mut steps.figures, "snapshot_gb", snapshot_bytes as f64 / 1e9);
     steps.take(cell, "defrag", defragment(connect(&common).await?)).await?;
+    cell.server.await_wal_purge().await;
     note(&mut steps.figures, "disk_gb", cell.place.bytes_of(&[""])? as f64 / 1e9);
 
     // The kill follows writes, so that the start has a log to replay.

@@ -15,6 +15,7 @@ pub(crate) async fn on_disk(cell: &mut Cell<'_>) -> Result<Figures, Failure> {
     cell.pods = true;
     cell.fill(size.keys, POD_BYTES).await?;
     cell.rest().await?;
+    cell.server.await_wal_purge().await;
     let mut figures = Figures::new();
     note(&mut figures, "with_log_bytes", cell.place.bytes_of(&[""])? as f64);
     defragment(connect(&cell.common(size)).await?).await?;
