@@ -12,13 +12,14 @@ pub use storage::*;
 // The items of the front page. rustdoc would list all of the glob above.
 #[doc(inline)]
 pub use storage::{
-    At, Bytes, COMMAND_BYTES_MAX, Change, ChangeKind, Clock, Compare, CompareResult, CompareTarget, Content,
-    DeleteRange, DeleteRangeReply, Entropy, Environment, Error, Event, Filters, HistoryGap, HistoryPolicy, HistoryView,
-    Key, KeyRange, KeyValue, Keyspace, KeyspaceBuilder, LARGE_COMMAND_BYTES_MAX, LEASE_TTL_MAX_SECONDS,
-    LeaseGrantReply, LeaseId, LeaseTimeToLive, NextBatch, Op, OpReply, OpenError, Options, PastVersion, Pending, Put,
-    PutLease, PutReply, PutValue, RangeEnd, RangeReply, RangeRequest, Revision, RevisionPair, SortOrder, SortTarget,
-    StartAt, Status, SystemClock, SystemEntropy, Txn, TxnReply, Watch, WatchBatch, WatchId, WatchMessage, WatchSpec,
-    WatchStream, fs, server, tools,
+    At, AutoCompactionStats, Bytes, COMMAND_BYTES_MAX, Change, ChangeKind, Clock, Compare, CompareResult,
+    CompareTarget, Content, DeleteRange, DeleteRangeReply, Entropy, Environment, Error, Event, Filters, HistoryGap,
+    HistoryPolicy, HistoryView, Key, KeyRange, KeyValue, Keyspace, KeyspaceBuilder, LARGE_COMMAND_BYTES_MAX,
+    LEASE_TTL_MAX_SECONDS, LeaseGrantReply, LeaseId, LeaseTimeToLive, NextBatch, Op, OpReply, OpenError, Options,
+    PastVersion, Pending, Put, PutLease, PutReply, PutValue, RangeEnd, RangeReply, RangeRequest, RenewingLease,
+    Revision, RevisionPair, Scan, ScanStream, SortOrder, SortTarget, StartAt, Status, SystemClock, SystemEntropy, Txn,
+    TxnReply, Update, UpdateError, UpdateReply, Watch, WatchBatch, WatchId, WatchIter, WatchMessage, WatchSpec,
+    WatchStream, WritePermit, fs, server, tools,
 };
 
 #[cfg(feature = "server")]

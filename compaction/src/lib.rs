@@ -6,14 +6,13 @@
 //! [`Shrinking`] tells when to call `Keyspace::defragment` or `flush`. [`Scrubbing`] tells when and how fast to call
 //! `Keyspace::scrub_step`. The caller passes the time.
 
-mod early;
 mod progress;
 mod retention;
 mod scrub;
-mod shrink;
 
-pub use early::{Fullness, SparedRevisions};
 pub use progress::Progress;
 pub use retention::{Policy, Retention};
 pub use scrub::Scrubbing;
-pub use shrink::{Proposal, Shrinking, Sizes};
+// The library's automatic compaction follows these rules too, so they are defined below this crate.
+#[doc(inline)]
+pub use storage::space_rules::{Fullness, Proposal, Shrinking, Sizes, SparedRevisions};

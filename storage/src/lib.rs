@@ -27,6 +27,8 @@ mod read;
 mod recent;
 pub mod server;
 mod snapshot;
+#[doc(hidden)]
+pub mod space_rules;
 #[cfg(test)]
 mod tests;
 pub mod tools;
@@ -51,12 +53,18 @@ pub use api::request::{
 pub use api::types::{LeaseId, Revision, RevisionPair, WatchId};
 pub use apply::command::{COMMAND_BYTES_MAX, LARGE_COMMAND_BYTES_MAX};
 pub use keyspace::Keyspace;
+pub use keyspace::auto_compaction::AutoCompactionStats;
 pub use keyspace::builder::KeyspaceBuilder;
 pub use keyspace::history_view::{HistoryView, PastVersion};
 pub use keyspace::key_sizes::{KeySize, KeySizes};
 pub use keyspace::open_error::OpenError;
 pub use keyspace::pending::Pending;
+pub use keyspace::renewing_lease::RenewingLease;
+pub use keyspace::scan::{Scan, ScanStream};
 pub use keyspace::single_watch::{NextBatch, Watch, WatchBatch};
+pub use keyspace::update::{Update, UpdateError, UpdateReply};
+pub use keyspace::watch_iter::WatchIter;
+pub use keyspace::write_permit::WritePermit;
 pub use watch::{Event, StartAt, WatchMessage, WatchSpec, WatchStream};
 
 // These have their own pages in the documentation.

@@ -1,5 +1,6 @@
 //! The keyspace as a library: held against the model, flushed at every moment, with time that is set by hand.
 
+mod convenience;
 mod embedded;
 #[cfg(feature = "failpoints")]
 mod failing;

@@ -3,7 +3,9 @@
 use bytes::Bytes;
 
 use crate::api::error::Error;
-use crate::api::request::{At, Content, DeleteRange, Key, KeyRange, Put, PutLease, PutValue, RangeEnd, RangeRequest};
+use crate::api::request::{
+    At, Content, DeleteRange, Key, KeyRange, Put, PutLease, PutValue, RangeEnd, RangeRequest, SortOrder, SortTarget,
+};
 use crate::api::types::{LeaseId, Revision};
 
 impl Key {
@@ -32,10 +34,11 @@ impl Put {
         Ok(Put { key: Key::copy_of(key)?, value, lease: PutLease::Detach, prev_kv: false })
     }
 
-    /// Attaches the key to a lease. The key is deleted when the lease ends.
+    /// Attaches the key to a lease. The key is deleted when the lease ends. The id 0 means no lease, as in
+    /// [`KeyValue::lease`](crate::KeyValue::lease).
     #[must_use]
     pub fn with_lease(self, lease: LeaseId) -> Put {
-        Put { lease: PutLease::Attach(lease), ..self }
+        Put { lease: if lease.0 == 0 { PutLease::Detach } else { PutLease::Attach(lease) }, ..self }
     }
 
     /// Asks for the previous version of the key in the reply.
@@ -92,8 +95,15 @@ impl RangeRequest {
     }
 
     /// Leaves out `key` and all keys before it. With the last key of a page, this reads the next page.
+    ///
+    /// In descending key order it leaves out the higher keys, so set `order` first. A request that sorts by another
+    /// field has no such pages.
     #[must_use]
     pub fn after(self, key: impl AsRef<[u8]>) -> RangeRequest {
+        if self.order == SortOrder::Descend && self.target == SortTarget::Key {
+            return self.below(key.as_ref());
+        }
+
         let next = Key::new([key.as_ref(), &[0]].concat()).expect("it has at least the zero byte");
         if next <= self.range.start {
             return self;
@@ -104,6 +114,13 @@ impl RangeRequest {
             end => end,
         };
         RangeRequest { range: KeyRange { start: next, end }, ..self }
+    }
+
+    fn below(mut self, key: &[u8]) -> RangeRequest {
+        if key <= self.range.start.as_ref() || self.range.contains(key) {
+            self.range.end = RangeEnd::Before(Bytes::copy_from_slice(key));
+        }
+        self
     }
 
     /// Leaves out the values.

@@ -26,6 +26,7 @@ pub(super) struct RevisionHolds(Vec<Weak<RevisionHold>>);
 impl RevisionHolds {
     pub(super) fn add(&mut self, revision: Revision, now: Duration) -> Arc<RevisionHold> {
         let hold = Arc::new(RevisionHold { revision, last_step: Mutex::new(now) });
+        self.0.retain(|known| known.strong_count() > 0);
         self.0.push(Arc::downgrade(&hold));
         hold
     }

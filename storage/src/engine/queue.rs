@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
-use tokio::sync::oneshot;
+use tokio::sync::{Notify, oneshot};
 
 use crate::api::error::Error;
 use crate::api::types::Position;
@@ -32,6 +32,14 @@ impl Queued {
     pub(crate) fn is_abandoned(&self) -> bool {
         self.reply.as_ref().is_some_and(oneshot::Sender::is_closed)
     }
+}
+
+/// A command's claim to its place in the queue.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum QueuePlace {
+    IfFree,
+    /// The caller has waited for room, so a full queue takes the command too.
+    Reserved,
 }
 
 /// How the keyspace ends.
@@ -66,6 +74,8 @@ pub(crate) struct Queue {
     poked: CountedCondvar,
     /// Signalled when the committer has found nothing to do.
     idle: CountedCondvar,
+    /// Signalled when the committer comes for more commands, and at the end.
+    pub(crate) advanced: Notify,
     limit: usize,
     limit_bytes: usize,
 }
@@ -90,6 +100,7 @@ impl Queue {
             wake: CountedCondvar::default(),
             poked: CountedCondvar::default(),
             idle: CountedCondvar::default(),
+            advanced: Notify::new(),
             limit,
             limit_bytes,
         }
@@ -97,6 +108,11 @@ impl Queue {
 
     /// Adds a command. Errors: `TooManyRequests`, `Stopped`.
     pub(crate) fn push(&self, queued: Queued) -> Result<(), Error> {
+        self.push_to(QueuePlace::IfFree, queued)
+    }
+
+    /// Like `push`, but the place may be reserved.
+    pub(crate) fn push_to(&self, place: QueuePlace, queued: Queued) -> Result<(), Error> {
         let mut inner = self.lock();
         if inner.end.is_some() {
             return Err(Error::Stopped);
@@ -104,7 +120,7 @@ impl Queue {
         let size = queued.bytes;
         // An empty queue takes any command: one request always fits.
         let full = inner.waiting.len() >= self.limit || inner.bytes + size > self.limit_bytes;
-        if full && !inner.waiting.is_empty() {
+        if full && !inner.waiting.is_empty() && place == QueuePlace::IfFree {
             return Err(Error::TooManyRequests { queued: inner.waiting.len() });
         }
         failpoint!(Queue, |_| Err(Error::TooManyRequests { queued: inner.waiting.len() }));
@@ -118,6 +134,17 @@ impl Queue {
     /// True if so many commands, of `bytes` together, are within the queue's limits. One command always is.
     pub(crate) fn could_hold(&self, commands: usize, bytes: usize) -> bool {
         commands == 1 || (commands <= self.limit && bytes <= self.limit_bytes)
+    }
+
+    /// Half of the commands that the queue holds, and at least one.
+    pub(crate) fn half_limit(&self) -> usize {
+        (self.limit / 2).max(1)
+    }
+
+    /// True if half of either limit is reached.
+    pub(crate) fn is_half_full(&self) -> bool {
+        let inner = self.lock();
+        inner.waiting.len() >= self.half_limit() || inner.bytes > self.limit_bytes / 2
     }
 
     /// The commands that wait, and their bytes.
@@ -172,6 +199,8 @@ impl Queue {
         self.poked.notify_all();
         self.idle.notify_all();
         self.wake.notify_all();
+        drop(inner);
+        self.advanced.notify_waiters();
     }
 
     /// True once the end was asked for.
@@ -182,6 +211,7 @@ impl Queue {
     /// Waits for work, at most for `patience`, and takes up to about `bytes` of commands. With zero `patience` the
     /// committer neither waits nor counts as idle.
     pub(crate) fn take(&self, bytes: usize, patience: Option<Duration>) -> Wake {
+        self.advanced.notify_waiters();
         self.gather(bytes, std::thread::yield_now);
         let mut inner = self.lock();
         let nothing =

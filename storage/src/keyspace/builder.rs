@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use crate::api::env::{SystemClock, SystemEntropy};
 use crate::api::error::Error;
@@ -21,6 +22,8 @@ pub struct KeyspaceBuilder {
     options: Option<Options>,
     history: HistoryChoice,
     command_bytes: usize,
+    /// The retention of automatic compaction, if it is on.
+    retention: Option<Duration>,
 }
 
 #[derive(Clone, Debug)]
@@ -59,6 +62,7 @@ impl Keyspace {
             options: None,
             history: HistoryChoice::AsStored,
             command_bytes: 0,
+            retention: None,
         }
     }
 }
@@ -96,6 +100,27 @@ impl KeyspaceBuilder {
         KeyspaceBuilder { command_bytes: bytes, ..self }
     }
 
+    /// Compacts the revisions that are older than `retention`, and defragments the database file, on a background
+    /// thread. Current values and [kept history](KeyspaceBuilder::history) stay. The setting is not stored.
+    ///
+    /// - Age is wall-clock time, and includes the time for which the directory was closed.
+    /// - The revisions that an open watch has yet to read stay.
+    /// - A nearly full store is compacted early if that frees enough space, and puts wait for that. Only the last 1 to 3
+    ///   seconds stay then, so a watch that is further behind ends with `Compacted`.
+    ///
+    /// [`Keyspace::auto_compaction_stats`] reports the work.
+    ///
+    /// ```
+    /// # use std::time::Duration;
+    /// # use storage::Keyspace;
+    /// # let dir = tempfile::tempdir()?;
+    /// let keyspace = Keyspace::builder(&dir).auto_compact(Duration::from_secs(300)).open()?;
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn auto_compact(self, retention: Duration) -> KeyspaceBuilder {
+        KeyspaceBuilder { retention: Some(retention), ..self }
+    }
+
     /// Locks the directory, and recovers all acknowledged writes. Creates the keyspace if the directory is missing or
     /// holds the data of no store. Blocks on the disk.
     pub fn open(self) -> Result<Keyspace, OpenError> {
@@ -109,6 +134,10 @@ impl KeyspaceBuilder {
                 Ok(()) | Err(Error::NoSpace) => {}
                 Err(error) => return Err(OpenError::Store(error)),
             }
+        }
+
+        if let Some(retention) = self.retention {
+            keyspace.start_auto_compaction(retention, options.segment_bytes).map_err(OpenError::Store)?;
         }
         Ok(keyspace)
     }

@@ -35,7 +35,7 @@ impl Keyspace {
     ///
     /// Begins when it is polled. Replies with the compacted revision. Errors: `Future`.
     pub fn forget(&self, range: KeyRange, upto: Revision) -> Pending<Revision> {
-        let keyspace = self.clone();
+        let keyspace = self.unowned();
         Pending::new(async move {
             keyspace.inner.hub.wait_for(upto.min(keyspace.revision())).await;
             keyspace.send(Command::Forget(range, upto.0), revision).await

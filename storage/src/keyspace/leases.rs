@@ -33,7 +33,7 @@ impl Keyspace {
         if id.is_some() {
             return first;
         }
-        let keyspace = self.clone();
+        let keyspace = self.unowned();
         Pending::new(async move {
             let mut outcome = first.await;
             while matches!(outcome, Err(Error::LeaseExists(_))) {
@@ -54,7 +54,7 @@ impl Keyspace {
     ///
     /// On a shared log only the member that [keeps the time](Keyspace::keeps_time) renews; others answer `OutcomeUnknown`.
     pub fn lease_keep_alive(&self, id: LeaseId) -> Pending<Option<i64>> {
-        let keyspace = self.clone();
+        let keyspace = self.unowned();
         Pending::new(async move {
             loop {
                 if let Some(error) = keyspace.inner.shared.over() {
@@ -117,12 +117,13 @@ impl Keyspace {
 
     /// A lease's time and, if asked for, its keys; `None` if there is no such lease. Blocks on the disk.
     pub fn lease_time_to_live(&self, id: LeaseId, keys: bool) -> Result<Option<LeaseTimeToLive>, Error> {
+        self.check_open()?;
         let shared = &self.inner.shared;
         let view = shared.view();
         let Some((granted_ttl, left_ms)) = shared.lease_clock.time_to_live(id, shared.clock.monotonic()) else {
             return Ok(None);
         };
-        let keys = if keys { view.sources.lease_keys(id)? } else { Vec::new() };
+        let keys = if keys { self.while_open(|| view.sources.lease_keys(id))? } else { Vec::new() };
         Ok(Some(LeaseTimeToLive { revision: view.current, ttl: left_ms / 1000, granted_ttl, keys }))
     }
 

@@ -53,6 +53,7 @@ impl Keyspace {
         if !lists_whole_range(request) {
             return Ok((self.list_with(request, permit)?, None));
         }
+        self.check_open()?;
         failpoint!(Read, Err);
         self.inner.shared.meters.ranges.add(1);
         let view = self.inner.shared.view_at(request.at)?;

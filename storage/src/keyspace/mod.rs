@@ -2,10 +2,11 @@
 
 use std::fmt;
 use std::path::Path;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
+use std::thread::JoinHandle;
 
-use tokio::sync::oneshot;
+use tokio::sync::{Semaphore, oneshot};
 
 use crate::api::change::Change;
 use crate::api::env::Entropy;
@@ -19,12 +20,15 @@ use crate::apply::Reply;
 use crate::apply::command::{COMMAND_BYTES_MAX, Command, LARGE_COMMAND_BYTES_MAX};
 use crate::apply::unread::Settled;
 use crate::data_dir::{Contents, Directory, Identity};
-use crate::engine::queue::{QueueEnd, Queued};
+use crate::engine::queue::{QueueEnd, QueuePlace, Queued};
 use crate::engine::shared::Shared;
 use crate::engine::space;
+use crate::keyspace::auto_compaction::AutoCompactionStats;
 use crate::keyspace::committed::{Committed, check, pick_deleted, pick_put, pick_txn};
+use crate::keyspace::key_locks::KeyLocks;
 use crate::keyspace::open::{Opened, Threads};
-use crate::keyspace::pending::Pending;
+use crate::keyspace::pending::{Pending, block_on};
+use crate::keyspace::timers::Timers;
 use crate::locks::lock;
 use crate::log::Log;
 use crate::recent::cost::command_bytes;
@@ -32,6 +36,7 @@ use crate::watch::WatchStream;
 use crate::watch::hub::Hub;
 
 mod answer_size;
+pub(crate) mod auto_compaction;
 pub(crate) mod builder;
 pub(crate) mod change_hold;
 pub(crate) mod committed;
@@ -40,6 +45,7 @@ pub(crate) mod erasure;
 pub(crate) mod formats;
 mod history_policy;
 pub(crate) mod history_view;
+mod key_locks;
 pub(crate) mod key_sizes;
 pub(crate) mod leases;
 pub(crate) mod listing;
@@ -51,12 +57,19 @@ pub(crate) mod open;
 pub(crate) mod open_error;
 pub(crate) mod pending;
 mod reads;
+pub(crate) mod renewing_lease;
 pub(crate) mod replay;
+pub(crate) mod scan;
+mod scan_pages;
 mod single_keys;
 pub(crate) mod single_watch;
 pub(crate) mod space_use;
+mod timers;
 mod turns;
+pub(crate) mod update;
 mod upkeep;
+pub(crate) mod watch_iter;
+pub(crate) mod write_permit;
 
 /// An open keyspace; clones share it.
 ///
@@ -65,7 +78,12 @@ mod upkeep;
 #[derive(Clone)]
 pub struct Keyspace {
     pub(crate) inner: Arc<KeyspaceInner>,
+    /// `None` in a handle that does not keep the keyspace open.
+    _owner: Option<Arc<KeyspaceOwner>>,
 }
+
+/// Stops the keyspace when it is dropped.
+struct KeyspaceOwner(Arc<KeyspaceInner>);
 
 pub(crate) struct KeyspaceInner {
     pub(crate) shared: Arc<Shared>,
@@ -75,11 +93,19 @@ pub(crate) struct KeyspaceInner {
     opened: OpenReport,
     command_bytes_max: AtomicUsize,
     held: Mutex<HeldParts>,
+    /// Set before the directory is released. From then on, somebody else may change the data.
+    is_closed: AtomicBool,
+    timers: Arc<Timers>,
+    /// Limits the unused `WritePermit`s.
+    write_permits: Arc<Semaphore>,
+    updating: KeyLocks,
+    auto_compaction: Mutex<AutoCompactionStats>,
 }
 
 /// Released by `close`.
 struct HeldParts {
     threads: Threads,
+    compactor: Option<JoinHandle<()>>,
     directory: Directory,
 }
 
@@ -114,16 +140,37 @@ impl Keyspace {
 
     fn new(opened: Opened, environment: &Environment) -> Keyspace {
         let Opened { shared, hub, directory, threads, report } = opened;
-        let inner = KeyspaceInner {
+        let inner = Arc::new(KeyspaceInner {
+            timers: Timers::new(shared.clock.clone()),
+            write_permits: Arc::new(Semaphore::new(shared.queue.half_limit().min(Semaphore::MAX_PERMITS))),
             shared,
             hub,
             entropy: environment.entropy.clone(),
             identity: directory.identity,
             opened: report,
             command_bytes_max: AtomicUsize::new(COMMAND_BYTES_MAX),
-            held: Mutex::new(HeldParts { threads, directory }),
-        };
-        Keyspace { inner: Arc::new(inner) }
+            held: Mutex::new(HeldParts { threads, compactor: None, directory }),
+            is_closed: AtomicBool::new(false),
+            updating: KeyLocks::default(),
+            auto_compaction: Mutex::default(),
+        });
+        Keyspace { _owner: Some(Arc::new(KeyspaceOwner(inner.clone()))), inner }
+    }
+
+    /// A handle for futures and background work, which does not keep the keyspace open.
+    fn unowned(&self) -> Keyspace {
+        Keyspace { inner: self.inner.clone(), _owner: None }
+    }
+
+    /// Errors: `Stopped` once the keyspace is closed.
+    fn check_open(&self) -> Result<(), Error> {
+        if self.inner.is_closed.load(Ordering::SeqCst) { Err(Error::Stopped) } else { Ok(()) }
+    }
+
+    /// Runs a read. Errors: `Stopped` if the keyspace is closed, or if the read fails while it is being closed.
+    fn while_open<T>(&self, read: impl FnOnce() -> Result<T, Error>) -> Result<T, Error> {
+        self.check_open()?;
+        read().or_else(|error| self.check_open().and(Err(error)))
     }
 
     /// Raises the limit for one write from [`COMMAND_BYTES_MAX`] to `bytes`, at most to [`LARGE_COMMAND_BYTES_MAX`].
@@ -154,7 +201,7 @@ impl Keyspace {
     /// Makes revisions below `revision` unreadable. Replies with the store's revision. Errors: `Compacted`, `Future`.
     ///
     /// Waits until watches that are up to date have all events up to `revision`, so that compaction never deletes a
-    /// version that they need.
+    /// version that they need. Dropping the outcome does not cancel the compaction.
     pub fn compact(&self, revision: i64) -> Pending<Revision> {
         let done = |reply| if let Reply::Done(revision, _) = reply { Some(revision) } else { None };
         let published = self.inner.shared.published().revision;
@@ -162,10 +209,14 @@ impl Keyspace {
         if self.inner.hub.reached() >= needed {
             return self.send(Command::Compact(revision), done);
         }
-        let keyspace = self.clone();
+
+        let keyspace = self.unowned();
+        let (sender, queued) = oneshot::channel();
+        let send = move || drop(sender.send(keyspace.send(Command::Compact(revision), done)));
+        let deferred = self.inner.hub.deferred.call_at(needed, Box::new(send));
         Pending::new(async move {
-            keyspace.inner.hub.wait_for(needed).await;
-            keyspace.send(Command::Compact(revision), done).await
+            deferred?;
+            queued.await.map_err(|_| Error::Stopped)?.await
         })
     }
 
@@ -195,12 +246,12 @@ impl Keyspace {
     }
 
     /// Makes every write that was acknowledged before this call visible to later reads. Costs nothing on a local log.
-    /// Errors: the error that ended the keyspace.
+    /// Errors: the error that ended the keyspace; `Stopped` if it is closed.
     pub fn barrier(&self) -> Result<(), Error> {
         if self.inner.shared.sequencer.is_shared() {
-            return self.caught_up().wait();
+            return self.caught_up().wait().and_then(|()| self.check_open());
         }
-        self.inner.shared.failure().map_or(Ok(()), Err)
+        self.inner.shared.failure().map_or_else(|| self.check_open(), Err)
     }
 
     /// The current revision.
@@ -298,9 +349,10 @@ impl Keyspace {
         self.inner.shared.clock.wall_ms()
     }
 
-    /// Makes the committer look at the clock: for clocks that only move when told to.
+    /// Makes leases and timeouts look at the clock: for clocks that only move when told to.
     pub fn poke(&self) {
         self.inner.shared.queue.poke();
+        self.inner.timers.poke();
     }
 
     /// Resolves with the error that ended the keyspace; never if it is closed in order.
@@ -309,21 +361,44 @@ impl Keyspace {
     }
 
     /// Refuses new commands with `Stopped`, finishes running ones, ends watch streams, flushes, and releases the
-    /// directory. Blocks. Errors: the error that ended the keyspace before.
+    /// directory. Later reads fail with `Stopped`. Blocks. Errors: the error that ended the keyspace before.
     pub fn close(&self) -> Result<(), Error> {
+        // Compactions that wait for watches must reach the queue first.
+        if let Some(awaited) = self.inner.hub.deferred.last_awaited() {
+            block_on(self.inner.hub.wait_for(awaited));
+        }
+
         self.inner.end(QueueEnd::Orderly);
         self.inner.shared.failure().map_or(Ok(()), Err)
     }
 
     /// Queues a command. The future is its outcome, and reads the missing parts of the answer.
     pub(crate) fn send<T: Send + 'static>(&self, command: Command, pick: fn(Reply) -> Option<T>) -> Pending<T> {
-        match self.submit(command, usize::MAX) {
+        self.send_to(QueuePlace::IfFree, command, pick)
+    }
+
+    fn send_to<T: Send + 'static>(
+        &self,
+        place: QueuePlace,
+        command: Command,
+        pick: fn(Reply) -> Option<T>,
+    ) -> Pending<T> {
+        match self.submit_to(place, command, usize::MAX) {
             Ok(receiver) => Pending::new(async move { Committed::new(receiver.await, pick)?.read(&ToTheEnd) }),
             Err(error) => Pending::new(std::future::ready(Err(error))),
         }
     }
 
     fn submit(&self, command: Command, effort_max: usize) -> Result<oneshot::Receiver<Settled>, Error> {
+        self.submit_to(QueuePlace::IfFree, command, effort_max)
+    }
+
+    fn submit_to(
+        &self,
+        place: QueuePlace,
+        command: Command,
+        effort_max: usize,
+    ) -> Result<oneshot::Receiver<Settled>, Error> {
         let shared = &self.inner.shared;
         if let Some(error) = shared.over() {
             return Err(if error.is_final() { Error::Stopped } else { error });
@@ -334,7 +409,7 @@ impl Keyspace {
         }
         let (reply, receiver) = oneshot::channel();
         let called = Some(shared.clock.monotonic());
-        shared.queue.push(Queued { command, bytes, effort_max, reply: Some(reply), called })?;
+        shared.queue.push_to(place, Queued { command, bytes, effort_max, reply: Some(reply), called })?;
         Ok(receiver)
     }
 }
@@ -353,6 +428,14 @@ impl KeyspaceInner {
         let mut held = lock(&self.held);
         held.threads.join(&self.shared);
         self.hub.end();
+        self.timers.end();
+        self.write_permits.close();
+        if let Some(compactor) = held.compactor.take() {
+            compactor.thread().unpark();
+            open::join(compactor, &self.shared);
+        }
+
+        self.is_closed.store(true, Ordering::SeqCst);
         // Nothing may be written after the lock is released, not even by redb on drop. Every commit is already
         // complete.
         self.shared.base().halt();
@@ -360,8 +443,8 @@ impl KeyspaceInner {
     }
 }
 
-impl Drop for KeyspaceInner {
+impl Drop for KeyspaceOwner {
     fn drop(&mut self) {
-        self.end(QueueEnd::Abrupt);
+        self.0.end(QueueEnd::Abrupt);
     }
 }

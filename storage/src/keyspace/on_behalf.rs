@@ -77,7 +77,7 @@ impl OnBehalf<'_> {
 
     /// Sends a command that compacts, once watches that are up to date have their events.
     fn send_delivered(self, upto: i64, command: Command) -> Pending<Judged<Revision>> {
-        let keyspace = self.keyspace.clone();
+        let keyspace = self.keyspace.unowned();
         let caller = self.caller;
         Pending::new(async move {
             keyspace.inner.hub.wait_for(Revision(upto).min(keyspace.revision())).await;
@@ -134,7 +134,7 @@ impl OnBehalf<'_> {
         if early.is_ok() {
             return self.queue(command, effort_max, pick);
         }
-        let keyspace = self.keyspace.clone();
+        let keyspace = self.keyspace.unowned();
         let caller = self.caller;
         Pending::new(async move {
             // Another member may just have granted the permission.

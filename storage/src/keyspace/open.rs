@@ -365,7 +365,7 @@ impl Threads {
 }
 
 /// Starts a thread. A panic in `work` fails the keyspace. `last` always runs, so that no caller is left waiting.
-fn spawn(
+pub(super) fn spawn(
     name: &'static str,
     shared: &Arc<Shared>,
     work: impl FnOnce() + Send + 'static,
@@ -383,7 +383,7 @@ fn spawn(
     thread.spawn(inherit!(guarded)).map_err(|error| Error::io(format!("start the {name} thread"), &error))
 }
 
-fn join(thread: JoinHandle<()>, shared: &Shared) {
+pub(super) fn join(thread: JoinHandle<()>, shared: &Shared) {
     let name = thread.thread().name().unwrap_or("unnamed").to_owned();
     if thread.join().is_err() {
         shared.panicked(&name);

@@ -51,6 +51,7 @@ impl Keyspace {
         each: &mut dyn FnMut(Selected) -> Result<(), Error>,
     ) -> Result<(Revision, bool), Error> {
         assert!(txn.is_read_only(), "a transaction of only reads was expected");
+        self.check_open()?;
         let shared = &self.inner.shared;
         // Counts belong to the view, so they are asked for before the branch is known.
         let (view, mut questions) = {
@@ -75,6 +76,7 @@ impl Keyspace {
                 each(selected)
             });
         questions.iter().for_each(|(_, question, counted)| shared.settle(question, *counted));
+        self.check_open()?;
         let succeeded = succeeded?;
         self.inner.shared.meters.ranges.add(ranges);
         self.inner.shared.meters.txns.add(u64::from(ranges > 1));
@@ -89,7 +91,7 @@ impl Keyspace {
     /// Reads a range as long as `permit` lets it go on; blocks on the disk. Errors: `Compacted`, `Future`, those of
     /// `permit`.
     pub fn range_with(&self, request: &RangeRequest, permit: &dyn ReadPermit) -> Result<RangeReply, Error> {
-        self.select(request, permit)?.into_reply(permit)
+        self.while_open(|| self.select(request, permit)?.into_reply(permit))
     }
 
     /// Reads the keys of a range; the listing fetches the values on demand. Blocks on the disk. Errors: `Compacted`,
@@ -100,14 +102,14 @@ impl Keyspace {
 
     /// Reads a range like `list`, as long as `permit` lets it go on. Errors: `Compacted`, `Future`, those of `permit`.
     pub fn list_with(&self, request: &RangeRequest, permit: &dyn ReadPermit) -> Result<Listing, Error> {
-        self.select(request, permit).map(Listing::new)
+        self.while_open(|| self.select(request, permit)).map(Listing::new)
     }
 
     /// The number of keys. The first call blocks on the disk to read them all; the count is then kept up to date. It is no range in the
     /// metrics. Errors: `Io`, `Corrupt`.
     pub fn count_keys(&self) -> Result<i64, Error> {
         let request = RangeRequest { content: Content::CountOnly, ..RangeRequest::new(KeyRange::all()) };
-        Ok(self.select_unmetered(&request, &ToTheEnd)?.count)
+        Ok(self.while_open(|| self.select_unmetered(&request, &ToTheEnd))?.count)
     }
 
     fn select(&self, request: &RangeRequest, permit: &dyn ReadPermit) -> Result<Selected, Error> {

@@ -2,31 +2,50 @@
 
 use std::collections::VecDeque;
 use std::fmt;
+use std::future::poll_fn;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use futures_core::{FusedStream, Stream};
 
 use crate::api::error::Error;
 use crate::api::types::Revision;
 use crate::keyspace::Keyspace;
 use crate::keyspace::pending::block_on;
+use crate::keyspace::timers::{Sleep, Timers};
 use crate::watch::{Event, StartAt, WatchMessage, WatchSpec, WatchStream};
 
 /// The changes of some keys: each once and in order. Dropping the watch cancels it.
 ///
 /// A watch that is read slowly loses nothing. It reads the stored changes later, unless they are compacted by then.
 /// Many watches can also share one [`WatchStream`].
-#[derive(Debug)]
+///
+/// Read it with [`next_batch`](Watch::next_batch), as a [`Stream`], or in a blocking `for` loop. The stream and the
+/// loop yield the error that ends the watch once, and then end.
 pub struct Watch {
-    stream: WatchStream,
+    stream: Arc<WatchStream>,
+    receiving: Option<Receiving>,
+    timers: Arc<Timers>,
+    progress: Option<ProgressTimer>,
     /// The revision after the last one received.
     next_revision: Revision,
     received: VecDeque<WatchBatch>,
     /// The error that follows `received`.
     end: Option<Error>,
+    /// The `Stream` has yielded `end`.
+    is_terminated: bool,
 }
 
-/// All events of one revision that concern a watch; at least one.
+type Receiving = Pin<Box<dyn Future<Output = Result<Vec<WatchMessage>, Error>> + Send + Sync>>;
+
+struct ProgressTimer {
+    interval: Duration,
+    due: Sleep,
+}
+
+/// All events of one revision that concern a watch. Only a [progress report](Watch::with_progress) has none.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct WatchBatch {
@@ -38,8 +57,8 @@ pub struct WatchBatch {
 
 /// The next batch of a watch: await it, or call `wait`. Dropping it loses no event.
 #[must_use = "await it, or call `wait`"]
-pub struct NextBatch<'a> {
-    future: Pin<Box<dyn Future<Output = Result<WatchBatch, Error>> + Send + 'a>>,
+pub struct NextBatch<'a, T = WatchBatch> {
+    future: Pin<Box<dyn Future<Output = Result<T, Error>> + Send + 'a>>,
 }
 
 impl Keyspace {
@@ -68,7 +87,16 @@ impl Keyspace {
         if let Some(WatchMessage::Refused { error, .. }) = answers.first() {
             return Err(error.clone());
         }
-        let mut watch = Watch { stream, next_revision: asked, received: VecDeque::new(), end: None };
+        let mut watch = Watch {
+            stream: Arc::new(stream),
+            receiving: None,
+            timers: self.inner.timers.clone(),
+            progress: None,
+            next_revision: asked,
+            received: VecDeque::new(),
+            end: None,
+            is_terminated: false,
+        };
         answers.into_iter().for_each(|message| watch.accept(message));
         Ok(watch)
     }
@@ -81,22 +109,75 @@ impl Watch {
     /// that read. `Stopped` if the keyspace is closed; the error that ended the keyspace. Every later call gives the
     /// same error.
     pub fn next_batch(&mut self) -> NextBatch<'_> {
-        NextBatch { future: Box::pin(self.receive()) }
+        NextBatch { future: Box::pin(poll_fn(|context| self.poll_batch(context))) }
     }
 
-    async fn receive(&mut self) -> Result<WatchBatch, Error> {
+    /// Like [`next_batch`](Watch::next_batch), but gives `None` after `timeout`. The watch goes on, and loses no event.
+    pub fn next_batch_timeout(&mut self, timeout: Duration) -> NextBatch<'_, Option<WatchBatch>> {
+        let deadline = self.timers.sleep(timeout);
+        NextBatch { future: Box::pin(deadline.limit(poll_fn(|context| self.poll_batch(context)))) }
+    }
+
+    /// Reports progress after each `interval` without a batch. A report is a batch without events: no event up to its
+    /// revision follows. Store that revision as a bookmark, so that a watch of quiet keys can resume after a compaction.
+    ///
+    /// ```
+    /// # use std::time::Duration;
+    /// # use storage::{Keyspace, WatchSpec};
+    /// # let keyspace = Keyspace::builder("/data").file_system(storage::fs::SimFs::new()).open()?;
+    /// let mut watch = keyspace.watch(WatchSpec::key("quiet")?)?.with_progress(Duration::from_millis(10));
+    /// let report = watch.next_batch().wait()?;
+    /// assert!(report.is_progress() && report.revision == keyspace.revision());
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    #[must_use]
+    pub fn with_progress(self, interval: Duration) -> Watch {
+        Watch { progress: Some(ProgressTimer { interval, due: self.timers.sleep(interval) }), ..self }
+    }
+
+    fn poll_batch(&mut self, context: &mut Context<'_>) -> Poll<Result<WatchBatch, Error>> {
+        let batch = match self.poll_events(context) {
+            Poll::Ready(batch) => batch,
+            Poll::Pending => ready!(self.poll_progress(context)),
+        };
+
+        if let Some(progress) = &mut self.progress {
+            progress.due = self.timers.sleep(progress.interval);
+        }
+        Poll::Ready(batch)
+    }
+
+    fn poll_events(&mut self, context: &mut Context<'_>) -> Poll<Result<WatchBatch, Error>> {
         loop {
             if let Some(batch) = self.received.pop_front() {
-                return Ok(batch);
+                return Poll::Ready(Ok(batch));
             }
             if let Some(error) = &self.end {
-                return Err(error.clone());
+                return Poll::Ready(Err(error.clone()));
             }
-            match self.stream.recv_async().await {
+
+            let receiving = self.receiving.get_or_insert_with(|| {
+                let stream = self.stream.clone();
+                Box::pin(async move { stream.recv_async().await })
+            });
+            let messages = ready!(receiving.as_mut().poll(context));
+            self.receiving = None;
+            match messages {
                 Ok(messages) => messages.into_iter().for_each(|message| self.accept(message)),
                 Err(error) => self.end = Some(error),
             }
         }
+    }
+
+    fn poll_progress(&mut self, context: &mut Context<'_>) -> Poll<Result<WatchBatch, Error>> {
+        assert!(self.received.is_empty(), "progress never passes an event");
+        let Some(progress) = &mut self.progress else { return Poll::Pending };
+        ready!(Pin::new(&mut progress.due).poll(context))?;
+
+        // A stream that has work left wakes the task itself.
+        let Some(taken) = self.stream.taken_up_to() else { return Poll::Pending };
+        self.next_revision = self.next_revision.max(taken.next());
+        Poll::Ready(Ok(WatchBatch { revision: Revision(self.next_revision.0 - 1), events: Vec::new() }))
     }
 
     fn accept(&mut self, message: WatchMessage) {
@@ -118,28 +199,62 @@ impl Watch {
     }
 }
 
+impl Stream for Watch {
+    type Item = Result<WatchBatch, Error>;
+
+    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        if self.is_terminated {
+            return Poll::Ready(None);
+        }
+
+        let batch = ready!(self.poll_batch(context));
+        self.is_terminated = batch.is_err();
+        Poll::Ready(Some(batch))
+    }
+}
+
+impl FusedStream for Watch {
+    fn is_terminated(&self) -> bool {
+        self.is_terminated
+    }
+}
+
+impl fmt::Debug for Watch {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Watch")
+            .field("next_revision", &self.next_revision)
+            .field("end", &self.end)
+            .finish_non_exhaustive()
+    }
+}
+
 impl WatchBatch {
+    /// True for a [progress report](Watch::with_progress), which has no events.
+    pub fn is_progress(&self) -> bool {
+        self.events.is_empty()
+    }
+
     fn of(events: &[Arc<Event>]) -> Option<WatchBatch> {
         Some(WatchBatch { revision: events.first()?.revision(), events: events.to_vec() })
     }
 }
 
-impl NextBatch<'_> {
+impl<T> NextBatch<'_, T> {
     /// Blocks the thread until the batch is there. Errors: those of [`Watch::next_batch`].
-    pub fn wait(self) -> Result<WatchBatch, Error> {
+    pub fn wait(self) -> Result<T, Error> {
         block_on(self.future)
     }
 }
 
-impl Future for NextBatch<'_> {
-    type Output = Result<WatchBatch, Error>;
+impl<T> Future for NextBatch<'_, T> {
+    type Output = Result<T, Error>;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
         self.future.as_mut().poll(context)
     }
 }
 
-impl fmt::Debug for NextBatch<'_> {
+impl<T> fmt::Debug for NextBatch<'_, T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("NextBatch").finish_non_exhaustive()
     }

@@ -14,6 +14,7 @@ use crate::api::metrics::Watches;
 use crate::api::types::{Revision, RevisionPair};
 use crate::engine::shared::{Shared, View};
 use crate::locks::lock;
+use crate::watch::deferred::DeferredCalls;
 use crate::watch::events::{EventCache, RevisionEvents};
 use crate::watch::mailbox::Mailbox;
 use crate::watch::registry::WatcherRegistry;
@@ -31,6 +32,7 @@ pub(crate) struct Hub {
     inner: Mutex<HubInner>,
     /// `reached` and `ended`, readable without the lock.
     reached: watch::Sender<(Revision, bool)>,
+    pub(crate) deferred: DeferredCalls,
     queue_bytes: usize,
 }
 
@@ -57,6 +59,7 @@ impl Hub {
             viewing: Mutex::default(),
             inner: Mutex::new(inner),
             reached: watch::Sender::new((reached, false)),
+            deferred: DeferredCalls::new(reached),
             queue_bytes,
         }
     }
@@ -248,6 +251,7 @@ impl Hub {
 
     fn advance(&self, inner: &mut HubInner, reached: Revision) {
         inner.reached = reached;
+        self.deferred.advance(if inner.ended { Revision(i64::MAX) } else { reached });
         self.reached.send_replace((reached, inner.ended));
     }
 }

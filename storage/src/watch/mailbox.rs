@@ -282,7 +282,7 @@ impl MailboxInner {
         id
     }
 
-    fn is_idle(&self) -> bool {
+    pub(super) fn is_idle(&self) -> bool {
         self.queue.is_empty() && self.behind == 0
     }
 }

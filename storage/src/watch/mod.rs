@@ -12,6 +12,7 @@ use crate::api::types::{Revision, WatchId};
 mod awaiting;
 mod catch_up;
 mod constructors;
+mod deferred;
 mod events;
 pub(crate) mod hub;
 mod large_revision;

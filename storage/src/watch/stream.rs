@@ -85,6 +85,13 @@ impl WatchStream {
         self.mailbox.lock().behind > 0
     }
 
+    /// The revision up to which all events are taken; `None` if messages wait, or a watch is behind.
+    pub(crate) fn taken_up_to(&self) -> Option<Revision> {
+        // Read first: the hub queues the events of a revision before it reaches that revision.
+        let reached = self.hub.reached();
+        self.mailbox.lock().is_idle().then_some(reached)
+    }
+
     /// Waits until `take` has something or `is_behind` is true; after `Ended` for ever.
     pub async fn changed(&self) {
         self.mailbox.changed().await;

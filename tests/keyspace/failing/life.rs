@@ -327,7 +327,7 @@ impl Life {
             failure
         } else {
             self.call("close", |_| keyspace.close());
-            keyspace.barrier().err()
+            keyspace.barrier().err().filter(|error| *error != Error::Stopped)
         };
         if killed || failure.is_some() {
             self.disk.freeze();

@@ -5,6 +5,7 @@ pub(super) mod decoding;
 mod floor_choice;
 pub(super) mod history_count;
 pub(super) mod index_extract;
+mod key_from_end;
 pub(super) mod old_versions;
 mod raw_rows;
 pub(super) mod row_owner;

@@ -16,8 +16,8 @@ fn gated(machine: &Machine) -> (Gate, Keyspace) {
     (gate, keyspace)
 }
 
-/// A keyspace whose thread panicked tells everybody, and can still be closed.
-fn check_ended(keyspace: &Keyspace) {
+/// A keyspace whose thread panicked tells everybody, and can still be read and closed. Returns the value of "a".
+fn check_ended(keyspace: &Keyspace) -> Bytes {
     let other = keyspace.clone();
     within("a write", move || assert!(other.put(put("late", "1")).wait().is_err()));
     let other = keyspace.clone();
@@ -31,8 +31,10 @@ fn check_ended(keyspace: &Keyspace) {
         let stream = other.watch_stream();
         while !stream.recv().unwrap().iter().any(|message| matches!(message, WatchMessage::Ended)) {}
     });
+    let value = get(keyspace, "a").unwrap().value;
     let other = keyspace.clone();
     assert_eq!(within("closing", move || other.close()), Err(error));
+    value
 }
 
 #[test]
@@ -42,8 +44,7 @@ fn a_panic_of_the_committer_ends_the_keyspace() {
     gate.set("committer", Meets::Panic);
     let puts: Vec<_> = (0..20).map(|n| keyspace.put(put("a", format!("{n}")))).collect();
     within("the replies", move || puts.into_iter().for_each(|put| assert!(put.wait().is_err())));
-    check_ended(&keyspace);
-    assert_eq!(get(&keyspace, "a").unwrap().value, "1");
+    assert_eq!(check_ended(&keyspace), "1");
 }
 
 #[test]
@@ -56,8 +57,7 @@ fn a_panic_of_the_maintenance_thread_ends_the_keyspace() {
         let other = keyspace.clone();
         // It may have been on the disk already; what counts is that nobody waits.
         within("a flush", move || drop(other.flush()));
-        check_ended(&keyspace);
-        assert_eq!(get(&keyspace, "a").unwrap().value, "1");
+        assert_eq!(check_ended(&keyspace), "1");
     }
 }
 

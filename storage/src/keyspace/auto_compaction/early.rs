@@ -1,9 +1,9 @@
-//! Early compaction: frees a nearly full store from old revisions, before its apiserver gets round to that.
+//! Early compaction: frees a nearly full store from old revisions, before their regular compaction.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use storage::Revision;
+use crate::api::types::Revision;
 
 /// The store is nearly full if less than this share of its limit is free.
 const FREE_SHARE: u64 = 8;

@@ -1,0 +1,217 @@
+//! Changes one key by optimistic concurrency: read, compute, compare-and-swap, retry.
+
+use std::convert::Infallible;
+use std::fmt;
+use std::pin::Pin;
+use std::task::{Context, Poll};
+
+use bytes::Bytes;
+
+use crate::api::error::Error;
+use crate::api::reply::KeyValue;
+use crate::api::request::{Compare, DeleteRange, Key, Op, Put, PutLease, PutValue, RangeRequest, Txn};
+use crate::api::types::Revision;
+use crate::keyspace::Keyspace;
+use crate::keyspace::pending::block_on;
+
+/// The default bound for retries. They need no pause, because each waits for a commit.
+const RETRIES_MAX: u32 = 100;
+
+type Outcome<E> = Result<UpdateReply, UpdateError<E>>;
+type Running<'a, E> = Pin<Box<dyn Future<Output = Outcome<E>> + Send + 'a>>;
+
+/// An update of one key: await it, or call `wait`. See [`Keyspace::update`].
+///
+/// It begins when it is polled. Then finish it or drop it, because later updates of the key wait for it. Dropping it
+/// ends the retries, but does not cancel a queued write.
+#[must_use = "await it, or call `wait`"]
+pub struct Update<'a, E = Infallible> {
+    retries_max: u32,
+    /// Makes `running` from the bound, at the first poll.
+    start: Option<Box<dyn FnOnce(u32) -> Running<'a, E> + Send + 'a>>,
+    running: Option<Running<'a, E>>,
+}
+
+/// An update, done.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct UpdateReply {
+    /// The revision of the write; that of the read if nothing changed.
+    pub revision: Revision,
+    /// The key after the update; `None` if it does not exist.
+    pub kv: Option<KeyValue>,
+    /// The key as the last call of the closure saw it.
+    pub prev_kv: Option<KeyValue>,
+    /// The attempts that lost against another write.
+    pub conflicts: u32,
+}
+
+/// Why an update failed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum UpdateError<E = Infallible> {
+    /// The closure of [`Keyspace::try_update`] returned this error. Nothing was written.
+    Aborted(E),
+    /// Every attempt lost against another write. Nothing was written.
+    Conflict,
+    /// The read or the write failed.
+    Store(Error),
+}
+
+impl Keyspace {
+    /// Changes a key atomically. `change` gets the current key, if it exists, and returns the new value, or `None` to
+    /// delete the key. An unchanged value writes nothing. The key keeps its lease.
+    ///
+    /// If another write comes in between, `change` runs again, up to [100 more times](Update::max_retries). Updates of
+    /// one key take turns, so they do not conflict with each other, and `change` must not wait for one of them.
+    /// The write [waits for the queue](Keyspace::reserve). The read may block on the disk.
+    ///
+    /// ```
+    /// # use storage::Keyspace;
+    /// # let keyspace = Keyspace::builder("/data").file_system(storage::fs::SimFs::new()).open()?;
+    /// for _ in 0..3 {
+    ///     keyspace.update("visits", |current| Some([current.map_or(0, |kv| kv.value[0]) + 1])).wait()?; // or .await?
+    /// }
+    /// assert_eq!(keyspace.get("visits")?.unwrap().value[0], 3);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn update<'a, V: AsRef<[u8]>>(
+        &self,
+        key: impl AsRef<[u8]>,
+        mut change: impl FnMut(Option<&KeyValue>) -> Option<V> + Send + 'a,
+    ) -> Update<'a> {
+        self.try_update(key, move |current| Ok(change(current)))
+    }
+
+    /// Like [`update`](Keyspace::update), but `change` can abort with an error of its own.
+    ///
+    /// ```
+    /// # use storage::{Keyspace, UpdateError};
+    /// # let keyspace = Keyspace::builder("/data").file_system(storage::fs::SimFs::new()).open()?;
+    /// let shout = keyspace.try_update("greeting", |current| match current {
+    ///     Some(kv) => Ok(Some(kv.value.to_ascii_uppercase())),
+    ///     None => Err("no greeting"),
+    /// });
+    /// assert_eq!(shout.wait(), Err(UpdateError::Aborted("no greeting")));
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn try_update<'a, V: AsRef<[u8]>, E: 'a>(
+        &self,
+        key: impl AsRef<[u8]>,
+        mut change: impl FnMut(Option<&KeyValue>) -> Result<Option<V>, E> + Send + 'a,
+    ) -> Update<'a, E> {
+        let keyspace = self.unowned();
+        let key = Key::copy_of(key);
+        let change =
+            move |current: Option<&KeyValue>| Ok(change(current)?.map(|value| Bytes::copy_from_slice(value.as_ref())));
+
+        let start = move |retries_max| -> Running<'a, E> {
+            Box::pin(async move { keyspace.run_update(key?, retries_max, change).await })
+        };
+        Update { retries_max: RETRIES_MAX, start: Some(Box::new(start)), running: None }
+    }
+
+    async fn run_update<E>(
+        &self,
+        key: Key,
+        retries_max: u32,
+        mut change: impl FnMut(Option<&KeyValue>) -> Result<Option<Bytes>, E>,
+    ) -> Outcome<E> {
+        let _turn = self.inner.updating.lock(&key).await;
+        // No comparison guards an update that writes nothing, so its read must not be stale.
+        self.caught_up().await?;
+
+        for conflicts in 0..=retries_max {
+            let mut read = self.range(&RangeRequest::key(&key)?)?;
+            let prev_kv = read.kvs.pop();
+            let value = change(prev_kv.as_ref()).map_err(UpdateError::Aborted)?;
+            if value.as_ref() == prev_kv.as_ref().map(|kv| &kv.value) {
+                return Ok(UpdateReply { revision: read.revision, kv: prev_kv.clone(), prev_kv, conflicts });
+            }
+
+            let swap = swap(&key, prev_kv.as_ref(), value.clone())?;
+            let reply = self.reserve().await?.txn(swap).await?;
+            if reply.succeeded {
+                let kv = value.map(|value| written(&key, prev_kv.as_ref(), value, reply.revision));
+                return Ok(UpdateReply { revision: reply.revision, kv, prev_kv, conflicts });
+            }
+        }
+        Err(UpdateError::Conflict)
+    }
+}
+
+/// A transaction that writes `value` if the key is still as `seen`.
+fn swap(key: &Key, seen: Option<&KeyValue>, value: Option<Bytes>) -> Result<Txn, Error> {
+    let lease = if seen.is_some() { PutLease::Keep } else { PutLease::Detach };
+    let write = match value {
+        Some(value) => Op::Put(Put { key: key.clone(), value: PutValue::Set(value), lease, prev_kv: false }),
+        None => Op::DeleteRange(DeleteRange::key(key)?),
+    };
+    Ok(Txn::new().when(Compare::mod_revision(key, seen.map_or(0, |kv| kv.mod_revision))?).then(write))
+}
+
+/// The key as a successful swap has left it.
+fn written(key: &Key, seen: Option<&KeyValue>, value: Bytes, revision: Revision) -> KeyValue {
+    KeyValue {
+        key: key.bytes().clone(),
+        create_revision: seen.map_or(revision.0, |kv| kv.create_revision),
+        mod_revision: revision.0,
+        version: seen.map_or(1, |kv| kv.version + 1),
+        value,
+        lease: seen.map_or(0, |kv| kv.lease),
+    }
+}
+
+impl<E> Update<'_, E> {
+    /// Sets how often the update is retried after a conflict; with 0 it is tried once. Has no effect once it has begun.
+    pub fn max_retries(self, retries: u32) -> Self {
+        Update { retries_max: retries, ..self }
+    }
+
+    /// Blocks the thread until the update is durable.
+    pub fn wait(self) -> Result<UpdateReply, UpdateError<E>> {
+        block_on(self)
+    }
+}
+
+impl<E> Future for Update<'_, E> {
+    type Output = Result<UpdateReply, UpdateError<E>>;
+
+    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
+        if let Some(start) = self.start.take() {
+            self.running = Some(start(self.retries_max));
+        }
+        self.running.as_mut().expect("it has started").as_mut().poll(context)
+    }
+}
+
+impl<E> fmt::Debug for Update<'_, E> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Update").field("max_retries", &self.retries_max).finish_non_exhaustive()
+    }
+}
+
+impl UpdateReply {
+    /// True if the update has written or deleted the key.
+    pub fn changed(&self) -> bool {
+        self.kv != self.prev_kv
+    }
+}
+
+impl<E> From<Error> for UpdateError<E> {
+    fn from(error: Error) -> UpdateError<E> {
+        UpdateError::Store(error)
+    }
+}
+
+impl<E: fmt::Display> fmt::Display for UpdateError<E> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            UpdateError::Aborted(error) => error.fmt(f),
+            UpdateError::Conflict => write!(f, "another write changed the key during each attempt to update it"),
+            UpdateError::Store(error) => error.fmt(f),
+        }
+    }
+}
+
+impl<E: fmt::Debug + fmt::Display> std::error::Error for UpdateError<E> {}
