@@ -4,7 +4,7 @@ use sternpost::{Compare, Error, Keyspace, LeaseId, Put, Revision, Txn, WatchSpec
 
 const LOCK: &str = "locks/printer";
 
-/// A held lock. It ends with its lease, unless `Keyspace::lease_keep_alive` renews that in time.
+/// A held lock. It ends with its lease, which a holder with longer work would get from `Keyspace::renewing_lease`.
 struct Lock {
     lease: LeaseId,
     /// The revision that created the lock's key. No other holder has the same.

@@ -1,17 +1,23 @@
 //! Uses the storage layer in `store.rs` as the clients of an apiserver do: `cargo run --example apiserver`.
 
+mod merge_patch;
 mod store;
+
+use std::time::Duration;
 
 use serde_json::json;
 use sternpost::Keyspace;
-use store::{ApiError, Object, ObjectEvent, ObjectStore};
+use store::{ApiError, Object, ObjectEvent, ObjectStore, Scale};
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<(), ApiError> {
     let dir = tempfile::tempdir().expect("a temporary directory");
-    let keyspace = Keyspace::builder(&dir).open().expect("a new keyspace");
+    let keyspace = Keyspace::builder(&dir).auto_compact(Duration::from_secs(300)).open().expect("a new keyspace");
     a_losing_update_gets_409_and_retries(&ObjectStore::new(&keyspace, "deployments")).await?;
     only_the_spec_raises_the_generation(&ObjectStore::new(&keyspace, "statefulsets")).await?;
+    a_status_names_the_generation_that_it_answers(&ObjectStore::new(&keyspace, "replicasets")).await?;
+    concurrent_patches_all_apply(&ObjectStore::new(&keyspace, "services")).await?;
+    a_bookmark_saves_a_quiet_watch_from_410(&ObjectStore::new(&keyspace, "secrets"), &keyspace).await?;
     all_pages_show_one_revision(&ObjectStore::new(&keyspace, "pods")).await?;
     a_watch_resumes_until_a_compaction(&ObjectStore::new(&keyspace, "configmaps"), &keyspace).await
 }
@@ -59,6 +65,64 @@ async fn only_the_spec_raises_the_generation(store: &ObjectStore) -> Result<(), 
     // An update that changes nothing writes nothing.
     assert_eq!(store.update(&scaled).await?, scaled);
     println!("after one new status and one new spec, the generation is {}", scaled.generation);
+    Ok(())
+}
+
+/// Reports that the replicas of the spec are running, as a controller would.
+async fn reconcile(store: &ObjectStore, name: &str) -> Result<Object, ApiError> {
+    let object = store.get(name)?;
+    let status = json!({"replicas": object.spec["replicas"], "observedGeneration": object.generation});
+    store.update_status(&Object { status, ..object }).await
+}
+
+async fn a_status_names_the_generation_that_it_answers(store: &ObjectStore) -> Result<(), ApiError> {
+    store.create("web", json!({"image": "web:1", "replicas": 1})).await?;
+    let seen = reconcile(store, "web").await?.scale();
+
+    // An autoscaler knows only the scale subresource.
+    let scale = store.update_scale("web", Scale { replicas: 5, ..seen }).await?;
+    assert_eq!((scale.replicas, scale.current_replicas), (5, 1));
+    assert_eq!(store.update_scale("web", Scale { replicas: 2, ..seen }).await, Err(ApiError::Conflict));
+
+    let scaled = store.get("web")?;
+    assert_eq!(scaled.spec, json!({"image": "web:1", "replicas": 5}));
+    assert!(!scaled.is_observed());
+    assert!(reconcile(store, "web").await?.is_observed());
+    println!("scaling makes generation {}, and observedGeneration follows", scaled.generation);
+    Ok(())
+}
+
+async fn concurrent_patches_all_apply(store: &ObjectStore) -> Result<(), ApiError> {
+    let created = store.create("web", json!({"ports": [80], "selector": {"app": "web", "track": "canary"}})).await?;
+
+    let ports = json!({"spec": {"ports": [443]}});
+    let selector = json!({"spec": {"selector": {"track": null}}});
+    tokio::try_join!(store.patch("web", &ports), store.patch("web", &selector))?;
+    let patched = store.get("web")?;
+    assert_eq!(patched.spec, json!({"ports": [443], "selector": {"app": "web"}}));
+    assert_eq!(store.patch("web", &ports).await?, patched);
+
+    let guarded = json!({"resourceVersion": created.resource_version, "spec": {"ports": []}});
+    assert_eq!(store.patch("web", &guarded).await, Err(ApiError::Conflict));
+    assert_eq!(store.patch("web", &json!([])).await, Err(ApiError::Invalid));
+    println!("two merge patches at once give {}", patched.spec);
+    Ok(())
+}
+
+async fn a_bookmark_saves_a_quiet_watch_from_410(store: &ObjectStore, keyspace: &Keyspace) -> Result<(), ApiError> {
+    let listed = store.list(10, None)?.resource_version;
+    let mut watch = store.watch(listed)?.with_bookmarks(Duration::from_millis(10));
+
+    let busy = ObjectStore::new(keyspace, "events");
+    busy.create("one", json!({})).await?;
+    let newest = busy.create("two", json!({})).await?.resource_version;
+    keyspace.compact(newest).await?;
+    assert_eq!(watch.next().await?, [ObjectEvent::Bookmark(newest)]);
+
+    let created = store.create("token", json!({})).await?;
+    assert_eq!(store.watch(listed)?.next().await, Err(ApiError::Gone));
+    assert_eq!(store.watch(newest)?.next().await?, [ObjectEvent::Added(created)]);
+    println!("resource version {listed} is compacted, but a watch resumes at its bookmark {newest}");
     Ok(())
 }
 
