@@ -2,10 +2,12 @@
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "a test that panics has failed")]
 
 use std::fs;
+use std::net::TcpListener;
 use std::path::Path;
+use std::process::Command;
 
 use etcd_client::Client;
-use kit::support::program::{Run, sternpost, verify};
+use kit::support::program::{Run, program, sternpost, verify};
 use kit::support::server::{Server, free_port};
 
 use crate::volume::fixture::Volume;
@@ -148,4 +150,115 @@ async fn a_hand_back_names_the_space_that_it_lacks() {
 
     volume.remove_filler();
     sternpost("hand-back --data-dir").arg(server.data()).run().printed();
+}
+
+#[tokio::test]
+async fn the_manuals_downgrade_moves_only_our_folder() {
+    let mut server = stopped_with_a_key(&[IN_ETCDS_PLACE]).await;
+    let data = server.data();
+    let line = include_str!("../../docs/operate/upgrade.md").lines().find_map(|line| line.strip_prefix("cd DIR && "));
+    let moves_up = || Command::new("sh").args(["-c", line.unwrap()]).current_dir(&data).status().unwrap().success();
+
+    sternpost("hand-back --data-dir").arg(&data).run().printed();
+    assert!(!moves_up());
+    assert_eq!(keys_after_a_start(&mut server).await, 1);
+
+    assert!(moves_up());
+    assert!(!moves_up());
+    assert!(data.join("identity").is_file() && data.join("member").is_file());
+    assert_eq!(keys_after_a_start(&mut server).await, 1);
+}
+
+#[tokio::test]
+async fn a_failed_start_leaves_a_flat_directory_flat() {
+    let port = free_port();
+    let mut member =
+        stopped_with_a_key(&["--replicated", &format!("--listen-peer-urls=http://127.0.0.1:{port}")]).await;
+    let _taken = TcpListener::bind(("127.0.0.1", port)).unwrap();
+    let mut single = stopped_with_a_key(&[]).await;
+    fs::write(single.data().join("base.redb"), [7; 8192]).unwrap();
+
+    for (server, reason) in [(&mut member, "cannot listen"), (&mut single, "is damaged")] {
+        let before = names(&server.data());
+        server.give(&[IN_ETCDS_PLACE]);
+        check_no_start(server, reason).await;
+        assert!(before.iter().all(|name| server.data().join(name).exists()), "{}", server.log());
+    }
+}
+
+#[tokio::test]
+async fn in_etcds_place_a_note_without_data_begins_no_store() {
+    for note in ["adopted", "own-member", "terms"] {
+        let mut server = Server::prepare(&[IN_ETCDS_PLACE]);
+        let folder = server.data().join("member");
+        fs::create_dir_all(&folder).unwrap();
+        fs::write(folder.join(note), r#"{"name":"one","peer_urls":["http://127.0.0.1:1"]}"#).unwrap();
+
+        check_no_start(&mut server, "only a part of a data directory").await;
+    }
+}
+
+#[tokio::test]
+async fn a_resumed_move_is_logged() {
+    let mut server = stopped_with_a_key(&[IN_ETCDS_PLACE]).await;
+    let identity = server.data().join("member/identity");
+    fs::rename(&identity, identity.with_extension("moving")).unwrap();
+
+    server.start_again().await;
+    server.await_line("moved the data into this folder").await;
+}
+
+#[tokio::test]
+async fn no_empty_store_begins_beside_etcds_separate_wal() {
+    let mut server = stopped_with_a_key(&[IN_ETCDS_PLACE]).await;
+    let wal_dir = server.scratch().join("wal");
+    let flag = format!("--wal-dir={}", wal_dir.display());
+    fs::create_dir(&wal_dir).unwrap();
+    sternpost("hand-back --data-dir").arg(server.data()).arg(&flag).run().printed();
+    server.give(&[&flag]);
+    for _ in 0..2 {
+        assert_eq!(keys_after_a_start(&mut server).await, 1);
+    }
+
+    fs::remove_dir_all(server.data()).unwrap();
+    check_no_start(&mut server, "--wal-dir holds the WAL of an etcd").await;
+
+    fs::remove_dir_all(&wal_dir).unwrap();
+    assert_eq!(keys_after_a_start(&mut server).await, 0);
+}
+
+#[tokio::test]
+async fn the_check_warns_that_the_data_leaves_the_target_of_a_link() {
+    let server = stopped_with_a_key(&[IN_ETCDS_PLACE]).await;
+    let folder = server.data().join("member");
+    let target = server.scratch().join("elsewhere");
+    sternpost("hand-back --data-dir").arg(server.data()).run().printed();
+    fs::rename(&folder, &target).unwrap();
+    std::os::unix::fs::symlink(&target, &folder).unwrap();
+
+    let table = sternpost("check-migration --data-dir").arg(server.data()).run().printed();
+    assert!(table.contains("warning   folder   member is a symbolic link"), "{table}");
+}
+
+#[tokio::test]
+async fn a_mount_point_is_refused_before_any_work() {
+    if kit::size(0, 1, 1) == 0 || !rustix::process::geteuid().is_root() {
+        return kit::skip("it needs STERNPOST_TEST_SIZE=long, and root to mount a folder");
+    }
+    let server = stopped_with_a_key(&[IN_ETCDS_PLACE]).await;
+    let check_refused = |command: &str| {
+        let script = r#"mount --bind member member && exec "$@" --data-dir . 2>&1"#;
+        let mut unshare = Command::new("unshare");
+        unshare.args(["--mount", "sh", "-c", script, "sh"]).arg(program()).arg(command);
+        let output = unshare.current_dir(server.data()).output().unwrap();
+
+        let text = String::from_utf8_lossy(&output.stdout);
+        assert!(output.status.code() == Some(1) && text.contains("is a mount point"), "{text}");
+    };
+
+    check_refused("hand-back");
+    assert_eq!(names(&server.data()), ["member"]);
+
+    sternpost("hand-back --data-dir").arg(server.data()).run().printed();
+    check_refused("check-migration");
 }

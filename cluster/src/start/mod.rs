@@ -60,6 +60,8 @@ pub struct StartFacts {
     pub grows: bool,
     /// Why the process has restarted, if it has.
     pub defect: Option<Defect>,
+    /// `--wal-dir` holds the WAL of an etcd.
+    pub has_etcd_wal: bool,
     /// From `CheckBackup`: the bucket has the backup of a store.
     pub has_backup_of_store: bool,
     /// From `Replace` or `FindSeat`: a table of members has an entry for this directory.
@@ -173,6 +175,8 @@ pub enum StartRefusal {
     Unreadable(Error),
     /// etcd's folder has a write-ahead log, but no database file.
     EtcdDatabaseMissing,
+    /// The directory is empty, and `--wal-dir` holds the WAL of an etcd.
+    BesideEtcdWal,
     /// The directory has both our data and etcd's.
     TwoStores,
     /// `--restore-if-missing` is given to a member.
@@ -263,8 +267,17 @@ impl Start<'_> {
         match self.dir.etcd {
             EtcdFolder::Database => self.beside_etcd_database(),
             EtcdFolder::WalOnly if self.flags.adopts && lacks_identity => Err(StartRefusal::EtcdDatabaseMissing),
+            _ if self.flags.adopts && self.facts.has_etcd_wal && self.begins_empty() => {
+                Err(StartRefusal::BesideEtcdWal)
+            }
             EtcdFolder::Missing | EtcdFolder::WalOnly | EtcdFolder::Bare => Ok(None),
         }
+    }
+
+    /// True if the directory has no data, and the flags name no source of it.
+    fn begins_empty(&self) -> bool {
+        let rejoins = self.flags.member.is_some_and(|member| member.rejoins && member.lists_several);
+        self.dir.is_new() && !self.flags.must_exist && !self.flags.restores && !rejoins
     }
 
     fn beside_etcd_database(&self) -> Decision {

@@ -78,6 +78,13 @@ member            | adopt invalid                | InvalidMemberFlags
 lost-log          | adopt                        | CheckValueFiles LostLog
 corrupt           | adopt                        | Unreadable
 
+empty             | wal-dir                      | ServeAlone
+empty             | adopt wal-dir                | BesideEtcdWal
+empty             | adopt wal-dir replicated several | BesideEtcdWal
+empty             | adopt wal-dir replicated several existing | Join StartLog RearmForce Serve
+empty             | adopt wal-dir rejoin several | FindSeat TakeSeat StartLog RearmForce Serve
+single nested     | adopt wal-dir                | ServeAlone
+
 empty             | backup                       | CheckBackup ServeAlone
 empty             | backup stored                | CheckBackup BesideBackup
 empty             | backup stored unlisted       | CheckBackup Unlisted
@@ -143,6 +150,7 @@ fn run(dir_words: &[&str], words: &[&str]) -> Vec<String> {
     let mut dir = directory(dir_words);
     let mut facts = StartFacts {
         grows: has("grows"),
+        has_etcd_wal: has("wal-dir"),
         defect: has("unusable").then_some(Defect::Unusable).or(has("behind").then_some(Defect::Behind)),
         ..StartFacts::default()
     };

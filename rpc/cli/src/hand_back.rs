@@ -10,7 +10,7 @@ use std::time::Instant;
 
 use clap::{Arg, ArgMatches, Command, value_parser};
 use cluster::{MemberRow, MemberTable, Publication, RaftStore, StoppedLog};
-use rpc_node::members::{DirectoryNote, EtcdFounding, StoredRow, WAL_FOLDER};
+use rpc_node::members::{DirectoryNote, EtcdFounding, StoredRow, WAL_FOLDER, mount_point_obstacle};
 use rpc_services::is_peer_url;
 use storage::data_dir::{Entry, HandBack, free_name};
 use storage::fs::{FileSystem, RealFs};
@@ -50,6 +50,10 @@ pub(super) fn run(matches: &ArgMatches) -> Result<String, String> {
     let dir = matches.get_one::<PathBuf>("data-dir").expect("clap requires it");
     let failure = |error| format!("handing {} back: {error}; run the command again", dir.display());
     let hand_back = HandBack::resume(&RealFs, dir).map_err(|error| error.to_string())?;
+    if let Some(why) = mount_point_obstacle(dir) {
+        return Err(why);
+    }
+
     let source = hand_back.source();
     let wal_dir = wal_dir(matches, &source)?;
     let with_next_step = |error| verify::with_next_step(&error, &source);
@@ -71,7 +75,7 @@ pub(super) fn run(matches: &ArgMatches) -> Result<String, String> {
     }
     hand_back.install().map_err(failure)?;
 
-    if dir.extension().is_some_and(|suffix| suffix == "sternpost") {
+    if dir.ends_with(Entry::EtcdMember) || dir.extension().is_some_and(|suffix| suffix == "sternpost") {
         eprintln!("sternpost: start etcd with --data-dir {}; by default it uses another directory", dir.display());
     }
     Ok(format!("handed back {summary} seconds={:.1}", begun.elapsed().as_secs_f64()))

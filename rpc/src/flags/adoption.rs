@@ -1,5 +1,6 @@
 //! The flags about the data directory of an etcd.
 
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use clap::ArgMatches;
@@ -25,7 +26,7 @@ pub(super) fn data_dir(matches: &ArgMatches, name: &str) -> Result<PathBuf, Stri
     let given = matches.get_one::<String>("data-dir").map(PathBuf::from);
     let [own, of_etcd] = ["sternpost", "etcd"].map(|suffix| PathBuf::from(format!("{name}.{suffix}")));
     let dir = given.clone().map_or_else(|| default_dir(&own, &of_etcd, is_wanted), Ok)?;
-    if is_wanted && !dir.exists() {
+    if is_wanted && dir.is_relative() && !dir.exists() {
         if given.is_none() {
             check_no_data_at(Path::new(BITNAMI_DIR))?;
         }
@@ -44,14 +45,18 @@ fn default_dir(own: &Path, of_etcd: &Path, is_wanted: bool) -> Result<PathBuf, S
 }
 
 fn check_no_data_at(dir: &Path) -> Result<(), String> {
-    if holds_data(dir) {
-        return Err(format!(
-            "the data directory does not exist in the working directory, but {} holds data; give --data-dir or \
-             ETCD_DATA_DIR that absolute path",
-            dir.display()
-        ));
-    }
-    Ok(())
+    let sign = match dir.read_dir() {
+        _ if holds_data(dir) => "holds data".to_owned(),
+        Err(error) if !matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => {
+            format!("may hold data, and cannot be read: {error}")
+        }
+        _ => return Ok(()),
+    };
+    Err(format!(
+        "the data directory does not exist in the working directory, but {} {sign}; give --data-dir or ETCD_DATA_DIR \
+         that absolute path",
+        dir.display()
+    ))
 }
 
 /// True for our data and for etcd's.
@@ -102,5 +107,16 @@ mod tests {
         {
             assert_eq!(check_no_data_at(with_files(&[file]).path()).is_err(), holds_data, "{file}");
         }
+    }
+
+    #[test]
+    fn an_unreadable_directory_may_hold_data() {
+        let top = with_files(&[]);
+        let dir = top.path().join("data");
+        assert_eq!(check_no_data_at(&dir), Ok(()));
+
+        // Permissions would not stop root.
+        std::os::unix::fs::symlink(&dir, &dir).unwrap();
+        assert!(check_no_data_at(&dir).unwrap_err().contains("cannot be read"));
     }
 }

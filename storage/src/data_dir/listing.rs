@@ -46,17 +46,20 @@ fn trace_of_data(fs: &dyn FileSystem, path: &Path) -> Option<String> {
         ));
     }
 
-    // A first start writes its identity before any guard, so only a replacement leaves a guard without one.
-    let guard = [Entry::SnapGuard, Entry::EtcdMember].into_iter().find(|guard| {
-        (*guard == Entry::EtcdMember || path.ends_with(Entry::EtcdMember)) && is_plain_file(fs, &guard.path(path))
-    })?;
+    // A first start writes its identity before any of these files, and a replacement leaves only the guards.
+    let is_nested = path.ends_with(Entry::EtcdMember);
     let is_replaced = [Entry::Replaced, Entry::Diverged].iter().any(|kept| exists(fs, &kept.path(path)));
-    (!is_replaced).then(|| {
-        format!(
-            "it holds the guard file {guard} but no data, so it is only a part of a data directory; copy all of that \
-             directory, or restore a snapshot; to begin an empty store, remove member"
-        )
-    })
+    let is_trace = |entry: &Entry| match entry {
+        Entry::EtcdMember => !is_replaced,
+        Entry::SnapGuard => is_nested && !is_replaced,
+        _ => is_nested,
+    };
+    let files = [Entry::SnapGuard, Entry::EtcdMember, Entry::Adopted, Entry::OwnMember, Entry::Terms];
+    let file = files.into_iter().filter(is_trace).find(|file| is_plain_file(fs, &file.path(path)))?;
+    Some(format!(
+        "it holds the file {file} but no data, so it is only a part of a data directory; copy all of that directory, \
+         or restore a snapshot; to begin an empty store, remove member"
+    ))
 }
 
 /// A folder that was `member` until a migration, a hand-back or an operator renamed it.

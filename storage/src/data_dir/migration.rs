@@ -9,7 +9,7 @@ use std::sync::Arc;
 use super::entries::Entry;
 use super::files::{exists, is_plain_file, is_taken, lock_for_moves, move_entries, unless_missing};
 use super::member_folder::{MemberFolder, add_guards, is_etcds};
-use super::nesting::Nesting;
+use super::nesting::{Nesting, NestingOutcome};
 use crate::api::error::Error;
 use crate::fs::{FileSystem, HeldLock};
 
@@ -29,8 +29,8 @@ impl Migration {
         Ok(Migration { fs: Arc::clone(fs), dir: dir.to_owned(), workshop: Entry::Adopting.path(dir), _lock: lock })
     }
 
-    /// Does the remaining steps of an interrupted exchange of `member`, or of a move into it.
-    pub fn finish_interrupted(fs: &Arc<dyn FileSystem>, dir: &Path) -> Result<(), Error> {
+    /// Does the remaining steps of an interrupted exchange of `member`, or of a move into it, whose outcome it returns.
+    pub fn finish_interrupted(fs: &Arc<dyn FileSystem>, dir: &Path) -> Result<Option<NestingOutcome>, Error> {
         let member = MemberFolder { fs: fs.as_ref(), dir };
         if member.unsettled().is_some() {
             let _lock = lock_for_moves(fs.as_ref(), dir)?;
@@ -43,12 +43,12 @@ impl Migration {
             // Only an empty workshop goes, and there is seldom one.
             drop(fs.remove_dir(&Entry::Adopting.path(dir)));
         } else if nesting.is_pending() {
-            nesting.run()?;
+            return nesting.run().map(Some);
         } else if is_flat_pending(fs.as_ref(), dir) {
             let migration = Migration::lock(fs, dir)?;
             migration.finish_flat().map_err(|error| migration.failure(&error))?;
         }
-        Ok(())
+        Ok(None)
     }
 
     /// The workshop, in which the caller builds a data directory.

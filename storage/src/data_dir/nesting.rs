@@ -20,6 +20,8 @@ use super::member_folder::{MemberFolder, add_guards, remove_guards};
 use crate::api::error::Error;
 use crate::fs::FileSystem;
 
+const LOCK_NOTE: &str = "a move by process";
+
 /// The move in one data directory.
 #[derive(Debug)]
 pub struct Nesting<'a> {
@@ -54,7 +56,7 @@ impl<'a> Nesting<'a> {
 
         // The lock follows its file.
         let has_lock_moved = self.is_pending() && exists(*fs, &Entry::Lock.path(folder));
-        let _open = take_lock(*fs, if has_lock_moved { folder } else { dir }, "a move by process")?;
+        let _open = take_lock(*fs, if has_lock_moved { folder } else { dir }, LOCK_NOTE)?;
 
         let failure = |error| Error::io(format!("move the files of {} into member/", dir.display()), &error);
         if let Err(error) = self.begin().and_then(|()| move_entries(*fs, dir, folder, moving_entries())) {
@@ -63,6 +65,17 @@ impl<'a> Nesting<'a> {
         }
         self.rename(&self.moving_identity(), &Entry::Identity.path(folder)).map_err(failure)?;
         Ok(NestingOutcome::Moved)
+    }
+
+    /// Takes a finished move back to step 2. Errors: `Io`, also if the directory is open.
+    pub fn move_back(&self) -> Result<(), Error> {
+        let Nesting { fs, dir, folder } = self;
+        let _moving = lock_for_moves(*fs, dir)?;
+        let failure = |error| Error::io(format!("move the files of {} back", folder.display()), &error);
+        self.check_names(folder, dir).map_err(failure)?;
+
+        let _open = take_lock(*fs, folder, LOCK_NOTE)?;
+        self.rename(&Entry::Identity.path(folder), &self.moving_identity()).and_then(|()| self.undo()).map_err(failure)
     }
 
     /// True in steps 3 and 4.
@@ -76,7 +89,7 @@ impl<'a> Nesting<'a> {
         if self.is_pending() {
             return Ok(());
         }
-        self.check_names()?;
+        self.check_names(dir, folder)?;
 
         let draft = Entry::MemberDraft.path(dir);
         remove_guards(*fs, &draft)?;
@@ -92,13 +105,13 @@ impl<'a> Nesting<'a> {
     }
 
     /// The move must overwrite nothing, and a relative link would lose its target.
-    fn check_names(&self) -> io::Result<()> {
+    fn check_names(&self, from: &Path, to: &Path) -> io::Result<()> {
         for entry in moving_entries().chain([Entry::Identity, Entry::MovingIdentity]) {
-            if self.fs.is_symlink(&entry.path(self.dir)) {
+            if self.fs.is_symlink(&entry.path(from)) {
                 return Err(io::Error::new(ErrorKind::Unsupported, format!("{entry} is a symbolic link")));
             }
-            if is_taken(self.fs, &entry.path(&self.folder)) {
-                return Err(io::Error::new(ErrorKind::AlreadyExists, format!("member/{entry} exists")));
+            if is_taken(self.fs, &entry.path(to)) {
+                return Err(io::Error::new(ErrorKind::AlreadyExists, format!("{} exists", entry.path(to).display())));
             }
         }
         Ok(())

@@ -5,6 +5,9 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"crypto/ecdsa"
+	"crypto/elliptic"
+	"crypto/rand"
 	"fmt"
 	"net/http"
 	"os"
@@ -46,8 +49,11 @@ func obstacles(versions []servers.Version) []story {
 	}
 	newest := versions[len(versions)-1]
 	add(newest, "the check and the start name the same obstacles", sameObstacles)
+	add(newest, "the check accepts a peer CA on P-256", peerCA(elliptic.P256(), 0, "ok +peers .*accepts connections"))
+	add(newest, "the check refuses a peer CA on P-521", peerCA(elliptic.P521(), 1, "obstacle +peers .*P-521"))
 	add(newest, "a member that lost its log costs no write", lostLog)
 	add(newest, "an equal member replaces one that fails", failingSupplier)
+	add(newest, "an equal member replaces one that died in its import", interruptedSupplier)
 	add(newest, "an absent member keeps its name and client URLs", absentMember)
 	return stories
 }
@@ -112,6 +118,32 @@ func sameObstacles(t *trial, version servers.Version) {
 	n.terminate()
 	n.startSternpost()
 	t.awaitRefusal(n.process, "CORRUPT")
+}
+
+// peerCA checks two etcds whose peer certificate is signed with a key on this curve.
+func peerCA(curve elliptic.Curve, code int, pattern string) func(*trial, servers.Version) {
+	return func(t *trial, version servers.Version) {
+		root := servers.SelfSigned("root", servers.AsAuthority)
+		issuer := root.IssueFor(must(ecdsa.GenerateKey(curve, rand.Reader)), "issuer", servers.AsAuthority)
+		peer := issuer.Issue("peer", servers.ForLocalhost)
+		var flags []string
+		for name, text := range map[string][]byte{"trusted-ca": issuer.ChainPEM(), "cert": peer.ChainPEM(), "key": peer.KeyPEM()} {
+			path := filepath.Join(t.dir, name+".pem")
+			check(os.WriteFile(path, text, 0o600))
+			flags = append(flags, "--peer-"+name+"-file="+path)
+		}
+
+		c := t.newCluster(version, 2)
+		c.each(func(n *node) { n.peerURL = strings.Replace(n.peerURL, "http:", "https:", 1) })
+		for _, n := range c {
+			urls := []string{"--listen-peer-urls=" + n.peerURL, "--initial-advertise-peer-urls=" + n.peerURL, c.initialCluster()}
+			n.flags = slices.Concat(n.flags, flags, urls)
+			n.startEtcd()
+		}
+		c.each((*node).awaitStored)
+
+		c[0].expectCheck(code, pattern)
+	}
 }
 
 func movedMember(t *trial, version servers.Version, laterPuts int) {
@@ -269,6 +301,16 @@ func failingSupplier(t *trial, version servers.Version) {
 	c.each(func(n *node) { n.expect("home", "etcd") })
 	c[:2].each(func(n *node) { t.awaitLine(n.process, "cannot supply the state") })
 	c.expectHistory(c[2].history())
+}
+
+func interruptedSupplier(t *trial, version servers.Version) {
+	c, _ := t.killedAlike(version)
+	// A kill during the import leaves this folder.
+	c[:2].each(func(n *node) { check(os.Mkdir(filepath.Join(n.dataDir, "adopting"), 0o700)) })
+
+	c.each((*node).startSternpost)
+	c.each(func(n *node) { n.expect("home", "etcd") })
+	t.awaitLine(c[2].process, "imported the database file")
 }
 
 func absentMember(t *trial, version servers.Version) {

@@ -12,7 +12,7 @@ mod start_error;
 mod stored_row;
 mod transport;
 
-pub use migrate::adoption::{AdoptionFlags, Finding, MigrationCheck, Severity, Topic};
+pub use migrate::adoption::{AdoptionFlags, Finding, MigrationCheck, Severity, Topic, mount_point_obstacle};
 pub use migrate::etcd_files::{DATABASE_FILE, EtcdFounding, WAL_FOLDER};
 pub use notes::DirectoryNote;
 pub use protocol::{KeysHash, Login, MemberCondition};

@@ -80,6 +80,20 @@ fn a_move_that_cannot_end_is_undone() {
 }
 
 #[test]
+fn the_move_back_survives_a_power_cut_at_every_step() {
+    let moved = nested("member", &ours());
+    let disks = interruptions(&disk_with(&moved), |disk| Nesting::of(disk, dir()).move_back().is_ok());
+    assert!(holds(disks.last().unwrap(), &without_lock(ours())));
+
+    for disk in disks {
+        assert!(disk.contents(dir().join("identity")).is_none() || holds(&disk, &without_lock(ours())));
+
+        start(&disk).unwrap();
+        assert_eq!(without_lock(files_on(&disk)), without_lock(moved.clone()));
+    }
+}
+
+#[test]
 fn the_files_of_a_running_server_do_not_move() {
     let disk = disk_with(&flat());
     let _held = disk.lock(&dir().join("lock"), "held by process 7").unwrap();

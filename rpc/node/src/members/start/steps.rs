@@ -1,11 +1,13 @@
 //! Runs a start: it inspects the directory, asks [`next_step`], runs that step, and begins again.
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use cluster::start::{LogStep, StartFacts, StartFlags, StartRefusal, StartStep, next_step};
 use cluster::{Departure, MemberRow};
 use storage::data_dir::{
-    Contents, DirState, Entry, Layout, Migration, Nesting, NestingOutcome, former_member_folder, inspect_for, locate,
+    Contents, DirState, Entry, Layout, Migration, Nesting, NestingOutcome, former_member_folder, inspect, inspect_for,
+    locate,
 };
 use storage::fs::FileSystem;
 use tokio::runtime::Handle;
@@ -30,6 +32,8 @@ const NOTHING_EXISTS: &str = "it holds no keyspace, and --initial-cluster-state=
                               is its volume mounted? With --initial-cluster-state=new an empty one is created";
 const MIXED_FOLDER: &str = "its folder member holds both our data and etcd's; move snap/ and wal/ out of it to keep our \
                             data, or all other files to adopt etcd's";
+const BESIDE_ETCD_WAL: &str = "it holds no data, and --wal-dir holds the WAL of an etcd; is its volume mounted? To begin \
+                               an empty store, move that WAL away, or leave the flag out";
 const RESTORE_OF_MEMBER: &str =
     "--restore-if-missing: a member gets its data from the others; restore a cluster with `sternpost backup restore`";
 const FORCE_WITHOUT_STATE: &str = "--force-new-cluster needs this member's state, and base.redb is missing, corrupt \
@@ -82,6 +86,7 @@ impl<'a> Start<'a> {
         let facts = StartFacts {
             grows: opening.inheritance.is_some(),
             defect: RestartOrder::of_this_process().map(|order| order.defect),
+            has_etcd_wal: adoption.has_separate_wal(opening.environment.fs.as_ref()),
             ..StartFacts::default()
         };
 
@@ -98,7 +103,15 @@ impl<'a> Start<'a> {
     }
 
     /// `row` is what `MemberList` shows of a single node. Blocks; needs a runtime.
-    pub fn run(mut self, row: MemberRow) -> Result<Node, StartError> {
+    pub fn run(self, row: MemberRow) -> Result<Node, StartError> {
+        let fs = Arc::clone(&self.opening.environment.fs);
+        let dir = self.data_dir.clone();
+        let before = inspect(fs.as_ref(), &dir);
+
+        self.take_steps(row).inspect_err(|error| undo_move(fs.as_ref(), &dir, &before, error))
+    }
+
+    fn take_steps(mut self, row: MemberRow) -> Result<Node, StartError> {
         let flags = self.start_flags();
         let layout = if flags.adopts { Layout::Nested } else { Layout::Flat };
         loop {
@@ -144,8 +157,12 @@ impl<'a> Start<'a> {
         let dir = opening.dir.as_path();
 
         match step {
-            StartStep::FinishMigration => Migration::finish_interrupted(&opening.environment.fs, dir)?,
-            StartStep::Nest => self.nest()?,
+            StartStep::FinishMigration => {
+                if let Some(outcome) = Migration::finish_interrupted(&opening.environment.fs, dir)? {
+                    self.report_move(outcome);
+                }
+            }
+            StartStep::Nest => self.report_move(Nesting::of(self.fs(), dir).run()?),
             StartStep::Adopt => adoption::adopt(opening, &self.flags, self.adoption)?,
             StartStep::WarnOfEtcdFolder => {
                 let folder = Entry::EtcdMember.path(&self.data_dir);
@@ -198,9 +215,9 @@ impl<'a> Start<'a> {
         Ok(())
     }
 
-    fn nest(&self) -> Result<(), StartError> {
+    fn report_move(&self, outcome: NestingOutcome) {
         let folder = Entry::EtcdMember.path(&self.data_dir);
-        match Nesting::of(self.fs(), &self.data_dir).run()? {
+        match outcome {
             NestingOutcome::Moved => warn!(
                 folder = %folder.display(),
                 "moved the data into this folder; to go back to 0.3.0, follow docs/operate/upgrade.md#downgrade"
@@ -211,7 +228,6 @@ impl<'a> Start<'a> {
                 "the data cannot move into this folder, and stays beside it; back up the whole data directory"
             ),
         }
-        Ok(())
     }
 
     fn warn_of_former_data(&self, state: &DirState) {
@@ -262,6 +278,7 @@ impl<'a> Start<'a> {
                  files to adopt etcd's",
                 Entry::EtcdMember.path(dir).display()
             ),
+            StartRefusal::BesideEtcdWal => BESIDE_ETCD_WAL,
             StartRefusal::RestoreOfMember => RESTORE_OF_MEMBER,
             StartRefusal::InvalidMemberFlags => self.flags.member.as_ref().expect_err("the flags are invalid"),
             StartRefusal::NothingExists => NOTHING_EXISTS,
@@ -274,6 +291,22 @@ impl<'a> Start<'a> {
 
     fn fs(&self) -> &dyn FileSystem {
         self.opening.environment.fs.as_ref()
+    }
+}
+
+/// A failed start leaves a flat directory flat, so that a rollback needs only the old program.
+fn undo_move(fs: &dyn FileSystem, dir: &Path, before: &DirState, error: &StartError) {
+    let after = inspect(fs, dir);
+    let has_moved = before.is_store() && before.layout == Layout::Flat && after.layout == Layout::Nested;
+    // Such a member may restart to repair itself, and 0.3.0 would vote without its log.
+    let needs_repair = after.has_lost_log || matches!(error, StartError::Defective { .. } | StartError::Departed(_));
+    if !has_moved || needs_repair {
+        return;
+    }
+
+    match Nesting::of(fs, dir).move_back() {
+        Ok(()) => warn!("the start has failed, so the data has moved back out of member/"),
+        Err(error) => warn!(%error, "the start has failed, and the data cannot move back out of member/"),
     }
 }
 

@@ -1,17 +1,18 @@
 //! Looks for obstacles to a migration: beside a running etcd for `check-migration`, and at the start of the migration.
 
-use std::net::{TcpStream, ToSocketAddrs};
 use std::path::Path;
 use std::time::Duration;
 
 use storage::data_dir::Entry;
 use storage::fs::{FileSystem, RealFs};
 use storage::migration::{DataSize, LogKind, estimate_import};
-use storage::{AlarmKind, Error, Options};
+use storage::{AlarmKind, Error, MemberId, Options};
 
 use super::AdoptionFlags;
 use super::etcd_member::EtcdMember;
 use super::finding::{Finding, Severity, Topic};
+use super::mount_point::mount_point_obstacle;
+use super::peer_probe::PeerProbe;
 use crate::members::migrate::etcd_files::DATABASE_FILE;
 use crate::members::settings::NodeFlags;
 use crate::members::start_error::StartError;
@@ -20,7 +21,6 @@ use crate::units::size;
 /// A read of a running etcd's files fails if it meets a write, so it is tried several times.
 const READS_MAX: u32 = 10;
 const READ_PAUSE: Duration = Duration::from_millis(130);
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 const OLDEST_RELEASE: (u64, u64) = (3, 4);
 /// The speed of an import on two cores. The copy to a second member takes about as long again.
 const BYTES_PER_SECOND: u64 = 80 << 20;
@@ -66,23 +66,31 @@ impl MigrationCheck<'_> {
         }
 
         let mut findings = self.of_files(&etcd, estimate_import(&RealFs, &etcd.database)?)?;
-        findings.extend(etcd.others().map(|id| {
-            let member = etcd.label(id);
-            if etcd.table.members.get(&id).is_some_and(|row| row.peer_urls.iter().any(|url| accepts_connections(url))) {
-                Topic::Peers.fine(format!("member {member} accepts connections"))
-            } else {
-                Topic::Peers.obstacle(format!(
-                    "member {member} accepts no connection, and the migration waits for every member; start it, or \
-                     run `etcdctl member update` or `etcdctl member remove`"
-                ))
-            }
-        }));
+        findings.extend(etcd.others().map(|id| self.peer(&etcd, id)));
         Ok(findings)
+    }
+
+    fn peer(&self, etcd: &EtcdMember, id: MemberId) -> Finding {
+        let member = etcd.label(id);
+        let trust = self.flags.member.as_ref().ok().map(|settings| &settings.trust);
+        let urls = etcd.table.members.get(&id).into_iter().flat_map(|row| &row.peer_urls);
+
+        match urls.map(|url| PeerProbe::of(url, trust)).max() {
+            Some(PeerProbe::Reachable) => Topic::Peers.fine(format!("member {member} accepts connections")),
+            Some(PeerProbe::CertificateRefused(why)) => {
+                Topic::Peers.obstacle(format!("member {member} needs another certificate or CA: {why}"))
+            }
+            Some(PeerProbe::Unreachable) | None => Topic::Peers.obstacle(format!(
+                "member {member} accepts no connection, and the migration waits for every member; start it, or run \
+                 `etcdctl member update` or `etcdctl member remove`"
+            )),
+        }
     }
 
     /// All that the directory and the flags tell.
     pub(super) fn of_files(&self, etcd: &EtcdMember, data: DataSize) -> Result<Vec<Finding>, Error> {
         let mut findings = vec![version(etcd), self.member_flags(etcd), alarms(etcd), self.v2_keys(etcd)];
+        findings.extend(self.folder());
         findings.push(self.space(etcd, data, 0)?);
         findings.extend(self.quota(data));
         findings.extend([self.own_urls(etcd), pause(etcd, data)]);
@@ -108,6 +116,17 @@ impl MigrationCheck<'_> {
         } else {
             Topic::Space.fine(figures)
         })
+    }
+
+    fn folder(&self) -> Option<Finding> {
+        let Ok(target) = Entry::EtcdMember.path(self.dir).read_link() else {
+            return mount_point_obstacle(self.dir).map(|why| Topic::Folder.obstacle(why));
+        };
+        Some(Topic::Folder.warning(format!(
+            "member is a symbolic link to {}, and the migration replaces the link: the data will lie on the volume of {}",
+            target.display(),
+            self.dir.display()
+        )))
     }
 
     fn quota(&self, data: DataSize) -> Option<Finding> {
@@ -196,11 +215,6 @@ fn pause(etcd: &EtcdMember, data: DataSize) -> Finding {
         1 => format!("writes resume about {import} s after Sternpost starts"),
         _ => format!("writes resume about {} s after the last member starts Sternpost", 2 * import),
     })
-}
-
-fn accepts_connections(url: &str) -> bool {
-    let addresses = url.split_once("://").and_then(|(_, address)| address.to_socket_addrs().ok());
-    addresses.into_iter().flatten().any(|address| TcpStream::connect_timeout(&address, CONNECT_TIMEOUT).is_ok())
 }
 
 fn bytes(count: u64) -> String {

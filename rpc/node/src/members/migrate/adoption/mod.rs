@@ -8,7 +8,9 @@ mod check;
 mod etcd_member;
 mod finding;
 mod meeting;
+mod mount_point;
 mod note;
+mod peer_probe;
 mod replay;
 mod rule;
 mod waiting_port;
@@ -18,7 +20,7 @@ use std::path::{Path, PathBuf};
 use cluster::start::LogStep;
 use cluster::{MemberTable, RaftStore};
 use storage::data_dir::{Entry, Migration};
-use storage::fs::RealFs;
+use storage::fs::{FileSystem, RealFs};
 use storage::migration::{DataSize, estimate_import};
 use storage::{Environment, Error, MemberDirectory, Options, Position, SnapshotFile};
 use tracing::{info, warn};
@@ -27,6 +29,7 @@ pub use check::MigrationCheck;
 use etcd_member::EtcdMember;
 pub use finding::{Finding, Severity, Topic};
 use meeting::{Meeting, Turn};
+pub use mount_point::mount_point_obstacle;
 use note::AdoptionNote;
 use replay::{Doubt, MaySkip, Replay};
 
@@ -50,6 +53,14 @@ pub struct AdoptionFlags {
     pub wal_dir: Option<PathBuf>,
     /// `--v2-deprecation` gives up the keys of the v2 API.
     pub drops_v2_keys: bool,
+}
+
+impl AdoptionFlags {
+    /// True if `--wal-dir` holds a file of etcd's WAL.
+    pub(in crate::members) fn has_separate_wal(&self, fs: &dyn FileSystem) -> bool {
+        let names = self.wal_dir.as_ref().and_then(|dir| fs.list(dir).ok());
+        names.is_some_and(|names| names.iter().any(|name| name.ends_with(".wal")))
+    }
 }
 
 /// Migrates etcd's data in place. Blocks; needs a runtime.
@@ -184,6 +195,8 @@ impl<'a> Adoption<'a> {
     }
 
     fn adopt_together(&self, settings: &MemberSettings, flaw: Option<String>) -> Result<(), StartError> {
+        // A memory limit or a probe may kill this member in every import, so an equal member goes first.
+        let flaw = flaw.or_else(|| self.workshop.path().exists().then(|| "its last try was interrupted".to_owned()));
         let mut meeting = Meeting::open(&self.etcd, settings, &self.opening.progress, flaw)?;
         let last = self.supply_or_copy(&mut meeting)?;
         meeting.close();
