@@ -38,13 +38,17 @@ impl Layout {
     }
 }
 
+/// The guards and notes that show a folder to be ours, even without its data.
+pub(super) const TRACES: [Entry; 5] =
+    [Entry::SnapGuard, Entry::EtcdMember, Entry::Adopted, Entry::OwnMember, Entry::Terms];
+
 /// The folder that has our files: `dir` or `dir/member`. It is `dir` if there are none. Changes nothing.
 pub fn locate(fs: &dyn FileSystem, dir: &Path) -> PathBuf {
     let folder = Entry::EtcdMember.path(dir);
-    let has_guard = || has_snap_guard(fs, &folder) || is_plain_file(fs, &Entry::EtcdMember.path(&folder));
+    let has_trace = || TRACES.iter().any(|file| is_plain_file(fs, &file.path(&folder)));
     let is_nested = is_folder(fs, &folder)
         && !exists(fs, &Entry::Identity.path(dir))
-        && (may_hold_our_data(fs, &folder) || has_guard() && !exists(fs, &Entry::Base.path(dir)));
+        && (may_hold_our_data(fs, &folder) || has_trace() && !exists(fs, &Entry::Base.path(dir)));
     if is_nested { folder } else { dir.to_owned() }
 }
 

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use super::entries::{Entry, SORT_FILE_PREFIX};
 use super::files::{exists, is_plain_file};
 use super::identity::{IDENTITY_LEN, MAGIC};
-use super::layout::{has_snap_guard, locate};
+use super::layout::{TRACES, has_snap_guard, locate};
 use super::refusal::Refusal;
 use crate::api::error::Error;
 use crate::fs::{FileSystem, OpenMode};
@@ -54,8 +54,7 @@ fn trace_of_data(fs: &dyn FileSystem, path: &Path) -> Option<String> {
         Entry::SnapGuard => is_nested && !is_replaced,
         _ => is_nested,
     };
-    let files = [Entry::SnapGuard, Entry::EtcdMember, Entry::Adopted, Entry::OwnMember, Entry::Terms];
-    let file = files.into_iter().filter(is_trace).find(|file| is_plain_file(fs, &file.path(path)))?;
+    let file = TRACES.into_iter().filter(is_trace).find(|file| is_plain_file(fs, &file.path(path)))?;
     Some(format!(
         "it holds the file {file} but no data, so it is only a part of a data directory; copy all of that directory, \
          or restore a snapshot; to begin an empty store, remove member"

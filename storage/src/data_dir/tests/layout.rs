@@ -16,7 +16,9 @@ fn ours() -> Files {
 
 #[test]
 fn no_part_of_a_directory_begins_an_empty_store() {
-    for whole in [ours(), nested("member", &ours())] {
+    for whole in
+        [ours(), nested("member", &ours()), within("member", &files("ours", &["adopted", "own-member", "terms"]))]
+    {
         for chosen in 1..1_u32 << whole.len() {
             let part = whole.clone().into_iter().enumerate().filter(|(nth, _)| chosen >> nth & 1 == 1);
             let part: Files = part.map(|(_, file)| file).collect();
