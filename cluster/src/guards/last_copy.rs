@@ -58,15 +58,18 @@ impl<'a> SnapshotReceiver<'a> {
         let offered = EntryName::of(&offer.point);
         offer.terms.learn(offered);
 
+        let is_foreign = directory.is_member() && offer.terms.contradict(&TermsFile::all_terms(store, fs, dir));
         // A member that has disowned its state has made its copy before.
         let has_writes = directory.is_member() && !store.awaits_state();
         let flushed = if has_writes { directory.flushed()? } else { None };
         let own = store.last_acknowledged(flushed);
         let is_continued = has_writes && store.has_entry(offered);
-        let is_unproven = has_writes && !is_continued && !offer.terms.include(own);
+        let is_unproven = has_writes && (is_foreign || (!is_continued && !offer.terms.include(own)));
 
-        let is_of_use = if is_unproven {
-            offered > store.last_entry()
+        let is_of_use = if is_unproven || is_foreign {
+            offered >= store.last_entry()
+        } else if store.awaits_state() {
+            offered >= store.last_entry() || offered.index >= store.hard().commit
         } else {
             offered.index >= store.committed().0 || (is_continued && flushed.is_none())
         };
@@ -117,12 +120,13 @@ pub struct RemovedMember {
     cluster: u64,
     table: MemberTable,
     acknowledged: EntryName,
+    terms: TermEnds,
     has_logged_removal: bool,
 }
 
 impl RemovedMember {
     /// Errors: `Io`, `Corrupt`.
-    pub fn read(mut directory: MemberDirectory) -> Result<RemovedMember, Error> {
+    pub fn read(mut directory: MemberDirectory, fs: &dyn FileSystem, dir: &Path) -> Result<RemovedMember, Error> {
         assert!(directory.is_member(), "only a member is removed");
         let store = RaftStore::open(open_log(&mut directory, None)?.log)?;
         let (cluster, id) = directory.ids();
@@ -131,6 +135,7 @@ impl RemovedMember {
             cluster,
             table: store.table(),
             acknowledged: store.last_acknowledged(directory.flushed()?),
+            terms: TermsFile::all_terms(&store, fs, dir),
             has_logged_removal: store.newest_table().removed.contains(&id),
         })
     }
@@ -139,8 +144,9 @@ impl RemovedMember {
     pub fn is_included_in(&self, cluster: u64, table: &MemberTable, terms: &TermEnds) -> bool {
         // A forced cluster may use the number of a term again. It keeps only one of the earlier members.
         let is_unforced = self.table.members.keys().filter(|id| table.members.contains_key(id)).count() > 1;
+        let has_writes = terms.include(self.acknowledged) && !terms.contradict(&self.terms);
 
-        self.has_logged_removal || (cluster == self.cluster && is_unforced && terms.include(self.acknowledged))
+        self.has_logged_removal || (cluster == self.cluster && is_unforced && has_writes)
     }
 }
 
@@ -170,7 +176,13 @@ impl TermsFile {
         TermsFile { path, written }
     }
 
-    /// Writes the file if a term has ended.
+    /// The terms of the log and of the file together.
+    fn all_terms(store: &RaftStore, fs: &dyn FileSystem, dir: &Path) -> TermEnds {
+        TermsFile::recall(store, fs, dir);
+        TermEnds::of(store)
+    }
+
+    /// Writes the file if a term has ended, or has got its first frame.
     pub fn update(&mut self, store: &RaftStore, fs: &dyn FileSystem) -> io::Result<()> {
         let ends = TermEnds::of(store).finished();
         if ends != self.written {

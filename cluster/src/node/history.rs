@@ -3,9 +3,9 @@
 //! That happens when a majority loses entries: a disk lied about a sync, or a machine went back to a snapshot. The
 //! history of the elected leader holds, and the odd member starts over from a copy of its state.
 
-use raft::prelude::{Message, MessageType};
+use raft::prelude::{Entry, Message, MessageType};
 use storage::Error;
-use tracing::error;
+use tracing::{error, warn};
 
 use super::{Departure, RaftNode, notes};
 
@@ -45,6 +45,19 @@ impl RaftNode {
 
         let commit = self.store.hard().commit;
         if std::mem::replace(&mut self.resting_commit, commit) == commit { self.store.store_commit() } else { Ok(()) }
+    }
+
+    /// Raft drops such entries in every healthy cluster. The line is the only trace if a quorum has lost them instead.
+    pub(super) fn report_replaced_entries(&self, new: &[Entry]) {
+        let last = self.store.last_entry();
+        if let Some(first) = new.first().filter(|first| first.index <= last.index) {
+            warn!(
+                first = first.index,
+                last = last.index,
+                term = last.term,
+                "the leader replaces entries that this member did not know to be committed"
+            );
+        }
     }
 
     /// True for a candidate that raft would vote for, although it lacks entries that are committed here.

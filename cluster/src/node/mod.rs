@@ -362,6 +362,7 @@ impl RaftNode {
                 !confirms || self.confirmed.replace(place) != Some(place)
             });
             let mut ready = self.raw.ready();
+            self.report_replaced_entries(ready.entries());
             let mut unreached = Vec::new();
             let raft = &self.raw.raft;
             let stored = self.store.hard();

@@ -53,8 +53,10 @@ struct LogIndex {
     hard: HardRecord,
     /// The commit that the disk has. That of `hard` may be higher.
     stored_commit: u64,
-    /// The terms up to the point.
+    /// The ends of the terms up to the point, and the first frames of later terms too.
     trimmed_terms: TermEnds,
+    /// A term whose start is in this log, and whose first frame is yet to come.
+    term_without_frame: Option<u64>,
     slots: VecDeque<EntrySlot>,
     /// The tables among the entries.
     tables: BTreeMap<u64, MemberTable>,
@@ -106,6 +108,7 @@ impl LogIndex {
                 if self.slots.back().is_some_and(|last| last.index >= entry.index) {
                     self.forget_from(entry.index);
                 }
+                self.note_first_frame(&entry);
                 self.tables.extend(entry.table()?.map(|table| (entry.index, table)));
                 let upto = self.slots.back().map_or(0, |last| last.upto) + weight(&entry);
                 self.slots.push_back(EntrySlot { index: entry.index, term: entry.term, place, content, upto });
@@ -121,6 +124,7 @@ impl LogIndex {
                 if !keeps_rest {
                     self.forget_from(0);
                     self.trimmed_terms = TermEnds::default();
+                    self.term_without_frame = None;
                 }
                 for slot in self.slots.drain(..self.slots.partition_point(|slot| slot.index <= point.index)) {
                     self.trimmed_terms.learn(EntryName { term: slot.term, index: slot.index });

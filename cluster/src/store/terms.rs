@@ -2,14 +2,17 @@
 //!
 //! A term has one leader, so a log that reaches an index in a term has all entries of any log that ends earlier in that
 //! term. With another member's list, a member can thus prove that its own files are not the last copy of any write.
+//!
+//! A quorum that has lost an election uses the number of that term again. The first frame tells such terms apart: it has
+//! the random name of its writer.
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
-use storage::Position;
+use storage::{Digest, Position};
 
-use super::RaftStore;
-use crate::records::LogPoint;
+use super::{LogIndex, RaftStore};
+use crate::records::{LogEntry, LogPoint};
 
 /// The newest terms that are remembered.
 const TERMS_MAX: usize = 1024;
@@ -27,9 +30,14 @@ impl EntryName {
     }
 }
 
-/// By term, the last index that is known to be committed. Terms may be missing.
+/// What is known about the terms of one history. Terms may be missing.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct TermEnds(BTreeMap<u64, u64>);
+pub struct TermEnds {
+    /// By term, the last index that is known to be committed.
+    ends: BTreeMap<u64, u64>,
+    /// By term, the hash of its first frame, committed or not.
+    first_frames: BTreeMap<u64, [u8; 16]>,
+}
 
 impl TermEnds {
     /// The terms of a log up to its commit.
@@ -47,23 +55,54 @@ impl TermEnds {
     }
 
     pub(crate) fn learn(&mut self, entry: EntryName) {
-        let end = self.0.entry(entry.term).or_default();
+        let end = self.ends.entry(entry.term).or_default();
         *end = entry.index.max(*end);
 
-        if self.0.len() > TERMS_MAX {
-            self.0.pop_first();
+        if self.ends.len() > TERMS_MAX {
+            self.ends.pop_first();
         }
+    }
+
+    fn learn_first_frame(&mut self, term: u64, hash: [u8; 16]) {
+        self.first_frames.entry(term).or_insert(hash);
+
+        if self.first_frames.len() > TERMS_MAX {
+            self.first_frames.pop_first();
+        }
+    }
+
+    /// True if two histories have used one number for different terms. The names of their entries prove nothing then.
+    pub(crate) fn contradict(&self, other: &TermEnds) -> bool {
+        self.first_frames.iter().any(|(term, own)| other.first_frames.get(term).is_some_and(|theirs| theirs != own))
     }
 
     /// True if this history is known to have an entry, and so all before it.
     pub(crate) fn include(&self, entry: EntryName) -> bool {
-        entry.index == 0 || self.0.get(&entry.term).is_some_and(|end| *end >= entry.index)
+        entry.index == 0 || self.ends.get(&entry.term).is_some_and(|end| *end >= entry.index)
     }
 
-    /// Without the newest term, whose end moves with each write.
+    /// Without the end of the newest term, which moves with each write.
     pub(crate) fn finished(mut self) -> TermEnds {
-        self.0.pop_last();
+        self.ends.pop_last();
         self
+    }
+}
+
+impl LogIndex {
+    /// Looks for the first frame of a term, before `entry` is appended. A log that begins within a term finds none.
+    pub(super) fn note_first_frame(&mut self, entry: &LogEntry) {
+        let before = self
+            .slots
+            .back()
+            .map_or(EntryName::of(&self.point), |last| EntryName { term: last.term, index: last.index });
+        if before.index + 1 == entry.index && before.term < entry.term {
+            self.term_without_frame = Some(entry.term);
+        }
+
+        if self.term_without_frame == Some(entry.term) && !entry.is_table && !entry.content.is_empty() {
+            self.term_without_frame = None;
+            self.trimmed_terms.learn_first_frame(entry.term, Digest::default().chain(&entry.content).0);
+        }
     }
 }
 
@@ -73,8 +112,11 @@ impl RaftStore {
         let mut log = self.index();
         let trimmed = EntryName::of(&log.point);
 
-        for (&term, &index) in ends.0.range(..trimmed.term).filter(|(_, index)| **index < trimmed.index) {
+        for (&term, &index) in ends.ends.range(..trimmed.term).filter(|(_, index)| **index < trimmed.index) {
             log.trimmed_terms.learn(EntryName { term, index });
+        }
+        for (&term, &hash) in &ends.first_frames {
+            log.trimmed_terms.learn_first_frame(term, hash);
         }
     }
 

@@ -82,5 +82,30 @@ fn the_bytes_of_the_terms_are_fixed() {
     let entries = [(7, 2), (8, 2), (9, 4), (10, 5)].map(|(index, term)| LogEntry { term, ..entry(index) });
     store.append(entries.into(), HardRecord { commit: 9, ..store.hard() }).unwrap();
 
-    assert_eq!(packet(&store::TermEnds::of(&store))[8..], [3, 1, 6, 2, 8, 4, 9]);
+    let hash = storage::Digest::default().chain(b"x").0;
+    let expected = [&[3, 1, 6, 2, 8, 4, 9][..], &[3, 2], &hash, &[4], &hash, &[5], &hash].concat();
+    assert_eq!(packet(&store::TermEnds::of(&store))[8..], expected);
+}
+
+#[test]
+fn only_the_first_frame_tells_two_terms_with_one_number_apart() {
+    let terms = |snapshot: Option<u64>, contents: &[&'static str]| {
+        let (disk, store) = new_store();
+        store.found(Position(0), table()).unwrap();
+        store.append(vec![LogEntry { content: "".into(), ..entry(1) }], store.hard()).unwrap();
+        if let Some(index) = snapshot {
+            store.go_on_from(LogPoint { index, term: 2, table: table() }).unwrap();
+        }
+
+        for (&content, index) in contents.iter().zip(snapshot.unwrap_or(1) + 1..) {
+            store.append(vec![LogEntry { content: content.into(), ..entry(index) }], store.hard()).unwrap();
+        }
+        store::TermEnds::of(&reopen(&disk.restart()))
+    };
+
+    let whole = terms(None, &["a", "", "b"]);
+    assert!(whole.contradict(&terms(None, &["b"])));
+    assert!(!whole.contradict(&terms(None, &["a"])));
+    assert!(!whole.contradict(&terms(None, &[])));
+    assert!(!whole.contradict(&terms(Some(2), &["", "b"])));
 }

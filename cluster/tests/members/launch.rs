@@ -178,7 +178,11 @@ impl Launch {
         let directory = MemberDirectory::lock(data_dir(), options(), &self.environment)?;
 
         Ok(directory.is_member()
-            && !RemovedMember::read(directory)?.is_included_in(seat.cluster, &seat.table, &TermEnds::default()))
+            && !RemovedMember::read(directory, &self.disk, data_dir())?.is_included_in(
+                seat.cluster,
+                &seat.table,
+                &TermEnds::default(),
+            ))
     }
 
     fn lock(&self) -> Result<OpenRecords, NoStart> {

@@ -40,6 +40,39 @@ impl Fleet {
         }
     }
 
+    /// The same, but the other two also lose the election before the writes, and use its term again.
+    async fn lose_term(&mut self, count: usize) {
+        self.check_equal(&[0, 1, 2]).await;
+        for server in &mut self.servers {
+            server.kill();
+        }
+        let old = self.copy_of(1);
+        self.start(&[0, 1]).await;
+        for _ in 0..count {
+            self.put(0, "lost", LOST).await;
+        }
+        let lost_term = self.term(0).await;
+
+        self.swap_in(1, &old);
+        self.stop(0).await;
+        self.start(&[1, 2]).await;
+        while self.term(1).await < lost_term {
+            self.begin_term().await;
+        }
+        for _ in 0..10 {
+            self.put(1, "b", "2").await;
+        }
+    }
+
+    async fn term(&self, nth: usize) -> u64 {
+        self.client(nth).await.status().await.unwrap().raft_term()
+    }
+
+    async fn begin_term(&self) {
+        let follower = 3 - self.leader_among(&[1, 2]).await;
+        self.move_leader(follower, &[1, 2]).await;
+    }
+
     /// Adds member 3 as a learner, which needs all voters, and does not start it.
     async fn announce_new_member(&mut self) {
         let url = self.prepare("http", &["--initial-cluster-state=existing"]).await;
@@ -168,6 +201,55 @@ async fn a_member_keeps_its_writes_if_a_forced_cluster_has_used_their_term_again
         fleet.put(1, "b", "3").await;
     }
 
+    fleet.return_after_removal(&[0, 1]).await;
+    fleet.check_lost_writes_are_kept().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_snapshot_from_a_term_that_was_used_again_is_no_proof() {
+    let mut fleet = founded().await;
+    fleet.lose_term(1).await;
+    std::fs::remove_file(fleet.servers[0].data().join("base.redb")).unwrap();
+
+    fleet.start(&[0]).await;
+    fleet.check_lost_writes_are_kept().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_removal_in_a_term_that_was_used_again_is_no_proof() {
+    let mut fleet = founded().await;
+    let id = fleet.id(0).await;
+    fleet.lose_term(1).await;
+    fleet.remove_stopped(id).await;
+
+    fleet.return_after_removal(&[0, 1, 2]).await;
+    fleet.check_lost_writes_are_kept().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_member_that_is_ahead_in_a_term_that_was_used_again_resyncs() {
+    let mut fleet = founded().await;
+    fleet.lose_term(40).await;
+
+    fleet.servers[0].spawn();
+    fleet.servers[0].await_line("are copied before a snapshot").await;
+    Metrics::reach(&fleet.servers[0].url(), DIVERGED_FOLDERS, 1.0).await;
+
+    fleet.begin_term().await;
+    fleet.check_lost_writes_are_kept().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_unusable_directory_keeps_the_writes_that_a_forced_cluster_lacks() {
+    let mut fleet = founded().await;
+    fleet.stop(1).await;
+    fleet.put(0, "lost", LOST).await;
+    fleet.servers[2].kill();
+    fleet.stop(0).await;
+    std::fs::remove_dir_all(fleet.servers[0].data().join("raft")).unwrap();
+
+    fleet.servers[1].give(&["--force-new-cluster"]);
+    fleet.start(&[1]).await;
     fleet.return_after_removal(&[0, 1]).await;
     fleet.check_lost_writes_are_kept().await;
 }

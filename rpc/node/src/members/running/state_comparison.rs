@@ -10,6 +10,7 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use rpc_net::threads::on_own_thread;
+use storage::log::Colleagues;
 use storage::{Key, KeyRange, MemberId, Position};
 use tokio::sync::Semaphore;
 use tokio::time::{sleep, timeout};
@@ -74,6 +75,7 @@ impl Membership {
         let next_key = next_key.and_then(|next| shortened(&next)).filter(|next| *next != question.first_key);
         *progress = Progress { position: Some(position), next_key };
 
+        let is_ahead = self.is_beyond_commit(position).await;
         let others = table.members.keys().filter(|id| **id != self.id());
         let mut asked: FuturesUnordered<_> = others.map(|id| self.ask_for_state(*id, question.clone())).collect();
         let mut answers = BTreeMap::from([(self.id(), own.clone())]);
@@ -83,10 +85,20 @@ impl Membership {
         {
             answers.extend(answer);
         }
-        let verdict = judge(&answers);
+        let verdict = match judge(&answers) {
+            Verdict::Unknown if is_ahead => Verdict::Outvoted,
+            verdict => verdict,
+        };
         let part = answers.values().find_map(|other| own.difference(other)).unwrap_or("the state");
         self.obey(verdict, &format!("{part} at position {position}")).await;
         verdict
+    }
+
+    /// True if the quorum has not committed a position that is applied here, so that none of its members can answer for
+    /// it. That quorum has lost writes, and Raft does not notice if it has used their term again.
+    async fn is_beyond_commit(&self, applied: Position) -> bool {
+        let committed = timeout(2 * self.peers.settings.election, self.handle.read_index()).await;
+        matches!(committed, Ok(Ok(committed)) if committed < applied)
     }
 
     async fn ask_for_state(&self, id: MemberId, question: StateQuestion) -> Option<(MemberId, StateAnswer)> {

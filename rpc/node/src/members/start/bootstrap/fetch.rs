@@ -7,6 +7,7 @@ use cluster::guards::defect::Defect;
 use cluster::guards::last_copy::{SnapshotOffer, SnapshotReceiver, TermEnds};
 use rpc_wire::notice::AFTER_DAMAGE;
 use storage::Error;
+use storage::data_dir::DivergedFiles;
 use storage::fs::RealFs;
 use tracing::{info, warn};
 
@@ -25,6 +26,8 @@ pub(super) const FETCH_PATIENCE: Duration = Duration::from_secs(60);
 const PAUSE_MAX: Duration = Duration::from_secs(30);
 /// How often the log shows the progress of a copy.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
+
+const NO_NEWER_STATE: &str = "it has no newer state; if that lasts, begin a new term with etcdctl move-leader";
 
 /// The pause after so many failures in a row: half an election timeout, doubled for each.
 fn pause_after(failures: u32, election: Duration) -> Duration {
@@ -96,6 +99,11 @@ impl Bootstrap<'_> {
     }
 
     fn pause(&self, pause: Duration) {
+        // The alert must not wait for a snapshot that may never come.
+        if let Ok(folders) = DivergedFiles::of(&RealFs, self.dir).list() {
+            self.metrics.peers.set_diverged_folders(folders.len());
+        }
+
         self.progress.enter(StartStage::Pausing);
         std::thread::sleep(pause);
     }
@@ -177,7 +185,7 @@ impl Bootstrap<'_> {
                  enlarge the volume, or save the directory elsewhere and replace this member"
             )
         })?;
-        let snapshot = accepted.ok_or_else(|| DialError::Other("it has no newer state".to_owned()))?;
+        let snapshot = accepted.ok_or_else(|| DialError::Other(NO_NEWER_STATE.to_owned()))?;
 
         info!(from, position, "copying the state of another member");
         let mut rest = reply.rest;
