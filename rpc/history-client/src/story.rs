@@ -57,7 +57,7 @@ impl ChangeStory {
 
     /// The `metadata` of the new version, if it is an object of Kubernetes.
     fn metadata(&self) -> Option<&Value> {
-        self.value.as_ref()?.object().filter(|object| object.get("kind").is_some())?.get("metadata")
+        self.value.as_ref()?.object()?.get("metadata")
     }
 
     /// `None` for a kind without one, such as a ConfigMap.
@@ -100,8 +100,8 @@ mod tests {
     #[test]
     fn only_objects_of_kubernetes_have_a_resource_version_and_a_generation() {
         for (value, expected) in [
-            (r#"{"kind": "Widget", "metadata": {"generation": 3}}"#, json!(["87", 3])),
-            (r#"{"kind": "ConfigMap", "metadata": {}}"#, json!(["87", null])),
+            (r#"{"apiVersion": "v1", "kind": "Widget", "metadata": {"name": "a", "generation": 3}}"#, json!(["87", 3])),
+            (r#"{"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "a"}}"#, json!(["87", null])),
             (r#"{"metadata": {"generation": 3}}"#, json!([null, null])),
             ("text", json!([null, null])),
         ] {

@@ -66,7 +66,7 @@ async fn compacted_history_is_read_after_a_crash_until_it_is_turned_off() {
     let json = server.run("history /a/x --since 2 -o json").unwrap();
     assert!(
         json.starts_with(
-            r#"{"action":"changed","by":[],"changes":[{"new":"blue","old":"red","path":""}],"key":"/a/x""#
+            r#"{"action":"changed","by":[],"changes":[{"new":"blue","old":"red","path":""}],"generation":null,"key":"/a/x""#
         ),
         "{json}"
     );
