@@ -35,7 +35,7 @@ func undoing(t *test) {
 		kubectl(p, "", "set image deploy/web-0 nginx=nginx:1.27")
 		kubectl(p, "", "scale deploy/web-0 --replicas=3")
 		told := p.sternpost(c, "history deploy/web-0 --skip-status"+n)
-		for _, line := range []string{"by kubectl-set\n", "containers[nginx].image: nginx:1.25 -> nginx:1.27\n", "by kubectl/scale\n", "spec.replicas: 1 -> 3\n"} {
+		for _, line := range []string{"by kubectl-set  (generation 2)\n", "containers[nginx].image: nginx:1.25 -> nginx:1.27\n", "by kubectl/scale  (generation 3)\n", "spec.replicas: 1 -> 3\n"} {
 			p.holds(strings.Contains(told, line) && strings.Count(told, " rev ") == 3, "no %q in\n%s", line, told)
 		}
 		p.awaitQuiet(c)

@@ -221,7 +221,7 @@ func memberSettings(t *test) {
 	t.ok(downgrading(), "the status shows no downgrade")
 	t.must(t.server.Stop(), "stop")
 	t.must(t.server.Run(t.ctx), "restart")
-	t.ok(member().PeerURLs[0] == byKind(t, url, before.PeerURLs[0]), "peer URLs after a restart")
+	t.ok(member().PeerURLs[0] == url, "peer URLs after a restart")
 	t.ok(downgrading() == byKind(t, true, false), "downgrade after a restart")
 
 	// This comes last: etcd then has no quorum, and calls the new member's port.
