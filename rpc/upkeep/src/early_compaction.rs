@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use compaction::{Fullness, SparedRevisions};
 use rpc_node::state::ServerState;
-use storage::{Error, Keyspace, Revision, SpaceUse};
+use storage::space_rules::CountedGain;
+use storage::{Error, Keyspace, Revision};
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, timeout};
@@ -63,19 +64,11 @@ struct EarlyCompactor {
     was_near_limit: bool,
 }
 
-/// The stored bytes that a compaction from `compacted` on to `upto` would turn into history or garbage.
-#[derive(Clone, Copy, Default)]
-struct CountedGain {
-    compacted: Revision,
-    upto: Revision,
-    bytes: u64,
-}
-
 impl EarlyCompactor {
     async fn look(&mut self) -> Result<Outlook, Error> {
         self.spared.sample(self.begun.elapsed(), self.keyspace.revision());
         let space = self.keyspace.space_use();
-        let fullness = fullness(&space);
+        let fullness = Fullness::of(&space);
         let was_near_limit = std::mem::replace(&mut self.was_near_limit, fullness.is_near_limit());
         if !fullness.is_near_limit() {
             return Ok(Outlook::MayCompact);
@@ -98,7 +91,7 @@ impl EarlyCompactor {
 
         let status = self.keyspace.status();
         let counted_upto = if space.writes_wait { status.revision } else { self.spared.target() };
-        if self.count_gain(status.compacted, counted_upto, fullness.gain_min()).await? < fullness.gain_min() {
+        if !self.gains(fullness.gain_min(), status.compacted, counted_upto).await? {
             let is_final = space.writes_wait && status.swept >= status.compacted;
             return Ok(if is_final { Outlook::NoCompaction } else { Outlook::MayCompact });
         }
@@ -118,20 +111,13 @@ impl EarlyCompactor {
         }
     }
 
-    /// Counts on from the last look, until `upto` or until the gain is enough.
-    async fn count_gain(&mut self, compacted: Revision, upto: Revision, enough: u64) -> Result<u64, Error> {
-        if self.gain.compacted != compacted {
-            self.gain = CountedGain { compacted, upto: compacted, bytes: 0 };
-        }
-        while self.gain.bytes < enough && self.gain.upto < upto {
-            let behind = self.gain.upto;
-            let (bytes, reached) = self.blocking(move |keyspace| keyspace.bytes_replaced(behind, upto)).await?;
-            if reached == behind {
-                break;
-            }
-            self.gain = CountedGain { compacted, upto: reached, bytes: self.gain.bytes + bytes };
-        }
-        Ok(self.gain.bytes)
+    async fn gains(&mut self, enough: u64, compacted: Revision, upto: Revision) -> Result<bool, Error> {
+        let mut gain = self.gain;
+        let count = move |keyspace: &Keyspace| Ok((gain.reaches(enough, keyspace, compacted, upto)?, gain));
+
+        let (is_enough, counted) = self.blocking(count).await?;
+        self.gain = counted;
+        Ok(is_enough)
     }
 
     async fn compact(&self, revision: Revision, fullness: &Fullness) -> Result<Outlook, Error> {
@@ -147,7 +133,10 @@ impl EarlyCompactor {
             // The apiserver or another member was first.
             Ok(Err(Error::Compacted { .. })) => {}
             Ok(Err(error)) => return Err(error),
-            Err(_) => return Ok(Outlook::NoCompaction),
+            Err(_) => {
+                warn!(%revision, "an early compaction has timed out, and may still take effect");
+                return Ok(Outlook::NoCompaction);
+            }
         }
 
         // A backup that lags would keep the compacted versions stored.
@@ -162,14 +151,5 @@ impl EarlyCompactor {
         let keyspace = self.keyspace.clone();
         // The task is lost only while the runtime shuts down.
         spawn_blocking(move || work(&keyspace)).await.unwrap_or(Err(Error::Stopped))
-    }
-}
-
-fn fullness(space: &SpaceUse) -> Fullness {
-    Fullness {
-        limit: space.limit.bytes,
-        used: space.used_bytes,
-        history: space.history_bytes,
-        writes_wait: space.writes_wait,
     }
 }

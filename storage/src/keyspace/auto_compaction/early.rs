@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use crate::api::types::Revision;
+use crate::keyspace::space_use::SpaceUse;
 
 /// The store is nearly full if less than this share of its limit is free.
 const FREE_SHARE: u64 = 8;
@@ -32,6 +33,16 @@ pub struct Fullness {
 }
 
 impl Fullness {
+    /// That of a keyspace with this use of space.
+    pub fn of(space: &SpaceUse) -> Fullness {
+        Fullness {
+            limit: space.limit.bytes,
+            used: space.used_bytes,
+            history: space.history_bytes,
+            writes_wait: space.writes_wait,
+        }
+    }
+
     /// True if an early compaction is worth a look.
     pub fn is_near_limit(&self) -> bool {
         self.writes_wait || self.used > self.limit - self.limit / FREE_SHARE

@@ -14,7 +14,7 @@ use crate::locks::lock;
 mod defragmenter;
 pub(crate) mod early;
 pub(crate) mod shrink;
-mod space_guard;
+pub(crate) mod space_guard;
 
 /// The pause between two looks at the store.
 const LOOK_INTERVAL: Duration = Duration::from_millis(200);

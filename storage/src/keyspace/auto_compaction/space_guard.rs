@@ -6,7 +6,6 @@ use crate::api::error::Error;
 use crate::api::types::Revision;
 use crate::keyspace::Keyspace;
 use crate::keyspace::auto_compaction::early::{Fullness, SparedRevisions};
-use crate::keyspace::space_use::SpaceUse;
 
 /// Changes in memory are flushed if they take this share of the limit, because only flushed ones count as gain.
 const FLUSHED_SHARE: u64 = 32;
@@ -29,8 +28,8 @@ pub(super) struct SpaceGuard {
 }
 
 /// The stored bytes that a compaction from `compacted` on to `upto` would free.
-#[derive(Default)]
-struct CountedGain {
+#[derive(Clone, Copy, Debug, Default)]
+pub struct CountedGain {
     compacted: Revision,
     upto: Revision,
     bytes: u64,
@@ -70,8 +69,8 @@ impl SpaceGuard {
 }
 
 impl CountedGain {
-    /// Counts on from the last look, until `upto` or until the gain is enough.
-    fn reaches(
+    /// Counts on from the last look, until `upto` or until the gain is enough. Blocks on the disk.
+    pub fn reaches(
         &mut self,
         enough: u64,
         keyspace: &Keyspace,
@@ -98,7 +97,7 @@ impl CountedGain {
 fn fullness_near_limit(keyspace: &Keyspace) -> Result<Option<Fullness>, Error> {
     let space = keyspace.space_use();
     let is_worth_a_flush = space.writes_wait || space.unflushed_bytes > space.limit.bytes / FLUSHED_SHARE;
-    if fullness(&space).is_near_limit() && is_worth_a_flush {
+    if Fullness::of(&space).is_near_limit() && is_worth_a_flush {
         match keyspace.flush() {
             // On a full disk, the revisions that are flushed already may still make room.
             Ok(()) | Err(Error::NoSpace) => {}
@@ -106,16 +105,7 @@ fn fullness_near_limit(keyspace: &Keyspace) -> Result<Option<Fullness>, Error> {
         }
     }
 
-    Ok(Some(fullness(&keyspace.space_use())).filter(Fullness::is_near_limit))
-}
-
-fn fullness(space: &SpaceUse) -> Fullness {
-    Fullness {
-        limit: space.limit.bytes,
-        used: space.used_bytes,
-        history: space.history_bytes,
-        writes_wait: space.writes_wait,
-    }
+    Ok(Some(Fullness::of(&keyspace.space_use())).filter(Fullness::is_near_limit))
 }
 
 /// True if the versions of an earlier compaction are being deleted, which may free enough.
