@@ -30,10 +30,11 @@ func kills(version servers.Version) []story {
 	for _, calls := range steps {
 		stories = append(stories, story{"the way back, killed at " + calls, func(t *trial) { killHandBack(t, version, calls) }})
 	}
+	for _, calls := range steps[:3] {
+		stories = append(stories, story{"the supplier, killed at " + calls, func(t *trial) { killTakeOver(t, version, 3, 0, calls) }})
+	}
 	for _, calls := range steps[:2] {
-		stories = append(stories,
-			story{"the supplier, killed at " + calls, func(t *trial) { killTakeOver(t, version, 3, 0, calls) }},
-			story{"a member that copies, killed at " + calls, func(t *trial) { killTakeOver(t, version, 3, 2, calls) }})
+		stories = append(stories, story{"a member that copies, killed at " + calls, func(t *trial) { killTakeOver(t, version, 3, 2, calls) }})
 	}
 	return stories
 }
