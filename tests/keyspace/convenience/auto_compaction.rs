@@ -99,10 +99,12 @@ fn a_store_full_of_live_data_keeps_its_revisions_and_recovers_after_a_deletion()
 #[test]
 fn the_file_shrinks_after_a_deletion() {
     let machine = Machine::new();
-    let keyspace = machine.builder().auto_compact(MINUTE).open().unwrap();
+    // With small segments these values would stay in value files, which shrink without a defragmentation.
+    let options = Options { segment_bytes: Options::standard().segment_bytes, ..never_flushing() };
+    let keyspace = machine.builder().options(options).auto_compact(MINUTE).open().unwrap();
     for key in 0..3000 {
         // Live values all over the file keep it from being truncated.
-        let prefix = if key % 10 == 9 { "live" } else { "old" };
+        let prefix = if key / 50 % 10 == 9 { "live" } else { "old" };
         drop(keyspace.put(Put::new(format!("{prefix}/{key}"), [1; 2500]).unwrap()));
     }
     put(&keyspace, "quiet", "stays");
