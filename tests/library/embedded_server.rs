@@ -27,6 +27,8 @@ async fn the_program_and_its_clients_share_one_order_of_changes() {
     client.put("a", "outside", None).await.unwrap();
     assert_eq!(server.keyspace().get("a").unwrap().unwrap().value, "outside");
     assert_eq!(client.member_list().await.unwrap().members()[0].client_urls(), [server.endpoint()]);
+    let refusal = client.member_add(["http://127.0.0.1:1"], None).await.unwrap_err();
+    assert!(refusal.to_string().contains("--replicated=false"), "{refusal}");
     server.shutdown().await.unwrap();
 }
 
