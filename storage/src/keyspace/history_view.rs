@@ -20,9 +20,11 @@ const STEP_KEYS: usize = 1024;
 
 /// The history at one moment. It pins pages of the database file: take a new view for each piece of work.
 ///
-/// Its reads block on the disk, and may fail with `Io` or `Corrupt`.
+/// Its reads block on the disk, and may fail with `Io` or `Corrupt`. They fail with `Stopped` once the keyspace is
+/// closed; a view does not keep it open.
 #[derive(Debug)]
 pub struct HistoryView {
+    keyspace: Keyspace,
     sources: Sources,
     floors: KeyFloors,
     quiet_floor: Revision,
@@ -82,6 +84,7 @@ impl Keyspace {
         floors.floor = floors.floor.max(Revision::FIRST);
         floors.gaps.retain(|gap| gap.begins > floors.floor);
         HistoryView {
+            keyspace: self.unowned(),
             sources: head.sources.clone(),
             quiet_floor: floors.floor,
             floors,
@@ -111,7 +114,7 @@ impl HistoryView {
     /// revision without a time it is the first known time; `None` if there is none.
     pub fn time_since(&self, revision: Revision) -> Result<Option<u64>, Error> {
         match self.time_of(revision)? {
-            None => Ok(self.sources.marks(None, 1)?.pop().map(|(time_ms, _)| time_ms)),
+            None => Ok(self.keyspace.while_open(|| self.sources.marks(None, 1))?.pop().map(|(time_ms, _)| time_ms)),
             known => Ok(known),
         }
     }
@@ -137,26 +140,29 @@ impl HistoryView {
         self.floors.gaps.iter().filter(move |gap| meets(&gap.range))
     }
 
-    /// Checks that a revision can be read. Errors: `Compacted`, with the floor; `Future`.
+    /// Checks that a revision can be read. Errors: `Compacted`, with the floor; `Future`; `Stopped`.
     pub fn check(&self, revision: Revision) -> Result<(), Error> {
+        self.keyspace.check_open()?;
         check_at(At::Revision(revision.0), self.floor(), self.current)
     }
 
     /// The revision at a time, in milliseconds since 1970. It has no change after that time, and may lack those of the
     /// second before. `None` if no time is known that early.
     pub fn revision_at(&self, time_ms: u64) -> Result<Option<Revision>, Error> {
-        self.sources.reached_at(time_ms, self.current)
+        self.keyspace.while_open(|| self.sources.reached_at(time_ms, self.current))
     }
 
     /// The time of a revision, up to a second early; `None` if it is not known, as for imported revisions.
     pub fn time_of(&self, revision: Revision) -> Result<Option<u64>, Error> {
-        self.sources.time_of(revision)
+        self.keyspace.while_open(|| self.sources.time_of(revision))
     }
 
     /// The newest version of a key at or below a place, unless that version ended below the key's floor.
     pub fn get(&self, key: &[u8], at: RevisionPair) -> Result<Option<PastVersion>, Error> {
-        let found = self.sources.get(key, at.min(RevisionPair::last_of(self.current)))?;
-        found.map_or(Ok(None), |found| self.readable(found, at.main))
+        self.keyspace.while_open(|| {
+            let found = self.sources.get(key, at.min(RevisionPair::last_of(self.current)))?;
+            found.map_or(Ok(None), |found| self.readable(found, at.main))
+        })
     }
 
     /// `get` for about `limit` keys of a range, in key order. Also returns the key to go on from, unless the range is
@@ -169,9 +175,13 @@ impl HistoryView {
     ) -> Result<(Vec<PastVersion>, Option<Bytes>), Error> {
         self.check(at)?;
         let end = end_of(range);
-        let chunk = self.sources.scan(range.start.bytes(), end.as_deref(), RevisionPair::last_of(at), limit.max(1))?;
-        let readable = chunk.found.into_iter().filter_map(|found| self.readable(found, at).transpose());
-        Ok((readable.collect::<Result<_, _>>()?, chunk.next))
+
+        self.keyspace.while_open(|| {
+            let chunk =
+                self.sources.scan(range.start.bytes(), end.as_deref(), RevisionPair::last_of(at), limit.max(1))?;
+            let readable = chunk.found.into_iter().filter_map(|found| self.readable(found, at).transpose());
+            Ok((readable.collect::<Result<_, _>>()?, chunk.next))
+        })
     }
 
     /// Hides what may not be true at `at`, where `found` is the newest stored version.
@@ -193,7 +203,7 @@ impl HistoryView {
 
     /// A version with its value.
     pub fn fetch(&self, version: &PastVersion) -> Result<KeyValue, Error> {
-        self.sources.key_value(&version.0)
+        self.keyspace.while_open(|| self.sources.key_value(&version.0))
     }
 
     /// The first `limit` places within `window` at which `wanted` keys of a range changed, with those keys. `get` tells
@@ -207,35 +217,37 @@ impl HistoryView {
         limit: usize,
         permit: &dyn ReadPermit,
     ) -> Result<Vec<(RevisionPair, Bytes)>, Error> {
-        let rank = |at: RevisionPair| {
-            if newest_first { RevisionPair { main: Revision(-at.main.0), sub: -at.sub } } else { at }
-        };
-        let mut first = BinaryHeap::new();
-        let mut meet = |key: &Bytes, at: RevisionPair| {
-            let is_new = first.len() < limit;
-            let counts = window.contains(&at) && at.main <= self.current && wanted(key);
-            if counts {
-                first.push((rank(at), key.clone()));
-            }
-            if first.len() > limit {
-                first.pop();
-            }
-            permit.go_on(if counts && is_new { key.len() + size_of::<(RevisionPair, Bytes)>() } else { 0 })
-        };
-        let start = range.start.bytes();
-        let end = end_of(range);
-        self.sources.base.each_version(start, end.as_deref(), &mut |key, version| meet(key, version.at))?;
-        for part in self.sources.parts() {
-            let mut next = Some(start.clone());
-            while let Some(start) = next {
-                let scanned = part.scan(&start, end.as_deref(), RevisionPair::MAX, STEP_KEYS);
-                for newest in &scanned.found {
-                    part.places_of(&newest.key).into_iter().try_for_each(|at| meet(&newest.key, at))?;
+        self.keyspace.while_open(|| {
+            let rank = |at: RevisionPair| {
+                if newest_first { RevisionPair { main: Revision(-at.main.0), sub: -at.sub } } else { at }
+            };
+            let mut first = BinaryHeap::new();
+            let mut meet = |key: &Bytes, at: RevisionPair| {
+                let is_new = first.len() < limit;
+                let counts = window.contains(&at) && at.main <= self.current && wanted(key);
+                if counts {
+                    first.push((rank(at), key.clone()));
                 }
-                next = scanned.horizon;
+                if first.len() > limit {
+                    first.pop();
+                }
+                permit.go_on(if counts && is_new { key.len() + size_of::<(RevisionPair, Bytes)>() } else { 0 })
+            };
+            let start = range.start.bytes();
+            let end = end_of(range);
+            self.sources.base.each_version(start, end.as_deref(), &mut |key, version| meet(key, version.at))?;
+            for part in self.sources.parts() {
+                let mut next = Some(start.clone());
+                while let Some(start) = next {
+                    let scanned = part.scan(&start, end.as_deref(), RevisionPair::MAX, STEP_KEYS);
+                    for newest in &scanned.found {
+                        part.places_of(&newest.key).into_iter().try_for_each(|at| meet(&newest.key, at))?;
+                    }
+                    next = scanned.horizon;
+                }
             }
-        }
-        Ok(first.into_sorted_vec().into_iter().map(|(at, key)| (rank(at), key)).collect())
+            Ok(first.into_sorted_vec().into_iter().map(|(at, key)| (rank(at), key)).collect())
+        })
     }
 
     /// Visits the first `limit` changes of all keys within `window`, in the order of revisions. `get` tells whether a
@@ -247,39 +259,42 @@ impl HistoryView {
         limit: usize,
         visit: &mut dyn FnMut(RevisionPair, &[u8]),
     ) -> Result<Option<RevisionPair>, Error> {
-        let mut left = limit;
-        let mut last = None;
-        let mut meet = |at: RevisionPair, key: &[u8]| {
-            if left > 0 && at.main <= self.current {
-                visit(at, key);
-                left -= 1;
-                last = Some(at);
-            }
-            left > 0
-        };
-        // `None` stands for base, which has the oldest changes.
-        let mut sources: Vec<_> = self.sources.parts().map(Some).chain([None]).collect();
-        if !newest_first {
-            sources.reverse();
-        }
-        for source in sources {
-            let goes_on = match source {
-                None => self.sources.base.each_in_order(window, newest_first, &mut meet)?,
-                Some(part) => {
-                    let changes = &part.read().changes;
-                    let begin = changes.partition_point(|change| !(window.0, Bound::Unbounded).contains(&change.at));
-                    let end = changes.partition_point(|change| (Bound::Unbounded, window.1).contains(&change.at));
-                    let mut within =
-                        changes.get(begin..end).unwrap_or_default().iter().map(|change| (change.at, &change.key));
-                    let meet = |(at, key): (RevisionPair, &Bytes)| meet(at, key);
-                    if newest_first { within.rev().all(meet) } else { within.all(meet) }
+        self.keyspace.while_open(|| {
+            let mut left = limit;
+            let mut last = None;
+            let mut meet = |at: RevisionPair, key: &[u8]| {
+                if left > 0 && at.main <= self.current {
+                    visit(at, key);
+                    left -= 1;
+                    last = Some(at);
                 }
+                left > 0
             };
-            if !goes_on {
-                break;
+            // `None` stands for base, which has the oldest changes.
+            let mut sources: Vec<_> = self.sources.parts().map(Some).chain([None]).collect();
+            if !newest_first {
+                sources.reverse();
             }
-        }
-        Ok(last.filter(|_| left == 0))
+            for source in sources {
+                let goes_on = match source {
+                    None => self.sources.base.each_in_order(window, newest_first, &mut meet)?,
+                    Some(part) => {
+                        let changes = &part.read().changes;
+                        let begin =
+                            changes.partition_point(|change| !(window.0, Bound::Unbounded).contains(&change.at));
+                        let end = changes.partition_point(|change| (Bound::Unbounded, window.1).contains(&change.at));
+                        let mut within =
+                            changes.get(begin..end).unwrap_or_default().iter().map(|change| (change.at, &change.key));
+                        let meet = |(at, key): (RevisionPair, &Bytes)| meet(at, key);
+                        if newest_first { within.rev().all(meet) } else { within.all(meet) }
+                    }
+                };
+                if !goes_on {
+                    break;
+                }
+            }
+            Ok(last.filter(|_| left == 0))
+        })
     }
 
     /// The key that changed at a place, if that version is still stored.
@@ -292,25 +307,28 @@ impl HistoryView {
 
     /// The last revision that replaced or deleted a version in a range; `None` if the range has no old version.
     pub fn last_replaced(&self, range: &KeyRange, permit: &dyn ReadPermit) -> Result<Option<Revision>, Error> {
-        let mut next = Some(range.start.bytes().clone());
-        let end = end_of(range);
-        let mut last = None;
-        while let Some(start) = next {
-            permit.go_on(0)?;
-            let chunk = self.sources.scan(&start, end.as_deref(), RevisionPair::last_of(self.current), STEP_KEYS)?;
-            for found in chunk.found {
-                let main = found.place().main;
-                let before = Revision(main.0 - 1);
-                if Some(main) > last
-                    && let Some(older) = self.sources.get(found.key(), RevisionPair::last_of(before))?
-                    && self.retained(older, before)?.is_some()
-                {
-                    last = Some(main);
+        self.keyspace.while_open(|| {
+            let mut next = Some(range.start.bytes().clone());
+            let end = end_of(range);
+            let mut last = None;
+            while let Some(start) = next {
+                permit.go_on(0)?;
+                let chunk =
+                    self.sources.scan(&start, end.as_deref(), RevisionPair::last_of(self.current), STEP_KEYS)?;
+                for found in chunk.found {
+                    let main = found.place().main;
+                    let before = Revision(main.0 - 1);
+                    if Some(main) > last
+                        && let Some(older) = self.sources.get(found.key(), RevisionPair::last_of(before))?
+                        && self.retained(older, before)?.is_some()
+                    {
+                        last = Some(main);
+                    }
                 }
+                next = chunk.next;
             }
-            next = chunk.next;
-        }
-        Ok(last)
+            Ok(last)
+        })
     }
 }
 

@@ -54,8 +54,12 @@ impl KeySize {
 
 impl Keyspace {
     /// The sizes of the first keys of a range, as they are now. It takes a few milliseconds, and blocks on the disk.
-    /// Errors: `Io`, `Corrupt`.
+    /// Errors: `Io`, `Corrupt`, `Stopped`.
     pub fn key_sizes(&self, range: &KeyRange) -> Result<KeySizes, Error> {
+        self.while_open(|| self.weigh_keys(range))
+    }
+
+    fn weigh_keys(&self, range: &KeyRange) -> Result<KeySizes, Error> {
         let sources = self.inner.shared.published().sources.clone();
         let start = range.start.bytes();
         let end = match &range.end {

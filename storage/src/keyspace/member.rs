@@ -27,12 +27,17 @@ use crate::recent::rows::WriterRow;
 impl Keyspace {
     /// As `barrier`, without blocking. On a shared log it waits as long as there is no majority.
     pub fn caught_up(&self) -> Pending<()> {
-        let shared = Arc::clone(&self.inner.shared);
+        let keyspace = self.unowned();
         Pending::new(async move {
-            if let Some(position) = shared.sequencer.read_barrier().await? {
+            let shared = &keyspace.inner.shared;
+            // A closed member applies nothing, so it does not ask the leader.
+            if keyspace.check_open().is_ok()
+                && let Some(position) = shared.sequencer.read_barrier().await?
+            {
                 shared.applied_up_to(position).await?;
             }
-            shared.failure().map_or(Ok(()), Err)
+
+            shared.failure().map_or_else(|| keyspace.check_open(), Err)
         })
     }
 

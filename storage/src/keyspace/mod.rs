@@ -249,7 +249,7 @@ impl Keyspace {
     /// Errors: the error that ended the keyspace; `Stopped` if it is closed.
     pub fn barrier(&self) -> Result<(), Error> {
         if self.inner.shared.sequencer.is_shared() {
-            return self.caught_up().wait().and_then(|()| self.check_open());
+            return self.caught_up().wait();
         }
         self.inner.shared.failure().map_or_else(|| self.check_open(), Err)
     }
@@ -272,22 +272,23 @@ impl Keyspace {
 
     /// Reads stored changes in order, from revision `from` on up to `upto`, whole revisions, about `max_bytes` a call
     /// (one revision at least); empty when there are no more. Versions that compaction made unreachable may come along
-    /// while they are stored. For hashing and export. Blocks on the disk.
+    /// while they are stored. For hashing and export. Blocks on the disk. Errors: `Io`, `Corrupt`, `Stopped`.
     pub fn stored_changes(&self, from: Revision, upto: Revision, max_bytes: usize) -> Result<Vec<Arc<Change>>, Error> {
-        self.inner.shared.view().sources.changes(from, upto, max_bytes)
+        self.while_open(|| self.inner.shared.view().sources.changes(from, upto, max_bytes))
     }
 
     /// The place of the newest stored change of `key` at or below `revision`, deletions and compacted revisions
-    /// included. Blocks on the disk.
+    /// included. Blocks on the disk. Errors: `Io`, `Corrupt`, `Stopped`.
     pub fn stored_version(&self, key: &[u8], revision: Revision) -> Result<Option<RevisionPair>, Error> {
-        let found = self.inner.shared.view().sources.get(key, RevisionPair::last_of(revision))?;
+        let found = self.while_open(|| self.inner.shared.view().sources.get(key, RevisionPair::last_of(revision)))?;
         Ok(found.map(|found| found.place()))
     }
 
     /// The revision that the store had reached at a wall-clock time, in milliseconds since 1970; `None` before the
     /// first change. Exact to a second: one mark a second at most is kept. Blocks on the disk.
+    /// Errors: `Io`, `Corrupt`, `Stopped`.
     pub fn revision_at(&self, time_ms: u64) -> Result<Option<Revision>, Error> {
-        Ok(self.inner.shared.view().sources.mark_at(time_ms)?.map(|(_, revision)| revision))
+        Ok(self.while_open(|| self.inner.shared.view().sources.mark_at(time_ms))?.map(|(_, revision)| revision))
     }
 
     /// The current state.

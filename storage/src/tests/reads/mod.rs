@@ -2,6 +2,7 @@
 
 use super::*;
 
+mod closed;
 mod counting;
 mod listing;
 mod long_lists;
