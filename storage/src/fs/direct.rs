@@ -6,15 +6,14 @@
 //! The required alignment of offset and length depends on the disk and the file system, so it is queried. A trial write
 //! would prove nothing about the next write at another offset.
 
-use std::fs::{File, OpenOptions};
+use std::fs::File;
 use std::io::{self, ErrorKind};
 use std::ops::Deref;
-use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
-use std::path::PathBuf;
+use std::os::unix::fs::{FileExt, MetadataExt};
+use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard};
 
-use rustix::fs::{AtFlags, OFlags, StatxFlags};
-
+use crate::fs::system;
 use crate::locks::lock;
 
 /// The alignment of buffers in memory. A page is enough for every disk.
@@ -132,36 +131,17 @@ impl Direct {
 
 /// Opens `path` for direct I/O. `None` if that is unsupported, the alignment is unknown, or the path now names another
 /// file.
-fn open(path: &PathBuf, same_as: &File) -> Option<DirectFile> {
-    let flags = i32::try_from(OFlags::DIRECT.bits()).ok()?;
-    let file = OpenOptions::new().read(true).write(true).custom_flags(flags).open(path).ok()?;
+fn open(path: &Path, same_as: &File) -> Option<DirectFile> {
+    let (file, unit) = system::open_direct(path)?;
     let identity = |file: &File| file.metadata().ok().map(|file| (file.dev(), file.ino()));
-    let unit = unit(&file).filter(|unit| unit.is_power_of_two())?;
     (identity(&file) == identity(same_as)).then_some(DirectFile { file, unit })
-}
-
-/// The required alignment of offsets and lengths: from `statx` since Linux 6.1, otherwise the disk's logical sector
-/// size.
-fn unit(file: &File) -> Option<u64> {
-    let told = rustix::fs::statx(file, "", AtFlags::EMPTY_PATH, StatxFlags::DIOALIGN).ok();
-    match told.filter(|told| told.stx_mask & StatxFlags::DIOALIGN.bits() != 0) {
-        // Zero means that this file does not support direct I/O.
-        Some(told) => Some(u64::from(told.stx_dio_offset_align)).filter(|unit| *unit != 0),
-        None => queue_limit(file.metadata().ok()?.dev(), "logical_block_size"),
-    }
-}
-
-/// Reads a queue attribute of a block device, or of a partition's disk, from sysfs. `None` for a file system without
-/// its own device.
-pub(super) fn queue_limit(device: u64, name: &str) -> Option<u64> {
-    let device = format!("/sys/dev/block/{}:{}", rustix::fs::major(device), rustix::fs::minor(device));
-    let read = |queue: &str| std::fs::read_to_string(format!("{device}/{queue}/{name}")).ok();
-    read("queue").or_else(|| read("../queue"))?.trim().parse().ok()
 }
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "tests")]
 mod tests {
+    use std::fs::OpenOptions;
+
     use super::*;
 
     #[test]
@@ -177,6 +157,15 @@ mod tests {
     /// Uses the crate's directory, which is on a disk; an in-memory file system may lack direct I/O.
     fn scratch() -> tempfile::TempDir {
         tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).unwrap()
+    }
+
+    /// The fallback never has direct I/O. Linux has it on most file systems.
+    fn check_support(works: bool) {
+        if system::IS_PORTABLE {
+            assert!(!works, "the fallback uses direct I/O");
+        } else if !works {
+            kit::skip("the file system has no direct I/O");
+        }
     }
 
     fn pages(count: usize) -> Aligned {
@@ -205,9 +194,7 @@ mod tests {
         std::fs::write(&path, "another").unwrap();
         assert!(!direct.write(&file, 0, page).unwrap());
         assert_eq!(std::fs::read(&path).unwrap(), b"another");
-        if !works {
-            kit::skip("the file system has no direct I/O");
-        }
+        check_support(works);
     }
 
     #[test]
@@ -238,8 +225,6 @@ mod tests {
         assert_eq!((direct.holds(&file, 100, &data[..5000]), direct.holds(&file, 4096, &data)), (works, false));
         file.write_all_at(&[2], 5000).unwrap();
         assert_eq!((direct.holds(&file, 0, &data[..5000]), direct.holds(&file, 0, &data)), (works, false));
-        if !works {
-            kit::skip("the file system has no direct I/O");
-        }
+        check_support(works);
     }
 }

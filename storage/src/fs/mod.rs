@@ -14,9 +14,9 @@ mod overlay;
 mod read_only;
 mod real;
 pub mod sim;
+mod system;
 #[cfg(test)]
 mod tests;
-mod write_back;
 
 pub(crate) use ballast::{Ballast, Ballasted};
 pub(crate) use deferred::Repairs;

@@ -2,18 +2,13 @@
 
 use std::fs::{DirBuilder, File as StdFile, OpenOptions, TryLockError};
 use std::io::{self, ErrorKind};
-use std::num::NonZeroU64;
 use std::os::unix::fs::{DirBuilderExt, FileExt, FileTypeExt, MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-use rustix::fs::{Advice, CWD, FallocateFlags, RenameFlags};
-use rustix::io::Errno;
-
-use crate::fs::direct::{Direct, queue_limit};
-use crate::fs::write_back::{write_back, write_behind};
-use crate::fs::{File, FileSystem, HeldLock, Metadata, OpenMode, Volume};
+use crate::fs::direct::Direct;
+use crate::fs::{File, FileSystem, HeldLock, Metadata, OpenMode, Volume, system};
 
 const DIR_MODE: u32 = 0o700;
 const FILE_MODE: u32 = 0o600;
@@ -24,10 +19,6 @@ const ZEROS: usize = 64 * 1024;
 
 /// The physical sector size assumed for an unknown disk. Nearly all disks with sectors above 512 bytes use it.
 const PHYSICAL_UNKNOWN: u64 = 4096;
-
-/// The magic numbers of file systems known to overwrite in place: ext2/3/4 and XFS. Others may copy on write and run
-/// out of space during an overwrite.
-const IN_PLACE: [rustix::fs::FsWord; 2] = [0xef53, 0x5846_5342];
 
 /// The stretch that is announced to the system at once. It cuts a longer one down to its own read-ahead.
 const ADVICE_BYTES: u64 = 128 << 10;
@@ -130,7 +121,7 @@ impl FileSystem for RealFs {
     }
 
     fn sync_dir(&self, path: &Path) -> io::Result<()> {
-        StdFile::open(or_here(path))?.sync_all()
+        system::sync_dir(&StdFile::open(or_here(path))?)
     }
 
     fn lock(&self, path: &Path, note: &str) -> io::Result<Box<dyn HeldLock>> {
@@ -166,19 +157,15 @@ impl FileSystem for RealFs {
     }
 
     fn writes_in_place(&self, path: &Path) -> bool {
-        rustix::fs::statfs(or_here(path)).is_ok_and(|volume| IN_PLACE.contains(&volume.f_type))
+        system::writes_in_place(or_here(path))
     }
 
     fn sector_bytes(&self, path: &Path) -> u64 {
-        let device = rustix::fs::stat(or_here(path)).ok().map(|found| found.st_dev);
-        device.and_then(|device| queue_limit(device, "physical_block_size")).unwrap_or(PHYSICAL_UNKNOWN)
+        system::physical_sector_bytes(or_here(path)).unwrap_or(PHYSICAL_UNKNOWN)
     }
 
     fn exchange(&self, one: &Path, other: &Path) -> io::Result<()> {
-        match rustix::fs::renameat_with(CWD, one, CWD, other, RenameFlags::EXCHANGE) {
-            Err(Errno::INVAL | Errno::NOSYS | Errno::OPNOTSUPP) => Err(ErrorKind::Unsupported.into()),
-            exchanged => Ok(exchanged?),
-        }
+        system::exchange(one, other)
     }
 
     fn remove_dir(&self, path: &Path) -> io::Result<()> {
@@ -228,8 +215,7 @@ impl File for RealFile {
 
     fn prefetch(&self, offset: u64, len: u64) {
         for done in (0..len.div_ceil(ADVICE_BYTES)).map(|step| step * ADVICE_BYTES) {
-            let len = NonZeroU64::new(ADVICE_BYTES.min(len - done));
-            let _ = rustix::fs::fadvise(&self.file, offset.saturating_add(done), len, Advice::WillNeed);
+            system::read_ahead(&self.file, offset.saturating_add(done), ADVICE_BYTES.min(len - done));
         }
     }
 
@@ -242,29 +228,22 @@ impl File for RealFile {
     }
 
     fn allocate(&self, offset: u64, len: u64) -> io::Result<()> {
-        if len == 0 {
+        if len == 0 || system::allocate(&self.file, offset, len).map_err(no_room)? {
             return Ok(());
         }
-        loop {
-            match rustix::fs::fallocate(&self.file, FallocateFlags::empty(), offset, len) {
-                Ok(()) => return Ok(()),
-                Err(Errno::INTR) => {}
-                Err(Errno::OPNOTSUPP) => return self.write_zeros_to(offset.saturating_add(len)),
-                Err(error) => return Err(no_room(error.into())),
-            }
-        }
+        self.write_zeros_to(offset.saturating_add(len))
     }
 
     fn write_back(&self, offset: u64, len: u64) -> io::Result<()> {
-        write_back(&self.file, offset, len)
+        system::write_back(&self.file, offset, len)
     }
 
     fn write_behind(&self) -> io::Result<()> {
-        write_behind(&self.file)
+        system::write_behind(&self.file)
     }
 
     fn sync(&self) -> io::Result<()> {
-        self.file.sync_data()
+        system::sync_file(&self.file)
     }
 
     fn allocated_bytes(&self) -> io::Result<u64> {

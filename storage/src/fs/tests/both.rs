@@ -3,16 +3,26 @@
 use std::io::ErrorKind;
 use std::path::Path;
 
+use crate::fs::system::IS_PORTABLE;
 use crate::fs::{FileSystem, OpenMode, RealFs, SimFs};
 
 /// Runs a check on the real disk and on the simulated one.
 fn check(run: impl Fn(&dyn FileSystem, &Path)) {
     let dir = tempfile::tempdir().unwrap();
     run(&RealFs, dir.path());
+    check_simulated(run);
+}
+
+fn check_simulated(run: impl Fn(&dyn FileSystem, &Path)) {
     let disk = SimFs::new();
     let root = Path::new("/root");
     disk.create_dir(root).unwrap();
     run(&disk, root);
+}
+
+/// The same for a feature that the portable fallback lacks.
+fn check_unless_portable(run: impl Fn(&dyn FileSystem, &Path)) {
+    if IS_PORTABLE { check_simulated(run) } else { check(run) }
 }
 
 #[test]
@@ -41,7 +51,7 @@ fn files_hold_what_was_written_and_zeros_between() {
 
 #[test]
 fn allocation_takes_room_and_keeps_bytes_and_a_longer_length_takes_none() {
-    check(|fs, root| {
+    check_unless_portable(|fs, root| {
         let file = fs.open(&root.join("file"), OpenMode::CreateNew).unwrap();
         file.write_at(10, b"kept").unwrap();
         file.sync().unwrap();
@@ -51,6 +61,24 @@ fn allocation_takes_room_and_keeps_bytes_and_a_longer_length_takes_none() {
         assert!(file.allocated_bytes().unwrap() >= 1 << 20);
         file.allocate(1 << 20, 4096).unwrap();
         assert_eq!(file.len().unwrap(), (1 << 20) + 4096);
+        let mut bytes = [1; 6];
+        file.read_at(9, &mut bytes).unwrap();
+        assert_eq!(&bytes, b"\0kept\0");
+    });
+}
+
+#[test]
+fn allocation_at_the_end_takes_room_and_allocation_within_cuts_nothing() {
+    check(|fs, root| {
+        let len = (1 << 20) + 100;
+        let file = fs.open(&root.join("file"), OpenMode::CreateNew).unwrap();
+        file.write_at(10, b"kept").unwrap();
+
+        file.allocate(0, len).unwrap();
+        assert!(file.allocated_bytes().unwrap() >= len);
+        file.allocate(0, 4096).unwrap();
+        assert_eq!(file.len().unwrap(), len);
+
         let mut bytes = [1; 6];
         file.read_at(9, &mut bytes).unwrap();
         assert_eq!(&bytes, b"\0kept\0");
@@ -135,7 +163,7 @@ fn a_name_that_is_not_utf_8_is_listed() {
 }
 
 #[test]
-fn directories_are_renamed_exchanged_and_removed_with_all_that_they_hold() {
+fn directories_are_renamed_and_removed_with_all_that_they_hold() {
     check(|fs, root| {
         let path = |name: &str| root.join(name);
         fs.create_dir(&path("a/inner")).unwrap();
@@ -146,18 +174,40 @@ fn directories_are_renamed_exchanged_and_removed_with_all_that_they_hold() {
         assert_eq!(fs.rename(&path("a"), &path("full")).unwrap_err().kind(), ErrorKind::DirectoryNotEmpty);
         assert_eq!(fs.rename(&path("a"), &path("guard")).unwrap_err().kind(), ErrorKind::NotADirectory);
         assert_eq!(fs.rename(&path("guard"), &path("a")).unwrap_err().kind(), ErrorKind::IsADirectory);
-        assert_eq!(fs.exchange(&path("a"), &path("none")).unwrap_err().kind(), ErrorKind::NotFound);
         assert_eq!(fs.remove_dir(&path("a")).unwrap_err().kind(), ErrorKind::DirectoryNotEmpty);
 
         fs.rename(&path("a"), &path("b")).unwrap();
-        fs.exchange(&path("b"), &path("guard")).unwrap();
-        assert_eq!(fs.list(root).unwrap(), ["b", "full", "guard"]);
-        assert_eq!(fs.list(&path("guard/inner")).unwrap(), ["file"]);
-        assert!(!fs.metadata(&path("b")).unwrap().unwrap().is_dir);
+        assert_eq!(fs.list(&path("b/inner")).unwrap(), ["file"]);
 
-        fs.remove_tree(&path("guard")).unwrap();
-        assert_eq!(fs.list(root).unwrap(), ["b", "full"]);
+        fs.remove_tree(&path("b")).unwrap();
+        assert_eq!(fs.list(root).unwrap(), ["full", "guard"]);
     });
+}
+
+#[test]
+fn a_directory_and_a_file_exchange_their_names() {
+    check_unless_portable(|fs, root| {
+        let path = |name: &str| root.join(name);
+        fs.create_dir(&path("a/inner")).unwrap();
+        fs.open(&path("a/inner/file"), OpenMode::CreateNew).unwrap();
+        fs.open(&path("guard"), OpenMode::CreateNew).unwrap();
+        assert_eq!(fs.exchange(&path("a"), &path("none")).unwrap_err().kind(), ErrorKind::NotFound);
+
+        fs.exchange(&path("a"), &path("guard")).unwrap();
+        assert_eq!(fs.list(root).unwrap(), ["a", "guard"]);
+        assert_eq!(fs.list(&path("guard/inner")).unwrap(), ["file"]);
+        assert!(!fs.metadata(&path("a")).unwrap().unwrap().is_dir);
+    });
+}
+
+#[test]
+#[cfg(feature = "portable")]
+fn the_fallback_claims_nothing_that_it_cannot_do() {
+    let dir = tempfile::tempdir().unwrap();
+    let root = dir.path();
+
+    assert_eq!(RealFs.exchange(&root.join("a"), &root.join("b")).unwrap_err().kind(), ErrorKind::Unsupported);
+    assert_eq!((RealFs.writes_in_place(root), RealFs.sector_bytes(root)), (false, 4096));
 }
 
 #[test]

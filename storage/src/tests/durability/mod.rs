@@ -4,6 +4,7 @@ use super::*;
 
 mod endings;
 mod failures;
+mod real_disk;
 mod refused_starts;
 mod value_files;
 mod value_places;

@@ -8,12 +8,12 @@ use std::os::fd::AsRawFd;
 const BEGIN: libc::c_uint = libc::SYNC_FILE_RANGE_WAIT_BEFORE | libc::SYNC_FILE_RANGE_WRITE;
 
 /// Writes the pages of a byte range, and waits.
-pub(super) fn write_back(file: &File, offset: u64, len: u64) -> io::Result<()> {
+pub(in crate::fs) fn write_back(file: &File, offset: u64, len: u64) -> io::Result<()> {
     sync_range(file, offset, len, BEGIN | libc::SYNC_FILE_RANGE_WAIT_AFTER)
 }
 
 /// Waits for earlier writes, and begins to write all other pages.
-pub(super) fn write_behind(file: &File) -> io::Result<()> {
+pub(in crate::fs) fn write_behind(file: &File) -> io::Result<()> {
     // A length of zero reaches to the end of the file.
     sync_range(file, 0, 0, BEGIN)
 }
