@@ -4,10 +4,12 @@
 //! - `meters`: the metrics of gRPC calls.
 //! - `memory`: the memory budget of requests.
 //! - `threads`: threads for short blocking calls.
+//! - `system`: the calls that differ between Linux and other systems.
 
 #![allow(missing_docs, reason = "an internal crate without a stable API")]
 
 pub mod edge;
 pub mod memory;
 pub mod meters;
+pub mod system;
 pub mod threads;

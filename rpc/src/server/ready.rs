@@ -2,9 +2,10 @@
 
 use std::ffi::OsStr;
 use std::io;
-use std::os::linux::net::SocketAddrExt;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
+
+use rpc_net::system;
 
 /// Sends a state such as `READY=1` to the supervisor that asks for it in `NOTIFY_SOCKET`. The error is for the log.
 pub(super) fn tell(state: &str) -> io::Result<()> {
@@ -16,7 +17,7 @@ pub(super) fn tell(state: &str) -> io::Result<()> {
 
 fn send(socket: &OsStr, state: &str) -> io::Result<()> {
     let address = match socket.as_bytes() {
-        [b'@', name @ ..] => SocketAddr::from_abstract_name(name)?,
+        [b'@', name @ ..] => system::abstract_address(name)?,
         _ => SocketAddr::from_pathname(socket)?,
     };
     UnixDatagram::unbound()?.send_to_addr(state.as_bytes(), &address).map(drop)
@@ -31,7 +32,7 @@ mod tests {
         let directory = tempfile::tempdir().expect("a directory");
         let path = directory.path().join("notify");
         let name = format!("sternpost-test-{}", std::process::id());
-        let abstract_address = SocketAddr::from_abstract_name(&name).expect("a name");
+        let abstract_address = system::abstract_address(name.as_bytes()).expect("a name");
         for (inbox, socket) in [
             (UnixDatagram::bind(&path), path.as_os_str().to_owned()),
             (UnixDatagram::bind_addr(&abstract_address), format!("@{name}").into()),

@@ -1,17 +1,15 @@
 //! The restart in place, by which a member comes to fetch the state, or to be replaced.
 
 use std::ffi::OsString;
-use std::os::unix::ffi::OsStrExt;
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
 use cluster::guards::defect::Defect;
+use rpc_net::system;
 use rpc_node::members::RestartOrder;
 
-/// The running program, even if an upgrade has put another at its path.
-const OWN_PROGRAM: &str = "/proc/self/exe";
 /// After so much service, the restarts before it do not lengthen the next pause.
 const RECOVERED_AFTER: Duration = Duration::from_secs(60);
 
@@ -27,17 +25,19 @@ pub(super) fn start_again(mut order: RestartOrder, served: Duration) -> std::io:
     let earlier = RestartOrder::of_this_process().filter(|earlier| served < RECOVERED_AFTER && is_same_remedy(earlier));
     order.restarts = earlier.map_or(0, |earlier| earlier.restarts).saturating_add(1);
 
-    let mut command = Command::new(OWN_PROGRAM);
+    let mut command = match system::own_program() {
+        Ok(program) => Command::new(program),
+        Err(error) => return error,
+    };
     command.arg0(first_argument()).args(std::env::args_os().skip(1)).env(RestartOrder::VARIABLE, order.text()).exec()
 }
 
-/// Gives a restarted process its name back: the system calls it `exe`, after the path that it was started by.
+/// Gives a restarted process its name back: Linux calls it `exe`, after the path that it was started by.
 pub(super) fn restore_name() {
     if RestartOrder::of_this_process().is_some()
         && let Some(name) = Path::new(&first_argument()).file_name()
     {
-        // Only `ps` and its kind notice a failure.
-        drop(std::fs::write("/proc/self/comm", name.as_bytes()));
+        system::name_process(name);
     }
 }
 

@@ -1,6 +1,8 @@
 //! File descriptors: raises the limit and divides it between data files and connections.
 
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use rustix::process::{Resource, getrlimit};
+
+use crate::system;
 
 /// Descriptors kept for data files, listeners and the runtime.
 const KEPT: u64 = 150;
@@ -14,12 +16,10 @@ const CONNECTIONS_MIN: usize = 16;
 /// Bounds the memory of connections when descriptors are unlimited.
 const CONNECTIONS_MAX: usize = 1_000_000;
 
-/// Raises the soft limit to the hard limit, gives value files their share, and returns the number of connections allowed; fails if that
+/// Raises the soft limit, gives value files their share, and returns the number of connections allowed; fails if that
 /// is too few. Connections must not use the descriptors of data files: failing to open a segment ends the server.
 pub fn connections_max() -> Result<usize, String> {
-    let limit = getrlimit(Resource::Nofile);
-    let raised = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, maximum: limit.maximum }).is_ok();
-    let descriptors = if raised { limit.maximum } else { limit.current };
+    let descriptors = system::raise_descriptor_limit();
 
     let value_files = value_files_within(descriptors);
     storage::log::keep_value_files_open(value_files);

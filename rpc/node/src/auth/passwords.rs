@@ -3,6 +3,7 @@
 use std::sync::{Arc, LazyLock};
 
 use ring::rand::{SystemRandom, generate};
+use rpc_net::system;
 use rpc_net::threads::on_own_thread;
 use rpc_wire::status;
 use storage::access::{Access, PasswordHash};
@@ -92,10 +93,7 @@ async fn aside<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, Status> + Send + 'static,
 ) -> Result<T, Status> {
     let politely = move || {
-        // On Linux the priority is the thread's own. A failure costs others some latency.
-        if cfg!(target_os = "linux") {
-            let _ = rustix::process::nice(NICENESS);
-        }
+        system::lower_thread_priority(NICENESS);
         work()
     };
     on_own_thread(places, politely).await.map_err(|_| status::no_memory())?

@@ -1,47 +1,34 @@
-//! Metrics of this process, from `/proc`.
+//! Metrics of this process, as far as the system reports them.
 
-use procfs::process::{LimitValue, Process};
-use procfs::{CurrentSI, ProcResult};
 use prometheus::proto::MetricFamily;
+use rpc_net::system::{self, ProcessUsage};
+use rustix::process::{Resource, getrlimit};
 
 use super::family::{counter, gauge};
 
 /// The families; unavailable ones are left out.
 pub(super) fn families() -> Vec<MetricFamily> {
-    let Ok(process) = Process::myself() else { return Vec::new() };
-    let found = [usage(&process), descriptors(&process)];
-    found.into_iter().filter_map(Result::ok).flatten().collect()
+    let found = [system::process_usage().map(usage), system::open_descriptors().map(descriptors)];
+    found.into_iter().flatten().flatten().collect()
 }
 
-fn usage(process: &Process) -> ProcResult<Vec<MetricFamily>> {
-    let stat = process.stat()?;
-    let ticks_per_second = procfs::ticks_per_second() as f64;
-    let cpu = (stat.utime + stat.stime) as f64 / ticks_per_second;
-    let booted = procfs::KernelStats::current()?.btime as f64;
-    Ok(vec![
-        counter("process_cpu_seconds_total", "CPU time, of the program and of the system for it.", cpu),
-        gauge("process_resident_memory_bytes", "Memory that is resident.", stat.rss * procfs::page_size()),
-        gauge("process_virtual_memory_bytes", "Address space that is in use.", stat.vsize),
-        gauge(
-            "process_start_time_seconds",
-            "When the process started, in seconds since 1970.",
-            booted + stat.starttime as f64 / ticks_per_second,
-        ),
-    ])
+fn usage(usage: ProcessUsage) -> Vec<MetricFamily> {
+    vec![
+        counter("process_cpu_seconds_total", "CPU time, of the program and of the system for it.", usage.cpu_seconds),
+        gauge("process_resident_memory_bytes", "Memory that is resident.", usage.resident_bytes),
+        gauge("process_virtual_memory_bytes", "Address space that is in use.", usage.virtual_bytes),
+        gauge("process_start_time_seconds", "When the process started, in seconds since 1970.", usage.start_seconds),
+    ]
 }
 
-fn descriptors(process: &Process) -> ProcResult<Vec<MetricFamily>> {
-    let open = process.fd_count()? as u64;
-    let limit = match process.limits()?.max_open_files.soft_limit {
-        LimitValue::Value(limit) => limit,
-        LimitValue::Unlimited => u64::MAX,
-    };
-    Ok(vec![
+fn descriptors(open: u64) -> Vec<MetricFamily> {
+    let limit = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
+    vec![
         gauge("process_open_fds", "File descriptors that are open.", open),
         gauge("process_max_fds", "File descriptors that may be open.", limit),
         gauge("os_fd_used", "File descriptors that are open.", open),
         gauge("os_fd_limit", "File descriptors that may be open.", limit),
-    ])
+    ]
 }
 
 #[cfg(test)]
