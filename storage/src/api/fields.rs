@@ -59,6 +59,17 @@ impl<'a> Fields<'a> {
     /// Seven bits a byte, lowest first.
     #[inline]
     pub(crate) fn varint(&mut self) -> Result<u64, Error> {
+        match self.rest {
+            [byte @ ..0x80, rest @ ..] => {
+                self.rest = rest;
+                Ok(u64::from(*byte))
+            }
+            _ => self.long_varint(),
+        }
+    }
+
+    /// Apart, so that the usual case is small enough to be inlined.
+    fn long_varint(&mut self) -> Result<u64, Error> {
         let mut number = 0_u64;
         for shift in (0..u64::BITS).step_by(7) {
             let byte = self.u8()?;
