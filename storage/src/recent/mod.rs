@@ -103,14 +103,6 @@ impl Part {
         self.data.write().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Frees the part row by row. Calls `between` after each row, so that the caller can yield.
-    pub(crate) fn free(self, between: fn()) {
-        let data = self.data.into_inner().unwrap_or_else(PoisonError::into_inner);
-        data.changes.into_iter().map(drop).for_each(|()| between());
-        data.keys.into_iter().map(drop).for_each(|()| between());
-        data.lease_keys.into_iter().map(drop).for_each(|()| between());
-    }
-
     /// The newest change of `key` at or below `at`.
     pub(crate) fn get(&self, key: &[u8], at: RevisionPair) -> Option<Arc<Change>> {
         let data = self.read();

@@ -183,7 +183,6 @@ impl redb::StorageBackend for Backend {
         self.before_write(offset.saturating_add(data.len() as u64))?;
         self.0.bytes_written.fetch_add(data.len() as u64, Relaxed);
         self.0.unsynced.wrote(offset, data.len() as u64);
-        Pacer::yield_to_others();
         self.0.file.write_at(offset, data)
     }
 }

@@ -2,21 +2,20 @@
 //!
 //! Clients come first. The maintenance thread works in the background, and while nothing is urgent:
 //!
-//! - It yields the processor after every few rows. Otherwise a thread that is woken to answer a client may wait until
-//!   the time slice is over. Measured on two cores, 1000 puts a second while a million versions are swept: p99 3 ms,
-//!   and 7 ms without yielding.
 //! - It writes pages of the database file back in small steps before each sync, as [`WriteBackStep`] says.
 //! - It rests after each step of a sweep or a rewrite, as long as the step took, unless a part waits to be flushed.
 //!
-//! While a caller waits for a rewrite, the thread is brisk: it yields less often, writes contiguous pages back in
-//! larger steps, and rests a quarter as long. Each yield may cost it a whole time slice on a busy machine.
+//! The thread never yields within a step: on busy cores each yield costs it a time slice, and writes then wait for it.
+//!
+//! While a caller waits for a rewrite, the thread is brisk: it writes contiguous pages back in larger steps, and rests
+//! a quarter as long.
 //!
 //! When memory fills faster than it is flushed, clients begin to wait. The fill is that of the active part while
 //! another one is flushed:
 //!
 //! | fill | effect |
 //! |---|---|
-//! | 25 % | flushing is urgent: the maintenance thread does not yield, and writes back in larger steps |
+//! | 25 % | flushing is urgent: the maintenance thread writes back in larger steps |
 //! | 75 % | each frame is delayed, by 5 ms at most |
 //! | 100 % | frames wait for the flush |
 //!
@@ -31,9 +30,6 @@ use std::cell::Cell;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
-/// Rows between two yields.
-const ROWS: u32 = 4;
-const BRISK_ROWS: u32 = 256;
 /// The fill from which a flush is urgent.
 const URGENT_FROM: f64 = 0.25;
 /// The fill from which frames are delayed.
@@ -49,7 +45,6 @@ thread_local! {
     static BACKGROUND: Cell<bool> = const { Cell::new(false) };
     static AWAITED: Cell<bool> = const { Cell::new(false) };
     static BRISK: Cell<bool> = const { Cell::new(false) };
-    static PASSED: Cell<u32> = const { Cell::new(0) };
 }
 
 /// The limits of one write-back step before a sync: a number of contiguous stretches and a number of bytes.
@@ -128,16 +123,6 @@ impl Pacer {
     /// True if a frame should wait for more commands: the queue is long and grew by 50 % since the last check.
     pub(crate) fn gathers(before: Option<usize>, queued: usize) -> bool {
         queued >= GATHER_FROM && before.is_none_or(|before| queued >= before + before / 2)
-    }
-
-    /// May yield the processor. Called after each row or page, so every few microseconds.
-    pub(crate) fn yield_to_others() {
-        let passed = PASSED.get() + 1;
-        let is_due = passed >= if BRISK.get() { BRISK_ROWS } else { ROWS };
-        PASSED.set(if is_due { 0 } else { passed });
-        if is_due && BACKGROUND.get() && !Pacer::is_urgent() {
-            std::thread::yield_now();
-        }
     }
 
     /// The write-back step of this thread; `None` if it uses a plain sync.

@@ -6,7 +6,6 @@ use crate::api::error::Error;
 use crate::api::history::OldVersions;
 use crate::api::request::KeyRange;
 use crate::api::types::{Revision, RevisionPair};
-use crate::base::file::pacer::Pacer;
 use crate::base::read::old_versions::VersionSummary;
 use crate::base::schema::layout;
 use crate::base::usage::VERSION_BYTES;
@@ -47,7 +46,6 @@ impl Snapshot {
             if at.main > walk.revision && walk.choice(wanted).is_some() {
                 return false;
             }
-            Pacer::yield_to_others();
             walk.pass(at);
             if range.contains(key) {
                 failure = walk.add_change(self, key, at).err();

@@ -5,7 +5,6 @@ use std::ops::Bound;
 use crate::api::error::Error;
 use crate::api::history::{HistoryBytes, KeyFloors};
 use crate::api::types::{Revision, RevisionPair};
-use crate::base::file::pacer::Pacer;
 use crate::base::read::old_versions::VersionSummary;
 use crate::base::{Snapshot, Version};
 
@@ -60,7 +59,6 @@ impl Snapshot {
             if at.main > stretch.upto && stretch.changes >= CHANGES_MAX {
                 return false;
             }
-            Pacer::yield_to_others();
             stretch.upto = at.main;
             stretch.changes += 1;
             match self.ended_by(floors, key, at) {

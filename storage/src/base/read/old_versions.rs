@@ -9,7 +9,6 @@ use crate::api::change::{Change, ChangeKind};
 use crate::api::error::Error;
 use crate::api::types::{Revision, RevisionPair};
 use crate::base::file::errors::InTable;
-use crate::base::file::pacer::Pacer;
 use crate::base::schema::compression::EncodedBytes;
 use crate::base::schema::layout::{self, Placed};
 use crate::base::schema::tables::TableId;
@@ -58,7 +57,6 @@ impl Snapshot {
             if end.as_deref().is_some_and(|end| place.value() >= end) {
                 break;
             }
-            Pacer::yield_to_others();
             let key = layout::unescape(layout::split_index_key(place.value())?.0)?;
             for version in layout::read_index_row(place.value(), row.value())? {
                 let (at, version) = version?;

@@ -7,7 +7,6 @@ use redb::ReadableTable;
 use crate::api::error::Error;
 use crate::base::Snapshot;
 use crate::base::file::errors::InTable;
-use crate::base::file::pacer::Pacer;
 use crate::base::schema::tables::TableId;
 
 impl Snapshot {
@@ -21,7 +20,6 @@ impl Snapshot {
     ) -> Result<Option<Vec<u8>>, Error> {
         let bounds = (Bound::Excluded(behind), Bound::Unbounded);
         for row in self.open_table(table)?.range::<&[u8]>(bounds).in_table(table.name())? {
-            Pacer::yield_to_others();
             let (key, row) = row.in_table(table.name())?;
             if !visit(key.value(), row.value())? {
                 return Ok(Some(key.value().to_vec()));

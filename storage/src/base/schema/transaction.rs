@@ -8,7 +8,6 @@ use redb::{CursorError, Database, Durability, Table, WriteTransaction};
 use crate::api::error::Error;
 use crate::api::types::RevisionPair;
 use crate::base::file::errors::{InTable, fault};
-use crate::base::file::pacer::Pacer;
 use crate::base::schema::compression::EncodedBytes;
 use crate::base::schema::layout;
 use crate::base::schema::layout::Row;
@@ -128,7 +127,6 @@ impl<'a> BaseTxn<'a> {
 
     /// A row was written, replaced or removed.
     pub(crate) fn changed(&self, table: TableId, key: &[u8], old: Option<&[u8]>, new: Option<&[u8]>) {
-        Pacer::yield_to_others();
         if table == TableId::History {
             self.used_files.borrow_mut().changed(key, old, new);
             self.encoded.borrow_mut().changed(key, old, new);

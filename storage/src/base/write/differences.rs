@@ -13,7 +13,6 @@ use super::history_rows::{self, Page};
 use crate::api::error::Error;
 use crate::api::history::KeyFloors;
 use crate::api::types::{Revision, RevisionPair};
-use crate::base::file::pacer::Pacer;
 use crate::base::read::decoding::CHAIN_MAX;
 use crate::base::schema::layout::Row;
 use crate::base::schema::meta::Meta;
@@ -96,7 +95,6 @@ impl Differences {
             if at.main > self.reached && (changes >= changes_max || self.read_bytes >= STEP_BYTES) {
                 return false;
             }
-            Pacer::yield_to_others();
             changes += 1;
             self.reached = at.main;
             self.read_bytes += key.len() as u64;

@@ -2,7 +2,6 @@
 
 use crate::api::types::RevisionPair;
 use crate::base::codec::{self, Context};
-use crate::base::file::pacer::Pacer;
 use crate::base::schema::layout::{self, Encoding};
 
 /// An encoding must save this share of the bytes that it replaces, beside its longer head.
@@ -36,7 +35,6 @@ impl EncodedValue {
     }
 
     fn new(value: &[u8], context: &Context<'_>, next: Option<RevisionPair>, replaced: usize) -> Option<EncodedValue> {
-        Pacer::yield_to_others();
         let steps = codec::encode(value, context, (replaced - replaced / SAVED_SHARE).checked_sub(HEAD_BYTES)?)?;
         debug_assert!(codec::decode(&steps, context.bytes(), value.len()).is_some_and(|decoded| decoded == value));
         let checksum = crc32fast::hash(value);

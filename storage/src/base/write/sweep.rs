@@ -16,7 +16,6 @@ use crate::api::error::Error;
 use crate::api::history::{KeyFloors, OldVersions};
 use crate::api::types::{Revision, RevisionPair};
 use crate::base::file::errors::InTable;
-use crate::base::file::pacer::Pacer;
 use crate::base::read::old_versions::VersionSummary;
 use crate::base::read::row_owner::RowOwner;
 use crate::base::schema::layout;
@@ -126,7 +125,6 @@ fn to_visit(
     let start = layout::history_key(cursor);
     let end = layout::history_key(RevisionPair::last_of(upto));
     for row in history.table.range::<&[u8]>(start.as_slice()..=end.as_slice()).in_table("history")? {
-        Pacer::yield_to_others();
         let (place, row) = row.in_table("history")?;
         if layout::is_piece(place.value()) {
             continue;

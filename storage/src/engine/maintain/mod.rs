@@ -229,8 +229,7 @@ impl Maintenance<'_> {
     /// Frees the flushed parts that have no readers left. Each takes tens of milliseconds, too long for the committer,
     /// which would often drop the last reference.
     fn free_parts(&mut self) {
-        let free = self.flushed_parts.extract_if(.., |part| Arc::strong_count(part) == 1);
-        free.filter_map(Arc::into_inner).for_each(|part| part.free(Pacer::yield_to_others));
+        self.flushed_parts.retain(|part| Arc::strong_count(part) > 1);
     }
 
     /// Rechecks free space after an idle period. Skipped when running by turns, which must not depend on time.
