@@ -34,7 +34,8 @@ impl Committer {
             }
             if let Some(delay) = Pacer::frame_delay(fill) {
                 if !delay.is_zero() {
-                    self.shared.queue.pause(delay);
+                    // Under such a load, a pause that each new command ends would be none.
+                    self.shared.queue.await_poke(delay);
                 }
                 return Ok(true);
             }
