@@ -30,6 +30,7 @@ mod watch;
 mod watch_loop;
 mod watch_pieces;
 mod watch_session;
+mod write_habits;
 
 #[cfg(test)]
 mod wire_tests;
