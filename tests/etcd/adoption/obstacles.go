@@ -14,6 +14,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"syscall"
 
@@ -44,6 +45,7 @@ func obstacles(versions []servers.Version) []story {
 		}
 		if version.Name != "3.4" {
 			add(version, "requests without a quorum block nobody", requestsWithoutQuorum)
+			add(version, "a killed leader's new member blocks nobody", killedLeadersAddition)
 			add(version, "users, alarms and permissions count as in etcd", accessInTheLog)
 		}
 	}
@@ -54,6 +56,9 @@ func obstacles(versions []servers.Version) []story {
 	add(newest, "a member that lost its log costs no write", lostLog)
 	add(newest, "an equal member replaces one that fails", failingSupplier)
 	add(newest, "an equal member replaces one that died in its import", interruptedSupplier)
+	add(newest, "a killed leader's CORRUPT alarm takes effect", killedLeadersAlarm)
+	add(newest, "a member that lost its log costs no removal", lostRemoval)
+	add(newest, "a supplier that is gone is removed as the log says", goneSupplier)
 	add(newest, "an absent member keeps its name and client URLs", absentMember)
 	return stories
 }
@@ -143,6 +148,10 @@ func peerCA(curve elliptic.Curve, code int, pattern string) func(*trial, servers
 		c.each((*node).awaitStored)
 
 		c[0].expectCheck(code, pattern)
+		if code != 0 {
+			c[0].changeImage(syscall.SIGTERM)
+			t.awaitLine(c[0].process, "needs another certificate or CA")
+		}
 	}
 }
 
@@ -223,6 +232,78 @@ func requestsWithoutQuorum(t *trial, version servers.Version) {
 	c[1].put("home", "sternpost")
 	t.awaitLine(c[0].process, "leaves out a change of members")
 	t.holds(c[0].members() == members, "the members were\n%s\nand are\n%s", members, c[0].members())
+}
+
+// startLenientEtcds starts three etcds that log any change of members, and returns the leader first.
+func (t *trial) startLenientEtcds(version servers.Version, flag string) cluster {
+	c := t.startEtcdsWith(version, 3, flag, "--strict-reconfig-check=false")
+	// Sternpost refuses that flag.
+	c.each(func(n *node) { n.flags = n.flags[:len(n.flags)-1] })
+	return c.leaderFirst()
+}
+
+// leaderAlone are etcds of which only the first runs. It takes requests until its election timeout is over.
+func (t *trial) leaderAlone(version servers.Version) cluster {
+	c := t.startLenientEtcds(version, "--election-timeout=3000")
+	c[1:].each((*node).kill)
+	return c
+}
+
+func killedLeadersAddition(t *trial, version servers.Version) {
+	c := t.leaderAlone(version)
+	added := t.newNode(version, "added")
+	go pb.NewClusterClient(c[0].conn).MemberAdd(t.ctx, &pb.MemberAddRequest{PeerURLs: []string{added.peerURL}})
+	c[0].awaitLogged(added.peerURL)
+	c[0].kill()
+
+	c.each((*node).startSternpost)
+	t.awaitLine(c[0].process, "applies a change of members")
+	c[1].put("home", "sternpost")
+
+	added.flags = append(added.flags, append(slices.Clone(c), added).initialCluster(), "--initial-cluster-state=existing")
+	added.startSternpost()
+	added.expect("home", "sternpost")
+}
+
+func killedLeadersAlarm(t *trial, version servers.Version) {
+	c := t.leaderAlone(version)
+	go c[0].setAlarm(t.ctx, pb.AlarmRequest_ACTIVATE, pb.AlarmType_CORRUPT)
+	// That request in protobuf.
+	c[0].awaitLogged("\x52\x06\x08\x01\x10\x01\x18\x02")
+	c[0].kill()
+
+	c.each((*node).startSternpost)
+	t.awaitLine(c[0].process, "applies a CORRUPT alarm")
+	c[1].await("the alarm", func(ctx context.Context) error {
+		reply, err := pb.NewMaintenanceClient(c[1].conn).Alarm(ctx, &pb.AlarmRequest{Action: pb.AlarmRequest_GET})
+		t.holds(err != nil || len(reply.Alarms) == 1, "the alarms are %v", reply)
+		return err
+	})
+	c[1].await("disarm", func(ctx context.Context) error {
+		return c[1].setAlarm(ctx, pb.AlarmRequest_DEACTIVATE, pb.AlarmType_CORRUPT)
+	})
+	c.each(func(n *node) { n.expect("home", "etcd") })
+}
+
+// lostRemoval leaves an acknowledged removal in the WAL of the killed leader, and nowhere else.
+func lostRemoval(t *trial, version servers.Version) {
+	c := t.startLenientEtcds(version, rareCommits)
+	id := c[2].status().Header.MemberId
+	c[2].kill()
+	rollBack := c[1].keep()
+	// etcd commits its database file at a removal. A kill just before that leaves this file.
+	database := filepath.Join(c[0].dataDir, "member/snap/db")
+	before := must(os.ReadFile(database))
+	must(pb.NewClusterClient(c[0].conn).MemberRemove(t.ctx, &pb.MemberRemoveRequest{ID: id}))
+	c.each((*node).kill)
+	rollBack()
+	check(os.WriteFile(database, before, 0o600))
+
+	c.each((*node).startSternpost)
+	t.awaitLine(c[0].process, "applies a change of members")
+	c[1].put("home", "sternpost")
+	t.holds(!strings.Contains(c[1].members(), c[2].peerURL), "the members are\n%s", c[1].members())
+	t.awaitRefusal(c[2].process, "removed")
 }
 
 // lostLog leaves acknowledged requests in the WAL of one killed member, and nowhere else.
@@ -313,11 +394,46 @@ func interruptedSupplier(t *trial, version servers.Version) {
 	t.awaitLine(c[2].process, "imported the database file")
 }
 
+// goneSupplier loses the supplier after its take-over, which the others cannot tell from a loss before it.
+func goneSupplier(t *trial, version servers.Version) {
+	c, _ := t.killedAlike(version)
+	gone, rest := c[0], c[1:]
+	gone.startSternpost()
+	rest.each((*node).startWithoutSpace)
+	t.awaitLine(gone.process, "took over the data directory")
+	c.each((*node).kill)
+
+	rest.each((*node).startSternpost)
+	rest.each(func(n *node) { t.awaitLine(n.process, "start etcd on the others again, remove that member") })
+	id := regexp.MustCompile(`member (\w+) \(` + gone.name).FindStringSubmatch(rest[0].log())[1]
+	rest.each((*node).terminate)
+	rest.each((*node).startEtcd)
+	rest[0].await("member remove", func(ctx context.Context) error {
+		_, err := pb.NewClusterClient(rest[0].conn).MemberRemove(ctx, &pb.MemberRemoveRequest{ID: must(strconv.ParseUint(id, 16, 64))})
+		return err
+	})
+	rest[0].put("later", "etcd")
+	rest.each((*node).awaitStored)
+	rest.each((*node).terminate)
+	rest.each((*node).startSternpost)
+	rest[0].put("home", "sternpost")
+
+	gone.startSternpost()
+	t.until("the first supplier ends", gone.hasEnded)
+	t.awaitLine(gone.process, "permanently removed")
+	rest.each(func(n *node) { n.expect("later", "etcd") })
+	rest.each(func(n *node) { n.expect("home", "sternpost") })
+}
+
+// startWithoutSpace starts a member that answers the others, and then cannot write its copy.
+func (n *node) startWithoutSpace() {
+	limited := []string{"--fsize=65536", n.t.sternpost, "--adopt-etcd-data"}
+	n.process = n.t.start("sternpost without space", "prlimit", append(limited, n.flags...)...)
+}
+
 func absentMember(t *trial, version servers.Version) {
 	c, members := t.killedAlike(version)
-	// This member answers the others, and then cannot write its copy.
-	limited := []string{"--fsize=65536", t.sternpost, "--adopt-etcd-data"}
-	c[2].process = t.start("sternpost without space", "prlimit", append(limited, c[2].flags...)...)
+	c[2].startWithoutSpace()
 
 	for range 2 {
 		c[:2].each((*node).startSternpost)

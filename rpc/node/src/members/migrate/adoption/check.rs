@@ -66,8 +66,13 @@ impl MigrationCheck<'_> {
         }
 
         let mut findings = self.of_files(&etcd, estimate_import(&RealFs, &etcd.database)?)?;
-        findings.extend(etcd.others().map(|id| self.peer(&etcd, id)));
+        findings.extend(self.of_peers(&etcd));
         Ok(findings)
+    }
+
+    /// Connects to each other member. Blocks.
+    pub(super) fn of_peers(&self, etcd: &EtcdMember) -> impl Iterator<Item = Finding> {
+        etcd.others().map(|id| self.peer(etcd, id))
     }
 
     fn peer(&self, etcd: &EtcdMember, id: MemberId) -> Finding {

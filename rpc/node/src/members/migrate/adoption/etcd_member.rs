@@ -8,7 +8,7 @@ use storage::fs::RealFs;
 use storage::{Error, MemberId, StoppedEtcd};
 use tracing::warn;
 
-use super::replay::{MaySkip, Replay, ReplayError};
+use super::replay::{Replay, ReplayError, Witness};
 use crate::members::migrate::etcd_files::{
     DATABASE_FILE, EntryId, EtcdMemberRow, RaftMembers, V2Store, WAL_FOLDER, WalEnding, table_of,
 };
@@ -64,11 +64,11 @@ impl EtcdMember {
     }
 
     /// The requests that only the log has.
-    pub(super) fn plan_replay<'a>(&self, may_skip: MaySkip<'a>) -> Result<Replay<'a>, ReplayError> {
+    pub(super) fn plan_replay<'a>(&self, witness: Witness<'a>) -> Result<Replay<'a>, ReplayError> {
         if !self.log.is_whole() {
             return Err(ReplayError::Gap);
         }
-        Replay::plan(&self.log.entries, &self.file, may_skip)
+        Replay::plan(&self.log.entries, &self.file, witness)
     }
 
     /// For `--force-new-cluster`.

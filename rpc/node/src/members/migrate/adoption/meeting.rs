@@ -32,6 +32,10 @@ const RETRY_PAUSE_MIN: Duration = Duration::from_secs(5);
 const RETRY_PAUSE_MAX: Duration = Duration::from_secs(300);
 const OF_OTHER_CLUSTER: &str = "it belongs to another cluster; if it has adopted a restored directory alone, restore \
     this member too, or take that one back to its folder etcd-member and start etcd on all members";
+/// A silent member may have taken over, so no other one can supply the state. Its removal needs a quorum of etcds, and
+/// those are members that have not copied its state.
+const IF_GONE: &str = "if a member is gone for good, start etcd on the others again, remove that member with \
+    `etcdctl member remove`, and migrate again";
 
 /// What this member is to do.
 pub(super) enum Turn {
@@ -109,7 +113,8 @@ impl<'a> Meeting<'a> {
             let silent: Vec<_> = states.iter().filter(|(_, state)| state.is_err()).map(|(id, _)| *id).collect();
             let situation = (kind, silent);
             if logged.as_ref().is_none_or(|(before, at)| *before != situation || at.elapsed() >= REMINDER_INTERVAL) {
-                info!("etcd's directory is unchanged; waiting for {awaited}");
+                let advice = if situation.1.is_empty() { String::new() } else { format!("; {IF_GONE}") };
+                info!("etcd's directory is unchanged; waiting for {awaited}{advice}");
                 logged = Some((situation, Instant::now()));
             }
             self.progress.enter(StartStage::AwaitingAdopters(awaited));

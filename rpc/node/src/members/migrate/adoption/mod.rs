@@ -31,7 +31,7 @@ pub use finding::{Finding, Severity, Topic};
 use meeting::{Meeting, Turn};
 pub use mount_point::mount_point_obstacle;
 use note::AdoptionNote;
-use replay::{Doubt, MaySkip, Replay};
+use replay::{Doubt, Evidence, Replay, Witness};
 
 use super::etcd_files::{DATABASE_FILE, EntryId, WAL_FOLDER};
 use crate::members::notes::DirectoryNote;
@@ -137,10 +137,11 @@ impl<'a> Adoption<'a> {
         let flaw = self.check_first()?;
 
         let is_forced = self.flags.member.as_ref().is_ok_and(|settings| settings.force_new_cluster);
-        let is_overruled = |_, doubt| is_forced && doubt == Doubt::Members;
+        let alone =
+            |_, doubt| if is_forced && doubt == Doubt::Members { Evidence::Unwanted } else { Evidence::MayBeCommitted };
         match (self.etcd.table.members.len(), self.flags.replicated) {
-            (1, Some(true)) => self.supply(&is_overruled),
-            (1, _) => self.adopt_as_single_node(&is_overruled),
+            (1, Some(true)) => self.supply(&alone),
+            (1, _) => self.adopt_as_single_node(&alone),
             _ if self.etcd.log.is_as_restored() => self.adopt_restored(),
             _ => self.adopt_together(self.flags.member.as_ref().map_err(StartError::refused)?, flaw),
         }
@@ -170,8 +171,8 @@ impl<'a> Adoption<'a> {
     }
 
     /// A single node has a fixed term. Its cluster gets a new id, because the term of one cluster must never fall.
-    fn adopt_as_single_node(&self, may_skip: MaySkip) -> Result<(), StartError> {
-        let replay = self.etcd.plan_replay(may_skip)?;
+    fn adopt_as_single_node(&self, witness: Witness) -> Result<(), StartError> {
+        let replay = self.etcd.plan_replay(witness)?;
         self.import()?;
         let (directory, state) =
             MemberDirectory::lock_filled(self.workshop.path(), self.options(), self.environment())?;
@@ -183,7 +184,7 @@ impl<'a> Adoption<'a> {
     /// The others have restored a snapshot too, and no etcd has written since. So nobody waits or copies.
     fn adopt_restored(&self) -> Result<(), StartError> {
         // Refuses a database file that does not fit the log.
-        self.etcd.plan_replay(&|_, _| false)?;
+        self.etcd.plan_replay(&|_, _| Evidence::MayBeCommitted)?;
         self.import()?;
         if let Ok(settings) = &self.flags.member {
             let meeting = Meeting::open(&self.etcd, settings, &self.opening.progress, None)?;
@@ -198,6 +199,11 @@ impl<'a> Adoption<'a> {
         // A memory limit or a probe may kill this member in every import, so an equal member goes first.
         let flaw = flaw.or_else(|| self.workshop.path().exists().then(|| "its last try was interrupted".to_owned()));
         let mut meeting = Meeting::open(&self.etcd, settings, &self.opening.progress, flaw)?;
+        // No obstacle ends the start here: the other member may be restarting, perhaps with a new certificate.
+        for finding in self.check.of_peers(&self.etcd).filter(|finding| finding.severity != Severity::Fine) {
+            warn!("{}", finding.text);
+        }
+
         let last = self.supply_or_copy(&mut meeting)?;
         meeting.close();
 
@@ -218,10 +224,13 @@ impl<'a> Adoption<'a> {
                     }
                 }
                 Turn::Supply(states) => {
-                    // Each of the two witnesses could have lost the end of its log.
-                    let is_unacknowledged =
-                        |entry, _| log.has_left_uncommitted(entry) && rule::lacks_quorum(entry, table, &states);
-                    match self.supply(&is_unacknowledged) {
+                    let witness = |entry, _| match rule::lacks_quorum(entry, table, &states) {
+                        // The leader or another member could have lost the end of its log, so both must agree.
+                        true if log.has_left_uncommitted(entry) => Evidence::Unwanted,
+                        true => Evidence::LacksQuorum,
+                        false => Evidence::MayBeCommitted,
+                    };
+                    match self.supply(&witness) {
                         Ok(()) => is_filled = true,
                         Err(error) => {
                             // The next try reports what stays.
@@ -258,13 +267,15 @@ impl<'a> Adoption<'a> {
     }
 
     /// Fills the workshop with the first state of the cluster.
-    fn supply(&self, may_skip: MaySkip) -> Result<(), StartError> {
-        let replay = self.etcd.plan_replay(may_skip)?;
+    fn supply(&self, witness: Witness) -> Result<(), StartError> {
+        let mut replay = self.etcd.plan_replay(witness)?;
+        let table = replay.change_members(self.table(), self.etcd.log.member)?;
         self.import()?;
         self.replay(replay)?;
+
         let mut directory = MemberDirectory::lock(self.workshop.path(), self.options(), self.environment())?;
         let flushed = directory.flushed()?.unwrap_or_default();
-        Ok(self.become_member(&mut directory, flushed)?)
+        Ok(self.become_member(&mut directory, flushed, table)?)
     }
 
     /// Fills the workshop with the state of a member that has taken over.
@@ -273,7 +284,7 @@ impl<'a> Adoption<'a> {
         let dir = self.workshop.path();
         let mut directory = MemberDirectory::lock(dir, self.options(), self.environment())?;
         // The log begins behind the empty database file, as that of a member which is too far behind.
-        self.become_member(&mut directory, Position(1))?;
+        self.become_member(&mut directory, Position(1), self.table())?;
         let progress = &self.opening.progress;
         let metrics = &self.opening.state.metrics;
         let records = &mut OpenRecords::open(directory)?;
@@ -283,10 +294,15 @@ impl<'a> Adoption<'a> {
         [LogStep::Resync, LogStep::StartLog].into_iter().try_for_each(|step| bootstrap.run(step))
     }
 
-    /// Begins raft's log behind a position, with etcd's ids, members and term.
-    fn become_member(&self, directory: &mut MemberDirectory, position: Position) -> Result<(), Error> {
+    /// Begins raft's log behind a position, with etcd's ids and term.
+    fn become_member(
+        &self,
+        directory: &mut MemberDirectory,
+        position: Position,
+        table: MemberTable,
+    ) -> Result<(), Error> {
         let store = RaftStore::open(directory.open_records()?)?;
-        store.found(position, self.table())?;
+        store.found(position, table)?;
         store.raise_first_term(self.etcd.log.term)?;
         directory.become_member(self.etcd.log.cluster, self.etcd.log.member)
     }

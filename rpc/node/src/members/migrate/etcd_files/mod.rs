@@ -1,6 +1,7 @@
 //! The files in etcd's folder `member`, beside its database file: read for an adoption, written for the way back.
 
 mod folder;
+mod member_change;
 mod member_row;
 mod raft_members;
 mod records;
@@ -11,6 +12,7 @@ mod wal;
 
 pub(in crate::members) use crate::members::protocol::EntryId;
 pub use folder::EtcdFounding;
+pub(super) use member_change::EtcdMemberChange;
 pub(super) use member_row::{EtcdMemberRow, table_of};
 pub(super) use raft_members::RaftMembers;
 #[cfg(test)]

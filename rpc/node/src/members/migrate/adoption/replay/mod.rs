@@ -13,18 +13,22 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use cluster::MemberTable;
 use storage::access::{AccessChange, AccessError, Caller};
-use storage::{Alarm, Clock, Environment, Error, Keyspace, LARGE_COMMAND_BYTES_MAX, Options, Revision, StoppedEtcd};
+use storage::{
+    Alarm, AlarmKind, Clock, Environment, Error, Keyspace, LARGE_COMMAND_BYTES_MAX, MemberId, Options, Revision,
+    StoppedEtcd,
+};
 use tracing::warn;
 
-use crate::members::migrate::etcd_files::{EntryId, RaftEntry};
+use crate::members::migrate::etcd_files::{EntryId, EtcdMemberChange, RaftEntry};
 use crate::members::start_error::StartError;
 use request::{Action, LoggedRequest};
 use verdict::{EtcdRights, Verdict};
 
 const REMEDY: &str = "start etcd on all members again, and stop it with SIGTERM once it is healthy";
 
-/// An entry that only etcd can apply.
+/// An entry that is not applied like any other.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum Doubt {
     #[error("a change of members")]
@@ -58,16 +62,29 @@ impl From<ReplayError> for StartError {
     }
 }
 
-/// Says whether nobody can miss an entry.
-pub(super) type MaySkip<'a> = &'a dyn Fn(EntryId, Doubt) -> bool;
+/// What the members know of an entry in doubt.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Evidence {
+    /// Nobody can miss it, so it is left out.
+    Unwanted,
+    /// No quorum has it, but a member may have lost it. It takes effect if it can, as a request that timed out may.
+    LacksQuorum,
+    /// It may be committed, and stops the migration.
+    MayBeCommitted,
+}
+
+/// Gives the evidence about an entry.
+pub(super) type Witness<'a> = &'a dyn Fn(EntryId, Doubt) -> Evidence;
 
 /// The requests behind the database file.
 pub(super) struct Replay<'a> {
     requests: Vec<LoggedRequest>,
+    /// Each with its index.
+    member_changes: Vec<(u64, EtcdMemberChange)>,
     release: Option<(u64, u64)>,
-    /// etcd's NOSPACE alarms before the next request.
+    /// etcd's alarms before the next request.
     alarms: BTreeSet<Alarm>,
-    may_skip: MaySkip<'a>,
+    witness: Witness<'a>,
 }
 
 impl<'a> Replay<'a> {
@@ -75,9 +92,15 @@ impl<'a> Replay<'a> {
     pub(super) fn plan(
         entries: &[RaftEntry],
         etcd: &StoppedEtcd,
-        may_skip: MaySkip<'a>,
+        witness: Witness<'a>,
     ) -> Result<Replay<'a>, ReplayError> {
-        let mut replay = Replay { requests: Vec::new(), release: etcd.release, alarms: etcd.alarms.clone(), may_skip };
+        let mut replay = Replay {
+            requests: Vec::new(),
+            member_changes: Vec::new(),
+            release: etcd.release,
+            alarms: etcd.alarms.clone(),
+            witness,
+        };
         // etcd 3.4 stores its index only with a change of a key, so the file does not tell whether it has the others.
         let index_lags = etcd.applied_term.is_none();
 
@@ -87,8 +110,24 @@ impl<'a> Replay<'a> {
                 Ok(Some(LoggedRequest { action: Action::Access(_), .. })) if index_lags => {
                     presumed = Some((Doubt::Access, entry.index));
                 }
+                Ok(Some(
+                    request @ LoggedRequest { action: Action::Raise(Alarm { kind: AlarmKind::Corrupt, .. }), .. },
+                )) => {
+                    if index_lags {
+                        presumed = Some((Doubt::Corruption, entry.index));
+                    } else if replay.takes_effect(entry.id(), Doubt::Corruption)? {
+                        replay.requests.push(request);
+                    }
+                }
                 Ok(request) => replay.requests.extend(request),
                 Err(doubt) if index_lags && doubt != Doubt::Unknown => presumed = Some((doubt, entry.index)),
+                Err(Doubt::Members) => match EtcdMemberChange::of(entry) {
+                    Some(change) if replay.takes_effect(entry.id(), Doubt::Members)? => {
+                        replay.member_changes.push((entry.index, change));
+                    }
+                    Some(_) => {}
+                    None => replay.skip(entry.id(), Doubt::Members)?,
+                },
                 Err(doubt) => replay.skip(entry.id(), doubt)?,
             }
         }
@@ -104,6 +143,21 @@ impl<'a> Replay<'a> {
 
     pub(super) fn count(&self) -> usize {
         self.requests.len()
+    }
+
+    /// The members after the changes in the log. The supplier must stay one, because the others copy from it.
+    pub(super) fn change_members(
+        &mut self,
+        mut table: MemberTable,
+        supplier: MemberId,
+    ) -> Result<MemberTable, ReplayError> {
+        for (index, change) in self.member_changes.drain(..) {
+            change.apply_to(&mut table);
+            if !table.members.contains_key(&supplier) || table.voters().next().is_none() {
+                return Err(ReplayError::InDoubt { doubt: Doubt::Members, index });
+            }
+        }
+        Ok(table)
     }
 
     /// Applies the requests to the single node in `dir`, and answers its revision.
@@ -127,6 +181,8 @@ impl<'a> Replay<'a> {
             }
         });
 
+        let applied = applied.and_then(|()| Ok(self.raise_corrupt_alarms(&keyspace)?));
+
         let revision = keyspace.revision();
         let closed = keyspace.close();
         applied?;
@@ -136,7 +192,8 @@ impl<'a> Replay<'a> {
     fn apply_one(&mut self, keyspace: &Keyspace, request: LoggedRequest) -> Result<Verdict, Error> {
         let LoggedRequest { caller, action, .. } = request;
         let by_rights = EtcdRights::new(keyspace, &keyspace.access(), &caller, self.release).judge(&action)?;
-        let verdict = if self.alarms.is_empty() { by_rights } else { by_rights.max(verdict::without_space(&action)) };
+        let by_alarms = self.alarms.iter().map(|alarm| verdict::under_alarm(alarm.kind, &action));
+        let verdict = by_alarms.fold(by_rights, Verdict::max);
         if verdict != Verdict::Allowed {
             return Ok(verdict);
         }
@@ -155,8 +212,22 @@ impl<'a> Replay<'a> {
         Ok(Verdict::Allowed)
     }
 
+    fn raise_corrupt_alarms(&self, keyspace: &Keyspace) -> Result<(), Error> {
+        let mut corrupt = self.alarms.iter().filter(|alarm| alarm.kind == AlarmKind::Corrupt);
+        corrupt.try_for_each(|alarm| keyspace.set_alarm(*alarm, true).wait().map(drop))
+    }
+
+    /// For an entry that can be applied here. False if it is left out.
+    fn takes_effect(&self, entry: EntryId, doubt: Doubt) -> Result<bool, ReplayError> {
+        if (self.witness)(entry, doubt) != Evidence::LacksQuorum {
+            return self.skip(entry, doubt).map(|()| false);
+        }
+        warn!(index = entry.index, "the migration applies {doubt} that etcd has logged, and may have acknowledged");
+        Ok(true)
+    }
+
     fn skip(&self, entry: EntryId, doubt: Doubt) -> Result<(), ReplayError> {
-        if !(self.may_skip)(entry, doubt) {
+        if (self.witness)(entry, doubt) != Evidence::Unwanted {
             return Err(ReplayError::InDoubt { doubt, index: entry.index });
         }
         warn!(index = entry.index, "the migration leaves out {doubt} that etcd has logged and not completed");

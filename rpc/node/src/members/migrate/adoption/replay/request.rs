@@ -6,7 +6,7 @@ use prost::Message;
 use rpc_wire::convert;
 use rpc_wire::pb::etcdserverpb::alarm_request::AlarmAction;
 use storage::access::{AccessChange, Caller, PasswordHash, Permission};
-use storage::{Alarm, AlarmKind, DeleteRange, Error, LeaseId, Put, Txn};
+use storage::{Alarm, DeleteRange, Error, LeaseId, Put, Txn};
 
 use super::Doubt;
 use crate::members::migrate::etcd_files::{EntryId, RaftEntry, RaftRequest, RequestKind, V2Request};
@@ -61,7 +61,6 @@ fn action_of(kind: RequestKind) -> Result<Option<Action>, Doubt> {
         RequestKind::LeaseRevoke(lease) => Action::Revoke(LeaseId(lease.id)),
         RequestKind::Alarm(request) => match (request.action(), convert::alarm(&request)) {
             (AlarmAction::Get, _) | (_, None) => return Ok(None),
-            (AlarmAction::Activate, Some(alarm)) if alarm.kind == AlarmKind::Corrupt => return Err(Doubt::Corruption),
             (AlarmAction::Activate, Some(alarm)) => Action::Raise(alarm),
             (AlarmAction::Deactivate, Some(alarm)) => Action::Disarm(alarm),
         },

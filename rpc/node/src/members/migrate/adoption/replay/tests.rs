@@ -40,14 +40,14 @@ fn alarm(action: AlarmAction, kind: pb::AlarmType, member_id: u64) -> RequestKin
 }
 
 /// The revision after the log of an etcd 3.`minor`.
-fn replayed(minor: u64, entries: &[RaftEntry], may_skip: MaySkip) -> Result<i64, Doubt> {
+fn replayed(minor: u64, entries: &[RaftEntry], witness: Witness) -> Result<i64, Doubt> {
     let mut etcd = StoppedEtcd::default();
     etcd.release = Some((3, minor));
     etcd.applied_term = (minor > 4).then_some(2);
     let dir = tempfile::tempdir().unwrap();
     let options = Options { ballast_bytes: 0, ..Options::for_volume(64 << 20) };
 
-    let plan = Replay::plan(entries, &etcd, may_skip);
+    let plan = Replay::plan(entries, &etcd, witness);
     match plan.and_then(|replay| replay.apply(dir.path(), options, &Environment::system())) {
         Ok(revision) => Ok(revision.0),
         Err(ReplayError::InDoubt { doubt, .. }) => Err(doubt),
@@ -68,9 +68,38 @@ fn an_entry_in_doubt_is_skipped_only_with_leave() {
         (raw(1, b""), Err(Doubt::Members)),
     ] {
         let log = [entry, of_root(RequestKind::Put(put("a", 0)))];
-        assert_eq!(replayed(7, &log, &|_, _| false), expected, "{log:?}");
-        assert_eq!(replayed(7, &log, &|_, _| true), Ok(2), "{log:?}");
+        assert_eq!(replayed(7, &log, &|_, _| Evidence::MayBeCommitted), expected, "{log:?}");
+        assert_eq!(replayed(7, &log, &|_, _| Evidence::Unwanted), Ok(2), "{log:?}");
     }
+}
+
+#[test]
+fn a_corrupt_alarm_without_a_quorum_refuses_later_writes() {
+    let corrupt = |action| alarm(action, pb::AlarmType::Corrupt, 1);
+    let put = || RequestKind::Put(put("a", 0));
+    let delete = RequestKind::DeleteRange(pb::DeleteRangeRequest { key: "a".into(), ..Default::default() });
+    let log = [put(), corrupt(AlarmAction::Activate), put(), delete, corrupt(AlarmAction::Deactivate), put()];
+
+    assert_eq!(replayed(7, &log.map(of_root), &|_, _| Evidence::LacksQuorum), Ok(3));
+}
+
+#[test]
+fn a_removal_without_a_quorum_takes_effect_unless_it_is_the_suppliers() {
+    let mut etcd = StoppedEtcd::default();
+    etcd.applied_term = Some(2);
+    // The removal of member 2.
+    let log = [RaftEntry { kind: 1, data: b"\x10\x01\x18\x02"[..].into(), ..RaftEntry::default() }];
+    let voters_after = |evidence, supplier| {
+        let witness = move |_, _| evidence;
+        let table = MemberTable::founding((1..=3).map(|id| (MemberId(id), Vec::new())));
+        let changed = Replay::plan(&log, &etcd, &witness).ok()?.change_members(table, MemberId(supplier));
+        Some(changed.ok()?.voters().count())
+    };
+
+    assert_eq!(voters_after(Evidence::LacksQuorum, 1), Some(2));
+    assert_eq!(voters_after(Evidence::LacksQuorum, 2), None);
+    assert_eq!(voters_after(Evidence::Unwanted, 2), Some(3));
+    assert_eq!(voters_after(Evidence::MayBeCommitted, 1), None);
 }
 
 #[test]
@@ -79,7 +108,7 @@ fn refused_requests_take_no_revision() {
     let compact = |revision| RequestKind::Compaction(pb::CompactionRequest { revision, physical: true });
     let log = [grant(), grant(), put("a", 7), put("b", 8), compact(9), revoke(), revoke(), put("c", 0), compact(4)];
 
-    assert_eq!(replayed(7, &log.map(of_root), &|_, _| false), Ok(4));
+    assert_eq!(replayed(7, &log.map(of_root), &|_, _| Evidence::MayBeCommitted), Ok(4));
 }
 
 #[test]
@@ -90,7 +119,7 @@ fn nospace_refuses_puts_until_its_last_alarm_is_disarmed() {
     let put = |lease| RequestKind::Put(put("a", lease));
     let log = [raise(1), raise(2), put(0), grant(), disarm(1), in_txn, disarm(2), put(7), put(0)];
 
-    assert_eq!(replayed(7, &log.map(of_root), &|_, _| false), Ok(2));
+    assert_eq!(replayed(7, &log.map(of_root), &|_, _| Evidence::MayBeCommitted), Ok(2));
 }
 
 /// Leads to revision 3. The user `writer` may only write the key `own`, and another key has lease 7.
@@ -131,6 +160,10 @@ fn a_write_is_judged_as_its_release_of_etcd_did() {
         (nested(put("other", 0)), Err(Doubt::Disputed), Ok(3)),
     ] {
         let log = [log_with_a_writer(), vec![sent_by("writer", request.clone())]].concat();
-        assert_eq!([5, 7].map(|minor| replayed(minor, &log, &|_, _| false)), [by_3_5, by_3_7], "{request:?}");
+        assert_eq!(
+            [5, 7].map(|minor| replayed(minor, &log, &|_, _| Evidence::MayBeCommitted)),
+            [by_3_5, by_3_7],
+            "{request:?}"
+        );
     }
 }

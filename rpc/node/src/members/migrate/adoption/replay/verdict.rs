@@ -1,9 +1,9 @@
-//! Judges a logged request by etcd's permissions and its NOSPACE alarm. Our own rules are stricter.
+//! Judges a logged request by etcd's permissions and its alarms. Our own rules are stricter.
 //!
 //! Patch releases of etcd have added checks within transactions, and its files name only the minor release.
 
 use storage::access::{Access, AccessError, Caller, Judged, Rights};
-use storage::{DeleteRange, Error, KeyRange, Keyspace, LeaseId, Op, Put, PutLease, RangeEnd, Txn};
+use storage::{AlarmKind, DeleteRange, Error, KeyRange, Keyspace, LeaseId, Op, Put, PutLease, RangeEnd, Txn};
 
 use super::request::Action;
 
@@ -19,8 +19,16 @@ pub(super) enum Verdict {
     Refused,
 }
 
-/// The verdict of an etcd whose NOSPACE alarm is raised.
-pub(super) fn without_space(action: &Action) -> Verdict {
+/// The verdict of an etcd that has raised this alarm.
+pub(super) fn under_alarm(kind: AlarmKind, action: &Action) -> Verdict {
+    match action {
+        _ if kind != AlarmKind::Corrupt => without_space(action),
+        Action::Raise(_) | Action::Disarm(_) | Action::Access(_) => Verdict::Allowed,
+        _ => Verdict::Refused,
+    }
+}
+
+fn without_space(action: &Action) -> Verdict {
     fn of_txn(txn: &Txn) -> Verdict {
         greatest(txn.success.iter().chain(&txn.failure).map(|op| match op {
             Op::Put(_) => Verdict::Refused,
