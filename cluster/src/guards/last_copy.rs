@@ -114,7 +114,7 @@ impl AcceptedSnapshot<'_> {
     }
 }
 
-/// What the files of a removed member say.
+/// What the whole files of a removed or replaced member say.
 #[derive(Debug)]
 pub struct RemovedMember {
     cluster: u64,

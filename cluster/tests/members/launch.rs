@@ -166,8 +166,8 @@ impl Launch {
         let seconds = self.environment.clock.wall_ms() / 1000;
 
         let moved = match self.orders.defect {
-            Some(Defect::Removed) if self.may_have_last_copy()? => replacement.set_aside_as_diverged(seconds),
-            _ => replacement.set_aside(seconds),
+            Some(Defect::Removed) if !self.may_have_last_copy()? => replacement.set_aside(seconds),
+            _ => replacement.set_aside_as_diverged(seconds),
         };
         moved.map(drop).map_err(|error| Error::io("move the files aside", &error))
     }

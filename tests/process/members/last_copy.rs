@@ -254,6 +254,38 @@ async fn an_unusable_directory_keeps_the_writes_that_a_forced_cluster_lacks() {
     fleet.check_lost_writes_are_kept().await;
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_replaced_member_without_its_wal_or_identity_keeps_lost_writes() {
+    for entry in ["raft", "identity"].into_iter().take(kit::size(1, 2, 2)) {
+        let mut fleet = founded().await;
+        fleet.lose_writes(1).await;
+        std::fs::rename(fleet.servers[0].data().join(entry), fleet.servers[0].scratch().join(entry)).unwrap();
+
+        fleet.servers[0].give(&["--rejoin"]);
+        fleet.start(&[0]).await;
+        fleet.check_lost_writes_are_kept().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_old_copy_expires_only_if_the_cluster_has_its_writes() {
+    let replace = async |fleet: &mut Fleet| {
+        std::fs::write(fleet.servers[0].data().join("lost-log"), "").unwrap();
+        fleet.start(&[0]).await;
+        fleet.await_voters(&[0, 1, 2]).await;
+    };
+    let mut fleet = founded().await;
+    fleet.servers[0].give(&["--rejoin"]);
+
+    fleet.stop(0).await;
+    replace(&mut fleet).await;
+    assert!(fleet.diverged().is_empty() && fleet.servers[0].data().join("replaced").exists());
+
+    fleet.lose_writes(1).await;
+    replace(&mut fleet).await;
+    fleet.check_lost_writes_are_kept().await;
+}
+
 #[tokio::test]
 async fn a_single_node_reports_the_folders_from_its_time_as_a_member() {
     let mut server = Server::start(&[]).await;

@@ -168,7 +168,7 @@ async fn only_a_lost_log_costs_the_id_and_its_files_are_kept() {
     }
     for (earlier, damage) in of_log.into_iter().take(size(1, 4, 4)).enumerate() {
         assert!(!keeps_id_after(damage).await);
-        let kept = dir.join("replaced").read_dir().unwrap().map(|entry| entry.unwrap().path());
+        let kept = dir.join("diverged").read_dir().unwrap().map(|entry| entry.unwrap().path());
         assert_eq!(kept.filter(|folder| folder.join("base.redb").exists()).count(), earlier + 1);
     }
 }

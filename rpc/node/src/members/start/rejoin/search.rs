@@ -43,7 +43,9 @@ pub(in crate::members) fn replace(
     let order = order.unwrap_or_else(|| RestartOrder::new(Defect::Unusable, damage_of(state)));
     check_own_entry(settings)?;
 
-    let removed = (order.defect == Defect::Removed && state.contents == Contents::Member).then(|| {
+    // Only these files are whole. Others may hold writes of which their readable part does not tell.
+    let is_whole = state.contents == Contents::Member && (order.defect == Defect::Removed || state.has_lost_log);
+    let removed = is_whole.then(|| {
         MemberDirectory::lock(dir, opening.options.clone(), environment)
             .and_then(|locked| RemovedMember::read(locked, environment.fs.as_ref(), dir))
     });
@@ -55,11 +57,9 @@ pub(in crate::members) fn replace(
     opening.progress.enter(StartStage::Pausing);
     std::thread::sleep(pause);
 
-    let FoundSeat { seat, terms, was_member, .. } =
-        search(opening, settings, environment.entropy.next_u64(), Some(order.reason))?;
+    let FoundSeat { seat, terms, .. } = search(opening, settings, environment.entropy.next_u64(), Some(order.reason))?;
     let keeping = match removed {
         Some(Ok(removed)) if removed.is_included_in(seat.cluster, &seat.table, &terms) => Keeping::ForADay,
-        None if was_member => Keeping::ForADay,
         Some(_) | None => Keeping::AsDiverged,
     };
     remains::set_aside(environment.fs.as_ref(), dir, keeping)?;
@@ -105,9 +105,6 @@ struct FoundSeat {
     founds: bool,
     /// Those of the cluster's leader, if this directory has data.
     terms: TermEnds,
-    /// False if the cluster had only a new entry for this server. It may have been forced or restored then, which a
-    /// directory without a usable log cannot find out.
-    was_member: bool,
 }
 
 /// Serves the peer URLs until there is a seat. `unfit` is the reason why the directory cannot go on, if it has data.
@@ -137,7 +134,7 @@ fn search(
     let progress = opening.progress.clone();
     let task = tokio::spawn(async move {
         let port = VacantPort::open(&settings, own.clone()).await?;
-        let found = SeatSearch { settings: &settings, own, unfit, port: &port, was_member: false }.run(&progress).await;
+        let found = SeatSearch { settings: &settings, own, unfit, port: &port }.run(&progress).await;
         port.close().await;
         found
     });
@@ -149,13 +146,11 @@ struct SeatSearch<'a> {
     own: Vacancy,
     unfit: Option<String>,
     port: &'a VacantPort,
-    /// As in `FoundSeat`. It outlasts a swap whose answer is lost.
-    was_member: bool,
 }
 
 impl SeatSearch<'_> {
     /// The error is one line.
-    async fn run(mut self, progress: &StartProgress) -> Result<FoundSeat, String> {
+    async fn run(self, progress: &StartProgress) -> Result<FoundSeat, String> {
         let mut leader_seen = Instant::now();
         let mut logged = None::<(String, Instant)>;
         loop {
@@ -200,21 +195,20 @@ impl SeatSearch<'_> {
     }
 
     /// The error says why this server has to wait.
-    async fn act_on(&mut self, neighbours: &[Neighbour]) -> Result<FoundSeat, String> {
+    async fn act_on(&self, neighbours: &[Neighbour]) -> Result<FoundSeat, String> {
         let applicant = Applicant { own: &self.own, peer_urls: &self.settings.peer_urls, joins: self.settings.joins };
         let seat = match applicant.choose(neighbours) {
             Choice::Wait(why) => return Err(why),
             Choice::Found(seat) => {
                 self.port.expectation().map_or(Ok(()), Err)?;
                 info!(members = seat.table.members.len(), "all members are empty, and this one founds the cluster");
-                return Ok(FoundSeat { seat, founds: true, terms: TermEnds::default(), was_member: false });
+                return Ok(FoundSeat { seat, founds: true, terms: TermEnds::default() });
             }
             Choice::Take(seat) => seat,
             Choice::TakeIfUnheard { cluster, old, .. } if self.is_unheard(&cluster, old).await => {
                 Seat { cluster: cluster.id, id: old, table: cluster.table }
             }
             Choice::TakeIfUnheard { cluster, old, new } | Choice::Swap { cluster, old, new } => {
-                self.was_member = cluster.table.published(old).is_some();
                 let changed = Outsider::new(self.settings).change(&cluster, SeatChange::Swap { old, new }).await;
                 let changed = changed.map_err(|failure| failure.to_string())?;
                 let old = self.settings.label(&cluster.table, old);
@@ -224,7 +218,7 @@ impl SeatSearch<'_> {
         };
 
         let terms = self.terms_of(seat.cluster, neighbours).await.unwrap_or_default();
-        Ok(FoundSeat { seat, founds: false, terms, was_member: self.was_member })
+        Ok(FoundSeat { seat, founds: false, terms })
     }
 
     async fn terms_of(&self, cluster: u64, neighbours: &[Neighbour]) -> Option<TermEnds> {
