@@ -262,3 +262,27 @@ async fn a_mount_point_is_refused_before_any_work() {
     sternpost("hand-back --data-dir").arg(server.data()).run().printed();
     check_refused("check-migration");
 }
+
+/// From its next start on, a server without further flags lacks `--data-dir`, and runs in its scratch directory.
+pub(crate) fn use_default_dir(server: &mut Server, adopts: bool) {
+    let shell = format!("cd {}; shift 2; export ETCD_ADOPT_ETCD_DATA={adopts}", server.scratch().display());
+    server.limit(Some(shell));
+}
+
+#[tokio::test]
+async fn a_nested_default_directory_gets_a_guard_that_hinders_no_later_start() {
+    let mut server = stopped_with_a_key(&[]).await;
+    let data = server.scratch().join("default.etcd");
+    fs::rename(server.data(), &data).unwrap();
+
+    for adopts in [true, false] {
+        use_default_dir(&mut server, adopts);
+        assert_eq!(keys_after_a_start(&mut server).await, 1);
+        assert!(server.scratch().join("default.sternpost").is_file());
+    }
+
+    sternpost("hand-back --data-dir").arg(&data).run().printed();
+    check_no_start(&mut server, "--adopt-etcd-data").await;
+    use_default_dir(&mut server, true);
+    assert_eq!(keys_after_a_start(&mut server).await, 1);
+}

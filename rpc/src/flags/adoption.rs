@@ -13,18 +13,30 @@ use super::tls::{is_given, path};
 /// Bitnami's image sets `ETCD_DATA_DIR` to this, and ours does not.
 const BITNAMI_DIR: &str = "/bitnami/etcd/data";
 
-pub(super) fn flags(matches: &ArgMatches) -> AdoptionFlags {
+pub(super) fn flags(matches: &ArgMatches, name: &str, data_dir: &Path) -> AdoptionFlags {
+    let [own, of_etcd] = default_dirs(name);
     let stage = super::settings::text(matches, "v2-deprecation");
     let drops_v2_keys = ["write-only-drop-data", "write-only-skip-check", "gone"].contains(&stage);
-    AdoptionFlags { is_wanted: is_given(matches, "adopt-etcd-data"), wal_dir: path(matches, "wal-dir"), drops_v2_keys }
+
+    AdoptionFlags {
+        is_wanted: is_given(matches, "adopt-etcd-data"),
+        wal_dir: path(matches, "wal-dir"),
+        drops_v2_keys,
+        unused_default_dir: (data_dir == of_etcd).then_some(own),
+    }
+}
+
+/// Ours, and etcd's.
+fn default_dirs(name: &str) -> [PathBuf; 2] {
+    ["sternpost", "etcd"].map(|suffix| PathBuf::from(format!("{name}.{suffix}")))
 }
 
 /// The data directory. A server that stands in for etcd must find etcd's, before and after the take-over; else it would
 /// serve an empty keyspace. The error is one line.
 pub(super) fn data_dir(matches: &ArgMatches, name: &str) -> Result<PathBuf, String> {
-    let is_wanted = flags(matches).is_wanted;
+    let is_wanted = is_given(matches, "adopt-etcd-data");
     let given = matches.get_one::<String>("data-dir").map(PathBuf::from);
-    let [own, of_etcd] = ["sternpost", "etcd"].map(|suffix| PathBuf::from(format!("{name}.{suffix}")));
+    let [own, of_etcd] = default_dirs(name);
     let dir = given.clone().map_or_else(|| default_dir(&own, &of_etcd, is_wanted), Ok)?;
     if is_wanted && dir.is_relative() && !dir.exists() {
         if given.is_none() {
@@ -40,7 +52,8 @@ fn default_dir(own: &Path, of_etcd: &Path, is_wanted: bool) -> Result<PathBuf, S
     if is_ours(own) && is_ours(of_etcd) {
         return Err(format!("both {} and {} hold data; choose one with --data-dir", own.display(), of_etcd.display()));
     }
-    let takes_etcds = is_ours(of_etcd) || is_wanted && of_etcd.exists() && !own.exists();
+    // A start in etcd's directory has put a guard file in place of ours.
+    let takes_etcds = is_ours(of_etcd) || own.is_file() || is_wanted && of_etcd.exists() && !own.exists();
     Ok(if takes_etcds { of_etcd } else { own }.to_owned())
 }
 
@@ -88,6 +101,8 @@ mod tests {
             (&["etcd/member/snap/db"][..], true, Some("etcd")),
             (&["etcd/member/snap/db"], false, Some("own")),
             (&["etcd/member/snap/db", "own/identity"], true, Some("own")),
+            (&["etcd/member/snap/db", "own"], true, Some("etcd")),
+            (&["own"], true, Some("etcd")),
             (&["etcd/identity"], false, Some("etcd")),
             (&["etcd/member/identity"], false, Some("etcd")),
             (&["etcd/member/identity.moving"], false, Some("etcd")),

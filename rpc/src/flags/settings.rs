@@ -117,7 +117,7 @@ pub(super) fn build(
         ui: history::ui(matches, &listen, &advertise_client_urls)?,
         tls: tls::build(matches, &data_dir, &listen, &advertise_client_urls, &mut warnings)?,
         node: members::node_flags(matches, &data_dir, limits(matches, connections_max)?),
-        adoption: adoption::flags(matches),
+        adoption: adoption::flags(matches, &name, &data_dir),
         data_dir,
         tokens: access::tokens(matches, &mut warnings)?,
         passwords: access::passwords(matches, &mut warnings),

@@ -14,6 +14,7 @@ use kit::{seed, size, skip};
 
 use super::fleet::{Fleet, eventually};
 use super::top::await_table;
+use crate::member_folder::use_default_dir;
 
 /// Small buffers, so that each release flushes what the other has logged.
 const FLAGS: &[&str] = &["--recent-changes=200", "--recent-bytes=32768"];
@@ -259,4 +260,27 @@ async fn top_counts_or_names_the_members_of_an_older_release() {
     await_table(fleet, 0, &[0], &["at 1 of 3 members", "member m1 runs an older release", "/read/at-m0/"]).await;
     let complaint = tokio::task::block_in_place(|| fleet.servers[1].run("top --once")).unwrap_err();
     assert!(complaint.contains("it is an older Sternpost"), "{complaint}");
+}
+
+#[tokio::test]
+async fn the_older_release_starts_no_empty_store_beside_a_moved_default_directory() {
+    let Some(older) = std::env::var_os("STERNPOST_TEST_OLDER_BINARY").map(PathBuf::from) else {
+        return skip("needs an older server: run tests/process/members/upgrade");
+    };
+    let mut server = Server::prepare(&[]);
+    server.program.clone_from(&older);
+    server.start_again().await;
+    server.kill();
+    std::fs::rename(server.data(), server.scratch().join("default.etcd")).unwrap();
+
+    server.program = program();
+    use_default_dir(&mut server, true);
+    server.start_again().await;
+    server.kill();
+
+    server.program = older;
+    use_default_dir(&mut server, false);
+    server.spawn();
+    assert!(server.answers_or_ends().await.is_some_and(|status| status.code() == Some(1)), "{}", server.log());
+    assert!(server.log().contains("default.sternpost"), "{}", server.log());
 }

@@ -1,6 +1,7 @@
 //! The start of a single node or a member: it bootstraps, joins, converts, forces or fetches.
 
 pub(super) mod bootstrap;
+mod default_dir;
 mod member;
 pub(super) mod opening;
 pub(super) mod progress;

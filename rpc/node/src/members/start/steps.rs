@@ -14,6 +14,7 @@ use tokio::runtime::Handle;
 use tracing::warn;
 
 use super::bootstrap::{Bootstrap, is_force_spent};
+use super::default_dir::guard_default_dir;
 use super::member::{self, LockedMember};
 use super::opening::Opening;
 use super::rejoin;
@@ -114,6 +115,10 @@ impl<'a> Start<'a> {
     fn take_steps(mut self, row: MemberRow) -> Result<Node, StartError> {
         let flags = self.start_flags();
         let layout = if flags.adopts { Layout::Nested } else { Layout::Flat };
+        if let Some(path) = self.adoption.unused_default_dir.as_ref().filter(|_| flags.adopts) {
+            guard_default_dir(self.fs(), path);
+        }
+
         loop {
             let state = inspect_for(self.fs(), &self.data_dir, layout);
             let step = next_step(&state, &flags, &self.facts).map_err(|refusal| self.explain(refusal))?;

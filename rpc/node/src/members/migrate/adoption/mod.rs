@@ -53,6 +53,8 @@ pub struct AdoptionFlags {
     pub wal_dir: Option<PathBuf>,
     /// `--v2-deprecation` gives up the keys of the v2 API.
     pub drops_v2_keys: bool,
+    /// `NAME.sternpost`, if the data directory is etcd's default, `NAME.etcd`.
+    pub unused_default_dir: Option<PathBuf>,
 }
 
 impl AdoptionFlags {
