@@ -263,6 +263,25 @@ async fn a_mount_point_is_refused_before_any_work() {
     check_refused("check-migration");
 }
 
+#[tokio::test]
+async fn no_empty_store_begins_beside_the_files_of_a_migrated_etcd() {
+    for flags in [&[][..], &["--replicated", "--listen-peer-urls=http://127.0.0.1:0"]] {
+        let mut server = stopped_with_a_key(&[IN_ETCDS_PLACE]).await;
+        let data = server.data();
+        sternpost("hand-back --data-dir").arg(&data).run().printed();
+        fs::remove_dir_all(data.join("sternpost-data")).unwrap();
+        assert_eq!(keys_after_a_start(&mut server).await, 1);
+
+        fs::remove_dir_all(data.join("member")).unwrap();
+        server.give(flags);
+        check_no_start(&mut server, "etcd-member is left of an earlier store").await;
+        assert_eq!(names(&data), ["etcd-member"]);
+
+        fs::rename(data.join("etcd-member"), server.scratch().join("elsewhere")).unwrap();
+        assert_eq!(keys_after_a_start(&mut server).await, 0);
+    }
+}
+
 /// From its next start on, a server without further flags lacks `--data-dir`, and runs in its scratch directory.
 pub(crate) fn use_default_dir(server: &mut Server, adopts: bool) {
     let shell = format!("cd {}; shift 2; export ETCD_ADOPT_ETCD_DATA={adopts}", server.scratch().display());

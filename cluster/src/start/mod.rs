@@ -62,8 +62,8 @@ pub struct StartFacts {
     pub defect: Option<Defect>,
     /// `--wal-dir` holds the WAL of an etcd.
     pub has_etcd_wal: bool,
-    /// From `CheckBackup`: the bucket has the backup of a store.
-    pub has_backup_of_store: bool,
+    /// From `CheckFormerStore`: the directory has remains of a store, or the bucket has its backup.
+    pub has_former_store: bool,
     /// From `Replace` or `FindSeat`: a table of members has an entry for this directory.
     pub has_seat: bool,
     /// From `CheckForce`: no earlier start has spent `--force-new-cluster`.
@@ -113,8 +113,8 @@ pub enum StartStep {
     WarnOfEtcdFolder,
     /// Restore the backup, if there is one.
     Restore,
-    /// Look whether the bucket has the backup of a store.
-    CheckBackup,
+    /// Look for remains of a store in the directory, and for its backup in the bucket.
+    CheckFormerStore,
     /// Ask the cluster for a new member entry, then set the unusable files aside.
     Replace,
     /// Ask the other servers for a member entry for this empty directory.
@@ -187,8 +187,8 @@ pub enum StartRefusal {
     NothingExists,
     /// The directory is empty, and `--initial-cluster` names only other members.
     Unlisted,
-    /// The directory is empty, and the bucket has the backup of a store.
-    BesideBackup,
+    /// The directory has no data, but remains of a store, or the bucket has the backup of one.
+    BesideFormerStore,
     /// `--force-new-cluster` is given to a member that lacks its state.
     ForceWithoutState,
     /// The member has lost entries that it confirmed.
@@ -233,7 +233,7 @@ impl Start<'_> {
     }
 
     fn before_lock(&self) -> Result<StartStep, StartRefusal> {
-        for part in [Start::migration, Start::restore, Start::backup, Start::rejoin] {
+        for part in [Start::migration, Start::restore, Start::former_store, Start::rejoin] {
             if let Some(step) = part(self)? {
                 return Ok(step);
             }
@@ -305,12 +305,13 @@ impl Start<'_> {
         Ok((self.dir.is_new() || self.dir.contents == Contents::Filling).then_some(StartStep::Restore))
     }
 
-    fn backup(&self) -> Decision {
-        if !self.flags.has_backup || self.flags.must_exist || !self.is_ahead(StartStep::CheckBackup) {
+    fn former_store(&self) -> Decision {
+        let may_find_one = self.flags.has_backup || self.dir.has_remains;
+        if !may_find_one || self.flags.must_exist || !self.is_ahead(StartStep::CheckFormerStore) {
             return Ok(None);
         }
 
-        Ok(self.dir.is_new().then_some(StartStep::CheckBackup))
+        Ok(self.dir.is_new().then_some(StartStep::CheckFormerStore))
     }
 
     fn rejoin(&self) -> Decision {
@@ -333,7 +334,7 @@ impl Start<'_> {
         match self.dir.is_new() {
             true if self.flags.must_exist => Err(StartRefusal::NothingExists),
             true if self.flags.is_unlisted => Err(StartRefusal::Unlisted),
-            true if self.facts.has_backup_of_store => Err(StartRefusal::BesideBackup),
+            true if self.facts.has_former_store => Err(StartRefusal::BesideFormerStore),
             _ => Ok(StartStep::ServeAlone),
         }
     }

@@ -85,12 +85,18 @@ empty             | adopt wal-dir replicated several existing | Join StartLog Re
 empty             | adopt wal-dir rejoin several | FindSeat TakeSeat StartLog RearmForce Serve
 single nested     | adopt wal-dir                | ServeAlone
 
-empty             | backup                       | CheckBackup ServeAlone
-empty             | backup stored                | CheckBackup BesideBackup
-empty             | backup stored unlisted       | CheckBackup Unlisted
+empty remains     | adopt stored                 | CheckFormerStore BesideFormerStore
+creating remains  | stored                       | CheckFormerStore BesideFormerStore
+empty remains     | adopt replicated several existing | Join StartLog RearmForce Serve
+empty remains     | adopt stored rejoin several  | CheckFormerStore FindSeat TakeSeat StartLog RearmForce Serve
+single remains    |                              | ServeAlone
+
+empty             | backup                       | CheckFormerStore ServeAlone
+empty             | backup stored                | CheckFormerStore BesideFormerStore
+empty             | backup stored unlisted       | CheckFormerStore Unlisted
 empty             | backup stored existing       | NothingExists
 single            | backup stored                | ServeAlone
-empty             | backup restore               | Restore CheckBackup ServeAlone
+empty             | backup restore               | Restore CheckFormerStore ServeAlone
 empty             | backup restore stored        | Restore ServeAlone
 filling           | backup restore stored        | Restore ServeAlone
 single            | backup restore stored        | ServeAlone
@@ -113,7 +119,7 @@ fn directory(words: &[&str]) -> DirState {
         other => panic!("{other:?} is no directory"),
     };
     let etcd = match words.get(1).copied() {
-        None | Some("nested") => EtcdFolder::Missing,
+        None | Some("nested" | "remains") => EtcdFolder::Missing,
         Some("etcd") => EtcdFolder::Database,
         Some("etcd-wal") => EtcdFolder::WalOnly,
         Some("etcd-bare") => EtcdFolder::Bare,
@@ -121,7 +127,13 @@ fn directory(words: &[&str]) -> DirState {
     };
 
     let layout = if words.contains(&"nested") { Layout::Nested } else { Layout::Flat };
-    DirState { contents, etcd, layout, has_lost_log: words.contains(&"lost-log") }
+    DirState {
+        contents,
+        etcd,
+        layout,
+        has_lost_log: words.contains(&"lost-log"),
+        has_remains: words.contains(&"remains"),
+    }
 }
 
 fn flags(has: impl Fn(&str) -> bool) -> StartFlags {
@@ -176,7 +188,7 @@ fn run(dir_words: &[&str], words: &[&str]) -> Vec<String> {
             StartStep::Adopt => dir = directory(&["single", "nested"]),
             StartStep::LeaveCluster => dir = directory(&["single"]),
             StartStep::Restore if has("stored") => dir = directory(&["single"]),
-            StartStep::CheckBackup => facts.has_backup_of_store = has("stored"),
+            StartStep::CheckFormerStore => facts.has_former_store = has("stored"),
             StartStep::Replace | StartStep::FindSeat => {
                 dir = directory(&["empty"]);
                 facts.has_seat = true;

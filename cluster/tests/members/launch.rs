@@ -144,6 +144,8 @@ impl Launch {
             match step {
                 // This world has no etcd, and a server that gives way is not started again.
                 StartStep::FinishMigration | StartStep::CheckNotDisplaced => {}
+                // Only a replacement leaves remains here, and its successor has a seat.
+                StartStep::CheckFormerStore => {}
                 StartStep::Replace | StartStep::FindSeat if self.orders.seat.is_none() => {
                     return Err(NoStart::WantsSeat);
                 }

@@ -9,10 +9,11 @@ use super::files::write_atomic;
 use super::identity::{COMPLETE, CREATING, FILLING, Identity, encode, random_id, read_identity};
 use super::layout::{locate, locate_whole};
 use super::listing::{
-    beginning, file_in, is_lock_or_guard, list_names, names, obstacle, obstacle_to_start, stored_data,
+    beginning, file_in, is_lock_or_guard, list_names, names, obstacle, remains_of_store, stored_data, trace_of_data,
 };
 use super::member_folder::add_guards;
 use super::refusal::Refusal;
+use super::state::Contents;
 use crate::api::env::Entropy;
 use crate::api::error::Error;
 use crate::api::types::MemberId;
@@ -37,6 +38,12 @@ impl Directory {
     /// Locks a directory, and initialises it if it is missing or holds the data of no store. Changes nothing if the
     /// directory is locked, foreign, damaged, too new, or an unfinished import.
     pub(crate) fn open(fs: &Arc<dyn FileSystem>, path: &Path, entropy: &dyn Entropy) -> Result<Directory, Refusal> {
+        if let Some(reason) = remains_of_store(fs.as_ref(), path)
+            && Contents::read(fs.as_ref(), path).is_ok_and(|contents| contents.is_new())
+        {
+            return Err(Refusal::foreign(path, &reason));
+        }
+
         let directory = Directory::open_any(fs, path, entropy)?;
         if directory.identity.replicated {
             return Err(Refusal::foreign(path, "it belongs to a member of a cluster"));
@@ -73,15 +80,16 @@ impl Directory {
         let note = format!("{} {deed} {}\n", path.display(), std::process::id());
         let lock = take_lock(fs.as_ref(), path, &note)?;
         // Look again: another process may have filled the directory, or moved its files, before the lock was taken.
-        let (identity, fresh) = match admit(fs.as_ref(), path, unfinished)? {
+        let (identity, fresh) = match admit_locked(fs.as_ref(), path, unfinished)? {
             Some((identity, state)) => (identity, state != COMPLETE),
             None => (random_id(entropy), true),
         };
         let directory =
             Directory { fs: fs.clone(), path: absolute, identity, fresh, lock: Some(lock), repairs: Mutex::default() };
         if fresh {
-            directory.sign()?;
+            // A note in the lock file without an identity marks a part of a directory.
             directory.write_identity(unfinished)?;
+            directory.sign()?;
             directory.keep_etcd_out()?;
             directory.clear()?;
         }
@@ -316,8 +324,16 @@ fn complete_identity(fs: &Arc<dyn FileSystem>, path: &Path) -> Result<Identity, 
     }
 }
 
-/// The identity and the state of a directory that may be opened; `None` if it may be created.
-fn admit(fs: &dyn FileSystem, path: &Path, unfinished: u32) -> Result<Option<(Identity, u32)>, Refusal> {
+/// Refuses a directory that may be neither opened nor created.
+fn admit(fs: &dyn FileSystem, path: &Path, unfinished: u32) -> Result<(), Refusal> {
+    let is_created = admit_locked(fs, path, unfinished)?.is_none() && unfinished == CREATING;
+    let reason = is_created.then(|| trace_of_data(fs, path)).flatten();
+    reason.map_or(Ok(()), |reason| Err(Refusal::foreign(path, &reason)))
+}
+
+/// The identity and the state of a directory that may be opened; `None` if it may be created. Overlooks traces of data,
+/// because a file system may write the note of a lock at once.
+fn admit_locked(fs: &dyn FileSystem, path: &Path, unfinished: u32) -> Result<Option<(Identity, u32)>, Refusal> {
     let names = names(fs, path)?;
     let known = read_identity(fs, path, &names)?;
     check_state(path, known, unfinished)?;
@@ -328,7 +344,7 @@ fn admit(fs: &dyn FileSystem, path: &Path, unfinished: u32) -> Result<Option<(Id
             let is_empty = names.iter().all(|name| is_lock_or_guard(fs, path, name));
             (!is_empty).then(|| "it holds other files; choose a missing or empty directory".to_owned())
         }),
-        None => obstacle_to_start(fs, path, &names),
+        None => obstacle(fs, path, &names),
     };
     reason.map_or(Ok(known), |reason| Err(Refusal::foreign(path, &reason)))
 }

@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 
 use super::entries::Entry;
 use super::files::{exists, is_folder, is_plain_file};
-use super::listing::{names, obstacle, stored_data};
+use super::listing::{names, obstacle, part_of_store, stored_data, traces};
 use super::refusal::Refusal;
 use crate::fs::FileSystem;
 
@@ -38,14 +38,10 @@ impl Layout {
     }
 }
 
-/// The guards and notes that show a folder to be ours, even without its data.
-pub(super) const TRACES: [Entry; 5] =
-    [Entry::SnapGuard, Entry::EtcdMember, Entry::Adopted, Entry::OwnMember, Entry::Terms];
-
 /// The folder that has our files: `dir` or `dir/member`. It is `dir` if there are none. Changes nothing.
 pub fn locate(fs: &dyn FileSystem, dir: &Path) -> PathBuf {
     let folder = Entry::EtcdMember.path(dir);
-    let has_trace = || TRACES.iter().any(|file| is_plain_file(fs, &file.path(&folder)));
+    let has_trace = || traces(fs, &folder).next().is_some();
     let is_nested = is_folder(fs, &folder)
         && !exists(fs, &Entry::Identity.path(dir))
         && (may_hold_our_data(fs, &folder) || has_trace() && !exists(fs, &Entry::Base.path(dir)));
@@ -86,5 +82,6 @@ fn is_vacant(fs: &dyn FileSystem, dir: &Path) -> bool {
     locate_whole(fs, dir).is_ok()
         && !exists(fs, &Entry::Identity.path(dir))
         && !is_plain_file(fs, &Entry::EtcdMember.path(dir))
+        && part_of_store(fs, dir).is_none()
         && names(fs, dir).is_ok_and(|names| obstacle(fs, dir, &names).is_none())
 }

@@ -2,10 +2,11 @@
 
 use std::path::{Path, PathBuf};
 
-use super::entries::{Entry, SORT_FILE_PREFIX};
-use super::files::{exists, is_plain_file};
+use super::entries::{Entry, Fate, SORT_FILE_PREFIX};
+use super::files::{exists, is_plain_file, parent};
 use super::identity::{IDENTITY_LEN, MAGIC};
-use super::layout::{TRACES, has_snap_guard, locate};
+use super::layout::{has_snap_guard, locate};
+use super::member_folder::is_etcds;
 use super::refusal::Refusal;
 use crate::api::error::Error;
 use crate::fs::{FileSystem, OpenMode};
@@ -17,6 +18,19 @@ pub(super) const ETCD_FILE: &str = "member/snap/db";
 const IN_EVERY_NOTE: &str = " by process ";
 const LOST_AND_FOUND: &str = "lost+found";
 const NOTE_BYTES_MAX: usize = 8192;
+
+/// What only a directory with a store gets, and keeps after that store is gone.
+const REMAINS: [Entry; 9] = [
+    Entry::EtcdKept,
+    Entry::HandedBack,
+    Entry::Replaced,
+    Entry::Diverged,
+    Entry::Adopting,
+    Entry::HandingBack,
+    Entry::MemberDraft,
+    Entry::BackupLine,
+    Entry::BackupLineDraft,
+];
 
 /// Names that give a store away.
 const OTHER_STORES: [(&str, &str); 9] = [
@@ -37,7 +51,7 @@ pub(super) fn obstacle_to_start(fs: &dyn FileSystem, path: &Path, names: &[Strin
 }
 
 /// A sign that the directory has had data which is now elsewhere.
-fn trace_of_data(fs: &dyn FileSystem, path: &Path) -> Option<String> {
+pub(super) fn trace_of_data(fs: &dyn FileSystem, path: &Path) -> Option<String> {
     if let Some(former) = former_member_folder(fs, path) {
         let store = if has_snap_guard(fs, &former) { "an earlier server" } else { "an etcd from before an adoption" };
         return Some(format!(
@@ -46,18 +60,61 @@ fn trace_of_data(fs: &dyn FileSystem, path: &Path) -> Option<String> {
         ));
     }
 
-    // A first start writes its identity before any of these files, and a replacement leaves only the guards.
-    let is_nested = path.ends_with(Entry::EtcdMember);
-    let is_replaced = [Entry::Replaced, Entry::Diverged].iter().any(|kept| exists(fs, &kept.path(path)));
-    let is_trace = |entry: &Entry| match entry {
-        Entry::EtcdMember => !is_replaced,
-        Entry::SnapGuard => is_nested && !is_replaced,
-        _ => is_nested,
-    };
-    let file = TRACES.into_iter().filter(is_trace).find(|file| is_plain_file(fs, &file.path(path)))?;
+    part_of_store(fs, path)
+}
+
+/// Why a folder without an identity is a part of a data directory, and not the beginning of one.
+pub(super) fn part_of_store(fs: &dyn FileSystem, folder: &Path) -> Option<String> {
+    // A replacement leaves these entries to the next member. `remains_of_store` covers that case.
+    let is_replaced = [Entry::Replaced, Entry::Diverged].iter().any(|kept| exists(fs, &kept.path(folder)));
+    let entry = traces(fs, folder).find(|entry| !is_replaced || entry.row().replacement == Fate::Moves)?;
+
+    let litter = if folder.ends_with(Entry::EtcdMember) { folder.to_owned() } else { entry.path(folder) };
     Some(format!(
-        "it holds the file {file} but no data, so it is only a part of a data directory; copy all of that directory, \
-         or restore a snapshot; to begin an empty store, remove member"
+        "it holds {entry} but no data, so it is only a part of a data directory; copy all of that directory, \
+         or restore a snapshot; to begin an empty store, remove {}",
+        litter.display()
+    ))
+}
+
+/// The guards and notes in a folder that show it to be ours. A first start writes its identity before any of them.
+pub(super) fn traces(fs: &dyn FileSystem, folder: &Path) -> impl Iterator<Item = Entry> {
+    let is_nested = folder.ends_with(Entry::EtcdMember);
+    Entry::all_with(|_| true).filter(move |entry| {
+        let path = entry.path(folder);
+        match entry {
+            Entry::EtcdMember | Entry::EtcdWalDir | Entry::Displaced => is_plain_file(fs, &path),
+            Entry::SnapGuard => is_nested && is_plain_file(fs, &path),
+            Entry::WalFolder => is_nested && is_empty_dir(fs, &path) && !is_etcds(fs, folder),
+            Entry::Lock => beginning(fs, &path).is_ok_and(|bytes| is_lock_note(&bytes)),
+            Entry::Adopted
+            | Entry::Forced
+            | Entry::RemovedMembers
+            | Entry::OwnMember
+            | Entry::LostLog
+            | Entry::Terms
+            | Entry::Overruled => is_plain_file(fs, &path),
+            _ => false,
+        }
+    })
+}
+
+/// Why no empty store may begin in a data directory that has none, although it may join a cluster or get a restore.
+///
+/// These entries outlast `rm -rf member` and a replacement, so they look the same then as in half a copy.
+pub fn remains_of_store(fs: &dyn FileSystem, dir: &Path) -> Option<String> {
+    let is_left_over = |name: &String| {
+        let numbered = name.rsplit_once('.').filter(|(_, number)| number.parse::<u32>().is_ok());
+        Entry::named(numbered.map_or(name, |(stem, _)| stem)).is_some_and(|entry| REMAINS.contains(&entry))
+    };
+    let other_folder = if dir.ends_with(Entry::EtcdMember) { parent(dir).into() } else { Entry::EtcdMember.path(dir) };
+    let find = |folder: &Path| Some(folder.join(fs.list(folder).ok()?.into_iter().find(is_left_over)?));
+
+    let path = find(dir).or_else(|| find(&other_folder))?;
+    Some(format!(
+        "it holds no data, but {} is left of an earlier store; put all of that data directory back, restore a \
+         snapshot, or join a running cluster; to begin an empty store, move that entry out of the directory",
+        path.display()
     ))
 }
 
@@ -74,8 +131,7 @@ pub fn former_member_folder(fs: &dyn FileSystem, dir: &Path) -> Option<PathBuf> 
 /// Why no keyspace may be created in a directory without an identity. It would hide other data, or overwrite it.
 pub(super) fn obstacle(fs: &dyn FileSystem, path: &Path, names: &[String]) -> Option<String> {
     let exists = |file: &Path| fs.metadata(file).is_ok_and(|found| found.is_some());
-    let is_empty_dir = |dir: &Path| fs.list(dir).is_ok_and(|files| files.iter().all(|name| is_placeholder(name)));
-    let has_content = |name: &str| exists(&path.join(name)) && !is_empty_dir(&path.join(name));
+    let has_content = |name: &str| exists(&path.join(name)) && !is_empty_dir(fs, &path.join(name));
     let folders = || std::iter::once(path.to_owned()).chain(names.iter().map(|name| path.join(name)));
     if let Some(file) = folders().map(|folder| folder.join(ETCD_FILE)).find(|file| exists(file)) {
         let command = format!("sternpost import etcd {} --data-dir NEW", file.display());
@@ -148,12 +204,16 @@ pub(super) fn is_lock_or_guard(fs: &dyn FileSystem, path: &Path, name: &str) -> 
     }
 }
 
+fn is_empty_dir(fs: &dyn FileSystem, dir: &Path) -> bool {
+    fs.list(dir).is_ok_and(|names| names.iter().all(|name| is_placeholder(name)))
+}
+
 /// True for an entry that an empty folder may have: a hidden file such as `.keep`, or the `lost+found` of a volume.
 pub(super) fn is_placeholder(name: &str) -> bool {
     name == LOST_AND_FOUND || name.starts_with('.')
 }
 
-/// True if `entry`, the lock file or the new identity, holds something that no interrupted first start has written.
+/// True if `entry`, the lock file or the new identity, holds something that no start has written.
 fn is_foreign(fs: &dyn FileSystem, dir: &Path, entry: Entry) -> bool {
     let file = entry.path(dir);
     match fs.metadata(&file) {
@@ -167,8 +227,11 @@ fn is_foreign(fs: &dyn FileSystem, dir: &Path, entry: Entry) -> bool {
     if entry == Entry::IdentityDraft {
         return bytes.len() > IDENTITY_LEN || !could_begin_with(MAGIC);
     }
-    let is_note = String::from_utf8_lossy(&bytes).contains(IN_EVERY_NOTE);
-    !is_note && !could_begin_with(format!("{} was ", dir.display()).as_bytes())
+    !is_lock_note(&bytes) && !could_begin_with(format!("{} was ", dir.display()).as_bytes())
+}
+
+fn is_lock_note(bytes: &[u8]) -> bool {
+    String::from_utf8_lossy(bytes).contains(IN_EVERY_NOTE)
 }
 
 /// The first bytes of a file, enough for the note in a lock file.

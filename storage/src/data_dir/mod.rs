@@ -29,7 +29,7 @@ pub use files::{free_name, move_entries, write_atomic};
 pub use hand_back::HandBack;
 pub(crate) use identity::Identity;
 pub use layout::{Layout, locate};
-pub use listing::former_member_folder;
+pub use listing::{former_member_folder, remains_of_store};
 pub use migration::Migration;
 pub use nesting::{Nesting, NestingOutcome};
 pub(crate) use refusal::Refusal;

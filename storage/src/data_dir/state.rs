@@ -6,7 +6,7 @@ use super::entries::{Effect, Entry};
 use super::files::{exists, is_folder, is_plain_file};
 use super::identity::{COMPLETE, CREATING, read_identity};
 use super::layout::{Layout, has_snap_guard, locate, locate_whole};
-use super::listing::{ETCD_FILE, is_placeholder, names, obstacle_to_start};
+use super::listing::{ETCD_FILE, is_placeholder, names, obstacle_to_start, remains_of_store};
 use crate::api::error::Error;
 use crate::fs::FileSystem;
 
@@ -21,6 +21,8 @@ pub struct DirState {
     pub layout: Layout,
     /// It has the file [`Entry::LostLog`].
     pub has_lost_log: bool,
+    /// It has entries that outlast a store; see [`remains_of_store`].
+    pub has_remains: bool,
 }
 
 /// What the identity file says about a directory, or what its absence means.
@@ -77,6 +79,7 @@ pub fn inspect_for(fs: &dyn FileSystem, dir: &Path, layout: Layout) -> DirState 
         etcd: EtcdFolder::read(fs, dir),
         layout: Layout::of(fs, dir),
         has_lost_log: exists(fs, &Entry::LostLog.path(&store)),
+        has_remains: remains_of_store(fs, dir).is_some(),
     }
 }
 

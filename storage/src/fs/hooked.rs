@@ -64,6 +64,9 @@ impl<H: FsHooks> FileSystem for HookedFs<H> {
     fn lock(&self, path: &Path, note: &str) -> io::Result<Box<dyn HeldLock>> {
         self.disk.lock(path, note)
     }
+    fn lock_unsigned(&self, path: &Path, note: &str) -> io::Result<Box<dyn HeldLock>> {
+        self.disk.lock_unsigned(path, note)
+    }
     fn volume(&self, path: &Path) -> io::Result<Volume> {
         self.disk.volume(path)
     }

@@ -86,6 +86,7 @@ pub trait FileSystem: Send + Sync + Debug + 'static {
     /// other readers; a missing file is then `NotFound`.
     fn lock(&self, path: &Path, note: &str) -> io::Result<Box<dyn HeldLock>>;
     /// Like `lock` with a note, but may leave the file's content as it is until [`HeldLock::sign`].
+    /// If it does not, a crash at the beginning of a first start can leave a `lock` that must be removed by hand.
     fn lock_unsigned(&self, path: &Path, note: &str) -> io::Result<Box<dyn HeldLock>> {
         self.lock(path, note)
     }

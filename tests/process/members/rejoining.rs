@@ -314,3 +314,24 @@ async fn a_learner_that_was_added_by_hand_stays_a_learner() {
     assert!(!fleet.resize(3, "1m").await.unwrap().contains("removed"));
     assert!(fleet.members(0).await.iter().any(|member| member.id() == successor && member.is_learner()));
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_directory_with_remains_of_a_store_rejoins_but_bootstraps_nothing() {
+    let mut fleet = founded().await;
+    fleet.await_voters(&[0, 1, 2]).await;
+    let leave_remains = |fleet: &mut Fleet| {
+        fleet.wipe(2);
+        std::fs::create_dir_all(fleet.servers[2].data().join("replaced/1")).unwrap();
+        std::fs::write(fleet.servers[2].data().join("member"), "").unwrap();
+    };
+
+    leave_remains(&mut fleet);
+    fleet.start(&[2]).await;
+    fleet.await_voters(&[0, 1, 2]).await;
+
+    leave_remains(&mut fleet);
+    fleet.wipe(0);
+    fleet.wipe(1);
+    fleet.servers[1..].iter_mut().for_each(Server::spawn);
+    fleet.start_waiting(0, "replaced is left of an earlier store").await;
+}

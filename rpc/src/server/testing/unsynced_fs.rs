@@ -46,6 +46,10 @@ impl FileSystem for UnsyncedFs {
         RealFs.lock(path, note)
     }
 
+    fn lock_unsigned(&self, path: &Path, note: &str) -> io::Result<Box<dyn HeldLock>> {
+        RealFs.lock_unsigned(path, note)
+    }
+
     fn volume(&self, path: &Path) -> io::Result<Volume> {
         RealFs.volume(path)
     }

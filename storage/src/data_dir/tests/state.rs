@@ -31,7 +31,7 @@ fn without_an_identity_the_names_decide() {
         (&["base.redb"], foreign(false), EtcdFolder::Missing),
         (&["base.redb", SEGMENT], foreign(true), EtcdFolder::Missing),
     ] {
-        let expected = DirState { contents, etcd, layout: Layout::Flat, has_lost_log: false };
+        let expected = DirState { contents, etcd, layout: Layout::Flat, has_lost_log: false, has_remains: false };
         assert_eq!(state(&disk_with(&files("", paths))), expected, "{paths:?}");
     }
 }

@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex};
 use crate::fs::sim::fault::{Counts, Fault, Op};
 use crate::fs::sim::file::{SimFile, SimLock};
 use crate::fs::sim::image::PAGE;
-use crate::fs::sim::node::{CrashStyle, WritePath};
+use crate::fs::sim::node::CrashStyle;
 use crate::fs::sim::state::{DiskState, parent};
 use crate::fs::sim::tape::{Deed, Tape};
 use crate::fs::{File, FileSystem, HeldLock, Metadata, OpenMode, Volume};
@@ -244,6 +244,11 @@ impl FileSystem for SimFs {
     }
 
     fn lock(&self, path: &Path, note: &str) -> io::Result<Box<dyn HeldLock>> {
+        let held = self.lock_unsigned(path, note)?;
+        held.sign().map(|()| held)
+    }
+
+    fn lock_unsigned(&self, path: &Path, note: &str) -> io::Result<Box<dyn HeldLock>> {
         let mut state = lock(&self.state);
         state.begin(Op::Lock, path, 0)?;
         if let Some(holder) = state.locks.get(path) {
@@ -251,15 +256,12 @@ impl FileSystem for SimFs {
         }
         let is_there = state.names.contains_key(path);
         let node = if is_there || note.is_empty() { state.node(path)? } else { state.link(path)? };
-        let mut node = lock(&node);
-        if !note.is_empty() {
-            node.set_len(0);
-            node.write(0, &note.as_bytes().into(), WritePath::Cached);
-        }
-        let mut bytes = vec![0; usize::try_from(node.live().len).unwrap_or(0)];
-        node.live().read(0, &mut bytes);
+        let mut bytes = vec![0; usize::try_from(lock(&node).live().len).unwrap_or(0)];
+        lock(&node).live().read(0, &mut bytes);
         state.locks.insert(path.to_owned(), String::from_utf8_lossy(&bytes).into_owned());
-        Ok(Box::new(SimLock { state: self.state.clone(), path: path.to_owned() }))
+
+        let note = (!note.is_empty()).then(|| (node, note.to_owned()));
+        Ok(Box::new(SimLock { state: self.state.clone(), path: path.to_owned(), note }))
     }
 
     fn volume(&self, path: &Path) -> io::Result<Volume> {
@@ -293,7 +295,7 @@ impl FileSystem for SimFs {
         if state.locks.insert(path.to_owned(), String::new()).is_some() {
             return Err(ErrorKind::WouldBlock.into());
         }
-        Ok(Some(Box::new(SimLock { state: self.state.clone(), path: path.to_owned() })))
+        Ok(Some(Box::new(SimLock { state: self.state.clone(), path: path.to_owned(), note: None })))
     }
 
     fn writes_in_place(&self, _path: &Path) -> bool {

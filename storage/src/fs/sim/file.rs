@@ -23,6 +23,8 @@ pub(super) struct SimFile {
 pub(super) struct SimLock {
     pub(super) state: Arc<Mutex<DiskState>>,
     pub(super) path: PathBuf,
+    /// The lock file, and what `sign` writes into it.
+    pub(super) note: Option<(NodeRef, String)>,
 }
 
 impl fmt::Debug for SimFile {
@@ -37,7 +39,18 @@ impl fmt::Debug for SimLock {
     }
 }
 
-impl HeldLock for SimLock {}
+impl HeldLock for SimLock {
+    fn sign(&self) -> io::Result<()> {
+        let Some((node, note)) = &self.note else { return Ok(()) };
+        let mut state = lock(&self.state);
+        let mut node = lock(node);
+
+        node.set_len(0);
+        node.write(0, &note.as_bytes().into(), WritePath::Cached);
+        state.locks.insert(self.path.clone(), note.clone());
+        Ok(())
+    }
+}
 
 impl Drop for SimLock {
     fn drop(&mut self) {

@@ -193,7 +193,7 @@ fn the_operators_files_beside_the_segments_stop_no_start() {
 
 #[test]
 fn a_first_start_takes_the_lock_file_of_an_interrupted_one() {
-    for note in [&b""[..], b"\0\0\0\0", b"/data was la", b"/elsewhere is held by process 7\n"] {
+    for note in [&b""[..], b"\0\0\0\0", b"/data was la"] {
         let machine = Machine::new(1);
         write(&machine, "/data/lock", note);
         assert!(machine.open().unwrap().status().opened.created);

@@ -7,7 +7,7 @@ use cluster::start::{LogStep, StartFacts, StartFlags, StartRefusal, StartStep, n
 use cluster::{Departure, MemberRow};
 use storage::data_dir::{
     Contents, DirState, Entry, Layout, Migration, Nesting, NestingOutcome, former_member_folder, inspect, inspect_for,
-    locate,
+    locate, remains_of_store,
 };
 use storage::fs::FileSystem;
 use tokio::runtime::Handle;
@@ -61,14 +61,14 @@ pub struct Start<'a> {
     adoption: &'a AdoptionFlags,
     backup: Option<&'a dyn BackupSource>,
     facts: StartFacts,
-    /// From `CheckBackup`.
-    beside_backup: Option<BesideBackup>,
+    /// From `CheckFormerStore`.
+    former_store: Option<FormerStore>,
     /// From `OpenLog`.
     locked: Option<LockedMember>,
 }
 
-/// An empty directory whose bucket has the backup of a store.
-struct BesideBackup {
+/// A directory without data that has remains of a store, or whose bucket has the backup of one.
+struct FormerStore {
     refusal: String,
     /// The entries that the directory had at that time.
     entries: Vec<String>,
@@ -98,7 +98,7 @@ impl<'a> Start<'a> {
             adoption,
             backup,
             facts,
-            beside_backup: None,
+            former_store: None,
             locked: None,
         }
     }
@@ -174,7 +174,7 @@ impl<'a> Start<'a> {
                 warn!(folder = %folder.display(), "etcd would start on this folder, which is not served; move it away");
             }
             StartStep::Restore => self.backup.expect("the flags have a backup").restore(opening)?,
-            StartStep::CheckBackup => self.check_backup(),
+            StartStep::CheckFormerStore => self.check_former_store(),
             StartStep::Replace | StartStep::FindSeat => {
                 let settings = member_settings(&mut self.flags)?;
                 settings.seat = Some(match step {
@@ -243,20 +243,21 @@ impl<'a> Start<'a> {
         }
     }
 
-    fn check_backup(&mut self) {
+    fn check_former_store(&mut self) {
         let dir = &self.opening.dir;
-        let Some(refusal) = self.backup.and_then(|backup| backup.bootstrap_refusal(dir)) else { return };
+        let of_backup = self.backup.and_then(|backup| backup.bootstrap_refusal(dir));
+        let Some(refusal) = of_backup.or_else(|| remains_of_store(self.fs(), dir)) else { return };
 
         if let Ok(settings) = &mut self.flags.member {
             settings.bootstrap_refusal = Some(refusal.clone());
         }
-        self.facts.has_backup_of_store = true;
-        self.beside_backup = Some(BesideBackup { refusal, entries: self.fs().list(dir).unwrap_or_default() });
+        self.facts.has_former_store = true;
+        self.former_store = Some(FormerStore { refusal, entries: self.fs().list(dir).unwrap_or_default() });
     }
 
     /// A member prepares its directory before it learns that no cluster runs. That must not hinder the restore.
     fn undo_preparation(&mut self, error: &StartError) {
-        let (StartError::BesideBackup(_), Some(earlier)) = (error, self.beside_backup.take()) else { return };
+        let (StartError::BesideFormerStore(_), Some(earlier)) = (error, self.former_store.take()) else { return };
         self.locked = None;
 
         let fs = self.fs();
@@ -288,7 +289,9 @@ impl<'a> Start<'a> {
             StartRefusal::InvalidMemberFlags => self.flags.member.as_ref().expect_err("the flags are invalid"),
             StartRefusal::NothingExists => NOTHING_EXISTS,
             StartRefusal::Unlisted => self.flags.unlisted.as_ref().expect("the flags have the reason"),
-            StartRefusal::BesideBackup => &self.beside_backup.as_ref().expect("CheckBackup has found it").refusal,
+            StartRefusal::BesideFormerStore => {
+                &self.former_store.as_ref().expect("CheckFormerStore has found it").refusal
+            }
             StartRefusal::ForceWithoutState => FORCE_WITHOUT_STATE,
         };
         StartError::refused(line)

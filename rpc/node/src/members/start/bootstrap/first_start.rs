@@ -86,7 +86,7 @@ impl Bootstrap<'_> {
         }
         // A late founder may find the backup of its own cluster.
         if let Some(why) = settings.bootstrap_refusal.as_ref().filter(|_| !is_running) {
-            return Err(StartError::BesideBackup(why.clone()));
+            return Err(StartError::BesideFormerStore(why.clone()));
         }
         Ok(self.records.store.found(Position(0), table)?)
     }

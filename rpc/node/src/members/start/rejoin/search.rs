@@ -8,7 +8,7 @@ use cluster::guards::last_copy::{RemovedMember, TermEnds};
 use futures_util::future::join_all;
 use rpc_net::edge::Tls;
 use rpc_wire::notice::AFTER_DAMAGE;
-use storage::data_dir::{Contents, DirState, Entry};
+use storage::data_dir::{Contents, DirState, Entry, remains_of_store};
 use storage::{Error, MemberDirectory, MemberId};
 use tokio::runtime::Handle;
 use tokio::time::sleep;
@@ -76,7 +76,7 @@ pub(in crate::members) fn find_seat(opening: &Opening, settings: &MemberSettings
     let (_, MemberId(seed)) = directory.ids();
     let found = search(opening, settings, seed, None)?;
     match settings.bootstrap_refusal.clone().filter(|_| found.founds) {
-        Some(why) => Err(StartError::BesideBackup(why)),
+        Some(why) => Err(StartError::BesideFormerStore(why)),
         None => Ok(found.seat),
     }
 }
@@ -122,7 +122,8 @@ fn search(
     settings.trust.rules = settings.tls.clone().map(Tls::load).transpose().map_err(StartError::Refused)?.map(Arc::new);
     let objection = match &unfit {
         Some(reason) => Some(format!("it has a data directory that cannot go on: {reason}")),
-        None => settings.joins.then(|| "it has --initial-cluster-state=existing".to_owned()),
+        None if settings.joins => Some("it has --initial-cluster-state=existing".to_owned()),
+        None => remains_of_store(opening.environment.fs.as_ref(), &opening.dir),
     };
     let own = Vacancy {
         name: settings.name.clone(),
