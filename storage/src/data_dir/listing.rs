@@ -77,17 +77,21 @@ pub(super) fn part_of_store(fs: &dyn FileSystem, folder: &Path) -> Option<String
     ))
 }
 
-/// The guards and notes in a folder that show it to be ours. A first start writes its identity before any of them.
+/// The entries without data in a folder that show it to be ours. A first start writes its identity before any of them.
 pub(super) fn traces(fs: &dyn FileSystem, folder: &Path) -> impl Iterator<Item = Entry> {
     let is_nested = folder.ends_with(Entry::EtcdMember);
     Entry::all_with(|_| true).filter(move |entry| {
         let path = entry.path(folder);
         match entry {
-            Entry::EtcdMember | Entry::EtcdWalDir | Entry::Displaced => is_plain_file(fs, &path),
             Entry::SnapGuard => is_nested && is_plain_file(fs, &path),
             Entry::WalFolder => is_nested && is_empty_dir(fs, &path) && !is_etcds(fs, folder),
             Entry::Lock => beginning(fs, &path).is_ok_and(|bytes| is_lock_note(&bytes)),
-            Entry::Adopted
+            Entry::EtcdMember
+            | Entry::Ballast
+            | Entry::BaseDraft
+            | Entry::EtcdWalDir
+            | Entry::Displaced
+            | Entry::Adopted
             | Entry::Forced
             | Entry::RemovedMembers
             | Entry::OwnMember
