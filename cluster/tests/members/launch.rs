@@ -144,6 +144,8 @@ impl Launch {
             match step {
                 // This world has no etcd, and a server that gives way is not started again.
                 StartStep::FinishMigration | StartStep::CheckNotDisplaced => {}
+                // Only a replacement leaves remains here, and its successor has a seat.
+                StartStep::CheckFormerStore => {}
                 StartStep::Replace | StartStep::FindSeat if self.orders.seat.is_none() => {
                     return Err(NoStart::WantsSeat);
                 }
@@ -166,8 +168,8 @@ impl Launch {
         let seconds = self.environment.clock.wall_ms() / 1000;
 
         let moved = match self.orders.defect {
-            Some(Defect::Removed) if self.may_have_last_copy()? => replacement.set_aside_as_diverged(seconds),
-            _ => replacement.set_aside(seconds),
+            Some(Defect::Removed) if !self.may_have_last_copy()? => replacement.set_aside(seconds),
+            _ => replacement.set_aside_as_diverged(seconds),
         };
         moved.map(drop).map_err(|error| Error::io("move the files aside", &error))
     }

@@ -168,7 +168,7 @@ async fn only_a_lost_log_costs_the_id_and_its_files_are_kept() {
     }
     for (earlier, damage) in of_log.into_iter().take(size(1, 4, 4)).enumerate() {
         assert!(!keeps_id_after(damage).await);
-        let kept = dir.join("replaced").read_dir().unwrap().map(|entry| entry.unwrap().path());
+        let kept = dir.join("diverged").read_dir().unwrap().map(|entry| entry.unwrap().path());
         assert_eq!(kept.filter(|folder| folder.join("base.redb").exists()).count(), earlier + 1);
     }
 }
@@ -313,4 +313,25 @@ async fn a_learner_that_was_added_by_hand_stays_a_learner() {
     fleet.await_voters(&[0, 1, 2]).await;
     assert!(!fleet.resize(3, "1m").await.unwrap().contains("removed"));
     assert!(fleet.members(0).await.iter().any(|member| member.id() == successor && member.is_learner()));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_directory_with_remains_of_a_store_rejoins_but_bootstraps_nothing() {
+    let mut fleet = founded().await;
+    fleet.await_voters(&[0, 1, 2]).await;
+    let leave_remains = |fleet: &mut Fleet| {
+        fleet.wipe(2);
+        std::fs::create_dir_all(fleet.servers[2].data().join("replaced/1")).unwrap();
+        std::fs::write(fleet.servers[2].data().join("member"), "").unwrap();
+    };
+
+    leave_remains(&mut fleet);
+    fleet.start(&[2]).await;
+    fleet.await_voters(&[0, 1, 2]).await;
+
+    leave_remains(&mut fleet);
+    fleet.wipe(0);
+    fleet.wipe(1);
+    fleet.servers[1..].iter_mut().for_each(Server::spawn);
+    fleet.start_waiting(0, "replaced is left of an earlier store").await;
 }
