@@ -24,7 +24,6 @@ use super::counting::CompareAndSwap;
 use super::range_reply::BegunAnswer;
 use super::reading::WhileAwaited;
 use super::undo_line::UndoLine;
-use super::write_habits::{WriteHabits, connection_of};
 use super::{range_reply, range_stream};
 
 /// The service `etcdserverpb.KV`.
@@ -33,7 +32,6 @@ pub struct KvService {
     context: Arc<Context>,
     /// Limits the requests that wait for the sweep. Each occupies a thread for a long time that reads could use.
     sweep: Arc<Semaphore>,
-    habits: WriteHabits,
 }
 
 /// The most physical compactions that wait for the sweep at once. Further ones queue.
@@ -46,7 +44,7 @@ const EFFORT_MAX: usize = 10_000;
 impl KvService {
     /// The service over a keyspace.
     pub fn new(context: Arc<Context>) -> KvService {
-        KvService { context, sweep: Arc::new(Semaphore::new(SWEEP_WAITS_MAX)), habits: WriteHabits::new() }
+        KvService { context, sweep: Arc::new(Semaphore::new(SWEEP_WAITS_MAX)) }
     }
 
     /// Reads one key.
@@ -153,13 +151,12 @@ impl Kv for KvService {
 
     async fn put(&self, request: Request<pb::PutRequest>) -> Result<Response<pb::PutResponse>, Status> {
         self.context.count(&request).put(request.get_ref());
-        let open = self.habits.open(connection_of(&request));
         let caller = caller(&request);
         let request = request.into_inner();
         let size = Envelope::Put.size(&request);
         let put = convert::put(request).map_err(|error| status::of(&error))?;
         self.context.check_sized(size)?;
-        let put = open.paced(self.context.keyspace.on_behalf_of(caller)).commit_put(put);
+        let put = self.context.keyspace.on_behalf_of(caller).commit_put(put);
         let message = |context: &Context, reply: PutReply| convert::put_reply(context.header(reply.revision), reply);
         self.context.timed(Timed::Put, self.context.carried_out(put, None, message)).await
     }
@@ -169,7 +166,6 @@ impl Kv for KvService {
         request: Request<pb::DeleteRangeRequest>,
     ) -> Result<Response<pb::DeleteRangeResponse>, Status> {
         self.context.count(&request).delete(request.get_ref());
-        let open = self.habits.open(connection_of(&request));
         let caller = caller(&request);
         let request = request.into_inner();
         let size = Envelope::DeleteRange.size(&request);
@@ -179,7 +175,7 @@ impl Kv for KvService {
             |context: &Context, reply: DeleteRangeReply| convert::delete_reply(context.header(reply.revision), reply);
         let deleted = async {
             let (delete, room) = self.context.reserve_for_deleted(&caller, delete).await?;
-            let delete = open.paced(self.context.keyspace.on_behalf_of(caller)).commit_delete_range(delete);
+            let delete = self.context.keyspace.on_behalf_of(caller).commit_delete_range(delete);
             self.context.carried_out(delete, room, message).await
         };
         self.context.timed(Timed::DeleteRange, deleted).await
@@ -189,7 +185,6 @@ impl Kv for KvService {
         self.context.count(&request).txn(request.get_ref());
         let swap = CompareAndSwap::of(&request);
         let undo = UndoLine::of(&request);
-        let connection = connection_of(&request);
         let caller = caller(&request);
         let size = super::history::txn_size(&request);
         let request = request.into_inner();
@@ -209,11 +204,10 @@ impl Kv for KvService {
             return Ok(raw_reply::reply(pb::TxnResponse::default(), pieces));
         }
         self.context.check_sized(size)?;
-        let open = self.habits.open(connection);
         let message = |context: &Context, reply: TxnReply| convert::txn_reply(context.header(reply.revision), reply);
         let done = async {
             let (txn, room) = self.context.reserve_for_reply(&caller, txn).await?;
-            let txn = open.paced(self.context.keyspace.on_behalf_of(caller)).commit_txn(txn, EFFORT_MAX);
+            let txn = self.context.keyspace.on_behalf_of(caller).commit_txn(txn, EFFORT_MAX);
             let committed = self.context.judged(txn).await?;
             if let Some(swap) = swap.filter(|_| !committed.succeeded()) {
                 swap.count_conflict(&self.context);

@@ -30,7 +30,6 @@ mod watch;
 mod watch_loop;
 mod watch_pieces;
 mod watch_session;
-mod write_habits;
 
 #[cfg(test)]
 mod wire_tests;

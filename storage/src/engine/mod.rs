@@ -1,6 +1,5 @@
 //! The engine: a queue of commands, one thread that commits them, one that keeps base up to date.
 
-mod beat;
 pub(crate) mod commit;
 pub(crate) mod fingerprints;
 pub(crate) mod history_losses;

@@ -6,18 +6,13 @@ use std::time::Duration;
 
 use tokio::sync::{Notify, oneshot};
 
-use crate::api::env::Clock;
 use crate::api::error::Error;
 use crate::api::types::Position;
 use crate::apply::command::Command;
 use crate::apply::unread::Settled;
 use crate::base::file::pacer::Pacer;
-use crate::engine::beat::Beat;
 use crate::locks::{CountedCondvar, lock};
 use crate::log::frame::RECORD_HEAD_LEN;
-
-/// Commands of so many bytes are worth a frame without waiting for the beat.
-const BEAT_BYTES_MAX: usize = 256 << 10;
 
 /// A command with its reply channel.
 #[derive(Debug)]
@@ -43,8 +38,6 @@ impl Queued {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum QueuePlace {
     IfFree,
-    /// Like `IfFree`, and the command may wait for the beat.
-    OnBeat,
     /// The caller has waited for room, so a full queue takes the command too.
     Reserved,
 }
@@ -96,11 +89,6 @@ struct QueueInner {
     held: bool,
     /// The committer is blocked in `take`.
     idle: bool,
-    beat: Beat,
-    /// A queued command must not wait for the beat.
-    is_urgent: bool,
-    /// The committer is blocked in `await_beat`.
-    awaits_beat: bool,
     end: Option<QueueEnd>,
 }
 
@@ -132,22 +120,14 @@ impl Queue {
         let size = queued.bytes;
         // An empty queue takes any command: one request always fits.
         let full = inner.waiting.len() >= self.limit || inner.bytes + size > self.limit_bytes;
-        if full && !inner.waiting.is_empty() && place != QueuePlace::Reserved {
+        if full && !inner.waiting.is_empty() && place == QueuePlace::IfFree {
             return Err(Error::TooManyRequests { queued: inner.waiting.len() });
         }
         failpoint!(Queue, |_| Err(Error::TooManyRequests { queued: inner.waiting.len() }));
         inner.bytes += size;
-        match queued.called.filter(|_| place == QueuePlace::OnBeat && inner.bytes < BEAT_BYTES_MAX) {
-            Some(called) => inner.beat.count_write(called),
-            None => inner.is_urgent = true,
-        }
         inner.waiting.push_back(queued);
-
-        let wakes = inner.is_urgent || !inner.awaits_beat;
         drop(inner);
-        if wakes {
-            self.wake.notify_all();
-        }
+        self.wake.notify_all();
         Ok(())
     }
 
@@ -228,33 +208,6 @@ impl Queue {
         self.lock().end.is_some()
     }
 
-    /// Like `take`, but under a steady load leaves the commands that may wait until the next beat.
-    pub(crate) fn take_on_beat(&self, bytes: usize, patience: Option<Duration>, clock: &dyn Clock) -> Wake {
-        if let Some(poke) = self.await_beat(clock.monotonic(), patience) {
-            return poke;
-        }
-
-        let wake = self.take(bytes, patience);
-        if matches!(&wake, Wake::Work { commands, .. } if !commands.is_empty()) {
-            self.lock().beat.begin_frame(clock.monotonic());
-        }
-        wake
-    }
-
-    /// Waits for the beat, or for anything that cannot. Returns a poke that came before the beat: a member is poked for
-    /// each frame of the others, and applies that frame at once.
-    fn await_beat(&self, now: Duration, patience: Option<Duration>) -> Option<Wake> {
-        let mut inner = self.lock();
-        let left = inner.beat.time_left(now).filter(|left| patience.is_none_or(|patience| patience > *left))?;
-
-        inner.awaits_beat = true;
-        let mut inner = self.wake.wait_while(inner, Some(left), |inner| inner.may_await_beat() && !inner.poked);
-        inner.awaits_beat = false;
-
-        let is_only_poked = inner.may_await_beat() && std::mem::take(&mut inner.poked);
-        is_only_poked.then(|| Wake::Work { commands: Vec::new(), flush: None })
-    }
-
     /// Waits for work, at most for `patience`, and takes up to about `bytes` of commands. With zero `patience` the
     /// committer neither waits nor counts as idle.
     pub(crate) fn take(&self, bytes: usize, patience: Option<Duration>) -> Wake {
@@ -285,7 +238,6 @@ impl Queue {
             commands.extend(inner.waiting.pop_front());
             inner.bytes -= size;
         }
-        inner.is_urgent = !inner.waiting.is_empty();
         Wake::Work { commands, flush: inner.flush.take() }
     }
 
@@ -293,7 +245,7 @@ impl Queue {
     ///
     /// With a spare core, yielding costs nothing. Without one, the other threads are about to add commands, and a large
     /// frame takes about as long as a small one. Sleeping 0.25 to 2 ms instead gives larger frames but no more
-    /// throughput.
+    /// throughput. Sleeping under a light load saves CPU time, but slows clients that wait for each answer.
     fn gather(&self, bytes: usize, let_others_run: impl Fn()) {
         let mut before = None;
         loop {
@@ -375,10 +327,6 @@ impl Queue {
 }
 
 impl QueueInner {
-    fn may_await_beat(&self) -> bool {
-        !self.is_urgent && self.flush.is_none() && self.end.is_none()
-    }
-
     /// The number of queued commands, or 0 if the queue is held, is ending, or already fills a frame.
     fn worth_waiting(&self, bytes: usize) -> usize {
         let at_once = self.held || self.end.is_some() || self.bytes >= bytes;
@@ -418,57 +366,6 @@ mod tests {
             rounds.set(rounds.get() + 1);
         });
         rounds.get()
-    }
-
-    /// A clock that stands still, 1 ms after a frame of a steady load began.
-    #[derive(Debug)]
-    struct WithinBeat;
-
-    impl Clock for WithinBeat {
-        fn monotonic(&self) -> Duration {
-            Duration::from_millis(151)
-        }
-
-        fn wall_ms(&self) -> u64 {
-            0
-        }
-    }
-
-    /// A queue under a steady load, with one command that may wait.
-    fn beating() -> Queue {
-        let queue = queue(0);
-        (0..150).for_each(|ms| queue.lock().beat.count_write(Duration::from_millis(ms)));
-        queue.lock().beat.begin_frame(Duration::from_millis(150));
-
-        let called = Some(WithinBeat.monotonic());
-        let queued = Queued { command: Command::Compact(0), bytes: 1, effort_max: 0, reply: None, called };
-        queue.push_to(QueuePlace::OnBeat, queued).unwrap();
-        queue
-    }
-
-    fn taken(queue: &Queue) -> usize {
-        let Wake::Work { commands, .. } = queue.take_on_beat(FRAME, None, &WithinBeat) else { panic!("no work") };
-        commands.len()
-    }
-
-    #[test]
-    fn a_poke_leaves_the_commands_until_the_beat() {
-        let queue = beating();
-        queue.poke();
-        assert_eq!([taken(&queue), taken(&queue)], [0, 1]);
-    }
-
-    #[test]
-    fn another_command_a_flush_and_the_end_do_not_wait_for_the_beat() {
-        let check = |hurry: fn(&Queue), expected: usize| {
-            let queue = beating();
-            queue.poke();
-            hurry(&queue);
-            assert_eq!(taken(&queue), expected);
-        };
-        check(|queue| push(queue, 1), 2);
-        check(|queue| queue.request_flush(Position(1)), 1);
-        check(|queue| queue.end(QueueEnd::Orderly), 1);
     }
 
     #[test]

@@ -11,7 +11,6 @@ use crate::api::types::{LeaseId, Revision};
 use crate::apply::command::Command;
 use crate::apply::unread::Settled;
 use crate::apply::{Reply, judge};
-use crate::engine::queue::QueuePlace;
 use crate::keyspace::Keyspace;
 use crate::keyspace::committed::{Committed, check, pick_deleted, pick_put, pick_txn};
 use crate::keyspace::leases::{done, granted};
@@ -22,7 +21,6 @@ use crate::keyspace::pending::Pending;
 pub struct OnBehalf<'a> {
     keyspace: &'a Keyspace,
     caller: Caller,
-    place: QueuePlace,
 }
 
 impl Keyspace {
@@ -39,18 +37,11 @@ impl Keyspace {
 
     /// Begins a write for a caller. A permission that is revoked while the write is queued refuses it.
     pub fn on_behalf_of(&self, caller: Caller) -> OnBehalf<'_> {
-        OnBehalf { keyspace: self, caller, place: QueuePlace::IfFree }
+        OnBehalf { keyspace: self, caller }
     }
 }
 
 impl OnBehalf<'_> {
-    /// Lets a put, a deletion or a transaction wait up to 4 ms while many such writes arrive, so that they share a
-    /// sync. It suits callers whose next write does not depend on this one's answer.
-    #[must_use]
-    pub fn on_beat(self) -> Self {
-        OnBehalf { place: QueuePlace::OnBeat, ..self }
-    }
-
     /// Changes users and roles. Needs the role `root`. Replies with the store's revision.
     pub fn change_access(self, change: AccessChange) -> Pending<Judged<Revision>> {
         self.send(Command::ChangeAccess(Box::new(change)), revision)
@@ -161,7 +152,7 @@ impl OnBehalf<'_> {
         effort_max: usize,
         pick: fn(Reply) -> Option<T>,
     ) -> Pending<Judged<Committed<T>>> {
-        let queued = self.keyspace.submit_to(self.place, Command::OnBehalf(self.caller, Box::new(command)), effort_max);
+        let queued = self.keyspace.submit(Command::OnBehalf(self.caller, Box::new(command)), effort_max);
         Pending::new(async move {
             match queued?.await {
                 Ok(Settled { outcome: Ok(Reply::Refused(refusal)), .. }) => Ok(Err(refusal)),

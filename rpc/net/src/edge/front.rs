@@ -1,6 +1,6 @@
 //! Routes a request to a gRPC service or a plain page, or refuses it.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use axum::Router;
@@ -82,7 +82,7 @@ pub(super) struct ConnectionAccounts {
 
 /// An extension of a call that came over TCP.
 #[derive(Clone, Copy, Debug)]
-pub struct ClientAddress(pub SocketAddr);
+pub struct ClientAddress(pub IpAddr);
 
 /// Decides whether a call reaches its service.
 pub trait Admission: std::fmt::Debug + Send + Sync {
@@ -202,7 +202,7 @@ impl Grpc {
             preparation.await;
         }
         if let Some(client) = client {
-            request.extensions_mut().insert(ClientAddress(client));
+            request.extensions_mut().insert(ClientAddress(client.ip()));
         }
         let admitted = self.gate.admit(&mut request);
         let version = request.headers().get("client-api-version").and_then(|version| version.to_str().ok());

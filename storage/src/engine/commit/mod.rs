@@ -99,7 +99,7 @@ impl Committer {
             self.erase_log();
             // Trim before taking commands, so that a failure leaves them unstarted.
             let patience = if self.trim()? { Some(Duration::ZERO) } else { self.patience() };
-            match shared.queue.take_on_beat(self.bounds.batch_bytes, patience, &*shared.clock) {
+            match self.shared.queue.take(self.bounds.batch_bytes, patience) {
                 Wake::End(QueueEnd::Abrupt) => return Ok(()),
                 Wake::End(QueueEnd::Orderly) => {
                     self.settle_parked()?;
