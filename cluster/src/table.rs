@@ -105,6 +105,12 @@ impl MemberTable {
         self.members.get(&id)?.published.as_ref()
     }
 
+    /// True if this table may be `earlier`, or have come from it. A removal is for good, so a table that lists a removed
+    /// member has another history, whatever its edition.
+    pub fn may_follow(&self, earlier: &MemberTable) -> bool {
+        self.edition >= earlier.edition && !self.members.keys().any(|id| earlier.removed.contains(id))
+    }
+
     /// The table after a change.
     pub(crate) fn changed(&self, id: MemberId, change: &MemberChange) -> Result<MemberTable, ChangeRefusal> {
         let mut next = MemberTable { edition: self.edition + 1, ..self.clone() };
@@ -163,5 +169,21 @@ impl MemberTable {
         };
         let changed = next.members.keys().chain(&next.removed).filter(|id| role(self, *id) != role(next, *id));
         changed.map(|id| ConfChange { change_type: role(next, id), node_id: id.0, ..ConfChange::default() }).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_table_with_a_removed_member_follows_the_removal() {
+        let three = MemberTable::founding((1..=3).map(|id| (MemberId(id), Vec::new())));
+        let two = three.changed(MemberId(3), &MemberChange::Remove).expect("it is a member");
+        assert!(two.may_follow(&three) && two.may_follow(&two));
+        assert!(!three.may_follow(&two));
+
+        // Each migration from etcd begins with the same edition.
+        assert!(!MemberTable { edition: two.edition, ..three }.may_follow(&two));
     }
 }

@@ -415,10 +415,11 @@ func goneSupplier(t *trial, version servers.Version) {
 	rest[0].put("later", "etcd")
 	rest.each((*node).awaitStored)
 	rest.each((*node).terminate)
+
+	// It offers its state, which lacks the last write, throughout the second migration.
+	gone.startSternpost()
 	rest.each((*node).startSternpost)
 	rest[0].put("home", "sternpost")
-
-	gone.startSternpost()
 	t.until("the first supplier ends", gone.hasEnded)
 	t.awaitLine(gone.process, "permanently removed")
 	rest.each(func(n *node) { n.expect("later", "etcd") })

@@ -123,7 +123,7 @@ impl Bootstrap<'_> {
         }
         known.leader = None;
         for report in reports {
-            if report.cluster == known.cluster && report.table.edition >= known.table.edition {
+            if report.cluster == known.cluster && report.table.may_follow(&known.table) {
                 known.leader = report.leader.or(known.leader);
                 known.table = report.table;
             }
