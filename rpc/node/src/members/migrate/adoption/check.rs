@@ -66,21 +66,25 @@ impl MigrationCheck<'_> {
         }
 
         let mut findings = self.of_files(&etcd, estimate_import(&RealFs, &etcd.database)?)?;
-        findings.extend(self.of_peers(&etcd));
+        findings.extend(etcd.others().map(|id| MigrationCheck::peer(&etcd.label(id), self.probe(&etcd, id))));
         Ok(findings)
     }
 
-    /// Connects to each other member. Blocks.
-    pub(super) fn of_peers(&self, etcd: &EtcdMember) -> impl Iterator<Item = Finding> {
-        etcd.others().map(|id| self.peer(etcd, id))
+    /// The obstacles of the other members' certificates. Blocks.
+    pub(super) fn of_certificates(&self, etcd: &EtcdMember) -> impl Iterator<Item = Finding> {
+        let probes = etcd.others().map(|id| (id, self.probe(etcd, id)));
+        let refused = probes.filter(|(_, probe)| matches!(probe, Some(PeerProbe::CertificateRefused(_))));
+        refused.map(|(id, probe)| MigrationCheck::peer(&etcd.label(id), probe))
     }
 
-    fn peer(&self, etcd: &EtcdMember, id: MemberId) -> Finding {
-        let member = etcd.label(id);
+    fn probe(&self, etcd: &EtcdMember, id: MemberId) -> Option<PeerProbe> {
         let trust = self.flags.member.as_ref().ok().map(|settings| &settings.trust);
         let urls = etcd.table.members.get(&id).into_iter().flat_map(|row| &row.peer_urls);
+        urls.map(|url| PeerProbe::of(url, trust)).max()
+    }
 
-        match urls.map(|url| PeerProbe::of(url, trust)).max() {
+    fn peer(member: &str, probe: Option<PeerProbe>) -> Finding {
+        match probe {
             Some(PeerProbe::Reachable) => Topic::Peers.fine(format!("member {member} accepts connections")),
             Some(PeerProbe::CertificateRefused(why)) => {
                 Topic::Peers.obstacle(format!("member {member} needs another certificate or CA: {why}"))

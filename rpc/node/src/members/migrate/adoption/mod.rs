@@ -201,8 +201,9 @@ impl<'a> Adoption<'a> {
         // A memory limit or a probe may kill this member in every import, so an equal member goes first.
         let flaw = flaw.or_else(|| self.workshop.path().exists().then(|| "its last try was interrupted".to_owned()));
         let mut meeting = Meeting::open(&self.etcd, settings, &self.opening.progress, flaw)?;
-        // No obstacle ends the start here: the other member may be restarting, perhaps with a new certificate.
-        for finding in self.check.of_peers(&self.etcd).filter(|finding| finding.severity != Severity::Fine) {
+        // No obstacle ends the start here: the other member may restart with a new certificate. The meeting itself
+        // names the members that do not answer.
+        for finding in self.check.of_certificates(&self.etcd) {
             warn!("{}", finding.text);
         }
 

@@ -145,15 +145,19 @@ impl<'a> Replay<'a> {
         self.requests.len()
     }
 
-    /// The members after the changes in the log. The supplier must stay one, because the others copy from it.
+    /// The members after the changes in the log. The supplier must stay one, and keep its peer URLs, because the others
+    /// copy from it.
     pub(super) fn change_members(
         &mut self,
         mut table: MemberTable,
         supplier: MemberId,
     ) -> Result<MemberTable, ReplayError> {
+        let urls_of_supplier = |table: &MemberTable| table.members.get(&supplier).map(|row| row.peer_urls.clone());
+        let known_urls = urls_of_supplier(&table);
+
         for (index, change) in self.member_changes.drain(..) {
             change.apply_to(&mut table);
-            if !table.members.contains_key(&supplier) || table.voters().next().is_none() {
+            if urls_of_supplier(&table) != known_urls || table.voters().next().is_none() {
                 return Err(ReplayError::InDoubt { doubt: Doubt::Members, index });
             }
         }

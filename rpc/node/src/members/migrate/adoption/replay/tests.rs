@@ -103,6 +103,22 @@ fn a_removal_without_a_quorum_takes_effect_unless_it_is_the_suppliers() {
 }
 
 #[test]
+fn an_update_without_a_quorum_takes_effect_unless_it_is_the_suppliers() {
+    let mut etcd = StoppedEtcd::default();
+    etcd.applied_term = Some(2);
+    // The update of member 2.
+    let data = [&b"\x10\x02\x18\x02\x22\x12"[..], br#"{"peerURLs":["b"]}"#].concat().into();
+    let log = [RaftEntry { kind: 1, data, ..RaftEntry::default() }];
+    let urls_after = |supplier| {
+        let table = MemberTable::founding((1..=3).map(|id| (MemberId(id), Vec::new())));
+        let mut replay = Replay::plan(&log, &etcd, &|_, _| Evidence::LacksQuorum).ok()?;
+        Some(replay.change_members(table, MemberId(supplier)).ok()?.members.remove(&MemberId(2))?.peer_urls)
+    };
+
+    assert_eq!([1, 2].map(urls_after), [Some(vec!["b".to_owned()]), None]);
+}
+
+#[test]
 fn refused_requests_take_no_revision() {
     let put = |key, lease| RequestKind::Put(put(key, lease));
     let compact = |revision| RequestKind::Compaction(pb::CompactionRequest { revision, physical: true });
