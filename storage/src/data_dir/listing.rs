@@ -107,19 +107,23 @@ pub(super) fn traces(fs: &dyn FileSystem, folder: &Path) -> impl Iterator<Item =
 ///
 /// These entries outlast `rm -rf member` and a replacement, so they look the same then as in half a copy.
 pub fn remains_of_store(fs: &dyn FileSystem, dir: &Path) -> Option<String> {
-    let is_left_over = |name: &String| {
-        let numbered = name.rsplit_once('.').filter(|(_, number)| number.parse::<u32>().is_ok());
-        Entry::named(numbered.map_or(name, |(stem, _)| stem)).is_some_and(|entry| REMAINS.contains(&entry))
-    };
+    let is_left_over = |name: &String| numbered_entry(name).is_some_and(|entry| REMAINS.contains(&entry));
     let other_folder = if dir.ends_with(Entry::EtcdMember) { parent(dir).into() } else { Entry::EtcdMember.path(dir) };
     let find = |folder: &Path| Some(folder.join(fs.list(folder).ok()?.into_iter().find(is_left_over)?));
 
     let path = find(dir).or_else(|| find(&other_folder))?;
     Some(format!(
         "it holds no data, but {} is left of an earlier store; put all of that data directory back, restore a \
-         snapshot, or join a running cluster; to begin an empty store, move that entry out of the directory",
+         snapshot, or join a running cluster; to begin an empty store, stop this server and move that entry out of \
+         the directory",
         path.display()
     ))
+}
+
+/// The entry with this name. A folder that is set aside gets a number if its name is taken.
+fn numbered_entry(name: &str) -> Option<Entry> {
+    let numbered = name.rsplit_once('.').filter(|(_, number)| number.parse::<u32>().is_ok());
+    Entry::named(numbered.map_or(name, |(stem, _)| stem))
 }
 
 /// A folder that was `member` until a migration, a hand-back or an operator renamed it.
@@ -148,7 +152,10 @@ pub(super) fn obstacle(fs: &dyn FileSystem, path: &Path, names: &[String]) -> Op
         return Some(format!("it holds {name}, the data of {store}; choose another directory"));
     }
     let is_store = |store: PathBuf| exists(&Entry::Identity.path(&store)) && exists(&Entry::Base.path(&store));
-    if let Some(inner) = folders().skip(1).find(|folder| is_store(locate(fs, folder)) && !has_snap_guard(fs, folder)) {
+    // The hand-back of 0.3.0 has left a store without the guard.
+    let mut inner =
+        names.iter().filter(|name| numbered_entry(name) != Some(Entry::HandedBack)).map(|name| path.join(name));
+    if let Some(inner) = inner.find(|folder| is_store(locate(fs, folder)) && !has_snap_guard(fs, folder)) {
         return Some(format!("it holds the data directory {}; start on that, or choose another", inner.display()));
     }
     if let Some(entry) = [Entry::Lock, Entry::IdentityDraft].into_iter().find(|entry| is_foreign(fs, path, *entry)) {

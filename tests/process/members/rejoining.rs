@@ -316,6 +316,17 @@ async fn a_learner_that_was_added_by_hand_stays_a_learner() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_directory_with_remains_of_a_store_completes_no_quorum_of_an_empty_cluster() {
+    let mut fleet = Fleet::found("http", &[]).await;
+    (0..3).for_each(|nth| fleet.wipe(nth));
+    std::fs::create_dir_all(fleet.servers[1].data().join("replaced/1")).unwrap();
+
+    fleet.servers[0].spawn();
+    fleet.servers[0].await_line("waiting for a majority").await;
+    fleet.check_no_start(1, "replaced is left of an earlier store").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_directory_with_remains_of_a_store_rejoins_but_bootstraps_nothing() {
     let mut fleet = founded().await;
     fleet.await_voters(&[0, 1, 2]).await;

@@ -89,6 +89,14 @@ fn no_part_of_a_directory_begins_an_empty_store() {
 }
 
 #[test]
+fn the_flat_store_of_a_hand_back_counts_as_remains() {
+    let disk = disk_with(&within("sternpost-data", &ours()));
+    let found = inspect_for(&disk, dir(), Layout::Nested);
+
+    assert!(found.is_new() && found.has_remains, "{found:?}");
+}
+
+#[test]
 fn the_step_that_a_refusal_names_lets_an_empty_store_begin() {
     for (part, step, litter) in [
         ("lock", "to begin an empty store, remove /data/lock", "lock"),

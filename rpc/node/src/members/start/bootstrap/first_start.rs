@@ -3,6 +3,8 @@
 use std::time::Duration;
 
 use cluster::{Departure, MemberTable};
+use storage::data_dir::remains_of_store;
+use storage::fs::RealFs;
 use storage::{MemberId, Position};
 use tracing::info;
 
@@ -64,6 +66,7 @@ impl Bootstrap<'_> {
         // The others derive this member's id from the list, so its spelling counts.
         self.records.own.from = settings.founder_id(listed_urls(settings)?);
         let mut is_running = false;
+        let mut is_led = false;
         for other in self.inquiry().others(&table) {
             // A member that does not answer may start later.
             let reply = self.inquiry().ask(&other, &PeerQuestion::Members, settings.election)?;
@@ -75,6 +78,7 @@ impl Bootstrap<'_> {
                 return Err(Departure::Removed.into());
             }
             is_running |= matches!(reply, Ok(PeerReply { first: PeerAnswer::Members { .. }, .. }));
+            is_led |= matches!(reply, Ok(PeerReply { first: PeerAnswer::Members { leader: Some(_), .. }, .. }));
             // An etcd ends our call at once, so a silent port is not waited for twice.
             if reply.is_err_and(|why| why != DialError::TimedOut) && runs_etcd(&other.url, settings) {
                 return Err(StartError::Refused(format!(
@@ -84,8 +88,9 @@ impl Bootstrap<'_> {
                 )));
             }
         }
-        // A late founder may find the backup of its own cluster.
-        if let Some(why) = settings.bootstrap_refusal.as_ref().filter(|_| !is_running) {
+        // A late founder may find the backup of its own cluster. Remains are older, so it completes no quorum beside them.
+        let is_late = if remains_of_store(&RealFs, self.dir).is_some() { is_led } else { is_running };
+        if let Some(why) = settings.bootstrap_refusal.as_ref().filter(|_| !is_late) {
             return Err(StartError::BesideFormerStore(why.clone()));
         }
         Ok(self.records.store.found(Position(0), table)?)
