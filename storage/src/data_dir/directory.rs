@@ -103,7 +103,7 @@ impl Directory {
         Directory::open_read_only_as(fs, path, || complete_identity(fs, path))
     }
 
-    /// The same for a salvage. If the identity of a single node is lost, the log tells its own id, and the loss is
+    /// The same for a salvage. If the identity is lost, the log tells its own id, and the loss is
     /// returned too. The ids of cluster and member are then 0.
     pub(crate) fn open_for_salvage(fs: &Arc<dyn FileSystem>, path: &Path) -> Result<(Directory, Option<Error>), Error> {
         let loss = match Directory::open_read_only(fs, path) {
@@ -112,15 +112,12 @@ impl Directory {
         };
         let path = &locate(fs.as_ref(), path);
         let is_member = file_in(fs.as_ref(), &Entry::Raft.path(path), LocalLog::owns_file).is_some();
-        let Some(log) = LocalLog::stored_id(fs.as_ref(), &Entry::Log.path(path)).filter(|_| !is_member) else {
+        let folder = if is_member { Entry::Raft } else { Entry::Log };
+        let Some(log) = LocalLog::stored_id(fs.as_ref(), &folder.path(path)) else {
             let advice = if is_member { "replace this member, or restore a snapshot" } else { "restore a snapshot" };
-            return Err(Refusal::foreign(
-                path,
-                &format!("{loss}; only a single node's log can stand in for it: {advice}"),
-            )
-            .into());
+            return Err(Refusal::foreign(path, &format!("{loss}; no log can stand in for it: {advice}")).into());
         };
-        let identity = Identity { cluster: 0, member: MemberId(0), log, replicated: false };
+        let identity = Identity { cluster: 0, member: MemberId(0), log, replicated: is_member };
         Ok((Directory::open_read_only_as(fs, path, || Ok(identity))?, Some(loss)))
     }
 
@@ -356,9 +353,11 @@ fn check_state(path: &Path, known: Option<(Identity, u32)>, unfinished: u32) -> 
             path,
             "an import into it did not end, or a restore: do it again, or remove the directory",
         )),
-        Some((_, COMPLETE | CREATING)) if unfinished == FILLING => {
-            Err(Refusal::foreign(path, "it holds a keyspace already"))
-        }
+        Some((_, COMPLETE)) if unfinished == FILLING => Err(Refusal::foreign(path, "it holds a keyspace already")),
+        Some((_, CREATING)) if unfinished == FILLING => Err(Refusal::foreign(
+            path,
+            "it has no data, but the files of a first start that did not end; stop that server, and empty this folder",
+        )),
         _ => Ok(()),
     }
 }

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use etcd_client::MemberAddOptions;
 use kit::support::page::Metrics;
+use kit::support::program::{Run, sternpost};
 use kit::support::server::Server;
 
 use super::fleet::{Fleet, eventually};
@@ -264,6 +265,14 @@ async fn a_replaced_member_without_its_wal_or_identity_keeps_lost_writes() {
         fleet.servers[0].give(&["--rejoin"]);
         fleet.start(&[0]).await;
         fleet.check_lost_writes_are_kept().await;
+
+        let salvaged = fleet.servers[0].scratch().join("salvaged");
+        sternpost("verify --salvage")
+            .arg(&salvaged)
+            .arg(&fleet.diverged()[0])
+            .run()
+            .check(1, "not everything came along");
+        assert!(!files_with(&salvaged, LOST.as_bytes()).is_empty());
     }
 }
 
