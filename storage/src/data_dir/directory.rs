@@ -356,7 +356,7 @@ fn check_state(path: &Path, known: Option<(Identity, u32)>, unfinished: u32) -> 
         Some((_, COMPLETE)) if unfinished == FILLING => Err(Refusal::foreign(path, "it holds a keyspace already")),
         Some((_, CREATING)) if unfinished == FILLING => Err(Refusal::foreign(
             path,
-            "it has no data, but the files of a first start that did not end; stop that server, and empty this folder",
+            "it has the files of a first start that did not end; stop that server, and move this folder away",
         )),
         _ => Ok(()),
     }

@@ -324,6 +324,10 @@ async fn a_directory_with_remains_of_a_store_completes_no_quorum_of_an_empty_clu
     fleet.servers[0].spawn();
     fleet.servers[0].await_line("waiting for a majority").await;
     fleet.check_no_start(1, "replaced is left of an earlier store").await;
+
+    let all = fleet.initial_cluster();
+    fleet.servers[1].give(&[&all, "--initial-cluster-state=existing"]);
+    fleet.check_no_start(1, "has never had a leader").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

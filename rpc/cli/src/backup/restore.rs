@@ -134,7 +134,7 @@ impl DirectoryRestore<'_> {
         let state = inspect(&RealFs, dir).readable()?;
         if state.contents == Contents::Creating {
             return Err(ArchiveError::Refused(format!(
-                "{} has no data, but the files of a first start that did not end; stop that server, and empty it",
+                "{} has the files of a first start that did not end; stop that server, and move them away",
                 dir.display()
             )));
         }

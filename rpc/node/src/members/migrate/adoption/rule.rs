@@ -35,14 +35,24 @@ pub(super) enum NextStep {
 pub(super) fn next_step(own: MemberId, own_last: EntryId, states: &MemberStates) -> NextStep {
     let mut silent = Vec::new();
     let mut waiting = Vec::new();
+    let mut taken = Vec::new();
     for (id, state) in states {
         match state {
-            Ok(AdoptionState::TakenOver(last)) if *last < own_last => return NextStep::Refuse(*id),
-            Ok(AdoptionState::TakenOver(last)) => return NextStep::Copy(*last),
+            Ok(AdoptionState::TakenOver(last)) => taken.push((*last, *id)),
             Ok(AdoptionState::Waiting(standing)) => waiting.push((*id, standing)),
             Err(why) => silent.push((*id, why.clone())),
         }
     }
+
+    if let Some((last, id)) = taken.into_iter().max() {
+        // A member that is further may know that etcd has removed that one since.
+        return match waiting.iter().find(|(_, has)| has.last > last) {
+            _ if last < own_last => NextStep::Refuse(id),
+            Some((further, _)) => NextStep::AwaitSupplier(*further),
+            None => NextStep::Copy(last),
+        };
+    }
+
     let cut_off = waiting.iter().find(|(id, has)| *id != own && !has.reached.contains(&own)).map(|(id, _)| *id);
     let furthest = waiting.into_iter().max_by_key(|(id, has)| (has.last, has.flaw.is_none(), has.applied_index, *id));
     match furthest.filter(|_| silent.is_empty()) {
@@ -121,6 +131,8 @@ mod tests {
             (waiting(3, 19, 19), cut_off(3, 19), NextStep::AwaitCall(MemberId(3))),
             (silent(), taken(3, 20), NextStep::Copy(OWN_LAST)),
             (taken(3, 19), silent(), NextStep::Refuse(MemberId(2))),
+            (taken(3, 20), waiting(4, 22, 22), NextStep::AwaitSupplier(MemberId(3))),
+            (taken(3, 20), taken(4, 22), NextStep::Copy(EntryId { term: 4, index: 22 })),
         ] {
             let states = [(MemberId(1), waiting(3, 20, 15)), (MemberId(2), second), (MemberId(3), third)].into();
             assert_eq!(next_step(MemberId(1), OWN_LAST, &states), expected, "{states:?}");

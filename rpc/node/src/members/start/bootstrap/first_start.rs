@@ -136,6 +136,12 @@ impl Bootstrap<'_> {
                     continue;
                 }
             };
+            let never_served = report.leader.is_none() && report.table.edition == 0;
+            if let Some(why) = remains_of_store(&RealFs, self.dir).filter(|_| never_served) {
+                reasons.push(format!("the cluster of {name} has never had a leader, and {why}"));
+                continue;
+            }
+
             if let Some(id) = self.own_id(&report.table) {
                 self.records.own.cluster = report.cluster;
                 self.records.own.from = id;
