@@ -16,7 +16,7 @@
 //! | fill | effect |
 //! |---|---|
 //! | 25 % | flushing is urgent: the maintenance thread writes back in larger steps |
-//! | 75 % | each frame is delayed, by 5 ms at most |
+//! | 75 % | each frame is delayed, by 5 ms at most; a member's own frame twice |
 //! | 100 % | frames wait for the flush |
 //!
 //! While puts are refused or wait for lack of space, all work of the maintenance thread is urgent.

@@ -34,7 +34,7 @@ impl Committer {
             }
             if let Some(delay) = Pacer::frame_delay(fill) {
                 if !delay.is_zero() {
-                    // Under such a load, a pause that each new command ends would be none.
+                    // New commands must not end the delay. On a member, each committed frame still does.
                     self.shared.queue.await_poke(delay);
                 }
                 return Ok(true);
