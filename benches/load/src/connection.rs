@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::{BufMut, Bytes, BytesMut};
 use h2::client::{Builder, SendRequest};
 use h2::{RecvStream, SendStream};
-use http::header::{CONTENT_TYPE, HeaderName, HeaderValue, TE, USER_AGENT};
+use http::header::{CONTENT_TYPE, HeaderValue, TE, USER_AGENT};
 use http::uri::{Authority, PathAndQuery, Scheme};
 use http::{HeaderMap, Request, Uri};
 use prost::Message;
@@ -35,13 +35,12 @@ pub(crate) struct Connection {
     requests: SendRequest<Bytes>,
     scheme: Scheme,
     server: Authority,
-    token: Option<HeaderValue>,
 }
 
 impl Connection {
-    /// Connects with the certificate and the token of `common`.
+    /// Connects with the certificate of `common`.
     pub(crate) async fn of(common: &Common) -> Result<Connection, Failure> {
-        Ok(Connection { token: common.token.clone(), ..Connection::open(&common.endpoint, common.tls.clone()).await? })
+        Connection::open(&common.endpoint, common.tls.clone()).await
     }
 
     /// Connects to a URL.
@@ -58,7 +57,7 @@ impl Connection {
         } else {
             (Scheme::HTTP, handshake(socket).await?)
         };
-        Ok(Connection { requests, scheme, server, token: None })
+        Ok(Connection { requests, scheme, server })
     }
 
     /// Makes a call and takes its one reply.
@@ -94,14 +93,11 @@ impl Connection {
 
     async fn start(&mut self, path: &'static str, first: Bytes, is_last: bool) -> Result<(Requests, Replies), Failure> {
         let uri = Uri::builder().scheme(self.scheme.clone()).authority(self.server.clone());
-        let mut head = Request::post(uri.path_and_query(PathAndQuery::from_static(path)).build()?)
+        let head = Request::post(uri.path_and_query(PathAndQuery::from_static(path)).build()?)
             .header(TE, HeaderValue::from_static("trailers"))
             .header(CONTENT_TYPE, HeaderValue::from_static("application/grpc"))
             .header(USER_AGENT, HeaderValue::from_static("load"))
             .body(())?;
-        if let Some(token) = &self.token {
-            head.headers_mut().insert(const { HeaderName::from_static("token") }, token.clone());
-        }
         poll_fn(|context| self.requests.poll_ready(context)).await?;
         let (answer, mut body) = self.requests.send_request(head, false)?;
         body.send_data(first, is_last)?;

@@ -86,9 +86,6 @@ struct Common {
     /// The client's side of mutual TLS.
     #[arg(skip)]
     tls: Option<std::sync::Arc<rustls::ClientConfig>>,
-    /// The token of a user who has logged in.
-    #[arg(skip)]
-    token: Option<http::HeaderValue>,
 }
 
 #[derive(Debug, Subcommand)]
@@ -131,7 +128,7 @@ enum Command {
     Stream,
     /// Of ten requests six update, three read a key, one lists 500.
     Mixed,
-    /// The requests of the row `kubernetes`: updates, gets, lists and large objects.
+    /// A mix of requests: updates, gets, lists and large objects.
     Kubernetes,
     /// Writes while every watcher gets every event.
     Watch {

@@ -18,10 +18,6 @@ pub(crate) struct Usage {
     pub(crate) written: u64,
     /// Bytes fetched from the disk.
     pub(crate) read: u64,
-    /// Bytes that it read by system calls, from the page cache or the disk; what is mapped is not among them.
-    pub(crate) read_calls: u64,
-    /// Bytes that it wrote by system calls.
-    pub(crate) write_calls: u64,
 }
 
 /// Linux counts CPU time in hundredths of a second.
@@ -39,8 +35,6 @@ impl Usage {
             peak_kib: number_after(&status, "VmHWM:"),
             written: number_after(&io, "write_bytes:"),
             read: number_after(&io, "read_bytes:"),
-            read_calls: number_after(&io, "rchar:"),
-            write_calls: number_after(&io, "wchar:"),
         }
     }
 }
@@ -91,21 +85,19 @@ pub(crate) fn written_to(disks: &[String]) -> Vec<u64> {
     disks.iter().map(|disk| sectors_written(disk) * 512).collect()
 }
 
+/// The name of the disk with this device number. `None` for a file system without one, such as tmpfs or an overlay.
+pub(crate) fn disk_named(device: u64) -> Option<String> {
+    let (major, minor) = (rustix::fs::major(device), rustix::fs::minor(device));
+    let link = fs::read_link(format!("/sys/dev/block/{major}:{minor}")).ok()?;
+    Some(link.file_name()?.to_str()?.to_owned())
+}
+
 /// Sectors of 512 bytes written to a disk so far, from any process.
 pub(crate) fn sectors_written(disk: &str) -> u64 {
     let text = fs::read_to_string("/proc/diskstats").unwrap_or_default();
     let mut lines = text.lines().map(|line| line.split_whitespace().collect::<Vec<_>>());
     let found = lines.find(|fields| fields.get(2) == Some(&disk));
     found.and_then(|fields| fields.get(9)?.parse().ok()).unwrap_or(0)
-}
-
-/// How often the threads of a process were put to sleep or taken off a core.
-pub(crate) fn context_switches(pid: u32) -> u64 {
-    let Ok(threads) = fs::read_dir(format!("/proc/{pid}/task")) else { return 0 };
-    let of_thread = |status: String| {
-        number_after(&status, "voluntary_ctxt_switches:") + number_after(&status, "nonvoluntary_ctxt_switches:")
-    };
-    threads.flatten().flat_map(|thread| fs::read_to_string(thread.path().join("status"))).map(of_thread).sum()
 }
 
 /// Makes the peak count from now on, if that is allowed.

@@ -20,7 +20,6 @@ pub(crate) enum Work {
     Pages { limit: i64 },
     Lists { limit: i64 },
     Counts,
-    KeysOnly,
     Stream,
     Mixed,
     Kubernetes,
@@ -112,7 +111,6 @@ impl Worker {
             Work::Get { serializable } => self.get(turn, serializable).await?,
             Work::Lists { limit } => self.list(limit).await?,
             Work::Counts => self.count().await?,
-            Work::KeysOnly => self.keys_only().await?,
             Work::Stream => self.stream().await?,
             Work::Pages { limit } => {
                 let items = self.page(limit).await?;
@@ -200,10 +198,6 @@ impl Worker {
 
     async fn count(&mut self) -> Result<u64, Failure> {
         Ok(self.range(&pb::RangeRequest { count_only: true, ..everything() }).await?.count)
-    }
-
-    async fn keys_only(&mut self) -> Result<u64, Failure> {
-        Ok(self.range(&pb::RangeRequest { keys_only: true, ..everything() }).await?.keys)
     }
 
     /// A put of a large value, of keys behind those that are updated.

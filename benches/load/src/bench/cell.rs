@@ -6,7 +6,7 @@ use crate::bench::certificates::Certificates;
 use crate::bench::figures::{Figures, Meter, note, note_latencies};
 use crate::bench::phases::{Client, Drive, Phase};
 use crate::bench::place::Place;
-use crate::bench::server::{Binaries, Kind, Server, Transport};
+use crate::bench::server::{Binaries, Kind, Server};
 use crate::beside::Beside;
 use crate::drive::{self, workers};
 use crate::worker::{Order, Work};
@@ -38,7 +38,7 @@ pub(crate) struct Cell<'a> {
     pub(crate) filled: u64,
     /// Values are real pods instead of random bytes.
     pub(crate) pods: bool,
-    /// The size of the large rows at scale 1.
+    /// The size of the row `large` at scale 1.
     pub(crate) gigabytes: u32,
 }
 
@@ -87,13 +87,12 @@ impl Cell<'_> {
             slow_readers: 0,
             line: None,
             tls: self.server.tls.as_ref().map(|tls| tls.client.clone()),
-            token: None,
         }
     }
 
     /// Puts each of the keys once, in an order without neighbours, unless they are there.
     pub(crate) async fn fill(&mut self, keys: u64, value_bytes: usize) -> Result<(), Failure> {
-        if self.filled >= keys || self.server.kind == Kind::Disk {
+        if self.filled >= keys {
             return Ok(());
         }
         if self.server.kind == Kind::Floor {
@@ -127,13 +126,12 @@ impl Cell<'_> {
         Ok(())
     }
 
-    /// Restarts the server, unless it has this transport.
-    pub(crate) async fn restart_with(&mut self, transport: Transport) -> Result<(), Failure> {
-        let tls = transport == Transport::MutualTls;
-        if tls == self.server.tls.is_some() {
+    /// Restarts the server with mutual TLS, unless it has that.
+    pub(crate) async fn demand_tls(&mut self) -> Result<(), Failure> {
+        if self.server.tls.is_some() {
             return Ok(());
         }
-        self.server.tls = tls.then(|| Certificates::make(&self.place.path())).transpose()?;
+        self.server.tls = Some(Certificates::make(&self.place.path())?);
         self.rest().await
     }
 

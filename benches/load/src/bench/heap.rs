@@ -7,7 +7,7 @@ use crate::process::Usage;
 const LOOK: Duration = Duration::from_millis(20);
 
 /// The heap of a process now, in MiB.
-pub(crate) fn heap_mib(pid: Option<u32>) -> f64 {
+fn heap_mib(pid: Option<u32>) -> f64 {
     pid.map(Usage::of).unwrap_or_default().heap_kib as f64 / 1024.0
 }
 

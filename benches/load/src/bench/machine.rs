@@ -17,10 +17,10 @@ pub(crate) fn machine() -> String {
     format!("{cores} cores, {model}, {} GiB, Linux {}", kib >> 20, file("/proc/sys/kernel/osrelease").trim())
 }
 
-/// The commit that is checked out, with a plus if files differ from it, other than what is measured and its pages.
+/// The commit that is checked out, with a plus if files differ from it, other than the results and the pages.
 pub(crate) fn commit() -> Result<String, Failure> {
     let commit = output("git", &["rev-parse", "--short=12", "HEAD"])?;
-    let but = [":/", ":!/benches/results.*", ":!/benches/README.md", ":!/README.md"];
+    let but = [":/", ":!/benches/results.*", ":!/benches/latency.svg", ":!*.md"];
     let changed = output("git", &[["status", "--porcelain", "--untracked-files=no", "--"].as_slice(), &but].concat())?;
     Ok(if changed.is_empty() { commit } else { commit + "+" })
 }

@@ -2,15 +2,16 @@
 
 mod cell;
 pub(crate) mod certificates;
-mod figures;
+pub(crate) mod figures;
 mod heap;
 mod machine;
 mod phases;
 pub(crate) mod place;
-mod record;
+pub(crate) mod record;
 mod rows;
 pub(crate) mod server;
 pub(crate) mod table;
+mod table_lines;
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -20,7 +21,6 @@ use tokio::time::timeout;
 
 use crate::Failure;
 use cell::Cell;
-use figures::Figures;
 use place::Place;
 use record::Record;
 use rows::{GROUPS, Group, Needs, Row};
@@ -44,7 +44,7 @@ pub(crate) struct Arguments {
     /// Seconds to measure at scale 1, after a fifth of that to warm up.
     #[arg(long, default_value_t = 10.0)]
     seconds: f64,
-    /// The size of the rows `large` and `large-random` at scale 1, in GB of values.
+    /// The size of the row `large` at scale 1, in GB of values.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..))]
     gigabytes: u32,
     /// Decides which keys are drawn.
@@ -53,15 +53,12 @@ pub(crate) struct Arguments {
     /// Only these servers, separated by commas.
     #[arg(long, value_delimiter = ',')]
     servers: Vec<Kind>,
-    /// Measures a follower among three members, of Sternpost and etcd alone. Rows keep their names, so name other results.
-    #[arg(long, requires = "results")]
-    members: bool,
     #[command(flatten)]
     binaries: Binaries,
     /// Where the servers' data is kept meanwhile.
     #[arg(long, default_value = "target/bench")]
     place: PathBuf,
-    /// A directory instead of a file system on a loop device; bytes are then the process's own figure.
+    /// A directory instead of a file system on a loop device; bytes are then those of its whole disk.
     #[arg(long)]
     no_loop: bool,
     /// Leaves the file behind the loop device for the next run, which takes as long to write as its size says.
@@ -83,18 +80,10 @@ pub(crate) async fn run(arguments: &Arguments) -> Result<(), Failure> {
     let chosen = choose(&arguments.rows)?;
     let mut place = Place::new(&arguments.place, !arguments.no_loop, arguments.keep_disk)?;
     let proto = Record {
-        run: arguments.run.clone().map_or_else(machine::date, Ok)?,
-        commit: machine::commit()?,
-        machine: machine::machine(),
-        row: String::new(),
-        server: String::new(),
-        round: 0,
         scale: arguments.scale,
         seed: arguments.seed,
         bytes_by: place.counts_by().to_owned(),
-        load_average: 0.0,
-        figures: Figures::new(),
-        missing: None,
+        ..Record::of_run(arguments.run.as_deref())?
     };
     println!("{} commit {} scale {} seed {}", proto.machine, proto.commit, proto.scale, proto.seed);
     let (mut ended, mut stopped) = (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
@@ -135,8 +124,7 @@ async fn measure(
 ) -> Result<(), Failure> {
     for (group, rows) in chosen {
         let wanted = |kind: &&Kind| arguments.servers.is_empty() || arguments.servers.contains(kind);
-        let mut kinds: Vec<Kind> = group.servers.iter().filter(wanted).copied().collect();
-        kinds.retain(|kind| !arguments.members || [Kind::Sternpost, Kind::Etcd].contains(kind));
+        let kinds: Vec<Kind> = group.servers.iter().filter(wanted).copied().collect();
         for round in 0..arguments.rounds {
             for turn in 0..kinds.len() {
                 // Each round begins with another server.
@@ -160,10 +148,7 @@ async fn measure_cell(
 ) -> Result<u32, Failure> {
     let Needs { disk_mib, time: limit } = group.needs(arguments.gigabytes);
     place.make_fresh(disk_mib, arguments.sparse_disk)?;
-    let server = match arguments.members {
-        true => Server::start_follower(kind, &arguments.binaries, (&place.path(), &place.apart()), group.flags).await,
-        false => Server::start(kind, &arguments.binaries, &place.path(), group.flags).await,
-    };
+    let server = Server::start(kind, &arguments.binaries, &place.path(), &[]).await;
     let mut failures = 0;
     let mut cell = server.map(|server| Cell {
         server,

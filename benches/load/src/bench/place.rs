@@ -18,6 +18,8 @@ pub(crate) struct Place {
     loops: bool,
     keep: bool,
     device: Option<String>,
+    /// The disk that holds `root`, as /proc/diskstats names it.
+    shared_disk: Option<String>,
 }
 
 impl Place {
@@ -26,12 +28,22 @@ impl Place {
     pub(crate) fn new(root: &Path, loops: bool, keep: bool) -> Result<Place, Failure> {
         fs::create_dir_all(root)?;
         let loops = loops && rustix::process::geteuid().is_root();
-        Ok(Place { root: root.canonicalize()?, loops, keep, device: None })
+        let shared_disk = process::disk_named(fs::metadata(root)?.dev());
+        Ok(Place { root: root.canonicalize()?, loops, keep, device: None, shared_disk })
     }
 
-    /// How bytes are counted: `diskstats` of the own disk, or `proc`, which counts whole folios of the page cache.
+    /// How bytes are counted. A shared disk includes other processes, and /proc counts whole folios of the page cache.
     pub(crate) fn counts_by(&self) -> &'static str {
-        if self.loops { "diskstats" } else { "proc" }
+        match (self.loops, &self.shared_disk) {
+            (true, _) => "own disk",
+            (false, Some(_)) => "shared disk",
+            (false, None) => "/proc",
+        }
+    }
+
+    /// True if `written` counts the bytes of a disk, and not those of one process.
+    pub(crate) fn counts_disk(&self) -> bool {
+        self.loops || self.shared_disk.is_some()
     }
 
     /// True if the servers get a file system of their own.
@@ -42,11 +54,6 @@ impl Place {
     /// The directory, once it was made.
     pub(crate) fn path(&self) -> PathBuf {
         self.root.join("data")
-    }
-
-    /// A directory for other servers, whose bytes do not count.
-    pub(crate) fn apart(&self) -> PathBuf {
-        self.root.join("apart")
     }
 
     /// An empty directory with room for `mib`.
@@ -74,9 +81,9 @@ impl Place {
         Ok(())
     }
 
-    /// Bytes that reached the disk so far, after what was on its way has got there. Without a disk of its own: what the process sent.
+    /// Bytes that reached the disk so far, after what was on its way has got there. Without a known disk: what the process sent.
     pub(crate) fn written(&self, pid: Option<u32>) -> Result<u64, Failure> {
-        let Some(device) = &self.device else {
+        let Some(device) = self.device.as_ref().or(self.shared_disk.as_ref()) else {
             return Ok(pid.map(process::Usage::of).unwrap_or_default().written);
         };
         output("sync", &["--file-system", text(&self.path())?])?;
@@ -99,10 +106,8 @@ impl Place {
                 }
             }
         }
-        for path in [self.path(), self.apart()] {
-            if path.exists() && fs::remove_dir_all(&path).is_err() {
-                eprintln!("load: {} cannot be removed", path.display());
-            }
+        if self.path().exists() && fs::remove_dir_all(self.path()).is_err() {
+            eprintln!("load: {} cannot be removed", self.path().display());
         }
     }
 }

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::Failure;
 use crate::bench::figures::Figures;
+use crate::bench::machine;
 
 /// One round of one row with one server.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -23,7 +24,7 @@ pub(crate) struct Record {
     /// 1 is the documented size.
     pub(crate) scale: f64,
     pub(crate) seed: u64,
-    /// `diskstats` of a disk of its own, or `proc`.
+    /// How written bytes were counted.
     pub(crate) bytes_by: String,
     /// The average of the minute before, of processes that wanted a core.
     pub(crate) load_average: f64,
@@ -31,6 +32,26 @@ pub(crate) struct Record {
     /// Why there are no figures.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) missing: Option<String>,
+}
+
+impl Record {
+    /// A first round on this machine and commit, without a row, a server or figures. A run without a name begins now.
+    pub(crate) fn of_run(run: Option<&str>) -> Result<Record, Failure> {
+        Ok(Record {
+            run: run.map_or_else(machine::date, |run| Ok(run.to_owned()))?,
+            commit: machine::commit()?,
+            machine: machine::machine(),
+            row: String::new(),
+            server: String::new(),
+            round: 1,
+            scale: 1.0,
+            seed: 0,
+            bytes_by: String::new(),
+            load_average: machine::load_average(),
+            figures: Figures::new(),
+            missing: None,
+        })
+    }
 }
 
 /// Appends one line.

@@ -42,15 +42,6 @@ pub(crate) enum Kind {
     Kine,
     /// A bare tonic server that stores nothing.
     Floor,
-    /// No server: a bare append and fdatasync.
-    Disk,
-}
-
-/// How clients connect.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Transport {
-    Clear,
-    MutualTls,
 }
 
 /// The programs.
@@ -70,7 +61,7 @@ pub(crate) struct Binaries {
     under: Vec<String>,
 }
 
-/// A process, or nothing for `Kind::Disk`.
+/// A process.
 pub(crate) struct Server {
     pub(crate) kind: Kind,
     /// Host and port for clients.
@@ -80,14 +71,10 @@ pub(crate) struct Server {
     /// Flags for the next start that override all others.
     pub(crate) last_flags: Vec<String>,
     data: String,
-    /// What runs the command, without staying between it and this process.
-    tracer: Vec<String>,
     command: Vec<String>,
     child: Option<Child>,
     output: PathBuf,
-    pub(crate) peer_url: String,
-    /// The other members of its cluster, if it has any.
-    colleagues: Vec<Server>,
+    peer_url: String,
 }
 
 impl Kind {
@@ -99,7 +86,6 @@ impl Kind {
             Kind::EtcdApart => "etcd-apart",
             Kind::Kine => "kine",
             Kind::Floor => "floor",
-            Kind::Disk => "disk",
         }
     }
 }
@@ -111,7 +97,7 @@ impl Binaries {
             Kind::Sternpost => Ok(self.sternpost.clone().ok_or("STERNPOST_BINARY names no server")?),
             Kind::Kine => Ok(self.kine.clone().ok_or("KINE_BINARY names no kine")?),
             Kind::Etcd | Kind::EtcdApart => Ok(self.etcd.clone().ok_or("ETCD_BINARY names no etcd")?),
-            Kind::Floor | Kind::Disk => Ok(std::env::current_exe()?),
+            Kind::Floor => Ok(std::env::current_exe()?),
         }
     }
 }
@@ -124,51 +110,23 @@ impl Server {
         Ok(server)
     }
 
-    /// The same for a follower among three members. The other two keep their data in `apart`.
-    pub(crate) async fn start_follower(
-        kind: Kind,
-        binaries: &Binaries,
-        (data, apart): (&Path, &Path),
-        flags: &[&str],
-    ) -> Result<Server, Failure> {
-        let data = [data.join("server"), apart.join("b"), apart.join("c")];
-        let [mut a, b, c] = Server::found(kind, binaries, data, flags).await?;
-        a.colleagues = vec![b, c];
-        // A leader hands over when it stops.
-        a.stop().await?;
-        a.run().await?;
-        Ok(a)
-    }
-
-    /// Starts the three members of a new cluster.
-    pub(crate) async fn found(
-        kind: Kind,
-        binaries: &Binaries,
-        data: [PathBuf; 3],
-        flags: &[&str],
-    ) -> Result<[Server; 3], Failure> {
-        let [a, b, c] = data.map(|data| Server::new(kind, binaries, &data, flags));
-        Server::found_of([a?, b?, c?]).await
-    }
-
-    /// The same with three servers that do not run yet.
-    pub(crate) async fn found_of([mut a, mut b, mut c]: [Server; 3]) -> Result<[Server; 3], Failure> {
+    /// Starts three servers as the members of a new cluster.
+    pub(crate) async fn found([mut a, mut b, mut c]: [Server; 3]) -> Result<[Server; 3], Failure> {
         let all = format!("a={},b={},c={}", a.peer_url, b.peer_url, c.peer_url);
         for (name, member) in [("a", &mut a), ("b", &mut b), ("c", &mut c)] {
-            member.make_member(name, &all, "new");
+            member.make_member(name, &all);
         }
         tokio::try_join!(a.run(), b.run(), c.run())?;
         Ok([a, b, c])
     }
 
-    /// From the next start on it is the member `name` of `cluster`, which is `new` or `existing`.
-    pub(crate) fn make_member(&mut self, name: &str, cluster: &str, state: &str) {
+    /// From the next start on it is the member `name` of the new `cluster`.
+    fn make_member(&mut self, name: &str, cluster: &str) {
         let url = &self.peer_url;
         self.command.extend([
             format!("--name={name}"),
             format!("--initial-advertise-peer-urls={url}"),
             format!("--initial-cluster={cluster}"),
-            format!("--initial-cluster-state={state}"),
         ]);
         self.command.extend((self.kind == Kind::Sternpost).then(|| format!("--listen-peer-urls={url}")));
     }
@@ -189,11 +147,9 @@ impl Server {
             tls: None,
             last_flags: Vec::new(),
             data: path(data)?,
-            tracer: Vec::new(),
             command,
             child: None,
             peer_url: format!("http://{}", free_address()?),
-            colleagues: Vec::new(),
         })
     }
 
@@ -222,7 +178,6 @@ impl Server {
                 "--endpoint", &sqlite, "--listen-address", &self.address, "--metrics-bind-address=0", "--slow-sql-threshold=0",
             ],
             Kind::Floor => vec!["floor", "--listen", &self.address],
-            Kind::Disk => vec![],
         };
         if self.kind == Kind::EtcdApart {
             flags.extend(["--listen-client-http-urls", &pages]);
@@ -239,11 +194,7 @@ impl Server {
 
     /// Starts it again over the same data; says how long it took until it answered a linearizable read.
     pub(crate) async fn run(&mut self) -> Result<Duration, Failure> {
-        if self.kind == Kind::Disk {
-            return Ok(Duration::ZERO);
-        }
-        let command: Vec<&String> = self.tracer.iter().chain(&self.command).collect();
-        let (program, arguments) = command.split_first().ok_or("no command")?;
+        let (program, arguments) = self.command.split_first().ok_or("no command")?;
         let output = File::create(&self.output)?;
         let began = Instant::now();
         let mut command = Command::new(program);
@@ -269,11 +220,6 @@ impl Server {
         while wal_files() > ETCD_WAL_FILES && began.elapsed() < ETCD_PURGE {
             sleep(LOOK).await;
         }
-    }
-
-    /// From the next start on it runs under another program, which must become the server by `exec`.
-    pub(crate) fn trace_by(&mut self, tracer: &[&str]) {
-        self.tracer = tracer.iter().map(|&part| part.to_owned()).collect();
     }
 
     /// The process to measure.

@@ -12,6 +12,7 @@ mod phase;
 mod plan;
 mod reads;
 mod renewals;
+mod results;
 mod run;
 mod schedule;
 mod store;
@@ -33,6 +34,7 @@ use crate::bench::server::{Binaries, Kind};
 use crate::{Common, Failure, process};
 use overload::OverloadOptions;
 use plan::{ApiserverOptions, Plan, Profile, Scales};
+use results::{OpenRound, ResultOptions};
 use run::Run;
 use store::Store;
 use timeline::TimelineFile;
@@ -79,6 +81,8 @@ pub(crate) struct Arguments {
     #[arg(long, default_value = "all")]
     judge: Judged,
     #[command(flatten)]
+    results: ResultOptions,
+    #[command(flatten)]
     binaries: Binaries,
 }
 
@@ -107,11 +111,12 @@ async fn run_each(common: &Common, arguments: &Arguments) -> Result<(), Failure>
     let mut failed = Vec::new();
     if arguments.servers.is_empty() {
         let store = Store::running(common, &arguments.data_dir)?;
-        failed.extend(judge(plan, store, arguments, timeline.as_ref()).await?);
+        failed.extend(judge(plan, store, arguments, timeline.as_ref(), None).await?);
     }
     for &kind in &arguments.servers {
+        let round = arguments.results.begin(kind)?;
         let store = Store::start(kind, arguments, plan.quota_bytes).await?;
-        failed.extend(judge(plan, store, arguments, timeline.as_ref()).await?);
+        failed.extend(judge(plan, store, arguments, timeline.as_ref(), round).await?);
     }
     if failed.is_empty() { Ok(()) } else { Err(format!("not passed: {}", failed.join("; ")).into()) }
 }
@@ -122,6 +127,7 @@ async fn judge(
     mut store: Store,
     arguments: &Arguments,
     timeline: Option<&TimelineFile>,
+    round: Option<OpenRound>,
 ) -> Result<Option<String>, Failure> {
     println!("\n{}", store.name);
     let run = Rc::new(Run::new(plan, arguments.apiservers, Rc::clone(&store.members)));
@@ -164,6 +170,9 @@ async fn judge(
     if let Some(file) = timeline {
         let tally = run.tally.borrow();
         file.append(&tally.timeline.csv(&store.name, &tally.phases))?;
+    }
+    if let Some(round) = round {
+        round.append(&run.tally.borrow(), &usage, &outcome)?;
     }
     Ok((!passed).then(|| store.name.clone()))
 }

@@ -62,7 +62,7 @@ impl Store {
         };
         let mut servers = Vec::new();
         if arguments.members {
-            servers.extend(Server::found_of([prepare("a")?, prepare("b")?, prepare("c")?]).await?);
+            servers.extend(Server::found([prepare("a")?, prepare("b")?, prepare("c")?]).await?);
         } else {
             let mut server = prepare("server")?;
             server.run().await?;
@@ -85,9 +85,14 @@ impl Store {
         self.servers.len() > 1
     }
 
-    /// The bytes that have reached the store's own disk, if it has one.
+    /// The bytes that have reached the store's disk, if that is known.
     pub(super) fn written_bytes(&self) -> Result<Option<u64>, Failure> {
-        self.place.as_ref().filter(|place| place.has_own_disk()).map(|place| place.written(None)).transpose()
+        self.place.as_ref().filter(|place| place.counts_disk()).map(|place| place.written(None)).transpose()
+    }
+
+    /// How written bytes are counted.
+    pub(super) fn counts_by(&self) -> &'static str {
+        self.place.as_ref().map_or("/proc", Place::counts_by)
     }
 
     /// Waits until the servers have deleted the WAL of the fill.

@@ -31,8 +31,9 @@ pub(super) struct UsageLog {
     heap_kib: Vec<(Duration, u64)>,
     /// By member and process: a member that was started again has several.
     processes: BTreeMap<(usize, u32), Process>,
-    /// The bytes that have reached the store's own disk, if it has one.
+    /// The bytes that have reached the store's disk, if that is known.
     pub(super) written_to_disk: Option<u64>,
+    pub(super) counts_by: &'static str,
 }
 
 /// One process at the start of the run, and when it was last seen.
@@ -76,6 +77,7 @@ impl UsageLog {
             heap_kib: Vec::new(),
             processes: known(&store.pids).into_iter().map(first).collect(),
             written_to_disk: None,
+            counts_by: store.counts_by(),
         }
     }
 
@@ -142,10 +144,8 @@ impl UsageLog {
             return;
         }
         let writes = run.tally.borrow().sum(|_| true).writes.len().max(1) as f64;
-        let by_processes = (0..self.pids.len()).map(|member| self.used(member, |look| look.usage.written)).sum();
-        let written = self.written_to_disk.unwrap_or(by_processes) as f64;
-        let counter = if self.written_to_disk.is_some() { "the disk" } else { "/proc, which counts whole folios" };
-        println!("  written: {:.1} MB, {:.0} bytes a write, by {counter}", written / 1e6, written / writes);
+        let written = self.written_bytes() as f64;
+        println!("  written: {:.1} MB, {:.0} bytes a write, by {}", written / 1e6, written / writes, self.counts_by);
 
         let share = |micros: u64| micros as f64 / 1e6 / lasted.as_secs_f64();
         let mut busiest: Option<(&str, u64)> = None;
@@ -166,15 +166,30 @@ impl UsageLog {
             println!("{line}");
         }
 
-        let micros: u64 = (0..self.pids.len()).map(|member| self.used(member, |look| look.usage.cpu_micros)).sum();
         println!(
             "  CPU time of the store: {:.0} µs a write, with all reads, events and upkeep",
-            micros as f64 / writes
+            self.cpu_micros() as f64 / writes
         );
         if let Some((thread, micros)) = busiest.filter(|(_, micros)| *micros > 0) {
             let ceiling = writes / (micros as f64 / 1e6);
             println!("  ceiling, by arithmetic: the thread {thread} would fill a core at {ceiling:.0} writes a second");
         }
+    }
+
+    /// The CPU time of all servers.
+    pub(super) fn cpu_micros(&self) -> u64 {
+        (0..self.pids.len()).map(|member| self.used(member, |look| look.usage.cpu_micros)).sum()
+    }
+
+    /// The bytes that all servers have written.
+    pub(super) fn written_bytes(&self) -> u64 {
+        let by_processes = || (0..self.pids.len()).map(|member| self.used(member, |look| look.usage.written)).sum();
+        self.written_to_disk.unwrap_or_else(by_processes)
+    }
+
+    /// The largest heap of one server.
+    pub(super) fn heap_kib_max(&self) -> u64 {
+        self.processes.values().map(|process| process.heap_kib_max).max().unwrap_or(0)
     }
 
     fn of_member(&self, member: usize) -> impl Iterator<Item = &Process> {

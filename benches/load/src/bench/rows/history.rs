@@ -1,25 +1,27 @@
 //! The cost of kept history: two Sternposts, one without it, get the same work.
 
+use std::collections::BTreeMap;
+
 use crate::bench::cell::{Cell, Size};
 use crate::bench::figures::Figures;
-use crate::bench::rows::cluster::CLUSTER;
 use crate::bench::server::{Kind, Server};
 use crate::beside::compact_now;
 use crate::worker::{Order, Work};
 use crate::{Common, Failure};
 
+/// Of 313 clients with 16 keys each two share eight of the hot keys, so that some updates find that they are late.
+const CLUSTER: Size = Size { clients: 313, connections: 16, keys: 5000, value_bytes: 512 };
 const LIST: Work = Work::Lists { limit: 500 };
 const LISTER: Size = Size { clients: 1, ..CLUSTER };
 /// History grows from pass to pass.
-const PASSES: u32 = 5;
+const PASSES: u32 = 2;
 
-/// CPU time of a request with and without history, as the mean of the passes.
+/// The CPU time of a request with kept history over that without, for all passes together.
 pub(crate) async fn cost(cell: &mut Cell<'_>) -> Result<Figures, Failure> {
-    let mut figures = Figures::new();
-    let mut add = |name: &str, measured: [Figures; 2]| {
-        for (side, measured) in ["kept", "none"].iter().zip(measured) {
-            let micros = measured.get("cpu_us").copied().unwrap_or_default();
-            *figures.entry(format!("{name}_{side}_cpu_us")).or_default() += micros / f64::from(PASSES);
+    let mut sums: BTreeMap<&str, [f64; 2]> = BTreeMap::new();
+    let mut add = |name: &'static str, measured: [Figures; 2]| {
+        for (sum, measured) in sums.entry(name).or_default().iter_mut().zip(measured) {
+            *sum += measured.get("cpu_us").copied().unwrap_or_default();
         }
     };
     cell.server.stop().await?;
@@ -42,7 +44,7 @@ pub(crate) async fn cost(cell: &mut Cell<'_>) -> Result<Figures, Failure> {
         let lists = |common| Common { count: cell.scaled(3000), ..common };
         add("list_versions", versions.in_turn(few_keys, lists, LIST).await?);
     }
-    Ok(figures)
+    Ok(sums.into_iter().map(|(name, [kept, none])| (format!("{name}_ratio"), kept / none.max(1.0))).collect())
 }
 
 /// A server that keeps history, and one that keeps none.

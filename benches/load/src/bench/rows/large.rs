@@ -6,8 +6,7 @@ use crate::bench::cell::{Cell, Size};
 use crate::bench::figures::{Figures, note};
 use crate::bench::heap::with_heap_peak;
 use crate::bench::phases::{Client, Drive};
-use crate::bench::rows::many_keys::read_all;
-use crate::bench::rows::space::defragment;
+use crate::bench::rows::read::read_all;
 use crate::beside::compact_now;
 use crate::connection::Connection;
 use crate::drive::connect;
@@ -22,6 +21,8 @@ pub(super) const DISK_MIB_PER_GB: u64 = 3 * 1024;
 pub(super) const TIME_PER_GB: Duration = Duration::from_secs(300);
 
 const SNAPSHOT: &str = "/etcdserverpb.Maintenance/Snapshot";
+/// The ends of the names of Sternpost's database file and value files, and of etcd's file.
+const DATABASE_FILES: [&str; 3] = ["base.redb", ".val", "db"];
 const KEYS_PER_GB: u64 = 1_000_000_000 / POD_BYTES as u64;
 /// One key in so many is written again before the compaction.
 const UPDATED_ONE_IN: u64 = 10;
@@ -46,13 +47,9 @@ struct Steps {
     gigabytes: f64,
 }
 
-pub(crate) async fn pods(cell: &mut Cell<'_>) -> Result<Figures, Failure> {
-    cell.pods = true;
-    life(cell).await
-}
-
 /// Each step has its seconds per GB, its heap and the other client's longest put. Errors: a list lacks keys.
 pub(crate) async fn life(cell: &mut Cell<'_>) -> Result<Figures, Failure> {
+    cell.pods = true;
     // Beyond the 32 GiB that etcd gets in other rows.
     cell.server.last_flags = vec![format!("--quota-backend-bytes={}", 1_u64 << 40)];
     cell.rest().await?;
@@ -69,7 +66,8 @@ pub(crate) async fn life(cell: &mut Cell<'_>) -> Result<Figures, Failure> {
     steps.take(cell, "compaction", compact_now(&common, true)).await?;
     let snapshot_bytes = steps.take(cell, "snapshot", read_snapshot(&common)).await?;
     note(&mut steps.figures, "snapshot_gb", snapshot_bytes as f64 / 1e9);
-    steps.take(cell, "defrag", defragment(connect(&common).await?)).await?;
+    steps.take(cell, "defrag", defragment(&common)).await?;
+    note(&mut steps.figures, "file_bytes_per_pod", cell.place.bytes_of(&DATABASE_FILES)? as f64 / keys as f64);
     cell.server.await_wal_purge().await;
     note(&mut steps.figures, "disk_gb", cell.place.bytes_of(&[""])? as f64 / 1e9);
 
@@ -112,6 +110,12 @@ impl Steps {
         let all = self.figures.entry(figure.to_owned()).or_default();
         *all = combine(*all, own);
     }
+}
+
+async fn defragment(common: &Common) -> Result<(), Failure> {
+    let mut client = pb::maintenance_client::MaintenanceClient::new(connect(common).await?);
+    client.defragment(pb::DefragmentRequest {}).await?;
+    Ok(())
 }
 
 /// Reads a snapshot without storing it, and answers its length.

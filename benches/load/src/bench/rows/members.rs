@@ -1,10 +1,9 @@
-//! Three members: writes and reads, the loss of the leader, and the replacement of a follower.
+//! Three members: writes and reads, and the loss of the leader.
 
 use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
 use tokio::time::{sleep, timeout};
-use tonic::{Code, Status};
 
 use crate::bench::cell::{Cell, Size};
 use crate::bench::figures::{Figures, note};
@@ -44,41 +43,11 @@ pub(crate) async fn speed(cell: &mut Cell<'_>) -> Result<Figures, Failure> {
     Ok(figures)
 }
 
-/// A follower with 1 GB is lost: the time until a new member in its place has all keys.
-pub(crate) async fn refill(cell: &mut Cell<'_>) -> Result<Figures, Failure> {
-    let [_follower, mut lost] = found(cell).await?;
-    let keys = cell.scaled(1_000_000);
-    cell.fill(keys, 1000).await?;
-    let id = status(cell, &lost).await?.header.ok_or("an answer without header")?.member_id;
-    let cluster = pb::cluster_client::ClusterClient::new(connect(&cell.common(SIZE)).await?);
-    let mut new = Server::new(lost.kind, cell.binaries, &cell.place.path().join("d"), &[])?;
-    lost.kill().await?;
-    let began = Instant::now();
-    let left = once_available(|| {
-        let mut cluster = cluster.clone();
-        async move { cluster.member_remove(pb::MemberRemoveRequest { id }).await }
-    });
-    let left = left.await?.into_inner().members;
-    once_available(|| {
-        let mut cluster = cluster.clone();
-        let request = pb::MemberAddRequest { peer_ur_ls: vec![new.peer_url.clone()], ..Default::default() };
-        async move { cluster.member_add(request).await }
-    })
-    .await?;
-    let named: String = left.iter().map(|member| format!(",{}={}", member.name, member.peer_ur_ls.concat())).collect();
-    new.make_member("d", &format!("d={}{named}", new.peer_url), "existing");
-    new.run().await?;
-    let counted = client(cell, &new, Work::Counts).await?.once(0).await?.items;
-    if counted != keys {
-        return Err(format!("the new member has {counted} of {keys} keys").into());
-    }
-    Ok(Figures::from([("back_after_s".to_owned(), began.elapsed().as_secs_f64())]))
-}
-
 /// Replaces the cell's server by the leader of three new members, all on the cell's disk. Answers the followers.
 async fn found(cell: &mut Cell<'_>) -> Result<[Server; 2], Failure> {
     let data = ["a", "b", "c"].map(|name| cell.place.path().join(name));
-    let [first, mut followers @ ..] = Server::found(cell.server.kind, cell.binaries, data, &[]).await?;
+    let [a, b, c] = data.map(|data| Server::new(cell.server.kind, cell.binaries, &data, &[]));
+    let [first, mut followers @ ..] = Server::found([a?, b?, c?]).await?;
     cell.server = first;
     take_leader(cell, &mut followers).await?;
     Ok(followers)
@@ -146,16 +115,4 @@ async fn status(cell: &Cell<'_>, member: &Server) -> Result<pb::StatusResponse, 
 
 fn common(cell: &Cell<'_>, member: &Server) -> Common {
     Common { endpoint: member.endpoint(), keys: cell.scaled(SIZE.keys), ..cell.common(SIZE) }
-}
-
-/// Repeats a change of members while it is refused: etcd accepts none until its members were connected for five seconds.
-async fn once_available<T, F: Future<Output = Result<T, Status>>>(change: impl Fn() -> F) -> Result<T, Status> {
-    let began = Instant::now();
-    loop {
-        match change().await {
-            Err(status) if status.code() == Code::Unavailable && began.elapsed() < PATIENCE => {}
-            result => return result,
-        }
-        sleep(LOOK).await;
-    }
 }

@@ -1,24 +1,15 @@
 //! The rows: what each measures and what is wanted of it. Those of a group share a server and what it was filled with.
 
-mod apiserver;
 mod backup;
 mod catalogue;
-mod cluster;
-mod growth;
 mod history;
 mod large;
-mod lease;
-mod life;
 mod many_keys;
 mod members;
-mod pods;
 mod put;
 mod read;
 mod restore;
-mod snapshot;
-mod space;
 mod tool;
-mod users;
 mod watch;
 
 use std::future::Future;
@@ -29,6 +20,9 @@ use crate::Failure;
 use crate::bench::cell::Cell;
 use crate::bench::figures::Figures;
 use crate::bench::server::Kind;
+
+/// The disk that a server gets: Sternpost's defaults are smaller on one below 13 GiB.
+const DISK_MIB: u64 = 14 * 1024;
 
 /// What the work of a row returns.
 pub(crate) type Measuring<'a> = Pin<Box<dyn Future<Output = Result<Figures, Failure>> + Send + 'a>>;
@@ -45,10 +39,6 @@ pub(crate) struct Row {
 pub(crate) struct Group {
     pub(crate) name: &'static str,
     pub(crate) servers: &'static [Kind],
-    /// Flags that Sternpost gets besides.
-    pub(crate) flags: &'static [&'static str],
-    /// The disk that a server gets, in MiB: Sternpost's defaults are smaller on one below 13 GiB.
-    pub(crate) disk_mib: u64,
     pub(crate) rows: &'static [Row],
 }
 
@@ -60,11 +50,11 @@ pub(crate) struct Needs {
 }
 
 impl Group {
-    /// The needs of the large rows grow with their size in GB.
+    /// The needs of the row `large` grow with its size in GB.
     pub(crate) fn needs(&self, gigabytes: u32) -> Needs {
-        let gigabytes = if self.name.starts_with("large") { gigabytes } else { 0 };
+        let gigabytes = if self.name == "large" { gigabytes } else { 0 };
         Needs {
-            disk_mib: self.disk_mib + large::DISK_MIB_PER_GB * u64::from(gigabytes),
+            disk_mib: DISK_MIB + large::DISK_MIB_PER_GB * u64::from(gigabytes),
             time: Duration::from_secs(3600) + large::TIME_PER_GB * gigabytes,
         }
     }

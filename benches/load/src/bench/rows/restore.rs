@@ -1,38 +1,33 @@
 //! From a snapshot to a data directory, with each server's own tool.
 
-use std::path::PathBuf;
+use std::fs::File;
+use std::io::Write as _;
+use std::path::{Path, PathBuf};
 use std::time::Instant;
 
-use crate::Failure;
 use crate::bench::cell::{Cell, Size};
 use crate::bench::figures::{Figures, note};
 use crate::bench::place::{output, text};
-use crate::bench::rows::many_keys::read_all;
-use crate::bench::rows::snapshot::save_to;
+use crate::bench::rows::read::read_all;
 use crate::bench::server::{Kind, Server};
+use crate::drive::connect;
+use crate::pb::etcdserverpb as pb;
 use crate::samples::POD_BYTES;
 use crate::worker::Work;
+use crate::{Common, Failure};
 
 /// 1 GB of values.
 const KEYS: u64 = 100_000;
 
-pub(crate) async fn random_values(cell: &mut Cell<'_>) -> Result<Figures, Failure> {
-    measure(cell, 10 * 1024).await
-}
-
+/// The seconds per GB of values until the tool has ended, and until a server answers on the new directory.
 pub(crate) async fn pods(cell: &mut Cell<'_>) -> Result<Figures, Failure> {
     cell.pods = true;
-    measure(cell, POD_BYTES).await
-}
-
-/// The seconds per GB of values until the tool has ended, and until a server answers on the new directory.
-async fn measure(cell: &mut Cell<'_>, value_bytes: usize) -> Result<Figures, Failure> {
     let kind = cell.server.kind;
-    let size = Size { clients: 1, connections: 1, keys: cell.scaled(KEYS), value_bytes };
-    let gigabytes = size.keys as f64 * value_bytes as f64 / 1e9;
+    let size = Size { clients: 1, connections: 1, keys: cell.scaled(KEYS), value_bytes: POD_BYTES };
+    let gigabytes = size.keys as f64 * POD_BYTES as f64 / 1e9;
     let snapshot = cell.place.path().join("snapshot");
-    cell.fill(size.keys, value_bytes).await?;
-    save_to(cell, &cell.common(size), &snapshot).await?;
+    cell.fill(size.keys, POD_BYTES).await?;
+    save_snapshot(&cell.common(size), &snapshot).await?;
 
     let mut commands = vec![("restore", ["snapshot", "restore"])];
     commands.extend((kind == Kind::Sternpost).then_some(("import", ["import", "etcd"])));
@@ -50,6 +45,16 @@ async fn measure(cell: &mut Cell<'_>, value_bytes: usize) -> Result<Figures, Fai
         read_all(cell, size.keys, Work::Counts).await?;
     }
     Ok(figures)
+}
+
+async fn save_snapshot(common: &Common, path: &Path) -> Result<(), Failure> {
+    let mut client = pb::maintenance_client::MaintenanceClient::new(connect(common).await?);
+    let mut pieces = client.snapshot(pb::SnapshotRequest {}).await?.into_inner();
+    let mut file = File::create(path)?;
+    while let Some(piece) = pieces.message().await? {
+        file.write_all(&piece.blob)?;
+    }
+    Ok(file.sync_all()?)
 }
 
 fn tool(cell: &Cell<'_>) -> Result<PathBuf, Failure> {

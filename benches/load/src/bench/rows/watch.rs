@@ -1,4 +1,4 @@
-//! Watches: delivery to many, memory, and watches that have nothing to do with what is written.
+//! Watches: delivery to many.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -6,27 +6,22 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use tokio::task::JoinSet;
-use tokio::time::{sleep, sleep_until, timeout};
+use tokio::time::{sleep_until, timeout};
 
 use crate::Failure;
 use crate::bench::cell::{Cell, Size};
-use crate::bench::figures::{Figures, Meter, note, note_latencies};
+use crate::bench::figures::{Figures, Meter, note_latencies};
 use crate::drive::{connect, connect_kv};
 use crate::keys::{PREFIX, end, key};
 use crate::pb::etcdserverpb as pb;
 use crate::report::{Latencies, latencies, record};
 use crate::watch::WatchStream;
-use crate::worker::{Order, Work};
 
 const STREAMS: u64 = 100;
 const CONNECTIONS: usize = 10;
 const VALUE_BYTES: usize = 256;
 /// How long events may take that were caused before the end.
 const PATIENCE: Duration = Duration::from_secs(60);
-/// How long a server may take to come to rest.
-const REST: Duration = Duration::from_secs(3);
-const MEMORY_WATCHES: u64 = 100_000;
-const DISTINCT_WATCHES: u64 = 10_000;
 
 /// What all streams of a run share.
 struct Delivery {
@@ -42,7 +37,7 @@ struct Delivery {
 /// `watches` watches of everything, `rate` puts a second. A request is an event.
 pub(crate) async fn fan_out(cell: &mut Cell<'_>, watches: u64, rate: u64) -> Result<Figures, Failure> {
     let watches = cell.scaled(watches);
-    let streams = open(cell, watches, |_| (PREFIX.into(), end())).await?;
+    let streams = open(cell, watches).await?;
     let mut kv = connect_kv(&cell.common(size(1))).await?;
     let header = kv.range(pb::RangeRequest { key: key(0), ..Default::default() }).await?.into_inner().header;
     let delivery = Arc::new(Delivery {
@@ -88,49 +83,12 @@ pub(crate) async fn fan_out(cell: &mut Cell<'_>, watches: u64, rate: u64) -> Res
     Ok(figures)
 }
 
-/// What watches that see nothing take.
-pub(crate) async fn memory(cell: &mut Cell<'_>) -> Result<Figures, Failure> {
-    let watches = cell.scaled(MEMORY_WATCHES);
-    sleep(REST).await;
-    let meter = Meter::begin(cell.server.pid());
-    let streams = open(cell, watches, |number| (key(number), Vec::new())).await?;
-    sleep(REST).await;
-    let used = meter.end();
-    let mut figures = used.figures(watches);
-    figures.retain(|name, _| name != "rate");
-    note(&mut figures, "growth_mib", used.growth_mib());
-    drop(streams);
-    Ok(figures)
-}
-
-/// Puts of one key beside one watch of it, then beside many more of other keys.
-pub(crate) async fn distinct(cell: &mut Cell<'_>) -> Result<Figures, Failure> {
-    let work = Work::Put { batch: 1, order: Order::Ascending };
-    let size = Size { clients: 16, keys: 1, ..size(4) };
-    let mut drains = JoinSet::new();
-    for (mut stream, _) in open(cell, 1, |_| (key(0), Vec::new())).await? {
-        drains.spawn(async move { while let Ok(Some(_)) = stream.next().await {} });
-    }
-    let (alone, _) = cell.steady(size, work, 0).await?;
-    let streams = open(cell, cell.scaled(DISTINCT_WATCHES) - 1, |number| (key(number + 1), Vec::new())).await?;
-    let (mut figures, _) = cell.steady(size, work, 0).await?;
-    for name in ["rate", "cpu_us", "p99_ms"] {
-        note(&mut figures, &format!("alone_{name}"), alone.get(name).copied().unwrap_or(f64::NAN));
-    }
-    drop((streams, drains));
-    Ok(figures)
-}
-
 fn size(connections: usize) -> Size {
     Size { clients: 1, connections, keys: 100_000, value_bytes: VALUE_BYTES }
 }
 
-/// Streams with `watches` watches in all, and how many each has. `range` gives key and end of each.
-async fn open(
-    cell: &Cell<'_>,
-    watches: u64,
-    range: impl Fn(u64) -> (Vec<u8>, Vec<u8>),
-) -> Result<Vec<(WatchStream, u64)>, Failure> {
+/// Streams with `watches` watches in all, and how many each has.
+async fn open(cell: &Cell<'_>, watches: u64) -> Result<Vec<(WatchStream, u64)>, Failure> {
     let common = cell.common(size(CONNECTIONS));
     let count = STREAMS.min(watches);
     let mut channels = Vec::new();
@@ -140,7 +98,7 @@ async fn open(
     let mut opening = JoinSet::new();
     for (first, channel) in (0..count).zip(channels.iter().cycle()) {
         let step = usize::try_from(count)?;
-        let ranges: Vec<_> = (first..watches).step_by(step).map(&range).collect();
+        let ranges: Vec<_> = (first..watches).step_by(step).map(|_| (PREFIX.into(), end())).collect();
         opening.spawn(open_one(channel.clone(), ranges));
     }
     let mut streams = Vec::new();

@@ -1,0 +1,148 @@
+//! The figures that the published table shows.
+
+/// The lines about one row.
+pub(super) struct Section {
+    /// A row of `load bench`, or the name that `benches/run publish` gives to a run of the workload.
+    pub(super) row: &'static str,
+    pub(super) title: &'static str,
+    pub(super) lines: &'static [Line],
+}
+
+pub(super) struct Line {
+    pub(super) figure: &'static str,
+    pub(super) heading: &'static str,
+    /// The README repeats it.
+    pub(super) is_headline: bool,
+}
+
+const fn line(figure: &'static str, heading: &'static str) -> Line {
+    Line { figure, heading, is_headline: false }
+}
+
+const fn headline(figure: &'static str, heading: &'static str) -> Line {
+    Line { figure, heading, is_headline: true }
+}
+
+pub(super) const SECTIONS: &[Section] = &[
+    Section {
+        row: "nodes-5000",
+        title: "5,000 nodes",
+        lines: &[
+            headline("p99_ms", "p99 of writes, ms"),
+            line("event_p99_ms", "p99 of events, ms"),
+            line("longest_pause_ms", "longest pause, ms"),
+            headline("cpu_us", "CPU µs per write"),
+            line("written_bytes", "bytes written per write"),
+            headline("heap_mib", "heap, MiB"),
+        ],
+    },
+    Section {
+        row: "nodes-1000",
+        title: "1,000 nodes",
+        lines: &[
+            headline("p99_ms", "p99 of writes, ms"),
+            line("event_p99_ms", "p99 of events, ms"),
+            line("longest_pause_ms", "longest pause, ms"),
+            headline("cpu_us", "CPU µs per write"),
+            headline("written_bytes", "bytes written per write"),
+            headline("heap_mib", "heap, MiB"),
+        ],
+    },
+    Section {
+        row: "tls-put",
+        title: "put 1 KiB, mutual TLS, 1000 clients",
+        lines: &[headline("rate", "requests/s"), line("cpu_us", "CPU µs")],
+    },
+    Section {
+        row: "tls-get",
+        title: "get 1 KiB, mutual TLS, 1000 clients",
+        lines: &[headline("rate", "requests/s"), line("cpu_us", "CPU µs")],
+    },
+    Section {
+        row: "tls-cas",
+        title: "compare-and-swap 1 KiB, mutual TLS, 1000 clients",
+        lines: &[line("rate", "requests/s"), line("cpu_us", "CPU µs")],
+    },
+    Section {
+        row: "cas-10k",
+        title: "compare-and-swap 10 KiB, 1000 clients",
+        lines: &[line("cpu_us", "CPU µs"), line("written_bytes", "bytes written")],
+    },
+    Section { row: "put-1", title: "put, one client", lines: &[line("p50_ms", "p50, ms")] },
+    Section { row: "get-1", title: "get, 300 a second", lines: &[line("cpu_us", "CPU µs")] },
+    Section {
+        row: "tool-put",
+        title: "etcd's `benchmark`, put, 1000 clients",
+        lines: &[line("rate", "requests/s"), line("cpu_us", "CPU µs")],
+    },
+    Section {
+        row: "tool-get",
+        title: "etcd's `benchmark`, get, 1000 clients",
+        lines: &[line("rate", "requests/s"), line("cpu_us", "CPU µs")],
+    },
+    Section { row: "tool-put-1", title: "etcd's `benchmark`, put, one client", lines: &[line("cpu_us", "CPU µs")] },
+    Section { row: "tool-keepalive", title: "etcd's `benchmark`, keep-alive", lines: &[line("cpu_us", "CPU µs")] },
+    Section { row: "watch-1000", title: "1000 watches of one prefix", lines: &[line("cpu_us", "CPU µs per event")] },
+    Section {
+        row: "big-pages",
+        title: "list 150,000 objects of 10 KiB in pages",
+        lines: &[line("items_rate", "objects/s")],
+    },
+    Section {
+        row: "big-stream",
+        title: "stream 150,000 objects of 10 KiB",
+        lines: &[headline("items_rate", "objects/s")],
+    },
+    Section {
+        row: "written-2m",
+        title: "2,000,000 keys of 500 bytes",
+        lines: &[line("fill_written_gb", "GB written"), line("updates_written_gb", "GB written for 500,000 updates")],
+    },
+    Section {
+        row: "large",
+        title: "one node with 1 GB of pods",
+        lines: &[
+            line("fill_s_per_gb", "fill, s per GB"),
+            line("list_s_per_gb", "list, s per GB"),
+            line("compaction_s_per_gb", "compaction, s per GB"),
+            line("snapshot_s_per_gb", "snapshot, s per GB"),
+            line("defrag_s_per_gb", "`defrag`, s per GB"),
+            headline("defrag_longest_put_ms", "longest put during `defrag`, ms"),
+            headline("file_bytes_per_pod", "database file, bytes per pod"),
+            line("heap_mib", "heap, MiB"),
+            line("ready_s", "ready after a kill, s"),
+        ],
+    },
+    Section {
+        row: "restore-pods",
+        title: "restore a snapshot of pods",
+        lines: &[
+            line("restore_and_start_s_per_gb", "s per GB, with the start"),
+            line("import_and_start_s_per_gb", "the same with `import etcd`"),
+        ],
+    },
+    Section {
+        row: "members",
+        title: "three members",
+        lines: &[
+            line("leader_put_us", "put through the leader, µs"),
+            line("follower_get_us", "get through a follower, µs"),
+            line("rate", "puts/s of 1000 clients"),
+            line("killed_ms", "pause when the leader is killed, ms"),
+            line("frozen_ms", "pause when it is frozen, ms"),
+        ],
+    },
+    Section {
+        row: "history",
+        title: "CPU time with kept history ÷ without",
+        lines: &[
+            line("mix_ratio", "80 % updates, at full speed"),
+            line("list_in_mix_ratio", "a list of 500 keys beside them"),
+            line("list_compacted_ratio", "that list after a compaction"),
+            line("list_versions_ratio", "a list of 100 keys with 200,000 versions"),
+        ],
+    },
+    Section {
+        row: "backup", title: "2,000 puts a second", lines: &[line("p99_ratio", "p99 with a backup ÷ without")]
+    },
+];

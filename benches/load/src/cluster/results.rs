@@ -1,0 +1,65 @@
+//! A run of the workload as one round of a row, for the tables.
+
+use std::path::PathBuf;
+
+use crate::Failure;
+use crate::bench::figures::{Figures, note, note_latencies};
+use crate::bench::record::{self, Record};
+use crate::bench::server::Kind;
+use crate::cluster::tally::Tally;
+use crate::cluster::usage::UsageLog;
+
+#[derive(Debug, clap::Args)]
+pub(super) struct ResultOptions {
+    /// Appends each server's figures to the results, as a round of the row with this name.
+    #[arg(long, requires = "servers", conflicts_with_all = ["endpoint", "overload"])]
+    row: Option<String>,
+    /// The results.
+    #[arg(long, default_value = "benches/results.jsonl", requires = "row")]
+    results: PathBuf,
+    /// The time that names this run, so that several commands make one run. By default now.
+    #[arg(long, env = "BENCH_RUN")]
+    run: Option<String>,
+}
+
+/// The round of one server, until its figures are known.
+pub(super) struct OpenRound {
+    record: Record,
+    results: PathBuf,
+}
+
+impl ResultOptions {
+    /// `None` without a row. Errors: the commit is unknown.
+    pub(super) fn begin(&self, kind: Kind) -> Result<Option<OpenRound>, Failure> {
+        let Some(row) = self.row.clone() else { return Ok(None) };
+        let record = Record { row, server: kind.name().to_owned(), ..Record::of_run(self.run.as_deref())? };
+        Ok(Some(OpenRound { record, results: self.results.clone() }))
+    }
+}
+
+impl OpenRound {
+    /// A run that has ended early has no figures: they would lack its slowest writes.
+    pub(super) fn append(self, tally: &Tally, usage: &UsageLog, outcome: &Result<(), Failure>) -> Result<(), Failure> {
+        let mut record = Record { bytes_by: usage.counts_by.to_owned(), ..self.record };
+        match outcome {
+            Ok(()) => record.figures = figures(tally, usage),
+            Err(failure) => record.missing = Some(failure.to_string()),
+        }
+        record::append(&self.results, &record)
+    }
+}
+
+fn figures(tally: &Tally, usage: &UsageLog) -> Figures {
+    let judged = tally.sum(|phase| !phase.is_judged_apart());
+    let writes = tally.sum(|_| true).writes.len().max(1) as f64;
+
+    let mut figures = Figures::new();
+    note_latencies(&mut figures, "", &judged.writes);
+    note_latencies(&mut figures, "event_", &judged.events);
+    note(&mut figures, "longest_pause_ms", tally.silence.as_secs_f64() * 1000.0);
+    note(&mut figures, "failed_attempts", tally.errors as f64);
+    note(&mut figures, "cpu_us", usage.cpu_micros() as f64 / writes);
+    note(&mut figures, "written_bytes", usage.written_bytes() as f64 / writes);
+    note(&mut figures, "heap_mib", usage.heap_kib_max() as f64 / 1024.0);
+    figures
+}
