@@ -32,7 +32,7 @@ pub enum Entry {
     OwnMember,
     /// The member has lost entries that it confirmed, and must not vote again.
     LostLog,
-    /// Where each term of Raft began.
+    /// Where each term of Raft ended.
     Terms,
     /// Members that call this one removed, although a quorum has gone on with it.
     Overruled,

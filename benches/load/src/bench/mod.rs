@@ -45,7 +45,7 @@ pub(crate) struct Arguments {
     #[arg(long, default_value_t = 10.0)]
     seconds: f64,
     /// The size of the row `large` at scale 1, in GB of values.
-    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..))]
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]
     gigabytes: u32,
     /// Decides which keys are drawn.
     #[arg(long, default_value_t = 1)]

@@ -263,6 +263,21 @@ mod tests {
     }
 
     #[test]
+    fn each_published_figure_has_three_rounds_of_one_commit() {
+        let records = record::read(&published().results).unwrap();
+        let commits: BTreeSet<&str> = records.iter().map(|record| record.commit.as_str()).collect();
+        assert!(commits.len() == 1 && commits.iter().all(|commit| !commit.ends_with('+')), "{commits:?}");
+
+        for section in SECTIONS {
+            let rounds = newest_rounds(&records, section.row);
+            for Line { figure, .. } in section.lines {
+                let has = |record: &&&Record| record.server == "sternpost" && record.figures.contains_key(*figure);
+                assert!(rounds.iter().filter(has).count() >= 3, "{figure} of {}", section.row);
+            }
+        }
+    }
+
+    #[test]
     fn a_figure_is_the_median_and_a_failed_round_leaves_none() {
         let mut records = Vec::from([30.0, 90.0, 20.0].map(|rate| round("sternpost", Some(rate))));
         records.push(round("etcd", Some(60.0)));

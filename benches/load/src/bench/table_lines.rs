@@ -26,7 +26,7 @@ const fn headline(figure: &'static str, heading: &'static str) -> Line {
 pub(super) const SECTIONS: &[Section] = &[
     Section {
         row: "nodes-5000",
-        title: "5,000 nodes",
+        title: "Kubernetes, 5,000 nodes",
         lines: &[
             headline("p99_ms", "p99 of writes, ms"),
             line("event_p99_ms", "p99 of events, ms"),
@@ -38,7 +38,7 @@ pub(super) const SECTIONS: &[Section] = &[
     },
     Section {
         row: "nodes-1000",
-        title: "1,000 nodes",
+        title: "Kubernetes, 1,000 nodes",
         lines: &[
             headline("p99_ms", "p99 of writes, ms"),
             line("event_p99_ms", "p99 of events, ms"),

@@ -1,8 +1,8 @@
 //! Writes a part to the tables, `index` in key order and `history` in revision order, and drops compacted versions.
 //!
 //! A flush writes each page that it changes, so larger parts and a cache that holds all dirty pages write less per put.
-//! Old versions are scattered in `history`, so a dropped version often costs a page of its own. `docs/reference/performance.md`
-//! has the bytes written per put.
+//! Old versions are scattered in `history`, so a dropped version often costs a page of its own. `benches/README.md`
+//! has the bytes written, in the row `written-2m`.
 
 use std::sync::Arc;
 
