@@ -9,7 +9,7 @@ use storage::access::{Access, PasswordHash, Permission, Role, User};
 use storage::{Change, ChangeKind, LeaseId, Revision, RevisionPair};
 
 use crate::format::claim::ClaimName;
-use crate::format::line::{LineSecret, RevisionTag};
+use crate::format::line::{LineDescription, LineSecret, RevisionTag};
 use crate::format::piece::TableChanges;
 use crate::writing::read_ahead::with_read_ahead;
 use crate::{
@@ -175,6 +175,16 @@ fn a_line_is_chosen_unasked_only_if_no_other_may_have_a_later_state() {
         assert_eq!([Moment::Time(25), Moment::Revision(Revision(2))].map(|at| chosen(at, &names)), [Some(line(1)); 2]);
         assert!(Pruning::before(&catalog(&names), None, u64::MAX).is_err());
     }
+}
+
+#[test]
+fn the_descriptions_of_0_3_0_and_0_4_0_are_read() {
+    let older = r#"{"format":1,"cluster":"ed73eeee7f534f90","begun_ms":1798331088190,"parent":null}"#;
+    let newer =
+        r#"{"format":1,"cluster":"9352d99afde840d8","begun_ms":1798522476165,"parent":null,"keep_ms":604800000}"#;
+    let keep_ms = |json: &str| serde_json::from_str::<LineDescription>(json).expect("a description").keep_ms;
+
+    assert_eq!([keep_ms(older), keep_ms(newer)], [None, Some(604_800_000)]);
 }
 
 #[test]

@@ -1,10 +1,14 @@
 //! The bytes of records and packets, and the rules for versions.
 
+use std::path::Path;
+
+use storage::data_dir::write_atomic;
 use storage::fs::sim::Prng;
 use storage::{MemberId, Position};
 
 use super::simulation::{new_store, reopen};
 use crate::encoding::{decode, encode};
+use crate::guards::last_copy::TermsFile;
 use crate::node::RaftNode;
 use crate::records::{HardRecord, LogEntry, RaftRecord};
 use crate::*;
@@ -85,6 +89,28 @@ fn the_bytes_of_the_terms_are_fixed() {
     let hash = storage::Digest::default().chain(b"x").0;
     let expected = [&[3, 1, 6, 2, 8, 4, 9][..], &[3, 2], &hash, &[4], &hash, &[5], &hash].concat();
     assert_eq!(packet(&store::TermEnds::of(&store))[8..], expected);
+}
+
+/// Release 0.4.0 wrote this file in term 4. Term 3 ended at index 3.
+#[test]
+fn the_stored_file_of_the_terms_is_read() {
+    let stored: [u8; 48] = [
+        40, 0, 0, 0, 199, 196, 91, 180, 2, 0, 0, 3, 3, 2, 3, 179, 142, 84, 67, 21, 254, 245, 7, 48, 17, 47, 180, 30,
+        136, 118, 204, 4, 137, 10, 137, 132, 118, 172, 31, 141, 169, 178, 99, 247, 95, 58, 55, 137,
+    ];
+    let (disk, store) = new_store();
+    store.found(Position(0), table()).unwrap();
+    store.go_on_from(LogPoint { index: 100, term: 9, table: table() }).unwrap();
+    write_atomic(&disk, Path::new("/raft/terms"), &stored).unwrap();
+
+    TermsFile::recall(&store, &disk, Path::new("/raft"));
+    let terms = store::TermEnds::of(&store);
+    assert_eq!([3, 4].map(|index| terms.include(store::EntryName { term: 3, index })), [true, false]);
+
+    let (_disk, other) = new_store();
+    other.found(Position(0), table()).unwrap();
+    other.append(vec![LogEntry { term: 3, ..entry(1) }], other.hard()).unwrap();
+    assert!(terms.contradict(&store::TermEnds::of(&other)), "the first frame of term 3 is another");
 }
 
 #[test]

@@ -13,6 +13,7 @@ mod harmless;
 mod healing;
 mod last_copy;
 mod leases;
+mod nested_samples;
 mod rejoining;
 mod relay;
 mod restores;

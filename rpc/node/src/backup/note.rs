@@ -70,3 +70,26 @@ pub fn write(dir: &Path, note: &LineNote) -> io::Result<()> {
     fs::rename(&unfinished, Entry::BackupLine.path(dir))?;
     fs::File::open(dir)?.sync_all()
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A note that cannot be read counts as missing, and the store would lose its prefix.
+    #[test]
+    fn the_notes_of_0_4_0_keep_their_bytes() {
+        let writes = concat!(
+            r#"{"writes":{"line":{"id":"01a2c04b16858d2e62cd","parent":null,"#,
+            r#""secret":[1,167,146,94,217,210,252,112,105,236,108,224,105,210,215,90,"#,
+            r#"207,36,92,12,134,101,89,150,45,42,244,144,43,16,13,46]},"inode":9996356}}"#,
+        );
+        let restored = r#"{"restored":{"line":"01a2c04b16858d2e62cd","revision":2}}"#;
+        let dir = tempfile::tempdir().expect("a directory");
+
+        for text in [writes, restored] {
+            fs::write(dir.path().join("backup-line"), text).expect("it is writable");
+            let note = stored(dir.path()).expect("a note");
+            assert_eq!(serde_json::to_string(&note).expect("JSON"), text);
+        }
+    }
+}

@@ -87,3 +87,17 @@ impl DirectoryNote {
         Error::io(format!("{verb} {}", self.path(dir).display()), error)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_overruled_members_of_0_4_0_are_read() {
+        let dir = tempfile::tempdir().expect("a directory");
+        fs::write(dir.path().join("overruled"), "57466db315a9df42\n").expect("it is writable");
+
+        let ids = DirectoryNote::Overruled.read_ids(dir.path()).expect("the ids");
+        assert_eq!(ids, BTreeSet::from([MemberId(0x5746_6db3_15a9_df42)]));
+    }
+}
