@@ -78,6 +78,7 @@ pub(crate) struct Arguments {
 /// Measures what was asked for. Errors: a row is unknown; a server failed, after everything else was measured.
 pub(crate) async fn run(arguments: &Arguments) -> Result<(), Failure> {
     let chosen = choose(&arguments.rows)?;
+    record::open(&arguments.results)?;
     let mut place = Place::new(&arguments.place, !arguments.no_loop, arguments.keep_disk)?;
     let proto = Record {
         scale: arguments.scale,

@@ -1,6 +1,6 @@
 //! Results: a file with one line of JSON for each round of each server.
 
-use std::fs::{self, OpenOptions};
+use std::fs::{self, File, OpenOptions};
 use std::io::Write as _;
 use std::path::Path;
 
@@ -54,9 +54,15 @@ impl Record {
     }
 }
 
+/// Opens the results to append. A run does that first, so that a wrong path wastes no measurement.
+pub(crate) fn open(path: &Path) -> Result<File, Failure> {
+    let opened = OpenOptions::new().create(true).append(true).open(path);
+    Ok(opened.map_err(|error| format!("{}: {error}", path.display()))?)
+}
+
 /// Appends one line.
 pub(crate) fn append(path: &Path, record: &Record) -> Result<(), Failure> {
-    let mut file = OpenOptions::new().create(true).append(true).open(path)?;
+    let mut file = open(path)?;
     let line = serde_json::to_string(record)? + "\n";
     Ok(file.write_all(line.as_bytes())?)
 }

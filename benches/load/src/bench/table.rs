@@ -31,8 +31,8 @@ pub(crate) struct Arguments {
 #[derive(Clone, Copy, Debug)]
 struct Summary {
     median: f64,
-    /// Half of the distance between the least and the most, over the median.
-    spread: f64,
+    least: f64,
+    most: f64,
 }
 
 /// The rounds of one row in one run, summed up by server and figure.
@@ -45,6 +45,9 @@ struct Measured<'a> {
 /// Prints the table, or writes the tables into their pages.
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let records = record::read(&arguments.results)?;
+    if SECTIONS.iter().all(|section| newest_rounds(&records, section.row).is_empty()) {
+        return Err(format!("{} has no row of the table", arguments.results.display()).into());
+    }
     if arguments.print {
         print!("{}", whole_table(&records));
         return Ok(());
@@ -108,7 +111,7 @@ fn whole_table(records: &[Record]) -> String {
     format!("{text}\n{}", String::from_iter(origins))
 }
 
-/// The headline figures, and every figure in which etcd is ahead.
+/// The headlines, and every line in which etcd is ahead.
 fn front_table(records: &[Record]) -> String {
     let mut text = String::from("| work | figure | Sternpost | etcd | ratio |\n|---|---|--:|--:|--:|\n");
     for section in SECTIONS {
@@ -176,7 +179,8 @@ impl<'a> Measured<'a> {
     }
 
     fn etcd_is_ahead(&self, figure: &str) -> bool {
-        self.pair(figure).is_some_and(|(ours, theirs)| is_better(figure, theirs, ours))
+        self.failed.contains("sternpost")
+            || self.pair(figure).is_some_and(|(ours, theirs)| is_better(figure, theirs, ours))
     }
 
     fn ratio(&self, figure: &str) -> String {
@@ -199,16 +203,19 @@ impl Summary {
         let at = |index: usize| values.get(index).copied().unwrap_or(f64::NAN);
         let last = values.len().saturating_sub(1);
         let median = (at(last / 2) + at(last.div_ceil(2))) / 2.0;
-        let spread = if median == 0.0 { 0.0 } else { (at(last) - at(0)) / 2.0 / median };
-        Summary { median, spread }
+        Summary { median, least: at(0), most: at(last) }
+    }
+
+    fn digits(self) -> usize {
+        if self.median < 10.0 { 2 } else { 0 }
     }
 
     fn rounded(self) -> String {
-        grouped(self.median, if self.median < 10.0 { 2 } else { 0 })
+        grouped(self.median, self.digits())
     }
 
     fn with_spread(self) -> String {
-        format!("{} ±{:.0} %", self.rounded(), self.spread * 100.0)
+        format!("{} [{}–{}]", self.rounded(), grouped(self.least, self.digits()), grouped(self.most, self.digits()))
     }
 }
 
@@ -270,9 +277,12 @@ mod tests {
 
         for section in SECTIONS {
             let rounds = newest_rounds(&records, section.row);
+            let of = |server: &str| rounds.iter().filter(|record| record.server == server).count();
+            assert!(rounds.iter().all(|record| of(&record.server) >= 3), "{}", section.row);
+
+            let measured = Measured::newest(&records, section.row);
             for Line { figure, .. } in section.lines {
-                let has = |record: &&&Record| record.server == "sternpost" && record.figures.contains_key(*figure);
-                assert!(rounds.iter().filter(has).count() >= 3, "{figure} of {}", section.row);
+                assert!(measured.median("sternpost", figure).is_some(), "{figure} of {}", section.row);
             }
         }
     }
@@ -281,10 +291,10 @@ mod tests {
     fn a_figure_is_the_median_and_a_failed_round_leaves_none() {
         let mut records = Vec::from([30.0, 90.0, 20.0].map(|rate| round("sternpost", Some(rate))));
         records.push(round("etcd", Some(60.0)));
-        assert!(whole_table(&records).contains("| objects/s | 30 ±117 % | 60 ±0 % |  | 0.50 |"));
+        assert!(whole_table(&records).contains("| objects/s | 30 [20–90] | 60 [60–60] |  | 0.50 |"));
 
         records.push(round("etcd", None));
-        assert!(whole_table(&records).contains("| objects/s | 30 ±117 % | failed |  |  |"));
+        assert!(whole_table(&records).contains("| objects/s | 30 [20–90] | failed |  |  |"));
     }
 
     #[test]

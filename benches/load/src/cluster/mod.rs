@@ -115,8 +115,14 @@ async fn run_each(common: &Common, arguments: &Arguments) -> Result<(), Failure>
     }
     for &kind in &arguments.servers {
         let round = arguments.results.begin(kind)?;
-        let store = Store::start(kind, arguments, plan.quota_bytes).await?;
-        failed.extend(judge(plan, store, arguments, timeline.as_ref(), round).await?);
+        let judged = match Store::start(kind, arguments, plan.quota_bytes).await {
+            Ok(store) => judge(plan, store, arguments, timeline.as_ref(), round.as_ref()).await,
+            Err(failure) => Err(failure),
+        };
+        if let (Some(round), Err(failure)) = (&round, &judged) {
+            round.append_failure(&failure.to_string())?;
+        }
+        failed.extend(judged?);
     }
     if failed.is_empty() { Ok(()) } else { Err(format!("not passed: {}", failed.join("; ")).into()) }
 }
@@ -127,7 +133,7 @@ async fn judge(
     mut store: Store,
     arguments: &Arguments,
     timeline: Option<&TimelineFile>,
-    round: Option<OpenRound>,
+    round: Option<&OpenRound>,
 ) -> Result<Option<String>, Failure> {
     println!("\n{}", store.name);
     let run = Rc::new(Run::new(plan, arguments.apiservers, Rc::clone(&store.members)));
@@ -172,7 +178,7 @@ async fn judge(
         file.append(&tally.timeline.csv(&store.name, &tally.phases))?;
     }
     if let Some(round) = round {
-        round.append(&run.tally.borrow(), &usage, &outcome)?;
+        round.append(&run, &usage, &outcome)?;
     }
     Ok((!passed).then(|| store.name.clone()))
 }

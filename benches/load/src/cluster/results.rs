@@ -6,17 +6,19 @@ use crate::Failure;
 use crate::bench::figures::{Figures, note, note_latencies};
 use crate::bench::record::{self, Record};
 use crate::bench::server::Kind;
+use crate::cluster::run::Run;
 use crate::cluster::tally::Tally;
 use crate::cluster::usage::UsageLog;
+use crate::cluster::verdict::lost_and_invented_events;
 
 #[derive(Debug, clap::Args)]
 pub(super) struct ResultOptions {
     /// Appends each server's figures to the results, as a round of the row with this name.
-    #[arg(long, requires = "servers", conflicts_with_all = ["endpoint", "overload"])]
+    #[arg(long, requires_all = ["servers", "results"], conflicts_with_all = ["endpoint", "overload"])]
     row: Option<String>,
     /// The results.
-    #[arg(long, default_value = "benches/results.jsonl", requires = "row")]
-    results: PathBuf,
+    #[arg(long, requires = "row")]
+    results: Option<PathBuf>,
     /// The time that names this run, so that several commands make one run. By default now.
     #[arg(long, env = "BENCH_RUN")]
     run: Option<String>,
@@ -29,23 +31,33 @@ pub(super) struct OpenRound {
 }
 
 impl ResultOptions {
-    /// `None` without a row. Errors: the commit is unknown.
+    /// `None` without a row. Errors: the commit is unknown; the results cannot be written.
     pub(super) fn begin(&self, kind: Kind) -> Result<Option<OpenRound>, Failure> {
-        let Some(row) = self.row.clone() else { return Ok(None) };
+        let Some((row, results)) = self.row.clone().zip(self.results.clone()) else { return Ok(None) };
+        record::open(&results)?;
         let record = Record { row, server: kind.name().to_owned(), ..Record::of_run(self.run.as_deref())? };
-        Ok(Some(OpenRound { record, results: self.results.clone() }))
+        Ok(Some(OpenRound { record, results }))
     }
 }
 
 impl OpenRound {
-    /// A run that has ended early has no figures: they would lack its slowest writes.
-    pub(super) fn append(self, tally: &Tally, usage: &UsageLog, outcome: &Result<(), Failure>) -> Result<(), Failure> {
-        let mut record = Record { bytes_by: usage.counts_by.to_owned(), ..self.record };
-        match outcome {
-            Ok(()) => record.figures = figures(tally, usage),
-            Err(failure) => record.missing = Some(failure.to_string()),
+    /// A run that has ended early has no figures: they would lack its slowest writes. Neither has one with wrong events.
+    pub(super) fn append(&self, run: &Run, usage: &UsageLog, outcome: &Result<(), Failure>) -> Result<(), Failure> {
+        match (outcome, lost_and_invented_events(run)) {
+            (Err(failure), _) => self.append_failure(&failure.to_string()),
+            (Ok(()), (0, 0)) => {
+                let figures = figures(&run.tally.borrow(), usage);
+                let record = Record { figures, bytes_by: usage.counts_by.to_owned(), ..self.record.clone() };
+                record::append(&self.results, &record)
+            }
+            (Ok(()), (lost, invented)) => {
+                self.append_failure(&format!("{lost} lost events, {invented} without a write"))
+            }
         }
-        record::append(&self.results, &record)
+    }
+
+    pub(super) fn append_failure(&self, reason: &str) -> Result<(), Failure> {
+        record::append(&self.results, &Record { missing: Some(reason.to_owned()), ..self.record.clone() })
     }
 }
 

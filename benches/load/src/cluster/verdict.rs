@@ -50,6 +50,14 @@ impl Condition {
     }
 }
 
+/// The writes without an event, and the events without a write.
+pub(super) fn lost_and_invented_events(run: &Run) -> (usize, usize) {
+    let unseen_deletions = run.tally.borrow().unseen_deletions;
+    let lost = ledgers(run).map(|ledger| ledger.borrow().missing()).sum();
+    let invented = ledgers(run).map(|ledger| ledger.borrow().unexplained().saturating_sub(unseen_deletions)).sum();
+    (lost, invented)
+}
+
 /// `outcome` says whether the load and the audit have come to their ends.
 pub(super) fn conditions(run: &Run, usage: &UsageLog, outcome: &Result<(), Failure>) -> Vec<Condition> {
     let tally = run.tally.borrow();
@@ -61,9 +69,7 @@ pub(super) fn conditions(run: &Run, usage: &UsageLog, outcome: &Result<(), Failu
         Some(first) => format!("{}; the first: {first}", tally.errors),
         None => format!("none; {} attempts were repeated because a member was away", tally.excused),
     };
-    let lost: usize = ledgers(run).map(|ledger| ledger.borrow().missing()).sum();
-    let invented: usize =
-        ledgers(run).map(|ledger| ledger.borrow().unexplained().saturating_sub(tally.unseen_deletions)).sum();
+    let (lost, invented) = lost_and_invented_events(run);
     let events = Condition::on_answers(
         "no lost event",
         lost + invented == 0,

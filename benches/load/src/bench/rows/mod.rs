@@ -1,4 +1,4 @@
-//! The rows: what each measures and what is wanted of it. Those of a group share a server and what it was filled with.
+//! The rows: what each measures. Those of a group share a server and what it was filled with.
 
 mod backup;
 mod catalogue;
