@@ -134,7 +134,7 @@ pub(super) const SECTIONS: &[Section] = &[
             line("leader_put_us", "put through the leader, µs"),
             line("follower_get_us", "get through a follower, µs"),
             line("rate", "puts/s of 1000 clients"),
-            line("peak_mib", "memory of the leader meanwhile, MiB"),
+            line("peak_mib", "leader under 1000 clients, MiB"),
             line("killed_ms", "pause when the leader is killed, ms"),
             line("frozen_ms", "pause when it is frozen, ms"),
         ],
