@@ -36,7 +36,7 @@ pub(crate) struct Arguments {
     #[arg(required = true)]
     rows: Vec<String>,
     /// Rounds; each has every server once.
-    #[arg(long, default_value_t = 3)]
+    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..))]
     rounds: u32,
     /// What to multiply numbers of keys, watches and leases with, and the time.
     #[arg(long, default_value_t = 1.0)]
@@ -78,6 +78,14 @@ pub(crate) struct Arguments {
 /// Measures what was asked for. Errors: a row is unknown; a server failed, after everything else was measured.
 pub(crate) async fn run(arguments: &Arguments) -> Result<(), Failure> {
     let chosen = choose(&arguments.rows)?;
+    if ![arguments.seconds, arguments.scale].iter().all(|number| (0.0..1e6).contains(number)) {
+        return Err("--seconds and --scale take a number from 0 to a million".into());
+    }
+    let is_wanted = |kind| arguments.servers.is_empty() || arguments.servers.contains(kind);
+    if !chosen.iter().flat_map(|(group, _)| group.servers).any(is_wanted) {
+        return Err("these rows measure none of --servers".into());
+    }
+
     record::open(&arguments.results)?;
     let mut place = Place::new(&arguments.place, !arguments.no_loop, arguments.keep_disk)?;
     let proto = Record {

@@ -11,6 +11,8 @@ use crate::{Failure, process};
 const MIB: u64 = 1024 * 1024;
 /// Room for the journal and inodes of a file system.
 const OVERHEAD_MIB: u64 = 256;
+/// While this file exists, `data` and `image` beside it are ours to delete.
+const CLAIM: &str = "claimed-by-load";
 
 /// A directory for one server at a time.
 pub(crate) struct Place {
@@ -27,6 +29,8 @@ impl Place {
     /// The file behind them is left for the next one if `keep`.
     pub(crate) fn new(root: &Path, loops: bool, keep: bool) -> Result<Place, Failure> {
         fs::create_dir_all(root)?;
+        claim(root)?;
+
         let loops = loops && rustix::process::geteuid().is_root();
         let shared_disk = process::disk_named(fs::metadata(root)?.dev());
         Ok(Place { root: root.canonicalize()?, loops, keep, device: None, shared_disk })
@@ -117,7 +121,20 @@ impl Drop for Place {
         self.clear();
         if !self.keep {
             drop(fs::remove_file(self.root.join("image")));
+            drop(fs::remove_file(self.root.join(CLAIM)));
         }
+    }
+}
+
+/// Errors: `root` has an entry that a run would delete, and that no run has left.
+fn claim(root: &Path) -> Result<(), Failure> {
+    let foreign =
+        ["data", "image"].map(|name| root.join(name)).into_iter().find(|path| path.is_symlink() || path.exists());
+    match foreign.filter(|_| !root.join(CLAIM).exists()) {
+        Some(path) => {
+            Err(format!("{} exists, and a run would delete it; choose another --place", path.display()).into())
+        }
+        None => Ok(fs::write(root.join(CLAIM), "")?),
     }
 }
 
@@ -175,4 +192,26 @@ pub(crate) fn output(program: &str, arguments: &[&str]) -> Result<String, Failur
         );
     }
     Ok(String::from_utf8_lossy(&ran.stdout).trim().to_owned())
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "tests")]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_place_deletes_only_what_a_run_has_made() {
+        let root = std::env::temp_dir().join(format!("load-place-{}", std::process::id()));
+        let mut killed = Place::new(&root, false, false).unwrap();
+        killed.make_fresh(0, false).unwrap();
+        drop(Place::new(&root, false, false).unwrap());
+        assert!(!root.join("data").exists(), "the remains of a run are deleted");
+        drop(killed);
+
+        fs::create_dir_all(root.join("data/precious")).unwrap();
+        let refusal = Place::new(&root, false, false).err().unwrap().to_string();
+        assert!(refusal.contains("data exists"), "{refusal}");
+        assert!(root.join("data/precious").exists());
+        fs::remove_dir_all(root).unwrap();
+    }
 }

@@ -264,7 +264,9 @@ impl Server {
         };
         let Some(status) = ended else { return Ok(()) };
         let said = std::fs::read_to_string(&self.output).unwrap_or_default();
-        let last = said.lines().rev().take(3).collect::<Vec<_>>().join(" / ");
+        // A refused flag is named before the usage text, and any other failure at the end.
+        let lines: Vec<&str> = said.lines().collect();
+        let last = [lines.first(), lines.last()].into_iter().flatten().copied().collect::<Vec<_>>().join(" … ");
         Err(format!("{} ended, {status}: {last}", self.kind.name()).into())
     }
 
