@@ -23,33 +23,19 @@ const fn headline(figure: &'static str, heading: &'static str) -> Line {
     Line { figure, heading, is_headline: true }
 }
 
+const WORKLOAD: &[Line] = &[
+    headline("p99_ms", "p99 of writes, ms"),
+    line("p999_ms", "p99.9 of writes, ms"),
+    line("event_p99_ms", "p99 of events, ms"),
+    line("longest_pause_ms", "longest pause, ms"),
+    headline("cpu_us", "CPU µs per write"),
+    headline("written_bytes", "bytes written per write"),
+    headline("heap_mib", "heap, MiB"),
+];
+
 pub(super) const SECTIONS: &[Section] = &[
-    Section {
-        row: "nodes-5000",
-        title: "Kubernetes, 5,000 nodes",
-        lines: &[
-            headline("p99_ms", "p99 of writes, ms"),
-            line("p999_ms", "p99.9 of writes, ms"),
-            line("event_p99_ms", "p99 of events, ms"),
-            line("longest_pause_ms", "longest pause, ms"),
-            headline("cpu_us", "CPU µs per write"),
-            headline("written_bytes", "bytes written per write"),
-            headline("heap_mib", "heap, MiB"),
-        ],
-    },
-    Section {
-        row: "nodes-1000",
-        title: "Kubernetes, 1,000 nodes",
-        lines: &[
-            headline("p99_ms", "p99 of writes, ms"),
-            line("p999_ms", "p99.9 of writes, ms"),
-            line("event_p99_ms", "p99 of events, ms"),
-            line("longest_pause_ms", "longest pause, ms"),
-            headline("cpu_us", "CPU µs per write"),
-            headline("written_bytes", "bytes written per write"),
-            headline("heap_mib", "heap, MiB"),
-        ],
-    },
+    Section { row: "nodes-5000", title: "Kubernetes, 5,000 nodes", lines: WORKLOAD },
+    Section { row: "nodes-1000", title: "Kubernetes, 1,000 nodes", lines: WORKLOAD },
     Section {
         row: "tls-put",
         title: "put 1 KiB, mutual TLS, 1000 clients",
