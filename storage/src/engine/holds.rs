@@ -33,7 +33,7 @@ impl RevisionHolds {
 
     /// Notes a step of the holder. False if the hold has ended.
     pub(super) fn renew(&self, hold: &Arc<RevisionHold>, now: Duration) -> bool {
-        *lock(&hold.last_step) = now;
+        hold.note_step(now);
         self.0.iter().any(|known| known.as_ptr() == Arc::as_ptr(hold))
     }
 
@@ -53,6 +53,11 @@ impl RevisionHolds {
 impl RevisionHold {
     pub(crate) fn revision(&self) -> Revision {
         self.revision
+    }
+
+    /// Keeps the hold from counting as stalled.
+    pub(crate) fn note_step(&self, now: Duration) {
+        *lock(&self.last_step) = now;
     }
 }
 

@@ -103,10 +103,11 @@ impl KeyspaceBuilder {
     /// Compacts the revisions that are older than `retention`, and defragments the database file, on a background
     /// thread. Current values and [kept history](KeyspaceBuilder::history) stay. The setting is not stored.
     ///
-    /// - Age is wall-clock time, and includes the time for which the directory was closed.
+    /// - Age includes the time for which the directory was closed. A retention of zero keeps only current values.
     /// - The revisions that an open watch has yet to read stay.
     /// - A nearly full store is compacted early if that frees enough space, and puts wait for that. Only the last 1 to 3
     ///   seconds stay then, so a watch that is further behind ends with `Compacted`.
+    /// - If the store is full, `open` does that first, before any watch can resume. That usually takes 1 to 5 seconds.
     ///
     /// [`Keyspace::auto_compaction_stats`] reports the work.
     ///

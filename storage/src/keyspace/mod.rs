@@ -361,6 +361,13 @@ impl Keyspace {
         self.inner.shared.failed().await
     }
 
+    /// For a server whose own thread has panicked: ends the keyspace, and returns the error that has ended it.
+    #[doc(hidden)]
+    pub fn fail_after_panic(&self) -> Error {
+        self.inner.shared.panicked("server");
+        self.inner.shared.failure().expect("a panic fails the keyspace")
+    }
+
     /// Refuses new commands with `Stopped`, finishes running ones, ends watch streams, flushes, and releases the
     /// directory. Later reads fail with `Stopped`. Blocks. Errors: the error that ended the keyspace before.
     pub fn close(&self) -> Result<(), Error> {
@@ -446,6 +453,15 @@ impl KeyspaceInner {
 
 impl Drop for KeyspaceOwner {
     fn drop(&mut self) {
-        self.0.end(QueueEnd::Abrupt);
+        if !open::is_store_thread() {
+            return self.0.end(QueueEnd::Abrupt);
+        }
+
+        // A waker has dropped the task with the last handle, and this thread cannot join itself.
+        let inner = self.0.clone();
+        let ending = std::thread::Builder::new().name("ending".to_owned()).spawn(move || inner.end(QueueEnd::Abrupt));
+        if ending.is_err() {
+            self.0.shared.queue.end(QueueEnd::Abrupt);
+        }
     }
 }

@@ -2,6 +2,7 @@
 //!
 //! The repairs of log and base wait until the replay has succeeded, so a refused start changes no byte.
 
+use std::cell::Cell;
 use std::ops::RangeInclusive;
 use std::path::Path;
 use std::sync::Arc;
@@ -364,6 +365,15 @@ impl Threads {
     }
 }
 
+thread_local! {
+    static IS_STORE_THREAD: Cell<bool> = const { Cell::new(false) };
+}
+
+/// True on a thread that `spawn` has started. Such a thread runs a caller's code only in wakers.
+pub(super) fn is_store_thread() -> bool {
+    IS_STORE_THREAD.get()
+}
+
 /// Starts a thread. A panic in `work` fails the keyspace. `last` always runs, so that no caller is left waiting.
 pub(super) fn spawn(
     name: &'static str,
@@ -373,6 +383,7 @@ pub(super) fn spawn(
 ) -> Result<JoinHandle<()>, Error> {
     let shared = shared.clone();
     let guarded = move || {
+        IS_STORE_THREAD.set(true);
         // Unwind safe: unfinished changes are above every reader's revision, and no further write is accepted.
         if std::panic::catch_unwind(std::panic::AssertUnwindSafe(work)).is_err() {
             shared.panicked(name);

@@ -24,7 +24,7 @@ use crate::read::Sources;
 ///
 /// It reads pages of about 1 MiB at most, and may block on the disk for each. It does not keep the keyspace open.
 ///
-/// A scan outlives a compaction of its revision, unless puts lack space or it reads no page for 30 seconds. An error is
+/// A scan outlives a compaction of its revision, unless puts lack space or no key is taken for 30 seconds. An error is
 /// its last item: `Compacted`, `Future`, `Stopped`, `Io` or `Corrupt`.
 #[must_use = "a scan reads nothing until it is iterated"]
 pub struct Scan {
@@ -150,6 +150,9 @@ impl Scan {
     fn step(&mut self, side: ScanSide) -> Poll<Option<Result<KeyValue, Error>>> {
         self.has_begun = true;
         if let Some(kv) = self.page(side).pop_front() {
+            if let Ok(hold) = &self.hold {
+                hold.note_step(self.keyspace.inner.shared.clock.monotonic());
+            }
             return Poll::Ready(Some(Ok(kv)));
         }
         if self.unread.is_empty() {

@@ -120,6 +120,7 @@ impl Watch {
 
     /// Reports progress after each `interval` without a batch. A report is a batch without events: no event up to its
     /// revision follows. Store that revision as a bookmark, so that a watch of quiet keys can resume after a compaction.
+    /// A watch that starts in the future reports nothing until the store gets there.
     ///
     /// ```
     /// # use std::time::Duration;
@@ -176,8 +177,15 @@ impl Watch {
 
         // A stream that has work left wakes the task itself.
         let Some(taken) = self.stream.taken_up_to() else { return Poll::Pending };
-        self.next_revision = self.next_revision.max(taken.next());
-        Poll::Ready(Ok(WatchBatch { revision: Revision(self.next_revision.0 - 1), events: Vec::new() }))
+        if taken.next() < self.next_revision {
+            // The store has not reached the watch's start. The next poll registers the new timer.
+            progress.due = self.timers.sleep(progress.interval);
+            context.waker().wake_by_ref();
+            return Poll::Pending;
+        }
+
+        self.next_revision = taken.next();
+        Poll::Ready(Ok(WatchBatch { revision: taken, events: Vec::new() }))
     }
 
     fn accept(&mut self, message: WatchMessage) {

@@ -1,7 +1,9 @@
 //! A keyspace that compacts and defragments by itself.
 
+use std::sync::atomic::{AtomicU64, Ordering};
+
 use storage::fs::FileSystem;
-use storage::{DeleteRange, Error, KeyRange, WatchSpec};
+use storage::{Clock, DeleteRange, Error, KeyRange, WatchSpec};
 
 use super::*;
 
@@ -136,4 +138,54 @@ fn an_idle_store_frees_what_a_small_write_has_replaced() {
         machine.pass(&keyspace, 1);
         keyspace.status().swept == newest
     });
+}
+
+#[test]
+fn the_first_put_after_open_succeeds_if_a_compaction_frees_the_full_store() {
+    let disk = SimFs::new();
+    let options = Options { quota_bytes: Some(4 << 20), ..never_flushing() };
+    let builder = || Keyspace::builder("/data").file_system(disk.clone()).options(options.clone());
+    let keyspace = builder().open().unwrap();
+    let write = |key: u8| keyspace.put(Put::new([key], vec![key; 50_000]).unwrap()).wait();
+    assert_eq!((0..=255).find_map(|key| write(key).err()), Some(Error::NoSpace));
+    keyspace.delete_range(DeleteRange::new(KeyRange::all())).wait().unwrap();
+    keyspace.close().unwrap();
+
+    let keyspace = builder().auto_compact(Duration::MAX).open().unwrap();
+    assert_eq!(keyspace.auto_compaction_stats().early_compactions, 1);
+    put(&keyspace, "a", [0; 50_000]);
+}
+
+/// A clock whose time of day can be wrong.
+#[derive(Debug)]
+struct SkewedClock {
+    right: Arc<HandClock>,
+    ahead_ms: AtomicU64,
+}
+
+impl Clock for SkewedClock {
+    fn monotonic(&self) -> Duration {
+        self.right.monotonic()
+    }
+
+    fn wall_ms(&self) -> u64 {
+        self.right.wall_ms() + self.ahead_ms.load(Ordering::SeqCst)
+    }
+}
+
+#[test]
+fn revisions_age_after_a_write_under_a_clock_that_was_ahead() {
+    let machine = Machine::new();
+    let clock = Arc::new(SkewedClock { right: machine.clock.clone(), ahead_ms: AtomicU64::new(365 * 86_400_000) });
+    let environment = Environment { clock: clock.clone(), ..Environment::system() };
+    let keyspace = machine.builder().environment(environment).auto_compact(MINUTE).open().unwrap();
+    put(&keyspace, "a", "1");
+
+    clock.ahead_ms.store(0, Ordering::SeqCst);
+    let [_, newest] = ["2", "3"].map(|value| put(&keyspace, "a", value));
+    eventually(|| {
+        machine.pass(&keyspace, 1);
+        keyspace.status().compacted == newest
+    });
+    assert!(clock.monotonic() >= MINUTE);
 }

@@ -1,5 +1,8 @@
 //! What a keyspace and its futures do when one of them is dropped or closed.
 
+use std::sync::Mutex;
+use std::task::Wake;
+
 use storage::{Error, KeyRange, RangeRequest, Txn, WatchSpec};
 
 use super::*;
@@ -70,4 +73,32 @@ fn a_dropped_compaction_runs_beside_a_watch_and_before_the_close() {
     let revision = write_and_compact();
     keyspace.close().unwrap();
     assert_eq!(keyspace.status().compacted, revision);
+}
+
+/// The task of an executor that has shut down: its waker drops it.
+struct OrphanedTask {
+    keyspace: Mutex<Option<Keyspace>>,
+    dropped: std::sync::mpsc::Sender<()>,
+}
+
+impl Wake for OrphanedTask {
+    fn wake(self: Arc<Self>) {
+        drop(self.keyspace.lock().unwrap().take());
+        _ = self.dropped.send(());
+    }
+}
+
+#[test]
+fn a_waker_may_drop_the_last_handle() {
+    let machine = Machine::new();
+    let keyspace = machine.open();
+    let mut watch = keyspace.watch(WatchSpec::key("a").unwrap()).unwrap();
+    let permit = keyspace.reserve().wait().unwrap();
+    let (dropped, has_dropped) = std::sync::mpsc::channel();
+    let waker = Waker::from(Arc::new(OrphanedTask { keyspace: Mutex::new(Some(keyspace)), dropped }));
+    assert!(Pin::new(&mut watch).poll_next(&mut Context::from_waker(&waker)).is_pending());
+
+    drop(permit.put(Put::new("a", "1").unwrap()));
+    has_dropped.recv_timeout(Duration::from_secs(120)).unwrap();
+    eventually(|| machine.builder().open().is_ok());
 }

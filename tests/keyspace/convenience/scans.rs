@@ -143,3 +143,21 @@ fn after_gives_exactly_the_lower_keys_of_a_descending_range() {
         }
     }
 }
+
+#[test]
+fn a_slow_reader_keeps_its_revision_within_a_page() {
+    let machine = Machine::new();
+    let keyspace = machine.open();
+    (0..9).for_each(|key| _ = put(&keyspace, [key], vec![key; 300_000]));
+    let scan = keyspace.scan_prefix("");
+    let emptied = keyspace.delete_range(DeleteRange::new(KeyRange::all())).wait().unwrap().revision;
+    keyspace.compact(emptied.0).wait().unwrap();
+
+    let slowly = scan.inspect(|_| {
+        machine.pass(&keyspace, 20);
+        // The thread that flushes also ends stalled holds.
+        put(&keyspace, "other", "");
+        keyspace.flush().unwrap();
+    });
+    assert!(slowly.map(|kv| kv.unwrap().value[0]).eq(0..9));
+}

@@ -82,3 +82,18 @@ fn progress_never_passes_an_event_of_a_lagging_watch() {
         }
     });
 }
+
+#[test]
+fn progress_names_no_revision_of_the_future() {
+    let machine = Machine::new();
+    let keyspace = machine.open();
+    let mut watch = keyspace.watch(spec().starting_at(4)).unwrap().with_progress(Duration::from_secs(10));
+    machine.pass(&keyspace, 10);
+    assert!(poll_once(&mut watch.next_batch()).is_pending());
+
+    let [_, reached] = ["1", "2"].map(|value| put(&keyspace, "other", value));
+    eventually(|| {
+        machine.pass(&keyspace, 10);
+        poll_once(&mut watch.next_batch()).map_ok(|batch| batch.revision) == Poll::Ready(Ok(reached))
+    });
+}

@@ -5,12 +5,14 @@ use std::time::Duration;
 
 use crate::api::error::Error;
 use crate::api::types::Revision;
+use crate::keyspace::auto_compaction::ages::RevisionAges;
 use crate::keyspace::auto_compaction::defragmenter::Defragmenter;
 use crate::keyspace::auto_compaction::space_guard::{SpaceGuard, SpaceVerdict};
 use crate::keyspace::pending::block_on;
 use crate::keyspace::{Keyspace, open};
 use crate::locks::lock;
 
+mod ages;
 mod defragmenter;
 pub(crate) mod early;
 pub(crate) mod shrink;
@@ -18,6 +20,8 @@ pub(crate) mod space_guard;
 
 /// The pause between two looks at the store.
 const LOOK_INTERVAL: Duration = Duration::from_millis(200);
+/// `open` waits for at most so many looks until a full store takes puts again.
+const LOOKS_AT_OPEN_MAX: u32 = 25;
 /// Compactions by age come ten times per retention, within bounds.
 const ROUNDS_PER_RETENTION: u32 = 10;
 const ROUND_MIN: Duration = Duration::from_secs(1);
@@ -44,6 +48,7 @@ struct AutoCompactor {
     retention: Duration,
     /// When the next compaction by age is due.
     next_round: Duration,
+    ages: RevisionAges,
     space: SpaceGuard,
     defragmenter: Defragmenter,
 }
@@ -60,6 +65,7 @@ impl Keyspace {
             keyspace: self.unowned(),
             retention,
             next_round: Duration::ZERO,
+            ages: RevisionAges::default(),
             space: SpaceGuard::default(),
             defragmenter: Defragmenter::new(segment_bytes),
         };
@@ -68,6 +74,7 @@ impl Keyspace {
         // A program that runs only for a moment compacts too.
         let first = compactor.compact_by_age(self.inner.shared.clock.monotonic());
         compactor.note(first);
+        compactor.free_a_full_store();
 
         let thread = open::spawn("compactor", &self.inner.shared, move || compactor.run(), |_| ())?;
         lock(&self.inner.held).compactor = Some(thread);
@@ -82,15 +89,33 @@ impl AutoCompactor {
             let outcome = self.compact_by_age(shared.clock.monotonic());
             self.note(outcome);
 
-            let may_help = self.compact_for_space(shared.clock.monotonic());
-            self.keyspace.expect_compaction(matches!(may_help, Ok(true) | Err(Error::TooManyRequests { .. })));
-            self.note(may_help.map(drop));
+            self.guard_space();
 
             let is_done = self.defragmenter.look(&self.keyspace, shared.clock.monotonic());
             self.note(is_done.map(|is_done| self.stats().defragmentations += u64::from(is_done)));
 
             std::thread::park_timeout(LOOK_INTERVAL);
         }
+    }
+
+    /// Puts do not wait while the alarm is raised, so the first put after `open` would be refused.
+    fn free_a_full_store(&mut self) {
+        for _ in 0..LOOKS_AT_OPEN_MAX {
+            if !self.keyspace.space_use().writes_wait || !self.guard_space() {
+                return;
+            }
+            std::thread::sleep(LOOK_INTERVAL);
+        }
+    }
+
+    /// Takes one look at the space. Returns true if a compaction may still help a put that lacks some.
+    fn guard_space(&mut self) -> bool {
+        let outcome = self.compact_for_space(self.keyspace.inner.shared.clock.monotonic());
+        let may_help = matches!(outcome, Ok(true) | Err(Error::TooManyRequests { .. }));
+
+        self.keyspace.expect_compaction(may_help);
+        self.note(outcome.map(drop));
+        may_help
     }
 
     fn compact_by_age(&mut self, now: Duration) -> Result<(), Error> {
@@ -100,9 +125,11 @@ impl AutoCompactor {
         self.next_round = now + (self.retention / ROUNDS_PER_RETENTION).clamp(ROUND_MIN, ROUND_MAX);
 
         let age_ms = u64::try_from(self.retention.as_millis()).unwrap_or(u64::MAX);
-        let Some(aged) = self.keyspace.history().revision_at(self.keyspace.wall_ms().saturating_sub(age_ms))? else {
-            return Ok(());
-        };
+        let by_date = self.keyspace.history().revision_at(self.keyspace.wall_ms().saturating_sub(age_ms))?;
+        // The revision is read before the clock, so that none counts as older than it is.
+        let current = self.keyspace.revision();
+        self.ages.sample(self.keyspace.inner.shared.clock.monotonic(), current);
+        let Some(aged) = by_date.max(self.ages.newest_older_than(self.retention, now)) else { return Ok(()) };
 
         // A watch may fall behind at any revision that the hub has not reached. It also needs the previous values.
         let delivered = aged.min(self.keyspace.inner.hub.reached());
