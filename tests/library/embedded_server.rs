@@ -62,8 +62,10 @@ async fn a_refused_start_has_the_kind_of_its_cause() {
 
     assert!(matches!(on_a_free_port(&used).start().await, Err(StartError::DataDir(_))));
     assert!(matches!(Server::builder(&unused).listen(first.endpoint()).start().await, Err(StartError::Listen(_))));
-    for flag in ["--unknown", "--data-dir=elsewhere", "--replicated", "--help"] {
-        assert!(matches!(on_a_free_port(&unused).flag(flag).start().await, Err(StartError::Settings(_))), "{flag}");
+    let cluster = "--initial-cluster=default=http://127.0.0.1:1,other=http://127.0.0.1:2";
+    for flag in ["--unknown", "--name x", "--data-dir=elsewhere", "--replicated", "--help", "--rejoin", cluster] {
+        let error = on_a_free_port(&unused).flag(flag).start().await.unwrap_err();
+        assert!(matches!(&error, StartError::Settings(why) if why.lines().count() == 1), "{flag}: {error:?}");
     }
     assert!(!unused.exists());
 }
@@ -78,4 +80,33 @@ async fn the_directory_of_a_member_is_not_converted() {
     let error = on_a_free_port(&member.data()).start().await.unwrap_err();
     assert!(error.to_string().contains("member of a cluster"), "{error}");
     assert!(MemberDirectory::exists(&member.data(), &Environment::system()).unwrap());
+}
+
+#[tokio::test]
+async fn a_read_that_panics_on_a_corrupt_page_stops_the_server() {
+    const PAGE_BYTES: usize = 4096;
+    let dir = tempfile::tempdir().unwrap();
+    let keyspace = Keyspace::builder(&dir).open().unwrap();
+    for number in 0..1000 {
+        drop(keyspace.put(Put::new(format!("k/{number:03}"), format!("value {number:03}").repeat(20)).unwrap()));
+    }
+    keyspace.close().unwrap();
+
+    // The first byte of a page is its type.
+    let path = dir.path().join("base.redb");
+    let mut file = std::fs::read(&path).unwrap();
+    let has_the_value = |page: &&mut [u8]| page.windows(9).any(|bytes| bytes == b"value 500");
+    file.chunks_mut(PAGE_BYTES).filter(has_the_value).for_each(|page| page[0] = 9);
+    std::fs::write(&path, file).unwrap();
+
+    let without_upkeep = ["--compress-values=false", "--history-retention=0", "--scrub-interval=0"];
+    let server =
+        without_upkeep.into_iter().fold(on_a_free_port(dir.path()), ServerBuilder::flag).start().await.unwrap();
+    let mut client = Client::connect([server.endpoint()], None).await.unwrap();
+    assert!(client.get("k/500", None).await.is_err());
+
+    let keyspace = server.keyspace().clone();
+    let error = server.shutdown().await.unwrap_err();
+    assert!(error.to_string().contains("the server thread panicked"), "{error}");
+    assert_eq!(keyspace.failed().await, error);
 }

@@ -24,14 +24,17 @@ const DEFAULT_CLUSTER: &str = "default=http://localhost:2380";
 pub(super) fn node_flags(matches: &ArgMatches, data_dir: &Path, limits: Limits) -> NodeFlags {
     let is_set = |flag| matches.value_source(flag) == Some(ValueSource::CommandLine);
     let has_peer_urls = is_set("listen-peer-urls") || is_set("initial-advertise-peer-urls");
-    let needs_others = initial_cluster(matches).len() > 1 || is_given(matches, "rejoin");
     NodeFlags {
-        replicated: matches.get_one("replicated").copied().or(needs_others.then_some(true)),
+        replicated: matches.get_one("replicated").copied().or(needs_others(matches).then_some(true)),
         must_exist: text(matches, "initial-cluster-state") == "existing",
         has_peer_urls,
         unlisted: unlisted(matches).filter(|_| has_peer_urls),
         member: build(matches, data_dir, limits),
     }
+}
+
+pub(super) fn needs_others(matches: &ArgMatches) -> bool {
+    initial_cluster(matches).len() > 1 || is_given(matches, "rejoin")
 }
 
 /// The refusal of a list that names members, but not this one.

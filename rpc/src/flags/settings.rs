@@ -35,6 +35,8 @@ pub(crate) struct Settings {
     pub(crate) data_dir: PathBuf,
     /// Whether this is a single node or a member.
     pub(crate) node: NodeFlags,
+    /// The flags describe a cluster with other members, whatever `--replicated` says.
+    pub(crate) needs_others: bool,
     /// Whether the data directory of an etcd is taken over.
     pub(crate) adoption: AdoptionFlags,
     /// The endpoints to listen on.
@@ -117,6 +119,7 @@ pub(super) fn build(
         ui: history::ui(matches, &listen, &advertise_client_urls)?,
         tls: tls::build(matches, &data_dir, &listen, &advertise_client_urls, &mut warnings)?,
         node: members::node_flags(matches, &data_dir, limits(matches, connections_max)?),
+        needs_others: members::needs_others(matches),
         adoption: adoption::flags(matches, &name, &data_dir),
         data_dir,
         tokens: access::tokens(matches, &mut warnings)?,

@@ -3,6 +3,7 @@
 use std::sync::{Arc, OnceLock};
 
 use rpc_net::edge::{Tls, TlsSettings};
+use tracing::warn;
 
 /// Clones share the loaded files.
 #[derive(Clone, Debug)]
@@ -26,5 +27,14 @@ impl ClientTls {
         let load =
             |settings: &TlsSettings| self.loaded.get_or_init(|| Tls::load(settings.clone()).map(Arc::new)).clone();
         self.settings.as_ref().map(load).transpose()
+    }
+
+    /// Like `load`, once the data directory is locked. A self-signed certificate is kept there, and replaces etcd's.
+    pub(super) fn load_in_own_directory(&self) -> Result<Option<Arc<Tls>>, String> {
+        let tls = self.load()?;
+        if let Some(Err(error)) = tls.as_ref().map(|tls| tls.replace_files_of_etcd()) {
+            warn!(%error, "fixtures/client/cert.pem is still etcd's; clients need cert.sternpost.pem");
+        }
+        Ok(tls)
     }
 }

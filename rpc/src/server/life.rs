@@ -143,11 +143,7 @@ impl BoundServer {
             announce::older_formats(settings, announced).await;
             let opened = opening::open(settings, Environment::system(), state, &progress, inheritance).await;
             let node = opened.map_err(|error| NoStart::of(error, settings, None))?;
-            // A self-signed certificate is kept in the data directory, which is locked from here on.
-            let tls = tls.load().map_err(NoStart::Refused)?;
-            if let Some(Err(error)) = tls.as_ref().map(|tls| tls.replace_files_of_etcd()) {
-                warn!(%error, "fixtures/client/cert.pem is still etcd's; clients need cert.sternpost.pem");
-            }
+            let tls = tls.load_in_own_directory().map_err(NoStart::Refused)?;
             let wired = WiredNode::new(node, settings, state);
             lobby.learn(wired.services.clone());
             let arrived = wired.node.arrive(settings.advertise_client_urls.clone()).await;

@@ -66,7 +66,7 @@ pub(super) async fn open(
         }
         Ok(node)
     });
-    opened.await.map_err(|panic| StartError::Refused(panic.to_string()))?
+    opened.await.map_err(|panic| StartError::Refused(format!("a fault, or damage to the database file: {panic}")))?
 }
 
 fn own_row(settings: &Settings) -> MemberRow {

@@ -14,6 +14,9 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use super::{ProcessUsage, cgroups};
 
+/// With `SO_REUSEADDR`, a listener may bind the address of a socket that does not listen.
+pub const LISTENER_SHARES_BOUND_PORT: bool = true;
+
 /// The minimum of physical memory and cgroup limits, if either is known.
 pub fn memory_bytes() -> Option<u64> {
     let machine = Meminfo::current().ok().map(|machine| machine.mem_total);

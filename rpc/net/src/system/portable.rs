@@ -12,6 +12,9 @@ use super::ProcessUsage;
 /// macOS's `OPEN_MAX`. Its hard limit is usually unlimited, but the kernel has a lower limit of its own.
 const DESCRIPTORS_MAX: u64 = 10_240;
 
+/// BSD's sockets refuse a second bind of one address, even with `SO_REUSEADDR`.
+pub const LISTENER_SHARES_BOUND_PORT: bool = false;
+
 /// Never known.
 pub fn memory_bytes() -> Option<u64> {
     None

@@ -31,18 +31,27 @@ impl ServerBuilder {
 
     /// Adds a flag of the program, such as `--auto-compaction-retention=1h`.
     ///
-    /// The start refuses flags that change the data directory. It refuses or ignores those for members, and the flags
-    /// for logging have no effect.
+    /// The start refuses flags that change the data directory or name other members. The flags for logging have no
+    /// effect.
     pub fn flag(mut self, flag: impl Into<String>) -> ServerBuilder {
         self.flags.push(flag.into());
         self
     }
 
     /// Starts the server. It accepts calls when this returns.
+    ///
+    /// A start cannot be cancelled: dropping the future blocks until the start has ended.
     pub async fn start(self) -> Result<Server, StartError> {
-        let options = Options::for_directory(&RealFs, &self.data_dir);
+        // The program may change its working directory later.
+        let data_dir = std::path::absolute(&self.data_dir).unwrap_or(self.data_dir);
+        let options = Options::for_directory(&RealFs, &data_dir);
         let connections_max = rpc_net::edge::connections_max_of_guest();
-        let settings = single_node_settings(&self.data_dir, &self.flags, connections_max, &options)?;
+        let settings = single_node_settings(&data_dir, &self.flags, connections_max, &options)?;
+        if settings.needs_others {
+            let why =
+                "an embedded server is a single node; leave out --rejoin and the other members of --initial-cluster";
+            return Err(StartError::Settings(why.to_owned()));
+        }
 
         let host = Host { fs: Arc::new(RealFs), simulated_disk: None, at_drop: Ending::InOrder };
         let (process, started) = ServerProcess::start(settings, host).await?;
@@ -64,13 +73,20 @@ pub(in crate::server) fn single_node_settings(
     let settings = flags::parse(&arguments, &[], || Ok(connections_max), &|_| options.clone());
     let settings = settings.map_err(|stop| match stop {
         Stop::Print(_) => StartError::Settings("--help and --version start no server".to_owned()),
-        Stop::Usage(text) | Stop::Refused(text) => StartError::Settings(text),
+        Stop::Usage(text) | Stop::Refused(text) => StartError::Settings(cause_in(&text).to_owned()),
     })?;
 
-    if settings.data_dir != data_dir || settings.node.replicated != Some(false) {
+    let has_file = flags.iter().any(|flag| flag.trim_start_matches('-').starts_with("config-file"));
+    if has_file || settings.data_dir != data_dir || settings.node.replicated != Some(false) {
         let why =
             "it is a single node with a directory of its own; leave out --data-dir, --replicated and --config-file";
         return Err(StartError::Settings(why.to_owned()));
     }
     Ok(settings)
+}
+
+/// The program's complaint, without its name and its usage.
+fn cause_in(complaint: &str) -> &str {
+    let line = complaint.lines().next().unwrap_or_default();
+    line.trim_start_matches("sternpost: ").trim_start_matches("error: ").trim_end_matches("; see --help")
 }

@@ -12,7 +12,7 @@ pub enum StartError {
     Listen(String),
     /// The data directory cannot be opened: it is locked, corrupt or a cluster member's, for example.
     DataDir(String),
-    /// The system has refused a thread, or the server's thread has panicked.
+    /// The system has refused a thread, or the server's main thread has panicked.
     Thread(String),
 }
 

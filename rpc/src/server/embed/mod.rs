@@ -16,11 +16,15 @@
 //! ```
 //!
 //! The server is a single node. It has threads of its own, so the futures here work under any executor. It sets no
-//! allocator, logger, panic hook, signal handler or resource limit, and reads no `ETCD_` variable. It logs through
-//! `tracing`, if the process has a global subscriber.
+//! allocator, logger, signal handler or resource limit, and reads no `ETCD_` variable. It logs through `tracing`, if
+//! the process has a global subscriber.
+//!
+//! A panic in a client's call stops the server. To learn of it, the first start adds a panic hook, which calls the
+//! earlier one.
 
 mod builder;
 mod error;
+mod panic_watch;
 pub(super) mod process;
 
 use storage::Keyspace;

@@ -2,7 +2,7 @@
 
 use std::fmt::Display;
 use std::mem::ManuallyDrop;
-use std::sync::Arc;
+use std::sync::{Arc, Once};
 use std::thread::{self, JoinHandle};
 
 use rpc_net::edge::{self, Listener, TlsSettings};
@@ -15,6 +15,7 @@ use tokio::runtime::{Builder, Runtime};
 use tokio::sync::oneshot;
 
 use super::StartError;
+use super::panic_watch::PanicWatch;
 use crate::flags::Settings;
 use crate::server::client_tls::ClientTls;
 use crate::server::lobby::Entrance;
@@ -108,7 +109,9 @@ impl ServerThread {
     /// Returns the error that has ended the keyspace, if any.
     fn run(self) -> Result<(), storage::Error> {
         let ServerThread { settings, host, started, order } = self;
-        let begun = host.runtime().and_then(|runtime| Ok((runtime.block_on(start(settings, &host))?, runtime)));
+        let panics = PanicWatch::default();
+        let runtime = host.runtime(&panics);
+        let begun = runtime.and_then(|runtime| Ok((runtime.block_on(start(settings, &host))?, runtime)));
         let ((mut serving, endpoint), runtime) = match begun {
             Ok(begun) => begun,
             Err(error) => {
@@ -118,7 +121,7 @@ impl ServerThread {
         };
         drop(started.send(Ok(Started { endpoint, keyspace: serving.node.keyspace().clone() })));
 
-        let ending = runtime.block_on(serve(&mut serving, order, host.at_drop));
+        let ending = runtime.block_on(serve(&mut serving, order, host.at_drop, &panics));
         if let Some(disk) = host.simulated_disk.filter(|_| ending == Ending::Crash) {
             disk.freeze();
         }
@@ -129,11 +132,16 @@ impl ServerThread {
 }
 
 impl Host {
-    fn runtime(&self) -> Result<Runtime, StartError> {
+    fn runtime(&self, panics: &PanicWatch) -> Result<Runtime, StartError> {
         let mut builder = match self.at_drop {
             // All tasks run within `block_on`. So no client hears anything between a crash and the end of the disk.
             Ending::Crash => Builder::new_current_thread(),
-            Ending::InOrder => Builder::new_multi_thread(),
+            Ending::InOrder => {
+                let mut builder = Builder::new_multi_thread();
+                let panics = panics.clone();
+                builder.on_thread_start(move || panics.cover_this_thread());
+                builder
+            }
         };
         builder.enable_all().thread_name("sternpost").max_blocking_threads(READERS_MAX).thread_stack_size(STACK_BYTES);
         builder.build().map_err(|error| StartError::Thread(format!("cannot start a runtime: {error}")))
@@ -155,30 +163,50 @@ async fn start(mut settings: Settings, host: &Host) -> Result<(ServingNode, Stri
         return Err(cannot_open(&"it belongs to a member of a cluster, and an embedded server is a single node"));
     }
 
+    let announced = Once::new();
+    announce::older_formats(&settings, &announced).await;
     let state = Arc::new(ServerState::new(Memory::beside(&settings.storage), settings.timing));
     let opened = opening::open(&settings, environment, &state, &StartProgress::default(), None).await;
     let node = opened.map_err(|error| cannot_open(&error))?;
 
-    let tls = ClientTls::new(settings.tls.clone()).load().map_err(StartError::Settings)?;
+    let tls = ClientTls::new(settings.tls.clone()).load_in_own_directory().map_err(StartError::Settings)?;
+    announced.call_once(|| announce::starting(&settings));
+    announce::opened(&settings.data_dir, node.keyspace());
+    listeners.iter().map(Listener::endpoint).for_each(announce::listening);
+
     let entrance = Entrance::new(listeners, &settings, &state);
     Ok((WiredNode::new(node, &settings, &state).serve(&settings, &state, entrance, tls, None), endpoint))
 }
 
-/// Serves until it is told to end, or until the keyspace fails.
-async fn serve(serving: &mut ServingNode, order: oneshot::Receiver<Ending>, at_drop: Ending) -> Ending {
+/// Serves until it is told to end, or until the keyspace fails. A panic fails the keyspace.
+async fn serve(
+    serving: &mut ServingNode,
+    order: oneshot::Receiver<Ending>,
+    at_drop: Ending,
+    panics: &PanicWatch,
+) -> Ending {
     let keyspace = serving.node.keyspace().clone();
-    tokio::select! {
-        biased;
-        order = order => {
-            let ending = order.unwrap_or(at_drop);
-            if ending == Ending::InOrder {
-                serving.drain_and_close().await;
+    let until_the_end = async {
+        tokio::select! {
+            biased;
+            order = order => {
+                let ending = order.unwrap_or(at_drop);
+                if ending == Ending::InOrder {
+                    serving.drain_and_close().await;
+                }
+                Ok(ending)
             }
-            ending
+            error = keyspace.failed() => Err(error),
         }
-        error = keyspace.failed() => {
-            serving.end_after_failure(&error).await;
-            Ending::InOrder
-        }
+    };
+
+    let outcome = tokio::select! {
+        biased;
+        () = panics.panicked() => Err(keyspace.fail_after_panic()),
+        outcome = until_the_end => outcome,
+    };
+    if let Err(error) = &outcome {
+        serving.end_after_failure(error).await;
     }
+    outcome.unwrap_or(Ending::InOrder)
 }

@@ -5,6 +5,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 
 use rpc_net::edge::Address;
+use rpc_net::system::LISTENER_SHARES_BOUND_PORT;
 use storage::Options;
 use tempfile::TempDir;
 use tokio::net::TcpSocket;
@@ -25,8 +26,8 @@ pub(super) struct ServerSite {
     pub(super) directory: TempDir,
     pub(super) settings: Settings,
     /// Bound, but never listening. While the server is down, the system refuses connections to the port, and gives the
-    /// port to nobody who asks for a free one.
-    _reservation: TcpSocket,
+    /// port to nobody who asks for a free one. `None` where it would keep the server's listener out.
+    _reservation: Option<TcpSocket>,
 }
 
 impl ServerSite {
@@ -43,7 +44,12 @@ impl ServerSite {
         if first_address != Some(&Address::Tcp(address)) {
             return Err(ServerError::new("it is a single node with a port of its own; leave out --listen-client-urls"));
         }
-        Ok(ServerSite { endpoint, directory, settings, _reservation: reservation })
+        Ok(ServerSite {
+            endpoint,
+            directory,
+            settings,
+            _reservation: LISTENER_SHARES_BOUND_PORT.then_some(reservation),
+        })
     }
 }
 
