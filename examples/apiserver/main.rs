@@ -104,6 +104,8 @@ async fn concurrent_patches_all_apply(store: &ObjectStore) -> Result<(), ApiErro
 
     let guarded = json!({"resourceVersion": created.resource_version, "spec": {"ports": []}});
     assert_eq!(store.patch("web", &guarded).await, Err(ApiError::Conflict));
+    let misplaced = json!({"metadata": {"resourceVersion": "1"}, "spec": {"ports": []}});
+    assert_eq!(store.patch("web", &misplaced).await, Err(ApiError::Invalid));
     assert_eq!(store.patch("web", &json!([])).await, Err(ApiError::Invalid));
     println!("two merge patches at once give {}", patched.spec);
     Ok(())

@@ -129,6 +129,10 @@ impl ObjectStore {
     /// Merges the patch's `spec` into the newest version. It conflicts only if the patch names a `resourceVersion`.
     pub async fn patch(&self, name: &str, patch: &Value) -> Result<Object, ApiError> {
         let patch = patch.as_object().ok_or(ApiError::Invalid)?;
+        // An ignored member could be a precondition in the wrong place.
+        if patch.keys().any(|member| member != "spec" && member != "resourceVersion") {
+            return Err(ApiError::Invalid);
+        }
         let seen = patch.get("resourceVersion").map(|seen| seen.as_i64().ok_or(ApiError::Invalid)).transpose()?;
 
         let apply = |object: &mut Object| {

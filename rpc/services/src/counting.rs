@@ -24,13 +24,23 @@ fn writes(branch: &[pb::RequestOp]) -> bool {
     branch.iter().any(|op| !matches!(op.request, None | Some(Operation::RequestRange(_))))
 }
 
+/// True if a branch has a put or a delete at any depth. The decoder has limited the nesting.
+fn can_change_keys(branch: &[pb::RequestOp]) -> bool {
+    branch.iter().any(|op| match &op.request {
+        None | Some(Operation::RequestRange(_)) => false,
+        Some(Operation::RequestPut(_) | Operation::RequestDeleteRange(_)) => true,
+        Some(Operation::RequestTxn(nested)) => can_change_keys(&nested.success) || can_change_keys(&nested.failure),
+    })
+}
+
 /// A transaction that writes only if its conditions hold. It counts for the keys of its first condition.
 pub(super) struct CompareAndSwap(SampledRequest);
 
 impl CompareAndSwap {
     pub(super) fn of(call: &Request<pb::TxnRequest>) -> Option<CompareAndSwap> {
         let txn = call.get_ref();
-        let condition = txn.compare.first().filter(|_| writes(&txn.success) && !writes(&txn.failure))?;
+        let condition =
+            txn.compare.first().filter(|_| can_change_keys(&txn.success) && !can_change_keys(&txn.failure))?;
 
         let keys = KeySpan::from_wire(&condition.key, &condition.range_end);
         Some(CompareAndSwap(SampledRequest { keys, client: client_of(call), bytes: 0 }))

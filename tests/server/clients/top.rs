@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use etcd_client::{Client, Compare, CompareOp, GetOptions, Permission, Txn, TxnOp, WatchOptions};
 use kit::size;
-use kit::support::page::Metrics;
+use kit::support::page::{Metrics, ask_with};
 use kit::support::program::Run;
 use kit::support::server::Server;
 
@@ -220,6 +220,7 @@ async fn only_a_transaction_that_loses_its_write_is_a_conflict() {
     let if_version = |key, version| Txn::new().when([Compare::version(key, CompareOp::Equal, version)]);
     let put = |key| [TxnOp::put(key, "v", None)];
     let get_all = || [TxnOp::get("/", Some(GetOptions::new().with_prefix()))];
+    let nested_get = || [TxnOp::txn(Txn::new().and_then(get_all()))];
     let (pod, node) = ("/registry/pods/shop/a", "/registry/minions/n");
 
     let mut conflicts = 0.0;
@@ -230,10 +231,12 @@ async fn only_a_transaction_that_loses_its_write_is_a_conflict() {
             (if_version("/absent", 0).and_then(put(node).into_iter().chain(get_all()).collect::<Vec<_>>()), true),
             (if_version(node, -1).and_then(put(node)).or_else(put(node)), false),
             (if_version(node, -1).and_then(get_all()), false),
+            (if_version(pod, -1).and_then(put(pod)).or_else(nested_get()), false),
+            (if_version(node, -1).and_then(nested_get()), false),
         ] {
             assert_eq!(client.txn(txn).await.unwrap().succeeded(), succeeds);
         }
-        conflicts += 2.0;
+        conflicts += 3.0;
     };
     let table =
         await_table(&server, "--sort conflicts", &mut requests, |table| table.number("pods", CONFLICTS) > 0.0).await;
@@ -246,4 +249,17 @@ async fn only_a_transaction_that_loses_its_write_is_a_conflict() {
     let sample =
         format!(r#"sternpost_txn_conflicts_total{{client="{}",resource="pods"}}"#, clients.names("WRITTEN/s")[0]);
     assert_eq!(Metrics::of(&server.url()).await.value(&sample), conflicts);
+}
+
+#[tokio::test]
+async fn a_conflict_through_the_gateway_names_the_user_agent() {
+    let (server, _client) = connected().await;
+    // The key is /jobs/a, which does not exist.
+    let txn = r#"{"compare": [{"key": "L2pvYnMvYQ==", "target": "VERSION", "version": "1"}],
+        "success": [{"request_put": {"key": "L2pvYnMvYQ=="}}]}"#;
+    let head = "POST /v3/kv/txn HTTP/1.0\r\nhost: a\r\nuser-agent: app/1";
+    assert_eq!(ask_with(&server.url(), head, txn).await.0, 200);
+
+    let sample = r#"sternpost_txn_conflicts_total{client="127.0.0.1 app/1",resource="/jobs/"}"#;
+    assert_eq!(Metrics::of(&server.url()).await.value(sample), 1.0);
 }

@@ -14,7 +14,7 @@ use axum::body::Body;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use futures_util::stream::{self, BoxStream, StreamExt, TryStreamExt};
-use http::header::{AUTHORIZATION, CONTENT_TYPE};
+use http::header::{AUTHORIZATION, CONTENT_TYPE, USER_AGENT};
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Uri, Version};
 use serde_json::json;
 use tokio::task::JoinSet;
@@ -128,11 +128,11 @@ impl JsonCall {
     }
 }
 
-/// The headers of the gRPC call: the token, and those that begin with `Grpc-Metadata-`.
+/// The headers of the gRPC call: the token, the user agent, and those that begin with `Grpc-Metadata-`.
 fn metadata(headers: &HeaderMap) -> HeaderMap {
     let passed = |name: &HeaderName| match name.as_str().strip_prefix("grpc-metadata-") {
         Some(rest) => rest.parse().ok().filter(|_| !rest.starts_with("grpc-")),
-        None => (name == AUTHORIZATION).then_some(AUTHORIZATION),
+        None => [AUTHORIZATION, USER_AGENT].contains(name).then(|| name.clone()),
     };
     let mut metadata: HeaderMap =
         headers.iter().filter_map(|(name, value)| Some((passed(name)?, value.clone()))).collect();
