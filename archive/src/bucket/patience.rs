@@ -18,6 +18,7 @@ pub(super) const PAUSES_MAX: Duration = Duration::from_secs(180);
 #[derive(Debug)]
 pub(crate) enum CallError {
     /// The bucket is overloaded, or a connection broke. The same call may succeed soon.
+    #[cfg_attr(not(feature = "backup"), allow(dead_code, reason = "only a client fails so"))]
     Unavailable(String),
     Final(ArchiveError),
 }
