@@ -373,9 +373,16 @@ impl RaftNode {
             }
             ready.read_states().iter().for_each(|read| self.reads.answered(&read.request_ctx, read.index));
             let mut committed = ready.take_committed_entries();
-            self.release(&committed, around);
-            if ready.must_sync() || (survivor.is_some() && hard.commit > stored.commit) {
+            // The survivor also syncs before it releases: a state transfer would tell the other voter of its removal.
+            let syncs_commit = survivor.is_some() && hard.commit > stored.commit;
+            if !syncs_commit {
+                self.release(&committed, around);
+            }
+            if ready.must_sync() || syncs_commit {
                 self.store.append(ready.take_entries().into_iter().map(LogEntry::from).collect(), hard)?;
+            }
+            if syncs_commit {
+                self.release(&committed, around);
             }
             self.send(ready.take_messages(), around, &mut unreached);
             self.send(ready.take_persisted_messages(), around, &mut unreached);

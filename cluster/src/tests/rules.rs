@@ -1,6 +1,7 @@
 //! The rules around raft, each in the scene that needs it.
 
 use raft::prelude::MessageType;
+use storage::fs::sim::{Fault, FaultKind, Op};
 use storage::{MemberId, Position};
 use tokio::sync::oneshot;
 
@@ -275,4 +276,24 @@ fn a_member_that_is_a_term_ahead_tells_the_leader_again_if_its_answer_was_lost()
     bench.holds_back = |_| false;
     bench.pass(10 * ELECTION_TICKS);
     assert!(bench.leader_of(B).is_some());
+}
+
+#[test]
+fn the_survivor_of_two_voters_shows_the_removal_only_once_its_commit_is_durable() {
+    let mut bench = Bench::new();
+    let remove = |id| NodeInput::Change(id, MemberChange::Remove, oneshot::channel().0);
+    bench.pass(ELECTION_TICKS);
+    bench.give(A, remove(C));
+    bench.pass(2 * ELECTION_TICKS);
+
+    bench.holds_back = |message| message.msg_type == MessageType::MsgAppendResponse;
+    bench.give(A, remove(B));
+    bench.pass(ELECTION_TICKS / 2);
+    let store = bench.store(A);
+    assert!(store.newest_table().removed.contains(&B) && !store.table().removed.contains(&B));
+
+    bench.disks[&A].inject(Fault::new(FaultKind::Freeze, 1).on(Op::Write));
+    bench.release();
+    assert!(bench.disks[&A].is_frozen(), "the confirmation commits the removal");
+    assert!(!store.table().removed.contains(&B), "B could leave, and A would need its vote after the power cut");
 }
