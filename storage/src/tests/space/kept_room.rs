@@ -17,13 +17,6 @@ fn churn(keyspace: &Keyspace, versions: usize, value_bytes: usize) {
     keyspace.wait_swept(keyspace.revision()).unwrap();
 }
 
-/// The bytes by which earlier puts exceed the limit, which a further put lacks too. A put that comes between a flush and
-/// the next look at the volume can cause that.
-fn overdrawn(keyspace: &Keyspace) -> u64 {
-    let head = keyspace.inner.shared.published();
-    head.disk.budget.lacking(head.unflushed_bytes())
-}
-
 #[test]
 fn the_oldest_versions_go_at_the_limit_and_all_without_a_policy() {
     let machine = Machine::new(1);
@@ -62,8 +55,7 @@ fn no_put_is_refused_while_history_can_make_room_for_it() {
             assert_eq!(refusal, Some(Error::NoSpace));
             // The two reserves, and less than the put lacks.
             let kept = keyspace.space_use().history_bytes;
-            let bound = 300_000 + 11 * value_bytes as u64 / 10 + overdrawn(&keyspace);
-            assert!(kept < bound, "{kept} of {bound} with {quota_bytes:?}, {value_bytes}, {crowded} in round {round}");
+            assert!(kept < 300_000 + 11 * value_bytes as u64 / 10, "{kept} with {quota_bytes:?} and {value_bytes}");
             keyspace.delete_range(everything()).wait().unwrap();
             compact_to_the_end(&keyspace);
             await_no_alarm(&keyspace);
