@@ -2,17 +2,23 @@
 //! damage.
 //!
 //! It only proposes. [`Retention`] names a revision for `Keyspace::compact`, and [`Progress`] records the results.
-//! [`Fullness`] and [`SparedRevisions`] tell when and how far to compact a nearly full store.
+//! [`Fullness`] and [`SparedRevisions`] tell whether a store is nearly full, and which revisions are too young to go.
 //! [`Shrinking`] tells when to call `Keyspace::defragment` or `flush`. [`Scrubbing`] tells when and how fast to call
 //! `Keyspace::scrub_step`. The caller passes the time.
 
+mod ages;
+mod early;
+#[doc(hidden)]
+pub mod history;
 mod progress;
 mod retention;
 mod scrub;
+mod shrink;
+#[doc(hidden)]
+pub mod space;
 
+pub use early::{Fullness, SparedRevisions};
 pub use progress::Progress;
 pub use retention::{Policy, Retention};
 pub use scrub::Scrubbing;
-// The library's automatic compaction follows these rules too, so they are defined below this crate.
-#[doc(inline)]
-pub use storage::space_rules::{Fullness, Proposal, Shrinking, Sizes, SparedRevisions};
+pub use shrink::{Proposal, Shrinking, Sizes};

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use storage::Revision;
+use storage_types::Revision;
 
 /// The last results of retention, for logs and metrics. Times are on the clock of the caller, which does not go back.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

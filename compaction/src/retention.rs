@@ -1,9 +1,10 @@
 //! Retention: which history is kept, by age or by number of revisions.
 
-use std::collections::VecDeque;
 use std::time::Duration;
 
-use storage::Revision;
+use storage_types::Revision;
+
+use crate::ages::RevisionAges;
 
 /// The history to keep.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,8 +25,7 @@ pub enum Policy {
 #[derive(Debug)]
 pub struct Retention {
     policy: Policy,
-    /// The samples, oldest first. Only the first may be older than one period.
-    samples: VecDeque<(Duration, Revision)>,
+    ages: RevisionAges,
     /// When the next proposal is due.
     next: Duration,
     /// The last compacted revision.
@@ -38,6 +38,8 @@ const BY_NUMBER: Duration = Duration::from_secs(300);
 const HOUR: Duration = Duration::from_secs(3600);
 /// Samples per period or hour.
 const SAMPLES: u32 = 10;
+/// The shortest interval between two rounds of the store's own compactor.
+const ROUND_MIN: Duration = Duration::from_secs(1);
 
 impl Retention {
     /// Starts at `now`, on any clock that does not go back.
@@ -47,7 +49,7 @@ impl Retention {
             Policy::Age(period) => period,
             Policy::Revisions(_) => BY_NUMBER,
         };
-        Retention { policy, samples: VecDeque::new(), next: now + first, done: Revision(0) }
+        Retention { policy, ages: RevisionAges::default(), next: now.saturating_add(first), done: Revision(0) }
     }
 
     /// How often `sample` wants to be called; `None` if never.
@@ -61,11 +63,7 @@ impl Retention {
 
     /// Records the current revision. Returns the revision to compact to, if a compaction is due.
     pub fn sample(&mut self, now: Duration, current: Revision) -> Option<Revision> {
-        let target = match self.policy {
-            Policy::KeepAll => return None,
-            Policy::Age(period) => self.sampled_before(period, now, current),
-            Policy::Revisions(keep) => Revision(current.0.saturating_sub(keep)),
-        };
+        let target = self.expired(now, current, None);
         (now >= self.next && target > self.done && target.0 > 0).then_some(target)
     }
 
@@ -80,14 +78,26 @@ impl Retention {
             };
     }
 
-    /// Adds a sample. Returns the newest sampled revision that is at least a period old, or 0 if there is none.
-    fn sampled_before(&mut self, period: Duration, now: Duration, current: Revision) -> Revision {
-        self.samples.push_back((now, current));
-        let old = |at: Duration| at + period <= now;
-        while self.samples.get(1).is_some_and(|(at, _)| old(*at)) {
-            self.samples.pop_front();
+    /// The interval at which the store's own compactor calls `expired`, and compacts; `None` if never.
+    #[doc(hidden)]
+    pub fn round(&self) -> Option<Duration> {
+        self.interval().map(|interval| interval.clamp(ROUND_MIN, BY_NUMBER))
+    }
+
+    /// Records the current revision, and returns the newest one that is beyond the retention, or 0.
+    ///
+    /// `dated` is that revision by the stored dates, which survive a restart. The samples count too, because dates never
+    /// go back: after one write under a clock that was ahead, they make no later revision old.
+    #[doc(hidden)]
+    pub fn expired(&mut self, now: Duration, current: Revision, dated: Option<Revision>) -> Revision {
+        match self.policy {
+            Policy::KeepAll => Revision(0),
+            Policy::Revisions(keep) => Revision(current.0.saturating_sub(keep)),
+            Policy::Age(period) => {
+                self.ages.sample(now, current, period);
+                self.ages.reached_before(period).max(dated.unwrap_or_default())
+            }
         }
-        self.samples.front().filter(|(at, _)| old(*at)).map_or(Revision(0), |(_, revision)| *revision)
     }
 }
 

@@ -27,11 +27,11 @@ mod read;
 mod recent;
 pub mod server;
 mod snapshot;
-#[doc(hidden)]
-pub mod space_rules;
 #[cfg(test)]
 mod tests;
 pub mod tools;
+#[doc(hidden)]
+pub mod upkeep;
 mod watch;
 
 /// The type of keys and values in replies.

@@ -4,6 +4,8 @@
 
 #[doc(inline)]
 pub use crate::{access, log};
+#[doc(inline)]
+pub use storage_types::SpaceUse;
 
 pub use crate::api::history::{HistoryLoss, LossCause};
 pub use crate::api::metrics::{Distribution, Metrics, RecentPart, Sweep, Watches, Written};
@@ -23,6 +25,5 @@ pub use crate::keyspace::long_listing::ListingRest;
 pub use crate::keyspace::member::MemberDirectory;
 pub use crate::keyspace::member_checks::KeySample;
 pub use crate::keyspace::on_behalf::OnBehalf;
-pub use crate::keyspace::space_use::SpaceUse;
 pub use crate::snapshot::{EtcdMembers, StoppedEtcd, StoppedMember};
 pub use crate::watch::{LargeRevision, RevisionReader};

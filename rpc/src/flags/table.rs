@@ -130,7 +130,7 @@ pub(super) const EFFECTIVE: &[Flag] = &[
     flag(LIMITS, "auto-compaction-retention", Kind::Text, "KEEP", "0",
         "What automatic compaction retains: hours, a duration such as 30m, or a number of revisions; 0 turns it off"),
     flag(LIMITS, "early-compaction", Kind::Switch, "BOOL", "true",
-        "Compact when old revisions nearly fill the quota, if a Kubernetes apiserver compacts this store"),
+        "Compact a full store as far as puts need, under a Kubernetes apiserver or with --auto-compaction-retention"),
     flag(SECURITY, "cert-file", Kind::Text, "FILE", "", "Server certificate and its intermediate CAs, in PEM"),
     flag(SECURITY, "key-file", Kind::Text, "FILE", "", "Private key of that certificate, in PEM"),
     flag(SECURITY, "trusted-ca-file", Kind::Text, "FILE", "",

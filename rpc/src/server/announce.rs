@@ -4,6 +4,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::sync::Once;
 
+use compaction::Policy;
 use rpc_net::edge::{Address, Endpoint, Serves};
 use rpc_node::members::RestartOrder;
 use rpc_node::metrics::build;
@@ -57,8 +58,9 @@ pub(super) async fn older_formats(settings: &Settings, announced: &Once) {
 }
 
 /// Logs the state of the opened data directory.
-pub(super) fn opened(directory: &Path, keyspace: &Keyspace) {
+pub(super) fn opened(settings: &Settings, keyspace: &Keyspace) {
     let status = keyspace.status();
+    let directory = &settings.data_dir;
     let path = directory.display();
     info!(%path, created = status.opened.created, size_bytes = status.size_bytes, "data directory");
     if let Some(mode) = mode_with(directory, GROUP_WRITES | OTHERS_WRITE) {
@@ -69,6 +71,11 @@ pub(super) fn opened(directory: &Path, keyspace: &Keyspace) {
     info!(revision = %status.revision, compacted = %status.compacted, frames_replayed, bytes_read, "recovered");
     for error in &status.opened.damage {
         warn!(%error, "the log is damaged where it is not needed any more: the database file has what was there");
+    }
+    if settings.retention == Policy::KeepAll && keyspace.has_apiserver_compactor() == Ok(false) {
+        info!(
+            "old revisions stay until a client compacts, as an apiserver does; or set --auto-compaction-retention=1h"
+        );
     }
 }
 

@@ -166,7 +166,7 @@ impl BoundServer {
             }
         };
         announced.call_once(|| announce::starting(settings));
-        announce::opened(&settings.data_dir, wired.node.keyspace());
+        announce::opened(settings, wired.node.keyspace());
         let (entrance, early) = lobby.admit_all();
         let serving = wired.serve(settings, state, entrance, tls, Some(early));
         listeners.iter().map(Listener::endpoint).for_each(announce::listening);

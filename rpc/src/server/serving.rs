@@ -14,7 +14,7 @@ use rpc_node::state::ServerState;
 use rpc_services::HealthHandle;
 use rpc_services::http_endpoints;
 use rpc_upkeep::backup::RunningBackup;
-use rpc_upkeep::{early_compaction, full_store, report, retention, rewrite, scrub};
+use rpc_upkeep::{compactor, full_store, report, scrub};
 use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout, timeout_at};
@@ -76,21 +76,8 @@ impl WiredNode {
         let quota_bytes = wiring::quota_bytes(settings);
         state.metrics.state_log.look(keyspace, quota_bytes);
         tokio::spawn(report::run(keyspace.clone(), quota_bytes, Arc::clone(&state.metrics), stop.subscribe()));
-        tokio::spawn(retention::run(keyspace.clone(), settings.retention, retention, stop.subscribe()));
+        compactor::start(keyspace, wiring::upkeep(settings), Arc::clone(&state.metrics), retention);
         tokio::spawn(full_store::run(keyspace.clone(), Arc::clone(&state.metrics), stop.subscribe()));
-        if settings.compacts_early {
-            tokio::spawn(early_compaction::run(keyspace.clone(), Arc::clone(state), stop.subscribe()));
-        }
-        if let Some(interval) = settings.shrink_interval {
-            let segment_bytes = settings.storage.segment_bytes;
-            tokio::spawn(rewrite::run(
-                keyspace.clone(),
-                interval,
-                segment_bytes,
-                Arc::clone(&state.metrics),
-                stop.subscribe(),
-            ));
-        }
         if let Some(interval) = settings.scrub_interval {
             tokio::spawn(scrub::run(keyspace.clone(), interval, Arc::clone(&state.metrics), stop.subscribe()));
         }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use axum::Router;
 use bytes::Bytes;
-use compaction::Progress;
+use compaction::{Policy, Progress};
 use futures_util::future::BoxFuture;
 use rpc_net::edge::{Admission, Logins, Methods};
 use rpc_node::members::Node;
@@ -29,6 +29,7 @@ use rpc_wire::pb::sternpost::v1::history_server::HistoryServer;
 use rpc_wire::pb::v3electionpb::election_server::ElectionServer;
 use rpc_wire::pb::v3lockpb::lock_server::LockServer;
 use rpc_wire::{API_VERSION, METHODS, STORAGE_VERSION, status};
+use storage::upkeep::{EarlyCompaction, UpkeepSettings};
 use storage::{AlarmKind, Content, Key, KeyRange, Keyspace, RangeRequest};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
@@ -75,6 +76,23 @@ pub(crate) fn api(node: &Node, settings: &Settings, state: &Arc<ServerState>, st
     };
     let (routes, health) = routes(keyspace.clone(), config);
     Api { grpc: routes.prepare().into_axum_router(), gate: node.gate(), logins, methods: METHODS, health }
+}
+
+/// The settings of the compactor and the defragmenter.
+pub(super) fn upkeep(settings: &Settings) -> UpkeepSettings {
+    let early = match settings.retention {
+        _ if !settings.compacts_early => EarlyCompaction::Never,
+        Policy::KeepAll => EarlyCompaction::UnderApiserver,
+        Policy::Age(_) | Policy::Revisions(_) => EarlyCompaction::Always,
+    };
+    UpkeepSettings {
+        retention: settings.retention,
+        spares_watches: false,
+        early,
+        timeout: std::time::Duration::from_secs(5),
+        defragment_interval: settings.shrink_interval,
+        segment_bytes: settings.storage.segment_bytes,
+    }
 }
 
 /// The quota in bytes; negative means none.

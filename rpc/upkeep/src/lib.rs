@@ -3,9 +3,9 @@
 #![allow(missing_docs, reason = "an internal crate without a stable API")]
 
 pub mod backup;
-pub mod early_compaction;
+pub mod compactor;
 pub mod full_store;
+mod largest_prefix;
 pub mod report;
-pub mod retention;
 pub mod rewrite;
 pub mod scrub;

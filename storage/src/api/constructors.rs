@@ -21,12 +21,6 @@ impl AsRef<[u8]> for Key {
     }
 }
 
-impl From<i64> for Revision {
-    fn from(revision: i64) -> Revision {
-        Revision(revision)
-    }
-}
-
 impl Put {
     /// Sets a key to a copy of `value`, without a lease. Errors: `KeyNotProvided` if the key is empty.
     pub fn new(key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Result<Put, Error> {

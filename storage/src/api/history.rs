@@ -2,6 +2,9 @@
 
 use std::time::Duration;
 
+pub use compaction::history::LossCause;
+pub(crate) use compaction::history::{HistoryBytes, OldVersions};
+
 use crate::api::request::{Key, KeyRange};
 use crate::api::types::Revision;
 
@@ -76,44 +79,6 @@ impl KeyFloors {
     }
 }
 
-/// The two kinds of old versions, in the order in which they are dropped. Dropping a kind drops the one before it too.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum OldVersions {
-    /// Versions that a put has replaced.
-    Replaced,
-    /// Deletions, and the last version before each.
-    Deleted,
-}
-
-/// The stored bytes of kept history, by kind.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct HistoryBytes {
-    pub(crate) replaced: u64,
-    pub(crate) deleted: u64,
-}
-
-impl HistoryBytes {
-    pub(crate) fn of(self, versions: OldVersions) -> u64 {
-        match versions {
-            OldVersions::Replaced => self.replaced,
-            OldVersions::Deleted => self.deleted,
-        }
-    }
-
-    pub(crate) fn total(self) -> u64 {
-        self.replaced + self.deleted
-    }
-}
-
-impl std::iter::Sum for HistoryBytes {
-    fn sum<I: Iterator<Item = HistoryBytes>>(all: I) -> HistoryBytes {
-        all.fold(HistoryBytes::default(), |sum, one| HistoryBytes {
-            replaced: sum.replaced + one.replaced,
-            deleted: sum.deleted + one.deleted,
-        })
-    }
-}
-
 /// Kept history that was dropped before its retention was over.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -128,14 +93,4 @@ pub struct HistoryLoss {
     pub has_deletions: bool,
     /// Why.
     pub cause: LossCause,
-}
-
-/// Why kept history was dropped before its retention was over.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum LossCause {
-    /// The history exceeded [`HistoryPolicy::bytes_max`].
-    Limit,
-    /// A write needed its space.
-    WaitingWrite,
 }

@@ -12,7 +12,7 @@ use crate::fs::FileSystem;
 pub struct Options {
     /// Memory for changes that are not in the database file yet, in bytes. When half of it is used, changes are
     /// flushed. The standard is 64 MiB; 128 MiB writes 5 to 9 % fewer bytes per put, and a start after a crash takes
-    /// longer.
+    /// longer. The keyspace uses at most 3 % of the disk space that it has.
     pub recent_bytes: usize,
     /// The number of changes that are not in the database file yet. At half of it changes are flushed.
     pub recent_changes: usize,
@@ -28,7 +28,7 @@ pub struct Options {
     pub batch_bytes: usize,
     /// Messages that wait on a watch stream, in bytes; above it watches fall back to catching up.
     pub watch_queue_bytes: usize,
-    /// The bytes of pages in use at which puts and grants are refused with `NoSpace`; `None` means that only the volume
+    /// The size of the data, as in a defragmented file, at which puts and grants are refused with `NoSpace`; `None` means that only the volume
     /// sets a limit.
     pub quota_bytes: Option<u64>,
     /// Disk space held back for deletions and compaction on a full volume, in bytes; 0 means none.
@@ -89,17 +89,22 @@ impl Options {
     pub fn for_volume(total: u64) -> Options {
         let standard = Options::standard();
         let share = |part: u64, least: u64, most: u64| (total / part).clamp(least.min(most), most);
-        let memory =
-            |part: u64, least: u64, most: usize| usize::try_from(share(part, least, most as u64)).unwrap_or(most);
+        let (recent_bytes, recent_changes) = Options::recent_for(total);
         let segment_bytes = share(SEGMENT_SHARE, SEGMENT_BYTES_MIN, standard.segment_bytes);
         Options {
-            recent_bytes: memory(RECENT_SHARE, RECENT_BYTES_MIN, standard.recent_bytes),
-            recent_changes: memory(VOLUME_BYTES_PER_CHANGE, RECENT_CHANGES_MIN, standard.recent_changes),
+            recent_bytes: recent_bytes.min(standard.recent_bytes),
+            recent_changes: recent_changes.min(standard.recent_changes),
             segment_bytes,
             batch_bytes: usize::try_from(segment_bytes).map_or(BATCH_BYTES, |bytes| bytes.min(BATCH_BYTES)),
             ballast_bytes: share(BALLAST_SHARE, 0, standard.ballast_bytes),
             ..standard
         }
+    }
+
+    /// The most `recent_bytes` and `recent_changes` that so much disk space can log and flush.
+    pub(crate) fn recent_for(space: u64) -> (usize, usize) {
+        let share = |part: u64, least: u64| usize::try_from((space / part).max(least)).unwrap_or(usize::MAX);
+        (share(RECENT_SHARE, RECENT_BYTES_MIN), share(VOLUME_BYTES_PER_CHANGE, RECENT_CHANGES_MIN))
     }
 }
 

@@ -1,6 +1,7 @@
 //! Replies of a keyspace.
 
 use bytes::Bytes;
+pub use storage_types::DataLimit;
 
 use crate::api::error::Error;
 use crate::api::request::AlarmKind;
@@ -143,15 +144,6 @@ pub struct Status {
     pub alarms: Vec<Alarm>,
     /// How the keyspace was opened.
     pub opened: OpenReport,
-}
-
-/// The limit at which puts are refused for want of room. It counts the same bytes as [`Status::used_bytes`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct DataLimit {
-    /// The limit in bytes.
-    pub bytes: u64,
-    /// True if the volume sets it, false for the quota.
-    pub by_volume: bool,
 }
 
 /// The result of rewriting the database file.

@@ -3,6 +3,7 @@
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
+pub use storage_types::Revision;
 
 macro_rules! number {
     ($(#[$doc:meta])* $name:ident($inner:ty), $format:literal) => {
@@ -18,10 +19,6 @@ macro_rules! number {
     };
 }
 
-number!(
-    /// A main revision of the store: 1 when empty, one more per request that changes something.
-    Revision(i64), "{}"
-);
 number!(
     /// A lease's id, chosen by the client or by the store; never 0.
     LeaseId(i64), "{:016x}"
@@ -46,16 +43,6 @@ number!(
     /// A watch on a stream; negative ids are allowed except -1.
     WatchId(i64), "{}"
 );
-
-impl Revision {
-    /// The revision of an empty store.
-    pub const FIRST: Revision = Revision(1);
-
-    /// The revision after this one.
-    pub fn next(self) -> Revision {
-        Revision(self.0 + 1)
-    }
-}
 
 impl Position {
     /// The position after this one.

@@ -55,11 +55,11 @@ pub(crate) use salvage::{SalvageTarget, Salvaged, salvage};
 pub(crate) use schema::features::{Feature, Features};
 pub(crate) use schema::kept_history::KeptHistory;
 use schema::meta::Meta;
+use schema::row_count::RowCount;
 pub(crate) use schema::tables::TableId;
 use schema::transaction::{BaseTxn, RowObserver};
 use schema::value_files::UsedValueFiles;
-use usage::Usage;
-pub(crate) use usage::{COMMIT_BYTES, DELETION_BYTES, worst_part_bytes};
+pub(crate) use usage::{COMMIT_BYTES, DELETION_BYTES, copy_bytes, worst_part_bytes};
 pub(crate) use write::flush::{Garbage, LargeValues};
 
 /// The contents of the small tables, loaded into memory at startup.
@@ -152,7 +152,7 @@ pub(crate) struct Base {
     meta: Mutex<Meta>,
     /// The scrub in progress, if any.
     scrub: Mutex<scrub::ScrubState>,
-    usage: Mutex<Usage>,
+    row_count: Mutex<RowCount>,
     /// The value files that the last commit points into.
     used_files: Mutex<UsedValueFiles>,
     files: Arc<ValueFiles>,
@@ -201,7 +201,7 @@ impl Base {
     /// is short, because dropping versions needs extra space at first. Errors: `NoSpace`, with nothing written; `Io`.
     pub(crate) fn reserve(&self, part: &PartData, garbage: Garbage) -> Result<Garbage, Error> {
         let free = self.free_bytes()?;
-        let in_use = self.rewritten_bytes_max();
+        let in_use = self.size_bytes();
         let fits = |choice: &Garbage| write::flush::worst_flush_bytes(part, *choice, in_use) <= free;
         let garbage = [garbage, Garbage::Keep].into_iter().find(fits).ok_or(Error::NoSpace)?;
         self.backend.allow_ahead(free - write::flush::worst_flush_bytes(part, garbage, in_use));
@@ -233,7 +233,7 @@ impl Base {
             }
             write::flush::write(txn, meta, part, garbage, values)
         };
-        let report = self.following_usage(|| self.commit(write).inspect(|_| self.wrote(part)))?;
+        let report = self.commit(write)?;
         if values == LargeValues::Leave {
             self.prefetch_values(part);
         }
@@ -245,7 +245,7 @@ impl Base {
     /// Errors: `NoSpace`, with nothing written; `Io`.
     pub(crate) fn reserve_sweep(&self, rows_max: usize) -> Result<usize, Error> {
         let free = self.free_bytes()?;
-        let in_use = self.rewritten_bytes_max();
+        let in_use = self.size_bytes();
         let mut rows = rows_max.max(1);
         while usage::worst_sweep_bytes(rows, in_use) > free {
             if rows == 1 {
@@ -267,7 +267,7 @@ impl Base {
             let meta = differences.as_ref().map_or(Ok(*before), |differences| differences.write(txn, before))?;
             write::sweep::step(txn, &meta, early_end.unwrap_or(compacted), rows_max)
         };
-        let report = self.following_usage(|| self.commit(step))?;
+        let report = self.commit(step)?;
         Ok(SweepReport { done: report.done && early_end.is_none(), ..report })
     }
 
@@ -277,19 +277,22 @@ impl Base {
         let before = *self.meta();
         let scrub = lock(&self.scrub);
         let scrub = scrub.as_ref().map(|scrub| scrub as &dyn RowObserver);
-        let (after, used_files, report) = schema::transaction::durably(&self.database, |redb| {
+        let (after, used_files, count, report) = schema::transaction::durably(&self.database, |redb| {
             let encoded = before.compression.bytes.into();
-            let mut txn = BaseTxn { redb, scrub, used_files: self.used_files().clone().into(), encoded };
+            let count = (*self.row_count()).into();
+            let mut txn = BaseTxn { redb, scrub, used_files: self.used_files().clone().into(), encoded, count };
             let (mut after, report) = work(&txn, &before)?;
             if *txn.encoded.get_mut() != before.compression.bytes {
                 after.compression = after.compression.with_bytes(*txn.encoded.get_mut());
                 after.write(redb)?;
             }
             txn.used_files.get_mut().write(redb, &mut after, &self.files)?;
-            Ok((after, txn.used_files.into_inner(), report))
+            txn.count.get_mut().write(redb, &after.sums)?;
+            Ok((after, txn.used_files.into_inner(), txn.count.into_inner(), report))
         })?;
         *self.meta() = after;
         *self.used_files() = used_files;
+        *self.row_count() = count;
         Ok(report)
     }
 
@@ -305,8 +308,8 @@ impl Base {
         &self.files
     }
 
-    fn usage(&self) -> MutexGuard<'_, Usage> {
-        lock(&self.usage)
+    fn row_count(&self) -> MutexGuard<'_, RowCount> {
+        lock(&self.row_count)
     }
 
     /// The revision at which the sweep resumes. All earlier revisions were visited.

@@ -14,7 +14,6 @@ use crate::base::file::errors::{InTable, file_fault};
 use crate::base::schema::features::StoredFormat;
 use crate::base::schema::meta::Meta;
 use crate::base::schema::tables;
-use crate::base::usage::Usage;
 use crate::base::{Base, Snapshot};
 use crate::fs::{File, FileSystem, OpenMode, Overlay};
 use crate::log::{Held, ValueFiles};
@@ -129,31 +128,29 @@ pub(super) fn base(
 ) -> Result<Base, Error> {
     let database = Arc::new(database);
     let files = ValueFiles::beside(fs, path);
-    let opened = Snapshot::new(&database, &files);
+    let opened = Snapshot::new(&database, &files).and_then(|opened| Ok((opened.stored_row_count(&backend)?, opened)));
     if opened.is_err() {
         // A refused base must stay untouched, so block the commit that redb makes on drop.
         backend.halt();
     }
-    let (meta, used_files) = opened.map(|opened| (Mutex::new(opened.meta), Mutex::new(opened.used_files)))?;
+    let (row_count, meta, used_files) =
+        opened.map(|(count, opened)| (Mutex::new(count), Mutex::new(opened.meta), Mutex::new(opened.used_files)))?;
     let fs = Arc::clone(fs);
     let file = path.to_owned();
-    let usage = Mutex::new(Usage::default());
     let scrub = Mutex::default();
-    let base = Base {
+    Ok(Base {
         database,
         backend,
         commits: Mutex::new(()),
         meta,
         scrub,
-        usage,
+        row_count,
         used_files,
         files,
         fs,
         file,
         cache_bytes,
-    };
-    base.guess_usage();
-    Ok(base)
+    })
 }
 
 /// Checks that the volume has `worst_bytes` free. Nothing is allocated here, because redb controls the file's length.

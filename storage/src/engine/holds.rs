@@ -38,7 +38,11 @@ impl RevisionHolds {
     }
 
     pub(super) fn lowest(&self) -> Option<Revision> {
-        self.0.iter().filter_map(Weak::upgrade).map(|hold| hold.revision).min()
+        self.lowest_from(Revision(i64::MIN))
+    }
+
+    pub(super) fn lowest_from(&self, from: Revision) -> Option<Revision> {
+        self.0.iter().filter_map(Weak::upgrade).map(|hold| hold.revision).filter(|held| *held >= from).min()
     }
 
     /// Ends the holds below `compacted` that have stalled, and all of them if space is scarce.

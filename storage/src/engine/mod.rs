@@ -3,7 +3,6 @@
 pub(crate) mod commit;
 pub(crate) mod fingerprints;
 pub(crate) mod history_losses;
-pub(crate) mod history_rule;
 pub(crate) mod holds;
 pub(crate) mod lease_checkpoints;
 pub(crate) mod lease_clock;
@@ -11,6 +10,7 @@ pub(crate) mod maintain;
 mod meter_updates;
 pub(crate) mod queue;
 pub(crate) mod retention;
+mod running_lists;
 pub(crate) mod sequencer;
 pub(crate) mod shared;
 pub(crate) mod slow_writes;

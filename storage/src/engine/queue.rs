@@ -153,11 +153,6 @@ impl Queue {
         (inner.waiting.len() as u64, inner.bytes as u64)
     }
 
-    /// The bytes of commands that wait.
-    pub(crate) fn bytes(&self) -> usize {
-        self.lock().bytes
-    }
-
     /// Asks the committer to bring base up to a position. Of two requests the higher counts.
     pub(crate) fn request_flush(&self, upto: Position) {
         let mut inner = self.lock();

@@ -1,26 +1,19 @@
 //! Decides which versions may go: compacted ones, unless a hold or the kept history needs them.
 //!
-//! Kept history is dropped when it is too old, or by the rule of `history_rule.rs`. Anything else that must keep
+//! Kept history is dropped when it is too old, or by `compaction`'s `HistoryRule`. Anything else that must keep
 //! versions stored takes a hold.
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use compaction::history::{Demand, HistoryRule, Shortfall, age_step, default_limit};
+use compaction::space::Remedy;
+
 use crate::api::history::{HistoryBytes, HistoryPolicy};
 use crate::api::types::Revision;
 use crate::base::{KeptHistory, Snapshot};
 use crate::engine::history_losses::HistoryLosses;
-use crate::engine::history_rule::{Demand, HistoryRule, Shortfall};
 use crate::engine::holds::{RevisionHold, RevisionHolds};
-
-/// The default share of the data limit for kept history.
-const LIMIT_SHARE: u64 = 8;
-/// With compressed values, kept history may by default take more, as long as this share of the data limit stays free.
-const FREE_SHARE: u64 = 4;
-/// The floor follows the clock in steps of this share of the retention, within bounds.
-const AGE_STEPS: u32 = 16;
-const AGE_STEP_MIN: Duration = Duration::from_secs(1);
-const AGE_STEP_MAX: Duration = Duration::from_secs(300);
 
 /// The state of the sweep, and all reasons to hold it back.
 #[derive(Debug)]
@@ -32,8 +25,11 @@ pub(crate) struct Retention {
     /// The compacted revision and the monotonic time at which the floor last followed the clock.
     aged: Option<(Revision, Duration)>,
     count: HistoryCount,
-    /// The server compacts soon if puts lack space.
-    expects_compaction: bool,
+    /// The stored policy may be that of an earlier start, so nothing is dropped by it. Setting a policy ends that, and so
+    /// does the first write.
+    awaits_settings: bool,
+    /// The most bytes that an early compaction may free: 0 if nothing compacts, all until the compactor has counted.
+    pub(crate) compactable: u64,
     pub(crate) losses: HistoryLosses,
 }
 
@@ -106,7 +102,8 @@ impl Retention {
             policy_change: PolicyChange::Unchanged,
             aged: None,
             count: HistoryCount::default(),
-            expects_compaction: false,
+            awaits_settings: true,
+            compactable: 0,
             losses: HistoryLosses::default(),
         }
     }
@@ -134,14 +131,9 @@ impl Retention {
         self.stored.encodings.compresses
     }
 
-    /// True if a put that does not fit now may fit later, without a client's help.
-    pub(super) fn can_make_room(&self) -> bool {
-        self.kept().is_some() || self.compresses() || self.expects_compaction
-    }
-
-    /// Returns the earlier setting.
-    pub(crate) fn expect_compaction(&mut self, is_expected: bool) -> bool {
-        std::mem::replace(&mut self.expects_compaction, is_expected)
+    /// Lets the policy drop history from now on.
+    pub(crate) fn confirm_settings(&mut self) {
+        self.awaits_settings = false;
     }
 
     /// The sweep has visited all changes up to this revision, and kept none of them as history.
@@ -162,6 +154,11 @@ impl Retention {
     /// The revision up to which the sweep goes, and kept history is counted.
     pub(super) fn countable(&self) -> Revision {
         self.droppable().min(self.stored.flushed)
+    }
+
+    /// The lowest revision from `from` on that a hold keeps.
+    pub(crate) fn oldest_held(&self, from: Revision) -> Option<Revision> {
+        self.holds.lowest_from(from)
     }
 
     /// True if a hold keeps compacted versions stored.
@@ -192,6 +189,7 @@ impl Retention {
 
     /// Asks for a policy to be stored, unless base has it already.
     pub(crate) fn ask_for(&mut self, policy: Option<HistoryPolicy>) {
+        self.confirm_settings();
         if self.policy_waits() || self.kept().map(|kept| &kept.policy) != policy.as_ref() {
             self.policy_change = policy.map_or(PolicyChange::KeepNothing, PolicyChange::Keep);
         }
@@ -236,15 +234,14 @@ impl Retention {
 
     /// The most bytes that kept history may take.
     pub(crate) fn bytes_max(&self, data_limit: u64) -> u64 {
-        let unused = (data_limit - data_limit / FREE_SHARE).saturating_sub(self.stored.current_bytes);
-        let default = (data_limit / LIMIT_SHARE).max(if self.stored.encodings.compresses { unused } else { 0 });
+        let default = default_limit(data_limit, self.compresses().then_some(self.stored.current_bytes));
         self.kept().map_or(0, |kept| kept.policy.bytes_max.unwrap_or(default))
     }
 
     /// True if versions may have become too old.
     pub(super) fn age_is_due(&self, now: Duration) -> bool {
-        let Some(kept) = self.history() else { return false };
-        let step = (kept.policy.retention / AGE_STEPS).clamp(AGE_STEP_MIN, AGE_STEP_MAX);
+        let Some(kept) = self.history().filter(|_| self.is_in_force()) else { return false };
+        let step = age_step(kept.policy.retention);
         self.aged.is_none_or(|(compacted, at)| compacted != self.compacted || now >= at + step)
     }
 
@@ -252,26 +249,25 @@ impl Retention {
         self.history().is_some() && self.count.upto != Some(self.countable())
     }
 
-    /// True if space may come free without any loss of history: by a compaction, or by the sweep that follows one.
-    pub(super) fn awaits_removal(&self) -> bool {
-        let sweep_follows = self.visited() < self.compacted || self.sweep_is_due();
-        self.expects_compaction || (self.kept().is_some() && sweep_follows)
+    /// True if the stored policy is that of this start.
+    fn is_in_force(&self) -> bool {
+        !self.awaits_settings && !self.policy_waits()
     }
 
-    /// True if a put that lacks so many bytes may get them by waiting.
-    pub(super) fn may_yield(&self, lacking: u64, data_limit: u64) -> bool {
-        self.awaits_removal() || self.count_is_due() || lacking <= self.rule(data_limit).yieldable()
+    /// The sweep, if it may still free space or find history to drop.
+    pub(super) fn pending_sweep(&self) -> Option<Remedy> {
+        (self.sweep_is_due() || self.count_is_due() || self.is_held_back()).then_some(Remedy::Sweep)
     }
 
     /// The history that must go next. None must while the count includes versions that are about to go.
     pub(super) fn demand(&self, shortfall: Shortfall, data_limit: u64) -> Option<Demand> {
-        if self.sweep_is_due() || self.count_is_due() {
+        if self.sweep_is_due() || self.count_is_due() || !self.is_in_force() {
             return None;
         }
         self.rule(data_limit).demand(shortfall)
     }
 
-    fn rule(&self, data_limit: u64) -> HistoryRule {
+    pub(super) fn rule(&self, data_limit: u64) -> HistoryRule {
         HistoryRule::new(self.kept_bytes(), self.bytes_max(data_limit), data_limit)
     }
 }

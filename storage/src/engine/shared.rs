@@ -10,22 +10,22 @@ use crate::access::Access;
 use crate::api::env::Clock;
 use crate::api::error::Error;
 use crate::api::options::Options;
-use crate::api::reply::{Alarm, DataLimit, ScrubStep, Shrunk};
+use crate::api::reply::{Alarm, ScrubStep, Shrunk};
 use crate::api::request::{At, RangeRequest};
 use crate::api::types::{Digest, MemberId, Position, Revision, RevisionPair};
 use crate::apply::State;
 use crate::apply::txn::{check_at, place};
 use crate::base::{Base, Snapshot};
-use crate::engine::history_rule::{Demand, Shortfall};
 use crate::engine::holds::RevisionHold;
 use crate::engine::lease_clock::LeaseClock;
 use crate::engine::maintain::requests::Requests;
 use crate::engine::maintain::test_pace::Pace;
 use crate::engine::queue::{Queue, QueueEnd};
 use crate::engine::retention::Retention;
+use crate::engine::running_lists::RunningLists;
 use crate::engine::sequencer::Sequencer;
 use crate::engine::slow_writes::SlowWriteTally;
-use crate::engine::space::{Admission, DataVolume, DiskUse, SpaceRequest};
+use crate::engine::space::{DataVolume, DiskUse};
 use crate::locks::{CountedCondvar, lock};
 use crate::meters::Meters;
 use crate::read::Sources;
@@ -54,10 +54,12 @@ pub(crate) struct Published {
     pub(crate) alarms: Vec<Alarm>,
     /// The alarms that an operator raised.
     pub(crate) alarms_asked_for: Vec<Alarm>,
-    /// Decides whether a put is accepted.
+    /// The limits and the use of the disk.
     pub(crate) disk: DiskUse,
     /// Decides which versions may go.
     pub(crate) retention: Retention,
+    /// The past revisions that clients read.
+    pub(crate) lists: RunningLists,
     /// A setting for compression that is not in base yet.
     pub(crate) compression_asked: Option<bool>,
 }
@@ -270,16 +272,23 @@ impl Shared {
 
     /// A view for reading at a revision. Errors: `Compacted`, `Future`.
     pub(crate) fn view_at(&self, at: At) -> Result<View, Error> {
-        let view = self.view();
-        check_at(at, view.compacted, view.current)?;
-        Ok(view)
+        self.published_for(at).map(|head| head.view())
+    }
+
+    /// Locks the published state for a read, and notes the revision that it names. Errors: `Compacted`, `Future`.
+    fn published_for(&self, at: At) -> Result<MutexGuard<'_, Published>, Error> {
+        let mut head = self.published();
+        check_at(at, head.compacted, head.revision)?;
+        if let At::Revision(revision @ 1..) = at {
+            head.lists.note(Revision(revision), self.clock.monotonic());
+        }
+        Ok(head)
     }
 
     /// A view for a request, with a count lookup if the request needs a count at the current revision. Errors:
     /// `Compacted`, `Future`.
     pub(crate) fn view_for(&self, request: &RangeRequest) -> Result<(View, Option<Question>), Error> {
-        let mut head = self.published();
-        check_at(request.at, head.compacted, head.revision)?;
+        let mut head = self.published_for(request.at)?;
         Ok((head.view(), head.ask_count(request)))
     }
 
@@ -368,15 +377,16 @@ impl Published {
     }
 
     /// The published state at open, before the replay.
-    pub(crate) fn new(state: &State, member: MemberId, sources: Sources, log_bytes: u64, base: &Base) -> Published {
+    pub(crate) fn new(state: &State, member: MemberId, sources: Sources, disk: DiskUse) -> Published {
         let mut head = Published {
             revision: Revision::FIRST,
             compacted: Revision(-1),
             position: Position(0),
             digest: Digest::default(),
             term: 0,
-            disk: DiskUse::new(base, log_bytes),
+            disk,
             retention: Retention::new(&sources.base, state.applied.compacted),
+            lists: RunningLists::default(),
             compression_asked: None,
             sources,
             tallies: Tallies::default(),
@@ -405,41 +415,6 @@ impl Published {
         self.disk.take_base(base);
         self.retention.take_base(&snapshot);
         self.sources.base = snapshot;
-    }
-
-    /// The estimated page bytes of the changes in memory.
-    pub(crate) fn unflushed_bytes(&self) -> u64 {
-        self.sources.parts().map(|part| part.read().page_bytes).sum()
-    }
-
-    /// Decides whether `bytes` of pages may be added, behind commands of `ahead` bytes.
-    pub(crate) fn admit(&self, bytes: u64, ahead: u64) -> Admission {
-        // The room that was freed shows only once the pages are counted.
-        let is_unknown = self.retention.can_make_room() && self.disk.uncounted;
-        let request = SpaceRequest { bytes, unflushed: self.unflushed_bytes(), ahead };
-        let may_yield = |lacking| self.retention.may_yield(lacking, self.disk.budget.steady_limit);
-        self.disk.admit(request, |lacking| {
-            self.alarms.is_empty() && (is_unknown || self.flush_may_make_room() || may_yield(lacking))
-        })
-    }
-
-    /// True if the changes in memory count for much more, perhaps, than they will take once they are compressed.
-    pub(crate) fn flush_may_make_room(&self) -> bool {
-        self.retention.compresses() && self.disk.is_worth_compressing(self.unflushed_bytes())
-    }
-
-    /// The limit for data, as of the last look at the volume.
-    pub(crate) fn data_limit(&self) -> DataLimit {
-        self.disk.data_limit(self.unflushed_bytes())
-    }
-
-    /// The kept history that must go next, for its limit or for writes that wait.
-    pub(crate) fn history_demand(&self) -> Option<Demand> {
-        // No history goes for bytes that the next flush, sweep or compaction may save. A full disk allows none of them.
-        let unflushed = if self.flush_may_make_room() { 0 } else { self.unflushed_bytes() };
-        let may_wait = self.retention.awaits_removal() && !self.disk.out_of_room;
-        let shortfall = if may_wait { Shortfall::default() } else { self.disk.shortfall(unflushed) };
-        self.retention.demand(shortfall, self.disk.budget.steady_limit)
     }
 
     /// True if the kept history is to be counted, or some of it may have to go.

@@ -1,4 +1,4 @@
-//! A simulated disk for tests, with a hook at each open of a file.
+//! A simulated disk for tests, with hooks at each open of a file and each measurement.
 
 use std::fmt::Debug;
 use std::io;
@@ -12,6 +12,11 @@ pub(crate) trait FsHooks: Send + Sync + Debug + 'static {
     /// Opens a file. A hook may refuse, or wrap the file.
     fn open(&self, disk: &SimFs, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>> {
         disk.open(path, mode)
+    }
+
+    /// Measures the volume. A hook may wait.
+    fn volume(&self, disk: &SimFs, path: &Path) -> io::Result<Volume> {
+        disk.volume(path)
     }
 
     /// Like [`FileSystem::writes_in_place`], with the same default.
@@ -68,6 +73,6 @@ impl<H: FsHooks> FileSystem for HookedFs<H> {
         self.disk.lock_unsigned(path, note)
     }
     fn volume(&self, path: &Path) -> io::Result<Volume> {
-        self.disk.volume(path)
+        self.hooks.volume(&self.disk, path)
     }
 }

@@ -105,9 +105,8 @@ impl KeyspaceBuilder {
     ///
     /// - Age includes the time for which the directory was closed. A retention of zero keeps only current values.
     /// - The revisions that an open watch has yet to read stay.
-    /// - A nearly full store is compacted early if that frees enough space, and puts wait for that. Only the last 1 to 3
-    ///   seconds stay then, so a watch that is further behind ends with `Compacted`.
-    /// - If the store is full, `open` does that first, before any watch can resume. That usually takes 1 to 5 seconds.
+    /// - A full store is compacted early, as far as the waiting puts need. The last second always stays. Puts wait up to
+    ///   3 seconds for a watch or a list that needs the revisions in their way, which then ends with `Compacted`.
     ///
     /// [`Keyspace::auto_compaction_stats`] reports the work.
     ///
@@ -129,12 +128,13 @@ impl KeyspaceBuilder {
         let opened = open::open(&self.dir, &options, &self.environment).map_err(OpenError::of)?;
         let keyspace = Keyspace::new(opened, &self.environment);
         keyspace.allow_commands_up_to(self.command_bytes);
-        if let HistoryChoice::Replace(policy) = self.history {
-            match keyspace.keep_history(policy) {
+        match self.history {
+            HistoryChoice::AsStored => keyspace.inner.shared.publish_base(|head| head.retention.confirm_settings()),
+            HistoryChoice::Replace(policy) => match keyspace.keep_history(policy) {
                 // A full disk must not stop the open: the policy follows when there is room.
                 Ok(()) | Err(Error::NoSpace) => {}
                 Err(error) => return Err(OpenError::Store(error)),
-            }
+            },
         }
 
         if let Some(retention) = self.retention {

@@ -89,7 +89,7 @@ impl Keyspace {
             quiet_floor: floors.floor,
             floors,
             current: head.revision,
-            bytes_max: head.retention.bytes_max(head.disk.budget.steady_limit),
+            bytes_max: head.retention.bytes_max(head.disk.steady_limit()),
         }
     }
 }

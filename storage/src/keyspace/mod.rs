@@ -22,7 +22,6 @@ use crate::apply::unread::Settled;
 use crate::data_dir::{Contents, Directory, Identity};
 use crate::engine::queue::{QueueEnd, QueuePlace, Queued};
 use crate::engine::shared::Shared;
-use crate::engine::space;
 use crate::keyspace::auto_compaction::AutoCompactionStats;
 use crate::keyspace::committed::{Committed, check, pick_deleted, pick_put, pick_txn};
 use crate::keyspace::key_locks::KeyLocks;
@@ -31,7 +30,6 @@ use crate::keyspace::pending::{Pending, block_on};
 use crate::keyspace::timers::Timers;
 use crate::locks::lock;
 use crate::log::Log;
-use crate::recent::cost::command_bytes;
 use crate::watch::WatchStream;
 use crate::watch::hub::Hub;
 
@@ -111,7 +109,8 @@ struct HeldParts {
 
 impl Keyspace {
     /// Opens the keyspace in `dir`, creating it if `dir` is missing or holds the data of no store.
-    /// [`Keyspace::builder`] does the same with defaults, and tells the refusals apart.
+    /// [`Keyspace::builder`] does the same with defaults, and tells the refusals apart. No kept history is dropped before
+    /// the first put or [`Keyspace::keep_history`].
     ///
     /// Errors, with nothing touched: `Io` if the directory is held by another process, foreign, unreadable or of a
     /// newer format; `Corrupt`, `LogMismatch` if it is damaged.
@@ -301,7 +300,7 @@ impl Keyspace {
             applied: head.position,
             digest: head.digest,
             size_bytes: head.disk.base_bytes + head.disk.log_bytes,
-            used_bytes: head.disk.in_use + head.unflushed_bytes(),
+            used_bytes: head.used_bytes(),
             base_bytes: head.disk.base_bytes,
             base_bytes_if_rewritten: head.disk.base_bytes_if_rewritten,
             member: self.inner.identity.member,
@@ -412,9 +411,6 @@ impl Keyspace {
             return Err(if error.is_final() { Error::Stopped } else { error });
         }
         let bytes = command.bytes_within(self.inner.command_bytes_max.load(Ordering::Relaxed))?;
-        if command.needs_room() {
-            space::check_room(shared, &command, command_bytes(bytes as u64))?;
-        }
         let (reply, receiver) = oneshot::channel();
         let called = Some(shared.clock.monotonic());
         shared.queue.push_to(place, Queued { command, bytes, effort_max, reply: Some(reply), called })?;

@@ -24,7 +24,7 @@ use crate::engine::maintain;
 use crate::engine::maintain::scrub::ScrubRun;
 use crate::engine::sequencer::Sequencer;
 use crate::engine::shared::{Published, Shared};
-use crate::engine::space::{self, DataVolume};
+use crate::engine::space::{self, DataVolume, DiskUse, Limits, LogKind};
 use crate::fs::{Ballast, Ballasted, FileSystem, Repairs};
 use crate::keyspace::pending::block_on;
 use crate::keyspace::replay;
@@ -198,12 +198,10 @@ pub(super) fn start(
     let flushed = state.applied.position;
     let sources = Sources::of_base(snapshot);
     let member = directory.identity.member;
-    let head = Published::new(&state, member, sources, log.size_bytes(), &base);
     let sequencer = Sequencer::of(log.as_ref());
-    let mut room = DataVolume::new(&environment.fs, directory.base(), directory.identity.member, ballast, options);
-    if sequencer.is_shared() {
-        room.limits = room.limits.with_shared_log();
-    }
+    let limits = Limits::new(options, if sequencer.is_shared() { LogKind::Shared } else { LogKind::Local });
+    let head = Published::new(&state, member, sources, DiskUse::new(limits, &base, log.size_bytes()));
+    let room = DataVolume::new(&environment.fs, directory.base(), member, ballast);
     let shared = Arc::new(Shared::new(head, options, sequencer, environment.clock.clone(), meters, room, base));
     let bounds = Bounds {
         bytes: options.recent_bytes,

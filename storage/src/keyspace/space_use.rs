@@ -1,48 +1,71 @@
-//! Tells a server what fills the store, so that it can compact before puts are refused.
+//! Tells a server what fills the store, and what refused puts lack.
+
+use storage_types::SpaceUse;
 
 use crate::api::error::Error;
 use crate::api::history::HistoryLoss;
-use crate::api::reply::DataLimit;
 use crate::api::types::{Revision, RevisionPair};
 use crate::engine::space::COMPACTOR_KEY;
 use crate::keyspace::Keyspace;
 
-/// The bytes that count against the data limit.
+/// The space that refused puts lack, in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct SpaceUse {
-    /// The limit at which puts are refused.
-    pub limit: DataLimit,
-    /// All bytes in use.
-    pub used_bytes: u64,
-    /// The part of them that is still in memory. It may shrink when it is flushed.
-    pub unflushed_bytes: u64,
-    /// The stored bytes of the kept history, as far as they are counted.
-    pub history_bytes: u64,
-    /// True if puts wait for space, or are refused until there is some.
-    pub writes_wait: bool,
+pub struct RefusedPuts {
+    /// The free space of the quota or of the volume, whichever sets the limit.
+    pub free_bytes: u64,
+    /// The free space there with which the last of them would be taken.
+    pub needed_bytes: u64,
+    /// The data that would have to go instead.
+    pub excess_bytes: u64,
 }
 
 impl Keyspace {
     /// What fills the store. Takes one lock and touches no file.
     pub fn space_use(&self) -> SpaceUse {
         let head = self.inner.shared.published();
-        let unflushed_bytes = head.unflushed_bytes();
-        SpaceUse {
-            limit: head.data_limit(),
-            used_bytes: head.disk.in_use + unflushed_bytes,
-            unflushed_bytes,
-            history_bytes: head.retention.kept_bytes().total(),
-            writes_wait: head.disk.puts_lack_space(),
-        }
+        let mut space = SpaceUse::default();
+        space.limit = head.data_limit();
+        space.used_bytes = head.used_bytes();
+        space.unflushed_bytes = head.unflushed_bytes();
+        space.history_bytes = head.retention.kept_bytes().total();
+        space.writes_wait = head.disk.puts_lack_space();
+        space
     }
 
-    /// While this is true, a put that lacks space waits for a compaction: it is not refused, and takes no kept history.
+    /// The figures of the puts that were refused since the last call, or that would be refused now.
+    #[doc(hidden)]
+    pub fn take_refused_puts(&self) -> Option<RefusedPuts> {
+        let mut head = self.inner.shared.published();
+        let to_resume = (head.disk.awaits_useful_room() || head.disk.out_of_room).then(|| head.useful());
+        let wanted = head.disk.refused_bytes.take().max(to_resume)?;
+
+        let disk = &head.disk;
+        let excess_bytes = disk.lacking(head.unflushed_bytes() + wanted);
+        let (free_bytes, needed_bytes) = if disk.limit().by_volume {
+            (disk.volume.free, disk.free_space_for(head.unflushed_bytes() + wanted))
+        } else {
+            (disk.limits.quota.saturating_sub(head.used_bytes()), wanted)
+        };
+        (excess_bytes > 0).then_some(RefusedPuts { free_bytes, needed_bytes, excess_bytes })
+    }
+
+    /// The bytes of the volume that other programs' files take, and its size.
+    #[doc(hidden)]
+    pub fn foreign_bytes(&self) -> (u64, u64) {
+        let disk = &self.inner.shared.published().disk;
+        (disk.volume.total.saturating_sub(disk.available), disk.volume.total)
+    }
+
+    /// While this is true, a put for which no kept history can make space waits for a compaction, and is not refused.
     /// So the caller must watch [`SpaceUse::writes_wait`], and then either compact or pass false.
     pub fn expect_compaction(&self, is_expected: bool) {
+        self.expect_gain(if is_expected { u64::MAX } else { 0 });
+    }
+
+    /// Lets those puts wait for a compaction that need no more than `bytes` from it.
+    pub(super) fn expect_gain(&self, bytes: u64) {
         let shared = &self.inner.shared;
-        if shared.published().retention.expect_compaction(is_expected) != is_expected {
-            shared.wake_maintenance();
+        if std::mem::replace(&mut shared.published().retention.compactable, bytes) != bytes {
             shared.queue.poke();
         }
     }

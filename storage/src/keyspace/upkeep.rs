@@ -46,7 +46,7 @@ impl Keyspace {
     /// shared log no alarm tells of that, and the other members go on. Takes one lock and touches no file.
     pub fn is_volume_short(&self) -> bool {
         let disk = &self.inner.shared.published().disk;
-        disk.out_of_room || disk.volume_short || (disk.alarm_raised && disk.budget.is_limited_by_volume())
+        disk.out_of_room || disk.volume_short || (disk.alarm_raised && disk.limit().by_volume)
     }
 
     /// How often all writes have had to wait for a flush, because the memory for recent changes was full.

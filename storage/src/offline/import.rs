@@ -231,7 +231,6 @@ impl Import {
         failpoint!(ImportFinish, Err);
         self.directory.complete()?;
         self.finished = true;
-        base.guess_usage();
         self.report.used_bytes = base.in_use_bytes();
         self.report.size_bytes = base.size_bytes() + crate::log::Log::size_bytes(&log);
         Ok(self.report)

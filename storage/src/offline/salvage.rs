@@ -15,7 +15,7 @@ use crate::data_dir::Directory;
 use crate::engine::commit;
 use crate::engine::sequencer::Sequencer;
 use crate::engine::shared::{Published, Shared};
-use crate::engine::space::DataVolume;
+use crate::engine::space::{DataVolume, DiskUse, Limits, LogKind};
 use crate::fs::{Ballast, ReadOnlyFs};
 use crate::keyspace::open::on_a_large_stack;
 use crate::keyspace::{member, replay};
@@ -209,8 +209,9 @@ impl SalvageWork<'_> {
         let member = directory.identity.member;
         let none = Ballast::open(&self.environment.fs, &path, 0);
         let none = none.map_err(|error| Error::io(format!("opening {}", path.display()), &error))?;
-        let room = DataVolume::new(&self.environment.fs, directory.base(), member, Arc::new(none), self.options);
-        let head = Published::new(&state, room.member, sources, log.size_bytes(), &base);
+        let room = DataVolume::new(&self.environment.fs, directory.base(), member, Arc::new(none));
+        let disk = DiskUse::new(Limits::new(self.options, LogKind::Local), &base, log.size_bytes());
+        let head = Published::new(&state, room.member, sources, disk);
         let clock = self.environment.clock.clone();
         let shared = Shared::new(head, self.options, Sequencer::Local, clock, Meters::default(), room, base);
         let bounds = Bounds {

@@ -1,6 +1,7 @@
 //! Estimates the space that changes will use in the database file, for the free-space checks.
 
 use crate::api::change::{Change, ChangeKind};
+use crate::api::request::{Op, Put, PutLease, PutValue};
 
 /// A page of redb.
 pub(crate) const PAGE_BYTES: usize = 4096;
@@ -23,7 +24,7 @@ const INDEX_ROW_BYTES: u64 = 40;
 /// Split values grow by `1 / PIECE_SHARE`: each page needs a row, and very short page ends stay unused.
 const PIECE_SHARE: u64 = 64;
 /// The size of a row in any other table.
-pub(crate) const SMALL_ROW_BYTES: u64 = 64;
+const SMALL_ROW_BYTES: u64 = 64;
 
 /// The estimated page bytes of a change: a `history` row packed among rows of its size, plus an `index` row.
 pub(crate) fn change_bytes(change: &Change) -> u64 {
@@ -34,9 +35,22 @@ pub(crate) fn change_bytes(change: &Change) -> u64 {
     put_bytes(change.key.len() as u64, value)
 }
 
-/// The estimated page bytes of a command of `len` bytes, treated as one put with a value of that size.
-pub(crate) fn command_bytes(len: u64) -> u64 {
-    put_bytes(0, len)
+/// The estimated page bytes of the operations' puts, with the larger branch of each transaction. Kept values are missing.
+pub(crate) fn ops_bytes(ops: &[Op]) -> u64 {
+    let of_op = |op: &Op| match op {
+        Op::Put(put) => request_bytes(put),
+        Op::Txn(txn) => ops_bytes(&txn.success).max(ops_bytes(&txn.failure)),
+        Op::Range(_) | Op::DeleteRange(_) => 0,
+    };
+    ops.iter().map(of_op).sum()
+}
+
+/// The same for one put.
+pub(crate) fn request_bytes(put: &Put) -> u64 {
+    let key = put.key.bytes().len();
+    let value = if let PutValue::Set(value) = &put.value { value.len() } else { 0 };
+    let attachment = if matches!(put.lease, PutLease::Attach(_)) { small_row_bytes(key) } else { 0 };
+    put_bytes(key as u64, value as u64) + attachment
 }
 
 /// The estimated page bytes of a row in a small table, with a name of `name` bytes.
@@ -51,15 +65,25 @@ fn put_bytes(key: u64, value: u64) -> u64 {
 
 /// The page bytes of a row inserted between others. Pages are half full after a split and then fill up again.
 fn scattered_bytes(row: u64) -> u64 {
-    (row + ROW_BYTES) * 3 / 2
+    ((row + ROW_BYTES) * 3 / 2).max(whole_row_bytes(row))
+}
+
+/// The page bytes of a stored row of `history`. A piece of a value fills the rest of its page.
+pub(crate) fn history_row_bytes(row: u64) -> u64 {
+    if row + ROW_BYTES <= PAGE_ROOM { packed_bytes(row) } else { whole_row_bytes(row) }
 }
 
 /// The page bytes of a row packed among rows of its size. A row that can be split fills the rest of a page.
 fn packed_bytes(row: u64) -> u64 {
+    if row + ROW_BYTES < CUT_MIN_BYTES as u64 { whole_row_bytes(row) } else { split_bytes(row + ROW_BYTES) }
+}
+
+/// The page bytes of a row that is not split, packed among rows of its size. Larger pages are powers of two.
+pub(crate) fn whole_row_bytes(row: u64) -> u64 {
     let row = row + ROW_BYTES;
     match PAGE_ROOM / row {
-        rows if row < CUT_MIN_BYTES as u64 => (PAGE_BYTES as u64).div_ceil(rows.max(1)),
-        _ => split_bytes(row),
+        0 => row.next_power_of_two(),
+        rows => (PAGE_BYTES as u64).div_ceil(rows),
     }
 }
 

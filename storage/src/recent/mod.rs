@@ -227,6 +227,12 @@ impl Bounds {
         Bounds { bytes: share.max(Options::standard().recent_bytes).min(self.bytes), ..self }
     }
 
+    /// The bounds for a store that has so much disk space; at most these bounds.
+    pub(crate) fn within(self, available: u64) -> Bounds {
+        let (bytes, changes) = Options::recent_for(available);
+        Bounds { bytes: bytes.min(self.bytes), changes: changes.min(self.changes), ..self }
+    }
+
     /// True if the part is large enough to be flushed.
     pub(crate) fn reached(&self, part: &Part) -> bool {
         self.fill(part) >= 1.0

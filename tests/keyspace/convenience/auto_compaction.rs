@@ -152,8 +152,34 @@ fn the_first_put_after_open_succeeds_if_a_compaction_frees_the_full_store() {
     keyspace.close().unwrap();
 
     let keyspace = builder().auto_compact(Duration::MAX).open().unwrap();
-    assert_eq!(keyspace.auto_compaction_stats().early_compactions, 1);
     put(&keyspace, "a", [0; 50_000]);
+    assert!(keyspace.status().compacted > Revision::FIRST);
+}
+
+#[test]
+fn an_early_compaction_takes_only_the_oldest_revisions_and_spares_a_running_list() {
+    let machine = Machine::new();
+    let keyspace = with_small_quota(&machine);
+    let write = || put(&keyspace, "hot", [7; 50_000]);
+    let revisions: Vec<_> = (0..78).map(|_| write()).collect();
+    let write_until_compacted = || {
+        let before = keyspace.status().compacted;
+        in_fast_motion(&machine, &keyspace, || {
+            while keyspace.status().compacted == before {
+                write();
+            }
+        });
+        keyspace.status().compacted
+    };
+
+    keyspace.get_at("hot", revisions[3]).unwrap();
+    assert_eq!(write_until_compacted(), revisions[3]);
+
+    // The list is in the way now. Puts wait for it only so long.
+    let begun = machine.clock.monotonic();
+    let compacted = write_until_compacted();
+    assert!(machine.clock.monotonic() - begun >= Duration::from_secs(3));
+    assert!((revisions[4]..revisions[15]).contains(&compacted), "{compacted}");
 }
 
 /// A clock whose time of day can be wrong.

@@ -1,4 +1,4 @@
-//! A full store frees itself from old revisions only under an apiserver, and otherwise names the next step.
+//! A full store frees itself from old revisions only under an apiserver or a retention, and otherwise names the next step.
 
 use etcd_client::{Client, Compare, CompareOp, GetOptions, Txn, TxnOp, WatchOptions};
 use kit::Rng;
@@ -32,11 +32,11 @@ async fn fill(server: &Server, client: &mut Client, key: impl Fn(u64) -> String)
 }
 
 #[tokio::test]
-async fn under_an_apiserver_a_busy_key_stops_no_write_and_no_watch_and_takes_no_deleted_key() {
+async fn under_an_apiserver_a_busy_key_stops_no_write_and_no_watch_and_takes_no_reserve_of_deleted_keys() {
     let server = Server::start(&[QUOTA]).await;
     let mut client = connect(&server.url()).await;
     take_turn_of_compactor(&mut client, 0).await;
-    let secret = hex(&Rng::new(0).bytes(400_000));
+    let secret = hex(&Rng::new(0).bytes(40_000));
     client.put("/secrets/db", secret.clone(), None).await.unwrap();
     client.delete("/secrets/db", None).await.unwrap();
     let mut watch = client.watch("/hot", Some(WatchOptions::new().with_prev_key())).await.unwrap();
@@ -81,6 +81,7 @@ async fn other_stores_and_those_with_the_switch_off_are_not_compacted() {
         if has_apiserver {
             take_turn_of_compactor(&mut client, 0).await;
         }
+        server.await_line("old revisions stay until a client compacts").await;
         fill(&server, &mut client, |_| "/hot".to_owned()).await;
 
         server.await_line("old revisions fill the quota; run `etcdctl compact ").await;
@@ -99,7 +100,32 @@ async fn live_data_is_not_compacted_for_and_the_log_and_top_name_its_prefix() {
 
     let line = server.await_line("live data fills the quota").await;
     assert!(line.contains("in /registry/configmaps/ci/ (") && line.contains("--quota-backend-bytes"), "{line}");
+    assert!(line.contains(" free_bytes=") && line.contains(" needed_bytes="), "{line}");
     let top = server.run("top --once").unwrap();
     assert!(top.contains("warning: live data fills the quota") && top.contains("/registry/configmaps/ci/ ("), "{top}");
     assert_eq!(Metrics::of(&server.url()).await.value(COMPACTIONS), 0.0);
+}
+
+#[tokio::test]
+async fn with_a_retention_a_full_store_is_compacted_early() {
+    let server = Server::start(&[QUOTA, "--auto-compaction-retention=1h"]).await;
+    let mut client = connect(&server.url()).await;
+    for nth in 0..80 {
+        client.put("/hot", Rng::new(nth).bytes(VALUE_BYTES), None).await.unwrap();
+    }
+
+    server.await_line("compacted early").await;
+    assert!(!server.log().contains("NOSPACE") && !server.log().contains("old revisions stay"), "{}", server.log());
+}
+
+#[tokio::test]
+async fn the_log_and_the_metrics_follow_a_compaction_by_age_until_it_is_swept() {
+    let server = Server::start(&["--auto-compaction-retention=1s", "--shrink-interval=50ms"]).await;
+    let mut client = connect(&server.url()).await;
+    client.put("/a", "1", None).await.unwrap();
+
+    server.await_line("swept what automatic compaction made unreadable").await;
+    let line = server.await_line("compacted automatically").await;
+    assert!(line.contains("revision=2 proposals=1 failures=0"), "{line}");
+    assert_eq!(Metrics::of(&server.url()).await.value("sternpost_retention_revision"), 2.0);
 }

@@ -34,6 +34,8 @@ pub enum FullCause {
     Revisions(Revision),
     /// Current values, of which the largest part lies here.
     LiveData(LargestPrefix),
+    /// Other programs' files, with their bytes and the size of the volume.
+    OtherFiles(u64, u64),
 }
 
 /// The prefix with the most bytes of current values, as clients wrote them.
@@ -105,6 +107,10 @@ impl FullStore {
             FullCause::Revisions(current) => format!(
                 "old revisions fill the {limit}; run `etcdctl compact {current}`, and set --auto-compaction-retention"
             ),
+            FullCause::OtherFiles(bytes, total) => {
+                let [bytes, total] = [bytes, total].map(|bytes| size::text(*bytes as f64));
+                format!("other programs' files fill the volume ({bytes} of {total}); delete some, or {enlarge}")
+            }
             FullCause::LiveData(LargestPrefix { prefix, keys, bytes }) if may_see_keys => {
                 let place = if prefix.is_empty() {
                     "outside any folder".to_owned()

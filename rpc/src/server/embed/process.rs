@@ -171,7 +171,7 @@ async fn start(mut settings: Settings, host: &Host) -> Result<(ServingNode, Stri
 
     let tls = ClientTls::new(settings.tls.clone()).load_in_own_directory().map_err(StartError::Settings)?;
     announced.call_once(|| announce::starting(&settings));
-    announce::opened(&settings.data_dir, node.keyspace());
+    announce::opened(&settings, node.keyspace());
     listeners.iter().map(Listener::endpoint).for_each(announce::listening);
 
     let entrance = Entrance::new(listeners, &settings, &state);

@@ -14,6 +14,7 @@ use crate::base::schema::compression::Compression;
 use crate::base::schema::layout;
 use crate::base::schema::layout::Row;
 use crate::base::schema::meta::Meta;
+use crate::base::schema::row_count::RowCount;
 use crate::base::schema::tables::TableId;
 use crate::base::schema::transaction;
 use crate::base::schema::transaction::{BaseTxn, Rows};
@@ -35,6 +36,7 @@ pub(crate) struct Builder {
     cache_bytes: usize,
     /// The `meta` of the rows written so far.
     meta: Meta,
+    space: RowCount,
     /// The history that the new base keeps.
     pub(crate) kept: Option<KeptHistory>,
     /// The features of the original. `finish` corrects those that depend on what was copied.
@@ -60,6 +62,7 @@ impl Builder {
             file: file.to_owned(),
             cache_bytes,
             meta: Meta::NEW,
+            space: RowCount::default(),
             kept: None,
             features: Features::NONE,
             compression: Compression::UNUSED,
@@ -102,8 +105,10 @@ impl Builder {
         self.commit_rows()?;
         self.reserve(worst_flush_bytes(part, Garbage::Keep, self.backend.written_to()))?;
         let before = self.meta;
-        let work = |txn: &_| flush::write_changes(&BaseTxn::unseen(txn), &before, part, history);
-        self.meta = transaction::unfinished(&self.database, work)?;
+        self.meta = transaction::unfinished(&self.database, |txn| {
+            let txn = BaseTxn::unseen(txn);
+            flush::write_changes(&txn, &before, part, history).inspect(|_| self.space.add(txn.count.take()))
+        })?;
         history.iter().for_each(|(key, row)| self.meta.compression.bytes.changed(key, None, Some(row)));
         Ok(())
     }
@@ -127,6 +132,7 @@ impl Builder {
                 Rows::open(txn, id, &meta.sums)?;
             }
             self.kept.iter().try_for_each(|kept| kept.write(txn.redb))?;
+            self.space.write(txn.redb, &meta.sums)?;
             meta.write(txn.redb)
         })?;
         let Builder { database, backend, fs, file, cache_bytes, .. } = self;
@@ -170,6 +176,7 @@ impl Builder {
             let mut table = Rows::open(txn, id, &sums)?;
             table.append(&rows)?;
             table.close(&mut sums);
+            self.space.add(txn.count.take());
             Ok(sums)
         })?;
         self.waiting_bytes = 0;

@@ -28,7 +28,7 @@ use crate::base::schema::layout;
 use crate::base::schema::layout::Row;
 use crate::base::schema::meta::Meta;
 use crate::base::schema::tables::TableId;
-use crate::base::usage::{COMMIT_BYTES, EMPTY_BYTES, SMALL};
+use crate::base::usage::{SMALL, copy_bytes};
 use crate::base::write::commit_size::commit_bytes;
 use crate::base::{Base, Snapshot, open};
 use crate::fs::FileSystem;
@@ -241,16 +241,13 @@ impl Base {
 
     /// The estimated size of this base after a rewrite.
     pub(crate) fn bytes_if_rewritten(&self) -> u64 {
-        // Pages are not quite full.
-        (self.row_bytes() / 8 * 9 + EMPTY_BYTES).min(self.size_bytes())
+        // Blocks are allocated ahead.
+        (self.in_use_bytes() / 16 * 17).min(self.size_bytes())
     }
 
-    /// The free space that a rewrite needs. The estimate is doubled, because older formats have rows just above half a
-    /// page, which waste the other half. It is capped at the file size, or the counted pages in use, plus blocks
-    /// allocated ahead.
+    /// The free space that a rewrite needs.
     pub(crate) fn room_to_rewrite(&self) -> u64 {
-        let copy = self.rewritten_bytes_max();
-        (2 * self.bytes_if_rewritten()).min(copy + copy / 8) + COMMIT_BYTES
+        copy_bytes(self.in_use_bytes())
     }
 
     /// The bytes that are free where the file is. Errors: `Io`.

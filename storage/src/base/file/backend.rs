@@ -100,6 +100,14 @@ impl Backend {
         self.0.file.allocated_bytes()
     }
 
+    /// Reads the written part in order, which brings it into the system's page cache.
+    pub(crate) fn read_through(&self) -> io::Result<()> {
+        const STEP_BYTES: usize = 1 << 20;
+        let mut buffer = vec![0; STEP_BYTES];
+        let steps = self.written_to() / STEP_BYTES as u64;
+        (0..steps).try_for_each(|step| self.0.file.read_at(step * STEP_BYTES as u64, &mut buffer))
+    }
+
     /// The end of the written part: an upper bound for the bytes that any commit has in use.
     pub(crate) fn written_to(&self) -> u64 {
         self.room().written_to

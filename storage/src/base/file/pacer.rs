@@ -19,7 +19,7 @@
 //! | 75 % | each frame is delayed, by 5 ms at most; a member's own frame twice |
 //! | 100 % | frames wait for the flush |
 //!
-//! While puts are refused or wait for lack of space, all work of the maintenance thread is urgent.
+//! While puts are refused or wait for lack of space, all work of the maintenance thread is urgent, and it never rests.
 //!
 //! The committer also waits for clients: when many commands are queued, it lets ready threads run first, because they
 //! are about to add more.
@@ -107,7 +107,11 @@ impl Pacer {
 
     /// How long the calling thread rests after a step that took so long.
     pub(crate) fn rest_after(step: Duration) -> Duration {
-        if BRISK.get() { step / 4 } else { step }
+        match (AWAITED.get(), BRISK.get()) {
+            (true, _) => Duration::ZERO,
+            (false, true) => step / 4,
+            (false, false) => step,
+        }
     }
 
     fn is_urgent() -> bool {

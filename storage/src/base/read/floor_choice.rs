@@ -29,7 +29,8 @@ struct FloorWalk {
 
 impl Snapshot {
     /// The lowest floor above `floor` that drops `wanted` bytes of a range, or else `compacted`. If that floor is far
-    /// away, the answer is a step towards it. Errors: `Io`, `Corrupt`.
+    /// away, the answer is a step towards it. Also returns the bytes that it drops, counted at least up to `wanted`.
+    /// Errors: `Io`, `Corrupt`.
     pub(crate) fn floor_freeing(
         &self,
         wanted: u64,
@@ -37,7 +38,7 @@ impl Snapshot {
         versions: OldVersions,
         floor: Revision,
         compacted: Revision,
-    ) -> Result<Revision, Error> {
+    ) -> Result<(Revision, u64), Error> {
         let start = RevisionPair { main: floor.max(Revision::FIRST), sub: 0 };
         let window = (Bound::Included(start), Bound::Included(RevisionPair::last_of(compacted)));
         let mut walk = FloorWalk { versions, floor, revision: floor, changes: 0, freed: 0, freed_above: 0 };
@@ -53,7 +54,9 @@ impl Snapshot {
             failure.is_none()
         })?;
         failure.map_or(Ok(()), Err)?;
-        Ok(walk.choice(wanted).map_or(compacted, |chosen| chosen.min(compacted)))
+
+        let chosen = walk.choice(wanted).map_or(compacted, |chosen| chosen.min(compacted));
+        Ok((chosen, walk.freed + if chosen > walk.revision { walk.freed_above } else { 0 }))
     }
 
     /// The bytes of the put that the change at `at` replaced; 0 if base has none. Errors: `Io`, `Corrupt`.
@@ -70,14 +73,15 @@ impl Snapshot {
         Ok(replaced.filter(|replaced| !replaced.tombstone))
     }
 
-    /// The bytes that a version adds to `old_bytes`.
+    /// The stored bytes of an old version. A deletion also keeps the key's row in `index`.
     pub(super) fn bytes_as_history(&self, key: &[u8], version: VersionSummary) -> Result<u64, Error> {
         let encoding = match self.meta.compression.is_on.then(|| self.encoding_at(version.at)) {
             // A damaged version counts whole, so that it can go like any other.
             None | Some(Err(Error::Corrupt { .. })) => None,
             Some(encoding) => encoding?,
         };
-        Ok(key.len() as u64 + encoding.map_or(version.value_bytes, |encoding| encoding.steps_len) + VERSION_BYTES)
+        let key_bytes = key.len() as u64 * (1 + u64::from(version.tombstone));
+        Ok(key_bytes + encoding.map_or(version.value_bytes, |encoding| encoding.steps_len) + VERSION_BYTES)
     }
 }
 

@@ -8,6 +8,7 @@ pub(super) mod layout;
 pub(super) mod meta;
 mod meta_rows;
 pub(super) mod piece_check;
+pub(super) mod row_count;
 pub(super) mod small_tables;
 pub(super) mod tables;
 pub(super) mod transaction;

@@ -12,6 +12,7 @@ use crate::base::schema::compression::EncodedBytes;
 use crate::base::schema::layout;
 use crate::base::schema::layout::Row;
 use crate::base::schema::piece_check::PieceCheck;
+use crate::base::schema::row_count::RowCount;
 use crate::base::schema::tables::{Sum, Sums, TableId};
 use crate::base::schema::value_files::UsedValueFiles;
 
@@ -111,22 +112,28 @@ pub(crate) trait RowObserver {
     fn changed(&self, table: TableId, key: &[u8], old: Option<&[u8]>, new: Option<&[u8]>);
 }
 
-/// A write transaction that reports its changes to the list of value files, the count of encoded bytes and the scrub.
+/// A write transaction that reports its changes to the list of value files, the counts of bytes and the scrub.
 pub(crate) struct BaseTxn<'a> {
     pub(crate) redb: &'a WriteTransaction,
     pub(crate) scrub: Option<&'a dyn RowObserver>,
     pub(crate) used_files: RefCell<UsedValueFiles>,
     pub(crate) encoded: RefCell<EncodedBytes>,
+    pub(crate) count: RefCell<RowCount>,
 }
 
 impl<'a> BaseTxn<'a> {
     /// A transaction on a file that no scrub walks over.
     pub(crate) fn unseen(redb: &'a WriteTransaction) -> BaseTxn<'a> {
-        BaseTxn { redb, scrub: None, used_files: RefCell::default(), encoded: EncodedBytes::NONE.into() }
+        let encoded = EncodedBytes::NONE.into();
+        BaseTxn { redb, scrub: None, used_files: RefCell::default(), encoded, count: RefCell::default() }
     }
 
     /// A row was written, replaced or removed.
     pub(crate) fn changed(&self, table: TableId, key: &[u8], old: Option<&[u8]>, new: Option<&[u8]>) {
+        let mut count = self.count.borrow_mut();
+        new.into_iter().for_each(|row| count.add(RowCount::of_row(table, key, row)));
+        old.into_iter().for_each(|row| count.subtract(RowCount::of_row(table, key, row)));
+
         if table == TableId::History {
             self.used_files.borrow_mut().changed(key, old, new);
             self.encoded.borrow_mut().changed(key, old, new);

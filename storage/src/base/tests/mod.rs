@@ -23,6 +23,7 @@ mod model;
 mod packing;
 mod refusals;
 mod rewrite;
+mod row_count;
 mod scrubbing;
 mod sweeping;
 

@@ -154,6 +154,7 @@ impl Model {
     pub(super) fn check(&mut self, base: &Base) -> u64 {
         let snapshot = base.snapshot().unwrap();
         snapshot.verify().unwrap();
+        assert_eq!(snapshot.count_rows(), Ok(*base.row_count()));
         assert_eq!(snapshot.applied(), self.applied);
         assert_eq!(snapshot.meta, *base.meta.lock().unwrap());
         let stored: BTreeSet<_> =

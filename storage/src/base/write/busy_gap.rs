@@ -18,24 +18,22 @@ impl Base {
         target: Revision,
         rows_max: usize,
     ) -> Result<Revision, Error> {
-        self.following_usage(|| {
-            self.commit(|txn, before| {
-                let Some(mut kept) = KeptHistory::read_in(txn.redb, before)? else { return Ok((*before, target)) };
-                let keeps_deletions = versions == OldVersions::Replaced;
-                // A deletion exactly at the beginning of a gap is still stored. No replaced version is.
-                let visited = i64::from(keeps_deletions);
-                let cursor = RevisionPair { main: Revision(kept.begins_of(range, versions).0 + visited), sub: 0 };
+        self.commit(|txn, before| {
+            let Some(mut kept) = KeptHistory::read_in(txn.redb, before)? else { return Ok((*before, target)) };
+            let keeps_deletions = versions == OldVersions::Replaced;
+            // A deletion exactly at the beginning of a gap is still stored. No replaced version is.
+            let visited = i64::from(keeps_deletions);
+            let cursor = RevisionPair { main: Revision(kept.begins_of(range, versions).0 + visited), sub: 0 };
 
-                let floors = KeyFloors { floor: Revision(-1), gaps: vec![HistoryGap::new(range.clone(), target)] };
-                let (swept, report) =
-                    sweep::advance(txn, &Meta { cursor, ..*before }, &floors, versions, target, rows_max)?;
-                let begins = if report.done { target } else { Revision(swept.cursor.main.0 - visited) };
+            let floors = KeyFloors { floor: Revision(-1), gaps: vec![HistoryGap::new(range.clone(), target)] };
+            let (swept, report) =
+                sweep::advance(txn, &Meta { cursor, ..*before }, &floors, versions, target, rows_max)?;
+            let begins = if report.done { target } else { Revision(swept.cursor.main.0 - visited) };
 
-                kept.add_busy_gap(HistoryGap { range: range.clone(), begins, is_busy: true, keeps_deletions });
-                kept.write(txn.redb)?;
-                let meta = Meta { cursor: before.cursor, ..swept };
-                meta.write(txn.redb).map(|()| (meta, begins))
-            })
+            kept.add_busy_gap(HistoryGap { range: range.clone(), begins, is_busy: true, keeps_deletions });
+            kept.write(txn.redb)?;
+            let meta = Meta { cursor: before.cursor, ..swept };
+            meta.write(txn.redb).map(|()| (meta, begins))
         })
     }
 }

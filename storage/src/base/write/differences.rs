@@ -57,7 +57,7 @@ impl Base {
         plan.walk(&snapshot, &floors, upto, changes_max)?;
         // On a full disk the sweep must go on, so these versions stay whole.
         let new_bytes: usize = plan.rows.iter().flat_map(|(_, rows)| rows).map(|(_, row)| row.len()).sum();
-        let worst = worst_sweep_bytes(changes_max + plan.rows.len(), self.rewritten_bytes_max()) + 2 * new_bytes as u64;
+        let worst = worst_sweep_bytes(changes_max + plan.rows.len(), self.size_bytes()) + 2 * new_bytes as u64;
         match self.free_bytes()?.checked_sub(worst) {
             Some(spare) => self.backend.allow_ahead(spare),
             None => plan.rows.clear(),

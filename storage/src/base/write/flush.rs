@@ -30,7 +30,7 @@ use crate::base::write::history_rows::Page;
 use crate::base::write::index_rows;
 use crate::base::write::index_rows::KeyRow;
 use crate::base::{FlushReport, KeptHistory, Totals};
-use crate::recent::PartData;
+use crate::recent::{PartData, cost};
 
 /// Old versions that a flush may remove per change of the part. The limit keeps the flush within its reserved space.
 /// Each put supersedes one version, so flushes alone keep up; the sweep clears any backlog.
@@ -361,7 +361,7 @@ impl DropPlan {
 /// The most disk space that flushing this part needs: the scattered rows, plus twice the data, because split pages are
 /// half full.
 pub(crate) fn worst_flush_bytes(part: &PartData, garbage: Garbage, in_use: u64) -> u64 {
-    let data: u64 = part.changes.iter().map(|change| change.weight() as u64).sum();
+    let data = part.changes.iter().map(|change| cost::change_bytes(change)).sum::<u64>().max(part.page_bytes);
     scattered_bytes(scattered_rows_max(part, garbage), in_use)
         + 2 * (data + part.access.as_deref().map_or(0, access_rows::bytes))
 }

@@ -118,21 +118,16 @@ impl Base {
 
     /// Commits a step; no commit may lie between its plan and this. Errors, all fatal: `Io`, `Corrupt`.
     pub(crate) fn recode(&self, step: &Recoded) -> Result<(), Error> {
-        let stored = self.row_bytes();
-        self.following_usage(|| {
-            self.commit(|txn, before| {
-                let mut meta = *before;
-                if step.is_changed {
-                    let mut history = Rows::open(txn, TableId::History, &before.sums)?;
-                    step.places.iter().try_for_each(|at| history.remove_version(*at))?;
-                    history.fill_gap(&step.rows)?;
-                    history.close(&mut meta.sums);
-                }
-                meta.compression.backlog_from = step.next.unwrap_or(meta.compression.backlog_end);
-                meta.write(txn.redb).map(|()| (meta, ()))
-            })?;
-            self.grew(self.row_bytes().saturating_sub(stored));
-            Ok(())
+        self.commit(|txn, before| {
+            let mut meta = *before;
+            if step.is_changed {
+                let mut history = Rows::open(txn, TableId::History, &before.sums)?;
+                step.places.iter().try_for_each(|at| history.remove_version(*at))?;
+                history.fill_gap(&step.rows)?;
+                history.close(&mut meta.sums);
+            }
+            meta.compression.backlog_from = step.next.unwrap_or(meta.compression.backlog_end);
+            meta.write(txn.redb).map(|()| (meta, ()))
         })
     }
 }

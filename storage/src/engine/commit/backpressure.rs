@@ -3,13 +3,14 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use compaction::space::Remedy;
+
 use crate::api::error::Error;
 use crate::api::types::Position;
 use crate::base::file::pacer::Pacer;
 use crate::base::worst_part_bytes;
 use crate::engine::commit::Committer;
 use crate::engine::shared::Published;
-use crate::read::Sources;
 use crate::recent::Bounds;
 
 /// Flushing a part should need at most `1 / FREE_SHARE` of the free space.
@@ -25,7 +26,7 @@ impl Committer {
             let (flushing, out_of_room, fill) = {
                 let head = self.shared.published();
                 let flushing = head.sources.frozen.is_some();
-                let fill = self.bounds_beside(&head.sources).fill(&head.sources.active);
+                let fill = self.current_bounds(&head).fill(&head.sources.active);
                 Pacer::set_fill(if flushing { fill } else { 0.0 });
                 (flushing, head.disk.out_of_room, fill)
             };
@@ -77,8 +78,7 @@ impl Committer {
             return;
         }
         let flushed = sources.base.applied().position;
-        let full =
-            self.bounds_beside(&sources).reached(&sources.active) || self.is_tight(&sources) || self.overstates_data();
+        let full = self.state.applied.position > flushed && self.should_flush(&self.shared.published());
         if full || asked.is_some_and(|upto| upto > flushed) {
             failpoint!(Freeze);
             self.state.seal(&sources.active);
@@ -89,34 +89,27 @@ impl Committer {
         }
     }
 
-    /// The limits of `recent` for the data that is stored now.
-    fn bounds_beside(&self, sources: &Sources) -> Bounds {
+    fn should_flush(&self, head: &Published) -> bool {
+        self.current_bounds(head).reached(&head.sources.active)
+            || is_tight(head)
+            || overstates_data(head)
+            || head.remedy() == Some(Remedy::Flush)
+    }
+
+    /// The limits of `recent` for the data that is stored now, and the space that is available.
+    fn current_bounds(&self, head: &Published) -> Bounds {
+        let bounds = self.bounds.within(head.disk.available);
         if !self.shared.recent_follows_data.load(Ordering::Relaxed) {
-            return self.bounds;
+            return bounds;
         }
-        self.bounds.following(sources.base.data_bytes() - sources.base.old_data_bytes())
-    }
-
-    /// True if flushing the active part may need a large share of the free space. Parts thus shrink as the disk fills,
-    /// so that the next one also fits.
-    fn is_tight(&self, sources: &Sources) -> bool {
-        let head = self.shared.published();
-        let part = sources.active.read();
-        let worst = worst_part_bytes(part.keys.len(), part.weight).min(2 * head.disk.base_bytes + part.page_bytes);
-        !part.changes.is_empty() && worst > head.disk.budget.free / FREE_SHARE
-    }
-
-    /// True if changes that are not yet compressed count for a large share of the room that is left.
-    fn overstates_data(&self) -> bool {
-        let head = self.shared.published();
-        head.flush_may_make_room() && head.unflushed_bytes() > head.disk.budget.remaining(0) / ROOM_SHARE
+        bounds.following(head.sources.base.data_bytes() - head.sources.base.old_data_bytes())
     }
 
     /// Trims one flushed segment from the log, or releases the log's spare disk space. Returns true if more remains.
     pub(super) fn trim(&mut self) -> Result<bool, Error> {
         let (flushed, scarce) = {
             let head = self.shared.published();
-            (head.sources.base.applied().position.next(), head.disk.out_of_room || head.disk.awaits_useful_room())
+            (head.sources.base.applied().position.next(), head.disk.needs_log_space())
         };
         let releases = scarce || self.at_rest;
         if flushed <= self.trimmed && !releases {
@@ -152,4 +145,19 @@ impl Committer {
             if flushing { given_up.then_some(false) } else { Some(true) }
         })
     }
+}
+
+/// True if flushing the active part may need a large share of the free space. Parts thus shrink as the disk fills, so
+/// that the next one also fits.
+fn is_tight(head: &Published) -> bool {
+    let part = head.sources.active.read();
+    let worst = worst_part_bytes(part.keys.len(), part.weight).min(2 * head.disk.base_bytes + part.page_bytes);
+    !part.changes.is_empty() && worst > head.disk.volume.free / FREE_SHARE
+}
+
+/// True if changes that are not yet compressed count for a large share of the room that is left. Flushing them now
+/// spares a later put the wait.
+fn overstates_data(head: &Published) -> bool {
+    let remaining = head.disk.limit().bytes.saturating_sub(head.disk.in_use);
+    head.retention.compresses() && head.unflushed_bytes() > remaining.max(head.disk.useful()) / ROOM_SHARE
 }

@@ -39,7 +39,7 @@ impl Committer {
 }
 
 /// The bytes of the values that a command may keep. Errors: `RequestTooLarge`, `Io`, `Corrupt`.
-fn kept_bytes(sources: &Sources, command: &Command) -> Result<usize, Error> {
+pub(super) fn kept_bytes(sources: &Sources, command: &Command) -> Result<usize, Error> {
     match command {
         Command::Put(put) => kept_by(sources, put),
         Command::Txn(txn, _) => {

@@ -54,17 +54,10 @@ impl Backlog {
 /// Checks that all values would fit the data limit without compression, if that is where they are going.
 fn check_limit(shared: &Shared) -> Result<(), Error> {
     let head = shared.published();
-    let snapshot = head.sources.base.clone();
+    let compression = head.sources.base.compression();
     let limit = head.data_limit().bytes;
-    let beside = snapshot.compression().bytes.saved() + head.unflushed_bytes() + head.disk.budget.useful;
-    drop(head);
-    let base = shared.base();
-    if snapshot.compression().is_on || base.in_use_bytes() + beside <= limit {
-        return Ok(());
-    }
-    base.learn_usage(&snapshot)?;
-    let needed = base.in_use_bytes() + beside;
-    if needed <= limit {
+    let needed = head.used_bytes() + compression.bytes.saved() + head.disk.useful();
+    if compression.is_on || needed <= limit {
         return Ok(());
     }
     let reason = format!(

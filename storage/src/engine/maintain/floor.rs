@@ -4,26 +4,18 @@
 
 use std::time::Duration;
 
+use compaction::history::Demand;
+
 use crate::api::error::Error;
 use crate::api::history::{HistoryLoss, OldVersions};
 use crate::api::request::KeyRange;
 use crate::api::types::Revision;
 use crate::base::{Base, KeptHistory, Snapshot};
-use crate::engine::history_rule::Demand;
-use crate::engine::maintain::busiest_range::BusyRange;
 use crate::engine::maintain::history_tally::HistoryTally;
 use crate::engine::maintain::rest_after_step;
 use crate::engine::retention::{HistoryCount, PolicyChange};
 use crate::engine::shared::Shared;
 
-/// A key or a folder can get a gap of its own if it has this share of the versions in question.
-const BUSY_SHARE: u64 = 16;
-/// A flush compares each key with every gap. From this number of busy gaps on, only wide ranges get one, which replaces
-/// the gaps within them. At twice the number, all keys lose history alike.
-const BUSY_GAPS_MANY: usize = 32;
-const WIDE_SHARE: u64 = 2;
-/// A step takes at most this share of a range's history. Then another range may be the busiest.
-const STEP_SHARE: u64 = 4;
 /// The most changes that a step visits.
 const STEP_ROWS: usize = 100_000;
 
@@ -97,21 +89,16 @@ fn drop_demanded(shared: &Shared, tally: &mut HistoryTally, demand: Demand) -> R
     let Some(kept) = snapshot.kept() else { return Ok(()) };
 
     let before = tally.bytes();
-    let busy = match kept.busy_gaps() / BUSY_GAPS_MANY {
-        0 => tally.busiest(demand.versions, BUSY_SHARE),
-        1 => tally.busiest(demand.versions, WIDE_SHARE),
-        _ => BusyRange { range: KeyRange::all(), bytes: before.of(demand.versions) },
-    };
-    let wanted = demand.bytes.min(busy.bytes.div_ceil(STEP_SHARE));
-    let begins = kept.begins_of(&busy.range, demand.versions);
-    let target = snapshot.floor_freeing(wanted, &busy.range, demand.versions, begins, upto)?;
-    let below = drop_below(shared, &snapshot, &busy.range, demand.versions, target)?;
+    let (range, step_bytes) = tally.busiest(demand.versions, kept.busy_gaps());
+    let begins = kept.begins_of(&range, demand.versions);
+    let (target, _) = snapshot.floor_freeing(demand.bytes.min(step_bytes), &range, demand.versions, begins, upto)?;
+    let below = drop_below(shared, &snapshot, &range, demand.versions, target)?;
 
     count(shared, tally)?;
     let bytes = before.total().saturating_sub(tally.bytes().total());
     if bytes > 0 {
         let has_deletions = demand.versions == OldVersions::Deleted;
-        let loss = HistoryLoss { range: busy.range, below, bytes, has_deletions, cause: demand.cause };
+        let loss = HistoryLoss { range, below, bytes, has_deletions, cause: demand.cause };
         shared.published().retention.losses.add(loss);
     }
     Ok(())

@@ -3,11 +3,13 @@
 //! The count consists of stretches of revisions. Nothing is ever subtracted: a stretch that has lost versions is
 //! counted again, which costs about as much as dropping them did.
 
+use compaction::history::{NamedBytes, busiest};
+
 use crate::api::error::Error;
 use crate::api::history::{HistoryBytes, KeyFloors, OldVersions};
+use crate::api::request::{Key, KeyRange};
 use crate::api::types::Revision;
 use crate::base::{CountedStretch, KeptHistory, Snapshot};
-use crate::engine::maintain::busiest_range::{BusyRange, NamedBytes, busiest};
 use crate::engine::retention::Encodings;
 
 /// The stretches that one step counts, so that a flush does not wait long for it.
@@ -44,15 +46,18 @@ impl HistoryTally {
         self.stretches.iter().flat_map(|stretch| &stretch.counts).map(|count| count.bytes).sum()
     }
 
-    /// The range with the most bytes of these versions, among those that have `1 / share` of them.
-    pub(super) fn busiest(&self, versions: OldVersions, share: u64) -> BusyRange {
+    /// The range with the most bytes of these versions, and the bytes that it may lose in one step.
+    pub(super) fn busiest(&self, versions: OldVersions, busy_gaps: usize) -> (KeyRange, u64) {
         let counts = self.stretches.iter().flat_map(|stretch| &stretch.counts);
         let names = counts.map(|count| NamedBytes {
             name: &count.name,
             is_whole_key: count.is_whole_key,
             bytes: count.bytes.of(versions),
         });
-        busiest(names.filter(|named| named.bytes > 0).collect(), share)
+        let busy = busiest(names.filter(|named| named.bytes > 0).collect(), busy_gaps);
+
+        let range_of = if busy.is_whole_key { KeyRange::single } else { KeyRange::prefix };
+        (Key::new(busy.name).map_or_else(|_| KeyRange::all(), range_of), busy.step_bytes)
     }
 
     /// Drops the stretches that a higher floor, a new gap, other settings or new encodings have changed.

@@ -1,6 +1,5 @@
 //! The maintenance thread flushes frozen parts to base. Between flushes it sweeps, carries, rewrites and scrubs.
 
-mod busiest_range;
 mod compression;
 mod floor;
 mod history_tally;
@@ -13,6 +12,8 @@ mod value_files;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
+
+use compaction::space::Remedy;
 
 use crate::api::error::Error;
 use crate::api::types::{Position, Revision};
@@ -38,8 +39,8 @@ enum Next {
     Compression,
     /// Bring the next values in line with that setting.
     Recode,
-    /// Count the pages in use, for a parked put.
-    Count,
+    /// Measure the volume, for a parked put.
+    Measure,
     /// Carry values out of this segment.
     Carry(Position),
     /// Begin to rewrite base.
@@ -142,14 +143,14 @@ impl Maintenance<'_> {
             _ if !self.shared.scrubs.is_empty() => return Some(Next::Scrub),
             _ if head.retention.policy_waits() && !head.disk.out_of_room => Some(Next::Floor),
             _ if head.compression_asked.is_some() && !head.disk.out_of_room => Some(Next::Compression),
+            _ if head.disk.measurements_done < head.disk.measurements_asked => Some(Next::Measure),
             _ if self.rewrite.is_running() => Some(Next::Rewrite),
             _ if head.retention.sweep_is_due() => Some(Next::Sweep(head.retention.droppable())),
             _ if head.retention.policy_waits() || head.floor_is_due(self.shared.clock.monotonic()) => Some(Next::Floor),
             _ if head.compression_asked.is_some() => Some(Next::Compression),
-            _ if head.disk.parked_bytes > 0 && head.disk.uncounted => Some(Next::Count),
             _ => {
                 let is_asked = let_go && self.rewrite.is_due(self.shared, head);
-                let begins = is_asked || (let_go && self.rewrite.saves_room(head));
+                let begins = is_asked || (let_go && self.rewrite.saves_room(head, self.stuck));
                 let carry = self.carry.next(self.shared, head, begins).map(Next::Carry);
                 let recode = (is_asked && self.backlog.is_due(head)).then_some(Next::Recode);
                 carry.or(recode).or(begins.then_some(Next::Begin)).or((!let_go).then_some(Next::LookAgain))
@@ -178,8 +179,8 @@ impl Maintenance<'_> {
                 self.stuck = false;
             }
             Next::Floor => floor::follow(self.shared, &mut self.tally)?,
-            // The update below counts them.
-            Next::Count => {}
+            // The update below does that.
+            Next::Measure => {}
             Next::Compression => compression::store_setting(self.shared)?,
             Next::Recode => self.step_in_place(|thread| thread.backlog.step(thread.shared))?,
             Next::Carry(segment) => self.step_in_place(|thread| thread.carry.step(thread.shared, segment))?,
@@ -212,7 +213,7 @@ impl Maintenance<'_> {
     fn end_holds(&self) {
         let now = self.shared.clock.monotonic();
         let mut head = self.shared.published();
-        let space_is_scarce = head.disk.puts_lack_space();
+        let space_is_scarce = head.disk.out_of_room || head.remedy() == Some(Remedy::Sweep);
         head.retention.end_holds(space_is_scarce, now);
     }
 
@@ -249,6 +250,12 @@ impl Maintenance<'_> {
     /// rewrite or another program may then free more.
     fn wait_for_room(&mut self) -> Result<(), Error> {
         let shared = self.shared;
+        self.update_space()?;
+        if self.stuck && self.rewrite.saves_room(&shared.published(), true) {
+            // Writes wait for that rewrite as for a slow flush.
+            return Ok(());
+        }
+
         self.rewrite.abandon_for_room(shared);
         shared.publish_base(|head| head.disk.out_of_room = true);
         shared.queue.poke();
@@ -269,7 +276,7 @@ impl Next {
             Next::Floor => Some("floor"),
             Next::Compression => Some("compression"),
             Next::Recode => Some("recode"),
-            Next::Count => Some("count"),
+            Next::Measure => Some("measure"),
             Next::Carry(_) => Some("carry"),
             Next::Begin | Next::Rewrite => Some("rewrite"),
             Next::Scrub | Next::LookAgain | Next::End => None,
@@ -314,7 +321,7 @@ fn sweep(shared: &Shared, compacted: Revision, within: &RangeInclusive<usize>, r
     Ok(())
 }
 
-/// Leaves disk and processor to the clients after a step that began at `begun`, unless a part waits.
+/// Leaves disk and processor to the clients after a step that began at `begun`, unless a part or a put waits.
 fn rest_after_step(shared: &Shared, begun: Duration) {
     shared.rest(Pacer::rest_after(shared.clock.monotonic().saturating_sub(begun)));
 }

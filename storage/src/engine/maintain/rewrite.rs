@@ -16,6 +16,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use compaction::space::CopySpace;
+
 use crate::api::error::Error;
 use crate::api::reply::Shrunk;
 use crate::base::{Base, Garbage, Rewrite, RewriteStep};
@@ -57,9 +59,11 @@ impl RewriteRun {
             && shared.rewrites.any(|target| *target <= flushed)
     }
 
-    /// True if base should be rewritten without a request, because a later rewrite might lack the space.
-    pub(crate) fn saves_room(&self, head: &Published) -> bool {
-        self.running.is_none() && !self.gave_up && head.disk.wants_rewrite()
+    /// True if base should be rewritten without a request: a later rewrite might lack the space, or a flush lacks it now.
+    pub(crate) fn saves_room(&self, head: &Published, flush_is_stuck: bool) -> bool {
+        let space = head.disk.copy_space();
+        let space = CopySpace { flush: if flush_is_stuck { u64::MAX } else { space.flush }, ..space };
+        self.running.is_none() && !self.gave_up && space.is_last_chance(head.disk.useful())
     }
 
     /// The disk bytes of the copy and of the replaced base.

@@ -24,7 +24,7 @@ pub(super) struct CarryFailures(BTreeMap<Position, Duration>);
 impl CarryFailures {
     /// The segment to carry next.
     pub(super) fn next(&self, shared: &Shared, head: &Published, rewrite_begins: bool) -> Option<Position> {
-        let all = match spare_copies(shared, head) {
+        let all = match spare_copies(head) {
             Some(0) => true,
             Some(_) if rewrite_begins => return None,
             Some(_) => false,
@@ -55,13 +55,15 @@ impl CarryFailures {
 /// must lead back to a format that 0.2.0 opens.
 pub(super) fn may_leave_values(shared: &Shared, head: &Published) -> bool {
     let files = head.sources.base.used_files();
-    let keeps_up = files.file_bytes() <= (2 * files.value_bytes()).saturating_add(shared.room.limits.log);
+    let keeps_up = files.file_bytes() <= (2 * files.value_bytes()).saturating_add(head.disk.limits.log);
     let format_allows = !shared.sequencer.is_shared() || head.sources.base.compression().is_on;
-    format_allows && keeps_up && spare_copies(shared, head) >= Some(2)
+    format_allows && keeps_up && spare_copies(head) >= Some(2)
 }
 
 /// How often data and log fit into the space that a rewrite leaves free.
-fn spare_copies(shared: &Shared, head: &Published) -> Option<u64> {
+fn spare_copies(head: &Published) -> Option<u64> {
     let disk = &head.disk;
-    disk.budget.free.checked_sub(disk.budget.rewrite)?.checked_div(disk.in_use.saturating_add(shared.room.limits.log))
+    let space = disk.copy_space();
+    let spare = space.free.checked_sub(space.copy.saturating_add(space.flush))?;
+    spare.checked_div(disk.in_use.saturating_add(disk.limits.log))
 }

@@ -32,11 +32,7 @@ pub(crate) fn stop_puts(shared: &Shared, shortage: Shortage) -> Result<(), Error
     if shortage == Shortage::Quota || !shared.sequencer.is_shared() {
         return raise(shared);
     }
-    let was_short = std::mem::replace(&mut shared.published().disk.volume_short, true);
-    if !was_short {
-        // Changes may take less space in base than their estimate.
-        shared.request_flush();
-    }
+    shared.published().disk.volume_short = true;
     Ok(())
 }
 
@@ -62,7 +58,7 @@ fn raise(shared: &Shared) -> Result<(), Error> {
 pub(super) fn review(shared: &Shared) -> Result<(), Error> {
     if shared.sequencer.is_shared() {
         review_overrun(&mut shared.published());
-        review_own_volume(shared)?;
+        review_own_volume(shared);
     }
     if quorum_lacks_room(shared) {
         raise(shared)?;
@@ -79,61 +75,40 @@ fn quorum_lacks_room(shared: &Shared) -> bool {
 
 /// Notes whether writes have arrived since the last look although no room is left.
 fn review_overrun(head: &mut Published) {
-    let is_full = head.disk.budget.remaining(head.unflushed_bytes()) == 0;
+    let is_full = head.used_bytes() >= head.disk.limit().bytes;
     head.disk.overrun = is_full && (head.disk.overrun || head.revision > head.disk.reviewed);
     head.disk.reviewed = head.revision;
 }
 
 /// Notes whether a member's volume is short. The puts of other members fill it too, so this waits for no refusal.
-fn review_own_volume(shared: &Shared) -> Result<(), Error> {
+fn review_own_volume(shared: &Shared) {
     let mut head = shared.published();
-    if !head.disk.volume_short {
-        let is_full = head.admit(1, 0) == Admission::Full(Some(Shortage::Volume));
-        drop(head);
-        return if is_full { stop_puts(shared, Shortage::Volume) } else { Ok(()) };
-    }
-    let budget = head.disk.budget;
-    head.disk.volume_short = !is_settled(&head) || budget.remaining_of_volume(head.unflushed_bytes()) < budget.useful;
-    // Other members go on writing, so only a compaction is worth a flush. The sweep visits only flushed changes.
-    let wants_flush = head.sources.frozen.is_none() && head.sources.base.applied().compacted < head.compacted;
-    drop(head);
-    if wants_flush {
-        shared.request_flush();
-    }
-    Ok(())
+    head.disk.volume_short = if head.disk.volume_short {
+        head.disk.out_of_room || head.used_bytes() + head.useful() > head.disk.limit_of_volume()
+    } else {
+        head.admit(1, 0) == Admission::Full(Some(Shortage::Volume))
+    };
 }
 
-/// While this member's alarm is raised, requests a flush, and clears the alarm if there is useful room.
+/// Clears this member's alarm if there is useful room.
 fn review_alarm(shared: &Shared) -> Result<(), Error> {
-    let room = &shared.room;
     let head = shared.published();
-    if !head.disk.alarm_raised {
+    let disk = &head.disk;
+    if !disk.alarm_raised || disk.limits.is_sticky {
         return Ok(());
     }
-    let wants_flush = head.position > head.sources.base.applied().position;
-    let budget = head.disk.budget;
-    let has_room = if shared.sequencer.is_shared() {
-        // A member that cannot flush never settles, and must not stop the others for that.
-        let is_final = is_settled(&head) || head.disk.out_of_room;
-        is_final && budget.remaining_of_quota(head.unflushed_bytes()) >= budget.useful
-    } else {
-        is_settled(&head) && budget.remaining(head.unflushed_bytes()) >= budget.useful
-    };
+
+    let wanted = head.used_bytes() + head.useful();
+    // A member whose own volume is short must not stop the others for that.
+    let fits_volume = shared.sequencer.is_shared() || (!disk.out_of_room && wanted <= disk.limit_of_volume());
+    let has_room = fits_volume && wanted <= disk.limits.quota;
     drop(head);
-    if wants_flush {
-        // Deletions are swept only after they are flushed.
-        shared.request_flush();
-    }
-    if has_room && !room.sticky && !quorum_lacks_room(shared) {
-        let command = Command::OutOfRoom(room.member, false);
+
+    if has_room && !quorum_lacks_room(shared) {
+        let command = Command::OutOfRoom(shared.room.member, false);
         let bytes = command.bytes()?;
         // If the queue is full, a later review retries.
         drop(shared.queue.push(Queued { command, bytes, effort_max: 0, reply: None, called: None }));
     }
     Ok(())
-}
-
-/// True if no flush or sweep is pending.
-fn is_settled(head: &Published) -> bool {
-    head.sources.frozen.is_none() && !head.disk.out_of_room && !head.retention.sweep_is_due()
 }

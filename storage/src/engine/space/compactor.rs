@@ -7,7 +7,6 @@
 //! that an operator raised stays in force.
 
 use std::collections::BTreeSet;
-use std::sync::Mutex;
 
 use crate::api::error::Error;
 use crate::api::request::{AlarmKind, Op, Put, PutValue};
@@ -15,7 +14,6 @@ use crate::api::types::{MemberId, Revision};
 use crate::apply::State;
 use crate::apply::command::Command;
 use crate::engine::queue::Queued;
-use crate::locks::lock;
 use crate::recent::rows::AlarmRow;
 
 /// The key by which apiservers agree who compacts.
@@ -27,14 +25,16 @@ const PASSES_MAX: u32 = 1000;
 
 /// Counts the puts that have passed a full store since the compaction to a revision.
 #[derive(Debug, Default)]
-pub(super) struct CompactorPasses(Mutex<(Revision, u32)>);
+pub(crate) struct CompactorPasses {
+    compacted: Revision,
+    taken: u32,
+}
 
 impl CompactorPasses {
     /// False if no pass is left.
-    pub(super) fn take(&self, compacted: Revision) -> bool {
-        let mut passes = lock(&self.0);
-        let taken = if passes.0 == compacted { passes.1 } else { 0 };
-        *passes = (compacted, taken.saturating_add(1));
+    pub(crate) fn take(&mut self, compacted: Revision) -> bool {
+        let taken = if self.compacted == compacted { self.taken } else { 0 };
+        *self = CompactorPasses { compacted, taken: taken.saturating_add(1) };
         taken < PASSES_MAX
     }
 }

@@ -4,59 +4,63 @@ use std::pin::Pin;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
+use compaction::{Proposal, Shrinking, Sizes};
+
 use crate::api::error::Error;
 use crate::api::reply::Shrunk;
 use crate::keyspace::Keyspace;
-use crate::keyspace::auto_compaction::shrink::{Proposal, Shrinking, Sizes};
+use crate::keyspace::auto_compaction::settings::{UpkeepEvent, UpkeepSettings};
 use crate::keyspace::pending::Pending;
 
-/// The pause between two requests for a proposal.
-const INTERVAL: Duration = Duration::from_secs(10);
-
 pub(super) struct Defragmenter {
+    settings: UpkeepSettings,
     shrinking: Shrinking,
-    segment_bytes: u64,
     /// The time of the last request for a proposal, and so the start of `rewrite`.
     asked: Duration,
     rewrite: Option<Pending<Shrunk>>,
 }
 
 impl Defragmenter {
-    pub(super) fn new(segment_bytes: u64) -> Defragmenter {
-        Defragmenter { shrinking: Shrinking::default(), segment_bytes, asked: Duration::ZERO, rewrite: None }
+    pub(super) fn new(settings: UpkeepSettings, now: Duration) -> Defragmenter {
+        Defragmenter { settings, shrinking: Shrinking::default(), asked: now, rewrite: None }
     }
 
-    /// Returns true if a rewrite has just been completed.
-    pub(super) fn look(&mut self, keyspace: &Keyspace, now: Duration) -> Result<bool, Error> {
-        let Some(rewrite) = &mut self.rewrite else { return self.ask(keyspace, now).map(|()| false) };
-        let Poll::Ready(outcome) = Pin::new(rewrite).poll(&mut Context::from_waker(Waker::noop())) else {
-            return Ok(false);
-        };
+    pub(super) fn look(&mut self, keyspace: &Keyspace) -> Option<UpkeepEvent> {
+        let now = keyspace.now();
+        let Some(rewrite) = &mut self.rewrite else { return self.ask(keyspace, now) };
+        let Poll::Ready(outcome) = Pin::new(rewrite).poll(&mut Context::from_waker(Waker::noop())) else { return None };
 
         self.rewrite = None;
-        let sizes = outcome.and_then(|_| self.sizes(keyspace)).inspect_err(|_| self.shrinking.failed(now))?;
-        self.shrinking.done(self.asked, now, sizes);
-        Ok(true)
+        match outcome.clone().and_then(|_| self.sizes(keyspace)) {
+            Ok(sizes) => self.shrinking.done(self.asked, now, sizes),
+            Err(_) => self.shrinking.failed(now),
+        }
+        Some(UpkeepEvent::Defragmented(outcome, now.saturating_sub(self.asked)))
     }
 
-    fn ask(&mut self, keyspace: &Keyspace, now: Duration) -> Result<(), Error> {
-        if now < self.asked + INTERVAL {
-            return Ok(());
+    fn ask(&mut self, keyspace: &Keyspace, now: Duration) -> Option<UpkeepEvent> {
+        if now < self.asked.saturating_add(self.settings.defragment_interval?) {
+            return None;
         }
 
         self.asked = now;
-        match self.shrinking.propose(now, self.sizes(keyspace)?) {
-            Some(Proposal::RewriteAtWork | Proposal::RewriteAtRest) => self.rewrite = Some(keyspace.defragment()),
-            Some(Proposal::Flush) => keyspace.flush()?,
-            None => {}
+        // If the free space is unknown, the next look tries again.
+        match self.shrinking.propose(now, self.sizes(keyspace).ok()?)? {
+            Proposal::Flush => {
+                keyspace.inner.shared.request_flush();
+                None
+            }
+            proposal => {
+                self.rewrite = Some(keyspace.defragment());
+                Some(UpkeepEvent::Defragmenting(proposal, keyspace.status().base_bytes))
+            }
         }
-        Ok(())
     }
 
     fn sizes(&self, keyspace: &Keyspace) -> Result<Sizes, Error> {
         let status = keyspace.status();
         // One segment stays.
-        let log = status.size_bytes.saturating_sub(status.base_bytes).saturating_sub(self.segment_bytes);
+        let log = status.size_bytes.saturating_sub(status.base_bytes).saturating_sub(self.settings.segment_bytes);
         // A small deletion may free most of the file, but only after a flush. So it counts as log to release.
         let flushed = keyspace.inner.shared.view().sources.base.applied().revision;
 

@@ -29,6 +29,8 @@ const LARGE: u64 = 12 * 1024;
 
 /// A segment that starts with a bulky frame is this many times longer than usual.
 pub(crate) const LONG: u64 = 4;
+/// A long segment takes at most this share of the free space.
+const FREE_PER_LONG: u64 = 16;
 
 /// The log keeps files for reuse while its total size is at most this many normal segments. That suits
 /// `KEPT_FOR_RECENT_BYTES` of changes in memory.
@@ -454,7 +456,8 @@ impl LocalLog {
         }
         let need = layout.stretch(len) as u64;
         let least = self.segment_bytes.max(rounded(FRAMES_AT + need));
-        let long = if need < BULKY.min(self.segment_bytes / 2) { least } else { least.max(LONG * self.segment_bytes) };
+        let is_bulky = need >= BULKY.min(self.segment_bytes / 2) && self.has_space_for_long_segment();
+        let long = if is_bulky { least.max(LONG * self.segment_bytes) } else { least };
         failpoint!(Segment, |error| self.fail(error).map_err(AppendError::Final));
         let mut made = match self.begin_segment(long, digest) {
             Err(NoSegment::Full) if long > least => self.begin_segment(least, digest),
@@ -472,6 +475,11 @@ impl LocalLog {
             Err(NoSegment::Full) if !fits => Err(AppendError::Full),
             _ => Ok(()),
         }
+    }
+
+    fn has_space_for_long_segment(&self) -> bool {
+        let free = self.fs.volume(&self.dir).map_or(u64::MAX, |volume| volume.free);
+        free / FREE_PER_LONG >= LONG * self.segment_bytes
     }
 
     /// The layout of a new segment.

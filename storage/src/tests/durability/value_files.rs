@@ -83,7 +83,6 @@ fn values_are_written_once_count_as_data_and_enter_the_file_by_a_rewrite() {
     let (machine, keyspace) = filled();
     let shared = &keyspace.inner.shared;
     assert!(shared.base().bytes_written() < KEYS * VALUE_BYTES / 4);
-    shared.base().learn_usage(&shared.view().sources.base).unwrap();
     assert!(shared.base().in_use_bytes() > KEYS * VALUE_BYTES);
     assert_eq!(format(&machine), 6);
     assert!(history(&keyspace, 2).iter().map(|change| change.key_value().unwrap().value).eq((0..KEYS).map(value)));

@@ -33,14 +33,22 @@ fn the_floor_is_the_lowest_that_frees_enough() {
         keyspace.flush().unwrap();
         let base = keyspace.inner.shared.view().sources.base;
         let compacted = keyspace.revision().0;
-        let dropped: Vec<u64> = (0..=compacted).map(|floor| dropped_by(&base, Revision(floor))).collect();
+        // A deletion counts its key of one byte twice.
+        let changes = history(&keyspace, 2);
+        let deletions =
+            |floor| changes.iter().filter(|change| change.is_tombstone() && change.at.main.0 < floor).count();
+        let dropped: Vec<u64> =
+            (0..=compacted).map(|floor| dropped_by(&base, Revision(floor)) + deletions(floor) as u64).collect();
         for floor in 0..compacted {
             for wanted in [1, 41, 300, 2000, u64::MAX] {
                 let is_enough = |higher: &i64| dropped[*higher as usize] - dropped[floor as usize] >= wanted;
                 let lowest = (floor + 1..compacted).find(is_enough).unwrap_or(compacted);
                 let chosen =
                     base.floor_freeing(wanted, &KeyRange::all(), Deleted, Revision(floor), Revision(compacted));
-                assert_eq!(chosen, Ok(Revision(lowest)), "{wanted} bytes above {floor}");
+                let freed = dropped[lowest as usize] - dropped[floor as usize];
+                let (chosen, counted) = chosen.unwrap();
+                assert_eq!(chosen, Revision(lowest), "{wanted} bytes above {floor}");
+                assert!((freed.min(wanted)..=freed).contains(&counted), "{counted} of {freed} bytes are counted");
             }
         }
     }
@@ -61,7 +69,7 @@ fn choosing_a_floor_reads_little_of_a_large_index() {
     let before = base.bytes_read();
     assert_eq!(
         snapshot.floor_freeing(2000, &KeyRange::all(), Deleted, Revision(3), keyspace.revision()),
-        Ok(Revision(5))
+        Ok((Revision(5), 2088))
     );
     let read = base.bytes_read() - before;
     assert!(read < 100_000, "{read} bytes were read");

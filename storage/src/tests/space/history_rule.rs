@@ -87,7 +87,7 @@ fn a_volume_that_others_fill_costs_no_history_while_no_write_waits() {
     let limit = keyspace.data_limit().bytes;
 
     fill_the_rest(&machine);
-    await_that("the store sees the full volume", &keyspace, || keyspace.data_limit().bytes < limit / 2);
+    await_that("the store sees the full volume", &keyspace, || keyspace.data_limit().bytes < limit / 3 * 2);
     keyspace.wait_swept(keyspace.revision()).unwrap();
     machine.disk.remove(Path::new("/others")).unwrap();
 
@@ -148,22 +148,21 @@ fn deletions_that_fill_the_limit_go_oldest_first_in_the_busiest_range() {
 }
 
 #[test]
-fn a_put_waits_for_an_expected_compaction_and_takes_no_history_meanwhile() {
+fn history_goes_before_an_expected_compaction_and_only_if_that_is_enough() {
     let keyspace = with_quota(7, u64::MAX);
-    let deleted = put_and_delete(&keyspace, "/secret", 1_000_000);
+    rewrite(&keyspace, "/old", 11, 100_000);
     compact_and_settle(&keyspace);
     keyspace.expect_compaction(true);
-    rewrite(&keyspace, "/hot", 25, 100_000);
+    rewrite(&keyspace, "/hot", 31, 100_000);
+    assert_eq!(keyspace.take_history_losses().len(), 1);
 
-    let waiting = keyspace.put(put("/hot", vec![7; 900_000]));
-    await_that("the put waits", &keyspace, || keyspace.space_use().writes_wait);
-    compact_to_the_end(&keyspace);
-    keyspace.wait_swept(keyspace.revision()).unwrap();
+    let waiting = keyspace.put(put("/hot", vec![7; 1_400_000]));
+    let remedy = || keyspace.inner.shared.published().remedy();
+    await_that("the put waits", &keyspace, || remedy() == Some(compaction::space::Remedy::Compact));
     assert_eq!(keyspace.take_history_losses(), []);
-    keyspace.expect_compaction(false);
+    compact_to_the_end(&keyspace);
 
     waiting.wait().unwrap();
-    assert_eq!(kept_len(&keyspace, "/secret", deleted), Some(1_000_000));
 }
 
 #[test]

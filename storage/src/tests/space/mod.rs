@@ -2,6 +2,8 @@
 
 use super::*;
 
+mod admission;
+mod admission_model;
 mod compactor;
 mod history_rule;
 mod kept_room;

@@ -234,6 +234,15 @@ fn numbers(version: &Version) -> RowNumbers {
     }
 }
 
+/// True if the newest version of a row is a put. Verifies nothing.
+pub(crate) fn ends_in_put(row: &[u8]) -> bool {
+    match row.get(super::CHECKSUM_BYTES..) {
+        Some([RUN, flags, ..]) => flags & KIND_BITS != TOMBSTONE,
+        Some([kind, ..]) => *kind != TOMBSTONE,
+        _ => false,
+    }
+}
+
 /// Verifies the checksum of an index row and returns its versions, newest first.
 pub(crate) fn read_index_row<'a>(key: &[u8], row: &'a [u8]) -> Result<Versions<'a>, Error> {
     let mut reader = unseal("index", key, row)?;

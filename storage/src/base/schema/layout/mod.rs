@@ -50,7 +50,8 @@ mod tests;
 pub(crate) use crate::recent::cost::INLINE_MAX_BYTES;
 pub(crate) use encoded::{Encoding, encoding};
 pub(crate) use index::{
-    Indexed, Placed, Stored, begins_row, index_row, placed, push_indexed, read_index_row, read_indexed, versions_of,
+    Indexed, Placed, Stored, begins_row, ends_in_put, index_row, placed, push_indexed, read_index_row, read_indexed,
+    versions_of,
 };
 pub(crate) use key::{
     after_key, history_key, index_key, is_piece, key_prefix, piece_key, read_history_key, read_place, split_index_key,

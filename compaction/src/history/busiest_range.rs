@@ -1,28 +1,50 @@
 //! Finds the key or prefix that has the most bytes of kept history.
 
-use crate::api::request::{Key, KeyRange};
-
+/// A key or a folder can get a gap of its own if it has this share of the versions in question.
+const BUSY_SHARE: u64 = 16;
+/// A flush compares each key with every gap. From this number of busy gaps on, only wide ranges get one, which replaces
+/// the gaps within them. At twice the number, all keys lose history alike.
+const BUSY_GAPS_MANY: usize = 32;
+const WIDE_SHARE: u64 = 2;
+/// A step takes at most this share of a range's history. Then another range may be the busiest.
+const STEP_SHARE: u64 = 4;
 /// A crowd of light keys is narrowed to a longer prefix if at most this share of its bytes lies outside that prefix.
 const OUTSIDE_SHARE: u64 = 8;
 
 /// The bytes of one key, or of keys with a common prefix.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct NamedBytes<'a> {
-    pub(super) name: &'a [u8],
-    pub(super) is_whole_key: bool,
-    pub(super) bytes: u64,
+pub struct NamedBytes<'a> {
+    /// The key or the prefix.
+    pub name: &'a [u8],
+    /// False for a prefix.
+    pub is_whole_key: bool,
+    /// The bytes of its kept history.
+    pub bytes: u64,
 }
 
-/// One key, a prefix or all keys, with its bytes.
+/// The range that loses history next.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct BusyRange {
-    pub(super) range: KeyRange,
-    pub(super) bytes: u64,
+pub struct BusyRange {
+    /// A key or a prefix; empty for all keys.
+    pub name: Vec<u8>,
+    /// False for a prefix.
+    pub is_whole_key: bool,
+    /// The most bytes that it loses in one step.
+    pub step_bytes: u64,
+}
+
+/// Chooses the range for one step, in a history that has so many gaps for busy keys already.
+pub fn busiest(names: Vec<NamedBytes<'_>>, busy_gaps: usize) -> BusyRange {
+    match busy_gaps / BUSY_GAPS_MANY {
+        0 => busiest_above(names, BUSY_SHARE),
+        1 => busiest_above(names, WIDE_SHARE),
+        _ => NameGroup { prefix: &[], names: &names }.as_prefix(),
+    }
 }
 
 /// Goes down from folder to folder, each time to the range with the most bytes among those that have `1 / share` of
 /// all bytes. Ends at a key, at the common beginning of many names, or at a folder in which nothing stands out.
-pub(super) fn busiest(mut names: Vec<NamedBytes<'_>>, share: u64) -> BusyRange {
+fn busiest_above(mut names: Vec<NamedBytes<'_>>, share: u64) -> BusyRange {
     names.sort_unstable_by_key(|named| named.name);
     let mut folder = NameGroup { prefix: &[], names: &names };
     let least = (folder.bytes() / share).max(1);
@@ -88,16 +110,11 @@ impl<'a> NameGroup<'a> {
     }
 
     fn as_key(&self) -> BusyRange {
-        self.as_range(KeyRange::single)
+        BusyRange { is_whole_key: true, ..self.as_prefix() }
     }
 
     fn as_prefix(&self) -> BusyRange {
-        self.as_range(KeyRange::prefix)
-    }
-
-    fn as_range(&self, range_of: fn(Key) -> KeyRange) -> BusyRange {
-        let range = Key::new(self.prefix.to_vec()).map_or_else(|_| KeyRange::all(), range_of);
-        BusyRange { range, bytes: self.bytes() }
+        BusyRange { name: self.prefix.to_vec(), is_whole_key: false, step_bytes: self.bytes().div_ceil(STEP_SHARE) }
     }
 }
 
@@ -121,13 +138,8 @@ mod tests {
             is_whole_key: !name.ends_with('*'),
             bytes: *bytes,
         });
-        let range = busiest(names.collect(), 16).range;
-        let start = range.start.bytes().escape_ascii();
-        match &range {
-            all if *all == KeyRange::all() => "*".to_owned(),
-            key if *key == KeyRange::single(key.start.clone()) => start.to_string(),
-            _ => format!("{start}*"),
-        }
+        let range = busiest(names.collect(), 0);
+        format!("{}{}", range.name.escape_ascii(), if range.is_whole_key { "" } else { "*" })
     }
 
     #[test]

@@ -3,8 +3,18 @@
 //! History is dropped only above its own limit, or if that lets a waiting write through. Replaced versions go first,
 //! and the last versions of deleted keys after them. Each of the two has a reserve that nothing takes.
 
-use crate::api::history::{HistoryBytes, LossCause, OldVersions};
+use std::time::Duration;
 
+use super::{HistoryBytes, LossCause, OldVersions};
+
+/// The default share of the data limit for kept history.
+const LIMIT_SHARE: u64 = 8;
+/// With compressed values, kept history may by default take more, as long as this share of the data limit stays free.
+const FREE_SHARE: u64 = 4;
+/// The floor follows the clock in steps of this share of the retention, within bounds.
+const AGE_STEPS: u32 = 16;
+const AGE_STEP_MIN: Duration = Duration::from_secs(1);
+const AGE_STEP_MAX: Duration = Duration::from_secs(300);
 /// Each reserve is this share of the data limit, up to a maximum.
 const RESERVE_SHARE: u64 = 64;
 const RESERVE_BYTES_MAX: u64 = 32 << 20;
@@ -15,9 +25,20 @@ const REPLACED_SHARE: u64 = 8;
 const SLACK_SHARE: u64 = 8;
 const SLACK_SHARE_OF_DELETIONS: u64 = 32;
 
+/// The limit for kept history unless one is set. `compressed` is the size of the current values, if compression is on.
+pub fn default_limit(data_limit: u64, compressed: Option<u64>) -> u64 {
+    let unused = compressed.map_or(0, |current| (data_limit - data_limit / FREE_SHARE).saturating_sub(current));
+    unused.max(data_limit / LIMIT_SHARE)
+}
+
+/// How often versions are dropped for their age.
+pub fn age_step(retention: Duration) -> Duration {
+    (retention / AGE_STEPS).clamp(AGE_STEP_MIN, AGE_STEP_MAX)
+}
+
 /// The kept history and its bounds, in bytes.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct HistoryRule {
+pub struct HistoryRule {
     kept: HistoryBytes,
     limit: u64,
     reserve: u64,
@@ -25,22 +46,27 @@ pub(crate) struct HistoryRule {
 
 /// The space that waiting writes lack, in bytes.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Shortfall {
-    pub(crate) lacking: u64,
+pub struct Shortfall {
+    /// Zero if no write waits for history.
+    pub lacking: u64,
     /// Freed on top, so that the next writes need not wait too.
-    pub(crate) slack: u64,
+    pub slack: u64,
 }
 
 /// The history that must go next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Demand {
-    pub(crate) versions: OldVersions,
-    pub(crate) bytes: u64,
-    pub(crate) cause: LossCause,
+pub struct Demand {
+    /// Its kind.
+    pub versions: OldVersions,
+    /// Its size.
+    pub bytes: u64,
+    /// Why it must go.
+    pub cause: LossCause,
 }
 
 impl HistoryRule {
-    pub(crate) fn new(kept: HistoryBytes, limit: u64, data_limit: u64) -> HistoryRule {
+    /// The rule for so much history, its own limit, and the limit for all data.
+    pub fn new(kept: HistoryBytes, limit: u64, data_limit: u64) -> HistoryRule {
         let reserve = (data_limit / RESERVE_SHARE).min(RESERVE_BYTES_MAX).min(limit / REPLACED_SHARE);
         HistoryRule { kept, limit, reserve }
     }
@@ -50,7 +76,13 @@ impl HistoryRule {
         self.above_reserve(OldVersions::Replaced) + self.above_reserve(OldVersions::Deleted)
     }
 
-    pub(crate) fn demand(&self, shortfall: Shortfall) -> Option<Demand> {
+    /// The most bytes that the reserves may still absorb.
+    pub(crate) fn unfilled_reserves(&self) -> u64 {
+        2 * self.reserve - (self.kept.total() - self.yieldable())
+    }
+
+    /// The history that must go next, if any.
+    pub fn demand(&self, shortfall: Shortfall) -> Option<Demand> {
         self.for_writes(shortfall).or_else(|| self.for_limit())
     }
 

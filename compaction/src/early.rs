@@ -1,10 +1,10 @@
 //! Early compaction: frees a nearly full store from old revisions, before their regular compaction.
 
-use std::collections::VecDeque;
 use std::time::Duration;
 
-use crate::api::types::Revision;
-use crate::keyspace::space_use::SpaceUse;
+use storage_types::{Revision, SpaceUse};
+
+use crate::ages::RevisionAges;
 
 /// The store is nearly full if less than this share of its limit is free.
 const FREE_SHARE: u64 = 8;
@@ -13,7 +13,7 @@ const GAIN_SHARE_OF_HISTORY: u64 = 4;
 /// Bounds for that gain, as shares of the limit.
 const GAIN_SHARE_MAX: u64 = 8;
 const GAIN_SHARE_MIN: u64 = 32;
-const GAIN_SHARE_MIN_FOR_WRITES: u64 = 256;
+pub(crate) const GAIN_SHARE_MIN_FOR_WRITES: u64 = 256;
 /// The revisions of this time stay, unless writes wait. A watch that is no further behind keeps up.
 const SPARED: Duration = Duration::from_secs(3);
 /// The revisions of this time always stay, for a client between its list and its watch.
@@ -58,35 +58,25 @@ impl Fullness {
 /// The revisions of the last seconds, which an early compaction spares.
 #[derive(Debug, Default)]
 pub struct SparedRevisions {
-    /// The samples, oldest first. Only the first may be older than `SPARED`.
-    samples: VecDeque<(Duration, Revision)>,
+    ages: RevisionAges,
 }
 
 impl SparedRevisions {
     /// Records the current revision. `now` is on any clock that does not go back.
     pub fn sample(&mut self, now: Duration, current: Revision) {
-        self.samples.push_back((now, current));
-        while self.samples.get(1).is_some_and(|(at, _)| *at + SPARED <= now) {
-            self.samples.pop_front();
-        }
+        self.ages.sample(now, current, SPARED);
     }
 
     /// The revision to compact to while no write waits. A watch that is behind it does not keep up.
     pub fn target(&self) -> Revision {
-        self.reached_before(SPARED)
+        self.ages.reached_before(SPARED)
     }
 
     /// The revision to compact to while writes wait. `awaited` is the lowest revision above `target` that a watch has
     /// yet to read. Its previous values must stay too.
     pub fn target_for_writes(&self, awaited: Option<Revision>) -> Revision {
-        let newest = self.reached_before(SPARED_FROM_WRITES);
+        let newest = self.ages.reached_before(SPARED_FROM_WRITES);
         awaited.map_or(newest, |awaited| newest.min(Revision(awaited.0 - 1))).max(self.target())
-    }
-
-    /// The newest sampled revision that is at least this old, or 0 if there is none.
-    fn reached_before(&self, age: Duration) -> Revision {
-        let Some((now, _)) = self.samples.back() else { return Revision(0) };
-        self.samples.iter().rfind(|(at, _)| *at + age <= *now).map_or(Revision(0), |(_, revision)| *revision)
     }
 }
 
@@ -106,7 +96,7 @@ mod tests {
     fn three_seconds_stay_and_one_if_writes_wait() {
         assert_eq!([sampled(2).target(), sampled(10).target()], [Revision(0), Revision(70)]);
         assert_eq!(sampled(10).target_for_writes(None), Revision(90));
-        assert_eq!(sampled(100).samples.len(), 4);
+        assert_eq!(sampled(100).ages.len(), 4);
     }
 
     #[test]

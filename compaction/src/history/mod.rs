@@ -1,0 +1,59 @@
+//! When kept history is dropped, and which. For `storage`; no stable API.
+
+mod busiest_range;
+mod rule;
+
+pub use busiest_range::{BusyRange, NamedBytes, busiest};
+pub use rule::{Demand, HistoryRule, Shortfall, age_step, default_limit};
+
+/// The two kinds of old versions, in the order in which they are dropped. Dropping a kind drops the one before it too.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum OldVersions {
+    /// Versions that a put has replaced.
+    Replaced,
+    /// Deletions, and the last version before each.
+    Deleted,
+}
+
+/// The stored bytes of kept history, by kind.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct HistoryBytes {
+    /// Of replaced versions.
+    pub replaced: u64,
+    /// Of deletions and the last version before each.
+    pub deleted: u64,
+}
+
+impl HistoryBytes {
+    /// The bytes of one kind.
+    pub fn of(self, versions: OldVersions) -> u64 {
+        match versions {
+            OldVersions::Replaced => self.replaced,
+            OldVersions::Deleted => self.deleted,
+        }
+    }
+
+    /// The bytes of both kinds.
+    pub fn total(self) -> u64 {
+        self.replaced + self.deleted
+    }
+}
+
+impl std::iter::Sum for HistoryBytes {
+    fn sum<I: Iterator<Item = HistoryBytes>>(all: I) -> HistoryBytes {
+        all.fold(HistoryBytes::default(), |sum, one| HistoryBytes {
+            replaced: sum.replaced + one.replaced,
+            deleted: sum.deleted + one.deleted,
+        })
+    }
+}
+
+/// Why kept history was dropped before its retention was over.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum LossCause {
+    /// The history exceeded `HistoryPolicy::bytes_max`.
+    Limit,
+    /// A write needed its space.
+    WaitingWrite,
+}

@@ -1,0 +1,163 @@
+//! The one order in which a full store frees space. For `storage`; no stable API.
+//!
+//! The size of changes in memory is an estimate, and only makes a put wait. A refusal rests on the flushed data, which is
+//! counted.
+
+use std::time::Duration;
+
+use storage_types::Revision;
+
+use crate::early::GAIN_SHARE_MIN_FOR_WRITES;
+use crate::history::HistoryRule;
+
+/// Changes in memory are flushed before history is dropped if they take this share of the slack.
+const FLUSHED_SHARE: u64 = 4;
+/// Puts wait so long for a list, a watch or a backup that needs the revisions in their way.
+const READER_GRACE: Duration = Duration::from_secs(3);
+
+/// The steps that free space, in their order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Remedy {
+    /// Replaces the estimate by a count, and lets the sweep reach the latest compaction.
+    Flush,
+    /// Deletes compacted versions, and counts those that stay as history.
+    Sweep,
+    /// Drops kept history, at most down to its reserves.
+    DropHistory,
+    /// Compacts early.
+    Compact,
+}
+
+/// The space that a put lacks, and the space that could be freed, in bytes.
+#[derive(Clone, Copy, Debug)]
+pub struct Deficit {
+    /// Not zero.
+    pub lacking: u64,
+    /// The estimate for the changes in memory, which `lacking` includes.
+    pub unflushed: u64,
+    /// Freed on top, so that the next puts need not wait too.
+    pub slack: u64,
+    /// The data limit.
+    pub limit: u64,
+    /// The step that an earlier compaction still awaits.
+    pub pending: Option<Remedy>,
+    /// The kept history.
+    pub history: HistoryRule,
+    /// The most that an early compaction may free; 0 if nothing compacts.
+    pub compactable: u64,
+}
+
+impl Deficit {
+    /// The next step. `None` refuses the put: no step is taken that cannot let it through.
+    pub fn remedy(&self) -> Option<Remedy> {
+        if self.unflushed > self.slack / FLUSHED_SHARE {
+            Some(Remedy::Flush)
+        } else if self.pending.is_some() {
+            self.pending
+        } else if self.lacking <= self.history.yieldable() {
+            Some(Remedy::DropHistory)
+        } else if self.counted() <= self.history.yieldable() {
+            Some(Remedy::Flush)
+        } else {
+            (self.gain_needed() <= self.compactable).then_some(Remedy::Compact)
+        }
+    }
+
+    /// The bytes that an early compaction must free. Compacted versions fill the history's reserves first. A tiny gain
+    /// would cost the clients all their revisions, again and again.
+    pub fn gain_needed(&self) -> u64 {
+        let lacking = self.counted().saturating_sub(self.history.yieldable());
+        lacking.saturating_add(self.history.unfilled_reserves()).max(self.limit / GAIN_SHARE_MIN_FOR_WRITES).max(1)
+    }
+
+    fn counted(&self) -> u64 {
+        self.lacking.saturating_sub(self.unflushed)
+    }
+}
+
+/// The bounds of an early compaction.
+#[derive(Clone, Copy, Debug)]
+pub struct EarlyTarget {
+    /// The lowest revision that frees [`Deficit::gain_needed`].
+    pub needed: Revision,
+    /// The lowest revision that frees the slack too.
+    pub wanted: Revision,
+    /// The newest revision that is old enough, by [`SparedRevisions`](crate::SparedRevisions).
+    pub aged: Revision,
+}
+
+impl EarlyTarget {
+    /// The revision to compact to; `None` if puts are to wait. `oldest_read` gives the lowest revision, from its argument
+    /// on, that a reader needs. The slack takes no reader's revision, and the need only after puts have `waited`.
+    pub fn choose(&self, waited: Duration, oldest_read: impl Fn(Revision) -> Option<Revision>) -> Option<Revision> {
+        let spared_from = if waited < READER_GRACE { Revision(0) } else { self.needed };
+        let target = self.wanted.min(self.aged).min(oldest_read(spared_from).unwrap_or(self.wanted));
+        (target >= self.needed).then_some(target)
+    }
+}
+
+/// The space for a defragmentation, in bytes.
+#[derive(Clone, Copy, Debug)]
+pub struct CopySpace {
+    /// The size of the database file.
+    pub file: u64,
+    /// The free space that its copy needs.
+    pub copy: u64,
+    /// The free space of the volume.
+    pub free: u64,
+    /// The free space that the next flush may take.
+    pub flush: u64,
+}
+
+impl CopySpace {
+    /// True if the file must be defragmented now: the copy gains `gain_min`, and may not fit after the next flush.
+    pub fn is_last_chance(&self, gain_min: u64) -> bool {
+        (self.copy..self.copy.saturating_add(self.flush)).contains(&self.free)
+            && self.file >= self.copy.saturating_add(gain_min)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Remedy::{Compact, DropHistory, Flush, Sweep};
+    use super::*;
+    use crate::history::HistoryBytes;
+
+    /// With reserves of 100, 900 bytes of history above them, and 2,000 that a compaction would free.
+    fn deficit(lacking: u64, unflushed: u64) -> Deficit {
+        let history = HistoryRule::new(HistoryBytes { replaced: 1000, deleted: 60 }, 3200, 6400);
+        Deficit { lacking, unflushed, slack: 400, limit: 6400, pending: None, history, compactable: 2000 }
+    }
+
+    #[test]
+    fn space_is_freed_in_one_order_and_only_by_a_step_that_helps() {
+        assert_eq!(deficit(10, 101).remedy(), Some(Flush));
+        assert_eq!(Deficit { pending: Some(Sweep), ..deficit(10, 0) }.remedy(), Some(Sweep));
+        let remedies = [900, 901, 2860, 2861].map(|lacking| deficit(lacking, 0).remedy());
+        assert_eq!(remedies, [Some(DropHistory), Some(Compact), Some(Compact), None]);
+    }
+
+    #[test]
+    fn an_estimate_refuses_no_put() {
+        let without_compactor = |lacking, unflushed| Deficit { compactable: 0, ..deficit(lacking, unflushed) }.remedy();
+        assert_eq!([without_compactor(950, 50), without_compactor(951, 50)], [Some(Flush), None]);
+    }
+
+    #[test]
+    fn an_early_compaction_spares_readers_and_young_revisions() {
+        let choose = |aged, seconds, readers: &[i64]| {
+            let target = EarlyTarget { needed: Revision(20), wanted: Revision(50), aged: Revision(aged) };
+            let oldest_read = |from| readers.iter().copied().map(Revision).filter(|read| *read >= from).min();
+            target.choose(Duration::from_secs(seconds), oldest_read).map(|revision| revision.0)
+        };
+        assert_eq!([choose(90, 0, &[]), choose(30, 0, &[]), choose(19, 9, &[])], [Some(50), Some(30), None]);
+        assert_eq!([choose(90, 9, &[25]), choose(90, 0, &[70])], [Some(25), Some(50)]);
+        assert_eq!([choose(90, 2, &[10, 40]), choose(90, 3, &[10, 40])], [None, Some(40)]);
+    }
+
+    #[test]
+    fn a_file_is_defragmented_before_its_copy_lacks_space() {
+        let is_due = |file, free| CopySpace { file, copy: 12, free, flush: 9 }.is_last_chance(2);
+        assert_eq!([is_due(37, 21), is_due(37, 20), is_due(13, 20), is_due(47, 11)], [false, true, false, false]);
+    }
+}

@@ -1,0 +1,70 @@
+//! The running count of the space that base's rows take, and its row in `meta`.
+//!
+//! Every commit adds the rows that it writes and subtracts those that it removes, so the count is exact at any size.
+//!
+//! The row `space` holds a fingerprint of the tables' sums, and then both numbers, as big-endian `u64`. It belongs to no
+//! feature: an earlier release ignores the row, and its next commit outdates the fingerprint.
+
+use redb::{ReadableTable, WriteTransaction};
+
+use super::layout;
+use super::meta_rows::{read_row, write_row};
+use super::tables::{META, Sums, TableId};
+use crate::api::error::Error;
+use crate::base::file::errors::InTable;
+use crate::recent::cost;
+
+const NAME: &str = "space";
+
+/// A sum over rows. The change of one commit may be negative, so the numbers wrap.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct RowCount {
+    /// The page bytes that the rows take in a defragmented file.
+    pub(crate) page_bytes: u64,
+    /// The rows of `index` that end in a put. Each living key has one, or more with many versions.
+    pub(crate) living_rows: u64,
+}
+
+impl RowCount {
+    pub(crate) fn of_row(table: TableId, key: &[u8], row: &[u8]) -> RowCount {
+        let len = (key.len() + row.len()) as u64;
+        RowCount {
+            page_bytes: if table == TableId::History {
+                cost::history_row_bytes(len)
+            } else {
+                cost::whole_row_bytes(len)
+            },
+            living_rows: u64::from(table == TableId::Index && layout::ends_in_put(row)),
+        }
+    }
+
+    pub(crate) fn add(&mut self, other: RowCount) {
+        self.page_bytes = self.page_bytes.wrapping_add(other.page_bytes);
+        self.living_rows = self.living_rows.wrapping_add(other.living_rows);
+    }
+
+    pub(crate) fn subtract(&mut self, other: RowCount) {
+        self.page_bytes = self.page_bytes.wrapping_sub(other.page_bytes);
+        self.living_rows = self.living_rows.wrapping_sub(other.living_rows);
+    }
+
+    /// The stored count, unless it is missing, corrupt or outdated.
+    pub(crate) fn read(table: &impl ReadableTable<&'static [u8], &'static [u8]>, sums: &Sums) -> Option<RowCount> {
+        let stored = read_row(table, NAME, |reader| {
+            Ok((reader.u64()?, RowCount { page_bytes: reader.u64()?, living_rows: reader.u64()? }))
+        });
+        stored.ok().filter(|(found, _)| *found == fingerprint(sums)).map(|(_, count)| count)
+    }
+
+    pub(crate) fn write(&self, txn: &WriteTransaction, sums: &Sums) -> Result<(), Error> {
+        let numbers = [fingerprint(sums), self.page_bytes, self.living_rows];
+        let table = &mut txn.open_table(META).in_table("meta")?;
+        write_row(table, NAME, |out| out.extend(numbers.into_iter().flat_map(u64::to_be_bytes)))
+    }
+}
+
+fn fingerprint(sums: &Sums) -> u64 {
+    const ODD: u64 = 0x9E37_79B9_7F4A_7C15;
+    let numbers = sums.0.iter().flat_map(|sum| [sum.rows, sum.checksums]);
+    numbers.fold(0, |hash, number| hash.wrapping_add(number).wrapping_mul(ODD))
+}

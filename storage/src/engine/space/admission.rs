@@ -1,0 +1,131 @@
+//! The one decision whether a put fits, waits for space or is refused. It reads the published state, under its lock.
+
+use compaction::history::{Demand, Shortfall};
+use compaction::space::{Deficit, Remedy};
+
+use crate::api::reply::DataLimit;
+use crate::engine::shared::Published;
+use crate::engine::space::LogKind;
+
+/// The answer to a put.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Admission {
+    Fits,
+    /// A remedy is under way, or the alarm is about to clear.
+    Waits,
+    /// The put is refused. With a shortage, all further puts are to be refused too; without one, smaller puts may fit.
+    Full(Option<Shortage>),
+}
+
+/// The limit that leaves no useful room.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Shortage {
+    /// The quota, and perhaps the volume too.
+    Quota,
+    Volume,
+}
+
+impl Published {
+    /// Decides whether `bytes` of pages may be added, behind admitted commands of `ahead` bytes.
+    pub(crate) fn admit(&self, bytes: u64, ahead: u64) -> Admission {
+        let disk = &self.disk;
+        if disk.out_of_room || disk.volume_short {
+            return Admission::Full(self.shortage().or(Some(Shortage::Volume)));
+        }
+
+        let deficit = self.deficit(if disk.alarm_raised { bytes.max(self.useful()) } else { bytes }, ahead);
+        if deficit.is_none() && !disk.alarm_raised {
+            return Admission::Fits;
+        }
+
+        let may_come_free = bytes <= disk.limit().bytes && deficit.is_none_or(|deficit| deficit.remedy().is_some());
+        if may_come_free && self.alarms_end_with_space() { Admission::Waits } else { Admission::Full(self.shortage()) }
+    }
+
+    /// True unless an alarm depends on an operator or on other members.
+    fn alarms_end_with_space(&self) -> bool {
+        let limits = &self.disk.limits;
+        let is_own = self.disk.alarm_raised && !limits.is_sticky && limits.log_kind == LogKind::Local;
+        self.alarms_asked_for.is_empty() && self.alarms.len() == usize::from(is_own)
+    }
+
+    /// The limit that the flushed data has reached, if nothing can free useful room.
+    fn shortage(&self) -> Option<Shortage> {
+        let wanted = self.disk.in_use + self.useful();
+        if self.deficit(self.useful(), 0).is_some_and(|deficit| deficit.remedy().is_some()) {
+            None
+        } else if wanted > self.disk.limits.quota {
+            Some(Shortage::Quota)
+        } else {
+            (wanted > self.disk.limit_of_volume()).then_some(Shortage::Volume)
+        }
+    }
+
+    /// The space for puts at which the alarm clears. It is no more than a client can free: deletions at the current
+    /// revision stay stored until a put has made a later one.
+    pub(crate) fn useful(&self) -> u64 {
+        let can_free = if self.compacted == self.revision { self.sources.base.current_bytes() } else { u64::MAX };
+        self.disk.useful().min(can_free).max(1)
+    }
+
+    /// The space that waiting or refused puts lack. It is none if no put waits, however full the store is.
+    pub(crate) fn awaited_space(&self) -> Option<Deficit> {
+        let disk = &self.disk;
+        if disk.out_of_room {
+            // No flush is possible, and only a rewrite gives the space of dropped versions back to the volume.
+            let space = disk.copy_space();
+            let deficit = self.deficit_of(space.copy.saturating_sub(space.free), 0)?;
+            return Some(Deficit { pending: self.retention.pending_sweep(), ..deficit });
+        }
+
+        let to_resume = if disk.awaits_useful_room() { self.useful() } else { disk.overrun.into() };
+        Some(to_resume.max(disk.parked_bytes)).filter(|wanted| *wanted > 0).and_then(|wanted| self.deficit(wanted, 0))
+    }
+
+    /// The step that those puts wait for.
+    pub(crate) fn remedy(&self) -> Option<Remedy> {
+        self.awaited_space()?.remedy()
+    }
+
+    fn deficit(&self, bytes: u64, ahead: u64) -> Option<Deficit> {
+        let unflushed = self.unflushed_bytes().saturating_add(ahead);
+        self.deficit_of(self.disk.lacking(unflushed.saturating_add(bytes)), unflushed)
+    }
+
+    fn deficit_of(&self, lacking: u64, unflushed: u64) -> Option<Deficit> {
+        // The sweep visits only flushed changes.
+        let awaits_flush = self.sources.base.applied().revision < self.compacted;
+        (lacking > 0).then(|| Deficit {
+            lacking,
+            unflushed,
+            slack: self.disk.useful(),
+            limit: self.disk.limit().bytes,
+            pending: awaits_flush.then_some(Remedy::Flush).or_else(|| self.retention.pending_sweep()),
+            history: self.retention.rule(self.disk.steady_limit()),
+            compactable: self.retention.compactable,
+        })
+    }
+
+    /// The kept history that must go next, for its limit or for puts that wait.
+    pub(crate) fn history_demand(&self) -> Option<Demand> {
+        let deficit = self.awaited_space().filter(|deficit| deficit.remedy() == Some(Remedy::DropHistory));
+        let shortfall = deficit.map(|Deficit { lacking, slack, .. }| Shortfall { lacking, slack });
+        self.retention.demand(shortfall.unwrap_or_default(), self.disk.steady_limit())
+    }
+
+    /// The estimated page bytes of the changes in memory.
+    pub(crate) fn unflushed_bytes(&self) -> u64 {
+        self.sources.parts().map(|part| part.read().page_bytes).sum()
+    }
+
+    /// All bytes that count against the limit.
+    pub(crate) fn used_bytes(&self) -> u64 {
+        self.disk.in_use + self.unflushed_bytes()
+    }
+
+    /// The limit for data, and at least the bytes in use.
+    pub(crate) fn data_limit(&self) -> DataLimit {
+        let limit = self.disk.limit();
+        DataLimit { bytes: limit.bytes.max(self.used_bytes()), ..limit }
+    }
+}

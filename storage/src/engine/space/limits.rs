@@ -1,0 +1,139 @@
+//! The limits for data: the quota, and the share of the available space that leaves enough for getting out again.
+//!
+//! The *available space* is that of the store's own files plus the volume's free space. It must hold base twice, for the
+//! current file and for the copy that a rewrite makes, each with a margin of 12.5 %. It must also hold the log and one
+//! flush. So deleting and compacting always frees space, wherever redb allocates its pages.
+//!
+//! The reserves for log and flush are shares of the available space, up to their configured sizes. The committer keeps
+//! its parts small enough for them, by `Bounds::within`.
+
+use crate::api::options::Options;
+use crate::base::{COMMIT_BYTES, worst_part_bytes};
+use crate::log::LONG;
+
+/// Log segments in addition to the space for frames: the current one, the oldest, and one being created.
+const SEGMENTS_BESIDE: u64 = 3;
+/// The largest shares of the available space that are reserved for the log and for a flush.
+const LOG_SHARE: u64 = 8;
+const FLUSH_SHARE: u64 = 10;
+/// The space for puts at which the alarm clears itself: a fraction of the available space, up to a maximum.
+const USEFUL_SHARE: u64 = 32;
+const USEFUL_BYTES_MAX: u64 = 64 << 20;
+/// Further caps on that space: fractions of the quota and of the volume's capacity for data.
+const USEFUL_SHARE_OF_QUOTA: u64 = 16;
+const USEFUL_SHARE_OF_CAPACITY: u64 = 2;
+
+/// The log of a store.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LogKind {
+    /// That of a single node.
+    Local,
+    /// That of a member. It keeps as much again for members that lag, however small the parts are.
+    Shared,
+}
+
+/// The configured limits, in bytes.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Limits {
+    pub(crate) quota: u64,
+    /// The worst-case size of a flush.
+    flush: u64,
+    /// The maximum size of the log.
+    pub(crate) log: u64,
+    pub(crate) log_kind: LogKind,
+    /// Only an operator clears the alarm.
+    pub(crate) is_sticky: bool,
+}
+
+impl Limits {
+    pub(crate) fn new(options: &Options, log_kind: LogKind) -> Limits {
+        let log = (2 * options.recent_bytes as u64).saturating_add(SEGMENTS_BESIDE * LONG * options.segment_bytes);
+        Limits {
+            quota: options.quota_bytes.unwrap_or(u64::MAX),
+            flush: worst_part_bytes(options.recent_changes / 2, options.recent_bytes / 2),
+            log: if log_kind == LogKind::Shared { log.saturating_mul(2) } else { log },
+            log_kind,
+            is_sticky: options.sticky_no_space,
+        }
+    }
+
+    /// The most that the log should take of the available space.
+    pub(super) fn log_share(&self, available: u64) -> u64 {
+        if self.log_kind == LogKind::Shared { u64::MAX } else { available / LOG_SHARE }
+    }
+
+    pub(super) fn flush_reserve(&self, available: u64) -> u64 {
+        self.flush.min(available / FLUSH_SHARE + COMMIT_BYTES)
+    }
+
+    /// The page bytes that the available space allows, beside a log of this size.
+    pub(super) fn capacity(&self, available: u64, log_bytes: u64) -> u64 {
+        let log = self.log.min(self.log_share(available)).max(log_bytes);
+        let reserved = log.saturating_add(self.flush_reserve(available)).saturating_add(COMMIT_BYTES);
+        available.saturating_sub(reserved) / 18 * 8
+    }
+
+    /// The least available space that allows so many page bytes: the inverse of `capacity`.
+    pub(super) fn space_for(&self, pages: u64, log_bytes: u64) -> u64 {
+        let mut enough = u64::MAX;
+        for bit in (0..u64::BITS).rev() {
+            let less = enough - (1 << bit);
+            enough = if self.capacity(less, log_bytes) >= pages { less } else { enough };
+        }
+        enough
+    }
+
+    /// With less space remaining, a refused put raises the alarm. With at least this much, the alarm clears itself.
+    pub(super) fn useful(&self, available: u64) -> u64 {
+        let of_volume = (available / USEFUL_SHARE).min(self.capacity(available, 0) / USEFUL_SHARE_OF_CAPACITY);
+        of_volume.min(self.quota / USEFUL_SHARE_OF_QUOTA).clamp(1, USEFUL_BYTES_MAX)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::base::copy_bytes;
+    use crate::recent::Bounds;
+
+    const MIB: u64 = 1 << 20;
+
+    fn standard() -> Limits {
+        Limits::new(&Options::standard(), LogKind::Local)
+    }
+
+    #[test]
+    fn data_takes_a_third_of_little_space_and_more_of_much() {
+        let percent = [64, 1024, 100 << 10].map(|mib| standard().capacity(mib * MIB, 0) * 100 / (mib * MIB));
+        assert_eq!(percent, [33, 34, 43]);
+    }
+
+    #[test]
+    fn at_the_limit_there_is_space_for_a_copy_the_log_and_the_largest_part() {
+        let options = Options::standard();
+        for available in [24, 57, 200, 1000, 100_000].map(|mib| mib * MIB) {
+            let bounds = Bounds { bytes: options.recent_bytes, changes: options.recent_changes, batch_bytes: 1 };
+            let Bounds { bytes, changes, .. } = bounds.within(available);
+            let copies = 2 * copy_bytes(standard().capacity(available, 0));
+            let needed = copies + 2 * bytes as u64 + worst_part_bytes(changes / 2, bytes / 2);
+            assert!(needed <= available, "{needed} of {available}");
+        }
+    }
+
+    #[test]
+    fn the_space_for_some_data_is_the_least_that_holds_it() {
+        for limits in [standard(), Limits::new(&Options::standard(), LogKind::Shared)] {
+            for pages in [1, 150 * MIB, 8192 * MIB] {
+                let space = limits.space_for(pages, 0);
+                assert!(limits.capacity(space, 0) >= pages && limits.capacity(space - 64, 0) < pages, "{pages}");
+            }
+        }
+    }
+
+    #[test]
+    fn what_is_useful_is_a_share_of_the_available_space_and_of_the_quota() {
+        let useful = |mib: u64, quota: u64| Limits { quota: quota * MIB, ..standard() }.useful(mib * MIB) / MIB;
+        assert_eq!([useful(64, 2048), useful(1000, 160), useful(1 << 30, 1 << 30)], [2, 10, 64]);
+        assert_eq!(standard().useful(0), 1);
+    }
+}

@@ -1,0 +1,66 @@
+//! The settings of the upkeep thread, and its reports.
+
+use std::time::Duration;
+
+use compaction::{Policy, Progress, Proposal};
+use storage_types::SpaceUse;
+
+use crate::api::error::Error;
+use crate::api::reply::Shrunk;
+use crate::api::types::Revision;
+
+/// The work of the upkeep thread.
+#[derive(Clone, Copy, Debug)]
+pub struct UpkeepSettings {
+    /// The revisions that stay while there is space.
+    pub retention: Policy,
+    /// True if those that an open watch has yet to read stay too. A server lets no client hold up all others.
+    pub spares_watches: bool,
+    /// Whether a full store is compacted regardless of the retention.
+    pub early: EarlyCompaction,
+    /// How long a compaction may take. A member without a quorum cannot compact, and puts do not wait longer for it.
+    pub timeout: Duration,
+    /// The pause between two looks at the file's size; `None` defragments only on request.
+    pub defragment_interval: Option<Duration>,
+    /// `Options::segment_bytes`.
+    pub segment_bytes: u64,
+}
+
+/// When a full store is compacted early.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum EarlyCompaction {
+    /// Clients may rely on their revisions.
+    Never,
+    /// If a Kubernetes apiserver compacts the store anyway. It lists again if a revision is gone.
+    UnderApiserver,
+    /// The owner has asked for automatic compaction.
+    Always,
+}
+
+/// A step of the upkeep thread.
+#[derive(Clone, Debug)]
+pub enum UpkeepEvent {
+    /// Revisions beyond the retention were compacted.
+    Compacted(Progress),
+    /// That has failed, and is tried again in the next round.
+    CompactionFailed(Progress, Error),
+    /// The sweep has reached that compaction.
+    Swept(Progress),
+    /// A full store was compacted.
+    CompactedEarly {
+        /// The new compacted revision.
+        revision: Revision,
+        /// The store's revision.
+        current: Revision,
+        /// The use of space before.
+        space: SpaceUse,
+        /// True if a list, a watch or a backup still needed an older revision.
+        overtook_reader: bool,
+    },
+    /// That has failed, and the waiting puts are refused.
+    EarlyCompactionFailed(Error),
+    /// The defragmentation of a file of so many bytes has begun.
+    Defragmenting(Proposal, u64),
+    /// It has ended, after this time.
+    Defragmented(Result<Shrunk, Error>, Duration),
+}

@@ -1,0 +1,111 @@
+//! A put is admitted by the current use, and reserves follow the data.
+
+use std::io;
+use std::path::Path;
+use std::sync::{OnceLock, Weak};
+
+use super::room::*;
+use super::*;
+use crate::engine::shared::Shared;
+use crate::fs::hooked::{FsHooks, HookedFs};
+use crate::fs::{FileSystem, Volume};
+
+const MIB: u64 = 1 << 20;
+
+/// Holds the maintenance thread at its first measurement after a flush, while `door` is locked.
+#[derive(Clone, Debug, Default)]
+struct AfterFlush {
+    store: Arc<OnceLock<Weak<Shared>>>,
+    door: Arc<Mutex<()>>,
+}
+
+impl FsHooks for AfterFlush {
+    fn volume(&self, disk: &SimFs, path: &Path) -> io::Result<Volume> {
+        let is_maintenance = std::thread::current().name() == Some("maintenance");
+        let store = self.store.get().and_then(Weak::upgrade).filter(|_| is_maintenance);
+        if store.is_some_and(|store| store.view().sources.base.applied().revision > Revision::FIRST) {
+            drop(self.door.lock());
+        }
+        disk.volume(path)
+    }
+}
+
+#[test]
+fn flushed_bytes_count_before_the_volume_is_measured_again() {
+    let (machine, hooks) = (Machine::new(1), AfterFlush::default());
+    let environment = Environment { fs: HookedFs::over(&machine.disk, hooks.clone()), ..machine.environment() };
+    let options = Options { quota_bytes: Some(4 * MIB), recent_bytes: 32 << 20, ..small() };
+    let keyspace = Keyspace::open(&dir(), options, environment).unwrap();
+    hooks.store.set(Arc::downgrade(&keyspace.inner.shared)).unwrap();
+
+    let held = hooks.door.lock().unwrap();
+    keyspace.put(put("first", vec![1; 3_000_000])).wait().unwrap();
+    keyspace.flush().unwrap();
+    let second = keyspace.put(put("second", vec![1; 3_000_000]));
+    keyspace.rest();
+    drop(held);
+
+    assert_eq!(second.wait(), Err(Error::NoSpace));
+}
+
+#[test]
+fn an_empty_store_takes_a_third_of_64_mib_with_the_options_for_a_large_volume() {
+    for value_bytes in [3000, 1 << 20] {
+        let machine = Machine::new(2);
+        machine.disk.set_capacity(64 * MIB);
+        let keyspace = open(&machine, &Options::standard());
+        for _ in 0..2 {
+            let taken = fill(&keyspace, value_bytes) * value_bytes as u64;
+            assert!((14 * MIB..24 * MIB).contains(&taken), "{taken} bytes in values of {value_bytes}");
+            keyspace.defragment().wait().unwrap();
+            keyspace.delete_range(everything()).wait().unwrap();
+            compact_to_the_end(&keyspace);
+        }
+    }
+}
+
+#[test]
+fn a_store_without_keys_takes_puts_however_small_the_deleted_ones_were() {
+    for (quota_bytes, keeps_history) in [(None, false), (None, true), (Some(MIB), false), (Some(MIB), true)] {
+        let (machine, options) = volume(3);
+        let keyspace = open(&machine, &Options { quota_bytes, ..options });
+        keyspace.keep_history(keeps_history.then(|| HistoryPolicy::new(Duration::MAX))).unwrap();
+        let batch = |first| (first..first + 100).map(|nth| Op::Put(put(&format!("{nth:020}"), ""))).collect();
+        let write = |first| keyspace.txn(Txn { success: batch(first), ..Txn::default() }).wait();
+        assert_eq!((0..).step_by(100).find_map(|first| write(first).err()), Some(Error::NoSpace));
+
+        keyspace.delete_range(everything()).wait().unwrap();
+        compact_to_the_end(&keyspace);
+
+        assert_eq!(keyspace.put(put("a", "1")).wait().err(), None, "{quota_bytes:?}, {keeps_history}");
+    }
+}
+
+#[test]
+fn a_put_that_keeps_its_value_counts_with_that_value() {
+    let keyspace = open(&Machine::new(4), &Options { quota_bytes: Some(3 * MIB), ..small() });
+    keyspace.put(put("large", vec![1; 2_000_000])).wait().unwrap();
+    assert_eq!(keyspace.put(Put { value: PutValue::Keep, ..put("large", "") }).wait(), Err(Error::NoSpace));
+}
+
+#[test]
+fn no_history_is_dropped_before_the_policy_of_this_start_is_set() {
+    let machine = Machine::new(5);
+    let keyspace = machine.open().unwrap();
+    keyspace.keep_history(Some(HistoryPolicy::new(Duration::from_secs(60)))).unwrap();
+    for value in ["1", "2", "3"] {
+        keyspace.put(put("a", value)).wait().unwrap();
+    }
+    compact_to_the_end(&keyspace);
+    keyspace.close().unwrap();
+    machine.clock.advance(3_600_000);
+
+    for (retention, floor) in [(Duration::from_secs(86_400), 1), (Duration::from_secs(60), 4)] {
+        let keyspace = machine.open().unwrap();
+        keyspace.wait_swept(keyspace.revision()).unwrap();
+        keyspace.keep_history(Some(HistoryPolicy::new(retention))).unwrap();
+        keyspace.wait_swept(keyspace.revision()).unwrap();
+        assert_eq!(keyspace.history().floor(), Revision(floor));
+        keyspace.close().unwrap();
+    }
+}

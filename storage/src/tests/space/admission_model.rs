@@ -1,0 +1,181 @@
+//! Seeded lives of a store near its limits, under two rules: no limit is exceeded, and a put is refused only when the data
+//! that must stay is near the data limit. That data is measured in a defragmented copy, and the limit is the documented one.
+
+use super::room::*;
+use super::*;
+use crate::fs::FileSystem;
+use crate::fs::sim::{CrashStyle, Prng};
+
+const MIB: u64 = 1 << 20;
+/// The space that the store reserves on its volume for deleting a key.
+const DELETION_BYTES: u64 = 384;
+/// The prefixes that the keys are spread over; a mass deletion takes one.
+const FOLDERS: u64 = 3;
+
+#[derive(Clone, Copy, Debug)]
+struct Site {
+    /// The size of the volume, for which the options are chosen.
+    volume: u64,
+    /// The part of it that other programs leave at first.
+    available: u64,
+    quota: u64,
+}
+
+struct Life {
+    site: Site,
+    random: Prng,
+    machine: Machine,
+    keyspace: Keyspace,
+    available: u64,
+    /// The most space that the store may believe it has: it measures the volume only now and then.
+    believed: u64,
+    refusals: u64,
+}
+
+fn start(machine: &Machine, site: Site, available: u64) -> Keyspace {
+    machine.disk.set_capacity(available);
+    open(machine, &Options { quota_bytes: Some(site.quota), ..Options::for_volume(site.volume) })
+}
+
+impl Life {
+    fn new(seed: u64, site: Site) -> Life {
+        let (machine, mut random) = (Machine::new(seed), Prng::new(seed));
+        let keyspace = start(&machine, site, site.available);
+        keyspace.keep_history(random.chance(70).then(|| HistoryPolicy::new(Duration::MAX))).unwrap();
+        keyspace.compress_values(random.chance(50)).unwrap();
+        Life { site, random, machine, keyspace, available: site.available, believed: site.available, refusals: 0 }
+    }
+
+    fn step(mut self) -> Life {
+        match self.random.below(20) {
+            0..=11 => self.write(),
+            12 | 13 => {
+                let range = KeyRange::prefix(key(&format!("/{}/", self.random.below(FOLDERS))));
+                self.keyspace.delete_range(DeleteRange { range, prev_kv: false }).wait().unwrap();
+            }
+            14..=16 if self.keyspace.status().compacted < self.keyspace.revision() => {
+                compact_to_the_end(&self.keyspace)
+            }
+            17 => self.change_other_files(),
+            18 => return self.restart(),
+            _ => {}
+        }
+        self
+    }
+
+    /// Writes a quarter of the limit in values of one size, to new keys or again and again to a few.
+    fn write(&mut self) {
+        let value_bytes = 1_u64 << self.random.below(21);
+        let keys = if self.random.chance(40) { 500 } else { 1 << 40 };
+        let folder = self.random.below(FOLDERS);
+        let puts = (self.limit(0) / 4 / (value_bytes + 100)).clamp(1, self.site.quota.min(512 * MIB) / 4096);
+        let per_txn = (100_000 / value_bytes).clamp(1, 100);
+
+        for _ in 0..puts.div_ceil(per_txn) {
+            let first = self.random.below(keys);
+            let value: Bytes = kit::Rng::new(first).bytes(value_bytes as usize).into();
+            let ops = (first..first + per_txn).map(|nth| Op::Put(put(&format!("/{folder}/{nth}"), value.clone())));
+            match self.keyspace.txn(Txn { success: ops.collect(), ..Txn::default() }).wait() {
+                Ok(_) => self.check_within_limits(),
+                Err(Error::NoSpace) => return self.check_refusal(per_txn * (value_bytes + 200)),
+                Err(error) => panic!("{error}"),
+            }
+        }
+    }
+
+    /// Other programs take up to half of the free space, or give all back.
+    fn change_other_files(&mut self) {
+        let free = self.machine.disk.volume(&dir()).unwrap().free;
+        self.available =
+            if self.random.chance(50) { self.site.available } else { self.available - self.random.below(free / 2 + 1) };
+        self.believed = self.believed.max(self.available);
+        self.machine.disk.set_capacity(self.available);
+    }
+
+    fn restart(self) -> Life {
+        drop(self.keyspace);
+        let machine = self.machine.after_power_cut(CrashStyle::KeepNone);
+        let keyspace = start(&machine, self.site, self.available);
+        Life { machine, keyspace, believed: self.available, ..self }
+    }
+
+    /// The least data limit that the manual promises for so many keys.
+    fn limit(&self, keys: u64) -> u64 {
+        self.site.quota.min((self.available * 3 / 10).saturating_sub(keys * DELETION_BYTES + MIB))
+    }
+
+    fn check_within_limits(&self) {
+        let used = self.keyspace.status().used_bytes;
+        assert!(used <= self.site.quota.min(self.believed / 9 * 4), "{used} bytes in use at {:?}", self.site);
+    }
+
+    fn check_refusal(&mut self, put_bytes: u64) {
+        // A copy of a disk that is being written may be no directory at all, unless it is taken as a crash.
+        let machine = self.machine.after_power_cut(CrashStyle::KeepAll);
+        let copy = start(&machine, self.site, u64::MAX);
+        copy.keep_history(None).unwrap();
+        copy.wait_swept(copy.revision()).unwrap();
+        let must_stay = copy.defragment().wait().unwrap().bytes_after;
+        let limit = self.limit(copy.count_keys().unwrap() as u64);
+
+        let site = self.site;
+        assert!(
+            must_stay + put_bytes >= limit / 100 * 85,
+            "{must_stay} + {put_bytes} of {limit} are refused at {site:?}"
+        );
+        // Deletions are taken beyond the quota, and a file has some blocks to spare.
+        assert!(must_stay <= site.quota + site.quota / 4 + MIB, "{must_stay} bytes are stored at {site:?}");
+        self.refusals += 1;
+    }
+
+    /// Deleting and compacting gets every store out.
+    fn end(self) -> u64 {
+        self.keyspace.put(put("/last", "")).wait().ok();
+        self.keyspace.delete_range(everything()).wait().unwrap();
+        if self.keyspace.status().compacted < self.keyspace.revision() {
+            compact_to_the_end(&self.keyspace);
+        }
+        self.keyspace.put(put("again", "1")).wait().unwrap();
+        self.keyspace.verify().unwrap();
+        self.refusals
+    }
+}
+
+fn live(site: Site, lives: u64) {
+    let life = |seed| {
+        let mut life = (0..50).fold(Life::new(seed, site), |life, _| life.step());
+        while life.refusals == 0 {
+            life.write();
+        }
+        life.end()
+    };
+    println!("{} refusals at {site:?}", seeds(lives).map(life).sum::<u64>());
+}
+
+/// `.ci/run quick` does without them.
+mod slow {
+    use super::*;
+
+    #[test]
+    fn on_a_small_volume() {
+        live(Site { volume: 32 * MIB, available: 32 * MIB, quota: 2048 * MIB }, size(1, 4, 100));
+    }
+
+    #[test]
+    fn on_a_large_volume_with_little_free_space() {
+        live(Site { volume: 100 << 30, available: 64 * MIB, quota: 2048 * MIB }, size(1, 3, 100));
+    }
+
+    #[test]
+    fn under_a_small_quota() {
+        live(Site { volume: 1024 * MIB, available: 1024 * MIB, quota: 8 * MIB }, size(1, 4, 100));
+    }
+
+    #[test]
+    fn under_a_quota_above_256_mib() {
+        match size(0, 1, 5) {
+            0 => kit::skip("it needs STERNPOST_TEST_SIZE=long"),
+            lives => live(Site { volume: 100 << 30, available: 100 << 30, quota: 300 * MIB }, lives),
+        }
+    }
+}
