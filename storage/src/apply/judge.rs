@@ -55,7 +55,13 @@ pub(crate) fn lease_writable(
     if check(&first, &RangeEnd::Before([last.as_ref(), &[0]].concat().into())).is_ok() {
         return Ok(Ok(()));
     }
-    Ok(sources.lease_keys(lease)?.iter().try_for_each(|key| check(key, &RangeEnd::SingleKey)))
+
+    let mut verdict = Ok(());
+    sources.visit_lease_keys(lease, &[], &mut |key| {
+        verdict = check(&key, &RangeEnd::SingleKey);
+        Ok(verdict.is_ok())
+    })?;
+    Ok(verdict)
 }
 
 fn leases(command: &Command) -> BTreeSet<LeaseId> {

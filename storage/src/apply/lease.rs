@@ -43,11 +43,12 @@ impl State {
         self.leases_sum -= checksum(id, row.ttl);
         let mut nothing = Vec::new();
         let mut run = RequestWriter::new(sources, self.applied.revision, &mut nothing);
-        for key in sources.lease_keys(id)? {
+        sources.visit_lease_keys(id, &[], &mut |key| {
             if let Some(found) = run.current(&key)? {
                 run.delete(&found);
             }
-        }
+            Ok(true)
+        })?;
         sources.active.write().set_lease(id, None);
         self.applied.revision = run.revision();
         news.push(LeaseEvent::Gone(id));

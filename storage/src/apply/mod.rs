@@ -24,6 +24,7 @@ use crate::recent::rows::{AlarmRow, Applied, LeaseRow, WriterRow};
 pub(crate) mod branches;
 pub(crate) mod command;
 pub(crate) mod judge;
+mod key_arena;
 pub(crate) mod lease;
 pub(crate) mod overlap;
 #[cfg(test)]

@@ -5,14 +5,18 @@ use bytes::Bytes;
 use crate::api::change::{Change, ChangeKind};
 use crate::api::error::Error;
 use crate::api::permit::ToTheEnd;
-use crate::api::reply::{DeleteRangeReply, KeyValue, PutReply, RangeReply};
-use crate::api::request::{DeleteRange, KeyRange, Put, PutLease, PutValue, RangeRequest};
+use crate::api::reply::{DeleteRangeReply, PutReply, RangeReply};
+use crate::api::request::{DeleteRange, Put, PutLease, PutValue, RangeRequest};
 use crate::api::types::{LeaseId, Revision, RevisionPair};
+use crate::apply::key_arena::KeyArena;
 use crate::apply::txn::place;
 use crate::apply::unread::{LateRead, OwedRead};
 use crate::apply::{Outcome, Reply, State};
 use crate::read::range::RangeReader;
 use crate::read::{FoundVersion, Sources};
+
+/// The keys that a deletion reads at a time. Few, because a key can be as large as a request.
+pub(super) const DELETION_STEP: usize = 64;
 
 /// A request that is being carried out, after all its checks have passed.
 pub(super) struct RequestWriter<'a> {
@@ -25,11 +29,12 @@ pub(super) struct RequestWriter<'a> {
     ops: usize,
     /// The deferred reads of those operations.
     owed: &'a mut Vec<OwedRead>,
+    deleted_keys: KeyArena,
 }
 
 impl<'a> RequestWriter<'a> {
     pub(super) fn new(sources: &'a Sources, base: Revision, owed: &'a mut Vec<OwedRead>) -> RequestWriter<'a> {
-        RequestWriter { sources, base, subs: 0, ops: 0, owed }
+        RequestWriter { sources, base, subs: 0, ops: 0, owed, deleted_keys: KeyArena::default() }
     }
 
     /// The revision that a read within the request sees.
@@ -79,12 +84,16 @@ impl<'a> RequestWriter<'a> {
 
     /// Deletes every key of a range, in key order.
     pub(super) fn delete_range(&mut self, delete: &DeleteRange) -> Result<DeleteRangeReply, Error> {
-        let doomed = self.living(&delete.range)?;
-        let deleted = i64::try_from(doomed.len()).unwrap_or(i64::MAX);
-        for found in &doomed {
-            self.delete(found);
-        }
-        self.answer_later(delete.prev_kv.then_some(LateRead::Before(doomed)));
+        let before = self.subs;
+        let mut previous = Vec::new();
+        self.reader(RevisionPair::MAX).visit_in_steps(&delete.range, small!(DELETION_STEP, 2), &mut |found| {
+            self.delete(&found);
+            previous.extend(delete.prev_kv.then_some(found));
+            Ok(true)
+        })?;
+
+        let deleted = self.subs - before;
+        self.answer_later(delete.prev_kv.then_some(LateRead::Before(previous)));
         Ok(DeleteRangeReply { revision: self.revision(), deleted, prev_kvs: Vec::new() })
     }
 
@@ -108,19 +117,10 @@ impl<'a> RequestWriter<'a> {
 
     /// Deletes one key, known to exist.
     pub(super) fn delete(&mut self, found: &FoundVersion) {
-        let KeyValue { key, lease, .. } = found.without_value();
+        let key = self.deleted_keys.store(found.key());
         let at = self.place();
-        self.reattach(&key, lease, 0);
+        self.reattach(&key, found.numbers().lease, 0);
         self.sources.active.write().push(Change { key, at, kind: ChangeKind::Tombstone });
-    }
-
-    fn living(&self, range: &KeyRange) -> Result<Vec<FoundVersion>, Error> {
-        let mut living = Vec::new();
-        self.reader(RevisionPair::MAX).visit(range, &mut |found| {
-            living.push(found);
-            Ok(true)
-        })?;
-        Ok(living)
     }
 
     /// A reader that can see the request's changes so far.

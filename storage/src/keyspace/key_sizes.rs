@@ -80,7 +80,7 @@ impl Keyspace {
             let keys = scanned.found.iter().map(|newest| &newest.key);
             for key in keys.take_while(|key| next.as_ref().is_none_or(|next| *key < next)) {
                 let size = sizes.entry(key.clone()).or_default();
-                for change in part.read().keys.get(key).into_iter().flatten() {
+                for change in part.read().keys.get(key).into_iter().flat_map(|changes| changes.iter()) {
                     size.add_newest(change.data_bytes() as u64, change.is_tombstone());
                 }
             }

@@ -1,6 +1,6 @@
 //! Reading: recent parts and base merged into one picture of the keys at a revision.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -13,6 +13,7 @@ use crate::api::types::{LeaseId, Revision, RevisionPair};
 use crate::base::{BackwardReader, ChangeHead, Hollow, IndexValue, NextVersion, Snapshot, Version};
 use crate::recent::{Part, Scanned};
 
+mod lease_keys;
 pub(crate) mod range;
 pub(crate) mod tally;
 #[cfg(test)]
@@ -67,6 +68,11 @@ impl Sources {
 
     pub(crate) fn parts(&self) -> impl Iterator<Item = &Arc<Part>> {
         std::iter::once(&self.active).chain(&self.frozen)
+    }
+
+    /// The memory of both parts, in bytes.
+    pub(crate) fn recent_weight(&self) -> usize {
+        self.parts().map(|part| part.read().weight).sum()
     }
 
     /// The newest version of `key` at or below `at`, tombstones included.
@@ -154,14 +160,12 @@ impl Sources {
 
     /// The keys attached to a lease after the last change applied, in key order.
     pub(crate) fn lease_keys(&self, lease: LeaseId) -> Result<Vec<Bytes>, Error> {
-        let mut attached: BTreeMap<Bytes, bool> = BTreeMap::new();
-        for key in self.base.lease_keys(lease)? {
-            attached.insert(key, true);
-        }
-        for part in self.frozen.iter().chain(std::iter::once(&self.active)) {
-            attached.extend(part.lease_keys(lease));
-        }
-        Ok(attached.into_iter().filter(|(_, attached)| *attached).map(|(key, _)| key).collect())
+        let mut keys = Vec::new();
+        self.visit_lease_keys(lease, &[], &mut |key| {
+            keys.push(key);
+            Ok(true)
+        })?;
+        Ok(keys)
     }
 
     /// At most `max` marks later than the time `behind`, oldest first.
@@ -294,7 +298,7 @@ impl FoundVersion {
     }
 
     /// The estimated memory of this entry in a result list, in bytes. Excludes a recent change, which is shared.
-    fn weight(&self) -> usize {
+    pub(crate) fn weight(&self) -> usize {
         // The list grows by doubling.
         let place = 2 * std::mem::size_of::<FoundVersion>();
         match self {

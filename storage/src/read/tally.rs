@@ -112,8 +112,8 @@ impl Tallies {
 /// The keys that one frame created and deleted, each list sorted.
 #[derive(Debug, Default)]
 pub(crate) struct Turnover {
-    came: Vec<Bytes>,
-    went: Vec<Bytes>,
+    came: Vec<Arc<Change>>,
+    went: Vec<Arc<Change>>,
 }
 
 impl Turnover {
@@ -122,13 +122,13 @@ impl Turnover {
         let mut turnover = Turnover::default();
         for change in changes {
             match change.kind {
-                ChangeKind::Put { version: 1, .. } => turnover.came.push(change.key.clone()),
+                ChangeKind::Put { version: 1, .. } => turnover.came.push(change.clone()),
                 ChangeKind::Put { .. } => {}
-                ChangeKind::Tombstone => turnover.went.push(change.key.clone()),
+                ChangeKind::Tombstone => turnover.went.push(change.clone()),
             }
         }
-        turnover.came.sort_unstable();
-        turnover.went.sort_unstable();
+        turnover.came.sort_unstable_by(|a, b| a.key.cmp(&b.key));
+        turnover.went.sort_unstable_by(|a, b| a.key.cmp(&b.key));
         turnover
     }
 
@@ -137,9 +137,9 @@ impl Turnover {
     }
 
     fn within(&self, start: &Bytes, end: Option<&Bytes>) -> i64 {
-        let within = |keys: &[Bytes]| {
-            let below = keys.partition_point(|key| key < start);
-            let upto = end.map_or(keys.len(), |end| keys.partition_point(|key| key < end));
+        let within = |keys: &[Arc<Change>]| {
+            let below = keys.partition_point(|change| change.key < start);
+            let upto = end.map_or(keys.len(), |end| keys.partition_point(|change| change.key < end));
             i64::try_from(upto.saturating_sub(below)).unwrap_or(i64::MAX)
         };
         within(&self.came) - within(&self.went)

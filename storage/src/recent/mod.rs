@@ -1,6 +1,7 @@
 //! The changes of every table that are not yet in base.
 
 pub(crate) mod cost;
+pub(crate) mod key_changes;
 pub(crate) mod rows;
 
 use std::collections::BTreeMap;
@@ -14,6 +15,7 @@ use crate::api::change::Change;
 use crate::api::history::HistoryGap;
 use crate::api::options::Options;
 use crate::api::types::{LeaseId, MemberId, Position, Revision, RevisionPair};
+use crate::recent::key_changes::KeyChanges;
 use crate::recent::rows::{AlarmRow, Applied, LeaseRow, ValuePlace, WriterRow};
 
 /// The least time between two marks, in milliseconds.
@@ -23,7 +25,7 @@ pub(crate) const MARK_INTERVAL_MS: u64 = 1000;
 #[derive(Debug, Default)]
 pub(crate) struct PartData {
     /// Per key its changes, oldest first. A hash table beside this tree makes puts no faster.
-    pub(crate) keys: BTreeMap<Bytes, Vec<Arc<Change>>>,
+    pub(crate) keys: BTreeMap<Bytes, KeyChanges>,
     /// All changes, in order.
     pub(crate) changes: Vec<Arc<Change>>,
     /// Where large values lie in the log, by ascending index in `changes`.
@@ -74,7 +76,7 @@ impl PartData {
 
     /// Records that a key is attached to a lease or detached from it.
     pub(crate) fn set_lease_key(&mut self, id: LeaseId, key: &Bytes, attached: bool) {
-        self.weight += SMALL_ROW + key.len();
+        self.weight += lease_key_weight(key);
         self.page_bytes += if attached { cost::small_row_bytes(key.len()) } else { 0 };
         self.lease_keys.insert((id, key.clone()), attached);
     }
@@ -82,6 +84,11 @@ impl PartData {
 
 /// The memory that a row of a small table takes, in bytes, rounded up.
 const SMALL_ROW: usize = 96;
+
+/// The memory of the row that attaches a key to a lease or detaches it, in bytes.
+pub(crate) fn lease_key_weight(key: &[u8]) -> usize {
+    SMALL_ROW + key.len()
+}
 
 /// A part with one writer and any number of readers. Readers ignore changes above their revision, so an insert needs
 /// only the lock. The lock is held no longer than a bounded copy takes.
@@ -111,7 +118,7 @@ impl Part {
 
     /// The places of all changes of `key`.
     pub(crate) fn places_of(&self, key: &[u8]) -> Vec<RevisionPair> {
-        self.read().keys.get(key).into_iter().flatten().map(|change| change.at).collect()
+        self.read().keys.get(key).into_iter().flat_map(|changes| changes.iter()).map(|change| change.at).collect()
     }
 
     /// The newest change at or below `at` of each key in [start, end), in key order. Visits at most `limit` keys and
@@ -186,11 +193,12 @@ impl Part {
         [rows.next(), rows.next_back()].into_iter().flatten().map(|((_, key), _)| key.clone()).collect()
     }
 
-    /// The keys that this part attaches to (`true`) or detaches from (`false`) a lease, in key order.
-    pub(crate) fn lease_keys(&self, lease: LeaseId) -> Vec<(Bytes, bool)> {
+    /// The keys that this part attaches to (`true`) or detaches from (`false`) a lease, in key order: at most
+    /// `limit`, from `start` on.
+    pub(crate) fn lease_keys_from(&self, lease: LeaseId, start: &Bytes, limit: usize) -> Vec<(Bytes, bool)> {
         let data = self.read();
-        let bounds = (lease, Bytes::new())..;
-        let rows = data.lease_keys.range(bounds).take_while(|((id, _), _)| *id == lease);
+        let bounds = (lease, start.clone())..;
+        let rows = data.lease_keys.range(bounds).take_while(|((id, _), _)| *id == lease).take(limit);
         rows.map(|((_, key), attached)| (key.clone(), *attached)).collect()
     }
 }
@@ -231,6 +239,11 @@ impl Bounds {
     pub(crate) fn within(self, available: u64) -> Bounds {
         let (bytes, changes) = Options::recent_for(available);
         Bounds { bytes: bytes.min(self.bytes), changes: changes.min(self.changes), ..self }
+    }
+
+    /// The bytes by which parts of this weight together exceed the bounds. Only a large frame causes that.
+    pub(crate) fn excess(&self, weight: usize) -> usize {
+        weight.saturating_sub(self.bytes)
     }
 
     /// True if the part is large enough to be flushed.
@@ -332,8 +345,8 @@ mod tests {
         part.write().set_lease_key(LeaseId(1), &a, false);
         part.write().set_lease_key(LeaseId(2), &a, true);
         assert_eq!(part.read().weight, 2 * weight + 4 * SMALL_ROW + 4);
-        assert_eq!(part.lease_keys(LeaseId(1)), [(a.clone(), false), (b, true)]);
-        assert_eq!(part.lease_keys(LeaseId(2)), [(a, true)]);
-        assert_eq!(part.lease_keys(LeaseId(3)), []);
+        assert_eq!(part.lease_keys_from(LeaseId(1), &Bytes::new(), 9), [(a.clone(), false), (b, true)]);
+        assert_eq!(part.lease_keys_from(LeaseId(2), &Bytes::new(), 9), [(a, true)]);
+        assert_eq!(part.lease_keys_from(LeaseId(3), &Bytes::new(), 9), []);
     }
 }

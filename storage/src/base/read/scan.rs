@@ -238,10 +238,17 @@ impl Snapshot {
     }
 
     /// The keys attached to a lease, in key order. Errors: `Io`, `Corrupt`.
+    #[cfg(test)]
     pub(crate) fn lease_keys(&self, lease: LeaseId) -> Result<Vec<Bytes>, Error> {
+        self.lease_keys_from(lease, &[], usize::MAX)
+    }
+
+    /// The same from `start` on, and at most `limit` keys.
+    pub(crate) fn lease_keys_from(&self, lease: LeaseId, start: &[u8], limit: usize) -> Result<Vec<Bytes>, Error> {
         let prefix = lease.0.to_be_bytes();
+        let first = [&prefix, start].concat();
         let mut keys = Vec::new();
-        for row in self.lease_keys.range::<&[u8]>(prefix.as_slice()..).in_table("lease_keys")? {
+        for row in self.lease_keys.range::<&[u8]>(first.as_slice()..).in_table("lease_keys")?.take(limit) {
             let (key, row) = row.in_table("lease_keys")?;
             let Some(user_key) = key.value().strip_prefix(&prefix) else { break };
             layout::unseal("lease_keys", key.value(), row.value())?.end()?;

@@ -119,7 +119,7 @@ fn assert_continues(before: &Meta, part: &PartData) {
     if let Some(first) = part.changes.first() {
         assert!(first.at.main > old.revision, "a change at {}, base is at {}", first.at.main, old.revision);
     }
-    let by_key: usize = part.keys.values().map(Vec::len).sum();
+    let by_key: usize = part.keys.values().map(|changes| changes.len()).sum();
     assert_eq!(by_key, part.changes.len(), "changes by key and in order");
 }
 
