@@ -14,6 +14,7 @@ use crate::api::metrics::Watches;
 use crate::api::types::{Revision, RevisionPair};
 use crate::engine::shared::{Shared, View};
 use crate::locks::lock;
+use crate::watch::bulk_revision::{BULK_BYTES, BulkRevision};
 use crate::watch::deferred::DeferredCalls;
 use crate::watch::events::{EventCache, RevisionEvents};
 use crate::watch::mailbox::Mailbox;
@@ -177,7 +178,15 @@ impl Hub {
             self.skip_to(view.compacted);
             return Ok(());
         }
-        let mut changes = view.sources.changes(from, view.current, small!(STEP_BYTES, 1))?;
+        let first = RevisionPair { main: from, sub: 0 };
+        let mut changes = view.sources.changes_cut(first, view.current, small!(STEP_BYTES, 1), BULK_BYTES)?;
+        let is_cut = changes.iter().map(|change| change.weight()).sum::<usize>() >= BULK_BYTES;
+        if let Some(bulk) = changes.last().filter(|_| is_cut).map(|change| change.at.main) {
+            changes.retain(|change| change.at.main < bulk);
+            if changes.is_empty() {
+                return self.deliver_bulk(&view, bulk);
+            }
+        }
         let mut cached = self.events_with_previous(&view, &mut changes)?;
         // Revisions without a change can only come from a restore that jumped ahead.
         let last = changes.last().map_or(view.current, |change| change.at.main);
@@ -189,6 +198,23 @@ impl Hub {
         }
         self.advance(&mut inner, last);
         inner.streams.values().for_each(|stream| stream.settle_progress(last));
+        drop(inner);
+        wakes.wake();
+        Ok(())
+    }
+
+    /// Delivers a revision that is too large to hold. A watch with many events in it falls behind, and reads it itself.
+    fn deliver_bulk(&self, view: &View, revision: Revision) -> Result<(), Error> {
+        let mut inner = self.lock();
+        let bulk = BulkRevision::read(&view.sources, revision, &inner.registry)?;
+        for watcher in bulk.overflowed {
+            inner.streams.get(&watcher.stream).iter().for_each(|stream| stream.put_behind(watcher.id, revision));
+        }
+
+        let mut wakes = WakeList::default();
+        inner.deliver_revision(&bulk.changes, &mut HashMap::new(), view, &mut wakes)?;
+        self.advance(&mut inner, revision);
+        inner.streams.values().for_each(|stream| stream.settle_progress(revision));
         drop(inner);
         wakes.wake();
         Ok(())

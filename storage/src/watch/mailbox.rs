@@ -143,6 +143,16 @@ impl Mailbox {
         Ok(())
     }
 
+    /// Makes a watch read `revision` from stored changes, unless it starts later.
+    pub(super) fn put_behind(&self, id: WatchId, revision: Revision) {
+        let inner = &mut *self.lock();
+        if let Some(watch) = inner.watches.get_mut(&id).filter(|watch| revision >= watch.next) {
+            inner.behind += usize::from(watch.fall_behind(revision));
+            self.notify();
+            self.wake.notify_all();
+        }
+    }
+
     /// Makes every watch read stored changes from `next` on.
     pub(super) fn all_behind(&self, next: Revision) {
         let mut inner = self.lock();

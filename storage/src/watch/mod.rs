@@ -10,6 +10,7 @@ use crate::api::request::KeyRange;
 use crate::api::types::{Revision, WatchId};
 
 mod awaiting;
+mod bulk_revision;
 mod catch_up;
 mod constructors;
 mod deferred;
