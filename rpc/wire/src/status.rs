@@ -16,6 +16,10 @@ use crate::pb::sternpost::v1::Moment;
 /// The status of a refused or failed request. Clients compare the text, letter by letter.
 pub fn of(error: &Error) -> Status {
     notice::tell(error);
+    if let Some(keys) = error.deletable_keys() {
+        return deletion_too_large(keys);
+    }
+
     let (code, text) = parts(error);
     match error {
         // etcd has no such errors, and only an operator gets them.
@@ -115,6 +119,14 @@ pub fn too_many_open_calls() -> Status {
 /// A request that writes and asks for more than an answer may hold. Nothing was written.
 pub fn answer_too_large(limit: usize) -> Status {
     Status::resource_exhausted(format!("sternpost: the answer of a request that writes may take {limit} bytes"))
+}
+
+/// A deletion or revocation of which only the first `keys` fit into memory. Nothing was written.
+fn deletion_too_large(keys: usize) -> Status {
+    Status::resource_exhausted(format!(
+        "sternpost: too many keys to delete at once: only {keys} fit into memory; \
+         delete them in smaller ranges, or give the server more memory"
+    ))
 }
 
 /// The floor of the history as a `Moment`, so that a client can tell its time in the user's zone.

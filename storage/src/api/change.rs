@@ -71,5 +71,5 @@ impl Change {
     }
 
     /// Bookkeeping per change in `recent`, in bytes, rounded up.
-    const OVERHEAD: usize = 288;
+    pub(crate) const OVERHEAD: usize = 288;
 }

@@ -18,9 +18,10 @@ pub enum Error {
     ValueProvided,
     /// A put that keeps the lease carries one.
     LeaseProvided,
-    /// A transaction's list is longer than the limit, or transactions are nested deeper than it allows.
+    /// A transaction's list is longer than the limit, or transactions are nested deeper than it allows. Or a
+    /// deletion does not fit into memory; see [`Error::deletable_keys`].
     TooManyOps {
-        /// The length of the longest list, or the depth.
+        /// The length of the longest list, or the depth; `usize::MAX` for a deletion.
         found: usize,
         /// The limit.
         limit: usize,
@@ -126,6 +127,16 @@ impl Error {
         Error::Corrupt { place: place.into(), reason: reason.into() }
     }
 
+    /// The refusal of a deletion or revocation, of which only the first `keys` fit into memory.
+    pub fn deletion_too_large(keys: usize) -> Error {
+        Error::TooManyOps { found: usize::MAX, limit: keys }
+    }
+
+    /// The number of keys that would fit, if this error refuses a deletion or revocation for its memory.
+    pub fn deletable_keys(&self) -> Option<usize> {
+        if let Error::TooManyOps { found: usize::MAX, limit } = self { Some(*limit) } else { None }
+    }
+
     /// True if the keyspace may accept no other write after this error. It goes on if only the answer of a write could
     /// not be read.
     pub fn is_final(&self) -> bool {
@@ -140,6 +151,10 @@ impl fmt::Display for Error {
             Error::KeyNotFound => write!(f, "a put that keeps the value or the lease met no key"),
             Error::ValueProvided => write!(f, "a put that keeps the value carries one"),
             Error::LeaseProvided => write!(f, "a put that keeps the lease carries one"),
+            Error::TooManyOps { found: usize::MAX, limit } => write!(
+                f,
+                "too many keys to delete at once: only {limit} fit into memory; delete them in smaller ranges"
+            ),
             Error::TooManyOps { found, limit } => write!(f, "{found} operations in a transaction, {limit} allowed"),
             Error::DuplicateKey => write!(f, "a transaction puts a key twice, or puts and deletes it"),
             Error::InvalidSortOption => write!(f, "unknown sort order or target"),

@@ -23,6 +23,7 @@ use crate::recent::rows::{AlarmRow, Applied, LeaseRow, WriterRow};
 
 pub(crate) mod branches;
 pub(crate) mod command;
+pub(crate) mod deletion_cost;
 pub(crate) mod judge;
 mod key_arena;
 pub(crate) mod lease;

@@ -187,6 +187,11 @@ impl LeaseClock {
         }
     }
 
+    /// Makes a lease due again whose expiry has to wait for a later frame. Its keep-alives go on waiting.
+    pub(crate) fn postpone(&self, due: Due) {
+        self.lock().overdue(due.id);
+    }
+
     /// Gives every lease its whole TTL again. No expiry may be on its way.
     pub(crate) fn renew_all(&self, now: Duration) {
         let mut inner = self.lock();

@@ -8,6 +8,7 @@ use crate::api::env::{SystemClock, SystemEntropy};
 use crate::api::error::Error;
 use crate::api::history::HistoryPolicy;
 use crate::api::options::{Environment, Options};
+use crate::engine::commit::deletions::DELETION_BYTES_DEFAULT;
 use crate::fs::{FileSystem, RealFs};
 use crate::keyspace::open_error::OpenError;
 use crate::keyspace::{Keyspace, open};
@@ -22,6 +23,7 @@ pub struct KeyspaceBuilder {
     options: Option<Options>,
     history: HistoryChoice,
     command_bytes: usize,
+    deletion_bytes: usize,
     /// The retention of automatic compaction, if it is on.
     retention: Option<Duration>,
 }
@@ -62,6 +64,7 @@ impl Keyspace {
             options: None,
             history: HistoryChoice::AsStored,
             command_bytes: 0,
+            deletion_bytes: DELETION_BYTES_DEFAULT,
             retention: None,
         }
     }
@@ -100,6 +103,15 @@ impl KeyspaceBuilder {
         KeyspaceBuilder { command_bytes: bytes, ..self }
     }
 
+    /// Limits the memory that deleted keys take until they are flushed, beyond [`Options::recent_bytes`]. A key counts 288
+    /// bytes and its length, and more with a lease or `prev_kv`. The default is 1 GiB.
+    ///
+    /// A larger deletion, transaction or revocation is refused with the [number of keys that fit](Error::deletable_keys).
+    /// A larger lease that expires loses its keys over several revisions.
+    pub fn deletion_bytes(self, bytes: usize) -> KeyspaceBuilder {
+        KeyspaceBuilder { deletion_bytes: bytes, ..self }
+    }
+
     /// Compacts the revisions that are older than `retention`, and defragments the database file, on a background
     /// thread. Current values and [kept history](KeyspaceBuilder::history) stay. The setting is not stored.
     ///
@@ -125,7 +137,7 @@ impl KeyspaceBuilder {
     /// holds the data of no store. Blocks on the disk.
     pub fn open(self) -> Result<Keyspace, OpenError> {
         let options = self.options.unwrap_or_else(|| Options::for_directory(self.environment.fs.as_ref(), &self.dir));
-        let opened = open::open(&self.dir, &options, &self.environment).map_err(OpenError::of)?;
+        let opened = open::open(&self.dir, &options, self.deletion_bytes, &self.environment).map_err(OpenError::of)?;
         let keyspace = Keyspace::new(opened, &self.environment);
         keyspace.allow_commands_up_to(self.command_bytes);
         match self.history {

@@ -13,6 +13,7 @@ use crate::apply::command::Command;
 use crate::base::copy::transfer::{self, StatePieces};
 use crate::base::{self, Base, Garbage};
 use crate::data_dir::{Contents, Directory};
+use crate::engine::commit::deletions::DELETION_BYTES_DEFAULT;
 use crate::engine::fingerprints::access_checksum;
 use crate::engine::maintain::scrub::ScrubRun;
 use crate::fs::Ballast;
@@ -81,6 +82,7 @@ pub struct MemberDirectory {
     value_files: Arc<ValueFiles>,
     /// The database file is corrupt, and stays until `receive` has its successor.
     is_file_overlooked: AtomicBool,
+    deletion_bytes: usize,
 }
 
 impl MemberDirectory {
@@ -94,6 +96,7 @@ impl MemberDirectory {
             meters: Meters::default(),
             value_files,
             is_file_overlooked: AtomicBool::new(false),
+            deletion_bytes: DELETION_BYTES_DEFAULT,
         }
     }
 
@@ -110,7 +113,9 @@ impl MemberDirectory {
     /// Locks a directory: a new one, a member's, or that of a single node, which is flushed first.
     pub fn lock(dir: &Path, options: Options, environment: &Environment) -> Result<MemberDirectory, Error> {
         if !Keyspace::is_new(dir, environment)? && !MemberDirectory::exists(dir, environment)? {
-            Keyspace::open(dir, options.clone(), environment.clone())?.close_flushed()?;
+            // A lease may expire meanwhile, and only the memory in `options` is known to exist.
+            let single = Keyspace::builder(dir).options(options.clone()).deletion_bytes(options.recent_bytes);
+            single.environment(environment.clone()).open()?.close_flushed()?;
         }
         let directory = Directory::open_any(&environment.fs, dir, environment.entropy.as_ref())?;
         directory.clear_unused_log()?;
@@ -159,6 +164,12 @@ impl MemberDirectory {
         self.directory.identity.cluster = cluster;
         self.directory.identity.member = member;
         self.directory.complete()
+    }
+
+    /// Sets the limit of [`KeyspaceBuilder::deletion_bytes`](crate::KeyspaceBuilder::deletion_bytes) for `open`.
+    #[must_use]
+    pub fn deletion_bytes(self, bytes: usize) -> MemberDirectory {
+        MemberDirectory { deletion_bytes: bytes, ..self }
     }
 
     /// True if the directory has no data yet.
@@ -271,10 +282,12 @@ impl MemberDirectory {
 
     /// Opens the keyspace of a member on its shared log.
     pub fn open(self, log: Box<dyn Log>) -> Result<Keyspace, Error> {
-        let MemberDirectory { directory, ballast, environment, options, meters, value_files, .. } = self;
+        let MemberDirectory { directory, ballast, environment, options, meters, value_files, deletion_bytes, .. } =
+            self;
         let mut base = open::open_base(&directory, &environment.fs, &options)?;
         base.share_value_files(&value_files).inspect_err(|_| base.halt())?;
-        let opened = open::start(directory, base, log, meters, (ScrubRun::default(), ballast), &options, &environment)?;
+        let limits = (&options, deletion_bytes);
+        let opened = open::start(directory, base, log, meters, (ScrubRun::default(), ballast), limits, &environment)?;
         Ok(Keyspace::new(opened, &environment))
     }
 

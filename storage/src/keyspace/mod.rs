@@ -20,6 +20,7 @@ use crate::apply::Reply;
 use crate::apply::command::{COMMAND_BYTES_MAX, Command, LARGE_COMMAND_BYTES_MAX};
 use crate::apply::unread::Settled;
 use crate::data_dir::{Contents, Directory, Identity};
+use crate::engine::commit::deletions::DELETION_BYTES_DEFAULT;
 use crate::engine::queue::{QueueEnd, QueuePlace, Queued};
 use crate::engine::shared::Shared;
 use crate::keyspace::auto_compaction::AutoCompactionStats;
@@ -115,7 +116,7 @@ impl Keyspace {
     /// Errors, with nothing touched: `Io` if the directory is held by another process, foreign, unreadable or of a
     /// newer format; `Corrupt`, `LogMismatch` if it is damaged.
     pub fn open(dir: &Path, options: Options, environment: Environment) -> Result<Keyspace, Error> {
-        let opened = open::open(dir, &options, &environment)?;
+        let opened = open::open(dir, &options, DELETION_BYTES_DEFAULT, &environment)?;
         Ok(Keyspace::new(opened, &environment))
     }
 
@@ -183,7 +184,7 @@ impl Keyspace {
         self.send(Command::Put(put), pick_put)
     }
 
-    /// Deletes a range.
+    /// Deletes a range. Errors: `TooManyOps` if its keys do not fit into [memory](crate::KeyspaceBuilder::deletion_bytes).
     pub fn delete_range(&self, delete: DeleteRange) -> Pending<DeleteRangeReply> {
         self.send(Command::DeleteRange(delete), pick_deleted)
     }

@@ -17,6 +17,7 @@ use crate::api::types::{Digest, Position, WriterId};
 use crate::apply::State;
 use crate::base::{self, Base, Snapshot};
 use crate::data_dir::{Directory, Identity, Refusal};
+use crate::engine::commit::deletions::{DELETION_BYTES_DEFAULT, DeletionLimit};
 use crate::engine::commit::parking::Parking;
 use crate::engine::commit::value_spans::ValueLimits;
 use crate::engine::commit::{self, Committer, Writer};
@@ -60,7 +61,12 @@ pub(crate) const COMMITTER_STACK: usize = 16 << 20;
 const BATCH_BYTES_MAX: usize = MAX_FRAME_LEN / 4;
 
 /// Opens a data directory with its own log.
-pub(crate) fn open(path: &Path, options: &Options, environment: &Environment) -> Result<Opened, Refusal> {
+pub(crate) fn open(
+    path: &Path,
+    options: &Options,
+    deletion_bytes: usize,
+    environment: &Environment,
+) -> Result<Opened, Refusal> {
     let mut directory = Directory::open(&environment.fs, path, environment.entropy.as_ref())?;
     let (ballast, environment) = ballast(&directory, options, environment)?;
     let environment = &environment;
@@ -86,7 +92,8 @@ pub(crate) fn open(path: &Path, options: &Options, environment: &Environment) ->
     let log = log.timed(environment.clock.clone(), meters.log.clone()).keeping(base.value_files());
     let log = log.reusing_for(options.recent_bytes);
     let scrub = ScrubRun::new(Some(LogScrub::new(fs.clone(), &directory.log(), id)));
-    let mut opened = start(directory, base, Box::new(log), meters, (scrub, ballast), options, environment)?;
+    let mut opened =
+        start(directory, base, Box::new(log), meters, (scrub, ballast), (options, deletion_bytes), environment)?;
     opened.report.bytes_read += log_bytes_read + opened.shared.base().bytes_read();
     opened.report.created = created;
     opened.report.damage = damage;
@@ -162,7 +169,8 @@ pub(crate) fn open_with_log(
         // This log may be made of the same files, and would reuse them.
         check(&base, log.as_mut()).map(drop).and_then(|()| base.carry_all()).inspect_err(|_| base.halt())?;
     }
-    start(directory, base, log, Meters::default(), (ScrubRun::default(), ballast), options, environment)
+    let limits = (options, DELETION_BYTES_DEFAULT);
+    start(directory, base, log, Meters::default(), (ScrubRun::default(), ballast), limits, environment)
 }
 
 /// Opens the ballast, and returns it with an environment that uses it.
@@ -184,7 +192,7 @@ pub(super) fn start(
     mut log: Box<dyn Log>,
     meters: Meters,
     (scrub, ballast): (ScrubRun, Arc<Ballast>),
-    options: &Options,
+    (options, deletion_bytes): (&Options, usize),
     environment: &Environment,
 ) -> Result<Opened, Error> {
     let (mut state, snapshot) = match check(&base, log.as_mut()) {
@@ -229,6 +237,7 @@ pub(super) fn start(
         writer,
         value_limits: ValueLimits::new(options.segment_bytes),
         parking: Parking::default(),
+        deletions: DeletionLimit::new(deletion_bytes),
         trimmed: flushed.next(),
         held_back: false,
         time_kept: shared.clock.monotonic(),

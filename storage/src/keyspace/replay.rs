@@ -13,6 +13,7 @@ use crate::api::error::Error;
 use crate::api::request::{Op, Txn};
 use crate::api::types::{Position, RevisionPair};
 use crate::apply::command::Command;
+use crate::apply::deletion_cost::DeletionCounter;
 use crate::apply::{Incoming, State};
 use crate::base::{Garbage, LargeValues, Snapshot};
 use crate::engine::commit::decode;
@@ -118,6 +119,7 @@ impl ReplayStep {
 
     fn apply(self, shared: &Shared, state: &mut State, bounds: Bounds) -> Result<u64, Error> {
         for frame in &self.frames {
+            flush_between_deletions(shared, state, frame, bounds)?;
             let now = shared.published().sources.clone();
             // A flush invalidates the prefetched versions.
             let counts = Arc::ptr_eq(&now.base, &self.base);
@@ -130,6 +132,22 @@ impl ReplayStep {
         }
         Ok(self.frames.len() as u64)
     }
+}
+
+/// Keeps two large deletions from being in memory together. The limit that admitted them allowed only one for certain.
+fn flush_between_deletions(shared: &Shared, state: &State, next: &Decoded, bounds: Bounds) -> Result<(), Error> {
+    let sources = shared.published().sources.clone();
+    let counter = DeletionCounter { sources: &sources, state };
+    if bounds.excess(sources.recent_weight()) == 0 || counter.frame_fits(&next.commands, bounds.bytes / 2)? {
+        return Ok(());
+    }
+
+    drop(sources);
+    match settle(shared, state) {
+        Err(Error::NoSpace) => shared.publish_base(|head| head.disk.out_of_room = true),
+        flushed => flushed?,
+    }
+    Ok(())
 }
 
 /// Freezes the full part and starts a new one. Memory holds two parts, as in normal operation, so a replay rarely

@@ -32,10 +32,7 @@ impl Memory {
     /// Budgets half of the available memory that the keyspace leaves. The other half is for open calls, replies and
     /// unread bodies, whose budgets follow from that of requests.
     pub fn beside(keyspace: &Options) -> Memory {
-        // The copy of a rewrite has a cache of its own. `REST_BYTES` has room for one of the standard size.
-        let second_cache = keyspace.cache_bytes.saturating_sub(Options::standard().cache_bytes);
-        let taken = keyspace.cache_bytes + second_cache + keyspace.recent_bytes + keyspace.queue_bytes + REST_BYTES;
-        Memory::of((available::bytes().saturating_sub(taken) / 2).max(LEAST_BYTES))
+        Memory::of(half_budget(keyspace))
     }
 
     /// Splits `bytes`: 25 % for watches, the rest for requests.
@@ -43,4 +40,17 @@ impl Memory {
         let watches = bytes / 4;
         Memory { requests: Arc::new(MemoryBudget::new(bytes - watches)), watches: Arc::new(MemoryBudget::new(watches)) }
     }
+}
+
+/// The memory that deleted keys may take until they are flushed, in bytes. It is not reserved: large deletions are rare.
+pub fn deletion_bytes(keyspace: &Options) -> usize {
+    half_budget(keyspace)
+}
+
+/// Half of the available memory that the keyspace leaves, in bytes.
+fn half_budget(keyspace: &Options) -> usize {
+    // The copy of a rewrite has a cache of its own. `REST_BYTES` has room for one of the standard size.
+    let second_cache = keyspace.cache_bytes.saturating_sub(Options::standard().cache_bytes);
+    let taken = keyspace.cache_bytes + second_cache + keyspace.recent_bytes + keyspace.queue_bytes + REST_BYTES;
+    (available::bytes().saturating_sub(taken) / 2).max(LEAST_BYTES)
 }

@@ -6,12 +6,14 @@
 
 mod backpressure;
 mod conditions;
+pub(crate) mod deletions;
 mod footprint;
 mod kept_values;
 mod local_log;
 mod log_erasure;
 pub(crate) mod parking;
 mod shared_log;
+mod staged_expiry;
 pub(crate) mod value_spans;
 
 use std::sync::Arc;
@@ -24,6 +26,7 @@ use crate::apply::command::Command;
 use crate::apply::unread::{Settled, Unread};
 use crate::apply::{Effects, Incoming, Outcome, State};
 use crate::engine::commit::conditions::Verdict;
+use crate::engine::commit::deletions::DeletionLimit;
 use crate::engine::commit::parking::Parking;
 use crate::engine::commit::value_spans::ValueLimits;
 use crate::engine::lease_clock::{Due, EXPIRIES_PER_FRAME};
@@ -56,6 +59,7 @@ pub(crate) struct Committer {
     pub(crate) writer: Writer,
     pub(crate) value_limits: ValueLimits,
     pub(crate) parking: Parking,
+    pub(crate) deletions: DeletionLimit,
     /// The log is trimmed up to this position. All earlier frames are in base.
     pub(crate) trimmed: Position,
     /// Expiries could not be logged for lack of room: they are tried again after a while.
@@ -138,7 +142,7 @@ impl Committer {
             // Next to a command that nearly fills a frame of its own there is no room for anything else.
             let is_large = commands.iter().any(|queued| queued.bytes > LARGE);
             if is_large {
-                commands = self.batch(commands, &[])?;
+                commands = self.batch_within_memory(commands, &[])?;
                 self.commit_with_expiries(Vec::new())?;
             } else {
                 commands = self.commit_with_expiries(commands)?;
@@ -155,7 +159,7 @@ impl Committer {
         let limit = if self.shared.keeps_time() { small!(EXPIRIES_PER_FRAME, 1) } else { 0 };
         failpoint!(Due);
         let due = self.shared.lease_clock.due(self.shared.clock.monotonic(), limit);
-        if commands.is_empty() && due.is_empty() { Ok(commands) } else { self.batch(commands, &due) }
+        if commands.is_empty() && due.is_empty() { Ok(commands) } else { self.batch_within_memory(commands, &due) }
     }
 
     /// How long to wait for commands: until a lease expires or the time must be logged. A finished flush wakes the

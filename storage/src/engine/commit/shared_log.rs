@@ -99,7 +99,7 @@ impl Committer {
     /// Applies a bounded number of committed frames. A frame cannot be refused: without room, the member lags.
     fn follow(&mut self, agreement: &Agreement, batch: &mut Batch) -> Result<(), Error> {
         for stored in self.log.read(self.state.applied.position.next(), small!(READ_BYTES, 1))? {
-            let has_room = self.wait_for_flushes()?;
+            let has_room = self.wait_for_flushes()? && self.flush_before_following(&stored)?;
             agreement.lacks_room.store(!has_room, Ordering::Relaxed);
             if !has_room {
                 self.shared.queue.pause(NO_ROOM_PAUSE);

@@ -4,6 +4,7 @@ use super::*;
 
 mod access;
 mod answering;
+mod deletions;
 mod hostile;
 mod large_commands;
 mod leases;

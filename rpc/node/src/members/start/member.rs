@@ -97,6 +97,7 @@ pub(in crate::members) fn serve(
     peers.handle.get_or_init(|| handle.clone());
 
     let has_others = store.table().members.len() > 1;
+    let directory = directory.deletion_bytes(rpc_net::memory::deletion_bytes(&options));
     let opened = directory.open(Box::new(SharedLog { id, store, member: Some(handle.clone()) }));
     let keyspace =
         opened.map_err(|error| if has_others { StartError::of_database_file(error) } else { error.into() })?;

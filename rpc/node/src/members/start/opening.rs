@@ -52,7 +52,9 @@ impl Opening {
             self.await_calls(port, settings)?;
         }
         let stored = StoredRow::read(&self.dir)?;
-        let keyspace = Keyspace::open(&self.dir, self.options, self.environment)?;
+        let builder = Keyspace::builder(&self.dir).deletion_bytes(rpc_net::memory::deletion_bytes(&self.options));
+        let keyspace =
+            builder.options(self.options).environment(self.environment).open().map_err(storage::Error::from)?;
         if new == Some(Layout::Nested) {
             // Some installers of etcd pass the `--initial-` flags only to an empty directory.
             StoredRow::of(&row).write_if_chosen(&self.dir)?;

@@ -172,7 +172,9 @@ impl<'a> Replay<'a> {
         environment: &Environment,
     ) -> Result<Revision, ReplayError> {
         let clock = Arc::new(StoppedClock { wall_ms: environment.clock.wall_ms() });
-        let keyspace = Keyspace::open(dir, options, Environment { clock, ..environment.clone() })?;
+        // etcd has applied these deletions, so none may be refused.
+        let builder = Keyspace::builder(dir).options(options).deletion_bytes(usize::MAX);
+        let keyspace = builder.environment(Environment { clock, ..environment.clone() }).open().map_err(Error::from)?;
         keyspace.allow_commands_up_to(LARGE_COMMAND_BYTES_MAX);
 
         let requests = std::mem::take(&mut self.requests);

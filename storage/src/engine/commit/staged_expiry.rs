@@ -1,0 +1,132 @@
+//! Expires a lease whose keys do not fit into memory at once, by deleting them in stages first.
+//!
+//! A stage is an ordinary transaction, so every release applies it alike. The lease stays due meanwhile, and expires
+//! after the last stage. A restart or an election may give it a new TTL, with the keys that it has left.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use tokio::sync::oneshot;
+
+use crate::api::error::Error;
+use crate::api::request::{AlarmKind, Compare, CompareResult, CompareTarget, DeleteRange, Key, KeyRange, Op, Txn};
+use crate::api::types::{LeaseId, Position};
+use crate::apply::Reply;
+use crate::apply::command::Command;
+use crate::apply::deletion_cost::leased_key_cost;
+use crate::engine::commit::{Committer, answer};
+use crate::engine::lease_clock::Due;
+use crate::engine::queue::Queued;
+
+/// The most memory that the keys of a stage take, in bytes: about 2,400 short keys. Other writes wait for one stage.
+const STAGE_BYTES: usize = 1 << 20;
+
+/// The leases that expire in stages.
+#[derive(Debug, Default)]
+pub(super) struct StagedExpiries(BTreeMap<LeaseId, Progress>);
+
+#[derive(Debug)]
+struct Progress {
+    /// The mark of the expiry. A lease with another mark was renewed, or granted again.
+    mark: Position,
+    /// The key at which the next stage begins; `None` after the last stage.
+    next: Option<Bytes>,
+}
+
+impl StagedExpiries {
+    pub(super) fn begin(&mut self, expiry: Due) {
+        self.0.insert(expiry.id, Progress { mark: expiry.mark, next: Some(Bytes::new()) });
+    }
+
+    /// True if the expiry has begun, and needs another stage.
+    pub(super) fn has_keys_left(&self, expiry: Due) -> bool {
+        self.next_key(expiry).is_some()
+    }
+
+    fn next_key(&self, expiry: Due) -> Option<Bytes> {
+        self.0.get(&expiry.id).filter(|progress| progress.mark == expiry.mark)?.next.clone()
+    }
+}
+
+impl Committer {
+    /// Answers the renewals of leases that have begun to lose their keys: such a lease is gone.
+    pub(super) fn refuse_late_renewals(&mut self, commands: &mut Vec<Queued>) {
+        let staged = &mut self.deletions.staged.0;
+        if staged.is_empty() {
+            return;
+        }
+
+        staged.retain(|lease, progress| self.state.would_expire(*lease, progress.mark));
+        let is_late = |queued: &mut Queued| match queued.command.action() {
+            Command::LeaseRenew(lease) => staged.contains_key(lease),
+            _ => false,
+        };
+        for renewal in commands.extract_if(.., is_late) {
+            answer(renewal, Ok(Reply::Done(self.state.applied.revision, false)));
+        }
+    }
+
+    /// Deletes the next keys of the lease, in a frame of their own. A stage that fails is tried again after a pause.
+    pub(super) fn commit_expiry_stage(&mut self, expiry: Due) -> Result<(), Error> {
+        let is_current = self.state.would_expire(expiry.id, expiry.mark) && self.shared.keeps_time();
+        let Some(start) = self.deletions.staged.next_key(expiry).filter(|_| is_current) else { return Ok(()) };
+        if self.state.alarms().iter().any(|alarm| alarm.kind == AlarmKind::Corrupt) {
+            // `apply` would refuse the transaction.
+            self.held_back = true;
+            return Ok(());
+        }
+
+        let (keys, next) = self.keys_of_stage(expiry.id, &start)?;
+        if !keys.is_empty() {
+            let command = Command::Txn(deletion_of(expiry.id, keys)?, None);
+            let bytes = command.bytes_within(usize::MAX)?;
+            // Without a receiver the stage counts as abandoned, so a member that is cut off gives it up.
+            let (reply, _) = oneshot::channel();
+            let stage = Queued { command, bytes, effort_max: usize::MAX, reply: Some(reply), called: None };
+
+            let before = self.state.applied.revision;
+            self.batch(vec![stage], &[])?;
+            self.freeze_if(None);
+            if self.state.applied.revision == before {
+                self.held_back = true;
+                return Ok(());
+            }
+        }
+
+        // The expiry counts the keys again, and so finds those that a stage has missed.
+        self.deletions.staged.0.insert(expiry.id, Progress { mark: expiry.mark, next });
+        Ok(())
+    }
+
+    /// The keys of one stage, and the first key of the next.
+    fn keys_of_stage(&self, lease: LeaseId, start: &[u8]) -> Result<(Vec<Bytes>, Option<Bytes>), Error> {
+        let sources = self.shared.published().sources.clone();
+        let bytes_max = small!(STAGE_BYTES, 1).min(self.deletions.bytes_max);
+
+        let mut keys = Vec::new();
+        let mut bytes = 0;
+        let mut next = None;
+        sources.visit_lease_keys(lease, start, &mut |key| {
+            bytes += leased_key_cost(&key);
+            if bytes > bytes_max && !keys.is_empty() {
+                next = Some(key);
+                return Ok(false);
+            }
+            keys.push(key);
+            Ok(true)
+        })?;
+        Ok((keys, next))
+    }
+}
+
+/// Deletes the keys if all of them are still attached to the lease: another member may write one in between.
+fn deletion_of(lease: LeaseId, keys: Vec<Bytes>) -> Result<Txn, Error> {
+    let mut txn = Txn::default();
+    for key in keys {
+        let range = KeyRange::single(Key::new(key).map_err(|_| Error::corrupt("lease_keys", "a key is empty"))?);
+        let target = CompareTarget::Lease(lease.0);
+        txn.compares.push(Compare { range: range.clone(), result: CompareResult::Equal, target });
+        txn.success.push(Op::DeleteRange(DeleteRange { range, prev_kv: false }));
+    }
+    Ok(txn)
+}
