@@ -11,6 +11,8 @@ use crate::apply::command::Command;
 
 /// Ranges are compared one by one. More ranges than this count as all keys.
 const RANGES_MAX: usize = 256;
+/// So does a lease with more keys than this.
+const LEASED_KEYS_MAX: usize = 10_000;
 
 /// Everything that some commands may read or change, in any branch.
 #[derive(Debug, Default)]
@@ -50,6 +52,15 @@ impl Footprint {
 
     pub(super) fn add_keys(&mut self, keys: impl IntoIterator<Item = Bytes>) {
         self.keys.extend(keys);
+    }
+
+    /// Adds a key of a lease that is revoked. Returns false once the footprint covers all keys.
+    pub(super) fn add_leased_key(&mut self, key: Bytes) -> bool {
+        self.keys.insert(key);
+        if self.keys.len() > LEASED_KEYS_MAX {
+            self.ranges = vec![KeyRange::all()];
+        }
+        self.keys.len() <= LEASED_KEYS_MAX
     }
 
     pub(super) fn absorb(&mut self, other: Footprint) {

@@ -183,7 +183,7 @@ impl Committer {
         if let Command::LeaseRevoke(lease) = command.action()
             && !self.parking.commands.is_empty()
         {
-            footprint.add_keys(self.shared.view().sources.lease_keys(*lease)?);
+            self.shared.view().sources.visit_lease_keys(*lease, &[], &mut |key| Ok(footprint.add_leased_key(key)))?;
             footprint.add_keys(round.admitted_footprint.keys_that_may_join(*lease));
             footprint.add_keys(round.parked_footprint.keys_that_may_join(*lease));
         }
