@@ -87,3 +87,5 @@ const _: () = { fn traits(value: cluster::StoppedLog) -> impl Clone + Copy + Eq 
 const _: () = { async fn call<'s>(self_: &'s cluster::ClusterHandle, old: sternpost::MemberId, new: sternpost::MemberId) -> Result<cluster::MemberTable, cluster::ChangeRefusal> { cluster::ClusterHandle::swap(self_, old, new).await } };
 const _: () = { fn call<'s>(self_: &'s cluster::RaftStore, term: u64) -> Result<(), sternpost::Error> { cluster::RaftStore::raise_first_term(self_, term) } };
 const _: () = { fn call<'s>(self_: &'s cluster::RaftStore) -> cluster::MemberTable { cluster::RaftStore::newest_table(self_) } };
+const _: () = { fn call<'s>(self_: &'s cluster::ClusterHandle, to: sternpost::MemberId) { cluster::ClusterHandle::report_broken_link(self_, to) } };
+const _: () = { fn call<'s>(self_: &'s cluster::MemberTable, earlier: &cluster::MemberTable) -> bool { cluster::MemberTable::may_follow(self_, earlier) } };

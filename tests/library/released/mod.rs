@@ -1,7 +1,7 @@
 //! Code that was written against earlier releases must still compile.
 //!
-//! The files here use every public item of the commits ddf7f79, 4d65fba and 1f02078. If one stops compiling, a change
-//! has broken that item. Run `generate` only to add a release.
+//! The files here use every public item of the commits ddf7f79, 4d65fba, 1f02078 and 2633c80f. If one stops compiling,
+//! a change has broken that item. Run `generate` only to add a release.
 
 #![allow(warnings, clippy::all, reason = "generated code that never runs")]
 
@@ -19,6 +19,8 @@ mod objects;
 #[rustfmt::skip]
 mod rpc;
 #[rustfmt::skip]
+mod rpc_embed;
+#[rustfmt::skip]
 mod rpc_measured;
 #[rustfmt::skip]
 mod rpc_testing;
@@ -31,5 +33,6 @@ mod sternpost_fs;
 #[rustfmt::skip]
 mod sternpost_log;
 
-// `generate` sees this module only under the name `rpc::testing`.
+// `generate` sees these modules only under the names `rpc::embed` and `rpc::testing`.
+use ::sternpost::embed::{Server as Embedded, ServerBuilder as EmbeddedBuilder, StartError};
 use ::sternpost::testing::{Server, ServerBuilder, ServerError};

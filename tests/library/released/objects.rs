@@ -30,3 +30,4 @@ const _: () = { fn call(bytes: impl AsRef<[u8]>) -> String { objects::length_and
 const _: () = { fn call(stored: &[u8]) -> usize { objects::memory_needed(stored) } };
 const _: () = { fn call(stored: &[u8], other: &[u8]) -> Option<Vec<u8>> { objects::with_owners_of(stored, other) } };
 const _: () = { fn call(stored: &[u8]) -> Option<Vec<u8>> { objects::without_owners(stored) } };
+const _: () = { fn call(stored: &[u8]) -> Option<Vec<u8>> { objects::active_namespace(stored) } };

@@ -2,3 +2,4 @@
 
 const _: () = { fn call(commit: &'static str) { rpc::name_commit(commit) } };
 const _: () = { fn call() -> std::process::ExitCode { rpc::run() } };
+const _: () = { use rpc::measured as Named; };
