@@ -213,6 +213,8 @@ where
                 _ = self.progress.tick() => self.stream.tick(),
                 () = sleep(pause), if catching_up => {}
                 () = self.stream.changed(), if !catching_up => {}
+                // Some commands have no answer, so no other branch may be ready at the limit.
+                () = ready(()), if commands == COMMANDS_WAITING_MAX => {}
             }
             return Ok(());
         }
