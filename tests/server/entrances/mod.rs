@@ -6,6 +6,7 @@ mod authority;
 mod open_calls;
 mod sockets;
 mod strangers;
+mod tiny_messages;
 mod unread;
 mod websockets;
 

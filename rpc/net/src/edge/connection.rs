@@ -30,7 +30,9 @@ use super::handlers::{Begun, Handlers};
 use super::limits::Limits;
 use super::listen::ReachedAddress;
 use super::reply_budget::UnsentReplies;
+use super::small_frames::FrameMerger;
 use super::tls::ClientName;
+use super::unread_bodies::UnreadBodies;
 use super::write_buffer::Gathered;
 use crate::meters::RareLine;
 
@@ -100,11 +102,14 @@ where
     let mut handlers = Handlers::new(begun);
     let greeting = Greeting::default();
     let input = Arc::new(InputMeter::new(limits.header_bytes_max as usize));
+    let unread = Arc::new(UnreadBodies::new(&limits));
     let accounts = front.connection_accounts();
     let unsent = accounts.as_ref().map(|accounts| Arc::clone(&accounts.unsent));
     let stream = Gathered::new(Greeted {
         stream,
         reader: TolerantReader::default(),
+        merger: FrameMerger::default(),
+        unread: Arc::clone(&unread),
         greeting: greeting.clone(),
         input: Arc::clone(&input),
         unsent: unsent.clone(),
@@ -112,7 +117,7 @@ where
     let websocket = WebsocketSlot::default();
     let service = service_fn(|request: Request<Incoming>| {
         greeting.complete();
-        let mut request = input.follow(request);
+        let mut request = unread.register(input.follow(request));
         if let Some(client) = &client {
             request.extensions_mut().insert(client.clone());
         }
@@ -146,8 +151,9 @@ where
                 Some(unsent) => unsent.account.turn(poll),
                 None => poll(),
             };
+            unread.drain_if_due(context);
             place.count_calls(handlers.count());
-            if memory.as_mut().is_some_and(|memory| !memory.fits(place.occupant(), context)) {
+            if memory.as_mut().is_some_and(|memory| !memory.fits(place.occupant(), unread.backlog_bytes(), context)) {
                 warn_of_no_memory();
                 return Poll::Ready(Err("no memory for its requests".into()));
             }
@@ -275,6 +281,8 @@ impl Greeting {
 struct Greeted<S> {
     stream: S,
     reader: TolerantReader,
+    merger: FrameMerger,
+    unread: Arc<UnreadBodies>,
     greeting: Greeting,
     input: Arc<InputMeter>,
     unsent: Option<Arc<UnsentReplies>>,
@@ -296,7 +304,11 @@ impl<S: AsyncRead + Unpin> AsyncRead for Greeted<S> {
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         let before = buffer.filled().len();
-        let Greeted { stream, reader, greeting, input, .. } = &mut *self;
+        let Greeted { stream, reader, merger, unread, greeting, input, .. } = &mut *self;
+        if unread.pause_if_due() {
+            return Poll::Pending;
+        }
+
         let polled = if input.is_http1() && buffer.remaining() > HTTP1_READ_BYTES_MAX {
             let mut part = ReadBuf::new(buffer.initialize_unfilled_to(HTTP1_READ_BYTES_MAX));
             let polled = reader.poll_read(stream, context, &mut part);
@@ -306,6 +318,11 @@ impl<S: AsyncRead + Unpin> AsyncRead for Greeted<S> {
         } else {
             reader.poll_read(stream, context, buffer)
         };
+
+        let merged = merger.merge(buffer.filled_mut().split_at_mut(before).1);
+        buffer.set_filled(before + merged.bytes);
+        unread.count_small_frames(merged.small_frames);
+
         greeting.received(buffer.filled().len() - before);
         input.add(buffer.filled().len() - before, reader);
         polled

@@ -129,8 +129,8 @@ impl ConnectionMemory {
         ConnectionMemory { heads_and_calls, bodies, input, accounts }
     }
 
-    /// Updates the charges. False if a budget refuses one or calls its memory back.
-    pub(super) fn fits(&mut self, from: &Occupant, task: &mut Context<'_>) -> bool {
+    /// Updates the charges; `backlog_bytes` are unread bodies outside the library. False if a budget refuses one or calls its memory back.
+    pub(super) fn fits(&mut self, from: &Occupant, backlog_bytes: usize, task: &mut Context<'_>) -> bool {
         let ConnectionAccounts { calls, unsent, .. } = &self.accounts;
         // A stranger must not use up the budget of calls, which takes nothing back.
         let call_bytes = if from.is_known() { calls.charge() } else { calls.bytes() };
@@ -141,7 +141,7 @@ impl ConnectionMemory {
             self.input.unread_bodies.store(0, Ordering::Relaxed);
         }
         self.heads_and_calls.set(call_bytes + self.input.held_bytes(input_is_head), task)
-            && self.bodies.set(self.input.unread_bodies.load(Ordering::Relaxed), task)
+            && self.bodies.set(self.input.unread_bodies.load(Ordering::Relaxed) + backlog_bytes, task)
     }
 
     /// Like `fits`, after an upgrade to a websocket. That has its own accounts, but keeps the head of the upgrade.

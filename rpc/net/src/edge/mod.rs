@@ -19,6 +19,7 @@ mod meter;
 mod origins;
 mod reply_budget;
 mod serve;
+mod small_frames;
 mod strangers;
 #[cfg(test)]
 mod tests;
@@ -26,6 +27,7 @@ mod tls;
 mod turn;
 mod unix;
 mod unknown;
+mod unread_bodies;
 mod write_buffer;
 
 pub use descriptors::{connections_max, connections_max_of_guest};

@@ -3,6 +3,7 @@
 mod client;
 mod refusals;
 mod sockets;
+mod tiny_frames;
 mod tls;
 mod tolerance;
 
