@@ -12,10 +12,10 @@ use http::{HeaderMap, StatusCode, Uri};
 use hyper_util::rt::TokioIo;
 use rpc_net::edge::Named;
 use rpc_wire::status;
+use rustls::ClientConfig;
 use rustls::crypto::ring;
 use rustls::pki_types::ServerName;
 use rustls::sign::SingleCertAndKey;
-use rustls::{ClientConfig, RootCertStore};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpStream, UnixStream};
 use tokio_rustls::TlsConnector;
@@ -210,14 +210,11 @@ fn config(endpoint: &str, trust: &Trust) -> Result<ClientConfig, String> {
             format!("{endpoint}: https needs --cacert or ETCDCTL_CACERT, the authority of the server's certificate")
         })?,
     };
-    let mut roots = RootCertStore::empty();
-    for certificate in ca.certificates()? {
-        roots.add(certificate).map_err(|error| ca.refuse(format_args!("a certificate cannot be read: {error}")))?;
-    }
     let builder = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
         .with_safe_default_protocol_versions()
         .map_err(|error| format!("{endpoint}: {error}"))?
-        .with_root_certificates(roots);
+        .dangerous()
+        .with_custom_certificate_verifier(ca.server_verifier()?);
     let mut config = match &trust.own {
         None => builder.with_no_client_auth(),
         Some((cert, key)) => {

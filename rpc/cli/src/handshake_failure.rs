@@ -45,9 +45,7 @@ fn of_their_certificate(error: &CertificateError, trust: &Trust) -> String {
         CertificateError::InvalidPurpose | CertificateError::InvalidPurposeContext { .. } => {
             "its extended key usage lacks serverAuth; replace the server's --cert-file".to_owned()
         }
-        CertificateError::Other(other) if matches!(other.0.downcast_ref(), Some(webpki::Error::CaUsedAsEndEntity)) => {
-            "it is an authority's own (CA:TRUE); give the server a --cert-file that the authority issued".to_owned()
-        }
+        CertificateError::Other(why) => format!("{why}; replace the server's --cert-file"),
         other => format!("{other}; replace the server's --cert-file"),
     };
     format!("the server's TLS certificate is refused: {why}")

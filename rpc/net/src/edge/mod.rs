@@ -41,6 +41,7 @@ pub use serve::{PlacedListener, ServingEnds, serve, serve_placed};
 pub use strangers::{LoginCheck, Logins};
 pub use tls::{
     Allowed, ClientCertificates, ClientName, DialledStream, Named, SelfSigned, Tls, TlsSettings, Versions, suites,
+    with_public_point,
 };
 pub use turn::Turn;
 pub use unknown::Methods;

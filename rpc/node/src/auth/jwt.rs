@@ -143,7 +143,7 @@ fn key_pair(
         return Ok(KeyMaterial::Pair(None, UnparsedPublicKey::new(algorithm, given)));
     };
     let key = PrivateKeyDer::from_pem_slice(private).map_err(|_| "priv-key is no unencrypted private key in PEM")?;
-    let key = rustls::crypto::ring::sign::any_supported_type(&key)
+    let key = rustls::crypto::ring::sign::any_supported_type(&rpc_net::edge::with_public_point(key))
         .map_err(|_| "priv-key must be RSA of 2048 to 4096 bits, P-256, P-384 or Ed25519")?;
     let signer = key.choose_scheme(&[scheme]).ok_or("priv-key does not suit sign-method")?;
     let own = key.public_key().and_then(|info| key_bits(&info));

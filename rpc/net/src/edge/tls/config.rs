@@ -11,11 +11,11 @@ use rustls::version::{TLS12, TLS13};
 use rustls::{Error, InconsistentKeys, RootCertStore, ServerConfig, SupportedProtocolVersion};
 use tracing::warn;
 
+use super::certificate::for_webpki;
 use super::files::Named;
 use super::revocation::RevocationList;
 use super::settings::{ClientCertificates, TlsFlags, TlsSettings};
 use super::verifier::Verifier;
-use super::x509::as_version_3;
 
 /// The protocols offered through ALPN.
 const PROTOCOLS: [&[u8]; 2] = [b"h2", b"http/1.1"];
@@ -93,7 +93,7 @@ impl Named<'_> {
     /// The certificates in this file, also of version 1, and their private key.
     pub fn with_key(&self, key: Named<'_>, provider: &CryptoProvider) -> Result<CertifiedKey, String> {
         let chain = self.certificates()?;
-        let checked = CertifiedKey::from_der(chain.iter().map(as_version_3).collect(), key.private_key()?, provider);
+        let checked = CertifiedKey::from_der(chain.iter().map(for_webpki).collect(), key.private_key()?, provider);
         checked.map(|checked| CertifiedKey::new(chain, checked.key)).map_err(|error| match error {
             Error::InconsistentKeys(InconsistentKeys::KeyMismatch) => {
                 key.refuse(format_args!("the private key is not that of the certificate in {}", self.path.display()))
@@ -130,7 +130,7 @@ fn verifier(clients: &ClientCertificates, flags: &TlsFlags, old: Option<&Verifie
     Ok(Arc::new(Verifier::new(authorities, revoked, clients.allowed.clone())))
 }
 
-fn authorities(ca: Named<'_>) -> Result<Vec<TrustAnchor<'static>>, String> {
+pub(super) fn authorities(ca: Named<'_>) -> Result<Vec<TrustAnchor<'static>>, String> {
     let mut store = RootCertStore::empty();
     for certificate in ca.certificates()? {
         store.add(certificate).map_err(|error| ca.refuse(format_args!("a certificate cannot be read: {error}")))?;

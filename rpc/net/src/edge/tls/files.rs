@@ -9,6 +9,8 @@ use archive::TypedFile;
 use rustls::pki_types::pem::{Error, PemObject};
 use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKeyDer};
 
+use super::ec_key::with_public_point;
+
 /// One file as a flag names it.
 #[derive(Clone, Copy, Debug)]
 pub struct Named<'a> {
@@ -53,7 +55,7 @@ impl Named<'_> {
     pub(crate) fn private_key(&self) -> Result<PrivateKeyDer<'static>, String> {
         let bytes = self.read()?;
         let locked = bytes.windows(9).any(|window| window == b"ENCRYPTED");
-        PrivateKeyDer::from_pem_slice(&bytes).map_err(|error| match error {
+        PrivateKeyDer::from_pem_slice(&bytes).map(with_public_point).map_err(|error| match error {
             _ if locked => self.refuse("the private key is encrypted, and there is no way to tell its password"),
             Error::NoItemsFound => self.refuse("no private key in PEM is in it"),
             error => self.refuse(not_pem(&error)),

@@ -3,10 +3,14 @@
 use std::sync::Arc;
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::client::verify_server_name;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::server::ParsedCertificate;
 use rustls::server::danger::ClientCertVerifier;
-use rustls::{DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
+use rustls::{CertificateError, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
 
+use super::certificate::for_webpki;
+use super::config::authorities;
 use super::files::Named;
 use super::hosts::is_for_host;
 use super::settings::Allowed;
@@ -23,6 +27,11 @@ impl Named<'_> {
         authorities.add_parsable_certificates(self.certificates()?);
         Ok(Arc::new(MemberVerifier(Verifier::new(authorities.roots, Vec::new(), Allowed::Anyone))))
     }
+
+    /// The same for a command that dials a server. An unreadable authority is an error.
+    pub fn server_verifier(&self) -> Result<Arc<dyn ServerCertVerifier>, String> {
+        Ok(Arc::new(MemberVerifier(Verifier::new(authorities(*self)?, Vec::new(), Allowed::Anyone))))
+    }
 }
 
 type Signed = Result<HandshakeSignatureValid, Error>;
@@ -37,8 +46,13 @@ impl ServerCertVerifier for MemberVerifier {
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         self.0.check(Purpose::Server, own, intermediates, now)?;
-        if !is_for_host(own, host) {
-            return Err(refuse(format!("its subjectAltName lacks {}", host.to_str())));
+        let own = for_webpki(own);
+        if !is_for_host(&own, host) {
+            return Err(match verify_server_name(&ParsedCertificate::try_from(&own)?, host) {
+                // This error lists the certificate's names.
+                Err(error @ Error::InvalidCertificate(CertificateError::NotValidForNameContext { .. })) => error,
+                _ => refuse(format!("its subjectAltName lacks {}", host.to_str())),
+            });
         }
         Ok(ServerCertVerified::assertion())
     }

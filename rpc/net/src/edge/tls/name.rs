@@ -6,7 +6,8 @@ use der::Tag;
 use rustls::pki_types::CertificateDer;
 use webpki::EndEntityCert;
 
-use super::x509::{as_version_3, elements, exactly};
+use super::certificate::for_webpki;
+use super::x509::{elements, exactly};
 
 /// The common name of a client's verified certificate; an extension of every request of its connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -17,7 +18,7 @@ const COMMON_NAME: &[u8] = &[6, 3, 0x55, 4, 3];
 
 /// The last common name of a certificate's subject, if it is there and is text.
 pub(super) fn common_name(certificate: &CertificateDer<'_>) -> Option<String> {
-    let certificate = as_version_3(certificate);
+    let certificate = for_webpki(certificate);
     let certificate = EndEntityCert::try_from(&certificate).ok()?;
     let mut last = None;
     for set in elements(certificate.subject())? {

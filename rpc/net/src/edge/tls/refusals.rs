@@ -65,6 +65,9 @@ fn refused_certificate(error: &CertificateError, flags: &TlsFlags) -> String {
         CertificateError::UnknownIssuer => &format!("no authority of --{} issued it", flags.trusted_ca_file),
         CertificateError::BadSignature => &"a signature is wrong, or made with an RSA key below 2048 bits",
         CertificateError::InvalidPurpose => &"its extended key usage lacks clientAuth",
+        CertificateError::NotValidForNameContext { expected, .. } => {
+            &format!("its subjectAltName lacks {}", expected.to_str())
+        }
         CertificateError::Other(why) => why,
         other => other,
     };

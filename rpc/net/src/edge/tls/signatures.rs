@@ -4,6 +4,7 @@ use p256::ecdsa::signature::hazmat::PrehashVerifier;
 use rustls::pki_types::{AlgorithmIdentifier, InvalidSignature, SignatureVerificationAlgorithm, TrustAnchor, alg_id};
 use sha2::{Digest, Sha512};
 
+use super::chain::PresentedChain;
 use super::x509::{SignedObject, public_key};
 
 type Algorithm = &'static dyn SignatureVerificationAlgorithm;
@@ -54,19 +55,17 @@ impl SignatureVerificationAlgorithm for EcdsaSha512 {
     }
 }
 
-/// Checks the signature of a relabelled certificate against its original body, so that webpki verifies the whole chain of a version 1
-/// certificate by its usual rules. Other messages pass unchanged.
+/// Checks the signature of a certificate's copy against the original body, so that webpki verifies the whole chain by its usual rules.
 #[derive(Debug)]
 pub(super) struct OverOriginal<'a> {
     pub(super) algorithm: Algorithm,
-    pub(super) relabelled: &'a [u8],
-    pub(super) original: &'a [u8],
+    pub(super) chain: &'a PresentedChain<'a>,
 }
 
 impl SignatureVerificationAlgorithm for OverOriginal<'_> {
     fn verify_signature(&self, key: &[u8], message: &[u8], signature: &[u8]) -> Result<(), InvalidSignature> {
-        let message = if message == self.relabelled { self.original } else { message };
-        self.algorithm.verify_signature(key, message, signature)
+        let original = self.chain.original_of(message).and_then(SignedObject::parse).ok_or(InvalidSignature)?;
+        self.algorithm.verify_signature(key, original.body.whole, signature)
     }
 
     fn public_key_alg_id(&self) -> AlgorithmIdentifier {

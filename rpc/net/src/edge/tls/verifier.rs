@@ -5,17 +5,18 @@ use std::sync::Arc;
 
 use rustls::client::danger::HandshakeSignatureValid;
 use rustls::crypto::{self, WebPkiSupportedAlgorithms, ring};
-use rustls::pki_types::{CertificateDer, SignatureVerificationAlgorithm, TrustAnchor, UnixTime};
+use rustls::pki_types::{CertificateDer, TrustAnchor, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, OtherError, SignatureScheme};
 use webpki::{EndEntityCert, ExtendedKeyUsageValidator, KeyPurposeId, KeyPurposeIdIter};
 
+use super::certificate::for_webpki;
+use super::chain::{ChainError, PresentedChain};
 use super::hosts::is_for_host;
 use super::name::common_name;
 use super::revocation::RevocationList;
 use super::settings::Allowed;
-use super::signatures::{OverOriginal, algorithms};
-use super::x509::{SignedObject, as_version_3, rsa_bits};
+use super::x509::rsa_bits;
 
 /// Smaller keys are too weak; ring verifies no larger ones.
 const RSA_BITS: RangeInclusive<usize> = 2048..=8192;
@@ -70,7 +71,9 @@ fn chain_error(error: webpki::Error) -> Error {
             refuse("its chain is longer than an authority allows")
         }
         Found::NameConstraintViolation => refuse("it has a name that its authority may not issue"),
-        Found::UnsupportedCriticalExtension => refuse("it has a critical extension that is not supported"),
+        Found::UnsupportedCriticalExtension => {
+            refuse("it or a CA in its chain has a critical extension that is not supported")
+        }
         Found::MalformedDnsIdentifier => refuse("a DNS name in it is malformed"),
         _ => refuse("it is malformed, or breaks a rule of its authority; `openssl verify -x509_strict` may say which"),
     }
@@ -126,7 +129,7 @@ impl Verifier {
         self.check_chain(purpose, own, intermediates, now)?;
         self.check_revoked(own)?;
         intermediates.iter().try_for_each(|certificate| self.check_revoked(certificate))?;
-        self.check_allowed(&as_version_3(own))
+        self.check_allowed(&for_webpki(own))
     }
 
     /// Checks key size, chain, signatures, times and purpose.
@@ -137,26 +140,25 @@ impl Verifier {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<(), Error> {
-        let relabelled = as_version_3(certificate);
+        let relabelled = for_webpki(certificate);
         let parsed = EndEntityCert::try_from(&relabelled).map_err(chain_error)?;
         if let Some(bits) = rsa_bits(&parsed.subject_public_key_info()).filter(|bits| !RSA_BITS.contains(bits)) {
             let (least, most) = RSA_BITS.into_inner();
             return Err(refuse(format!("its RSA key has {bits} bits; {least} to {most} are accepted")));
         }
-        let body =
-            |bytes| SignedObject::parse(bytes).map(|object| object.body.whole).ok_or(CertificateError::BadEncoding);
-        let relabelled = body(&relabelled)?;
-        let original = body(certificate)?;
-        let accepted: Vec<_> = algorithms().map(|algorithm| OverOriginal { algorithm, relabelled, original }).collect();
-        let accepted: Vec<_> = accepted.iter().map(|one| one as &dyn SignatureVerificationAlgorithm).collect();
-        let path = parsed.verify_for_usage(&accepted, &self.authorities, intermediates, now, purpose, None, None);
-        match path {
+
+        match PresentedChain::new(certificate, intermediates).verify(&self.authorities, purpose, now) {
+            Ok(()) => Ok(()),
             // webpki has checked the times by then.
-            Err(webpki::Error::CaUsedAsEndEntity) if self.is_authority(certificate) => Ok(()),
-            Err(webpki::Error::RequiredEkuNotFoundContext(_)) if matches!(purpose, Purpose::Server) => {
+            Err(ChainError::Webpki(webpki::Error::CaUsedAsEndEntity)) if self.is_authority(certificate) => Ok(()),
+            Err(ChainError::Webpki(webpki::Error::RequiredEkuNotFoundContext(_)))
+                if matches!(purpose, Purpose::Server) =>
+            {
                 Err(refuse("its extended key usage lacks serverAuth"))
             }
-            path => path.map(drop).map_err(chain_error),
+            Err(ChainError::Webpki(error)) => Err(chain_error(error)),
+            Err(ChainError::Name(error)) => Err(refuse(error.to_string())),
+            Err(ChainError::Policy(error)) => Err(refuse(error.to_string())),
         }
     }
 
@@ -166,7 +168,7 @@ impl Verifier {
     }
 
     fn check_revoked(&self, certificate: &CertificateDer<'_>) -> Result<(), Error> {
-        let certificate = as_version_3(certificate);
+        let certificate = for_webpki(certificate);
         let parsed = EndEntityCert::try_from(&certificate).map_err(chain_error)?;
         if self.revoked.iter().any(|list| list.contains(parsed.serial())) {
             return Err(CertificateError::Revoked.into());
@@ -215,7 +217,7 @@ impl ClientCertVerifier for Verifier {
         certificate: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        crypto::verify_tls12_signature(message, &as_version_3(certificate), signed, &self.handshake)
+        crypto::verify_tls12_signature(message, &for_webpki(certificate), signed, &self.handshake)
     }
 
     fn verify_tls13_signature(
@@ -224,7 +226,7 @@ impl ClientCertVerifier for Verifier {
         certificate: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        crypto::verify_tls13_signature(message, &as_version_3(certificate), signed, &self.handshake)
+        crypto::verify_tls13_signature(message, &for_webpki(certificate), signed, &self.handshake)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {

@@ -1,7 +1,7 @@
 //! Splits certificates and revocation lists into their DER elements, for the parts that webpki does not expose.
 
 use der::asn1::{AnyRef, GeneralizedTime, UtcTime};
-use der::{DateTime, Decode, Encode, Reader, SliceReader, Tag, Tagged};
+use der::{DateTime, Decode, Encode, Reader, SliceReader, Tag, TagNumber, Tagged};
 use rustls::pki_types::{CertificateDer, alg_id};
 
 /// The field `version` of a version 3 certificate.
@@ -20,6 +20,11 @@ impl<'a> DerElement<'a> {
     /// The bytes of a bit string without unused bits.
     fn bits(&self) -> Option<&'a [u8]> {
         self.content.strip_prefix(&[0]).filter(|_| self.tag == Tag::BitString)
+    }
+
+    /// The first byte of the encoding.
+    pub(super) fn tag_byte(&self) -> u8 {
+        self.whole.first().copied().unwrap_or_default()
     }
 
     /// A time in either of its two encodings.
@@ -46,9 +51,25 @@ pub(super) fn exactly<const N: usize>(bytes: &[u8]) -> Option<[DerElement<'_>; N
     elements(bytes)?.try_into().ok()
 }
 
+/// The values in `bytes`, which is one whole sequence.
+pub(super) fn sequence_of(bytes: &[u8]) -> Option<Vec<DerElement<'_>>> {
+    let [outer] = exactly(bytes)?;
+    elements(outer.content).filter(|_| outer.tag == Tag::Sequence)
+}
+
+/// The tag `[number]` of a value that contains others.
+pub(super) fn explicit(number: u32) -> Tag {
+    Tag::ContextSpecific { constructed: true, number: TagNumber(number) }
+}
+
+/// Encodes one value.
+pub(super) fn encode(tag: Tag, content: &[u8]) -> Option<Vec<u8>> {
+    AnyRef::new(tag, content).ok()?.to_der().ok()
+}
+
 /// Encodes a sequence of encoded values.
 pub(super) fn sequence(parts: &[&[u8]]) -> Option<Vec<u8>> {
-    AnyRef::new(Tag::Sequence, &parts.concat()).ok()?.to_der().ok()
+    encode(Tag::Sequence, &parts.concat())
 }
 
 /// A certificate or a revocation list.
@@ -57,7 +78,7 @@ pub(super) struct SignedObject<'a> {
     /// The part that the signature covers.
     pub(super) body: DerElement<'a>,
     pub(super) algorithm: DerElement<'a>,
-    signature: DerElement<'a>,
+    pub(super) signature: DerElement<'a>,
 }
 
 impl<'a> SignedObject<'a> {
