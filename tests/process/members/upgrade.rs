@@ -1,7 +1,7 @@
 //! Members of an older release are replaced one by one while clients work. The script `upgrade` runs these tests.
 
 use std::collections::BTreeSet;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
@@ -58,6 +58,12 @@ const STEPS: [UpgradeStep; 13] = {
     ]
 };
 
+/// True if the program's version is `minor`, such as `0.2`, with any patch number.
+fn is_release(program: &Path, minor: &str) -> bool {
+    let version = Command::new(program).arg("--version").run().printed();
+    version.lines().next().unwrap().contains(&format!(" {minor}."))
+}
+
 struct Upgrade {
     fleet: Fleet,
     older: PathBuf,
@@ -80,8 +86,7 @@ impl Upgrade {
         }
         fleet.start_founders().await;
 
-        let version = Command::new(&older).arg("--version").run().printed();
-        let is_from_0_2 = version.lines().next().unwrap().contains(" 0.2.");
+        let is_from_0_2 = is_release(&older, "0.2");
         Some(Upgrade { fleet, older, is_from_0_2, begun: Instant::now() })
     }
 
@@ -278,9 +283,15 @@ async fn the_older_release_starts_no_empty_store_beside_a_moved_default_director
     server.start_again().await;
     server.kill();
 
+    let knows_the_move = !is_release(&older, "0.2") && !is_release(&older, "0.3");
     server.program = older;
     use_default_dir(&mut server, false);
     server.spawn();
+    if knows_the_move {
+        assert_eq!(server.answers_or_ends().await, None, "{}", server.log());
+        server.await_line("path=default.etcd created=false").await;
+        return;
+    }
     assert!(server.answers_or_ends().await.is_some_and(|status| status.code() == Some(1)), "{}", server.log());
     assert!(server.log().contains("default.sternpost"), "{}", server.log());
 }
