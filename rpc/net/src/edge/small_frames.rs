@@ -12,6 +12,7 @@ const HEAD_BYTES: usize = 9;
 /// The largest frame that the library accepts.
 const PAYLOAD_BYTES_MAX: usize = 16_384;
 const DATA: u8 = 0;
+const END_STREAM: u8 = 0x1;
 const PADDED: u8 = 0x8;
 
 /// Follows the frames of a connection's input.
@@ -48,9 +49,11 @@ impl FrameHead {
         Some(FrameHead { length: usize::from(a) << 16 | usize::from(b) << 8 | usize::from(c), kind, flags, stream })
     }
 
-    /// Padding hides the size of the payload.
+    /// Padding hides the size of the payload. The library does not count a stream's last frame.
     fn may_be_small(&self) -> bool {
-        self.kind == DATA && ((1..SMALL_BYTES).contains(&self.length) || self.flags & PADDED != 0)
+        self.kind == DATA
+            && self.flags & END_STREAM == 0
+            && ((1..SMALL_BYTES).contains(&self.length) || self.flags & PADDED != 0)
     }
 
     /// True if the payload of `next` may be appended to this frame.
@@ -81,7 +84,9 @@ impl FrameMerger {
                 step
             } else if let Some(next) = FrameHead::parse(rest).filter(|_| self.head.is_empty()) {
                 self.payload_left = next.length;
-                if let Some((at, frame)) = latest.as_mut().filter(|(_, frame)| frame.can_absorb(&next)) {
+                // The library would hold the earlier messages back until a partial frame is complete.
+                let is_whole = rest.len() >= HEAD_BYTES + next.length;
+                if let Some((at, frame)) = latest.as_mut().filter(|(_, frame)| is_whole && frame.can_absorb(&next)) {
                     small_frames -= usize::from(frame.may_be_small());
                     frame.length += next.length;
                     small_frames += usize::from(frame.may_be_small());

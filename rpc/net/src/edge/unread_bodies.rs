@@ -26,6 +26,9 @@ use crate::meters::RareLine;
 /// A backlog is kept and delivered in chunks of about this size.
 const CHUNK_BYTES: usize = 16 << 10;
 
+/// The list of a connection's bodies shrinks to this capacity, not below.
+const BODIES_MIN: usize = 16;
+
 static OVERFLOWED: RareLine = RareLine::new();
 
 type NextFrame = Option<Result<Frame<Bytes>, BoxError>>;
@@ -77,6 +80,7 @@ impl UnreadBodies {
             if bodies.len() == bodies.capacity() {
                 bodies.retain(|body| body.strong_count() > 0);
                 let open = bodies.len();
+                bodies.shrink_to((2 * open).max(BODIES_MIN));
                 bodies.reserve(open);
             }
             bodies.push(Arc::downgrade(&body));
@@ -167,6 +171,7 @@ impl BufferedBody {
         let polled = Pin::new(&mut self.source).poll_frame(task).map_err(axum::Error::into_inner);
         if let Poll::Ready(Some(Ok(frame))) = &polled
             && frame.data_ref().is_some_and(|data| (1..SMALL_BYTES).contains(&data.len()))
+            && !self.source.is_end_stream()
         {
             let one_less = |frames: usize| frames.checked_sub(1);
             let _ = self.counts.small_frames.fetch_update(Ordering::Relaxed, Ordering::Relaxed, one_less);

@@ -16,6 +16,10 @@ use super::x509::{DerElement, SignedObject, as_version_3, elements, encode, expl
 pub(super) const SUBJECT_ALT_NAME: &[u8] = &[0x55, 0x1d, 17];
 pub(super) const NAME_CONSTRAINTS: &[u8] = &[0x55, 0x1d, 30];
 
+/// 2.5.29.15, and its bit keyCertSign.
+const KEY_USAGE: &[u8] = &[0x55, 0x1d, 15];
+const KEY_CERT_SIGN: u8 = 0x04;
+
 const VERSION_TAG: u8 = 0xa0;
 const EXTENSIONS_TAG: u8 = 0xa3;
 const TRUE: &[u8] = &[1, 1, 0xff];
@@ -99,6 +103,14 @@ impl<'a> ParsedCertificate<'a> {
 
     pub(super) fn extension(&self, id: &[u8]) -> Option<&Extension<'a>> {
         self.extensions.iter().find(|extension| extension.id.content == id)
+    }
+
+    /// False if a key usage is stated, and lacks keyCertSign. webpki does not look.
+    pub(super) fn may_sign_certificates(&self) -> bool {
+        match self.extension(KEY_USAGE).map(|usage| usage.value) {
+            Some([_tag, _length, _unused_bits, usages, ..]) => usages & KEY_CERT_SIGN != 0,
+            _ => true,
+        }
     }
 
     /// True for a CA's certificate for its own new key.

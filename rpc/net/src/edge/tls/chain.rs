@@ -17,6 +17,8 @@ pub(super) enum ChainError {
     Webpki(webpki::Error),
     Name(NameError),
     Policy(PolicyError),
+    /// The key usage of an intermediate CA forbids it to sign certificates.
+    KeyUsage,
 }
 
 /// The certificates that the other side has sent, its own first.
@@ -78,6 +80,10 @@ impl<'a> PresentedChain<'a> {
         let copies = path.intermediate_certificates().rev().map(|copy| copy.der()).chain([path.end_entity().der()]);
         // From the top down. A certificate that only webpki can parse is its own copy, and passes unless a constraint applies to it.
         let path: Vec<_> = copies.map(|copy| ParsedCertificate::parse(self.original_of(body(&copy)?)?)).collect();
+
+        if path.iter().rev().skip(1).flatten().any(|issuer| !issuer.may_sign_certificates()) {
+            return Err(ChainError::KeyUsage);
+        }
 
         let of_authority = authority.name_constraints.as_deref().and_then(NameConstraints::parse);
         let of_path = path

@@ -200,6 +200,8 @@ fn the_host_of_a_uri_must_obey_uri_constraints() {
         (".example.org", "spiffe://a.example.org@other.org", VIOLATES, ACCEPTED),
         (".example.org", "spiffe://other.org#@a.example.org", VIOLATES, ACCEPTED),
         (".example.org", "spiffe://other.org\\@a.example.org", INCOMPARABLE, INCOMPARABLE),
+        (".example.org", "//other.org/x://a.example.org", INCOMPARABLE, INCOMPARABLE),
+        (".example.org", "x/?y://a.example.org", INCOMPARABLE, INCOMPARABLE),
         (".example.org", "spiffe://a.example.org./b", INCOMPARABLE, INCOMPARABLE),
         (".example.org", "spiffe://a.%65xample.org", INCOMPARABLE, INCOMPARABLE),
         (".example.org", "https://10.0.0.1", INCOMPARABLE, INCOMPARABLE),
@@ -362,4 +364,17 @@ fn no_mutated_extension_admits_a_name_that_another_ca_excludes() {
         TestChain::new(&[&root, &issuer, &own]).verdict();
         assert_ne!(TestChain::new(&[&[excludes(&[directory(19, "ACME")])], &issuer, &own]).verdict(), ACCEPTED);
     }
+}
+
+#[test]
+fn an_intermediate_must_be_allowed_to_sign_certificates() {
+    let usage = |bits: [u8; 2]| [critical(&[15], tagged(3, &bits))];
+    check(&[&[], &usage([2, 0x04]), &usage([7, 0x80])], ACCEPTED);
+    check(&[&[], &usage([7, 0x80]), &[]], "lacks keyCertSign");
+}
+
+#[test]
+fn comparing_names_takes_bounded_work() {
+    let long_name = [names(&[directory(0x0c, &"a".repeat(5000))])];
+    check(&[&[], &[excludes(&vec![directory(0x0c, "other"); 100])], &long_name], "too many names");
 }

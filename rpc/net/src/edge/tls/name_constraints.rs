@@ -9,8 +9,8 @@ use der::Tag;
 use super::certificate::{ParsedCertificate, SUBJECT_ALT_NAME};
 use super::x509::{DerElement, elements, encode, exactly, explicit, sequence_of};
 
-/// A certificate with more pairs of a name and a subtree is refused.
-const COMPARISONS_MAX: usize = 250_000;
+/// A certificate is refused if all pairs of a name and a subtree have more bytes.
+const COMPARED_BYTES_MAX: usize = 250_000;
 /// A relative name with more attributes is not compared.
 const ATTRIBUTES_MAX: usize = 8;
 
@@ -164,12 +164,19 @@ impl<'a> NameConstraints<'a> {
         for (place, certificate) in below.iter().enumerate() {
             let is_last = place + 1 == below.len();
             let names = certificate.as_ref().and_then(|one| names_of(one, is_last)).ok_or(NameError::Malformed)?;
-            if names.len() * (self.permitted.len() + self.excluded.len()) > COMPARISONS_MAX {
+            let names: Vec<_> = names.into_iter().filter(|name| !name.is_for_webpki()).collect();
+            if self.compared_bytes(&names) > COMPARED_BYTES_MAX {
                 return Err(NameError::TooMany);
             }
-            names.iter().filter(|name| !name.is_for_webpki()).try_for_each(|name| self.check_name(name))?;
+            names.iter().try_for_each(|name| self.check_name(name))?;
         }
         Ok(())
+    }
+
+    fn compared_bytes(&self, names: &[GeneralName<'_>]) -> usize {
+        let subtrees = || self.permitted.iter().chain(&self.excluded).filter(|subtree| !subtree.base.is_for_webpki());
+        let name_bytes: usize = names.iter().map(|name| name.value.len()).sum();
+        subtrees().map(|subtree| name_bytes + names.len() * subtree.whole.len()).sum()
     }
 
     fn check_name(&self, name: &GeneralName<'_>) -> Result<(), NameError> {
@@ -250,7 +257,11 @@ fn lies_within(name: &GeneralName<'_>, base: &[u8], reach: HostReach) -> Option<
 
 /// The host of a URI, without user and port.
 fn host_of_uri(uri: &str) -> Option<&str> {
-    let (_scheme, rest) = uri.split_once(':')?;
+    let is_scheme = |scheme: &str| {
+        scheme.starts_with(|first: char| first.is_ascii_alphabetic())
+            && scheme.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"+-.".contains(&byte))
+    };
+    let (_, rest) = uri.split_once(':').filter(|(scheme, _)| is_scheme(scheme))?;
     let authority = rest.strip_prefix("//")?.split(['/', '?', '#']).next()?;
     // Programs disagree on where an authority with a backslash ends.
     let host_and_port = authority.rsplit('@').next().filter(|_| !authority.contains('\\'))?;

@@ -157,6 +157,7 @@ impl Verifier {
                 Err(refuse("its extended key usage lacks serverAuth"))
             }
             Err(ChainError::Webpki(error)) => Err(chain_error(error)),
+            Err(ChainError::KeyUsage) => Err(refuse("the key usage of a CA in its chain lacks keyCertSign")),
             Err(ChainError::Name(error)) => Err(refuse(error.to_string())),
             Err(ChainError::Policy(error)) => Err(refuse(error.to_string())),
         }
