@@ -1,4 +1,6 @@
-//! Early compaction: frees a nearly full store from old revisions, before their regular compaction.
+//! Tells a compactor whether a store is nearly full, and which revisions are too young to go.
+//!
+//! The store's own compactor uses these for its pace and for the last second; `space.rs` says when it compacts.
 
 use std::time::Duration;
 

@@ -17,7 +17,7 @@ pub enum Policy {
     Revisions(i64),
 }
 
-/// Applies a policy to the time and the revision at each call.
+/// Applies a policy to the time and the revision at each call of `sample`, on etcd's schedule.
 ///
 /// By age: the revision is sampled ten times per period, or per hour if the period is longer; the first proposal comes
 /// after one period, then one per period or hour, always the revision sampled one period ago. By number: one proposal

@@ -8,7 +8,7 @@ use std::time::Duration;
 use storage_types::Revision;
 
 use crate::early::GAIN_SHARE_MIN_FOR_WRITES;
-use crate::history::HistoryRule;
+use crate::history::{HistoryRule, Shortfall};
 
 /// Changes in memory are flushed before history is dropped if they take this share of the slack.
 const FLUSHED_SHARE: u64 = 4;
@@ -16,7 +16,7 @@ const FLUSHED_SHARE: u64 = 4;
 const READER_GRACE: Duration = Duration::from_secs(3);
 
 /// The steps that free space, in their order.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Remedy {
     /// Replaces the estimate by a count, and lets the sweep reach the latest compaction.
     Flush,
@@ -50,17 +50,25 @@ pub struct Deficit {
 impl Deficit {
     /// The next step. `None` refuses the put: no step is taken that cannot let it through.
     pub fn remedy(&self) -> Option<Remedy> {
-        if self.unflushed > self.slack / FLUSHED_SHARE {
-            Some(Remedy::Flush)
-        } else if self.pending.is_some() {
-            self.pending
-        } else if self.lacking <= self.history.yieldable() {
-            Some(Remedy::DropHistory)
-        } else if self.counted() <= self.history.yieldable() {
-            Some(Remedy::Flush)
-        } else {
-            (self.gain_needed() <= self.compactable).then_some(Remedy::Compact)
+        let yieldable = self.history.yieldable();
+        if self.counted() == 0 {
+            // Flushing ever smaller parts would make many puts wait, and history would go soon after.
+            let is_nearly_counted = self.unflushed <= self.slack / FLUSHED_SHARE && self.pending.is_none();
+            return Some(if is_nearly_counted && self.lacking <= yieldable {
+                Remedy::DropHistory
+            } else {
+                Remedy::Flush
+            });
         }
+
+        let dropping = (self.counted() <= yieldable).then_some(Remedy::DropHistory);
+        self.pending.or(dropping).or((self.gain_needed() <= self.compactable).then_some(Remedy::Compact))
+    }
+
+    /// The history to drop, if that is the next step.
+    pub fn shortfall(&self) -> Option<Shortfall> {
+        let lacking = self.lacking.min(self.history.yieldable());
+        (self.remedy() == Some(Remedy::DropHistory)).then_some(Shortfall { lacking, slack: self.slack })
     }
 
     /// The bytes that an early compaction must free. Compacted versions fill the history's reserves first. A tiny gain
@@ -140,7 +148,10 @@ mod tests {
     #[test]
     fn an_estimate_refuses_no_put() {
         let without_compactor = |lacking, unflushed| Deficit { compactable: 0, ..deficit(lacking, unflushed) }.remedy();
-        assert_eq!([without_compactor(950, 50), without_compactor(951, 50)], [Some(Flush), None]);
+        assert_eq!(
+            [without_compactor(5000, 5000), without_compactor(5900, 5000), without_compactor(5901, 5000)],
+            [Some(Flush), Some(DropHistory), None]
+        );
     }
 
     #[test]

@@ -55,11 +55,12 @@ pub(crate) use salvage::{SalvageTarget, Salvaged, salvage};
 pub(crate) use schema::features::{Feature, Features};
 pub(crate) use schema::kept_history::KeptHistory;
 use schema::meta::Meta;
+pub(crate) use schema::row_count::DELETION_BYTES;
 use schema::row_count::RowCount;
 pub(crate) use schema::tables::TableId;
 use schema::transaction::{BaseTxn, RowObserver};
 use schema::value_files::UsedValueFiles;
-pub(crate) use usage::{COMMIT_BYTES, DELETION_BYTES, copy_bytes, worst_part_bytes};
+pub(crate) use usage::{COMMIT_BYTES, copy_bytes, worst_part_bytes};
 pub(crate) use write::flush::{Garbage, LargeValues};
 
 /// The contents of the small tables, loaded into memory at startup.

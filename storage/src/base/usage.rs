@@ -14,8 +14,6 @@ use crate::recent::cost::{self, split_bytes};
 pub(super) const PAGE_BYTES: u64 = cost::PAGE_BYTES as u64;
 /// redb's own tables, and ours while they are empty.
 const EMPTY_BYTES: u64 = 64 << 10;
-/// The bytes that a deletion occupies until it is swept, for a key of typical length.
-pub(crate) const DELETION_BYTES: u64 = 384;
 /// The overhead per version: numbers and checksum in `history`, and a few bytes in `index`.
 pub(super) const VERSION_BYTES: u64 = 40;
 /// Tables without revisions.
@@ -31,7 +29,12 @@ impl Base {
 
     /// The bytes that deleting every key would add until the deletions are swept.
     pub(crate) fn deletion_bytes(&self) -> u64 {
-        self.row_count().living_rows.saturating_mul(DELETION_BYTES)
+        self.row_count().deletion_bytes
+    }
+
+    /// About the bytes that the stored deletions take: each has its key in both tables.
+    pub(crate) fn deleted_bytes(&self) -> u64 {
+        2 * self.row_count().deleted_bytes
     }
 }
 

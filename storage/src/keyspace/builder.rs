@@ -88,7 +88,7 @@ impl KeyspaceBuilder {
 
     /// Keeps compacted versions for [`Keyspace::history`]. The directory stores the policy.
     ///
-    /// By default the stored policy stays in force. A new directory has none.
+    /// By default the stored policy stays, and drops history from the first write on. A new directory has none.
     pub fn history(self, policy: HistoryPolicy) -> KeyspaceBuilder {
         KeyspaceBuilder { history: HistoryChoice::Replace(Some(policy)), ..self }
     }
@@ -140,13 +140,12 @@ impl KeyspaceBuilder {
         let opened = open::open(&self.dir, &options, self.deletion_bytes, &self.environment).map_err(OpenError::of)?;
         let keyspace = Keyspace::new(opened, &self.environment);
         keyspace.allow_commands_up_to(self.command_bytes);
-        match self.history {
-            HistoryChoice::AsStored => keyspace.inner.shared.publish_base(|head| head.retention.confirm_settings()),
-            HistoryChoice::Replace(policy) => match keyspace.keep_history(policy) {
+        if let HistoryChoice::Replace(policy) = self.history {
+            match keyspace.keep_history(policy) {
                 // A full disk must not stop the open: the policy follows when there is room.
                 Ok(()) | Err(Error::NoSpace) => {}
                 Err(error) => return Err(OpenError::Store(error)),
-            },
+            }
         }
 
         if let Some(retention) = self.retention {

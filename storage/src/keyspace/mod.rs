@@ -111,7 +111,7 @@ struct HeldParts {
 impl Keyspace {
     /// Opens the keyspace in `dir`, creating it if `dir` is missing or holds the data of no store.
     /// [`Keyspace::builder`] does the same with defaults, and tells the refusals apart. No kept history is dropped before
-    /// the first put or [`Keyspace::keep_history`].
+    /// the first write or [`Keyspace::keep_history`].
     ///
     /// Errors, with nothing touched: `Io` if the directory is held by another process, foreign, unreadable or of a
     /// newer format; `Corrupt`, `LogMismatch` if it is damaged.

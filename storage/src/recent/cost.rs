@@ -28,11 +28,12 @@ const SMALL_ROW_BYTES: u64 = 64;
 
 /// The estimated page bytes of a change: a `history` row packed among rows of its size, plus an `index` row.
 pub(crate) fn change_bytes(change: &Change) -> u64 {
-    let value = match &change.kind {
-        ChangeKind::Put { value, .. } => value.len() as u64,
-        ChangeKind::Tombstone => 0,
-    };
-    put_bytes(change.key.len() as u64, value)
+    let key = change.key.len() as u64;
+    match &change.kind {
+        ChangeKind::Put { value, .. } => put_bytes(key, value.len() as u64),
+        // It joins the key's row of `index`.
+        ChangeKind::Tombstone => packed_bytes(key + HISTORY_ROW_BYTES) + ROW_BYTES,
+    }
 }
 
 /// The estimated page bytes of the operations' puts, with the larger branch of each transaction. Kept values are missing.

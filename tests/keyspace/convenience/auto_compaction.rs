@@ -99,6 +99,20 @@ fn a_store_full_of_live_data_keeps_its_revisions_and_recovers_after_a_deletion()
 }
 
 #[test]
+fn a_store_full_of_keys_without_values_recovers_after_a_deletion() {
+    let machine = Machine::new();
+    let keyspace = with_small_quota(&machine);
+    let write = |nth: u32| keyspace.put(Put::new(format!("{nth:0400}"), "").unwrap()).wait();
+
+    in_fast_motion(&machine, &keyspace, || {
+        assert_eq!((0..).find_map(|nth| write(nth).err()), Some(Error::NoSpace));
+        keyspace.delete_range(DeleteRange::new(KeyRange::all())).wait().unwrap();
+        eventually(|| write(0).is_ok());
+        (1..1000).for_each(|nth| eventually(|| write(nth).is_ok()));
+    });
+}
+
+#[test]
 fn the_file_shrinks_after_a_deletion() {
     let machine = Machine::new();
     // With small segments these values would stay in value files, which shrink without a defragmentation.

@@ -30,7 +30,7 @@ struct FloorWalk {
 impl Snapshot {
     /// The lowest floor above `floor` that drops `wanted` bytes of a range, or else `compacted`. If that floor is far
     /// away, the answer is a step towards it. Also returns the bytes that it drops, counted at least up to `wanted`.
-    /// Errors: `Io`, `Corrupt`.
+    /// They include the deletions at `compacted`, which the next floor drops. Errors: `Io`, `Corrupt`.
     pub(crate) fn floor_freeing(
         &self,
         wanted: u64,
@@ -56,7 +56,7 @@ impl Snapshot {
         failure.map_or(Ok(()), Err)?;
 
         let chosen = walk.choice(wanted).map_or(compacted, |chosen| chosen.min(compacted));
-        Ok((chosen, walk.freed + if chosen > walk.revision { walk.freed_above } else { 0 }))
+        Ok((chosen, walk.freed + if chosen > walk.revision || chosen == compacted { walk.freed_above } else { 0 }))
     }
 
     /// The bytes of the put that the change at `at` replaced; 0 if base has none. Errors: `Io`, `Corrupt`.

@@ -2,7 +2,7 @@
 //!
 //! Every commit adds the rows that it writes and subtracts those that it removes, so the count is exact at any size.
 //!
-//! The row `space` holds a fingerprint of the tables' sums, and then both numbers, as big-endian `u64`. It belongs to no
+//! The row `space` holds a fingerprint of the tables' sums, and then the three numbers, as big-endian `u64`. It belongs to no
 //! feature: an earlier release ignores the row, and its next commit outdates the fingerprint.
 
 use redb::{ReadableTable, WriteTransaction};
@@ -15,49 +15,63 @@ use crate::base::file::errors::InTable;
 use crate::recent::cost;
 
 const NAME: &str = "space";
+/// The space for flushing the deletion of a key, apart from the key itself.
+pub(crate) const DELETION_BYTES: u64 = 320;
 
 /// A sum over rows. The change of one commit may be negative, so the numbers wrap.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct RowCount {
     /// The page bytes that the rows take in a defragmented file.
     pub(crate) page_bytes: u64,
-    /// The rows of `index` that end in a put. Each living key has one, or more with many versions.
-    pub(crate) living_rows: u64,
+    /// The space to reserve for deleting the living keys. A key with many versions has several rows, and counts with each.
+    pub(crate) deletion_bytes: u64,
+    /// The part of `page_bytes` that is the keys of deletions in `index`.
+    pub(crate) deleted_bytes: u64,
 }
 
 impl RowCount {
     pub(crate) fn of_row(table: TableId, key: &[u8], row: &[u8]) -> RowCount {
         let len = (key.len() + row.len()) as u64;
-        RowCount {
-            page_bytes: if table == TableId::History {
-                cost::history_row_bytes(len)
-            } else {
-                cost::whole_row_bytes(len)
-            },
-            living_rows: u64::from(table == TableId::Index && layout::ends_in_put(row)),
+        let page_bytes =
+            if table == TableId::History { cost::history_row_bytes(len) } else { cost::whole_row_bytes(len) };
+        let count = RowCount { page_bytes, ..RowCount::default() };
+
+        match table {
+            TableId::Index if layout::ends_in_put(row) => {
+                RowCount { deletion_bytes: DELETION_BYTES + key.len() as u64, ..count }
+            }
+            TableId::Index => RowCount { deleted_bytes: key.len() as u64, ..count },
+            _ => count,
         }
     }
 
     pub(crate) fn add(&mut self, other: RowCount) {
-        self.page_bytes = self.page_bytes.wrapping_add(other.page_bytes);
-        self.living_rows = self.living_rows.wrapping_add(other.living_rows);
+        self.combine(other, u64::wrapping_add);
     }
 
     pub(crate) fn subtract(&mut self, other: RowCount) {
-        self.page_bytes = self.page_bytes.wrapping_sub(other.page_bytes);
-        self.living_rows = self.living_rows.wrapping_sub(other.living_rows);
+        self.combine(other, u64::wrapping_sub);
+    }
+
+    fn combine(&mut self, other: RowCount, with: fn(u64, u64) -> u64) {
+        self.page_bytes = with(self.page_bytes, other.page_bytes);
+        self.deletion_bytes = with(self.deletion_bytes, other.deletion_bytes);
+        self.deleted_bytes = with(self.deleted_bytes, other.deleted_bytes);
     }
 
     /// The stored count, unless it is missing, corrupt or outdated.
     pub(crate) fn read(table: &impl ReadableTable<&'static [u8], &'static [u8]>, sums: &Sums) -> Option<RowCount> {
         let stored = read_row(table, NAME, |reader| {
-            Ok((reader.u64()?, RowCount { page_bytes: reader.u64()?, living_rows: reader.u64()? }))
+            Ok((
+                reader.u64()?,
+                RowCount { page_bytes: reader.u64()?, deletion_bytes: reader.u64()?, deleted_bytes: reader.u64()? },
+            ))
         });
         stored.ok().filter(|(found, _)| *found == fingerprint(sums)).map(|(_, count)| count)
     }
 
     pub(crate) fn write(&self, txn: &WriteTransaction, sums: &Sums) -> Result<(), Error> {
-        let numbers = [fingerprint(sums), self.page_bytes, self.living_rows];
+        let numbers = [fingerprint(sums), self.page_bytes, self.deletion_bytes, self.deleted_bytes];
         let table = &mut txn.open_table(META).in_table("meta")?;
         write_row(table, NAME, |out| out.extend(numbers.into_iter().flat_map(u64::to_be_bytes)))
     }

@@ -34,9 +34,9 @@ fn the_count_is_close_to_the_pages_of_a_defragmented_file() {
 fn deleted_keys_need_no_reserve() {
     let base = new_base(&MemoryDisk::new());
     base.flush(&part(1, -1, vec![put("a", 2, "1"), put("b", 3, "1")]), Garbage::Drop).unwrap();
-    assert_eq!(base.deletion_bytes(), 2 * DELETION_BYTES);
+    assert_eq!((base.deletion_bytes() / DELETION_BYTES, base.deleted_bytes()), (2, 0));
     base.flush(&part(2, -1, vec![tombstone("a", 4), tombstone("b", 5)]), Garbage::Drop).unwrap();
-    assert_eq!(base.deletion_bytes(), 0);
+    assert!(base.deletion_bytes() == 0 && base.deleted_bytes() > 0);
 }
 
 #[test]

@@ -78,13 +78,14 @@ impl Footprint {
     }
 
     /// True if the order of the two matters. The cost grows with the size of `later`.
+    ///
+    /// A compaction passes an earlier read of the past, which may be waiting for the very space that it frees.
     pub(super) fn meets(&self, later: &Footprint) -> bool {
         let is_changed = |lease| self.leases_changed.contains(lease);
         later.keys.iter().any(|key| self.has_key(key))
             || later.ranges.iter().any(|range| self.meets_range(range))
             || later.leases_used.iter().any(is_changed)
             || later.leases_changed.iter().any(|lease| is_changed(lease) || self.leases_used.contains(lease))
-            || (self.reads_past && later.compacts)
             || (self.compacts && (later.reads_past || later.compacts))
     }
 
@@ -172,10 +173,16 @@ mod tests {
             (Command::LeaseGrant(LeaseId(1), 5), Command::LeaseRevoke(LeaseId(1)), true),
             (put("b", leased), nested_read("b", At::Latest), true),
             (Command::Compact(3), nested_read("b", At::Latest), false),
-            (Command::Compact(3), nested_read("b", At::Revision(2)), true),
         ] {
             assert_eq!(Footprint::of(&one).meets(&Footprint::of(&other)), meet, "{one:?}, then {other:?}");
             assert_eq!(Footprint::of(&other).meets(&Footprint::of(&one)), meet, "{other:?}, then {one:?}");
         }
+    }
+
+    #[test]
+    fn a_compaction_passes_a_read_of_the_past_and_is_not_passed_by_one() {
+        let [compaction, read] =
+            [Command::Compact(3), nested_read("b", At::Revision(2))].map(|one| Footprint::of(&one));
+        assert!(!read.meets(&compaction) && compaction.meets(&read));
     }
 }

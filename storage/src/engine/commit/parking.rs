@@ -113,7 +113,7 @@ impl Committer {
     fn all_fit(&self, sources: &Sources, commands: &[Queued]) -> bool {
         let needed = commands.iter().map(|queued| needed_bytes(sources, queued)).sum();
         let mut head = self.shared.published();
-        if needed > 0 {
+        if commands.iter().any(|queued| queued.called.is_some()) {
             head.retention.confirm_settings();
         }
         needed == 0 || head.admit(needed, 0) == Admission::Fits

@@ -1,6 +1,6 @@
 //! The one decision whether a put fits, waits for space or is refused. It reads the published state, under its lock.
 
-use compaction::history::{Demand, Shortfall};
+use compaction::history::Demand;
 use compaction::space::{Deficit, Remedy};
 
 use crate::api::reply::DataLimit;
@@ -54,18 +54,18 @@ impl Published {
         let wanted = self.disk.in_use + self.useful();
         if self.deficit(self.useful(), 0).is_some_and(|deficit| deficit.remedy().is_some()) {
             None
-        } else if wanted > self.disk.limits.quota {
+        } else if wanted > self.disk.limits.quota && self.disk.may_raise_for_quota() {
             Some(Shortage::Quota)
         } else {
             (wanted > self.disk.limit_of_volume()).then_some(Shortage::Volume)
         }
     }
 
-    /// The space for puts at which the alarm clears. It is no more than a client can free: deletions at the current
-    /// revision stay stored until a put has made a later one.
+    /// The space for puts at which the alarm clears. Deletions at the compacted revision count as free for that if no
+    /// later revision exists: only a put can make one, and until then they stay stored.
     pub(crate) fn useful(&self) -> u64 {
-        let can_free = if self.compacted == self.revision { self.sources.base.current_bytes() } else { u64::MAX };
-        self.disk.useful().min(can_free).max(1)
+        let stuck = if self.compacted == self.revision { self.disk.deleted } else { 0 };
+        self.disk.useful().saturating_sub(stuck).max(1)
     }
 
     /// The space that waiting or refused puts lack. It is none if no put waits, however full the store is.
@@ -108,8 +108,7 @@ impl Published {
 
     /// The kept history that must go next, for its limit or for puts that wait.
     pub(crate) fn history_demand(&self) -> Option<Demand> {
-        let deficit = self.awaited_space().filter(|deficit| deficit.remedy() == Some(Remedy::DropHistory));
-        let shortfall = deficit.map(|Deficit { lacking, slack, .. }| Shortfall { lacking, slack });
+        let shortfall = self.awaited_space().and_then(|deficit| deficit.shortfall());
         self.retention.demand(shortfall.unwrap_or_default(), self.disk.steady_limit())
     }
 

@@ -101,7 +101,7 @@ fn review_alarm(shared: &Shared) -> Result<(), Error> {
     let wanted = head.used_bytes() + head.useful();
     // A member whose own volume is short must not stop the others for that.
     let fits_volume = shared.sequencer.is_shared() || (!disk.out_of_room && wanted <= disk.limit_of_volume());
-    let has_room = fits_volume && wanted <= disk.limits.quota;
+    let has_room = fits_volume && (wanted <= disk.limits.quota || !disk.may_raise_for_quota());
     drop(head);
 
     if has_room && !quorum_lacks_room(shared) {

@@ -5,7 +5,7 @@ use compaction::space::CopySpace;
 use crate::api::reply::DataLimit;
 use crate::api::types::Revision;
 use crate::base::{Base, copy_bytes};
-use crate::engine::space::limits::Limits;
+use crate::engine::space::limits::{Limits, LogKind};
 use crate::fs::Volume;
 
 /// The figures of the disk, in bytes.
@@ -29,6 +29,8 @@ pub(crate) struct DiskUse {
     pub(crate) in_use: u64,
     /// The growth of `in_use` if every key were deleted.
     deletions: u64,
+    /// The part of `in_use` that deletions take.
+    pub(super) deleted: u64,
     /// The bytes of the smallest put that is parked.
     pub(crate) parked_bytes: u64,
     /// The bytes of the last put that was refused, until a server logs it.
@@ -59,6 +61,7 @@ impl DiskUse {
             beside_bytes: 0,
             in_use: base.in_use_bytes(),
             deletions: base.deletion_bytes(),
+            deleted: base.deleted_bytes(),
             parked_bytes: 0,
             refused_bytes: None,
             out_of_room: false,
@@ -75,6 +78,7 @@ impl DiskUse {
         self.base_bytes_if_rewritten = base.bytes_if_rewritten();
         self.in_use = base.in_use_bytes();
         self.deletions = base.deletion_bytes();
+        self.deleted = base.deleted_bytes();
     }
 
     /// Takes a measurement, during which base has not changed.
@@ -92,6 +96,11 @@ impl DiskUse {
 
     pub(super) fn limit_of_volume(&self) -> u64 {
         self.limits.capacity(self.available, self.log_bytes).saturating_sub(self.deletions)
+    }
+
+    /// False for a member whose volume sets its limit. It frees no space for the quota, so that must not stop the others.
+    pub(super) fn may_raise_for_quota(&self) -> bool {
+        self.limits.log_kind == LogKind::Local || !self.limit().by_volume
     }
 
     /// The data limit if no other program used the volume. It does not follow the free space of the moment.

@@ -4,6 +4,9 @@ use super::limits::{Limits, LogKind};
 use crate::api::options::Options;
 use crate::base::DELETION_BYTES;
 
+/// The length of a typical key in `index`. `used_bytes` has a margin for longer ones.
+const KEY_BYTES: u64 = 64;
+
 /// The size of the data in a store.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct DataSize {
@@ -16,7 +19,7 @@ pub struct DataSize {
 impl DataSize {
     /// The free bytes in which a new store holds this data, and takes puts of half its memory for changes.
     pub fn space_needed(&self, options: &Options, log: LogKind) -> u64 {
-        let deletions = self.versions.saturating_mul(DELETION_BYTES);
+        let deletions = self.versions.saturating_mul(DELETION_BYTES + KEY_BYTES);
         let pages = self.used_bytes.saturating_add(deletions).saturating_add(options.recent_bytes as u64 / 2);
         Limits::new(options, log).space_for(pages, 0)
     }

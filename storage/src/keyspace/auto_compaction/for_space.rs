@@ -12,18 +12,31 @@ use crate::api::types::Revision;
 use crate::keyspace::Keyspace;
 use crate::keyspace::auto_compaction::settings::{EarlyCompaction, UpkeepEvent, UpkeepSettings};
 
+/// While puts stay refused, the pause after a count that found too little is so many times its duration.
+const REST_TIMES: u32 = 4;
+/// The pause after an error.
+const RETRY: Duration = Duration::from_secs(5);
+
 pub(super) struct SpaceCompactor {
     settings: UpkeepSettings,
     spared: SparedRevisions,
     /// The monotonic time from which puts have waited for the next compaction.
     awaited_since: Option<Duration>,
+    /// The end of such a pause.
+    rests_until: Duration,
     /// The last count that found too little: the compacted and the current revision, and the bytes between them.
     too_little: Option<((Revision, Revision), u64)>,
 }
 
 impl SpaceCompactor {
     pub(super) fn new(settings: UpkeepSettings) -> SpaceCompactor {
-        SpaceCompactor { settings, spared: SparedRevisions::default(), awaited_since: None, too_little: None }
+        SpaceCompactor {
+            settings,
+            spared: SparedRevisions::default(),
+            awaited_since: None,
+            rests_until: Duration::ZERO,
+            too_little: None,
+        }
     }
 
     /// Compacts if puts wait for that, or tells them how little a compaction would free. Blocks on the disk.
@@ -37,10 +50,12 @@ impl SpaceCompactor {
         let deficit = keyspace.inner.shared.published().awaited_space();
         let Some(deficit) = deficit else {
             self.awaited_since = None;
+            self.rests_until = Duration::ZERO;
             keyspace.expect_compaction(true);
             return None;
         };
-        if deficit.remedy().is_some_and(|remedy| remedy < Remedy::Compact) {
+        let is_due = deficit.remedy().map_or(keyspace.now() >= self.rests_until, |remedy| remedy == Remedy::Compact);
+        if !is_due {
             return None;
         }
 
@@ -48,6 +63,7 @@ impl SpaceCompactor {
             Ok(event) => event,
             Err(Error::Stopped | Error::TooManyRequests { .. }) => None,
             Err(error) => {
+                self.rests_until = keyspace.now() + RETRY;
                 keyspace.expect_compaction(false);
                 Some(UpkeepEvent::EarlyCompactionFailed(error))
             }
@@ -55,10 +71,12 @@ impl SpaceCompactor {
     }
 
     fn free(&mut self, keyspace: &Keyspace, deficit: &Deficit) -> Result<Option<UpkeepEvent>, Error> {
+        let begun = keyspace.now();
         let status = keyspace.status();
         let (needed, gain) = self.count(keyspace, (status.compacted, status.revision), deficit.gain_needed())?;
         if gain < deficit.gain_needed() {
             self.awaited_since = None;
+            self.rests_until = keyspace.now() + keyspace.now().saturating_sub(begun) * REST_TIMES;
             keyspace.expect_gain(gain);
             return Ok(None);
         }

@@ -48,7 +48,8 @@ fn the_floor_is_the_lowest_that_frees_enough() {
                 let freed = dropped[lowest as usize] - dropped[floor as usize];
                 let (chosen, counted) = chosen.unwrap();
                 assert_eq!(chosen, Revision(lowest), "{wanted} bytes above {floor}");
-                assert!((freed.min(wanted)..=freed).contains(&counted), "{counted} of {freed} bytes are counted");
+                let most = if lowest == compacted { u64::MAX } else { freed };
+                assert!((freed.min(wanted)..=most).contains(&counted), "{counted} of {freed} bytes are counted");
             }
         }
     }

@@ -65,19 +65,20 @@ fn an_empty_store_takes_a_third_of_64_mib_with_the_options_for_a_large_volume() 
 }
 
 #[test]
-fn a_store_without_keys_takes_puts_however_small_the_deleted_ones_were() {
-    for (quota_bytes, keeps_history) in [(None, false), (None, true), (Some(MIB), false), (Some(MIB), true)] {
+fn a_store_without_keys_takes_puts_although_its_deletions_are_still_stored() {
+    let limits = [(None, false), (None, true), (Some(MIB), false), (Some(MIB), true)];
+    for ((quota_bytes, keeps_history), key_bytes) in limits.into_iter().flat_map(|limit| [(limit, 20), (limit, 1000)]) {
         let (machine, options) = volume(3);
         let keyspace = open(&machine, &Options { quota_bytes, ..options });
         keyspace.keep_history(keeps_history.then(|| HistoryPolicy::new(Duration::MAX))).unwrap();
-        let batch = |first| (first..first + 100).map(|nth| Op::Put(put(&format!("{nth:020}"), ""))).collect();
+        let batch = |first| (first..first + 20).map(|nth| Op::Put(put(&format!("{nth:0key_bytes$}"), ""))).collect();
         let write = |first| keyspace.txn(Txn { success: batch(first), ..Txn::default() }).wait();
-        assert_eq!((0..).step_by(100).find_map(|first| write(first).err()), Some(Error::NoSpace));
+        assert_eq!((0..).step_by(20).find_map(|first| write(first).err()), Some(Error::NoSpace));
 
         keyspace.delete_range(everything()).wait().unwrap();
         compact_to_the_end(&keyspace);
 
-        assert_eq!(keyspace.put(put("a", "1")).wait().err(), None, "{quota_bytes:?}, {keeps_history}");
+        assert_eq!(keyspace.put(put("a", "1")).wait().err(), None, "{quota_bytes:?}, {keeps_history}, {key_bytes}");
     }
 }
 
@@ -101,7 +102,8 @@ fn no_history_is_dropped_before_the_policy_of_this_start_is_set() {
     machine.clock.advance(3_600_000);
 
     for (retention, floor) in [(Duration::from_secs(86_400), 1), (Duration::from_secs(60), 4)] {
-        let keyspace = machine.open().unwrap();
+        // As the server opens it.
+        let keyspace = Keyspace::builder(dir()).environment(machine.environment()).options(small()).open().unwrap();
         keyspace.wait_swept(keyspace.revision()).unwrap();
         keyspace.keep_history(Some(HistoryPolicy::new(retention))).unwrap();
         keyspace.wait_swept(keyspace.revision()).unwrap();

@@ -7,8 +7,8 @@ use crate::fs::FileSystem;
 use crate::fs::sim::{CrashStyle, Prng};
 
 const MIB: u64 = 1 << 20;
-/// The space that the store reserves on its volume for deleting a key.
-const DELETION_BYTES: u64 = 384;
+/// The space that the store reserves on its volume for deleting a key, apart from the padding of its name.
+const DELETION_BYTES: u64 = 360;
 /// The prefixes that the keys are spread over; a mass deletion takes one.
 const FOLDERS: u64 = 3;
 
@@ -19,6 +19,8 @@ struct Site {
     /// The part of it that other programs leave at first.
     available: u64,
     quota: u64,
+    /// The bytes by which each key is longer than it need be.
+    padding: u64,
 }
 
 struct Life {
@@ -68,16 +70,21 @@ impl Life {
         let value_bytes = 1_u64 << self.random.below(21);
         let keys = if self.random.chance(40) { 500 } else { 1 << 40 };
         let folder = self.random.below(FOLDERS);
-        let puts = (self.limit(0) / 4 / (value_bytes + 100)).clamp(1, self.site.quota.min(512 * MIB) / 4096);
-        let per_txn = (100_000 / value_bytes).clamp(1, 100);
+        let puts = (self.limit(0) / 4 / (value_bytes + 2 * self.site.padding + 100))
+            .clamp(1, self.site.quota.min(512 * MIB) / 4096);
+        let per_txn = (100_000 / (value_bytes + 2 * self.site.padding)).clamp(1, 100);
 
         for _ in 0..puts.div_ceil(per_txn) {
             let first = self.random.below(keys);
             let value: Bytes = kit::Rng::new(first).bytes(value_bytes as usize).into();
-            let ops = (first..first + per_txn).map(|nth| Op::Put(put(&format!("/{folder}/{nth}"), value.clone())));
+            let padding = "-".repeat(self.site.padding as usize);
+            let ops =
+                (first..first + per_txn).map(|nth| Op::Put(put(&format!("/{folder}/{nth}{padding}"), value.clone())));
             match self.keyspace.txn(Txn { success: ops.collect(), ..Txn::default() }).wait() {
                 Ok(_) => self.check_within_limits(),
-                Err(Error::NoSpace) => return self.check_refusal(per_txn * (value_bytes + 200)),
+                Err(Error::NoSpace) => {
+                    return self.check_refusal(per_txn * (value_bytes + 3 * self.site.padding + 200));
+                }
                 Err(error) => panic!("{error}"),
             }
         }
@@ -101,7 +108,7 @@ impl Life {
 
     /// The least data limit that the manual promises for so many keys.
     fn limit(&self, keys: u64) -> u64 {
-        self.site.quota.min((self.available * 3 / 10).saturating_sub(keys * DELETION_BYTES + MIB))
+        self.site.quota.min((self.available * 3 / 10).saturating_sub(keys * (DELETION_BYTES + self.site.padding) + MIB))
     }
 
     fn check_within_limits(&self) {
@@ -123,8 +130,9 @@ impl Life {
             must_stay + put_bytes >= limit / 100 * 85,
             "{must_stay} + {put_bytes} of {limit} are refused at {site:?}"
         );
-        // Deletions are taken beyond the quota, and a file has some blocks to spare.
-        assert!(must_stay <= site.quota + site.quota / 4 + MIB, "{must_stay} bytes are stored at {site:?}");
+        // A file has some blocks to spare.
+        let used = self.keyspace.status().used_bytes;
+        assert!(must_stay <= used + used / 4 + MIB, "{must_stay} bytes count as {used} at {site:?}");
         self.refusals += 1;
     }
 
@@ -158,24 +166,29 @@ mod slow {
 
     #[test]
     fn on_a_small_volume() {
-        live(Site { volume: 32 * MIB, available: 32 * MIB, quota: 2048 * MIB }, size(1, 4, 100));
+        live(Site { volume: 32 * MIB, available: 32 * MIB, quota: 2048 * MIB, padding: 0 }, size(1, 4, 100));
+    }
+
+    #[test]
+    fn with_long_keys() {
+        live(Site { volume: 48 * MIB, available: 48 * MIB, quota: 2048 * MIB, padding: 1000 }, size(1, 4, 100));
     }
 
     #[test]
     fn on_a_large_volume_with_little_free_space() {
-        live(Site { volume: 100 << 30, available: 64 * MIB, quota: 2048 * MIB }, size(1, 3, 100));
+        live(Site { volume: 100 << 30, available: 64 * MIB, quota: 2048 * MIB, padding: 0 }, size(1, 3, 100));
     }
 
     #[test]
     fn under_a_small_quota() {
-        live(Site { volume: 1024 * MIB, available: 1024 * MIB, quota: 8 * MIB }, size(1, 4, 100));
+        live(Site { volume: 1024 * MIB, available: 1024 * MIB, quota: 8 * MIB, padding: 0 }, size(1, 4, 100));
     }
 
     #[test]
     fn under_a_quota_above_256_mib() {
         match size(0, 1, 5) {
             0 => kit::skip("it needs STERNPOST_TEST_SIZE=long"),
-            lives => live(Site { volume: 100 << 30, available: 100 << 30, quota: 300 * MIB }, lives),
+            lives => live(Site { volume: 100 << 30, available: 100 << 30, quota: 300 * MIB, padding: 0 }, lives),
         }
     }
 }
