@@ -407,6 +407,7 @@ impl Published {
         self.alarms = state.alarms();
         self.alarms_asked_for = state.alarms_asked_for();
         self.disk.alarm_raised = state.is_out_of_room(member);
+        self.disk.is_fully_compacted = self.compacted == self.revision;
         self.retention.take_compacted(self.compacted);
     }
 

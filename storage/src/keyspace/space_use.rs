@@ -36,7 +36,7 @@ impl Keyspace {
     #[doc(hidden)]
     pub fn take_refused_puts(&self) -> Option<RefusedPuts> {
         let mut head = self.inner.shared.published();
-        let to_resume = (head.disk.awaits_useful_room() || head.disk.out_of_room).then(|| head.useful());
+        let to_resume = (head.disk.awaits_useful_room() || head.disk.out_of_room).then(|| head.disk.useful());
         let wanted = head.disk.refused_bytes.take().max(to_resume)?;
 
         let disk = &head.disk;

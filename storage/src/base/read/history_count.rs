@@ -17,7 +17,7 @@ const NAMED_SHARE: u64 = 64;
 /// The revisions that stay uncounted behind a corrupt row.
 const SKIPPED_REVISIONS: i64 = 1024;
 
-/// The kept history that the changes after `behind` and up to `upto` have replaced or deleted.
+/// The kept history that a floor at `upto` drops, and one at `behind` keeps. A floor keeps the deletions of its own revision.
 #[derive(Debug)]
 pub(crate) struct CountedStretch {
     pub(crate) behind: Revision,
@@ -51,18 +51,30 @@ impl Snapshot {
         upto: Revision,
     ) -> Result<CountedStretch, Error> {
         assert!((Revision::FIRST..upto).contains(&behind), "a stretch from {behind} to {upto}");
-        let window = (Bound::Excluded(RevisionPair::last_of(behind)), Bound::Included(RevisionPair::last_of(upto)));
+        let first = RevisionPair { main: behind, sub: 0 };
+        let window = (Bound::Included(first), Bound::Included(RevisionPair::last_of(upto)));
         let mut stretch = CountedStretch { behind, upto: behind, changes: 0, counts: Vec::new() };
+        // The deletions of the last revision that was visited.
+        let mut deletions = Vec::new();
+        let mut visited = behind;
         let mut failure = None;
 
         let walked = self.each_in_order(window, false, &mut |at, key| {
-            if at.main > stretch.upto && stretch.changes >= CHANGES_MAX {
+            if at.main > visited && visited > behind && stretch.changes >= CHANGES_MAX {
                 return false;
             }
+            if at.main > visited {
+                stretch.counts.append(&mut deletions);
+                visited = at.main;
+            }
+
             stretch.upto = at.main;
             stretch.changes += 1;
             match self.ended_by(floors, key, at) {
-                Ok(bytes) => add(&mut stretch.counts, key, bytes),
+                Ok((replaced, deletion)) => {
+                    add(&mut stretch.counts, key, if at.main > behind { replaced } else { HistoryBytes::default() });
+                    add(&mut deletions, key, HistoryBytes { replaced: 0, deleted: deletion });
+                }
                 Err(Error::Corrupt { .. }) => {}
                 Err(error) => failure = Some(error),
             }
@@ -79,6 +91,9 @@ impl Snapshot {
             }
             Err(error) => return Err(error),
         }
+        if stretch.upto > visited {
+            stretch.counts.append(&mut deletions);
+        }
         stretch.counts = folded(stretch.counts);
         Ok(stretch)
     }
@@ -94,23 +109,24 @@ impl Snapshot {
         Ok((sum(&stretch.counts).total(), stretch.upto))
     }
 
-    /// The kept history that ends with the change at `at`.
-    fn ended_by(&self, floors: &KeyFloors, key: &[u8], at: RevisionPair) -> Result<HistoryBytes, Error> {
+    /// The kept history that ends with the change at `at`, and the bytes of that change if it is a kept deletion.
+    fn ended_by(&self, floors: &KeyFloors, key: &[u8], at: RevisionPair) -> Result<(HistoryBytes, u64), Error> {
         let mut bytes = HistoryBytes::default();
-        if at.main <= floors.of(key) {
-            return Ok(bytes);
+        let floor = floors.of(key);
+        if at.main < floor {
+            return Ok((bytes, 0));
         }
         match self.get(key, at)? {
             Some(deletion @ (_, Version::Tombstone)) => {
-                let own = self.bytes_as_history(key, VersionSummary::of_version(&deletion))?;
-                bytes.deleted = own + self.replaced_bytes(key, at)?;
+                bytes.deleted = if at.main > floor { self.replaced_bytes(key, at)? } else { 0 };
+                return Ok((bytes, self.bytes_as_history(key, VersionSummary::of_version(&deletion))?));
             }
             Some((_, Version::Put { version: 2.., .. })) if at.main > floors.complete_from(key) => {
                 bytes.replaced = self.replaced_bytes(key, at)?;
             }
             _ => {}
         }
-        Ok(bytes)
+        Ok((bytes, 0))
     }
 }
 

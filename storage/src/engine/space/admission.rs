@@ -33,7 +33,7 @@ impl Published {
             return Admission::Full(self.shortage().or(Some(Shortage::Volume)));
         }
 
-        let deficit = self.deficit(if disk.alarm_raised { bytes.max(self.useful()) } else { bytes }, ahead);
+        let deficit = self.deficit(if disk.alarm_raised { bytes.max(disk.useful()) } else { bytes }, ahead);
         if deficit.is_none() && !disk.alarm_raised {
             return Admission::Fits;
         }
@@ -51,21 +51,14 @@ impl Published {
 
     /// The limit that the flushed data has reached, if nothing can free useful room.
     fn shortage(&self) -> Option<Shortage> {
-        let wanted = self.disk.in_use + self.useful();
-        if self.deficit(self.useful(), 0).is_some_and(|deficit| deficit.remedy().is_some()) {
+        let wanted = self.disk.in_use + self.disk.useful();
+        if self.deficit(self.disk.useful(), 0).is_some_and(|deficit| deficit.remedy().is_some()) {
             None
-        } else if wanted > self.disk.limits.quota && self.disk.may_raise_for_quota() {
+        } else if wanted > self.disk.quota() && self.disk.may_raise_for_quota() {
             Some(Shortage::Quota)
         } else {
             (wanted > self.disk.limit_of_volume()).then_some(Shortage::Volume)
         }
-    }
-
-    /// The space for puts at which the alarm clears. Deletions at the compacted revision count as free for that if no
-    /// later revision exists: only a put can make one, and until then they stay stored.
-    pub(crate) fn useful(&self) -> u64 {
-        let stuck = if self.compacted == self.revision { self.disk.deleted } else { 0 };
-        self.disk.useful().saturating_sub(stuck).max(1)
     }
 
     /// The space that waiting or refused puts lack. It is none if no put waits, however full the store is.
@@ -78,7 +71,7 @@ impl Published {
             return Some(Deficit { pending: self.retention.pending_sweep(), ..deficit });
         }
 
-        let to_resume = if disk.awaits_useful_room() { self.useful() } else { disk.overrun.into() };
+        let to_resume = if disk.awaits_useful_room() { disk.useful() } else { disk.overrun.into() };
         Some(to_resume.max(disk.parked_bytes)).filter(|wanted| *wanted > 0).and_then(|wanted| self.deficit(wanted, 0))
     }
 

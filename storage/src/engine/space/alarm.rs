@@ -84,7 +84,7 @@ fn review_overrun(head: &mut Published) {
 fn review_own_volume(shared: &Shared) {
     let mut head = shared.published();
     head.disk.volume_short = if head.disk.volume_short {
-        head.disk.out_of_room || head.used_bytes() + head.useful() > head.disk.limit_of_volume()
+        head.disk.out_of_room || head.used_bytes() + head.disk.useful() > head.disk.limit_of_volume()
     } else {
         head.admit(1, 0) == Admission::Full(Some(Shortage::Volume))
     };
@@ -98,10 +98,10 @@ fn review_alarm(shared: &Shared) -> Result<(), Error> {
         return Ok(());
     }
 
-    let wanted = head.used_bytes() + head.useful();
+    let wanted = head.used_bytes() + head.disk.useful();
     // A member whose own volume is short must not stop the others for that.
     let fits_volume = shared.sequencer.is_shared() || (!disk.out_of_room && wanted <= disk.limit_of_volume());
-    let has_room = fits_volume && (wanted <= disk.limits.quota || !disk.may_raise_for_quota());
+    let has_room = fits_volume && (wanted <= disk.quota() || !disk.may_raise_for_quota());
     drop(head);
 
     if has_room && !quorum_lacks_room(shared) {

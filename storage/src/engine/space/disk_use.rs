@@ -8,6 +8,9 @@ use crate::base::{Base, copy_bytes};
 use crate::engine::space::limits::{Limits, LogKind};
 use crate::fs::Volume;
 
+/// Deletions fill the quota from this share on.
+const STUCK_SHARE: u64 = 4;
+
 /// The figures of the disk, in bytes.
 #[derive(Debug)]
 pub(crate) struct DiskUse {
@@ -30,7 +33,9 @@ pub(crate) struct DiskUse {
     /// The growth of `in_use` if every key were deleted.
     deletions: u64,
     /// The part of `in_use` that deletions take.
-    pub(super) deleted: u64,
+    deleted: u64,
+    /// The store is compacted to its current revision.
+    pub(crate) is_fully_compacted: bool,
     /// The bytes of the smallest put that is parked.
     pub(crate) parked_bytes: u64,
     /// The bytes of the last put that was refused, until a server logs it.
@@ -62,6 +67,7 @@ impl DiskUse {
             in_use: base.in_use_bytes(),
             deletions: base.deletion_bytes(),
             deleted: base.deleted_bytes(),
+            is_fully_compacted: false,
             parked_bytes: 0,
             refused_bytes: None,
             out_of_room: false,
@@ -91,7 +97,14 @@ impl DiskUse {
     /// The limit for data: the quota, or less if the volume is short.
     pub(crate) fn limit(&self) -> DataLimit {
         let of_volume = self.limit_of_volume();
-        DataLimit { bytes: of_volume.min(self.limits.quota), by_volume: of_volume < self.limits.quota }
+        DataLimit { bytes: of_volume.min(self.quota()), by_volume: of_volume < self.quota() }
+    }
+
+    /// The deletions of the compacted revision stay stored until a later one is compacted. If they fill the quota, they do
+    /// not count against the put that makes that revision.
+    pub(super) fn quota(&self) -> u64 {
+        let is_stuck = self.is_fully_compacted && self.deleted > self.limits.quota / STUCK_SHARE;
+        self.limits.quota.saturating_add(if is_stuck { self.deleted } else { 0 })
     }
 
     pub(super) fn limit_of_volume(&self) -> u64 {

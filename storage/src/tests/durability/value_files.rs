@@ -231,7 +231,13 @@ fn a_disk_that_fills_up_has_no_values_in_the_log_when_puts_are_refused() {
     let machine = Machine::new(1);
     machine.disk.set_capacity(40 << 20);
     let (keyspace, mut keys, mut files_max) = (open(&machine), 0, 0);
-    while keyspace.put(put(&keys.to_string(), value(keys))).wait().is_ok() {
+    let write = |number: u64| {
+        let pending = keyspace.put(put(&number.to_string(), value(number)));
+        keyspace.rest();
+        while keyspace.space_use().writes_wait && keyspace.give_turn().is_some() {}
+        pending.wait()
+    };
+    while write(keys).is_ok() {
         keys += 1;
         if keys % 100 == 0 {
             settle(&keyspace);

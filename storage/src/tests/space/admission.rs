@@ -78,7 +78,12 @@ fn a_store_without_keys_takes_puts_although_its_deletions_are_still_stored() {
         keyspace.delete_range(everything()).wait().unwrap();
         compact_to_the_end(&keyspace);
 
-        assert_eq!(keyspace.put(put("a", "1")).wait().err(), None, "{quota_bytes:?}, {keeps_history}, {key_bytes}");
+        let context = format!("{quota_bytes:?}, {keeps_history}, {key_bytes}");
+        assert_eq!(keyspace.put(put("a", vec![1; 50_000])).wait().err(), None, "{context}");
+
+        compact_to_the_end(&keyspace);
+        let taken = fill(&keyspace, 10_000) * 10_000;
+        assert!(taken > keyspace.data_limit().bytes / 4 * 3, "{taken} bytes with {context}");
     }
 }
 

@@ -72,6 +72,7 @@ impl Life {
         let folder = self.random.below(FOLDERS);
         let puts = (self.limit(0) / 4 / (value_bytes + 2 * self.site.padding + 100))
             .clamp(1, self.site.quota.min(512 * MIB) / 4096);
+        let compacted = self.keyspace.status().compacted;
         let per_txn = (100_000 / (value_bytes + 2 * self.site.padding)).clamp(1, 100);
 
         for _ in 0..puts.div_ceil(per_txn) {
@@ -81,6 +82,8 @@ impl Life {
             let ops =
                 (first..first + per_txn).map(|nth| Op::Put(put(&format!("/{folder}/{nth}{padding}"), value.clone())));
             match self.keyspace.txn(Txn { success: ops.collect(), ..Txn::default() }).wait() {
+                // Stored deletions may fill the quota, and the first write after their compaction is taken even so.
+                Ok(reply) if reply.revision == compacted.next() => {}
                 Ok(_) => self.check_within_limits(),
                 Err(Error::NoSpace) => {
                     return self.check_refusal(per_txn * (value_bytes + 3 * self.site.padding + 200));
