@@ -69,6 +69,10 @@ impl FieldReader<'_> {
         E::custom(format_args!("invalid value for {}", self.field.name))
     }
 
+    fn not_base64<E: Error>(&self) -> E {
+        E::custom(format_args!("invalid value for {}: the string is not base64", self.field.name))
+    }
+
     fn varint<E: Error>(self, value: Option<u64>) -> Result<(), E> {
         let value = value.ok_or_else(|| self.invalid())?;
         encode_key(self.field.number, WireType::Varint, self.out);
@@ -147,7 +151,8 @@ impl<'de> Visitor<'de> for FieldReader<'_> {
                     let text = text.replace(['\r', '\n'], "");
                     STANDARD.decode(&text).or_else(|_| URL_SAFE.decode(&text))
                 };
-                self.bytes(STANDARD.decode(text).or_else(lenient).ok().as_deref())
+                let decoded = STANDARD.decode(text).or_else(lenient).map_err(|_| self.not_base64())?;
+                self.bytes(Some(&decoded))
             }
             // An unknown name is skipped like an unknown field.
             Some(FieldKind::Enum(names)) => match names.iter().find(|(name, _)| *name == text) {
