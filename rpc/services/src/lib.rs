@@ -22,6 +22,7 @@ mod range_reply;
 mod range_stream;
 mod read_ahead;
 mod reading;
+pub mod reflection;
 mod snapshot;
 mod top;
 mod undo_line;

@@ -201,6 +201,7 @@ pub(crate) fn routes(keyspace: Keyspace, config: ServiceConfig) -> (Routes, Heal
         .add_service(unlimited!(BackupServer::new(BackupService(share()))))
         .add_service(unlimited!(ActivityServer::new(ActivityService::new(share()))))
         .add_service(unlimited!(HealthServer::new(health.service())));
+    rpc_services::reflection::add_to(&mut routes);
     (routes.routes(), health)
 }
 
@@ -225,9 +226,11 @@ mod tests {
             (BackupServer::<BackupService>::NAME, 1),
             (ActivityServer::<ActivityService>::NAME, 1),
             ("grpc.health.v1.Health", 3),
+            ("grpc.reflection.v1.ServerReflection", 1),
+            ("grpc.reflection.v1alpha.ServerReflection", 1),
         ] {
             assert_eq!(methods(name), Some(count), "{name}");
         }
-        assert_eq!(METHODS.len(), 12);
+        assert_eq!(METHODS.len(), 14);
     }
 }

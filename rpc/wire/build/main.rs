@@ -20,6 +20,11 @@ const FILES: [&str; 9] = [
     "proto/activity.proto",
 ];
 
+/// The services of `tonic-reflection`, which has their messages. Each has one method, a stream in both directions.
+const REFLECTION_SERVICES: [&str; 2] =
+    ["grpc.reflection.v1.ServerReflection", "grpc.reflection.v1alpha.ServerReflection"];
+const REFLECTION_METHOD: &str = "ServerReflectionInfo";
+
 fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo:rerun-if-changed=proto");
     let compiled = protox::compile(FILES, ["proto"])?;
@@ -27,6 +32,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     std::fs::write(Path::new(&std::env::var("OUT_DIR")?).join("json_schema.rs"), json_schema::source(&pool)?)?;
     // Through bytes, because the two crates may name different versions of the descriptor type.
     let mut descriptors = tonic_prost_build::FileDescriptorSet::decode(compiled.encode_to_vec().as_slice())?;
+    write_descriptors(descriptors.clone())?;
     keep_watch_events_encoded(&mut descriptors)?;
     list_methods(&descriptors)?;
     tonic_prost_build::configure()
@@ -34,6 +40,16 @@ fn main() -> Result<(), Box<dyn Error>> {
         .bytes(".")
         .codec_path("crate::codec::EtcdCodec")
         .compile_fds(descriptors)?;
+    Ok(())
+}
+
+/// Writes the descriptors that reflection serves. Source positions are left out: they would be most of each reply.
+fn write_descriptors(mut descriptors: tonic_prost_build::FileDescriptorSet) -> Result<(), Box<dyn Error>> {
+    for file in &mut descriptors.file {
+        file.source_code_info = None;
+    }
+
+    std::fs::write(Path::new(&std::env::var("OUT_DIR")?).join("descriptors.bin"), descriptors.encode_to_vec())?;
     Ok(())
 }
 
@@ -64,6 +80,9 @@ fn list_methods(descriptors: &tonic_prost_build::FileDescriptorSet) -> Result<()
             writeln!(list, "    (\"{}.{}\", &{methods:?}),", file.package(), service.name())?;
         }
     }
+    for service in REFLECTION_SERVICES {
+        writeln!(list, "    ({service:?}, &[{REFLECTION_METHOD:?}]),")?;
+    }
     list.push_str("]\n");
     std::fs::write(Path::new(&std::env::var("OUT_DIR")?).join("methods.rs"), list)?;
     list_calls(descriptors)
@@ -85,6 +104,7 @@ fn list_calls(descriptors: &tonic_prost_build::FileDescriptorSet) -> Result<(), 
             }
         }
     }
+    calls.extend(REFLECTION_SERVICES.map(|service| (service.to_owned(), REFLECTION_METHOD.to_owned(), "bidi_stream")));
     let mut list = String::from("&[\n");
     for (service, method, kind) in calls {
         let path = format!("/{service}/{method}");

@@ -22,6 +22,8 @@ pub const STORAGE_VERSION: &str = "3.7.0";
 pub const UNDO_HEADER: &str = "sternpost-undo-to";
 /// The services and the methods of each, for refusing unknown calls.
 pub const METHODS: &[(&str, &[&str])] = include!(concat!(env!("OUT_DIR"), "/methods.rs"));
+/// The .proto files as an encoded `FileDescriptorSet`, for reflection.
+pub const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptors.bin"));
 
 /// A method, as labels name it.
 #[derive(Clone, Copy, Debug)]

@@ -53,6 +53,9 @@ fn rule(path: &str) -> Option<GateRule> {
         ("sternpost.v1.Backup", "UploadNow") => GateRule::Root,
         ("sternpost.v1.Activity", "Top") => GateRule::Named,
         ("grpc.health.v1.Health", "Check" | "Watch" | "List") => GateRule::Open,
+        // Reflection serves the published .proto files, and nothing that is stored.
+        ("grpc.reflection.v1.ServerReflection", "ServerReflectionInfo") => GateRule::Open,
+        ("grpc.reflection.v1alpha.ServerReflection", "ServerReflectionInfo") => GateRule::Open,
         _ => return None,
     })
 }

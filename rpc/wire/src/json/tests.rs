@@ -23,7 +23,9 @@ fn every_call_of_etcd_but_range_stream_has_a_path() {
     let calls =
         METHODS.iter().flat_map(|(service, methods)| methods.iter().map(move |method| format!("/{service}/{method}")));
     let unrouted = |call: &String| {
-        !call.contains("Health") && !call.starts_with("/sternpost.") && !ROUTES.iter().any(|route| route.call == call)
+        !call.starts_with("/grpc.")
+            && !call.starts_with("/sternpost.")
+            && !ROUTES.iter().any(|route| route.call == call)
     };
     assert_eq!(calls.filter(unrouted).collect::<Vec<_>>(), ["/etcdserverpb.KV/RangeStream"]);
 }
