@@ -117,3 +117,22 @@ pub(super) fn client_urls<'a>(settings: &Settings, bound: impl Iterator<Item = &
     };
     settings.advertise_client_urls.iter().filter_map(with_port).collect()
 }
+
+/// Logs the first command to try, and where the web UI is or how to turn it on.
+pub(super) fn first_steps<'a>(mut bound: impl Iterator<Item = &'a Endpoint> + Clone) {
+    let web_ui = match bound.clone().find(|endpoint| endpoint.serves == Serves::Ui) {
+        Some(endpoint) => format!("the web UI is at {endpoint}"),
+        None => "--listen-ui-urls http://127.0.0.1:2378 turns the web UI on".to_owned(),
+    };
+
+    let Some(endpoint) = bound.find(|endpoint| matches!(endpoint.serves, Serves::Everything | Serves::Grpc)) else {
+        return;
+    };
+    let flags = match endpoint.to_string().replace("//0.0.0.0:", "//127.0.0.1:").replace("//[::]:", "//[::1]:") {
+        url if url == "http://127.0.0.1:2379" => String::new(),
+        url if endpoint.tls => format!(" --endpoints {url} --cacert FILE"),
+        url => format!(" --endpoints {url}"),
+    };
+
+    info!("try `sternpost put colour blue{flags}`; {web_ui}");
+}

@@ -3,6 +3,7 @@
 mod answer;
 mod checks;
 mod health;
+mod index;
 #[cfg(test)]
 mod tests;
 
@@ -48,7 +49,9 @@ pub fn routes(subject: Arc<dyn ServerView>) -> Router {
     let own = format!(r#""sternpost":"{}","commit":"{}""#, metrics::build::VERSION, metrics::build::commit());
     let version =
         format!(r#"{{"etcdserver":"{API_VERSION}","etcdcluster":"3.7.0","storage":"{STORAGE_VERSION}",{own}}}"#);
-    probes(subject).route("/version", get(move |_| std::future::ready(answer::json(version.clone()))))
+    probes(subject)
+        .route("/", get(|_| std::future::ready(index::answer())))
+        .route("/version", get(move |_| std::future::ready(answer::json(version.clone()))))
 }
 
 /// Only the health and metrics pages.

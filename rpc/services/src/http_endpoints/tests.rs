@@ -161,7 +161,7 @@ async fn other_pages() {
     let metrics = ask(&well, "GET", "/metrics").await;
     check(&metrics, 200, "a 1\n");
     assert_eq!(metrics.1, "text/plain; version=0.0.4; charset=utf-8");
-    for path in ["/", "/nothing", "/health/", "/livez/", "/livez/linearizable_read", "/readyz/nothing", "/metrics/"] {
+    for path in ["/nothing", "/health/", "/livez/", "/livez/linearizable_read", "/readyz/nothing", "/metrics/"] {
         check(&ask(&well, "GET", path).await, 404, "404 page not found\n");
     }
     let probes = probes(well).oneshot(Request::get("/version").body(Body::empty()).expect("a request"));
