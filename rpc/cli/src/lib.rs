@@ -19,6 +19,7 @@ mod handshake_failure;
 mod health;
 mod history;
 mod import;
+mod keys;
 mod kine;
 mod member_flags;
 mod new_directory;
@@ -35,14 +36,22 @@ mod verify;
 pub use stop::Stop;
 
 /// A command.
-struct CommandEntry {
+struct CommandEntry<Outcome = Result<String, String>> {
     /// Its name, arguments and help.
     arguments: fn() -> Command,
-    /// Carries it out. Answers what is printed at the end, or one line that says why not (exit code 1).
-    run: fn(&ArgMatches) -> Result<String, String>,
+    /// Carries it out. By default it answers what is printed at the end, or one line that says why not (exit code 1).
+    run: fn(&ArgMatches) -> Outcome,
 }
 
-/// Every command that this crate runs, in the order of the help.
+/// The commands for keys, which lead the help. They print as they go, and their errors choose the exit code.
+const KEY_COMMANDS: &[CommandEntry<Result<(), keys::KeyError>>] = &[
+    CommandEntry { arguments: keys::put::arguments, run: keys::put::run },
+    CommandEntry { arguments: keys::get::arguments, run: keys::get::run },
+    CommandEntry { arguments: keys::del::arguments, run: keys::del::run },
+    CommandEntry { arguments: keys::watch::arguments, run: keys::watch::run },
+];
+
+/// Every other command that this crate runs, in the order of the help.
 const COMMANDS: &[CommandEntry] = &[
     CommandEntry { arguments: top::arguments, run: top::run },
     CommandEntry { arguments: history::listing::history_arguments, run: history::listing::history },
@@ -91,6 +100,11 @@ pub fn help_as_flag(arguments: Vec<String>) -> Vec<String> {
 pub fn run(arguments: &[String]) -> Option<ExitCode> {
     let arguments = &command_first(arguments)?;
     let name = arguments.first()?;
+    if let Some(entry) = KEY_COMMANDS.iter().find(|entry| (entry.arguments)().get_name() == name) {
+        let run = |matches| (entry.run)(&matches).map_or_else(keys::KeyError::report, |()| ExitCode::SUCCESS);
+        return Some(parse(entry, arguments).map_or_else(Stop::report, run));
+    }
+
     let entry = COMMANDS.iter().find(|entry| (entry.arguments)().get_name() == name)?;
     let outcome = parse(entry, arguments).and_then(|matches| (entry.run)(&matches).map_err(Stop::refused));
     Some(outcome.map_or_else(Stop::report, |text| Stop::Print(text).report()))
@@ -120,7 +134,7 @@ fn command_first(arguments: &[String]) -> Option<Vec<String>> {
     Some(arguments)
 }
 
-fn parse(entry: &CommandEntry, arguments: &[String]) -> Result<ArgMatches, Stop> {
+fn parse<Outcome>(entry: &CommandEntry<Outcome>, arguments: &[String]) -> Result<ArgMatches, Stop> {
     let command = (entry.arguments)();
     let bin_name = format!("sternpost {}", command.get_name());
     let mut flags = arguments.iter().take_while(|argument| *argument != "--");
@@ -143,16 +157,24 @@ fn without_passwords(stop: Stop, arguments: &[String]) -> Stop {
 
 /// The arguments of every command.
 pub fn all() -> impl Iterator<Item = Command> {
-    COMMANDS.iter().map(|entry| (entry.arguments)()).chain([check_migration::arguments()])
+    let for_keys = KEY_COMMANDS.iter().map(|entry| (entry.arguments)());
+    for_keys.chain(COMMANDS.iter().map(|entry| (entry.arguments)())).chain([check_migration::arguments()])
 }
 
 /// What the server's help says of the commands.
 pub fn summary() -> String {
-    let line = |command: Command| {
-        let about = command.get_about().map(ToString::to_string).unwrap_or_default();
-        format!("  {:<15} {about}\n", command.get_name())
-    };
-    format!("Commands:\n{}", all().map(line).collect::<String>())
+    format!("Commands:\n{}", all().map(summary_line).collect::<String>())
+}
+
+/// Like `summary`, with the commands for keys in one line, so that `-h` fits a screen.
+pub fn short_summary() -> String {
+    let others: String = all().skip(KEY_COMMANDS.len()).map(summary_line).collect();
+    format!("Commands:\n  put, get, del, watch   Write, read, delete and watch keys\n{others}")
+}
+
+fn summary_line(command: Command) -> String {
+    let about = command.get_about().map(ToString::to_string).unwrap_or_default();
+    format!("  {:<15} {about}\n", command.get_name())
 }
 
 #[cfg(test)]

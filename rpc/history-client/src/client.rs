@@ -3,12 +3,15 @@
 use std::fmt;
 
 use bytes::Bytes;
+use futures_util::Stream;
 use futures_util::future::try_join_all;
 use http::uri::PathAndQuery;
 use parking_lot::Mutex;
 use prost::Message;
 use rpc_wire::codec::EtcdCodec;
-use rpc_wire::pb::etcdserverpb::{AuthenticateRequest, AuthenticateResponse, TxnRequest, TxnResponse};
+use rpc_wire::pb::etcdserverpb::{
+    AuthenticateRequest, AuthenticateResponse, TxnRequest, TxnResponse, WatchRequest, WatchResponse,
+};
 use rpc_wire::pb::mvccpb::KeyValue;
 use rpc_wire::{UNDO_HEADER, status};
 use tonic::body::Body;
@@ -85,6 +88,7 @@ pub struct PastClient {
     login: Option<AuthenticateRequest>,
     /// Replaces `token` after another login.
     renewed: Mutex<Option<AsciiMetadataValue>>,
+    reply_bytes_max: usize,
 }
 
 impl PastClient {
@@ -99,7 +103,13 @@ impl PastClient {
             token: None,
             login: None,
             renewed: Mutex::new(None),
+            reply_bytes_max: usize::MAX,
         }
+    }
+
+    /// Later calls fail at a longer message, without receiving it.
+    pub fn limit_replies(&mut self, bytes_max: usize) {
+        self.reply_bytes_max = bytes_max;
     }
 
     /// Gets a token, unless the server has no authentication. Later calls log in again when they have to.
@@ -121,7 +131,7 @@ impl PastClient {
         Q: Message + 'static,
         R: Message + Default + 'static,
     {
-        let mut grpc = Grpc::new(self.transport.clone()).max_decoding_message_size(usize::MAX);
+        let mut grpc = Grpc::new(self.transport.clone()).max_decoding_message_size(self.reply_bytes_max);
         grpc.ready().await?;
         Ok(grpc.server_streaming(request, PathAndQuery::from_static(path), EtcdCodec::default()).await?.into_inner())
     }
@@ -169,6 +179,24 @@ impl PastClient {
         message: Q,
     ) -> Result<R, Status> {
         only_reply(self.stream(path, message).await?).await
+    }
+
+    /// Opens a watch stream, which a member ends when it loses its leader. A void token cancels the watch, not the call.
+    pub async fn watch(
+        &self,
+        requests: impl Stream<Item = WatchRequest> + Send + 'static,
+    ) -> Result<Streaming<WatchResponse>, Status> {
+        let mut request = Request::new(requests);
+        request.metadata_mut().insert("hasleader", AsciiMetadataValue::from_static("true"));
+        let renewed = self.renewed.lock().clone();
+        if let Some(token) = renewed.or_else(|| self.token.clone()) {
+            request.metadata_mut().insert("token", token);
+        }
+
+        let mut grpc = Grpc::new(self.transport.clone()).max_decoding_message_size(self.reply_bytes_max);
+        grpc.ready().await?;
+        let path = PathAndQuery::from_static("/etcdserverpb.Watch/Watch");
+        Ok(grpc.streaming(request, path, EtcdCodec::default()).await?.into_inner())
     }
 
     /// A transaction that the server logs as part of an undo to this revision.

@@ -15,13 +15,12 @@ The other flags of etcd 3.7 are accepted, and the log names those without effect
 pub(super) fn short() -> String {
     format!(
         "{ABOUT}
-
 Usage: {USAGE}
 
 {}
 The server takes etcd's flags, such as --data-dir and --listen-client-urls.
 `sternpost --help` lists all flags; `sternpost help COMMAND` explains a command.",
-        rpc_cli::summary()
+        rpc_cli::short_summary()
     )
 }
 

@@ -375,6 +375,7 @@ fn the_short_help_fits_one_screen_and_both_helps_list_the_commands_first() {
     assert!(short.lines().count() <= 24 && short.lines().all(|line| line.chars().count() <= 80), "{short}");
 
     let Err(Stop::Print(long)) = read("--help", &[]) else { panic!("no help") };
+    let short = short.replace("\n  put, get, del, watch ", "\n  put \n  get \n  del \n  watch ");
     for help in [short, long] {
         let (before_flags, _) = help.split_once("--data-dir").expect("the flag is named");
         for command in rpc_cli::all() {

@@ -167,6 +167,29 @@ pub fn is_corruption(status: &Status) -> bool {
     status.code() == Code::DataLoss
 }
 
+/// True if a read has asked for a revision that is compacted.
+pub fn is_compacted(status: &Status) -> bool {
+    status.message() == COMPACTED
+}
+
+/// True if a deletion, or its reply, is too large for the server's memory. Nothing was deleted.
+pub fn is_deletion_too_large(status: &Status) -> bool {
+    let texts = ["too many keys to delete at once", "the answer of a request that writes"];
+    status.code() == Code::ResourceExhausted && texts.iter().any(|text| status.message().contains(text))
+}
+
+/// True if a reply exceeds the client's own limit, or what the server can send.
+pub fn is_reply_too_large(status: &Status) -> bool {
+    status.code() == Code::ResourceExhausted
+        || status.code() == Code::OutOfRange && status.message().contains("message length too large")
+}
+
+/// True if a write that failed so may still have been applied.
+pub fn leaves_outcome_open(status: &Status) -> bool {
+    std::error::Error::source(status).is_some()
+        || [Code::Unavailable, Code::DeadlineExceeded, Code::Cancelled, Code::Internal].contains(&status.code())
+}
+
 /// The failure of a connection to a server.
 pub fn of_transport(error: tower::BoxError) -> Status {
     Status::from_error(error)

@@ -1,0 +1,69 @@
+//! The failures of `put`, `get`, `del` and `watch`, each with its line and exit code.
+
+use std::io::{self, ErrorKind, Write};
+use std::process::ExitCode;
+
+/// The exit code of a compare-and-swap that has lost.
+const CONFLICT: u8 = 3;
+/// The exit code that a shell shows for a process that SIGPIPE killed.
+const CLOSED_PIPE: u8 = 141;
+
+/// Why a command did not finish. Keys in it are escaped.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum KeyError {
+    /// A connection or a call failed; `connection` has explained it.
+    #[error("{0}")]
+    Server(String),
+    #[error("{0}; the write may or may not have been applied")]
+    OutcomeUnknown(String),
+    #[error("conflict: {key} is at revision {current}; nothing was written")]
+    Conflict { key: String, current: i64 },
+    #[error("conflict: {key} does not exist, which is revision 0; nothing was written")]
+    ConflictWithMissing { key: String },
+    #[error("no value: give it after the key or on standard input; '' is the empty value")]
+    NoValue,
+    #[error("the value on standard input has more than {0} bytes")]
+    ValueTooLong(u64),
+    #[error("cannot read standard input: {0}")]
+    Input(io::Error),
+    #[error("cannot print: {0}")]
+    Output(io::Error),
+    #[error("{0}; `del --batch-size N` deletes N keys at a time, without --prev-kv")]
+    DeletionTooLarge(Box<KeyError>),
+    #[error("{cause}; earlier pieces deleted {deleted} keys: run the command again for the rest")]
+    PartlyDeleted { cause: Box<KeyError>, deleted: i64 },
+    #[error("revision {0} has been compacted; on Sternpost, `sternpost show KEY --at {0}` reads the kept history")]
+    Compacted(i64),
+    #[error("revision {0} was compacted during the list, so the output is incomplete: run the command again")]
+    ListCompacted(i64),
+    #[error(
+        "the watch needs revision {needed}, but the store is compacted up to {compacted}; on Sternpost, \
+         `sternpost history` lists the kept changes"
+    )]
+    WatchCompacted { needed: i64, compacted: i64 },
+    #[error("the server canceled the watch: {0}")]
+    WatchCanceled(String),
+    #[error("the store went back from revision {seen} to {now}: it was restored or replaced")]
+    WentBack { seen: i64, now: i64 },
+    #[error("the server sent an event that cannot be decoded: {0}")]
+    BadEvent(#[from] prost::DecodeError),
+}
+
+impl KeyError {
+    /// Prints the failure, unless the reader of the output has left, and gives the exit code.
+    pub(crate) fn report(self) -> ExitCode {
+        let code = match &self {
+            KeyError::Output(error) if error.kind() == ErrorKind::BrokenPipe => return ExitCode::from(CLOSED_PIPE),
+            KeyError::Conflict { .. } | KeyError::ConflictWithMissing { .. } => ExitCode::from(CONFLICT),
+            _ => ExitCode::FAILURE,
+        };
+
+        note(self);
+        code
+    }
+}
+
+/// Writes a line to stderr. A closed stderr must not stop the command.
+pub(super) fn note(line: impl std::fmt::Display) {
+    drop(writeln!(io::stderr(), "sternpost: {line}"));
+}

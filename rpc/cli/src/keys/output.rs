@@ -1,0 +1,99 @@
+//! Prints keys and values: as etcdctl does, or as JSON.
+
+use std::io::{self, BufWriter, ErrorKind, IsTerminal, Stdout, Write};
+use std::os::fd::AsFd;
+
+use clap::Arg;
+use objects::{ReadableValue, escaped_json, escaped_line, escaped_text};
+use rpc_wire::pb::mvccpb::KeyValue;
+use serde_json::{Map, Value};
+use tokio::io::Interest;
+use tokio::net::unix::pipe;
+
+use super::error::KeyError;
+
+pub(super) fn argument(formats: &'static [&'static str]) -> Arg {
+    let flag = Arg::new("output").short('o').long("output").value_name("FORMAT").help("How to print it");
+    flag.value_parser(formats.to_vec()).default_value("text")
+}
+
+/// Whether a key is printed with its value.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Shown {
+    KeysAndValues,
+    KeysOnly,
+}
+
+/// Buffered standard output. A terminal gets stored bytes escaped, and a pipe or file gets them as they are.
+pub(super) struct KeyPrinter {
+    out: BufWriter<Stdout>,
+    is_terminal: bool,
+}
+
+impl KeyPrinter {
+    pub(super) fn new() -> KeyPrinter {
+        KeyPrinter { out: BufWriter::new(io::stdout()), is_terminal: io::stdout().is_terminal() }
+    }
+
+    /// Prints bytes that need no escaping.
+    pub(super) fn line(&mut self, line: impl AsRef<[u8]>) -> Result<(), KeyError> {
+        self.out.write_all(line.as_ref()).and_then(|()| self.out.write_all(b"\n")).map_err(KeyError::Output)
+    }
+
+    pub(super) fn key_and_value(&mut self, stored: &KeyValue) -> Result<(), KeyError> {
+        if self.is_terminal {
+            self.line(escaped_line(&stored.key))?;
+        } else {
+            self.line(&stored.key)?;
+        }
+        self.value(stored)
+    }
+
+    pub(super) fn value(&mut self, stored: &KeyValue) -> Result<(), KeyError> {
+        if self.is_terminal { self.line(escaped_text(&stored.value)) } else { self.line(&stored.value) }
+    }
+
+    pub(super) fn json(&mut self, object: Map<String, Value>) -> Result<(), KeyError> {
+        self.line(escaped_json(&Value::Object(object), false))
+    }
+
+    pub(super) fn flush(&mut self) -> Result<(), KeyError> {
+        self.out.flush().map_err(KeyError::Output)
+    }
+}
+
+/// A key with its version numbers. `value_type` tells a decoded or summarised value from a stored text that looks alike.
+pub(super) fn json_of(stored: &KeyValue, shown: Shown) -> Map<String, Value> {
+    let key = str::from_utf8(&stored.key).map_or_else(|_| escaped_line(&stored.key), str::to_owned);
+    let mut object = Map::new();
+    object.insert("key".into(), key.into());
+    object.insert("create_revision".into(), stored.create_revision.into());
+    object.insert("mod_revision".into(), stored.mod_revision.into());
+    object.insert("version".into(), stored.version.into());
+    if stored.lease != 0 {
+        object.insert("lease".into(), format!("{:x}", stored.lease).into());
+    }
+
+    if shown == Shown::KeysAndValues {
+        let (value_type, value) = match ReadableValue::of(&stored.value) {
+            ReadableValue::Object(tree) => ("kubernetes", tree),
+            ReadableValue::Json(tree, _) => ("json", tree),
+            ReadableValue::Text(text) => ("text", text.into()),
+            ReadableValue::Opaque(summary) => ("binary", summary.into()),
+        };
+        object.insert("value".into(), value);
+        object.insert("value_type".into(), value_type.into());
+    }
+    object
+}
+
+/// Waits until the reader of stdout has left. A file cannot be polled, and has no reader to wait for.
+pub(super) async fn closed_pipe() -> KeyError {
+    // Nothing is written through this copy, so stdout may stay blocking.
+    if let Ok(stdout) = io::stdout().as_fd().try_clone_to_owned().and_then(pipe::Sender::from_owned_fd_unchecked)
+        && stdout.ready(Interest::ERROR).await.is_ok()
+    {
+        return KeyError::Output(ErrorKind::BrokenPipe.into());
+    }
+    std::future::pending().await
+}

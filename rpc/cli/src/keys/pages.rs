@@ -1,0 +1,88 @@
+//! Reads a range page by page, at one revision and in bounded memory.
+
+use prost::Message;
+use rpc_wire::pb::etcdserverpb::{RangeRequest, RangeResponse};
+use rpc_wire::pb::mvccpb::KeyValue;
+use rpc_wire::status;
+
+use super::error::KeyError;
+use super::range::successor;
+use super::session::Session;
+
+const FIRST_PAGE_KEYS: i64 = 64;
+/// The server counts the rest of the range for each page, so small keys need long pages.
+const PAGE_KEYS_MAX: i64 = 10_000;
+/// The next page is sized for this many bytes, by the keys of the last one.
+const PAGE_BYTES: usize = 4 << 20;
+/// A longer page is not received, but asked for again with fewer keys. One key may have any size.
+const PAGE_BYTES_MAX: usize = 16 << 20;
+/// The factor by which a page grows at most, and by which it shrinks after a refusal.
+const PAGE_FACTOR: i64 = 8;
+
+pub(super) struct RangePages {
+    /// The rest of the range. After the first page it has a revision.
+    rest: RangeRequest,
+    keys_left: i64,
+    page_keys: i64,
+    has_begun: bool,
+}
+
+impl RangePages {
+    /// The limit of the request counts for all pages together.
+    pub(super) fn new(request: RangeRequest) -> RangePages {
+        let keys_left = if request.limit > 0 { request.limit } else { i64::MAX };
+        RangePages { rest: request, keys_left, page_keys: FIRST_PAGE_KEYS, has_begun: false }
+    }
+
+    pub(super) async fn next(&mut self, session: &mut Session<'_>) -> Result<Option<Vec<KeyValue>>, KeyError> {
+        if self.keys_left <= 0 {
+            return Ok(None);
+        }
+        let page = self.fetch(session).await?;
+        session.note_answer();
+
+        self.has_begun = true;
+        if self.rest.revision == 0 {
+            self.rest.revision = page.header.as_ref().map_or(0, |header| header.revision);
+        }
+
+        match page.kvs.last().filter(|_| page.more) {
+            Some(last) => {
+                self.rest.key = successor(&last.key);
+                self.keys_left -= i64::try_from(page.kvs.len()).unwrap_or(i64::MAX);
+                self.page_keys = keys_that_fit(&page).clamp(1, PAGE_KEYS_MAX.min(self.page_keys * PAGE_FACTOR));
+            }
+            None => self.keys_left = 0,
+        }
+        Ok(Some(page.kvs))
+    }
+
+    async fn fetch(&mut self, session: &mut Session<'_>) -> Result<RangeResponse, KeyError> {
+        loop {
+            let limit = self.page_keys.min(self.keys_left);
+            session.client.limit_replies(if limit > 1 { PAGE_BYTES_MAX } else { usize::MAX });
+            let refusal = match session.range(RangeRequest { limit, ..self.rest.clone() }).await {
+                Ok(page) => return Ok(page),
+                Err(refusal) => refusal,
+            };
+
+            if status::is_reply_too_large(&refusal) && limit > 1 {
+                self.page_keys = (limit / PAGE_FACTOR).max(1);
+            } else if status::is_passing(&refusal) && self.has_begun {
+                session.reconnect(refusal).await?;
+            } else if !status::is_compacted(&refusal) {
+                return Err(session.failure(refusal));
+            } else if self.has_begun {
+                return Err(KeyError::ListCompacted(self.rest.revision));
+            } else {
+                return Err(KeyError::Compacted(self.rest.revision));
+            }
+        }
+    }
+}
+
+/// How many keys like those of this page make `PAGE_BYTES`.
+fn keys_that_fit(page: &RangeResponse) -> i64 {
+    let key_bytes = page.encoded_len() / page.kvs.len().max(1);
+    i64::try_from(PAGE_BYTES / key_bytes.max(1)).unwrap_or(i64::MAX)
+}
