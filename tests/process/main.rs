@@ -2,6 +2,7 @@
 
 mod backups;
 mod configured;
+mod first_steps;
 mod machine;
 mod member_folder;
 mod members;

@@ -1,0 +1,116 @@
+//! `sternpost watch`.
+
+use std::process::Stdio;
+use std::time::Duration;
+
+use etcd_client::{Client, DeleteOptions};
+use kit::support::program::Run;
+use kit::support::server::Server;
+use tokio::io::{AsyncBufReadExt, BufReader, Lines};
+use tokio::process::{Child, ChildStdout, Command};
+use tokio::time::timeout;
+
+use super::{connected, fill};
+
+const TIMEOUT: Duration = Duration::from_secs(60);
+
+struct RunningWatch {
+    child: Child,
+    lines: Lines<BufReader<ChildStdout>>,
+}
+
+impl RunningWatch {
+    fn start(server: &Server, line: &str) -> RunningWatch {
+        let mut command = Command::from(server.client_command(line));
+        let mut child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true).spawn().unwrap();
+        RunningWatch { lines: BufReader::new(child.stdout.take().unwrap()).lines(), child }
+    }
+
+    async fn next(&mut self) -> String {
+        timeout(TIMEOUT, self.lines.next_line()).await.unwrap().unwrap().expect("a line")
+    }
+
+    async fn expect(&mut self, lines: &[&str]) {
+        for line in lines {
+            assert_eq!(self.next().await, *line);
+        }
+    }
+}
+
+/// The exit code and stderr.
+async fn end_of(child: Child) -> (Option<i32>, String) {
+    let ended = timeout(TIMEOUT, child.wait_with_output()).await.unwrap().unwrap();
+    (ended.status.code(), String::from_utf8(ended.stderr).unwrap())
+}
+
+#[tokio::test]
+async fn a_watch_resumes_after_a_crash_with_the_changes_that_it_missed() {
+    let (mut server, mut client) = connected(&[]).await;
+    client.put("a/1", "x", None).await.unwrap();
+    let mut watch = RunningWatch::start(&server, "watch a/ --prefix --rev 2 --prev-kv");
+    watch.expect(&["PUT", "a/1", "x"]).await;
+
+    server.kill();
+    server.start_again().await;
+    for line in ["put a/1 y", "put b z", "del a/1"] {
+        server.run(line).unwrap();
+    }
+    watch.expect(&["PUT", "a/1", "x", "a/1", "y", "DELETE", "a/1", "y", "a/1", ""]).await;
+}
+
+#[tokio::test]
+async fn a_revision_in_fragments_is_printed_once_across_a_crash() {
+    let (mut server, mut client) = connected(&[]).await;
+    fill(&mut client, "k", 1000, &"v".repeat(8000)).await;
+    let deleted = client.delete("k", Some(DeleteOptions::new().with_prefix())).await.unwrap();
+    let line = format!("watch k --prefix --prev-kv --rev {}", deleted.header().unwrap().revision());
+
+    let mut watch = RunningWatch::start(&server, &line);
+    for index in 0..1000 {
+        let key = format!("k{index:05}");
+        watch.expect(&["DELETE", &key, &"v".repeat(8000), &key, ""]).await;
+        if index == 0 {
+            server.kill();
+            server.start_again().await;
+        }
+    }
+
+    server.run("put k end").unwrap();
+    watch.expect(&["PUT", "k", "end"]).await;
+}
+
+#[tokio::test]
+async fn a_closed_pipe_ends_a_quiet_watch() {
+    let (server, mut client) = connected(&[]).await;
+    client.put("a", "x", None).await.unwrap();
+    let mut watch = RunningWatch::start(&server, "watch a --rev 2 -o json");
+    let event: serde_json::Value = serde_json::from_str(&watch.next().await).unwrap();
+    assert!(event["type"] == "PUT" && event["value"] == "x" && event["mod_revision"] == 2, "{event}");
+
+    drop(watch.lines);
+    assert_eq!(end_of(watch.child).await, (Some(141), String::new()));
+}
+
+#[tokio::test]
+async fn a_watch_fails_rather_than_skip_compacted_changes() {
+    let (server, mut client) = connected(&[]).await;
+    fill(&mut client, "a", 300, "v").await;
+    client.compact(4, None).await.unwrap();
+
+    server.client_command("watch a --prefix --rev 2").run().check_refusal("compacted up to 4");
+    server.client_command("watch b a").run().check_refusal("range is empty");
+}
+
+#[tokio::test]
+async fn a_watch_fails_if_the_store_goes_back() {
+    let mut server = Server::start(&[]).await;
+    Client::connect([server.url()], None).await.unwrap().put("a", "x", None).await.unwrap();
+    let mut watch = RunningWatch::start(&server, "watch a --rev 2");
+    watch.expect(&["PUT", "a", "x"]).await;
+
+    server.kill();
+    std::fs::remove_dir_all(server.data()).unwrap();
+    server.start_again().await;
+    let (code, said) = end_of(watch.child).await;
+    assert!(code == Some(1) && said.contains("went back from revision 2 to 1"), "{code:?}: {said}");
+}

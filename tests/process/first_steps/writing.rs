@@ -1,0 +1,115 @@
+//! `sternpost put` and `sternpost del`.
+
+use std::fs::File;
+
+use kit::support::program::{Run, sternpost};
+use kit::support::server::Server;
+
+use super::{check, connected, fill, guarded};
+
+#[tokio::test]
+async fn a_key_is_written_read_and_deleted() {
+    let server = Server::start(&[]).await;
+    check(&server, "put colour blue", "OK\n");
+    check(&server, "put colour -7 --prev-kv", "OK\ncolour\nblue\n");
+    assert_eq!(sternpost(&format!("--endpoints {} get colour", server.url())).run().printed(), "colour\n-7\n");
+
+    check(&server, "del colour --prev-kv", "1\ncolour\n-7\n");
+    check(&server, "del colour", "0\n");
+    check(&server, "get colour", "");
+}
+
+#[tokio::test]
+async fn standard_input_is_stored_exactly_unless_it_is_empty() {
+    let server = Server::start(&[]).await;
+    let file = server.scratch().join("value");
+    std::fs::write(&file, b"\xff\x1b\n").unwrap();
+    server.client_command("put a").stdin(File::open(file).unwrap()).run().check(0, "OK");
+
+    server.client_command("put a").run().check_refusal("no value");
+    assert_eq!(server.client_command("get a --print-value-only").output().unwrap().stdout, b"\xff\x1b\n\n");
+}
+
+#[tokio::test]
+async fn a_conflict_writes_nothing_and_names_the_revision() {
+    let (server, mut client) = connected(&[]).await;
+    server.client_command("put a 1 --if-revision 5").run().check(3, "a does not exist");
+    check(&server, "put a 1 --if-revision 0", "OK\n");
+    server.client_command("put a 2 --if-revision 0").run().check(3, "a is at revision 2");
+    check(&server, "put a 3 --if-revision 2 --prev-kv", "OK\na\n1\n");
+
+    server.client_command("put a 4 --if-revision 2 --ttl 1h").run().check(3, "a is at revision 3");
+    check(&server, "get a", "a\n3\n");
+    assert!(client.leases().await.unwrap().leases().is_empty());
+}
+
+#[tokio::test]
+async fn a_ttl_becomes_a_lease_that_other_keys_can_share() {
+    let (server, mut client) = connected(&[]).await;
+    check(&server, "put a 1 --ttl 2h", "OK\n");
+    let lease = client.get("a", None).await.unwrap().kvs()[0].lease();
+    assert_eq!(client.lease_time_to_live(lease, None).await.unwrap().granted_ttl(), 7200);
+
+    check(&server, &format!("put b 1 --lease {lease:x}"), "OK\n");
+    check(&server, "put b 2 --ignore-lease", "OK\n");
+    assert!(server.run("get b -o json").unwrap().contains(&format!(r#""lease":"{lease:x}""#)));
+    client.lease_revoke(lease).await.unwrap();
+    check(&server, "get a --from-key", "");
+}
+
+#[tokio::test]
+async fn a_prefix_is_deleted_in_pieces_and_the_named_undo_restores_it() {
+    let (server, mut client) = connected(&[]).await;
+    fill(&mut client, "a/", 250, "v").await;
+    fill(&mut client, "a0", 1, "v").await;
+
+    let ended = server.client_command("del a/ --prefix --batch-size 100").run();
+    let undo = format!("undo --deleted --since 5 --prefix a/ --endpoints {}", server.url());
+    assert_eq!(ended.stderr, format!("sternpost: to undo: sternpost {undo}\n"));
+    assert_eq!(ended.printed(), "250\n");
+    let rest = client.get("a000000", None).await.unwrap();
+    assert_eq!((rest.count(), rest.header().unwrap().revision()), (1, 8));
+
+    sternpost(&format!("{undo} --yes")).run().check(0, "wrote 250 keys");
+    check(&server, "get a/ --prefix --count-only", "250\n");
+}
+
+#[tokio::test]
+async fn a_deletion_that_is_too_large_names_the_flag_for_pieces() {
+    let (server, mut client) = connected(&[]).await;
+    for index in 0..65 {
+        client.put(format!("k{index}"), vec![0; 1 << 20], None).await.unwrap();
+    }
+
+    server.client_command("del k --prefix --prev-kv").run().check_refusal("--batch-size");
+    check(&server, "del k --prefix --batch-size 10", "65\n");
+}
+
+#[tokio::test]
+async fn users_are_held_to_their_keys_and_no_password_is_repeated() {
+    let server = guarded().await;
+    for line in ["put b 1", "put b 1 --if-revision 0", "get b", "del b", "watch b"] {
+        server.client_command(line).run().check_refusal("give --user");
+        server.client_command(&format!("{line} --user ann:secret")).run().check_refusal("permission denied");
+    }
+
+    check(&server, "put ann/a 1 --user ann:secret", "OK\n");
+    let ended = server.client_command("del ann/ --prefix --user ann:secret").run();
+    assert!(ended.stderr.ends_with(" --user ann\n") && ended.stdout == "1\n", "{ended:?}");
+}
+
+#[tokio::test]
+async fn doubtful_command_lines_are_refused() {
+    let server = Server::start(&[]).await;
+    for (line, part) in [
+        ("del a b", "--range"),
+        ("del a --prefix --batch-size 0", "--batch-size"),
+        ("get a b --prefix", "cannot be used with"),
+        ("put a 1 --ttl 0", "positive"),
+        ("put a 1 --ttl 1500ms", "whole seconds"),
+        ("put a 1 --ttl 5s --lease 1", "cannot be used with"),
+        ("watch", "<KEY>"),
+    ] {
+        server.client_command(line).run().check(2, part);
+    }
+}
