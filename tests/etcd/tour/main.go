@@ -39,7 +39,12 @@ func main() {
 	falsify := flag.Bool("falsify", false, "alter one output of Sternpost: the run must fail")
 	filter := flag.String("only", "", "run only the groups whose name contains this `text`")
 	seed := flag.Uint64("seed", servers.DefaultSeed(), "draws the output that the proof and -falsify alter")
+	commands := flag.Bool("commands", false, "compare sternpost put, get, del and watch with etcdctl instead")
 	flag.Parse()
+	run := runAll
+	if *commands {
+		tour, run = []group{{"commands", commandSteps()}}, runCommands
+	}
 	tour = slices.DeleteFunc(tour, func(g group) bool { return !strings.Contains(g.name, *filter) })
 	if *three {
 		// These print addresses and the leader, or change the members.
@@ -58,7 +63,7 @@ func main() {
 	began := time.Now()
 	ctx, cancel := context.WithTimeout(context.Background(), wallLimit)
 	defer cancel()
-	all, err := runAll(ctx)
+	all, err := run(ctx)
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "tour:", err)
 		os.Exit(1)
@@ -91,7 +96,7 @@ func main() {
 	if !prove(random, all) {
 		failures++
 	}
-	if *filter == "" && !*three && len(all) < floor {
+	if *filter == "" && !*three && !*commands && len(all) < floor {
 		fmt.Printf("tour: %d comparisons are fewer than %d\n", len(all), floor)
 		failures++
 	}

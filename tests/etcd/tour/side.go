@@ -35,6 +35,9 @@ type side struct {
 	all    servers.Members
 	member string   // the id, for {member}
 	leases []string // as granted, for {lease1}, ...
+
+	// ownCommands makes the program sternpost the client, in place of etcdctl.
+	ownCommands bool
 }
 
 // result is what a step gave, after `normal`.
@@ -163,8 +166,12 @@ func (s *side) run(ctx context.Context, st step, format string) (result, error) 
 	}
 	ctx, cancel := context.WithTimeout(ctx, stepLimit)
 	defer cancel()
+	client := os.Getenv("ETCDCTL_BINARY")
+	if s.ownCommands {
+		client = os.Getenv("STERNPOST_BINARY")
+	}
 	// Flags come right after the command's name: what follows "--" is not read as flags.
-	cmd := exec.CommandContext(ctx, os.Getenv("ETCDCTL_BINARY"), append(append(words[:1:1], flags...), words[1:]...)...)
+	cmd := exec.CommandContext(ctx, client, append(append(words[:1:1], flags...), words[1:]...)...)
 	if i := subcommand(words); i > 0 {
 		cmd.Args = append([]string{cmd.Args[0]}, append(append(words[:i+1:i+1], flags...), words[i+1:]...)...)
 	}
