@@ -76,8 +76,9 @@ impl WiredNode {
         let quota_bytes = wiring::quota_bytes(settings);
         state.metrics.state_log.look(keyspace, quota_bytes);
         tokio::spawn(report::run(keyspace.clone(), quota_bytes, Arc::clone(&state.metrics), stop.subscribe()));
-        compactor::start(keyspace, wiring::upkeep(settings), Arc::clone(&state.metrics), retention);
-        tokio::spawn(full_store::run(keyspace.clone(), Arc::clone(&state.metrics), stop.subscribe()));
+        let upkeep = wiring::upkeep(settings);
+        compactor::start(keyspace, upkeep, Arc::clone(&state.metrics), retention);
+        tokio::spawn(full_store::run(keyspace.clone(), upkeep.early, Arc::clone(&state.metrics), stop.subscribe()));
         if let Some(interval) = settings.scrub_interval {
             tokio::spawn(scrub::run(keyspace.clone(), interval, Arc::clone(&state.metrics), stop.subscribe()));
         }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rpc_node::metrics::{FullCause, FullStore, Metrics};
-use storage::upkeep::RefusedPuts;
+use storage::upkeep::{EarlyCompaction, RefusedPuts};
 use storage::{Error, Key, KeyRange, Keyspace, Revision, SpaceUse};
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
@@ -27,14 +27,14 @@ const REVISIONS_SHARE: u64 = 8;
 const OTHERS_SHARE: u64 = 3;
 
 /// Keeps `SpaceMetrics::full_store` up to date until `stop` turns true.
-pub async fn run(keyspace: Keyspace, metrics: Arc<Metrics>, mut stop: watch::Receiver<bool>) {
+pub async fn run(keyspace: Keyspace, early: EarlyCompaction, metrics: Arc<Metrics>, mut stop: watch::Receiver<bool>) {
     tokio::select! {
-        () = follow(&keyspace, &metrics) => {}
+        () = follow(&keyspace, early, &metrics) => {}
         _ = stop.wait_for(|stop| *stop) => {}
     }
 }
 
-async fn follow(keyspace: &Keyspace, metrics: &Metrics) {
+async fn follow(keyspace: &Keyspace, early: EarlyCompaction, metrics: &Metrics) {
     let mut full_looks = 0_u32;
     let mut counted_at: Option<Instant> = None;
     let mut has_logged_refusal = false;
@@ -58,6 +58,13 @@ async fn follow(keyspace: &Keyspace, metrics: &Metrics) {
         }
 
         match find_cause(keyspace, &space, refused).await {
+            // The server frees those by itself.
+            Ok(FullCause::Revisions(_))
+                if refused.is_none()
+                    && step(keyspace, move |keyspace| early.applies_to(keyspace)).await == Ok(true) =>
+            {
+                metrics.space.set_full_store(None);
+            }
             Ok(cause) => {
                 let full_store = FullStore { by_volume: space.limit.by_volume, cause };
                 if is_first_refusal || has_other_subject(&full_store, metrics) {

@@ -14,6 +14,7 @@ use crate::api::types::Revision;
 use crate::base::{KeptHistory, Snapshot};
 use crate::engine::history_losses::HistoryLosses;
 use crate::engine::holds::{RevisionHold, RevisionHolds};
+use crate::engine::space::DiskUse;
 
 /// The state of the sweep, and all reasons to hold it back.
 #[derive(Debug)]
@@ -260,14 +261,15 @@ impl Retention {
     }
 
     /// The history that must go next. None must while the count includes versions that are about to go.
-    pub(super) fn demand(&self, shortfall: Shortfall, data_limit: u64) -> Option<Demand> {
+    pub(super) fn demand(&self, shortfall: Shortfall, disk: &DiskUse) -> Option<Demand> {
         if self.sweep_is_due() || self.count_is_due() || !self.is_in_force() {
             return None;
         }
-        self.rule(data_limit).demand(shortfall)
+        self.rule(disk).demand(shortfall)
     }
 
-    pub(super) fn rule(&self, data_limit: u64) -> HistoryRule {
-        HistoryRule::new(self.kept_bytes(), self.bytes_max(data_limit), data_limit)
+    /// The history's limit ignores other programs' files, which may go again. Its reserves follow the space that is left.
+    pub(super) fn rule(&self, disk: &DiskUse) -> HistoryRule {
+        HistoryRule::new(self.kept_bytes(), self.bytes_max(disk.steady_limit()), disk.limit().bytes)
     }
 }

@@ -176,8 +176,11 @@ mod tests {
         found
     }
 
+    /// The kind, flags and stream of a frame.
+    type FrameKey = (u8, u8, [u8; 4]);
+
     /// Kind, flags, stream and payload of each frame, without the borders between a stream's plain DATA frames.
-    fn meaning(bytes: &[u8]) -> Vec<((u8, u8, [u8; 4]), Vec<u8>)> {
+    fn meaning(bytes: &[u8]) -> Vec<(FrameKey, Vec<u8>)> {
         let mut found: Vec<(_, Vec<u8>)> = Vec::new();
         for (head, payload) in frames(bytes) {
             let key = (head.kind, head.flags, head.stream);

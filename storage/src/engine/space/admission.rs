@@ -94,7 +94,7 @@ impl Published {
             slack: self.disk.useful(),
             limit: self.disk.limit().bytes,
             pending: awaits_flush.then_some(Remedy::Flush).or_else(|| self.retention.pending_sweep()),
-            history: self.retention.rule(self.disk.steady_limit()),
+            history: self.retention.rule(&self.disk),
             compactable: self.retention.compactable,
         })
     }
@@ -102,7 +102,7 @@ impl Published {
     /// The kept history that must go next, for its limit or for puts that wait.
     pub(crate) fn history_demand(&self) -> Option<Demand> {
         let shortfall = self.awaited_space().and_then(|deficit| deficit.shortfall());
-        self.retention.demand(shortfall.unwrap_or_default(), self.disk.steady_limit())
+        self.retention.demand(shortfall.unwrap_or_default(), &self.disk)
     }
 
     /// The estimated page bytes of the changes in memory.

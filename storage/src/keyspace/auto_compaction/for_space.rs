@@ -107,7 +107,7 @@ impl SpaceCompactor {
         if let Some((_, gain)) = self.too_little.filter(|(counted, gain)| *counted == span && *gain < wanted) {
             return Ok((current, gain));
         }
-        if self.settings.early == EarlyCompaction::UnderApiserver && !keyspace.has_apiserver_compactor()? {
+        if !self.settings.early.applies_to(keyspace)? {
             return Ok((compacted, 0));
         }
 

@@ -8,6 +8,7 @@ use storage_types::SpaceUse;
 use crate::api::error::Error;
 use crate::api::reply::Shrunk;
 use crate::api::types::Revision;
+use crate::keyspace::Keyspace;
 
 /// The work of the upkeep thread.
 #[derive(Clone, Copy, Debug)]
@@ -35,6 +36,17 @@ pub enum EarlyCompaction {
     UnderApiserver,
     /// The owner has asked for automatic compaction.
     Always,
+}
+
+impl EarlyCompaction {
+    /// True if this store is compacted early. Blocks on the disk. Errors: `Io`, `Corrupt`.
+    pub fn applies_to(self, keyspace: &Keyspace) -> Result<bool, Error> {
+        match self {
+            EarlyCompaction::Never => Ok(false),
+            EarlyCompaction::UnderApiserver => keyspace.has_apiserver_compactor(),
+            EarlyCompaction::Always => Ok(true),
+        }
+    }
 }
 
 /// A step of the upkeep thread.

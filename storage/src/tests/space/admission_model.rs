@@ -1,10 +1,14 @@
 //! Seeded lives of a store near its limits, under two rules: no limit is exceeded, and a put is refused only when the data
 //! that must stay is near the data limit. That data is measured in a defragmented copy, and the limit is the documented one.
 
+use std::io;
+use std::path::Path;
+
 use super::room::*;
 use super::*;
-use crate::fs::FileSystem;
+use crate::fs::hooked::{FsHooks, HookedFs};
 use crate::fs::sim::{CrashStyle, Prng};
+use crate::fs::{FileSystem, Volume};
 
 const MIB: u64 = 1 << 20;
 /// The space that the store reserves on its volume for deleting a key, apart from the padding of its name.
@@ -34,16 +38,32 @@ struct Life {
     refusals: u64,
 }
 
+/// Reports the size of the whole volume. The simulated disk is the part that other programs leave.
+#[derive(Debug)]
+struct WholeVolume(u64);
+
+impl FsHooks for WholeVolume {
+    fn volume(&self, disk: &SimFs, path: &Path) -> io::Result<Volume> {
+        disk.volume(path).map(|left| Volume { total: left.total.max(self.0), ..left })
+    }
+
+    fn writes_in_place(&self, disk: &SimFs, path: &Path) -> bool {
+        disk.writes_in_place(path)
+    }
+}
+
 fn start(machine: &Machine, site: Site, available: u64) -> Keyspace {
     machine.disk.set_capacity(available);
-    open(machine, &Options { quota_bytes: Some(site.quota), ..Options::for_volume(site.volume) })
+    let options = Options { quota_bytes: Some(site.quota), ..Options::for_volume(site.volume) };
+    let fs = HookedFs::over(&machine.disk, WholeVolume(site.volume));
+    Keyspace::open(&dir(), options, Environment { fs, ..machine.environment() }).unwrap()
 }
 
 impl Life {
     fn new(seed: u64, site: Site) -> Life {
         let (machine, mut random) = (Machine::new(seed), Prng::new(seed));
         let keyspace = start(&machine, site, site.available);
-        keyspace.keep_history(random.chance(70).then(|| HistoryPolicy::new(Duration::MAX))).unwrap();
+        keyspace.keep_history((!seed.is_multiple_of(4)).then(|| HistoryPolicy::new(Duration::MAX))).unwrap();
         keyspace.compress_values(random.chance(50)).unwrap();
         Life { site, random, machine, keyspace, available: site.available, believed: site.available, refusals: 0 }
     }
