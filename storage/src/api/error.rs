@@ -127,7 +127,7 @@ impl Error {
         Error::Corrupt { place: place.into(), reason: reason.into() }
     }
 
-    /// The refusal of a deletion or revocation, of which only the first `keys` fit into memory.
+    /// The refusal of a deletion or revocation, of which only the first `keys` fit into memory and the free disk space.
     pub fn deletion_too_large(keys: usize) -> Error {
         Error::TooManyOps { found: usize::MAX, limit: keys }
     }
@@ -151,10 +151,9 @@ impl fmt::Display for Error {
             Error::KeyNotFound => write!(f, "a put that keeps the value or the lease met no key"),
             Error::ValueProvided => write!(f, "a put that keeps the value carries one"),
             Error::LeaseProvided => write!(f, "a put that keeps the lease carries one"),
-            Error::TooManyOps { found: usize::MAX, limit } => write!(
-                f,
-                "too many keys to delete at once: only {limit} fit into memory; delete them in smaller ranges"
-            ),
+            Error::TooManyOps { found: usize::MAX, limit } => {
+                write!(f, "too many keys to delete at once: only {limit} fit; delete them in smaller ranges")
+            }
             Error::TooManyOps { found, limit } => write!(f, "{found} operations in a transaction, {limit} allowed"),
             Error::DuplicateKey => write!(f, "a transaction puts a key twice, or puts and deletes it"),
             Error::InvalidSortOption => write!(f, "unknown sort order or target"),

@@ -283,9 +283,14 @@ impl Queue {
 
     /// Takes the renewals of leases out of turn, if more than `bytes` of commands wait.
     pub(crate) fn take_renewals_behind(&self, bytes: usize) -> Vec<Queued> {
+        self.take_renewals(bytes, bytes)
+    }
+
+    /// Takes about `bytes` of renewals out of turn, if more than `backlog` bytes of commands wait.
+    pub(crate) fn take_renewals(&self, backlog: usize, bytes: usize) -> Vec<Queued> {
         let is_renewal = |queued: &Queued| matches!(queued.command, Command::LeaseRenew(_));
         let mut inner = self.lock();
-        if inner.held || inner.end.is_some() || inner.bytes <= bytes || !inner.waiting.iter().any(is_renewal) {
+        if inner.held || inner.end.is_some() || inner.bytes <= backlog || !inner.waiting.iter().any(is_renewal) {
             return Vec::new();
         }
 

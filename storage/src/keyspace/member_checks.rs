@@ -7,6 +7,7 @@ use crate::api::error::Error;
 use crate::api::permit::ToTheEnd;
 use crate::api::request::{At, Key, KeyRange};
 use crate::api::types::{Position, Revision, RevisionPair};
+use crate::apply::txn::check_at;
 use crate::engine::fingerprints::Fingerprint;
 use crate::keyspace::Keyspace;
 use crate::keyspace::pending::Pending;
@@ -31,7 +32,9 @@ impl Keyspace {
     /// Reads up to 256 keys or about 256 KiB, from `first` on, at a revision. Blocks on the disk. Errors: `Compacted`,
     /// `Future`, `Corrupt`, `Io`.
     pub fn sample_keys(&self, first: Key, revision: Revision) -> Result<KeySample, Error> {
-        let view = self.inner.shared.view_at(At::Revision(revision.0))?;
+        // Not `view_at`: an early compaction need not spare this read.
+        let view = self.inner.shared.view();
+        check_at(At::Revision(revision.0), view.compacted, view.current)?;
         let sources = &view.sources;
         let at = RevisionPair::last_of(revision);
         let reader = RangeReader { sources, at, current: view.current, counts: None, known: None, permit: &ToTheEnd };

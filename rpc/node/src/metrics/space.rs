@@ -105,7 +105,8 @@ impl FullStore {
             if self.by_volume { ("volume", "enlarge the volume") } else { ("quota", "raise --quota-backend-bytes") };
         match &self.cause {
             FullCause::Revisions(current) => format!(
-                "old revisions fill the {limit}; run `etcdctl compact {current}`, and set --auto-compaction-retention"
+                "old revisions fill the {limit}; run `etcdctl compact {current}`; \
+                 with --auto-compaction-retention and --early-compaction, the server frees them by itself"
             ),
             FullCause::OtherFiles(bytes, total) => {
                 let [bytes, total] = [bytes, total].map(|bytes| size::text(*bytes as f64));

@@ -2,7 +2,7 @@
 //!
 //! Each deleted key is a change in `recent` until it is flushed, and a logged frame cannot be refused. So the committer
 //! counts first. Deletions that do not fit together get frames of their own, with a flush in between. A request that
-//! does not fit alone is refused. An expiry that does not fit alone is left to `staged_expiry.rs`.
+//! does not fit alone is refused, and so is one that the disk could not flush. An expiry that does not fit alone is left to `staged_expiry.rs`.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -14,11 +14,17 @@ use crate::engine::commit::staged_expiry::StagedExpiries;
 use crate::engine::commit::{Committer, answer, decode};
 use crate::engine::lease_clock::Due;
 use crate::engine::queue::Queued;
+use crate::engine::space::DiskUse;
 use crate::log::StoredFrame;
 use crate::recent::Part;
 
 /// The limit unless the caller sets one: about 3.4 million short keys.
 pub(crate) const DELETION_BYTES_DEFAULT: usize = 1 << 30;
+
+/// Flushing and sweeping a deleted key may rewrite three pages, which is so many times its memory.
+const DISK_PER_MEMORY: u64 = 48;
+/// Deletions of this size are taken however full the disk is.
+const DISK_BYTES_MIN: usize = 256 << 10;
 
 /// The pause between two checks of a flush, and of the memory that it frees.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
@@ -39,6 +45,16 @@ impl DeletionLimit {
     }
 }
 
+/// The limit that the disk sets. A revision is flushed and swept whole, and there is space for that unless other programs
+/// have left less than the size of the file or its copy.
+fn disk_limit(disk: &DiskUse) -> usize {
+    let space = disk.copy_space();
+    if space.free >= space.file.min(space.copy) {
+        return usize::MAX;
+    }
+    usize::try_from(space.free / DISK_PER_MEMORY).unwrap_or(usize::MAX).max(DISK_BYTES_MIN)
+}
+
 /// The commands and expiries of the next frame.
 struct FramePlan {
     commands: Vec<Queued>,
@@ -47,6 +63,15 @@ struct FramePlan {
     later: Vec<Queued>,
     /// The cost of the frame's deletions, if they were counted.
     bytes: usize,
+    /// The limit for that cost.
+    bytes_max: usize,
+}
+
+/// The writer of the frame that waits for a flush.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum FrameOrigin {
+    Own,
+    Peer,
 }
 
 impl Committer {
@@ -57,9 +82,10 @@ impl Committer {
             return self.batch(commands, due);
         }
 
-        let mut plan = FramePlan { commands, due: Vec::new(), later: Vec::new(), bytes: 0 };
+        let bytes_max = self.deletions.bytes_max.min(disk_limit(&self.shared.published().disk));
+        let mut plan = FramePlan { commands, due: Vec::new(), later: Vec::new(), bytes: 0, bytes_max };
         let staged = self.plan_frame(&mut plan, due)?;
-        if let Err(error) = self.flush_before_deleting(plan.bytes)? {
+        if let Err(error) = self.flush_before_deleting(plan.bytes, FrameOrigin::Own)? {
             self.hold_back(&std::mem::take(&mut plan.due));
             for queued in plan.commands.extract_if(.., |queued| queued.command.deletes_many()) {
                 self.refuse_deletion(queued, error.clone());
@@ -85,13 +111,13 @@ impl Committer {
         let counter = DeletionCounter { sources: &sources, state: &self.state };
         let fits = counter.frame_fits(&decode(stored)?.1, self.deletions.bytes_max.saturating_sub(excess))?;
         drop(sources);
-        Ok(fits || self.flush_before_deleting(usize::MAX)?.is_ok())
+        Ok(fits || self.flush_before_deleting(usize::MAX, FrameOrigin::Peer)?.is_ok())
     }
 
     /// Fills the frame with the expiries and commands that fit. Returns an expiry that needs its next stage.
     fn plan_frame(&mut self, plan: &mut FramePlan, due: &[Due]) -> Result<Option<Due>, Error> {
         let sources = self.shared.published().sources.clone();
-        let bytes_max = self.deletions.bytes_max;
+        let bytes_max = plan.bytes_max;
         let counter = DeletionCounter { sources: &sources, state: &self.state };
         let bound = counter.bound(plan.commands.iter().map(|queued| &queued.command));
         if bound <= bytes_max.saturating_sub(self.bounds.excess(sources.recent_weight())) {
@@ -131,7 +157,7 @@ impl Committer {
     fn plan_commands(&self, plan: &mut FramePlan, counter: &DeletionCounter<'_>) -> Result<(), Error> {
         let mut next = 0;
         while let Some(queued) = plan.commands.get(next) {
-            match counter.of_command(&queued.command, self.deletions.bytes_max - plan.bytes) {
+            match counter.of_command(&queued.command, plan.bytes_max - plan.bytes) {
                 Ok(DeletionCost::Fits(bytes)) => {
                     plan.bytes += bytes;
                     next += 1;
@@ -156,7 +182,7 @@ impl Committer {
     }
 
     /// Flushes earlier deletions until `bytes` more fit. The inner error is for the deletions that would wait in vain.
-    fn flush_before_deleting(&mut self, bytes: usize) -> Result<Result<(), Error>, Error> {
+    fn flush_before_deleting(&mut self, bytes: usize, origin: FrameOrigin) -> Result<Result<(), Error>, Error> {
         let mut flushed: Option<Weak<Part>> = None;
         loop {
             let (excess, frozen, is_disk_full) = {
@@ -184,11 +210,24 @@ impl Committer {
             if self.shared.queue.is_cut_off() {
                 return self.shared.failure().map_or(Ok(Err(Error::Stopped)), Err);
             }
+            if origin == FrameOrigin::Own {
+                self.commit_renewals_out_of_turn()?;
+            }
             self.pause_for_deletion();
         }
 
         flushed.iter().for_each(|part| self.await_freeing(part));
         Ok(Ok(()))
+    }
+
+    /// The flush may take longer than a lease lives.
+    fn commit_renewals_out_of_turn(&mut self) -> Result<(), Error> {
+        let mut renewals = self.shared.queue.take_renewals(0, self.bounds.batch_bytes);
+        self.refuse_late_renewals(&mut renewals);
+        while !renewals.is_empty() {
+            renewals = self.batch(renewals, &[])?;
+        }
+        Ok(())
     }
 
     /// The maintenance thread frees a flushed part after its last reader.

@@ -116,3 +116,33 @@ fn no_history_is_dropped_before_the_policy_of_this_start_is_set() {
         keyspace.close().unwrap();
     }
 }
+
+#[test]
+fn deleting_gets_a_store_out_that_is_larger_than_all_the_free_space() {
+    let (machine, options) = (Machine::new(6), Options { ballast_bytes: 6 * MIB, ..Options::standard() });
+    machine.disk.set_capacity(256 * MIB);
+    let keyspace = open(&machine, &options);
+    let name = |nth: usize| format!("/sessions/{nth:014}");
+    for first in (0..60_000).step_by(1000) {
+        let success = (first..first + 1000).map(|nth| Op::Put(put(&name(nth), [7; 60].to_vec()))).collect();
+        keyspace.txn(Txn { success, ..Txn::default() }).wait().unwrap();
+    }
+    keyspace.close().unwrap();
+
+    let keyspace = open(&machine, &options);
+    keyspace.flush().unwrap();
+    fill_the_rest(&machine);
+    await_that("the store sees the full volume", &keyspace, || keyspace.put(put("a", "")).wait().is_err());
+    let mut deleted = 0;
+    while let Err(refusal) = keyspace.delete_range(everything()).wait() {
+        let fit = refusal.deletable_keys().unwrap_or_else(|| panic!("{refusal} after {deleted} keys"));
+        let range = KeyRange::from_wire(key("/"), name(deleted + fit / 2).into());
+        deleted += keyspace.delete_range(DeleteRange { range, prev_kv: false }).wait().unwrap().deleted as usize;
+        compact_to_the_end(&keyspace);
+        keyspace.wait_swept(keyspace.revision()).unwrap();
+    }
+
+    assert!(deleted > 0);
+    compact_to_the_end(&keyspace);
+    keyspace.put(put("a", "")).wait().unwrap();
+}
