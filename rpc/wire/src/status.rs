@@ -112,7 +112,7 @@ pub fn compacted_while_sent() -> Status {
 /// The open calls of a connection have used up its share of the memory. The call was not begun.
 pub fn too_many_open_calls() -> Status {
     Status::resource_exhausted(
-        "sternpost: this connection has too many open calls for the server's memory: end some, or give the server more memory or disk space",
+        "sternpost: this connection has too many open calls for the server's memory: end some, or give the server more memory",
     )
 }
 
@@ -121,11 +121,11 @@ pub fn answer_too_large(limit: usize) -> Status {
     Status::resource_exhausted(format!("sternpost: the answer of a request that writes may take {limit} bytes"))
 }
 
-/// A deletion or revocation of which only the first `keys` fit into memory. Nothing was written.
+/// A deletion or revocation of which only the first `keys` fit into memory and the free disk space. Nothing was written.
 fn deletion_too_large(keys: usize) -> Status {
     Status::resource_exhausted(format!(
         "sternpost: too many keys to delete at once: only {keys} fit; \
-         delete them in smaller ranges, or give the server more memory"
+         delete them in smaller ranges, or give the server more memory or disk space"
     ))
 }
 

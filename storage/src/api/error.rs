@@ -19,7 +19,7 @@ pub enum Error {
     /// A put that keeps the lease carries one.
     LeaseProvided,
     /// A transaction's list is longer than the limit, or transactions are nested deeper than it allows. Or a
-    /// deletion does not fit into memory; see [`Error::deletable_keys`].
+    /// deletion does not fit; see [`Error::deletable_keys`].
     TooManyOps {
         /// The length of the longest list, or the depth; `usize::MAX` for a deletion.
         found: usize,

@@ -47,12 +47,14 @@ impl DeletionLimit {
 
 /// The limit that the disk sets. A revision is flushed and swept whole, and there is space for that unless other programs
 /// have left less than the size of the file or its copy.
-fn disk_limit(disk: &DiskUse) -> usize {
+pub(super) fn disk_limit(disk: &DiskUse) -> usize {
     let space = disk.copy_space();
-    if space.free >= space.file.min(space.copy) {
+    // A rewrite gives its copy up for a flush.
+    let free = space.free.saturating_add(disk.beside_bytes);
+    if free >= space.file.min(space.copy) {
         return usize::MAX;
     }
-    usize::try_from(space.free / DISK_PER_MEMORY).unwrap_or(usize::MAX).max(DISK_BYTES_MIN)
+    usize::try_from(free / DISK_PER_MEMORY).unwrap_or(usize::MAX).max(DISK_BYTES_MIN)
 }
 
 /// The commands and expiries of the next frame.
@@ -85,6 +87,12 @@ impl Committer {
         let bytes_max = self.deletions.bytes_max.min(disk_limit(&self.shared.published().disk));
         let mut plan = FramePlan { commands, due: Vec::new(), later: Vec::new(), bytes: 0, bytes_max };
         let staged = self.plan_frame(&mut plan, due)?;
+        if !self.has_space_for(plan.bytes, FrameOrigin::Own) {
+            let is_renewal = |queued: &mut Queued| matches!(queued.command, Command::LeaseRenew(_));
+            let renewals =
+                plan.commands.extract_if(.., is_renewal).chain(plan.later.extract_if(.., is_renewal)).collect();
+            self.commit_renewals(renewals)?;
+        }
         if let Err(error) = self.flush_before_deleting(plan.bytes, FrameOrigin::Own)? {
             self.hold_back(&std::mem::take(&mut plan.due));
             for queued in plan.commands.extract_if(.., |queued| queued.command.deletes_many()) {
@@ -181,19 +189,31 @@ impl Committer {
         answer(queued, Err(error));
     }
 
+    /// True if deletions of so many bytes fit beside the changes in memory. Another member's frame cannot be kept from the disk.
+    fn has_space_for(&self, bytes: usize, origin: FrameOrigin) -> bool {
+        let head = self.shared.published();
+        let weight = head.sources.recent_weight();
+        let excess = self.bounds.excess(weight);
+
+        let fits_memory = excess == 0 || excess.saturating_add(bytes) <= self.deletions.bytes_max;
+        let fits_disk = origin == FrameOrigin::Peer
+            || weight <= DISK_BYTES_MIN
+            || weight.saturating_add(bytes) <= disk_limit(&head.disk);
+        bytes == 0 || (fits_memory && fits_disk)
+    }
+
     /// Flushes earlier deletions until `bytes` more fit. The inner error is for the deletions that would wait in vain.
     fn flush_before_deleting(&mut self, bytes: usize, origin: FrameOrigin) -> Result<Result<(), Error>, Error> {
         let mut flushed: Option<Weak<Part>> = None;
         loop {
-            let (excess, frozen, is_disk_full) = {
-                let head = self.shared.published();
-                let frozen = head.sources.frozen.as_ref().map(Arc::downgrade);
-                (self.bounds.excess(head.sources.recent_weight()), frozen, head.disk.out_of_room)
-            };
-            if bytes == 0 || excess == 0 || excess.saturating_add(bytes) <= self.deletions.bytes_max {
+            if self.has_space_for(bytes, origin) {
                 break;
             }
 
+            let head = self.shared.published();
+            let frozen = head.sources.frozen.as_ref().map(Arc::downgrade);
+            let is_disk_full = head.disk.out_of_room;
+            drop(head);
             if frozen.is_none() {
                 self.freeze_if(Some(self.state.applied.position));
                 continue;
@@ -211,7 +231,7 @@ impl Committer {
                 return self.shared.failure().map_or(Ok(Err(Error::Stopped)), Err);
             }
             if origin == FrameOrigin::Own {
-                self.commit_renewals_out_of_turn()?;
+                self.commit_renewals(self.shared.queue.take_renewals(0, self.bounds.batch_bytes))?;
             }
             self.pause_for_deletion();
         }
@@ -220,9 +240,8 @@ impl Committer {
         Ok(Ok(()))
     }
 
-    /// The flush may take longer than a lease lives.
-    fn commit_renewals_out_of_turn(&mut self) -> Result<(), Error> {
-        let mut renewals = self.shared.queue.take_renewals(0, self.bounds.batch_bytes);
+    /// Commits renewals out of turn: a flush may take longer than a lease lives.
+    fn commit_renewals(&mut self, mut renewals: Vec<Queued>) -> Result<(), Error> {
         self.refuse_late_renewals(&mut renewals);
         while !renewals.is_empty() {
             renewals = self.batch(renewals, &[])?;

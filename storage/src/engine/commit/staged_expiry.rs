@@ -14,6 +14,7 @@ use crate::api::types::{LeaseId, Position};
 use crate::apply::Reply;
 use crate::apply::command::Command;
 use crate::apply::deletion_cost::leased_key_cost;
+use crate::engine::commit::deletions::disk_limit;
 use crate::engine::commit::{Committer, answer};
 use crate::engine::lease_clock::Due;
 use crate::engine::queue::Queued;
@@ -101,7 +102,8 @@ impl Committer {
     /// The keys of one stage, and the first key of the next.
     fn keys_of_stage(&self, lease: LeaseId, start: &[u8]) -> Result<(Vec<Bytes>, Option<Bytes>), Error> {
         let sources = self.shared.published().sources.clone();
-        let bytes_max = small!(STAGE_BYTES, 1).min(self.deletions.bytes_max);
+        let bytes_max =
+            small!(STAGE_BYTES, 1).min(self.deletions.bytes_max).min(disk_limit(&self.shared.published().disk));
 
         let mut keys = Vec::new();
         let mut bytes = 0;

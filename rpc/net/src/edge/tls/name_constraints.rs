@@ -174,9 +174,18 @@ impl<'a> NameConstraints<'a> {
     }
 
     fn compared_bytes(&self, names: &[GeneralName<'_>]) -> usize {
-        let subtrees = || self.permitted.iter().chain(&self.excluded).filter(|subtree| !subtree.base.is_for_webpki());
-        let name_bytes: usize = names.iter().map(|name| name.value.len()).sum();
-        subtrees().map(|subtree| name_bytes + names.len() * subtree.whole.len()).sum()
+        let mut bytes = 0;
+        for name in names {
+            let subtrees = self.permitted.iter().chain(&self.excluded);
+            let compared = |subtree: &Subtree<'_>| {
+                if subtree.base.form == name.form { name.value.len() + subtree.whole.len() } else { 1 }
+            };
+            bytes += subtrees.map(compared).sum::<usize>();
+            if bytes > COMPARED_BYTES_MAX {
+                break;
+            }
+        }
+        bytes
     }
 
     fn check_name(&self, name: &GeneralName<'_>) -> Result<(), NameError> {
