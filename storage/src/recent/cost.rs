@@ -56,17 +56,23 @@ pub(crate) fn request_bytes(put: &Put) -> u64 {
 
 /// The estimated page bytes of a row in a small table, with a name of `name` bytes.
 pub(crate) fn small_row_bytes(name: usize) -> u64 {
-    scattered_bytes(SMALL_ROW_BYTES + name as u64)
+    scattered_bytes(name as u64, SMALL_ROW_BYTES)
 }
 
 fn put_bytes(key: u64, value: u64) -> u64 {
     let inline = if value <= INLINE_MAX_BYTES as u64 { value } else { 0 };
-    packed_bytes(key + value - inline + HISTORY_ROW_BYTES) + scattered_bytes(key + inline + INDEX_ROW_BYTES)
+    packed_bytes(key + value - inline + HISTORY_ROW_BYTES) + scattered_bytes(key, inline + INDEX_ROW_BYTES)
 }
 
 /// The page bytes of a row inserted between others. Pages are half full after a split and then fill up again.
-fn scattered_bytes(row: u64) -> u64 {
-    ((row + ROW_BYTES) * 3 / 2).max(whole_row_bytes(row))
+fn scattered_bytes(key: u64, rest: u64) -> u64 {
+    ((key + rest + ROW_BYTES) * 3 / 2).max(keyed_row_bytes(key, rest))
+}
+
+/// The page bytes of a stored row outside `history`, with its share of the branches: they hold one key for each leaf.
+pub(crate) fn keyed_row_bytes(key: u64, rest: u64) -> u64 {
+    let leaf = whole_row_bytes(key + rest);
+    leaf + leaf * key.min(PAGE_ROOM) / PAGE_ROOM
 }
 
 /// The page bytes of a stored row of `history`. A piece of a value fills the rest of its page.
@@ -80,7 +86,7 @@ fn packed_bytes(row: u64) -> u64 {
 }
 
 /// The page bytes of a row that is not split, packed among rows of its size. Larger pages are powers of two.
-pub(crate) fn whole_row_bytes(row: u64) -> u64 {
+fn whole_row_bytes(row: u64) -> u64 {
     let row = row + ROW_BYTES;
     match PAGE_ROOM / row {
         0 => row.next_power_of_two(),

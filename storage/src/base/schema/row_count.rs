@@ -31,9 +31,10 @@ pub(crate) struct RowCount {
 
 impl RowCount {
     pub(crate) fn of_row(table: TableId, key: &[u8], row: &[u8]) -> RowCount {
-        let len = (key.len() + row.len()) as u64;
-        let page_bytes =
-            if table == TableId::History { cost::history_row_bytes(len) } else { cost::whole_row_bytes(len) };
+        let page_bytes = match table {
+            TableId::History => cost::history_row_bytes((key.len() + row.len()) as u64),
+            _ => cost::keyed_row_bytes(key.len() as u64, row.len() as u64),
+        };
         let count = RowCount { page_bytes, ..RowCount::default() };
 
         match table {
