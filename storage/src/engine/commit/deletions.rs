@@ -2,7 +2,8 @@
 //!
 //! Each deleted key is a change in `recent` until it is flushed, and a logged frame cannot be refused. So the committer
 //! counts first. Deletions that do not fit together get frames of their own, with a flush in between. A request that
-//! does not fit alone is refused, and so is one that the disk could not flush. An expiry that does not fit alone is left to `staged_expiry.rs`.
+//! does not fit alone is refused, and so is one that the disk could not flush. An expiry that does not fit alone is
+//! left to `staged_expiry.rs`.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -10,6 +11,7 @@ use std::time::Duration;
 use crate::api::error::Error;
 use crate::apply::command::Command;
 use crate::apply::deletion_cost::{DeletionCost, DeletionCounter};
+use crate::base::COMMIT_BYTES;
 use crate::engine::commit::staged_expiry::StagedExpiries;
 use crate::engine::commit::{Committer, answer, decode};
 use crate::engine::lease_clock::Due;
@@ -46,15 +48,19 @@ impl DeletionLimit {
 }
 
 /// The limit that the disk sets. A revision is flushed and swept whole, and there is space for that unless other programs
-/// have left less than the size of the file or its copy.
+/// have taken the reserves.
 pub(super) fn disk_limit(disk: &DiskUse) -> usize {
     let space = disk.copy_space();
     // A rewrite gives its copy up for a flush.
     let free = space.free.saturating_add(disk.beside_bytes);
-    if free >= space.file.min(space.copy) {
+    let has_reserves = free.saturating_add(space.file) >= 2 * (space.copy + disk.deletions);
+    if has_reserves && free >= space.file.min(space.copy) {
         return usize::MAX;
     }
-    usize::try_from(free / DISK_PER_MEMORY).unwrap_or(usize::MAX).max(DISK_BYTES_MIN)
+
+    // No commit rewrites more than the whole file, and a deletion's own rows take at most twice its memory.
+    let beside_file = free.saturating_sub(space.file + COMMIT_BYTES) / 2;
+    usize::try_from(beside_file.max(free / DISK_PER_MEMORY)).unwrap_or(usize::MAX).max(DISK_BYTES_MIN)
 }
 
 /// The commands and expiries of the next frame.

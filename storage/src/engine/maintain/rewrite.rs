@@ -36,8 +36,8 @@ pub(crate) struct RewriteRun {
     /// The replaced base, kept until its last reader is gone. Releasing a large file is slow, and on this thread it
     /// delays no request.
     old: Option<Arc<Base>>,
-    /// The last rewrite failed. Until one succeeds, rewrites start only on request.
-    gave_up: bool,
+    /// The spare space when the last rewrite failed. Until there is more, rewrites start only on request.
+    failed_with: Option<u64>,
     /// The size of base before values were carried or recoded for a requested rewrite.
     bytes_asked: Option<u64>,
 }
@@ -63,7 +63,9 @@ impl RewriteRun {
     pub(crate) fn saves_room(&self, head: &Published, flush_is_stuck: bool) -> bool {
         let space = head.disk.copy_space();
         let space = CopySpace { flush: if flush_is_stuck { u64::MAX } else { space.flush }, ..space };
-        self.running.is_none() && !self.gave_up && space.is_last_chance(head.disk.useful())
+        let may_succeed =
+            self.failed_with.is_none_or(|spare| spare_bytes(head) > spare.saturating_add(head.disk.useful()));
+        self.running.is_none() && may_succeed && space.is_last_chance(head.disk.useful())
     }
 
     /// The disk bytes of the copy and of the replaced base.
@@ -106,7 +108,7 @@ impl RewriteRun {
         match obstacle.map_or_else(|| Rewrite::begin(&base), |error| Err(base.shrink_error(error))) {
             Ok(rewrite) => self.running = Some(Running { rewrite, bytes_before, owed: 0 }),
             Err(error) => {
-                self.gave_up = true;
+                self.failed_with = Some(spare_bytes(&shared.published()));
                 shared.rewrites.answer_all(&Err(error));
             }
         }
@@ -131,7 +133,7 @@ impl RewriteRun {
     pub(crate) fn abandon(&mut self, shared: &Shared, error: Error) {
         if let Some(running) = self.running.take() {
             running.rewrite.abandon();
-            self.gave_up = true;
+            self.failed_with = Some(spare_bytes(&shared.published()));
             shared.rewrites.answer_all(&Err(error));
         }
     }
@@ -151,14 +153,14 @@ impl RewriteRun {
         });
         match taken {
             Ok(Ok(shrunk)) => {
-                self.gave_up = false;
+                self.failed_with = None;
                 self.old = Some(old);
                 shared.rewrites.answer_all(&Ok(shrunk));
                 Ok(())
             }
             Ok(Err(fatal)) => Err(fatal),
             Err(error) => {
-                self.gave_up = true;
+                self.failed_with = Some(spare_bytes(&shared.published()));
                 shared.rewrites.answer_all(&Err(error));
                 Ok(())
             }
@@ -186,4 +188,10 @@ impl RewriteRun {
         }
         shared.rewrites.answer_all(&Err(Error::NoRoomToShrink { needed, free }));
     }
+}
+
+/// The free space that a copy of base would leave.
+fn spare_bytes(head: &Published) -> u64 {
+    let space = head.disk.copy_space();
+    space.free.saturating_add(head.disk.beside_bytes).saturating_sub(space.copy)
 }

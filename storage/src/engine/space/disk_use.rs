@@ -31,7 +31,7 @@ pub(crate) struct DiskUse {
     /// The count of the flushed data.
     pub(crate) in_use: u64,
     /// The growth of `in_use` if every key were deleted.
-    deletions: u64,
+    pub(crate) deletions: u64,
     /// The part of `in_use` that deletions take.
     deleted: u64,
     /// The store is compacted to its current revision.

@@ -144,5 +144,6 @@ fn deleting_gets_a_store_out_that_is_larger_than_all_the_free_space() {
 
     assert!(deleted > 0);
     compact_to_the_end(&keyspace);
+    await_no_alarm(&keyspace);
     keyspace.put(put("a", "")).wait().unwrap();
 }
