@@ -25,7 +25,7 @@ pub(crate) const DELETION_BYTES_DEFAULT: usize = 1 << 30;
 
 /// Flushing and sweeping a deleted key may rewrite three pages, which is so many times its memory.
 const DISK_PER_MEMORY: u64 = 48;
-/// Deletions of this size are taken however full the disk is.
+/// Deletions of this size are taken however full the disk is, while flushes succeed.
 const DISK_BYTES_MIN: usize = 256 << 10;
 
 /// The pause between two checks of a flush, and of the memory that it frees.
@@ -237,7 +237,9 @@ impl Committer {
                 return self.shared.failure().map_or(Ok(Err(Error::Stopped)), Err);
             }
             if origin == FrameOrigin::Own {
-                self.commit_renewals(self.shared.queue.take_renewals(0, self.bounds.batch_bytes))?;
+                let mut renewals = self.shared.queue.take_renewals(0, self.bounds.batch_bytes);
+                self.refuse_late_renewals(&mut renewals);
+                self.commit_renewals(renewals)?;
             }
             self.pause_for_deletion();
         }
@@ -248,7 +250,6 @@ impl Committer {
 
     /// Commits renewals out of turn: a flush may take longer than a lease lives.
     fn commit_renewals(&mut self, mut renewals: Vec<Queued>) -> Result<(), Error> {
-        self.refuse_late_renewals(&mut renewals);
         while !renewals.is_empty() {
             renewals = self.batch(renewals, &[])?;
         }

@@ -107,6 +107,7 @@ impl Maintenance<'_> {
             }
             self.free_parts();
             self.end_holds();
+            self.rewrite.note_space(self.shared);
             let let_go = self.rewrite.let_go(self.shared);
             if let_go && self.shared.published().disk.beside_bytes > self.rewrite.bytes() {
                 // The old base's space is free now. Refill the ballast before other programs take it.

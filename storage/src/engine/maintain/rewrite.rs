@@ -36,7 +36,7 @@ pub(crate) struct RewriteRun {
     /// The replaced base, kept until its last reader is gone. Releasing a large file is slow, and on this thread it
     /// delays no request.
     old: Option<Arc<Base>>,
-    /// The spare space when the last rewrite failed. Until there is more, rewrites start only on request.
+    /// The least spare space since the last rewrite failed. Until there is more, rewrites start only on request.
     failed_with: Option<u64>,
     /// The size of base before values were carried or recoded for a requested rewrite.
     bytes_asked: Option<u64>,
@@ -66,6 +66,11 @@ impl RewriteRun {
         let may_succeed =
             self.failed_with.is_none_or(|spare| spare_bytes(head) > spare.saturating_add(head.disk.useful()));
         self.running.is_none() && may_succeed && space.is_last_chance(head.disk.useful())
+    }
+
+    /// Takes a new measurement. The one before a failure may not have shown the shortage yet.
+    pub(crate) fn note_space(&mut self, shared: &Shared) {
+        self.failed_with = self.failed_with.map(|spare| spare.min(spare_bytes(&shared.published())));
     }
 
     /// The disk bytes of the copy and of the replaced base.
