@@ -153,9 +153,10 @@ impl Life {
             must_stay + put_bytes >= limit / 100 * 85,
             "{must_stay} + {put_bytes} of {limit} are refused at {site:?}"
         );
-        // A file has some blocks to spare.
+        // A file has some blocks to spare, and the count is less exact for long keys.
         let used = self.keyspace.status().used_bytes;
-        assert!(must_stay <= used + used / 4 + MIB, "{must_stay} bytes count as {used} at {site:?}");
+        let margin = used / 4 + used * site.padding / 4096 + MIB;
+        assert!(must_stay <= used + margin, "{must_stay} bytes count as {used} at {site:?}");
         self.refusals += 1;
     }
 
