@@ -169,6 +169,9 @@ impl KeptLife<'_> {
                 self.keyspace.rest();
                 self.machine = self.machine.after_power_cut(CrashStyle::Sectors);
                 self.keyspace = open(&self.machine);
+                // Nothing ages before a start has its policy.
+                self.keyspace.keep_history(Some(self.policy.clone())).unwrap();
+                self.keyspace.give_turn();
             }
             73..80 => self.keyspace.freeze(),
             _ => self.turn_with_power_cuts(),
