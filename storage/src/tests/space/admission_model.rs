@@ -153,10 +153,9 @@ impl Life {
             must_stay + put_bytes >= limit / 100 * 85,
             "{must_stay} + {put_bytes} of {limit} are refused at {site:?}"
         );
-        // A file has some blocks to spare, and the count is less exact for long keys.
+        // A file has some blocks to spare.
         let used = self.keyspace.status().used_bytes;
-        let margin = used / 4 + used * site.padding / 4096 + MIB;
-        assert!(must_stay <= used + margin, "{must_stay} bytes count as {used} at {site:?}");
+        assert!(must_stay <= used + used / 4 + MIB, "{must_stay} bytes count as {used} at {site:?}");
         self.refusals += 1;
     }
 
