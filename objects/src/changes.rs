@@ -1,13 +1,12 @@
 //! The fields in which two values differ.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
-use std::time::Duration;
 
 use serde_json::Value;
-use similar::TextDiff;
 
 use crate::authors::{self, PathClaims};
 use crate::limits::{Allowance, CHANGES_BYTES_MAX, DIFF_LINES_MAX, length_and_hash, tree_bytes};
+use crate::line_diff::unified_diff;
 use crate::text::{escaped_json, escaped_line, escaped_text};
 use crate::value::ReadableValue;
 
@@ -16,8 +15,6 @@ const ECHOES: [&str; 2] =
     ["metadata.generation", "metadata.annotations.kubectl.kubernetes.io/last-applied-configuration"];
 /// The bytes in memory of a changed field, without its path and its values.
 const FIELD_BYTES: usize = 256;
-/// After this time a diff of texts is still right, but no longer the shortest.
-const PATIENCE: Duration = Duration::from_millis(200);
 
 /// One field that differs.
 #[derive(Clone, Debug, PartialEq)]
@@ -213,11 +210,7 @@ impl FieldChange {
         if old.lines().count() + new.lines().count() > DIFF_LINES_MAX {
             return Some(vec![format!("-{}", length_and_hash(old)), format!("+{}", length_and_hash(new))]);
         }
-        let old = escaped_text(old);
-        let new = escaped_text(new);
-        let diff = TextDiff::configure().timeout(PATIENCE).diff_lines(&old, &new);
-        let diff = diff.unified_diff().context_radius(1).missing_newline_hint(false).to_string();
-        Some(diff.lines().map(str::to_owned).collect())
+        Some(unified_diff(&escaped_text(old), &escaped_text(new)))
     }
 
     /// The change for a terminal: `path: old -> new`, or the path and a diff.

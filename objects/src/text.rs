@@ -38,8 +38,18 @@ fn escaped(bytes: &[u8], kept: &str) -> String {
 
 /// JSON, on one line or indented, with every unsafe character as `\uXXXX`. Megabytes of indentation are left out.
 pub fn escaped_json(value: &Value, indented: bool) -> String {
+    with_json_escapes(&if indented && can_be_indented(value) { format!("{value:#}") } else { value.to_string() })
+}
+
+/// The same for the text of valid JSON, on one line. Its numbers and the order of its members stay as they are.
+pub fn escaped_json_text(json: &str) -> String {
+    // No JSON string contains these three.
+    with_json_escapes(&json.split(['\n', '\r', '\t']).map(str::trim_ascii).collect::<String>())
+}
+
+fn with_json_escapes(json: &str) -> String {
     let mut out = String::new();
-    for letter in if indented && can_be_indented(value) { format!("{value:#}") } else { value.to_string() }.chars() {
+    for letter in json.chars() {
         if is_unsafe(letter) && letter != '\n' {
             out.push_str(&format!("\\u{:04x}", u32::from(letter)));
         } else {

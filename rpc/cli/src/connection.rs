@@ -17,6 +17,8 @@ use crate::password_prompt;
 const DEFAULT_ENDPOINT: &str = "127.0.0.1:2379";
 /// The time that each endpoint gets for its first answer.
 pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// The part of that time for which a lone endpoint may refuse connections: a script may have just started its server.
+const START_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(super) fn arguments() -> [Arg; 8] {
     let flag = |name: &'static str, variable: &'static str, value: &'static str| {
@@ -100,9 +102,15 @@ pub(super) async fn connect(matches: &ArgMatches) -> Result<(PastClient, ChosenE
     let login = login(matches)?;
     let token = text(matches, "auth-jwt-token").map(str::parse).transpose();
     let token = token.map_err(|_| "--auth-jwt-token has characters that no token has")?;
+
+    let mut targets = targets(matches)?;
+    if let [only] = targets.as_mut_slice() {
+        only.start_deadline += START_TIMEOUT;
+    }
+
     let mut failures = Vec::new();
     let mut chosen = None;
-    for target in targets(matches)? {
+    for target in targets {
         let answer = target.probe(CONNECT_TIMEOUT).await;
         let Ok(answer) = answer.map_err(|failure| failures.push(failure)) else { continue };
         let has_leader = answer.has_leader();
@@ -155,6 +163,8 @@ impl ChosenEndpoint {
             "log in with --user NAME:PASSWORD"
         } else if refusal.message() == status::login_failed().message() {
             "check --user and --password, or ETCDCTL_USER and ETCDCTL_PASSWORD"
+        } else if status::is_request_too_large(refusal) {
+            "the server's --max-request-bytes sets the limit"
         } else if status::is_corruption(refusal) {
             "if the server's log names a key, `sternpost forget KEY` removes its corrupt version; otherwise choose fewer \
              keys, and run `sternpost verify`. A server of 0.3.0 or earlier cannot name or skip a corrupt version"

@@ -1,9 +1,9 @@
 //! Opens a connection to one endpoint, in the clear or with TLS.
 
-use std::io;
+use std::io::{self, ErrorKind};
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use axum::body::{Body, to_bytes};
 use bytes::Bytes;
@@ -26,6 +26,8 @@ use crate::handshake_failure;
 
 /// How long a server may take to accept a later connection, and to answer a ping.
 const PING_PATIENCE: Duration = Duration::from_secs(10);
+/// The pause before the next attempt to reach a server that may be starting.
+const START_PAUSE: Duration = Duration::from_millis(20);
 /// The longest page that is read, in bytes.
 const PAGE_BYTES_MAX: usize = 4096;
 /// The preface of HTTP/2, and empty settings.
@@ -57,6 +59,8 @@ pub(super) struct Target {
     socket: Option<PathBuf>,
     tls: Option<Arc<ClientConfig>>,
     trust: Trust,
+    /// Until then, a refused connection is tried again.
+    pub(super) start_deadline: Instant,
 }
 
 /// A page, and the connection that brought it.
@@ -108,7 +112,7 @@ impl Target {
             return Err(format!("{name}: the port is not a number up to 65535"));
         }
         let tls = encrypts.then(|| config(&name, trust).map(Arc::new)).transpose()?;
-        Ok(Target { name, uri, socket, tls, trust: trust.clone() })
+        Ok(Target { name, uri, socket, tls, trust: trust.clone(), start_deadline: Instant::now() })
     }
 
     /// Connects and asks for a page. Any answer shows that the server has accepted us. The error is one line.
@@ -156,13 +160,24 @@ impl Target {
 
     async fn open(&self) -> Result<Box<dyn Duplex>, String> {
         let host = self.uri.host().unwrap_or_default().trim_matches(['[', ']']);
-        let stream = self.open_socket(host).await;
+        let stream = self.await_socket(host).await;
         let stream = stream.map_err(|error| format!("{error}: check --endpoints, and whether the server runs"))?;
         let Some(config) = &self.tls else { return Ok(stream) };
         let name = ServerName::try_from(host.to_owned()).map_err(|error| format!("{host}: {error}"))?;
         match TlsConnector::from(Arc::clone(config)).connect(name, stream).await {
             Ok(stream) => Ok(Box::new(stream)),
             Err(error) => Err(handshake_failure::explain(&error, &self.trust)),
+        }
+    }
+
+    async fn await_socket(&self, host: &str) -> io::Result<Box<dyn Duplex>> {
+        let is_absent = |error: &io::Error| matches!(error.kind(), ErrorKind::ConnectionRefused | ErrorKind::NotFound);
+        loop {
+            match self.open_socket(host).await {
+                Err(error) if is_absent(&error) && Instant::now() < self.start_deadline => {}
+                opened => return opened,
+            }
+            tokio::time::sleep(START_PAUSE).await;
         }
     }
 
@@ -231,4 +246,26 @@ fn config(endpoint: &str, trust: &Trust) -> Result<ClientConfig, String> {
 /// The cause that says something.
 pub(super) fn innermost(error: &dyn std::error::Error) -> String {
     error.source().map_or_else(|| error.to_string(), innermost)
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "tests")]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_server_that_starts_before_the_deadline_is_reached() {
+        let directory = tempfile::tempdir().unwrap();
+        let socket = directory.path().join("socket");
+        let mut target =
+            Target::new(&format!("unix://{}", socket.display()), &Trust { cacert: None, own: None }).unwrap();
+        assert!(target.open().await.is_err());
+
+        target.start_deadline += Duration::from_secs(600);
+        let start = async {
+            tokio::task::yield_now().await;
+            tokio::net::UnixListener::bind(&socket).unwrap()
+        };
+        assert!(tokio::join!(target.open(), start).0.is_ok());
+    }
 }

@@ -119,19 +119,27 @@ pub(super) fn client_urls<'a>(settings: &Settings, bound: impl Iterator<Item = &
 }
 
 /// Logs the first command to try, and where the web UI is or how to turn it on.
-pub(super) fn first_steps<'a>(mut bound: impl Iterator<Item = &'a Endpoint> + Clone) {
+pub(super) fn first_steps<'a>(settings: &Settings, mut bound: impl Iterator<Item = &'a Endpoint> + Clone) {
     let web_ui = match bound.clone().find(|endpoint| endpoint.serves == Serves::Ui) {
         Some(endpoint) => format!("the web UI is at {endpoint}"),
         None => "--listen-ui-urls http://127.0.0.1:2378 turns the web UI on".to_owned(),
     };
 
+    let advertised = client_urls(settings, bound.clone());
     let Some(endpoint) = bound.find(|endpoint| matches!(endpoint.serves, Serves::Everything | Serves::Grpc)) else {
         return;
     };
-    let flags = match endpoint.to_string().replace("//0.0.0.0:", "//127.0.0.1:").replace("//[::]:", "//[::1]:") {
-        url if url == "http://127.0.0.1:2379" => String::new(),
-        url if endpoint.tls => format!(" --endpoints {url} --cacert FILE"),
-        url => format!(" --endpoints {url}"),
+    let local_url = endpoint.to_string().replace("//0.0.0.0:", "//127.0.0.1:").replace("//[::]:", "//127.0.0.1:");
+
+    let flags = match settings.tls.as_ref().filter(|_| endpoint.tls) {
+        Some(tls) => {
+            // The certificate has the advertised name, and may lack the bound address.
+            let url = advertised.into_iter().find(|url| url.starts_with("https:")).unwrap_or(local_url);
+            let own = if tls.clients.is_some() { " --cert FILE --key FILE" } else { "" };
+            format!(" --endpoints {url} --cacert FILE{own}")
+        }
+        None if local_url == "http://127.0.0.1:2379" => String::new(),
+        None => format!(" --endpoints {local_url}"),
     };
 
     info!("try `sternpost put colour blue{flags}`; {web_ui}");

@@ -45,7 +45,7 @@ fn parts(error: &Error) -> (Code, &'static str) {
         Error::TooManyOps { .. } => (Code::InvalidArgument, "etcdserver: too many operations in txn request"),
         Error::DuplicateKey => (Code::InvalidArgument, "etcdserver: duplicate key given in txn request"),
         Error::InvalidSortOption => (Code::InvalidArgument, "etcdserver: invalid sort option"),
-        Error::RequestTooLarge { .. } => (Code::InvalidArgument, "etcdserver: request is too large"),
+        Error::RequestTooLarge { .. } => (Code::InvalidArgument, REQUEST_TOO_LARGE),
         Error::Compacted { .. } => (Code::OutOfRange, COMPACTED),
         Error::Future { .. } => (Code::OutOfRange, "etcdserver: mvcc: required revision is a future revision"),
         Error::LeaseNotFound(_) => (Code::NotFound, "etcdserver: requested lease not found"),
@@ -91,6 +91,7 @@ pub const CODE_NAMES: [&str; 17] = [
 ];
 
 const COMPACTED: &str = "etcdserver: mvcc: required revision has been compacted";
+const REQUEST_TOO_LARGE: &str = "etcdserver: request is too large";
 const CORRUPT: &str = "etcdserver: corrupt cluster";
 const STOPPED: &str = "etcdserver: server stopped";
 
@@ -176,6 +177,11 @@ pub fn is_compacted(status: &Status) -> bool {
 pub fn is_deletion_too_large(status: &Status) -> bool {
     let texts = ["too many keys to delete at once", "the answer of a request that writes"];
     status.code() == Code::ResourceExhausted && texts.iter().any(|text| status.message().contains(text))
+}
+
+/// True if a request exceeds the server's `--max-request-bytes`.
+pub fn is_request_too_large(status: &Status) -> bool {
+    status.message() == REQUEST_TOO_LARGE || status.message().starts_with("grpc: received message larger than max")
 }
 
 /// True if a reply exceeds the client's own limit, or what the server can send.

@@ -114,3 +114,22 @@ async fn a_watch_fails_if_the_store_goes_back() {
     let (code, said) = end_of(watch.child).await;
     assert!(code == Some(1) && said.contains("went back from revision 2 to 1"), "{code:?}: {said}");
 }
+
+#[tokio::test]
+async fn a_watch_fails_if_another_cluster_has_taken_the_address() {
+    let (mut other, mut client) = connected(&["--name=other", "--initial-cluster-token=other"]).await;
+    fill(&mut client, "a", 500, "other").await;
+    other.kill();
+
+    let (mut server, mut client) = connected(&[]).await;
+    client.put("a", "x", None).await.unwrap();
+    let mut watch = RunningWatch::start(&server, "watch a --prefix --rev 2");
+    watch.expect(&["PUT", "a", "x"]).await;
+
+    server.kill();
+    let mut server = server.on(other.data());
+    server.start_again().await;
+    let (code, said) = end_of(watch.child).await;
+    assert!(code == Some(1) && said.contains("the answers came from cluster"), "{code:?}: {said}");
+    assert_eq!(watch.lines.next_line().await.unwrap(), None);
+}

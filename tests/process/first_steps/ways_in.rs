@@ -1,10 +1,13 @@
 //! The server's hints: reflection, `GET /`, the start's line, and the gateway's word on base64.
 
+use std::process::Stdio;
+
 use bytes::Bytes;
 use kit::support::client::raw;
 use kit::support::page::{ask, ask_with};
 use kit::support::server::{Server, free_port};
 use prost::encoding::string;
+use tokio::io::{AsyncBufReadExt, BufReader};
 
 use super::guarded;
 
@@ -83,4 +86,29 @@ async fn the_start_names_a_command_and_the_web_ui() {
     let url = format!("http://127.0.0.1:{}", free_port());
     let server = Server::start(&["--listen-ui-urls", &url]).await;
     server.await_line(&format!("the web UI is at {url}")).await;
+}
+
+#[tokio::test]
+async fn with_tls_the_start_names_the_advertised_url_and_the_certificates() {
+    let (files, authority) = (tempfile::tempdir().unwrap(), kit::pki::Authority::new("clients"));
+    let (own, port) = (authority.server(), free_port());
+    let mut command = kit::support::program::sternpost(&format!(
+        "--listen-client-urls https://127.0.0.1:{port} --advertise-client-urls https://localhost:{port} --client-cert-auth"
+    ));
+    for (flag, pem) in [("cert-file", &own.cert), ("key-file", &own.key), ("trusted-ca-file", &authority.pem)] {
+        std::fs::write(files.path().join(flag), pem).unwrap();
+        command.arg(format!("--{flag}={flag}"));
+    }
+
+    let mut command = tokio::process::Command::from(command);
+    let mut server = command.current_dir(files.path()).stderr(Stdio::piped()).kill_on_drop(true).spawn().unwrap();
+    let mut log = BufReader::new(server.stderr.take().unwrap()).lines();
+    let mut line = String::new();
+    while !line.contains("try `") {
+        line = log.next_line().await.unwrap().unwrap_or_else(|| panic!("the server has ended: {line}"));
+    }
+    assert!(
+        line.contains(&format!("--endpoints https://localhost:{port} --cacert FILE --cert FILE --key FILE`")),
+        "{line}"
+    );
 }

@@ -1,9 +1,11 @@
 //! `sternpost put` and `sternpost del`.
 
 use std::fs::File;
+use std::process::Stdio;
 
 use kit::support::program::{Run, sternpost};
 use kit::support::server::Server;
+use rustix::process::{Pid, Signal, kill_process};
 
 use super::{check, connected, fill, guarded};
 
@@ -75,6 +77,27 @@ async fn a_prefix_is_deleted_in_pieces_and_the_named_undo_restores_it() {
 }
 
 #[tokio::test]
+async fn an_interrupted_deletion_in_pieces_names_the_undo() {
+    let (server, mut client) = connected(&[]).await;
+    fill(&mut client, "a/", 10_000, "v").await;
+    let mut command = server.client_command("del a/ --prefix --batch-size 1");
+    let deleting = command.stderr(Stdio::piped()).spawn().unwrap();
+    while client.get("a/00001", None).await.unwrap().count() > 0 {}
+
+    kill_process(Pid::from_child(&deleting), Signal::INT).unwrap();
+    let ended = deleting.wait_with_output().unwrap();
+    let said = String::from_utf8(ended.stderr).unwrap();
+    assert!(said.contains("to undo: sternpost undo --deleted --since 101 ") && said.contains("interrupted"), "{said}");
+    assert_eq!(ended.status.code(), Some(1));
+}
+
+#[tokio::test]
+async fn a_value_that_is_too_large_names_the_flag_of_the_server() {
+    let server = Server::start(&["--max-request-bytes=1000"]).await;
+    server.client_command("put a").arg("v".repeat(2000)).run().check_refusal("--max-request-bytes");
+}
+
+#[tokio::test]
 async fn a_deletion_that_is_too_large_names_the_flag_for_pieces() {
     let (server, mut client) = connected(&[]).await;
     for index in 0..65 {
@@ -102,7 +125,9 @@ async fn users_are_held_to_their_keys_and_no_password_is_repeated() {
 async fn doubtful_command_lines_are_refused() {
     let server = Server::start(&[]).await;
     for (line, part) in [
-        ("del a b", "--range"),
+        ("del a b", "not a second key"),
+        ("get a -w json", "get and watch have -o"),
+        ("get a --prefix --order DESCEND", "ascending order"),
         ("del a --prefix --batch-size 0", "--batch-size"),
         ("get a b --prefix", "cannot be used with"),
         ("put a 1 --ttl 0", "positive"),

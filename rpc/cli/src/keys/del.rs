@@ -32,8 +32,7 @@ pub(crate) fn arguments() -> Command {
         switch("prev-kv", "Print the deleted keys and values too"),
         batch_size.value_parser(value_parser!(i64).range(1..=BATCH_KEYS_MAX)).conflicts_with("prev-kv"),
     ];
-    let keys = range::arguments().map(|flag| if flag.get_id() == "RANGE_END" { flag.requires("range") } else { flag });
-    command("del", keys.into_iter().chain(own)).about("Delete a key or a range of keys").after_help(HELP)
+    command("del", range::arguments().into_iter().chain(own)).about("Delete a key or a range of keys").after_help(HELP)
 }
 
 /// What has been deleted so far.
@@ -45,11 +44,15 @@ struct DeletedKeys {
 }
 
 pub(crate) fn run(matches: &ArgMatches) -> Result<(), KeyError> {
+    if matches.contains_id("RANGE_END") && !matches.get_flag("range") {
+        return Err(KeyError::RangeUnconfirmed);
+    }
+
     session::run(matches, async |session| {
         let keys = WireRange::of(matches);
         let mut deleted = DeletedKeys::default();
         let outcome = match matches.get_one("batch-size") {
-            Some(size) => delete_in_pieces(session, keys, *size, &mut deleted).await,
+            Some(size) => until_interrupted(delete_in_pieces(session, keys, *size, &mut deleted)).await,
             None => delete(session, keys, &mut deleted).await,
         };
 
@@ -63,6 +66,15 @@ pub(crate) fn run(matches: &ArgMatches) -> Result<(), KeyError> {
         }
         outcome
     })
+}
+
+/// Turns Ctrl-C into a failure, so that the user still gets the count and the undo.
+async fn until_interrupted(deletion: impl Future<Output = Result<(), KeyError>>) -> Result<(), KeyError> {
+    tokio::select! {
+        biased;
+        Ok(()) = tokio::signal::ctrl_c() => Err(KeyError::OutcomeUnknown("interrupted".to_owned())),
+        outcome = deletion => outcome,
+    }
 }
 
 async fn delete(session: &Session<'_>, keys: WireRange, deleted: &mut DeletedKeys) -> Result<(), KeyError> {

@@ -3,6 +3,8 @@
 use std::io::{self, ErrorKind, Write};
 use std::process::ExitCode;
 
+/// The exit code of a command line that is not understood.
+const USAGE: u8 = 2;
 /// The exit code of a compare-and-swap that has lost.
 const CONFLICT: u8 = 3;
 /// The exit code that a shell shows for a process that SIGPIPE killed.
@@ -28,6 +30,11 @@ pub(crate) enum KeyError {
     Input(io::Error),
     #[error("cannot print: {0}")]
     Output(io::Error),
+    #[error(
+        "a second argument is the end of a range, not a second key: delete keys one by one, or add --range to delete \
+         all keys from the first up to the second"
+    )]
+    RangeUnconfirmed,
     #[error("{0}; `del --batch-size N` deletes N keys at a time, without --prev-kv")]
     DeletionTooLarge(Box<KeyError>),
     #[error("{cause}; earlier pieces deleted {deleted} keys: run the command again for the rest")]
@@ -45,6 +52,8 @@ pub(crate) enum KeyError {
     WatchCanceled(String),
     #[error("the store went back from revision {seen} to {now}: it was restored or replaced")]
     WentBack { seen: i64, now: i64 },
+    #[error("the answers came from cluster {first:x}, and now from {now:x}: the store was restored or replaced")]
+    OtherCluster { first: u64, now: u64 },
     #[error("the server sent an event that cannot be decoded: {0}")]
     BadEvent(#[from] prost::DecodeError),
 }
@@ -55,6 +64,7 @@ impl KeyError {
         let code = match &self {
             KeyError::Output(error) if error.kind() == ErrorKind::BrokenPipe => return ExitCode::from(CLOSED_PIPE),
             KeyError::Conflict { .. } | KeyError::ConflictWithMissing { .. } => ExitCode::from(CONFLICT),
+            KeyError::RangeUnconfirmed => ExitCode::from(USAGE),
             _ => ExitCode::FAILURE,
         };
 

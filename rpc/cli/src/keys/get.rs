@@ -5,12 +5,15 @@ use rpc_wire::pb::etcdserverpb::RangeRequest;
 use rpc_wire::status;
 
 use super::error::KeyError;
+use super::json::KeyJson;
 use super::output::{self, KeyPrinter, Shown};
 use super::pages::RangePages;
 use super::range::{self, WireRange};
 use super::session::{self, Session};
 use super::table::KeyTable;
-use super::{command, number, switch};
+use super::{command, number, refused, switch};
+
+const ORDER: &str = "a range is always printed in the ascending order of its keys";
 
 const HELP: &str =
     "A range is read in pages, all at one revision. A missing key prints nothing, and the exit code is 0.
@@ -28,6 +31,8 @@ pub(crate) fn arguments() -> Command {
         switch("count-only", "Print the number of keys").conflicts_with_all(["keys-only", "print-value-only"]),
         consistency.default_value("l").help("Linearizable, or serializable without a quorum"),
         output::argument(&["text", "json", "table"]),
+        refused("order", ORDER),
+        refused("sort-by", ORDER),
     ];
     command("get", range::arguments().into_iter().chain(own)).about("Print a key or a range of keys").after_help(HELP)
 }
@@ -71,7 +76,7 @@ async fn print_keys(session: &mut Session<'_>, request: RangeRequest) -> Result<
     while let Some(page) = pages.next(session).await? {
         for stored in &page {
             match format {
-                "json" => printer.json(output::json_of(stored, shown))?,
+                "json" => printer.line(KeyJson::of(stored, shown).text())?,
                 "table" => table.add(stored, &mut printer)?,
                 _ if omits_keys => printer.value(stored)?,
                 _ => printer.key_and_value(stored)?,

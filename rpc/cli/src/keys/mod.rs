@@ -3,6 +3,7 @@
 pub(super) mod del;
 mod error;
 pub(super) mod get;
+mod json;
 mod output;
 mod pages;
 pub(super) mod put;
@@ -18,7 +19,13 @@ use crate::connection;
 pub(super) use error::KeyError;
 
 fn command(name: &'static str, own: impl IntoIterator<Item = Arg>) -> Command {
-    Command::new(name).args(own).args(connection::arguments())
+    let write_out = refused("write-out", "etcdctl's formats are not supported; get and watch have -o").short('w');
+    Command::new(name).args_override_self(true).args(own).arg(write_out).args(connection::arguments())
+}
+
+/// A flag of etcdctl that is known only to say why it is not supported.
+fn refused(name: &'static str, why: &'static str) -> Arg {
+    Arg::new(name).long(name).hide(true).value_parser(move |_: &str| Err::<String, &str>(why))
 }
 
 fn switch(name: &'static str, help: &'static str) -> Arg {

@@ -1,12 +1,11 @@
-//! Prints keys and values: as etcdctl does, or as JSON.
+//! Prints keys and values as etcdctl does.
 
 use std::io::{self, BufWriter, ErrorKind, IsTerminal, Stdout, Write};
 use std::os::fd::AsFd;
 
 use clap::Arg;
-use objects::{ReadableValue, escaped_json, escaped_line, escaped_text};
+use objects::{escaped_line, escaped_text};
 use rpc_wire::pb::mvccpb::KeyValue;
-use serde_json::{Map, Value};
 use tokio::io::Interest;
 use tokio::net::unix::pipe;
 
@@ -53,38 +52,9 @@ impl KeyPrinter {
         if self.is_terminal { self.line(escaped_text(&stored.value)) } else { self.line(&stored.value) }
     }
 
-    pub(super) fn json(&mut self, object: Map<String, Value>) -> Result<(), KeyError> {
-        self.line(escaped_json(&Value::Object(object), false))
-    }
-
     pub(super) fn flush(&mut self) -> Result<(), KeyError> {
         self.out.flush().map_err(KeyError::Output)
     }
-}
-
-/// A key with its version numbers. `value_type` tells a decoded or summarised value from a stored text that looks alike.
-pub(super) fn json_of(stored: &KeyValue, shown: Shown) -> Map<String, Value> {
-    let key = str::from_utf8(&stored.key).map_or_else(|_| escaped_line(&stored.key), str::to_owned);
-    let mut object = Map::new();
-    object.insert("key".into(), key.into());
-    object.insert("create_revision".into(), stored.create_revision.into());
-    object.insert("mod_revision".into(), stored.mod_revision.into());
-    object.insert("version".into(), stored.version.into());
-    if stored.lease != 0 {
-        object.insert("lease".into(), format!("{:x}", stored.lease).into());
-    }
-
-    if shown == Shown::KeysAndValues {
-        let (value_type, value) = match ReadableValue::of(&stored.value) {
-            ReadableValue::Object(tree) => ("kubernetes", tree),
-            ReadableValue::Json(tree, _) => ("json", tree),
-            ReadableValue::Text(text) => ("text", text.into()),
-            ReadableValue::Opaque(summary) => ("binary", summary.into()),
-        };
-        object.insert("value".into(), value);
-        object.insert("value_type".into(), value_type.into());
-    }
-    object
 }
 
 /// Waits until the reader of stdout has left. A file cannot be polled, and has no reader to wait for.

@@ -39,7 +39,7 @@ impl RangePages {
             return Ok(None);
         }
         let page = self.fetch(session).await?;
-        session.note_answer();
+        session.note_answer(page.header.as_ref())?;
 
         self.has_begun = true;
         if self.rest.revision == 0 {

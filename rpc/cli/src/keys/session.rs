@@ -5,7 +5,7 @@ use std::time::Duration;
 use clap::ArgMatches;
 use prost::Message;
 use rpc_history_client::PastClient;
-use rpc_wire::pb::etcdserverpb::{RangeRequest, RangeResponse};
+use rpc_wire::pb::etcdserverpb::{RangeRequest, RangeResponse, ResponseHeader};
 use rpc_wire::status;
 use tokio::time::timeout;
 use tonic::Status;
@@ -23,6 +23,8 @@ pub(super) struct Session<'a> {
     pub(super) client: PastClient,
     endpoint: ChosenEndpoint,
     outage: Outage,
+    /// The cluster that has answered first.
+    cluster_id: Option<u64>,
 }
 
 /// Connects, and runs `work`.
@@ -32,7 +34,7 @@ pub(super) fn run(
 ) -> Result<(), KeyError> {
     dial::runtime().map_err(KeyError::Server)?.block_on(async {
         let (client, endpoint) = connection::connect(matches).await.map_err(KeyError::Server)?;
-        work(&mut Session { matches, client, endpoint, outage: Outage::default() }).await
+        work(&mut Session { matches, client, endpoint, outage: Outage::default(), cluster_id: None }).await
     })
 }
 
@@ -78,10 +80,17 @@ impl Session<'_> {
         Ok(())
     }
 
-    /// Ends the outage, if there is one.
-    pub(super) fn note_answer(&mut self) {
+    /// Ends the outage, if there is one. Fails if a reconnection has reached another cluster.
+    pub(super) fn note_answer(&mut self, header: Option<&ResponseHeader>) -> Result<(), KeyError> {
+        let now = header.map_or(0, |header| header.cluster_id);
+        let first = *self.cluster_id.get_or_insert(now);
+        if now != first {
+            return Err(KeyError::OtherCluster { first, now });
+        }
+
         if self.outage.end() {
             note("connected again");
         }
+        Ok(())
     }
 }

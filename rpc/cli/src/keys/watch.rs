@@ -15,6 +15,7 @@ use storage::access::AccessError;
 use tonic::Status;
 
 use super::error::KeyError;
+use super::json::KeyJson;
 use super::output::{self, KeyPrinter, Shown};
 use super::range::{self, WireRange};
 use super::session::{self, Session};
@@ -149,7 +150,7 @@ impl ResumingWatch {
             let revision = response.header.as_ref().map_or(0, |header| header.revision);
             if response.created {
                 self.check_same_store(session, revision).await?;
-                session.note_answer();
+                session.note_answer(response.header.as_ref())?;
                 if self.position.revision == 0 {
                     self.position.complete(revision);
                 }
@@ -235,12 +236,12 @@ impl ResumingWatch {
         }
 
         let shown = if kind == EventType::Put { Shown::KeysAndValues } else { Shown::KeysOnly };
-        let mut object = output::json_of(stored, shown);
-        object.insert("type".into(), kind.as_str_name().into());
+        let mut object = KeyJson::of(stored, shown);
+        object.insert("type", kind.as_str_name());
         if let Some(previous) = previous {
-            object.insert("prev_kv".into(), output::json_of(previous, Shown::KeysAndValues).into());
+            object.insert_object("prev_kv", &KeyJson::of(previous, Shown::KeysAndValues));
         }
-        self.printer.json(object)
+        self.printer.line(object.text())
     }
 }
 
