@@ -8,12 +8,12 @@ use std::task::{Context, Poll};
 use rpc_net::memory::{MemoryAccount, MemoryBudget};
 use rpc_wire::status;
 use storage::{Error, ReadPermit};
-use tokio::task::JoinHandle;
+use tokio::sync::oneshot;
 use tonic::Status;
 
 /// The future of a running read. Dropping it stops the read at its next step.
 pub(super) struct Reading<T> {
-    task: JoinHandle<Result<T, Status>>,
+    outcome: oneshot::Receiver<Result<T, Status>>,
     _awaited: Arc<()>,
 }
 
@@ -52,10 +52,17 @@ impl<T: Send + 'static> Reading<T> {
         let awaited = Arc::new(());
         let refused = AtomicBool::new(false);
         let permit = WhileAwaited { awaited: Arc::downgrade(&awaited), memory, is_paid, refused };
-        let task = tokio::task::spawn_blocking(move || {
-            permit.go_on(0).and_then(|()| read(&permit)).map_err(|error| permit.status(&error))
+
+        let (sender, outcome) = oneshot::channel();
+        // With the box, tokio's task is compiled once, and not for each kind of read.
+        let job: Box<dyn FnOnce() + Send> = Box::new(move || {
+            let outcome = permit.go_on(0).and_then(|()| read(&permit)).map_err(|error| permit.status(&error));
+            // The read's memory is free before its caller goes on.
+            drop(permit);
+            drop(sender.send(outcome));
         });
-        Reading { task, _awaited: awaited }
+        drop(tokio::task::spawn_blocking(job));
+        Reading { outcome, _awaited: awaited }
     }
 }
 
@@ -63,8 +70,8 @@ impl<T> Future for Reading<T> {
     type Output = Result<T, Status>;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
-        // Joining fails only if the task panicked or the runtime is shutting down.
-        Pin::new(&mut self.task).poll(context).map(|outcome| outcome.unwrap_or_else(|_| Err(status::stopped())))
+        // No outcome arrives only if the read panicked or the runtime is shutting down.
+        Pin::new(&mut self.outcome).poll(context).map(|outcome| outcome.unwrap_or_else(|_| Err(status::stopped())))
     }
 }
 

@@ -1,7 +1,7 @@
 //! Runs the requests of one connection inside the connection's task.
 //!
 //! The HTTP/2 library would spawn a task per request. Requests that wait for the same sync finish together, but each reply would be a
-//! separate write, because the task woken last runs first. In one task all ready replies become one write (`gathered.rs`) and one wake-up.
+//! separate write, because the task woken last runs first. In one task all ready replies become one write (`write_buffer.rs`) and one wake-up.
 //! A call that may block for long runs on another thread (`Context::blocking`).
 
 use std::pin::Pin;

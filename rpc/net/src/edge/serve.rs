@@ -5,6 +5,7 @@ use std::io::{self, ErrorKind};
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -69,7 +70,19 @@ pub async fn serve(
 }
 
 /// Like `serve`, for listeners that another call may go on with while the connections of this one stay open.
-pub async fn serve_placed(
+///
+/// The future is boxed, so that the HTTP server is compiled here, and not again in each crate that awaits it.
+pub fn serve_placed(
+    listeners: Vec<PlacedListener>,
+    doors: Doors,
+    tls: Option<Arc<Tls>>,
+    limits: Limits,
+    ends: ServingEnds,
+) -> BoxFuture<'static, ()> {
+    Box::pin(serve_addresses(listeners, doors, tls, limits, ends))
+}
+
+async fn serve_addresses(
     listeners: Vec<PlacedListener>,
     doors: Doors,
     tls: Option<Arc<Tls>>,

@@ -11,6 +11,7 @@ use std::time::Instant;
 
 use cluster::guards::identity::Reception;
 use cluster::{ClusterHandle, MemberTable, PeerMessage, RaftStore};
+use futures_util::future::BoxFuture;
 use futures_util::stream;
 use parking_lot::{Mutex, MutexGuard};
 use storage::MemberId;
@@ -92,8 +93,10 @@ impl Peers {
     }
 
     /// The answer of a member; `NotNow` if it cannot be reached.
-    pub(in crate::members) async fn ask(&self, to: MemberId, question: &PeerQuestion) -> PeerAnswer {
-        self.try_to_ask(to, question).await.unwrap_or(PeerAnswer::NotNow)
+    ///
+    /// The future is boxed, so that the protocol is compiled here, and not again in each crate that awaits an answer.
+    pub(in crate::members) fn ask<'a>(&'a self, to: MemberId, question: &'a PeerQuestion) -> BoxFuture<'a, PeerAnswer> {
+        Box::pin(async move { self.try_to_ask(to, question).await.unwrap_or(PeerAnswer::NotNow) })
     }
 
     async fn try_to_ask(&self, to: MemberId, question: &PeerQuestion) -> Result<PeerAnswer, String> {
