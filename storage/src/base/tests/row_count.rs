@@ -3,6 +3,13 @@
 use super::*;
 use crate::fs::SimFs;
 
+impl Base {
+    /// The bytes of the pages that redb has in use.
+    pub(crate) fn allocated_page_bytes(&self) -> u64 {
+        self.database.begin_write().unwrap().stats().unwrap().allocated_pages() * 4096
+    }
+}
+
 fn filled(fs: &Arc<dyn FileSystem>, key_bytes: usize, value_bytes: usize) -> Base {
     fs.create_dir(path().parent().unwrap()).unwrap();
     let base = Base::create(fs, &path(), CACHE_BYTES).unwrap();
@@ -22,7 +29,7 @@ fn the_count_is_close_to_the_pages_of_a_defragmented_file() {
         while rewrite.step().unwrap() != RewriteStep::CaughtUp {}
         let copy = rewrite.finish().unwrap();
 
-        let pages = copy.database.begin_write().unwrap().stats().unwrap().allocated_pages() * 4096;
+        let pages = copy.allocated_page_bytes();
         let percent = base.in_use_bytes() * 100 / pages;
         println!("keys of {key_bytes} and values of {value_bytes} bytes: {percent} %");
         assert_eq!(*copy.row_count(), *base.row_count());

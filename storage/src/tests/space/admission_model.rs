@@ -153,9 +153,11 @@ impl Life {
             must_stay + put_bytes >= limit / 100 * 85,
             "{must_stay} + {put_bytes} of {limit} are refused at {site:?}"
         );
-        // A file has some blocks to spare.
-        let used = self.keyspace.status().used_bytes;
-        assert!(must_stay <= used + used / 4 + MIB, "{must_stay} bytes count as {used} at {site:?}");
+
+        let (pages, used) = (copy.inner.shared.base().allocated_page_bytes(), self.keyspace.status().used_bytes);
+        assert!(pages <= used + used / 8 + MIB, "{pages} bytes count as {used} at {site:?}");
+        // The backend allocates a step ahead, and a gap of up to four steps before a page at the file's end.
+        assert!(must_stay <= pages + pages * 5 / 16 + MIB, "{pages} bytes take {must_stay} at {site:?}");
         self.refusals += 1;
     }
 
