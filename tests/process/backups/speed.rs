@@ -6,7 +6,7 @@ use kit::support::program::number;
 use kit::support::server::Server;
 use kit::{Rng, Size};
 
-use super::place::{Place, client, noise, upload};
+use super::place::{Contents, Place, client, noise, upload};
 
 const WRITERS: usize = 16;
 
@@ -16,11 +16,13 @@ async fn load(server: &Server, value_bytes: usize, puts_per_second: u32, seconds
     let mut writers = Vec::new();
     for writer in 0..WRITERS {
         let mut client = client(server).await;
-        let value = noise(&mut Rng::new(writer as u64), value_bytes);
+        let mut value = noise(&mut Rng::new(writer as u64), value_bytes);
         writers.push(tokio::spawn(async move {
             let mut ticks = tokio::time::interval(pause);
             for nth in 0..(puts_per_second * seconds) as usize / WRITERS {
                 ticks.tick().await;
+                // Each version differs, so that a restore of an older one shows.
+                value[..8].copy_from_slice(&(nth as u64).to_le_bytes());
                 client.put(format!("{writer}/{}", nth % 10), value.clone(), None).await.unwrap();
             }
         }));
@@ -41,6 +43,8 @@ async fn a_backup_under_load_loses_nothing() {
     load(&server, 100_000, 300, 10).await;
 
     let revision = upload(&server, "");
-    let (_, output) = place.restore(&[]).unwrap();
+    let (mut restored, output) = place.restore(&[]).unwrap();
     assert_eq!((number(&output, "backup_revision"), number(&output, "keys")), (revision, 10 * WRITERS as i64));
+    restored.start_again().await;
+    assert!(Contents::of(&restored).await == Contents::of(&server).await, "the restored keys differ");
 }

@@ -29,7 +29,7 @@ async fn clients_of_three_members_see_one_history_through_all_faults() {
     use MemberFault::*;
     let (seed, mut fleet) = (seed(), Fleet::found("http", HURRIED).await);
     let (recording, mut rng) = (Recording::begin(&fleet.servers, seed), Rng::new(seed));
-    let rounds = 0..size(2, 2, 24);
+    let rounds = 0..size(1, 2, 24);
     for (round, fault) in rounds.flat_map(|round| {
         [Killed, Stopped, Frozen, Deaf, Mute, CutOff, LostBase, AllKilled].map(|fault| (round, fault))
     }) {

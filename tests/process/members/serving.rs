@@ -92,18 +92,34 @@ async fn members_with_mutual_tls_admit_only_their_own() {
     ];
     let mut fleet = Fleet::found("https", &[&flags[0], &flags[1], &flags[2], "--peer-cert-allowed-cn=server"]).await;
     fleet.put(2, "a", "1").await;
-    for wrong in [Authority::new("strangers").server(), authority.client("guest")] {
+
+    // The others refuse its calls. It still takes part, over their connections to its valid server certificate.
+    for (round, wrong) in [Authority::new("strangers").server(), authority.client("guest")].iter().enumerate() {
         let server = &mut fleet.servers[2];
         server.kill();
         server.give(&[&flag("peer-client-cert-file", &wrong.cert), &flag("peer-client-key-file", &wrong.key)]);
         server.spawn();
-        server.await_line("a member cannot be reached").await;
-        assert!(!server.log().contains("listening"));
+        fleet.servers[0].await_nth_line("a member cannot call this one", round).await;
+
+        // New files need no restart.
+        flag("peer-client-cert-file", &own.cert);
+        flag("peer-client-key-file", &own.key);
+        fleet.servers[0].await_nth_line("a member can call this one again", round).await;
+        assert_eq!(fleet.get(2, "a").await.unwrap(), "1");
     }
-    // New files need no restart.
-    flag("peer-client-cert-file", &own.cert);
-    flag("peer-client-key-file", &own.key);
-    assert_eq!(fleet.get(2, "a").await.unwrap(), "1");
+
+    // Without a valid certificate in either direction, it stays out.
+    let (stranger, server) = (Authority::new("strangers").server(), &mut fleet.servers[2]);
+    server.kill();
+    flag("peer-client-cert-file", &stranger.cert);
+    flag("peer-client-key-file", &stranger.key);
+    for part in ["cert", "key"] {
+        let file = files.path().join(format!("peer-client-{part}-file"));
+        server.give(&[&format!("--peer-{part}-file={}", file.display())]);
+    }
+    server.spawn();
+    server.await_line("a member cannot be reached").await;
+    assert!(!server.log().contains("listening"));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

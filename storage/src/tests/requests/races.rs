@@ -2,12 +2,14 @@
 //! that overlap.
 
 use std::sync::atomic::AtomicUsize;
+use std::time::Instant;
 
 use super::*;
 use crate::engine::lease_clock::KeepAlive;
 use crate::log::frame::FrameBuffer;
 use crate::log::{AppendError, Log, MemoryLog, StoredFrame, Trick};
 use crate::tests::gate::within;
+use crate::tests::space::room::await_that;
 
 /// A log whose appends can be held up, and are counted.
 #[derive(Debug)]
@@ -133,10 +135,9 @@ fn expiries_that_a_full_log_refuses_are_neither_forgotten_nor_tried_without_a_pa
     let keyspace = slow.keyspace.clone();
     let refused = within("a keep-alive", move || keyspace.lease_keep_alive(LeaseId(1)).wait());
     assert_eq!(refused, Err(Error::NoSpace));
-    let before = slow.appends.load(Ordering::SeqCst);
-    std::thread::sleep(Duration::from_millis(500));
-    let attempts = slow.appends.load(Ordering::SeqCst) - before;
-    assert!(attempts < 20, "{attempts} attempts in half a second");
+    let (begun, before) = (Instant::now(), slow.appends.load(Ordering::SeqCst));
+    await_that("it tries ten more times", &slow.keyspace, || slow.appends.load(Ordering::SeqCst) >= before + 10);
+    assert!(begun.elapsed() > Duration::from_millis(250), "ten attempts in {:?}", begun.elapsed());
     slow.log.set_full(false);
     let keyspace = slow.keyspace.clone();
     assert_eq!(within("a keep-alive", move || keyspace.lease_keep_alive(LeaseId(1)).wait()), Ok(None));

@@ -44,6 +44,24 @@ pub(crate) fn await_that(what: &str, keyspace: &Keyspace, mut holds: impl FnMut(
     }
 }
 
+/// Waits until the keyspace has reviewed its alarm, and has applied what it decided.
+fn await_review(keyspace: &Keyspace) {
+    let shared = &keyspace.inner.shared;
+    // A review follows each measurement, so the first review is over when the second measurement is.
+    for _ in 0..2 {
+        let mut head = shared.published();
+        head.disk.measurements_asked += 1;
+        let asked = head.disk.measurements_asked;
+        drop(head);
+
+        shared.wake_maintenance();
+        await_that("the volume is measured", keyspace, || shared.published().disk.measurements_done >= asked);
+    }
+
+    // Commands are applied in order.
+    keyspace.delete_range(delete("no such key")).wait().unwrap();
+}
+
 fn alarms(keyspace: &Keyspace) -> Vec<AlarmKind> {
     keyspace.status().alarms.iter().map(|alarm| alarm.kind).collect()
 }
@@ -169,7 +187,7 @@ fn above_the_quota_puts_are_refused_until_a_useful_amount_fits() {
     compact_to_the_end(&keyspace);
     keyspace.wait_swept(keyspace.revision()).unwrap();
     keyspace.flush().unwrap();
-    std::thread::sleep(Duration::from_millis(300));
+    await_review(&keyspace);
     assert_eq!(alarms(&keyspace), [AlarmKind::NoSpace]);
     for n in 50..1500 {
         keyspace.delete_range(delete(&format!("key {n:08}"))).wait().unwrap();
@@ -236,7 +254,7 @@ fn a_sticky_alarm_is_raised_but_only_an_operator_clears_it() {
     compact_to_the_end(&keyspace);
     keyspace.wait_swept(keyspace.revision()).unwrap();
     keyspace.flush().unwrap();
-    std::thread::sleep(Duration::from_millis(300));
+    await_review(&keyspace);
     let alarm = Alarm { member: keyspace.status().member, kind: AlarmKind::NoSpace };
     assert_eq!(keyspace.status().alarms, [alarm]);
     keyspace.set_alarm(alarm, false).wait().unwrap();
