@@ -27,6 +27,7 @@ pub use storage::{
 pub use rpc::{embed, testing};
 
 #[cfg(doctest)]
+#[doc = include_str!("../README.md")]
 #[doc = include_str!("../docs/develop/library.md")]
 #[doc = include_str!("../docs/develop/embedded-server.md")]
 #[doc = include_str!("../docs/develop/test-tools.md")]

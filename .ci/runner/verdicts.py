@@ -58,7 +58,10 @@ class Judge:
     deadline: float = math.inf
 
     def variables(self, entry: Entry) -> dict[str, str]:
+        # Large tests keep a core busy each, so they get fewer threads than .cargo/config.toml gives to small ones.
+        threads = {} if entry.size == "small" else {"RUST_TEST_THREADS": "2"}
         return {
+            **threads,
             "STERNPOST_TEST_SEED": str(self.seed + entry.piece - 1),
             "STERNPOST_TEST_SIZE": entry.size,
             "PIECE": str(entry.piece),

@@ -1,5 +1,7 @@
 """Runs `.ci/run` on small made-up projects, and holds the project's own tables against its files."""
 
+import itertools
+import json
 import os
 import shutil
 import subprocess
@@ -13,7 +15,7 @@ CI = Path(__file__).resolve().parents[2]
 sys.path.insert(0, str(CI))
 
 from runner import checkout, selection  # noqa: E402
-from runner.repeatable import RULES, parse_rules  # noqa: E402
+from runner.repeatable import RULES  # noqa: E402
 from runner.table import TABLE, Run, matches, parse_table  # noqa: E402
 
 # Fails the first time that it runs, and counts its runs.
@@ -23,12 +25,9 @@ RUST_TESTS = """
 #[test] fn steady() {}
 #[test] fn timing_slips() { crate::fail_in_run("timing_slips", 1) }
 #[test] fn timing_breaks() { crate::fail_in_run("timing_breaks", 1); crate::fail_in_run("timing_breaks", 3) }
-#[test] fn timing_of_data() { crate::fail_in_run("timing_of_data", 1) }
 #[test] fn unlisted() { crate::fail_in_run("unlisted", 1) }
-#[test] fn timing_judged() { if crate::count("timing_judged") == 1 { crate::model::refuse() } }
 #[test] fn aborts() { std::process::abort() }
 #[test] fn returns_early() { std::io::Write::write_all(&mut std::io::stderr(), b"SKIPPED early: no root\\n").unwrap() }
-mod model;
 fn count(name: &str) -> usize {
     let runs = std::fs::read_to_string(name).unwrap_or_default() + "x";
     std::fs::write(name, &runs).unwrap();
@@ -43,7 +42,7 @@ class Project(unittest.TestCase):
         self.root = Path(self.enterContext(tempfile.TemporaryDirectory()))
         shutil.copytree(CI / "runner", self.root / ".ci/runner")
         shutil.copy(CI / "run", self.root / ".ci")
-        self.write(RULES, "once demo::timing_*\nnever demo::timing_of_data\njudge src/model.rs\n")
+        self.write(RULES, "# A comment.\ndemo::timing_*\n")
         self.write(".gitignore", "target\n")
         self.git("init", "--quiet")
 
@@ -128,7 +127,6 @@ class RustTests(Project):
     def suite(self, tests, runs="gate"):
         self.write("Cargo.toml", '[workspace]\n[package]\nname = "demo"\nedition = "2024"\n')
         self.write("src/lib.rs", RUST_TESTS)
-        self.write("src/model.rs", 'pub fn refuse() { panic!("a write is lost") }')
         self.table(f"tests {runs} src/ - 120 1 tests cargo test --workspace --lib --no-fail-fast -- --exact {tests}")
 
     def test_a_test_of_timing_is_repeated_alone(self):
@@ -141,12 +139,10 @@ class RustTests(Project):
         self.suite("timing_breaks")
         self.assertIn("timing_breaks failed, and again alone", self.run_ci(code=1))
 
-    def test_a_verdict_about_data_is_never_repeated(self):
-        for test in ("timing_of_data", "timing_judged", "unlisted"):
-            with self.subTest(test):
-                self.suite(f"steady {test}")
-                self.run_ci(code=1)
-                self.assertEqual(self.read(test), "x")
+    def test_an_unlisted_test_is_never_repeated(self):
+        self.suite("steady unlisted")
+        self.run_ci(code=1)
+        self.assertEqual(self.read("unlisted"), "x")
 
     def test_a_program_that_aborts_is_a_failure(self):
         self.suite("aborts timing_slips")
@@ -221,9 +217,15 @@ class OurTables(unittest.TestCase):
         ).split()
 
     def test_every_path_names_a_file(self):
-        judges = parse_rules((CI.parent / RULES).read_text()).judge
-        for pattern in {pattern for entry in self.table for pattern in entry.paths} | set(judges):
+        for pattern in {pattern for entry in self.table for pattern in entry.paths}:
             self.assertTrue(any(matches(pattern, file) for file in self.files), pattern)
+
+    def test_the_gate_runs_every_suite_of_the_workspace(self):
+        metadata = subprocess.check_output(["cargo", "metadata", "--no-deps", "--format-version=1"], cwd=CI.parent)
+        targets = [target for package in json.loads(metadata)["packages"] for target in package["targets"]]
+        words = " ".join(entry.command for entry in selection.named(self.table, ["tests", "other-tests"])).split()
+        named = {name for flag, name in itertools.pairwise(words) if flag == "--test"}
+        self.assertEqual(named, {target["name"] for target in targets if target["kind"] == ["test"]})
 
     def test_every_source_makes_a_long_entry_with_tests_due(self):
         suites = [entry for entry in selection.marked(self.table, Run.LONG) if entry.least]

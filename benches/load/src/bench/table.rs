@@ -111,18 +111,19 @@ fn whole_table(records: &[Record]) -> String {
     format!("{text}\n{}", String::from_iter(origins))
 }
 
-/// The headlines, and every line in which etcd is ahead.
+/// The headlines, each with the direction that is better.
 fn front_table(records: &[Record]) -> String {
-    let mut text = String::from("| work | figure | Sternpost | etcd | ratio |\n|---|---|--:|--:|--:|\n");
+    let mut text = String::from("| work | figure | better | Sternpost | etcd |\n|---|---|---|--:|--:|\n");
     for section in SECTIONS {
         let measured = Measured::newest(records, section.row);
-        let is_shown = |line: &&Line| !measured.is_empty() && (line.is_headline || measured.etcd_is_ahead(line.figure));
         let mut title = section.title;
-        for Line { figure, heading, .. } in section.lines.iter().filter(is_shown) {
+        for Line { figure, heading, .. } in section.lines.iter().filter(|line| line.is_headline && !measured.is_empty())
+        {
             let [ours, etcd] =
                 ["sternpost", measured.best_etcd(figure)].map(|server| measured.cell(server, figure, Summary::rounded));
+            let better = if is_better(figure, 1.0, 0.0) { "higher" } else { "lower" };
             let title = std::mem::take(&mut title);
-            text += &format!("| {title} | {heading} | {ours} | {etcd} | {} |\n", measured.ratio(figure));
+            text += &format!("| {title} | {heading} | {better} | {ours} | {etcd} |\n");
         }
     }
     text
@@ -176,11 +177,6 @@ impl<'a> Measured<'a> {
     /// Sternpost's median, and that of etcd at its best.
     fn pair(&self, figure: &str) -> Option<(f64, f64)> {
         self.median("sternpost", figure).zip(self.median(self.best_etcd(figure), figure))
-    }
-
-    fn etcd_is_ahead(&self, figure: &str) -> bool {
-        self.failed.contains("sternpost")
-            || self.pair(figure).is_some_and(|(ours, theirs)| is_better(figure, theirs, ours))
     }
 
     fn ratio(&self, figure: &str) -> String {
@@ -298,12 +294,27 @@ mod tests {
     }
 
     #[test]
-    fn the_front_page_has_every_figure_in_which_etcd_is_ahead() {
-        let front = |ours| {
-            let paged = |record| Record { row: "big-pages".to_owned(), ..record };
-            front_table(&[round("sternpost", Some(ours)), round("etcd", Some(50.0))].map(paged))
-        };
-        assert!(front(40.0).contains("| objects/s | 40 | 50 | 0.80 |"));
-        assert!(!front(60.0).contains("objects/s"));
+    fn the_front_page_names_every_figure_in_which_etcd_is_ahead() {
+        let records = record::read(&published().results).unwrap();
+        let mut behind = Vec::new();
+        for section in SECTIONS {
+            let measured = Measured::newest(&records, section.row);
+            for Line { figure, .. } in section.lines {
+                let lost = measured.pair(figure).filter(|(ours, theirs)| is_better(figure, *theirs, *ours));
+                behind.extend(lost.map(|(ours, theirs)| format!("{} {figure} {:.1}", section.row, ours / theirs)));
+            }
+        }
+
+        let named = [
+            "nodes-1000 p999_ms 1.1",
+            "put-1 written_bytes 1.4",
+            "written-2m fill_written_gb 1.8",
+            "written-2m updates_written_gb 1.7",
+            "large compaction_s_per_gb 1.1",
+            "large heap_mib 1.4",
+            "restore-pods restore_and_start_s_per_gb 1.3",
+            "members peak_mib 1.4",
+        ];
+        assert_eq!(behind, named, "rewrite \"etcd is ahead\" in README.md, and this list");
     }
 }

@@ -23,19 +23,22 @@ const fn headline(figure: &'static str, heading: &'static str) -> Line {
     Line { figure, heading, is_headline: true }
 }
 
-const WORKLOAD: &[Line] = &[
-    headline("p99_ms", "p99 of writes, ms"),
-    line("p999_ms", "p99.9 of writes, ms"),
-    line("event_p99_ms", "p99 of events, ms"),
-    line("longest_pause_ms", "longest pause, ms"),
-    headline("cpu_us", "CPU µs per write"),
-    headline("written_bytes", "bytes written per write"),
-    headline("heap_mib", "heap, MiB"),
-];
+/// The README shows no run in which etcd is overloaded.
+const fn workload(is_headline: bool) -> [Line; 7] {
+    [
+        Line { is_headline, ..line("p99_ms", "p99 of writes, ms") },
+        line("p999_ms", "p99.9 of writes, ms"),
+        line("event_p99_ms", "p99 of events, ms"),
+        line("longest_pause_ms", "longest pause, ms"),
+        Line { is_headline, ..line("cpu_us", "CPU µs per write") },
+        line("written_bytes", "bytes written per write"),
+        line("heap_mib", "heap, MiB"),
+    ]
+}
 
 pub(super) const SECTIONS: &[Section] = &[
-    Section { row: "nodes-5000", title: "Kubernetes, 5,000 nodes", lines: WORKLOAD },
-    Section { row: "nodes-1000", title: "Kubernetes, 1,000 nodes", lines: WORKLOAD },
+    Section { row: "nodes-5000", title: "Kubernetes, 5,000 nodes", lines: &workload(false) },
+    Section { row: "nodes-1000", title: "Kubernetes, 1,000 nodes", lines: &workload(true) },
     Section {
         row: "tls-put",
         title: "put 1 KiB, mutual TLS, 1000 clients",
@@ -80,11 +83,7 @@ pub(super) const SECTIONS: &[Section] = &[
         title: "list 150,000 objects of 10 KiB in pages",
         lines: &[line("items_rate", "objects/s")],
     },
-    Section {
-        row: "big-stream",
-        title: "stream 150,000 objects of 10 KiB",
-        lines: &[headline("items_rate", "objects/s")],
-    },
+    Section { row: "big-stream", title: "stream 150,000 objects of 10 KiB", lines: &[line("items_rate", "objects/s")] },
     Section {
         row: "written-2m",
         title: "2,000,000 keys of 500 bytes",
