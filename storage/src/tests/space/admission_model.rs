@@ -35,6 +35,8 @@ struct Life {
     available: u64,
     /// The most space that the store may believe it has: it measures the volume only now and then.
     believed: u64,
+    /// True once other programs have taken space.
+    was_squeezed: bool,
     refusals: u64,
 }
 
@@ -65,7 +67,16 @@ impl Life {
         let keyspace = start(&machine, site, site.available);
         keyspace.keep_history((!seed.is_multiple_of(4)).then(|| HistoryPolicy::new(Duration::MAX))).unwrap();
         keyspace.compress_values(random.chance(50)).unwrap();
-        Life { site, random, machine, keyspace, available: site.available, believed: site.available, refusals: 0 }
+        Life {
+            site,
+            random,
+            machine,
+            keyspace,
+            available: site.available,
+            believed: site.available,
+            was_squeezed: false,
+            refusals: 0,
+        }
     }
 
     fn step(mut self) -> Life {
@@ -73,7 +84,7 @@ impl Life {
             0..=11 => self.write(),
             12 | 13 => {
                 let range = KeyRange::prefix(key(&format!("/{}/", self.random.below(FOLDERS))));
-                self.keyspace.delete_range(DeleteRange { range, prev_kv: false }).wait().unwrap();
+                self.delete(range);
             }
             14..=16 if self.keyspace.status().compacted < self.keyspace.revision() => {
                 compact_to_the_end(&self.keyspace)
@@ -113,11 +124,34 @@ impl Life {
         }
     }
 
+    /// Deletes a range. If other programs have taken the reserves, each refusal names the size of the next piece.
+    fn delete(&self, range: KeyRange) {
+        let mut piece = range.clone();
+        loop {
+            match self.keyspace.delete_range(DeleteRange { range: piece.clone(), prev_kv: false }).wait() {
+                Ok(_) if piece == range => return,
+                Ok(_) => piece = range.clone(),
+                Err(error) => {
+                    let fitting = error.deletable_keys().filter(|keys| *keys > 0 && self.was_squeezed);
+                    piece = self.first_keys(&piece, fitting.unwrap_or_else(|| panic!("{error} at {:?}", self.site)));
+                }
+            }
+        }
+    }
+
+    fn first_keys(&self, range: &KeyRange, count: usize) -> KeyRange {
+        let request =
+            RangeRequest { limit: count as i64 + 1, content: Content::KeysOnly, ..RangeRequest::new(range.clone()) };
+        let next = self.keyspace.range(&request).unwrap().kvs.swap_remove(count).key;
+        KeyRange { end: RangeEnd::Before(next), ..range.clone() }
+    }
+
     /// Other programs take up to half of the free space, or give all back.
     fn change_other_files(&mut self) {
         let free = self.machine.disk.volume(&dir()).unwrap().free;
         self.available =
             if self.random.chance(50) { self.site.available } else { self.available - self.random.below(free / 2 + 1) };
+        self.was_squeezed |= self.available < self.site.available;
         self.believed = self.believed.max(self.available);
         self.machine.disk.set_capacity(self.available);
     }
@@ -164,7 +198,7 @@ impl Life {
     /// Deleting and compacting gets every store out.
     fn end(self) -> u64 {
         self.keyspace.put(put("/last", "")).wait().ok();
-        self.keyspace.delete_range(everything()).wait().unwrap();
+        self.delete(KeyRange::all());
         if self.keyspace.status().compacted < self.keyspace.revision() {
             compact_to_the_end(&self.keyspace);
         }
