@@ -129,12 +129,13 @@ pub(super) fn first_steps<'a>(settings: &Settings, mut bound: impl Iterator<Item
     let Some(endpoint) = bound.find(|endpoint| matches!(endpoint.serves, Serves::Everything | Serves::Grpc)) else {
         return;
     };
-    let local_url = endpoint.to_string().replace("//0.0.0.0:", "//127.0.0.1:").replace("//[::]:", "//127.0.0.1:");
+    let without_wildcard = |url: String| url.replace("//0.0.0.0:", "//127.0.0.1:").replace("//[::]:", "//127.0.0.1:");
+    let local_url = without_wildcard(endpoint.to_string());
 
     let flags = match settings.tls.as_ref().filter(|_| endpoint.tls) {
         Some(tls) => {
             // The certificate has the advertised name, and may lack the bound address.
-            let url = advertised.into_iter().find(|url| url.starts_with("https:")).unwrap_or(local_url);
+            let url = advertised.into_iter().find(|url| url.starts_with("https:")).map_or(local_url, without_wildcard);
             let own = if tls.clients.is_some() { " --cert FILE --key FILE" } else { "" };
             format!(" --endpoints {url} --cacert FILE{own}")
         }

@@ -125,11 +125,20 @@ async fn a_watch_fails_if_another_cluster_has_taken_the_address() {
     client.put("a", "x", None).await.unwrap();
     let mut watch = RunningWatch::start(&server, "watch a --prefix --rev 2");
     watch.expect(&["PUT", "a", "x"]).await;
+    let mut follower = RunningWatch::start(&server, "history --prefix a --follow -o json");
+    follower.next().await;
+    client.put("a", "y", None).await.unwrap();
+    follower.next().await;
+    watch.expect(&["PUT", "a", "y"]).await;
 
     server.kill();
+    let mut noticed = BufReader::new(follower.child.stderr.as_mut().unwrap()).lines();
+    while !noticed.next_line().await.unwrap().unwrap().contains("trying again") {}
     let mut server = server.on(other.data());
     server.start_again().await;
-    let (code, said) = end_of(watch.child).await;
-    assert!(code == Some(1) && said.contains("the answers came from cluster"), "{code:?}: {said}");
-    assert_eq!(watch.lines.next_line().await.unwrap(), None);
+    for mut running in [watch, follower] {
+        let (code, said) = end_of(running.child).await;
+        assert!(code == Some(1) && said.contains("the answers came from cluster"), "{code:?}: {said}");
+        assert_eq!(running.lines.next_line().await.unwrap(), None);
+    }
 }

@@ -5,10 +5,12 @@
 use std::time::Duration;
 
 use rpc_history_client::{PastError, pb};
+use rpc_wire::pb::etcdserverpb::{MemberListRequest, MemberListResponse};
 use rpc_wire::status;
 use tokio::time::{sleep, timeout};
 
 use super::Inquiry;
+use crate::keys::KeyError;
 use crate::outage::Outage;
 
 const PAUSE: Duration = Duration::from_millis(250);
@@ -28,8 +30,15 @@ struct Bookmark {
 pub(super) async fn follow(mut inquiry: Inquiry<'_>, behind: i64, mut day: Option<String>) -> Result<(), PastError> {
     let mut bookmark = Bookmark { revision: behind + 1, printed: 0 };
     let mut outage = Outage::default();
+    let cluster = cluster_id(&inquiry).await?;
     loop {
-        match print_news(&inquiry, &mut bookmark, &mut day).await {
+        let checked = if outage.is_on() { check_cluster(&inquiry, cluster).await } else { Ok(()) };
+        let printed = match checked {
+            Ok(()) => print_news(&inquiry, &mut bookmark, &mut day).await,
+            failed => failed,
+        };
+
+        match printed {
             Ok(()) if outage.end() => eprintln!("sternpost: connected again"),
             Ok(()) => sleep(PAUSE).await,
             Err(PastError::Refused(refusal)) if status::floor_in(&refusal).is_some() => {
@@ -48,6 +57,21 @@ pub(super) async fn follow(mut inquiry: Inquiry<'_>, behind: i64, mut day: Optio
             }
             Err(error) => return Err(error),
         }
+    }
+}
+
+async fn cluster_id(inquiry: &Inquiry<'_>) -> Result<u64, PastError> {
+    let call = inquiry.client.call("/etcdserverpb.Cluster/MemberList", MemberListRequest::default());
+    let members: MemberListResponse =
+        timeout(ANSWER_TIMEOUT, call).await.map_err(|_| status::no_answer(ANSWER_TIMEOUT))??;
+    Ok(members.header.map_or(0, |header| header.cluster_id))
+}
+
+/// Fails if a reconnection has reached another cluster, whose revisions do not continue ours.
+async fn check_cluster(inquiry: &Inquiry<'_>, first: u64) -> Result<(), PastError> {
+    match cluster_id(inquiry).await? {
+        now if now == first => Ok(()),
+        now => Err(KeyError::OtherCluster { first, now }.to_string().into()),
     }
 }
 

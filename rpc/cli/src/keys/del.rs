@@ -8,6 +8,7 @@ use rpc_history_client::{SuggestedUndo, UndoTarget, pb, quoted};
 use rpc_wire::pb::etcdserverpb::{DeleteRangeRequest, DeleteRangeResponse, RangeRequest};
 use rpc_wire::pb::mvccpb::KeyValue;
 use rpc_wire::status;
+use tokio::signal::unix::{SignalKind, signal};
 
 use super::error::{KeyError, note};
 use super::output::KeyPrinter;
@@ -40,6 +41,8 @@ pub(crate) fn arguments() -> Command {
 struct DeletedKeys {
     count: i64,
     first_revision: Option<i64>,
+    /// The revision of the first list of keys. A piece whose answer is lost was deleted after it.
+    listed_at: Option<i64>,
     previous: Vec<KeyValue>,
 }
 
@@ -61,20 +64,26 @@ pub(crate) fn run(matches: &ArgMatches) -> Result<(), KeyError> {
             Err(cause) if deleted.count == 0 => Err(cause),
             Err(cause) => Err(KeyError::PartlyDeleted { cause: Box::new(cause), deleted: deleted.count }),
         };
-        if let Some(command) = undo_command(session, &deleted).await {
+        if let Ok(Some(command)) = until_interrupted(async { Ok(undo_command(session, &deleted).await) }).await {
             note(format_args!("to undo: {command}"));
         }
         outcome
     })
 }
 
-/// Turns Ctrl-C into a failure, so that the user still gets the count and the undo.
-async fn until_interrupted(deletion: impl Future<Output = Result<(), KeyError>>) -> Result<(), KeyError> {
+/// Turns Ctrl-C and SIGTERM into a failure, so that the user still gets the count and the undo.
+async fn until_interrupted<T>(work: impl Future<Output = Result<T, KeyError>>) -> Result<T, KeyError> {
+    let (Ok(mut interrupt), Ok(mut terminate)) = (signal(SignalKind::interrupt()), signal(SignalKind::terminate()))
+    else {
+        return work.await;
+    };
+
     tokio::select! {
-        biased;
-        Ok(()) = tokio::signal::ctrl_c() => Err(KeyError::OutcomeUnknown("interrupted".to_owned())),
-        outcome = deletion => outcome,
+        outcome = work => return outcome,
+        _ = interrupt.recv() => {}
+        _ = terminate.recv() => {}
     }
+    Err(KeyError::OutcomeUnknown("interrupted".to_owned()))
 }
 
 async fn delete(session: &Session<'_>, keys: WireRange, deleted: &mut DeletedKeys) -> Result<(), KeyError> {
@@ -108,6 +117,10 @@ async fn delete_in_pieces(
     loop {
         let request = RangeRequest { limit: size, keys_only: true, ..rest.request() };
         let piece = session.range(request).await.map_err(|refusal| session.failure(refusal))?;
+        if deleted.listed_at.is_none() && !piece.kvs.is_empty() {
+            deleted.listed_at = piece.header.as_ref().map(|header| header.revision);
+        }
+
         let Some(last) = piece.kvs.last().filter(|_| piece.more) else { return delete(session, rest, deleted).await };
 
         let end = successor(&last.key);
@@ -124,10 +137,11 @@ fn print(deleted: &DeletedKeys) -> Result<(), KeyError> {
     printer.flush()
 }
 
-/// `None` unless a prefix has lost keys, and the server has a history for them: an etcd has none.
+/// `None` unless a prefix may have lost keys, and the server has a history for them: an etcd has none.
 async fn undo_command(session: &Session<'_>, deleted: &DeletedKeys) -> Option<String> {
     let matches = session.matches;
-    let since = deleted.first_revision.filter(|_| matches.get_flag("prefix"))? - 1;
+    let since =
+        deleted.first_revision.map(|first| first - 1).or(deleted.listed_at).filter(|_| matches.get_flag("prefix"))?;
     let prefix = matches.get_one::<String>("KEY").filter(|prefix| escaped_line(prefix) == **prefix)?;
 
     let WireRange { key, end } = WireRange::of(matches);

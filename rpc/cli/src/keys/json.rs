@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use base64::prelude::{BASE64_STANDARD, Engine};
 use objects::{ReadableValue, escaped_json, escaped_json_text, escaped_line};
 use rpc_wire::pb::mvccpb::KeyValue;
 use serde_json::Value;
@@ -43,14 +44,14 @@ impl KeyJson {
         format!("{{{}}}", members.join(","))
     }
 
-    /// An escaped key may look like another one, so `key_hex` has its bytes.
+    /// An escaped key may look like another one, so `key_base64` has its bytes.
     fn insert_key(&mut self, key: &[u8]) {
         if let Ok(text) = str::from_utf8(key) {
             return self.insert("key", text);
         }
 
         self.insert("key", escaped_line(key));
-        self.insert("key_hex", key.iter().map(|byte| format!("{byte:02x}")).collect::<Vec<String>>().concat());
+        self.insert("key_base64", BASE64_STANDARD.encode(key));
     }
 
     /// `value_type` tells a decoded or summarised value from a stored text that looks alike.
@@ -85,7 +86,7 @@ mod tests {
 
     #[test]
     fn a_binary_key_differs_from_the_text_that_looks_like_it() {
-        assert!(line(b"b\xff", "").contains(r#""key":"b\\xff","key_hex":"62ff""#));
-        assert!(!line(br"b\xff", "").contains("key_hex"));
+        assert!(line(b"b\xff", "").contains(r#""key":"b\\xff","key_base64":"Yv8=""#));
+        assert!(!line(br"b\xff", "").contains("key_base64"));
     }
 }
