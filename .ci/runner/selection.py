@@ -8,7 +8,7 @@ from dataclasses import replace
 from .table import Entry, Run, UsageError
 
 # What the fixed entries of the gate leave of its 25 minutes, in the unit of the column `takes`.
-DRAW_BUDGET_S = 120
+DRAW_BUDGET_S = 60
 
 
 def marked(table: list[Entry], *runs: Run) -> list[Entry]:

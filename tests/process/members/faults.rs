@@ -35,8 +35,8 @@ async fn clients_of_three_members_see_one_history_through_all_faults() {
     }) {
         recording.answer_more(100 + rng.below(200) as u64).await;
         let mut roles = fleet.roles().await;
-        // Even rounds hit the leader.
-        roles.rotate_left(usize::from(round % 2 == 1));
+        // Faults hit the leader and a follower in turn, and the next round exchanges the two.
+        roles.rotate_left(usize::from((seed + round + fault as u64) % 2 == 1));
         let ([hit, one, two], begun) = (roles, Instant::now());
         match fault {
             Killed | LostBase => fleet.servers[hit].kill(),
