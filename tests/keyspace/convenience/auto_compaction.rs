@@ -187,7 +187,11 @@ fn an_early_compaction_takes_only_the_oldest_revisions_and_spares_a_running_list
     };
 
     keyspace.get_at("hot", revisions[3]).unwrap();
-    assert_eq!(write_until_compacted(), revisions[3]);
+    // It takes several compactions if the ages of the revisions were sampled during the first writes.
+    while keyspace.status().compacted < revisions[3] {
+        write_until_compacted();
+    }
+    assert_eq!(keyspace.status().compacted, revisions[3]);
 
     // The list is in the way now. Puts wait for it only so long.
     let begun = machine.clock.monotonic();

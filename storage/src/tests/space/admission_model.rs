@@ -174,6 +174,7 @@ impl Life {
     }
 
     fn check_refusal(&mut self, put_bytes: u64) {
+        let disk = format!("{:?}", self.keyspace.inner.shared.published().disk);
         // A copy of a disk that is being written may be no directory at all, unless it is taken as a crash.
         let machine = self.machine.after_power_cut(CrashStyle::KeepAll);
         let copy = start(&machine, self.site, u64::MAX);
@@ -185,7 +186,7 @@ impl Life {
         let site = self.site;
         assert!(
             must_stay + put_bytes >= limit / 100 * 85,
-            "{must_stay} + {put_bytes} of {limit} are refused at {site:?}"
+            "{must_stay} + {put_bytes} of {limit} are refused at {site:?}: {disk}"
         );
 
         let (pages, used) = (copy.inner.shared.base().allocated_page_bytes(), self.keyspace.status().used_bytes);
