@@ -293,15 +293,22 @@ async fn follow_prints_each_change_across_a_restart_once() {
         (child, lines.filter_map(|line| Some(line.split_once("  rev ")?.1.to_owned())))
     };
     let mut followers = ["history -f", "history /a -f", "history --deleted -f"].map(start);
+    // A command outlasts an outage only after it has listed the past.
+    write(&mut client, &["/a"]).await;
+    let first: [&[&str]; 3] = [&["3  /a  deleted"], &["2  created", "3  deleted"], &["3  /a  deleted"]];
+    for ((_, lines), first) in followers.iter_mut().zip(first) {
+        assert_eq!(lines.take(first.len()).collect::<Vec<_>>(), first);
+    }
+
     write(&mut client, &["/b=1", "/registry/events/a/b=1", "/registry/"]).await;
     server.kill();
     server.start_again().await;
     write(&mut Client::connect([server.url()], None).await.unwrap(), &["/a=2", "/"]).await;
-    let events = "4  /registry/events/a/b  created|5  /registry/events/a/b  deleted";
+    let events = "5  /registry/events/a/b  created|6  /registry/events/a/b  deleted";
     let expected = [
-        &format!("3  /b  created|{events}|6  /a  changed|7  /a  deleted|7  /b  deleted"),
-        "2  created|6  changed|7  deleted",
-        "7  /a  deleted|7  /b  deleted",
+        &format!("4  /b  created|{events}|7  /a  created|8  /a  deleted|8  /b  deleted"),
+        "7  created|8  deleted",
+        "8  /a  deleted|8  /b  deleted",
     ];
     let printed = followers.iter_mut().zip(expected).map(|((child, lines), expected)| {
         let printed = lines.take(expected.split('|').count()).collect::<Vec<_>>().join("|");
