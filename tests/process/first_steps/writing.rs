@@ -81,8 +81,10 @@ async fn an_interrupted_deletion_in_pieces_names_the_undo() {
     let (server, mut client) = connected(&[]).await;
     fill(&mut client, "a/", 10_000, "v").await;
     let mut command = server.client_command("del a/ --prefix --batch-size 1");
-    let deleting = command.stderr(Stdio::piped()).spawn().unwrap();
-    while client.get("a/00001", None).await.unwrap().count() > 0 {}
+    let mut deleting = command.stderr(Stdio::piped()).spawn().unwrap();
+    while client.get("a/00001", None).await.unwrap().count() > 0 {
+        assert_eq!(deleting.try_wait().unwrap(), None, "the deletion has ended too soon");
+    }
 
     kill_process(Pid::from_child(&deleting), Signal::INT).unwrap();
     let ended = deleting.wait_with_output().unwrap();
