@@ -1,6 +1,9 @@
 //! Prepares an old version of a Kubernetes object for being stored again.
+//!
+//! A compressed object comes out uncompressed. An apiserver reads both, and compresses it at its next write.
 
 use crate::decode::type_of;
+use crate::frame::unframed;
 use crate::json::ObjectText;
 use crate::limits::Allowance;
 use crate::protobuf::{MAGIC, OBJECT, WireMessage, bytes_field, integer_field};
@@ -29,21 +32,26 @@ pub struct ObjectEdit<'a> {
 
 /// The edited object. `None` if it cannot be read, or the living one has another encoding, version or kind.
 pub fn edited(stored: &[u8], edit: ObjectEdit<'_>) -> Option<Vec<u8>> {
+    let stored = &*unframed(stored)?;
+    let living = edit.living.map_or(Some(None), |living| unframed(living).map(Some))?;
+    let edit = ObjectEdit { generation: edit.generation, living: living.as_deref() };
+
     stored.strip_prefix(MAGIC).map_or_else(|| in_json(stored, edit), |envelope| in_protobuf(envelope, edit))
 }
 
 /// The object without its `ownerReferences`. `None` if it cannot be read.
 pub fn without_owners(stored: &[u8]) -> Option<Vec<u8>> {
-    with_owners(stored, None)
+    with_owners(&unframed(stored)?, None)
 }
 
 /// The object with the `ownerReferences` of another. `None` if one cannot be read, or they differ in their encoding.
 pub fn with_owners_of(stored: &[u8], other: &[u8]) -> Option<Vec<u8>> {
-    with_owners(stored, Some(other))
+    with_owners(&unframed(stored)?, Some(&unframed(other)?))
 }
 
 /// A namespace with the status of one that is not being deleted. `None` if it cannot be read.
 pub fn active_namespace(stored: &[u8]) -> Option<Vec<u8>> {
+    let stored = &*unframed(stored)?;
     let Some(envelope) = stored.strip_prefix(MAGIC) else {
         let object = ObjectText::parse(str::from_utf8(stored).ok()?)?;
         return Some((object.with(&[("status", Some(r#"{"phase":"Active"}"#))]) + "\n").into_bytes());

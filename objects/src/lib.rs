@@ -5,6 +5,8 @@ mod authors;
 mod changes;
 mod decode;
 mod edit;
+mod encryption;
+mod frame;
 mod json;
 mod limits;
 mod line_diff;
@@ -19,6 +21,7 @@ mod yaml;
 
 pub use changes::{FieldChange, ValueChanges};
 pub use edit::{ObjectEdit, active_namespace, edited, with_owners_of, without_owners};
+pub use encryption::EncryptionKey;
 pub use limits::{length_and_hash, memory_needed};
 pub use text::{escaped_json, escaped_json_text, escaped_line, escaped_text};
-pub use value::ReadableValue;
+pub use value::{ReadableValue, has_kubernetes_magic};

@@ -3,8 +3,8 @@
 use serde_json::Value;
 use sha2::{Digest, Sha256};
 
-use crate::json;
 use crate::protobuf::MAGIC;
+use crate::{frame, json};
 
 /// The bytes in memory of the parts of a tree, without their texts.
 pub(crate) const ITEM_BYTES: usize = 64;
@@ -32,7 +32,7 @@ impl Allowance {
     }
 
     pub(crate) fn for_tree(stored: &[u8]) -> Allowance {
-        Allowance::new(stored.len().saturating_mul(160).saturating_add(64 << 10).min(TREE_BYTES_MAX))
+        Allowance::new(allowed_tree_bytes(stored.len()))
     }
 
     /// `None`, and nothing is spent, if less is left.
@@ -43,12 +43,19 @@ impl Allowance {
     }
 }
 
+fn allowed_tree_bytes(len: usize) -> usize {
+    len.saturating_mul(160).saturating_add(64 << 10).min(TREE_BYTES_MAX)
+}
+
 /// A generous estimate of the bytes that it takes to read a value and to print it, or its half of a comparison.
 pub fn memory_needed(stored: &[u8]) -> usize {
-    let allowed = Allowance::for_tree(stored).left;
-    let tree = if stored.starts_with(MAGIC) { allowed } else { json::tree_bytes(stored).min(allowed) };
-    let lines = stored.len().saturating_mul(64).min(2 * INDENTATION_BYTES_MAX);
-    stored.len().saturating_mul(16).saturating_add(tree + lines)
+    let framed_len = frame::content_len(stored);
+    let len = framed_len.unwrap_or(stored.len());
+    let allowed = allowed_tree_bytes(len);
+    let is_encoded = framed_len.is_some() || stored.starts_with(MAGIC);
+    let tree = if is_encoded { allowed } else { json::tree_bytes(stored).min(allowed) };
+    let lines = len.saturating_mul(64).min(2 * INDENTATION_BYTES_MAX);
+    len.saturating_mul(16).saturating_add(tree + lines)
 }
 
 /// The bytes in memory of a tree, without its strings.

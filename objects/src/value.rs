@@ -4,15 +4,26 @@ use std::borrow::Cow;
 
 use serde_json::Value;
 
+use crate::encryption::ENCRYPTED_MAGIC;
+use crate::frame::{FRAME_MAGIC, unframed};
 use crate::limits::{Allowance, BytesSummary};
+use crate::protobuf::MAGIC;
 use crate::text::escaped_text;
 use crate::{decode, json, outline, yaml};
+
+/// The self-described tag, with which an apiserver begins CBOR.
+const CBOR_MAGIC: &[u8] = b"\xd9\xd9\xf7";
+
+/// True if a value begins as an apiserver's does in protobuf or CBOR, compressed or encrypted.
+pub fn has_kubernetes_magic(stored: &[u8]) -> bool {
+    [MAGIC, CBOR_MAGIC, FRAME_MAGIC, ENCRYPTED_MAGIC].iter().any(|magic| stored.starts_with(magic))
+}
 
 /// A stored value in its most readable form.
 #[derive(Clone, Debug, PartialEq)]
 pub enum ReadableValue {
-    /// A Kubernetes object, stored as protobuf or JSON. Parts of JSON that are too large or too deep are replaced by
-    /// their length and hash, and `apiVersion` then ends with `(abridged)`.
+    /// A Kubernetes object, stored as protobuf or JSON, also compressed. Parts of JSON that are too large or too deep
+    /// are replaced by their length and hash, and `apiVersion` then ends with `(abridged)`.
     Object(Value),
     /// Another JSON object or list, and its text.
     Json(Value, String),
@@ -25,6 +36,21 @@ pub enum ReadableValue {
 impl ReadableValue {
     /// Reads any bytes.
     pub fn of(stored: &[u8]) -> ReadableValue {
+        match unframed(stored).map(|content| ReadableValue::of_content(&content)) {
+            Some(value @ ReadableValue::Opaque(_)) if !stored.starts_with(FRAME_MAGIC) => value,
+            Some(value) if value.object().is_some() || !has_kubernetes_magic(stored) => value,
+            _ => ReadableValue::opaque(stored),
+        }
+    }
+
+    fn opaque(stored: &[u8]) -> ReadableValue {
+        let mut summary = BytesSummary::default();
+        summary.add(stored);
+        let encrypted = if stored.starts_with(ENCRYPTED_MAGIC) { "encrypted, " } else { "" };
+        ReadableValue::Opaque(format!("({encrypted}{})", summary.text()))
+    }
+
+    fn of_content(stored: &[u8]) -> ReadableValue {
         let mut allowance = Allowance::for_tree(stored);
         if let Some(object) = decode::object(stored, &mut allowance).filter(|_| !allowance.was_exceeded) {
             return ReadableValue::Object(object);
@@ -36,10 +62,7 @@ impl ReadableValue {
             {
                 return ReadableValue::Object(object);
             }
-            let mut summary = BytesSummary::default();
-            summary.add(stored);
-            let encrypted = if stored.starts_with(b"k8s:enc:") { "encrypted, " } else { "" };
-            return ReadableValue::Opaque(format!("({encrypted}{})", summary.text()));
+            return ReadableValue::opaque(stored);
         };
         match json::tree(stored, &mut allowance) {
             Some(json)

@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::cast_possible_truncation, reason = "tests")]
 
 mod bounds;
+mod encodings;
 
 use kit::Rng;
 use serde_json::{Value, json};
