@@ -62,6 +62,17 @@ impl KubeRegistry {
         Some(ObjectKey { folder: path.strip_suffix(rest)?.strip_suffix('/')?, namespace, name })
     }
 
+    /// The folder that a key is, without its last slash. An apiserver reads such a key to learn the store's revision.
+    pub fn bare_folder<'a>(&self, key: &'a [u8]) -> Option<&'a str> {
+        let path = str::from_utf8(key).ok()?.strip_prefix(&self.0)?;
+        let (first, rest) = path.split_once('/').unwrap_or((path, ""));
+        let has_group = first.contains('.') || first == "services";
+
+        let is_folder = if has_group { !rest.is_empty() && !rest.contains('/') } else { first == path };
+        // The apiserver's health check reads the key `health`.
+        (is_folder && !["", "health"].contains(&path)).then_some(path)
+    }
+
     /// True for an object of this namespace or of none. An undo of a namespace looks at no other.
     pub fn concerns_namespace(&self, key: &[u8], namespace: &str) -> bool {
         self.parse(key).is_some_and(|object| object.namespace.is_none_or(|own| own == namespace))

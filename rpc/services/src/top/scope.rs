@@ -90,6 +90,12 @@ impl TopScope {
         if key.is_empty() {
             return KeyGroup::Named(b"(all keys)");
         }
+        match (by, self.registry.bare_folder(key)) {
+            (KeyGrouping::Resource, Some(folder)) => return KeyGroup::Resource(folder),
+            (KeyGrouping::Namespace, Some(_)) => return KeyGroup::Named(b"(all namespaces)"),
+            _ => {}
+        }
+
         let object = if by == KeyGrouping::Prefix { None } else { self.registry.parse(key) };
         match (by, object) {
             (KeyGrouping::Namespace, None) => KeyGroup::Named(b"(other keys)"),
@@ -125,6 +131,10 @@ mod tests {
             ("/registry/pods/shop/web", "pods|shop|/registry/pods/"),
             ("/registry/pods/shop/", "pods|shop|/registry/pods/"),
             ("/registry/pods/", "pods|(all namespaces)|/registry/pods/"),
+            ("/registry/pods", "pods|(all namespaces)|/registry/"),
+            ("/registry/services/specs", "services|(all namespaces)|/registry/services/"),
+            ("/registry/example.com/widgets", "widgets.example.com|(all namespaces)|/registry/example.com/"),
+            ("/registry/health", "/registry/|(other keys)|/registry/"),
             ("/registry/minions/a", "nodes|(cluster)|/registry/minions/"),
             ("/registry/namespaces/shop", "namespaces|shop|/registry/namespaces/"),
             ("/registry/namespaces/", "namespaces|(all namespaces)|/registry/namespaces/"),
