@@ -28,7 +28,7 @@ type Transport = BoxCloneSyncService<http::Request<Body>, http::Response<Body>, 
 /// The logins that one call may cause. Each change of users or roles ends a signed token, also a new one.
 const LOGINS_MAX: usize = 3;
 /// The reads that are under way at the same time.
-const READS_AT_ONCE: usize = 16;
+pub(super) const READS_AT_ONCE: usize = 16;
 /// The most versions that one call of a backward walk asks for.
 const PAGE_VERSIONS_MAX: u64 = 256;
 

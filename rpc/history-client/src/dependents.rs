@@ -1,28 +1,27 @@
 //! Finds the objects outside the selection that were deleted with an owner that an undo brings back.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 
+use bytes::Bytes;
 use rpc_wire::status;
 
 use super::findings::{self, KeyFinding};
-use super::plan::REPLACED;
-use super::relations::{ObjectFacts, UndoAction, holds_data};
+use super::left_out::LeftOutReason;
+use super::opaque;
+use super::relations::{ObjectFacts, OwnerLink, UndoAction, holds_data};
 use super::scope::Dependents;
 use super::selection::containing;
 use super::{KeySelection, PastClient, PastError, UndoPlan, UndoScope, pb};
 
+const WITHOUT_IT: &str = "its owner comes back without it: undo this key too, or name the owner as TYPE/NAME";
+const MAYBE_WITHOUT_IT: &str = "it cannot be read, and its owner may come back without it: undo this key too";
+
 /// Adds steps or warnings.
 pub(super) async fn add(client: &PastClient, scope: &UndoScope, plan: &mut UndoPlan) -> Result<(), PastError> {
     let registry = &scope.selection.registry;
-    let mut owners = Vec::new();
-    let mut namespaces = HashSet::new();
-    for step in plan.steps.iter().filter(|step| step.revives.is_some() && !step.uid.is_empty()) {
-        if let Some(object) = registry.parse(&step.key) {
-            owners.push(step.uid.clone());
-            namespaces.insert(object.namespace);
-        }
-    }
-    if owners.is_empty() || scope.dependents == Dependents::Unchecked || scope.selection.has_all_dependents() {
+    let revived = plan.steps.iter().filter(|step| step.revives.is_some() && step.facts.is_of_apiserver());
+    let namespaces: HashSet<_> = revived.filter_map(|step| Some(registry.parse(&step.key)?.namespace)).collect();
+    if namespaces.is_empty() || scope.dependents == Dependents::Unchecked || scope.selection.has_all_dependents() {
         return Ok(());
     }
     // An owner in a namespace has dependents only there.
@@ -31,14 +30,21 @@ pub(super) async fn add(client: &PastClient, scope: &UndoScope, plan: &mut UndoP
         _ => String::new(),
     };
     let nearby = KeySelection { keys: containing(registry, &common), registry: registry.clone(), container: None };
-    let mut by_owner = match lost_objects(client, scope, &nearby, plan).await {
-        Err(PastError::Refused(refusal)) if status::denies_permission(&refusal) => {
-            let warning = "its dependents are not checked: that needs the right to read all objects";
-            plan.warnings.push((scope.selection.keys.key.clone(), warning.to_owned()));
-            return Ok(());
-        }
-        found => found?,
-    };
+    let LostObjects { mut by_owner, links, opaque: mut unreadable } =
+        match lost_objects(client, scope, &nearby, plan).await {
+            Err(PastError::Refused(refusal)) if status::denies_permission(&refusal) => {
+                let warning = "its dependents are not checked: that needs the right to read all objects";
+                plan.warnings.push((scope.selection.keys.key.clone(), warning.to_owned()));
+                return Ok(());
+            }
+            found => found?,
+        };
+
+    opaque::identify_owners(registry, &mut plan.steps, &links);
+    let revived = plan.steps.iter().filter(|step| step.revives.is_some() && !step.uid.is_empty());
+    let mut owners: Vec<String> = revived.map(|step| step.uid.clone()).collect();
+    let doubtful =
+        opaque::possible_dependents(client, scope, &nearby, plan, unreadable.keys().cloned().collect()).await?;
 
     let mut seen = HashSet::new();
     let mut containers = Vec::new();
@@ -50,17 +56,18 @@ pub(super) async fn add(client: &PastClient, scope: &UndoScope, plan: &mut UndoP
             owners.extend((!is_replaced).then_some(uid));
             let contents = KeySelection::key(registry.clone(), change.key.clone()).with_contents();
             let is_container = !contents.is_one_key();
-            let warning = match (is_replaced, scope.dependents) {
-                (true, _) => REPLACED,
+            let folder = registry.folder(&change.key);
+            match (is_replaced, scope.dependents) {
                 (false, Dependents::Restore) => {
                     containers.extend(is_container.then_some(contents));
                     plan.add(scope, change);
-                    continue;
                 }
-                (false, _) => "its owner comes back without it: undo this key too, or name the owner as TYPE/NAME",
-            };
-            if is_container || holds_data(registry.folder(&change.key)) {
-                plan.warnings.push((change.key, warning.to_owned()));
+                _ if !is_container && !holds_data(folder) => {}
+                (true, _) => {
+                    let why = ObjectFacts::of(&change.before.unwrap_or_default().value).replacement(folder);
+                    plan.left_out.push((change.key, why));
+                }
+                (false, _) => plan.warnings.push((change.key, WITHOUT_IT.to_owned())),
             }
         }
     }
@@ -77,6 +84,17 @@ pub(super) async fn add(client: &PastClient, scope: &UndoScope, plan: &mut UndoP
         .await?;
     }
     (plan.spared_changed, plan.spared_new) = spared;
+
+    for (key, change) in
+        doubtful.iter().filter(|key| !seen.contains(*key)).filter_map(|key| unreadable.remove_entry(key))
+    {
+        match scope.dependents {
+            Dependents::Restore if scope.force => plan.add(scope, change),
+            Dependents::Restore => plan.left_out.push((key, LeftOutReason::MayBeDependent)),
+            _ if holds_data(registry.folder(&key)) => plan.warnings.push((key, MAYBE_WITHOUT_IT.to_owned())),
+            _ => {}
+        }
+    }
     Ok(())
 }
 
@@ -89,40 +107,59 @@ struct LostObject {
     is_replaced: bool,
 }
 
-/// The lost objects outside the selection, by the uids of their owners. Warns of data whose owners cannot be read.
+/// The lost objects outside the selection.
+#[derive(Default)]
+struct LostObjects {
+    /// The readable ones, by the uids of their owners.
+    by_owner: HashMap<String, Vec<LostObject>>,
+    /// Their keys, each with an owner.
+    links: Vec<(Bytes, OwnerLink)>,
+    /// The missing ones whose owners cannot be read.
+    opaque: BTreeMap<Bytes, pb::Change>,
+}
+
+/// Warns of data whose values are not kept.
 async fn lost_objects(
     client: &PastClient,
     scope: &UndoScope,
     nearby: &KeySelection,
     plan: &mut UndoPlan,
-) -> Result<HashMap<String, Vec<LostObject>>, PastError> {
-    let mut by_owner = HashMap::<String, Vec<LostObject>>::new();
+) -> Result<LostObjects, PastError> {
+    let mut lost = LostObjects::default();
     findings::each(client, scope, nearby, |finding| match finding {
         _ if scope.selection.covers(finding.key()) => {}
-        KeyFinding::Change(change) => add_if_lost(&mut by_owner, scope, *change),
+        KeyFinding::Change(change) => lost.add_if_lost(scope, *change),
         KeyFinding::Lost(key, why) if holds_data(nearby.registry.folder(&key)) => {
             plan.warnings.push((key, format!("it may be a dependent, but {why}")));
         }
         _ => {}
     })
     .await?;
-    Ok(by_owner)
+    Ok(lost)
 }
 
-fn add_if_lost(by_owner: &mut HashMap<String, Vec<LostObject>>, scope: &UndoScope, change: pb::Change) {
-    let Some(before) = &change.before else { return };
-    let old = ObjectFacts::of(&before.value);
-    let folder = scope.selection.registry.folder(&change.key);
-    if old.owners.is_empty() || old.why_left_out(folder, UndoAction::Revive).is_some() {
-        return;
-    }
+impl LostObjects {
+    fn add_if_lost(&mut self, scope: &UndoScope, change: pb::Change) {
+        let Some(before) = &change.before else { return };
+        let folder = scope.selection.registry.folder(&change.key);
+        let old = ObjectFacts::in_folder(folder, &before.value);
+        if old.why_left_out(folder, UndoAction::Revive).is_some() {
+            return;
+        }
+        if old.is_sealed && change.after.is_none() {
+            self.opaque.insert(change.key.clone(), change);
+            return;
+        }
 
-    let new = change.after.as_ref().map(|kv| ObjectFacts::of(&kv.value));
-    let is_replaced = new.as_ref().is_some_and(|new| new.uid != old.uid);
-    if is_replaced || new.is_none_or(|new| new.is_terminating) {
-        let lost = LostObject { change, uid: old.uid.clone(), is_replaced };
-        for owner in old.owner_uids() {
-            by_owner.entry(owner.to_owned()).or_default().push(lost.clone());
+        let new = change.after.as_ref().map(|kv| ObjectFacts::of(&kv.value));
+        let is_same_life = change.after.as_ref().is_some_and(|kv| kv.create_revision == before.create_revision);
+        let is_replaced = !is_same_life && new.as_ref().is_some_and(|new| new.uid != old.uid);
+        if is_replaced || new.is_none_or(|new| new.is_terminating) {
+            let lost = LostObject { change, uid: old.uid.clone(), is_replaced };
+            for owner in old.owner_links() {
+                self.by_owner.entry(owner.uid.clone()).or_default().push(lost.clone());
+                self.links.push((lost.change.key.clone(), owner));
+            }
         }
     }
 }

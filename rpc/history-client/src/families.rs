@@ -1,4 +1,5 @@
-//! Orders the objects of an undo: each behind its owners, and no workload in an earlier transaction than its data.
+//! Orders the objects of an undo: each behind its owners, and no workload in an earlier transaction than its data or
+//! its ServiceAccount.
 
 use std::collections::HashMap;
 
@@ -10,25 +11,50 @@ use super::steps::{UndoStage, UndoStep};
 const WORKLOADS: [&str; 8] =
     ["statefulsets", "deployments", "replicasets", "daemonsets", "jobs", "cronjobs", "controllers", "pods"];
 
-/// What a group of objects has, in the order of writing.
+/// What an owner and its dependents are, in the order of writing.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-enum GroupRank {
+pub(super) enum FamilyRank {
+    Account,
+    Data,
+    /// Neither data, nor anything that makes them.
+    #[default]
+    Passive,
+    /// Their owners are unknown, so they come just before the likely ones.
+    OpaqueData,
+    /// A custom resource, whose operator would make missing data anew.
+    OperatedData,
+    DataAndWorkload,
+    /// A workload or a custom resource.
+    Active,
+    /// An object that cannot be read may have any other as its owner.
+    Opaque,
+    /// A token follows its ServiceAccount, also one that has an owner.
+    Token,
+}
+
+/// What a branch of a family has, in the order of writing.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum BranchRank {
     Data,
     DataAndWorkload,
     #[default]
     NoData,
-    /// An object that cannot be read may have any other as its owner.
-    Sealed,
 }
 
-/// Objects that share a transaction if they fit. The number is the place of the first one.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct StepGroup(GroupRank, usize);
-
-impl StepGroup {
+impl BranchRank {
     pub(super) fn has_data(self) -> bool {
-        self.0 < GroupRank::NoData
+        self < BranchRank::NoData
     }
+}
+
+/// Objects that share a transaction if they fit.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct StepGroup<R> {
+    pub(super) rank: R,
+    /// The creation of the first object, if it is opaque: an owner is older than its dependents.
+    created: i64,
+    /// The place of the first object.
+    nth: usize,
 }
 
 /// What an object and its dependents are.
@@ -44,27 +70,43 @@ pub(super) fn sort(registry: &KubeRegistry, steps: &mut [UndoStep]) {
     advance_owners(steps);
 
     let contents = contents(registry, steps);
-    let mut places = HashMap::<String, (UndoStage, StepGroup, StepGroup)>::new();
+    let mut places = HashMap::<String, (UndoStage, StepGroup<FamilyRank>, StepGroup<BranchRank>)>::new();
     for (nth, (step, contents)) in steps.iter_mut().zip(contents).enumerate() {
-        let rank = |has_workload| match (step.facts.is_sealed, contents.has_data, has_workload) {
-            (true, ..) => GroupRank::Sealed,
-            (_, true, false) => GroupRank::Data,
-            (_, true, true) => GroupRank::DataAndWorkload,
-            (_, false, _) => GroupRank::NoData,
+        let branch_rank = match (contents.has_data, WORKLOADS.contains(&registry.folder(&step.key))) {
+            (true, false) => BranchRank::Data,
+            (true, true) => BranchRank::DataAndWorkload,
+            (false, _) => BranchRank::NoData,
         };
-        step.family = StepGroup(rank(contents.has_workload), nth);
-        step.branch = StepGroup(rank(WORKLOADS.contains(&registry.folder(&step.key))), nth);
+        let created = step.revives.filter(|_| step.facts.is_sealed).unwrap_or(0);
+        step.family = StepGroup { rank: family_rank(registry, step, contents), created, nth };
+        step.branch = StepGroup { rank: branch_rank, created: 0, nth };
         let last_owner = step.facts.owner_uids().filter_map(|owner| places.get(owner)).max();
         if let Some((stage, family, branch)) = last_owner.filter(|(stage, ..)| *stage >= step.stage) {
             step.stage = stage.clone();
             step.family = *family;
-            if contents.has_data && branch.0 != GroupRank::Data {
+            if contents.has_data && branch.rank != BranchRank::Data {
                 step.branch = *branch;
             }
         }
         places.insert(step.uid.clone(), (step.stage.clone(), step.family, step.branch));
     }
     steps.sort_by(|one, other| (&one.stage, one.family, one.branch).cmp(&(&other.stage, other.family, other.branch)));
+}
+
+fn family_rank(registry: &KubeRegistry, first: &UndoStep, contents: Contents) -> FamilyRank {
+    let folder = registry.folder(&first.key);
+    let is_custom = registry.parse(&first.key).is_some_and(|object| object.definition().is_some());
+    match contents {
+        _ if folder == "serviceaccounts" => FamilyRank::Account,
+        _ if first.facts.is_account_token => FamilyRank::Token,
+        _ if first.facts.is_sealed && holds_data(folder) => FamilyRank::OpaqueData,
+        Contents { has_data: true, has_workload: true } => FamilyRank::DataAndWorkload,
+        Contents { has_data: true, .. } if is_custom => FamilyRank::OperatedData,
+        Contents { has_data: true, .. } => FamilyRank::Data,
+        _ if contents.has_workload || is_custom => FamilyRank::Active,
+        _ if first.facts.is_sealed => FamilyRank::Opaque,
+        _ => FamilyRank::Passive,
+    }
 }
 
 /// Moves the owners of a namespace or a definition into its stage. Otherwise it would follow them, behind its own objects.

@@ -14,15 +14,13 @@ pub(super) enum KeyFinding {
     Change(Box<pb::Change>),
     LeftOut(Bytes, LeftOutReason),
     Lost(Bytes, LossReason),
-    /// A deleted object with data, whose key another object has now.
-    Replaced(Bytes),
 }
 
 impl KeyFinding {
     pub(super) fn key(&self) -> &Bytes {
         match self {
             KeyFinding::Change(change) => &change.key,
-            KeyFinding::LeftOut(key, _) | KeyFinding::Lost(key, _) | KeyFinding::Replaced(key) => key,
+            KeyFinding::LeftOut(key, _) | KeyFinding::Lost(key, _) => key,
         }
     }
 }

@@ -11,10 +11,10 @@ use super::steps::UndoStep;
 use super::{PastClient, PastError, UndoKind, UndoScope, pb};
 
 /// Prepares the values of deleted and terminating objects, which are in key order.
-/// An object that was terminating already comes back as it was before that. Its generation goes above every later one.
+/// An object loses the marks of its deletion, and its generation goes above every later one.
 pub(super) async fn revive(client: &PastClient, scope: &UndoScope, steps: &mut [UndoStep]) -> Result<(), PastError> {
     let needs_edit =
-        |step: &UndoStep| step.revives.is_some() && (step.facts.generation > 0 || step.facts.is_terminating);
+        |step: &UndoStep| step.revives.is_some() && (step.highest_generation > 0 || step.facts.is_terminating);
     let mut steps: Vec<&mut UndoStep> = steps.iter_mut().filter(|step| needs_edit(step)).collect();
     let registry = &scope.selection.registry;
     for of_one_type in steps.chunk_by_mut(|one, next| registry.folder(&one.key) == registry.folder(&next.key)) {
@@ -26,7 +26,7 @@ pub(super) async fn revive(client: &PastClient, scope: &UndoScope, steps: &mut [
         };
         for step in of_one_type {
             let highest = later.get(&step.key).copied().unwrap_or(0);
-            revive_one(client, step, highest).await?;
+            revive_one(step, highest)?;
             // No earlier version is kept, and an apiserver admits no object to a namespace in the phase Terminating.
             if step.facts.is_terminating
                 && registry.folder(&step.key) == NAMESPACES
@@ -60,28 +60,15 @@ async fn highest_since(
     Ok(highest)
 }
 
-async fn revive_one(client: &PastClient, step: &mut UndoStep, later: i64) -> Result<(), PastError> {
-    let Some(mut value) = step.value.clone() else { return Ok(()) };
-    let mut generation = step.facts.generation;
-    let mut highest = later.max(generation);
-    let was_terminating = step.facts.is_terminating;
-    if was_terminating {
-        let mut versions = client.back_from(step.key.clone(), step.as_of);
-        while let Some(version) = versions.next().await?.and_then(|change| change.after) {
-            let seen = ObjectFacts::of(&version.value);
-            highest = highest.max(seen.generation);
-            if Some(version.create_revision) == step.revives && seen.is_object && !seen.is_terminating {
-                value = version.value;
-                generation = seen.generation;
-                step.facts = seen;
-                break;
-            }
-        }
-    }
-    if highest > generation || was_terminating {
-        let edit = ObjectEdit { generation: (highest > generation).then_some(highest.saturating_add(1)), living: None };
+fn revive_one(step: &mut UndoStep, later: i64) -> Result<(), PastError> {
+    let Some(value) = step.value.as_ref().filter(|_| step.facts.is_object) else { return Ok(()) };
+    let highest = later.max(step.highest_generation);
+    let generation = (highest > step.facts.generation).then_some(highest.saturating_add(1));
+
+    if generation.is_some() || step.facts.is_terminating {
+        let edit = ObjectEdit { generation, living: None };
         step.value =
-            Some(edited(&value, edit).ok_or_else(|| format!("{} cannot be edited", escaped_line(&step.key)))?.into());
+            Some(edited(value, edit).ok_or_else(|| format!("{} cannot be edited", escaped_line(&step.key)))?.into());
     }
     Ok(())
 }

@@ -10,6 +10,7 @@ use rpc_wire::pb::mvccpb::KeyValue;
 
 use super::findings::{KeyFinding, detached};
 use super::left_out::{LeftOutReason, LossReason};
+use super::opaque::OpaqueOwners;
 use super::relations::{self, ObjectFacts, OwnerLink, UndoAction, holds_data};
 use super::teardowns::Teardowns;
 use super::{KeySelection, PastClient, PastError, UndoScope, pb};
@@ -18,8 +19,8 @@ use super::{KeySelection, PastClient, PastError, UndoScope, pb};
 struct LastDeletion {
     revision: i64,
     verdict: DeletionVerdict,
-    /// The uid of an object with data.
-    data_uid: Option<String>,
+    /// The last facts of an object with data.
+    data_facts: Option<Box<ObjectFacts>>,
     /// The present value of an object that is terminating.
     terminating: Option<Box<KeyValue>>,
 }
@@ -48,6 +49,8 @@ struct DeletionSurvey<'a> {
     last: BTreeMap<Bytes, LastDeletion>,
     /// By uid. An earlier undo may have given an object several.
     lives: HashMap<String, Vec<EndedLife>>,
+    /// The deleted keys whose values cannot be read.
+    opaque: HashSet<Bytes>,
 }
 
 pub(super) async fn each(
@@ -60,7 +63,14 @@ pub(super) async fn each(
         return Ok(());
     }
 
-    let mut survey = DeletionSurvey { client, scope, selection, last: BTreeMap::new(), lives: HashMap::new() };
+    let mut survey = DeletionSurvey {
+        client,
+        scope,
+        selection,
+        last: BTreeMap::new(),
+        lives: HashMap::new(),
+        opaque: HashSet::new(),
+    };
     survey.read_deletions().await?;
     survey.read_present(visit).await?;
     survey.settle_doubts().await?;
@@ -94,13 +104,13 @@ impl DeletionSurvey<'_> {
             _ if change.before_is_corrupt => DeletionVerdict::Lost(LossReason::Corrupt),
             _ => DeletionVerdict::Lost(LossReason::NotKept),
         };
-        LastDeletion { revision, verdict, data_uid: None, terminating: None }
+        LastDeletion { revision, verdict, data_facts: None, terminating: None }
     }
 
     /// Also notes the object's life, for its dependents.
     fn judge(&mut self, key: &Bytes, last: &KeyValue, revision: i64) -> LastDeletion {
         let folder = self.selection.registry.folder(key);
-        let facts = ObjectFacts::of(&last.value);
+        let facts = ObjectFacts::in_folder(folder, &last.value);
         let verdict = match facts.why_left_out(folder, UndoAction::Revive) {
             _ if self.scope.selection.names(key) => DeletionVerdict::Restore,
             Some(why) => DeletionVerdict::LeftOut(why),
@@ -118,7 +128,8 @@ impl DeletionSurvey<'_> {
             };
             self.lives.entry(facts.uid.clone()).or_default().push(life);
         }
-        LastDeletion { revision, verdict, data_uid: holds_data(folder).then_some(facts.uid), terminating: None }
+        self.opaque.extend(facts.is_sealed.then(|| key.clone()));
+        LastDeletion { revision, verdict, data_facts: holds_data(folder).then(|| Box::new(facts)), terminating: None }
     }
 
     /// Drops the keys that exist again, and adds the objects that have begun to terminate.
@@ -127,7 +138,7 @@ impl DeletionSurvey<'_> {
         let mut written = Vec::new();
         let mut living = self.client.living(self.selection.keys.clone(), self.scope.now).await?;
         while let Some(pb::Change { key, after, .. }) = living.next().await? {
-            let replaced = self.last.remove(&key).and_then(|deletion| deletion.data_uid);
+            let replaced = self.last.remove(&key).and_then(|deletion| deletion.data_facts);
             let may_terminate = after.is_some_and(|kv| kv.mod_revision > self.scope.to)
                 && registry.parse(&key).is_some_and(|object| !relations::is_made_again(object.folder))
                 && !self.selection.is_ephemeral(&key);
@@ -147,11 +158,11 @@ impl DeletionSurvey<'_> {
                 let Some(((key, replaced), present)) = place.and_then(|nth| of_one_type.get(nth)).zip(after) else {
                     continue;
                 };
-                let facts = ObjectFacts::of(&present.value);
+                let facts = ObjectFacts::in_folder(registry.folder(key), &present.value);
                 if facts.is_terminating {
                     terminating.push(KeyValue { key: key.clone(), value: detached(&present.value), ..present });
-                } else if replaced.as_ref().is_some_and(|uid| *uid != facts.uid) {
-                    visit(KeyFinding::Replaced(key.clone()));
+                } else if let Some(old) = replaced.as_ref().filter(|old| !old.has_uid_of(&facts)) {
+                    visit(KeyFinding::LeftOut(key.clone(), old.replacement(registry.folder(key))));
                 }
             }
         }
@@ -173,17 +184,19 @@ impl DeletionSurvey<'_> {
 
     /// A doubtful object comes back if it was deleted with its namespace, its definition or all its owners.
     async fn settle_doubts(&mut self) -> Result<(), PastError> {
-        let doubtful = self.last.values().filter_map(|deletion| match &deletion.verdict {
-            DeletionVerdict::Doubtful(owners) => Some(owners),
+        let doubtful = self.last.iter().filter_map(|(key, deletion)| match &deletion.verdict {
+            DeletionVerdict::Doubtful(owners) => Some(owners.iter().map(move |owner| (key.clone(), owner.clone()))),
             _ => None,
         });
         if doubtful.clone().next().is_none() {
             return Ok(());
         }
 
-        let owners: HashSet<&OwnerLink> = doubtful.flatten().collect();
-        let names = owners.iter().map(|owner| owner.name.as_str()).collect();
-        let living = relations::living_owners(self.client, self.scope, &names).await?;
+        let registry = &self.selection.registry;
+        let links: Vec<(Bytes, OwnerLink)> = doubtful.flatten().collect();
+        let owners: HashSet<&OwnerLink> = links.iter().map(|(_, owner)| owner).collect();
+        let living = relations::living_owners(self.client, self.scope, &links).await?;
+        let opaque = OpaqueOwners::new(registry, self.opaque.drain().map(|key| (key, ())));
         let teardowns = Teardowns::find(self.client, self.scope).await?;
         for owner in owners {
             for life in self.lives.get_mut(&owner.uid).into_iter().flatten().filter(|life| life.was_terminating) {
@@ -199,7 +212,11 @@ impl DeletionSurvey<'_> {
                 living.get(&owner.uid).is_some_and(|created| *created <= *revision)
                     || self.lives.get(&owner.uid).into_iter().flatten().any(|life| life.revisions.contains(revision))
             };
-            let may_return = |owner: &OwnerLink| living.contains_key(&owner.uid) || self.lives.contains_key(&owner.uid);
+            let may_return = |owner: &OwnerLink| {
+                living.contains_key(&owner.uid)
+                    || self.lives.contains_key(&owner.uid)
+                    || opaque.find(registry, key, owner).is_some()
+            };
 
             *verdict = if teardowns.took(self.selection, key, *revision) {
                 DeletionVerdict::Restore

@@ -3,7 +3,7 @@
 use std::fmt;
 
 use bytes::Bytes;
-use objects::escaped_line;
+use objects::{EncryptionKey, escaped_line};
 
 use super::key_place::{Ephemeral, KeyPlace};
 use super::{KeySelection, UndoPlan};
@@ -32,6 +32,20 @@ pub enum LeftOutReason {
     Unreadable,
     NameTaken,
     OtherVersion,
+    /// An opaque pod, Job or endpoint.
+    MayBeRoutine,
+    /// An opaque object that was deleted at about the time of one that comes back.
+    MayBeDependent,
+    /// An opaque namespace that lives.
+    MayBeTerminating,
+    /// An object with data, whose key another object has now.
+    MadeAnew,
+    /// The same for a claim, with the name of its old volume.
+    ClaimMadeAgain(Option<String>),
+    /// The write would change the binding of a claim or a volume.
+    Rebound,
+    RetiredKey(EncryptionKey),
+    Plaintext,
 }
 
 impl From<Ephemeral> for LeftOutReason {
@@ -58,10 +72,39 @@ impl fmt::Display for LeftOutReason {
                 write!(f, "it needs {}, which is deleted: undo that first", escaped_line(key))
             }
             LeftOutReason::Unreadable => {
-                f.write_str("it cannot be read, so its uid, status and generation cannot be kept")
+                f.write_str("it cannot be read, so its uid, status and generation cannot be kept; --force writes it")
             }
             LeftOutReason::NameTaken => f.write_str("another object of this name is being deleted"),
             LeftOutReason::OtherVersion => f.write_str("it is stored in another version now"),
+            LeftOutReason::MayBeRoutine => f.write_str(
+                "it cannot be read, and may have finished or have a controller; name it, or add --force, to restore it",
+            ),
+            LeftOutReason::MayBeDependent => f.write_str(
+                "it cannot be read, and may belong to an object that comes back; undo this key too, or add --force",
+            ),
+            LeftOutReason::MayBeTerminating => f.write_str(
+                "it cannot be read, and may still be terminating; if kubectl says so, undo it with --to WHEN --changed",
+            ),
+            LeftOutReason::MadeAnew => f.write_str(
+                "it was deleted and made anew, and the new one stays; undo it with --to WHEN --changed to get the old data",
+            ),
+            LeftOutReason::ClaimMadeAgain(volume) => {
+                let volume = volume.as_ref().map(|name| format!(" and its volume {}", escaped_line(name)));
+                write!(
+                    f,
+                    "the claim was made again; for the old claim{}, delete the new one and undo with --to WHEN",
+                    volume.unwrap_or_default()
+                )
+            }
+            LeftOutReason::Rebound => f.write_str("the write would part a claim from its volume; --force writes it"),
+            LeftOutReason::RetiredKey(key) => write!(
+                f,
+                "it is encrypted with the key {key}, which its resource no longer uses; give the apiservers that key \
+                 again, then add --force"
+            ),
+            LeftOutReason::Plaintext => {
+                f.write_str("it is stored in plaintext, and its resource is encrypted now; --force writes it")
+            }
         }
     }
 }
@@ -72,9 +115,15 @@ impl LeftOutReason {
         matches!(self, Self::Event | Self::Lease | Self::Repaired | Self::Controlled(_) | Self::Finished)
     }
 
-    /// The words behind the number of keys that share a line.
-    fn of_many(&self, kind: &str) -> String {
-        match self {
+    /// True if another object has the key now.
+    pub(super) fn is_replacement(&self) -> bool {
+        matches!(self, Self::MadeAnew | Self::ClaimMadeAgain(_))
+    }
+
+    /// The words behind the number of keys that share a line. `None` if the undo falls short of its request without the
+    /// key: then each is named.
+    fn of_many(&self, kind: &str) -> Option<String> {
+        Some(match self {
             LeftOutReason::Event => "events".to_owned(),
             LeftOutReason::Lease => "leases".to_owned(),
             LeftOutReason::Repaired => format!("{kind}: the apiserver repairs them"),
@@ -84,24 +133,31 @@ impl LeftOutReason {
             LeftOutReason::Controlled(_) => format!("{kind}: a controller owns them"),
             LeftOutReason::OwnerGone(_) => format!("{kind}: their owners are gone"),
             LeftOutReason::ContainerGone(_) => format!("{kind}: their namespace or definition is deleted"),
-            LeftOutReason::Unreadable => format!("{kind}: they cannot be read"),
-            LeftOutReason::NameTaken => format!("{kind}: other objects of their names are being deleted"),
-            LeftOutReason::OtherVersion => format!("{kind}: they are stored in another version now"),
-        }
+            _ => return None,
+        })
+    }
+
+    fn is_withheld(&self) -> bool {
+        self.of_many("").is_none()
     }
 }
 
 impl UndoPlan {
-    /// A line for each key that is left out.
-    pub fn left_out_keys(&self) -> impl Iterator<Item = String> {
-        self.left_out.iter().map(line_of_key)
+    /// A line for each key that the request covers, but that cannot be judged or written without harm.
+    pub fn withheld_keys(&self) -> impl Iterator<Item = String> {
+        self.left_out.iter().filter(|(_, why)| why.is_withheld()).map(line_of_key)
     }
 
-    /// A line for each type and reason, with the number of keys. A single key keeps its own line.
+    /// A line for each other key that is left out.
+    pub fn left_out_keys(&self) -> impl Iterator<Item = String> {
+        self.left_out.iter().filter(|(_, why)| !why.is_withheld()).map(line_of_key)
+    }
+
+    /// The same keys with a line for each type and reason, and their number. A single key keeps its own line.
     pub fn left_out_lines(&self, selection: &KeySelection) -> Vec<String> {
         let mut groups = Vec::<(String, Vec<&(Bytes, LeftOutReason)>)>::new();
         for entry @ (key, why) in &self.left_out {
-            let words = why.of_many(&KeyPlace::of(&selection.registry, key).kind);
+            let Some(words) = why.of_many(&KeyPlace::of(&selection.registry, key).kind) else { continue };
             match groups.iter_mut().rev().find(|(known, _)| *known == words) {
                 Some((_, entries)) => entries.push(entry),
                 None => groups.push((words, vec![entry])),

@@ -3,8 +3,10 @@
 #![allow(missing_docs, reason = "an internal crate without a stable API")]
 
 mod client;
+mod deletion_start;
 mod deletions;
 mod dependents;
+mod encryption;
 mod families;
 mod findings;
 mod generations;
@@ -13,6 +15,7 @@ mod last_values;
 mod left_out;
 mod local;
 mod naming;
+mod opaque;
 mod plan;
 mod recent_changes;
 mod relations;
@@ -24,7 +27,9 @@ mod story;
 mod teardowns;
 mod top;
 mod undo_command;
+mod verification;
 pub mod when;
+mod writing;
 
 pub use client::{PastClient, PastError, one_key};
 pub use deletions::{DeletedGroup, Deletions};
@@ -40,3 +45,4 @@ pub use steps::UndoPlan;
 pub use story::{ChangeStory, is_secret};
 pub use top::top_json;
 pub use undo_command::{SuggestedUndo, UndoTarget, quoted};
+pub use verification::{Relapse, UndoCheck};

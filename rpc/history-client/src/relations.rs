@@ -4,12 +4,14 @@ use std::collections::{HashMap, HashSet};
 use std::fmt;
 
 use bytes::Bytes;
-use objects::{ReadableValue, escaped_line};
+use objects::{ReadableValue, escaped_line, has_kubernetes_magic};
+use rpc_node::registry::{DEFINITIONS, NAMESPACES};
 use rpc_wire::pb::mvccpb::KeyValue;
 use serde_json::Value;
 
 use super::key_place::Ephemeral;
 use super::left_out::LeftOutReason;
+use super::opaque::{OpaqueOwners, identify_owners};
 use super::selection::containing;
 use super::steps::UndoStep;
 use super::{PastClient, PastError, UndoPlan, UndoScope};
@@ -23,6 +25,8 @@ pub(super) enum UndoAction {
     Delete,
 }
 
+const CLAIMS: &str = "persistentvolumeclaims";
+const VOLUMES: &str = "persistentvolumes";
 /// The objects that a controller makes again without loss.
 const MADE_AGAIN: [&str; 3] = ["pods", "endpointslices", "services/endpoints"];
 
@@ -32,14 +36,19 @@ pub(super) fn is_made_again(folder: &str) -> bool {
 
 /// True for the objects whose content is lost if a controller makes them anew.
 pub(super) fn holds_data(folder: &str) -> bool {
-    ["persistentvolumeclaims", "persistentvolumes", "secrets"].contains(&folder)
+    [CLAIMS, VOLUMES, "secrets"].contains(&folder)
+}
+
+/// False for the types that only hold data: they have neither a status nor a generation.
+pub(super) fn has_status(folder: &str) -> bool {
+    !["secrets", "configmaps"].contains(&folder)
 }
 
 /// The metadata that decide about an object. A value that is no object has the defaults.
 #[derive(Debug, Default)]
 pub(super) struct ObjectFacts {
     pub(super) is_object: bool,
-    /// An apiserver wrote it, but encrypted, in CBOR, or of a type that is unknown here.
+    /// An apiserver wrote it, but encrypted, or in an encoding or of a type that is unknown here.
     pub(super) is_sealed: bool,
     pub(super) is_terminating: bool,
     pub(super) has_finalizers: bool,
@@ -48,6 +57,10 @@ pub(super) struct ObjectFacts {
     pub(super) owners: Vec<Value>,
     /// The name of the PersistentVolume that it is or claims.
     volume: Option<String>,
+    /// As a PersistentVolume, the uid of its claim.
+    claim_uid: String,
+    /// It is a Secret that Kubernetes deletes while its ServiceAccount is missing.
+    pub(super) is_account_token: bool,
     /// As a Job or a CronJob, it is neither finished nor suspended.
     pub(super) has_work_left: bool,
     /// It is a Job or a pod that has ended.
@@ -57,11 +70,11 @@ pub(super) struct ObjectFacts {
 }
 
 /// One of an object's `ownerReferences`. It prints as kind and name.
-#[derive(Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct OwnerLink {
     pub(super) uid: String,
     pub(super) name: String,
-    kind: String,
+    pub(super) kind: String,
 }
 
 impl fmt::Display for OwnerLink {
@@ -80,35 +93,79 @@ fn owner_name(owner: &Value) -> String {
 
 impl ObjectFacts {
     pub(super) fn of(stored: &[u8]) -> ObjectFacts {
-        let ReadableValue::Object(object) = ReadableValue::of(stored) else {
-            let is_sealed = [&b"k8s\0"[..], b"k8s:enc:", b"\xd9\xd9\xf7"].iter().any(|magic| stored.starts_with(magic));
-            return ObjectFacts { is_sealed, ..ObjectFacts::default() };
+        ObjectFacts::in_folder("", stored)
+    }
+
+    /// Like `of`, for a key with this folder of the registry. There, all but objects and JSON is sealed.
+    pub(super) fn in_folder(folder: &str, stored: &[u8]) -> ObjectFacts {
+        ObjectFacts::of_readable(folder, stored, &ReadableValue::of(stored))
+    }
+
+    pub(super) fn of_readable(folder: &str, stored: &[u8], value: &ReadableValue) -> ObjectFacts {
+        let Some(object) = value.object() else {
+            let is_unknown = !folder.is_empty() && !matches!(value, ReadableValue::Json(..));
+            return ObjectFacts { is_sealed: is_unknown || has_kubernetes_magic(stored), ..ObjectFacts::default() };
         };
         let mut conditions = object.pointer("/status/conditions").and_then(Value::as_array).into_iter().flatten();
         let is_finished = conditions
             .any(|one| ["Complete", "Failed"].contains(&text(one, "/type")) && text(one, "/status") == "True");
         let mut ports = object.pointer("/spec/ports").and_then(Value::as_array).into_iter().flatten();
         ObjectFacts {
-            is_finished: match text(&object, "/kind") {
+            is_finished: match text(object, "/kind") {
                 "Job" => is_finished,
-                "Pod" => ["Succeeded", "Failed"].contains(&text(&object, "/status/phase")),
+                "Pod" => ["Succeeded", "Failed"].contains(&text(object, "/status/phase")),
                 _ => false,
             },
-            has_node_port: text(&object, "/kind") == "Service"
+            has_node_port: text(object, "/kind") == "Service"
                 && ports.any(|port| port.get("nodePort").and_then(Value::as_i64) > Some(0)),
             has_work_left: !is_finished && object.pointer("/spec/suspend") != Some(&Value::Bool(true)),
             is_object: true,
             is_sealed: false,
-            is_terminating: !text(&object, "/metadata/deletionTimestamp").is_empty(),
+            is_terminating: !text(object, "/metadata/deletionTimestamp").is_empty(),
             has_finalizers: object.pointer("/metadata/finalizers/0").is_some(),
             generation: object.pointer("/metadata/generation").and_then(Value::as_i64).unwrap_or(0),
-            uid: text(&object, "/metadata/uid").to_owned(),
+            uid: text(object, "/metadata/uid").to_owned(),
             owners: object.pointer("/metadata/ownerReferences").and_then(Value::as_array).cloned().unwrap_or_default(),
-            volume: match text(&object, "/kind") {
-                "PersistentVolume" => Some(text(&object, "/metadata/name").to_owned()),
-                "PersistentVolumeClaim" => Some(text(&object, "/spec/volumeName").to_owned()),
+            volume: match text(object, "/kind") {
+                "PersistentVolume" => Some(text(object, "/metadata/name").to_owned()),
+                "PersistentVolumeClaim" => Some(text(object, "/spec/volumeName").to_owned()),
                 _ => None,
             },
+            claim_uid: text(object, "/spec/claimRef/uid").to_owned(),
+            is_account_token: text(object, "/type") == "kubernetes.io/service-account-token",
+        }
+    }
+
+    /// True for an object, readable or not.
+    pub(super) fn is_of_apiserver(&self) -> bool {
+        self.is_object || self.is_sealed
+    }
+
+    /// False if a uid cannot be read.
+    pub(super) fn has_uid_of(&self, other: &ObjectFacts) -> bool {
+        !self.is_sealed && !other.is_sealed && self.uid == other.uid
+    }
+
+    /// True for a sealed object of a type that Kubernetes mostly makes again or cleans up. A Job would run again.
+    pub(super) fn may_be_routine(&self, folder: &str) -> bool {
+        self.is_sealed && (is_made_again(folder) || folder == "jobs")
+    }
+
+    /// The reason why this object with data stays deleted, now that another has its key.
+    pub(super) fn replacement(&self, folder: &str) -> LeftOutReason {
+        match folder {
+            CLAIMS => LeftOutReason::ClaimMadeAgain(self.volume.clone().filter(|name| !name.is_empty())),
+            _ => LeftOutReason::MadeAnew,
+        }
+    }
+
+    /// The reason not to write this version over a living one: it would part a claim from its volume.
+    pub(super) fn binding_objection(&self, living: &ObjectFacts, folder: &str) -> Option<LeftOutReason> {
+        let is_rebound = self.uid != living.uid || self.volume != living.volume || self.claim_uid != living.claim_uid;
+        match folder {
+            CLAIMS if self.uid != living.uid => Some(self.replacement(folder)),
+            CLAIMS | VOLUMES if is_rebound => Some(LeftOutReason::Rebound),
+            _ => None,
         }
     }
 
@@ -163,8 +220,11 @@ pub(super) async fn leave_orphans_out(
         }
         waiting.push(step);
     }
-    let names = waiting.iter().flat_map(|step| &step.facts.owners).map(|owner| text(owner, "/name")).collect();
-    let mut present: HashSet<String> = living_owners(client, scope, &names).await?.into_keys().collect();
+    let links_of =
+        |step: &UndoStep| step.facts.owner_links().into_iter().map(|link| (step.key.clone(), link)).collect::<Vec<_>>();
+    let links: Vec<(Bytes, OwnerLink)> = waiting.iter().flat_map(links_of).collect();
+    identify_owners(&scope.selection.registry, &mut waiting, &links);
+    let mut present: HashSet<String> = living_owners(client, scope, &links).await?.into_keys().collect();
     // An object waits for all owners that come back. Only when nothing else moves is one owner enough.
     let mut one_is_enough = false;
     loop {
@@ -248,13 +308,14 @@ async fn is_gone(client: &PastClient, key: &Bytes, now: i64) -> Result<bool, Pas
     Ok(last.is_some_and(|last| last.after.is_none_or(|kv| ObjectFacts::of(&kv.value).is_terminating)))
 }
 
-/// The uids of the living objects that have one of these names, with the revisions of their creation.
+/// The uids of the living objects that have the names in these links of dependents, with the revisions of their creation.
 pub(super) async fn living_owners(
     client: &PastClient,
     scope: &UndoScope,
-    names: &HashSet<&str>,
+    links: &[(Bytes, OwnerLink)],
 ) -> Result<HashMap<String, i64>, PastError> {
     let registry = &scope.selection.registry;
+    let names: HashSet<&str> = links.iter().map(|(_, link)| link.name.as_str()).collect();
     let mut keys = Vec::new();
     if !names.is_empty() {
         let mut known = client.known(containing(registry, "")).await?;
@@ -264,8 +325,40 @@ pub(super) async fn living_owners(
         }
     }
     let owners = client.read_each(&keys, |kv| (ObjectFacts::of(&kv.value), kv.create_revision)).await?;
+
+    let sealed = keys.iter().zip(&owners).filter(|(_, (facts, _))| facts.is_sealed);
+    let sealed = OpaqueOwners::new(registry, sealed.map(|((key, _), (_, created))| (key.clone(), *created)));
+    let by_name = links.iter().filter_map(|(key, link)| Some((link.uid.clone(), *sealed.find(registry, key, link)?)));
     let living = owners.into_iter().filter(|(facts, _)| facts.is_object && !facts.is_terminating);
-    Ok(living.map(|(facts, created)| (facts.uid, created)).collect())
+    Ok(living.map(|(facts, created)| (facts.uid, created)).chain(by_name).collect())
+}
+
+/// Leaves out the deletion of each new volume whose claim stays.
+pub(super) async fn spare_claimed_volumes(
+    client: &PastClient,
+    scope: &UndoScope,
+    plan: &mut UndoPlan,
+) -> Result<(), PastError> {
+    let registry = &scope.selection.registry;
+    let deleted: HashSet<&Bytes> =
+        plan.steps.iter().filter(|step| step.value.is_none()).map(|step| &step.key).collect();
+    let mut claimed = HashSet::new();
+    for step in plan.steps.iter().filter(|step| step.value.is_none() && registry.folder(&step.key) == VOLUMES) {
+        let volume = ReadableValue::of(step.replaced.as_deref().unwrap_or_default());
+        let Some(volume) = volume.object() else {
+            claimed.insert(step.key.clone());
+            continue;
+        };
+
+        let [namespace, name] = ["/spec/claimRef/namespace", "/spec/claimRef/name"].map(|path| text(volume, path));
+        let claim = registry.key(CLAIMS, &format!("{namespace}/{name}"));
+        if !deleted.contains(&claim) && client.get(claim, scope.now).await?.is_some() {
+            claimed.insert(step.key.clone());
+        }
+    }
+
+    plan.leave_out(|step| claimed.contains(&step.key).then_some(LeftOutReason::Rebound));
+    Ok(())
 }
 
 /// Warns of each volume, restored or claimed again, that was to be deleted with its claim.
@@ -277,10 +370,8 @@ pub(super) async fn warn_of_volumes(
     let restored = plan.steps.iter().filter(|step| !step.replaces_object());
     let volumes: Vec<(&UndoStep, &String)> =
         restored.filter_map(|step| Some((step, step.facts.volume.as_ref()?))).collect();
-    let keys: Vec<_> = volumes
-        .iter()
-        .map(|(step, name)| (scope.selection.registry.key("persistentvolumes", name), step.as_of))
-        .collect();
+    let keys: Vec<_> =
+        volumes.iter().map(|(step, name)| (scope.selection.registry.key(VOLUMES, name), step.as_of)).collect();
     let is_deleted = |volume: &KeyValue| {
         text(&ReadableValue::of(&volume.value).json(), "/spec/persistentVolumeReclaimPolicy") == "Delete"
     };
@@ -296,13 +387,18 @@ pub(super) async fn warn_of_volumes(
 }
 
 impl UndoScope {
-    /// The last revision at which the selection was whole, if it is deleted and `to` misses its life.
+    /// The last revision at which the selection was whole, if it is deleted and `to` misses its life. `None` also for
+    /// a sealed namespace or definition, whose last version is from the end of its deletion.
     pub async fn before_deletion(&self, client: &PastClient) -> Result<Option<i64>, PastError> {
         let key = self.selection.container.as_ref().unwrap_or(&self.selection.keys.key);
         let mut versions = client.back_from(key.clone(), self.now);
         let mut whole = None;
         while let Some(change) = versions.next().await? {
             if let Some(sound) = change.after.filter(|kv| !ObjectFacts::of(&kv.value).is_terminating) {
+                let folder = self.selection.registry.folder(key);
+                if [NAMESPACES, DEFINITIONS].contains(&folder) && ObjectFacts::of(&sound.value).is_sealed {
+                    return Ok(None);
+                }
                 return Ok(whole.filter(|whole| sound.create_revision > self.to || *whole < self.to));
             }
             whole = change.moment.map(|moment| moment.revision - 1);

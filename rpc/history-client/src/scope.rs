@@ -15,6 +15,8 @@ pub struct UndoScope {
     /// Also delete keys that did not exist.
     pub delete_new: bool,
     pub dependents: Dependents,
+    /// Also write what may harm a running cluster, or cannot be judged.
+    pub force: bool,
 }
 
 /// The values that an undo writes.

@@ -2,8 +2,9 @@
 
 use bytes::Bytes;
 
-use super::families::StepGroup;
+use super::families::{BranchRank, FamilyRank, StepGroup};
 use super::left_out::{LeftOutReason, LossReason};
+use super::pb;
 use super::relations::ObjectFacts;
 
 /// The writes of an undo, in order, and what the user should know about them.
@@ -15,6 +16,8 @@ pub struct UndoPlan {
     /// The keys that should be written, but whose values cannot be read.
     pub lost: Vec<(Bytes, LossReason)>,
     pub warnings: Vec<(Bytes, String)>,
+    /// Warnings that concern a whole resource, or the whole plan.
+    pub notes: Vec<String>,
     /// The numbers of keys that the scope spares.
     pub spared_changed: usize,
     pub spared_new: usize,
@@ -35,9 +38,19 @@ pub struct UndoStep {
     pub(super) facts: ObjectFacts,
     /// The revision at which the key had the value.
     pub(super) as_of: i64,
+    /// The revision that had written the value.
+    pub(super) mod_revision: i64,
+    /// The deletion that the step reverses, if the undo goes by deletions.
+    pub(super) deleted: Option<pb::Moment>,
+    /// The writes after the value that belong to its deletion.
+    pub(super) skipped_writes: usize,
+    /// The highest generation of the value and of those writes.
+    pub(super) highest_generation: i64,
+    /// The revision of the step's transaction, once it is written.
+    pub(super) written_at: i64,
     /// The `mod_revision` that the key must still have; 0 if it must be missing.
     pub(super) guard: i64,
-    /// The step replaces a terminating object.
+    /// The step replaces a terminating object, or an opaque one.
     pub(super) stops_deletion: bool,
     /// The `create_revision` of the deleted or terminating key that the step brings back.
     pub(super) revives: Option<i64>,
@@ -45,9 +58,9 @@ pub struct UndoStep {
     pub(super) uid: String,
     pub(super) stage: UndoStage,
     /// An owner and its dependents.
-    pub(super) family: StepGroup,
+    pub(super) family: StepGroup<FamilyRank>,
     /// Within a family, a workload and the data that it owns.
-    pub(super) branch: StepGroup,
+    pub(super) branch: StepGroup<BranchRank>,
     /// The value that the step replaces.
     pub(super) replaced: Option<Bytes>,
 }
@@ -55,9 +68,9 @@ pub struct UndoStep {
 /// The order of writes. Deletions come last, and their stages in reverse.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum UndoStage {
+    Definition,
     /// A namespace and what it has of `MADE_AT_ONCE`, which share a transaction.
     Namespace(String),
-    Definition,
     Content,
     ContentDeletion,
     DefinitionDeletion,

@@ -6,6 +6,7 @@ use rpc_history_client::{Dependents, PastClient, PastError, UndoKind, UndoPlan, 
 use serde_json::{Value, json};
 
 use super::namespace_restore::with_next_step;
+use super::restore_outcome::outcome;
 use super::values::{fields, selection};
 use super::work::PageTurn;
 
@@ -35,7 +36,9 @@ pub(super) async fn restore(
         changed: true,
         delete_new: false,
         dependents,
+        force: false,
     };
+    let selection = scope.selection.clone();
     let planning = async move {
         let mut plan = UndoPlan::new(&client, &scope).await?;
         let preview = preview(&mut plan, now, veiled)?;
@@ -43,7 +46,8 @@ pub(super) async fn restore(
     };
     let (client, mut plan, preview, _reserved) = turn.run_waiting(planning).await??;
     if shown.is_some() {
-        Ok(json!({"written": plan.write(&client).await.map_err(with_next_step)?}))
+        let revision = plan.write(&client).await.map_err(with_next_step)?;
+        outcome(&turn, client, plan, selection, revision).await
     } else {
         Ok(preview)
     }
@@ -61,7 +65,8 @@ fn preview(plan: &mut UndoPlan, now: i64, veiled: bool) -> Result<Value, PastErr
             .into());
     };
     let admission = step.replaces_object().then_some("this write passes no admission");
-    let warnings: Value = plan.warnings.iter().map(|(_, text)| text.as_str()).chain(admission).collect();
+    let warnings: Value =
+        plan.warnings.iter().map(|(_, text)| text).chain(&plan.notes).map(String::as_str).chain(admission).collect();
     Ok(json!({"shown": now, "line": step.line(), "fields": fields(&step.fields(), veiled), "warnings": warnings}))
 }
 

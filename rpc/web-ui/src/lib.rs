@@ -12,6 +12,7 @@ mod key_restore;
 mod listings;
 mod namespace_restore;
 mod overview;
+mod restore_outcome;
 mod trends;
 mod values;
 mod visitor;

@@ -8,15 +8,12 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::json_forms::moment;
+use super::restore_outcome::{LINES_MAX, outcome, shortened, shortfalls};
 use super::visitor::KeyScope;
 use super::work::PageTurn;
 
-/// A plan lists this many steps and warnings, and counts the others.
-const LINES_MAX: usize = 500;
 /// A step names this many of the fields that it changes.
 const FIELDS_MAX: usize = 8;
-/// A longer line is cut.
-const LINE_LETTERS_MAX: usize = 500;
 /// The memory of a step, without its key and its values.
 const STEP_BYTES: usize = 2 << 10;
 
@@ -46,20 +43,22 @@ impl NamespaceRestore {
         if self.deleted {
             to = to.for_deletions();
         }
+        let selection = scope.selection.clone();
         let reserved = reserve_for_plan(&client, &turn, &scope).await?;
         let planning = async move {
             let plan = UndoPlan::new(&client, &scope).await?;
             let preview = preview(&plan, &scope, &to);
             Ok::<_, PastError>((client, plan, preview))
         };
-        let (client, plan, preview) = turn.run_waiting(planning).await??;
+        let (client, mut plan, preview) = turn.run_waiting(planning).await??;
         if self.shown.is_none() {
             return Ok(preview);
         }
         // A task of its own: a browser that leaves must not leave half a namespace.
         let writing = tokio::spawn(async move {
-            let _held = (turn, reserved);
-            write(&client, plan).await
+            let _held = reserved;
+            let revision = write(&client, &mut plan).await?;
+            outcome(&turn, client, plan, selection, revision).await
         });
         writing.await.map_err(|error| error.to_string())?
     }
@@ -75,10 +74,11 @@ impl NamespaceRestore {
             changed: self.changed && !self.deleted,
             delete_new: false,
             dependents: Dependents::Restore,
+            force: false,
         };
         if scope.to == 0 {
             let no_moment =
-                || "the history has no deletion of this namespace: choose a moment with the slider".to_owned();
+                || "the history has no readable deletion of this namespace: choose a moment with the slider".to_owned();
             scope.to = scope.before_deletion(client).await?.ok_or_else(no_moment)?;
         }
         Ok(scope)
@@ -110,13 +110,6 @@ async fn reserve_for_plan(client: &PastClient, turn: &PageTurn, scope: &UndoScop
     Ok(turn.reserve(bytes)?)
 }
 
-fn shortened(line: &str) -> String {
-    match line.char_indices().nth(LINE_LETTERS_MAX).and_then(|(end, _)| line.get(..end)) {
-        Some(start) => format!("{start}…"),
-        None => line.to_owned(),
-    }
-}
-
 /// The plan without any value, so that it shows no Secret.
 fn preview(plan: &UndoPlan, scope: &UndoScope, to: &pb::ResolveResponse) -> Value {
     let steps = plan.steps.iter().take(LINES_MAX).map(|step| {
@@ -125,9 +118,8 @@ fn preview(plan: &UndoPlan, scope: &UndoScope, to: &pb::ResolveResponse) -> Valu
         json!({"line": shortened(&step.line()), "fields": paths, "fieldCount": fields.len()})
     });
     let mut warnings = scope.selection.gap_notes(&to.gaps, scope.to);
-    warnings.extend(
-        plan.lost.iter().take(LINES_MAX).map(|(key, why)| format!("cannot restore {}", shortened(&why.line(key)))),
-    );
+    warnings.extend(shortfalls(plan));
+    warnings.extend(plan.notes.iter().take(LINES_MAX).map(|note| shortened(note)));
     warnings.extend(
         plan.warnings.iter().take(LINES_MAX).map(|(key, text)| format!("{}: {text}", shortened(&escaped_line(key)))),
     );
@@ -150,10 +142,10 @@ pub(super) fn with_next_step(error: PastError) -> PastError {
     }
 }
 
-async fn write(client: &PastClient, mut plan: UndoPlan) -> Result<Value, PastError> {
+async fn write(client: &PastClient, plan: &mut UndoPlan) -> Result<i64, PastError> {
     let keys = plan.steps.len();
     match plan.write(client).await {
-        Ok(revision) => Ok(json!({"written": revision, "keys": keys, "lost": plan.lost.len()})),
+        Ok(revision) => Ok(revision),
         Err(error) if plan.written == 0 => Err(with_next_step(error)),
         Err(error) => {
             Err(format!("{}; wrote {} of {keys} keys: plan again for the rest", with_next_step(error), plan.written)

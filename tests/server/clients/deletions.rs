@@ -26,7 +26,7 @@ fn run_undos(server: &Server, line: &str) -> usize {
     let undos: Vec<_> = output.lines().filter_map(|line| line.strip_prefix("  sternpost ")).collect();
     for undo in &undos {
         assert!(undo.ends_with(&server.url()), "{undo}");
-        Command::new("sh").args(["-c", &format!("\"$0\" {undo} --yes")]).arg(program()).run().printed();
+        Command::new("sh").args(["-c", &format!("\"$0\" {undo} --yes --no-wait")]).arg(program()).run().printed();
     }
     undos.len()
 }
@@ -84,7 +84,7 @@ fn owned(key: &str, owner: &str) -> String {
 
 /// The keys that an undo writes, in order.
 fn restored(server: &Server, line: &str) -> Vec<String> {
-    let output = server.run(&format!("{line} --yes")).unwrap();
+    let output = server.run(&format!("{line} --yes --no-wait")).unwrap();
     let steps = output.lines().filter(|line| line.starts_with("restore ") || line.starts_with("put back "));
     steps.filter_map(|line| Some(line.split_once("/registry/")?.1.split(' ').next()?.to_owned())).collect()
 }

@@ -28,7 +28,7 @@ pub(super) async fn write_and_compact(client: &mut Client, changes: &[&str]) {
 
 /// The lines behind the heading, without times and indentation.
 fn told(server: &Server, line: &str) -> String {
-    let output = server.run(line).unwrap();
+    let output = server.run(&line.replacen("undo ", "undo --no-wait ", 1)).unwrap();
     assert!(output.starts_with("as of "), "{output}");
     let lines = output.lines().skip(1).filter(|line| !line.starts_with("20") || line.contains(' '));
     lines.map(|line| line.split_once("  rev ").map_or(line, |(_, rest)| rest).trim()).collect::<Vec<_>>().join("|")
@@ -165,7 +165,7 @@ async fn undo_follows_the_rules_of_kubernetes() {
         "left out  leases/shop/lock: a lease",
         "left out  pods/shop/pod: K web controls it",
         "left out  configmaps/shop/orphan: its owner is gone: K nobody",
-        "restore   namespaces/shop",
+        "restore   namespaces/shop (skips 1 write of its deletion)",
         "restore   persistentvolumeclaims/shop/data",
         "restore   configmaps/shop/tenant",
         "restore   deployments/shop/web",
@@ -252,11 +252,11 @@ async fn users_read_and_undo_only_their_own_history() {
 }
 
 /// The metadata of an object that the object with this name and uid controls.
-fn controlled_by(owner: &str) -> String {
+pub(super) fn controlled_by(owner: &str) -> String {
     format!(r#","ownerReferences":[{{"kind":"K","name":"{owner}","uid":"{owner}","controller":true}}]"#)
 }
 
-async fn stored(client: &mut Client, key: &str) -> Option<(i64, Vec<u8>)> {
+pub(super) async fn stored(client: &mut Client, key: &str) -> Option<(i64, Vec<u8>)> {
     let found = client.get(format!("/registry/{key}"), None).await.unwrap();
     found.kvs().first().map(|kv| (kv.mod_revision(), kv.value().to_vec()))
 }
@@ -270,7 +270,6 @@ async fn what_no_controller_makes_again_comes_back_in_the_transaction_of_its_own
     before.extend((0..96).map(|nth| object(&format!("secrets/pg/c{nth}"), "", "")));
     before.extend([
         object("statefulsets/pg/db", "", ""),
-        "/registry/secrets/pg/encrypted=k8s:enc:aescbc:v1:key:bytes".to_owned(),
         object("pods/pg/db-0", &controlled_by("db"), ""),
         object("jobs/pg/done", "", r#","status":{"conditions":[{"type":"Complete","status":"True"}]}"#),
     ]);
@@ -279,7 +278,6 @@ async fn what_no_controller_makes_again_comes_back_in_the_transaction_of_its_own
     let plan = told(&server, &format!("undo -n pg --to {to} --yes"));
     assert!(plan.contains("warning: /registry/jobs/pg/busy: the Job had not finished then, so it will run again"));
     assert_eq!(plan.matches("will run again").count(), 1, "{plan}");
-    assert!(plan.contains("restore   /registry/secrets/pg/encrypted|warning: "), "{plan}");
     let (revision, _) = stored(&mut client, "statefulsets/pg/db").await.unwrap();
     for (key, was) in dependents.iter().zip(&before) {
         assert_eq!(stored(&mut client, key).await, Some((revision, was.split_once('=').unwrap().1.into())), "{key}");
@@ -422,7 +420,7 @@ async fn an_object_of_any_depth_keeps_its_uid_and_generation() {
     assert!([r#""uid":"second""#, r#""generation":6"#, "[1]"].iter().all(|part| value.contains(part)), "{value}");
 }
 
-async fn write_all(client: &mut Client, changes: &[String]) -> i64 {
+pub(super) async fn write_all(client: &mut Client, changes: &[String]) -> i64 {
     write(client, &changes.iter().map(String::as_str).collect::<Vec<_>>()).await
 }
 

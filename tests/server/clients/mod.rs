@@ -15,6 +15,7 @@ mod metrics;
 mod operators;
 mod pages;
 mod top;
+mod undo_safety;
 mod users;
 mod watches;
 

@@ -1,8 +1,12 @@
 //! `sternpost undo`: prints a plan, asks, and writes it.
 
+use std::io::{Write, stderr};
+
 use clap::{ArgMatches, Command};
 use objects::escaped_line;
-use rpc_history_client::{Dependents, HistoryExtent, PastClient, PastError, UndoKind, UndoPlan, UndoScope, pb, when};
+use rpc_history_client::{
+    Dependents, HistoryExtent, PastClient, PastError, UndoCheck, UndoKind, UndoPlan, UndoScope, pb, when,
+};
 
 use super::{
     Inquiry, Reach, after_help, command, confirm, counted, print, show_secrets_argument, switch, when_argument,
@@ -11,14 +15,21 @@ use crate::progress::ProgressLine;
 
 const HELP: &str = "--deleted --since WHEN restores the last value of each key that was deleted since then, owners first.
 It leaves out what was removed while its owner lived, finished Jobs and keys with a lease, unless named.
+A Kubernetes object returns as it was before its deletion began; the plan says when it skips a write.
 --to WHEN restores the values of one moment.
 
 ns/NAME and crd/NAME include their objects, and TYPE/NAME its deleted dependents.
 Events, leases and the pods of a controller are left out, unless named. The plan counts them.
 The writes are ordinary transactions. If a key has changed since the plan, the rest is not written: run the command again.
-If a value is no longer retained or is corrupt, the other keys are restored, the key is named, and the exit code is 1.";
+Afterwards the command watches the Kubernetes objects for 5 seconds, or 10 if some are encrypted.
+
+The exit code is 1 if a key is deleted again, made anew or overwritten meanwhile. It is 1 too if a value is no longer
+retained, is corrupt, cannot be judged or would harm the cluster. The other keys are restored, and each such key is named.";
 
 const ADMISSION: &str = "note: these writes pass no admission. For one object, `sternpost show KEY --at WHEN -o yaml | kubectl replace -f -` does.";
+
+const AFTER_RELAPSE: &str =
+    "run the command again if an owner came late, or choose a moment before the deletion with --to";
 
 pub(crate) fn arguments() -> Command {
     let own = [
@@ -29,6 +40,8 @@ pub(crate) fn arguments() -> Command {
         when_argument("to", "The moment to go back to").required_unless_present_any(["deleted", "since"]),
         switch("changed", "Also put living keys back to their old values"),
         switch("delete-new", "Also delete the keys that did not exist then"),
+        switch("force", "Also write values that cannot be judged, or that may harm a running cluster"),
+        switch("no-wait", "Do not watch the Kubernetes objects after writing them"),
         show_secrets_argument(),
         switch("verbose", "List each key that is left out").short('v'),
         switch("dry-run", "Only print the plan"),
@@ -60,6 +73,7 @@ pub(crate) fn run(matches: &ArgMatches) -> Result<String, String> {
             changed: matches.get_flag("changed"),
             delete_new: matches.get_flag("delete-new"),
             dependents: if names_objects { Dependents::Restore } else { Dependents::Warn },
+            force: matches.get_flag("force"),
         };
 
         let mut progress = ProgressLine::new("compared", "keys");
@@ -83,13 +97,46 @@ pub(crate) fn run(matches: &ArgMatches) -> Result<String, String> {
         let heading = if kind == UndoKind::Deletions { format!("deletions {moment}") } else { moment };
         print([vec![heading], notes].concat().join("\n"))?;
         print_plan(&inquiry, &plan)?;
+        let mut failures = Vec::from_iter(shortfall);
         if matches.get_flag("dry-run") {
             print(format_args!("dry run: would write {}", keys(plan.steps.len())))?;
         } else {
             write(&inquiry, &mut plan).await?;
+            failures.extend(verify(&inquiry, &plan).await?);
         }
-        shortfall.map_or(Ok(()), |line| Err(line.into()))
+        if failures.is_empty() { Ok(()) } else { Err(failures.join("; ").into()) }
     })
+}
+
+/// Watches the written objects, and prints those that have not held. Returns the line of that failure.
+async fn verify(inquiry: &Inquiry<'_>, plan: &UndoPlan) -> Result<Option<String>, PastError> {
+    let check = UndoCheck::of(plan, &inquiry.selection).filter(|_| !inquiry.matches.get_flag("no-wait"));
+    let Some(check) = check else { return Ok(None) };
+    let objects = counted(check.objects() as u64, "object");
+    // A closed stderr must not stop the command.
+    drop(writeln!(stderr(), "watching {objects} for {} s; --no-wait skips this", check.time().as_secs()));
+
+    let relapses = match check.run(&inquiry.client).await {
+        Ok(relapses) => relapses,
+        Err(error) => {
+            return Ok(Some(format!("the keys are written, but not checked: {}", inquiry.endpoint.explain(error))));
+        }
+    };
+    relapses.iter().try_for_each(|relapse| print(format_args!("not held  {relapse}")))?;
+    if relapses.is_empty() {
+        drop(writeln!(stderr(), "checked {objects}: the undo holds"));
+        return Ok(None);
+    }
+
+    let failure = first_of("the undo has not held for", relapses.iter().map(ToString::to_string));
+    Ok(failure.map(|line| format!("{line}; {AFTER_RELAPSE}")))
+}
+
+/// As in `left out 2 keys, first KEY: REASON`; `None` without any line.
+fn first_of(opening: &str, mut lines: impl Iterator<Item = String>) -> Option<String> {
+    let first = lines.next()?;
+    let count = 1 + lines.count();
+    Some(format!("{opening} {}{} {first}", keys(count), if count > 1 { ", first" } else { ":" }))
 }
 
 async fn write(inquiry: &Inquiry<'_>, plan: &mut UndoPlan) -> Result<(), PastError> {
@@ -124,9 +171,10 @@ fn shortfall(
     gaps: &[pb::Gap],
     floor: Option<i64>,
 ) -> Option<String> {
-    if let Some((key, why)) = plan.lost.first() {
-        let first = if plan.lost.len() > 1 { ", first" } else { ":" };
-        return Some(format!("cannot restore {}{first} {}", keys(plan.lost.len()), why.line(key)));
+    let lost = first_of("cannot restore", plan.lost.iter().map(|(key, why)| why.line(key)));
+    let lines: Vec<String> = lost.into_iter().chain(first_of("withheld", plan.withheld_keys())).collect();
+    if !lines.is_empty() {
+        return Some(lines.join("; "));
     }
 
     let hole_end = inquiry.hole_end.filter(|end| scope.kind == UndoKind::Deletions && *end > scope.to);
@@ -141,6 +189,7 @@ fn shortfall(
 }
 
 fn print_losses(plan: &UndoPlan) -> Result<(), PastError> {
+    plan.withheld_keys().try_for_each(|line| print(format_args!("withheld  {line}")))?;
     plan.lost.iter().try_for_each(|(key, why)| print(format_args!("lost      {}", why.line(key))))
 }
 
@@ -158,10 +207,7 @@ async fn why_nothing(client: &PastClient, scope: &UndoScope, plan: &UndoPlan) ->
     let missed = if may_be_missed { scope.before_deletion(client).await? } else { None };
     let missed =
         missed.map(|whole| format!("{} did not exist then, but --to {whole} brings it back", scope.selection.label()));
-    let left_out = plan
-        .left_out
-        .first()
-        .map(|(key, why)| format!("left out {}, first {}: {why}", keys(plan.left_out.len()), escaped_line(key)));
+    let left_out = first_of("left out", plan.left_out_keys());
     Ok(missed.into_iter().chain(spared(plan)).chain(left_out).collect())
 }
 
@@ -179,6 +225,7 @@ fn print_plan(inquiry: &Inquiry<'_>, plan: &UndoPlan) -> Result<(), PastError> {
     }
     print_losses(plan)?;
     plan.warnings.iter().try_for_each(|(key, text)| print(format_args!("warning: {}: {text}", escaped_line(key))))?;
+    plan.notes.iter().try_for_each(|note| print(format_args!("warning: {note}")))?;
     spared(plan).try_for_each(|line| print(format_args!("note: {line} more")))?;
     if plan.steps.iter().any(|step| step.replaces_object()) { print(ADMISSION) } else { Ok(()) }
 }

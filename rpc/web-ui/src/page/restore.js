@@ -38,14 +38,17 @@ async function plan(title, name, request) {
   }
 }
 
-// `report` turns the answer into a sentence.
+// `report` turns the answer into a sentence. The dialog stays open if the restore has not held, or falls short.
 async function write(name, request, report) {
-  show(empty("Writing…"));
+  show(empty("Writing, then watching Kubernetes objects for a few seconds…"));
   $("cancel").focus();
   try {
     const done = await call(name, request);
-    $("confirm").close();
     go({at: null});
+    if (done.failures.length > 0) {
+      return show([failure(`The restore is incomplete. It wrote ${counted(done.keys, "key")} as revision ${done.written}.`), ...done.failures.map(warning)]);
+    }
+    $("confirm").close();
     say("notice", report(done));
   } catch (error) {
     show(failure(error instanceof Refusal ? error.message : "The server did not answer, so the restore may or may not be written. Plan again to find out."));
@@ -69,7 +72,7 @@ function stepList({steps, stepCount}) {
 }
 
 const namespaceReport = name => done =>
-  `Restored ${counted(done.keys, "key")} of the namespace ${name} as revision ${done.written}.${done.lost ? ` ${counted(done.lost, "key")} could not be restored.` : ""}`;
+  `Restored ${counted(done.keys, "key")} of the namespace ${name} as revision ${done.written}.`;
 
 const planDetails = planned => [
   planned.stepCount > 0 && stepList(planned),

@@ -1,0 +1,306 @@
+//! Finds the version that an object had before its deletion began.
+//!
+//! A deletion writes before it deletes: an apiserver sets a `deletionTimestamp`, and a tool may label its own record. An
+//! undo skips these writes. Without a readable timestamp, their time tells them from earlier edits.
+
+use std::collections::HashMap;
+
+use bytes::Bytes;
+use futures_util::future::try_join_all;
+use objects::ReadableValue;
+use rpc_node::registry::{DEFINITIONS, NAMESPACES};
+use rpc_wire::pb::mvccpb::KeyValue;
+use serde_json::Value;
+
+use super::client::READS_AT_ONCE;
+use super::findings::detached;
+use super::relations::{ObjectFacts, has_status};
+use super::steps::UndoStep;
+use super::{PastClient, PastError, UndoPlan, UndoScope, pb};
+
+/// A write may belong to a deletion that follows within this time. A namespace's controller waits 5 seconds before it
+/// deletes the first object.
+pub(super) const LEAD_MS: u64 = 15_000;
+/// Writes with no longer pause between them belong together. Times are exact to one second.
+const PAUSE_MS: u64 = 2000;
+/// A write that lies further before the object's own deletion is kept. Helm waits as long for a release to vanish.
+/// Namespaces and definitions have no such limit: they wait for all their objects.
+pub(super) const SPAN_MS: u64 = 300_000;
+/// The versions without a timestamp that are looked at.
+const VERSIONS_MAX: usize = 1000;
+
+/// What the rule needs of one version.
+#[derive(Debug, Default)]
+struct PastVersion {
+    moment: pb::Moment,
+    is_creation: bool,
+    is_terminating: bool,
+    is_opaque: bool,
+    labels: Value,
+    generation: i64,
+}
+
+/// The outcome for one object.
+struct DeletionStart {
+    /// The version before the deletion began.
+    version: KeyValue,
+    skipped: Vec<PastVersion>,
+}
+
+/// The deletions that the undo reverses, in order, by namespace and by definition. The empty key has those of neither.
+struct PlannedDeletions(HashMap<Bytes, Vec<pb::Moment>>);
+
+/// Gives each object that comes back its version from before the deletion.
+pub(super) async fn rewind(client: &PastClient, scope: &UndoScope, plan: &mut UndoPlan) -> Result<(), PastError> {
+    let deletions = PlannedDeletions::of(scope, &plan.steps);
+    let revived = plan.steps.iter_mut().filter(|step| step.revives.is_some());
+    let (mut containers, mut contents): (Vec<_>, Vec<_>) = revived.partition(|step| is_container(scope, &step.key));
+
+    // The deletion of an object in a namespace or of a definition cannot have begun before theirs.
+    let mut began = HashMap::new();
+    for steps in [&mut containers, &mut contents] {
+        for some in steps.chunks_mut(READS_AT_ONCE) {
+            let searches: Vec<_> = some
+                .iter()
+                .map(|step| find(client, scope, step, deletions.near(scope, &step.key), kept_upto(scope, step, &began)))
+                .collect();
+            let found = try_join_all(searches).await?;
+
+            for (step, start) in some.iter_mut().zip(found) {
+                let Some(start) = start else { continue };
+                if let Some(first) = start.skipped.last().filter(|_| is_container(scope, &step.key)) {
+                    began.insert(step.key.clone(), first.moment.revision);
+                }
+                plan.warnings.extend(start.warning(step).map(|text| (step.key.clone(), text)));
+                start.apply(scope, step);
+            }
+        }
+    }
+    Ok(())
+}
+
+fn is_container(scope: &UndoScope, key: &[u8]) -> bool {
+    [NAMESPACES, DEFINITIONS].contains(&scope.selection.registry.folder(key))
+}
+
+/// The revision up to which no write is skipped for its time.
+fn kept_upto(scope: &UndoScope, step: &UndoStep, began: &HashMap<Bytes, i64>) -> i64 {
+    let containers = scope.selection.containers_of(&step.key);
+    let starts = containers.iter().filter_map(|key| began.get(key)).filter(|start| **start <= step.as_of);
+    starts.min().map_or(scope.to, |start| scope.to.max(*start))
+}
+
+impl PlannedDeletions {
+    fn of(scope: &UndoScope, steps: &[UndoStep]) -> PlannedDeletions {
+        let mut groups = HashMap::<Bytes, Vec<pb::Moment>>::new();
+        for step in steps {
+            for group in PlannedDeletions::groups(scope, &step.key) {
+                groups.entry(group).or_default().extend(step.deleted);
+            }
+        }
+
+        groups.values_mut().for_each(|moments| moments.sort_by_key(|moment| moment.revision));
+        PlannedDeletions(groups)
+    }
+
+    /// The narrowest group comes first.
+    fn groups(scope: &UndoScope, key: &Bytes) -> Vec<Bytes> {
+        match scope.selection.containers_of(key) {
+            _ if is_container(scope, key) => vec![key.clone()],
+            containers if containers.is_empty() => vec![Bytes::new()],
+            containers => containers,
+        }
+    }
+
+    fn near(&self, scope: &UndoScope, key: &Bytes) -> &[pb::Moment] {
+        PlannedDeletions::groups(scope, key).first().and_then(|group| self.0.get(group)).map_or(&[], Vec::as_slice)
+    }
+}
+
+/// `None` if the step's own version is the one to restore, or no earlier one is kept.
+async fn find(
+    client: &PastClient,
+    scope: &UndoScope,
+    step: &UndoStep,
+    deletions: &[pb::Moment],
+    kept_upto: i64,
+) -> Result<Option<DeletionStart>, PastError> {
+    let is_recent = step.deleted.is_some() && step.mod_revision > kept_upto && Some(step.mod_revision) != step.revives;
+    if !(step.facts.is_terminating || (is_recent && step.facts.is_of_apiserver())) {
+        return Ok(None);
+    }
+
+    let mut versions = last_versions(client, scope, step, kept_upto).await?;
+    let folder = scope.selection.registry.folder(&step.key);
+    let count = writes_of_deletion(&versions, deletions, has_status(folder));
+    let Some(sound) = versions.get(count).filter(|_| count > 0) else { return Ok(None) };
+
+    let version = client.back_from(step.key.clone(), sound.moment.revision).next().await?;
+    versions.truncate(count);
+    Ok(version.and_then(|change| change.after).map(|version| DeletionStart { version, skipped: versions }))
+}
+
+/// The versions of the step's life, newest first, down to one that cannot belong to its deletion.
+async fn last_versions(
+    client: &PastClient,
+    scope: &UndoScope,
+    step: &UndoStep,
+    kept_upto: i64,
+) -> Result<Vec<PastVersion>, PastError> {
+    let folder = scope.selection.registry.folder(&step.key);
+    let span_ms = if is_container(scope, &step.key) { u64::MAX } else { SPAN_MS };
+    let earliest_ms =
+        step.deleted.filter(|_| !step.facts.is_terminating).map(|end| end.time_ms.saturating_sub(span_ms));
+
+    let mut versions = Vec::new();
+    let mut walk = client.back_from(step.key.clone(), step.as_of);
+    while let Some(change) = walk.next().await? {
+        let is_usable = |version: &KeyValue| Some(version.create_revision) == step.revives && !change.after_is_corrupt;
+        let Some(stored) = change.after.as_ref().filter(|version| is_usable(version)) else { break };
+        let version = PastVersion::of(folder, stored, change.moment.unwrap_or_default());
+
+        // A time of 0 is unknown.
+        let is_recent = earliest_ms.is_some_and(|earliest_ms| version.moment.time_ms > earliest_ms);
+        let may_belong = is_recent && version.moment.revision > kept_upto && versions.len() < VERSIONS_MAX;
+        let goes_on = (version.is_terminating || may_belong) && !version.is_creation;
+        versions.push(version);
+        if !goes_on {
+            break;
+        }
+    }
+    Ok(versions)
+}
+
+impl PastVersion {
+    fn of(folder: &str, stored: &KeyValue, moment: pb::Moment) -> PastVersion {
+        let value = ReadableValue::of(&stored.value);
+        let facts = ObjectFacts::of_readable(folder, &stored.value, &value);
+        PastVersion {
+            moment,
+            is_creation: stored.mod_revision == stored.create_revision,
+            is_terminating: facts.is_terminating,
+            is_opaque: facts.is_sealed,
+            labels: value.object().and_then(|object| object.pointer("/metadata/labels")).cloned().unwrap_or_default(),
+            generation: facts.generation,
+        }
+    }
+}
+
+/// The number of the newest versions that the deletion wrote. The oldest version is never among them.
+fn writes_of_deletion(versions: &[PastVersion], deletions: &[pb::Moment], has_status: bool) -> usize {
+    if versions.first().is_some_and(|last| last.is_terminating) {
+        return versions.iter().position(|version| !version.is_terminating).unwrap_or(0);
+    }
+
+    // Each write with the version that it replaced.
+    let writes: Vec<(&PastVersion, &PastVersion)> = versions.iter().zip(versions.iter().skip(1)).collect();
+    let precedes_deletion = |nth: &usize| {
+        let written = writes.get(*nth).map(|(write, _)| write.moment).unwrap_or_default();
+        let next_write = nth.checked_sub(1).and_then(|newer| versions.get(newer));
+        let next_deletion = deletions.get(deletions.partition_point(|moment| moment.revision <= written.revision));
+        next_deletion.is_some_and(|deletion| {
+            deletion.time_ms.saturating_sub(written.time_ms) <= LEAD_MS
+                && next_write.is_none_or(|next| next.moment.revision > deletion.revision)
+        })
+    };
+    let Some(opening) = (0..writes.len()).rfind(precedes_deletion) else { return 0 };
+
+    let is_close = |(write, replaced): &&(&PastVersion, &PastVersion)| {
+        write.moment.time_ms.saturating_sub(replaced.moment.time_ms) <= PAUSE_MS
+    };
+    let oldest = opening + writes.iter().skip(opening).take_while(is_close).count();
+    // An object that never came to rest has no pause that parts its making from its deletion. Without a status, only
+    // the deletion's own write is to be expected.
+    let never_rested = versions.get(oldest).is_some_and(|version| version.is_creation);
+    let oldest = if never_rested && !has_status { opening } else { oldest };
+
+    // A readable write that changes no label is an edit.
+    let may_be_mark =
+        |(write, replaced): &(&PastVersion, &PastVersion)| write.is_opaque || write.labels != replaced.labels;
+    writes
+        .get(..writes.len().min(oldest + 1))
+        .unwrap_or_default()
+        .iter()
+        .rposition(may_be_mark)
+        .map_or(0, |nth| nth + 1)
+}
+
+impl DeletionStart {
+    /// `None` if a timestamp proves that the writes belong to the deletion.
+    fn warning(&self, step: &UndoStep) -> Option<String> {
+        let first = self.skipped.last().filter(|first| !first.is_terminating)?;
+        let seconds = step.deleted?.time_ms.saturating_sub(first.moment.time_ms).div_ceil(1000).max(1);
+        Some(format!(
+            "the writes of the {seconds} s before its deletion count as part of it, so it returns as of revision {}; \
+             --to {} restores its last value",
+            self.version.mod_revision, step.mod_revision
+        ))
+    }
+
+    fn apply(self, scope: &UndoScope, step: &mut UndoStep) {
+        let highest = self.skipped.iter().map(|version| version.generation).max().unwrap_or(0);
+        step.highest_generation = step.highest_generation.max(highest);
+        step.skipped_writes = self.skipped.len();
+        step.facts = ObjectFacts::in_folder(scope.selection.registry.folder(&step.key), &self.version.value);
+        step.mod_revision = self.version.mod_revision;
+        step.value = Some(detached(&self.version.value));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Each word is a second and an event, in order: `D` deletes a key, `o` writes an opaque version, and any other
+    /// letter a readable one with that label. The first version is the creation.
+    fn skipped(story: &str, has_status: bool) -> usize {
+        let mut versions = Vec::new();
+        let mut deletions = Vec::new();
+        for (revision, word) in (1..).zip(story.split(' ')) {
+            let (second, event) = word.split_at(word.len() - 1);
+            let moment = pb::Moment { revision, time_ms: second.parse::<u64>().expect("a number") * 1000 };
+            let is_creation = versions.is_empty();
+            match event {
+                "D" => deletions.push(moment),
+                _ => versions.push(PastVersion {
+                    moment,
+                    is_creation,
+                    is_opaque: event == "o",
+                    labels: event.into(),
+                    ..PastVersion::default()
+                }),
+            }
+        }
+
+        versions.reverse();
+        writes_of_deletion(&versions, &deletions, has_status)
+    }
+
+    #[test]
+    fn the_writes_that_lead_to_a_deletion_are_skipped() {
+        for (what, story, has_status, expected) in [
+            ("a label, then a teardown", "1a 2b 60c 60D 61D", false, 1),
+            ("the same, encrypted", "1o 2o 60o 60D 61D", false, 1),
+            ("the record outlives its teardown", "1a 2b 60c 60D 200D", false, 1),
+            ("writes before and within the teardown", "1o 2o 60o 61o 61D 70o 120D", false, 3),
+            ("made and deleted at once", "1o 1o 1o 1D", false, 1),
+            ("the same with a status, which a controller writes too", "1o 1o 1o 1D", true, 2),
+            ("a namespace", "1o 60o 66D 67o 95D 96o 96D", true, 3),
+        ] {
+            assert_eq!(skipped(story, has_status), expected, "{what}");
+        }
+    }
+
+    #[test]
+    fn edits_are_kept() {
+        for (what, story) in [
+            ("a readable edit just before the deletion", "1a 60a 60D"),
+            ("an earlier label, then an edit", "1a 50b 60b 60D"),
+            ("an encrypted edit some time before", "1o 40o 60D"),
+            ("an edit just after another key's deletion", "1o 39D 40o 60D"),
+            ("the creation", "1o 1D"),
+        ] {
+            assert_eq!(skipped(story, true), 0, "{what}");
+        }
+    }
+}

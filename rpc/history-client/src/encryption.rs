@@ -1,0 +1,127 @@
+//! Leaves out values whose encryption no longer fits their resource.
+//!
+//! One value that an apiserver cannot decrypt fails every list of its resource. The store does not know the apiserver's
+//! configuration, so the stored values are the evidence: the newest write shows the key in use, and every living value
+//! shows a key that can still be read.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use objects::{EncryptionKey, escaped_line};
+use rpc_node::registry::resource_name;
+use rpc_wire::status;
+use tonic::Status;
+
+use super::left_out::LeftOutReason;
+use super::selection::with_prefix;
+use super::steps::UndoStep;
+use super::{PastClient, PastError, UndoPlan, UndoScope, pb};
+
+/// The key of a value; `None` for plaintext.
+type Encryption = Option<EncryptionKey>;
+
+/// What the values of one resource show.
+#[derive(Default)]
+struct ResourceKeys {
+    /// Those of the values that the undo would write.
+    planned: BTreeSet<Encryption>,
+    /// Those of the living values that were read.
+    living: BTreeSet<Encryption>,
+    /// The revision and the key of the newest write, planned or living.
+    newest: (i64, Encryption),
+}
+
+pub(super) async fn leave_stale_out(
+    client: &PastClient,
+    scope: &UndoScope,
+    plan: &mut UndoPlan,
+) -> Result<(), PastError> {
+    let registry = &scope.selection.registry;
+    let encryption_of = |step: &UndoStep| {
+        let is_object = step.facts.is_of_apiserver() && !registry.folder(&step.key).is_empty();
+        step.value.as_deref().filter(|_| is_object).map(EncryptionKey::of)
+    };
+
+    let mut resources = BTreeMap::<String, ResourceKeys>::new();
+    for step in &plan.steps {
+        if let Some(encryption) = encryption_of(step) {
+            let keys = resources.entry(registry.folder(&step.key).to_owned()).or_default();
+            keys.planned.insert(encryption.clone());
+            keys.note_write(step.mod_revision, encryption);
+        }
+    }
+
+    for (folder, keys) in &mut resources {
+        let resource = escaped_line(resource_name(folder));
+        match keys.read_living(client, with_prefix(registry.key(folder, "")), scope.now).await {
+            Err(refusal) if status::denies_permission(&refusal) => {
+                plan.notes
+                    .push(format!("the encryption key is not checked: that needs the right to read all {resource}"));
+            }
+            read => plan.notes.extend(read.map(|()| keys.note(folder, &resource))?),
+        }
+    }
+
+    plan.leave_out(|step| resources.get(registry.folder(&step.key))?.objection(&encryption_of(step)?));
+    Ok(())
+}
+
+impl ResourceKeys {
+    fn note_write(&mut self, revision: i64, encryption: Encryption) {
+        if revision > self.newest.0 {
+            self.newest = (revision, encryption);
+        }
+    }
+
+    /// Reads the newest living value, and the others only if it leaves a planned key unconfirmed.
+    async fn read_living(&mut self, client: &PastClient, keys: pb::Keys, now: i64) -> Result<(), Status> {
+        let mut newest = None;
+        let mut listing = client.living(keys.clone(), now).await?;
+        while let Some(pb::Change { key, after, .. }) = listing.next().await? {
+            newest = newest.max(after.map(|version| (version.mod_revision, key)));
+        }
+        let Some((revision, key)) = newest else { return Ok(()) };
+
+        let encryption = EncryptionKey::of(&client.get(key, now).await?.unwrap_or_default().value);
+        self.living.insert(encryption.clone());
+        self.note_write(revision, encryption);
+        if self.planned.iter().all(|planned| planned.is_none() || self.living.contains(planned)) {
+            return Ok(());
+        }
+
+        let mut values = client.range(keys, now).await?;
+        while let Some(change) = values.next().await? {
+            self.living.extend(change.after.map(|version| EncryptionKey::of(&version.value)));
+        }
+        Ok(())
+    }
+
+    fn objection(&self, encryption: &Encryption) -> Option<LeftOutReason> {
+        match encryption {
+            _ if *encryption == self.newest.1 => None,
+            Some(_) if self.living.contains(encryption) => None,
+            Some(key) => Some(LeftOutReason::RetiredKey(key.clone())),
+            None => Some(LeftOutReason::Plaintext),
+        }
+    }
+
+    /// What the user should know about the values that are written.
+    fn note(&self, folder: &str, resource: &str) -> Option<String> {
+        let current = &self.newest.1;
+        let mut written = self.planned.iter().filter(|planned| self.objection(planned).is_none());
+        if let Some(Some(earlier)) = written.find(|planned| *planned != current) {
+            return Some(format!(
+                "some {resource} return under the earlier encryption key {earlier}: rewrite them before you remove that key"
+            ));
+        }
+
+        let is_unconfirmed = self.planned.contains(current) && !self.living.contains(current);
+        let how = match current {
+            Some(key) => format!("under the key {key}, which the apiserver must still have"),
+            // Most clusters encrypt no other resource.
+            None if folder == "secrets" => "in plaintext".to_owned(),
+            None => return None,
+        };
+        is_unconfirmed
+            .then(|| format!("no living value shows which encryption key is in use for {resource}; they return {how}"))
+    }
+}

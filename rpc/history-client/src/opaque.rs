@@ -1,0 +1,150 @@
+//! The rules for objects that cannot be read, such as encrypted ones. Only their keys and revisions are known.
+
+use std::collections::{BTreeMap, HashMap, HashSet};
+
+use bytes::Bytes;
+use rpc_node::registry::{KubeRegistry, NAMESPACES};
+
+use super::deletion_start::{LEAD_MS, SPAN_MS};
+use super::left_out::LeftOutReason;
+use super::relations::{ObjectFacts, OwnerLink};
+use super::steps::UndoStep;
+use super::{KeySelection, PastClient, PastError, UndoPlan, UndoScope, pb};
+
+/// Opaque objects that may be owners. Their uids cannot be read, so an `ownerReference` finds them by kind and name.
+pub(super) struct OpaqueOwners<T>(HashMap<String, Vec<(Bytes, T)>>);
+
+impl<T> OpaqueOwners<T> {
+    pub(super) fn new(registry: &KubeRegistry, objects: impl IntoIterator<Item = (Bytes, T)>) -> OpaqueOwners<T> {
+        let mut by_name = HashMap::<String, Vec<(Bytes, T)>>::new();
+        for (key, value) in objects {
+            if let Some(name) = registry.parse(&key).map(|object| object.name.to_owned()) {
+                by_name.entry(name).or_default().push((key, value));
+            }
+        }
+        OpaqueOwners(by_name)
+    }
+
+    pub(super) fn find(&self, registry: &KubeRegistry, dependent: &[u8], link: &OwnerLink) -> Option<&T> {
+        let namespace = registry.parse(dependent)?.namespace;
+        let is_meant = |key: &Bytes| {
+            registry.parse(key).is_some_and(|owner| {
+                owner.has_type(&link.kind.to_lowercase()) && (owner.namespace.is_none() || owner.namespace == namespace)
+            })
+        };
+        self.0.get(&link.name)?.iter().find(|(key, _)| is_meant(key)).map(|(_, value)| value)
+    }
+}
+
+/// Gives the opaque objects that come back the uids by which their readable dependents name them.
+pub(super) fn identify_owners(registry: &KubeRegistry, steps: &mut [UndoStep], links: &[(Bytes, OwnerLink)]) {
+    let opaque = steps.iter().enumerate().filter(|(_, step)| step.facts.is_sealed && step.value.is_some());
+    let owners = OpaqueOwners::new(registry, opaque.map(|(nth, step)| (step.key.clone(), nth)));
+
+    for (dependent, link) in links {
+        if let Some(step) = owners.find(registry, dependent, link).and_then(|nth| steps.get_mut(*nth)) {
+            step.uid.clone_from(&link.uid);
+        }
+    }
+}
+
+/// Of some opaque keys that are missing, those that may have been deleted with an object that comes back.
+pub(super) async fn possible_dependents(
+    client: &PastClient,
+    scope: &UndoScope,
+    nearby: &KeySelection,
+    plan: &UndoPlan,
+    candidates: Vec<Bytes>,
+) -> Result<Vec<Bytes>, PastError> {
+    if candidates.is_empty() {
+        return Ok(candidates);
+    }
+
+    let owners: Vec<&UndoStep> = plan.steps.iter().filter(|step| step.revives.is_some()).collect();
+    let keys = owners.iter().map(|step| &step.key).chain(&candidates);
+    let mut deleted_ms: BTreeMap<&Bytes, Option<u64>> = keys.map(|key| (key, None)).collect();
+    let mut deletions = client.deletions(&nearby.keys, scope.to + 1, scope.now).await?;
+    while let Some(pb::Change { key, after, moment, .. }) = deletions.next().await? {
+        if let Some(time_ms) = deleted_ms.get_mut(&key).filter(|_| after.is_none()) {
+            *time_ms = moment.map(|moment| moment.time_ms).filter(|time_ms| *time_ms > 0);
+        }
+    }
+
+    // The dependents of a terminating owner go first, the others soon after it. An unknown time excludes nothing.
+    let is_near = |key: &Bytes, owner: &UndoStep| {
+        let time_of = |key| deleted_ms.get(key).copied().flatten();
+        let lead_ms = if owner.facts.is_object && !owner.facts.is_terminating { 0 } else { SPAN_MS };
+        let times = time_of(key).zip(time_of(&owner.key));
+        times.is_none_or(|(own_ms, owner_ms)| own_ms + lead_ms >= owner_ms && own_ms <= owner_ms + SPAN_MS)
+    };
+    Ok(candidates.iter().filter(|key| owners.iter().any(|owner| is_near(key, owner))).cloned().collect())
+}
+
+/// Names each living, opaque namespace that was written as its objects were deleted. It may still be terminating.
+pub(super) async fn name_doubtful_namespaces(
+    client: &PastClient,
+    scope: &UndoScope,
+    plan: &mut UndoPlan,
+) -> Result<(), PastError> {
+    let registry = &scope.selection.registry;
+    let planned: HashSet<&Bytes> = plan.steps.iter().map(|step| &step.key).collect();
+    let mut first_deletion_ms = BTreeMap::<Bytes, u64>::new();
+    for step in plan.steps.iter().filter(|step| step.revives.is_some()) {
+        let Some(name) = registry.parse(&step.key).and_then(|object| object.namespace) else { continue };
+        let time_ms = step.deleted.map_or(0, |moment| moment.time_ms);
+        let first_ms = first_deletion_ms.entry(registry.key(NAMESPACES, name)).or_insert(time_ms);
+        *first_ms = time_ms.min(*first_ms);
+    }
+
+    for (key, deletion_ms) in first_deletion_ms.into_iter().filter(|(key, _)| !planned.contains(key)) {
+        let last = client.back_from(key.clone(), scope.now).next().await?.unwrap_or_default();
+        let Some((living, written)) = last.after.zip(last.moment) else { continue };
+
+        let was_rewritten = living.mod_revision > scope.to && living.version > 1;
+        if was_rewritten
+            && written.time_ms + LEAD_MS >= deletion_ms
+            && ObjectFacts::in_folder(NAMESPACES, &living.value).is_sealed
+            && !repeats_earlier_version(client, &key, living.mod_revision).await?
+        {
+            plan.left_out.push((key, LeftOutReason::MayBeTerminating));
+        }
+    }
+    Ok(())
+}
+
+/// Drops the objects that seem to be made anew, but that an earlier undo has restored.
+pub(super) async fn forget_restored(
+    client: &PastClient,
+    scope: &UndoScope,
+    plan: &mut UndoPlan,
+) -> Result<(), PastError> {
+    let mut restored = HashSet::new();
+    for (key, _) in plan.left_out.iter().filter(|(_, why)| why.is_replacement()) {
+        let Some(living) = client.get(key.clone(), scope.now).await? else { continue };
+        if repeats_earlier_version(client, key, living.create_revision).await? {
+            restored.insert(key.clone());
+        }
+    }
+
+    plan.left_out.retain(|(key, _)| !restored.contains(key));
+    Ok(())
+}
+
+/// True if a write has the bytes of an earlier one. Only an undo does that: an apiserver gives each object its own uid,
+/// and each encryption its own nonce.
+async fn repeats_earlier_version(client: &PastClient, key: &Bytes, revision: i64) -> Result<bool, PastError> {
+    let mut versions = client.back_from(key.clone(), revision);
+    let written = match versions.next().await {
+        // The write is older than the history.
+        Err(refusal) if rpc_wire::status::floor_in(&refusal).is_some() => None,
+        found => found?.and_then(|change| change.after),
+    };
+    let Some(written) = written else { return Ok(false) };
+
+    while let Some(change) = versions.next().await? {
+        if change.after.is_some_and(|earlier| earlier.value == written.value) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}

@@ -1,0 +1,179 @@
+//! Watches the objects that an undo has written, and finds those that Kubernetes has not let stand.
+//!
+//! No rule of a plan knows every controller, so this check has the last word.
+
+use std::fmt;
+use std::time::Duration;
+
+use bytes::Bytes;
+use objects::{ReadableValue, ValueChanges, escaped_line};
+use rpc_wire::pb::mvccpb::KeyValue;
+use tokio::time::{Instant, sleep};
+
+use super::relations::ObjectFacts;
+use super::steps::UndoStep;
+use super::{KeySelection, KubeRegistry, PastClient, PastError, UndoPlan, pb};
+
+const WATCH_TIME: Duration = Duration::from_secs(5);
+/// An opaque object may be terminating, and the controller of namespaces waits 5 seconds before it acts.
+const OPAQUE_WATCH_TIME: Duration = Duration::from_secs(10);
+/// A controller that has begun works through its queue. Each finding extends the watch to this time, up to the limit.
+const QUIET_TIME: Duration = Duration::from_secs(3);
+const WATCH_TIME_MAX: Duration = Duration::from_secs(60);
+const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// What has become of a key since the undo wrote it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum RelapseKind {
+    Deleted,
+    Terminating,
+    MadeAnew,
+    Overwritten,
+}
+
+/// A key whose undo has not held. It prints as one line.
+#[derive(Debug)]
+pub struct Relapse {
+    key: Bytes,
+    kind: RelapseKind,
+}
+
+impl fmt::Display for Relapse {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let what = match self.kind {
+            RelapseKind::Deleted => "it was deleted again",
+            RelapseKind::Terminating => "it is being deleted again",
+            RelapseKind::MadeAnew => "it was made anew",
+            RelapseKind::Overwritten => "it was overwritten",
+        };
+        write!(f, "{}: {what}", escaped_line(&self.key))
+    }
+}
+
+/// The watch of one undo.
+pub struct UndoCheck<'a> {
+    registry: &'a KubeRegistry,
+    /// In key order.
+    objects: Vec<WatchedObject<'a>>,
+}
+
+struct WatchedObject<'a> {
+    step: &'a UndoStep,
+    /// The `mod_revision` that `relapse` is about; 0 if the key was missing.
+    seen: i64,
+    relapse: Option<RelapseKind>,
+}
+
+impl<'a> UndoCheck<'a> {
+    /// `None` if the plan has written no object of Kubernetes.
+    pub fn of(plan: &'a UndoPlan, selection: &'a KeySelection) -> Option<UndoCheck<'a>> {
+        let registry = &selection.registry;
+        let is_object = |step: &&UndoStep| match &step.value {
+            Some(_) => step.facts.is_of_apiserver(),
+            None => registry.parse(&step.key).is_some(),
+        };
+        let watched = |step: &'a UndoStep| WatchedObject {
+            step,
+            seen: if step.value.is_some() { step.written_at } else { 0 },
+            relapse: None,
+        };
+
+        let mut objects: Vec<_> = plan.steps.iter().take(plan.written).filter(is_object).map(watched).collect();
+        objects.sort_by_key(|object| &object.step.key);
+        (!objects.is_empty()).then_some(UndoCheck { registry, objects })
+    }
+
+    pub fn objects(&self) -> usize {
+        self.objects.len()
+    }
+
+    /// The time that the watch takes if it finds nothing.
+    pub fn time(&self) -> Duration {
+        if self.objects.iter().any(|object| object.step.facts.is_sealed) { OPAQUE_WATCH_TIME } else { WATCH_TIME }
+    }
+
+    pub async fn run(mut self, client: &PastClient) -> Result<Vec<Relapse>, PastError> {
+        let began = Instant::now();
+        let mut end = began + self.time();
+        let mut found = 0;
+        loop {
+            sleep(LOOK_INTERVAL).await;
+            let is_last = Instant::now() >= end;
+            self.look(client).await?;
+
+            let count = self.objects.iter().filter(|object| object.relapse.is_some()).count();
+            if count > found && began.elapsed() < WATCH_TIME_MAX {
+                end = end.max(Instant::now() + QUIET_TIME);
+            } else if is_last {
+                break;
+            }
+            found = count;
+        }
+
+        let relapse =
+            |object: &WatchedObject<'_>| Some(Relapse { key: object.step.key.clone(), kind: object.relapse? });
+        Ok(self.objects.iter().filter_map(relapse).collect())
+    }
+
+    /// Lists the keys of each type, and reads only the values that have changed.
+    async fn look(&mut self, client: &PastClient) -> Result<(), PastError> {
+        let registry = self.registry;
+        let is_same_type = |one: &WatchedObject<'_>, next: &WatchedObject<'_>| {
+            registry.folder(&one.step.key) == registry.folder(&next.step.key)
+        };
+
+        for objects in self.objects.chunk_by_mut(is_same_type) {
+            let revisions = mod_revisions(client, objects).await?;
+            for (object, _) in objects.iter_mut().zip(revisions).filter(|(object, revision)| object.seen != *revision) {
+                let living = client.get(object.step.key.clone(), 0).await?;
+                object.seen = living.as_ref().map_or(0, |living| living.mod_revision);
+                object.relapse = relapse(object.step, registry.folder(&object.step.key), living.as_ref());
+            }
+        }
+        Ok(())
+    }
+}
+
+/// 0 for a missing key.
+async fn mod_revisions(client: &PastClient, objects: &[WatchedObject<'_>]) -> Result<Vec<i64>, PastError> {
+    let mut revisions = vec![0; objects.len()];
+    let Some((first, last)) = objects.first().zip(objects.last()) else { return Ok(revisions) };
+    let range_end = if objects.len() == 1 { Bytes::new() } else { [last.step.key.as_ref(), &[0]].concat().into() };
+
+    let mut listing =
+        client.living(pb::Keys { key: first.step.key.clone(), range_end, ..Default::default() }, 0).await?;
+    while let Some(pb::Change { key, after, .. }) = listing.next().await? {
+        let place = objects.binary_search_by(|object| object.step.key.cmp(&key)).ok();
+        if let Some((revision, living)) = place.and_then(|nth| revisions.get_mut(nth)).zip(after) {
+            *revision = living.mod_revision;
+        }
+    }
+    Ok(revisions)
+}
+
+fn relapse(step: &UndoStep, folder: &str, living: Option<&KeyValue>) -> Option<RelapseKind> {
+    let (written, living) = match (&step.value, living) {
+        (None, None) => return None,
+        (None, Some(_)) => return Some(RelapseKind::MadeAnew),
+        (Some(_), None) => return Some(RelapseKind::Deleted),
+        (Some(written), Some(living)) => (written, living),
+    };
+    if living.create_revision > step.written_at {
+        return Some(RelapseKind::MadeAnew);
+    }
+
+    let value = ReadableValue::of(&living.value);
+    if ObjectFacts::of_readable(folder, &living.value, &value).is_terminating {
+        return Some(RelapseKind::Terminating);
+    }
+
+    // Controllers maintain status and metadata, and many a field of a restored object. They should leave a Secret's data
+    // alone, and the fields that the undo has put back. The one field of an opaque value has no path.
+    let put_back = if step.revives.is_some() { Vec::new() } else { step.fields() };
+    let matters = |path: &str| {
+        let is_maintained = path.starts_with("metadata") || path.starts_with("status");
+        !is_maintained && (folder == "secrets" || put_back.iter().any(|field| field.path == path))
+    };
+    let changes = ValueChanges::between(Some(&ReadableValue::of(written)), &value);
+    changes.fields.iter().any(|field| matters(&field.path)).then_some(RelapseKind::Overwritten)
+}

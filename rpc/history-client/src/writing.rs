@@ -1,0 +1,173 @@
+//! Writes a plan in ordinary transactions, which are guarded by the revisions of the plan.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use objects::escaped_line;
+use rpc_wire::pb::etcdserverpb as etcd;
+use rpc_wire::status;
+
+use super::families::FamilyRank;
+use super::steps::{UndoPlan, UndoStage, UndoStep};
+use super::{PastClient, PastError};
+
+/// The limits of one transaction, unless the server has lower ones. A larger value has a transaction of its own.
+const TXN_KEYS: usize = 100;
+const TXN_BYTES: usize = 1 << 20;
+/// The bytes of a guard and a put, beside key and value.
+const STEP_BYTES: usize = 48;
+
+/// The time that apiservers get to see a definition, or that a namespace is no longer terminating; the store cannot tell
+/// when they have. Until then they deny that the definition's objects exist, so the garbage collector deletes their
+/// dependents. And they refuse new objects in the namespace, which controllers do not try again.
+const HEAD_START: Duration = Duration::from_secs(2);
+
+impl UndoPlan {
+    /// Writes the steps until a transaction fails. Returns the revision of the last one.
+    pub async fn write(&mut self, client: &PastClient) -> Result<i64, PastError> {
+        self.write_with_progress(client, |_| {}).await
+    }
+
+    /// Tells `progress` how many keys it has written.
+    pub async fn write_with_progress(
+        &mut self,
+        client: &PastClient,
+        mut progress: impl FnMut(usize),
+    ) -> Result<i64, PastError> {
+        let pauses = self.pauses();
+        let mut revision = 0;
+        let mut keys_max = TXN_KEYS;
+        while self.written < self.steps.len() {
+            if pauses.contains(&self.written) {
+                tokio::time::sleep(HEAD_START).await;
+            }
+            let end = pauses.iter().copied().find(|at| *at > self.written).unwrap_or(self.steps.len());
+            let steps = first_txn(self.steps.get(self.written..end).unwrap_or_default(), keys_max);
+            let mut txn = etcd::TxnRequest::default();
+            let count = steps.len();
+            steps.iter().for_each(|step| step.add_to(&mut txn));
+            let reply = match client.undo(txn, self.to).await {
+                Err(refusal) if count > 1 && (is_too_large(&refusal) || has_too_many_keys(&refusal)) => {
+                    keys_max = count / 2;
+                    continue;
+                }
+                Err(refusal) if is_too_large(&refusal) => {
+                    if self.skip_too_large() {
+                        continue;
+                    }
+                    break;
+                }
+                reply => reply?,
+            };
+            revision = reply.header.unwrap_or_default().revision;
+            if !reply.succeeded {
+                return Err(format!(
+                    "{} has changed since the plan was made",
+                    self.first_changed(client, revision).await?
+                )
+                .into());
+            }
+            self.steps.iter_mut().skip(self.written).take(count).for_each(|step| step.written_at = revision);
+            self.written += count;
+            progress(self.written);
+        }
+        if self.too_large.is_empty() {
+            return Ok(revision);
+        }
+        Err(format!(
+            "too large for a guarded write: {}; raise the server's --max-request-bytes",
+            escaped_line(self.too_large.join(&b", "[..]))
+        )
+        .into())
+    }
+
+    /// The numbers of written steps after which the apiservers get their head start, in order.
+    fn pauses(&self) -> Vec<usize> {
+        let definitions = self.steps.partition_point(|step| step.stage == UndoStage::Definition);
+        let containers = self.steps.partition_point(|step| step.stage < UndoStage::Content);
+        let mut namespaces = self.steps.iter().take(containers).skip(definitions);
+
+        let pauses = [(definitions, definitions > 0), (containers, namespaces.any(|step| step.stops_deletion))];
+        pauses.into_iter().filter(|(_, is_needed)| *is_needed).map(|(at, _)| at).collect()
+    }
+
+    /// Notes that the next step cannot be written, and drops it. False if later steps need it.
+    fn skip_too_large(&mut self) -> bool {
+        let Some([step, later @ ..]) = self.steps.get(self.written..) else { return false };
+        self.too_large.push(step.key.clone());
+        let is_owner = later.iter().flat_map(|later| later.facts.owner_uids()).any(|owner| owner == step.uid);
+        let is_needed = is_owner || step.stage != UndoStage::Content || step.branch.rank.has_data();
+        if !is_needed {
+            self.steps.remove(self.written);
+        }
+        !is_needed
+    }
+
+    async fn first_changed(&self, client: &PastClient, revision: i64) -> Result<String, PastError> {
+        for step in self.steps.iter().skip(self.written).take(TXN_KEYS) {
+            if client.get(step.key.clone(), revision).await?.map_or(0, |kv| kv.mod_revision) != step.guard {
+                return Ok(escaped_line(&step.key));
+            }
+        }
+        Ok("a key".to_owned())
+    }
+}
+
+fn is_too_large(refusal: &tonic::Status) -> bool {
+    refusal.message() == status::of(&storage::Error::RequestTooLarge { size: 0, limit: 0 }).message()
+        || refusal.message().starts_with("grpc: received message larger than max")
+}
+
+fn has_too_many_keys(refusal: &tonic::Status) -> bool {
+    refusal.message() == status::of(&storage::Error::TooManyOps { found: 0, limit: 0 }).message()
+}
+
+/// The first steps that fit into one transaction. Steps that belong together are parted only if they alone are too many.
+fn first_txn(steps: &[UndoStep], keys_max: usize) -> &[UndoStep] {
+    let mut bytes = 0;
+    let fits = |step: &&UndoStep| {
+        bytes += step.bytes();
+        bytes <= TXN_BYTES
+    };
+    let fitting = steps.iter().take(keys_max).take_while(fits).count().max(1);
+    // Opaque data share a transaction with the workloads behind them, which may own them, if they can.
+    let opaque_data = steps.iter().take(fitting).position(|step| step.family.rank == FamilyRank::OpaqueData);
+    let fitting = opaque_data.filter(|first| *first > 0 && fitting < steps.len()).unwrap_or(fitting);
+    let parts_nothing = |end: &usize| match steps.get(end - 1..=*end) {
+        Some([last, next]) if last.stage == next.stage => {
+            !matches!(last.stage, UndoStage::Namespace(_)) && last.family != next.family
+        }
+        _ => true,
+    };
+    let parts_no_branch =
+        |end: &usize| !matches!(steps.get(end - 1..=*end), Some([last, next]) if last.branch == next.branch);
+    let end = (1..=fitting).rfind(parts_nothing).or_else(|| (1..=fitting).rfind(parts_no_branch));
+    steps.get(..end.unwrap_or(fitting)).unwrap_or_default()
+}
+
+impl UndoStep {
+    fn bytes(&self) -> usize {
+        STEP_BYTES + 2 * self.key.len() + self.value.as_ref().map_or(0, Bytes::len)
+    }
+
+    fn add_to(&self, txn: &mut etcd::TxnRequest) {
+        use etcd::compare::{CompareTarget, TargetUnion};
+        use etcd::request_op::Request::{RequestDeleteRange, RequestPut};
+        let key = self.key.clone();
+        let target_union = Some(TargetUnion::ModRevision(self.guard));
+        txn.compare.push(etcd::Compare {
+            key: key.clone(),
+            target: CompareTarget::Mod.into(),
+            target_union,
+            ..Default::default()
+        });
+        let request = match self.value.clone() {
+            // A living key keeps the lease that it has now.
+            Some(value) => {
+                RequestPut(etcd::PutRequest { key, value, ignore_lease: self.guard != 0, ..Default::default() })
+            }
+            None => RequestDeleteRange(etcd::DeleteRangeRequest { key, ..Default::default() }),
+        };
+        txn.success.push(etcd::RequestOp { request: Some(request) });
+    }
+}
