@@ -77,6 +77,14 @@ groups:
         annotations:
           summary: "The backup of {{ $labels.instance }} lacks the changes of {{ $value }} seconds; read the leader's log."
           description: "See docs/operate/troubleshooting.md#backup in Sternpost's manual."
+      - alert: SternpostBackupStopped
+        expr: sternpost_backup_stopped > 0
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }} had a continuous backup, and runs without one; give --backup-to or --no-backup."
+          description: "See docs/operate/troubleshooting.md#backup in Sternpost's manual."
       - alert: SternpostBackupConflict
         expr: sternpost_backup_prefix_conflict > 0
         for: 1m

@@ -25,7 +25,7 @@ mod tests;
 mod typed_file;
 mod writing;
 
-pub use bucket::{Bucket, BucketSettings, ClaimLog, LinePart};
+pub use bucket::{Bucket, BucketSettings, ClaimLog, LinePart, Retention};
 pub use catalog::{Catalog, Hole, LineObjects, Span, StoredObject};
 pub use error::ArchiveError;
 pub use format::claim::Claim;

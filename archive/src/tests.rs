@@ -342,3 +342,14 @@ fn no_setting_makes_the_opening_of_a_bucket_panic() {
     }
     assert!((1..300).contains(&opened), "{opened}");
 }
+
+#[test]
+fn a_time_that_the_current_line_has_pruned_is_not_taken_from_an_abandoned_one() {
+    // The line 500 began at 500 ms, and has pruned all before 900 ms.
+    let catalog = claimed(&[full(1, 100), piece(2, 2, 200), of_line(500, full(9, 900))], &[500], &[]);
+
+    let lines = [200, 499, 500, 899, 900].map(|time_ms| chosen(Moment::Time(time_ms), &catalog));
+    assert_eq!(lines, [Some(line(1)), Some(line(1)), None, None, Some(line(500))]);
+    let named = RestoreRequest { at: Moment::Time(600), line: Some(line(1)), ..RestoreRequest::default() };
+    assert_eq!(named.choose_line(&catalog).expect("the user has chosen").id, line(1));
+}

@@ -7,6 +7,7 @@ strace sets the duration of every sync, so the speed of this machine's disk deci
 import json
 import os
 import re
+import shutil
 import signal
 import socket
 import subprocess
@@ -242,6 +243,9 @@ def backing_up():
     ):
         server.line("wrote a full backup")
         page = server.page()
+        shutil.copytree(f"{server.directory.name}/data", f"{bucket}/copy")
+        with Server(f"--data-dir={bucket}/copy") as without:
+            expect("the backup's flag is dropped", without.page(), ["SternpostBackupStopped"])
     expect("backing up", page, [])
     expect("the bucket is away", page, ["SternpostBackupLate"], {"sternpost_backup_lag_seconds": 60})
     failed, done = (f'sternpost_backup_objects_total{{kind="full",result="{result}"}}' for result in ("failed", "done"))

@@ -54,6 +54,9 @@ var checks = []check{
 	{number: 25, name: "leases and events in stores of their own", run: overrides},
 	{number: 26, name: "a full quota, and undo after it", run: flood, limit: 10 * time.Minute, long: true},
 	{number: 27, name: "the page on the data model", run: dataModel, long: true},
+	{number: 28, name: "undo under controllers", run: underControllers(""), limit: 10 * time.Minute, long: true},
+	{number: 29, name: "undo under controllers, Secrets encrypted", run: underControllers("secrets"), limit: 10 * time.Minute, long: true},
+	{number: 30, name: "undo under controllers, all encrypted", run: underControllers("*.*"), limit: 10 * time.Minute, long: true},
 }
 
 // test is what a check gets.

@@ -16,6 +16,7 @@ use tokio::task::JoinHandle;
 
 use super::clouds::CloudClient;
 use super::guards::Outages;
+use super::retention::{Retention, as_metadata};
 use super::{CallError, ListVisitor, ListedObject, ObjectSize, ObjectStorage, PartUpload, patience};
 use crate::error::ArchiveError;
 
@@ -167,6 +168,16 @@ impl ObjectStorage for BlockingClient {
             match unless_missing(self.store.head(&self.path(path)).await) {
                 Err(object_store::Error::PermissionDenied { .. }) => Ok(ObjectSize::Hidden),
                 found => Ok(found?.map_or(ObjectSize::Missing, |found| ObjectSize::Bytes(found.size))),
+            }
+        })
+    }
+
+    fn retention(&self, path: &str) -> Result<Retention, CallError> {
+        let options = GetOptions { head: true, ..GetOptions::default() };
+        self.wait(ANSWER_TIMEOUT, async {
+            match unless_missing(self.store.get_opts(&self.path(path), options).await) {
+                Err(object_store::Error::PermissionDenied { .. }) => Ok(Retention::None),
+                found => Ok(found?.map_or(Retention::None, |found| as_metadata::read(&found.attributes))),
             }
         })
     }

@@ -16,6 +16,7 @@ use object_store::gcp::GcpCredential;
 use object_store::{ClientConfigKey, ClientOptions, CredentialProvider};
 
 use super::clouds::CONNECT_TIMEOUT;
+use super::retention::as_metadata;
 
 /// The largest answer other than an object. A page of a listing has less than 5 MiB.
 const ANSWER_BYTES_MAX: usize = 16 << 20;
@@ -125,7 +126,8 @@ impl GuardedClient {
             return Ok(response);
         }
         let malformed = |why: &str| HttpError::new(HttpErrorKind::Decode, io::Error::other(why));
-        let (head, body) = response.into_parts();
+        let (mut head, body) = response.into_parts();
+        as_metadata::add(&mut head.headers);
         let mut chunks = body.bytes_stream();
         let mut answer = Vec::new();
         while let Some(chunk) = chunks.next().await {

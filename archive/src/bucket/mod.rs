@@ -12,6 +12,7 @@ mod directory;
 mod guards;
 mod listing;
 mod patience;
+mod retention;
 #[cfg(feature = "backup")]
 mod self_signed;
 
@@ -30,6 +31,7 @@ pub use claims::ClaimLog;
 use directory::BucketDirectory;
 pub use listing::LinePart;
 use patience::CallError;
+pub use retention::Retention;
 
 /// Where a backup lies. It has no `Debug`, which would show the keys in `variables`.
 #[derive(Clone, Default)]
@@ -53,6 +55,7 @@ pub(crate) trait ObjectStorage: Debug + Send + Sync {
     /// `None` if there is no such object. The reader's errors carry a `CallError` or an `ArchiveError`.
     fn get(&self, path: &str, offset: u64) -> Result<Option<Box<dyn Read + Send>>, CallError>;
     fn size(&self, path: &str) -> Result<ObjectSize, CallError>;
+    fn retention(&self, path: &str) -> Result<Retention, CallError>;
     /// Visits the objects below a folder whose paths sort after `after`, until `visit` breaks or fails.
     fn list(&self, folder: &str, after: Option<&str>, visit: &mut ListVisitor<'_>) -> Result<(), CallError>;
     /// The names of the folders right below a folder; `""` is the prefix.

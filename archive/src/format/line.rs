@@ -63,6 +63,13 @@ pub(crate) struct LineDescription {
     pub(crate) keep_ms: Option<u64>,
 }
 
+impl LineId {
+    /// The time at which its store claimed the prefix, or a little later.
+    pub(crate) fn begun_ms(self) -> u64 {
+        self.begun_ms
+    }
+}
+
 impl LineKey {
     /// A new line, which sorts after `newest` whatever the clock says.
     pub fn begin(now_ms: u64, newest: Option<LineId>, parent: Option<LineParent>, entropy: &dyn Entropy) -> LineKey {

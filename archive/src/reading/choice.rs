@@ -162,7 +162,26 @@ impl RestoreRequest {
                  `--line {}` restores the timeline before it, see `sternpost backup list`",
                 later.id, line.id
             ))),
-            None => Ok(line),
+            None => self.check_not_abandoned(catalog, line).map(|()| line),
+        }
+    }
+
+    /// Refuses a time after the end of a line, if a later line had begun by then. That one was production, and is pruned
+    /// or has no full yet.
+    fn check_not_abandoned(&self, catalog: &Catalog, line: &LineObjects) -> Result<(), ArchiveError> {
+        let (Moment::Time(time_ms), None) = (self.at, self.line) else { return Ok(()) };
+        let Some(end) = line.newest().filter(|end| self.at.is_after(*end)) else { return Ok(()) };
+
+        let successors = catalog.ownership.succession().iter().skip_while(|id| **id != line.id).skip(1);
+        let is_idle_owner = |id: LineId| catalog.ownership.is_current(id) && catalog.end_of(id).is_none();
+        match successors.copied().find(|id| id.begun_ms() <= time_ms && !is_idle_owner(*id)) {
+            Some(later) => Err(ArchiveError::Refused(format!(
+                "the backup lacks {}: the timeline {later} had begun by then, and has no full snapshot that early; \
+                 `--line {}` restores the timeline before it, which ends at {end}",
+                self.at.spelt(),
+                line.id
+            ))),
+            None => Ok(()),
         }
     }
 

@@ -130,7 +130,9 @@ fn command_first(arguments: &[String]) -> Option<Vec<String>> {
         };
     }
     let mut arguments = arguments.to_vec();
-    arguments.get_mut(..=at)?.rotate_right(1);
+    // Of the commands of the backup only this one connects, so the flags belong behind both words.
+    let words = if arguments.get(at..at + 2).is_some_and(|words| words == ["backup", "now"]) { 2 } else { 1 };
+    arguments.get_mut(..at + words)?.rotate_right(words);
     Some(arguments)
 }
 

@@ -4,18 +4,19 @@ use std::path::{Path, PathBuf};
 use std::time::Instant;
 
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
+use rpc_history_client::when;
 use storage::fs::RealFs;
 use storage::{Options, SnapshotFile, SnapshotInfo};
 
+use crate::backup::age;
+use crate::backup::bump::{BUMP, Bump};
 use crate::{connection, download, etcd_wal, member_flags};
-
-/// The default revision bump of a restore. No cluster writes this many revisions between a snapshot and its loss.
-const BUMP: &str = "1000000000";
 
 const RESTORE_HELP: &str = "By default the restore bumps the revision and compacts all revisions below it. A client from before the restore must then list
 again, and cannot continue from a revision that now means something else. Keys keep their revisions and versions.
 
-To restore a cluster, run the command on every member with the same FILE and the same --initial-cluster.";
+To restore a cluster, run the command on every member with the same FILE and the same --initial-cluster.
+If the cluster was restored before, also give all members the --bump-revision that the first one prints.";
 
 pub(super) fn arguments() -> Command {
     let save = Command::new("save")
@@ -48,8 +49,7 @@ pub(super) fn arguments() -> Command {
                 .long("bump-revision")
                 .value_name("N")
                 .value_parser(value_parser!(i64).range(0..))
-                .default_value(BUMP)
-                .help("Raise the revision by N; 0 is --no-bump"),
+                .help(format!("Raise the revision by N; 0 is --no-bump [default: up to a number from the clock; {BUMP} on a member]")),
         )
         .arg(
             switch("no-bump", "Keep revision and history as they are: only if no client knows the lost server")
@@ -84,11 +84,9 @@ pub(super) fn run(matches: &ArgMatches) -> Result<String, String> {
         "save" => save(path("FILE"), matches),
         "status" => status(path("FILE"), text("write-out") == "json"),
         _ => {
-            let bump = *matches.get_one::<i64>("bump-revision").expect("it has a default");
-            let bump = if matches.get_flag("no-bump") { 0 } else { bump };
             let named = || PathBuf::from(format!("{}.sternpost", text("name")));
             let dir = matches.get_one::<PathBuf>("data-dir").cloned().unwrap_or_else(named);
-            restore(path("FILE"), &crate::new_directory::place(&dir), bump, matches)
+            restore(path("FILE"), &crate::new_directory::place(&dir), matches)
         }
     }
 }
@@ -105,11 +103,18 @@ fn status(file: &Path, json: bool) -> Result<String, String> {
     Ok(if json { as_json(info) } else { line(info) })
 }
 
-fn restore(file: &Path, dir: &Path, bump: i64, matches: &ArgMatches) -> Result<String, String> {
+fn restore(file: &Path, dir: &Path, matches: &ArgMatches) -> Result<String, String> {
     let begun = Instant::now();
     let member = member_flags::member(matches)?;
     let snapshot = SnapshotFile::open(&RealFs, file, matches.get_flag("skip-hash-check"));
     let snapshot = snapshot.map_err(|error| error.to_string())?;
+    let info = snapshot.info();
+    let saved = (info.created_ms > 0)
+        .then(|| format!(", saved at {}, {} ago", when::full(info.created_ms), age(info.created_ms)));
+    eprintln!("restoring revision {}{}", info.revision, saved.unwrap_or_default());
+
+    let rule = Bump::of_flags(matches, member.is_some());
+    let bump = rule.amount(info.revision, info.revision).map_err(|error| error.to_string())?;
     // Only our own snapshots name a cluster.
     if !snapshot.has_hash() && snapshot.info().cluster == 0 {
         let finding = etcd_wal::compare(&snapshot, matches).map_err(|why| format!("{}: {why}", file.display()))?;
@@ -120,7 +125,8 @@ fn restore(file: &Path, dir: &Path, bump: i64, matches: &ArgMatches) -> Result<S
     }
     let report = super::import::restore(&snapshot, dir, bump, &Options::for_directory(&RealFs, dir))?;
     let ids = member.map(|member| member_flags::finish(&member, dir)).transpose()?.unwrap_or_default();
-    let info = snapshot.info();
+    rule.advice(info.revision, info.revision).iter().for_each(|advice| eprintln!("sternpost: {advice}"));
+
     let revision = info.revision.0 + bump;
     let compacted = if bump == 0 { info.compacted.0 } else { revision };
     Ok(format!(

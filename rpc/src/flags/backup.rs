@@ -18,6 +18,9 @@ const INTERVAL_MIN: Duration = Duration::from_secs(1);
 pub(super) fn settings(matches: &ArgMatches) -> Result<Option<BackupSettings>, String> {
     let text = |name: &str| matches.get_one::<String>(name).filter(|text| !text.is_empty()).cloned();
     let Some(url) = text("backup-to") else { return check_none_given(matches).map(|()| None) };
+    if is_given(matches, "no-backup") {
+        return Err("give only one of --backup-to and --no-backup".to_owned());
+    }
     let recipients = match (text("backup-recipients"), is_given(matches, "backup-unencrypted")) {
         (Some(_), true) => return Err("give only one of --backup-recipients and --backup-unencrypted".to_owned()),
         (Some(file), _) => {

@@ -78,6 +78,8 @@ pub(crate) struct Settings {
     pub(crate) history: Option<storage::HistoryPolicy>,
     /// The backup in a bucket; `None` if there is none.
     pub(crate) backup: Option<BackupSettings>,
+    /// The operator has confirmed that there is none.
+    pub(crate) wants_no_backup: bool,
     /// The page for browsers.
     pub(crate) ui: UiSettings,
     /// How often to see whether rewriting the database file is worth it; none: only when asked.
@@ -116,6 +118,7 @@ pub(super) fn build(
         compresses_values: *matches.get_one("compress-values").expect("the table gives this flag a default"),
         history: history::policy(matches),
         backup: super::backup::settings(matches)?,
+        wants_no_backup: super::tls::is_given(matches, "no-backup"),
         ui: history::ui(matches, &listen, &advertise_client_urls)?,
         tls: tls::build(matches, &data_dir, &listen, &advertise_client_urls, &mut warnings)?,
         node: members::node_flags(matches, &data_dir, limits(matches, connections_max)?),

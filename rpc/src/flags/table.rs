@@ -180,6 +180,7 @@ pub(super) const EFFECTIVE: &[Flag] = &[
     flag(BACKUP, "backup-endpoint", Kind::Text, "URL", "", "Endpoint of an S3-compatible server; only http:// allows plaintext"),
     flag(BACKUP, "backup-region", Kind::Text, "NAME", "", "S3 region [default: AWS_REGION, or us-east-1]"),
     flag(BACKUP, "backup-ca-file", Kind::Text, "FILE", "", "Additional CA certificates for that endpoint, in PEM"),
+    flag(BACKUP, "no-backup", Kind::Switch, "BOOL", "false", "Confirm that a store which had a continuous backup runs without one"),
     flag(BACKUP, "restore-if-missing", Kind::Switch, "BOOL", "false", "Restore the newest backup if a single node starts without a data directory"),
     flag(BACKUP, "backup-identity-file", Kind::Text, "FILES", "", "Private age keys for that restore, comma-separated"),
     flag(MEMORY, "cache-bytes", Kind::Size, "BYTES", "", "Page cache of the database file [default: 64 MiB per 4 GiB of memory, from 64 MiB to 1 GiB]"),

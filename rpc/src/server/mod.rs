@@ -22,6 +22,7 @@ mod restoring;
 mod root_user;
 mod serving;
 mod signals;
+mod stopped_backup;
 pub mod testing;
 mod wiring;
 

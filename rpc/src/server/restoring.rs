@@ -54,7 +54,8 @@ impl BackupSource for BucketBackup {
         (!catalog.ok()?.without_empty_objects().takes_new_store()).then(|| {
             format!(
                 "it holds no data, and {bucket} has the backup of a store; is the volume mounted? \
-             To restore that store, run `sternpost backup restore {bucket} --data-dir {}`. \
+             To restore that store, run `sternpost backup restore {bucket} --data-dir {}`, with your \
+             --identity and --backup-endpoint, and on a member its --name and --initial-cluster. \
              To begin an empty one, give another --backup-to, or run `sternpost backup hand-over {bucket} --new-store`",
                 dir.display()
             )

@@ -82,6 +82,7 @@ impl WiredNode {
         if let Some(interval) = settings.scrub_interval {
             tokio::spawn(scrub::run(keyspace.clone(), interval, Arc::clone(&state.metrics), stop.subscribe()));
         }
+        super::stopped_backup::report(settings, state);
         let backup =
             settings.backup.as_ref().map(|backup| RunningBackup::start(&node, backup, &settings.store_dir(), state));
         let ui =

@@ -89,3 +89,14 @@ scene("a namespace is not restored over a key that changed after the plan", {...
   await sees("#plan", `${CONF} has changed since`);
   assert.equal(await server.get(CONF), "mine");
 });
+
+scene("a restore that does not hold names the key", {...WRITABLE, at: "#/changes?namespace=shop"}, async () => {
+  await deleteShop();
+  await sees("#deletions", "namespaces shop");
+  await button("Show the plan").click();
+  await sees("#plan", "writes 4 keys");
+  await button("Restore").click();
+  while (await server.get("/registry/secrets/shop/db") === "") await sees("#plan", "Writing");
+  await server.put("/registry/secrets/shop/db", object("Secret", "db", {data: {password: "made up"}}));
+  await sees("#plan", /restore is incomplete.*\/registry\/secrets\/shop\/db: it was overwritten/);
+});

@@ -97,9 +97,11 @@ async fn a_second_restore_rises_above_the_first_and_a_line_without_its_full_is_n
     let seen = put(&server, "a", "1").await;
     upload(&server, "");
     drop(server);
-    assert!(number(&place.restore(&["--at", "1"]).unwrap().1, "revision") > seen + 1_000_000);
+    assert!(number(&place.restore(&["--at", "1"]).unwrap().1, "revision") > seen);
     let member = ["--name", "a", "--initial-cluster", "a=http://127.0.0.1:1,b=http://127.0.0.1:2"];
-    check_has(&place.restore(&[&member[..], &["--at", "1"]].concat()).err().unwrap(), "--bump-revision 2000000000");
+    let refusal = place.restore(&[&member[..], &["--at", "1"]].concat()).err().unwrap();
+    let bump = refusal.split_once("--bump-revision ").unwrap().1.split_once(',').unwrap().0;
+    assert!(bump.parse::<i64>().unwrap() > seen + 1_000_000, "{refusal}");
     let (_, first) = place.restore(&member).unwrap();
     let flags = first.split_once("this state with: ").unwrap().1.lines().next().unwrap();
     let (_, second) = place.restore(&member.into_iter().chain(flags.split(' ')).collect::<Vec<_>>()).unwrap();

@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 const HEADERS: &str = "ETag: \"1\"\r\nLast-Modified: Thu, 01 Jan 2099 00:00:00 GMT\r\nConnection: close\r\n";
+const LOCK_HEADERS: &str = "x-amz-version-id: 1\r\nx-amz-object-lock-retain-until-date: 2099-06-01T00:00:00.000Z\r\n";
 
 /// What happens to a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,7 +35,7 @@ struct State {
     parts: BTreeMap<(String, u32), Vec<u8>>,
     rule: Rule,
     stalled: usize,
-    /// Each upload needs a checksum, and no object is overwritten.
+    /// The bucket has S3's Object Lock.
     is_locked: bool,
     /// Each request as its method and its target.
     requests: Vec<String>,
@@ -81,7 +82,8 @@ impl MockBucket {
         self.fail(|_, _| Fault::None);
     }
 
-    /// From now on, each upload needs a checksum, and no object is overwritten.
+    /// Turns S3's Object Lock on: each upload needs a checksum. It locks versions, so a second upload of a name succeeds,
+    /// and so does a deletion, whose marker hides the object.
     pub(crate) fn lock(&self) {
         self.state().is_locked = true;
     }
@@ -149,7 +151,8 @@ impl MockBucket {
             Fault::Half => answer.len().div_ceil(2),
             _ => answer.len(),
         };
-        write!(stream, "HTTP/1.1 {status} X\r\n{HEADERS}{range}Content-Length: {}\r\n\r\n", answer.len()).ok()?;
+        let lock = if self.state().is_locked { LOCK_HEADERS } else { "" };
+        write!(stream, "HTTP/1.1 {status} X\r\n{HEADERS}{lock}{range}Content-Length: {}\r\n\r\n", answer.len()).ok()?;
         stream.write_all(&answer[..sent]).ok()
     }
 }
@@ -180,7 +183,6 @@ impl State {
                 return self.objects.get(&key).map_or((404, Vec::new()), |found| (200, found.clone()));
             }
             ("PUT", ..) if fault == Fault::Lie => {}
-            ("PUT", ..) if self.is_locked && self.objects.contains_key(&key) => return (403, Vec::new()),
             ("PUT", Some(number), _) => drop(self.parts.insert((key, number.parse().unwrap()), body)),
             ("PUT", ..) => drop(self.objects.insert(key, body)),
             ("POST", _, None) => return (200, b"<R><UploadId>1</UploadId></R>".to_vec()),

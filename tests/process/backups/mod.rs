@@ -16,4 +16,5 @@ mod real_buckets;
 mod refusals;
 mod short_space;
 mod speed;
+mod stopped;
 mod transfers;

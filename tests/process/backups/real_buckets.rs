@@ -1,19 +1,20 @@
-//! SeaweedFS and rclone as the bucket, and standard tools as the reader. The script `run` installs them.
+//! SeaweedFS, rclone and MinIO as the bucket, and standard tools as the reader. The script `run` installs them.
 
 use std::net::TcpStream;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use kit::pki::Authority;
-use kit::support::server::free_port;
+use kit::support::program::{Run, program};
+use kit::support::server::{Server, free_port};
 use kit::{Rng, seed};
 
 use super::place::{Contents, Place, VARIABLES, check_has, noise, put, sample, upload};
 
 const NO_TOOLS: &str = "tests/process/backups/run installs its tools";
 
-/// The directory with `weed`, `rclone`, `age` and `etcdutl`.
+/// The directory with `weed`, `rclone`, `minio`, `age` and `etcdutl`.
 fn tools() -> Option<PathBuf> {
     std::env::var_os("STERNPOST_TEST_BACKUP_TOOLS").map(PathBuf::from)
 }
@@ -39,8 +40,8 @@ impl Drop for BucketServer {
     }
 }
 
-/// Pieces, a full in several parts, a restart, a check, pruning and a restore.
-async fn check_whole_life(place: &Place) {
+/// Pieces, a full in several parts, a restart, a check, pruning and a restore. Returns the outcome of the pruning.
+async fn check_whole_life(place: &Place) -> Result<String, String> {
     let mut rng = Rng::new(seed());
     let mut server = place.prepare(&[]);
     server.start_again().await;
@@ -55,9 +56,18 @@ async fn check_whole_life(place: &Place) {
     server.start_again().await;
     upload(&server, "");
     check_has(&place.run("check", &[]).unwrap(), "compared 1 fulls");
-    place.run("prune", &["--before", "now"]).unwrap();
+    let pruned = place.run("prune", &["--before", "now"]);
     assert_eq!(place.run("list", &[]).unwrap().matches("  full ").count(), 1);
     assert!(place.restored(&[]).await == Contents::of(&server).await);
+    pruned
+}
+
+/// A signed PUT, repeated until the server is ready.
+fn signed_put(port: u16, target: &str, flags: &[&str]) {
+    let mut put = Command::new("curl");
+    put.args(["--fail", "--silent", "--retry", "30", "--retry-all-errors", "--noproxy", "*", "--request", "PUT"]);
+    put.args(["--aws-sigv4", "aws:amz:us-east-1:s3", "--user", "test-key:test-secret"]).args(flags);
+    assert!(put.arg(format!("http://127.0.0.1:{port}/{target}")).status().unwrap().success());
 }
 
 #[tokio::test]
@@ -78,7 +88,7 @@ async fn rclone_behind_tls_keeps_a_backup_whole() {
     let _server = BucketServer::start(command.arg(format!("127.0.0.1:{port}")), port).await;
     check_has(&place.run("list", &[]).unwrap_err(), "certificate");
     place.ca_file = Some(root.join("ca.crt").display().to_string());
-    check_whole_life(&place).await;
+    check_whole_life(&place).await.unwrap();
 }
 
 #[tokio::test]
@@ -97,11 +107,8 @@ async fn seaweedfs_keeps_a_backup_whole() {
         command.arg(format!("-{name}.port.grpc={}", free_port()));
     }
     let _server = BucketServer::start(&mut command, port).await;
-    let mut creation = Command::new("curl");
-    creation.args(["--fail", "--silent", "--retry", "30", "--retry-all-errors", "--noproxy", "*", "--request", "PUT"]);
-    creation.args(["--aws-sigv4", "aws:amz:us-east-1:s3", "--user", "test-key:test-secret"]);
-    assert!(creation.arg(format!("http://127.0.0.1:{port}/bucket")).status().unwrap().success());
-    check_whole_life(&place).await;
+    signed_put(port, "bucket", &[]);
+    check_whole_life(&place).await.unwrap();
 }
 
 #[tokio::test]
@@ -120,4 +127,69 @@ async fn age_gunzip_and_etcdutl_restore_a_full_whole() {
         let restored = std::fs::read(place.scratch.path().join("default.etcd/member/snap/db")).unwrap();
         check_has(&String::from_utf8_lossy(&restored), "a-known-value");
     }
+}
+
+/// MinIO, with a bucket that locks each version for 30 days.
+async fn locked_minio(tools: &Path) -> (Place, BucketServer) {
+    const RULE: &str = "<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled><Rule><DefaultRetention>\
+        <Mode>COMPLIANCE</Mode><Days>30</Days></DefaultRetention></Rule></ObjectLockConfiguration>";
+    const RULE_MD5: &str = "Content-MD5: pW7vq8+Mz5x5djdAkpIXqQ==";
+    const RULE_SHA256: &str = "x-amz-content-sha256: 176afc6862076f3ea29c6af4e064cfaf4d612260cf864fa66b5fbe8b11f0a96c";
+
+    let port = free_port();
+    let place = Place::s3(port);
+    let mut command = Command::new(tools.join("minio"));
+    command.current_dir(place.scratch.path()).args(["server", "--address", &format!("127.0.0.1:{port}"), "minio"]);
+    command.envs([("MINIO_ROOT_USER", "test-key"), ("MINIO_ROOT_PASSWORD", "test-secret")]);
+    command.envs([("MINIO_UPDATE", "off"), ("MINIO_BROWSER", "off")]).env("HOME", place.scratch.path());
+    let server = BucketServer::start(&mut command, port).await;
+
+    signed_put(port, "bucket", &["--header", "x-amz-bucket-object-lock-enabled: true"]);
+    signed_put(port, "bucket?object-lock=", &["--header", RULE_MD5, "--header", RULE_SHA256, "--data", RULE]);
+    (place, server)
+}
+
+#[tokio::test]
+async fn minio_with_object_lock_keeps_a_backup_whole() {
+    let Some(tools) = tools() else { return kit::skip(NO_TOOLS) };
+    let (place, _minio) = locked_minio(&tools).await;
+
+    check_has(&check_whole_life(&place).await.unwrap_err(), "delete markers hide them");
+}
+
+#[tokio::test]
+async fn minio_with_object_lock_gives_a_pruned_moment_back_as_the_manual_says() {
+    let Some(tools) = tools() else { return kit::skip(NO_TOOLS) };
+    let (place, _minio) = locked_minio(&tools).await;
+    let server = place.start(&[]).await;
+    let good = put(&server, "colour", "good").await.to_string();
+    let contents = Contents::of(&server).await;
+    put(&server, "colour", "bad").await;
+    upload(&server, "--full");
+
+    let before = Command::new("date").args(["--utc", "+%FT%T.%NZ"]).run().printed();
+    place.run("prune", &["--before", "now"]).unwrap_err();
+    check_has(&place.restore(&["--at", &good]).err().unwrap(), "the backup lacks");
+    drop(server);
+
+    let page = include_str!("../../../docs/operate/backup.md");
+    let block = page.split("```").find(|block| block.contains("--s3-version-at")).unwrap();
+    let mut restored = Server::prepare(&["--ballast-bytes=1048576"]);
+    let script = block.replace("BEFORE", before.trim()).replace("WHEN", &good).replace("backup.key", &place.identity);
+    let path = format!("{}:{}:/usr/bin:/bin", tools.display(), Path::new(&program()).parent().unwrap().display());
+    let mut shell = Command::new("sh");
+    shell.args(["-ec", &script.replace("DIR", restored.data().to_str().unwrap())]).current_dir(place.scratch.path());
+    shell.env_clear().envs(VARIABLES).env("PATH", path).env("HOME", place.scratch.path());
+    shell
+        .env("RCLONE_S3_PROVIDER", "Minio")
+        .env("RCLONE_S3_ENDPOINT", place.endpoint.as_ref().unwrap())
+        .run()
+        .printed();
+
+    place.attach(&mut restored);
+    restored.start_again().await;
+    assert_eq!(Contents::of(&restored).await, contents);
+    upload(&restored, "");
+    assert_eq!(place.restored(&[]).await, contents);
+    check_has(&place.run("check", &[]).unwrap(), "the backup is sound");
 }

@@ -15,7 +15,7 @@ fn fail_first(bucket: &MockBucket, mut count: usize, request: (&'static str, &'s
 }
 
 #[tokio::test]
-async fn a_locked_bucket_takes_every_object_and_is_pruned_past_a_held_one() {
+async fn object_lock_takes_every_object_and_a_prune_says_that_it_only_hides_them() {
     let bucket = MockBucket::start();
     bucket.lock();
     let place = Place::s3(bucket.port);
@@ -28,6 +28,22 @@ async fn a_locked_bucket_takes_every_object_and_is_pruned_past_a_held_one() {
     check_has(&place.run("check", &[]).unwrap(), "compared 3 fulls");
 
     check_has(&place.run("check", &["--since", "now"]).unwrap(), "read 1 objects");
+
+    check_has(&place.run("prune", &["--before", "now"]).unwrap_err(), "locked until 2099-0");
+    assert_eq!((bucket.names("/full/").len(), bucket.names("/piece/").len()), (1, 0));
+    assert_eq!(place.restored(&[]).await, Contents::of(&server).await);
+}
+
+/// The retention policies of Google and Azure refuse a deletion.
+#[tokio::test]
+async fn a_bucket_that_refuses_deletions_is_pruned_past_a_held_object() {
+    let bucket = MockBucket::start();
+    let place = Place::s3(bucket.port);
+    let server = place.start(&[]).await;
+    for value in ["1", "2", "3"] {
+        put(&server, "a", value).await;
+        upload(&server, "--full");
+    }
 
     let fulls = bucket.names("/full/");
     let hold = |held: Vec<String>| {

@@ -65,6 +65,18 @@ async fn a_member_that_restored_another_snapshot_never_serves() {
     assert!(fleet.client(2).await.get("colour", None).await.is_err());
 }
 
+#[tokio::test]
+async fn a_member_names_the_bump_that_keeps_a_further_restore_above_this_one() {
+    let (source, [earlier, later]) = snapshots().await;
+    let member = ["--name=a", "--initial-cluster=a=http://127.0.0.1:1,b=http://127.0.0.1:2"];
+    let first = restore(&later, &source.scratch().join("first"), &member);
+    let bump = format!("--bump-revision={}", first.stderr.trim_end().rsplit_once("--bump-revision ").unwrap().1);
+
+    let second = restore(&earlier, &source.scratch().join("second"), &[&member[..], &[&bump]].concat());
+    let [first, second] = [first, second].map(|ended| kit::support::program::number(&ended.printed(), "revision"));
+    assert!(second > first + 900_000_000, "{first}, {second}");
+}
+
 #[test]
 fn wrong_flags_of_members_are_refused_before_anything_is_read() {
     let scratch = tempfile::tempdir().unwrap();

@@ -81,21 +81,27 @@ async fn what_the_program_saves_under_writes_is_served_after_a_restore() {
 
     // Raised: no revision from before means anything, what keys say stays.
     let raised = server.scratch().join("raised");
-    run("snapshot restore --data-dir", &[&raised, &file]).printed();
+    let first = number(&run("snapshot restore --data-dir", &[&raised, &file]).printed(), "revision");
+    assert!(first > now + 1_000_000_000);
     let mut copy = start_on(raised.clone()).await;
     let there = copy.channel();
     let copied = everything(&there, 0).await.expect("it is restored");
     assert_eq!(copied.kvs, original.kvs);
-    assert_eq!(copied.header.expect("a header").revision, at + 1_000_000_000);
-    for old in [2, at, now, at + 999_999_999] {
+    assert_eq!(copied.header.expect("a header").revision, first);
+    for old in [2, at, now, first - 1] {
         let refused = everything(&there, old).await.expect_err("it is compacted");
         assert!(refused.message().contains("has been compacted"), "{refused}");
     }
     let put = PutRequest { key: b"new".to_vec(), value: b"1".to_vec(), ..Default::default() };
     let reply: PutResponse = unary(&there, "/etcdserverpb.KV/Put", put).await.expect("the server answers");
-    assert_eq!(reply.header.expect("a header").revision, at + 1_000_000_001);
+    assert_eq!(reply.header.expect("a header").revision, first + 1);
     copy.terminate();
     assert_eq!(copy.wait().await.code(), Some(0));
+
+    // A second restore knows nothing of the first, and still stays above it.
+    let second = run("snapshot restore --data-dir", &[&server.scratch().join("second"), &file]);
+    assert!(second.stderr.starts_with(&format!("restoring revision {at}, saved at 2")), "{}", second.stderr);
+    assert!(number(&second.printed(), "revision") > first + 1);
 
     // What is there is not touched, and what is no snapshot is refused.
     let again = run("snapshot restore --data-dir", &[&raised, &file]);

@@ -1,21 +1,32 @@
 //! `sternpost backup check`: reads every object, restores into a temporary place, and compares.
 
 use std::io::{Write, stdout};
+use std::time::Duration;
+
 use storage::Environment;
 
 use archive::{Catalog, LineCheck, LineId, LineObjects, Moment, Reader};
-use clap::{ArgMatches, Command};
+use clap::{Arg, ArgMatches, Command};
+use rpc_node::units::duration;
 
 use super::source::{BackupSource, ProgressLines, explain, line_argument};
-use super::{moment, now_ms, of_bucket, size, when_argument};
+use super::{age, moment, now_ms, of_bucket, size, when_argument};
 
-const ABOUT: &str = "Read every object, restore into $TMPDIR and compare; a hole is a failure too";
+const ABOUT: &str =
+    "Read every object, restore into $TMPDIR and compare; a hole or a backup that has stopped is a failure too";
 /// A check begins again if the server has pruned all that it had listed.
 const ATTEMPTS_MAX: usize = 3;
 
 pub(super) fn arguments() -> Command {
     let since = when_argument("since", "Check only what a restore of this time or a later one needs");
-    of_bucket("check", ABOUT).arg(line_argument()).arg(since)
+    // Even an idle store takes a full snapshot each day, by default.
+    let max_age = Arg::new("max-age")
+        .long("max-age")
+        .value_name("DURATION")
+        .value_parser(duration::parse)
+        .default_value("2d")
+        .help("Fail if the current timeline has no newer object; 0 allows any age");
+    of_bucket("check", ABOUT).arg(line_argument()).arg(since).arg(max_age)
 }
 
 pub(super) fn run(source: &BackupSource, matches: &ArgMatches) -> Result<String, String> {
@@ -26,8 +37,10 @@ pub(super) fn run(source: &BackupSource, matches: &ArgMatches) -> Result<String,
         Some(Moment::Revision(_)) => return Err("--since takes a time, such as 3d or now, and no revision".to_owned()),
     };
 
+    let max_age = *matches.get_one("max-age").expect("it has a default");
+
     for _ in 0..ATTEMPTS_MAX {
-        if let Some(verdict) = attempt(source, matches.get_one("line").copied(), since_ms)? {
+        if let Some(verdict) = attempt(source, matches.get_one("line").copied(), since_ms, max_age)? {
             return Ok(verdict);
         }
     }
@@ -35,7 +48,12 @@ pub(super) fn run(source: &BackupSource, matches: &ArgMatches) -> Result<String,
 }
 
 /// `None` if the listing was outdated before the end.
-fn attempt(source: &BackupSource, chosen: Option<LineId>, since_ms: u64) -> Result<Option<String>, String> {
+fn attempt(
+    source: &BackupSource,
+    chosen: Option<LineId>,
+    since_ms: u64,
+    max_age: Duration,
+) -> Result<Option<String>, String> {
     let catalog = source.bucket.complete(source.catalog()?, since_ms).map_err(explain)?;
     let conflict = catalog.conflict().filter(|_| chosen.is_none());
     let mut faults: Vec<String> = conflict.iter().map(ToString::to_string).collect();
@@ -43,6 +61,9 @@ fn attempt(source: &BackupSource, chosen: Option<LineId>, since_ms: u64) -> Resu
     faults.extend(idle_owners.map(|owner| {
         format!("the prefix belongs to timeline {owner}, which has uploaded nothing; if no store has it, hand the prefix over again")
     }));
+    let is_checked =
+        |line: &&LineObjects| catalog.ownership.is_current(line.id) && chosen.is_none_or(|id| id == line.id);
+    faults.extend(catalog.lines().filter(is_checked).filter_map(|line| staleness(line, max_age)));
     print_rows(faults.iter().map(|fault| format!("FAULT {fault}")));
 
     let is_needed = |line: &&LineObjects| match chosen {
@@ -64,6 +85,18 @@ fn attempt(source: &BackupSource, chosen: Option<LineId>, since_ms: u64) -> Resu
         [] => Ok(Some("the backup is sound".to_owned())),
         [first, ..] => Err(format!("the backup has faults, {} in all; the first: {first}", faults.len())),
     }
+}
+
+/// The fault of a timeline that nobody writes any more.
+fn staleness(line: &LineObjects, max_age: Duration) -> Option<String> {
+    let end = line.newest().filter(|_| !max_age.is_zero())?;
+    (Duration::from_millis(now_ms().saturating_sub(end.time_ms)) > max_age).then(|| {
+        format!(
+            "the backup has stopped: its newest object is {} old, of {end}; check the server's --backup-to and its log, \
+             or raise --max-age",
+            age(end.time_ms)
+        )
+    })
 }
 
 fn check_line(source: &BackupSource, catalog: &Catalog, line: &LineObjects) -> Result<LineCheck, String> {

@@ -6,13 +6,14 @@ mod hand_over;
 mod list;
 mod owner;
 pub(super) mod past;
+mod prune;
 pub mod restore;
 mod scratch;
 mod source;
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use archive::{Catalog, LineId, Moment, Pruning, PruningOutcome, RestoreRequest};
+use archive::{Catalog, LineId, Moment, RestoreRequest};
 use clap::{Arg, ArgAction, ArgMatches, Command};
 use rpc_history_client::pb;
 use rpc_history_client::when::{self, When};
@@ -29,20 +30,19 @@ pub(super) fn arguments() -> Command {
         .about("Have a running server upload its changes, and wait for it; needs the role root")
         .arg(switch("full", "Take a full snapshot too"))
         .args(connection::arguments());
-    let prune =
-        of_bucket("prune", "Remove what only a restore of an earlier moment needs; the newest full snapshot stays")
-            .arg(when_argument("before", "The earliest time that can be restored afterwards").required(true))
-            .arg(
-                source::line_argument()
-                    .help("The timeline whose newest full snapshot stays, if two stores contest the prefix"),
-            )
-            .arg(switch("dry-run", "Only print what would be removed"));
     Command::new("backup")
         .about("List, check, restore or prune a continuous backup")
         .after_help(HELP)
         .subcommand_required(true)
         .disable_help_subcommand(true)
-        .subcommands([list::arguments(), check::arguments(), restore::arguments(), now, prune, hand_over::arguments()])
+        .subcommands([
+            list::arguments(),
+            check::arguments(),
+            restore::arguments(),
+            now,
+            prune::arguments(),
+            hand_over::arguments(),
+        ])
 }
 
 pub(super) fn run(matches: &ArgMatches) -> Result<String, String> {
@@ -56,7 +56,17 @@ pub(super) fn run(matches: &ArgMatches) -> Result<String, String> {
         "check" => check::run(&source, matches),
         "restore" => restore::run(&source, matches),
         "hand-over" => hand_over::run(&source, matches),
-        _ => prune(&source, matches),
+        _ => prune::run(&source, matches),
+    }
+}
+
+/// The time since a moment, for people.
+pub(crate) fn age(time_ms: u64) -> String {
+    match now_ms().saturating_sub(time_ms) / 1000 {
+        seconds @ ..120 => format!("{seconds} s"),
+        seconds @ ..7200 => format!("{} minutes", seconds / 60),
+        seconds @ ..172_800 => format!("{} hours", seconds / 3600),
+        seconds => format!("{} days", seconds / 86_400),
     }
 }
 
@@ -130,26 +140,4 @@ fn upload_now(matches: &ArgMatches) -> Result<String, String> {
             Err(objects::escaped_line(&reply.failure))
         }
     })
-}
-
-fn prune(source: &BackupSource, matches: &ArgMatches) -> Result<String, String> {
-    let before_ms = match moment(*matches.get_one("before").expect("clap requires it"))? {
-        Moment::Newest => u64::MAX,
-        Moment::Time(time_ms) => time_ms,
-        Moment::Revision(_) => return Err("--before takes a time, such as 3d or now, and no revision".to_owned()),
-    };
-    let catalog = source.catalog()?;
-    let pruning = Pruning::before(&catalog, matches.get_one("line").copied(), before_ms).map_err(source::explain)?;
-    if matches.get_flag("dry-run") {
-        let needless = pruning.needless(&source.bucket.complete(catalog, 0).map_err(source::explain)?);
-        let lines = needless.iter().map(|object| object.name.path() + "\n").collect::<String>();
-        return Ok(format!("{lines}dry run: would remove {} objects", needless.len()));
-    }
-    let PruningOutcome { report, refusal, .. } =
-        pruning.carry_out_past_locks(&source.bucket, &catalog, now_ms()).map_err(|error| error.to_string())?;
-    let pruned = format!("pruned objects={} bytes={}", report.objects, report.bytes);
-    match refusal {
-        Some(refusal) => Err(format!("{pruned}, but other objects are locked or may not be deleted: {refusal}")),
-        None => Ok(pruned),
-    }
 }

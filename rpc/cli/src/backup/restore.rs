@@ -4,11 +4,11 @@ use std::path::{Path, PathBuf};
 use std::time::Instant;
 
 use archive::{
-    ArchiveError, Bucket, Catalog, Download, Identities, LineParent, Progress, Reader, RestorePlan, RestoreReport,
-    RestoreRequest,
+    ArchiveError, Bucket, Catalog, Download, Identities, LineParent, Moment, Progress, Reader, RestorePlan,
+    RestoreReport, RestoreRequest,
 };
 use clap::{Arg, ArgMatches, Command, value_parser};
-use rpc_history_client::when::When;
+use rpc_history_client::when::{self, When};
 use rpc_node::backup::note::{self, LineNote};
 use storage::Environment;
 use storage::data_dir::{Contents, blocks_restore, inspect};
@@ -16,7 +16,7 @@ use storage::fs::RealFs;
 
 use super::bump::{BUMP, Bump};
 use super::source::{BackupSource, ProgressLines, explain, line_argument};
-use super::{check_dating, moment, of_bucket, scratch, switch, when_argument};
+use super::{age, check_dating, moment, of_bucket, scratch, switch, when_argument};
 use crate::{member_flags, new_directory};
 
 pub(super) fn arguments() -> Command {
@@ -30,7 +30,7 @@ pub(super) fn arguments() -> Command {
         .arg(line_argument())
         .arg(temporary.help("Directory for temporary files [default: the volume of DIR, or $TMPDIR if that is tight]"))
         .arg(switch("until-damage", "If a hole or a damaged object lies before that moment, restore up to there"))
-        .arg(bump.help(format!("Raise the revision by so much, and compact all below [default: {BUMP} or a multiple]")))
+        .arg(bump.help(format!("Raise the revision by so much, and compact all below [default: up to a number from the clock; {BUMP} on a member]")))
         .arg(
             switch("no-bump", "Keep revision and history as they are: only if no client knows the lost server")
                 .conflicts_with("bump-revision"),
@@ -48,14 +48,10 @@ pub(super) fn run(source: &BackupSource, matches: &ArgMatches) -> Result<String,
     let line = matches.get_one("line").copied();
     let choice = RestoreRequest { at: moment(at)?, line, until_damage: matches.get_flag("until-damage"), later: None };
     let dir = &new_directory::place(matches.get_one::<PathBuf>("data-dir").expect("clap requires it"));
-    let bump = match matches.get_one("bump-revision") {
-        Some(amount) => Bump::Exact(*amount),
-        None if matches.get_flag("no-bump") => Bump::Exact(0),
-        None if member.is_some() => Bump::OfMember,
-        None => Bump::AboveAll,
-    };
+    let bump = Bump::of_flags(matches, member.is_some());
     let scratch = matches.get_one::<PathBuf>("temp-dir").map(PathBuf::as_path);
     let restore = DirectoryRestore { bucket: &source.bucket, identities: &source.identities, dir, bump, scratch };
+    eprintln!("restoring {}", spelt(choice.at));
     let catalog = source.catalog()?;
     check_dating(&catalog, line, choice.at)?;
     let mut progress = ProgressLines::default();
@@ -67,7 +63,9 @@ pub(super) fn run(source: &BackupSource, matches: &ArgMatches) -> Result<String,
         }
         other => explain(other),
     })?;
-    download.notes.iter().for_each(|note| eprintln!("sternpost: {note}"));
+    eprintln!("the restored state is that of {}, {} ago", download.end(), age(download.end().time_ms));
+    let advice = bump.advice(download.end().revision, catalog.highest_revision());
+    download.notes.iter().chain(&advice).for_each(|note| eprintln!("sternpost: {note}"));
     let bump = revision.0 - download.end().revision.0;
     if member.is_some() && matches!(at, When::AgoMs(0)) {
         let bump_flag = if bump == 0 { "--no-bump".to_owned() } else { format!("--bump-revision {bump}") };
@@ -89,6 +87,15 @@ pub(super) fn run(source: &BackupSource, matches: &ArgMatches) -> Result<String,
         download.end().time_ms,
         begun.elapsed().as_secs_f64()
     ))
+}
+
+/// The moment as the command has understood it.
+fn spelt(at: Moment) -> String {
+    match at {
+        Moment::Newest => "the newest state".to_owned(),
+        Moment::Revision(revision) => format!("revision {revision}"),
+        Moment::Time(time_ms) => format!("the state as of {}, {} ago", when::full(time_ms), age(time_ms)),
+    }
 }
 
 /// A restore into one directory.

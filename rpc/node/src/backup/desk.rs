@@ -39,6 +39,8 @@ pub struct Tickets {
 pub struct DeskState {
     /// `None` while the server has no backup.
     settings: Option<BackupSettings>,
+    /// The store had a backup, has none now, and the operator has not confirmed that.
+    pub is_stopped: bool,
     /// The newest line that this member knows.
     pub line: Option<LineKey>,
     pub is_writer: bool,

@@ -1,4 +1,4 @@
-//! The metrics of the backup in a bucket. A server without one has none of them.
+//! The metrics of the backup in a bucket. A server without one only says if it had one.
 
 use prometheus::proto::MetricFamily;
 
@@ -6,7 +6,12 @@ use super::family::{Labels, counter, counters, gauge};
 use crate::backup::{BackupDesk, BackupStatus, BackupTask};
 
 pub(super) fn families(desk: &BackupDesk) -> Vec<MetricFamily> {
-    let Some(BackupStatus { interval, lag, extent }) = desk.status() else { return Vec::new() };
+    let Some(BackupStatus { interval, lag, extent }) = desk.status() else {
+        let help = "1 if the store had a continuous backup, and runs without --backup-to and --no-backup.";
+        return Vec::from_iter(
+            desk.read(|state| state.is_stopped).then(|| gauge("sternpost_backup_stopped", help, 1.0)),
+        );
+    };
     let time = |name: &str, help: &str, time_ms: u64| gauge(name, help, time_ms as f64 / 1000.0);
     desk.read(|state| {
         let done = |task| state.written.get(&task).copied().unwrap_or(0);

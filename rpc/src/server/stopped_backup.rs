@@ -1,0 +1,23 @@
+//! Notices a store that had a continuous backup, and starts without one.
+
+use rpc_node::backup::note::{self, LineNote};
+use rpc_node::state::ServerState;
+use tracing::warn;
+
+use crate::flags::Settings;
+
+/// Warns and raises the gauge, unless the operator has confirmed the end of the backup.
+pub(super) fn report(settings: &Settings, state: &ServerState) {
+    if settings.backup.is_some() || settings.wants_no_backup {
+        return;
+    }
+    let line = match note::read(&settings.store_dir()) {
+        Some(LineNote::Writes { line, .. } | LineNote::Copied(line)) => line.id,
+        Some(LineNote::Left(line)) => line,
+        // A restored store that has written no backup may be a drill.
+        Some(LineNote::Restored(_)) | None => return,
+    };
+
+    warn!(%line, "this store had a continuous backup, and now has none; give --backup-to again, or confirm with --no-backup");
+    state.backup.change(|desk| desk.is_stopped = true);
+}
