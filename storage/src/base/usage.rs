@@ -5,6 +5,7 @@
 use crate::api::error::Error;
 use crate::base::file::backend::Backend;
 use crate::base::file::errors::InTable;
+use crate::base::schema::layout;
 use crate::base::schema::row_count::RowCount;
 use crate::base::schema::tables::{META, TableId};
 use crate::base::{Base, Snapshot};
@@ -53,9 +54,21 @@ impl Snapshot {
     /// Walks all tables. Errors: `Io`, `Corrupt`.
     pub(super) fn count_rows(&self) -> Result<RowCount, Error> {
         let mut count = RowCount::default();
+        let mut last_prefix = Vec::new();
         for table in self.meta.sums.tables() {
             self.each_row(table, |key, row| {
                 count.add(RowCount::of_row(table, key, row));
+
+                // The first row of a key has its newest version.
+                let prefix = key.get(..key.len().saturating_sub(layout::PAIR_BYTES)).unwrap_or_default();
+                if table == TableId::Index && prefix != last_prefix {
+                    prefix.clone_into(&mut last_prefix);
+                    count.add(if layout::ends_in_put(row) {
+                        RowCount::of_living_key(prefix)
+                    } else {
+                        RowCount::default()
+                    });
+                }
                 Ok(())
             })?;
         }

@@ -195,6 +195,9 @@ impl Builder {
         for version in layout::read_index_row(key, row)? {
             let (_, version) = version?;
             let live = std::mem::take(&mut newest) && !version.is_tombstone();
+            if live {
+                self.space.add(RowCount::of_living_key(prefix));
+            }
             *if live { &mut totals.live_bytes } else { &mut totals.dead_bytes } += key_bytes + version.value_len();
         }
         Ok(())

@@ -4,6 +4,7 @@ use std::iter;
 
 use super::*;
 use crate::base::read::old_versions::VersionSummary;
+use crate::base::schema::row_count::RowCount;
 use crate::base::schema::transaction::{BaseTxn, Rows};
 use crate::base::write::index_rows::{self, KeyRow};
 use crate::base::{Snapshot, Totals};
@@ -97,6 +98,9 @@ fn take_out(txn: &BaseTxn<'_>, before: &Meta, doomed: Vec<Doomed>) -> Result<Met
             // The newest version of a key that is left out is live, because tombstones are never hollow.
             let bytes = if left_out && number == 0 { &mut *live_bytes } else { &mut *dead_bytes };
             *bytes = bytes.saturating_sub(key.len() as u64 + version.value_bytes);
+        }
+        if left_out {
+            txn.count.borrow_mut().subtract(RowCount::of_living_key(&layout::key_prefix(&key)));
         }
         let gone: Vec<RevisionPair> = gone.iter().rev().map(|version| version.at).collect();
         index_rows::change(&mut index, &layout::key_prefix(&key), rows, &gone, iter::empty())?;

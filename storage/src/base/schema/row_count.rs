@@ -15,6 +15,8 @@ use crate::base::file::errors::InTable;
 use crate::recent::cost;
 
 const NAME: &str = "space";
+/// Seeds the fingerprint. Raise it when the same rows get another count, so that a start counts them anew.
+const FORMULA: u64 = 1;
 /// The space for flushing the deletion of a key, apart from the key itself.
 pub(crate) const DELETION_BYTES: u64 = 320;
 
@@ -23,7 +25,8 @@ pub(crate) const DELETION_BYTES: u64 = 320;
 pub(crate) struct RowCount {
     /// The page bytes that the rows take in a defragmented file.
     pub(crate) page_bytes: u64,
-    /// The space to reserve for deleting the living keys. A key with many versions has several rows, and counts with each.
+    /// The space to reserve for deleting the living keys. No row knows if it is its key's newest, so the
+    /// writers of `index` add and subtract `of_living_key`.
     pub(crate) deletion_bytes: u64,
     /// The part of `page_bytes` that is the keys of deletions in `index`.
     pub(crate) deleted_bytes: u64,
@@ -38,12 +41,14 @@ impl RowCount {
         let count = RowCount { page_bytes, ..RowCount::default() };
 
         match table {
-            TableId::Index if layout::ends_in_put(row) => {
-                RowCount { deletion_bytes: DELETION_BYTES + key.len() as u64, ..count }
-            }
-            TableId::Index => RowCount { deleted_bytes: key.len() as u64, ..count },
+            TableId::Index if !layout::ends_in_put(row) => RowCount { deleted_bytes: key.len() as u64, ..count },
             _ => count,
         }
+    }
+
+    /// `prefix` is that of the key's rows in `index`.
+    pub(crate) fn of_living_key(prefix: &[u8]) -> RowCount {
+        RowCount { deletion_bytes: DELETION_BYTES + (prefix.len() + layout::PAIR_BYTES) as u64, ..RowCount::default() }
     }
 
     pub(crate) fn add(&mut self, other: RowCount) {
@@ -81,5 +86,5 @@ impl RowCount {
 fn fingerprint(sums: &Sums) -> u64 {
     const ODD: u64 = 0x9E37_79B9_7F4A_7C15;
     let numbers = sums.0.iter().flat_map(|sum| [sum.rows, sum.checksums]);
-    numbers.fold(0, |hash, number| hash.wrapping_add(number).wrapping_mul(ODD))
+    numbers.fold(FORMULA, |hash, number| hash.wrapping_add(number).wrapping_mul(ODD))
 }

@@ -47,6 +47,17 @@ fn deleted_keys_need_no_reserve() {
 }
 
 #[test]
+fn a_key_with_many_versions_needs_the_reserve_of_one() {
+    let base = new_base(&MemoryDisk::new());
+    base.flush(&part(1, -1, vec![put("a", 2, "1")]), Garbage::Drop).unwrap();
+    let of_one = base.deletion_bytes();
+
+    base.flush(&part(2, -1, (3..200).map(|revision| put("a", revision, "1")).collect()), Garbage::Drop).unwrap();
+    assert!(base.snapshot().unwrap().meta.sums.of(tables::TableId::Index).rows > 1);
+    assert_eq!(base.deletion_bytes(), of_one);
+}
+
+#[test]
 fn only_a_file_that_an_earlier_release_has_changed_is_walked() {
     let fs: Arc<dyn FileSystem> = Arc::new(SimFs::new());
     let base = filled(&fs, 40, 300);

@@ -20,6 +20,7 @@ use crate::base::schema::access_rows;
 use crate::base::schema::layout;
 use crate::base::schema::layout::Row;
 use crate::base::schema::meta::Meta;
+use crate::base::schema::row_count::RowCount;
 use crate::base::schema::small_tables;
 use crate::base::schema::tables::TableId;
 use crate::base::schema::transaction::{BaseTxn, Rows};
@@ -136,6 +137,7 @@ fn write_index(txn: &BaseTxn<'_>, meta: &mut Meta, part: &PartData, floors: &Key
     let mut work = FlushWork {
         index: Rows::open(txn, TableId::Index, &meta.sums)?,
         totals: meta.totals,
+        living: RowCount::default(),
         drops_left: drops_max(part),
         removed: Vec::new(),
         skipped: Vec::new(),
@@ -144,7 +146,8 @@ fn write_index(txn: &BaseTxn<'_>, meta: &mut Meta, part: &PartData, floors: &Key
     for (key, changes) in &part.keys {
         work.write_key(key, changes, floors.of(key).min(part.applied.compacted))?;
     }
-    let FlushWork { index, totals, removed, skipped, report, .. } = work;
+    let FlushWork { index, totals, living, removed, skipped, report, .. } = work;
+    txn.count.borrow_mut().add(living);
     meta.totals = totals;
     index.close(&mut meta.sums);
     Ok(FlushedRows { removed, skipped, report })
@@ -203,6 +206,8 @@ fn write_history(
 struct FlushWork<'t> {
     index: Rows<'t>,
     totals: Totals,
+    /// The keys that have begun to live, less those that have ended.
+    living: RowCount,
     drops_left: usize,
     /// Versions to remove from `history`.
     removed: Vec<RevisionPair>,
@@ -218,6 +223,11 @@ impl FlushWork<'_> {
         let briefs: Vec<VersionSummary> = changes.iter().map(|change| VersionSummary::of(change)).collect();
         let plan = DropPlan::new(&briefs, &base, floor);
         self.count(key, base.newest, briefs.last().copied(), &plan);
+        match [base.newest, briefs.last().copied()].map(|newest| newest.is_some_and(|version| !version.tombstone)) {
+            [false, true] => self.living.add(RowCount::of_living_key(&prefix)),
+            [true, false] => self.living.subtract(RowCount::of_living_key(&prefix)),
+            _ => {}
+        }
 
         let mut gone: Vec<RevisionPair> = plan.remove.iter().map(|version| version.at).collect();
         gone.sort_unstable();

@@ -9,7 +9,7 @@ use crate::api::types::{Revision, RevisionPair};
 
 const END: [u8; 2] = [0x00, 0x01];
 const AFTER_END: u8 = 0x02;
-const PAIR_BYTES: usize = 16;
+pub(crate) const PAIR_BYTES: usize = 16;
 const PIECE_KEY_BYTES: usize = PAIR_BYTES + 4;
 
 /// The escaped key and its terminator. All index rows of this key, and no others, start with this prefix.

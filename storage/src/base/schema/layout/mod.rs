@@ -54,8 +54,8 @@ pub(crate) use index::{
     versions_of,
 };
 pub(crate) use key::{
-    after_key, history_key, index_key, is_piece, key_prefix, piece_key, read_history_key, read_place, split_index_key,
-    unescape,
+    PAIR_BYTES, after_key, history_key, index_key, is_piece, key_prefix, piece_key, read_history_key, read_place,
+    split_index_key, unescape,
 };
 pub(crate) use names::{Quoted, row_name};
 
