@@ -21,7 +21,8 @@ use super::{PastClient, PastError, UndoPlan, UndoScope, pb};
 /// A write may belong to a deletion that follows within this time. A namespace's controller waits 5 seconds before it
 /// deletes the first object.
 pub(super) const LEAD_MS: u64 = 15_000;
-/// Writes with no longer pause between them belong together. Times are exact to one second.
+/// Writes with no longer pause between them belong together, where controllers write a status all the time. Times are
+/// exact to one second.
 const PAUSE_MS: u64 = 2000;
 /// A write that lies further before the object's own deletion is kept. Helm waits as long for a release to vanish.
 /// Namespaces and definitions have no such limit: they wait for all their objects.
@@ -41,6 +42,14 @@ struct PastVersion {
 }
 
 /// The outcome for one object.
+enum Finding {
+    /// The step's own version is the one to restore, or no earlier one is kept.
+    Sound,
+    /// It stays too, with this warning.
+    Doubtful(String),
+    Earlier(DeletionStart),
+}
+
 struct DeletionStart {
     /// The version before the deletion began.
     version: KeyValue,
@@ -62,12 +71,21 @@ pub(super) async fn rewind(client: &PastClient, scope: &UndoScope, plan: &mut Un
         for some in steps.chunks_mut(READS_AT_ONCE) {
             let searches: Vec<_> = some
                 .iter()
-                .map(|step| find(client, scope, step, deletions.near(scope, &step.key), kept_upto(scope, step, &began)))
+                .map(|step| {
+                    find(client, scope, step, deletions.near(scope, &step.key), teardown_of(scope, step, &began))
+                })
                 .collect();
             let found = try_join_all(searches).await?;
 
             for (step, start) in some.iter_mut().zip(found) {
-                let Some(start) = start else { continue };
+                let start = match start {
+                    Finding::Sound => continue,
+                    Finding::Doubtful(text) => {
+                        plan.warnings.push((step.key.clone(), text));
+                        continue;
+                    }
+                    Finding::Earlier(start) => start,
+                };
                 if let Some(first) = start.skipped.last().filter(|_| is_container(scope, &step.key)) {
                     began.insert(step.key.clone(), first.moment.revision);
                 }
@@ -83,11 +101,10 @@ fn is_container(scope: &UndoScope, key: &[u8]) -> bool {
     [NAMESPACES, DEFINITIONS].contains(&scope.selection.registry.folder(key))
 }
 
-/// The revision up to which no write is skipped for its time.
-fn kept_upto(scope: &UndoScope, step: &UndoStep, began: &HashMap<Bytes, i64>) -> i64 {
+/// The revision at which the deletion of the object's namespace or definition began.
+fn teardown_of(scope: &UndoScope, step: &UndoStep, began: &HashMap<Bytes, i64>) -> Option<i64> {
     let containers = scope.selection.containers_of(&step.key);
-    let starts = containers.iter().filter_map(|key| began.get(key)).filter(|start| **start <= step.as_of);
-    starts.min().map_or(scope.to, |start| scope.to.max(*start))
+    containers.iter().filter_map(|key| began.get(key).copied()).filter(|start| *start <= step.as_of).min()
 }
 
 impl PlannedDeletions {
@@ -117,27 +134,48 @@ impl PlannedDeletions {
     }
 }
 
-/// `None` if the step's own version is the one to restore, or no earlier one is kept.
 async fn find(
     client: &PastClient,
     scope: &UndoScope,
     step: &UndoStep,
     deletions: &[pb::Moment],
-    kept_upto: i64,
-) -> Result<Option<DeletionStart>, PastError> {
+    teardown: Option<i64>,
+) -> Result<Finding, PastError> {
+    let kept_upto = scope.to.max(teardown.unwrap_or(0));
     let is_recent = step.deleted.is_some() && step.mod_revision > kept_upto && Some(step.mod_revision) != step.revives;
     if !(step.facts.is_terminating || (is_recent && step.facts.is_of_apiserver())) {
-        return Ok(None);
+        return Ok(Finding::Sound);
     }
 
     let mut versions = last_versions(client, scope, step, kept_upto).await?;
     let folder = scope.selection.registry.folder(&step.key);
-    let count = writes_of_deletion(&versions, deletions, has_status(folder));
-    let Some(sound) = versions.get(count).filter(|_| count > 0) else { return Ok(None) };
+    let count = match teardown {
+        // However long a finalizer has held it.
+        Some(_) if step.facts.is_sealed => versions.len().saturating_sub(1),
+        _ => writes_of_deletion(&versions, deletions, has_status(folder)),
+    };
+    let Some(sound) = versions.get(count).filter(|_| count > 0) else {
+        return Ok(doubt_about(step, &versions).map_or(Finding::Sound, Finding::Doubtful));
+    };
 
     let version = client.back_from(step.key.clone(), sound.moment.revision).next().await?;
     versions.truncate(count);
-    Ok(version.and_then(|change| change.after).map(|version| DeletionStart { version, skipped: versions }))
+    let earlier = |version| Finding::Earlier(DeletionStart { version, skipped: versions });
+    Ok(version.and_then(|change| change.after).map_or(Finding::Sound, earlier))
+}
+
+/// An opaque write between a rest and the deletion may be an edit, or the start of a slow deletion.
+fn doubt_about(step: &UndoStep, versions: &[PastVersion]) -> Option<String> {
+    let [last, replaced, ..] = versions else { return None };
+    let seconds = step.deleted?.time_ms.saturating_sub(last.moment.time_ms) / 1000;
+
+    (last.is_opaque && last.moment.time_ms.saturating_sub(replaced.moment.time_ms) > PAUSE_MS).then(|| {
+        format!(
+            "it was written {seconds} s before its deletion; if a finalizer held it since, it returns terminating: \
+             then undo this key with --to {} --changed --force",
+            replaced.moment.revision
+        )
+    })
 }
 
 /// The versions of the step's life, newest first, down to one that cannot belong to its deletion.
@@ -205,24 +243,27 @@ fn writes_of_deletion(versions: &[PastVersion], deletions: &[pb::Moment], has_st
     };
     let Some(opening) = (0..writes.len()).rfind(precedes_deletion) else { return 0 };
 
-    let is_close = |(write, replaced): &&(&PastVersion, &PastVersion)| {
-        write.moment.time_ms.saturating_sub(replaced.moment.time_ms) <= PAUSE_MS
+    let pause_before = |nth: usize| {
+        writes.get(nth).map_or(0, |(write, replaced)| write.moment.time_ms.saturating_sub(replaced.moment.time_ms))
     };
-    let oldest = opening + writes.iter().skip(opening).take_while(is_close).count();
-    // An object that never came to rest has no pause that parts its making from its deletion. Without a status, only
-    // the deletion's own write is to be expected.
+    let pause_max = if has_status { PAUSE_MS } else { LEAD_MS };
+    let oldest = (opening..writes.len()).find(|nth| pause_before(*nth) > pause_max).unwrap_or(writes.len());
+    // For an object that never came to rest, the longest pause parts its making from its deletion. Its first write
+    // belongs to the making, unless it is the only one.
     let never_rested = versions.get(oldest).is_some_and(|version| version.is_creation);
-    let oldest = if never_rested && !has_status { opening } else { oldest };
+    let oldest = match never_rested && !has_status {
+        true => (opening..oldest - 1).rev().max_by_key(|nth| pause_before(*nth)).unwrap_or(opening),
+        false => oldest,
+    };
 
-    // A readable write that changes no label is an edit.
-    let may_be_mark =
-        |(write, replaced): &(&PastVersion, &PastVersion)| write.is_opaque || write.labels != replaced.labels;
-    writes
-        .get(..writes.len().min(oldest + 1))
-        .unwrap_or_default()
-        .iter()
-        .rposition(may_be_mark)
-        .map_or(0, |nth| nth + 1)
+    // A readable write that changes no label is an edit, and so is the first one after a creation, or a new generation.
+    let may_be_mark = |(write, replaced): &(&PastVersion, &PastVersion)| {
+        let is_of_making = replaced.is_creation && write.moment.time_ms <= replaced.moment.time_ms + pause_max;
+        write.is_opaque || (write.labels != replaced.labels && !is_of_making)
+    };
+    let keeps_generation = |(write, replaced): &&(&PastVersion, &PastVersion)| write.generation == replaced.generation;
+    let candidates = writes.iter().take(oldest + 1).take_while(keeps_generation);
+    (1..).zip(candidates).filter(|(_, write)| may_be_mark(write)).last().map_or(0, |(count, _)| count)
 }
 
 impl DeletionStart {
@@ -232,7 +273,7 @@ impl DeletionStart {
         let seconds = step.deleted?.time_ms.saturating_sub(first.moment.time_ms).div_ceil(1000).max(1);
         Some(format!(
             "the writes of the {seconds} s before its deletion count as part of it, so it returns as of revision {}; \
-             --to {} restores its last value",
+             if they were edits, undo this key with --to {} --changed --force",
             self.version.mod_revision, step.mod_revision
         ))
     }
@@ -285,6 +326,9 @@ mod tests {
             ("writes before and within the teardown", "1o 2o 60o 61o 61D 70o 120D", false, 3),
             ("made and deleted at once", "1o 1o 1o 1D", false, 1),
             ("the same with a status, which a controller writes too", "1o 1o 1o 1D", true, 2),
+            ("a hook between two writes", "1a 2b 60c 63d 63D", false, 2),
+            ("the same, soon after the making", "1a 9b 14c 17d 17D", false, 2),
+            ("two finalizers", "1o 60o 64o 69D", false, 2),
             ("a namespace", "1o 60o 66D 67o 95D 96o 96D", true, 3),
         ] {
             assert_eq!(skipped(story, has_status), expected, "{what}");
@@ -299,6 +343,7 @@ mod tests {
             ("an encrypted edit some time before", "1o 40o 60D"),
             ("an edit just after another key's deletion", "1o 39D 40o 60D"),
             ("the creation", "1o 1D"),
+            ("a label that ends the making", "1a 2b 8D"),
         ] {
             assert_eq!(skipped(story, true), 0, "{what}");
         }

@@ -26,7 +26,7 @@ struct ResourceKeys {
     planned: BTreeSet<Encryption>,
     /// Those of the living values that were read.
     living: BTreeSet<Encryption>,
-    /// The revision and the key of the newest write, planned or living.
+    /// The revision and the key of the newest write that is known.
     newest: (i64, Encryption),
 }
 
@@ -52,7 +52,7 @@ pub(super) async fn leave_stale_out(
 
     for (folder, keys) in &mut resources {
         let resource = escaped_line(resource_name(folder));
-        match keys.read_living(client, with_prefix(registry.key(folder, "")), scope.now).await {
+        match keys.read_living(client, with_prefix(registry.key(folder, "")), scope).await {
             Err(refusal) if status::denies_permission(&refusal) => {
                 plan.notes
                     .push(format!("the encryption key is not checked: that needs the right to read all {resource}"));
@@ -73,13 +73,14 @@ impl ResourceKeys {
     }
 
     /// Reads the newest living value, and the others only if it leaves a planned key unconfirmed.
-    async fn read_living(&mut self, client: &PastClient, keys: pb::Keys, now: i64) -> Result<(), Status> {
+    async fn read_living(&mut self, client: &PastClient, keys: pb::Keys, scope: &UndoScope) -> Result<(), Status> {
+        let now = scope.now;
         let mut newest = None;
         let mut listing = client.living(keys.clone(), now).await?;
         while let Some(pb::Change { key, after, .. }) = listing.next().await? {
             newest = newest.max(after.map(|version| (version.mod_revision, key)));
         }
-        let Some((revision, key)) = newest else { return Ok(()) };
+        let Some((revision, key)) = newest else { return self.read_last_deleted(client, &keys, scope).await };
 
         let encryption = EncryptionKey::of(&client.get(key, now).await?.unwrap_or_default().value);
         self.living.insert(encryption.clone());
@@ -91,6 +92,27 @@ impl ResourceKeys {
         let mut values = client.range(keys, now).await?;
         while let Some(change) = values.next().await? {
             self.living.extend(change.after.map(|version| EncryptionKey::of(&version.value)));
+        }
+        Ok(())
+    }
+
+    /// Without a living value, the one that was deleted last may show a rotation since the planned ones.
+    async fn read_last_deleted(
+        &mut self,
+        client: &PastClient,
+        keys: &pb::Keys,
+        scope: &UndoScope,
+    ) -> Result<(), Status> {
+        let mut last = None;
+        let mut deletions = client.deletions(keys, scope.to + 1, scope.now).await?;
+        while let Some(pb::Change { key, after, moment, .. }) = deletions.next().await? {
+            last = last.max(moment.filter(|_| after.is_none()).map(|moment| (moment.revision, key)));
+        }
+
+        if let Some((revision, key)) = last
+            && let Some(version) = client.get(key, revision - 1).await?
+        {
+            self.note_write(version.mod_revision, EncryptionKey::of(&version.value));
         }
         Ok(())
     }

@@ -7,7 +7,7 @@ use rpc_node::registry::{KubeRegistry, NAMESPACES};
 
 use super::deletion_start::{LEAD_MS, SPAN_MS};
 use super::left_out::LeftOutReason;
-use super::relations::{ObjectFacts, OwnerLink};
+use super::relations::{ObjectFacts, OwnerLink, last_change};
 use super::steps::UndoStep;
 use super::{KeySelection, PastClient, PastError, UndoPlan, UndoScope, pb};
 
@@ -97,7 +97,7 @@ pub(super) async fn name_doubtful_namespaces(
     }
 
     for (key, deletion_ms) in first_deletion_ms.into_iter().filter(|(key, _)| !planned.contains(key)) {
-        let last = client.back_from(key.clone(), scope.now).next().await?.unwrap_or_default();
+        let last = last_change(client, &key, scope.now).await?.unwrap_or_default();
         let Some((living, written)) = last.after.zip(last.moment) else { continue };
 
         let was_rewritten = living.mod_revision > scope.to && living.version > 1;
@@ -121,7 +121,9 @@ pub(super) async fn forget_restored(
     let mut restored = HashSet::new();
     for (key, _) in plan.left_out.iter().filter(|(_, why)| why.is_replacement()) {
         let Some(living) = client.get(key.clone(), scope.now).await? else { continue };
-        if repeats_earlier_version(client, key, living.create_revision).await? {
+        if repeats_earlier_version(client, key, living.create_revision).await?
+            || repeats_earlier_version(client, key, living.mod_revision).await?
+        {
             restored.insert(key.clone());
         }
     }

@@ -304,8 +304,20 @@ fn settle_orphan(scope: &UndoScope, plan: &mut UndoPlan, mut orphan: UndoStep) {
 
 /// True if a key was deleted or is terminating. A key that never existed is not gone.
 async fn is_gone(client: &PastClient, key: &Bytes, now: i64) -> Result<bool, PastError> {
-    let last = client.back_from(key.clone(), now).next().await?;
+    let last = last_change(client, key, now).await?;
     Ok(last.is_some_and(|last| last.after.is_none_or(|kv| ObjectFacts::of(&kv.value).is_terminating)))
+}
+
+/// The last change of a namespace or a definition. A user may lack the right to it, and still undo what it contains.
+pub(super) async fn last_change(
+    client: &PastClient,
+    key: &Bytes,
+    now: i64,
+) -> Result<Option<super::pb::Change>, PastError> {
+    match client.back_from(key.clone(), now).next().await {
+        Err(refusal) if rpc_wire::status::denies_permission(&refusal) => Ok(None),
+        last => Ok(last?),
+    }
 }
 
 /// The uids of the living objects that have the names in these links of dependents, with the revisions of their creation.

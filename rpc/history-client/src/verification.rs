@@ -10,7 +10,7 @@ use objects::{ReadableValue, ValueChanges, escaped_line};
 use rpc_wire::pb::mvccpb::KeyValue;
 use tokio::time::{Instant, sleep};
 
-use super::relations::ObjectFacts;
+use super::relations::{ObjectFacts, has_status};
 use super::steps::UndoStep;
 use super::{KeySelection, KubeRegistry, PastClient, PastError, UndoPlan, pb};
 
@@ -29,6 +29,8 @@ enum RelapseKind {
     Terminating,
     MadeAnew,
     Overwritten,
+    /// An opaque value, of which only the metadata may have changed.
+    Rewritten,
 }
 
 /// A key whose undo has not held. It prints as one line.
@@ -45,6 +47,7 @@ impl fmt::Display for Relapse {
             RelapseKind::Terminating => "it is being deleted again",
             RelapseKind::MadeAnew => "it was made anew",
             RelapseKind::Overwritten => "it was overwritten",
+            RelapseKind::Rewritten => "it was written again, and cannot be read; compare its data with kubectl",
         };
         write!(f, "{}: {what}", escaped_line(&self.key))
     }
@@ -167,13 +170,14 @@ fn relapse(step: &UndoStep, folder: &str, living: Option<&KeyValue>) -> Option<R
         return Some(RelapseKind::Terminating);
     }
 
-    // Controllers maintain status and metadata, and many a field of a restored object. They should leave a Secret's data
-    // alone, and the fields that the undo has put back. The one field of an opaque value has no path.
+    // Controllers maintain status and metadata, and many a field of a restored object. They should leave the data of
+    // Secrets and ConfigMaps alone, and the fields that the undo has put back. The one field of an opaque value has no path.
     let put_back = if step.revives.is_some() { Vec::new() } else { step.fields() };
     let matters = |path: &str| {
         let is_maintained = path.starts_with("metadata") || path.starts_with("status");
-        !is_maintained && (folder == "secrets" || put_back.iter().any(|field| field.path == path))
+        !is_maintained && (!has_status(folder) || put_back.iter().any(|field| field.path == path))
     };
     let changes = ValueChanges::between(Some(&ReadableValue::of(written)), &value);
-    changes.fields.iter().any(|field| matters(&field.path)).then_some(RelapseKind::Overwritten)
+    let kind = if step.facts.is_sealed { RelapseKind::Rewritten } else { RelapseKind::Overwritten };
+    changes.fields.iter().any(|field| matters(&field.path)).then_some(kind)
 }

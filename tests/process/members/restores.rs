@@ -68,11 +68,11 @@ async fn a_member_that_restored_another_snapshot_never_serves() {
 #[tokio::test]
 async fn a_member_names_the_bump_that_keeps_a_further_restore_above_this_one() {
     let (source, [earlier, later]) = snapshots().await;
-    let member = ["--name=a", "--initial-cluster=a=http://127.0.0.1:1,b=http://127.0.0.1:2"];
-    let first = restore(&later, &source.scratch().join("first"), &member);
+    let member = ["--name=a", "--initial-cluster=a=http://localhost:2380,b=http://127.0.0.1:2"];
+    let first = restore(&later, &source.scratch().join("one"), &member);
     let bump = format!("--bump-revision={}", first.stderr.trim_end().rsplit_once("--bump-revision ").unwrap().1);
 
-    let second = restore(&earlier, &source.scratch().join("second"), &[&member[..], &[&bump]].concat());
+    let second = restore(&earlier, &source.scratch().join("two"), &[&member[..], &[&bump]].concat());
     let [first, second] = [first, second].map(|ended| kit::support::program::number(&ended.printed(), "revision"));
     assert!(second > first + 900_000_000, "{first}, {second}");
 }

@@ -100,8 +100,10 @@ async fn the_writes_of_a_deletion_are_skipped_and_an_edit_is_kept() {
     write_all(&mut client, &changes).await;
     write(&mut client, &["/registry/configmaps/", "/registry/secrets/"]).await;
 
-    let said =
-        ["secrets/a/release (skips 1 write of its deletion)", "returns as of revision 4; --to 6 restores its last"];
+    let said = [
+        "secrets/a/release (skips 1 write of its deletion)",
+        "of revision 4; if they were edits, undo this key with --to 6",
+    ];
     check(&server, "--deleted --since 1", 0, &said);
     assert!(text(&mut client, "secrets/a/release").await.contains("deployed"));
     assert!(text(&mut client, "configmaps/a/conf").await.contains("edited"));

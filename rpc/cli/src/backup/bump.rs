@@ -43,14 +43,16 @@ impl Bump {
     fn amount_at(self, end: Revision, highest: Revision, now_ms: u64) -> Result<i64, ArchiveError> {
         let of_clock = i64::try_from(now_ms.saturating_sub(EPOCH_MS).saturating_mul(REVISIONS_PER_MS)).unwrap_or(0);
         let needed = ((highest.0 - end.0).max(0) + BUMP / 2 + BUMP - 1) / BUMP * BUMP;
+        let above_all = if of_clock > highest.max(end).0 { of_clock - end.0 } else { needed };
         match self {
             Bump::Exact(amount) => Ok(amount),
-            Bump::AboveAll if of_clock > highest.max(end).0 => Ok(of_clock - end.0),
+            Bump::AboveAll => Ok(above_all),
             Bump::OfMember if needed > BUMP => Err(ArchiveError::Refused(format!(
-                "clients may have seen revision {highest} of another line: give all members --bump-revision {needed}, \
-                 or, if the other members are restored and running, give this one the bump= that they printed"
+                "clients may have seen revision {highest} of another line: give all members --bump-revision {}, \
+                 or, if the other members are restored and running, give this one the bump= that they printed",
+                above_all.max(needed)
             ))),
-            Bump::AboveAll | Bump::OfMember => Ok(needed),
+            Bump::OfMember => Ok(needed),
         }
     }
 
