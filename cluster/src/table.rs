@@ -147,9 +147,10 @@ impl MemberTable {
     }
 
     /// The table with one voter, and all others removed.
-    pub(crate) fn cut_down_to(&self, id: MemberId) -> MemberTable {
+    pub(crate) fn cut_down_to(&self, id: MemberId, peer_urls: &[String]) -> MemberTable {
         let mut next = MemberTable { edition: self.edition + 1, ..self.clone() };
-        let row = MemberRow { is_learner: false, ..next.members.remove(&id).unwrap_or_default() };
+        let of_flags = || MemberRow { peer_urls: peer_urls.to_vec(), ..MemberRow::default() };
+        let row = MemberRow { is_learner: false, ..next.members.remove(&id).unwrap_or_else(of_flags) };
         next.removed.extend(std::mem::replace(&mut next.members, [(id, row)].into()).into_keys());
         next.removed.remove(&id);
         next

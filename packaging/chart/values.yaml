@@ -78,7 +78,8 @@ backup:
 
 autoCompactionMode: ""
 autoCompactionRetention: ""
-initialClusterToken: etcd-cluster-k8s
+# Empty gives a new installation a token of its own. An upgrade keeps the token in use.
+initialClusterToken: ""
 logLevel: info
 
 # Further flags, such as --quota-backend-bytes=4GiB. A flag that the chart sets is changed through extraEnvVars.

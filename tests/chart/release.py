@@ -49,6 +49,11 @@ class Release:
         run("kubectl", "delete", "--cascade=foreground", "--filename=-", stdin=job)
         return log
 
+    def token(self) -> str:
+        found = self.plane.get(f"/apis/apps/v1/namespaces/{self.namespace}/statefulsets/{FULLNAME}")
+        variables = found["spec"]["template"]["spec"]["containers"][0]["env"]
+        return str(next(it["value"] for it in variables if it["name"] == "ETCD_INITIAL_CLUSTER_TOKEN"))
+
     def host(self, ordinal):
         return f"{FULLNAME}-{ordinal}.{FULLNAME}-headless.{self.namespace}.svc.cluster.local"
 

@@ -150,6 +150,12 @@ def hooks(kubelet: Kubelet) -> None:
 
     release.install(SMALL | {"replicaCount": 1, "auth": {"rbac": {"create": False}}})
     founder = release.await_members(1)
+    assert release.token().startswith(f"hooks-{FULLNAME}-"), release.token()
+    release.upgrade("initialClusterToken=earlier")
+    release.upgrade("initialClusterToken=")
+    assert release.token() == "earlier" and release.await_members(1) == founder
+    passed("an installation gets its own token, and an upgrade keeps the one in use")
+
     with crashing(release):
         assert "unchanged" in release.run_rendered_job("replicaCount=1")
         release.helm("rollback")

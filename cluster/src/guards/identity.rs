@@ -43,6 +43,9 @@ pub struct PeerGreeting {
     /// `None` from 0.3.0 and earlier.
     #[serde(skip)]
     pub claim: Option<Claim>,
+    /// A random number of the sender's process, if it is a running member of a release after 0.4.0.
+    #[serde(skip)]
+    pub incarnation: Option<u64>,
 }
 
 /// What a caller says beyond ids.
@@ -77,6 +80,10 @@ pub enum PeerRefusal {
     /// The sender was removed, and so was the member that it means. No directory vouches for that, and a leftover of an
     /// earlier installation says the same. Only for a sender with a claim.
     BothRemoved,
+    /// Another process answers at the sender's peer URLs. Only for a sender with an incarnation, like the next one.
+    Duplicate,
+    /// The receiver has the token and the name of the member that the sender means, and waits for a seat.
+    Vacant,
 }
 
 /// A server as its flags describe it.
@@ -161,6 +168,17 @@ impl PeerGreeting {
         (!is_meant || !is_known || caller.from == self.from).then_some(PeerRefusal::Stranger)
     }
 
+    /// True if this member is the only voter, and the caller comes from a later table. Only this member could have made
+    /// that table, so its directory is an old copy.
+    pub fn is_outgrown_by(&self, caller: &PeerGreeting, identity: &ServerIdentity, table: &MemberTable) -> bool {
+        let is_later = !table.members.contains_key(&caller.from) || caller.edition > table.edition;
+        let is_meant = caller.expected().is_some_and(|meant| meant.directory == self.directory)
+            || identity.kinship(caller) == Kinship::Own;
+
+        let is_colleague = caller.cluster == self.cluster && !table.removed.contains(&caller.from);
+        is_colleague && is_meant && is_later && table.voters().eq([self.from])
+    }
+
     /// True if a quorum has accepted this member on this directory.
     pub fn is_published_in(&self, table: &MemberTable) -> bool {
         table.published(self.from).is_some_and(|own| own.directory == self.directory)
@@ -174,7 +192,9 @@ impl PeerGreeting {
             PeerRefusal::OtherDirectory
             | PeerRefusal::OtherCluster
             | PeerRefusal::Stranger
-            | PeerRefusal::BothRemoved => None,
+            | PeerRefusal::BothRemoved
+            | PeerRefusal::Duplicate
+            | PeerRefusal::Vacant => None,
         }
     }
 
@@ -327,6 +347,10 @@ impl fmt::Display for PeerRefusal {
             PeerRefusal::Removed => "this member was removed",
             PeerRefusal::BothRemoved => "it says that this member was removed, and it is not the member that was there",
             PeerRefusal::OtherDirectory => "this member has run on another data directory before",
+            PeerRefusal::Duplicate => {
+                "another server answers at this member's peer URLs; if this one is a copy, stop it"
+            }
+            PeerRefusal::Vacant => "the server there has no usable data, and waits for a seat",
         })
     }
 }

@@ -3,6 +3,7 @@
 //! The server and the simulation both decide here. Only [`defect`] and [`last_copy`] touch files.
 
 pub mod defect;
+pub mod health;
 pub mod identity;
 pub mod last_copy;
 pub mod quorum;

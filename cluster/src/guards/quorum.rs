@@ -1,8 +1,8 @@
-//! A remedy never costs the quorum: when a member may step out, stall, or stop the puts of all.
+//! A remedy never costs the quorum: when a member may step out.
 
 use std::time::Duration;
 
-use storage::{MemberId, Position};
+use storage::MemberId;
 
 use crate::table::MemberTable;
 
@@ -47,19 +47,4 @@ impl LeaveDesk {
         }
         is_granted
     }
-}
-
-/// The last position that a quorum without this member is known to have applied. A member stalls only behind it.
-pub fn applied_by_others(
-    own: MemberId,
-    table: &MemberTable,
-    applied: impl Fn(MemberId) -> Option<Position>,
-) -> Option<Position> {
-    let of_other = |id| applied(id).filter(|_| id != own);
-    table.voters().filter_map(of_other).filter(|position| table.majority(|id| of_other(id) >= Some(*position))).max()
-}
-
-/// True if the other members with free space are no quorum. A short volume here then stops the puts of all members.
-pub fn is_volume_needed(own: MemberId, table: &MemberTable, has_room: impl Fn(MemberId) -> bool) -> bool {
-    table.voters().any(|id| id == own) && !table.majority(|id| id != own && has_room(id))
 }

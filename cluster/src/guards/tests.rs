@@ -8,12 +8,13 @@ use std::time::Duration;
 
 use storage::data_dir::inspect;
 use storage::fs::{FileSystem, SimFs};
-use storage::log::LocalLog;
+use storage::log::{LocalLog, Standing};
 use storage::{Error, LogId, MemberId, Position};
 
 use super::defect::{Defect, store_departure};
+use super::health::{FreeSpace, HealthAction, HealthRules, HealthTable, MemberHealth, PeerHealth, Stall};
 use super::identity::{Claim, Kinship, Mismatch, PeerGreeting, PeerRefusal, Reception, ServerIdentity};
-use super::quorum::{LeaveDesk, LeaveRequest, applied_by_others, is_volume_needed};
+use super::quorum::{LeaveDesk, LeaveRequest};
 use crate::{Departure, MemberChange, MemberRow, MemberTable, Publication, RaftStore};
 
 const A: MemberId = MemberId(1);
@@ -239,20 +240,60 @@ fn neither_of_two_voters_may_step_out() {
 }
 
 #[test]
-fn only_a_quorum_of_other_voters_can_be_ahead() {
-    for (applied, of_others) in
-        [(&[(A, 1), (B, 9), (C, 7)][..], Some(Position(7))), (&[(A, 9), (B, 9)], None), (&[(B, 9), (LEARNER, 9)], None)]
-    {
-        let of_member = |id| applied.iter().find(|(told, _)| *told == id).map(|(_, position)| Position(*position));
-        assert_eq!(applied_by_others(A, &table(), of_member), of_others, "{applied:?}");
+fn only_a_later_table_ends_a_sole_voter() {
+    let alone = table().cut_down_to(A, &[]);
+    let call = |from| member(from).addressed(A, &table(), TOKEN);
+
+    for (case, caller, table, is_outgrown) in [
+        ("a member that it has never known", call(UNKNOWN), &alone, true),
+        ("a removed member", call(B), &alone, false),
+        ("a call for another member", member(UNKNOWN).addressed(B, &table(), TOKEN), &alone, false),
+        ("one of several voters may lag", call(UNKNOWN), &table(), false),
+    ] {
+        assert_eq!(member(A).is_outgrown_by(&caller, &server(TOKEN, "m1"), table), is_outgrown, "{case}");
     }
 }
 
+const WELL: MemberHealth = MemberHealth {
+    applied: Position(1),
+    free_space: FreeSpace::Enough,
+    stall: None,
+    has_leader: true,
+    is_callable: true,
+};
+
+/// The actions of the leader A within 6 s. Members without a report are absent, and C has raised NOSPACE.
+fn actions(own: MemberHealth, reports: &[(MemberId, MemberHealth)]) -> Vec<HealthAction> {
+    let absent = [B, C].map(|id| (id, PeerHealth::Absent));
+    let peers = absent.into_iter().chain(reports.iter().map(|(id, it)| (*id, PeerHealth::Reported(*it)))).collect();
+    let standing = Standing { term: 1, leader: Some(A) };
+    let table = HealthTable { id: A, standing, members: &table(), own, peers, alarms: [(C, false)].into() };
+
+    let mut rules = HealthRules::default();
+    let mut all = Vec::new();
+    for action in (0..=6).flat_map(|now| rules.tick(Duration::from_secs(now), Duration::from_secs(1), &table)) {
+        all.extend((!all.contains(&action)).then_some(action));
+    }
+    all
+}
+
 #[test]
-fn a_voters_volume_is_needed_unless_a_quorum_of_others_has_room() {
-    for (own, with_room, is_needed) in
-        [(A, &[B, C][..], false), (A, &[A, B], true), (A, &[B, LEARNER], true), (LEARNER, &[], false)]
-    {
-        assert_eq!(is_volume_needed(own, &table(), |id| with_room.contains(&id)), is_needed, "{own:?} {with_room:?}");
+fn the_health_of_the_quorum_decides() {
+    use HealthAction::*;
+    let ahead = MemberHealth { applied: Position(9), ..WELL };
+    let short = MemberHealth { free_space: FreeSpace::Short, ..WELL };
+    let full = MemberHealth { free_space: FreeSpace::None, ..WELL };
+    let hidden = MemberHealth { is_callable: false, ..WELL };
+
+    for (own, reports, expected) in [
+        (WELL, [(B, ahead), (C, ahead)], &[SetStall(Some(Stall::NoProgress)), StepDown][..]),
+        (WELL, [(B, ahead), (C, WELL)], &[]),
+        (WELL, [(B, ahead), (LEARNER, ahead)], &[ClearShortage(C)]),
+        (short, [(B, WELL), (C, WELL)], &[]),
+        (short, [(B, WELL), (LEARNER, WELL)], &[SetVolumeNeeded(true)]),
+        (full, [(B, WELL), (C, WELL)], &[SetStall(Some(Stall::VolumeFull)), ShedLog, StepDown]),
+        (hidden, [(B, hidden), (C, WELL)], &[TransferTo(C)]),
+    ] {
+        assert_eq!(actions(own, &reports), expected, "{own:?} {reports:?}");
     }
 }

@@ -53,10 +53,8 @@ struct LogIndex {
     hard: HardRecord,
     /// The commit that the disk has. That of `hard` may be higher.
     stored_commit: u64,
-    /// The ends of the terms up to the point, and the first frames of later terms too.
+    /// The ends of the terms up to the point, as far as this process has seen them.
     trimmed_terms: TermEnds,
-    /// A term whose start is in this log, and whose first frame is yet to come.
-    term_without_frame: Option<u64>,
     slots: VecDeque<EntrySlot>,
     /// The tables among the entries.
     tables: BTreeMap<u64, MemberTable>,
@@ -108,7 +106,6 @@ impl LogIndex {
                 if self.slots.back().is_some_and(|last| last.index >= entry.index) {
                     self.forget_from(entry.index);
                 }
-                self.note_first_frame(&entry);
                 self.tables.extend(entry.table()?.map(|table| (entry.index, table)));
                 let upto = self.slots.back().map_or(0, |last| last.upto) + weight(&entry);
                 self.slots.push_back(EntrySlot { index: entry.index, term: entry.term, place, content, upto });
@@ -124,7 +121,6 @@ impl LogIndex {
                 if !keeps_rest {
                     self.forget_from(0);
                     self.trimmed_terms = TermEnds::default();
-                    self.term_without_frame = None;
                 }
                 for slot in self.slots.drain(..self.slots.partition_point(|slot| slot.index <= point.index)) {
                     self.trimmed_terms.learn(EntryName { term: slot.term, index: slot.index });
@@ -230,10 +226,15 @@ impl RaftStore {
     /// Makes this member the only one, and answers the last position. Every entry here counts as committed: its write
     /// may have been acknowledged.
     pub fn force_alone(&self, id: MemberId) -> Result<Position, Error> {
+        self.force_alone_at(id, &[])
+    }
+
+    /// The same with the peer URLs for a member that was removed, and so has none.
+    pub fn force_alone_at(&self, id: MemberId, peer_urls: &[String]) -> Result<Position, Error> {
         let hard = self.hard();
         let index = self.index().last() + 1;
         let mut content = Vec::new();
-        encode(&self.index().table_at(index).cut_down_to(id), &mut content);
+        encode(&self.index().table_at(index).cut_down_to(id, peer_urls), &mut content);
         let entry = LogEntry { index, term: hard.term + 1, is_table: true, content: content.into() };
         let hard = HardRecord { term: hard.term + 1, vote: id.0, commit: index, ..hard };
         self.write_patiently(vec![RaftRecord::Entry(entry)], hard)?;

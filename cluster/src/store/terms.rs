@@ -1,18 +1,14 @@
-//! Where each term ended, also in the part of the log that is trimmed.
+//! Where each term ended, in the log and in the part that this process has trimmed.
 //!
-//! A term has one leader, so a log that reaches an index in a term has all entries of any log that ends earlier in that
-//! term. With another member's list, a member can thus prove that its own files are not the last copy of any write.
-//!
-//! A quorum that has lost an election uses the number of that term again. The first frame tells such terms apart: it has
-//! the random name of its writer.
+//! A term has one leader. So another member's list shows if a quorum has gone on without an entry that is committed here.
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
-use storage::{Digest, Position};
+use storage::Position;
 
-use super::{LogIndex, RaftStore};
-use crate::records::{LogEntry, LogPoint};
+use super::RaftStore;
+use crate::records::LogPoint;
 
 /// The newest terms that are remembered.
 const TERMS_MAX: usize = 1024;
@@ -30,12 +26,12 @@ impl EntryName {
     }
 }
 
-/// What is known about the terms of one history. Terms may be missing.
+/// The newest terms of one history, without a gap.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TermEnds {
     /// By term, the last index that is known to be committed.
     ends: BTreeMap<u64, u64>,
-    /// By term, the hash of its first frame, committed or not.
+    /// Only 0.4.0 fills and reads this part of the packet.
     first_frames: BTreeMap<u64, [u8; 16]>,
 }
 
@@ -63,75 +59,33 @@ impl TermEnds {
         }
     }
 
-    fn learn_first_frame(&mut self, term: u64, hash: [u8; 16]) {
-        self.first_frames.entry(term).or_insert(hash);
+    /// True if this history cannot have an entry. False also if the entry is older than the list.
+    pub(crate) fn exclude(&self, entry: EntryName) -> bool {
+        let earlier = self.ends.range(..=entry.term).next_back().map(|(&term, &index)| EntryName { term, index });
+        let later = self.ends.range(entry.term + 1..).next().map(|(&term, &index)| EntryName { term, index });
+        let has_ended_before = later.is_some() && earlier.is_some_and(|end| end.index < entry.index);
 
-        if self.first_frames.len() > TERMS_MAX {
-            self.first_frames.pop_first();
-        }
-    }
-
-    /// True if two histories have used one number for different terms. The names of their entries prove nothing then.
-    pub(crate) fn contradict(&self, other: &TermEnds) -> bool {
-        self.first_frames.iter().any(|(term, own)| other.first_frames.get(term).is_some_and(|theirs| theirs != own))
-    }
-
-    /// True if this history is known to have an entry, and so all before it.
-    pub(crate) fn include(&self, entry: EntryName) -> bool {
-        entry.index == 0 || self.ends.get(&entry.term).is_some_and(|end| *end >= entry.index)
-    }
-
-    /// Without the end of the newest term, which moves with each write.
-    pub(crate) fn finished(mut self) -> TermEnds {
-        self.ends.pop_last();
-        self
+        has_ended_before || earlier.into_iter().chain(later).any(|end| end.excludes(entry))
     }
 }
 
-impl LogIndex {
-    /// Looks for the first frame of a term, before `entry` is appended. A log that begins within a term finds none.
-    pub(super) fn note_first_frame(&mut self, entry: &LogEntry) {
-        let before = self
-            .slots
-            .back()
-            .map_or(EntryName::of(&self.point), |last| EntryName { term: last.term, index: last.index });
-        if before.index + 1 == entry.index && before.term < entry.term {
-            self.term_without_frame = Some(entry.term);
-        }
-
-        if self.term_without_frame == Some(entry.term) && !entry.is_table && !entry.content.is_empty() {
-            self.term_without_frame = None;
-            self.trimmed_terms.learn_first_frame(entry.term, Digest::default().chain(&entry.content).0);
-        }
+impl EntryName {
+    /// True if no log can have both entries: terms never fall along a log.
+    pub(crate) fn excludes(self, other: EntryName) -> bool {
+        self.term != other.term && self.term.cmp(&other.term) != self.index.cmp(&other.index)
     }
 }
 
 impl RaftStore {
-    /// Adds what an earlier process, or the sender of a snapshot, knew about the trimmed part of the log.
-    pub(crate) fn learn_terms(&self, ends: &TermEnds) {
-        let mut log = self.index();
-        let trimmed = EntryName::of(&log.point);
-
-        for (&term, &index) in ends.ends.range(..trimmed.term).filter(|(_, index)| **index < trimmed.index) {
-            log.trimmed_terms.learn(EntryName { term, index });
-        }
-        for (&term, &hash) in &ends.first_frames {
-            log.trimmed_terms.learn_first_frame(term, hash);
-        }
-    }
-
     /// The last entry, committed or not.
     pub(crate) fn last_entry(&self) -> EntryName {
-        self.last_acknowledged(None)
+        self.last_committed(Position(u64::MAX))
     }
 
-    /// The last entry that counts as acknowledged. The stored commit may lag behind the database file at `flushed`, so
-    /// without that file every entry counts.
-    pub(crate) fn last_acknowledged(&self, flushed: Option<Position>) -> EntryName {
+    /// The stored commit may lag behind the database file at `flushed`.
+    pub(crate) fn last_committed(&self, flushed: Position) -> EntryName {
         let log = self.index();
-        let proven = flushed.map_or(u64::MAX, |flushed| flushed.0.max(log.hard.commit));
-
-        let index = proven.clamp(log.point.index, log.last());
+        let index = flushed.0.max(log.hard.commit).clamp(log.point.index, log.last());
         EntryName { term: log.term(index).expect("the log has no gap"), index }
     }
 

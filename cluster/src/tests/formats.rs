@@ -1,14 +1,10 @@
 //! The bytes of records and packets, and the rules for versions.
 
-use std::path::Path;
-
-use storage::data_dir::write_atomic;
 use storage::fs::sim::Prng;
 use storage::{MemberId, Position};
 
 use super::simulation::{new_store, reopen};
 use crate::encoding::{decode, encode};
-use crate::guards::last_copy::TermsFile;
 use crate::node::RaftNode;
 use crate::records::{HardRecord, LogEntry, RaftRecord};
 use crate::*;
@@ -86,52 +82,21 @@ fn the_bytes_of_the_terms_are_fixed() {
     let entries = [(7, 2), (8, 2), (9, 4), (10, 5)].map(|(index, term)| LogEntry { term, ..entry(index) });
     store.append(entries.into(), HardRecord { commit: 9, ..store.hard() }).unwrap();
 
-    let hash = storage::Digest::default().chain(b"x").0;
-    let expected = [&[3, 1, 6, 2, 8, 4, 9][..], &[3, 2], &hash, &[4], &hash, &[5], &hash].concat();
-    assert_eq!(packet(&store::TermEnds::of(&store))[8..], expected);
+    assert_eq!(packet(&store::TermEnds::of(&store))[8..], [3, 1, 6, 2, 8, 4, 9, 0]);
 }
 
-/// Release 0.4.0 wrote this file in term 4. Term 3 ended at index 3.
+/// Release 0.4.0 wrote this packet. Term 3 ended at index 3.
 #[test]
-fn the_stored_file_of_the_terms_is_read() {
-    let stored: [u8; 48] = [
+fn the_terms_of_0_4_0_exclude_only_what_they_can_tell() {
+    let mut reader = PacketReader::default();
+    reader.push(&[
         40, 0, 0, 0, 199, 196, 91, 180, 2, 0, 0, 3, 3, 2, 3, 179, 142, 84, 67, 21, 254, 245, 7, 48, 17, 47, 180, 30,
         136, 118, 204, 4, 137, 10, 137, 132, 118, 172, 31, 141, 169, 178, 99, 247, 95, 58, 55, 137,
-    ];
-    let (disk, store) = new_store();
-    store.found(Position(0), table()).unwrap();
-    store.go_on_from(LogPoint { index: 100, term: 9, table: table() }).unwrap();
-    write_atomic(&disk, Path::new("/raft/terms"), &stored).unwrap();
+    ]);
+    let mut terms: store::TermEnds = reader.take(100).unwrap().unwrap();
+    terms.learn(store::EntryName { term: 5, index: 9 });
 
-    TermsFile::recall(&store, &disk, Path::new("/raft"));
-    let terms = store::TermEnds::of(&store);
-    assert_eq!([3, 4].map(|index| terms.include(store::EntryName { term: 3, index })), [true, false]);
-
-    let (_disk, other) = new_store();
-    other.found(Position(0), table()).unwrap();
-    other.append(vec![LogEntry { term: 3, ..entry(1) }], other.hard()).unwrap();
-    assert!(terms.contradict(&store::TermEnds::of(&other)), "the first frame of term 3 is another");
-}
-
-#[test]
-fn only_the_first_frame_tells_two_terms_with_one_number_apart() {
-    let terms = |snapshot: Option<u64>, contents: &[&'static str]| {
-        let (disk, store) = new_store();
-        store.found(Position(0), table()).unwrap();
-        store.append(vec![LogEntry { content: "".into(), ..entry(1) }], store.hard()).unwrap();
-        if let Some(index) = snapshot {
-            store.go_on_from(LogPoint { index, term: 2, table: table() }).unwrap();
-        }
-
-        for (&content, index) in contents.iter().zip(snapshot.unwrap_or(1) + 1..) {
-            store.append(vec![LogEntry { content: content.into(), ..entry(index) }], store.hard()).unwrap();
-        }
-        store::TermEnds::of(&reopen(&disk.restart()))
-    };
-
-    let whole = terms(None, &["a", "", "b"]);
-    assert!(whole.contradict(&terms(None, &["b"])));
-    assert!(!whole.contradict(&terms(None, &["a"])));
-    assert!(!whole.contradict(&terms(None, &[])));
-    assert!(!whole.contradict(&terms(Some(2), &["", "b"])));
+    let entries = [(3, 3), (5, 7), (5, 20), (6, 20), (3, 4), (4, 4), (6, 9)];
+    let excluded = entries.map(|(term, index)| terms.exclude(store::EntryName { term, index }));
+    assert_eq!(excluded, [false, false, false, false, true, true, true]);
 }

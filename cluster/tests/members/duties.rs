@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use cluster::guards::defect::Defect;
+use cluster::guards::health::{HealthAction, HealthRules, HealthTable, PeerHealth, Stall};
 use cluster::guards::identity::{PeerGreeting, PeerRefusal, Reception};
-use cluster::guards::last_copy::TermsFile;
-use cluster::guards::quorum::{LeaveDesk, LeaveRequest, is_volume_needed};
+use cluster::guards::quorum::{LeaveDesk, LeaveRequest};
 use cluster::{LOG_VERSION, MemberChange, Publication};
-use storage::{Keyspace, MemberId, Pending};
+use storage::{Alarm, AlarmKind, Keyspace, MemberId, Pending};
 
 use crate::clock::{ELECTION, HEARTBEAT};
 use crate::machine::{Condition, Phase};
@@ -26,18 +26,20 @@ pub(crate) struct Duties {
     /// When it was allowed to step out.
     leave_granted: Option<Duration>,
     leave_desk: LeaveDesk,
-    terms: TermsFile,
+    rules: HealthRules,
+    pub(crate) stall: Option<Stall>,
 }
 
 impl Duties {
-    pub(crate) fn new(keyspace: &Keyspace, terms: TermsFile) -> Duties {
+    pub(crate) fn new(keyspace: &Keyspace) -> Duties {
         Duties {
             arrival: Some(keyspace.caught_up()),
             has_had_leader: false,
             has_met_corruption: false,
             leave_granted: None,
             leave_desk: LeaveDesk::default(),
-            terms,
+            rules: HealthRules::default(),
+            stall: None,
         }
     }
 }
@@ -85,14 +87,12 @@ impl World {
     pub(crate) fn do_duties(&mut self, nth: usize) -> Option<ProcessEnd> {
         self.arrive(nth);
         if self.time.is_at_multiple_of(HEARTBEAT) {
-            self.watch_room_of_quorum(nth);
-            self.keep_terms(nth);
+            self.follow_health_rules(nth);
         }
         if self.time.is_at_multiple_of(ELECTION / 2) {
             self.heed_refusals(nth);
         }
         if self.time.is_at_multiple_of(ELECTION) {
-            self.hand_over_if_full(nth);
             self.compare(nth);
             self.ask_for_leave(nth);
         }
@@ -102,13 +102,6 @@ impl World {
         let delay = if process.leads() { ELECTION } else { HEARTBEAT };
         let steps_out = process.duties.leave_granted.is_some_and(|granted| granted + delay <= self.time.now());
         steps_out.then(|| ProcessEnd { defect: Some(Defect::CorruptRows), reason: "it has a corrupt row".to_owned() })
-    }
-
-    /// A full volume delays this.
-    fn keep_terms(&mut self, nth: usize) {
-        let store = self.process(nth).handle.store().clone();
-        let disk = self.machines[nth].disk.clone();
-        drop(self.duties(nth).terms.update(&store, &disk));
     }
 
     /// A member that has caught up publishes its directory, and then asks for its vote.
@@ -149,18 +142,39 @@ impl World {
         }
     }
 
-    fn watch_room_of_quorum(&self, nth: usize) {
+    fn with_health_table<T>(&self, nth: usize, read: impl FnOnce(&HealthTable<'_>) -> T) -> T {
         let process = self.process(nth);
-        let has_room = |id| self.colleague(nth, id).is_some_and(|other| !self.process(other).has_trouble());
+        let view = process.handle.view().borrow().clone();
+        let probe = |id| self.colleague(nth, id).map(|other| PeerHealth::Reported(self.process(other).health()));
 
-        let is_short = process.keyspace.is_volume_short();
-        process.keyspace.set_volume_needed(is_short && is_volume_needed(process.id(), &process.table(), has_room));
+        read(&HealthTable {
+            id: process.id(),
+            standing: view.standing,
+            members: &view.table,
+            own: process.health(),
+            peers: view.table.members.keys().map(|id| (*id, probe(*id).unwrap_or(PeerHealth::Absent))).collect(),
+            alarms: HealthTable::alarms_of(&process.keyspace, false),
+        })
     }
 
-    fn hand_over_if_full(&self, nth: usize) {
-        let process = self.process(nth);
-        if process.says_full() {
-            at_once(process.handle.hand_over(None));
+    fn follow_health_rules(&mut self, nth: usize) {
+        let mut rules = std::mem::take(&mut self.duties(nth).rules);
+        let actions = self.with_health_table(nth, |table| rules.tick(self.time.now(), ELECTION, table));
+        self.duties(nth).rules = rules;
+
+        for action in actions {
+            let Process { keyspace, handle, .. } = self.process(nth);
+            match action {
+                HealthAction::SetStall(stall) => self.duties(nth).stall = stall,
+                HealthAction::SetVolumeNeeded(is_needed) => keyspace.set_volume_needed(is_needed),
+                HealthAction::ShedLog => handle.shed_log(),
+                HealthAction::StepDown => drop(at_once(handle.hand_over(None))),
+                HealthAction::TransferTo(successor) => drop(at_once(handle.hand_over(Some(successor)))),
+                HealthAction::ClearAlarm(member) => {
+                    at_once(keyspace.set_alarm(Alarm { member, kind: AlarmKind::NoSpace }, false));
+                }
+                HealthAction::ClearShortage(member) => drop(at_once(keyspace.clear_shortage_of(member))),
+            }
         }
     }
 
@@ -180,11 +194,8 @@ impl World {
     fn grant_leave(&mut self, leader: usize, from: MemberId) -> bool {
         let process = self.process(leader);
         let table = process.table();
-        let is_healthy = |id: &MemberId| {
-            let told = self.colleague(leader, *id).map(|other| self.process(other));
-            told.is_some_and(|other| other.leader().is_some() && !other.has_trouble())
-        };
-        let healthy: Vec<_> = table.voters().filter(is_healthy).collect();
+        let healthy: Vec<_> =
+            self.with_health_table(leader, |health| table.voters().filter(|id| health.is_healthy(*id)).collect());
 
         let term = process.handle.view().borrow().standing.term;
         let request = LeaveRequest { from, term, now: self.time.now(), election: ELECTION };

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use cluster::guards::defect::{Defect, keep_disowned, open_log};
 use cluster::guards::identity::PeerGreeting;
-use cluster::guards::last_copy::{RemovedMember, SnapshotReceiver, TermEnds, TermsFile};
+use cluster::guards::last_copy::SnapshotReceiver;
 use cluster::start::{LogState, LogStep, StartFacts, StartRefusal, StartStep, next_step};
 use cluster::{ClusterHandle, Departure, MemberTable, NodeSettings, RaftStore, SharedLog};
 use storage::data_dir::{Replacement, inspect};
@@ -164,27 +164,8 @@ impl Launch {
     }
 
     fn set_aside(&self) -> Result<(), Error> {
-        let replacement = Replacement::of(&self.disk, data_dir());
-        let seconds = self.environment.clock.wall_ms() / 1000;
-
-        let moved = match self.orders.defect {
-            Some(Defect::Removed) if !self.may_have_last_copy()? => replacement.set_aside(seconds),
-            _ => replacement.set_aside_as_diverged(seconds),
-        };
+        let moved = Replacement::of(&self.disk, data_dir()).set_aside(self.environment.clock.wall_ms() / 1000);
         moved.map(drop).map_err(|error| Error::io("move the files aside", &error))
-    }
-
-    /// In this world the leader tells a removed member no terms.
-    fn may_have_last_copy(&self) -> Result<bool, Error> {
-        let seat = self.orders.seat.as_ref().unwrap();
-        let directory = MemberDirectory::lock(data_dir(), options(), &self.environment)?;
-
-        Ok(directory.is_member()
-            && !RemovedMember::read(directory, &self.disk, data_dir())?.is_included_in(
-                seat.cluster,
-                &seat.table,
-                &TermEnds::default(),
-            ))
     }
 
     fn lock(&self) -> Result<OpenRecords, NoStart> {
@@ -250,7 +231,6 @@ impl Launch {
         let Launch { flags, tail_bytes, disk, network, .. } = self;
         let id = own.from;
         let log_id = LogId(own.cluster);
-        let terms = TermsFile::recall(&store, &disk, data_dir());
         let peers = Arc::new(Peers::new(own, flags.identity, store.clone()));
 
         let of_sender = Arc::clone(&peers);
@@ -266,7 +246,7 @@ impl Launch {
         let keyspace = directory.open(Box::new(log)).map_err(ProcessEnd::of_keyspace)?;
         // Members may differ in this, and pass their states to each other.
         match keyspace.compress_values(!id.0.is_multiple_of(3)) {
-            Ok(()) | Err(Error::NoSpace) => Ok(Process::new(keyspace, handle, peers, terms)),
+            Ok(()) | Err(Error::NoSpace) => Ok(Process::new(keyspace, handle, peers)),
             Err(error) => Err(error.into()),
         }
     }

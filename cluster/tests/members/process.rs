@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use cluster::guards::defect::{Defect, store_departure};
+use cluster::guards::health::{FreeSpace, MemberHealth};
 use cluster::guards::identity::{Kinship, PeerGreeting, PeerRefusal};
-use cluster::guards::last_copy::TermsFile;
 use cluster::{ClusterHandle, Departure, MemberTable};
 use raft::{GetEntriesContext, Storage};
 use storage::fs::SimFs;
@@ -41,8 +41,8 @@ pub(crate) struct Process {
 }
 
 impl Process {
-    pub(crate) fn new(keyspace: Keyspace, handle: ClusterHandle, peers: Arc<Peers>, terms: TermsFile) -> Process {
-        Process { duties: Duties::new(&keyspace, terms), keyspace, handle, peers }
+    pub(crate) fn new(keyspace: Keyspace, handle: ClusterHandle, peers: Arc<Peers>) -> Process {
+        Process { duties: Duties::new(&keyspace), keyspace, handle, peers }
     }
 
     pub(crate) fn id(&self) -> MemberId {
@@ -68,14 +68,19 @@ impl Process {
         self.peers.own.is_published_in(&table) && table.voters().any(|voter| voter == self.id())
     }
 
-    /// True if the server would end its watches, fail its probes and name the full volume.
-    pub(crate) fn says_full(&self) -> bool {
-        self.handle.is_out_of_room() || self.keyspace.lacks_room_to_follow()
+    /// This world has no return path, so a member that answers is callable.
+    pub(crate) fn health(&self) -> MemberHealth {
+        MemberHealth::of(&self.keyspace, &self.handle, self.duties.stall, true)
     }
 
-    /// True if it would name a trouble in a roll call.
+    /// True if the server would end its watches, fail its probes and name the full volume.
+    pub(crate) fn says_full(&self) -> bool {
+        self.health().free_space == FreeSpace::None
+    }
+
+    /// True if it refuses puts.
     pub(crate) fn has_trouble(&self) -> bool {
-        self.says_full() || self.keyspace.is_volume_short()
+        self.health().free_space != FreeSpace::Enough
     }
 
     pub(crate) fn tick(&self) {

@@ -9,7 +9,7 @@
 ETCD_NAME: $(MY_POD_NAME)
 ETCD_DATA_DIR: /var/lib/etcd/data
 ETCD_REJOIN: "true"
-ETCD_INITIAL_CLUSTER_TOKEN: {{ quote .Values.initialClusterToken }}
+ETCD_INITIAL_CLUSTER_TOKEN: {{ .Values.initialClusterToken | default (include "sternpost.token" .) | quote }}
 ETCD_LISTEN_CLIENT_URLS: {{ $clientScheme }}://0.0.0.0:{{ $ports.client }}
 ETCD_LISTEN_PEER_URLS: {{ $peerScheme }}://0.0.0.0:{{ $ports.peer }}
 ETCD_LISTEN_METRICS_URLS: http://0.0.0.0:{{ $ports.metrics }}
@@ -51,6 +51,25 @@ ETCD_BACKUP_UNENCRYPTED: "true"
 {{- else }}
 ETCD_BACKUP_RECIPIENTS: /etc/sternpost/backup/recipients
 {{- end }}
+{{- end }}
+{{- end }}
+
+{{- /* The token in use, or one that a restore drill in another namespace or Kubernetes cluster does not share. */ -}}
+{{- define "sternpost.token" -}}
+{{- $name := include "sternpost.fullname" . -}}
+{{- $running := lookup "apps/v1" "StatefulSet" .Release.Namespace $name -}}
+{{- $token := "" -}}
+{{- range dig "spec" "template" "spec" "containers" list $running }}
+{{- range .env }}
+{{- if and (eq .name "ETCD_INITIAL_CLUSTER_TOKEN") (not $token) }}{{ $token = .value }}{{ end }}
+{{- end }}
+{{- end }}
+{{- if $token }}
+{{- $token }}
+{{- else }}
+{{- /* Who creates the namespace with the release may read namespaces. `helm template` finds neither. */}}
+{{- $place := or (lookup "v1" "ConfigMap" .Release.Namespace "kube-root-ca.crt") (lookup "v1" "Namespace" "" "kube-system") }}
+{{- compact (list .Release.Namespace $name (dig "metadata" "uid" "" $place | trunc 8)) | join "-" }}
 {{- end }}
 {{- end }}
 

@@ -1,7 +1,7 @@
 //! The flags for several members. Wrong values do not stop a single node, as start scripts for etcd pass them.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::ArgMatches;
@@ -17,6 +17,7 @@ use super::url;
 
 /// Each member needs two connections, and one for a state.
 const CONNECTIONS_MAX: usize = 64;
+const CALLER_FLAGS: [&str; 2] = ["peer-client-cert-file", "peer-client-key-file"];
 
 /// etcd's default for `--initial-cluster`. It stands for this member, whatever its name.
 const DEFAULT_CLUSTER: &str = "default=http://localhost:2380";
@@ -81,7 +82,6 @@ fn build(matches: &ArgMatches, data_dir: &Path, limits: Limits) -> Result<Member
         return Err(format!("--initial-cluster: {url:?} comes twice, or is no URL such as https://10.0.0.1:2380"));
     }
     let listen = url::listen(text(matches, "listen-peer-urls"), Serves::Pages)?;
-    let pair = |cert, key| Some([(cert, path(matches, cert)?), (key, path(matches, key)?)]);
     let [heartbeat, election] =
         ["heartbeat-interval", "election-timeout"].map(|flag| Duration::from_millis(count(matches, flag).max(1)));
     let compare_interval =
@@ -92,8 +92,7 @@ fn build(matches: &ArgMatches, data_dir: &Path, limits: Limits) -> Result<Member
         trust: PeerTrust {
             authorities: path(matches, "peer-trusted-ca-file"),
             accepts_any: is_given(matches, "peer-auto-tls"),
-            own: pair("peer-client-cert-file", "peer-client-key-file")
-                .or_else(|| pair("peer-cert-file", "peer-key-file")),
+            own: key_pair(matches, CALLER_FLAGS).or_else(|| key_pair(matches, ["peer-cert-file", "peer-key-file"])),
             rules: None,
         },
         force_new_cluster: is_given(matches, "force-new-cluster") || list(matches, "force-new-cluster-on") == [&name],
@@ -125,6 +124,10 @@ fn has_checkpoint_gate(matches: &ArgMatches) -> bool {
     let gates = matches.get_one::<String>("feature-gates").into_iter().flat_map(|gates| gates.split(','));
     let mut values = gates.filter_map(|gate| gate.split_once('=')).filter(|(name, _)| name.trim() == "LeaseCheckpoint");
     values.next_back().is_some_and(|(_, value)| super::grammar::switch(value.trim()) == Ok(true))
+}
+
+fn key_pair(matches: &ArgMatches, [cert, key]: [&'static str; 2]) -> Option<[(&'static str, PathBuf); 2]> {
+    Some([(cert, path(matches, cert)?), (key, path(matches, key)?)])
 }
 
 fn listener_tls(
@@ -169,6 +172,7 @@ fn listener_tls(
         flags: TlsSettings::PEER_FLAGS,
         cert_file,
         key_file,
+        caller: key_pair(matches, CALLER_FLAGS),
         self_signed,
         clients,
         versions,

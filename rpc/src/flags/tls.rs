@@ -61,6 +61,7 @@ pub(super) fn build(
         warnings.push(format!("connections to {endpoint} are in the clear, and no certificate is asked for there"));
     }
     Ok(Some(TlsSettings {
+        caller: None,
         flags: TlsSettings::CLIENT_FLAGS,
         cert_file,
         key_file,

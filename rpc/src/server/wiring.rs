@@ -140,6 +140,9 @@ impl ServerView for Server {
         if !serializable && !self.has_leader() {
             return Err(status::leaderless().message().to_owned());
         }
+        if let Some(why) = self.node.awaited_callers().filter(|_| !serializable) {
+            return Err(why);
+        }
         let read = || {
             if !serializable {
                 self.runtime.block_on(self.node.barrier())?;

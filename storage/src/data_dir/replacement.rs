@@ -34,20 +34,11 @@ impl<'a> Replacement<'a> {
     /// Empties the directory for a new member, and returns the folder with the old one's files. The caller holds the
     /// directory's lock.
     pub fn set_aside(self, seconds_now: u64) -> io::Result<PathBuf> {
-        self.move_into(Entry::Replaced, seconds_now)
-    }
-
-    /// The same into `diverged/`, where nothing expires.
-    pub fn set_aside_as_diverged(self, seconds_now: u64) -> io::Result<PathBuf> {
-        self.move_into(Entry::Diverged, seconds_now)
-    }
-
-    fn move_into(self, parent: Entry, seconds_now: u64) -> io::Result<PathBuf> {
         let Replacement { fs, dir } = self;
         // The ballast only reserves space, which the new folder may need.
         unless_missing(fs.remove(&Entry::Ballast.path(dir)))?;
 
-        let parent = parent.path(dir);
+        let parent = Entry::Replaced.path(dir);
         let mut folders = (seconds_now..).map(|seconds| parent.join(seconds.to_string()));
         let folder = folders.find(|folder| !exists(fs, folder)).expect("a directory is finite");
         fs.create_dir(&folder)?;

@@ -5,6 +5,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use etcd_client::{Client, MemberAddOptions};
+use kit::support::page::ask;
 use kit::support::server::{Server, free_port};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
@@ -181,6 +182,15 @@ impl Fleet {
     pub(super) async fn get(&self, nth: usize, key: &str) -> Option<String> {
         let found = eventually(async || self.client(nth).await.get(key, None).await).await;
         found.kvs().first().map(|kv| kv.value_str().unwrap().to_owned())
+    }
+
+    /// Waits until a line of `/readyz` has these words; `ok` alone means that the member is ready.
+    pub(super) async fn await_readiness(&self, nth: usize, words: &str) {
+        eventually(async || {
+            let (code, page) = ask(&self.servers[nth].url(), "GET", "/readyz").await;
+            if page.contains(words) && (code == 200) == (words == "ok") { Ok(()) } else { Err(page) }
+        })
+        .await;
     }
 
     /// Expects these members to have the same history.

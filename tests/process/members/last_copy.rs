@@ -1,4 +1,4 @@
-//! A member's files go to `diverged/` if the cluster may lack their writes, and only then.
+//! A member's files go to `diverged/` if it sees that the cluster lacks their writes. A replaced member's go to `replaced/`.
 
 use std::path::PathBuf;
 
@@ -112,10 +112,20 @@ impl Fleet {
         eventually(async || self.client(1).await.member_remove(id).await).await;
     }
 
-    /// The folders of member 0 in `diverged/`.
-    fn diverged(&self) -> Vec<PathBuf> {
-        let listed = self.servers[0].data().join("diverged").read_dir();
+    /// The folders of member 0 below `parent`.
+    fn kept_in(&self, parent: &str) -> Vec<PathBuf> {
+        let listed = self.servers[0].data().join(parent).read_dir();
         listed.into_iter().flatten().map(|entry| entry.unwrap().path()).collect()
+    }
+
+    fn diverged(&self) -> Vec<PathBuf> {
+        self.kept_in("diverged")
+    }
+
+    async fn check_lost_writes_are_in_replaced(&self) {
+        assert_eq!(self.get(0, "lost").await, None);
+        assert!(!files_with(&self.kept_in("replaced")[0], LOST.as_bytes()).is_empty());
+        assert!(self.servers[0].log().contains("kept for a week") && self.diverged().is_empty());
     }
 
     async fn check_lost_writes_are_kept(&self) {
@@ -139,17 +149,7 @@ async fn a_member_with_a_corrupt_file_keeps_lost_writes_whichever_history_is_lon
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn lost_writes_are_kept_if_the_leader_has_skipped_their_term_by_a_snapshot() {
-    let mut fleet = founded().await;
-    fleet.announce_new_member().await;
-    fleet.lose_writes(1).await;
-
-    fleet.return_to_a_new_member().await;
-    fleet.check_lost_writes_are_kept().await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_vouches_for_the_terms_that_it_has_skipped_by_a_snapshot() {
+async fn a_leader_that_has_skipped_terms_by_a_snapshot_raises_no_alert() {
     let mut fleet = founded().await;
     fleet.announce_new_member().await;
     fleet.move_leader(0, &[0, 1, 2]).await;
@@ -179,52 +179,7 @@ async fn a_member_that_was_removed_by_a_forgetful_quorum_keeps_its_writes() {
     fleet.remove_stopped(id).await;
 
     fleet.return_after_removal(&[0, 1, 2]).await;
-    fleet.check_lost_writes_are_kept().await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_member_keeps_its_writes_if_a_forced_cluster_has_used_their_term_again() {
-    let mut fleet = founded().await;
-    fleet.move_leader(0, &[0, 1, 2]).await;
-    fleet.put(1, "b", "2").await;
-    fleet.stop(1).await;
-    // The force takes one term, and the election after it another.
-    for nth in [2, 0] {
-        fleet.move_leader(nth, &[0, 2]).await;
-    }
-    fleet.put(0, "lost", LOST).await;
-    fleet.servers[2].kill();
-    fleet.stop(0).await;
-
-    fleet.servers[1].give(&["--force-new-cluster"]);
-    fleet.start(&[1]).await;
-    for _ in 0..10 {
-        fleet.put(1, "b", "3").await;
-    }
-
-    fleet.return_after_removal(&[0, 1]).await;
-    fleet.check_lost_writes_are_kept().await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_snapshot_from_a_term_that_was_used_again_is_no_proof() {
-    let mut fleet = founded().await;
-    fleet.lose_term(1).await;
-    std::fs::remove_file(fleet.servers[0].data().join("base.redb")).unwrap();
-
-    fleet.start(&[0]).await;
-    fleet.check_lost_writes_are_kept().await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_removal_in_a_term_that_was_used_again_is_no_proof() {
-    let mut fleet = founded().await;
-    let id = fleet.id(0).await;
-    fleet.lose_term(1).await;
-    fleet.remove_stopped(id).await;
-
-    fleet.return_after_removal(&[0, 1, 2]).await;
-    fleet.check_lost_writes_are_kept().await;
+    fleet.check_lost_writes_are_in_replaced().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -252,7 +207,7 @@ async fn an_unusable_directory_keeps_the_writes_that_a_forced_cluster_lacks() {
     fleet.servers[1].give(&["--force-new-cluster"]);
     fleet.start(&[1]).await;
     fleet.return_after_removal(&[0, 1]).await;
-    fleet.check_lost_writes_are_kept().await;
+    fleet.check_lost_writes_are_in_replaced().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -264,12 +219,12 @@ async fn a_replaced_member_without_its_wal_or_identity_keeps_lost_writes() {
 
         fleet.servers[0].give(&["--rejoin"]);
         fleet.start(&[0]).await;
-        fleet.check_lost_writes_are_kept().await;
+        fleet.check_lost_writes_are_in_replaced().await;
 
         let salvaged = fleet.servers[0].scratch().join("salvaged");
         sternpost("verify --salvage")
             .arg(&salvaged)
-            .arg(&fleet.diverged()[0])
+            .arg(&fleet.kept_in("replaced")[0])
             .run()
             .check(1, "not everything came along");
         assert!(!files_with(&salvaged, LOST.as_bytes()).is_empty());
@@ -277,22 +232,21 @@ async fn a_replaced_member_without_its_wal_or_identity_keeps_lost_writes() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_old_copy_expires_only_if_the_cluster_has_its_writes() {
-    let replace = async |fleet: &mut Fleet| {
-        std::fs::write(fleet.servers[0].data().join("lost-log"), "").unwrap();
-        fleet.start(&[0]).await;
-        fleet.await_voters(&[0, 1, 2]).await;
-    };
+async fn the_files_of_a_replaced_member_expire_only_in_a_healthy_cluster() {
     let mut fleet = founded().await;
-    fleet.servers[0].give(&["--rejoin"]);
-
     fleet.stop(0).await;
-    replace(&mut fleet).await;
-    assert!(fleet.diverged().is_empty() && fleet.servers[0].data().join("replaced").exists());
+    fleet.stop(2).await;
+    let expired = fleet.servers[0].data().join("replaced/1");
+    std::fs::create_dir_all(&expired).unwrap();
 
-    fleet.lose_writes(1).await;
-    replace(&mut fleet).await;
-    fleet.check_lost_writes_are_kept().await;
+    fleet.start(&[0]).await;
+    fleet.put(0, "b", "2").await;
+    fleet.servers[0].await_line("stay until the cluster is healthy").await;
+    assert!(expired.exists());
+
+    fleet.start(&[2]).await;
+    fleet.servers[0].await_line("deleted the files of a replaced member").await;
+    assert!(!expired.exists());
 }
 
 #[tokio::test]

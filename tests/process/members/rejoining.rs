@@ -11,10 +11,10 @@ use kit::support::server::{Server, free_port};
 
 use super::fleet::{Fleet, eventually};
 
-const REJOIN: &[&str] = &["--rejoin", "--election-timeout=500", "--heartbeat-interval=50"];
+pub(super) const REJOIN: &[&str] = &["--rejoin", "--election-timeout=500", "--heartbeat-interval=50"];
 
 /// Three members with the key `a`.
-async fn founded() -> Fleet {
+pub(super) async fn founded() -> Fleet {
     let fleet = Fleet::found("http", REJOIN).await;
     fleet.put(0, "a", "1").await;
     fleet
@@ -40,7 +40,7 @@ impl Fleet {
         assert!(code == 503 && page.contains("not ready"), "{page}");
     }
 
-    async fn members(&self, through: usize) -> Vec<Member> {
+    pub(super) async fn members(&self, through: usize) -> Vec<Member> {
         eventually(async || self.client(through).await.member_list().await).await.members().to_vec()
     }
 
@@ -61,7 +61,7 @@ impl Fleet {
     }
 
     /// Runs `resize` for the first members. Answers its output, or its complaint.
-    async fn resize(&self, count: usize, timeout: &str) -> Result<String, String> {
+    pub(super) async fn resize(&self, count: usize, timeout: &str) -> Result<String, String> {
         let all = self.initial_cluster();
         let entries: Vec<_> = all.trim_start_matches("--initial-cluster=").split(',').take(count).collect();
         let mut command = sternpost(&format!("resize {} --timeout {timeout}", entries.join(",")));
@@ -168,7 +168,7 @@ async fn only_a_lost_log_costs_the_id_and_its_files_are_kept() {
     }
     for (earlier, damage) in of_log.into_iter().take(size(1, 4, 4)).enumerate() {
         assert!(!keeps_id_after(damage).await);
-        let kept = dir.join("diverged").read_dir().unwrap().map(|entry| entry.unwrap().path());
+        let kept = dir.join("replaced").read_dir().unwrap().map(|entry| entry.unwrap().path());
         assert_eq!(kept.filter(|folder| folder.join("base.redb").exists()).count(), earlier + 1);
     }
 }

@@ -93,6 +93,19 @@ async fn members_with_mutual_tls_admit_only_their_own() {
     let mut fleet = Fleet::found("https", &[&flags[0], &flags[1], &flags[2], "--peer-cert-allowed-cn=server"]).await;
     fleet.put(2, "a", "1").await;
 
+    // A new key that does not fit breaks no new connection.
+    flag("peer-key-file", &authority.server().key);
+    std::fs::write(files.path().join("fitting"), &own.key).unwrap();
+    fleet.servers[2].kill();
+    fleet.servers[2].give(&[&format!("--peer-key-file={}", files.path().join("fitting").display())]);
+    for server in &fleet.servers[..2] {
+        server.await_line("the old ones stay in use").await;
+    }
+    fleet.start(&[2]).await;
+    fleet.await_readiness(2, "ok").await;
+    assert!(!fleet.servers[2].log().contains("still cannot call"));
+    flag("peer-key-file", &own.key);
+
     // The others refuse its calls. It still takes part, over their connections to its valid server certificate.
     for (round, wrong) in [Authority::new("strangers").server(), authority.client("guest")].iter().enumerate() {
         let server = &mut fleet.servers[2];

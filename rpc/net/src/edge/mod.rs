@@ -18,6 +18,7 @@ mod message_size;
 mod meter;
 mod origins;
 mod reply_budget;
+mod resolver;
 mod serve;
 mod small_frames;
 mod strangers;
@@ -37,11 +38,12 @@ pub use front::{ConnectionBudgets, Doors};
 pub use limits::Limits;
 pub use listen::{Listener, ReachedAddress, bind};
 pub use origins::{WebSettings, authority, host_name};
+pub use resolver::connect;
 pub use serve::{PlacedListener, ServingEnds, serve, serve_placed};
 pub use strangers::{LoginCheck, Logins};
 pub use tls::{
-    Allowed, ClientCertificates, ClientName, DialledStream, Named, SelfSigned, Tls, TlsSettings, Versions, suites,
-    with_public_point,
+    Allowed, ClientCertificates, ClientName, DialledStream, Named, PeerTrust, SelfSigned, Tls, TlsSettings, Versions,
+    suites, with_public_point,
 };
 pub use turn::Turn;
 pub use unknown::Methods;

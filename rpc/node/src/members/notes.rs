@@ -20,7 +20,7 @@ pub enum DirectoryNote {
     Forced,
     /// The member has lost entries that it confirmed.
     LostLog,
-    /// Where the terms of this member's history ended. It is no text, and only removed from here.
+    /// A file of 0.4.0, which a start removes: that release would trust it after a downgrade.
     Terms,
     /// The ids of the members whose verdicts no longer count, as in `RemovedMembers`.
     Overruled,

@@ -1,15 +1,14 @@
 //! The settings of a member, and the ids that follow from them.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
-use std::sync::Arc;
 use std::time::Duration;
 
 use cluster::MemberTable;
 use cluster::guards::identity::ServerIdentity;
 use cluster::start::MemberFlags;
 use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
-use rpc_net::edge::{Endpoint, Limits, Tls, TlsSettings};
+pub use rpc_net::edge::PeerTrust;
+use rpc_net::edge::{Endpoint, Limits, TlsSettings};
 use storage::MemberId;
 
 /// The flags that decide between a single node and a member.
@@ -66,19 +65,6 @@ pub struct MemberSettings {
     pub compare_interval: Option<Duration>,
 }
 
-/// The files for connections to other members.
-#[derive(Clone, Debug)]
-pub struct PeerTrust {
-    pub authorities: Option<PathBuf>,
-    /// Without authorities, any certificate is accepted: `--peer-auto-tls` encrypts and proves nothing.
-    pub accepts_any: bool,
-    /// Certificate and key, each with its flag.
-    pub own: Option<[(&'static str, PathBuf); 2]>,
-    /// The files of the peer URLs, once the start has loaded them. Their revocations and allowed names hold for dialled
-    /// members too.
-    pub rules: Option<Arc<Tls>>,
-}
-
 impl MemberSettings {
     pub(super) fn start_flags(&self) -> MemberFlags {
         MemberFlags {
@@ -91,6 +77,12 @@ impl MemberSettings {
 
     pub(super) fn identity(&self) -> ServerIdentity {
         ServerIdentity { token: self.token.clone(), name: self.name.clone() }
+    }
+
+    /// Within this time, a cluster that lists these URLs calls: a leader with each heartbeat, and without a leader
+    /// somebody asks for votes within 1.5 election timeouts.
+    pub(super) fn call_wait(&self) -> Duration {
+        self.election * 3 / 2 + 2 * self.heartbeat
     }
 
     /// True if every caller at the peer URLs has shown a certificate of the members' CA.

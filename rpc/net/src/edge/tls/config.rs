@@ -1,6 +1,6 @@
 //! Builds the rustls configuration from the settings and their files.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use rustls::crypto::{CryptoProvider, ring};
@@ -24,13 +24,15 @@ const PROTOCOLS: [&[u8]; 2] = [b"h2", b"http/1.1"];
 #[derive(Debug)]
 pub(super) struct LoadedFiles {
     own: Arc<CertifiedKey>,
+    /// For calls to other members.
+    pub(super) caller: Arc<CertifiedKey>,
     pub(super) verifier: Option<Arc<Verifier>>,
     pub(super) config: Arc<ServerConfig>,
 }
 
 impl PartialEq for LoadedFiles {
     fn eq(&self, other: &LoadedFiles) -> bool {
-        self.own.cert == other.own.cert && self.verifier == other.verifier
+        self.own.cert == other.own.cert && self.caller.cert == other.caller.cert && self.verifier == other.verifier
     }
 }
 
@@ -40,7 +42,8 @@ impl TlsSettings {
         let clients = self.clients.as_ref();
         let clients =
             clients.into_iter().flat_map(|clients| [Some(&clients.trusted_ca_file), clients.crl_file.as_ref()]);
-        [Some(&self.cert_file), Some(&self.key_file)].into_iter().chain(clients).flatten().map(|path| &**path).collect()
+        let caller = self.caller.iter().flatten().map(|(_, path)| path);
+        [&self.cert_file, &self.key_file].into_iter().chain(clients.flatten()).chain(caller).map(|it| &**it).collect()
     }
 
     /// Checks the files that must exist before the start; the error is one line.
@@ -70,12 +73,16 @@ impl TlsSettings {
             None => builder.with_no_client_auth(),
         };
         let own = or_old(self.certified_key(&provider).map(Arc::new), old.map(|old| &old.own))?;
+        let caller = match &self.caller {
+            Some(files) => or_old(key_pair(files, &provider), old.map(|old| &old.caller))?,
+            None => Arc::clone(&own),
+        };
         let mut config = builder.with_cert_resolver(Arc::new(SingleCertAndKey::from(Arc::clone(&own))));
         config.alpn_protocols = PROTOCOLS.map(<[u8]>::to_vec).into();
         // A resumed session would accept a certificate revoked meanwhile. Connections are few and long, so resumption gains little.
         config.send_tls13_tickets = 0;
         config.session_storage = Arc::new(NoServerSessionStorage {});
-        Ok(LoadedFiles { own, verifier, config: Arc::new(config) })
+        Ok(LoadedFiles { own, caller, verifier, config: Arc::new(config) })
     }
 
     fn provider(&self) -> CryptoProvider {
@@ -105,6 +112,11 @@ impl Named<'_> {
             ),
         })
     }
+}
+
+pub(super) fn key_pair(files: &[(&str, PathBuf); 2], provider: &CryptoProvider) -> Result<Arc<CertifiedKey>, String> {
+    let [cert, key] = files.each_ref().map(|(flag, path)| Named { flag, path });
+    cert.with_key(key, provider).map(Arc::new)
 }
 
 fn or_old<T: Clone>(new: Result<T, String>, old: Option<&T>) -> Result<T, String> {

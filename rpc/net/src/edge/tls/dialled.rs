@@ -4,7 +4,6 @@ use std::io::{self, IoSlice};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
-use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
@@ -18,9 +17,6 @@ use super::refusals::reason;
 use super::reload::Tls;
 use super::settings::TlsSettings;
 use super::verifier::Purpose;
-
-/// How long a new connection waits for a look at the files.
-const LOOK_PATIENCE: Duration = Duration::from_millis(500);
 
 /// A connection whose reads and writes fail once changed files refuse the other side.
 pub struct DialledStream {
@@ -36,14 +32,13 @@ enum Verdict {
 
 impl DialledStream {
     /// Takes a connection after its handshake, before any data is sent. Without `rules` it is never refused.
-    pub async fn judge(stream: TlsStream<TcpStream>, rules: Option<Arc<Tls>>) -> io::Result<DialledStream> {
+    pub(super) fn judge(stream: TlsStream<TcpStream>, rules: Option<Arc<Tls>>) -> io::Result<DialledStream> {
         let Some(rules) = rules else {
             return Ok(DialledStream { stream, verdict: Verdict::Accepted(std::future::pending().boxed()) });
         };
         let (socket, session) = stream.get_ref();
         let to = socket.peer_addr()?;
         let chain = session.peer_certificates().unwrap_or_default().to_vec();
-        rules.refreshed(LOOK_PATIENCE).await;
         if let Some(why) = rules.refusal(Purpose::Server, &chain, UnixTime::now()) {
             return Err(io::Error::other(why));
         }

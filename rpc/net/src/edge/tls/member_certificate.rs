@@ -18,7 +18,7 @@ use super::verifier::{Purpose, Verifier, refuse};
 
 /// Checks chain and host. `DialledStream` adds revocations and allowed names.
 #[derive(Debug)]
-struct MemberVerifier(Verifier);
+pub(super) struct MemberVerifier(pub(super) Verifier);
 
 impl Named<'_> {
     /// The verifier for members whose certificates come from the authorities in this file.

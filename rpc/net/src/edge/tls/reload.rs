@@ -27,7 +27,7 @@ pub struct Tls {
     pub(super) settings: TlsSettings,
     /// The files' stamps before the last attempt to load them. Locked during a check.
     stamps: Mutex<Vec<Stamp>>,
-    loaded: watch::Sender<Arc<LoadedFiles>>,
+    pub(super) loaded: watch::Sender<Arc<LoadedFiles>>,
 }
 
 impl Tls {

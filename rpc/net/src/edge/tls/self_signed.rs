@@ -126,6 +126,7 @@ mod tests {
         let curve = base64::engine::general_purpose::STANDARD.encode(P_521);
         let key = format!("-----BEGIN EC PRIVATE KEY-----\n{curve}\n-----END EC PRIVATE KEY-----\n");
         let settings = TlsSettings {
+            caller: None,
             self_signed: Some(SelfSigned { hosts: vec!["localhost".to_owned()], validity_days: 1 }),
             flags: TlsSettings::PEER_FLAGS,
             cert_file: dir.path().join("cert.pem"),

@@ -14,6 +14,8 @@ pub struct TlsSettings {
     pub cert_file: PathBuf,
     /// Its private key.
     pub key_file: PathBuf,
+    /// Another certificate and key, each with its flag, for calls to other members.
+    pub caller: Option<[(&'static str, PathBuf); 2]>,
     /// If set, both files are made when they are missing.
     pub self_signed: Option<SelfSigned>,
     /// Which clients are let in; none: no certificate is asked for.

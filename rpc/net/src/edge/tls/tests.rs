@@ -20,6 +20,7 @@ pub(in crate::edge) fn settings(dir: &Path) -> TlsSettings {
         flags: TlsSettings::CLIENT_FLAGS,
         cert_file: dir.join("cert"),
         key_file: dir.join("key"),
+        caller: None,
         self_signed: None,
         clients: None,
         versions: Versions { tls12: true, tls13: true },

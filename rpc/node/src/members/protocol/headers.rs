@@ -14,7 +14,8 @@ const UNSTARTED: &str = "sternpost-to-unstarted";
 /// Lists the features of the database file that the sender reads. Without it, the sender gets a state without them.
 const FEATURES: &str = "sternpost-features";
 const COMPRESSED_VALUES: &str = "compressed-values";
-/// These two are packets in base64.
+/// These three are packets in base64.
+const INCARNATION: &str = "sternpost-incarnation";
 const CLAIM: &str = "sternpost-claim";
 const LOGIN: &str = "sternpost-login";
 
@@ -33,6 +34,9 @@ pub(in crate::members) fn write(mut request: Builder, greeting: &PeerGreeting, l
     if let Some(claim) = &greeting.claim {
         request = request.header(CLAIM, STANDARD.encode(packet(claim)));
     }
+    if let Some(incarnation) = &greeting.incarnation {
+        request = request.header(INCARNATION, STANDARD.encode(packet(incarnation)));
+    }
     if let Some(login) = login {
         request = request.header(LOGIN, STANDARD.encode(packet(login)));
     }
@@ -45,6 +49,7 @@ pub(super) fn read(headers: &HeaderMap, greeting: PeerGreeting) -> Option<(PeerG
         is_to_unstarted: headers.contains_key(UNSTARTED),
         reads_compressed: headers.get_all(FEATURES).iter().any(|name| name == COMPRESSED_VALUES),
         claim: optional_packet(headers, CLAIM)?,
+        incarnation: optional_packet(headers, INCARNATION)?,
         ..greeting
     };
     Some((greeting, optional_packet(headers, LOGIN)?))

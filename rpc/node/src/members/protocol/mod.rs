@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use axum::body::{Body, BodyDataStream};
 use bytes::Bytes;
+use cluster::guards::health::MemberHealth;
 pub(super) use cluster::guards::identity::{PeerGreeting, PeerRefusal};
 use cluster::guards::last_copy::TermEnds;
 use cluster::{ChangeRefusal, LogPoint, MemberChange, MemberTable, PacketReader, PeerMessage};
@@ -87,6 +88,8 @@ pub(super) enum PeerQuestion {
     Terms,
     /// Like `Traffic`, with the rate of conflicts beside each row.
     TrafficAndConflicts,
+    /// Like `Probe`, with the receiver's health and incarnation.
+    Health,
 }
 
 /// One of the two connections that carry raft's messages to a member.
@@ -133,6 +136,7 @@ pub(super) enum PeerAnswer {
     Listening,
     Terms(TermEnds),
     TrafficAndConflicts(Vec<(f64, KeyTraffic)>),
+    Health(ProbeReport, MemberHealth, u64),
 }
 
 /// The answer to a probe.

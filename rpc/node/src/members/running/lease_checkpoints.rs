@@ -7,16 +7,16 @@ use tokio::time::sleep;
 use super::membership::Membership;
 
 impl Membership {
-    /// Call this before the member answers a renewal.
-    pub(in crate::members) fn start_lease_checkpoints(self: Arc<Self>) {
+    /// Call this before the member answers a renewal, and then run the future.
+    pub(super) fn checkpoint_leases(self: Arc<Self>) -> impl Future<Output = ()> {
         let pause = self.keyspace.enable_lease_checkpoints();
 
-        tokio::spawn(async move {
+        async move {
             loop {
                 // A missing checkpoint only lets leases live longer.
                 drop(self.keyspace.checkpoint_leases().await);
                 sleep(pause).await;
             }
-        });
+        }
     }
 }

@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use cluster::guards::quorum::{LeaveDesk, LeaveRequest};
+use futures_util::future::join_all;
 use parking_lot::Mutex;
 use storage::MemberId;
 use tokio::time::{sleep, timeout};
@@ -55,15 +56,16 @@ impl Membership {
     }
 
     pub(super) async fn grant_leave(&self, from: MemberId) -> bool {
-        // The time comes first: an answer of the roll call may be older than the departure that a later time implies.
+        // The time comes first: an answer to a probe may be older than the departure that a later time implies.
         let now = self.leaves.opened.elapsed();
-        let conditions = self.conditions().await;
-        let is_healthy = |id| conditions.get(&id).is_some_and(|told| told.has_leader && told.trouble.is_none());
+        join_all(self.others().into_iter().map(|id| self.peers.probe(id))).await;
 
-        let view = self.view();
-        let request = LeaveRequest { from, term: view.standing.term, now, election: self.peers.settings.election };
-        let is_granted =
-            view.standing.leader == Some(self.id()) && self.leaves.desk.lock().grant(request, &view.table, is_healthy);
+        let is_granted = self.with_health_table(|health| {
+            let request =
+                LeaveRequest { from, term: health.standing.term, now, election: self.peers.settings.election };
+            health.standing.leader == Some(self.id())
+                && self.leaves.desk.lock().grant(request, health.members, |id| health.is_healthy(id))
+        });
         if is_granted {
             info!(member = self.peers.label(from), "a member may step out to fetch a snapshot");
         }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cluster::guards::defect::store_departure;
+use cluster::guards::health::Stall;
 use cluster::{
     ChangeRefusal, ClusterHandle, ClusterView, Departure, LOG_VERSION, MemberChange, MemberTable, Publication,
     TICKS_PER_HEARTBEAT,
@@ -20,7 +21,7 @@ use tracing::{error, info, warn};
 
 use super::leave::Leaves;
 use super::pulse::Pulse;
-use super::stall::Stall;
+use super::readiness::Readiness;
 use super::state_comparison::Progress;
 use super::verdict::Verdict;
 use crate::auth::Tokens;
@@ -47,6 +48,7 @@ pub struct Membership {
     /// Only an operator clears NOSPACE.
     pub(in crate::members) has_sticky_alarms: bool,
     pub(in crate::members) stall: watch::Sender<Option<Stall>>,
+    pub(in crate::members) readiness: watch::Sender<Readiness>,
     /// Hashes the keys at a revision. Blocks.
     pub(in crate::members) hash: fn(&Keyspace, i64) -> Option<KeysHash>,
 }

@@ -3,6 +3,7 @@
 use std::future::pending;
 use std::sync::Arc;
 
+use cluster::guards::health::Stall;
 use cluster::{Departure, MemberChange, MemberTable};
 use rpc_net::edge::Admission;
 use rpc_wire::status;
@@ -14,10 +15,10 @@ use tonic::Status;
 use super::erasure::{erase_here, kept_folders};
 use super::gate::MemberGate;
 use super::growth::Growth;
+use super::health::VOLUME_SHORT;
 use super::membership::Membership;
 use super::renewals::Renewal;
 use super::single::SingleNode;
-use super::stall::{Stall, VOLUME_SHORT};
 use crate::auth::{AccessGate, Tokens};
 use crate::members::start_error::StartError;
 use crate::state::ServerState;
@@ -177,6 +178,11 @@ impl Node {
         }
     }
 
+    /// The reason why a member that serves is not ready yet, if it is not.
+    pub fn awaited_callers(&self) -> Option<String> {
+        if let Node::Member(member) = self { member.awaited_callers() } else { None }
+    }
+
     /// The reason why a member refuses puts although no alarm is raised, if it does.
     pub fn volume_shortage(&self) -> Option<&'static str> {
         matches!(self, Node::Member(member) if member.keyspace.is_volume_short()).then_some(VOLUME_SHORT)
@@ -202,7 +208,9 @@ impl Node {
             biased;
             departure = member.departed() => Err(departure.into()),
             arrived = member.arrive(client_urls) => arrived.map_err(StartError::Refused),
-        }
+        }?;
+        member.become_ready().await;
+        Ok(())
     }
 
     /// Resolves when a single node is asked to add a member.

@@ -73,8 +73,7 @@ impl PeerPort {
 
     /// Blocks until a cluster that lists these URLs would have called. Errors: `Refused` if one did.
     pub(in crate::members) fn await_calls(&self, settings: &MemberSettings) -> Result<(), StartError> {
-        // A leader calls with each heartbeat. Without a leader, somebody asks for votes within 1.5 election timeouts.
-        let silence = (settings.election * 3 / 2 + 2 * settings.heartbeat).min(CALL_WAIT_MAX);
+        let silence = settings.call_wait().min(CALL_WAIT_MAX);
         let called = Handle::current().block_on(timeout(silence, self.displaced()));
         called.map_or(Ok(()), |why| Err(StartError::Refused(why)))
     }

@@ -56,6 +56,7 @@ impl PeerHandler for MemberHandler {
 impl Membership {
     async fn serve(self: Arc<Self>, request: PeerRequest, tenant: &Arc<Tenant>) -> Body {
         let PeerRequest { greeting, question, login, rest: packets } = request;
+        // A server of 0.4.0 that looks for a seat asks for the terms.
         let is_newcomer = greeting.cluster == 0
             && matches!(question, PeerQuestion::Members | PeerQuestion::Rejoin(_) | PeerQuestion::Terms);
         // Founders ask for the members before their cluster exists.
@@ -65,6 +66,8 @@ impl Membership {
 
         let refusal = if is_newcomer {
             self.peers.settings.identity().refusal_of_outsider(&greeting)
+        } else if self.give_way_to_successor(&greeting).await {
+            Some(PeerRefusal::Stranger)
         } else {
             self.refusal(&greeting)
         };
@@ -75,6 +78,10 @@ impl Membership {
                 packet(&PeerAnswer::Rejoin(self.answer_outsider(question, &greeting, login).await)).into()
             }
             (None, PeerQuestion::Probe) => packet(&PeerAnswer::Probed(self.peers.report_for(greeting.from))).into(),
+            (None, PeerQuestion::Health) => {
+                let incarnation = self.peers.own.incarnation.unwrap_or_default();
+                packet(&PeerAnswer::Health(self.peers.report_for(greeting.from), self.health(), incarnation)).into()
+            }
             (None, PeerQuestion::Collect(lane)) => match self.peers.settings.identity().refusal_of_collector(&greeting)
             {
                 Some(refusal) => packet(&PeerAnswer::Refused(refusal)).into(),
@@ -104,7 +111,7 @@ impl Membership {
 
     fn refusal(&self, greeting: &PeerGreeting) -> Option<PeerRefusal> {
         let heard = self.peers.known().get(&greeting.from).and_then(|known| Some(known.greeting.as_ref()?.directory));
-        self.peers.own.refusal_of(greeting, &self.view().table, heard)
+        self.peers.own.refusal_of(greeting, &self.view().table, heard).or_else(|| self.peers.admit(greeting))
     }
 
     /// Gives signs of life while it listens, so that the sender notices a connection that has died in silence.
@@ -117,12 +124,21 @@ impl Membership {
             let signs = async {
                 while answers.send(packet(&PeerAnswer::Listening)).await.is_ok() {
                     sleep(self.peers.patience() / 3).await;
+                    if let Some(refusal) = self.peers.admit(&greeting) {
+                        warn!(
+                            member = self.peers.label(greeting.from),
+                            "a copy of a member has called, and is cut off"
+                        );
+                        return PeerAnswer::Refused(refusal);
+                    }
                 }
+                PeerAnswer::NotNow
             };
-            tokio::select! {
-                last = self.listen(greeting, packets) => drop(answers.send(packet(&last)).await),
-                () = signs, if wants_signs => {}
-            }
+            let last = tokio::select! {
+                last = self.listen(greeting.clone(), packets) => last,
+                last = signs, if wants_signs => last,
+            };
+            drop(answers.send(packet(&last)).await);
         });
         Body::from_stream(ReceiverStream::new(waiting).map(Ok::<_, Infallible>))
     }

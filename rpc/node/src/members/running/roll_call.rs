@@ -1,15 +1,14 @@
 //! Asks every member how it fares, for the page. It needs no leader.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use storage::{Keyspace, MemberId};
 use tokio::time::timeout;
 
+use super::health::VOLUME_SHORT;
 use super::membership::Membership;
 use super::node::Node;
-use super::stall::VOLUME_SHORT;
 use crate::members::protocol::{MemberCondition, PeerAnswer, PeerQuestion};
 use crate::metrics::build;
 
@@ -91,15 +90,6 @@ impl Membership {
             trouble: self.stall().map(|stall| stall.to_string()).or(shortage),
             ..MemberCondition::of(&self.keyspace)
         }
-    }
-
-    /// The conditions of the voters that tell theirs.
-    pub(super) async fn conditions(&self) -> BTreeMap<MemberId, MemberCondition> {
-        let table = self.view().table;
-        let asked = table.voters().map(|id| async move {
-            if let Presence::Told(condition) = self.presence_of(id).await { Some((id, condition)) } else { None }
-        });
-        join_all(asked).await.into_iter().flatten().collect()
     }
 
     async fn presence_of(&self, id: MemberId) -> Presence {

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use cluster::guards::defect::Defect;
-use cluster::guards::last_copy::TermsFile;
 use cluster::{ClusterHandle, NodeSettings, SharedLog, TICKS_PER_HEARTBEAT};
 use rpc_net::edge::{self, Tls};
 use storage::data_dir::{Contents, DirState};
@@ -15,7 +14,6 @@ use tracing::{info, warn};
 use super::bootstrap::{Bootstrap, Inquiry, OpenRecords, check_alone, check_majority_is_lost, is_force_spent};
 use super::opening::Opening;
 use super::progress::StartStage;
-use super::remains::{expire_remains, report_diverged};
 use crate::auth::Tokens;
 use crate::members::notes::DirectoryNote;
 use crate::members::running::displacement::Tenant;
@@ -23,6 +21,8 @@ use crate::members::running::leave::Leaves;
 use crate::members::running::membership::Membership;
 use crate::members::running::peer_server::MemberHandler;
 use crate::members::running::pulse::Pulse;
+use crate::members::running::readiness::Readiness;
+use crate::members::running::tasks;
 use crate::members::settings::MemberSettings;
 use crate::members::start_error::StartError;
 use crate::members::transport::cluster_clock::ClusterClock;
@@ -78,7 +78,7 @@ pub(in crate::members) fn serve(
     locked: LockedMember,
 ) -> Result<Arc<Membership>, StartError> {
     let Opening { dir, options, environment, tokens, state, progress, hash, inheritance } = opening;
-    let LockedMember { records: OpenRecords { directory, store, own, .. }, clock } = locked;
+    let LockedMember { records: OpenRecords { directory, store, mut own, .. }, clock } = locked;
     assert!(directory.is_member(), "an earlier step has made it a member's");
 
     progress.enter(StartStage::Replaying);
@@ -86,13 +86,14 @@ pub(in crate::members) fn serve(
         clock.await_second_clock();
     }
     let listeners = bind(&settings)?;
+    DirectoryNote::Terms.remove(&dir)?;
 
     let tail_bytes = 2 * options.recent_bytes as u64;
     let ticks = settings.election.as_micros() / (settings.heartbeat / TICKS_PER_HEARTBEAT).as_micros();
     let node = NodeSettings { id: own.from, election_ticks: usize::try_from(ticks).unwrap_or(usize::MAX), tail_bytes };
     let id = LogId(own.cluster);
+    own.incarnation = Some(environment.entropy.next_u64());
     let peers = Arc::new(Peers::new(settings, own, store.clone(), Arc::clone(&state.metrics), clock));
-    let terms = TermsFile::recall(&store, environment.fs.as_ref(), &dir);
     let handle = ClusterHandle::start(node, store.clone(), Arc::clone(&peers).sender())?;
     peers.handle.get_or_init(|| handle.clone());
 
@@ -104,7 +105,6 @@ pub(in crate::members) fn serve(
 
     progress.enter(StartStage::AwaitingMajority);
     let tokens = inheritance.map_or_else(|| Arc::new(Tokens::new(tokens, node.id)), |inherited| inherited.tokens);
-    let stall = watch::Sender::default();
     let member = Arc::new(Membership {
         keyspace,
         view: handle.view(),
@@ -113,7 +113,8 @@ pub(in crate::members) fn serve(
         peers,
         server: state,
         dir: dir.clone(),
-        stall,
+        stall: watch::Sender::default(),
+        readiness: watch::Sender::new(Readiness::Starting),
         pulse: Pulse::new(),
         leaves: Leaves::new(),
         has_sticky_alarms: options.sticky_no_space,
@@ -124,33 +125,11 @@ pub(in crate::members) fn serve(
         info!(address = %listener.endpoint(), member = format_args!("{:x}", node.id.0), name, "waiting for a majority of members");
     }
 
-    if member.peers.settings.checkpoints_leases {
-        Arc::clone(&member).start_lease_checkpoints();
-    }
     let tenant = Arc::new(Tenant::new(&member.keyspace, &dir, member.peers.settings.identity()));
     let handler = MemberHandler { member: Arc::clone(&member), tenant };
     let MemberSettings { trust, limits, .. } = &member.peers.settings;
-    PeerListener::serve(listeners, trust.rules.clone(), limits.clone(), Arc::new(handler)).detach();
-
-    tokio::spawn(Arc::clone(&member).tick());
-    tokio::spawn(Arc::clone(&member).report());
-    tokio::spawn(Arc::clone(&member).keep_terms(terms));
-    let beating = Arc::clone(&member);
-    tokio::spawn(async move { beating.pulse.keep_beating().await });
-    tokio::spawn(Arc::clone(&member.peers).probe_all(dir.clone()));
-    tokio::spawn(Arc::clone(&member).watch_for_stalls());
-    tokio::spawn(Arc::clone(&member).compare_states());
-    tokio::spawn(Arc::clone(&member).share_used_tokens());
-    tokio::spawn(Arc::clone(&member).claim_vote());
-    tokio::spawn(Arc::clone(&member).watch_room_of_quorum());
-    tokio::spawn(expire_remains(Arc::clone(&environment.fs), Arc::clone(&member)));
-    tokio::spawn(report_diverged(Arc::clone(&environment.fs), dir.clone(), Arc::clone(&member.peers.metrics)));
-    if member.peers.settings.sizes_log_by_volume {
-        tokio::spawn(Arc::clone(&member).size_absence_log(Arc::clone(&environment.fs), dir.clone()));
-    }
-    if let Some(interval) = member.peers.settings.compare_interval {
-        tokio::spawn(Arc::clone(&member).compare_hashes_every(interval));
-    }
+    let listen = || PeerListener::serve(listeners, trust.rules.clone(), limits.clone(), Arc::new(handler));
+    tasks::start(&member, &environment.fs, listen);
     Ok(member)
 }
 

@@ -6,7 +6,7 @@ mod member;
 pub(super) mod opening;
 pub(super) mod progress;
 pub(super) mod rejoin;
-mod remains;
+pub(super) mod remains;
 pub(super) mod restart_order;
 pub(super) mod restored;
 pub(super) mod steps;

@@ -1,6 +1,6 @@
 //! The files that a remedy leaves behind, and their end.
 //!
-//! Those of a replaced member stay in `replaced/SECONDS/` until its successor's state is verified, and then for a day.
+//! Those of a replaced member stay in `replaced/SECONDS/` for a week, and until the cluster is healthy.
 //! They expire because they have old Secrets, and because an image without a shell offers no way to delete them.
 //! Files in `diverged/` may be the last copy of acknowledged writes: they raise an alert, and never expire.
 
@@ -9,42 +9,34 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use storage::Error;
+use rpc_net::meters::RareLine;
 use storage::data_dir::{DivergedFiles, Replacement};
 use storage::fs::FileSystem;
+use storage::{AlarmKind, Error};
 use tracing::{error, info, warn};
 
 use crate::members::running::membership::Membership;
 use crate::metrics::Metrics;
 
-const KEPT_FOR: Duration = Duration::from_secs(24 * 3600);
-/// How often a running member looks whether the files have expired, or their room is needed.
+const KEPT_FOR: Duration = Duration::from_secs(7 * 24 * 3600);
+/// How often a running member looks whether the files have expired, or were removed.
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(2);
-/// Less free space than this and the size of the database file is short.
-const SPARE_BYTES: u64 = 32 << 20;
 
-/// How the files of a replaced member are kept.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Keeping {
-    ForADay,
-    AsDiverged,
-}
+static KEPT_LONGER: RareLine = RareLine::new();
 
 /// Empties a locked data directory for a new member. Deletes no data.
-pub(super) fn set_aside(fs: &dyn FileSystem, dir: &Path, keeping: Keeping) -> Result<(), Error> {
-    let failure = |error| Error::io(format!("move the files of {} aside", dir.display()), &error);
-    let replacement = Replacement::of(fs, dir);
-
-    if keeping == Keeping::AsDiverged {
-        return replacement.set_aside_as_diverged(seconds_now()).map(drop).map_err(failure);
-    }
-    let folder = replacement.set_aside(seconds_now()).map_err(failure)?;
-    warn!(path = %folder.display(), "the files of the replaced member are kept for a day");
+pub(super) fn set_aside(fs: &dyn FileSystem, dir: &Path) -> Result<(), Error> {
+    let folder = Replacement::of(fs, dir).set_aside(seconds_now());
+    let folder = folder.map_err(|error| Error::io(format!("move the files of {} aside", dir.display()), &error))?;
+    warn!(
+        path = %folder.display(),
+        "the files of the replaced member are kept for a week; if the cluster lacks writes, `sternpost export etcd` reads them"
+    );
     Ok(())
 }
 
 /// Reports the folders in `diverged/`. Ends when an operator has removed them.
-pub(super) async fn report_diverged(fs: Arc<dyn FileSystem>, dir: PathBuf, metrics: Arc<Metrics>) {
+pub(in crate::members) async fn report_diverged(fs: Arc<dyn FileSystem>, dir: PathBuf, metrics: Arc<Metrics>) {
     let mut reported = Vec::new();
     loop {
         let fs = Arc::clone(&fs);
@@ -68,20 +60,17 @@ pub(super) async fn report_diverged(fs: Arc<dyn FileSystem>, dir: PathBuf, metri
     }
 }
 
-/// Deletes the files of replaced members as they expire, or when the volume is short. Ends when there are none.
-pub(super) async fn expire_remains(fs: Arc<dyn FileSystem>, member: Arc<Membership>) {
+/// Deletes the files of replaced members as they expire. Ends when there are none.
+pub(in crate::members) async fn expire_remains(fs: Arc<dyn FileSystem>, member: Arc<Membership>) {
     member.published().await;
 
-    let Membership { dir, keyspace, .. } = &*member;
     loop {
+        let is_corrupt = member.keyspace.status().alarms.iter().any(|alarm| alarm.kind == AlarmKind::Corrupt);
+        let is_healthy = !is_corrupt && member.with_health_table(|table| table.do_others_serve());
+
         let fs = Arc::clone(&fs);
-        let dir = dir.clone();
-        let wanted_bytes = keyspace.status().base_bytes + SPARE_BYTES;
-        let look = move || {
-            let is_short = fs.volume(&dir)?.free < wanted_bytes;
-            delete_expired(fs.as_ref(), &dir, if is_short { u64::MAX } else { seconds_now() })
-        };
-        match tokio::task::spawn_blocking(look).await {
+        let dir = member.dir.clone();
+        match tokio::task::spawn_blocking(move || delete_expired(fs.as_ref(), &dir, seconds_now(), is_healthy)).await {
             Ok(Ok(0)) => return,
             Ok(Err(error)) => return warn!(%error, "the files of a replaced member are not deleted"),
             _ => tokio::time::sleep(EXPIRY_INTERVAL).await,
@@ -90,11 +79,16 @@ pub(super) async fn expire_remains(fs: Arc<dyn FileSystem>, member: Arc<Membersh
 }
 
 /// Answers how many folders are yet to expire.
-fn delete_expired(fs: &dyn FileSystem, dir: &Path, now: u64) -> io::Result<usize> {
+fn delete_expired(fs: &dyn FileSystem, dir: &Path, now: u64, is_healthy: bool) -> io::Result<usize> {
     let mut kept = 0;
     for files in Replacement::of(fs, dir).list()? {
         if now.saturating_sub(files.seconds) < KEPT_FOR.as_secs() {
             kept += 1;
+        } else if !is_healthy {
+            kept += 1;
+            if KEPT_LONGER.is_due().is_some() {
+                info!(path = %files.path.display(), "the files of a replaced member stay until the cluster is healthy");
+            }
         } else {
             fs.remove_tree(&files.path)?;
             info!(path = %files.path.display(), "deleted the files of a replaced member");
@@ -128,8 +122,8 @@ mod tests {
         assert_eq!(fs::read_to_string(folder.join("base.redb")).unwrap(), "base.redb");
         assert!(!dir.join("identity").exists() && dir.join("server.key").exists());
         let parent = dir.join("replaced");
-        assert_eq!(delete_expired(&RealFs, dir, seconds_now() + KEPT_FOR.as_secs() / 2).unwrap(), 1);
-        assert_eq!(delete_expired(&RealFs, dir, seconds_now() + KEPT_FOR.as_secs()).unwrap(), 0);
+        assert_eq!(delete_expired(&RealFs, dir, seconds_now() + KEPT_FOR.as_secs() / 2, true).unwrap(), 1);
+        assert_eq!(delete_expired(&RealFs, dir, seconds_now() + KEPT_FOR.as_secs(), true).unwrap(), 0);
         assert!(!folder.exists() && parent.join("etcd-member").exists());
     }
 }

@@ -1,7 +1,6 @@
 //! Connections to other members, in the clear or with TLS.
 
 use std::io;
-use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body;
@@ -12,15 +11,10 @@ use http::header::CONTENT_TYPE;
 use http::{Request, Uri};
 use hyper::rt::Executor;
 use hyper_util::rt::{TokioExecutor, TokioIo};
-use rpc_net::edge::{DialledStream, Named};
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::{WebPkiSupportedAlgorithms, ring, verify_tls12_signature, verify_tls13_signature};
-use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use rustls::sign::SingleCertAndKey;
-use rustls::{ClientConfig, DigitallySignedStruct, SignatureScheme};
+use rpc_net::edge::{self, DialledStream};
 use storage::{Clock, SystemClock};
 use tokio::net::TcpStream;
-use tokio_rustls::TlsConnector;
+use tokio::time::timeout;
 use tonic::transport::{Channel, Endpoint};
 use tower::ServiceExt;
 
@@ -66,15 +60,42 @@ fn connect(
     };
     let endpoint = endpoint
         .executor(tasks)
-        .connect_timeout(2 * patience)
         .http2_keep_alive_interval(patience)
         .keep_alive_timeout(ping_timeout)
         .keep_alive_while_idle(true);
-    if !url.starts_with("https://") {
+
+    let limit = 2 * patience;
+    if url.starts_with("unix") {
         return Ok(endpoint.connect_lazy());
     }
+    if !url.starts_with("https://") {
+        let connector = move |uri| async move { open(&uri, limit).await.map(TokioIo::new) };
+        return Ok(endpoint.connect_with_connector_lazy(tower::service_fn(connector)));
+    }
     let trust = trust.clone();
-    Ok(endpoint.connect_with_connector_lazy(tower::service_fn(move |uri| shake_hands(uri, trust.clone()))))
+    Ok(endpoint.connect_with_connector_lazy(tower::service_fn(move |uri| {
+        let trust = trust.clone();
+        async move { open_tls(&uri, &trust, b"h2", limit).await.map(TokioIo::new) }
+    })))
+}
+
+/// `limit` does not count the lookup of the name.
+pub(in crate::members) async fn open(uri: &Uri, limit: Duration) -> io::Result<TcpStream> {
+    edge::connect(host(uri), uri.port_u16().ok_or_else(|| io::Error::other("its URL has no port"))?, limit).await
+}
+
+pub(in crate::members) async fn open_tls(
+    uri: &Uri,
+    trust: &PeerTrust,
+    protocol: &[u8],
+    limit: Duration,
+) -> io::Result<DialledStream> {
+    let stream = open(uri, limit).await?;
+    timeout(limit, trust.shake_hands(host(uri), stream, protocol)).await?
+}
+
+fn host(uri: &Uri) -> &str {
+    uri.host().unwrap_or_default().trim_matches(['[', ']'])
 }
 
 /// A connection is dead when its signs of life stay away for so long. Unlike pings, they never wait behind other data.
@@ -109,70 +130,4 @@ pub(super) async fn call_as(
         return Err(DialError::UnknownProtocol);
     }
     Ok(PacketStream::new(Body::new(response.into_body())))
-}
-
-/// Reads the files for each connection, so that new certificates need no restart.
-async fn shake_hands(uri: Uri, trust: PeerTrust) -> io::Result<TokioIo<DialledStream>> {
-    let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
-    let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
-    let stream = TcpStream::connect((host, uri.port_u16().unwrap_or(443))).await?;
-    stream.set_nodelay(true)?;
-    let config = trust.config().map_err(io::Error::other)?;
-    let stream = TlsConnector::from(Arc::new(config)).connect(name, stream).await.map_err(DialledStream::explain)?;
-    DialledStream::judge(stream, trust.rules).await.map(TokioIo::new)
-}
-
-impl PeerTrust {
-    pub(in crate::members) fn config(&self) -> Result<ClientConfig, String> {
-        let provider = Arc::new(ring::default_provider());
-        let any = Arc::new(AnyCertificate(provider.signature_verification_algorithms));
-        let builder = ClientConfig::builder_with_provider(Arc::clone(&provider)).with_safe_default_protocol_versions();
-        let builder = builder.map_err(|error| error.to_string())?;
-        let verifier = match &self.authorities {
-            Some(path) => Named { flag: "peer-trusted-ca-file", path }.member_verifier()?,
-            None if self.accepts_any => any,
-            None => return Err("a peer URL with https:// needs --peer-trusted-ca-file or --peer-auto-tls".to_owned()),
-        };
-        let builder = builder.dangerous().with_custom_certificate_verifier(verifier);
-        let mut config = match &self.own {
-            None => builder.with_no_client_auth(),
-            Some(files) => {
-                let [cert, key] = files.each_ref().map(|(flag, path)| Named { flag, path });
-                builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(cert.with_key(key, &provider)?)))
-            }
-        };
-        config.alpn_protocols = vec![b"h2".to_vec()];
-        Ok(config)
-    }
-}
-
-/// For `--peer-auto-tls`: each member signs its own certificate, so there is nothing to check it against.
-#[derive(Debug)]
-struct AnyCertificate(WebPkiSupportedAlgorithms);
-
-type Signed = Result<HandshakeSignatureValid, rustls::Error>;
-
-impl ServerCertVerifier for AnyCertificate {
-    fn verify_server_cert(
-        &self,
-        _: &CertificateDer<'_>,
-        _: &[CertificateDer<'_>],
-        _: &ServerName<'_>,
-        _: &[u8],
-        _: UnixTime,
-    ) -> Result<ServerCertVerified, rustls::Error> {
-        Ok(ServerCertVerified::assertion())
-    }
-
-    fn verify_tls12_signature(&self, text: &[u8], by: &CertificateDer<'_>, signed: &DigitallySignedStruct) -> Signed {
-        verify_tls12_signature(text, by, signed, &self.0)
-    }
-
-    fn verify_tls13_signature(&self, text: &[u8], by: &CertificateDer<'_>, signed: &DigitallySignedStruct) -> Signed {
-        verify_tls13_signature(text, by, signed, &self.0)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.0.supported_schemes()
-    }
 }

@@ -62,11 +62,6 @@ impl PeerListener {
         PeerListener { stop }
     }
 
-    /// Serves until the runtime ends.
-    pub(in crate::members) fn detach(self) {
-        tokio::spawn(async move { self.stop.closed().await });
-    }
-
     /// Frees the ports.
     pub(in crate::members) async fn close(&self) {
         self.stop.send_replace(true);

@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use cluster::MemberTable;
 use cluster::guards::identity::Claim;
-use cluster::guards::last_copy::TermEnds;
 use futures_util::stream;
 use storage::MemberId;
 use tokio::time::timeout;
@@ -103,14 +102,6 @@ impl<'a> Outsider<'a> {
             PeerAnswer::Rejoin(RejoinAnswer::Vacant(vacancy)) => Ok(Occupant::Vacant(vacancy)),
             PeerAnswer::Refused(refusal) => Err(refusal.to_string()),
             _ => Err("it cannot answer now".to_owned()),
-        }
-    }
-
-    /// The terms of the member at these peer URLs; none if it does not tell them.
-    pub(in crate::members) async fn terms_at(self, urls: &[String]) -> TermEnds {
-        match self.ask(urls, PeerGreeting::default(), &PeerQuestion::Terms, LOOK_ELECTIONS).await {
-            Ok(PeerAnswer::Terms(terms)) => terms,
-            _ => TermEnds::default(),
         }
     }
 

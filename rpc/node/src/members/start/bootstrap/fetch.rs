@@ -108,7 +108,7 @@ impl Bootstrap<'_> {
         std::thread::sleep(pause);
     }
 
-    /// Learns the leader and the newest table. Members that have moved are found through the flags and `heard_urls`.
+    /// Learns the leader and the newest table. Members that have moved or were replaced are found through the flags and `heard_urls`.
     fn survey(&self, known: &mut ClusterReport, heard_urls: &[String]) -> Result<(), StartError> {
         let inquiry = self.inquiry();
         let others = inquiry.others(&known.table);
@@ -118,8 +118,7 @@ impl Bootstrap<'_> {
         }
         if reports.iter().all(|report| report.leader.is_none()) {
             let hints = heard_urls.iter().chain(self.settings.listed_others().map(|(_, url)| url));
-            let new_hints = hints.filter(|url| others.iter().all(|other| other.url != **url));
-            reports.extend(new_hints.flat_map(|url| inquiry.report_at(url)));
+            reports.extend(hints.flat_map(|url| inquiry.report_at(url)));
         }
         known.leader = None;
         for report in reports {
@@ -181,7 +180,7 @@ impl Bootstrap<'_> {
         let receiver = SnapshotReceiver { id: own.from, directory, store, fs: &RealFs, dir: self.dir };
         let accepted = receiver.accept(SnapshotOffer { point, terms }).map_err(|error| {
             format!(
-                "its state may lack writes of this member, whose files cannot be copied to diverged/: {error}; \
+                "its state lacks writes of this member, whose files cannot be copied to diverged/: {error}; \
                  enlarge the volume, or save the directory elsewhere and replace this member"
             )
         })?;

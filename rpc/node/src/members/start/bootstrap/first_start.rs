@@ -45,7 +45,6 @@ impl Bootstrap<'_> {
         assert!(!self.records.directory.is_member(), "a member has its ids");
         self.progress.set_has_colleagues(self.settings.initial_cluster.len() > 1);
         // The terms of a new cluster begin anew.
-        DirectoryNote::Terms.remove(self.dir)?;
         begin(self)?;
 
         if self.settings.force_new_cluster {

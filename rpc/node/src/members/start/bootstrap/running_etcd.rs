@@ -1,16 +1,13 @@
 //! Finds an etcd at the peer URL of a founder. Its cluster exists already, and an empty one must not take its ids.
 
 use std::io;
-use std::sync::Arc;
 
 use http::Uri;
-use rustls::pki_types::ServerName;
 use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader};
-use tokio::net::TcpStream;
-use tokio_rustls::TlsConnector;
 
 use super::inquiry::within;
-use crate::members::settings::{MemberSettings, PeerTrust};
+use crate::members::settings::MemberSettings;
+use crate::members::transport::dial;
 
 /// Only etcd answers with this header.
 const CLUSTER_HEADER: &str = "x-etcd-cluster-id:";
@@ -18,22 +15,16 @@ const HEAD_BYTES_MAX: u64 = 4096;
 
 /// False after any failure. Blocks for at most an election timeout; needs a runtime.
 pub(super) fn runs_etcd(url: &str, settings: &MemberSettings) -> bool {
-    within(settings.election, async { Ok(call(url, &settings.trust).await.unwrap_or(false)) }) == Ok(true)
+    within(settings.election, async { Ok(call(url, settings).await.unwrap_or(false)) }) == Ok(true)
 }
 
-async fn call(url: &str, trust: &PeerTrust) -> io::Result<bool> {
+async fn call(url: &str, settings: &MemberSettings) -> io::Result<bool> {
     let uri: Uri = url.parse().map_err(io::Error::other)?;
     let authority = uri.authority().map_or("", |authority| authority.as_str());
-    let stream = TcpStream::connect(authority).await?;
     if uri.scheme_str() != Some("https") {
-        return ask_for_members(stream, authority).await;
+        return ask_for_members(dial::open(&uri, settings.election).await?, authority).await;
     }
-    let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
-    let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
-    let mut config = trust.config().map_err(io::Error::other)?;
-    // etcd's members speak HTTP/1.1.
-    config.alpn_protocols.clear();
-    ask_for_members(TlsConnector::from(Arc::new(config)).connect(name, stream).await?, authority).await
+    ask_for_members(dial::open_tls(&uri, &settings.trust, b"http/1.1", settings.election).await?, authority).await
 }
 
 /// Asks as a founding etcd does, and reads only the head of the answer.

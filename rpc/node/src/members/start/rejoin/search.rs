@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use cluster::guards::defect::Defect;
-use cluster::guards::last_copy::{RemovedMember, TermEnds};
 use futures_util::future::join_all;
 use rpc_net::edge::Tls;
 use rpc_wire::notice::AFTER_DAMAGE;
@@ -20,7 +19,7 @@ use crate::members::protocol::{PeerGreeting, SeatChange, Vacancy};
 use crate::members::settings::{MemberSettings, Seat};
 use crate::members::start::opening::Opening;
 use crate::members::start::progress::{StartProgress, StartStage};
-use crate::members::start::remains::{self, Keeping};
+use crate::members::start::remains;
 use crate::members::start::restart_order::RestartOrder;
 use crate::members::start_error::StartError;
 use crate::members::transport::outsider::{ClusterSight, Occupant, Outsider};
@@ -43,12 +42,6 @@ pub(in crate::members) fn replace(
     let order = order.unwrap_or_else(|| RestartOrder::new(Defect::Unusable, damage_of(state)));
     check_own_entry(settings)?;
 
-    // Only these files are whole. Others may hold writes of which their readable part does not tell.
-    let is_whole = state.contents == Contents::Member && (order.defect == Defect::Removed || state.has_lost_log);
-    let removed = is_whole.then(|| {
-        MemberDirectory::lock(dir, opening.options.clone(), environment)
-            .and_then(|locked| RemovedMember::read(locked, environment.fs.as_ref(), dir))
-    });
     let lock = environment.fs.lock_unsigned(&Entry::Lock.path(dir), "a replacement by process");
     let _lock = lock.map_err(|error| Error::io(format!("lock {}", dir.display()), &error))?;
 
@@ -57,12 +50,8 @@ pub(in crate::members) fn replace(
     opening.progress.enter(StartStage::Pausing);
     std::thread::sleep(pause);
 
-    let FoundSeat { seat, terms, .. } = search(opening, settings, environment.entropy.next_u64(), Some(order.reason))?;
-    let keeping = match removed {
-        Some(Ok(removed)) if removed.is_included_in(seat.cluster, &seat.table, &terms) => Keeping::ForADay,
-        Some(_) | None => Keeping::AsDiverged,
-    };
-    remains::set_aside(environment.fs.as_ref(), dir, keeping)?;
+    let FoundSeat { seat, .. } = search(opening, settings, environment.entropy.next_u64(), Some(order.reason))?;
+    remains::set_aside(environment.fs.as_ref(), dir)?;
     Ok(seat)
 }
 
@@ -103,8 +92,6 @@ struct FoundSeat {
     seat: Seat,
     /// True if all members are empty.
     founds: bool,
-    /// Those of the cluster's leader, if this directory has data.
-    terms: TermEnds,
 }
 
 /// Serves the peer URLs until there is a seat. `unfit` is the reason why the directory cannot go on, if it has data.
@@ -203,7 +190,7 @@ impl SeatSearch<'_> {
             Choice::Found(seat) => {
                 self.port.expectation().map_or(Ok(()), Err)?;
                 info!(members = seat.table.members.len(), "all members are empty, and this one founds the cluster");
-                return Ok(FoundSeat { seat, founds: true, terms: TermEnds::default() });
+                return Ok(FoundSeat { seat, founds: true });
             }
             Choice::Take(seat) => seat,
             Choice::TakeIfUnheard { cluster, old, .. } if self.is_unheard(&cluster, old).await => {
@@ -217,17 +204,7 @@ impl SeatSearch<'_> {
                 Seat { cluster: cluster.id, id: new, table: changed.table }
             }
         };
-
-        let terms = self.terms_of(seat.cluster, neighbours).await.unwrap_or_default();
-        Ok(FoundSeat { seat, founds: false, terms })
-    }
-
-    async fn terms_of(&self, cluster: u64, neighbours: &[Neighbour]) -> Option<TermEnds> {
-        self.unfit.as_ref()?;
-
-        let sights = ClusterSight::merge(neighbours.iter().flat_map(|neighbour| &neighbour.occupant));
-        let sight = sights.iter().find(|sight| sight.id == cluster)?;
-        Some(Outsider::new(self.settings).terms_at(sight.urls_of(sight.leader?)).await)
+        Ok(FoundSeat { seat, founds: false })
     }
 
     /// True if the leader knows of no directory that has run as this learner. It would refuse the greeting otherwise.

@@ -39,9 +39,7 @@ impl VacantPort {
         let desk = Arc::new(VacantDesk { own, identity: settings.identity(), callers: Mutex::default() });
         let tls = settings.trust.rules.clone();
         let listener = PeerListener::serve(listeners, tls, settings.limits.clone(), Arc::clone(&desk));
-        // A leader calls with each heartbeat. Without a leader, somebody asks for votes within 1.5 election timeouts.
-        let silence = settings.election * 3 / 2 + 2 * settings.heartbeat;
-        Ok(VacantPort { desk, listener, opened: Instant::now(), silence })
+        Ok(VacantPort { desk, listener, opened: Instant::now(), silence: settings.call_wait() })
     }
 
     /// The peer URLs of the members that have called lately. `--initial-cluster` may lack them.
@@ -73,11 +71,13 @@ impl PeerHandler for VacantDesk {
         let answer = if greeting.cluster == 0 {
             PeerAnswer::Rejoin(RejoinAnswer::Vacant(self.own.clone()))
         } else {
+            let kinship = self.identity.kinship(&greeting);
+            let is_meant = kinship == Kinship::Own && greeting.incarnation.is_some();
             // Founders without the flag ask for the members before their cluster exists.
-            if !matches!(question, PeerQuestion::Members) && self.identity.kinship(&greeting) != Kinship::Foreign {
+            if !matches!(question, PeerQuestion::Members) && kinship != Kinship::Foreign {
                 self.note_caller(greeting.peer_urls);
             }
-            PeerAnswer::Refused(PeerRefusal::Stranger)
+            PeerAnswer::Refused(if is_meant { PeerRefusal::Vacant } else { PeerRefusal::Stranger })
         };
         packet(&answer).into()
     }

@@ -1,5 +1,6 @@
 //! The way out to other members: two connections for raft's messages to each, and a third for questions and probes.
 
+mod callers;
 mod link;
 mod probes;
 mod return_path;
@@ -9,20 +10,21 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
+use cluster::guards::health::MemberHealth;
 use cluster::guards::identity::Reception;
 use cluster::{ClusterHandle, MemberTable, PeerMessage, RaftStore};
 use futures_util::future::BoxFuture;
 use futures_util::stream;
 use parking_lot::{Mutex, MutexGuard};
 use storage::MemberId;
-use tokio::sync::mpsc;
+use tokio::sync::{Notify, mpsc};
 use tonic::transport::Channel;
 
 pub(in crate::members) use self::probes::CLOCKS_APART_MS;
 use super::cluster_clock::ClusterClock;
 use super::dial;
 use super::dial_error::DialError;
-use crate::members::protocol::{LARGE_BYTES, Lane, PeerAnswer, PeerGreeting, PeerQuestion, ProbeReport};
+use crate::members::protocol::{LARGE_BYTES, Lane, PeerAnswer, PeerGreeting, PeerQuestion};
 use crate::members::settings::MemberSettings;
 use crate::metrics::Metrics;
 
@@ -53,8 +55,16 @@ pub(in crate::members) struct KnownPeer {
     reception: Reception,
     /// When the first of the probes that failed in a row began.
     silent_since: Option<Instant>,
-    /// The answer to the last probe.
-    report: Option<ProbeReport>,
+    /// When the last probe began.
+    probed: Option<Instant>,
+    /// These three are from the answer to the last probe.
+    committed: u64,
+    health: Option<MemberHealth>,
+    incarnation: Option<u64>,
+    /// Ends the pause between two probes.
+    wake: Arc<Notify>,
+    /// The last incarnations that have called in its name, each with the time of its first call.
+    callers: Vec<(Option<u64>, Instant)>,
     /// True if it keeps reporting that it cannot call this member.
     cannot_call: bool,
     /// The lanes that it collects.
@@ -99,13 +109,13 @@ impl Peers {
         Box::pin(async move { self.try_to_ask(to, question).await.unwrap_or(PeerAnswer::NotNow) })
     }
 
-    async fn try_to_ask(&self, to: MemberId, question: &PeerQuestion) -> Result<PeerAnswer, String> {
+    async fn try_to_ask(&self, to: MemberId, question: &PeerQuestion) -> Result<PeerAnswer, DialError> {
         let (url, greeting) = self.address(to)?;
         let channel = match &mut self.known().entry(to).or_default().questions {
             Some((connected, channel)) if *connected == url => channel.clone(),
             other => other.insert((url.clone(), dial::channel(&url, &self.settings)?)).1.clone(),
         };
-        dial::call(channel, greeting, question, stream::empty()).await?.next(LARGE_BYTES).await
+        Ok(dial::call(channel, greeting, question, stream::empty()).await?.next(LARGE_BYTES).await?)
     }
 
     fn url_turn(&self, of: MemberId) -> usize {

@@ -1,4 +1,4 @@
-//! Asks each member twice per election timeout how it fares: the round trip, its clock, and whether it can call this one.
+//! Asks each member twice per election timeout how it fares: its health, its clock, and whether it can call this one.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -6,52 +6,55 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use cluster::guards::health::{FreeSpace, MemberHealth, PeerHealth};
 use cluster::guards::identity::Reception;
 use storage::MemberId;
-use storage::log::Colleagues;
 use tokio::sync::watch;
-use tokio::task::AbortHandle;
+use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{sleep, timeout};
 use tracing::{debug, info, warn};
 
 use super::Peers;
 use super::verdicts::Verdicts;
 use crate::members::protocol::{PeerAnswer, PeerQuestion, ProbeReport};
+use crate::members::transport::dial_error::DialError;
 
 /// Clocks that differ more are worth a warning.
 pub(in crate::members) const CLOCKS_APART_MS: u64 = 1000;
-/// The reports in a row after which this member counts as not callable. The first ones may be about the time before
-/// its start.
-const COMPLAINTS_NEEDED: u32 = 4;
-/// The election timeouts between two tries to hand over. Each try holds writes up.
-const HAND_OVER_ELECTIONS: u32 = 30;
+
+/// The answer to a probe. Earlier releases tell less.
+#[derive(Default)]
+struct Probed {
+    reception: Reception,
+    round_trip: Duration,
+    report: Option<ProbeReport>,
+    health: Option<MemberHealth>,
+    incarnation: Option<u64>,
+}
 
 impl Peers {
     /// Probes the members of the table, as it changes.
     pub(in crate::members) async fn probe_all(self: Arc<Self>, dir: PathBuf) {
         let mut probes = BTreeMap::<MemberId, AbortHandle>::new();
         let mut was_clock_off = false;
-        let mut handed_over = None::<Instant>;
+        let mut tasks = JoinSet::new();
         let mut verdicts = Verdicts::recall(dir);
         loop {
             let members = self.store.table().members;
             for id in members.keys().filter(|id| **id != self.own.from) {
-                probes.entry(*id).or_insert_with(|| tokio::spawn(Arc::clone(&self).attend_to(*id)).abort_handle());
+                probes.entry(*id).or_insert_with(|| tasks.spawn(Arc::clone(&self).attend_to(*id)));
             }
             for id in probes.keys().copied().filter(|id| !members.contains_key(id)).collect::<Vec<_>>() {
                 probes.remove(&id).iter().for_each(AbortHandle::abort);
                 self.metrics.peers.forget(self.own.from, id);
             }
+            while tasks.try_join_next().is_some() {}
+
             self.clock.retain(|id| members.contains_key(&id) || !self.store.table().removed.contains(&id));
             verdicts.heed(&self);
             was_clock_off = self.check_own_clock(was_clock_off);
-            let reports = self.reports();
-            self.metrics.peers.set_committed_elsewhere(reports.values().map(|told| told.committed).max().unwrap_or(0));
-            let may_hand_over =
-                handed_over.is_none_or(|at| at.elapsed() > HAND_OVER_ELECTIONS * self.settings.election);
-            if may_hand_over && self.hand_over_unless_callable().await {
-                handed_over = Some(Instant::now());
-            }
+            let committed = members.keys().filter_map(|id| Some(self.known().get(id)?.committed)).max();
+            self.metrics.peers.set_committed_elsewhere(committed.unwrap_or(0));
             sleep(self.settings.election / 2).await;
         }
     }
@@ -75,9 +78,17 @@ impl Peers {
         Some((known.probe_failure.clone()?, known.silent_since?.elapsed()))
     }
 
-    /// True if a member has neither answered for a while, nor takes part over its own connections.
-    pub(in crate::members) fn is_absent(&self, id: MemberId) -> bool {
-        self.silence_of(id).is_some_and(|(_, since)| since > self.patience()) && self.return_path(id).is_none()
+    pub(in crate::members) fn health_of(&self, id: MemberId) -> PeerHealth {
+        let is_silent = self.silence_of(id).is_some_and(|(_, since)| since > self.patience());
+        if is_silent && self.return_path(id).is_none() {
+            return PeerHealth::Absent;
+        }
+        self.known().get(&id).and_then(|known| known.health).map_or(PeerHealth::Unknown, PeerHealth::Reported)
+    }
+
+    /// Ends the pause before the next probe of each member.
+    pub(in crate::members) fn hasten_probes(&self) {
+        self.known().values().for_each(|known| known.wake.notify_one());
     }
 
     /// Probes one member for ever, and collects its messages while it cannot call.
@@ -90,12 +101,14 @@ impl Peers {
     }
 
     async fn keep_probing(&self, id: MemberId, collects: watch::Sender<bool>) -> Infallible {
-        let mut complaints = 0;
+        let wake = Arc::clone(&self.known().entry(id).or_default().wake);
+        let mut complains_since = None::<Instant>;
         loop {
             let report = self.probe(id).await;
             let complaint = report.as_ref().and_then(|report| report.cannot_call.as_deref());
-            complaints = if complaint.is_some() { COMPLAINTS_NEEDED.min(complaints + 1) } else { 0 };
-            let cannot_call = complaints == COMPLAINTS_NEEDED;
+            complains_since = complaint.map(|_| complains_since.unwrap_or_else(Instant::now));
+            // The first complaints may be about the time before this member's start.
+            let cannot_call = complains_since.is_some_and(|since| since.elapsed() >= self.settings.election * 3 / 2);
             if collects.send_replace(cannot_call) != cannot_call {
                 match complaint {
                     Some(why) => warn!(
@@ -110,13 +123,8 @@ impl Peers {
                     None => {}
                 }
             }
-            {
-                let mut known = self.known();
-                let known = known.entry(id).or_default();
-                known.cannot_call = cannot_call;
-                known.report = report;
-            }
-            sleep(self.settings.election / 2).await;
+            self.known().entry(id).or_default().cannot_call = cannot_call;
+            drop(timeout(self.settings.election / 2, wake.notified()).await);
         }
     }
 
@@ -133,76 +141,77 @@ impl Peers {
         }
     }
 
-    /// Probes once, and notes round trip and clock, or the failure. A release without probes gives no report.
-    async fn probe(&self, id: MemberId) -> Option<ProbeReport> {
+    /// Probes once, and notes the answer or the failure. A release without probes gives no report.
+    pub(in crate::members) async fn probe(&self, id: MemberId) -> Option<ProbeReport> {
         let turn = self.url_turn(id);
         let begun = Instant::now();
-        let asked = async {
-            match self.timed(id, &PeerQuestion::Probe).await {
-                Err(_) => self.timed(id, &PeerQuestion::Members).await,
-                answered => answered,
+        let answer = timeout(self.patience(), self.ask_how_it_fares(id)).await;
+        let (failure, probed) = match answer {
+            Ok(Ok(probed @ Probed { reception: Reception::Refuses(refusal), .. })) => {
+                (Some(format!("it refuses: {refusal}")), probed)
             }
+            Ok(Ok(probed)) => (None, probed),
+            Ok(Err(why)) => (Some(why.to_string()), Probed::default()),
+            Err(_) => (Some("it does not answer".to_owned()), Probed::default()),
         };
-        let outcome = timeout(self.patience(), asked).await.unwrap_or_else(|_| Err("it does not answer".to_owned()));
-        let reception = match &outcome {
-            Ok((PeerAnswer::Refused(refusal), _)) => Reception::Refuses(*refusal),
-            Ok(_) => Reception::Accepts,
-            Err(_) => Reception::Silent,
-        };
-        let outcome =
-            if let Reception::Refuses(refusal) = reception { Err(format!("it refuses: {refusal}")) } else { outcome };
 
-        self.metrics.peers.probed(self.own.from, id, outcome.as_ref().ok().map(|(_, round_trip)| *round_trip));
-        {
-            let mut known = self.known();
-            let known = known.entry(id).or_default();
-            known.reception = reception;
-            known.probe_failure = outcome.as_ref().err().cloned();
-            known.silent_since = outcome.is_err().then(|| known.silent_since.unwrap_or(begun));
+        self.metrics.peers.probed(self.own.from, id, failure.is_none().then_some(probed.round_trip));
+        probed.report.iter().for_each(|report| self.clock.learn(id, report.wall_ms));
+        if failure.is_some() {
+            self.try_next_url(id, turn);
         }
-        match outcome {
-            Ok((PeerAnswer::Probed(report), _)) => {
-                self.clock.learn(id, report.wall_ms);
-                Some(report)
-            }
-            Ok(_) => None,
-            Err(_) => {
-                self.try_next_url(id, turn);
-                None
-            }
-        }
+
+        let mut known = self.known();
+        let known = known.entry(id).or_default();
+        // The connection may lead to whoever has got the member's old address.
+        known.questions.take_if(|_| failure.is_some());
+        known.silent_since = failure.is_some().then(|| known.silent_since.unwrap_or(begun));
+        known.probe_failure = failure;
+        known.probed = Some(begun);
+        known.reception = probed.reception;
+        known.committed = probed.report.as_ref().map_or(0, |report| report.committed);
+        known.health = probed.health;
+        known.incarnation = probed.incarnation;
+        probed.report
     }
 
-    async fn timed(&self, id: MemberId, question: &PeerQuestion) -> Result<(PeerAnswer, Duration), String> {
-        let begun = Instant::now();
-        Ok((self.try_to_ask(id, question).await?, begun.elapsed()))
+    /// Asks the newest question that the member's release knows.
+    async fn ask_how_it_fares(&self, id: MemberId) -> Result<Probed, DialError> {
+        for question in [PeerQuestion::Health, PeerQuestion::Probe, PeerQuestion::Members] {
+            let begun = Instant::now();
+            let answer = self.try_to_ask(id, &question).await;
+            let plain = Probed { reception: Reception::Accepts, round_trip: begun.elapsed(), ..Probed::default() };
+
+            return Ok(match answer {
+                Err(DialError::UnknownProtocol) => continue,
+                Err(why) => return Err(why),
+                Ok(PeerAnswer::Refused(refusal)) => Probed { reception: Reception::Refuses(refusal), ..plain },
+                Ok(PeerAnswer::Health(report, health, incarnation)) => {
+                    Probed { report: Some(report), health: Some(health), incarnation: Some(incarnation), ..plain }
+                }
+                Ok(PeerAnswer::Probed(report)) => {
+                    Probed { health: self.health_of_0_4_0(id, report.is_callable).await, report: Some(report), ..plain }
+                }
+                Ok(_) => plain,
+            });
+        }
+        Err(DialError::UnknownProtocol)
     }
 
-    /// The last reports of the members that answer.
-    fn reports(&self) -> BTreeMap<MemberId, ProbeReport> {
-        let members = self.store.table().members;
-        let known = self.known();
-        members.into_keys().filter_map(|id| Some((id, known.get(&id)?.report.clone()?))).collect()
+    /// That release tells whether it has a trouble, but not which.
+    async fn health_of_0_4_0(&self, id: MemberId, is_callable: bool) -> Option<MemberHealth> {
+        let PeerAnswer::Applied(applied) = self.ask(id, &PeerQuestion::Applied).await else { return None };
+        let PeerAnswer::Condition(told) = self.ask(id, &PeerQuestion::Condition).await else { return None };
+
+        let free_space = if told.trouble.is_some() { FreeSpace::Short } else { FreeSpace::Enough };
+        Some(MemberHealth { applied, free_space, stall: None, has_leader: told.has_leader, is_callable })
     }
 
     /// A member that alone cannot call is the broken one, so only the word of a quorum counts.
-    fn is_callable(&self) -> bool {
+    pub(in crate::members) fn is_callable(&self) -> bool {
         let table = self.store.table();
         let known = self.known();
         !table.majority(|id| known.get(&id).is_some_and(|known| known.cannot_call))
-    }
-
-    /// Renewals of leases and changes of members need a leader that can be called. True if it tried.
-    async fn hand_over_unless_callable(&self) -> bool {
-        let leads = |handle: &&cluster::ClusterHandle| handle.standing().leader == Some(self.own.from);
-        let Some(handle) = self.handle.get().filter(leads).filter(|_| !self.is_callable()) else { return false };
-        let reports = self.reports();
-        let table = self.store.table();
-        let callable = table.voters().filter_map(|id| Some((id, reports.get(&id).filter(|told| told.is_callable)?)));
-        let Some((successor, _)) = callable.max_by_key(|(_, told)| told.committed) else { return false };
-        info!(to = %self.label(successor), "this member hands the leadership on, because a quorum cannot call it");
-        handle.hand_over(Some(successor)).await;
-        true
     }
 
     /// True if the clock of this machine is off. Warns when that begins.

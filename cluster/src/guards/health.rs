@@ -1,0 +1,249 @@
+//! Decides stalls, NOSPACE and leadership transfers from one table of the members' health.
+//!
+//! Raft alone notices none of them: a member whose committer waits still answers heartbeats, and may go on leading.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use storage::log::Standing;
+use storage::{AlarmKind, Keyspace, MemberId, Position};
+
+use crate::handle::ClusterHandle;
+use crate::table::MemberTable;
+
+/// A member is stalled if it has not applied, within so many election timeouts, what a quorum had applied at their
+/// beginning. A slow flush delays a healthy member too, so one timeout is too short where the cause is unknown.
+const CATCH_UP_ELECTIONS: u32 = 5;
+/// The election timeouts between two transfers of a leader that cannot be called. Each try holds writes up.
+const TRANSFER_ELECTIONS: u32 = 30;
+
+/// Why a member is out of service.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+pub enum Stall {
+    /// Its volume has no room for the log, or for a flush.
+    #[error("the volume of this member is full; free space on it or enlarge it")]
+    VolumeFull,
+    /// It does not apply what the others have committed.
+    #[error("this member does not keep up with the others; check its disk, CPU and link")]
+    NoProgress,
+}
+
+/// The free space of a member's volume.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum FreeSpace {
+    /// It takes puts.
+    Enough,
+    /// It refuses the puts of its own clients.
+    Short,
+    /// It cannot log, or cannot apply.
+    None,
+}
+
+/// What a member says of itself. It travels in a packet, so it cannot grow.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct MemberHealth {
+    /// The last position that it has applied.
+    pub applied: Position,
+    /// That of its volume.
+    pub free_space: FreeSpace,
+    /// Set while it is out of service.
+    pub stall: Option<Stall>,
+    /// True if it knows a leader.
+    pub has_leader: bool,
+    /// False if a quorum cannot call it.
+    pub is_callable: bool,
+}
+
+impl MemberHealth {
+    /// Reads a running member. It never waits for the Raft thread or the committer.
+    pub fn of(keyspace: &Keyspace, handle: &ClusterHandle, stall: Option<Stall>, is_callable: bool) -> MemberHealth {
+        let free_space = if handle.is_out_of_room() || keyspace.lacks_room_to_follow() {
+            FreeSpace::None
+        } else if keyspace.is_volume_short() {
+            FreeSpace::Short
+        } else {
+            FreeSpace::Enough
+        };
+
+        let has_leader = handle.view().borrow().standing.leader.is_some();
+        MemberHealth { applied: keyspace.status().applied, free_space, stall, has_leader, is_callable }
+    }
+
+    /// True if it answers its clients' reads.
+    pub fn serves(&self) -> bool {
+        self.has_leader && self.stall.is_none()
+    }
+}
+
+/// The outcome of the last probe of another member.
+#[derive(Clone, Copy, Debug, Default)]
+pub enum PeerHealth {
+    /// It has not answered, but may soon, or takes part over its own connections.
+    #[default]
+    Unknown,
+    /// It has not answered for a while.
+    Absent,
+    /// Its answer.
+    Reported(MemberHealth),
+}
+
+/// All that one member knows for a decision.
+#[derive(Debug)]
+pub struct HealthTable<'a> {
+    /// This member.
+    pub id: MemberId,
+    /// Its term and leader.
+    pub standing: Standing,
+    /// Its table of members.
+    pub members: &'a MemberTable,
+    /// Its own health.
+    pub own: MemberHealth,
+    /// That of the others.
+    pub peers: BTreeMap<MemberId, PeerHealth>,
+    /// The members that have a NOSPACE alarm. True if only an operator may clear it.
+    pub alarms: BTreeMap<MemberId, bool>,
+}
+
+/// What a member is to do.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum HealthAction {
+    /// Go out of service, or back into it.
+    SetStall(Option<Stall>),
+    /// Begin or cease to raise NOSPACE for a short volume, which stops the puts of all members.
+    SetVolumeNeeded(bool),
+    /// Drop the log that is kept for others.
+    ShedLog,
+    /// Transfer the leadership, because this member is stalled.
+    StepDown,
+    /// Transfer it to this member, because a quorum cannot call the leader. Lease renewals need to.
+    TransferTo(MemberId),
+    /// Clear the NOSPACE alarm of a removed member.
+    ClearAlarm(MemberId),
+    /// Clear the NOSPACE that an absent member has raised itself. If the quota is reached, the next put raises it again.
+    ClearShortage(MemberId),
+}
+
+/// The memory between two decisions. Times are those of a monotonic clock.
+#[derive(Debug, Default)]
+pub struct HealthRules {
+    standing: Standing,
+    full_since: Option<Duration>,
+    /// A position that this member lacks, and since when a quorum is known to have applied it.
+    behind: Option<(Position, Duration)>,
+    is_volume_needed: bool,
+    /// Actions that last as long as their cause are not repeated before these times.
+    next_repeat: Duration,
+    next_transfer: Duration,
+}
+
+impl HealthRules {
+    /// Call this once per heartbeat. `election` is the election timeout.
+    pub fn tick(&mut self, now: Duration, election: Duration, table: &HealthTable<'_>) -> Vec<HealthAction> {
+        let mut actions = Vec::new();
+        let stall = self.stall(now, election, table);
+        actions.extend((stall != table.own.stall).then_some(HealthAction::SetStall(stall)));
+
+        let is_needed = table.own.free_space != FreeSpace::Enough && table.is_volume_needed(table.id);
+        if std::mem::replace(&mut self.is_volume_needed, is_needed) != is_needed {
+            actions.push(HealthAction::SetVolumeNeeded(is_needed));
+        }
+        if now < self.next_repeat {
+            return actions;
+        }
+
+        self.next_repeat = now + election / 2;
+        let leads = table.standing.leader == Some(table.id);
+        if stall.is_some() {
+            actions.extend((table.own.free_space == FreeSpace::None).then_some(HealthAction::ShedLog));
+            actions.extend(leads.then_some(HealthAction::StepDown));
+        } else if leads {
+            actions.extend(table.needless_alarms());
+            if let Some(successor) = table.callable_successor().filter(|_| now >= self.next_transfer) {
+                self.next_transfer = now + TRANSFER_ELECTIONS * election;
+                actions.push(HealthAction::TransferTo(successor));
+            }
+        }
+        actions
+    }
+
+    fn stall(&mut self, now: Duration, election: Duration, table: &HealthTable<'_>) -> Option<Stall> {
+        let own = table.own;
+        self.full_since = (own.free_space == FreeSpace::None).then(|| self.full_since.unwrap_or(now));
+        if self.full_since.is_some_and(|since| now - since >= election / 2) {
+            return Some(Stall::VolumeFull);
+        }
+
+        // Without a quorum no member catches up, and clients hear of that as "no leader". A new leader gets time too.
+        let is_new_standing = std::mem::replace(&mut self.standing, table.standing) != table.standing;
+        let pending = self.behind.take().filter(|(theirs, _)| *theirs > own.applied);
+        table.standing.leader?;
+
+        // A large deletion, or equally slow disks, delay all members alike.
+        let ahead = table.applied_by_others().filter(|theirs| *theirs > own.applied);
+        self.behind = pending.filter(|_| !is_new_standing).or(ahead.map(|theirs| (theirs, now)));
+
+        let is_overdue = self.behind.is_some_and(|(_, since)| now - since >= CATCH_UP_ELECTIONS * election);
+        let stays = pending.is_some() && own.stall == Some(Stall::NoProgress);
+        (is_overdue || stays).then_some(Stall::NoProgress)
+    }
+}
+
+impl HealthTable<'_> {
+    /// The members with a NOSPACE alarm, for `alarms`. With `are_sticky`, only an operator clears any.
+    pub fn alarms_of(keyspace: &Keyspace, are_sticky: bool) -> BTreeMap<MemberId, bool> {
+        let alarms = keyspace.status().alarms.into_iter().filter(|alarm| alarm.kind == AlarmKind::NoSpace);
+        alarms.map(|alarm| (alarm.member, are_sticky || keyspace.is_alarm_asked_for(alarm))).collect()
+    }
+
+    /// True if every other voter serves. This member may lack space, because of the very files that it would delete.
+    pub fn do_others_serve(&self) -> bool {
+        let serves = |id| id == self.id || self.health_of(id).is_some_and(|health| health.serves());
+        self.own.has_leader && self.members.voters().all(serves)
+    }
+
+    /// True if a member is known to take puts.
+    pub fn is_healthy(&self, id: MemberId) -> bool {
+        self.health_of(id).is_some_and(|health| health.serves() && health.free_space == FreeSpace::Enough)
+    }
+
+    fn health_of(&self, id: MemberId) -> Option<MemberHealth> {
+        match self.peers.get(&id) {
+            _ if id == self.id => Some(self.own),
+            Some(PeerHealth::Reported(health)) => Some(*health),
+            _ => None,
+        }
+    }
+
+    /// The last position that a quorum without this member is known to have applied.
+    fn applied_by_others(&self) -> Option<Position> {
+        let of_other = |id| self.health_of(id).filter(|_| id != self.id).map(|health| health.applied);
+        let is_of_quorum = |position: &Position| self.members.majority(|id| of_other(id) >= Some(*position));
+        self.members.voters().filter_map(of_other).filter(is_of_quorum).max()
+    }
+
+    /// True if the members with free space are no quorum without this voter. A silent member counts as having none.
+    fn is_volume_needed(&self, voter: MemberId) -> bool {
+        let has_space = |id| self.health_of(id).is_some_and(|health| health.free_space == FreeSpace::Enough);
+        self.members.voters().any(|id| id == voter) && !self.members.majority(|id| id != voter && has_space(id))
+    }
+
+    /// A member clears its own NOSPACE when it has room again, unless it is gone.
+    fn needless_alarms(&self) -> impl Iterator<Item = HealthAction> {
+        self.alarms.iter().filter_map(|(&id, &needs_operator)| match self.peers.get(&id) {
+            _ if self.members.removed.contains(&id) => Some(HealthAction::ClearAlarm(id)),
+            Some(PeerHealth::Absent) if !needs_operator && !self.is_volume_needed(id) => {
+                Some(HealthAction::ClearShortage(id))
+            }
+            _ => None,
+        })
+    }
+
+    /// `None` while a quorum can call this member.
+    fn callable_successor(&self) -> Option<MemberId> {
+        let candidates = self.members.voters().filter(|_| !self.own.is_callable);
+        let fit =
+            candidates.filter_map(|id| Some((id, self.health_of(id).filter(|it| it.is_callable && it.serves())?)));
+        fit.max_by_key(|(_, health)| health.applied).map(|(id, _)| id)
+    }
+}

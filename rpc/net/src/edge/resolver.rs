@@ -1,0 +1,100 @@
+//! Connects to other members by name, also while the name server is slow or gone.
+//!
+//! Each name has one lookup at a time, on a thread of its own. A lookup outlives the call that began it, and its answer
+//! serves the next one.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::net::TcpStream;
+use tokio::sync::watch;
+use tokio::time::timeout;
+
+/// A name with a known address waits so long for a newer one.
+const LOOKUP_WAIT: Duration = Duration::from_millis(200);
+/// Callers tell their own names too. Beyond this number, a new name displaces an idle one.
+const NAMES_MAX: usize = 256;
+
+static NAMES: Mutex<BTreeMap<String, watch::Sender<KnownName>>> = Mutex::new(BTreeMap::new());
+
+#[derive(Clone, Debug, Default)]
+struct KnownName {
+    is_looking: bool,
+    /// The last answer.
+    addresses: Vec<SocketAddr>,
+    /// The address of the last connection.
+    worked: Option<SocketAddr>,
+    /// Why the last lookup has failed, if it has.
+    failure: Option<String>,
+}
+
+/// Connects to a host. `limit` is the time for the connection, and does not count the lookup.
+pub async fn connect(host: &str, port: u16, limit: Duration) -> io::Result<TcpStream> {
+    if let Ok(address) = host.parse::<IpAddr>() {
+        return connect_to_any(&[SocketAddr::new(address, port)], limit).await;
+    }
+
+    let name = look_up(host, port)?;
+    let mut changes = name.subscribe();
+    let wait = if name.borrow().addresses.is_empty() { Duration::MAX } else { LOOKUP_WAIT };
+    drop(timeout(wait, changes.wait_for(|known| !known.is_looking)).await);
+
+    let known = name.borrow().clone();
+    let outcome = connect_to_any(&known.candidates(), limit).await;
+    match (outcome, known.failure) {
+        (Err(_), Some(why)) => Err(io::Error::other(format!("{host} does not resolve: {why}"))),
+        (outcome, _) => outcome.inspect(|stream| name.send_modify(|known| known.worked = stream.peer_addr().ok())),
+    }
+}
+
+impl KnownName {
+    /// An address that worked comes first if the answer has it, and counts without the answer while lookups fail.
+    fn candidates(&self) -> Vec<SocketAddr> {
+        let mut candidates = self.addresses.clone();
+        candidates.sort_by_key(|address| Some(*address) != self.worked);
+        candidates.extend(self.worked.filter(|worked| self.failure.is_some() && !self.addresses.contains(worked)));
+        candidates
+    }
+}
+
+/// Begins a lookup, unless one is under way. Errors: no thread could be started.
+fn look_up(host: &str, port: u16) -> io::Result<watch::Sender<KnownName>> {
+    let mut names = NAMES.lock();
+    if names.len() > NAMES_MAX {
+        names.retain(|_, name| name.borrow().is_looking || name.borrow().worked.is_some());
+    }
+    let name = names.entry(format!("{host}:{port}")).or_default().clone();
+    if !name.send_if_modified(|known| !std::mem::replace(&mut known.is_looking, true)) {
+        return Ok(name);
+    }
+
+    let answered = name.clone();
+    let host = host.to_owned();
+    let lookup = move || {
+        let found = (host, port).to_socket_addrs();
+        answered.send_modify(|known| {
+            known.is_looking = false;
+            known.failure = found.map(|found| known.addresses = found.collect()).err().map(|error| error.to_string());
+        });
+    };
+    let thread = std::thread::Builder::new().name("lookup".to_owned()).spawn(lookup);
+    thread.inspect_err(|_| name.send_modify(|known| known.is_looking = false))?;
+    Ok(name)
+}
+
+/// The addresses share the time.
+async fn connect_to_any(addresses: &[SocketAddr], limit: Duration) -> io::Result<TcpStream> {
+    let share = limit / u32::try_from(addresses.len().max(1)).unwrap_or(u32::MAX);
+    let mut failure = io::Error::other("the name has no address");
+    for address in addresses {
+        match timeout(share, TcpStream::connect(address)).await {
+            Ok(Ok(stream)) => return stream.set_nodelay(true).map(|()| stream),
+            Ok(Err(error)) => failure = error,
+            Err(_) => failure = io::Error::new(io::ErrorKind::TimedOut, "the connection timed out"),
+        }
+    }
+    Err(failure)
+}

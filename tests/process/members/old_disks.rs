@@ -1,0 +1,98 @@
+//! An old disk, or a copy, returns or says why.
+
+use kit::support::server::{Server, free_port};
+
+use super::fleet::{Fleet, eventually};
+use super::rejoining::{REJOIN, founded};
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_disk_from_before_the_cluster_grew_never_serves_alone() {
+    let mut fleet = Fleet::default();
+    fleet.prepare("http", REJOIN).await;
+    fleet.start(&[0]).await;
+    fleet.put(0, "a", "1").await;
+    fleet.stop(0).await;
+    let old = fleet.copy_of(0);
+
+    fleet.start(&[0]).await;
+    for _ in 0..2 {
+        fleet.prepare("http", REJOIN).await;
+    }
+    let all = fleet.initial_cluster();
+    fleet.servers.iter_mut().for_each(|server| server.give(&[&all]));
+    fleet.resize(3, "1m").await.unwrap();
+    fleet.start(&[1, 2]).await;
+    fleet.await_voters(&[0, 1, 2]).await;
+    fleet.put(1, "b", "2").await;
+
+    fleet.swap_in(0, &old);
+    fleet.servers[0].spawn();
+    fleet.servers[0].await_line("kept for a week").await;
+    fleet.await_voters(&[0, 1, 2]).await;
+    assert_eq!(fleet.get(0, "b").await.as_deref(), Some("2"));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_old_disk_finds_the_successors_of_its_peers() {
+    let mut fleet = founded().await;
+    fleet.await_voters(&[0, 1, 2]).await;
+    fleet.stop(0).await;
+    let old = fleet.copy_of(0);
+    fleet.start(&[0]).await;
+
+    for nth in [1, 2] {
+        fleet.wipe(nth);
+        fleet.start(&[nth]).await;
+        fleet.await_voters(&[0, 1, 2]).await;
+    }
+    fleet.swap_in(0, &old);
+    fleet.start(&[0]).await;
+    fleet.await_voters(&[0, 1, 2]).await;
+    assert!(!fleet.servers[0].data().join("diverged").exists());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_copy_gives_way_to_the_server_at_the_members_url() {
+    let mut fleet = founded().await;
+    fleet.await_voters(&[0, 1, 2]).await;
+    fleet.stop(2).await;
+
+    let mut copy = Server::prepare(REJOIN).on(fleet.copy_of(2));
+    let advertised = format!("--initial-advertise-peer-urls={}", fleet.wiring.borrow().urls[2]);
+    let elsewhere = format!("--listen-peer-urls=http://127.0.0.1:{}", free_port());
+    copy.give(&["--name=m2", &advertised, &elsewhere, &fleet.initial_cluster()]);
+    copy.start_again().await;
+    fleet.put(0, "b", "2").await;
+
+    fleet.servers[2].spawn();
+    fleet.await_voters(&[0, 1, 2]).await;
+    assert_eq!(fleet.get(2, "b").await.as_deref(), Some("2"));
+    eventually(async || {
+        let log = copy.log();
+        if log.contains("another server answers") || log.contains("was removed") { Ok(()) } else { Err(log) }
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_forced_member_that_was_removed_has_the_urls_of_its_flags() {
+    let mut fleet = Fleet::found("http", &[]).await;
+    fleet.shrink(2, 0).await;
+    fleet.servers[..2].iter_mut().for_each(Server::kill);
+
+    fleet.servers[2].give(&["--force-new-cluster"]);
+    fleet.start(&[2]).await;
+    let url = fleet.wiring.borrow().urls[2].clone();
+    assert_eq!(fleet.members(2).await[0].peer_urls(), [url]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_member_names_the_step_that_changes_its_stored_peer_urls() {
+    let mut fleet = founded().await;
+    fleet.stop(2).await;
+
+    fleet.servers[2].give(&["--initial-advertise-peer-urls=http://127.0.0.1:1"]);
+    fleet.servers[2].spawn();
+    let line = fleet.servers[2].await_line("differs from the stored peer URLs").await;
+    assert!(line.contains("etcdctl member update") && line.contains("--peer-urls http://127.0.0.1:1"), "{line}");
+}
