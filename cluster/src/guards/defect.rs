@@ -26,28 +26,24 @@ pub enum Defect {
     CorruptRows,
     /// The database file cannot be used.
     CorruptFile,
-    /// The log is lost or corrupt.
+    /// The log is lost or corrupt, or the member was removed.
     Unusable,
-    /// The member was removed. After a `--force-new-cluster`, the cluster may lack its writes.
-    Removed,
 }
 
 impl Defect {
     /// Every defect.
-    pub const ALL: [Defect; 5] =
-        [Defect::Behind, Defect::CorruptRows, Defect::CorruptFile, Defect::Unusable, Defect::Removed];
+    pub const ALL: [Defect; 4] = [Defect::Behind, Defect::CorruptRows, Defect::CorruptFile, Defect::Unusable];
 
     /// False if a snapshot under the same id is the remedy.
     pub fn needs_new_id(self) -> bool {
-        matches!(self, Defect::Unusable | Defect::Removed)
+        self == Defect::Unusable
     }
 
     /// The defect behind a departure; `None` if no remedy helps.
     pub fn of_departure(departure: &Departure) -> Option<Defect> {
         match departure {
             Departure::Behind => Some(Defect::Behind),
-            Departure::Removed => Some(Defect::Removed),
-            Departure::Forgetful => Some(Defect::Unusable),
+            Departure::Removed | Departure::Forgetful => Some(Defect::Unusable),
             Departure::Failed(_) => None,
         }
     }

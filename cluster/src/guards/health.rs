@@ -77,10 +77,9 @@ impl MemberHealth {
 }
 
 /// The outcome of the last probe of another member.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Debug)]
 pub enum PeerHealth {
     /// It has not answered, but may soon, or takes part over its own connections.
-    #[default]
     Unknown,
     /// It has not answered for a while.
     Absent,

@@ -34,9 +34,6 @@ pub struct PeerGreeting {
     pub peer_urls: Vec<String>,
     /// The sender's clock.
     pub wall_ms: u64,
-    /// The receiver was added and has never started.
-    #[serde(skip)]
-    pub is_to_unstarted: bool,
     /// The sender reads compressed values.
     #[serde(skip)]
     pub reads_compressed: bool,
@@ -129,7 +126,6 @@ impl PeerGreeting {
             to,
             edition: table.edition,
             peer_urls: table.members.get(&self.from).map(|row| row.peer_urls.clone()).unwrap_or_default(),
-            is_to_unstarted: expected.is_none(),
             claim: Some(Claim { token: Some(token.to_owned()), expected }),
             ..self.clone()
         }

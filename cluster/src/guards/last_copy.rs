@@ -35,19 +35,16 @@ pub struct SnapshotReceiver<'a> {
     pub dir: &'a Path,
 }
 
-/// A snapshot that is of use.
-#[derive(Debug)]
-pub struct AcceptedSnapshot<'a> {
-    receiver: SnapshotReceiver<'a>,
-    point: LogPoint,
-    /// It belongs to another history, and the receiver's files are in `diverged/`.
-    is_foreign: bool,
-}
-
-impl<'a> SnapshotReceiver<'a> {
-    /// Copies the files to `diverged/` if the snapshot is seen to lack one of their committed entries. `None` if it is
-    /// older than they are. Errors: `Io`, `NoSpace`, `Corrupt`.
-    pub fn accept(self, offer: SnapshotOffer) -> Result<Option<AcceptedSnapshot<'a>>, Error> {
+impl SnapshotReceiver<'_> {
+    /// Replaces the database file, once all pieces have arrived. False, and no piece is read, if the snapshot is older.
+    ///
+    /// Copies the files to `diverged/` first if the snapshot is seen to lack one of their committed entries.
+    /// Errors: those of the pieces and the files.
+    pub fn install(
+        self,
+        offer: SnapshotOffer,
+        pieces: impl Iterator<Item = Result<impl AsRef<[u8]>, Error>>,
+    ) -> Result<bool, Error> {
         let SnapshotReceiver { id, directory, store, fs, dir } = self;
         let offered = EntryName::of(&offer.point);
 
@@ -66,32 +63,25 @@ impl<'a> SnapshotReceiver<'a> {
             offered.index >= store.committed().0 || (is_continued && flushed.is_none())
         };
         if !is_of_use || !offer.point.table.members.contains_key(&id) {
-            return Ok(None);
+            return Ok(false);
         }
 
         if is_foreign {
-            let folder = keep_files(fs, dir, &format!("term-{}-entry-{}", own.term, own.index))?;
-            error!(path = %folder.display(), "the snapshot lacks writes of this member, so its files are copied first");
+            error!("the snapshot lacks writes of this member, so its files are copied to diverged/, which needs space");
+            keep_files(fs, dir, &format!("term-{}-entry-{}", own.term, own.index))?;
         }
-        Ok(Some(AcceptedSnapshot { receiver: self, point: offer.point, is_foreign }))
-    }
-}
-
-impl AcceptedSnapshot<'_> {
-    /// Replaces the database file, once all pieces have arrived. Errors: those of the pieces and the files.
-    pub fn install(self, pieces: impl Iterator<Item = Result<impl AsRef<[u8]>, Error>>) -> Result<(), Error> {
-        let AcceptedSnapshot { receiver: SnapshotReceiver { directory, store, .. }, point, is_foreign } = self;
 
         directory.receive(pieces, |position: Position| {
-            if position.0 != point.index {
-                let reason = format!("the state was announced for {}", point.index);
+            if position.0 != offered.index {
+                let reason = format!("the state was announced for {}", offered.index);
                 return Err(Error::LogMismatch { position, reason });
             }
 
             if is_foreign {
                 store.disown_at_once()?;
             }
-            store.go_on_from(point)
-        })
+            store.go_on_from(offer.point)
+        })?;
+        Ok(true)
     }
 }

@@ -184,7 +184,7 @@ fn only_a_member_without_a_usable_log_needs_a_new_id() {
         (Defect::of_keyspace(&Error::corrupt("base", "")), Defect::CorruptFile, false),
         (Defect::of_keyspace(&mismatch), Defect::Unusable, true),
         (Defect::of_departure(&Departure::Forgetful), Defect::Unusable, true),
-        (Defect::of_departure(&Departure::Removed), Defect::Removed, true),
+        (Defect::of_departure(&Departure::Removed), Defect::Unusable, true),
     ] {
         assert_eq!((found, defect.needs_new_id()), (Some(defect), needs_new_id));
     }

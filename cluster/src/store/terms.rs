@@ -24,6 +24,11 @@ impl EntryName {
     pub(crate) fn of(point: &LogPoint) -> EntryName {
         EntryName { term: point.term, index: point.index }
     }
+
+    /// True if no log can have both entries: terms never fall along a log.
+    pub(crate) fn excludes(self, other: EntryName) -> bool {
+        self.term != other.term && self.term.cmp(&other.term) != self.index.cmp(&other.index)
+    }
 }
 
 /// The newest terms of one history, without a gap.
@@ -66,13 +71,6 @@ impl TermEnds {
         let has_ended_before = later.is_some() && earlier.is_some_and(|end| end.index < entry.index);
 
         has_ended_before || earlier.into_iter().chain(later).any(|end| end.excludes(entry))
-    }
-}
-
-impl EntryName {
-    /// True if no log can have both entries: terms never fall along a log.
-    pub(crate) fn excludes(self, other: EntryName) -> bool {
-        self.term != other.term && self.term.cmp(&other.term) != self.index.cmp(&other.index)
     }
 }
 

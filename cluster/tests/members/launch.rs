@@ -119,10 +119,8 @@ impl OpenRecords {
     fn take(&self, StateCopy { offer, pieces }: StateCopy, disk: &SimFs) -> bool {
         let OpenRecords { directory, store, own } = self;
         let receiver = SnapshotReceiver { id: own.from, directory, store, fs: disk, dir: data_dir() };
-        let Some(accepted) = receiver.accept(offer).transpose() else { return false };
-
-        let received = accepted.and_then(|snapshot| snapshot.install(pieces.into_iter().map(Ok)));
-        received.inspect_err(|error| println!("member {} does not take a copy: {error}", own.from.0)).is_ok()
+        let received = receiver.install(offer, pieces.into_iter().map(Ok));
+        received.inspect_err(|error| println!("member {} does not take a copy: {error}", own.from.0)) == Ok(true)
     }
 }
 

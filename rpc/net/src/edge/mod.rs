@@ -17,6 +17,7 @@ mod listen;
 mod message_size;
 mod meter;
 mod origins;
+pub mod peer_urls;
 mod reply_budget;
 mod resolver;
 mod serve;

@@ -3,7 +3,6 @@
 mod member_ids;
 mod migrate;
 mod notes;
-mod peer_urls;
 mod protocol;
 mod running;
 mod settings;

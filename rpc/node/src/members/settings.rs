@@ -1,6 +1,7 @@
 //! The settings of a member, and the ids that follow from them.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use cluster::MemberTable;
@@ -8,7 +9,7 @@ use cluster::guards::identity::ServerIdentity;
 use cluster::start::MemberFlags;
 use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 pub use rpc_net::edge::PeerTrust;
-use rpc_net::edge::{Endpoint, Limits, TlsSettings};
+use rpc_net::edge::{Endpoint, Limits, Tls, TlsSettings};
 use storage::MemberId;
 
 /// The flags that decide between a single node and a member.
@@ -77,6 +78,12 @@ impl MemberSettings {
 
     pub(super) fn identity(&self) -> ServerIdentity {
         ServerIdentity { token: self.token.clone(), name: self.name.clone() }
+    }
+
+    /// Blocks. The error is one line.
+    pub(super) fn with_loaded_tls(&self) -> Result<MemberSettings, String> {
+        let rules = self.tls.clone().map(Tls::load).transpose()?.map(Arc::new);
+        Ok(MemberSettings { trust: PeerTrust { rules, ..self.trust.clone() }, ..self.clone() })
     }
 
     /// Within this time, a cluster that lists these URLs calls: a leader with each heartbeat, and without a leader

@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{PeerGreeting, SMALL_BYTES};
 
+/// Only 0.3.0 reads this one.
 const UNSTARTED: &str = "sternpost-to-unstarted";
 /// Lists the features of the database file that the sender reads. Without it, the sender gets a state without them.
 const FEATURES: &str = "sternpost-features";
@@ -28,7 +29,7 @@ pub struct Login {
 
 pub(in crate::members) fn write(mut request: Builder, greeting: &PeerGreeting, login: Option<&Login>) -> Builder {
     request = request.header(FEATURES, COMPRESSED_VALUES);
-    if greeting.is_to_unstarted {
+    if greeting.cluster != 0 && greeting.claim.as_ref().is_some_and(|claim| claim.expected.is_none()) {
         request = request.header(UNSTARTED, "true");
     }
     if let Some(claim) = &greeting.claim {
@@ -46,7 +47,6 @@ pub(in crate::members) fn write(mut request: Builder, greeting: &PeerGreeting, l
 /// Completes the greeting of the packet. `None` if a header is malformed.
 pub(super) fn read(headers: &HeaderMap, greeting: PeerGreeting) -> Option<(PeerGreeting, Option<Login>)> {
     let greeting = PeerGreeting {
-        is_to_unstarted: headers.contains_key(UNSTARTED),
         reads_compressed: headers.get_all(FEATURES).iter().any(|name| name == COMPRESSED_VALUES),
         claim: optional_packet(headers, CLAIM)?,
         incarnation: optional_packet(headers, INCARNATION)?,

@@ -1,7 +1,6 @@
 //! Gives the members' health to `HealthRules`, and carries out what they decide.
 
 use std::sync::Arc;
-use std::time::Instant;
 
 use cluster::guards::health::{FreeSpace, HealthAction, HealthRules, HealthTable, MemberHealth, Stall};
 use storage::log::Standing;
@@ -51,7 +50,6 @@ impl Membership {
     }
 
     pub(super) async fn follow_health_rules(self: Arc<Self>) {
-        let begun = Instant::now();
         let mut rules = HealthRules::default();
         let mut was_short = false;
         loop {
@@ -69,7 +67,7 @@ impl Membership {
                 if table.own.free_space != FreeSpace::Enough {
                     self.peers.hasten_probes();
                 }
-                rules.tick(begun.elapsed(), election, table)
+                rules.tick(self.started.elapsed(), election, table)
             });
             for action in actions {
                 // The Raft thread may be the one that hangs. The rules repeat an action that has had no effect.

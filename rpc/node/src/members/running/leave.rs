@@ -1,10 +1,9 @@
 //! A member with a corrupt row steps out for a snapshot transfer only with the leader's permission.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use cluster::guards::quorum::{LeaveDesk, LeaveRequest};
+use cluster::guards::quorum::LeaveRequest;
 use futures_util::future::join_all;
-use parking_lot::Mutex;
 use storage::MemberId;
 use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
@@ -14,19 +13,6 @@ use crate::members::protocol::{PeerAnswer, PeerQuestion};
 
 /// How long a member asks before its log says that it waits.
 const QUIET_FOR: Duration = Duration::from_secs(30);
-
-/// The leader's side.
-#[derive(Debug)]
-pub(in crate::members) struct Leaves {
-    desk: Mutex<LeaveDesk>,
-    opened: Instant,
-}
-
-impl Leaves {
-    pub(in crate::members) fn new() -> Leaves {
-        Leaves { desk: Mutex::default(), opened: Instant::now() }
-    }
-}
 
 impl Membership {
     /// Resolves when this member may step out, and does not lead.
@@ -57,14 +43,14 @@ impl Membership {
 
     pub(super) async fn grant_leave(&self, from: MemberId) -> bool {
         // The time comes first: an answer to a probe may be older than the departure that a later time implies.
-        let now = self.leaves.opened.elapsed();
+        let now = self.started.elapsed();
         join_all(self.others().into_iter().map(|id| self.peers.probe(id))).await;
 
         let is_granted = self.with_health_table(|health| {
             let request =
                 LeaveRequest { from, term: health.standing.term, now, election: self.peers.settings.election };
             health.standing.leader == Some(self.id())
-                && self.leaves.desk.lock().grant(request, health.members, |id| health.is_healthy(id))
+                && self.leave_desk.lock().grant(request, health.members, |id| health.is_healthy(id))
         });
         if is_granted {
             info!(member = self.peers.label(from), "a member may step out to fetch a snapshot");

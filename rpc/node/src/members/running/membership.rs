@@ -2,14 +2,16 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use cluster::guards::defect::store_departure;
 use cluster::guards::health::Stall;
+use cluster::guards::quorum::LeaveDesk;
 use cluster::{
     ChangeRefusal, ClusterHandle, ClusterView, Departure, LOG_VERSION, MemberChange, MemberTable, Publication,
     TICKS_PER_HEARTBEAT,
 };
+use parking_lot::Mutex;
 use rpc_wire::status;
 use storage::fs::RealFs;
 use storage::log::Standing;
@@ -19,7 +21,6 @@ use tokio::time::{MissedTickBehavior, sleep, timeout};
 use tonic::Status;
 use tracing::{error, info, warn};
 
-use super::leave::Leaves;
 use super::pulse::Pulse;
 use super::readiness::Readiness;
 use super::state_comparison::Progress;
@@ -44,7 +45,8 @@ pub struct Membership {
     pub(in crate::members) server: Arc<ServerState>,
     pub(in crate::members) dir: PathBuf,
     pub(in crate::members) pulse: Pulse,
-    pub(in crate::members) leaves: Leaves,
+    pub(in crate::members) leave_desk: Mutex<LeaveDesk>,
+    pub(in crate::members) started: Instant,
     /// Only an operator clears NOSPACE.
     pub(in crate::members) has_sticky_alarms: bool,
     pub(in crate::members) stall: watch::Sender<Option<Stall>>,

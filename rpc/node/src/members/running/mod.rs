@@ -9,7 +9,7 @@ pub(super) mod growth;
 mod hash_comparison;
 mod health;
 mod lease_checkpoints;
-pub(super) mod leave;
+mod leave;
 mod logins;
 pub(super) mod membership;
 pub(super) mod node;

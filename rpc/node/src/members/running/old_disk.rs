@@ -10,6 +10,7 @@ use tokio::time::sleep;
 use tracing::{error, warn};
 
 use super::membership::Membership;
+use crate::members::notes::DirectoryNote;
 use crate::members::transport::outsider::{ClusterSight, Occupant, Outsider};
 
 static CALLED_REMOVED: RareLine = RareLine::new();
@@ -40,9 +41,11 @@ impl Membership {
         let listed: Vec<_> = settings.initial_cluster.iter().filter(|(name, _)| **name != settings.name).collect();
         loop {
             self.leaderless().await;
+            let overruled = DirectoryNote::Overruled.read_ids(&self.dir).unwrap_or_default();
             let sights = join_all(listed.iter().map(|(_, urls)| self.sight_at(urls))).await;
-            let says_removed =
-                |sight: &&ClusterSight| sight.leader.is_some() && sight.table.removed.contains(&self.id());
+            let says_removed = |sight: &&ClusterSight| {
+                sight.leader.is_some_and(|id| !overruled.contains(&id)) && sight.table.removed.contains(&self.id())
+            };
             let witnesses = sights.iter().flatten().filter(says_removed).count();
 
             if 2 * witnesses > settings.initial_cluster.len() && self.standing().leader.is_none() {

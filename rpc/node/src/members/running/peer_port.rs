@@ -7,7 +7,7 @@ use std::time::Duration;
 use axum::body::Body;
 use cluster::guards::identity::{Kinship, ServerIdentity};
 use cluster::{MemberTable, packet};
-use rpc_net::edge::{self, Tls};
+use rpc_net::edge;
 use storage::data_dir::{Entry, directory_id};
 use storage::fs::RealFs;
 use storage::{Keyspace, MemberId};
@@ -60,14 +60,13 @@ impl PeerPort {
             return Err("--listen-peer-urls is empty".to_owned());
         }
         let listeners = Handle::current().block_on(edge::bind(&settings.listen))?;
-        let tls = settings.tls.clone().map(Tls::load).transpose()?.map(Arc::new);
         let state = Arc::new(PortState {
             identity: settings.identity(),
             founder: settings.founder_id(&settings.peer_urls),
             node: OnceLock::new(),
             displaced: watch::Sender::default(),
         });
-        let listener = PeerListener::serve(listeners, tls, settings.limits.clone(), Arc::clone(&state));
+        let listener = PeerListener::serve(listeners, &settings.with_loaded_tls()?, Arc::clone(&state));
         Ok(PeerPort { state, listener })
     }
 

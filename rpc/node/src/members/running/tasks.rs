@@ -2,10 +2,12 @@
 
 use std::sync::Arc;
 
+use rpc_net::edge::Listener;
 use storage::fs::FileSystem;
 use tokio::task::JoinSet;
 
 use super::membership::Membership;
+use super::peer_server::MemberHandler;
 use crate::members::start::remains::{expire_remains, report_diverged};
 use crate::members::transport::listener::PeerListener;
 
@@ -13,7 +15,8 @@ use crate::members::transport::listener::PeerListener;
 pub(in crate::members) fn start(
     member: &Arc<Membership>,
     fs: &Arc<dyn FileSystem>,
-    listen: impl FnOnce() -> PeerListener,
+    sockets: Vec<Listener>,
+    handler: MemberHandler,
 ) {
     let own = || Arc::clone(member);
     let settings = &member.peers.settings;
@@ -41,7 +44,7 @@ pub(in crate::members) fn start(
     }
 
     let member = own();
-    let listener = listen();
+    let listener = PeerListener::serve(sockets, settings, Arc::new(handler));
     tokio::spawn(async move {
         let _owned = (tasks, listener);
         member.pulse.keep_beating().await;

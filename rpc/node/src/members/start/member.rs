@@ -1,10 +1,12 @@
 //! The start of a member: its directory, raft, its keyspace and its peer URLs; and the way back to a single node.
 
 use std::sync::Arc;
+use std::time::Instant;
 
 use cluster::guards::defect::Defect;
 use cluster::{ClusterHandle, NodeSettings, SharedLog, TICKS_PER_HEARTBEAT};
-use rpc_net::edge::{self, Tls};
+use parking_lot::Mutex;
+use rpc_net::edge;
 use storage::data_dir::{Contents, DirState};
 use storage::{Environment, Error, LogId, MemberDirectory};
 use tokio::runtime::Handle;
@@ -17,7 +19,6 @@ use super::progress::StartStage;
 use crate::auth::Tokens;
 use crate::members::notes::DirectoryNote;
 use crate::members::running::displacement::Tenant;
-use crate::members::running::leave::Leaves;
 use crate::members::running::membership::Membership;
 use crate::members::running::peer_server::MemberHandler;
 use crate::members::running::pulse::Pulse;
@@ -26,7 +27,6 @@ use crate::members::running::tasks;
 use crate::members::settings::MemberSettings;
 use crate::members::start_error::StartError;
 use crate::members::transport::cluster_clock::ClusterClock;
-use crate::members::transport::listener::PeerListener;
 use crate::members::transport::peers::Peers;
 use crate::metrics::Role;
 
@@ -59,7 +59,12 @@ pub(in crate::members) fn lock(
 
     // A port in use must not leave a founded cluster or certificates behind. Others would wait at a port that is not served yet.
     drop(bind(settings)?);
-    settings.trust.rules = load_tls(settings).map_err(StartError::Refused)?;
+    if !settings.has_mutual_tls() {
+        warn!("peer URLs without mutual TLS: everybody who reaches them can read and write everything");
+    }
+    if settings.tls.is_some() {
+        *settings = settings.trust.config().and_then(|_| settings.with_loaded_tls()).map_err(StartError::Refused)?;
+    }
 
     let mut records = OpenRecords::open_beside_corruption(directory, defect.filter(|defect| !defect.needs_new_id()))?;
     check_owner(&records, settings)?;
@@ -116,7 +121,8 @@ pub(in crate::members) fn serve(
         stall: watch::Sender::default(),
         readiness: watch::Sender::new(Readiness::Starting),
         pulse: Pulse::new(),
-        leaves: Leaves::new(),
+        leave_desk: Mutex::default(),
+        started: Instant::now(),
         has_sticky_alarms: options.sticky_no_space,
         hash,
     });
@@ -127,9 +133,7 @@ pub(in crate::members) fn serve(
 
     let tenant = Arc::new(Tenant::new(&member.keyspace, &dir, member.peers.settings.identity()));
     let handler = MemberHandler { member: Arc::clone(&member), tenant };
-    let MemberSettings { trust, limits, .. } = &member.peers.settings;
-    let listen = || PeerListener::serve(listeners, trust.rules.clone(), limits.clone(), Arc::new(handler));
-    tasks::start(&member, &environment.fs, listen);
+    tasks::start(&member, &environment.fs, listeners, handler);
     Ok(member)
 }
 
@@ -167,15 +171,6 @@ fn check_conversion(settings: &MemberSettings) -> Result<(), StartError> {
 
 fn bind(settings: &MemberSettings) -> Result<Vec<edge::Listener>, StartError> {
     Handle::current().block_on(edge::bind(&settings.listen)).map_err(StartError::Refused)
-}
-
-fn load_tls(settings: &MemberSettings) -> Result<Option<Arc<Tls>>, String> {
-    if !settings.has_mutual_tls() {
-        warn!("peer URLs without mutual TLS: everybody who reaches them can read and write everything");
-    }
-    let Some(tls) = settings.tls.clone() else { return Ok(None) };
-    settings.trust.config()?;
-    Tls::load(tls).map(|tls| Some(Arc::new(tls)))
 }
 
 /// Turns the last member of a cluster into a single node; with `--force-new-cluster` any member. Blocks.

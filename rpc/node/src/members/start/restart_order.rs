@@ -104,7 +104,7 @@ impl NodeFlags {
         let can_help = match order.defect {
             Defect::Behind | Defect::CorruptRows => true,
             Defect::CorruptFile => !is_forced(),
-            Defect::Unusable | Defect::Removed => can_replace(),
+            Defect::Unusable => can_replace(),
         };
         can_help.then_some(order)
     }

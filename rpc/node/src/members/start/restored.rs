@@ -10,8 +10,8 @@ use std::time::Duration;
 use cluster::{MemberTable, RaftStore};
 use storage::{Digest, Environment, Error, MemberDirectory, MemberId, Options};
 
-use crate::members::peer_urls;
 use crate::members::settings::{cluster_id, founder_id, short_hash};
+use rpc_net::edge::peer_urls;
 
 /// One founder of a cluster that begins with restored data.
 #[derive(Clone, Debug)]

@@ -19,31 +19,24 @@ use tonic::transport::{Channel, Endpoint};
 use tower::ServiceExt;
 
 use super::dial_error::DialError;
-use crate::members::protocol::{Lane, Login, MEDIA_TYPE, PATH, PacketStream, PeerGreeting, PeerQuestion, headers};
+use crate::members::protocol::{
+    LARGE_BYTES, Lane, Login, MEDIA_TYPE, PATH, PacketStream, PeerAnswer, PeerGreeting, PeerQuestion, headers,
+};
 use crate::members::settings::{MemberSettings, PeerTrust};
 
 /// A connection that is made when it is needed, and again after it broke. A silent one breaks after three election
 /// timeouts: TCP alone would take minutes to find a healed network. Errors are one line.
-pub(in crate::members) fn channel(url: &str, settings: &MemberSettings) -> Result<Channel, String> {
-    channel_on(TokioExecutor::new(), url, settings, Lane::Signals)
-}
-
-/// The same for somebody who has no settings of a member.
-pub(super) fn channel_with(url: &str, trust: &PeerTrust, election: Duration) -> Result<Channel, String> {
-    connect(TokioExecutor::new(), url, trust, election, Lane::Signals)
-}
-
-/// The same for a lane, with another place for its tasks.
-pub(in crate::members) fn channel_on(
-    tasks: impl Executor<BoxFuture<'static, ()>> + Send + Sync + 'static,
+pub(in crate::members) fn channel(
     url: &str,
-    settings: &MemberSettings,
+    trust: &PeerTrust,
+    election: Duration,
     lane: Lane,
 ) -> Result<Channel, String> {
-    connect(tasks, url, &settings.trust, settings.election, lane)
+    channel_on(TokioExecutor::new(), url, trust, election, lane)
 }
 
-fn connect(
+/// The same with another place for its tasks.
+pub(super) fn channel_on(
     tasks: impl Executor<BoxFuture<'static, ()>> + Send + Sync + 'static,
     url: &str,
     trust: &PeerTrust,
@@ -103,22 +96,23 @@ pub(in crate::members) fn silence_max(settings: &MemberSettings) -> Duration {
     6 * settings.election.max(Duration::from_secs(1))
 }
 
-/// Sends a question and the packets of `more`; returns when the answer begins.
-pub(in crate::members) async fn call(
+/// Sends a question, and waits for the first packet of the answer.
+pub(in crate::members) async fn ask(
     channel: Channel,
     greeting: PeerGreeting,
     question: &PeerQuestion,
-    more: impl Stream<Item = Vec<u8>> + Send + 'static,
-) -> Result<PacketStream, DialError> {
-    call_as(None, channel, greeting, question, more).await
+    login: Option<&Login>,
+) -> Result<(PeerAnswer, PacketStream), DialError> {
+    let mut rest = call(channel, greeting, question, login, stream::empty()).await?;
+    Ok((rest.next(LARGE_BYTES).await?, rest))
 }
 
-/// The same in the name of a user.
-pub(super) async fn call_as(
-    login: Option<&Login>,
+/// Sends a question and the packets of `more`; returns when the answer begins.
+pub(super) async fn call(
     channel: Channel,
     greeting: PeerGreeting,
     question: &PeerQuestion,
+    login: Option<&Login>,
     more: impl Stream<Item = Vec<u8>> + Send + 'static,
 ) -> Result<PacketStream, DialError> {
     let request = headers::write(Request::post(PATH).header(CONTENT_TYPE, MEDIA_TYPE), &greeting, login);

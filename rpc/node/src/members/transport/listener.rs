@@ -8,11 +8,12 @@ use axum::body::Body;
 use axum::response::IntoResponse;
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, Request, StatusCode};
-use rpc_net::edge::{self, Doors, Limits, Listener, Tls};
+use rpc_net::edge::{self, Doors, Listener};
 use tokio::sync::watch;
 use tokio::time::timeout;
 
 use crate::members::protocol::{MEDIA_TYPE, PATH, PeerGreeting, PeerRequest, etcd_call};
+use crate::members::settings::MemberSettings;
 
 /// How long closing waits for connections. The ports are free at its beginning.
 const CLOSE_TIMEOUT: Duration = Duration::from_millis(500);
@@ -36,10 +37,9 @@ impl PeerListener {
     /// Needs a runtime.
     pub(in crate::members) fn serve(
         sockets: Vec<Listener>,
-        tls: Option<Arc<Tls>>,
-        limits: Limits,
+        settings: &MemberSettings,
         handler: Arc<impl PeerHandler>,
-    ) -> PeerListener {
+    ) -> Self {
         let called = Arc::clone(&handler);
         let hear_etcd = move |headers: HeaderMap| async move {
             if let Some(caller) = etcd_call::greeting(&headers) {
@@ -58,7 +58,8 @@ impl PeerListener {
             .route(etcd_call::STREAM_PATHS, axum::routing::get(hear_etcd));
 
         let (stop, stopped) = watch::channel(false);
-        tokio::spawn(edge::serve(sockets, Doors::for_members(routes), tls, limits, stopped));
+        let doors = Doors::for_members(routes);
+        tokio::spawn(edge::serve(sockets, doors, settings.trust.rules.clone(), settings.limits.clone(), stopped));
         PeerListener { stop }
     }
 

@@ -4,15 +4,14 @@ use std::time::Duration;
 
 use cluster::MemberTable;
 use cluster::guards::identity::Claim;
-use futures_util::stream;
 use storage::MemberId;
 use tokio::time::timeout;
 
 use super::dial;
 use super::dial_error::DialError;
 use crate::members::protocol::{
-    ChangedCluster, LARGE_BYTES, Login, PeerAnswer, PeerGreeting, PeerQuestion, RejoinAnswer, RejoinQuestion,
-    SeatChange, Vacancy,
+    ChangedCluster, Lane, Login, PeerAnswer, PeerGreeting, PeerQuestion, RejoinAnswer, RejoinQuestion, SeatChange,
+    Vacancy,
 };
 use crate::members::settings::{MemberSettings, PeerTrust};
 
@@ -148,11 +147,8 @@ impl<'a> Outsider<'a> {
         let mut outcome = Err(DialError::Other("it has no URL".to_owned()));
         for url in urls {
             let call = async {
-                let channel = dial::channel_with(url, self.trust, self.election)?;
-                Ok(dial::call_as(login, channel, greeting.clone(), question, stream::empty())
-                    .await?
-                    .next(LARGE_BYTES)
-                    .await?)
+                let channel = dial::channel(url, self.trust, self.election, Lane::Signals)?;
+                Ok(dial::ask(channel, greeting.clone(), question, login).await?.0)
             };
             outcome = timeout(patience, call).await.unwrap_or(Err(DialError::TimedOut));
             if outcome.is_ok() {

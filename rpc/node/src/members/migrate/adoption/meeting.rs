@@ -1,11 +1,8 @@
 //! The members of an etcd ask each other how far their logs go, until it is this member's turn.
 
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
-use futures_util::stream;
-use rpc_net::edge::Tls;
 use storage::MemberId;
 use tokio::runtime::Handle;
 use tokio::time::timeout;
@@ -15,7 +12,7 @@ use super::etcd_member::EtcdMember;
 use super::rule::{self, MemberStates, NextStep};
 use super::waiting_port::WaitingPort;
 use crate::members::migrate::etcd_files::EntryId;
-use crate::members::protocol::{AdoptionState, PeerAnswer, PeerGreeting, PeerQuestion, PeerRefusal, SMALL_BYTES};
+use crate::members::protocol::{AdoptionState, Lane, PeerAnswer, PeerGreeting, PeerQuestion, PeerRefusal};
 use crate::members::settings::MemberSettings;
 use crate::members::start::progress::{StartProgress, StartStage};
 use crate::members::start_error::StartError;
@@ -64,9 +61,7 @@ impl<'a> Meeting<'a> {
         progress: &'a StartProgress,
         flaw: Option<String>,
     ) -> Result<Meeting<'a>, StartError> {
-        let mut settings = settings.clone();
-        let tls = settings.tls.clone().map(Tls::load).transpose().map_err(StartError::Refused)?;
-        settings.trust.rules = tls.map(Arc::new);
+        let settings = settings.with_loaded_tls().map_err(StartError::Refused)?;
         let port = WaitingPort::open(etcd, &settings, flaw).map_err(StartError::Refused)?;
         Ok(Meeting { settings, etcd, progress, port, retry_at: Instant::now(), retry_pause: RETRY_PAUSE_MIN })
     }
@@ -208,7 +203,7 @@ impl<'a> Meeting<'a> {
     async fn ask(&self, to: MemberId, url: &str) -> Result<PeerAnswer, DialError> {
         let log = &self.etcd.log;
         let greeting = PeerGreeting { cluster: log.cluster, from: log.member, to, ..PeerGreeting::default() };
-        let channel = dial::channel(url, &self.settings)?;
-        Ok(dial::call(channel, greeting, &PeerQuestion::Adoption, stream::empty()).await?.next(SMALL_BYTES).await?)
+        let channel = dial::channel(url, &self.settings.trust, self.settings.election, Lane::Signals)?;
+        Ok(dial::ask(channel, greeting, &PeerQuestion::Adoption, None).await?.0)
     }
 }

@@ -46,9 +46,7 @@ impl WaitingPort {
             standing,
             is_silent: false.into(),
         });
-        let listener =
-            PeerListener::serve(listeners, settings.trust.rules.clone(), settings.limits.clone(), member.clone());
-        Ok(WaitingPort { listener, member })
+        Ok(WaitingPort { listener: PeerListener::serve(listeners, settings, member.clone()), member })
     }
 
     /// Tells later callers whom this member can call.

@@ -11,7 +11,7 @@ use storage::data_dir::DivergedFiles;
 use storage::fs::RealFs;
 use tracing::{info, warn};
 
-use super::inquiry::{ClusterReport, OfOneUrl, PeerAddress, PeerReply, within};
+use super::inquiry::{OfOneUrl, PeerAddress, PeerReply, within};
 use super::{Bootstrap, OpenRecords};
 use crate::members::protocol::{LARGE_BYTES, PacketStream, PeerAnswer, PeerQuestion};
 use crate::members::start::progress::StartStage;
@@ -19,6 +19,7 @@ use crate::members::start::restart_order::RestartOrder;
 use crate::members::start_error::StartError;
 use crate::members::transport::dial;
 use crate::members::transport::dial_error::DialError;
+use crate::members::transport::outsider::ClusterSight;
 
 /// How long a member without a usable state asks for one before it gives up, and how long each piece may take.
 pub(super) const FETCH_PATIENCE: Duration = Duration::from_secs(60);
@@ -68,7 +69,7 @@ impl Bootstrap<'_> {
         patience: Duration,
     ) -> Result<(), StartError> {
         let begun = Instant::now();
-        let mut known = ClusterReport { cluster: self.records.own.cluster, leader: None, table };
+        let mut known = ClusterSight { id: self.records.own.cluster, leader: None, table };
         let mut failures = 0;
         loop {
             self.progress.enter(StartStage::Inquiring);
@@ -109,7 +110,7 @@ impl Bootstrap<'_> {
     }
 
     /// Learns the leader and the newest table. Members that have moved or were replaced are found through the flags and `heard_urls`.
-    fn survey(&self, known: &mut ClusterReport, heard_urls: &[String]) -> Result<(), StartError> {
+    fn survey(&self, known: &mut ClusterSight, heard_urls: &[String]) -> Result<(), StartError> {
         let inquiry = self.inquiry();
         let others = inquiry.others(&known.table);
         let mut reports = Vec::new();
@@ -122,7 +123,7 @@ impl Bootstrap<'_> {
         }
         known.leader = None;
         for report in reports {
-            if report.cluster == known.cluster && report.table.may_follow(&known.table) {
+            if report.id == known.id && report.table.may_follow(&known.table) {
                 known.leader = report.leader.or(known.leader);
                 known.table = report.table;
             }
@@ -178,19 +179,14 @@ impl Bootstrap<'_> {
 
         let OpenRecords { directory, store, own, .. } = &*self.records;
         let receiver = SnapshotReceiver { id: own.from, directory, store, fs: &RealFs, dir: self.dir };
-        let accepted = receiver.accept(SnapshotOffer { point, terms }).map_err(|error| {
-            format!(
-                "its state lacks writes of this member, whose files cannot be copied to diverged/: {error}; \
-                 enlarge the volume, or save the directory elsewhere and replace this member"
-            )
-        })?;
-        let snapshot = accepted.ok_or_else(|| DialError::Other(NO_NEWER_STATE.to_owned()))?;
 
-        info!(from, position, "copying the state of another member");
         let mut rest = reply.rest;
         let mut logged = Instant::now();
         let mut bytes = 0;
         let pieces = std::iter::repeat_with(|| {
+            if bytes == 0 {
+                info!(from, position, "copying the state of another member");
+            }
             self.progress.enter(StartStage::Copying { bytes });
             self.metrics.peers.set_copying(Some(bytes));
             if logged.elapsed() >= PROGRESS_INTERVAL {
@@ -209,10 +205,11 @@ impl Bootstrap<'_> {
             }
         });
 
-        let received = match snapshot.install(pieces) {
+        let received = match receiver.install(SnapshotOffer { point, terms }, pieces) {
+            Ok(false) => return Err(DialError::Other(NO_NEWER_STATE.to_owned())),
             // A copy needs a little more room than the state has bytes.
             Err(Error::NoSpace) => directory.remove_orphaned_values().and(Err(Error::NoSpace)),
-            other => other,
+            other => other.map(drop),
         };
         let received = received.inspect_err(|error| warn!(from, %error, "the copy of the state has failed"));
         received.map_err(|error| DialError::Other(error.to_string()))

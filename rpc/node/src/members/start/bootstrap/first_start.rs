@@ -13,12 +13,12 @@ use super::fetch::FETCH_PATIENCE;
 use super::inquiry::{PeerAddress, PeerReply};
 use super::running_etcd::runs_etcd;
 use crate::members::notes::DirectoryNote;
-use crate::members::peer_urls::{self, LOOKUP_PATIENCE};
 use crate::members::protocol::{PeerAnswer, PeerQuestion, PeerRefusal};
 use crate::members::settings::{MemberSettings, cluster_id};
 use crate::members::start::progress::StartStage;
 use crate::members::start_error::StartError;
 use crate::members::transport::dial_error::DialError;
+use rpc_net::edge::peer_urls::{self, LOOKUP_PATIENCE};
 
 /// Refuses to convert a single node with the flags of several members.
 pub(in crate::members) fn check_alone(settings: &MemberSettings) -> Result<(), StartError> {
@@ -44,7 +44,6 @@ impl Bootstrap<'_> {
     ) -> Result<(), StartError> {
         assert!(!self.records.directory.is_member(), "a member has its ids");
         self.progress.set_has_colleagues(self.settings.initial_cluster.len() > 1);
-        // The terms of a new cluster begin anew.
         begin(self)?;
 
         if self.settings.force_new_cluster {
@@ -111,6 +110,19 @@ impl Bootstrap<'_> {
         })
     }
 
+    /// Takes the seat that `--rejoin` has found.
+    pub(super) fn take_seat(&mut self) -> Result<(), StartError> {
+        let seat = self.settings.seat.clone().expect("an earlier step has found it");
+        self.records.own.cluster = seat.cluster;
+        self.records.own.from = seat.id;
+        self.progress.set_has_colleagues(seat.table.members.len() > 1);
+        // A table that has never changed is that of the founders, whose log begins empty.
+        if seat.table.edition == 0 {
+            return Ok(self.records.store.found(Position(0), seat.table)?);
+        }
+        self.fetch(seat.table, &[], FETCH_PATIENCE)
+    }
+
     pub(super) fn convert(&self) -> Result<(), StartError> {
         check_alone(self.settings)?;
         let mut table = MemberTable::founding([(self.records.own.from, self.settings.peer_urls.clone())]);
@@ -142,7 +154,7 @@ impl Bootstrap<'_> {
             }
 
             if let Some(id) = self.own_id(&report.table) {
-                self.records.own.cluster = report.cluster;
+                self.records.own.cluster = report.id;
                 self.records.own.from = id;
                 self.progress.set_has_colleagues(true);
                 return self.fetch(report.table, &[], FETCH_PATIENCE);

@@ -5,18 +5,17 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use cluster::MemberTable;
-use futures_util::stream;
-use hyper_util::rt::TokioExecutor;
 use storage::MemberId;
 use tokio::runtime::Handle;
 use tokio::time::timeout;
 
 use crate::members::notes::DirectoryNote;
-use crate::members::protocol::{LARGE_BYTES, Lane, PacketStream, PeerAnswer, PeerGreeting, PeerQuestion};
+use crate::members::protocol::{Lane, PacketStream, PeerAnswer, PeerGreeting, PeerQuestion};
 use crate::members::settings::MemberSettings;
 use crate::members::start_error::StartError;
 use crate::members::transport::dial;
 use crate::members::transport::dial_error::DialError;
+use crate::members::transport::outsider::ClusterSight;
 
 /// Asks in the name of one member. Its methods block, and need a runtime.
 pub(in crate::members) struct Inquiry<'a> {
@@ -39,13 +38,6 @@ pub(super) struct PeerReply {
     pub(super) rest: PacketStream,
 }
 
-/// A cluster as one of its members describes it.
-pub(super) struct ClusterReport {
-    pub(super) cluster: u64,
-    pub(super) leader: Option<MemberId>,
-    pub(super) table: MemberTable,
-}
-
 /// The error concerns one URL alone.
 pub(super) type OfOneUrl<T> = Result<T, DialError>;
 
@@ -58,9 +50,9 @@ impl PeerReply {
         })
     }
 
-    fn into_report(self) -> OfOneUrl<ClusterReport> {
+    fn into_report(self) -> OfOneUrl<ClusterSight> {
         match self.first {
-            PeerAnswer::Members { cluster, leader, table } => Ok(ClusterReport { cluster, leader, table }),
+            PeerAnswer::Members { cluster, leader, table } => Ok(ClusterSight { id: cluster, leader, table }),
             _ => Err(self.complaint()),
         }
     }
@@ -95,12 +87,12 @@ impl Inquiry<'_> {
     }
 
     /// Asks a member of this cluster for its table. Errors: as `ask`.
-    pub(super) fn report_of(&self, member: &PeerAddress) -> Result<OfOneUrl<ClusterReport>, StartError> {
+    pub(super) fn report_of(&self, member: &PeerAddress) -> Result<OfOneUrl<ClusterSight>, StartError> {
         Ok(self.ask(member, &PeerQuestion::Members, self.settings.election)?.and_then(PeerReply::into_report))
     }
 
     /// Asks whichever member answers at a URL for its table. It may belong to any cluster.
-    pub(super) fn report_at(&self, url: &str) -> OfOneUrl<ClusterReport> {
+    pub(super) fn report_at(&self, url: &str) -> OfOneUrl<ClusterSight> {
         self.call(url, PeerGreeting::default(), &PeerQuestion::Members, 3 * self.settings.election)?.into_report()
     }
 
@@ -114,9 +106,8 @@ impl Inquiry<'_> {
         // The answer to a ping waits behind a snapshot, as it does behind entries.
         let lane = if matches!(question, PeerQuestion::State) { Lane::Entries } else { Lane::Signals };
         within(patience, async {
-            let channel = dial::channel_on(TokioExecutor::new(), url, self.settings, lane)?;
-            let mut rest = dial::call(channel, greeting, question, stream::empty()).await?;
-            Ok(PeerReply { first: rest.next(LARGE_BYTES).await?, rest })
+            let channel = dial::channel(url, &self.settings.trust, self.settings.election, lane)?;
+            dial::ask(channel, greeting, question, None).await.map(|(first, rest)| PeerReply { first, rest })
         })
     }
 }

@@ -5,7 +5,6 @@ mod first_start;
 mod force;
 mod inquiry;
 mod running_etcd;
-mod seat;
 
 use std::path::Path;
 

@@ -1,11 +1,9 @@
 //! The start of a server with an empty or unfit directory: it asks the others until it has a seat.
 
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use cluster::guards::defect::Defect;
 use futures_util::future::join_all;
-use rpc_net::edge::Tls;
 use rpc_wire::notice::AFTER_DAMAGE;
 use storage::data_dir::{Contents, DirState, Entry, remains_of_store};
 use storage::{Error, MemberDirectory, MemberId};
@@ -50,7 +48,7 @@ pub(in crate::members) fn replace(
     opening.progress.enter(StartStage::Pausing);
     std::thread::sleep(pause);
 
-    let FoundSeat { seat, .. } = search(opening, settings, environment.entropy.next_u64(), Some(order.reason))?;
+    let (seat, _) = search(opening, settings, environment.entropy.next_u64(), Some(order.reason))?;
     remains::set_aside(environment.fs.as_ref(), dir)?;
     Ok(seat)
 }
@@ -63,10 +61,10 @@ pub(in crate::members) fn find_seat(opening: &Opening, settings: &MemberSettings
     // The directory keeps this random id until it is a member's, so a restart loses no seat.
     let directory = MemberDirectory::lock(dir, opening.options.clone(), environment)?;
     let (_, MemberId(seed)) = directory.ids();
-    let found = search(opening, settings, seed, None)?;
-    match settings.bootstrap_refusal.clone().filter(|_| found.founds) {
+    let (seat, founds) = search(opening, settings, seed, None)?;
+    match settings.bootstrap_refusal.clone().filter(|_| founds) {
         Some(why) => Err(StartError::BesideFormerStore(why)),
-        None => Ok(found.seat),
+        None => Ok(seat),
     }
 }
 
@@ -88,11 +86,8 @@ fn check_own_entry(settings: &MemberSettings) -> Result<(), StartError> {
     )))
 }
 
-struct FoundSeat {
-    seat: Seat,
-    /// True if all members are empty.
-    founds: bool,
-}
+/// A seat, and true if it founds a cluster of empty members.
+type FoundSeat = (Seat, bool);
 
 /// Serves the peer URLs until there is a seat. `unfit` is the reason why the directory cannot go on, if it has data.
 fn search(
@@ -105,8 +100,7 @@ fn search(
     opening.state.metrics.peers.set_role(Role::Starting);
     opening.progress.set_has_colleagues(settings.initial_cluster.len() > 1);
     opening.progress.enter(StartStage::Inquiring);
-    let mut settings = settings.clone();
-    settings.trust.rules = settings.tls.clone().map(Tls::load).transpose().map_err(StartError::Refused)?.map(Arc::new);
+    let settings = settings.with_loaded_tls().map_err(StartError::Refused)?;
     let objection = match &unfit {
         Some(reason) => Some(format!("it has a data directory that cannot go on: {reason}")),
         None if settings.joins => Some("it has --initial-cluster-state=existing".to_owned()),
@@ -190,7 +184,7 @@ impl SeatSearch<'_> {
             Choice::Found(seat) => {
                 self.port.expectation().map_or(Ok(()), Err)?;
                 info!(members = seat.table.members.len(), "all members are empty, and this one founds the cluster");
-                return Ok(FoundSeat { seat, founds: true });
+                return Ok((seat, true));
             }
             Choice::Take(seat) => seat,
             Choice::TakeIfUnheard { cluster, old, .. } if self.is_unheard(&cluster, old).await => {
@@ -204,7 +198,7 @@ impl SeatSearch<'_> {
                 Seat { cluster: cluster.id, id: new, table: changed.table }
             }
         };
-        Ok(FoundSeat { seat, founds: false })
+        Ok((seat, false))
     }
 
     /// True if the leader knows of no directory that has run as this learner. It would refuse the greeting otherwise.

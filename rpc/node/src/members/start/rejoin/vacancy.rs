@@ -37,8 +37,7 @@ impl VacantPort {
     pub(super) async fn open(settings: &MemberSettings, own: Vacancy) -> Result<VacantPort, String> {
         let listeners = edge::bind(&settings.listen).await?;
         let desk = Arc::new(VacantDesk { own, identity: settings.identity(), callers: Mutex::default() });
-        let tls = settings.trust.rules.clone();
-        let listener = PeerListener::serve(listeners, tls, settings.limits.clone(), Arc::clone(&desk));
+        let listener = PeerListener::serve(listeners, settings, Arc::clone(&desk));
         Ok(VacantPort { desk, listener, opened: Instant::now(), silence: settings.call_wait() })
     }
 

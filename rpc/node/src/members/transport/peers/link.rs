@@ -139,8 +139,8 @@ impl Peers {
             });
             std::future::ready(bytes.inspect(|bytes| sent.inc_by(bytes.len() as u64)))
         });
-        let channel = dial::channel_on(tasks, &url, &self.settings, lane)?;
-        let mut answers = dial::call(channel, greeting, &PeerQuestion::Messages, packets).await?;
+        let channel = dial::channel_on(tasks, &url, &self.settings.trust, self.settings.election, lane)?;
+        let mut answers = dial::call(channel, greeting, &PeerQuestion::Messages, None, packets).await?;
 
         // A receiver of 0.3.0 or earlier gives no signs of life, so the first answer has no deadline.
         let mut answer = answers.next(LARGE_BYTES).await?;

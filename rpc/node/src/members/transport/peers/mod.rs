@@ -14,7 +14,6 @@ use cluster::guards::health::MemberHealth;
 use cluster::guards::identity::Reception;
 use cluster::{ClusterHandle, MemberTable, PeerMessage, RaftStore};
 use futures_util::future::BoxFuture;
-use futures_util::stream;
 use parking_lot::{Mutex, MutexGuard};
 use storage::MemberId;
 use tokio::sync::{Notify, mpsc};
@@ -24,7 +23,7 @@ pub(in crate::members) use self::probes::CLOCKS_APART_MS;
 use super::cluster_clock::ClusterClock;
 use super::dial;
 use super::dial_error::DialError;
-use crate::members::protocol::{LARGE_BYTES, Lane, PeerAnswer, PeerGreeting, PeerQuestion};
+use crate::members::protocol::{Lane, PeerAnswer, PeerGreeting, PeerQuestion};
 use crate::members::settings::MemberSettings;
 use crate::metrics::Metrics;
 
@@ -111,11 +110,12 @@ impl Peers {
 
     async fn try_to_ask(&self, to: MemberId, question: &PeerQuestion) -> Result<PeerAnswer, DialError> {
         let (url, greeting) = self.address(to)?;
+        let connect = || dial::channel(&url, &self.settings.trust, self.settings.election, Lane::Signals);
         let channel = match &mut self.known().entry(to).or_default().questions {
             Some((connected, channel)) if *connected == url => channel.clone(),
-            other => other.insert((url.clone(), dial::channel(&url, &self.settings)?)).1.clone(),
+            other => other.insert((url.clone(), connect()?)).1.clone(),
         };
-        Ok(dial::call(channel, greeting, question, stream::empty()).await?.next(LARGE_BYTES).await?)
+        Ok(dial::ask(channel, greeting, question, None).await?.0)
     }
 
     fn url_turn(&self, of: MemberId) -> usize {

@@ -7,7 +7,6 @@ use std::convert::Infallible;
 use axum::body::Body;
 use cluster::{PeerMessage, packet};
 use futures_util::{StreamExt, stream};
-use hyper_util::rt::TokioExecutor;
 use storage::MemberId;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -68,8 +67,8 @@ impl Peers {
     async fn collect_lane(&self, from: MemberId, lane: Lane) -> Result<Infallible, String> {
         let handle = self.handle.get().ok_or("this member has not started")?;
         let (url, greeting) = self.address(from)?;
-        let channel = dial::channel_on(TokioExecutor::new(), &url, &self.settings, lane)?;
-        let mut answers = dial::call(channel, greeting, &PeerQuestion::Collect(lane), stream::empty()).await?;
+        let channel = dial::channel(&url, &self.settings.trust, self.settings.election, lane)?;
+        let mut answers = dial::call(channel, greeting, &PeerQuestion::Collect(lane), None, stream::empty()).await?;
         let received = self.metrics.peers.received(from);
         while let PeerAnswer::Messages(messages) = answers.next(LARGE_BYTES).await? {
             received.inc_by(std::mem::take(&mut answers.received));

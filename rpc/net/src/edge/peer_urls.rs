@@ -5,12 +5,12 @@ use std::net::{SocketAddr, ToSocketAddrs};
 use std::time::{Duration, Instant};
 
 /// How long a name may fail to resolve, as in etcd. The name of a new pod appears with a delay.
-pub(super) const LOOKUP_PATIENCE: Duration = Duration::from_secs(30);
+pub const LOOKUP_PATIENCE: Duration = Duration::from_secs(30);
 const LOOKUP_PAUSE: Duration = Duration::from_millis(500);
 
 /// True if each URL of one list has a URL with the same scheme and a common address in the other. Blocks to look names
 /// up, unless the lists are spelt alike. The error names the URL that did not resolve in time.
-pub(super) fn are_same(these: &[String], those: &[String], patience: Duration) -> Result<bool, String> {
+pub fn are_same(these: &[String], those: &[String], patience: Duration) -> Result<bool, String> {
     if these == those {
         return Ok(true);
     }
