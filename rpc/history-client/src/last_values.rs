@@ -129,7 +129,8 @@ impl DeletionSurvey<'_> {
             self.lives.entry(facts.uid.clone()).or_default().push(life);
         }
         self.opaque.extend(facts.is_sealed.then(|| key.clone()));
-        LastDeletion { revision, verdict, data_facts: holds_data(folder).then(|| Box::new(facts)), terminating: None }
+        let data_facts = (holds_data(folder) || folder == "configmaps").then(|| Box::new(facts));
+        LastDeletion { revision, verdict, data_facts, terminating: None }
     }
 
     /// Drops the keys that exist again, and adds the objects that have begun to terminate.
@@ -161,7 +162,9 @@ impl DeletionSurvey<'_> {
                 let facts = ObjectFacts::in_folder(registry.folder(key), &present.value);
                 if facts.is_terminating {
                     terminating.push(KeyValue { key: key.clone(), value: detached(&present.value), ..present });
-                } else if let Some(old) = replaced.as_ref().filter(|old| !old.has_uid_of(&facts)) {
+                } else if let Some(old) =
+                    replaced.as_ref().filter(|old| old.is_displaced_by(&facts, registry.folder(key)))
+                {
                     visit(KeyFinding::LeftOut(key.clone(), old.replacement(registry.folder(key))));
                 }
             }

@@ -176,10 +176,7 @@ impl UndoPlan {
             (UndoAction::Delete, value) if !scope.delete_new => self.spared_new += usize::from(value.is_ok()),
             (UndoAction::Revert, value) if !scope.changed => {
                 self.spared_changed += usize::from(value.is_ok());
-                // Controllers make some ConfigMaps in each namespace, with the same data.
-                let has_other_data = || before.as_ref().zip(living).is_some_and(|(was, is)| data_differ(was, is));
-                let loses_data = relations::holds_data(folder) || (folder == "configmaps" && has_other_data());
-                if loses_data && !is_same_life && !old.has_uid_of(&new) {
+                if !is_same_life && old.is_displaced_by(&new, folder) {
                     self.left_out.push((key.clone(), old.replacement(folder)));
                 }
             }
@@ -224,12 +221,6 @@ impl UndoPlan {
             }
         }
     }
-}
-
-/// False for opaque values, which cannot be compared.
-fn data_differ(one: &KeyValue, other: &KeyValue) -> bool {
-    let changes = ValueChanges::between(Some(&ReadableValue::of(&one.value)), &ReadableValue::of(&other.value));
-    changes.fields.iter().any(|field| field.path.starts_with("data") || field.path.starts_with("binaryData"))
 }
 
 /// The fields that a write changes; `None` if it would only raise an object's generation.

@@ -2,6 +2,7 @@
 
 use std::collections::{HashMap, HashSet};
 use std::fmt;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 
 use bytes::Bytes;
 use objects::{ReadableValue, escaped_line, has_kubernetes_magic};
@@ -59,6 +60,8 @@ pub(super) struct ObjectFacts {
     volume: Option<String>,
     /// As a PersistentVolume, the uid of its claim.
     claim_uid: String,
+    /// As a ConfigMap, a hash of its data.
+    data_hash: Option<u64>,
     /// It is a Secret that Kubernetes deletes while its ServiceAccount is missing.
     pub(super) is_account_token: bool,
     /// As a Job or a CronJob, it is neither finished nor suspended.
@@ -132,6 +135,9 @@ impl ObjectFacts {
                 _ => None,
             },
             claim_uid: text(object, "/spec/claimRef/uid").to_owned(),
+            data_hash: (folder == "configmaps").then(|| {
+                BuildHasherDefault::<DefaultHasher>::new().hash_one([object.get("data"), object.get("binaryData")])
+            }),
             is_account_token: text(object, "/type") == "kubernetes.io/service-account-token",
         }
     }
@@ -142,8 +148,15 @@ impl ObjectFacts {
     }
 
     /// False if a uid cannot be read.
-    pub(super) fn has_uid_of(&self, other: &ObjectFacts) -> bool {
+    fn has_uid_of(&self, other: &ObjectFacts) -> bool {
         !self.is_sealed && !other.is_sealed && self.uid == other.uid
+    }
+
+    /// True if this object's data stay lost beside a new object of its name. Controllers make some ConfigMaps in each
+    /// namespace, with the same data.
+    pub(super) fn is_displaced_by(&self, new: &ObjectFacts, folder: &str) -> bool {
+        let has_other_data = self.data_hash.zip(new.data_hash).is_some_and(|(old, new)| old != new);
+        (holds_data(folder) || has_other_data) && !self.has_uid_of(new)
     }
 
     /// True for a sealed object of a type that Kubernetes mostly makes again or cleans up. A Job would run again.

@@ -327,3 +327,28 @@ async fn a_compressed_object_is_shown_compared_and_undone_like_a_plain_one() {
     let shown = server.run("show -n a deploy/web").unwrap();
     assert!(shown.contains("generation: 3") && shown.ends_with("spec: 1\nstatus: 2\n"), "{shown}");
 }
+
+#[tokio::test]
+async fn a_config_map_that_was_made_anew_is_named_if_its_data_differ() {
+    let (server, mut client) = connected().await;
+    let conf = |name: &str, uid: &str, data: &str| {
+        object(&format!("configmaps/a/{name}"), "", &format!(r#","data":"{data}""#)).replace(r#""uid":""#, uid)
+    };
+    let to = write_all(&mut client, &[conf("same", r#""uid":"1"#, "x"), conf("other", r#""uid":"1"#, "x")]).await;
+    write(&mut client, &["/registry/"]).await;
+    write_all(&mut client, &[conf("same", r#""uid":"2"#, "x"), conf("other", r#""uid":"2"#, "y")]).await;
+
+    for flags in ["--deleted --since 1".to_owned(), format!("--to {to}")] {
+        let plan = check(&server, &format!("-n a {flags}"), 1, &["configmaps/a/other: it was deleted and made anew"]);
+        assert!(!plan.contains("a/same"), "{plan}");
+    }
+}
+
+#[tokio::test]
+async fn the_last_deleted_value_shows_that_a_key_is_retired() {
+    let (server, mut client) = connected().await;
+    let to = write_all(&mut client, &[encrypted("secrets/a/db", "one", "x")]).await;
+    write_all(&mut client, &[encrypted("secrets/a/db", "two", "x"), deleted("secrets")]).await;
+
+    check(&server, &format!("-n a --to {to}"), 1, &["which its resource no longer uses"]);
+}

@@ -48,9 +48,8 @@ impl Bump {
             Bump::Exact(amount) => Ok(amount),
             Bump::AboveAll => Ok(above_all),
             Bump::OfMember if needed > BUMP => Err(ArchiveError::Refused(format!(
-                "clients may have seen revision {highest} of another line: give all members --bump-revision {}, \
-                 or, if the other members are restored and running, give this one the bump= that they printed",
-                above_all.max(needed)
+                "clients may have seen revision {highest} of another line: give all members --bump-revision {above_all}, \
+                 or, if the other members are restored and running, give this one the bump= that they printed"
             ))),
             Bump::OfMember => Ok(needed),
         }
