@@ -220,7 +220,8 @@ impl MemberDirectory {
         if self.is_member() && self.flushed()?.is_some() {
             base::pin_value_files(fs, &self.directory.base(), &self.value_files)?;
         }
-        let log = log.reusing_for(self.options.recent_bytes).keeping(&self.value_files);
+        // A member keeps a tail of this size for others that lag.
+        let log = log.reusing_for(self.options.recent_bytes.saturating_mul(2)).keeping(&self.value_files);
         Ok(log.timed(Arc::clone(&self.environment.clock), Arc::clone(&self.meters.log)))
     }
 

@@ -170,11 +170,11 @@ impl LocalLog {
         LocalLog { timed: Some((clock, meters)), ..self }
     }
 
-    /// Keeps enough files for reuse, if the changes in memory may take `recent_bytes`. With fewer, most segments between
-    /// two flushes would be new files, which cost more writes.
-    pub(crate) fn reusing_for(self, recent_bytes: usize) -> LocalLog {
-        let times = (recent_bytes / KEPT_FOR_RECENT_BYTES).max(1);
-        LocalLog { kept_segments: KEPT * times as u64, ..self }
+    /// Keeps enough files for reuse, if the frames that are still needed may take `needed_bytes`. With fewer, most segments
+    /// would be new files, which cost more writes.
+    pub(crate) fn reusing_for(self, needed_bytes: usize) -> LocalLog {
+        let kept_segments = KEPT.saturating_mul(needed_bytes as u64) / KEPT_FOR_RECENT_BYTES as u64;
+        LocalLog { kept_segments: kept_segments.max(KEPT), ..self }
     }
 
     /// Keeps pinned segments from now on, and tells where each frame lies.

@@ -165,7 +165,7 @@ fn a_log_keeps_no_more_files_than_it_may() {
 
 #[test]
 fn a_log_keeps_more_files_for_more_changes_in_memory() {
-    for (recent_mib, kept) in [(1, 24), (64, 24), (128, 48)] {
+    for (recent_mib, kept) in [(1, 24), (64, 24), (96, 36), (128, 48)] {
         let bench = Bench::with(&[3000; 200]);
         let mut log = bench.log.reusing_for(recent_mib << 20);
         trim_all(&mut log, Position(201)).unwrap();
