@@ -6,6 +6,7 @@ pub mod backup;
 pub mod compactor;
 pub mod full_store;
 mod largest_prefix;
+pub mod read_ahead;
 pub mod report;
 pub mod rewrite;
 pub mod scrub;

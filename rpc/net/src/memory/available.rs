@@ -8,7 +8,7 @@ use crate::system;
 const UNKNOWN: u64 = 1 << 30;
 
 /// The minimum of physical memory, cgroup limits and resource limits, in bytes.
-pub(super) fn bytes() -> usize {
+pub fn bytes() -> usize {
     let limits = [Resource::As, Resource::Data].map(|resource| getrlimit(resource).current);
     let least = limits.into_iter().chain([system::memory_bytes()]).flatten().min();
     usize::try_from(least.unwrap_or(UNKNOWN)).unwrap_or(usize::MAX)

@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use storage::Options;
 
+pub use available::bytes as available_bytes;
 pub use budget::{MemoryAccount, MemoryBudget};
 pub use buffers::default_options;
 

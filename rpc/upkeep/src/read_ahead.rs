@@ -1,0 +1,68 @@
+//! Reads the database file once after a start, so that the system's page cache has it.
+//!
+//! A put reads its key first. After a reboot those reads would go to the disk one by one, in the committer's way.
+
+use std::fs::File;
+use std::io::{self, Read};
+use std::path::{Path, PathBuf};
+use std::time::Instant;
+
+use tokio::sync::watch;
+use tracing::{debug, info, warn};
+
+/// One read. A file that is no larger warms up soon enough by itself.
+const PIECE_BYTES: u64 = 8 << 20;
+
+/// Reads on a thread of its own, until the file ends or `stop` turns true.
+pub fn start(file: PathBuf, stop: watch::Receiver<bool>) {
+    let work = move || {
+        let begun = Instant::now();
+        match read(&file, rpc_net::memory::available_bytes() as u64, || *stop.borrow()) {
+            Ok(0) => {}
+            Ok(bytes) => info!(bytes, seconds = begun.elapsed().as_secs_f64(), "read the database file ahead"),
+            // Requests report a file that cannot be read. An embedded server may have none on this file system.
+            Err(error) => debug!(%error, "the database file is not read ahead"),
+        }
+    };
+    if let Err(error) = std::thread::Builder::new().name("read-ahead".to_owned()).spawn(work) {
+        warn!(%error, "the database file is not read ahead");
+    }
+}
+
+/// Returns the bytes read. A file beyond half the memory would evict its own pages, so it is left alone.
+fn read(path: &Path, memory_bytes: u64, is_stopped: impl Fn() -> bool) -> io::Result<u64> {
+    let len = path.metadata()?.len();
+    if len <= PIECE_BYTES || len > memory_bytes / 2 {
+        return Ok(0);
+    }
+
+    let file = File::open(path)?;
+    let mut bytes = 0;
+    while bytes < len && !is_stopped() {
+        let begun = Instant::now();
+        let mut piece = io::BufReader::with_capacity(1 << 20, (&file).take(PIECE_BYTES));
+        match io::copy(&mut piece, &mut io::sink())? {
+            0 => break,
+            count => bytes += count,
+        }
+        // The WAL shares the disk, and gets half of its time.
+        std::thread::sleep(begun.elapsed());
+    }
+    Ok(bytes)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_is_read_if_it_fits_into_half_the_memory() {
+        let file = tempfile::NamedTempFile::new().expect("a file");
+        let len = 2 * PIECE_BYTES + 1;
+        file.as_file().set_len(len).expect("a sparse file");
+
+        let cases = [(2 * len, false), (2 * len - 1, false), (2 * len, true)];
+        let bytes = cases.map(|(memory, is_stopped)| read(file.path(), memory, || is_stopped).expect("it is readable"));
+        assert_eq!(bytes, [len, 0, 0]);
+    }
+}
