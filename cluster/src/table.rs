@@ -146,9 +146,9 @@ impl MemberTable {
         self.changed(old, &MemberChange::Remove)?.changed(new, &MemberChange::Add(learner))
     }
 
-    /// The table with one voter, and all others removed.
+    /// The table with one voter, and all others removed. Its edition is beyond any that the abandoned cluster reaches.
     pub(crate) fn cut_down_to(&self, id: MemberId, peer_urls: &[String]) -> MemberTable {
-        let mut next = MemberTable { edition: self.edition + 1, ..self.clone() };
+        let mut next = MemberTable { edition: self.edition + (1 << 32), ..self.clone() };
         let of_flags = || MemberRow { peer_urls: peer_urls.to_vec(), ..MemberRow::default() };
         let row = MemberRow { is_learner: false, ..next.members.remove(&id).unwrap_or_else(of_flags) };
         next.removed.extend(std::mem::replace(&mut next.members, [(id, row)].into()).into_keys());

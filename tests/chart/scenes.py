@@ -150,7 +150,7 @@ def hooks(kubelet: Kubelet) -> None:
 
     release.install(SMALL | {"replicaCount": 1, "auth": {"rbac": {"create": False}}})
     founder = release.await_members(1)
-    assert release.token().startswith(f"hooks-{FULLNAME}-"), release.token()
+    assert release.token().startswith(f"hooks.{FULLNAME}."), release.token()
     release.upgrade("initialClusterToken=earlier")
     release.upgrade("initialClusterToken=")
     assert release.token() == "earlier" and release.await_members(1) == founder

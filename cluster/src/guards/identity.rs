@@ -167,12 +167,11 @@ impl PeerGreeting {
     /// True if this member is the only voter, and the caller comes from a later table. Only this member could have made
     /// that table, so its directory is an old copy.
     pub fn is_outgrown_by(&self, caller: &PeerGreeting, identity: &ServerIdentity, table: &MemberTable) -> bool {
-        let is_later = !table.members.contains_key(&caller.from) || caller.edition > table.edition;
-        let is_meant = caller.expected().is_some_and(|meant| meant.directory == self.directory)
-            || identity.kinship(caller) == Kinship::Own;
+        let has_directory = caller.expected().is_some_and(|meant| meant.directory == self.directory);
+        let is_meant = (has_directory || identity.kinship(caller) == Kinship::Own) && !identity.is_drill(caller);
 
         let is_colleague = caller.cluster == self.cluster && !table.removed.contains(&caller.from);
-        is_colleague && is_meant && is_later && table.voters().eq([self.from])
+        is_colleague && is_meant && caller.edition > table.edition && table.voters().eq([self.from])
     }
 
     /// True if a quorum has accepted this member on this directory.
@@ -267,6 +266,11 @@ impl ServerIdentity {
         }
     }
 
+    /// True if the caller was given a token of its own. A cluster on a copy of this server's data has its ids too.
+    pub fn is_drill(&self, caller: &PeerGreeting) -> bool {
+        caller.token().is_some_and(|token| token != self.token && token != DEFAULT_TOKEN)
+    }
+
     /// Why this member refuses a caller that is no member: a server that looks for its entry, or `resize`.
     pub fn refusal_of_outsider(&self, caller: &PeerGreeting) -> Option<PeerRefusal> {
         caller.token().is_some_and(|token| token != self.token).then_some(PeerRefusal::OtherCluster)
@@ -275,8 +279,7 @@ impl ServerIdentity {
     /// Why this member refuses to send messages over a caller's own connection. That caller has not been reached at its
     /// member's peer URLs, so with another token it is a clone.
     pub fn refusal_of_collector(&self, caller: &PeerGreeting) -> Option<PeerRefusal> {
-        let is_foreign = |token: &str| token != self.token && ![token, &self.token].contains(&DEFAULT_TOKEN);
-        caller.token().is_some_and(is_foreign).then_some(PeerRefusal::OtherCluster)
+        (self.is_drill(caller) && self.token != DEFAULT_TOKEN).then_some(PeerRefusal::OtherCluster)
     }
 
     /// True if neither this server's name nor its peer URLs are those of the directory's member. A default name proves

@@ -241,14 +241,16 @@ fn neither_of_two_voters_may_step_out() {
 
 #[test]
 fn only_a_later_table_ends_a_sole_voter() {
-    let alone = table().cut_down_to(A, &[]);
-    let call = |from| member(from).addressed(A, &table(), TOKEN);
+    let forced = table().cut_down_to(A, &[]);
+    let alone = MemberTable { edition: 1, ..forced.clone() };
+    let call = |from, to, token| member(from).addressed(to, &table(), token);
 
     for (case, caller, table, is_outgrown) in [
-        ("a member that it has never known", call(UNKNOWN), &alone, true),
-        ("a removed member", call(B), &alone, false),
-        ("a call for another member", member(UNKNOWN).addressed(B, &table(), TOKEN), &alone, false),
-        ("one of several voters may lag", call(UNKNOWN), &table(), false),
+        ("a member that it has never known", call(UNKNOWN, A, TOKEN), &alone, true),
+        ("a leftover of the abandoned cluster", call(UNKNOWN, A, TOKEN), &forced, false),
+        ("a drill", call(UNKNOWN, A, "drill"), &alone, false),
+        ("a call for another member", call(UNKNOWN, B, TOKEN), &alone, false),
+        ("one of several voters may lag", call(UNKNOWN, A, TOKEN), &MemberTable { edition: 1, ..table() }, false),
     ] {
         assert_eq!(member(A).is_outgrown_by(&caller, &server(TOKEN, "m1"), table), is_outgrown, "{case}");
     }

@@ -69,7 +69,7 @@ ETCD_BACKUP_RECIPIENTS: /etc/sternpost/backup/recipients
 {{- else }}
 {{- /* Who creates the namespace with the release may read namespaces. `helm template` finds neither. */}}
 {{- $place := or (lookup "v1" "ConfigMap" .Release.Namespace "kube-root-ca.crt") (lookup "v1" "Namespace" "" "kube-system") }}
-{{- compact (list .Release.Namespace $name (dig "metadata" "uid" "" $place | trunc 8)) | join "-" }}
+{{- compact (list .Release.Namespace $name (dig "metadata" "uid" "" $place | trunc 8)) | join "." }}
 {{- end }}
 {{- end }}
 

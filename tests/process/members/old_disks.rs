@@ -87,6 +87,30 @@ async fn a_forced_member_that_was_removed_has_the_urls_of_its_flags() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_leftover_ends_a_member_that_was_forced_on_an_old_disk() {
+    let mut fleet = founded().await;
+    fleet.await_voters(&[0, 1, 2]).await;
+    fleet.stop(0).await;
+    let old = fleet.copy_of(0);
+    fleet.start(&[0]).await;
+    for nth in [1, 2] {
+        fleet.wipe(nth);
+        fleet.start(&[nth]).await;
+        fleet.await_voters(&[0, 1, 2]).await;
+    }
+
+    fleet.servers.iter_mut().for_each(Server::kill);
+    fleet.swap_in(0, &old);
+    fleet.servers[0].give(&["--force-new-cluster"]);
+    fleet.start(&[0]).await;
+    fleet.put(0, "b", "2").await;
+
+    fleet.servers[1].spawn();
+    fleet.servers[1].await_line("it does not know this one yet").await;
+    assert_eq!(fleet.get(0, "b").await.as_deref(), Some("2"));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_names_the_step_that_changes_its_stored_peer_urls() {
     let mut fleet = founded().await;
     fleet.stop(2).await;

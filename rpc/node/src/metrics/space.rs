@@ -110,7 +110,9 @@ impl FullStore {
             ),
             FullCause::OtherFiles(bytes, total) => {
                 let [bytes, total] = [bytes, total].map(|bytes| size::text(*bytes as f64));
-                format!("other programs' files fill the volume ({bytes} of {total}); delete some, or {enlarge}")
+                format!(
+                    "other programs' files fill the volume ({bytes} of {total}, with any in replaced/ and diverged/); delete some, or {enlarge}"
+                )
             }
             FullCause::LiveData(LargestPrefix { prefix, keys, bytes }) if may_see_keys => {
                 let place = if prefix.is_empty() {

@@ -13,6 +13,8 @@ use super::membership::Membership;
 use crate::members::notes::DirectoryNote;
 use crate::members::transport::outsider::{ClusterSight, Occupant, Outsider};
 
+const OUTGROWN: &str = "this directory is a copy from before the cluster grew, which lacks any write since this start";
+
 static CALLED_REMOVED: RareLine = RareLine::new();
 
 impl Membership {
@@ -23,13 +25,12 @@ impl Membership {
         if !is_outgrown(&self.view().table) || !is_outgrown(&self.handle.store().newest_table()) {
             return false;
         }
-        // After --force-new-cluster, the caller may be a leftover of the abandoned cluster.
+        // A table that 0.4.0 has forced has no higher edition than the abandoned cluster's.
         if !self.view().table.removed.is_empty() && self.sight_at(&caller.peer_urls).await.is_none() {
             return false;
         }
 
-        let member = caller.peer_urls.join(",");
-        error!(?member, "a member of a larger cluster calls, so this directory is a copy from before the cluster grew");
+        error!(member = ?caller.peer_urls, "{OUTGROWN}");
         self.handle.depart(Departure::Forgetful);
         true
     }

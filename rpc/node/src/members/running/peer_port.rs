@@ -37,6 +37,7 @@ struct PortState {
     identity: ServerIdentity,
     /// The id that these flags give a founder.
     founder: MemberId,
+    is_forced: bool,
     /// Unset while a new directory waits for calls.
     node: OnceLock<ListeningNode>,
     /// Why this node must not serve, once a cluster has called.
@@ -63,6 +64,7 @@ impl PeerPort {
         let state = Arc::new(PortState {
             identity: settings.identity(),
             founder: settings.founder_id(&settings.peer_urls),
+            is_forced: settings.force_new_cluster,
             node: OnceLock::new(),
             displaced: watch::Sender::default(),
         });
@@ -161,13 +163,12 @@ impl PortState {
                 None
             }
             None => Some(displacement::reason(greeting)),
-            // The caller was not removed. So the cluster has grown from this directory, which is an old copy.
-            Some(node) if greeting.cluster == node.own.cluster && !node.has_unknown_past => {
-                Some(node.tenant.give_way(greeting))
-            }
             Some(node) if greeting.cluster == node.own.cluster => {
-                displacement::warn_of_stray_call(greeting);
-                None
+                // The caller was not removed. So the cluster has grown from this directory, which is an old copy.
+                if node.has_unknown_past || self.is_forced || self.identity.is_drill(greeting) {
+                    return displacement::warn_of_stray_call(greeting);
+                }
+                Some(node.tenant.give_way(greeting))
             }
             Some(node) => node.tenant.hear_other_cluster(greeting),
         };

@@ -25,8 +25,8 @@ pub(in crate::members) enum Readiness {
 impl Membership {
     /// Why this member is not ready, although it serves.
     pub(super) fn awaited_callers(&self) -> Option<String> {
-        (*self.readiness.borrow() == Readiness::AwaitsCallers)
-            .then(|| format!("waiting until these members can call this one: {}", self.labels(self.missing_callers())))
+        let missing = (*self.readiness.borrow() == Readiness::AwaitsCallers).then(|| self.missing_callers())??;
+        Some(format!("waiting until these members can call this one: {missing}"))
     }
 
     /// Call this when the member has caught up. In a healthy cluster it is ready afterwards.
@@ -45,9 +45,8 @@ impl Membership {
         caught_up().await;
 
         let deadline = Instant::now() + CALLERS_WAIT_MAX;
-        while !self.missing_callers().is_empty() {
+        while let Some(members) = self.missing_callers() {
             if Instant::now() >= deadline {
-                let members = self.labels(self.missing_callers());
                 warn!(members, "these members still cannot call this one, which is ready over its own connections");
                 break;
             }
@@ -56,18 +55,15 @@ impl Membership {
         self.readiness.send_replace(Readiness::Ready);
     }
 
-    /// The voters that answer this member, and have not called it.
-    fn missing_callers(&self) -> Vec<MemberId> {
+    /// Names the voters that answer this member and have not called it, if there are any.
+    fn missing_callers(&self) -> Option<String> {
         let table = self.view().table;
         let has_tls =
             |id| table.members.get(&id).is_some_and(|row| row.peer_urls.iter().all(|url| url.starts_with("https")));
         // During a switch to TLS, a member without certificates will not call however long this one waits.
         let is_able = |id: &MemberId| has_tls(*id) || !has_tls(self.id());
-        table.voters().filter(|id| self.peers.is_one_way(*id)).filter(is_able).collect()
-    }
-
-    fn labels(&self, members: Vec<MemberId>) -> String {
-        members.into_iter().map(|id| self.peers.label(id)).collect::<Vec<_>>().join(", ")
+        let missing = table.voters().filter(|id| self.peers.is_one_way(*id)).filter(is_able);
+        missing.map(|id| self.peers.label(id)).reduce(|all, next| format!("{all}, {next}"))
     }
 
     fn check_peer_urls(&self) {
