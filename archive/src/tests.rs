@@ -163,9 +163,9 @@ fn pruning_keeps_what_a_restore_needs_whatever_the_clock_says() {
 
 #[test]
 fn a_line_is_chosen_unasked_only_if_no_other_may_have_a_later_state() {
-    let later = |name| of_line(2, name);
+    let later = |name| of_line(30, name);
     let chosen = |at, names: &[ObjectName]| chosen(at, &catalog(names));
-    assert_eq!(chosen(Moment::Newest, &[full(1, 10), piece(2, 2, 20), later(full(90, 30))]), Some(line(2)));
+    assert_eq!(chosen(Moment::Newest, &[full(1, 10), piece(2, 2, 20), later(full(90, 30))]), Some(line(30)));
     let emptied = [full(1, 10), piece(2, 2, 20), later(full(1, 30))];
     assert_eq!(chosen(Moment::Newest, &emptied), None, "an empty store has replaced the first one");
     let drill = [full(1, 10), piece(2, 2, 40), later(full(90, 30))];

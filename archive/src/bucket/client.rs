@@ -16,7 +16,7 @@ use tokio::task::JoinHandle;
 
 use super::clouds::CloudClient;
 use super::guards::Outages;
-use super::retention::{Retention, as_metadata};
+use super::retention::Retention;
 use super::{CallError, ListVisitor, ListedObject, ObjectSize, ObjectStorage, PartUpload, patience};
 use crate::error::ArchiveError;
 
@@ -334,5 +334,30 @@ impl Read for FileReader {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let failure = |error| io::Error::other(ArchiveError::Bucket(format!("{}: {error}", self.url)));
         self.file.read(buffer).map_err(failure)
+    }
+}
+
+/// The library shows an object's metadata but no other header, so the retention passes as metadata.
+pub(super) mod as_metadata {
+    use http::{HeaderMap, HeaderValue};
+    use object_store::{Attribute, Attributes};
+
+    use super::Retention;
+
+    const HEADER: &str = "x-amz-meta-sternpost-locked-until";
+    const NAME: &str = "sternpost-locked-until";
+
+    /// Adds the metadata to an answer about a version. It is empty without a lock.
+    pub(in crate::bucket) fn add(headers: &mut HeaderMap) {
+        if headers.get("x-amz-version-id").is_some_and(|version| version != "null") {
+            let until = headers.get("x-amz-object-lock-retain-until-date").cloned();
+            headers.insert(HEADER, until.unwrap_or(HeaderValue::from_static("")));
+        }
+    }
+
+    pub(in crate::bucket) fn read(attributes: &Attributes) -> Retention {
+        let Some(until) = attributes.get(&Attribute::Metadata(NAME.into())) else { return Retention::None };
+        let until_ms = until.parse::<jiff::Timestamp>().ok().and_then(|time| time.as_millisecond().try_into().ok());
+        until_ms.map_or(Retention::Version, Retention::LockedVersion)
     }
 }

@@ -15,8 +15,8 @@ use object_store::client::{
 use object_store::gcp::GcpCredential;
 use object_store::{ClientConfigKey, ClientOptions, CredentialProvider};
 
+use super::client::as_metadata;
 use super::clouds::CONNECT_TIMEOUT;
-use super::retention::as_metadata;
 
 /// The largest answer other than an object. A page of a listing has less than 5 MiB.
 const ANSWER_BYTES_MAX: usize = 16 << 20;

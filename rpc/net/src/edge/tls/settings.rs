@@ -14,8 +14,6 @@ pub struct TlsSettings {
     pub cert_file: PathBuf,
     /// Its private key.
     pub key_file: PathBuf,
-    /// Another certificate and key, each with its flag, for calls to other members.
-    pub caller: Option<[(&'static str, PathBuf); 2]>,
     /// If set, both files are made when they are missing.
     pub self_signed: Option<SelfSigned>,
     /// Which clients are let in; none: no certificate is asked for.
@@ -24,6 +22,8 @@ pub struct TlsSettings {
     pub versions: Versions,
     /// The cipher suites offered.
     pub suites: Vec<SupportedCipherSuite>,
+    /// Another certificate and key, each with its flag, for calls to other members.
+    pub caller: Option<[(&'static str, PathBuf); 2]>,
 }
 
 /// The names that messages give to the flags, without dashes.
