@@ -51,7 +51,7 @@ impl SnapshotReceiver<'_> {
         // A member that has disowned its state has made its copy before.
         let has_writes = directory.is_member() && !store.awaits_state();
         let flushed = if has_writes { directory.flushed()? } else { None };
-        let own = store.last_committed(flushed.unwrap_or_default());
+        let own = flushed.map_or(store.last_entry(), |flushed| store.last_committed(flushed));
         let is_continued = has_writes && store.has_entry(offered);
         let is_foreign = has_writes && (offer.terms.exclude(own) || offered.excludes(own));
 

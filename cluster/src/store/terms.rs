@@ -80,7 +80,7 @@ impl RaftStore {
         self.last_committed(Position(u64::MAX))
     }
 
-    /// The stored commit may lag behind the database file at `flushed`.
+    /// The stored commit may lag behind the database file at `flushed`. So without that file, every entry counts.
     pub(crate) fn last_committed(&self, flushed: Position) -> EntryName {
         let log = self.index();
         let index = flushed.0.max(log.hard.commit).clamp(log.point.index, log.last());
