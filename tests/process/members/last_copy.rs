@@ -124,7 +124,7 @@ impl Fleet {
 
     async fn check_lost_writes_are_in_replaced(&self) {
         assert_eq!(self.get(0, "lost").await, None);
-        assert!(!files_with(&self.kept_in("replaced")[0], LOST.as_bytes()).is_empty());
+        assert!(self.kept_in("replaced").iter().any(|folder| !files_with(folder, LOST.as_bytes()).is_empty()));
         assert!(self.servers[0].log().contains("kept for a week") && self.diverged().is_empty());
     }
 

@@ -74,10 +74,12 @@ async fn a_connection_that_a_stale_name_has_led_to_another_member_is_dropped() {
     let Some((mut fleet, zone)) = founded().await else { return };
     fleet.servers[1].kill();
     zone.send_replace(Some([0, 2, 2]));
-    fleet.servers[0].await_line("another member answers at that URL").await;
+    fleet.start(&[1]).await;
+    for nth in 0..2 {
+        fleet.servers[1].await_nth_line("why=\"it refuses: another member answers at that URL", nth).await;
+    }
 
     zone.send_replace(Some(ALL));
-    fleet.start(&[1]).await;
     fleet.check_leases_work(1, 0).await;
 }
 
