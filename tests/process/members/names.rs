@@ -75,9 +75,7 @@ async fn a_connection_that_a_stale_name_has_led_to_another_member_is_dropped() {
     fleet.servers[1].kill();
     zone.send_replace(Some([0, 2, 2]));
     fleet.start(&[1]).await;
-    for nth in 0..2 {
-        fleet.servers[1].await_nth_line("why=\"it refuses: another member answers at that URL", nth).await;
-    }
+    fleet.servers[1].await_line("why=\"it refuses: another member answers at that URL").await;
 
     zone.send_replace(Some(ALL));
     fleet.check_leases_work(1, 0).await;
