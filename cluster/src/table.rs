@@ -15,7 +15,7 @@ pub const LOG_VERSION: u32 = 1;
 pub struct MemberTable {
     /// The newest version of the log that all members know. It never falls.
     pub log_version: u32,
-    /// Counts the changes of the table.
+    /// Rises by one with each change of the table, and by 2^32 when a cluster is forced.
     pub edition: u64,
     /// Voters and learners.
     pub members: BTreeMap<MemberId, MemberRow>,

@@ -15,7 +15,7 @@ use tokio::time::timeout;
 
 /// A name with a known address waits so long for a newer one.
 const LOOKUP_WAIT: Duration = Duration::from_millis(200);
-/// Callers tell their own names too. Beyond this number, a new name displaces an idle one.
+/// Callers tell their own names too. Beyond this number, idle names that never led to a connection are forgotten.
 const NAMES_MAX: usize = 256;
 
 static NAMES: Mutex<BTreeMap<String, watch::Sender<KnownName>>> = Mutex::new(BTreeMap::new());
