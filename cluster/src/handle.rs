@@ -1,7 +1,7 @@
 //! The thread that runs a member's raft, and the handle through which everybody else reaches it.
 //!
 //! Waking the thread takes longer than raft's work on a message. So while the thread is idle, a caller itself handles an
-//! input that needs no disk: a read, a heartbeat, a confirmation.
+//! input that waits for no disk: a read, a heartbeat, new frames, a confirmation. The log's writer handles its own report.
 
 use std::fmt;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -61,11 +61,17 @@ struct ThreadSurroundings {
     committed: Position,
     /// The reader of old entries ends with this.
     orders: Sender<u64>,
+    /// So does the log's writer.
+    writes: Sender<()>,
 }
 
 impl Surroundings for ThreadSurroundings {
     fn send(&mut self, to: MemberId, messages: Vec<PeerMessage>) -> bool {
         (self.send)(to, messages)
+    }
+
+    fn write_beside(&mut self) {
+        self.writes.send(()).expect("the writer ends after the node");
     }
 
     fn read_ahead(&mut self, first: u64) -> bool {
@@ -92,7 +98,9 @@ impl ClusterHandle {
         let view = watch::Sender::new(node.view.clone());
         let (inputs, received) = mpsc::channel(INPUTS_MAX);
         let (orders, ordered) = channel();
+        let (writes, to_write) = channel();
         let reader = OldEntryReader::new(store.clone());
+        let of_writer = store.clone();
         let told = Arc::new(Told {
             store,
             view,
@@ -100,8 +108,13 @@ impl ClusterHandle {
             wake: OnceLock::new(),
             broken_links: AtomicU64::new(0),
         });
-        let around =
-            ThreadSurroundings { told: Arc::clone(&told), send: Box::new(send), committed: Position(0), orders };
+        let around = ThreadSurroundings {
+            told: Arc::clone(&told),
+            send: Box::new(send),
+            committed: Position(0),
+            orders,
+            writes,
+        };
         let node = Mutex::new(Some((node, around)));
         let seat = Arc::new(NodeSeat {
             node,
@@ -109,6 +122,9 @@ impl ClusterHandle {
             overflow: Mutex::default(),
             proposal: Mutex::default(),
         });
+        let reports_to = Arc::downgrade(&seat);
+        spawn("raft-writer", move || write_log(&of_writer, &to_write, &reports_to))?;
+
         let of_thread = Arc::clone(&seat);
         spawn("raft", move || run(&of_thread, received))?;
 
@@ -240,6 +256,16 @@ fn spawn(name: &str, work: impl FnOnce() + Send + 'static) -> Result<(), Error> 
     spawned.map(drop).map_err(|error| Error::io(format!("start the {name} thread"), &error))
 }
 
+/// Syncs the log beside raft. It keeps the node alive only while it reports.
+fn write_log(store: &RaftStore, orders: &Receiver<()>, seat: &Weak<NodeSeat>) {
+    while orders.recv().is_ok() {
+        store.write_ordered();
+
+        let Some(seat) = seat.upgrade() else { return };
+        work_on(&mut seat.node.lock(), [NodeInput::Written]);
+    }
+}
+
 /// Fulfils the node's orders. It keeps neither the node nor its queue alive.
 fn read_old_entries(
     mut reader: OldEntryReader,
@@ -273,12 +299,13 @@ fn work_on(seated: &mut Option<(RaftNode, ThreadSurroundings)>, inputs: impl Int
     if let Err(departure) =
         inputs.into_iter().try_for_each(|input| node.handle(input)).and_then(|()| node.advance(around))
     {
+        around.told.store.drop_queued();
         around.told.departure.send_replace(Some(departure));
         *seated = None;
     }
 }
 
-/// All inputs that came during one sync share the next one.
+/// Handles the inputs that may wait for the disk, and those that found the node busy.
 fn run(seat: &NodeSeat, mut inputs: mpsc::Receiver<NodeInput>) {
     let mut batch = Vec::new();
     loop {
@@ -360,7 +387,7 @@ mod tests {
         let handle = ClusterHandle::start(settings, store.clone(), |_, _| true).unwrap();
         let (wake, woken) = std::sync::mpsc::channel();
         handle.on_change(Box::new(move || drop(wake.send(String::new()))));
-        // The thread holds this lock while it syncs.
+        // The thread holds this lock while it waits for the disk.
         let hanging = handle.seat.node.lock();
         handle.propose("given up".into());
         handle.propose("fence".into());

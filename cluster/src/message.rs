@@ -61,13 +61,14 @@ impl PeerMessage {
         matches!(KINDS.get(self.kind), Some(MessageType::MsgPropose | MessageType::MsgAppend))
     }
 
-    /// True if the message brings a receiver in this term neither entries nor a vote, and sends it back to no old entry.
-    pub(crate) fn adds_nothing(&self, term: u64) -> bool {
+    /// True if the message brings a receiver in this term nothing but frames behind its `last` entry, and sends it back
+    /// to no old entry.
+    pub(crate) fn is_routine(&self, term: u64, last: u64) -> bool {
         use MessageType::*;
         let is_routine = self.term == term && !self.reject;
         match KINDS.get(self.kind) {
-            Some(MsgReadIndex) => true,
-            Some(MsgAppend) => is_routine && self.entries.is_empty(),
+            Some(MsgReadIndex | MsgPropose) => true,
+            Some(MsgAppend) => is_routine && self.entries.iter().all(|entry| entry.index > last && !entry.is_table),
             Some(MsgAppendResponse | MsgHeartbeat | MsgHeartbeatResponse | MsgReadIndexResp) => is_routine,
             _ => false,
         }

@@ -113,6 +113,7 @@ impl From<Entry> for LogEntry {
 }
 
 /// A frame that is on the disk.
+#[derive(Debug)]
 pub(crate) struct WrittenFrame {
     pub(crate) position: Position,
     /// Per record, where the content of an entry lies, if its large values may stay there.

@@ -4,7 +4,6 @@
 //! history of the elected leader holds, and the odd member starts over from a copy of its state.
 
 use raft::prelude::{Entry, Message, MessageType};
-use storage::Error;
 use tracing::{error, warn};
 
 use super::{Departure, RaftNode, notes};
@@ -38,13 +37,15 @@ impl RaftNode {
     }
 
     /// After a crash, only a stored commit keeps another leader from replacing the last write without notice.
-    pub(super) fn store_commit_at_rest(&mut self) -> Result<(), Error> {
+    pub(super) fn store_commit_at_rest(&mut self) {
         if !self.ticks.is_multiple_of(self.settings.election_ticks) {
-            return Ok(());
+            return;
         }
 
         let commit = self.store.hard().commit;
-        if std::mem::replace(&mut self.resting_commit, commit) == commit { self.store.store_commit() } else { Ok(()) }
+        if std::mem::replace(&mut self.resting_commit, commit) == commit {
+            self.store.store_commit();
+        }
     }
 
     /// Raft drops such entries in every healthy cluster. The line is the only trace if a quorum has lost them instead.

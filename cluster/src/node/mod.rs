@@ -1,4 +1,4 @@
-//! One member's raft: takes inputs, syncs what must be synced, and only then lets the messages go that depend on it.
+//! One member's raft: takes inputs, has synced what must be synced, and only then lets the messages go that depend on it.
 
 mod catch_up;
 mod changes;
@@ -8,6 +8,7 @@ mod holds;
 mod notes;
 mod proposals;
 mod room;
+mod syncs;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -24,6 +25,7 @@ use self::changes::{AskedChange, RollCall};
 use self::holds::LogHolds;
 pub(crate) use self::holds::TransferStep;
 use self::proposals::Proposals;
+use self::syncs::{Unsynced, is_confirmation};
 use crate::message::PeerMessage;
 use crate::raft_lines;
 use crate::reads::PendingReads;
@@ -93,6 +95,8 @@ pub(crate) enum NodeInput {
     StartOver(String),
     /// Old entries are in memory now.
     EntriesRead,
+    /// The log's writer has finished.
+    Written,
     /// The connection to the leader has broken, perhaps with a proposal on it.
     LinkBroken,
     /// Frees the flushed part of the log, whoever may need it.
@@ -105,6 +109,8 @@ pub(crate) trait Surroundings {
     fn send(&mut self, to: MemberId, messages: Vec<PeerMessage>) -> bool;
     /// The view or the committed position may have changed.
     fn changed(&mut self, view: &ClusterView);
+    /// Has `RaftStore::write_ordered` called elsewhere; `NodeInput::Written` follows.
+    fn write_beside(&mut self);
     /// Has old entries from this index on read elsewhere; `NodeInput::EntriesRead` follows. False leaves it to the node.
     fn read_ahead(&mut self, _first: u64) -> bool {
         false
@@ -131,6 +137,7 @@ pub(crate) struct RaftNode {
     roll_calls: u64,
     holds: LogHolds,
     proposals: Proposals,
+    unsynced: Unsynced,
     /// The members that were asked since the last heartbeat whether their entries have arrived.
     asked_for_arrival: BTreeSet<MemberId>,
     /// True while the log has no room. `raw` is ahead of the files then, and must not be used.
@@ -182,6 +189,7 @@ impl RaftNode {
             roll_calls: 0,
             holds: LogHolds::default(),
             proposals: Proposals::default(),
+            unsynced: Unsynced::default(),
             asked_for_arrival: BTreeSet::new(),
             is_silent: false,
         })
@@ -209,19 +217,19 @@ impl RaftNode {
             NodeInput::Transfer(id, step) => self.note_transfer(id, step),
             NodeInput::StartOver(reason) => return Err(self.start_over(&reason)),
             NodeInput::EntriesRead => self.send_read_entries(),
+            NodeInput::Written => self.store.learn_written()?,
             NodeInput::LinkBroken => self.proposals.forget(self.settings.id),
             NodeInput::ShedLog => self.store.shed_for_others()?,
         }
         Ok(())
     }
 
-    /// True if `handle` and `advance` are expected not to touch the disk for this input. Only speed depends on it.
+    /// True if `handle` and `advance` are expected not to wait for the disk for this input. Only speed depends on it.
     pub(crate) fn needs_no_disk(&self, input: &NodeInput) -> bool {
         let raft = &self.raw.raft;
         let is_light = match input {
-            NodeInput::Read(_) => true,
-            NodeInput::Propose(_) => !self.leads(),
-            NodeInput::Message(_, message) => message.adds_nothing(raft.term),
+            NodeInput::Read(_) | NodeInput::Propose(_) => true,
+            NodeInput::Message(_, message) => message.is_routine(raft.term, raft.raft_log.last_index()),
             _ => false,
         };
         let unsent = raft.prs().iter().filter(|_| self.leads()).map(|(_, progress)| progress.next_idx);
@@ -244,11 +252,11 @@ impl RaftNode {
         self.proposals.expire(self.ticks);
         self.tick_holds();
         self.drop_unneeded_entries();
-        self.store_commit_at_rest()?;
+        self.store_commit_at_rest();
         let upto = self.holds.limit(self.raw.raft.raft_log.applied);
         // A member that answers gets its entries first: without them it would have to fetch the state.
         let others = self.view.table.members.keys().filter(|id| self.leads() && self.is_alive(**id));
-        self.store.drop_erased(others.map(|id| self.matched(*id)).fold(upto, u64::min))?;
+        self.store.drop_erased(others.map(|id| self.matched(*id)).fold(upto, u64::min));
         let started =
             self.view.table.members.keys().filter(|id| self.leads() && self.view.table.published(**id).is_some());
         let upto = upto.min(self.store.limit_for_absent(started.map(|id| self.matched(*id))));
@@ -343,6 +351,7 @@ impl RaftNode {
 
     fn work_off(&mut self, around: &mut impl Surroundings) -> Result<(), Departure> {
         loop {
+            self.follow_disk(around)?;
             self.reads.question().into_iter().for_each(|name| self.raw.read_index(name));
             self.order_old_entries(around);
             if !self.raw.has_ready() {
@@ -351,15 +360,19 @@ impl RaftNode {
             // When one of two voters is removed, it ends as soon as it knows. The other must know first and for good:
             // it could win no election to find out. So only the other leads, and it syncs everything before it sends.
             let survivor = self.sole_survivor()?;
+            let syncs_beside = survivor.is_none() && self.only_extends_log();
+            if !syncs_beside && self.store.last_synced() < self.store.last_queued() {
+                self.store.sync_queued()?;
+                continue;
+            }
             if survivor.is_some_and(|survivor| survivor != self.settings.id) {
                 let asks_for_votes = [MessageType::MsgRequestPreVote, MessageType::MsgRequestVote];
                 self.raw.raft.msgs.retain(|message| !asks_for_votes.contains(&message.msg_type));
             }
             // Each notice of a commit makes raft repeat its confirmation. If the first was lost, a heartbeat follows.
             self.raw.raft.msgs.retain(|message| {
-                let confirms = message.msg_type == MessageType::MsgAppendResponse && !message.reject;
                 let place = (message.term, message.index);
-                !confirms || self.confirmed.replace(place) != Some(place)
+                !is_confirmation(message) || self.confirmed.replace(place) != Some(place)
             });
             let mut ready = self.raw.ready();
             self.report_replaced_entries(ready.entries());
@@ -369,42 +382,49 @@ impl RaftNode {
             let hard = HardRecord { term: raft.term, vote: raft.vote, commit: raft.raft_log.committed, ..stored };
             // A leader sends while it syncs, unless its term is not durable: an only voter elects itself at once.
             if hard.term == stored.term && survivor.is_none() {
-                self.send(ready.take_messages(), around, &mut unreached);
+                unreached = self.send(ready.take_messages(), around);
             }
             ready.read_states().iter().for_each(|read| self.reads.answered(&read.request_ctx, read.index));
-            let mut committed = ready.take_committed_entries();
+            let committed = ready.take_committed_entries();
             // The survivor also syncs before it releases: a state transfer would tell the other voter of its removal.
             let syncs_commit = survivor.is_some() && hard.commit > stored.commit;
             if !syncs_commit {
                 self.release(&committed, around);
             }
-            if ready.must_sync() || syncs_commit {
-                self.store.append(ready.take_entries().into_iter().map(LogEntry::from).collect(), hard)?;
+            let entries = ready.take_entries().into_iter().map(LogEntry::from);
+            let mut messages = ready.take_messages();
+            messages.append(&mut ready.take_persisted_messages());
+            if syncs_beside {
+                self.store.queue(entries);
+                self.hold_confirmations(&mut messages);
+            } else if ready.must_sync() || syncs_commit {
+                self.store.append(entries.collect(), hard)?;
             }
             if syncs_commit {
                 self.release(&committed, around);
             }
-            self.send(ready.take_messages(), around, &mut unreached);
-            self.send(ready.take_persisted_messages(), around, &mut unreached);
-            let mut rest = self.raw.advance_append(ready);
-            self.send(rest.take_messages(), around, &mut unreached);
-            self.release(rest.committed_entries(), around);
-            committed.append(&mut rest.take_committed_entries());
+            unreached.append(&mut self.send(messages, around));
+            self.await_sync(ready.number());
+            self.raw.advance_append_async(ready);
             committed.into_iter().try_for_each(|entry| self.apply(&entry.into()))?;
             self.raw.advance_apply();
-            if !unreached.is_empty() && !self.leads() {
-                self.proposals.forget(self.settings.id);
-            }
-            for id in unreached {
-                self.raw.report_snapshot(id, SnapshotStatus::Failure);
-                self.raw.report_unreachable(id);
-            }
+            self.report_unreached(unreached);
             let leader = Some(MemberId(self.raw.raft.leader_id)).filter(|id| id.0 != raft::INVALID_ID);
             let standing = Standing { term: self.raw.raft.term, leader };
             if std::mem::replace(&mut self.view.standing, standing) != standing {
                 self.reads.ask_again();
             }
             around.changed(&self.view);
+        }
+    }
+
+    fn report_unreached(&mut self, unreached: Vec<u64>) {
+        if !unreached.is_empty() && !self.leads() {
+            self.proposals.forget(self.settings.id);
+        }
+        for id in unreached {
+            self.raw.report_snapshot(id, SnapshotStatus::Failure);
+            self.raw.report_unreachable(id);
         }
     }
 
@@ -471,8 +491,9 @@ impl RaftNode {
         self.raw.raft.prs().get(id.0).map_or(0, |progress| progress.matched)
     }
 
-    /// Adds the members that raft is to probe again: a message was dropped, or the member has to fetch the state.
-    fn send(&self, mut messages: Vec<Message>, around: &mut impl Surroundings, unreached: &mut Vec<u64>) {
+    /// Answers the members that raft is to probe again: a message was dropped, or the member has to fetch the state.
+    fn send(&self, mut messages: Vec<Message>, around: &mut impl Surroundings) -> Vec<u64> {
+        let mut unreached = Vec::new();
         messages.iter_mut().for_each(|message| self.add_notes(message));
         while let Some(to) = messages.first().map(|message| message.to) {
             let has_notice =
@@ -482,6 +503,7 @@ impl RaftNode {
                 unreached.push(to);
             }
         }
+        unreached
     }
 }
 

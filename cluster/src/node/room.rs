@@ -7,7 +7,7 @@ use std::sync::Arc;
 use raft::prelude::{Message, MessageType};
 use tracing::{info, warn};
 
-use super::{Departure, NodeInput, RaftNode, Surroundings, TICKS_PER_HEARTBEAT, check_table, new_raft};
+use super::{Departure, NodeInput, RaftNode, Surroundings, TICKS_PER_HEARTBEAT, Unsynced, check_table, new_raft};
 use crate::message::PeerMessage;
 use crate::table::ChangeRefusal;
 
@@ -48,6 +48,7 @@ impl RaftNode {
             NodeInput::ShedLog => self.store.shed_for_others()?,
             NodeInput::Wake
             | NodeInput::EntriesRead
+            | NodeInput::Written
             | NodeInput::LinkBroken
             | NodeInput::Message(..)
             | NodeInput::Propose(_)
@@ -64,6 +65,7 @@ impl RaftNode {
             self.raw = new_raft(self.settings, &self.store)?;
             self.view.table = Arc::new(table);
             self.confirmed = None;
+            self.unsynced = Unsynced::default();
             self.is_silent = false;
         }
         Ok(())

@@ -1,9 +1,11 @@
 //! A member's copy of the log: the records on the disk, and an index of the entries in memory.
 //!
-//! The index changes only by `LogIndex::learn`, after a sync and at a start alike. One thread at a time writes.
+//! The index changes only by `LogIndex::learn`, after a sync and at a start alike. One thread at a time writes:
+//! the log's writer on an order (`queue.rs`), or else the caller.
 
 mod absence;
 mod disowning;
+mod queue;
 mod read_ahead;
 mod room;
 mod terms;
@@ -17,6 +19,7 @@ use raft::{GetEntriesContext, RaftState, StorageError};
 use storage::log::{FramePlace, LocalLog, Log};
 use storage::{Error, MemberId, Position};
 
+use self::queue::{Queue, Write};
 pub(crate) use self::read_ahead::OldEntryReader;
 use self::read_ahead::ReadAhead;
 pub(crate) use self::terms::EntryName;
@@ -39,6 +42,8 @@ const FIRST_TERM: u64 = 2;
 pub struct RaftStore {
     index: Arc<Mutex<LogIndex>>,
     records: Arc<Mutex<RecordLog>>,
+    /// Never taken while another lock is held.
+    write: Arc<Mutex<Write>>,
 }
 
 // Callers may pass a store through `catch_unwind`, which the locks of parking_lot would forbid.
@@ -56,6 +61,9 @@ struct LogIndex {
     /// The ends of the terms up to the point, as far as this process has seen them.
     trimmed_terms: TermEnds,
     slots: VecDeque<EntrySlot>,
+    queue: Queue,
+    /// No whole file lies before this frame.
+    freed_before: Position,
     /// The tables among the entries.
     tables: BTreeMap<u64, MemberTable>,
     cached: VecDeque<LogEntry>,
@@ -95,10 +103,16 @@ fn weight(entry: &LogEntry) -> u64 {
 }
 
 impl LogIndex {
+    fn learn_frame(&mut self, frame: Vec<RaftRecord>, written: WrittenFrame) -> Result<(), Error> {
+        let WrittenFrame { position, contents } = written;
+        frame.into_iter().zip(contents).try_for_each(|(record, content)| self.learn(position, content, record))
+    }
+
     fn learn(&mut self, place: Position, content: Option<FramePlace>, record: RaftRecord) -> Result<(), Error> {
         match record {
             RaftRecord::Hard(hard) => {
-                self.hard = hard;
+                // The commit may have risen during the sync.
+                self.hard = HardRecord { commit: hard.commit.max(self.hard.commit), ..hard };
                 self.stored_commit = hard.commit;
             }
             RaftRecord::Disowned(is_disowned) => self.is_disowned = is_disowned,
@@ -120,6 +134,7 @@ impl LogIndex {
             RaftRecord::Point(point, keeps_rest) => {
                 if !keeps_rest {
                     self.forget_from(0);
+                    self.hard.commit = 0;
                     self.trimmed_terms = TermEnds::default();
                 }
                 for slot in self.slots.drain(..self.slots.partition_point(|slot| slot.index <= point.index)) {
@@ -129,6 +144,7 @@ impl LogIndex {
                 self.tables.retain(|index, _| *index > point.index);
                 self.point = point;
                 self.point_place = place;
+                self.queue.point = None;
             }
         }
         Ok(())
@@ -153,8 +169,17 @@ impl LogIndex {
         self.cached.get(usize::try_from(index.checked_sub(self.cached.front()?.index)?).ok()?).cloned()
     }
 
+    /// An entry of the log that is queued or cached.
+    fn in_memory(&self, index: u64) -> Option<LogEntry> {
+        self.queued(index).cloned().or_else(|| self.slot(index).and_then(|_| self.cached(index)))
+    }
+
     fn term(&self, index: u64) -> Option<u64> {
         if index == self.point.index { Some(self.point.term) } else { self.slot(index).map(|slot| slot.term) }
+    }
+
+    fn point_at(&self, index: u64) -> Option<LogPoint> {
+        Some(LogPoint { index, term: self.term(index)?, table: self.table_at(index).clone() })
     }
 
     /// The first frame that a start must read.
@@ -184,7 +209,11 @@ impl RaftStore {
             return Err(Error::corrupt(PLACE, format!("entries after {} are missing", index.point.index)));
         }
         index.awaits_state = index.is_disowned;
-        Ok(RaftStore { index: Arc::new(Mutex::new(index)), records: Arc::new(Mutex::new(records)) })
+        Ok(RaftStore {
+            index: Arc::new(Mutex::new(index)),
+            records: Arc::new(Mutex::new(records)),
+            write: Arc::default(),
+        })
     }
 
     /// Begins the log of a new cluster behind the frames that its members have already.
@@ -280,8 +309,7 @@ impl RaftStore {
 
     /// The point at a committed position; `None` if the log is trimmed beyond it.
     pub fn point_at(&self, Position(at): Position) -> Option<LogPoint> {
-        let index = self.index();
-        Some(LogPoint { index: at, term: index.term(at)?, table: index.table_at(at).clone() })
+        self.index().point_at(at)
     }
 
     pub(crate) fn hard(&self) -> HardRecord {
@@ -291,16 +319,6 @@ impl RaftStore {
     pub(crate) fn set_committed(&self, index: u64) {
         let hard = &mut self.index().hard;
         hard.commit = hard.commit.max(index);
-    }
-
-    /// Syncs the commit, unless the disk has it or lacks room.
-    pub(crate) fn store_commit(&self) -> Result<(), Error> {
-        let hard = self.hard();
-        if self.index().stored_commit >= hard.commit {
-            return Ok(());
-        }
-        self.write(Vec::new(), hard, Reserve::Kept)
-            .or_else(|error| if error == Error::NoSpace { Ok(()) } else { Err(error) })
     }
 
     pub(crate) fn set_flushed(&self, index: u64) {
@@ -329,8 +347,14 @@ impl RaftStore {
         self.index().disk_bytes
     }
 
-    /// Syncs entries and the hard state. No frame claims a commit beyond its own entries.
+    /// Syncs the queue, and then entries and the hard state.
     pub(crate) fn append(&self, entries: Vec<LogEntry>, hard: HardRecord) -> Result<(), Error> {
+        self.sync_queued()?;
+        self.append_frames(entries, hard)
+    }
+
+    /// No frame claims a commit beyond its own entries.
+    fn append_frames(&self, entries: impl IntoIterator<Item = LogEntry>, hard: HardRecord) -> Result<(), Error> {
         let mut frame = Vec::new();
         let mut bytes = 0;
         for entry in entries {
@@ -361,40 +385,31 @@ impl RaftStore {
         records.erase(place)
     }
 
-    /// Forgets the entries in files that are to be erased, once all of them are flushed and none lies above `upto`.
-    pub(crate) fn drop_erased(&self, upto: u64) -> Result<(), Error> {
-        let last = {
-            let index = self.index();
-            let erased = index.slots.partition_point(|slot| slot.place < index.erased_place) as u64;
-            let last = index.point.index + erased;
-            match erased {
-                0 => Some(last).filter(|_| index.point_place < index.erased_place),
-                _ => Some(last).filter(|last| *last <= upto.min(index.flushed)),
-            }
+    /// Has the next order forget the entries in files that are to be erased, once all of them are flushed and none lies
+    /// above `upto`.
+    pub(crate) fn drop_erased(&self, upto: u64) {
+        let mut index = self.index();
+        let erased = index.slots.partition_point(|slot| slot.place < index.erased_place) as u64;
+        let last = index.point.index + erased;
+        let last = match erased {
+            0 => Some(last).filter(|_| index.point_place < index.erased_place),
+            _ => Some(last).filter(|last| *last <= upto.min(index.flushed)),
         };
-        let point = last.and_then(|last| self.point_at(Position(last)));
-        point.map_or(Ok(()), |point| self.forget_up_to(point))
+        index.queue.point = index.queue.point.max(last);
     }
 
-    /// Forgets flushed entries up to `upto`, but for the newest `tail_bytes` of the log. Frees one segment at most.
+    /// Has the next order forget flushed entries up to `upto`, but for the newest `tail_bytes` of the log.
+    /// Errors: that of a read for raft.
     pub(crate) fn trim(&self, upto: u64, tail_bytes: u64) -> Result<(), Error> {
-        let (needed, gone) = {
-            let index = self.index();
-            index.failure.clone().map_or(Ok(()), Err)?;
-            let (Some(first), Some(last)) = (index.slots.front(), index.slots.back()) else {
-                let needed = index.point_place;
-                drop(index);
-                return self.records().log.trim(needed).map(drop);
-            };
-            let goes = |slot: &EntrySlot| slot.index <= upto.min(index.flushed) && slot.upto + tail_bytes < last.upto;
-            let gone = index.slot(index.point.index + index.slots.partition_point(goes) as u64);
-            // A point costs a sync, so it must be worth one.
-            (index.first_needed_place(), gone.filter(|gone| gone.upto - first.upto >= tail_bytes / 8))
-        };
-        if let Some(point) = gone.and_then(|gone| self.point_at(Position(gone.index))) {
-            return self.forget_up_to(point);
-        }
-        self.records().log.trim(needed).map(drop)
+        let mut index = self.index();
+        index.failure.clone().map_or(Ok(()), Err)?;
+        let (Some(first), Some(last)) = (index.slots.front(), index.slots.back()) else { return Ok(()) };
+        let goes = |slot: &EntrySlot| slot.index <= upto.min(index.flushed) && slot.upto + tail_bytes < last.upto;
+        let gone = index.slot(index.point.index + index.slots.partition_point(goes) as u64);
+        // A point may cost a sync, so it must be worth one.
+        let gone = gone.filter(|gone| gone.upto - first.upto >= tail_bytes / 8);
+        index.queue.point = index.queue.point.max(gone.map(|gone| gone.index));
+        Ok(())
     }
 
     /// The entries from `low` up to `high`, which is excluded, of about `max_bytes`; one at least.
@@ -404,15 +419,18 @@ impl RaftStore {
         let mut on_disk = Vec::new().into_iter();
         for wanted in low..high {
             let missing = || Error::corrupt(PLACE, format!("entry {wanted} is missing"));
-            let place = self.index().slot(wanted).ok_or_else(missing)?.place;
-            let is_it = |(at, record)| match record {
-                RaftRecord::Entry(entry) if (at, entry.index) == (place, wanted) => Some(entry),
-                _ => None,
-            };
-            let mut found = self.index().cached(wanted).or_else(|| on_disk.find_map(is_it));
+            let mut found = self.index().in_memory(wanted);
             if found.is_none() {
-                on_disk = self.records().read(place)?.into_iter();
+                let place = self.index().slot(wanted).ok_or_else(missing)?.place;
+                let is_it = |(at, record)| match record {
+                    RaftRecord::Entry(entry) if (at, entry.index) == (place, wanted) => Some(entry),
+                    _ => None,
+                };
                 found = on_disk.find_map(is_it);
+                if found.is_none() {
+                    on_disk = self.records().read(place)?.into_iter();
+                    found = on_disk.find_map(is_it);
+                }
             }
             let entry = found.ok_or_else(missing)?;
             bytes += size_of::<Entry>() as u64 + entry.content.len() as u64;
@@ -424,20 +442,14 @@ impl RaftStore {
         Ok(entries)
     }
 
-    fn forget_up_to(&self, point: LogPoint) -> Result<(), Error> {
-        match self.write(vec![RaftRecord::Point(point, true)], self.hard(), Reserve::Kept) {
-            Err(Error::NoSpace) => self.shed(),
-            written => written,
-        }
-    }
-
     fn write(&self, mut frame: Vec<RaftRecord>, hard: HardRecord, reserve: Reserve) -> Result<(), Error> {
+        self.finish_order()?;
         frame.push(RaftRecord::Hard(hard));
         let mut records = self.records();
-        let WrittenFrame { position, contents } = records.write(&frame, reserve)?;
+        let written = records.write(&frame, reserve)?;
         let mut index = self.index();
         index.disk_bytes = records.log.size_bytes();
-        frame.into_iter().zip(contents).try_for_each(|(record, content)| index.learn(position, content, record))
+        index.learn_frame(frame, written)
     }
 
     fn index(&self) -> MutexGuard<'_, LogIndex> {
@@ -480,7 +492,7 @@ impl raft::Storage for RaftStore {
 
     fn term(&self, at: u64) -> raft::Result<u64> {
         let index = self.index();
-        Ok(index.term(at).ok_or(if at < index.point.index {
+        Ok(index.term(at).or(index.queued(at).map(|entry| entry.term)).ok_or(if at < index.point.index {
             StorageError::Compacted
         } else {
             StorageError::Unavailable
@@ -492,7 +504,7 @@ impl raft::Storage for RaftStore {
     }
 
     fn last_index(&self) -> raft::Result<u64> {
-        Ok(self.index().last())
+        Ok(self.last_queued())
     }
 
     /// Only a notice: the follower fetches the state itself.

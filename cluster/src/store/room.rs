@@ -65,6 +65,7 @@ impl RaftStore {
 
     /// Frees the files whose entries are all flushed. A member that needs them has to fetch the state.
     pub(super) fn shed(&self) -> Result<(), Error> {
+        self.finish_order()?;
         let (last, needed) = {
             let index = self.index();
             let last = index.flushed.min(index.hard.commit);

@@ -24,6 +24,8 @@ pub(super) struct Bench {
     /// Messages for which this is true go to `held`.
     pub(super) holds_back: fn(&Message) -> bool,
     pub(super) held: Vec<Message>,
+    /// The members whose log's writer does nothing.
+    pub(super) slow_disks: Vec<MemberId>,
 }
 
 struct Outbox<'a>(MemberId, &'a mut Vec<Message>);
@@ -35,6 +37,8 @@ impl Surroundings for Outbox<'_> {
     }
 
     fn changed(&mut self, _: &ClusterView) {}
+
+    fn write_beside(&mut self) {}
 }
 
 pub(super) fn is_proposal(message: &Message) -> bool {
@@ -51,6 +55,7 @@ impl Bench {
             flying: Vec::new(),
             holds_back: |_| false,
             held: Vec::new(),
+            slow_disks: Vec::new(),
         };
         for id in [A, B, C] {
             let (disk, store) = new_store();
@@ -146,6 +151,9 @@ impl Bench {
         if let Err(departure) = node.handle(input).and_then(|()| node.advance(&mut Outbox(id, &mut self.flying))) {
             self.nodes.remove(&id);
             self.departures.insert(id, departure);
+        } else if node.raw.store().has_order() && !self.slow_disks.contains(&id) {
+            node.raw.store().write_ordered();
+            self.give_one(id, NodeInput::Written);
         }
     }
 }

@@ -42,12 +42,22 @@ impl SimNetwork {
     }
 }
 
+/// The thread that syncs a member's log.
+#[derive(Default)]
+pub(super) struct SimWriter {
+    /// Orders that it has yet to look at.
+    pub(super) orders: u64,
+    /// True from a write until the node hears of it.
+    pub(super) has_report: bool,
+}
+
 /// The network as one member sees it. The member applies up to `applied`.
 pub(super) struct SimPort<'a> {
     pub(super) id: MemberId,
     pub(super) store: RaftStore,
     pub(super) applied: &'a mut u64,
     pub(super) network: &'a mut SimNetwork,
+    pub(super) writer: &'a mut SimWriter,
 }
 
 impl SimPort<'_> {
@@ -70,6 +80,10 @@ impl Surroundings for SimPort<'_> {
     fn send(&mut self, to: MemberId, messages: Vec<PeerMessage>) -> bool {
         messages.into_iter().for_each(|message| self.send_one(to, message));
         true
+    }
+
+    fn write_beside(&mut self) {
+        self.writer.orders += 1;
     }
 
     fn changed(&mut self, view: &ClusterView) {

@@ -297,3 +297,35 @@ fn the_survivor_of_two_voters_shows_the_removal_only_once_its_commit_is_durable(
     assert!(bench.disks[&A].is_frozen(), "the confirmation commits the removal");
     assert!(!store.table().removed.contains(&B), "B could leave, and A would need its vote after the power cut");
 }
+
+#[test]
+fn an_entry_commits_once_a_quorum_has_synced_it_and_no_read_waits_for_that() {
+    let mut bench = Bench::new();
+    let before = bench.store(A).committed();
+    bench.slow_disks = vec![B, C];
+    bench.propose(B, "new");
+
+    for id in [A, B] {
+        let (reply, mut read) = oneshot::channel();
+        bench.give(id, NodeInput::Read(reply));
+        assert_eq!(read.try_recv(), Ok(before));
+    }
+    assert!(bench.frames(A).is_empty());
+
+    bench.store(C).write_ordered();
+    bench.give(C, NodeInput::Written);
+    assert_eq!([A, B, C].map(|id| bench.frames(id).len()), [1, 0, 1]);
+}
+
+#[test]
+fn a_member_waits_for_a_write_that_takes_longer_than_a_heartbeat() {
+    let mut bench = Bench::new();
+    bench.slow_disks = vec![A];
+    bench.propose(A, "new");
+
+    bench.pass(crate::TICKS_PER_HEARTBEAT as usize);
+    assert_eq!([A, B].map(|id| bench.frames(id).len()), [0, 1]);
+
+    bench.pass(1);
+    assert_eq!(bench.frames(A), ["new"]);
+}

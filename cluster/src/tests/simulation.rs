@@ -1,5 +1,5 @@
-//! Random lives of clusters: loss, delay, copies, partitions, power cuts at writes and syncs, full volumes, changes of
-//! members, members that give their data up.
+//! Random lives of clusters: loss, delay, copies, partitions, late and failed syncs, power cuts at writes and syncs, full
+//! volumes, changes of members, members that give their data up.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -11,7 +11,7 @@ use storage::log::LocalLog;
 use storage::{LogId, MemberId, Position};
 use tokio::sync::oneshot;
 
-use super::network::{SimNetwork, SimPort};
+use super::network::{SimNetwork, SimPort, SimWriter};
 use crate::node::{NodeInput, RaftNode, TransferStep};
 use crate::{Departure, MemberChange, MemberRow, MemberTable, NodeSettings, RaftStore};
 
@@ -26,6 +26,11 @@ struct SimMember {
     applied: u64,
     /// The position of its database file.
     flushed: u64,
+    writer: SimWriter,
+    /// The chance in percent that its writer takes a step when it is its turn.
+    disk_speed: u64,
+    /// True if a write or sync is to fail.
+    has_fault: bool,
 }
 
 struct SimCluster<'a> {
@@ -62,7 +67,11 @@ impl SimCluster<'_> {
         store.start_at(Position(flushed)).unwrap();
         self.network.check_memory(id, &store);
         match RaftNode::new(NodeSettings { id, election_ticks: ELECTION_TICKS, tail_bytes: 8 << 10 }, store) {
-            Ok(node) => drop(self.members.insert(id, SimMember { disk, node, applied: flushed, flushed })),
+            Ok(node) => {
+                let (writer, disk_speed) = (SimWriter::default(), [20, 60, 100, 100][self.random.below(4) as usize]);
+                let member = SimMember { disk, node, applied: flushed, flushed, writer, disk_speed, has_fault: false };
+                self.members.insert(id, member);
+            }
             Err(departure) => assert_eq!(departure, Departure::Removed),
         }
     }
@@ -80,6 +89,9 @@ impl SimCluster<'_> {
 
     fn cut_power(&mut self, id: MemberId, fetches: bool) {
         let old = self.members.remove(&id).unwrap();
+        if old.node.raw.store().last_synced() < old.node.raw.store().last_queued() {
+            self.count("cuts with queued entries");
+        }
         let style = [CrashStyle::KeepNone, CrashStyle::KeepAll, CrashStyle::Sectors][self.random.below(3) as usize];
         let disk = old.disk.crash(style, self.random.next_u64());
         // A start would wait for room.
@@ -114,7 +126,8 @@ impl SimCluster<'_> {
         // Raft's own random numbers do not come from the seed.
         member.node.raw.raft.set_randomized_election_timeout(ELECTION_TICKS + self.random.below(5) as usize);
         let store = member.node.raw.store().clone();
-        let mut port = SimPort { id, store, applied: &mut member.applied, network: &mut self.network };
+        let (applied, writer) = (&mut member.applied, &mut member.writer);
+        let mut port = SimPort { id, store, applied, writer, network: &mut self.network };
         let had_room = !port.store.is_out_of_room();
         let starts_over = matches!(input, NodeInput::StartOver(_));
         let mut outcome = member.node.handle(input);
@@ -136,9 +149,28 @@ impl SimCluster<'_> {
                 self.count("members removed");
             }
             Err(other) => {
-                assert!(member.disk.is_frozen() || starts_over, "{other}");
-                self.count("cuts within a write");
+                assert!(member.disk.is_frozen() || member.has_fault || starts_over, "{other}");
+                let event = if member.disk.is_frozen() { "cuts within a write" } else { "failed writes and syncs" };
+                self.count(event);
                 self.cut_power(id, false);
+            }
+        }
+    }
+
+    /// Lets each writer write, report, both or neither.
+    fn run_writers(&mut self) {
+        for id in self.members.keys().copied().collect::<Vec<_>>() {
+            let member = self.members.get_mut(&id).unwrap();
+            let writer = &mut member.writer;
+            if !writer.has_report && writer.orders > 0 && self.random.chance(member.disk_speed) {
+                member.node.raw.store().write_ordered();
+                writer.orders -= 1;
+                writer.has_report = true;
+            }
+
+            if writer.has_report && self.random.chance(80) {
+                writer.has_report = false;
+                self.give(id, NodeInput::Written);
             }
         }
     }
@@ -155,6 +187,7 @@ impl SimCluster<'_> {
             }
         }
         for _ in 0..2 {
+            self.run_writers();
             for (from, to, message) in std::mem::take(&mut self.network.flying) {
                 // Kept and delivered is a copy, kept alone a delay, neither a loss.
                 let is_cut = self.network.cut.contains(&(from, to));
@@ -193,7 +226,7 @@ impl SimCluster<'_> {
         let (id, other) = (self.anyone(), self.anyone());
         let leader = self.members[&id].node.view.standing.leader.unwrap_or(id);
         let change = |of, change| NodeInput::Change(of, change, oneshot::channel().0);
-        match self.random.below(107) {
+        match self.random.below(110) {
             0..30 => {
                 let frame = self.random.next_u64().to_le_bytes().repeat(1 + self.random.below(80) as usize);
                 self.give(id, NodeInput::Propose(frame.into()));
@@ -243,6 +276,16 @@ impl SimCluster<'_> {
                 let step =
                     [TransferStep::Begun, TransferStep::Sent, TransferStep::Failed][self.random.below(3) as usize];
                 self.give(id, NodeInput::Transfer(other, step));
+            }
+            106 => {
+                self.members.keys().copied().collect::<Vec<_>>().into_iter().for_each(|id| self.cut_power(id, false))
+            }
+            107..109 => {
+                let kind = [FaultKind::Io, FaultKind::Partial][self.random.below(2) as usize];
+                let op = [Op::Write, Op::Sync, Op::Sync][self.random.below(3) as usize];
+                let member = self.members.get_mut(&id).unwrap();
+                member.disk.inject(Fault::new(kind, 1 + self.random.below(3)).on(op));
+                member.has_fault = true;
             }
             _ if self.may_start_over(id) => self.give(id, NodeInput::StartOver("its keys differ".into())),
             _ => {}
@@ -332,5 +375,5 @@ fn members_agree_and_remember_whatever_network_and_power_do() {
         }
     });
     println!("{seeds} clusters: {seen:?}");
-    assert!(seen.len() == 8 && seen.values().all(|count| *count >= seeds / 10), "{seen:?}");
+    assert!(seen.len() == 10 && seen.values().all(|count| *count >= seeds / 10), "{seen:?}");
 }

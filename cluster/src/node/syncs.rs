@@ -1,0 +1,78 @@
+//! Lets raft go on while the log's writer syncs.
+//!
+//! Only entries that extend the log in the stored term are synced beside raft. Only their confirmations wait for that,
+//! and raft neither counts nor releases an entry of this member before. For a new term, a vote, a replaced entry or a
+//! table, the node syncs the queue and then the change, and sends nothing that depends on either before.
+
+use std::collections::BTreeMap;
+
+use raft::prelude::{EntryType, Message, MessageType};
+use storage::Error;
+
+use super::{RaftNode, Surroundings, TICKS_PER_HEARTBEAT};
+
+/// After so many ticks the node waits for a write. So a member whose disk hangs falls silent: it loses the leadership,
+/// and no leader counts it as alive.
+const WRITE_TICKS_MAX: usize = TICKS_PER_HEARTBEAT as usize;
+
+/// What waits for the disk.
+#[derive(Default)]
+pub(super) struct Unsynced {
+    /// The number of the newest `Ready` for each end of the log that raft does not know to be synced.
+    readies: BTreeMap<u64, u64>,
+    confirmations: Vec<Message>,
+    /// The tick of the last order.
+    ordered_at: usize,
+}
+
+pub(super) fn is_confirmation(message: &Message) -> bool {
+    message.msg_type == MessageType::MsgAppendResponse && !message.reject
+}
+
+impl RaftNode {
+    /// True if the next `Ready` adds nothing but frames at the end of the log.
+    pub(super) fn only_extends_log(&self) -> bool {
+        let raft = &self.raw.raft;
+        let stored = self.store.hard();
+        let entries = raft.raft_log.unstable_entries();
+
+        (raft.term, raft.vote) == (stored.term, stored.vote)
+            && entries.first().is_none_or(|first| first.index == self.store.last_queued() + 1)
+            && entries.iter().all(|entry| entry.entry_type == EntryType::EntryNormal)
+    }
+
+    /// Takes the confirmations of queued entries out of these messages, until the entries are synced.
+    pub(super) fn hold_confirmations(&mut self, messages: &mut Vec<Message>) {
+        let synced = self.store.last_synced();
+        let early = messages.extract_if(.., |message| is_confirmation(message) && message.index > synced);
+        self.unsynced.confirmations.extend(early);
+    }
+
+    /// Notes a `Ready` whose entries are queued or synced.
+    pub(super) fn await_sync(&mut self, ready: u64) {
+        self.unsynced.readies.insert(self.store.last_queued(), ready);
+    }
+
+    /// Keeps the writer busy, and tells raft and the leader what is synced by now.
+    pub(super) fn follow_disk(&mut self, around: &mut impl Surroundings) -> Result<(), Error> {
+        let is_late = self.store.has_order() && self.ticks - self.unsynced.ordered_at > WRITE_TICKS_MAX;
+        if is_late || self.store.was_refused() {
+            self.store.sync_queued()?;
+        }
+
+        if self.store.order_write() {
+            self.unsynced.ordered_at = self.ticks;
+            around.write_beside();
+        }
+
+        let synced = self.store.last_synced();
+        while let Some(oldest) = self.unsynced.readies.first_entry().filter(|oldest| *oldest.key() <= synced) {
+            self.raw.on_persist_ready(oldest.remove());
+        }
+
+        let due = self.unsynced.confirmations.extract_if(.., |message| message.index <= synced).collect();
+        let unreached = self.send(due, around);
+        self.report_unreached(unreached);
+        Ok(())
+    }
+}

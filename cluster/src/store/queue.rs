@@ -1,0 +1,215 @@
+//! What the log's writer syncs beside raft: entries that extend the log, and the upkeep of the files.
+//!
+//! The node orders one write at a time. The writer carries it out, and touches only the files. The node then learns the
+//! result. So the index changes only under the node's lock, and never between two reads of raft.
+//!
+//! An order repeats the stored term and vote. Every other write first finishes the order, so neither can go back.
+
+use std::collections::VecDeque;
+
+use storage::log::Log;
+use storage::{Error, Position};
+
+use super::{FRAME_BYTES, LogIndex, RaftStore, weight};
+use crate::records::{LogEntry, RaftRecord, Reserve, WrittenFrame};
+
+/// What is not on the disk yet.
+#[derive(Debug, Default)]
+pub(super) struct Queue {
+    /// They follow the last slot, and none is a table. Raft's windows for entries in flight limit them.
+    entries: VecDeque<LogEntry>,
+    /// The last entry that is to be forgotten.
+    pub(super) point: Option<u64>,
+    stores_commit: bool,
+    /// True from an order until its result is learned.
+    is_ordered: bool,
+    /// True if the last order found no room.
+    was_refused: bool,
+}
+
+/// The one write in progress. Its lock is held during the sync.
+#[derive(Debug, Default)]
+pub(super) enum Write {
+    #[default]
+    None,
+    Ordered(Order),
+    Done(Order, Result<Outcome, Error>),
+}
+
+#[derive(Debug)]
+pub(super) struct Order {
+    /// Empty if only a file is to be freed.
+    frame: Vec<RaftRecord>,
+    /// The oldest file goes if it ends before this frame.
+    needed: Position,
+}
+
+#[derive(Debug)]
+pub(super) struct Outcome {
+    written: Option<WrittenFrame>,
+    has_more_to_free: bool,
+    disk_bytes: u64,
+}
+
+impl LogIndex {
+    pub(super) fn queued(&self, index: u64) -> Option<&LogEntry> {
+        self.queue.entries.get(usize::try_from(index.checked_sub(self.last() + 1)?).ok()?)
+    }
+
+    pub(super) fn last_queued(&self) -> u64 {
+        self.last() + self.queue.entries.len() as u64
+    }
+
+    /// The records of the next order.
+    fn next_frame(&mut self) -> Vec<RaftRecord> {
+        let mut frame = Vec::new();
+        let mut bytes = 0;
+        for entry in &self.queue.entries {
+            bytes += weight(entry);
+            if bytes > FRAME_BYTES && !frame.is_empty() {
+                break;
+            }
+            frame.push(RaftRecord::Entry(entry.clone()));
+        }
+
+        let point = self.queue.point.and_then(|last| self.point_at(last));
+        frame.extend(point.map(|point| RaftRecord::Point(point, true)));
+
+        if std::mem::take(&mut self.queue.stores_commit) || !frame.is_empty() {
+            frame.push(RaftRecord::Hard(self.hard));
+        }
+        frame
+    }
+}
+
+impl RaftStore {
+    /// Lets raft read entries before they are synced.
+    pub(crate) fn queue(&self, entries: impl IntoIterator<Item = LogEntry>) {
+        let mut index = self.index();
+        for entry in entries {
+            assert!(entry.index == index.last_queued() + 1 && !entry.is_table, "only frames that extend the log queue");
+            index.queue.entries.push_back(entry);
+        }
+    }
+
+    /// Has the next order sync the commit, unless the disk has it.
+    pub(crate) fn store_commit(&self) {
+        let mut index = self.index();
+        index.queue.stores_commit = index.stored_commit < index.hard.commit;
+    }
+
+    pub(crate) fn last_synced(&self) -> u64 {
+        self.index().last()
+    }
+
+    pub(crate) fn last_queued(&self) -> u64 {
+        self.index().last_queued()
+    }
+
+    pub(crate) fn has_order(&self) -> bool {
+        self.index().queue.is_ordered
+    }
+
+    /// True if an order found no room. Only `sync_queued` goes on from there.
+    pub(crate) fn was_refused(&self) -> bool {
+        self.index().queue.was_refused
+    }
+
+    /// True if there is a new order now, for `write_ordered`.
+    pub(crate) fn order_write(&self) -> bool {
+        let mut index = self.index();
+        if index.queue.is_ordered || index.queue.was_refused {
+            return false;
+        }
+
+        let order = Order { frame: index.next_frame(), needed: index.first_needed_place() };
+        if order.frame.is_empty() && order.needed <= index.freed_before {
+            return false;
+        }
+
+        index.queue.is_ordered = true;
+        drop(index);
+        *self.write.lock() = Write::Ordered(order);
+        true
+    }
+
+    /// Carries the order out, or waits for the thread that does. Any thread may call it.
+    pub(crate) fn write_ordered(&self) {
+        let mut write = self.write.lock();
+        *write = match std::mem::take(&mut *write) {
+            Write::Ordered(order) => {
+                let outcome = self.carry_out(&order);
+                Write::Done(order, outcome)
+            }
+            other => other,
+        };
+    }
+
+    fn carry_out(&self, order: &Order) -> Result<Outcome, Error> {
+        let mut records = self.records();
+        let has_more_to_free = records.log.trim(order.needed)?;
+        let written = (!order.frame.is_empty()).then(|| records.write(&order.frame, Reserve::Kept)).transpose()?;
+
+        Ok(Outcome { written, has_more_to_free, disk_bytes: records.log.size_bytes() })
+    }
+
+    /// Learns the result of the order, if there is one already. It never waits: a busy writer reports again.
+    pub(crate) fn learn_written(&self) -> Result<(), Error> {
+        self.write.try_lock().map_or(Ok(()), |mut write| self.learn(&mut write))
+    }
+
+    /// Waits for the order, and learns its result.
+    pub(super) fn finish_order(&self) -> Result<(), Error> {
+        self.write_ordered();
+        self.learn(&mut self.write.lock())
+    }
+
+    fn learn(&self, write: &mut Write) -> Result<(), Error> {
+        let (order, outcome) = match std::mem::take(write) {
+            Write::Done(order, outcome) => (order, outcome),
+            unfinished => {
+                *write = unfinished;
+                return Ok(());
+            }
+        };
+
+        let mut index = self.index();
+        index.queue.is_ordered = false;
+        let outcome = match outcome {
+            Err(Error::NoSpace) => {
+                index.queue.was_refused = true;
+                return Ok(());
+            }
+            outcome => outcome?,
+        };
+
+        index.disk_bytes = outcome.disk_bytes;
+        if !outcome.has_more_to_free {
+            index.freed_before = order.needed;
+        }
+
+        let entries = order.frame.iter().filter(|record| matches!(record, RaftRecord::Entry(_))).count();
+        index.queue.entries.drain(..entries);
+        outcome.written.map_or(Ok(()), |written| index.learn_frame(order.frame, written))
+    }
+
+    /// Syncs all queued entries on this thread. After an error they are gone, and raft must not go on.
+    pub(crate) fn sync_queued(&self) -> Result<(), Error> {
+        self.finish_order()?;
+
+        // The next ticks ask for the upkeep again.
+        let queue = std::mem::take(&mut self.index().queue);
+        if queue.was_refused && queue.point.is_some() {
+            self.shed()?;
+        }
+
+        if queue.entries.is_empty() { Ok(()) } else { self.append_frames(queue.entries, self.hard()) }
+    }
+
+    /// Leaves the files at rest, for a member that ends. It has confirmed none of the entries that it drops.
+    pub(crate) fn drop_queued(&self) {
+        // The member has a reason to end already.
+        drop(self.finish_order());
+        self.index().queue = Queue::default();
+    }
+}
