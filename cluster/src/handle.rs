@@ -144,7 +144,7 @@ impl ClusterHandle {
         self.told.view.subscribe()
     }
 
-    /// Resolves when the member cannot go on.
+    /// Resolves when the member cannot go on. One write of entries that it never confirmed may still be running.
     pub async fn departed(&self) -> Departure {
         let mut departure = self.told.departure.subscribe();
         let found = departure.wait_for(Option::is_some).await.ok().and_then(|found| found.clone());
@@ -299,7 +299,6 @@ fn work_on(seated: &mut Option<(RaftNode, ThreadSurroundings)>, inputs: impl Int
     if let Err(departure) =
         inputs.into_iter().try_for_each(|input| node.handle(input)).and_then(|()| node.advance(around))
     {
-        around.told.store.drop_queued();
         around.told.departure.send_replace(Some(departure));
         *seated = None;
     }

@@ -171,6 +171,7 @@ fn new_raft(settings: NodeSettings, store: &RaftStore) -> Result<RawNode<RaftSto
 
 impl RaftNode {
     pub(crate) fn new(settings: NodeSettings, store: RaftStore) -> Result<RaftNode, Departure> {
+        store.drop_queued()?;
         let table = store.table();
         let hard = store.hard();
         check_table(&table, settings.id)?;

@@ -41,11 +41,10 @@ impl RaftNode {
             && entries.iter().all(|entry| entry.entry_type == EntryType::EntryNormal)
     }
 
-    /// Takes the confirmations of queued entries out of these messages, until the entries are synced.
+    /// Takes the confirmations out of these messages, until their entries are synced. They keep their order: to a
+    /// leader, one that overtakes means lost entries.
     pub(super) fn hold_confirmations(&mut self, messages: &mut Vec<Message>) {
-        let synced = self.store.last_synced();
-        let early = messages.extract_if(.., |message| is_confirmation(message) && message.index > synced);
-        self.unsynced.confirmations.extend(early);
+        self.unsynced.confirmations.extend(messages.extract_if(.., |message| is_confirmation(message)));
     }
 
     /// Notes a `Ready` whose entries are queued or synced.
@@ -55,8 +54,10 @@ impl RaftNode {
 
     /// Keeps the writer busy, and tells raft and the leader what is synced by now.
     pub(super) fn follow_disk(&mut self, around: &mut impl Surroundings) -> Result<(), Error> {
-        let is_late = self.store.has_order() && self.ticks - self.unsynced.ordered_at > WRITE_TICKS_MAX;
-        if is_late || self.store.was_refused() {
+        if self.store.has_order() && self.ticks - self.unsynced.ordered_at > WRITE_TICKS_MAX {
+            self.store.finish_order()?;
+        }
+        if self.store.was_refused() {
             self.store.sync_queued()?;
         }
 
@@ -70,7 +71,8 @@ impl RaftNode {
             self.raw.on_persist_ready(oldest.remove());
         }
 
-        let due = self.unsynced.confirmations.extract_if(.., |message| message.index <= synced).collect();
+        let due = self.unsynced.confirmations.iter().take_while(|message| message.index <= synced).count();
+        let due = self.unsynced.confirmations.drain(..due).collect();
         let unreached = self.send(due, around);
         self.report_unreached(unreached);
         Ok(())

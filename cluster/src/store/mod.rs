@@ -398,11 +398,12 @@ impl RaftStore {
         index.queue.point = index.queue.point.max(last);
     }
 
-    /// Has the next order forget flushed entries up to `upto`, but for the newest `tail_bytes` of the log.
-    /// Errors: that of a read for raft.
+    /// Has the next order forget flushed entries up to `upto`, but for the newest `tail_bytes` of the log, and
+    /// free one segment. Errors: that of a read for raft.
     pub(crate) fn trim(&self, upto: u64, tail_bytes: u64) -> Result<(), Error> {
         let mut index = self.index();
         index.failure.clone().map_or(Ok(()), Err)?;
+        index.queue.frees_file = index.first_needed_place() > index.freed_before;
         let (Some(first), Some(last)) = (index.slots.front(), index.slots.back()) else { return Ok(()) };
         let goes = |slot: &EntrySlot| slot.index <= upto.min(index.flushed) && slot.upto + tail_bytes < last.upto;
         let gone = index.slot(index.point.index + index.slots.partition_point(goes) as u64);

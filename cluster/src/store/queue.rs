@@ -21,6 +21,8 @@ pub(super) struct Queue {
     /// The last entry that is to be forgotten.
     pub(super) point: Option<u64>,
     stores_commit: bool,
+    /// Each tick asks for one at most, because a file costs a sync of the directory.
+    pub(super) frees_file: bool,
     /// True from an order until its result is learned.
     is_ordered: bool,
     /// True if the last order found no room.
@@ -41,7 +43,7 @@ pub(super) struct Order {
     /// Empty if only a file is to be freed.
     frame: Vec<RaftRecord>,
     /// The oldest file goes if it ends before this frame.
-    needed: Position,
+    needed: Option<Position>,
 }
 
 #[derive(Debug)]
@@ -122,8 +124,9 @@ impl RaftStore {
             return false;
         }
 
-        let order = Order { frame: index.next_frame(), needed: index.first_needed_place() };
-        if order.frame.is_empty() && order.needed <= index.freed_before {
+        let needed = std::mem::take(&mut index.queue.frees_file).then(|| index.first_needed_place());
+        let order = Order { frame: index.next_frame(), needed };
+        if order.frame.is_empty() && needed.is_none() {
             return false;
         }
 
@@ -147,7 +150,7 @@ impl RaftStore {
 
     fn carry_out(&self, order: &Order) -> Result<Outcome, Error> {
         let mut records = self.records();
-        let has_more_to_free = records.log.trim(order.needed)?;
+        let has_more_to_free = order.needed.map_or(Ok(false), |needed| records.log.trim(needed))?;
         let written = (!order.frame.is_empty()).then(|| records.write(&order.frame, Reserve::Kept)).transpose()?;
 
         Ok(Outcome { written, has_more_to_free, disk_bytes: records.log.size_bytes() })
@@ -159,7 +162,7 @@ impl RaftStore {
     }
 
     /// Waits for the order, and learns its result.
-    pub(super) fn finish_order(&self) -> Result<(), Error> {
+    pub(crate) fn finish_order(&self) -> Result<(), Error> {
         self.write_ordered();
         self.learn(&mut self.write.lock())
     }
@@ -184,8 +187,8 @@ impl RaftStore {
         };
 
         index.disk_bytes = outcome.disk_bytes;
-        if !outcome.has_more_to_free {
-            index.freed_before = order.needed;
+        if let Some(needed) = order.needed.filter(|_| !outcome.has_more_to_free) {
+            index.freed_before = needed;
         }
 
         let entries = order.frame.iter().filter(|record| matches!(record, RaftRecord::Entry(_))).count();
@@ -206,10 +209,10 @@ impl RaftStore {
         if queue.entries.is_empty() { Ok(()) } else { self.append_frames(queue.entries, self.hard()) }
     }
 
-    /// Leaves the files at rest, for a member that ends. It has confirmed none of the entries that it drops.
-    pub(crate) fn drop_queued(&self) {
-        // The member has a reason to end already.
-        drop(self.finish_order());
+    /// Drops what an earlier node has left in the queue. It has confirmed none of those entries.
+    pub(crate) fn drop_queued(&self) -> Result<(), Error> {
+        self.finish_order()?;
         self.index().queue = Queue::default();
+        Ok(())
     }
 }

@@ -20,8 +20,8 @@ pub(super) struct SimNetwork {
     pub(super) committed: BTreeMap<u64, LogEntry>,
     /// By voter and term.
     votes: BTreeMap<(MemberId, u64), MemberId>,
-    /// The last entry of a term that a member confirmed, by member.
-    confirmed: BTreeMap<MemberId, (u64, u64)>,
+    /// The last entry that a member confirmed, by member and term.
+    confirmed: BTreeMap<(MemberId, u64), u64>,
 }
 
 impl SimNetwork {
@@ -35,10 +35,9 @@ impl SimNetwork {
         if let Some(((_, term), vote)) = self.votes.range((id, 0)..=(id, u64::MAX)).next_back() {
             assert!(hard.term > *term || (hard.term, hard.vote) == (*term, vote.0), "a vote was forgotten");
         }
-        assert!(
-            self.confirmed.get(&id).is_none_or(|told| (hard.term, last) >= *told),
-            "a confirmed entry was forgotten"
-        );
+        if let Some(((_, term), index)) = self.confirmed.range((id, 0)..=(id, u64::MAX)).next_back() {
+            assert!((hard.term, last) >= (*term, *index), "a confirmed entry was forgotten");
+        }
     }
 }
 
@@ -68,7 +67,10 @@ impl SimPort<'_> {
             MessageType::MsgRequestVote | MessageType::MsgAppend => vote(self.id),
             MessageType::MsgRequestVoteResponse if !plain.reject => vote(to),
             MessageType::MsgAppendResponse if !plain.reject => {
-                self.network.confirmed.insert(self.id, (plain.term, plain.index));
+                let told = self.network.confirmed.entry((self.id, plain.term)).or_default();
+                *told = plain.index.max(*told);
+                let synced = self.store.last_synced();
+                assert!(plain.index <= synced || plain.term < self.store.hard().term, "confirmed before its sync");
             }
             _ => {}
         }
@@ -90,6 +92,7 @@ impl Surroundings for SimPort<'_> {
         if let Some(leader) = view.standing.leader {
             assert_eq!(*self.network.leaders.entry(view.standing.term).or_insert(leader), leader, "two leaders");
         }
+        assert!(self.store.committed().0 <= self.store.last_synced(), "released before its sync");
         for entry in self.store.read(*self.applied + 1, self.store.committed().0 + 1, u64::MAX).unwrap() {
             *self.applied = entry.index;
             assert_eq!(*self.network.committed.entry(entry.index).or_insert(entry.clone()), entry, "two histories");

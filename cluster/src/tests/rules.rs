@@ -321,11 +321,13 @@ fn an_entry_commits_once_a_quorum_has_synced_it_and_no_read_waits_for_that() {
 fn a_member_waits_for_a_write_that_takes_longer_than_a_heartbeat() {
     let mut bench = Bench::new();
     bench.slow_disks = vec![A];
-    bench.propose(A, "new");
+    bench.propose(A, "ordered");
+    bench.propose(A, "queued");
 
     bench.pass(crate::TICKS_PER_HEARTBEAT as usize);
-    assert_eq!([A, B].map(|id| bench.frames(id).len()), [0, 1]);
+    assert_eq!([A, B].map(|id| bench.frames(id).len()), [0, 2]);
 
+    // It speaks again before the next sync.
     bench.pass(1);
-    assert_eq!(bench.frames(A), ["new"]);
+    assert_eq!(bench.frames(A), ["ordered"]);
 }

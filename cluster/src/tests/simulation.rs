@@ -226,7 +226,7 @@ impl SimCluster<'_> {
         let (id, other) = (self.anyone(), self.anyone());
         let leader = self.members[&id].node.view.standing.leader.unwrap_or(id);
         let change = |of, change| NodeInput::Change(of, change, oneshot::channel().0);
-        match self.random.below(110) {
+        match self.random.below(112) {
             0..30 => {
                 let frame = self.random.next_u64().to_le_bytes().repeat(1 + self.random.below(80) as usize);
                 self.give(id, NodeInput::Propose(frame.into()));
@@ -287,6 +287,8 @@ impl SimCluster<'_> {
                 member.disk.inject(Fault::new(kind, 1 + self.random.below(3)).on(op));
                 member.has_fault = true;
             }
+            // The committer's thread. A failure also ends the next write.
+            109..111 => drop(self.members[&id].node.raw.store().erase(Position(self.members[&id].flushed))),
             _ if self.may_start_over(id) => self.give(id, NodeInput::StartOver("its keys differ".into())),
             _ => {}
         }
