@@ -3,8 +3,11 @@
 use std::fmt;
 use std::io;
 use std::process::ExitCode;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
-use futures_util::FutureExt;
+use signal_hook::consts::{SIGINT, SIGTERM};
+use signal_hook::flag;
 use tokio::signal::unix::{self, SignalKind};
 
 /// A request to end.
@@ -19,10 +22,14 @@ pub(crate) enum Signal {
 impl Signal {
     /// The exit code of a process that the signal ended at once: 128 and the signal's number.
     pub(crate) fn exit_code(self) -> ExitCode {
-        ExitCode::from(match self {
+        ExitCode::from(self.code())
+    }
+
+    fn code(self) -> u8 {
+        match self {
             Signal::Interrupt => 130,
             Signal::Terminate => 143,
-        })
+        }
     }
 }
 
@@ -40,20 +47,37 @@ impl fmt::Display for Signal {
 pub(crate) struct Signals {
     interrupt: unix::Signal,
     terminate: unix::Signal,
+    /// The exit code of the last signal, or zero. The handler itself stores it; tokio hears of a signal only later.
+    last_code: Arc<AtomicUsize>,
+    /// While it is true, the handler ends the process.
+    is_restarting: Arc<AtomicBool>,
 }
 
 impl Signals {
     /// Takes the signals over. Needs a runtime.
     pub(crate) fn install() -> io::Result<Signals> {
+        let last_code = Arc::default();
+        let is_restarting = Arc::default();
+        for (number, signal) in [(SIGINT, Signal::Interrupt), (SIGTERM, Signal::Terminate)] {
+            flag::register_usize(number, Arc::clone(&last_code), signal.code().into())?;
+            flag::register_conditional_shutdown(number, signal.code().into(), Arc::clone(&is_restarting))?;
+        }
+
         Ok(Signals {
             interrupt: unix::signal(SignalKind::interrupt())?,
             terminate: unix::signal(SignalKind::terminate())?,
+            last_code,
+            is_restarting,
         })
     }
 
-    /// Restarts in place, unless a signal has asked for the end: the new program would not know of it.
-    pub(crate) fn end_or(&mut self, restart: impl FnOnce() -> io::Error) -> ExitCode {
-        self.next().now_or_never().map_or_else(|| super::refuse(restart()), Signal::exit_code)
+    /// Restarts in place, unless a signal asks for the end before: the new program would not know of it.
+    pub(crate) fn end_or(&self, restart: impl FnOnce() -> io::Error) -> ExitCode {
+        self.is_restarting.store(true, Ordering::SeqCst);
+        match u8::try_from(self.last_code.load(Ordering::SeqCst)) {
+            Ok(code @ 1..) => ExitCode::from(code),
+            _ => super::refuse(restart()),
+        }
     }
 
     /// The next signal.
