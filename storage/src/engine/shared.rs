@@ -1,6 +1,6 @@
 //! The state that a keyspace's threads share: published data, the queue, the lease clock and the failure status.
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 
@@ -98,6 +98,8 @@ pub(crate) struct Shared {
     pub(crate) slow_writes: SlowWriteTally,
     /// Requests to rewrite base. Each names the position that base must have reached first.
     pub(crate) rewrites: Requests<Position, Shrunk>,
+    /// Callers that wait for the sweep.
+    pub(crate) sweep_waiters: AtomicUsize,
     pub(crate) room: DataVolume,
     /// When the maintenance thread works.
     pub(crate) pace: Pace,
@@ -136,6 +138,7 @@ impl Shared {
             meters,
             slow_writes: SlowWriteTally::default(),
             rewrites: Requests::default(),
+            sweep_waiters: AtomicUsize::new(0),
             room,
             pace: Pace::new(options.tuning.by_turns),
             scrubs: Requests::default(),

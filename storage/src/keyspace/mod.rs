@@ -226,7 +226,8 @@ impl Keyspace {
         // The sweep only visits flushed changes.
         self.flush()?;
         let shared = &self.inner.shared;
-        shared.wait_for_base(|head| {
+        shared.sweep_waiters.fetch_add(1, Ordering::Relaxed);
+        let swept = shared.wait_for_base(|head| {
             let revision = revision.min(head.compacted);
             let is_settled = !head.retention.sweep_is_due() && !head.floor_is_due(shared.clock.monotonic());
             let swept = head.retention.swept() >= revision || (head.retention.visited() >= revision && is_settled);
@@ -235,7 +236,9 @@ impl Keyspace {
             } else {
                 shared.over().or_else(|| head.disk.out_of_room.then_some(Error::NoSpace)).map(Err)
             }
-        })
+        });
+        shared.sweep_waiters.fetch_sub(1, Ordering::Relaxed);
+        swept
     }
 
     /// Raises (`true`) or clears an alarm. Replies with the store's revision and whether the alarm was or is raised.

@@ -1,4 +1,6 @@
-//! The default limits of the cache, the changes in memory and the queue, which follow the machine.
+//! The default limits of the cache, the changes in memory and the queue.
+//!
+//! The cache does not grow with the machine: the system's page cache has the same pages, and gives its memory back.
 
 use std::path::Path;
 
@@ -7,12 +9,10 @@ use storage::fs::{FileSystem, RealFs};
 
 use super::available;
 
-/// The memory for each standard size of the two buffers. A machine with 4 GiB reports a little less than that.
+/// The memory for each standard size of the changes in memory. A machine with 4 GiB reports a little less than that.
 const MEMORY_PER_STEP: usize = 3840 << 20;
 /// The store reserves up to five times `recent_bytes` of its volume, for the log and a flush: 8 % of this.
 const FREE_SPACE_PER_STEP: u64 = 4 << 30;
-/// Beyond 1 GiB the system's page cache does as well, and gives its memory back.
-const CACHE_STEPS_MAX: usize = 16;
 /// A start after a crash replays the changes that were in memory. Their number keeps its limit, too.
 const RECENT_STEPS_MAX: usize = 8;
 /// With little memory, each buffer gets `1 / SMALL_SHARE` of it, so that the program and requests fit beside them.
@@ -29,7 +29,7 @@ fn grown(options: Options, memory_bytes: usize, free_bytes: u64) -> Options {
     let by_volume = usize::try_from(free_bytes / FREE_SPACE_PER_STEP).unwrap_or(usize::MAX);
     let share = memory_bytes / SMALL_SHARE;
     Options {
-        cache_bytes: share.min(options.cache_bytes * by_memory.clamp(1, CACHE_STEPS_MAX)),
+        cache_bytes: share.min(options.cache_bytes),
         recent_bytes: share.min(options.recent_bytes * by_memory.min(by_volume).clamp(1, RECENT_STEPS_MAX)),
         queue_bytes: share.min(options.queue_bytes),
         ..options
@@ -47,13 +47,13 @@ mod tests {
     }
 
     #[test]
-    fn the_buffers_grow_with_the_memory_up_to_their_limits() {
+    fn only_the_changes_in_memory_grow_with_the_memory() {
         check(1, 100, [64, 64]);
         check(7, 100, [64, 64]);
-        check(8, 100, [128, 128]);
-        check(16, 100, [256, 256]);
-        check(32, 100, [512, 512]);
-        check(1024, 100, [1024, 512]);
+        check(8, 100, [64, 128]);
+        check(16, 100, [64, 256]);
+        check(32, 100, [64, 512]);
+        check(1024, 100, [64, 512]);
     }
 
     #[test]
@@ -66,8 +66,8 @@ mod tests {
 
     #[test]
     fn the_changes_in_memory_grow_only_with_room_for_their_log() {
-        check(32, 1, [512, 32]);
-        check(32, 7, [512, 64]);
-        check(32, 13, [512, 192]);
+        check(32, 1, [64, 32]);
+        check(32, 7, [64, 64]);
+        check(32, 13, [64, 192]);
     }
 }

@@ -50,8 +50,7 @@ pub fn deletion_bytes(keyspace: &Options) -> usize {
 
 /// Half of the available memory that the keyspace leaves, in bytes.
 fn half_budget(keyspace: &Options) -> usize {
-    // The copy of a rewrite has a cache of its own. `REST_BYTES` has room for one of the standard size.
-    let second_cache = keyspace.cache_bytes.saturating_sub(Options::standard().cache_bytes);
-    let taken = keyspace.cache_bytes + second_cache + keyspace.recent_bytes + keyspace.queue_bytes + REST_BYTES;
+    // `REST_BYTES` has room for the cache of a rewrite's copy.
+    let taken = keyspace.cache_bytes + keyspace.recent_bytes + keyspace.queue_bytes + REST_BYTES;
     (available::bytes().saturating_sub(taken) / 2).max(LEAST_BYTES)
 }

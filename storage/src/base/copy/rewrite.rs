@@ -38,6 +38,9 @@ use crate::recent::PartData;
 /// those of a part, so large batches pay off.
 const CHANGES_SHARE: usize = 4;
 
+/// The cache of the copy while it is written. Base has its own cache meanwhile, and nobody reads the copy.
+const COPY_CACHE_BYTES: usize = 32 << 20;
+
 /// The path of the copy, next to base. A leftover file with this name is safe to remove.
 pub(crate) fn unfinished(base: &Path) -> PathBuf {
     base.with_extension("new")
@@ -82,7 +85,8 @@ impl Rewrite {
         }
         let file = unfinished(&base.file);
         remove(&base.fs, &file).map_err(concerns_the_copy)?;
-        let builder = Builder::create(&base.fs, &file, base.cache_bytes).map_err(concerns_the_copy);
+        let builder =
+            Builder::create(&base.fs, &file, base.cache_bytes.min(COPY_CACHE_BYTES)).map_err(concerns_the_copy);
         let builder = builder.inspect_err(|_| drop(remove(&base.fs, &file)))?;
         let pass = Pass::Rows(TableId::Index, Vec::new());
         let upto = base.meta().applied.revision;
@@ -170,7 +174,10 @@ impl Rewrite {
         let fs = Arc::clone(&base.fs);
         let file = unfinished(&base.file);
         let expected = inlining.meta_of_copy(snapshot.meta);
-        let made = builder.finish(expected.applied, expected.cursor).and_then(|copy| compare(copy, &expected));
+        // redb fixes the size of its cache when it opens the file.
+        let closed = builder.finish(expected.applied, expected.cursor).map(drop);
+        let made =
+            closed.and_then(|()| Base::open(&fs, &file, base.cache_bytes)).and_then(|copy| compare(copy, &expected));
         made.map_err(|error| {
             drop(remove(&fs, &file));
             base.shrink_error(error)

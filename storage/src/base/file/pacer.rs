@@ -7,8 +7,8 @@
 //!
 //! The thread never yields within a step: on busy cores each yield costs it a time slice, and writes then wait for it.
 //!
-//! While a caller waits for a rewrite, the thread is brisk: it writes contiguous pages back in larger steps, and rests
-//! a quarter as long.
+//! While a caller waits for a rewrite or a sweep, the thread is brisk: it writes contiguous pages back in larger steps,
+//! and rests a quarter as long.
 //!
 //! When memory fills faster than it is flushed, clients begin to wait. The fill is that of the active part while
 //! another one is flushed:
@@ -100,7 +100,7 @@ impl Pacer {
         AWAITED.set(awaited);
     }
 
-    /// Records whether a caller waits for a rewrite by the calling thread.
+    /// Records whether a caller waits for a rewrite or a sweep by the calling thread.
     pub(crate) fn set_brisk(brisk: bool) {
         BRISK.set(brisk);
     }

@@ -11,6 +11,7 @@ mod value_files;
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use compaction::space::Remedy;
@@ -118,7 +119,7 @@ impl Maintenance<'_> {
             }
             let next = self.shared.wait_for_base_at_most(self.patience(), |head| self.next(head, let_go, ended));
             Pacer::set_awaited(self.shared.published().disk.puts_lack_space());
-            Pacer::set_brisk(!self.shared.rewrites.is_empty());
+            Pacer::set_brisk(!self.shared.rewrites.is_empty() || self.shared.sweep_waiters.load(Ordering::Relaxed) > 0);
             let piece = next.as_ref().and_then(Next::piece);
             let done = match next {
                 Some(Next::End) => return Ok(()),
