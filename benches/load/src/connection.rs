@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use h2::client::{Builder, SendRequest};
-use h2::{RecvStream, SendStream};
+use h2::{Ping, PingPong, RecvStream, SendStream};
 use http::header::{CONTENT_TYPE, HeaderValue, TE, USER_AGENT};
 use http::uri::{Authority, PathAndQuery, Scheme};
 use http::{HeaderMap, Request, Uri};
@@ -13,6 +13,7 @@ use prost::Message;
 use rustls::ClientConfig;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader, DuplexStream, duplex, join, split};
 use tokio::net::TcpStream;
+use tokio::sync::Notify;
 use tokio_rustls::TlsConnector;
 use tonic::{Code, Status};
 
@@ -35,6 +36,7 @@ pub(crate) struct Connection {
     requests: SendRequest<Bytes>,
     scheme: Scheme,
     server: Authority,
+    got_data: Arc<Notify>,
 }
 
 impl Connection {
@@ -51,13 +53,14 @@ impl Connection {
         // h2 reads 8 KiB at a time, and rustls 4 KiB. The buffer saves their system calls.
         let socket = BufReader::with_capacity(AT_ONCE, socket);
 
+        let got_data = Arc::new(Notify::new());
         let (scheme, requests) = if let Some(tls) = tls {
             let socket = TlsConnector::from(tls).connect(server.host().to_owned().try_into()?, socket).await?;
-            (Scheme::HTTPS, handshake(socket).await?)
+            (Scheme::HTTPS, handshake(socket, Arc::clone(&got_data)).await?)
         } else {
-            (Scheme::HTTP, handshake(socket).await?)
+            (Scheme::HTTP, handshake(socket, Arc::clone(&got_data)).await?)
         };
-        Ok(Connection { requests, scheme, server })
+        Ok(Connection { requests, scheme, server, got_data })
     }
 
     /// Makes a call and takes its one reply.
@@ -106,12 +109,16 @@ impl Connection {
         if answer.headers().contains_key(STATUS) {
             check(answer.headers())?;
         }
-        Ok((Requests { body }, Replies { body: answer.into_body(), begun: Chunks::default() }))
+        let got_data = Arc::clone(&self.got_data);
+        Ok((Requests { body }, Replies { body: answer.into_body(), begun: Chunks::default(), got_data }))
     }
 }
 
 /// Speaks HTTP/2 over a socket, until all calls have ended and all clones of the result are dropped.
-async fn handshake(socket: impl AsyncRead + AsyncWrite + Send + 'static) -> Result<SendRequest<Bytes>, Failure> {
+async fn handshake(
+    socket: impl AsyncRead + AsyncWrite + Send + 'static,
+    got_data: Arc<Notify>,
+) -> Result<SendRequest<Bytes>, Failure> {
     // h2 writes each long frame by itself. Behind a pipe, the requests of all clients go out in one write.
     let (incoming, outgoing) = split(socket);
     let (pipe, end) = duplex(AT_ONCE);
@@ -119,9 +126,27 @@ async fn handshake(socket: impl AsyncRead + AsyncWrite + Send + 'static) -> Resu
 
     let mut builder = Builder::new();
     builder.initial_window_size(REPLY_WINDOW).initial_connection_window_size(WINDOW);
-    let (requests, connection) = builder.handshake(join(incoming, pipe)).await?;
-    tokio::spawn(connection);
+    let (requests, mut connection) = builder.handshake(join(incoming, pipe)).await?;
+    let pings = connection.ping_pong().ok_or("the connection sends no PINGs")?;
+    tokio::spawn(async move {
+        // The calls report a connection that has failed.
+        tokio::select! {
+            _ = connection => {}
+            _ = ping_after_data(pings, &got_data) => {}
+        }
+    });
     Ok(requests)
+}
+
+/// As etcd's Go client measures its window: data that arrives while no PING is under way is answered with one.
+async fn ping_after_data(mut pings: PingPong, got_data: &Notify) {
+    loop {
+        got_data.notified().await;
+        if pings.ping(Ping::opaque()).await.is_err() {
+            // The connection still has to end its calls.
+            return std::future::pending().await;
+        }
+    }
 }
 
 async fn forward(mut pipe: DuplexStream, mut socket: impl AsyncWrite + Unpin) -> std::io::Result<()> {
@@ -161,6 +186,7 @@ pub(crate) struct Replies {
     body: RecvStream,
     /// The bytes that `message` has read and not yet returned.
     begun: Chunks,
+    got_data: Arc<Notify>,
 }
 
 impl Replies {
@@ -170,6 +196,7 @@ impl Replies {
             check(&self.body.trailers().await?.unwrap_or_default())?;
             return Ok(None);
         };
+        self.got_data.notify_waiters();
         self.body.flow_control().release_capacity(chunk.len())?;
         Ok(Some(chunk))
     }

@@ -7,25 +7,14 @@ use std::time::{Duration, Instant};
 use tokio::task::JoinSet;
 use tonic::transport::Channel;
 
-use crate::beside::Beside;
 use crate::connection::Connection;
 use crate::pb::etcdserverpb::kv_client;
-use crate::report::{Latencies, Measurement, latencies, record};
+use crate::report::{Latencies, latencies, record};
 use crate::worker::{Work, Worker};
 use crate::{Common, Failure};
 
 /// A client for single requests.
 pub(crate) type KvClient = kv_client::KvClient<Channel>;
-
-/// Makes `common.count` requests and reports.
-pub(crate) async fn run(common: &Common, work: Work) -> Result<(), Failure> {
-    let workers = workers(common, work).await?;
-    let beside = Beside::begin(common).await?;
-    let measurement = Measurement::begin(common);
-    let (latencies, items) = drive(workers, common).await?;
-    measurement.end(&latencies, items);
-    beside.end()
-}
 
 /// A connection.
 pub(crate) async fn connect(common: &Common) -> Result<Channel, Failure> {

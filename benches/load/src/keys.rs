@@ -1,6 +1,10 @@
 //! Keys and values: the same for every run, so that runs can follow each other.
 
 use std::sync::LazyLock;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+/// Changes all numbers that look random.
+static SEED: AtomicU64 = AtomicU64::new(0);
 
 /// What all keys begin with.
 pub(crate) const PREFIX: &str = "/registry/load/";
@@ -37,9 +41,14 @@ pub(crate) fn scattered(number: u64, keys: u64) -> u64 {
     (number % keys * (STRIDE % keys)) % keys
 }
 
+/// Must come before the first number is drawn.
+pub(crate) fn set_seed(seed: u64) {
+    SEED.store(seed, Ordering::Relaxed);
+}
+
 /// A number that looks random.
 pub(crate) fn mix(number: u64) -> u64 {
-    let mut mixed = number.wrapping_add(0x9e37_79b9_7f4a_7c15);
+    let mut mixed = (number ^ SEED.load(Ordering::Relaxed)).wrapping_add(0x9e37_79b9_7f4a_7c15);
     mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
     mixed ^ (mixed >> 31)

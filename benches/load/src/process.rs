@@ -16,8 +16,6 @@ pub(crate) struct Usage {
     pub(crate) peak_kib: u64,
     /// Bytes sent towards the disk.
     pub(crate) written: u64,
-    /// Bytes fetched from the disk.
-    pub(crate) read: u64,
 }
 
 /// Linux counts CPU time in hundredths of a second.
@@ -34,7 +32,6 @@ impl Usage {
             heap_kib: number_after(&status, "RssAnon:"),
             peak_kib: number_after(&status, "VmHWM:"),
             written: number_after(&io, "write_bytes:"),
-            read: number_after(&io, "read_bytes:"),
         }
     }
 }
@@ -76,15 +73,6 @@ pub(crate) fn machine_micros() -> u64 {
     [1, 2, 3, 6, 7].into_iter().filter_map(ticks).sum::<u64>() * TICK_MICROS
 }
 
-/// Bytes written to each disk so far, from any process, after everything in the page cache has got there.
-pub(crate) fn written_to(disks: &[String]) -> Vec<u64> {
-    // The server's own syncs are what counts, but what it has only begun to write belongs to the run as well.
-    if !disks.is_empty() && std::process::Command::new("sync").status().is_err() {
-        eprintln!("load: no sync: the disk's figure may be too small");
-    }
-    disks.iter().map(|disk| sectors_written(disk) * 512).collect()
-}
-
 /// The name of the disk with this device number. `None` for a file system without one, such as tmpfs or an overlay.
 pub(crate) fn disk_named(device: u64) -> Option<String> {
     let (major, minor) = (rustix::fs::major(device), rustix::fs::minor(device));
@@ -94,10 +82,19 @@ pub(crate) fn disk_named(device: u64) -> Option<String> {
 
 /// Sectors of 512 bytes written to a disk so far, from any process.
 pub(crate) fn sectors_written(disk: &str) -> u64 {
+    disk_counter(disk, 9)
+}
+
+/// How often a disk has flushed its cache so far.
+pub(crate) fn flushes(disk: &str) -> u64 {
+    disk_counter(disk, 18)
+}
+
+fn disk_counter(disk: &str, column: usize) -> u64 {
     let text = fs::read_to_string("/proc/diskstats").unwrap_or_default();
     let mut lines = text.lines().map(|line| line.split_whitespace().collect::<Vec<_>>());
     let found = lines.find(|fields| fields.get(2) == Some(&disk));
-    found.and_then(|fields| fields.get(9)?.parse().ok()).unwrap_or(0)
+    found.and_then(|fields| fields.get(column)?.parse().ok()).unwrap_or(0)
 }
 
 /// Makes the peak count from now on, if that is allowed.

@@ -21,7 +21,6 @@ pub(crate) enum Work {
     Lists { limit: i64 },
     Counts,
     Stream,
-    Mixed,
     Kubernetes,
 }
 
@@ -116,11 +115,6 @@ impl Worker {
                 let items = self.page(limit).await?;
                 return Ok(Done { items, complete: self.place.is_none() });
             }
-            Work::Mixed => match mix(turn) % 10 {
-                0..6 => self.cas(turn).await?,
-                6..9 => self.get(turn, false).await?,
-                _ => self.list(500).await?,
-            },
             Work::Kubernetes => match mix(turn) % 100 {
                 0..80 => self.cas(turn).await?,
                 80..95 => self.get(turn, false).await?,

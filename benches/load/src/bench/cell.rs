@@ -73,8 +73,6 @@ impl Cell<'_> {
     pub(crate) fn common(&self, size: Size) -> Common {
         Common {
             endpoint: self.server.endpoint(),
-            server_pid: self.server.pid(),
-            disk: Vec::new(),
             clients: size.clients,
             connections: size.connections,
             keys: size.keys,
@@ -84,8 +82,6 @@ impl Cell<'_> {
             first: 0,
             rate: 0,
             compact_every: 0,
-            slow_readers: 0,
-            line: None,
             tls: self.server.tls.as_ref().map(|tls| tls.client.clone()),
         }
     }
@@ -154,8 +150,18 @@ impl Cell<'_> {
 
     /// The same with any clients.
     pub(crate) async fn steady_with<C: Client>(&self, clients: Vec<C>, rate: u64) -> Result<(Figures, u64), Failure> {
+        self.steady_after(self.warm_up(), clients, rate).await
+    }
+
+    /// The same after any warm-up.
+    pub(crate) async fn steady_after<C: Client>(
+        &self,
+        warm_up: Duration,
+        clients: Vec<C>,
+        rate: u64,
+    ) -> Result<(Figures, u64), Failure> {
         let drive = Drive::begin(clients, rate, self.first_turn(), 3)?;
-        tokio::time::sleep(self.warm_up()).await;
+        tokio::time::sleep(warm_up).await;
         let meter = Meter::begin(self.server.pid());
         drive.enter(1);
         let (answered, began) = (drive.answered(), Instant::now());

@@ -19,7 +19,8 @@ pub(crate) fn machine() -> String {
 
 /// The commit that is checked out, with a plus if files differ from it, other than the results and the pages.
 pub(crate) fn commit() -> Result<String, Failure> {
-    let commit = output("git", &["rev-parse", "--short=12", "HEAD"])?;
+    // A source archive has no repository.
+    let Ok(commit) = output("git", &["rev-parse", "--short=12", "HEAD"]) else { return Ok("unknown+".to_owned()) };
     let but = [":/", ":!/benches/results.*", ":!/benches/latency.svg", ":!*.md"];
     let changed = output("git", &[["status", "--porcelain", "--untracked-files=no", "--"].as_slice(), &but].concat())?;
     Ok(if changed.is_empty() { commit } else { commit + "+" })

@@ -10,6 +10,7 @@ pub(crate) mod place;
 pub(crate) mod record;
 mod rows;
 pub(crate) mod server;
+mod slow_disk;
 pub(crate) mod table;
 mod table_lines;
 
@@ -61,7 +62,7 @@ pub(crate) struct Arguments {
     /// A directory instead of a file system on a loop device; bytes are then those of its whole disk.
     #[arg(long)]
     no_loop: bool,
-    /// Leaves the file behind the loop device for the next run, which takes as long to write as its size says.
+    /// Leaves the data, and the file behind the loop device, for the next run: deleting them would slow that run.
     #[arg(long)]
     keep_disk: bool,
     /// Leaves holes in the file behind the loop device: bytes stay right, latencies do not.
@@ -189,6 +190,9 @@ async fn measure_cell(
         }
         table::print_round(&record);
         record::append(&arguments.results, &record)?;
+    }
+    if let Ok(cell) = &mut cell {
+        cell.server.stop().await?;
     }
     Ok(failures)
 }

@@ -1,4 +1,7 @@
 //! Where a server keeps its data: a file system of its own on a loop device, or a directory.
+//!
+//! Deleting gigabytes slows the fsyncs of the next server, so the data of all rounds stays until the run ends. A loop
+//! device gets a new file system in the same blocks.
 
 use std::fs::{self, File};
 use std::io::{ErrorKind, Write as _};
@@ -11,7 +14,7 @@ use crate::{Failure, process};
 const MIB: u64 = 1024 * 1024;
 /// Room for the journal and inodes of a file system.
 const OVERHEAD_MIB: u64 = 256;
-/// While this file exists, `data` and `image` beside it are ours to delete.
+/// While this file exists, `data`, `used` and `image` beside it are ours to delete.
 const CLAIM: &str = "claimed-by-load";
 
 /// A directory for one server at a time.
@@ -26,7 +29,7 @@ pub(crate) struct Place {
 
 impl Place {
     /// Under `root`; with loop devices, so that bytes can be counted on a disk that nobody else writes to, if this is root's process.
-    /// The file behind them is left for the next one if `keep`.
+    /// The file behind them and the data of all rounds are left for the next one if `keep`.
     pub(crate) fn new(root: &Path, loops: bool, keep: bool) -> Result<Place, Failure> {
         fs::create_dir_all(root)?;
         claim(root)?;
@@ -50,6 +53,12 @@ impl Place {
         self.loops || self.shared_disk.is_some()
     }
 
+    /// The loop device, as /proc/diskstats names it. Errors: there is none.
+    pub(crate) fn own_disk(&self) -> Result<&str, Failure> {
+        let device = self.device.as_ref().ok_or("this row needs root, and no --no-loop")?;
+        Ok(device.trim_start_matches("/dev/"))
+    }
+
     /// True if the servers get a file system of their own.
     pub(crate) fn has_own_disk(&self) -> bool {
         self.loops
@@ -60,9 +69,27 @@ impl Place {
         self.root.join("data")
     }
 
+    /// An empty directory outside the loop device, which stays until the run ends.
+    pub(crate) fn make_elsewhere(&self) -> Result<PathBuf, Failure> {
+        let used = self.root.join("used");
+        fs::create_dir_all(&used)?;
+        let directory = used.join(fs::read_dir(&used)?.count().to_string());
+        fs::create_dir(&directory)?;
+        Ok(directory)
+    }
+
     /// An empty directory with room for `mib`.
     pub(crate) fn make_fresh(&mut self, mib: u64, sparse: bool) -> Result<(), Failure> {
-        self.clear();
+        self.unmount();
+        if self.path().exists() {
+            fs::rename(self.path(), self.make_elsewhere()?)?;
+        }
+        let volume = rustix::fs::statvfs(&self.root)?;
+        if !self.loops && volume.f_bavail * volume.f_frsize < mib * MIB {
+            eprintln!("load: the volume is short, so the data of earlier rounds goes now; that may slow this round");
+            self.remove("used");
+        }
+
         fs::create_dir_all(self.path())?;
         if !self.loops {
             return Ok(());
@@ -75,7 +102,7 @@ impl Place {
             fill_image(&image, bytes)?;
         }
         // Past the page cache of the system, or everything would be held in memory twice.
-        let device = output("losetup", &["--find", "--show", "--direct-io=on", text(&image)?])?;
+        let device = output("losetup", &["--find", "--show", "--direct-io=on", "--sector-size=4096", text(&image)?])?;
         self.device = Some(device.clone());
         // Nothing that the file system would do later by itself, and no holes in the image: a first write into one costs more than
         // a second.
@@ -85,12 +112,17 @@ impl Place {
         Ok(())
     }
 
+    /// Waits until the disk has everything that was written.
+    pub(crate) fn sync(&self) -> Result<(), Failure> {
+        output("sync", &["--file-system", text(&self.path())?]).map(drop)
+    }
+
     /// Bytes that reached the disk so far, after what was on its way has got there. Without a known disk: what the process sent.
     pub(crate) fn written(&self, pid: Option<u32>) -> Result<u64, Failure> {
         let Some(device) = self.device.as_ref().or(self.shared_disk.as_ref()) else {
             return Ok(pid.map(process::Usage::of).unwrap_or_default().written);
         };
-        output("sync", &["--file-system", text(&self.path())?])?;
+        self.sync()?;
         let name = device.trim_start_matches("/dev/").to_owned();
         Ok(process::sectors_written(&name) * 512)
     }
@@ -100,7 +132,7 @@ impl Place {
         bytes_below(&self.path(), names)
     }
 
-    fn clear(&mut self) {
+    fn unmount(&mut self) {
         if let Some(device) = self.device.take() {
             for (tool, arguments) in
                 [("umount", [text(&self.path()).unwrap_or_default()].as_slice()), ("losetup", &["-d", &device])]
@@ -110,16 +142,22 @@ impl Place {
                 }
             }
         }
-        if self.path().exists() && fs::remove_dir_all(self.path()).is_err() {
-            eprintln!("load: {} cannot be removed", self.path().display());
+    }
+
+    fn remove(&self, name: &str) {
+        let directory = self.root.join(name);
+        if directory.exists() && fs::remove_dir_all(&directory).is_err() {
+            eprintln!("load: {} cannot be removed", directory.display());
         }
     }
 }
 
 impl Drop for Place {
     fn drop(&mut self) {
-        self.clear();
+        self.unmount();
+        self.remove("data");
         if !self.keep {
+            self.remove("used");
             drop(fs::remove_file(self.root.join("image")));
             drop(fs::remove_file(self.root.join(CLAIM)));
         }
@@ -128,8 +166,10 @@ impl Drop for Place {
 
 /// Errors: `root` has an entry that a run would delete, and that no run has left.
 fn claim(root: &Path) -> Result<(), Failure> {
-    let foreign =
-        ["data", "image"].map(|name| root.join(name)).into_iter().find(|path| path.is_symlink() || path.exists());
+    let foreign = ["data", "used", "image"]
+        .map(|name| root.join(name))
+        .into_iter()
+        .find(|path| path.is_symlink() || path.exists());
     match foreign.filter(|_| !root.join(CLAIM).exists()) {
         Some(path) => {
             Err(format!("{} exists, and a run would delete it; choose another --place", path.display()).into())
@@ -204,8 +244,11 @@ mod tests {
         let root = std::env::temp_dir().join(format!("load-place-{}", std::process::id()));
         let mut killed = Place::new(&root, false, false).unwrap();
         killed.make_fresh(0, false).unwrap();
+        fs::write(root.join("data/first"), "").unwrap();
+        killed.make_fresh(0, false).unwrap();
+        assert!(root.join("used/0/first").exists() && !root.join("data/first").exists());
         drop(Place::new(&root, false, false).unwrap());
-        assert!(!root.join("data").exists(), "the remains of a run are deleted");
+        assert!(!root.join("data").exists() && !root.join("used").exists(), "the remains of a run are deleted");
         drop(killed);
 
         fs::create_dir_all(root.join("data/precious")).unwrap();

@@ -34,6 +34,8 @@ const SQLITE: &str = "_journal_mode=WAL&_busy_timeout=30000&_synchronous=NORMAL&
 pub(crate) enum Kind {
     /// Sternpost.
     Sternpost,
+    /// Sternpost as `cargo build --release` makes it, beside a profile-guided build.
+    Plain,
     /// etcd, with its defaults.
     Etcd,
     /// etcd with `--listen-client-http-urls`, which makes gRPC through TLS faster.
@@ -50,6 +52,9 @@ pub(crate) struct Binaries {
     /// The server.
     #[arg(long, env = "STERNPOST_BINARY")]
     sternpost: Option<PathBuf>,
+    /// The server `plain`.
+    #[arg(long, env = "PLAIN_BINARY")]
+    plain: Option<PathBuf>,
     /// The etcd to compare with.
     #[arg(long, env = "ETCD_BINARY")]
     etcd: Option<PathBuf>,
@@ -82,11 +87,16 @@ impl Kind {
     pub(crate) fn name(self) -> &'static str {
         match self {
             Kind::Sternpost => "sternpost",
+            Kind::Plain => "plain",
             Kind::Etcd => "etcd",
             Kind::EtcdApart => "etcd-apart",
             Kind::Kine => "kine",
             Kind::Floor => "floor",
         }
+    }
+
+    fn is_sternpost(self) -> bool {
+        matches!(self, Kind::Sternpost | Kind::Plain)
     }
 }
 
@@ -95,6 +105,7 @@ impl Binaries {
     pub(crate) fn of(&self, kind: Kind) -> Result<PathBuf, Failure> {
         match kind {
             Kind::Sternpost => Ok(self.sternpost.clone().ok_or("STERNPOST_BINARY names no server")?),
+            Kind::Plain => Ok(self.plain.clone().ok_or("PLAIN_BINARY names no server")?),
             Kind::Kine => Ok(self.kine.clone().ok_or("KINE_BINARY names no kine")?),
             Kind::Etcd | Kind::EtcdApart => Ok(self.etcd.clone().ok_or("ETCD_BINARY names no etcd")?),
             Kind::Floor => Ok(std::env::current_exe()?),
@@ -110,14 +121,31 @@ impl Server {
         Ok(server)
     }
 
-    /// Starts three servers as the members of a new cluster.
+    /// Starts three servers as the members of a new cluster. Those with mutual TLS demand it of their peers too.
     pub(crate) async fn found([mut a, mut b, mut c]: [Server; 3]) -> Result<[Server; 3], Failure> {
+        [&mut a, &mut b, &mut c].into_iter().for_each(Server::secure_peers);
         let all = format!("a={},b={},c={}", a.peer_url, b.peer_url, c.peer_url);
         for (name, member) in [("a", &mut a), ("b", &mut b), ("c", &mut c)] {
             member.make_member(name, &all);
         }
         tokio::try_join!(a.run(), b.run(), c.run())?;
         Ok([a, b, c])
+    }
+
+    fn secure_peers(&mut self) {
+        let Some(Certificates { authority, certificate, key, .. }) = &self.tls else { return };
+        self.peer_url = self.peer_url.replace("http:", "https:");
+        self.command.extend([
+            format!("--peer-trusted-ca-file={authority}"),
+            format!("--peer-cert-file={certificate}"),
+            format!("--peer-key-file={key}"),
+            "--peer-client-cert-auth".to_owned(),
+        ]);
+    }
+
+    /// From the next start on, `command` precedes its own. That command must become the server.
+    pub(crate) fn run_under(&mut self, command: Vec<String>) {
+        self.command.splice(..0, command);
     }
 
     /// From the next start on it is the member `name` of the new `cluster`.
@@ -128,7 +156,7 @@ impl Server {
             format!("--initial-advertise-peer-urls={url}"),
             format!("--initial-cluster={cluster}"),
         ]);
-        self.command.extend((self.kind == Kind::Sternpost).then(|| format!("--listen-peer-urls={url}")));
+        self.command.extend(self.kind.is_sternpost().then(|| format!("--listen-peer-urls={url}")));
     }
 
     /// One that does not run yet.
@@ -136,7 +164,7 @@ impl Server {
         let path = |path: &Path| path.to_str().map(str::to_owned).ok_or("a path is not UTF-8");
         let mut command = binaries.under.clone();
         command.push(path(&binaries.of(kind)?)?);
-        if kind == Kind::Sternpost {
+        if kind.is_sternpost() {
             command.extend(flags.iter().map(|&flag| flag.to_owned()));
         }
         let address = free_address()?;
@@ -167,7 +195,9 @@ impl Server {
         let pages = self.url(&free_address()?);
         let sqlite = format!("sqlite://{data}?{SQLITE}");
         let mut flags: Vec<&str> = match self.kind {
-            Kind::Sternpost => vec!["--data-dir", data, "--listen-client-urls", &endpoint, "--quota-backend-bytes=-1"],
+            Kind::Sternpost | Kind::Plain => {
+                vec!["--data-dir", data, "--listen-client-urls", &endpoint, "--quota-backend-bytes=-1"]
+            }
             #[rustfmt::skip]
             Kind::Etcd | Kind::EtcdApart => vec![
                 "--data-dir", data, "--listen-client-urls", &endpoint, "--advertise-client-urls", &endpoint,

@@ -95,9 +95,12 @@ fn whole_table(records: &[Record]) -> String {
         let mut title = format!("`{}`: {}", section.row, section.title);
         for Line { figure, heading, .. } in section.lines.iter().filter(|_| !measured.is_empty()) {
             let best = measured.best_etcd(figure);
-            let [ours, mut etcd, kine] =
+            let [mut ours, mut etcd, kine] =
                 ["sternpost", best, "kine"].map(|server| measured.cell(server, figure, Summary::with_spread));
-            if best != "etcd" {
+            if measured.median("plain", figure).is_some() {
+                ours += &format!(" ({})", measured.cell("plain", figure, Summary::rounded));
+            }
+            if best != "etcd" && measured.median("etcd", figure).is_some() {
                 etcd += &format!(" ({})", measured.cell("etcd", figure, Summary::rounded));
             }
             let title = std::mem::take(&mut title);
@@ -170,6 +173,9 @@ impl<'a> Measured<'a> {
     fn best_etcd(&self, figure: &str) -> &'static str {
         match (self.median("etcd-apart", figure), self.median("etcd", figure)) {
             (Some(apart), Some(default)) if is_better(figure, apart, default) => "etcd-apart",
+            (_, None) if self.median("etcd-apart", figure).is_some() || self.failed.contains("etcd-apart") => {
+                "etcd-apart"
+            }
             _ => "etcd",
         }
     }

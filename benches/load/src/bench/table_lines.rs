@@ -23,22 +23,46 @@ const fn headline(figure: &'static str, heading: &'static str) -> Line {
     Line { figure, heading, is_headline: true }
 }
 
-/// The README shows no run in which etcd is overloaded.
-const fn workload(is_headline: bool) -> [Line; 7] {
+/// The README repeats CPU time and heap of each run, and more of the `first`.
+const fn workload(is_first: bool) -> [Line; 7] {
     [
-        Line { is_headline, ..line("p99_ms", "p99 of writes, ms") },
+        Line { is_headline: is_first, ..line("p99_ms", "p99 of writes, ms") },
         line("p999_ms", "p99.9 of writes, ms"),
         line("event_p99_ms", "p99 of events, ms"),
         line("longest_pause_ms", "longest pause, ms"),
-        Line { is_headline, ..line("cpu_us", "CPU µs per write") },
-        line("written_bytes", "bytes written per write"),
-        line("heap_mib", "heap, MiB"),
+        headline("cpu_us", "CPU µs per write"),
+        Line { is_headline: is_first, ..line("written_bytes", "bytes written per write") },
+        headline("heap_mib", "heap, MiB"),
     ]
 }
 
 pub(super) const SECTIONS: &[Section] = &[
-    Section { row: "nodes-5000", title: "Kubernetes, 5,000 nodes", lines: &workload(false) },
-    Section { row: "nodes-1000", title: "Kubernetes, 1,000 nodes", lines: &workload(true) },
+    Section {
+        row: "members-1000",
+        title: "Kubernetes, 1,000 nodes, three members, mutual TLS",
+        lines: &workload(true),
+    },
+    Section {
+        row: "slow-fsync",
+        title: "three members, 10 ms per fsync",
+        lines: &[
+            headline("follower_put_ms", "median put through a follower, ms"),
+            headline("follower_get_ms", "median get through a follower, ms"),
+            line("leader_put_ms", "median put through the leader, ms"),
+            line("leader_get_ms", "median get through the leader, ms"),
+        ],
+    },
+    Section { row: "nodes-1000", title: "Kubernetes, 1,000 nodes, one node", lines: &workload(false) },
+    Section {
+        row: "member-put-1",
+        title: "put of a pod on a member, one client",
+        lines: &[line("flushes", "disk flushes"), line("written_bytes", "bytes written")],
+    },
+    Section {
+        row: "cold-start",
+        title: "a cold start with 20 ms per read",
+        lines: &[line("ready_s", "ready, s"), line("share_of_warm_rate", "puts/s after 30 s ÷ warm")],
+    },
     Section {
         row: "tls-put",
         title: "put 1 KiB, mutual TLS, 1000 clients",
@@ -47,7 +71,7 @@ pub(super) const SECTIONS: &[Section] = &[
     Section {
         row: "tls-get",
         title: "get 1 KiB, mutual TLS, 1000 clients",
-        lines: &[headline("rate", "requests/s"), line("cpu_us", "CPU µs")],
+        lines: &[line("rate", "requests/s"), line("cpu_us", "CPU µs")],
     },
     Section {
         row: "tls-cas",

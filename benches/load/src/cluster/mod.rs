@@ -30,8 +30,9 @@ use std::rc::Rc;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::LocalSet;
 
+use crate::bench::place::Place;
 use crate::bench::server::{Binaries, Kind};
-use crate::{Common, Failure, process};
+use crate::{Failure, keys, process};
 use overload::OverloadOptions;
 use plan::{ApiserverOptions, Plan, Profile, Scales};
 use results::{OpenRound, ResultOptions};
@@ -53,13 +54,22 @@ pub(crate) struct Arguments {
     apiservers: ApiserverOptions,
     #[command(flatten)]
     overload: OverloadOptions,
-    /// Starts these servers in turn: sternpost, etcd or etcd-apart. Without it, --endpoint names an empty store, or its members.
+    /// Starts these servers in turn: sternpost, plain, etcd or etcd-apart. Without it, --endpoint names an empty store, or its members.
     #[arg(long, value_delimiter = ',', conflicts_with_all = ["endpoint", "server_pid", "data_dir"])]
     servers: Vec<Kind>,
+    /// The URL of a running store, or those of its members, separated by commas.
+    #[arg(long, default_value = "http://127.0.0.1:2379")]
+    endpoint: String,
+    /// The process of that store, to report its CPU time and memory.
+    #[arg(long)]
+    server_pid: Option<u32>,
+    /// Decides the ids in the objects, and which of them are read.
+    #[arg(long, default_value_t = 0)]
+    seed: u64,
     /// Starts three members. A follower is stopped at minute 22, and the leader is killed at minute 26.
     #[arg(long, requires = "servers")]
     members: bool,
-    /// Clients connect with mutual TLS. etcd is then fastest as etcd-apart.
+    /// Clients and peers connect with mutual TLS. etcd is then fastest as etcd-apart.
     #[arg(long, requires = "servers", conflicts_with = "endpoint")]
     tls: bool,
     /// Writes the latencies of each second to this CSV file, for benches/plot.
@@ -74,6 +84,9 @@ pub(crate) struct Arguments {
     /// Gives the servers a file system of this size on a loop device, which counts the bytes that reach it. Needs root.
     #[arg(long, requires = "servers")]
     loop_gib: Option<u32>,
+    /// Leaves the data, and the file behind the loop device, for the next run: deleting them would slow that run.
+    #[arg(long, requires = "servers")]
+    keep_disk: bool,
     /// The data directory of the store at --endpoint, to report its size; several if given again.
     #[arg(long)]
     data_dir: Vec<PathBuf>,
@@ -87,35 +100,40 @@ pub(crate) struct Arguments {
 }
 
 /// Runs the workload and prints the verdict. Errors: a store cannot be started or is not empty; a condition has failed.
-pub(crate) async fn run(common: &Common, arguments: &Arguments) -> Result<(), Failure> {
+pub(crate) async fn run(arguments: &Arguments) -> Result<(), Failure> {
     let mut ended = signal(SignalKind::terminate())?;
     let mut stopped = signal(SignalKind::interrupt())?;
     let tasks = LocalSet::new();
     tokio::select! {
-        result = tasks.run_until(run_each(common, arguments)) => result,
+        result = tasks.run_until(run_each(arguments)) => result,
         _ = ended.recv() => Err("ended by SIGTERM".into()),
         _ = stopped.recv() => Err("ended by SIGINT".into()),
     }
 }
 
-async fn run_each(common: &Common, arguments: &Arguments) -> Result<(), Failure> {
-    if let Some(other) =
-        arguments.servers.iter().find(|kind| ![Kind::Sternpost, Kind::Etcd, Kind::EtcdApart].contains(kind))
-    {
-        return Err(format!("--servers takes sternpost, etcd and etcd-apart, not {}", other.name()).into());
+async fn run_each(arguments: &Arguments) -> Result<(), Failure> {
+    keys::set_seed(arguments.seed);
+    if let Some(other) = arguments.servers.iter().find(|kind| [Kind::Kine, Kind::Floor].contains(kind)) {
+        return Err(format!("--servers takes sternpost, plain, etcd and etcd-apart, not {}", other.name()).into());
     }
     let timeline = arguments.timeline.as_deref().map(TimelineFile::create).transpose()?;
 
     let plan = Plan::new(arguments.profile, arguments.scales);
     println!("{plan}");
-    let mut failed = Vec::new();
     if arguments.servers.is_empty() {
-        let store = Store::running(common, &arguments.data_dir)?;
-        failed.extend(judge(plan, store, arguments, timeline.as_ref(), None).await?);
+        let store = Store::running(arguments)?;
+        return verdict_of(Vec::from_iter(judge(plan, store, arguments, timeline.as_ref(), None).await?));
     }
+
+    let mut place = Place::new(&arguments.place, arguments.loop_gib.is_some(), arguments.keep_disk)?;
+    if arguments.loop_gib.is_some() && !place.has_own_disk() {
+        return Err("--loop-gib needs root".into());
+    }
+    let mut failed = Vec::new();
     for &kind in &arguments.servers {
         let round = arguments.results.begin(kind)?;
-        let judged = match Store::start(kind, arguments, plan.quota_bytes).await {
+        place.make_fresh(arguments.loop_gib.map_or(plan.quota_bytes >> 20, |gib| u64::from(gib) << 10), false)?;
+        let judged = match Store::start(kind, arguments, plan.quota_bytes, &place).await {
             Ok(store) => judge(plan, store, arguments, timeline.as_ref(), round.as_ref()).await,
             Err(failure) => Err(failure),
         };
@@ -124,13 +142,17 @@ async fn run_each(common: &Common, arguments: &Arguments) -> Result<(), Failure>
         }
         failed.extend(judged?);
     }
+    verdict_of(failed)
+}
+
+fn verdict_of(failed: Vec<String>) -> Result<(), Failure> {
     if failed.is_empty() { Ok(()) } else { Err(format!("not passed: {}", failed.join("; ")).into()) }
 }
 
 /// Fills one store, puts it under load and prints the report. Answers the store's name if it has failed.
 async fn judge(
     plan: Plan,
-    mut store: Store,
+    mut store: Store<'_>,
     arguments: &Arguments,
     timeline: Option<&TimelineFile>,
     round: Option<&OpenRound>,
@@ -180,5 +202,7 @@ async fn judge(
     if let Some(round) = round {
         round.append(&run, &usage, &outcome)?;
     }
+    drop(run);
+    store.stop_all().await?;
     Ok((!passed).then(|| store.name.clone()))
 }

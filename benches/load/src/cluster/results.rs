@@ -31,7 +31,7 @@ pub(super) struct OpenRound {
 }
 
 impl ResultOptions {
-    /// `None` without a row. Errors: the commit is unknown; the results cannot be written.
+    /// `None` without a row. Errors: the results cannot be written.
     pub(super) fn begin(&self, kind: Kind) -> Result<Option<OpenRound>, Failure> {
         let Some((row, results)) = self.row.clone().zip(self.results.clone()) else { return Ok(None) };
         record::open(&results)?;

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use tokio::time::sleep;
 
+use crate::Failure;
 use crate::bench::certificates::Certificates;
 use crate::bench::place::Place;
 use crate::bench::server::{Kind, Server};
@@ -14,44 +15,43 @@ use crate::cluster::Arguments;
 use crate::cluster::link::Member;
 use crate::cluster::run::{LAST_PAUSE, PATIENCE};
 use crate::pb::etcdserverpb as pb;
-use crate::{Common, Failure};
 
 const STATUS: &str = "/etcdserverpb.Maintenance/Status";
 
-pub(super) struct Store {
+pub(super) struct Store<'a> {
     pub(super) name: String,
     pub(super) members: Rc<[Member]>,
     /// The process of each member, as far as it is known.
     pub(super) pids: Rc<[Cell<Option<u32>>]>,
     pub(super) directories: Vec<PathBuf>,
-    /// Before `place`, so that the servers end before their data is removed.
     servers: Vec<Server>,
-    place: Option<Place>,
+    place: Option<&'a Place>,
 }
 
-impl Store {
+impl<'a> Store<'a> {
     /// The store at `--endpoint`. Errors: a data directory is missing.
-    pub(super) fn running(common: &Common, directories: &[PathBuf]) -> Result<Store, Failure> {
+    pub(super) fn running(arguments: &Arguments) -> Result<Store<'a>, Failure> {
+        let directories = &arguments.data_dir;
         if let Some(missing) = directories.iter().find(|directory| !directory.is_dir()) {
             return Err(format!("--data-dir {} is no directory", missing.display()).into());
         }
         Ok(Store {
-            name: common.endpoint.clone(),
-            members: common.endpoint.split(',').map(|endpoint| Member::new(endpoint.to_owned(), None)).collect(),
-            pids: common.server_pid.iter().map(|pid| Cell::new(Some(*pid))).collect(),
-            directories: directories.to_vec(),
+            name: arguments.endpoint.clone(),
+            members: arguments.endpoint.split(',').map(|endpoint| Member::new(endpoint.to_owned(), None)).collect(),
+            pids: arguments.server_pid.iter().map(|pid| Cell::new(Some(*pid))).collect(),
+            directories: directories.clone(),
             servers: Vec::new(),
             place: None,
         })
     }
 
     /// Starts one node or three members on fresh data.
-    pub(super) async fn start(kind: Kind, arguments: &Arguments, quota_bytes: u64) -> Result<Store, Failure> {
-        let mut place = Place::new(&arguments.place, arguments.loop_gib.is_some(), false)?;
-        if arguments.loop_gib.is_some() && !place.has_own_disk() {
-            return Err("--loop-gib needs root".into());
-        }
-        place.make_fresh(u64::from(arguments.loop_gib.unwrap_or(0)) << 10, false)?;
+    pub(super) async fn start(
+        kind: Kind,
+        arguments: &Arguments,
+        quota_bytes: u64,
+        place: &'a Place,
+    ) -> Result<Store<'a>, Failure> {
         let tls = arguments.tls.then(|| Certificates::make(&place.path())).transpose()?;
         let prepare = |name: &str| {
             let mut server = Server::new(kind, &arguments.binaries, &place.path().join(name), &[])?;
@@ -87,12 +87,12 @@ impl Store {
 
     /// The bytes that have reached the store's disk, if that is known.
     pub(super) fn written_bytes(&self) -> Result<Option<u64>, Failure> {
-        self.place.as_ref().filter(|place| place.counts_disk()).map(|place| place.written(None)).transpose()
+        self.place.filter(|place| place.counts_disk()).map(|place| place.written(None)).transpose()
     }
 
     /// How written bytes are counted.
     pub(super) fn counts_by(&self) -> &'static str {
-        self.place.as_ref().map_or("/proc", Place::counts_by)
+        self.place.map_or("/proc", Place::counts_by)
     }
 
     /// Waits until the servers have deleted the WAL of the fill.
@@ -118,6 +118,14 @@ impl Store {
 
     pub(super) async fn stop(&mut self, member: usize) -> Result<(), Failure> {
         self.server(member)?.stop().await
+    }
+
+    /// Stops the servers in order. Only then does an instrumented build write its profile.
+    pub(super) async fn stop_all(&mut self) -> Result<(), Failure> {
+        for server in &mut self.servers {
+            server.stop().await?;
+        }
+        Ok(())
     }
 
     pub(super) async fn kill(&mut self, member: usize) -> Result<(), Failure> {

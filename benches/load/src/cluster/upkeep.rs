@@ -27,7 +27,7 @@ const LEADER_DIES_AT: u32 = 26;
 const END_AT: u32 = 30;
 
 /// Carries out the single acts, until minute 30. An act that takes too long delays the next, and the end.
-pub(super) async fn acts(run: &Rc<Run>, store: &mut Store, watchers: &mut Watchers) -> Result<(), Failure> {
+pub(super) async fn acts(run: &Rc<Run>, store: &mut Store<'_>, watchers: &mut Watchers) -> Result<(), Failure> {
     let minute = run.plan.minute;
     run.reaches(minute * RESTART_AT).await;
     let began = Instant::now();
@@ -62,7 +62,7 @@ pub(super) async fn acts(run: &Rc<Run>, store: &mut Store, watchers: &mut Watche
 }
 
 /// Starts a member again after a minute.
-async fn bring_back(run: &Run, store: &mut Store, member: usize, name: &str) -> Result<(), Failure> {
+async fn bring_back(run: &Run, store: &mut Store<'_>, member: usize, name: &str) -> Result<(), Failure> {
     sleep(run.plan.minute).await;
     let took = store.start_again(member).await?;
     set_presence(run, member, Presence::BackSince(Instant::now()));
@@ -88,7 +88,7 @@ async fn snapshot(run: &Run) -> Result<u64, Failure> {
 }
 
 /// Compacts the fill and waits for its sweep, which would otherwise be charged to the writes of the run.
-pub(super) async fn sweep_fill(run: &Run, store: &Store) -> Result<(), Failure> {
+pub(super) async fn sweep_fill(run: &Run, store: &Store<'_>) -> Result<(), Failure> {
     let began = Instant::now();
     let request = pb::CompactionRequest { revision: run.revision.get(), physical: true };
     // Each member waits only for its own sweep.

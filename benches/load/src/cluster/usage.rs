@@ -14,7 +14,7 @@ use crate::cluster::upkeep::COMPACTION_PERIOD;
 use crate::process::{self, ThreadUsage, Usage};
 
 /// The threads of which Sternpost has one each, so that more cores do not help them.
-const SERIAL_THREADS: [&str; 4] = ["committer", "hub", "raft", "maintenance"];
+const SERIAL_THREADS: [&str; 5] = ["committer", "hub", "raft", "raft-writer", "maintenance"];
 /// The threads that serve connections and long reads.
 const RPC_THREADS: &str = "rpc";
 /// Disk use must be flat from this minute on.
@@ -68,7 +68,7 @@ impl Look {
 }
 
 impl UsageLog {
-    pub(super) fn new(store: &Store) -> UsageLog {
+    pub(super) fn new(store: &Store<'_>) -> UsageLog {
         let first = |(member, pid)| ((member, pid), Process::running(pid));
         UsageLog {
             pids: Rc::clone(&store.pids),

@@ -1,6 +1,8 @@
 //! What the rows are called, and what they do.
 
-use crate::bench::rows::{Group, Row, backup, history, large, many_keys, members, put, read, restore, tool, watch};
+use crate::bench::rows::{
+    Group, Row, backup, cold_start, history, large, many_keys, members, put, read, restore, tool, watch,
+};
 use crate::bench::server::Kind;
 use crate::worker::{Order, Work};
 
@@ -134,6 +136,30 @@ pub(super) const GROUPS: &[Group] = &[
             name: "members",
             about: "three members: puts and gets of 256 B, and the silence when the leader is lost",
             work: |cell| Box::pin(members::speed(cell)),
+        }],
+    ),
+    alone(
+        BOTH,
+        &[Row {
+            name: "slow-fsync",
+            about: "three members with 10 ms per fsync: 220 puts and 150 gets a second; needs strace",
+            work: |cell| Box::pin(members::slow_fsyncs(cell)),
+        }],
+    ),
+    alone(
+        &[Kind::Sternpost],
+        &[Row {
+            name: "member-put-1",
+            about: "flushes and bytes of a member's disk for a lone put of a pod; needs root",
+            work: |cell| Box::pin(members::lone_puts(cell)),
+        }],
+    ),
+    alone(
+        BOTH,
+        &[Row {
+            name: "cold-start",
+            about: "puts of 64 clients, 30 s after a start with an empty page cache and 20 ms per read; needs root",
+            work: |cell| Box::pin(cold_start::puts(cell)),
         }],
     ),
     alone(

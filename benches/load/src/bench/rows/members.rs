@@ -1,5 +1,6 @@
-//! Three members: writes and reads, and the loss of the leader.
+//! Three members: writes and reads, and the loss of the leader, slow fsyncs, and the disk's work for a lone put.
 
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
@@ -8,9 +9,11 @@ use tokio::time::{sleep, timeout};
 use crate::bench::cell::{Cell, Size};
 use crate::bench::figures::{Figures, note};
 use crate::bench::server::Server;
+use crate::bench::slow_disk::with_late_syncs;
 use crate::drive::{connect, workers};
 use crate::pb::etcdserverpb as pb;
-use crate::process::Usage;
+use crate::process::{self, Usage};
+use crate::samples::POD_BYTES;
 use crate::worker::{Order, Work, Worker};
 use crate::{Common, Failure};
 
@@ -23,9 +26,22 @@ const TRY: Duration = Duration::from_millis(100);
 const PATIENCE: Duration = Duration::from_secs(60);
 const LOOK: Duration = Duration::from_millis(5);
 
+/// The fsync of a slow cloud disk.
+const FSYNC: Duration = Duration::from_millis(10);
+/// For each member: together the writes of 1,000 nodes.
+const PUTS_PER_SECOND: u64 = 73;
+const GETS_PER_SECOND: u64 = 50;
+/// So many that no request waits for a client.
+const OPEN_REQUESTS: usize = 32;
+
+/// After so many puts of pods a member reuses its WAL files: its log has outgrown the tail that it keeps.
+const WARM_UP_PODS: u64 = 80_000;
+const LONE_PODS: u64 = 4000;
+
 /// Three light loads, 1000 clients, and three ways to lose the leader. The usual figures are the leader's under the 1000 clients.
 pub(crate) async fn speed(cell: &mut Cell<'_>) -> Result<Figures, Failure> {
-    let mut followers = found(cell).await?;
+    let mut followers = found(cell, &cell.place.path(), &[]).await?;
+    take_leader(cell, &mut followers).await?;
     cell.fill(cell.scaled(SIZE.keys), SIZE.value_bytes).await?;
     let [second, third] = &followers;
     let all = [&cell.server, second, third];
@@ -43,14 +59,66 @@ pub(crate) async fn speed(cell: &mut Cell<'_>) -> Result<Figures, Failure> {
     Ok(figures)
 }
 
-/// Replaces the cell's server by the leader of three new members, all on the cell's disk. Answers the followers.
-async fn found(cell: &mut Cell<'_>) -> Result<[Server; 2], Failure> {
-    let data = ["a", "b", "c"].map(|name| cell.place.path().join(name));
-    let [a, b, c] = data.map(|data| Server::new(cell.server.kind, cell.binaries, &data, &[]));
-    let [first, mut followers @ ..] = Server::found([a?, b?, c?]).await?;
-    cell.server = first;
+/// The median latencies at the leader and at a follower, while all members take puts and gets and each fsync is late.
+pub(crate) async fn slow_fsyncs(cell: &mut Cell<'_>) -> Result<Figures, Failure> {
+    let mut followers = found(cell, &cell.place.path(), &with_late_syncs(FSYNC)).await?;
     take_leader(cell, &mut followers).await?;
-    Ok(followers)
+
+    let cell = &*cell;
+    let median = async |member: &Server, work, rate| {
+        let (figures, _) = cell.steady_with(spread(cell, &[member], OPEN_REQUESTS, work).await?, rate).await?;
+        Ok::<f64, Failure>(*figures.get("p50_ms").ok_or("no latency was measured")?)
+    };
+    let [second, third] = &followers;
+    let medians = tokio::try_join!(
+        median(&cell.server, PUT, PUTS_PER_SECOND),
+        median(&cell.server, GET, GETS_PER_SECOND),
+        median(second, PUT, PUTS_PER_SECOND),
+        median(second, GET, GETS_PER_SECOND),
+        median(third, PUT, PUTS_PER_SECOND),
+        median(third, GET, GETS_PER_SECOND),
+    )?;
+
+    let mut figures = Figures::new();
+    note(&mut figures, "leader_put_ms", medians.0);
+    note(&mut figures, "leader_get_ms", medians.1);
+    note(&mut figures, "follower_put_ms", f64::midpoint(medians.2, medians.4));
+    note(&mut figures, "follower_get_ms", f64::midpoint(medians.3, medians.5));
+    Ok(figures)
+}
+
+/// The flushes and bytes of one member's disk for each put of a lone client. Errors: it has no disk of its own.
+pub(crate) async fn lone_puts(cell: &mut Cell<'_>) -> Result<Figures, Failure> {
+    let disk = cell.place.own_disk()?;
+    let _others = found(cell, &cell.place.make_elsewhere()?, &[]).await?;
+    cell.pods = true;
+    let size = Size { keys: cell.scaled(LONE_PODS), value_bytes: POD_BYTES, ..SIZE };
+    cell.put_all(0, cell.scaled(WARM_UP_PODS), size.keys, POD_BYTES).await?;
+
+    // Lone puts first, so that the flush of the warm-up is over.
+    let common = Common { count: size.keys, ..cell.common(size) };
+    cell.counted(&common, PUT).await?;
+
+    let (written, flushes) = (cell.place.written(None)?, process::flushes(disk));
+    let mut figures = cell.counted(&common, PUT).await?;
+    note(&mut figures, "flushes", (process::flushes(disk) - flushes) as f64 / size.keys as f64);
+    note(&mut figures, "written_bytes", (cell.place.written(None)? - written) as f64 / size.keys as f64);
+    Ok(figures)
+}
+
+/// Replaces the cell's server by one of three new members, and answers the others, whose data lies below `elsewhere`.
+/// `under` precedes each command.
+async fn found(cell: &mut Cell<'_>, elsewhere: &Path, under: &[String]) -> Result<[Server; 2], Failure> {
+    let new = |data: &Path| {
+        let mut member = Server::new(cell.server.kind, cell.binaries, data, &[])?;
+        member.run_under(under.to_vec());
+        Ok::<Server, Failure>(member)
+    };
+    let members = [new(&cell.place.path().join("a"))?, new(&elsewhere.join("b"))?, new(&elsewhere.join("c"))?];
+
+    let [first, others @ ..] = Server::found(members).await?;
+    cell.server = first;
+    Ok(others)
 }
 
 /// Rotates the members until the cell's server is the leader.

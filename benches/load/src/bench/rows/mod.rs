@@ -2,6 +2,7 @@
 
 mod backup;
 mod catalogue;
+mod cold_start;
 mod history;
 mod large;
 mod many_keys;
