@@ -2,16 +2,18 @@
 //!
 //! A put reads its key first. After a reboot those reads would go to the disk one by one, in the committer's way.
 
-use std::fs::File;
-use std::io::{self, Read};
+use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 
+use storage::fs::{FileSystem, OpenMode, RealFs};
 use tokio::sync::watch;
 use tracing::{debug, info, warn};
 
-/// One read. A file that is no larger warms up soon enough by itself.
-const PIECE_BYTES: u64 = 8 << 20;
+/// A file that is no larger warms up soon enough by itself.
+const SMALL_BYTES: u64 = 8 << 20;
+/// One read.
+const PIECE_BYTES: usize = 1 << 20;
 
 /// Reads on a thread of its own, until the file ends or `stop` turns true.
 pub fn start(file: PathBuf, stop: watch::Receiver<bool>) {
@@ -32,21 +34,23 @@ pub fn start(file: PathBuf, stop: watch::Receiver<bool>) {
 /// Returns the bytes read. A file beyond half the memory would evict its own pages, so it is left alone.
 fn read(path: &Path, memory_bytes: u64, is_stopped: impl Fn() -> bool) -> io::Result<u64> {
     let len = path.metadata()?.len();
-    if len <= PIECE_BYTES || len > memory_bytes / 2 {
+    if len <= SMALL_BYTES || len > memory_bytes / 2 {
         return Ok(0);
     }
 
-    let file = File::open(path)?;
+    let file = RealFs.open(path, OpenMode::Read)?;
+    let mut piece = vec![0; PIECE_BYTES];
     let mut bytes = 0;
     while bytes < len && !is_stopped() {
         let begun = Instant::now();
-        let mut piece = io::BufReader::with_capacity(1 << 20, (&file).take(PIECE_BYTES));
-        match io::copy(&mut piece, &mut io::sink())? {
-            0 => break,
-            count => bytes += count,
-        }
-        // The WAL shares the disk, and gets half of its time.
-        std::thread::sleep(begun.elapsed());
+        piece.truncate(usize::try_from(len - bytes).unwrap_or(usize::MAX));
+        // The kernel's own read-ahead asks for each page alone where the file is fragmented.
+        file.prefetch(bytes, piece.len() as u64);
+        file.read_at(bytes, &mut piece)?;
+        bytes += piece.len() as u64;
+
+        // The WAL shares the disk.
+        std::thread::sleep(begun.elapsed() / 4);
     }
     Ok(bytes)
 }
@@ -58,7 +62,7 @@ mod tests {
     #[test]
     fn a_file_is_read_if_it_fits_into_half_the_memory() {
         let file = tempfile::NamedTempFile::new().expect("a file");
-        let len = 2 * PIECE_BYTES + 1;
+        let len = SMALL_BYTES + 1;
         file.as_file().set_len(len).expect("a sparse file");
 
         let cases = [(2 * len, false), (2 * len - 1, false), (2 * len, true)];

@@ -20,7 +20,7 @@ const ZEROS: usize = 64 * 1024;
 /// The physical sector size assumed for an unknown disk. Nearly all disks with sectors above 512 bytes use it.
 const PHYSICAL_UNKNOWN: u64 = 4096;
 
-/// The stretch that is announced to the system at once. It cuts a longer one down to its own read-ahead.
+/// The stretch that the system reads ahead at least. It may cut a longer one down to this, so the rest is announced again.
 const ADVICE_BYTES: u64 = 128 << 10;
 /// The size reported for a volume without a size limit.
 const UNLIMITED_BYTES: u64 = 1 << 60;
@@ -215,7 +215,7 @@ impl File for RealFile {
 
     fn prefetch(&self, offset: u64, len: u64) {
         for done in (0..len.div_ceil(ADVICE_BYTES)).map(|step| step * ADVICE_BYTES) {
-            system::read_ahead(&self.file, offset.saturating_add(done), ADVICE_BYTES.min(len - done));
+            system::read_ahead(&self.file, offset.saturating_add(done), len - done);
         }
     }
 
