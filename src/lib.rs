@@ -5,6 +5,8 @@
 //!
 //! The default feature `server` builds the program `sternpost`, and the modules `embed` and `testing`, which run that
 //! server within a program or a test. With `default-features = false`, cargo builds the keyspace alone.
+//!
+//! The default feature `json` adds JSON as the encoding of [`typed`] objects.
 
 #[doc(hidden)]
 pub use storage::*;
@@ -12,14 +14,14 @@ pub use storage::*;
 // The items of the front page. rustdoc would list all of the glob above.
 #[doc(inline)]
 pub use storage::{
-    At, AutoCompactionStats, Bytes, COMMAND_BYTES_MAX, Change, ChangeKind, Clock, Compare, CompareResult,
+    At, AutoCompactionStats, BoxError, Bytes, COMMAND_BYTES_MAX, Change, ChangeKind, Clock, Compare, CompareResult,
     CompareTarget, Content, DeleteRange, DeleteRangeReply, Entropy, Environment, Error, Event, Filters, HistoryGap,
     HistoryPolicy, HistoryView, Key, KeyRange, KeyValue, Keyspace, KeyspaceBuilder, LARGE_COMMAND_BYTES_MAX,
     LEASE_TTL_MAX_SECONDS, LeaseGrantReply, LeaseId, LeaseTimeToLive, NextBatch, Op, OpReply, OpenError, Options,
-    PastVersion, Pending, Put, PutLease, PutReply, PutValue, RangeEnd, RangeReply, RangeRequest, RenewingLease,
-    Revision, RevisionPair, Scan, ScanStream, SortOrder, SortTarget, StartAt, Status, SystemClock, SystemEntropy, Txn,
-    TxnReply, Update, UpdateError, UpdateReply, Watch, WatchBatch, WatchId, WatchIter, WatchMessage, WatchSpec,
-    WatchStream, WritePermit, fs, server, tools,
+    PastVersion, Pending, PendingTransaction, Put, PutLease, PutReply, PutValue, RangeEnd, RangeReply, RangeRequest,
+    RenewingLease, Revision, RevisionPair, Scan, ScanStream, SortOrder, SortTarget, StartAt, Status, SystemClock,
+    SystemEntropy, Transaction, TransactionReply, Txn, TxnReply, Update, UpdateError, UpdateReply, Watch, WatchBatch,
+    WatchId, WatchIter, WatchMessage, WatchSpec, WatchStream, WritePermit, fs, server, tools, typed,
 };
 
 #[cfg(feature = "server")]

@@ -30,6 +30,7 @@ mod snapshot;
 #[cfg(test)]
 mod tests;
 pub mod tools;
+pub mod typed;
 #[doc(hidden)]
 pub mod upkeep;
 mod watch;
@@ -59,9 +60,12 @@ pub use keyspace::history_view::{HistoryView, PastVersion};
 pub use keyspace::key_sizes::{KeySize, KeySizes};
 pub use keyspace::open_error::OpenError;
 pub use keyspace::pending::Pending;
+#[doc(hidden)]
+pub use keyspace::pending::block_on;
 pub use keyspace::renewing_lease::RenewingLease;
 pub use keyspace::scan::{Scan, ScanStream};
 pub use keyspace::single_watch::{NextBatch, Watch, WatchBatch};
+pub use keyspace::transaction::{BoxError, PendingTransaction, Transaction, TransactionReply};
 pub use keyspace::update::{Update, UpdateError, UpdateReply};
 pub use keyspace::watch_iter::WatchIter;
 pub use keyspace::write_permit::WritePermit;

@@ -164,7 +164,8 @@ impl ServingNode {
         let keyspace = self.node.keyspace().clone();
         // Abandoned reads may still hold all blocking threads of the runtime.
         let error = match on_own_thread(&CLOSING, move || keyspace.close()).await {
-            Ok(Ok(())) => return Ok(()),
+            // The clients of the puts that found no space have their answers.
+            Ok(Ok(()) | Err(storage::Error::NoSpace)) => return Ok(()),
             Ok(Err(error)) => error.to_string(),
             Err(error) => error.to_string(),
         };

@@ -32,6 +32,7 @@ pub use layout::{Layout, locate};
 pub use listing::{former_member_folder, remains_of_store};
 pub use migration::Migration;
 pub use nesting::{Nesting, NestingOutcome};
+pub use refusal::HELD;
 pub(crate) use refusal::Refusal;
 pub use replacement::{ReplacedFiles, Replacement};
 pub use state::{Contents, DirState, EtcdFolder, blocks_restore, directory_id, inspect, inspect_for, is_ours};

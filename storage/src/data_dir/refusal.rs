@@ -24,9 +24,12 @@ impl Refusal {
 
     /// `holder` is the note in the lock file.
     pub(super) fn locked(dir: &Path, holder: &str) -> Refusal {
-        Refusal::Locked(not_opened(dir, format!("another process holds it ({holder})")))
+        Refusal::Locked(not_opened(dir, format!("{HELD} ({holder})")))
     }
 }
+
+/// The words of a locked directory, for callers that have only the text of an error.
+pub const HELD: &str = "another process holds it";
 
 fn not_opened(dir: &Path, reason: String) -> Error {
     Error::Io { doing: format!("open data directory {}", dir.display()), reason }

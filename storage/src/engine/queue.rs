@@ -74,7 +74,7 @@ pub(crate) struct Queue {
     poked: CountedCondvar,
     /// Signalled when the committer has found nothing to do.
     idle: CountedCondvar,
-    /// Signalled when the committer comes for more commands, and at the end.
+    /// Signalled when the committer comes for more commands, when a permit is free again, and at the end.
     pub(crate) advanced: Notify,
     limit: usize,
     limit_bytes: usize,

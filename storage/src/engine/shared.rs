@@ -98,6 +98,8 @@ pub(crate) struct Shared {
     pub(crate) slow_writes: SlowWriteTally,
     /// Requests to rewrite base. Each names the position that base must have reached first.
     pub(crate) rewrites: Requests<Position, Shrunk>,
+    /// The commands that were refused for lack of space.
+    pub(crate) refusals: AtomicUsize,
     /// Callers that wait for the sweep.
     pub(crate) sweep_waiters: AtomicUsize,
     pub(crate) room: DataVolume,
@@ -138,6 +140,7 @@ impl Shared {
             meters,
             slow_writes: SlowWriteTally::default(),
             rewrites: Requests::default(),
+            refusals: AtomicUsize::new(0),
             sweep_waiters: AtomicUsize::new(0),
             room,
             pace: Pace::new(options.tuning.by_turns),

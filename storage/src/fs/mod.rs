@@ -10,6 +10,7 @@ mod deferred;
 mod direct;
 #[cfg(test)]
 pub(crate) mod hooked;
+mod io_file;
 mod overlay;
 mod read_only;
 mod real;
@@ -21,6 +22,7 @@ mod tests;
 pub(crate) use ballast::{Ballast, Ballasted};
 pub(crate) use deferred::Repairs;
 pub(crate) use direct::Aligned;
+pub use io_file::IoFile;
 pub(crate) use overlay::Overlay;
 pub(crate) use read_only::ReadOnlyFs;
 pub use real::RealFs;

@@ -3,10 +3,10 @@
 use std::fmt;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::thread::JoinHandle;
 
-use tokio::sync::{Semaphore, oneshot};
+use tokio::sync::oneshot;
 
 use crate::api::change::Change;
 use crate::api::env::Entropy;
@@ -25,7 +25,7 @@ use crate::engine::queue::{QueueEnd, QueuePlace, Queued};
 use crate::engine::shared::Shared;
 use crate::keyspace::auto_compaction::AutoCompactionStats;
 use crate::keyspace::committed::{Committed, check, pick_deleted, pick_put, pick_txn};
-use crate::keyspace::key_locks::KeyLocks;
+use crate::keyspace::key_turns::KeyTurns;
 use crate::keyspace::open::{Opened, Threads};
 use crate::keyspace::pending::{Pending, block_on};
 use crate::keyspace::timers::Timers;
@@ -44,8 +44,8 @@ pub(crate) mod erasure;
 pub(crate) mod formats;
 mod history_policy;
 pub(crate) mod history_view;
-mod key_locks;
 pub(crate) mod key_sizes;
+mod key_turns;
 pub(crate) mod leases;
 pub(crate) mod listing;
 pub(crate) mod long_listing;
@@ -58,12 +58,14 @@ pub(crate) mod pending;
 mod reads;
 pub(crate) mod renewing_lease;
 pub(crate) mod replay;
+mod retrying;
 pub(crate) mod scan;
 mod scan_pages;
 mod single_keys;
 pub(crate) mod single_watch;
 pub(crate) mod space_use;
 mod timers;
+pub(crate) mod transaction;
 mod turns;
 pub(crate) mod update;
 mod upkeep;
@@ -94,10 +96,12 @@ pub(crate) struct KeyspaceInner {
     held: Mutex<HeldParts>,
     /// Set before the directory is released. From then on, somebody else may change the data.
     is_closed: AtomicBool,
+    /// Later refusals are those of puts that `close` has found in the queue.
+    refusals_at_close: OnceLock<usize>,
     timers: Arc<Timers>,
-    /// Limits the unused `WritePermit`s.
-    write_permits: Arc<Semaphore>,
-    updating: KeyLocks,
+    /// The unused `WritePermit`s.
+    write_permits: AtomicUsize,
+    turns: Arc<KeyTurns>,
     auto_compaction: Mutex<AutoCompactionStats>,
 }
 
@@ -142,7 +146,7 @@ impl Keyspace {
         let Opened { shared, hub, directory, threads, report } = opened;
         let inner = Arc::new(KeyspaceInner {
             timers: Timers::new(shared.clock.clone()),
-            write_permits: Arc::new(Semaphore::new(shared.queue.half_limit().min(Semaphore::MAX_PERMITS))),
+            write_permits: AtomicUsize::new(0),
             shared,
             hub,
             entropy: environment.entropy.clone(),
@@ -151,7 +155,8 @@ impl Keyspace {
             command_bytes_max: AtomicUsize::new(COMMAND_BYTES_MAX),
             held: Mutex::new(HeldParts { threads, compactor: None, directory }),
             is_closed: AtomicBool::new(false),
-            updating: KeyLocks::default(),
+            refusals_at_close: OnceLock::new(),
+            turns: Arc::default(),
             auto_compaction: Mutex::default(),
         });
         Keyspace { _owner: Some(Arc::new(KeyspaceOwner(inner.clone()))), inner }
@@ -372,15 +377,22 @@ impl Keyspace {
     }
 
     /// Refuses new commands with `Stopped`, finishes running ones, ends watch streams, flushes, and releases the
-    /// directory. Later reads fail with `Stopped`. Blocks. Errors: the error that ended the keyspace before.
+    /// directory. Later reads fail with `Stopped`. Blocks.
+    ///
+    /// Errors: the error that ended the keyspace before; `NoSpace` if a queued put found no space. The keyspace is closed
+    /// then too, and has all other writes.
     pub fn close(&self) -> Result<(), Error> {
+        let refusals = &self.inner.shared.refusals;
+        let refused_before = *self.inner.refusals_at_close.get_or_init(|| refusals.load(Ordering::SeqCst));
+
         // Compactions that wait for watches must reach the queue first.
         if let Some(awaited) = self.inner.hub.deferred.last_awaited() {
             block_on(self.inner.hub.wait_for(awaited));
         }
 
         self.inner.end(QueueEnd::Orderly);
-        self.inner.shared.failure().map_or(Ok(()), Err)
+        let refused = (refusals.load(Ordering::SeqCst) > refused_before).then_some(Error::NoSpace);
+        self.inner.shared.failure().or(refused).map_or(Ok(()), Err)
     }
 
     /// Queues a command. The future is its outcome, and reads the missing parts of the answer.
@@ -437,7 +449,6 @@ impl KeyspaceInner {
         held.threads.join(&self.shared);
         self.hub.end();
         self.timers.end();
-        self.write_permits.close();
         if let Some(compactor) = held.compactor.take() {
             compactor.thread().unpark();
             open::join(compactor, &self.shared);

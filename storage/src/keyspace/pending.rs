@@ -52,8 +52,8 @@ impl Wake for Unpark {
     }
 }
 
-/// Runs a future on this thread.
-pub(super) fn block_on<F: Future>(future: F) -> F::Output {
+/// Runs a future on this thread, for code without an executor.
+pub fn block_on<F: Future>(future: F) -> F::Output {
     let waker = Waker::from(Arc::new(Unpark(std::thread::current())));
     let mut context = Context::from_waker(&waker);
     // Within a task of tokio, its channels stop answering after 128 uses until the task yields, which it cannot do here.

@@ -15,7 +15,7 @@ use crate::api::types::Revision;
 use crate::keyspace::Keyspace;
 use crate::keyspace::pending::block_on;
 use crate::keyspace::timers::{Sleep, Timers};
-use crate::watch::{Event, StartAt, WatchMessage, WatchSpec, WatchStream};
+use crate::watch::{Event, LargeRevision, Received, RevisionReader, StartAt, WatchMessage, WatchSpec, WatchStream};
 
 /// The changes of some keys: each once and in order. Dropping the watch cancels it.
 ///
@@ -27,6 +27,9 @@ use crate::watch::{Event, StartAt, WatchMessage, WatchSpec, WatchStream};
 pub struct Watch {
     stream: Arc<WatchStream>,
     receiving: Option<Receiving>,
+    splits_revisions: bool,
+    /// The revision that is being read in pieces.
+    large: Option<(LargeRevision, RevisionReader)>,
     timers: Arc<Timers>,
     progress: Option<ProgressTimer>,
     /// The revision after the last one received.
@@ -38,7 +41,7 @@ pub struct Watch {
     is_terminated: bool,
 }
 
-type Receiving = Pin<Box<dyn Future<Output = Result<Vec<WatchMessage>, Error>> + Send + Sync>>;
+type Receiving = Pin<Box<dyn Future<Output = Result<Received, Error>> + Send + Sync>>;
 
 struct ProgressTimer {
     interval: Duration,
@@ -53,6 +56,8 @@ pub struct WatchBatch {
     pub revision: Revision,
     /// The events, in the order of the transaction that made them.
     pub events: Vec<Arc<Event>>,
+    /// True if further events of this revision follow. Only a watch [in pieces](Watch::in_pieces) has such batches.
+    pub is_partial: bool,
 }
 
 /// The next batch of a watch: await it, or call `wait`. Dropping it loses no event.
@@ -90,6 +95,8 @@ impl Keyspace {
         let mut watch = Watch {
             stream: Arc::new(stream),
             receiving: None,
+            splits_revisions: false,
+            large: None,
             timers: self.inner.timers.clone(),
             progress: None,
             next_revision: asked,
@@ -136,7 +143,15 @@ impl Watch {
         Watch { progress: Some(ProgressTimer { interval, due: self.timers.sleep(interval) }), ..self }
     }
 
-    fn poll_batch(&mut self, context: &mut Context<'_>) -> Poll<Result<WatchBatch, Error>> {
+    /// Delivers a revision with over 3 MiB of events, such as a mass deletion, in batches of about 512 KiB, so that the
+    /// watch never holds it whole. All but the last are [partial](WatchBatch::is_partial): after one of those, a later
+    /// watch must resume at that same revision.
+    #[must_use]
+    pub fn in_pieces(self) -> Watch {
+        Watch { splits_revisions: true, receiving: None, ..self }
+    }
+
+    pub(crate) fn poll_batch(&mut self, context: &mut Context<'_>) -> Poll<Result<WatchBatch, Error>> {
         let batch = match self.poll_events(context) {
             Poll::Ready(batch) => batch,
             Poll::Pending => ready!(self.poll_progress(context)),
@@ -157,16 +172,45 @@ impl Watch {
                 return Poll::Ready(Err(error.clone()));
             }
 
+            if let Some((large, reader)) = self.large.take() {
+                self.read_piece(large, reader);
+                continue;
+            }
+
             let receiving = self.receiving.get_or_insert_with(|| {
-                let stream = self.stream.clone();
-                Box::pin(async move { stream.recv_async().await })
+                let (stream, in_pieces) = (self.stream.clone(), self.splits_revisions);
+                Box::pin(async move { stream.receive(in_pieces).await })
             });
-            let messages = ready!(receiving.as_mut().poll(context));
+            let received = ready!(receiving.as_mut().poll(context));
             self.receiving = None;
-            match messages {
-                Ok(messages) => messages.into_iter().for_each(|message| self.accept(message)),
+            match received {
+                Ok(Received::Messages(messages)) => messages.into_iter().for_each(|message| self.accept(message)),
+                Ok(Received::Large(large)) => {
+                    let reader = large.reader();
+                    self.large = Some((large, reader));
+                }
                 Err(error) => self.end = Some(error),
             }
+        }
+    }
+
+    fn read_piece(&mut self, large: LargeRevision, mut reader: RevisionReader) {
+        // The stream tells why the watch has ended.
+        if !large.is_awaited() {
+            return;
+        }
+        let events = match reader.next_piece() {
+            Ok(events) => events,
+            Err(error) => return self.end = Some(error),
+        };
+
+        let revision = large.revision();
+        self.received.push_back(WatchBatch { revision, events, is_partial: !reader.is_done() });
+        if reader.is_done() {
+            self.next_revision = revision.next();
+            large.finish();
+        } else {
+            self.large = Some((large, reader));
         }
     }
 
@@ -185,7 +229,7 @@ impl Watch {
         }
 
         self.next_revision = taken.next();
-        Poll::Ready(Ok(WatchBatch { revision: taken, events: Vec::new() }))
+        Poll::Ready(Ok(WatchBatch { revision: taken, events: Vec::new(), is_partial: false }))
     }
 
     fn accept(&mut self, message: WatchMessage) {
@@ -243,7 +287,7 @@ impl WatchBatch {
     }
 
     fn of(events: &[Arc<Event>]) -> Option<WatchBatch> {
-        Some(WatchBatch { revision: events.first()?.revision(), events: events.to_vec() })
+        Some(WatchBatch { revision: events.first()?.revision(), events: events.to_vec(), is_partial: false })
     }
 }
 

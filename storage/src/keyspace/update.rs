@@ -13,24 +13,15 @@ use crate::api::request::{Compare, DeleteRange, Key, Op, Put, PutLease, PutValue
 use crate::api::types::Revision;
 use crate::keyspace::Keyspace;
 use crate::keyspace::pending::block_on;
-
-/// The default bound for retries. They need no pause, because each waits for a commit.
-const RETRIES_MAX: u32 = 100;
+use crate::keyspace::retrying::Retrying;
 
 type Outcome<E> = Result<UpdateReply, UpdateError<E>>;
-type Running<'a, E> = Pin<Box<dyn Future<Output = Outcome<E>> + Send + 'a>>;
 
 /// An update of one key: await it, or call `wait`. See [`Keyspace::update`].
 ///
-/// It begins when it is polled. Then finish it or drop it, because later updates of the key wait for it. Dropping it
-/// ends the retries, but does not cancel a queued write.
+/// It begins when it is polled. Dropping it ends the retries, but does not cancel a queued write.
 #[must_use = "await it, or call `wait`"]
-pub struct Update<'a, E = Infallible> {
-    retries_max: u32,
-    /// Makes `running` from the bound, at the first poll.
-    start: Option<Box<dyn FnOnce(u32) -> Running<'a, E> + Send + 'a>>,
-    running: Option<Running<'a, E>>,
-}
+pub struct Update<'a, E = Infallible>(Retrying<'a, Outcome<E>>);
 
 /// An update, done.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -46,11 +37,11 @@ pub struct UpdateReply {
     pub conflicts: u32,
 }
 
-/// Why an update failed.
+/// Why an update or a transaction failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum UpdateError<E = Infallible> {
-    /// The closure of [`Keyspace::try_update`] returned this error. Nothing was written.
+    /// The closure returned this error. Nothing was written.
     Aborted(E),
     /// Every attempt lost against another write. Nothing was written.
     Conflict,
@@ -63,7 +54,7 @@ impl Keyspace {
     /// delete the key. An unchanged value writes nothing. The key keeps its lease.
     ///
     /// If another write comes in between, `change` runs again, up to [100 more times](Update::max_retries). Updates of
-    /// one key take turns, so they do not conflict with each other, and `change` must not wait for one of them.
+    /// one key take turns, so they do not conflict with each other.
     /// The write [waits for the queue](Keyspace::reserve). The read may block on the disk.
     ///
     /// ```
@@ -105,10 +96,7 @@ impl Keyspace {
         let change =
             move |current: Option<&KeyValue>| Ok(change(current)?.map(|value| Bytes::copy_from_slice(value.as_ref())));
 
-        let start = move |retries_max| -> Running<'a, E> {
-            Box::pin(async move { keyspace.run_update(key?, retries_max, change).await })
-        };
-        Update { retries_max: RETRIES_MAX, start: Some(Box::new(start)), running: None }
+        Update(Retrying::new(async move |retries_max| keyspace.run_update(key?, retries_max, change).await))
     }
 
     async fn run_update<E>(
@@ -117,11 +105,13 @@ impl Keyspace {
         retries_max: u32,
         mut change: impl FnMut(Option<&KeyValue>) -> Result<Option<Bytes>, E>,
     ) -> Outcome<E> {
-        let _turn = self.inner.updating.lock(&key).await;
         // No comparison guards an update that writes nothing, so its read must not be stale.
         self.caught_up().await?;
 
         for conflicts in 0..=retries_max {
+            self.room_in_queue().await?;
+            let turn = self.inner.turns.take(std::slice::from_ref(&key)).await;
+
             let mut read = self.range(&RangeRequest::key(&key)?)?;
             let prev_kv = read.kvs.pop();
             let value = change(prev_kv.as_ref()).map_err(UpdateError::Aborted)?;
@@ -130,7 +120,7 @@ impl Keyspace {
             }
 
             let swap = swap(&key, prev_kv.as_ref(), value.clone())?;
-            let reply = self.reserve().await?.txn(swap).await?;
+            let reply = turn.end_with(self.txn_with_room(swap)).await?;
             if reply.succeeded {
                 let kv = value.map(|value| written(&key, prev_kv.as_ref(), value, reply.revision));
                 return Ok(UpdateReply { revision: reply.revision, kv, prev_kv, conflicts });
@@ -164,8 +154,9 @@ fn written(key: &Key, seen: Option<&KeyValue>, value: Bytes, revision: Revision)
 
 impl<E> Update<'_, E> {
     /// Sets how often the update is retried after a conflict; with 0 it is tried once. Has no effect once it has begun.
-    pub fn max_retries(self, retries: u32) -> Self {
-        Update { retries_max: retries, ..self }
+    pub fn max_retries(mut self, retries: u32) -> Self {
+        self.0.retries_max = retries;
+        self
     }
 
     /// Blocks the thread until the update is durable.
@@ -178,16 +169,13 @@ impl<E> Future for Update<'_, E> {
     type Output = Result<UpdateReply, UpdateError<E>>;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
-        if let Some(start) = self.start.take() {
-            self.running = Some(start(self.retries_max));
-        }
-        self.running.as_mut().expect("it has started").as_mut().poll(context)
+        self.0.poll(context)
     }
 }
 
 impl<E> fmt::Debug for Update<'_, E> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Update").field("max_retries", &self.retries_max).finish_non_exhaustive()
+        f.debug_struct("Update").field("max_retries", &self.0.retries_max).finish_non_exhaustive()
     }
 }
 
@@ -208,7 +196,7 @@ impl<E: fmt::Display> fmt::Display for UpdateError<E> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             UpdateError::Aborted(error) => error.fmt(f),
-            UpdateError::Conflict => write!(f, "another write changed the key during each attempt to update it"),
+            UpdateError::Conflict => write!(f, "another write changed a key during each attempt to update it"),
             UpdateError::Store(error) => error.fmt(f),
         }
     }

@@ -1,13 +1,12 @@
 //! Writes that wait for room in the queue, instead of failing with `TooManyRequests`.
 
-use tokio::sync::OwnedSemaphorePermit;
+use std::sync::atomic::Ordering;
 
 use crate::api::error::Error;
 use crate::api::reply::{DeleteRangeReply, PutReply, TxnReply};
 use crate::api::request::{DeleteRange, Put, Txn};
 use crate::apply::command::Command;
 use crate::engine::queue::QueuePlace;
-use crate::engine::shared::Shared;
 use crate::keyspace::Keyspace;
 use crate::keyspace::committed::{check, pick_deleted, pick_put, pick_txn};
 use crate::keyspace::pending::Pending;
@@ -17,7 +16,6 @@ use crate::keyspace::pending::Pending;
 #[must_use = "it writes nothing by itself"]
 pub struct WritePermit {
     keyspace: Keyspace,
-    _counted: OwnedSemaphorePermit,
 }
 
 impl Keyspace {
@@ -42,25 +40,51 @@ impl Keyspace {
     pub fn reserve(&self) -> Pending<WritePermit> {
         let keyspace = self.unowned();
         Pending::new(async move {
-            let counted = keyspace.inner.write_permits.clone().acquire_owned().await.map_err(|_| Error::Stopped)?;
-            wait_for_room(&keyspace.inner.shared).await?;
-            Ok(WritePermit { keyspace, _counted: counted })
+            let limit = keyspace.inner.shared.queue.half_limit();
+            let count = |permits| (permits < limit).then_some(permits + 1);
+            let permits = &keyspace.inner.write_permits;
+            keyspace.room_with(|| permits.fetch_update(Ordering::SeqCst, Ordering::SeqCst, count).is_ok()).await?;
+            Ok(WritePermit { keyspace })
         })
+    }
+
+    /// Waits as [`reserve`](Keyspace::reserve) does, for one `txn_with_room`.
+    pub(super) async fn room_in_queue(&self) -> Result<(), Error> {
+        self.room_with(|| true).await
+    }
+
+    /// Queues a transaction, also in a queue that has filled up meanwhile.
+    pub(super) fn txn_with_room(&self, txn: Txn) -> Pending<TxnReply> {
+        match check(&txn) {
+            Ok(()) => self.send_to(QueuePlace::Reserved, Command::Txn(txn, None), pick_txn),
+            Err(error) => Pending::new(std::future::ready(Err(error))),
+        }
+    }
+
+    /// Waits until there is room, and `claim` succeeds. A waiter holds nothing, so one that is not polled blocks no other.
+    async fn room_with(&self, claim: impl Fn() -> bool) -> Result<(), Error> {
+        let shared = &self.inner.shared;
+        loop {
+            let advanced = shared.queue.advanced.notified();
+            if shared.queue.is_ending() {
+                return Err(Error::Stopped);
+            }
+
+            // Parked puts have left the queue, but have the same limit.
+            if !shared.queue.is_half_full() && shared.published().disk.parked_bytes == 0 && claim() {
+                return Ok(());
+            }
+            advanced.await;
+        }
     }
 }
 
-async fn wait_for_room(shared: &Shared) -> Result<(), Error> {
-    loop {
-        let advanced = shared.queue.advanced.notified();
-        if shared.queue.is_ending() {
-            return Err(Error::Stopped);
+impl Drop for WritePermit {
+    fn drop(&mut self) {
+        let queue = &self.keyspace.inner.shared.queue;
+        if self.keyspace.inner.write_permits.fetch_sub(1, Ordering::SeqCst) == queue.half_limit() {
+            queue.advanced.notify_waiters();
         }
-
-        // Parked puts have left the queue, but have the same limit.
-        if !shared.queue.is_half_full() && shared.published().disk.parked_bytes == 0 {
-            return Ok(());
-        }
-        advanced.await;
     }
 }
 
@@ -77,9 +101,6 @@ impl WritePermit {
 
     /// Queues a transaction, as [`Keyspace::txn`] does.
     pub fn txn(self, txn: Txn) -> Pending<TxnReply> {
-        match check(&txn) {
-            Ok(()) => self.keyspace.send_to(QueuePlace::Reserved, Command::Txn(txn, None), pick_txn),
-            Err(error) => Pending::new(std::future::ready(Err(error))),
-        }
+        self.keyspace.txn_with_room(txn)
     }
 }

@@ -4,25 +4,44 @@ use std::future::poll_fn;
 use std::task::Poll;
 
 use crate::api::error::Error;
-use crate::watch::{WatchMessage, WatchStream};
+use crate::watch::{LargeRevision, WatchMessage, WatchStream};
+
+/// What a stream of one watch has next.
+pub(crate) enum Received {
+    Messages(Vec<WatchMessage>),
+    Large(LargeRevision),
+}
 
 impl WatchStream {
     /// Like [`recv`](WatchStream::recv), with `.await`. Dropping the future loses no message.
     ///
     /// A watch that is behind reads the disk on the caller's thread, in bounded steps. Other tasks run between them.
     pub async fn recv_async(&self) -> Result<Vec<WatchMessage>, Error> {
+        match self.receive(false).await? {
+            Received::Messages(messages) => Ok(messages),
+            Received::Large(_) => unreachable!("no pieces were asked for"),
+        }
+    }
+
+    /// The same, but `in_pieces` leaves a large revision to the caller, as `catch_up_in_pieces` does.
+    pub(crate) async fn receive(&self, in_pieces: bool) -> Result<Received, Error> {
         loop {
             // Asked before `take`, so that the last messages are not lost.
             let has_ended = self.mailbox.lock().ended;
             let messages = self.take();
             if !messages.is_empty() {
-                return Ok(messages);
+                return Ok(Received::Messages(messages));
             }
             if has_ended {
                 return Err(self.shared.failure().unwrap_or(Error::Stopped));
             }
             if self.is_behind() {
-                self.catch_up()?;
+                let mut large =
+                    if in_pieces { self.catch_up_in_pieces()? } else { self.catch_up().map(|()| Vec::new())? };
+                // Earlier events come first; the next step finds the revision again.
+                if let Some(large) = large.pop().filter(|_| !self.mailbox.lock().has_messages()) {
+                    return Ok(Received::Large(large));
+                }
                 let_other_tasks_run().await;
             } else {
                 self.changed().await;

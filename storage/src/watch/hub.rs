@@ -31,6 +31,8 @@ pub(crate) struct Hub {
     /// Held while the hub has a view.
     pub(crate) viewing: Mutex<()>,
     inner: Mutex<HubInner>,
+    /// Streams that were dropped, for the next holder of the lock to forget.
+    closed: Mutex<Vec<Arc<Mailbox>>>,
     /// `reached` and `ended`, readable without the lock.
     reached: watch::Sender<(Revision, bool)>,
     pub(crate) deferred: DeferredCalls,
@@ -59,6 +61,7 @@ impl Hub {
         Hub {
             viewing: Mutex::default(),
             inner: Mutex::new(inner),
+            closed: Mutex::default(),
             reached: watch::Sender::new((reached, false)),
             deferred: DeferredCalls::new(reached),
             queue_bytes,
@@ -66,7 +69,9 @@ impl Hub {
     }
 
     pub(super) fn lock(&self) -> MutexGuard<'_, HubInner> {
-        lock(&self.inner)
+        let mut inner = lock(&self.inner);
+        self.forget_closed(&mut inner);
+        inner
     }
 
     /// The revision up to which every event is in the queues.
@@ -120,13 +125,22 @@ impl Hub {
         mailbox
     }
 
-    /// Forgets a stream and its watches.
-    pub(super) fn close_stream(&self, mailbox: &Mailbox) {
-        let mut inner = self.lock();
-        inner.streams.remove(&mailbox.number);
-        let watches = std::mem::take(&mut mailbox.lock().watches);
-        for (id, watch) in watches {
-            inner.registry.remove(&watch.spec.range, mailbox.watcher(id, &watch.spec));
+    /// Forgets a stream and its watches. It never waits for the hub: a waker that runs under its lock may drop a stream.
+    pub(super) fn close_stream(&self, mailbox: &Arc<Mailbox>) {
+        lock(&self.closed).push(Arc::clone(mailbox));
+        if let Ok(mut inner) = self.inner.try_lock() {
+            self.forget_closed(&mut inner);
+        }
+    }
+
+    fn forget_closed(&self, inner: &mut HubInner) {
+        let closed = std::mem::take(&mut *lock(&self.closed));
+        for mailbox in closed {
+            inner.streams.remove(&mailbox.number);
+            let watches = std::mem::take(&mut mailbox.lock().watches);
+            for (id, watch) in watches {
+                inner.registry.remove(&watch.spec.range, mailbox.watcher(id, &watch.spec));
+            }
         }
     }
 

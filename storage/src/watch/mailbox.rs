@@ -292,6 +292,10 @@ impl MailboxInner {
         id
     }
 
+    pub(super) fn has_messages(&self) -> bool {
+        !self.queue.is_empty()
+    }
+
     pub(super) fn is_idle(&self) -> bool {
         self.queue.is_empty() && self.behind == 0
     }

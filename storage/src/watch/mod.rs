@@ -23,6 +23,7 @@ mod registry;
 mod stream;
 mod watcher_set;
 
+pub(crate) use awaiting::Received;
 pub use large_revision::{LargeRevision, RevisionReader};
 pub use stream::WatchStream;
 

@@ -40,7 +40,8 @@ impl ServerBuilder {
 
     /// Starts the server. It accepts calls when this returns.
     ///
-    /// A start cannot be cancelled: dropping the future blocks until the start has ended.
+    /// Dropping the future cancels the start, and does not block. A replay that has begun runs to its end in the
+    /// background, and the next start on that directory waits for it.
     pub async fn start(self) -> Result<Server, StartError> {
         // The program may change its working directory later.
         let data_dir = std::path::absolute(&self.data_dir).unwrap_or(self.data_dir);

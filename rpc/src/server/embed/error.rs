@@ -16,6 +16,13 @@ pub enum StartError {
     Thread(String),
 }
 
+impl StartError {
+    /// True if the data directory is open already, in this process or in another. A later start may succeed.
+    pub fn is_locked(&self) -> bool {
+        matches!(self, Self::DataDir(why) if why.contains(storage::data_dir::HELD))
+    }
+}
+
 impl fmt::Display for StartError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (Self::Settings(why) | Self::Listen(why) | Self::DataDir(why) | Self::Thread(why)) = self;

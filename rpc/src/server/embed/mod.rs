@@ -23,6 +23,7 @@
 //! earlier one.
 
 mod builder;
+mod cancelled;
 mod error;
 mod panic_watch;
 pub(super) mod process;
@@ -62,7 +63,8 @@ impl Server {
     /// Ends the server as `SIGTERM` ends the program: calls under way get 3 seconds, and the keyspace is flushed.
     /// Then the directory and the ports are free, even if clones of the keyspace remain.
     ///
-    /// Errors: the error that has ended the keyspace, before or during the shutdown.
+    /// Errors: the error that has ended the keyspace, before or during the shutdown; `NoSpace` if a put was still
+    /// waiting for space, as with [`Keyspace::close`].
     pub async fn shutdown(self) -> Result<(), storage::Error> {
         self.process.end(Ending::InOrder).await
     }

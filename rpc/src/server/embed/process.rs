@@ -15,6 +15,7 @@ use tokio::runtime::{Builder, Runtime};
 use tokio::sync::oneshot;
 
 use super::StartError;
+use super::cancelled::{self, StartingThread};
 use super::panic_watch::PanicWatch;
 use crate::flags::Settings;
 use crate::server::client_tls::ClientTls;
@@ -46,7 +47,7 @@ pub(in crate::server) struct Host {
 #[derive(Debug)]
 pub(in crate::server) struct Started {
     pub(super) endpoint: String,
-    pub(super) keyspace: Keyspace,
+    pub(in crate::server) keyspace: Keyspace,
 }
 
 /// A server that was started. Dropping it ends it, and waits for its threads.
@@ -75,14 +76,23 @@ impl ServerProcess {
         let (started, start_outcome) = oneshot::channel();
         let (order, ordered) = oneshot::channel();
         let (end, ended) = oneshot::channel();
+        let data_dir = settings.data_dir.clone();
+        let earlier = cancelled::ends_of(&data_dir);
         let server = ServerThread { settings, host, started, order: ordered };
+        let (own_end, is_running) = cancelled::ThreadEnd::new();
         let thread = thread::Builder::new().name("sternpost".to_owned()).stack_size(STACK_BYTES).spawn(move || {
+            let _is_running = is_running;
+            earlier.iter().for_each(cancelled::ThreadEnd::wait);
             drop(end.send(server.run()));
         });
         let thread = thread.map_err(|error| StartError::Thread(format!("cannot start a thread: {error}")))?;
+
+        let starting = StartingThread::new(data_dir, own_end);
+        let outcome = start_outcome.await;
+        starting.has_answered();
+
         let process = ServerProcess { order: Some(order), ended, thread: Some(thread) };
-        let outcome = start_outcome.await.map_err(|_| StartError::Thread("its thread panicked".to_owned()))?;
-        outcome.map(|started| (process, started))
+        outcome.map_err(|_| StartError::Thread("its thread panicked".to_owned()))?.map(|started| (process, started))
     }
 
     /// Resolves when port and directory are free. The server may have ended by itself before.
@@ -108,10 +118,17 @@ impl Drop for ServerProcess {
 impl ServerThread {
     /// Returns the error that has ended the keyspace, if any.
     fn run(self) -> Result<(), storage::Error> {
-        let ServerThread { settings, host, started, order } = self;
+        let ServerThread { settings, host, mut started, order } = self;
         let panics = PanicWatch::default();
         let runtime = host.runtime(&panics);
-        let begun = runtime.and_then(|runtime| Ok((runtime.block_on(start(settings, &host))?, runtime)));
+        let unless_cancelled = async {
+            tokio::select! {
+                biased;
+                () = started.closed() => Err(StartError::Thread("the start was cancelled".to_owned())),
+                begun = start(settings, &host) => begun,
+            }
+        };
+        let begun = runtime.and_then(|runtime| Ok((runtime.block_on(unless_cancelled)?, runtime)));
         let ((mut serving, endpoint), runtime) = match begun {
             Ok(begun) => begun,
             Err(error) => {

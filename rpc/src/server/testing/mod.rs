@@ -14,24 +14,30 @@
 //! # }
 //! ```
 //!
-//! Each server has threads of its own, so the futures here work under any executor, and many servers run side by side.
+//! Each server has threads of its own, so the futures here work under any executor, or under [`block_on`]. Many
+//! servers run side by side. [`Kubernetes`] adds a real kube-apiserver.
+//!
 //! A server sets no allocator, logger, panic hook, signal handler or resource limit, and reads no `ETCD_` variable. It
 //! logs through `tracing`, if the process has a global subscriber.
 
 mod builder;
 mod error;
+mod kubernetes;
 mod site;
 mod unsynced_fs;
 
 use std::path::Path;
 use std::sync::Arc;
 
+use storage::Keyspace;
+pub use storage::block_on;
 use storage::fs::sim::CrashStyle;
 use storage::fs::{FileSystem, SimFs};
 
 use super::embed::process::{Ending, Host, ServerProcess};
 pub use builder::ServerBuilder;
 pub use error::ServerError;
+pub use kubernetes::{Kubernetes, KubernetesBuilder, KubernetesError};
 use site::ServerSite;
 use unsynced_fs::UnsyncedFs;
 
@@ -39,7 +45,7 @@ use unsynced_fs::UnsyncedFs;
 #[derive(Debug)]
 pub struct Server {
     /// `None` after a crash or a stop. As the first field, it ends before its directory is removed.
-    process: Option<ServerProcess>,
+    process: Option<(ServerProcess, Keyspace)>,
     site: ServerSite,
     disk: Option<SimFs>,
     /// The seed of the next power cut.
@@ -64,6 +70,12 @@ impl Server {
     /// The URL for clients, such as `http://127.0.0.1:40123`. It stays the same through crashes and restarts.
     pub fn endpoint(&self) -> &str {
         &self.site.endpoint
+    }
+
+    /// The keyspace that clients see; `None` after a crash or a stop. Each start opens a new one, so ask again after a
+    /// restart. Calls on it bypass RBAC. Leave closing it to the server.
+    pub fn keyspace(&self) -> Option<&Keyspace> {
+        self.process.as_ref().map(|(_, keyspace)| keyspace)
     }
 
     /// The temporary data directory, which the server never syncs. On a simulated disk, the data lies at this path of
@@ -115,13 +127,14 @@ impl Server {
             None => Arc::new(UnsyncedFs),
         };
         let host = Host { fs, simulated_disk: self.disk.clone(), at_drop: Ending::Crash };
-        let (process, _) = ServerProcess::start(self.site.settings.clone(), host).await.map_err(ServerError::new)?;
-        self.process = Some(process);
+        let (process, started) =
+            ServerProcess::start(self.site.settings.clone(), host).await.map_err(ServerError::new)?;
+        self.process = Some((process, started.keyspace));
         Ok(())
     }
 
     async fn end(&mut self, ending: Ending) {
-        if let Some(process) = self.process.take() {
+        if let Some((process, _)) = self.process.take() {
             // After a crash or a failed disk, an error is expected.
             drop(process.end(ending).await);
         }

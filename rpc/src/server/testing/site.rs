@@ -53,7 +53,7 @@ impl ServerSite {
     }
 }
 
-fn reserve_port() -> io::Result<(TcpSocket, SocketAddr)> {
+pub(super) fn reserve_port() -> io::Result<(TcpSocket, SocketAddr)> {
     let socket = TcpSocket::new_v4()?;
     // Lets the server's listener share the port.
     socket.set_reuseaddr(true)?;

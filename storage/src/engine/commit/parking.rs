@@ -4,6 +4,7 @@
 //! put and then a deletion of its key finds the key deleted. The maintenance thread pokes the committer after each look
 //! at the free space.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use crate::api::error::Error;
@@ -211,6 +212,7 @@ impl Committer {
 
     fn refuse(&self, queued: Queued, error: Error) {
         self.shared.meters.failed.add(1);
+        self.shared.refusals.fetch_add(1, Ordering::SeqCst);
         answer(queued, Err(error));
     }
 

@@ -10,6 +10,7 @@ use crate::fs::sim::fault::{Counts, Fault, Op};
 use crate::fs::sim::file::{SimFile, SimLock};
 use crate::fs::sim::image::PAGE;
 use crate::fs::sim::node::CrashStyle;
+use crate::fs::sim::paths::plain;
 use crate::fs::sim::state::{DiskState, parent};
 use crate::fs::sim::tape::{Deed, Tape};
 use crate::fs::{File, FileSystem, HeldLock, Metadata, OpenMode, Volume};
@@ -99,7 +100,7 @@ impl SimFs {
 
     /// The operation counts of a path since the start or the last reset.
     pub fn counts(&self, path: impl AsRef<Path>) -> Counts {
-        lock(&self.state).counts.get(path.as_ref()).copied().unwrap_or_default()
+        lock(&self.state).counts.get(&plain(path.as_ref())).copied().unwrap_or_default()
     }
 
     /// The operation counts of all paths.
@@ -143,7 +144,7 @@ impl SimFs {
 
     /// A file's bytes as processes see them, uncounted; `None` without such a file.
     pub fn contents(&self, path: impl AsRef<Path>) -> Option<Vec<u8>> {
-        let node = lock(&self.state).node(path.as_ref()).ok()?;
+        let node = lock(&self.state).node(&plain(path.as_ref())).ok()?;
         let node = lock(&node);
         let mut bytes = vec![0; usize::try_from(node.live().len).ok()?];
         node.live().read(0, &mut bytes);
@@ -152,7 +153,7 @@ impl SimFs {
 
     /// Replaces bytes on the disk itself, uncounted. Errors: `NotFound`.
     pub fn damage(&self, path: impl AsRef<Path>, offset: u64, data: &[u8]) -> io::Result<()> {
-        let node = lock(&self.state).node(path.as_ref())?;
+        let node = lock(&self.state).node(&plain(path.as_ref()))?;
         lock(&node).damage(offset, data);
         Ok(())
     }
@@ -164,7 +165,7 @@ impl SimFs {
 
     /// Flips one bit on the disk itself, the lowest of the first byte being bit 0. Errors: `NotFound`.
     pub fn flip_bit(&self, path: impl AsRef<Path>, bit: u64) -> io::Result<()> {
-        let node = lock(&self.state).node(path.as_ref())?;
+        let node = lock(&self.state).node(&plain(path.as_ref()))?;
         let mut node = lock(&node);
         let mut byte = [0];
         node.live().read(bit / 8, &mut byte);
@@ -175,6 +176,7 @@ impl SimFs {
 
 impl FileSystem for SimFs {
     fn create_dir(&self, path: &Path) -> io::Result<()> {
+        let path = &plain(path);
         let mut state = lock(&self.state);
         state.begin(Op::CreateDir, path, 0)?;
         if state.names.contains_key(path) {
@@ -186,6 +188,7 @@ impl FileSystem for SimFs {
     }
 
     fn list(&self, path: &Path) -> io::Result<Vec<String>> {
+        let path = &plain(path);
         let mut state = lock(&self.state);
         state.begin(Op::List, path, 0)?;
         state.require_dir(path)?;
@@ -197,6 +200,7 @@ impl FileSystem for SimFs {
     }
 
     fn metadata(&self, path: &Path) -> io::Result<Option<Metadata>> {
+        let path = &plain(path);
         let mut state = lock(&self.state);
         state.begin(Op::Metadata, path, 0)?;
         if let Some(node) = state.names.get(path) {
@@ -207,6 +211,7 @@ impl FileSystem for SimFs {
     }
 
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>> {
+        let path = &plain(path);
         let mut state = lock(&self.state);
         let node = if mode == OpenMode::CreateNew {
             state.begin(Op::Create, path, 0)?;
@@ -220,6 +225,7 @@ impl FileSystem for SimFs {
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
+        let (from, to) = (&plain(from), &plain(to));
         let mut state = lock(&self.state);
         state.begin(Op::Rename, to, 0)?;
         state.rename(from, to)?;
@@ -228,6 +234,7 @@ impl FileSystem for SimFs {
     }
 
     fn remove(&self, path: &Path) -> io::Result<()> {
+        let path = &plain(path);
         let mut state = lock(&self.state);
         state.begin(Op::Remove, path, 0)?;
         state.unlink(path)?;
@@ -236,6 +243,7 @@ impl FileSystem for SimFs {
     }
 
     fn sync_dir(&self, path: &Path) -> io::Result<()> {
+        let path = &plain(path);
         let mut state = lock(&self.state);
         state.begin(Op::SyncDir, path, 0)?;
         state.sync_dir(path)?;
@@ -249,6 +257,7 @@ impl FileSystem for SimFs {
     }
 
     fn lock_unsigned(&self, path: &Path, note: &str) -> io::Result<Box<dyn HeldLock>> {
+        let path = &plain(path);
         let mut state = lock(&self.state);
         state.begin(Op::Lock, path, 0)?;
         if let Some(holder) = state.locks.get(path) {
@@ -265,12 +274,14 @@ impl FileSystem for SimFs {
     }
 
     fn volume(&self, path: &Path) -> io::Result<Volume> {
+        let path = &plain(path);
         let mut state = lock(&self.state);
         state.begin(Op::FreeBytes, path, 0)?;
         Ok(Volume { total: state.capacity, free: state.free_bytes() })
     }
 
     fn exchange(&self, one: &Path, other: &Path) -> io::Result<()> {
+        let (one, other) = (&plain(one), &plain(other));
         let mut state = lock(&self.state);
         state.begin(Op::Rename, other, 0)?;
         state.exchange(one, other)?;
@@ -281,6 +292,7 @@ impl FileSystem for SimFs {
     }
 
     fn remove_dir(&self, path: &Path) -> io::Result<()> {
+        let path = &plain(path);
         let mut state = lock(&self.state);
         state.begin(Op::Remove, path, 0)?;
         state.remove_dir(path)?;
@@ -289,6 +301,7 @@ impl FileSystem for SimFs {
     }
 
     fn lock_dir(&self, path: &Path) -> io::Result<Option<Box<dyn HeldLock>>> {
+        let path = &plain(path);
         let mut state = lock(&self.state);
         state.begin(Op::Lock, path, 0)?;
         state.require_dir(path)?;

@@ -113,6 +113,15 @@ impl Image {
         pages_of(offset, len).filter(|page| !self.pages.contains_key(page)).count() as u64 * PAGE
     }
 
+    /// The pages that take room, with their numbers.
+    pub(super) fn pages(&self) -> impl ExactSizeIterator<Item = (u64, &[u8])> {
+        self.pages.iter().map(|(number, bytes)| (*number, bytes.as_slice()))
+    }
+
+    pub(super) fn unreadable_pages(&self) -> impl ExactSizeIterator<Item = u64> {
+        self.unreadable.iter().copied()
+    }
+
     pub(super) fn allocated_bytes(&self) -> u64 {
         self.pages.len() as u64 * PAGE
     }

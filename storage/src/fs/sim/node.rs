@@ -25,7 +25,7 @@ pub enum CrashStyle {
 
 /// A change that was not synced yet.
 #[derive(Clone, Debug)]
-enum Unsynced {
+pub(super) enum Unsynced {
     Write(u64, Arc<[u8]>, WritePath),
     SetLen(u64),
     Allocate(u64, u64),
@@ -54,6 +54,18 @@ pub(super) struct FileNode {
 impl FileNode {
     pub(super) fn new(id: u64) -> FileNode {
         FileNode { id, live: Image::default(), durable: Image::default(), unsynced: Vec::new() }
+    }
+
+    pub(super) fn synced(id: u64, image: Image) -> FileNode {
+        FileNode { id, live: image.clone(), durable: image, unsynced: Vec::new() }
+    }
+
+    pub(super) fn durable(&self) -> &Image {
+        &self.durable
+    }
+
+    pub(super) fn unsynced(&self) -> &[Unsynced] {
+        &self.unsynced
     }
 
     pub(super) fn live(&self) -> &Image {
@@ -111,7 +123,7 @@ impl FileNode {
                 image
             }
         };
-        FileNode { id: self.id, live: image.clone(), durable: image, unsynced: Vec::new() }
+        FileNode::synced(self.id, image)
     }
 
     /// Corrupts a byte range, both in the page cache and on the disk.

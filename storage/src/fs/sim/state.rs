@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex};
 
 use crate::fs::sim::fault::{self, Counts, Fault, FaultKind, Op};
 use crate::fs::sim::folders::FolderChange;
-use crate::fs::sim::image::PAGE;
+use crate::fs::sim::image::{Image, PAGE};
 use crate::fs::sim::node::{CrashStyle, FileNode, WritePath};
 use crate::fs::sim::prng::Prng;
 use crate::fs::sim::tape::{Deed, Tape};
@@ -127,6 +127,19 @@ impl DiskState {
         self.names.insert(path.to_owned(), node.clone());
         self.unsynced.push(NameChange::Link(path.to_owned(), node.clone()));
         node
+    }
+
+    /// Adds a file whose name and bytes are durable.
+    pub(super) fn insert_synced(&mut self, path: PathBuf, image: Image) {
+        self.last_node += 1;
+        let node = Arc::new(Mutex::new(FileNode::synced(self.last_node, image)));
+        self.durable_names.insert(path.clone(), node.clone());
+        self.names.insert(path, node);
+    }
+
+    /// False if every power cut leaves the same disk.
+    pub(super) fn has_unsynced(&self) -> bool {
+        !self.unsynced.is_empty() || self.names.values().any(|node| !lock(node).unsynced().is_empty())
     }
 
     /// Makes a directory and those above it.

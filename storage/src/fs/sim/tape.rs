@@ -142,6 +142,10 @@ impl Player<'_> {
         SimFs::from_state(self.state.crashed(style, seed))
     }
 
+    pub(super) fn state(&self) -> &DiskState {
+        &self.state
+    }
+
     fn repeat(&mut self, step: &Step) {
         let node = self.nodes.get(&step.node).cloned();
         let on_node = |change: &dyn Fn(&mut FileNode)| {

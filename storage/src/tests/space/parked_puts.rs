@@ -167,7 +167,7 @@ fn an_end_answers_all_parked_commands() {
             while !closed.is_finished() {
                 keyspace.give_turn();
             }
-            closed.join().unwrap().unwrap();
+            assert_eq!(closed.join().unwrap(), Err(Error::NoSpace));
         } else {
             drop(keyspace);
             assert_eq!(outcome(parked), Err(Error::Stopped));
