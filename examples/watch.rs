@@ -1,46 +1,37 @@
-//! Keeps a copy of some keys up to date, with a read and a watch: `cargo run --example watch`.
+//! Keeps a copy of some objects up to date, with a list and a watch: `cargo run --example watch`.
 
 use std::collections::BTreeMap;
 
-use sternpost::{Error, Keyspace, Put, RangeRequest, Revision, WatchSpec};
+use sternpost::Keyspace;
+use sternpost::typed::ObjectEvent;
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let dir = tempfile::tempdir()?;
     let keyspace = Keyspace::builder(&dir).open()?;
-    keyspace.put(Put::new("jobs/1", "queued")?).await?;
+    let progress = keyspace.objects::<u8>("progress/");
+    progress.create("paint", &0).await?;
 
-    let listed = keyspace.range(&RangeRequest::prefix("jobs/")?)?;
-    let mut jobs: BTreeMap<_, _> = listed.kvs.into_iter().map(|kv| (kv.key, kv.value)).collect();
+    let list = progress.list();
+    // The watch begins right behind the list, so it also gets the writes that are made in between.
+    let mut watch = progress.watch_after(list.revision())?;
+    let mut copy: BTreeMap<_, _> = list.map(|job| job.map(|job| (job.name, job.value))).collect::<Result<_, _>>()?;
 
-    let last_revision = work(&keyspace).await?;
+    let painted = progress.modify("paint", |percent| *percent = 100).await?;
+    progress.create("dry", &5).await?;
+    progress.delete(&painted).await?;
 
-    // The watch begins right behind the read, so it also gets the writes that were made in between.
-    let mut watch = keyspace.watch(WatchSpec::prefix("jobs/")?.starting_at(listed.revision.next()))?;
-    loop {
-        // Without a runtime: `watch.next_batch().wait()?`.
-        let batch = watch.next_batch().await?;
-        for event in &batch.events {
-            println!("revision {}: {:?} is now {:?}", batch.revision, event.key(), event.value());
-            match event.value() {
-                Some(value) => jobs.insert(event.key().clone(), value.clone()),
-                None => jobs.remove(event.key()),
-            };
-        }
-        if batch.revision == last_revision {
-            break;
-        }
+    while watch.revision() < keyspace.revision() {
+        // Without a runtime: `watch.next_event().wait()?`.
+        match watch.next_event().await? {
+            ObjectEvent::Created(job) | ObjectEvent::Updated(job) => copy.insert(job.name, job.value),
+            ObjectEvent::Deleted { name, .. } => copy.remove(&name),
+            _ => None,
+        };
+        println!("revision {}: {copy:?}", watch.revision());
     }
-    assert_eq!(jobs, BTreeMap::from([("jobs/2".into(), "queued".into())]));
+    assert_eq!(copy, BTreeMap::from([("dry".to_owned(), 5)]));
     Ok(())
-}
-
-/// Returns the revision of its last write.
-async fn work(keyspace: &Keyspace) -> Result<Revision, Error> {
-    keyspace.put(Put::new("jobs/1", "running")?).await?;
-    keyspace.put(Put::new("jobs/2", "queued")?).await?;
-    keyspace.put(Put::new("workers/1", "not watched")?).await?;
-    Ok(keyspace.delete("jobs/1").await?.revision)
 }
 
 #[test]

@@ -118,12 +118,12 @@ async fn a_bookmark_saves_a_quiet_watch_from_410(store: &ObjectStore, keyspace: 
     let busy = ObjectStore::new(keyspace, "events");
     busy.create("one", json!({})).await?;
     let newest = busy.create("two", json!({})).await?.resource_version;
-    keyspace.compact(newest).await?;
-    assert_eq!(watch.next().await?, [ObjectEvent::Bookmark(newest)]);
+    keyspace.compact(newest).await.expect("a compaction");
+    assert_eq!(watch.next().await?, ObjectEvent::Bookmark(newest));
 
     let created = store.create("token", json!({})).await?;
     assert_eq!(store.watch(listed)?.next().await, Err(ApiError::Gone));
-    assert_eq!(store.watch(newest)?.next().await?, [ObjectEvent::Added(created)]);
+    assert_eq!(store.watch(newest)?.next().await?, ObjectEvent::Added(created));
     println!("resource version {listed} is compacted, but a watch resumes at its bookmark {newest}");
     Ok(())
 }
@@ -154,21 +154,21 @@ async fn all_pages_show_one_revision(store: &ObjectStore) -> Result<(), ApiError
 async fn a_watch_resumes_until_a_compaction(store: &ObjectStore, keyspace: &Keyspace) -> Result<(), ApiError> {
     let mut watch = store.watch(store.list(10, None)?.resource_version)?;
     let seen = store.create("conf", json!({"colour": "red"})).await?;
-    assert_eq!(watch.next().await?, [ObjectEvent::Added(seen.clone())]);
+    assert_eq!(watch.next().await?, ObjectEvent::Added(seen.clone()));
 
     // The client loses its connection, and misses two changes.
     drop(watch);
     let blue = store.update(&Object { spec: json!({"colour": "blue"}), ..seen.clone() }).await?;
     store.delete(&blue).await?;
     let mut watch = store.watch(seen.resource_version)?;
-    assert_eq!(watch.next().await?, [ObjectEvent::Modified(blue.clone())]);
-    assert_eq!(watch.next().await?, [ObjectEvent::Deleted(Object { resource_version: keyspace.revision().0, ..blue })]);
+    assert_eq!(watch.next().await?, ObjectEvent::Modified(blue.clone()));
+    assert_eq!(watch.next().await?, ObjectEvent::Deleted(Object { resource_version: keyspace.revision().0, ..blue }));
 
     store.create("one", json!({})).await?;
     store.create("two", json!({})).await?;
     let unfinished_list = store.list(1, None)?;
     let newest = store.create("three", json!({})).await?;
-    keyspace.compact(newest.resource_version).await?;
+    keyspace.compact(newest.resource_version).await.expect("a compaction");
     assert_eq!(store.list(1, unfinished_list.next).err(), Some(ApiError::Gone));
     let refusal = store.watch(seen.resource_version)?.next().await.unwrap_err();
     assert_eq!(refusal, ApiError::Gone);

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use sternpost::{Event, KeyValue, Keyspace, UpdateError, Watch, WatchSpec};
+use sternpost::Keyspace;
+use sternpost::typed::{self, ObjectError, Objects};
 
 use crate::merge_patch::merged;
 
@@ -68,12 +69,9 @@ pub enum ObjectEvent {
 
 /// The objects of one resource, such as `deployments`.
 #[derive(Clone)]
-pub struct ObjectStore {
-    keyspace: Keyspace,
-    prefix: String,
-}
+pub struct ObjectStore(Objects<Object>);
 
-pub struct ObjectWatch(Watch);
+pub struct ObjectWatch(typed::ObjectWatch<Object>);
 
 impl Object {
     /// True if the status describes the current spec. `kubectl rollout status` waits for this first.
@@ -93,21 +91,16 @@ impl Object {
 
 impl ObjectStore {
     pub fn new(keyspace: &Keyspace, resource: &str) -> ObjectStore {
-        ObjectStore { keyspace: keyspace.clone(), prefix: format!("/registry/{resource}/") }
+        ObjectStore(keyspace.objects(format!("/registry/{resource}/")))
     }
 
     pub fn get(&self, name: &str) -> Result<Object, ApiError> {
-        decode(&self.keyspace.get(self.key(name))?.ok_or(ApiError::NotFound)?)
+        Ok(self.0.get(name)?.ok_or(ApiError::NotFound)?.into())
     }
 
     pub async fn create(&self, name: &str, spec: Value) -> Result<Object, ApiError> {
         let object = Object { name: name.to_owned(), generation: 1, spec, ..Object::default() };
-        let create = self.keyspace.try_update(self.key(name), |current| match current {
-            Some(_) => Err(ApiError::Conflict),
-            None => Ok(Some(serde_json::to_vec(&object)?)),
-        });
-        let resource_version = create.await?.revision.0;
-        Ok(Object { resource_version, ..object })
+        Ok(self.0.create(name, &object).await?.into())
     }
 
     /// Writes the spec, and ignores the caller's status and generation.
@@ -144,24 +137,21 @@ impl ObjectStore {
     }
 
     pub async fn delete(&self, seen: &Object) -> Result<(), ApiError> {
-        let delete = self.keyspace.try_update(self.key(&seen.name), |current| {
-            decode_unchanged(current, Some(seen.resource_version)).map(|_| None::<Vec<u8>>)
-        });
-        delete.await?;
+        self.0.delete(&typed::Object::seen(&seen.name, seen.resource_version, Object::default())).await?;
         Ok(())
     }
 
     /// One page of a list. Later pages show the state of the first, whatever is written meanwhile.
     pub fn list(&self, limit: usize, from: Option<Continue>) -> Result<Page, ApiError> {
-        let mut scan = self.keyspace.scan_prefix(&self.prefix);
+        let mut scan = self.0.list();
         if let Some(from) = from {
-            scan = scan.at_revision(from.resource_version).after(self.key(&from.last_name));
+            scan = scan.at_revision(from.resource_version).after(&from.last_name);
         }
         let resource_version = scan.revision().0;
 
         // A limit of 0 means all objects.
         let limit = if limit == 0 { usize::MAX } else { limit };
-        let items: Vec<Object> = scan.by_ref().take(limit).map(|kv| decode(&kv?)).collect::<Result<_, _>>()?;
+        let items = scan.by_ref().take(limit).map(|stored| stored.map(Object::from)).collect::<Result<Vec<_>, _>>()?;
         let last = scan.next().transpose()?.and(items.last());
         let next = last.map(|last| Continue { resource_version, last_name: last.name.clone() });
         Ok(Page { items, resource_version, next })
@@ -169,12 +159,7 @@ impl ObjectStore {
 
     /// All changes after the resource version of a list, or of the last event that the caller has seen.
     pub fn watch(&self, after: i64) -> Result<ObjectWatch, ApiError> {
-        let spec = WatchSpec::prefix(&self.prefix)?.starting_at(after + 1).with_prev_kv();
-        Ok(ObjectWatch(self.keyspace.watch(spec)?))
-    }
-
-    fn key(&self, name: &str) -> String {
-        format!("{}{name}", self.prefix)
+        Ok(ObjectWatch(self.0.watch_after(after)?))
     }
 
     /// Reads, changes and writes in one atomic step. An unchanged object is not written, and keeps its resource version.
@@ -184,15 +169,17 @@ impl ObjectStore {
         seen: Option<i64>,
         change: impl Fn(&mut Object) + Sync,
     ) -> Result<Object, ApiError> {
-        let update = self.keyspace.try_update(self.key(name), |current| -> Result<_, ApiError> {
-            let stored = decode_unchanged(current, seen)?;
-            let mut object = stored.clone();
-            change(&mut object);
+        let update = self.0.try_modify(name, |stored| {
+            if seen.is_some_and(|seen| seen != stored.mod_revision) {
+                return Err(ApiError::Conflict);
+            }
 
-            object.generation += i64::from(object.spec != stored.spec);
-            Ok(Some(serde_json::to_vec(&object)?))
+            let spec = stored.value.spec.clone();
+            change(&mut stored.value);
+            stored.value.generation += i64::from(stored.value.spec != spec);
+            Ok(())
         });
-        decode(&update.await?.kv.expect("the closure never deletes"))
+        Ok(update.await?.into())
     }
 }
 
@@ -202,62 +189,35 @@ impl ObjectWatch {
         ObjectWatch(self.0.with_progress(interval))
     }
 
-    /// The events of the next resource version.
-    pub async fn next(&mut self) -> Result<Vec<ObjectEvent>, ApiError> {
-        let batch = self.0.next_batch().await?;
-        if batch.is_progress() {
-            return Ok(vec![ObjectEvent::Bookmark(batch.revision.0)]);
-        }
-        batch.events.iter().map(|event| object_event(event)).collect()
-    }
-}
-
-/// The stored object, unless the caller has `seen` another resource version.
-fn decode_unchanged(current: Option<&KeyValue>, seen: Option<i64>) -> Result<Object, ApiError> {
-    let current = current.ok_or(ApiError::NotFound)?;
-    if seen.is_some_and(|seen| seen != current.mod_revision) { Err(ApiError::Conflict) } else { decode(current) }
-}
-
-fn object_event(event: &Event) -> Result<ObjectEvent, ApiError> {
-    Ok(match event.kv() {
-        Some(kv) if kv.version == 1 => ObjectEvent::Added(decode(&kv)?),
-        Some(kv) => ObjectEvent::Modified(decode(&kv)?),
-        None => {
+    pub async fn next(&mut self) -> Result<ObjectEvent, ApiError> {
+        Ok(match self.0.next_event().await? {
+            typed::ObjectEvent::Created(stored) => ObjectEvent::Added(stored.into()),
+            typed::ObjectEvent::Updated(stored) => ObjectEvent::Modified(stored.into()),
             // A compaction at the deletion itself has taken the last state.
-            let last = decode(&event.prev_kv().ok_or(ApiError::Gone)?)?;
-            ObjectEvent::Deleted(Object { resource_version: event.revision().0, ..last })
-        }
-    })
-}
-
-fn decode(kv: &KeyValue) -> Result<Object, ApiError> {
-    Ok(Object { resource_version: kv.mod_revision, ..serde_json::from_slice(&kv.value)? })
-}
-
-impl From<sternpost::Error> for ApiError {
-    fn from(error: sternpost::Error) -> ApiError {
-        if let sternpost::Error::Compacted { .. } = error {
-            return ApiError::Gone;
-        }
-        eprintln!("the keyspace failed: {error}");
-        ApiError::Internal
+            typed::ObjectEvent::Deleted { revision, last, .. } => {
+                ObjectEvent::Deleted(Object { resource_version: revision.0, ..last.ok_or(ApiError::Gone)?.value })
+            }
+            _ => ObjectEvent::Bookmark(self.0.revision().0),
+        })
     }
 }
 
-impl From<UpdateError<ApiError>> for ApiError {
-    fn from(error: UpdateError<ApiError>) -> ApiError {
+impl From<typed::Object<Object>> for Object {
+    fn from(stored: typed::Object<Object>) -> Object {
+        Object { resource_version: stored.mod_revision, ..stored.value }
+    }
+}
+
+impl From<ObjectError<Object>> for ApiError {
+    fn from(error: ObjectError<Object>) -> ApiError {
         match error {
-            UpdateError::Aborted(refusal) => refusal,
-            UpdateError::Conflict => ApiError::Conflict,
-            UpdateError::Store(error) => error.into(),
-            _ => ApiError::Internal,
+            ObjectError::Conflict(_) | ObjectError::Contended { .. } => ApiError::Conflict,
+            ObjectError::NotFound { .. } => ApiError::NotFound,
+            ObjectError::Store(sternpost::Error::Compacted { .. }) => ApiError::Gone,
+            other => {
+                eprintln!("{other}");
+                ApiError::Internal
+            }
         }
-    }
-}
-
-impl From<serde_json::Error> for ApiError {
-    fn from(error: serde_json::Error) -> ApiError {
-        eprintln!("an object is not valid: {error}");
-        ApiError::Internal
     }
 }

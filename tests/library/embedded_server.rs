@@ -110,3 +110,18 @@ async fn a_read_that_panics_on_a_corrupt_page_stops_the_server() {
     assert!(error.to_string().contains("the server thread panicked"), "{error}");
     assert_eq!(keyspace.failed().await, error);
 }
+
+#[tokio::test]
+async fn a_locked_directory_is_named_and_a_cancelled_start_does_not_lock_it() {
+    let dir = tempfile::tempdir().unwrap();
+    for millis in [0, 1, 5, 20] {
+        let patience = std::time::Duration::from_millis(millis);
+        drop(tokio::time::timeout(patience, on_a_free_port(dir.path()).start()).await);
+    }
+    let server = on_a_free_port(dir.path()).start().await.unwrap();
+
+    let refusal = on_a_free_port(dir.path()).start().await.unwrap_err();
+    assert!(refusal.is_locked() && refusal.to_string().contains(dir.path().to_str().unwrap()), "{refusal}");
+    assert!(!on_a_free_port(&dir.path().join("identity")).start().await.unwrap_err().is_locked());
+    server.shutdown().await.unwrap();
+}

@@ -1,10 +1,15 @@
 //! The crate `sternpost` as its users see it: the builder, requests, watches, the test server, and released items.
 
+mod crash_test;
 mod embedded_server;
+mod kubernetes;
+mod no_hangs;
+mod objects;
 mod opening;
 mod released;
 mod requests;
 mod test_server;
+mod transactions;
 mod watches;
 
 use sternpost::fs::SimFs;
