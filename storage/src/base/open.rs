@@ -46,6 +46,12 @@ pub(super) fn open(fs: &Arc<dyn FileSystem>, path: &Path, cache_bytes: usize) ->
     base(fs, path, database, backend, cache_bytes)
 }
 
+/// Closes a base that has no snapshot. A drop would ignore the errors of redb's last commit.
+pub(super) fn close(base: Base) -> Result<(), Error> {
+    let database = Arc::into_inner(base.database).expect("no snapshot is left");
+    database.close().map_err(|error| file_fault(&format!("closing {}", base.file.display()), &base.file, error))
+}
+
 /// Opens base without writing to the file. If redb must repair the file, the repair stays in memory.
 pub(super) fn read_only(fs: &Arc<dyn FileSystem>, path: &Path, cache_bytes: usize) -> Result<Snapshot, Error> {
     match beside(fs, path, cache_bytes) {

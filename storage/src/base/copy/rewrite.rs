@@ -175,7 +175,7 @@ impl Rewrite {
         let file = unfinished(&base.file);
         let expected = inlining.meta_of_copy(snapshot.meta);
         // redb fixes the size of its cache when it opens the file.
-        let closed = builder.finish(expected.applied, expected.cursor).map(drop);
+        let closed = builder.finish(expected.applied, expected.cursor).and_then(open::close);
         let made =
             closed.and_then(|()| Base::open(&fs, &file, base.cache_bytes)).and_then(|copy| compare(copy, &expected));
         made.map_err(|error| {

@@ -54,6 +54,29 @@ fn a_large_base_is_copied_in_steps_and_takes_less() {
     copy.snapshot().unwrap().verify().unwrap();
 }
 
+#[test]
+fn no_failed_sync_of_the_copy_goes_unnoticed() {
+    use crate::fs::sim::{Fault, FaultKind, Op};
+
+    for nth in 1.. {
+        let disk = SimFs::new();
+        let fs: Arc<dyn FileSystem> = Arc::new(disk.clone());
+        let base = Arc::new(new_base_on(&fs, CACHE_BYTES));
+        base.flush(&part(1, -1, vec![put("key", 2, vec![1])]), Garbage::Drop).unwrap();
+
+        disk.inject(Fault::new(FaultKind::Io, nth).on(Op::Sync));
+        let copy = Rewrite::begin(&base).and_then(|mut rewrite| {
+            while rewrite.step()? != RewriteStep::CaughtUp {}
+            rewrite.finish()
+        });
+
+        assert_eq!(copy.is_err(), disk.has_failed(), "sync {nth}");
+        if copy.is_ok() {
+            return assert!(nth > 3);
+        }
+    }
+}
+
 /// `.ci/run quick` does without them.
 mod slow {
     use super::*;
