@@ -261,7 +261,8 @@ impl RaftNode {
         let started =
             self.view.table.members.keys().filter(|id| self.leads() && self.view.table.published(**id).is_some());
         let upto = upto.min(self.store.limit_for_absent(started.map(|id| self.matched(*id))));
-        self.store.trim(upto, self.settings.tail_bytes)
+        self.store.trim(upto, self.settings.tail_bytes);
+        self.store.check_reads()
     }
 
     fn receive(&mut self, from: MemberId, message: PeerMessage) -> Result<(), Departure> {
@@ -376,6 +377,7 @@ impl RaftNode {
                 !is_confirmation(message) || self.confirmed.replace(place) != Some(place)
             });
             let mut ready = self.raw.ready();
+            self.store.check_reads()?;
             self.report_replaced_entries(ready.entries());
             let mut unreached = Vec::new();
             let raft = &self.raw.raft;

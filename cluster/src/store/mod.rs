@@ -399,18 +399,21 @@ impl RaftStore {
     }
 
     /// Has the next order forget flushed entries up to `upto`, but for the newest `tail_bytes` of the log, and
-    /// free one segment. Errors: that of a read for raft.
-    pub(crate) fn trim(&self, upto: u64, tail_bytes: u64) -> Result<(), Error> {
+    /// free one segment.
+    pub(crate) fn trim(&self, upto: u64, tail_bytes: u64) {
         let mut index = self.index();
-        index.failure.clone().map_or(Ok(()), Err)?;
         index.queue.frees_file = index.first_needed_place() > index.freed_before;
-        let (Some(first), Some(last)) = (index.slots.front(), index.slots.back()) else { return Ok(()) };
+        let (Some(first), Some(last)) = (index.slots.front(), index.slots.back()) else { return };
         let goes = |slot: &EntrySlot| slot.index <= upto.min(index.flushed) && slot.upto + tail_bytes < last.upto;
         let gone = index.slot(index.point.index + index.slots.partition_point(goes) as u64);
         // A point may cost a sync, so it must be worth one.
         let gone = gone.filter(|gone| gone.upto - first.upto >= tail_bytes / 8);
         index.queue.point = index.queue.point.max(gone.map(|gone| gone.index));
-        Ok(())
+    }
+
+    /// Errors: that of a read for raft.
+    pub(crate) fn check_reads(&self) -> Result<(), Error> {
+        self.index().failure.clone().map_or(Ok(()), Err)
     }
 
     /// The entries from `low` up to `high`, which is excluded, of about `max_bytes`; one at least.
@@ -484,10 +487,11 @@ impl raft::Storage for RaftStore {
             let entries = self.index().take_read_entries(low, high, max_bytes);
             return if entries.is_empty() { Err(StorageError::LogTemporarilyUnavailable.into()) } else { Ok(entries) };
         }
-        let entries = self.read(low, high, max_bytes).map_err(|error| {
+        // Raft panics at an error here. So it gets no entries, and the node calls `check_reads` before it acts.
+        let entries = self.read(low, high, max_bytes).unwrap_or_else(|error| {
             self.index().failure = Some(error);
-            StorageError::LogTemporarilyUnavailable
-        })?;
+            Vec::new()
+        });
         Ok(entries.into_iter().map(Entry::from).collect())
     }
 

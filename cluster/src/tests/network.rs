@@ -93,7 +93,12 @@ impl Surroundings for SimPort<'_> {
             assert_eq!(*self.network.leaders.entry(view.standing.term).or_insert(leader), leader, "two leaders");
         }
         assert!(self.store.committed().0 <= self.store.last_synced(), "released before its sync");
-        for entry in self.store.read(*self.applied + 1, self.store.committed().0 + 1, u64::MAX).unwrap() {
+        let entries = match self.store.read(*self.applied + 1, self.store.committed().0 + 1, u64::MAX) {
+            // The writer has met a fault, and has yet to report it.
+            Err(storage::Error::Io { .. }) => return,
+            entries => entries.unwrap(),
+        };
+        for entry in entries {
             *self.applied = entry.index;
             assert_eq!(*self.network.committed.entry(entry.index).or_insert(entry.clone()), entry, "two histories");
         }
