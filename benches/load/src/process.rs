@@ -82,19 +82,19 @@ pub(crate) fn disk_named(device: u64) -> Option<String> {
 
 /// Sectors of 512 bytes written to a disk so far, from any process.
 pub(crate) fn sectors_written(disk: &str) -> u64 {
-    disk_counter(disk, 9)
+    disk_counter(disk, 9).unwrap_or(0)
 }
 
 /// How often a disk has flushed its cache so far.
-pub(crate) fn flushes(disk: &str) -> u64 {
-    disk_counter(disk, 18)
+pub(crate) fn flushes(disk: &str) -> Result<u64, &'static str> {
+    disk_counter(disk, 18).ok_or("this kernel counts no flushes")
 }
 
-fn disk_counter(disk: &str, column: usize) -> u64 {
+fn disk_counter(disk: &str, column: usize) -> Option<u64> {
     let text = fs::read_to_string("/proc/diskstats").unwrap_or_default();
     let mut lines = text.lines().map(|line| line.split_whitespace().collect::<Vec<_>>());
     let found = lines.find(|fields| fields.get(2) == Some(&disk));
-    found.and_then(|fields| fields.get(column)?.parse().ok()).unwrap_or(0)
+    found.and_then(|fields| fields.get(column)?.parse().ok())
 }
 
 /// Makes the peak count from now on, if that is allowed.

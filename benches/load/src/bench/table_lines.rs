@@ -48,6 +48,7 @@ pub(super) const SECTIONS: &[Section] = &[
         lines: &[
             headline("follower_put_ms", "median put through a follower, ms"),
             headline("follower_get_ms", "median get through a follower, ms"),
+            line("follower_put_p99_ms", "p99 of puts through a follower, ms"),
             line("leader_put_ms", "median put through the leader, ms"),
             line("leader_get_ms", "median get through the leader, ms"),
         ],
@@ -60,7 +61,7 @@ pub(super) const SECTIONS: &[Section] = &[
     },
     Section {
         row: "cold-start",
-        title: "a cold start with 20 ms per read",
+        title: "300,000 keys, a cold start with 50 reads a second",
         lines: &[line("ready_s", "ready, s"), line("share_of_warm_rate", "puts/s after 30 s ÷ warm")],
     },
     Section {

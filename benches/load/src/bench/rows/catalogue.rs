@@ -158,7 +158,7 @@ pub(super) const GROUPS: &[Group] = &[
         BOTH,
         &[Row {
             name: "cold-start",
-            about: "puts of 64 clients, 30 s after a start with an empty page cache and 20 ms per read; needs root",
+            about: "puts of 64 clients, 30 s after a start with an empty page cache and 50 reads a second; needs root",
             work: |cell| Box::pin(cold_start::puts(cell)),
         }],
     ),

@@ -11,8 +11,10 @@ use crate::worker::{Order, Work};
 
 const SIZE: Size = Size { clients: 64, connections: 4, keys: 300_000, value_bytes: 256 };
 const PUT: Work = Work::Put { batch: 1, order: Order::Drawn };
-/// 20 ms a read.
+/// Of any size.
 const READS_PER_SECOND: u32 = 50;
+/// The load before the warm figure, so that it includes flushes and commits.
+const WARM_UP: Duration = Duration::from_secs(3);
 /// The time from the start of the process to the measurement.
 const SETTLING: Duration = Duration::from_secs(30);
 
@@ -22,7 +24,7 @@ pub(crate) async fn puts(cell: &mut Cell<'_>) -> Result<Figures, Failure> {
     let size = Size { keys: cell.scaled(SIZE.keys), ..SIZE };
     cell.fill(size.keys, size.value_bytes).await?;
     cell.rest().await?;
-    let (warm, _) = cell.steady(size, PUT, 0).await?;
+    let (warm, _) = cell.steady_after(WARM_UP.mul_f64(cell.scale), workers(&cell.common(size), PUT).await?, 0).await?;
 
     cell.server.stop().await?;
     cell.place.sync()?;

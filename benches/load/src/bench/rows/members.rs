@@ -59,31 +59,34 @@ pub(crate) async fn speed(cell: &mut Cell<'_>) -> Result<Figures, Failure> {
     Ok(figures)
 }
 
-/// The median latencies at the leader and at a follower, while all members take puts and gets and each fsync is late.
+/// The latencies at the leader and at a follower, while all members take puts and gets and each fsync is late.
 pub(crate) async fn slow_fsyncs(cell: &mut Cell<'_>) -> Result<Figures, Failure> {
     let mut followers = found(cell, &cell.place.path(), &with_late_syncs(FSYNC)).await?;
     take_leader(cell, &mut followers).await?;
+    cell.fill(cell.scaled(SIZE.keys), SIZE.value_bytes).await?;
 
     let cell = &*cell;
-    let median = async |member: &Server, work, rate| {
+    let latencies = async |member: &Server, work, rate| {
         let (figures, _) = cell.steady_with(spread(cell, &[member], OPEN_REQUESTS, work).await?, rate).await?;
-        Ok::<f64, Failure>(*figures.get("p50_ms").ok_or("no latency was measured")?)
+        let latencies = figures.get("p50_ms").copied().zip(figures.get("p99_ms").copied());
+        Ok::<(f64, f64), Failure>(latencies.ok_or("no latency was measured")?)
     };
     let [second, third] = &followers;
-    let medians = tokio::try_join!(
-        median(&cell.server, PUT, PUTS_PER_SECOND),
-        median(&cell.server, GET, GETS_PER_SECOND),
-        median(second, PUT, PUTS_PER_SECOND),
-        median(second, GET, GETS_PER_SECOND),
-        median(third, PUT, PUTS_PER_SECOND),
-        median(third, GET, GETS_PER_SECOND),
+    let (leader_put, leader_get, second_put, second_get, third_put, third_get) = tokio::try_join!(
+        latencies(&cell.server, PUT, PUTS_PER_SECOND),
+        latencies(&cell.server, GET, GETS_PER_SECOND),
+        latencies(second, PUT, PUTS_PER_SECOND),
+        latencies(second, GET, GETS_PER_SECOND),
+        latencies(third, PUT, PUTS_PER_SECOND),
+        latencies(third, GET, GETS_PER_SECOND),
     )?;
 
     let mut figures = Figures::new();
-    note(&mut figures, "leader_put_ms", medians.0);
-    note(&mut figures, "leader_get_ms", medians.1);
-    note(&mut figures, "follower_put_ms", f64::midpoint(medians.2, medians.4));
-    note(&mut figures, "follower_get_ms", f64::midpoint(medians.3, medians.5));
+    note(&mut figures, "leader_put_ms", leader_put.0);
+    note(&mut figures, "leader_get_ms", leader_get.0);
+    note(&mut figures, "follower_put_ms", f64::midpoint(second_put.0, third_put.0));
+    note(&mut figures, "follower_put_p99_ms", second_put.1.max(third_put.1));
+    note(&mut figures, "follower_get_ms", f64::midpoint(second_get.0, third_get.0));
     Ok(figures)
 }
 
@@ -99,9 +102,9 @@ pub(crate) async fn lone_puts(cell: &mut Cell<'_>) -> Result<Figures, Failure> {
     let common = Common { count: size.keys, ..cell.common(size) };
     cell.counted(&common, PUT).await?;
 
-    let (written, flushes) = (cell.place.written(None)?, process::flushes(disk));
+    let (written, flushes) = (cell.place.written(None)?, process::flushes(disk)?);
     let mut figures = cell.counted(&common, PUT).await?;
-    note(&mut figures, "flushes", (process::flushes(disk) - flushes) as f64 / size.keys as f64);
+    note(&mut figures, "flushes", (process::flushes(disk)? - flushes) as f64 / size.keys as f64);
     note(&mut figures, "written_bytes", (cell.place.written(None)? - written) as f64 / size.keys as f64);
     Ok(figures)
 }
