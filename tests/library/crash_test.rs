@@ -65,6 +65,8 @@ fn a_failure_of_a_store_with_threads_replays_from_its_file() {
 fn a_test_that_could_not_fail_is_refused() {
     let reason = |workload: fn(&SimFs) -> Verdict| CrashTest::new().run(workload, |_, _| Ok(())).unwrap_err().reason;
     assert_eq!(reason(|_| Ok(())), "the workload has changed nothing on the disk that it was given");
+    let restarts = reason(|disk| Ok(disk.restart().create_dir("a".as_ref())?));
+    assert_eq!(restarts, "the workload has a call of `restart`, which a crash test cannot follow");
     assert_eq!(reason(|_| Err("no".into())), "the workload failed: no");
     assert!(
         CrashTest::replay("Cargo.toml", |_, _| Ok(())).unwrap_err().reason.ends_with("not the file of a power cut")

@@ -46,6 +46,24 @@ fn updates_and_transactions_that_nobody_polls_block_no_other() {
     });
 }
 
+#[tokio::test]
+async fn updates_of_one_key_commit_in_the_order_in_which_they_came() {
+    let keyspace = new_keyspace();
+    let append =
+        |letter| keyspace.update("text", move |text| Some([text.map_or(&[][..], |kv| &kv.value), &[letter]].concat()));
+    let busy = async {
+        for _ in 0..3 {
+            append(b'a').await.unwrap();
+        }
+    };
+
+    keyspace.hold(true);
+    let ((), second, third, ()) =
+        tokio::join!(biased; busy, append(b'b'), append(b'c'), async { keyspace.hold(false) });
+    assert!(second.is_ok() && third.is_ok());
+    assert_eq!(keyspace.get("text").unwrap().unwrap().value, "abcaa");
+}
+
 #[test]
 fn a_closure_that_updates_its_own_key_gets_a_conflict() {
     within_a_minute(|| {

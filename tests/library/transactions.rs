@@ -87,7 +87,7 @@ fn no_thread_starves_on_two_hot_keys() {
             }
             Ok(())
         });
-        assert!(both.wait().unwrap().conflicts <= 1);
+        assert!(both.wait().unwrap().conflicts <= 1, "its second attempt has the turn");
     };
 
     std::thread::scope(|scope| (0..16).for_each(|_| drop(scope.spawn(|| (0..50).for_each(|_| count())))));

@@ -144,8 +144,10 @@ impl Keyspace {
 
     fn new(opened: Opened, environment: &Environment) -> Keyspace {
         let Opened { shared, hub, directory, threads, report } = opened;
+        let timers = Timers::new(shared.clock.clone());
         let inner = Arc::new(KeyspaceInner {
-            timers: Timers::new(shared.clock.clone()),
+            turns: KeyTurns::new(timers.clone()),
+            timers,
             write_permits: AtomicUsize::new(0),
             shared,
             hub,
@@ -156,7 +158,6 @@ impl Keyspace {
             held: Mutex::new(HeldParts { threads, compactor: None, directory }),
             is_closed: AtomicBool::new(false),
             refusals_at_close: OnceLock::new(),
-            turns: Arc::default(),
             auto_compaction: Mutex::default(),
         });
         Keyspace { _owner: Some(Arc::new(KeyspaceOwner(inner.clone()))), inner }
@@ -379,8 +380,8 @@ impl Keyspace {
     /// Refuses new commands with `Stopped`, finishes running ones, ends watch streams, flushes, and releases the
     /// directory. Later reads fail with `Stopped`. Blocks.
     ///
-    /// Errors: the error that ended the keyspace before; `NoSpace` if a queued put found no space. The keyspace is closed
-    /// then too, and has all other writes.
+    /// Errors: the error that ended the keyspace before; `NoSpace` if a put that was still queued found no space. The
+    /// keyspace is closed then too. A write that failed before the call has only its own future to report that.
     pub fn close(&self) -> Result<(), Error> {
         let refusals = &self.inner.shared.refusals;
         let refused_before = *self.inner.refusals_at_close.get_or_init(|| refusals.load(Ordering::SeqCst));

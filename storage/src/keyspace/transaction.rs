@@ -28,8 +28,8 @@ pub struct Transaction {
     keyspace: Keyspace,
     revision: Revision,
     keys: BTreeMap<Key, TouchedKey>,
-    /// A compaction has taken the revision.
-    is_outdated: bool,
+    /// The first error of a read. Whatever the closure makes of it, the attempt is void.
+    failure: Option<Error>,
 }
 
 #[derive(Debug)]
@@ -112,8 +112,10 @@ impl Keyspace {
             let mut attempt = Transaction::begin(self);
             let outcome = work(&mut attempt);
             contended = attempt.keys.keys().cloned().collect();
-            if attempt.is_outdated {
-                continue;
+            match attempt.failure.take() {
+                Some(Error::Compacted { .. }) => continue,
+                Some(error) => return Err(error.into()),
+                None => {}
             }
 
             let value = outcome.map_err(UpdateError::Aborted)?;
@@ -138,7 +140,7 @@ impl Keyspace {
 impl Transaction {
     fn begin(keyspace: &Keyspace) -> Transaction {
         let revision = keyspace.revision();
-        Transaction { keyspace: keyspace.unowned(), revision, keys: BTreeMap::new(), is_outdated: false }
+        Transaction { keyspace: keyspace.unowned(), revision, keys: BTreeMap::new(), failure: None }
     }
 
     /// The revision that this attempt reads.
@@ -188,9 +190,7 @@ impl Transaction {
             Entry::Occupied(touched) => Ok(touched.into_mut()),
             Entry::Vacant(place) => {
                 let read = self.keyspace.get_at(key, self.revision);
-                self.is_outdated |= matches!(read, Err(Error::Compacted { .. }));
-
-                let read = read?;
+                let read = read.inspect_err(|error| _ = self.failure.get_or_insert_with(|| error.clone()))?;
                 Ok(place.insert(TouchedKey { value: read.as_ref().map(|kv| kv.value.clone()), read, lease: None }))
             }
         }

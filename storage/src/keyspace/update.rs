@@ -54,7 +54,7 @@ impl Keyspace {
     /// delete the key. An unchanged value writes nothing. The key keeps its lease.
     ///
     /// If another write comes in between, `change` runs again, up to [100 more times](Update::max_retries). Updates of
-    /// one key take turns, so they do not conflict with each other.
+    /// one key take turns, in order, so they do not conflict with each other. `change` should not wait for other writes.
     /// The write [waits for the queue](Keyspace::reserve). The read may block on the disk.
     ///
     /// ```

@@ -212,7 +212,7 @@ impl Committer {
 
     fn refuse(&self, queued: Queued, error: Error) {
         self.shared.meters.failed.add(1);
-        self.shared.refusals.fetch_add(1, Ordering::SeqCst);
+        self.shared.refusals.fetch_add(usize::from(error == Error::NoSpace), Ordering::SeqCst);
         answer(queued, Err(error));
     }
 

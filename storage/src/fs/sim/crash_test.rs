@@ -182,6 +182,10 @@ impl CrashTest {
         disk.record();
         workload(&disk).map_err(|error| format!("the workload failed: {error}"))?;
 
+        if let Some(event) = disk.unrecorded() {
+            return Err(format!("the workload has {event}, which a crash test cannot follow"));
+        }
+
         let tape = disk.take_tape().ok_or("the workload has taken the disk's tape")?;
         if tape.steps().iter().all(|step| matches!(step.deed, Deed::Mark(_))) {
             return Err("the workload has changed nothing on the disk that it was given".to_owned());

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use crate::fs::sim::fault::{Counts, Fault, Op};
 use crate::fs::sim::file::{SimFile, SimLock};
@@ -46,12 +46,23 @@ impl SimFs {
 
     /// A copy of the disk after a power cut, without locks or pending faults. `self` is unchanged.
     pub fn crash(&self, style: CrashStyle, seed: u64) -> SimFs {
-        SimFs::from_state(lock(&self.state).crashed(style, seed))
+        SimFs::from_state(self.beside_tape("a call of `crash`").crashed(style, seed))
     }
 
     /// A copy of the disk after a process restart: unsynced data is still visible and still not durable.
     pub fn restart(&self) -> SimFs {
-        SimFs::from_state(lock(&self.state).restarted())
+        SimFs::from_state(self.beside_tape("a call of `restart`").restarted())
+    }
+
+    /// The state, for an event that no tape shows.
+    fn beside_tape(&self, event: &'static str) -> MutexGuard<'_, DiskState> {
+        let mut state = lock(&self.state);
+        state.unrecorded = Some(event);
+        state
+    }
+
+    pub(super) fn unrecorded(&self) -> Option<&'static str> {
+        lock(&self.state).unrecorded
     }
 
     /// From now on every operation fails, as for a process that died.
@@ -153,7 +164,7 @@ impl SimFs {
 
     /// Replaces bytes on the disk itself, uncounted. Errors: `NotFound`.
     pub fn damage(&self, path: impl AsRef<Path>, offset: u64, data: &[u8]) -> io::Result<()> {
-        let node = lock(&self.state).node(&plain(path.as_ref()))?;
+        let node = self.beside_tape("damage to a file").node(&plain(path.as_ref()))?;
         lock(&node).damage(offset, data);
         Ok(())
     }
@@ -165,7 +176,7 @@ impl SimFs {
 
     /// Flips one bit on the disk itself, the lowest of the first byte being bit 0. Errors: `NotFound`.
     pub fn flip_bit(&self, path: impl AsRef<Path>, bit: u64) -> io::Result<()> {
-        let node = lock(&self.state).node(&plain(path.as_ref()))?;
+        let node = self.beside_tape("damage to a file").node(&plain(path.as_ref()))?;
         let mut node = lock(&node);
         let mut byte = [0];
         node.live().read(bit / 8, &mut byte);

@@ -84,7 +84,7 @@ impl Fault {
 
     /// Only operations on paths that end with `name` count.
     pub fn in_file(self, name: &str) -> Fault {
-        Fault { file: Some(name.to_owned()), ..self }
+        Fault { file: Some(name.trim_start_matches("./").to_owned()), ..self }
     }
 
     /// Counts an operation. Returns the kind of fault if the operation must fail.

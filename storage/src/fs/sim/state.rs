@@ -46,6 +46,8 @@ pub(super) struct DiskState {
     last_node: u64,
     /// The recording in progress, if any.
     pub(super) tape: Option<Box<Tape>>,
+    /// The last event that a tape does not show.
+    pub(super) unrecorded: Option<&'static str>,
 }
 
 impl DiskState {
@@ -66,6 +68,7 @@ impl DiskState {
             random: Prng::new(seed),
             last_node: 0,
             tape: None,
+            unrecorded: None,
         }
     }
 
@@ -98,7 +101,10 @@ impl DiskState {
             None => self.counts.entry(path.to_owned()).or_default().add(op, bytes),
         }
         match met {
-            Some(FaultKind::Partial) if matches!(op, Op::Write | Op::Sync) => Ok(met),
+            Some(FaultKind::Partial) if matches!(op, Op::Write | Op::Sync) => {
+                self.unrecorded = Some("a fault of the kind Partial");
+                Ok(met)
+            }
             Some(kind) => Err(fault::error_of(kind)),
             None => Ok(None),
         }

@@ -5,6 +5,8 @@ mod credentials;
 mod programs;
 
 use std::fmt;
+use std::fs::Permissions;
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -141,7 +143,11 @@ impl KubernetesBuilder {
         let program = self.program.map_or_else(|| programs::find("kube-apiserver"), programs::check)?;
         let store = self.store.start().await?;
 
-        let directory = tempfile::Builder::new().prefix("sternpost-kubernetes-").tempdir().map_err(not_started)?;
+        let directory = tempfile::Builder::new()
+            .prefix("sternpost-kubernetes-")
+            .permissions(Permissions::from_mode(0o700))
+            .tempdir()
+            .map_err(not_started)?;
         let (reservation, address) = super::site::reserve_port().map_err(not_started)?;
         let credentials = Credentials::write(directory.path(), address).map_err(not_started)?;
 
