@@ -297,7 +297,9 @@ impl SimCluster<'_> {
     /// True if the others are a majority without this member, which may have to wait for their next commit.
     fn may_start_over(&self, id: MemberId) -> bool {
         let can_spare = |member: &SimMember| {
-            member.node.view.table.majority(|voter| voter != id && self.members.contains_key(&voter))
+            // The view of a member without room may lack a table that is committed.
+            let tables = [&*member.node.view.table, &member.node.raw.store().newest_table()];
+            tables.iter().all(|table| table.majority(|voter| voter != id && self.members.contains_key(&voter)))
         };
         self.disowned.is_empty() && self.members.values().all(can_spare)
     }
@@ -320,7 +322,9 @@ impl SimCluster<'_> {
             self.round(0);
         }
         panic!(
-            "no progress: {:#?}",
+            "no progress; committed: {:?}; without data: {:?}; running: {:#?}",
+            self.network.committed.values().map(|entry| (entry.index, entry.term, entry.table())).collect::<Vec<_>>(),
+            self.disowned.iter().map(|(id, disk)| (id, reopen(disk).hard())).collect::<Vec<_>>(),
             self.members
                 .iter()
                 .map(|(id, member)| format!("{id} {} {:?}", member.applied, member.node.view))
