@@ -178,7 +178,8 @@ impl Watch {
             }
 
             let receiving = self.receiving.get_or_insert_with(|| {
-                let (stream, in_pieces) = (self.stream.clone(), self.splits_revisions);
+                let stream = self.stream.clone();
+                let in_pieces = self.splits_revisions;
                 Box::pin(async move { stream.receive(in_pieces).await })
             });
             let received = ready!(receiving.as_mut().poll(context));

@@ -140,7 +140,8 @@ impl<T> Codec<T> {
 
     fn object(&self, kv: &KeyValue) -> Result<Object<T>, ObjectError<T>> {
         let &KeyValue { create_revision, mod_revision, version, .. } = kv;
-        let (name, value) = (self.name(&kv.key)?, self.value(&kv.key, &kv.value)?);
+        let name = self.name(&kv.key)?;
+        let value = self.value(&kv.key, &kv.value)?;
         Ok(Object { name, value, create_revision, mod_revision, version })
     }
 

@@ -28,7 +28,8 @@ impl<T: Send + 'static> Objects<T> {
 
     /// Stores the value of an object that was read before. Errors: `Conflict` if its `mod_revision` is stale; `NotFound`.
     pub fn update(&self, object: &Object<T>) -> Written<'static, T> {
-        let (name, seen) = (object.name.clone(), object.mod_revision);
+        let name = object.name.clone();
+        let seen = object.mod_revision;
         self.write_if(&object.name, &object.value, move |codec, current| codec.check(&name, seen, current))
     }
 
@@ -62,7 +63,8 @@ impl<T: Send + 'static> Objects<T> {
     /// Deletes an object that was read before, and gives its last state. Errors: `Conflict` if its `mod_revision` is
     /// stale; `NotFound`. To delete whatever is stored, pass its [key](Objects::key) to `Keyspace::delete`.
     pub fn delete(&self, object: &Object<T>) -> Written<'static, T> {
-        let (name, seen) = (object.name.clone(), object.mod_revision);
+        let name = object.name.clone();
+        let seen = object.mod_revision;
         self.change(&object.name, deleted, move |codec, current| {
             codec.check(&name, seen, current)?;
             // The reply has the last state, so it must be readable before it goes.
@@ -94,7 +96,8 @@ impl<T: Send + 'static> Objects<T> {
         let codec = Arc::clone(&self.codec);
         let update = self.keyspace.try_update(self.key(name), move |current| change(&codec, current));
 
-        let (codec, name) = (Arc::clone(&self.codec), name.to_owned());
+        let codec = Arc::clone(&self.codec);
+        let name = name.to_owned();
         ObjectFuture(Box::pin(async move {
             match update.await {
                 Ok(reply) => Ok(codec.object(&pick(reply))?),

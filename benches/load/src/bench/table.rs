@@ -312,14 +312,11 @@ mod tests {
         }
 
         let named = [
-            "nodes-1000 p999_ms 1.1",
-            "put-1 written_bytes 1.4",
-            "written-2m fill_written_gb 1.8",
-            "written-2m updates_written_gb 1.7",
-            "large compaction_s_per_gb 1.1",
-            "large heap_mib 1.4",
-            "restore-pods restore_and_start_s_per_gb 1.3",
-            "members peak_mib 1.4",
+            "slow-fsync leader_put_ms 1.1",
+            "large second_list_s_per_gb 1.0",
+            "large compaction_s_per_gb 1.3",
+            "restore-pods restore_and_start_s_per_gb 1.2",
+            "members peak_mib 1.1",
         ];
         assert_eq!(behind, named, "rewrite \"etcd is ahead\" in README.md, and this list");
     }

@@ -60,11 +60,6 @@ pub(super) const SECTIONS: &[Section] = &[
         lines: &[line("flushes", "disk flushes"), line("written_bytes", "bytes written")],
     },
     Section {
-        row: "cold-start",
-        title: "300,000 keys, a cold start with 50 reads a second",
-        lines: &[line("ready_s", "ready, s"), line("share_of_warm_rate", "puts/s after 30 s ÷ warm")],
-    },
-    Section {
         row: "tls-put",
         title: "put 1 KiB, mutual TLS, 1000 clients",
         lines: &[headline("rate", "requests/s"), line("cpu_us", "CPU µs")],
@@ -90,18 +85,6 @@ pub(super) const SECTIONS: &[Section] = &[
         lines: &[line("p50_ms", "p50, ms"), line("written_bytes", "bytes written")],
     },
     Section { row: "get-1", title: "get, 300 a second", lines: &[line("cpu_us", "CPU µs")] },
-    Section {
-        row: "tool-put",
-        title: "etcd's `benchmark`, put, 1000 clients",
-        lines: &[line("rate", "requests/s"), line("cpu_us", "CPU µs")],
-    },
-    Section {
-        row: "tool-get",
-        title: "etcd's `benchmark`, get, 1000 clients",
-        lines: &[line("rate", "requests/s"), line("cpu_us", "CPU µs")],
-    },
-    Section { row: "tool-put-1", title: "etcd's `benchmark`, put, one client", lines: &[line("cpu_us", "CPU µs")] },
-    Section { row: "tool-keepalive", title: "etcd's `benchmark`, keep-alive", lines: &[line("cpu_us", "CPU µs")] },
     Section { row: "watch-1000", title: "1000 watches of one prefix", lines: &[line("cpu_us", "CPU µs per event")] },
     Section {
         row: "big-pages",
@@ -109,11 +92,6 @@ pub(super) const SECTIONS: &[Section] = &[
         lines: &[line("items_rate", "objects/s")],
     },
     Section { row: "big-stream", title: "stream 150,000 objects of 10 KiB", lines: &[line("items_rate", "objects/s")] },
-    Section {
-        row: "written-2m",
-        title: "2,000,000 keys of 500 bytes",
-        lines: &[line("fill_written_gb", "GB written"), line("updates_written_gb", "GB written for 500,000 updates")],
-    },
     Section {
         row: "large",
         title: "one node with 1 GB of pods",
@@ -148,18 +126,5 @@ pub(super) const SECTIONS: &[Section] = &[
             line("killed_ms", "pause when the leader is killed, ms"),
             line("frozen_ms", "pause when it is frozen, ms"),
         ],
-    },
-    Section {
-        row: "history",
-        title: "CPU time with kept history ÷ without",
-        lines: &[
-            line("mix_ratio", "80 % updates, at full speed"),
-            line("list_in_mix_ratio", "a list of 500 keys beside them"),
-            line("list_compacted_ratio", "that list after a compaction"),
-            line("list_versions_ratio", "a list of 100 keys with 200,000 versions"),
-        ],
-    },
-    Section {
-        row: "backup", title: "2,000 puts a second", lines: &[line("p99_ratio", "p99 with a backup ÷ without")]
     },
 ];

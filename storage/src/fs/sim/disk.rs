@@ -236,7 +236,8 @@ impl FileSystem for SimFs {
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        let (from, to) = (&plain(from), &plain(to));
+        let from = &plain(from);
+        let to = &plain(to);
         let mut state = lock(&self.state);
         state.begin(Op::Rename, to, 0)?;
         state.rename(from, to)?;
@@ -292,7 +293,8 @@ impl FileSystem for SimFs {
     }
 
     fn exchange(&self, one: &Path, other: &Path) -> io::Result<()> {
-        let (one, other) = (&plain(one), &plain(other));
+        let one = &plain(one);
+        let other = &plain(other);
         let mut state = lock(&self.state);
         state.begin(Op::Rename, other, 0)?;
         state.exchange(one, other)?;

@@ -32,7 +32,8 @@ pub(super) fn of_cut(before: &DiskState, after: &DiskState) -> String {
     let by_id = |state: &DiskState| -> BTreeMap<_, _> {
         state.names.iter().map(|(path, node)| (lock(node).id, (path.clone(), node.clone()))).collect()
     };
-    let (visible, survivors) = (by_id(before), by_id(after));
+    let visible = by_id(before);
+    let survivors = by_id(after);
 
     let mut text = String::new();
     for (path, node) in &before.names {
@@ -58,7 +59,8 @@ pub(super) fn of_cut(before: &DiskState, after: &DiskState) -> String {
 }
 
 fn of_file(node: &FileNode, left: &Image) -> String {
-    let (synced, live) = (node.durable(), node.live());
+    let synced = node.durable();
+    let live = node.live();
     if node.unsynced().is_empty() {
         return format!("all {} bytes were synced\n", live.len);
     }

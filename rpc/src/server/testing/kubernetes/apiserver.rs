@@ -81,7 +81,9 @@ impl Apiserver {
 
     /// Asks on a thread of its own, so that the future works under any executor.
     pub(super) async fn ready(&self, credentials: &Credentials) -> Result<(), KubernetesError> {
-        let (child, address, credentials) = (Arc::clone(&self.child), self.address, credentials.clone());
+        let child = Arc::clone(&self.child);
+        let address = self.address;
+        let credentials = credentials.clone();
         let (report, reported) = oneshot::channel();
         let ask = move || {
             let outcome = await_ready(&child, address, &credentials, || report.is_closed());
