@@ -2,18 +2,18 @@
 //!
 //! A put reads its key first. After a reboot those reads would go to the disk one by one, in the committer's way.
 
-use std::io;
+use std::fs::File;
+use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 
-use storage::fs::{FileSystem, OpenMode, RealFs};
 use tokio::sync::watch;
 use tracing::{debug, info, warn};
 
 /// A file that is no larger warms up soon enough by itself.
 const SMALL_BYTES: u64 = 8 << 20;
-/// One read.
-const PIECE_BYTES: usize = 1 << 20;
+/// One read. The committer's own reads wait behind it.
+const PIECE_BYTES: usize = 4 << 20;
 
 /// Reads on a thread of its own, until the file ends or `stop` turns true.
 pub fn start(file: PathBuf, stop: watch::Receiver<bool>) {
@@ -38,21 +38,39 @@ fn read(path: &Path, memory_bytes: u64, is_stopped: impl Fn() -> bool) -> io::Re
         return Ok(0);
     }
 
-    let file = RealFs.open(path, OpenMode::Read)?;
+    let mut file = File::open(path)?;
     let mut piece = vec![0; PIECE_BYTES];
     let mut bytes = 0;
     while bytes < len && !is_stopped() {
         let begun = Instant::now();
         piece.truncate(usize::try_from(len - bytes).unwrap_or(usize::MAX));
-        // The kernel's own read-ahead asks for each page alone where the file is fragmented.
-        file.prefetch(bytes, piece.len() as u64);
-        file.read_at(bytes, &mut piece)?;
+        request(&file, bytes, piece.len() as u64)?;
+        file.read_exact(&mut piece)?;
         bytes += piece.len() as u64;
 
         // The WAL shares the disk.
         std::thread::sleep(begun.elapsed() / 4);
     }
     Ok(bytes)
+}
+
+/// Asks the disk for a piece in few large requests.
+#[cfg(target_os = "linux")]
+fn request(file: &File, offset: u64, len: u64) -> io::Result<()> {
+    use rustix::fs::{Advice, fadvise};
+    const REQUEST_BYTES: usize = 1 << 20;
+
+    // The kernel's own read-ahead fills large folios, and asks for each block alone where one spans several extents.
+    fadvise(file, 0, None, Advice::Random)?;
+    for start in (offset..offset + len).step_by(REQUEST_BYTES) {
+        fadvise(file, start, std::num::NonZeroU64::new(REQUEST_BYTES as u64), Advice::WillNeed)?;
+    }
+    Ok(())
+}
+
+#[cfg(not(target_os = "linux"))]
+fn request(_file: &File, _offset: u64, _len: u64) -> io::Result<()> {
+    Ok(())
 }
 
 #[cfg(test)]
