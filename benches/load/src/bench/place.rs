@@ -59,6 +59,12 @@ impl Place {
         Ok(device.trim_start_matches("/dev/"))
     }
 
+    /// The disk below the loop device, as /proc/diskstats names it. Errors: there is none.
+    pub(crate) fn backing_disk(&self) -> Result<&str, Failure> {
+        self.own_disk()?;
+        Ok(self.shared_disk.as_ref().ok_or("this row needs a --place on a disk")?)
+    }
+
     /// True if the servers get a file system of their own.
     pub(crate) fn has_own_disk(&self) -> bool {
         self.loops

@@ -38,7 +38,9 @@ pub(crate) struct ReadLimit {
 impl ReadLimit {
     /// `disk` is a name from /proc/diskstats. Errors: the process may make no cgroup with the I/O controller.
     pub(crate) fn new(disk: &str, reads_per_second: u32) -> Result<ReadLimit, Failure> {
-        let device = fs::read_to_string(format!("/sys/class/block/{disk}/dev"))?.trim().to_owned();
+        let named = Path::new("/sys/class/block").join(disk);
+        let whole_disk = if named.join("partition").exists() { named.join("..") } else { named };
+        let device = fs::read_to_string(whole_disk.join("dev"))?.trim().to_owned();
         let version_1 = Path::new("/sys/fs/cgroup/blkio");
         let (parent, file, rule) = if version_1.is_dir() {
             (version_1, "blkio.throttle.read_iops_device", format!("{device} {reads_per_second}"))

@@ -20,7 +20,8 @@ const SETTLING: Duration = Duration::from_secs(30);
 
 /// The usual figures are those of the puts half a minute after the start. Errors: the server has no disk of its own.
 pub(crate) async fn puts(cell: &mut Cell<'_>) -> Result<Figures, Failure> {
-    let limit = ReadLimit::new(cell.place.own_disk()?, READS_PER_SECOND)?;
+    // A cgroup counts requests before they merge. Below the loop device it sees them merged, as a cloud's disk does.
+    let limit = ReadLimit::new(cell.place.backing_disk()?, READS_PER_SECOND)?;
     let size = Size { keys: cell.scaled(SIZE.keys), ..SIZE };
     cell.fill(size.keys, size.value_bytes).await?;
     cell.rest().await?;
