@@ -1,7 +1,15 @@
 //! Finds the version that an object had before its deletion began.
 //!
-//! A deletion writes before it deletes: an apiserver sets a `deletionTimestamp`, and a tool may label its own record. An
-//! undo skips these writes. Without a readable timestamp, their time tells them from earlier edits.
+//! A deletion writes before it deletes: an apiserver sets a `deletionTimestamp`, and a tool may label its own record.
+//! An undo skips these writes. It always skips a write with a readable timestamp. `--deleted` also skips a write that
+//! is opaque, or changes a label but not the generation, if all of this holds:
+//!
+//! - One of the deletions to undo, in the same namespace, followed within `LEAD_MS`. Earlier writes count with that
+//!   write, back to a pause longer than `PAUSE_MS`, or `LEAD_MS` for kinds without a status, such as Secrets.
+//! - The object itself was deleted within `SPAN_MS`. Namespaces and definitions have no such limit.
+//! - The write came after `--since`, and after the deletion of its namespace or definition began.
+//!
+//! An opaque object skips every write since the deletion of its namespace or definition began.
 
 use std::collections::HashMap;
 

@@ -1,5 +1,17 @@
 //! Orders the objects of an undo: each behind its owners, and no workload in an earlier transaction than its data or
 //! its ServiceAccount.
+//!
+//! 1. CustomResourceDefinitions.
+//! 2. Namespaces, each in one transaction with its owners, its ServiceAccount `default` and its ConfigMap
+//!    `kube-root-ca.crt`. Kubernetes would otherwise create new ones.
+//! 3. ServiceAccounts, volumes, claims, Secrets and other objects that start nothing.
+//! 4. Opaque Secrets, claims and volumes, in one transaction with the next group if all fit.
+//! 5. Workloads and custom resources.
+//! 6. Other opaque objects.
+//! 7. The token Secrets of ServiceAccounts.
+//!
+//! An object with an owner follows that owner instead, in the same transaction if both fit. Objects that own each other
+//! are restored too.
 
 use std::collections::HashMap;
 

@@ -1,6 +1,10 @@
 //! A client that takes the past from a backup and the present from a server, so that commands and plans need not know.
 //!
 //! Revisions up to the backup's end are the backup's. Later ones, the present and all writes are the server's.
+//!
+//! `undo --to`, `show --at` and `diff` download the last full snapshot before their moment, and the incremental backups
+//! up to that moment. `history` and `--since` also download all later ones. `history` without `--since` begins at the
+//! newest timeline's oldest full snapshot after its last hole.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;

@@ -1,5 +1,20 @@
 //! Limits the memory of requests. Each request has an account. When the budget is exhausted, the largest account must
 //! release its memory.
+//!
+//! The memory budget is what the program and its buffers leave. It is divided like this:
+//!
+//! | use | share | at least |
+//! |---|---|---|
+//! | running requests | 37.5 % | 24 MiB |
+//! | open watches | 12.5 % | 8 MiB |
+//! | open calls and replies | 37.5 % | 96 MiB |
+//! | of that, open calls | 31 % | 64 MiB |
+//! | replies of connections that take turns beyond that share | 6.25 % | 15 MiB |
+//! | requests that wait behind unread replies, or for a leader | 6.25 % | 64 MiB |
+//!
+//! These count as running requests too: headers above 32 KiB while their connection is open, each open call of an
+//! unauthenticated connection, and three times the size of a gateway's reply, for its JSON. A websocket counts only
+//! the last, and does not wait for its turn.
 
 mod available;
 mod budget;
