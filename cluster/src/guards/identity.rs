@@ -2,6 +2,15 @@
 //!
 //! Ids alone prove nothing. A second installation with the same flags has the same cluster id and member ids, and an
 //! address may pass to any server. The token, the member name and the random id of the directory tell them apart.
+//!
+//! The token is that of the flags, and is not stored. Members that can call each other do not compare it.
+//! A member that cannot be called must have the receiver's token, unless one of the two has the default token.
+//!
+//! A refusal ends a member only if it comes from the member that was meant, on the directory that this member has
+//! published. `BothRemoved` lacks that proof, so it counts only from a majority, or from the only other voter.
+//!
+//! A sole voter that a member of a later table calls runs on a disk from before the cluster grew. A caller with a token
+//! of its own does not count as such a member, nor does one from before `--force-new-cluster`.
 
 use std::collections::BTreeSet;
 use std::fmt;

@@ -1,4 +1,8 @@
 //! A snapshot replaces a member's files. If it contradicts them, they are copied to `diverged/` first.
+//!
+//! The sender lists where its terms ended, as far as its log and its process remember. That list shows whether the
+//! cluster has gone on without an entry that the receiver has committed. A receiver without a database file counts
+//! every entry of its log as committed.
 
 use std::path::Path;
 

@@ -2,6 +2,9 @@
 //!
 //! That happens when a majority loses entries: a disk lied about a sync, or a machine went back to a snapshot. The
 //! history of the elected leader holds, and the odd member starts over from a copy of its state.
+//!
+//! A member stores its commit with the next write, or after two election timeouts. Storing each commit would cost a
+//! second sync per write. So after a crash, a member may take its last committed entries for uncommitted ones.
 
 use raft::prelude::{Entry, Message, MessageType};
 use tracing::{error, warn};

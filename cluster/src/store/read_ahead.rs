@@ -2,6 +2,8 @@
 //!
 //! Raft asks for them, misses, and leaves an order. An [`OldEntryReader`] reads them without the lock of the log, so a
 //! slow disk delays neither a heartbeat nor a write.
+//!
+//! The cache has the newest 16 MiB of the log. About 40 MiB of older entries may wait here, outside the memory budget.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -10,6 +10,9 @@
 //!
 //! A rewritten base holds the same rows, so a scrub continues there from the same key. Only the pointers into the log
 //! have become values, so a walk of `history` that may have passed some begins again.
+//!
+//! The scrub also looks up each row by its key, checks the pieces of long values, and checks the values in the log
+//! against the checksums in their rows.
 
 use std::cell::RefCell;
 

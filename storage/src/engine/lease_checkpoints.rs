@@ -3,6 +3,8 @@
 //! A leader with checkpoints logs every renewal, and a checkpoint at most once per [`INTERVAL`]. So each member knows a
 //! lower bound of a lease's age from the checkpoints behind its last renewal. That needs no clock, and time without a
 //! leader does not count. A term without a checkpoint may have had unlogged renewals, so it ends with full TTLs.
+//!
+//! The count of checkpoints is not stored, so a member that restarts forgets the earlier ones.
 
 use std::time::Duration;
 

@@ -1,4 +1,10 @@
 //! Recovery: `inspect` checks a log without changing it, and `RecoveryPlan::carry_out` repairs its end.
+//!
+//! A crash can leave these files, none of which holds an acknowledged frame:
+//!
+//! - A new segment with zeros or a partial header. It is removed.
+//! - An empty segment, and the longer `.new` file that was to replace it. That file is reused or removed.
+//! - A reused segment with its new header, before its rename. It is reused.
 
 use std::io::ErrorKind;
 use std::ops::Range;

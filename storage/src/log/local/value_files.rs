@@ -2,6 +2,9 @@
 //!
 //! Base pins the segments that its rows point into. The log does not reuse a pinned segment: it renames `N.log` to
 //! `N.val`, and forgets the file. The file is removed once no commit and no reader pins it.
+//!
+//! After a crash around that rename, a start reads the file under either name. It removes a value file that no row
+//! refers to.
 
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};

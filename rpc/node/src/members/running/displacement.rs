@@ -2,6 +2,10 @@
 //!
 //! The first member of a cluster often keeps flags that list only itself. If it comes back with an empty volume, the
 //! calls of the others are the only sign that its empty keyspace must not be served.
+//!
+//! Only a caller with this server's token and name displaces it. A call for a member that was added and never started
+//! has no name, so it only causes a warning. An etcd sends neither token nor name: it must call the member id that this
+//! server's token and peer URLs give a founder.
 
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;

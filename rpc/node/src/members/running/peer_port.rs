@@ -1,4 +1,7 @@
 //! The peer URLs of a single node, at which it hears whether a cluster expects a member in its place.
+//!
+//! A new directory waits for such a call for 1.5 election timeouts and two heartbeats. During that wait, a default
+//! token or name counts as a match, because a member may be restarted without its first flags.
 
 use std::path::Path;
 use std::sync::{Arc, OnceLock};

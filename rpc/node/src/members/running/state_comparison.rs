@@ -2,6 +2,11 @@
 //!
 //! One round covers the log, the revisions, all leases, users and roles, the changes since the last round, and a sample
 //! of the stored keys. The samples of successive rounds walk through all keys. So a round costs the same in any store.
+//!
+//! The sample has 256 keys, or about 256 KiB.
+//!
+//! A member that has applied more than the quorum has committed resyncs. It learns that commit by a linearizable read,
+//! so a quorum confirms the leader after the question. A deposed leader or a late answer thus causes no resync.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
