@@ -1,0 +1,75 @@
+# docs/operate/upgrade.md. Release 0.4.0 is `old`. It also stands in for the earlier releases, so the checks look at the files.
+# shellcheck shell=bash
+
+mkdir programs
+ln -s "$(command -v released-sternpost)" programs/old
+ln -s "$(command -v sternpost)" programs/new
+PATH=$PWD/programs:$PATH
+
+# runs PROGRAM NAME: that member is this program, and serves.
+runs() {
+    at "https://${ADDRESS[$2]}:2379" endpoint health
+    same "$(readlink "/proc/$(cat "$2.pid")/exe")" "$(realpath "programs/$1")"
+}
+
+make_certificates
+connect https://10.0.0.1:2379
+start_cluster old
+start_writer
+
+block trial REVISION="$(awk 'END { print $2 }' acknowledged)" >hashes 2>trial.log
+same "$(awk -F ', ' '/:1?2379, / { count[$2]++ } END { for (hash in count) print count[hash] }' hashes)" 2
+test -f before.db
+test ! -e trial
+
+for name in a b c; do
+    connect "https://${ADDRESS[$name]}:2379"
+    stop $name
+    block upgrade FLAGS="$(flags $name)" 2>>$name.log
+    echo $! >$name.pid
+    runs new $name
+    writer_goes_on
+done
+check_writes
+
+# To 0.4.0
+for name in a b c; do
+    stop $name
+    start old $name
+    healthy $name
+    runs old $name
+    writer_goes_on
+done
+check_writes
+
+# To 0.3.0
+stop c
+start new c --adopt-etcd-data
+healthy c
+stop c
+test -f c.data/member/identity
+(block move-up DIR=c.data)
+test -f c.data/identity
+start old c
+healthy c
+
+# To 0.2.0
+head --bytes 100000 /dev/zero | tr '\0' x | etcdctl put compressible
+stop c
+block decompress FLAGS="$(flags c)" 2>back.log
+echo $! >c.pid
+healthy c
+runs old c
+# Only a file without compressed values has a format to raise.
+grep 'this start raises a format' back.log
+writer_goes_on
+stop_writer
+check_writes
+
+# To 0.1.0
+for name in a b c; do stop $name; done
+mv a.data new.data
+block export DIR=new.data OLD=a.data
+start old a
+healthy a
+check_writes
