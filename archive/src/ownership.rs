@@ -2,6 +2,11 @@
 //!
 //! Every store and every reader derives the same answer from the claims. No clock takes part, except for the timelines
 //! of releases that write no claims.
+//!
+//! A `begin` names the last revision of its predecessor. If that has a later one, both timelines are current.
+//!
+//! Version 0.3.0 writes no claims. Its timeline succeeds the one before it, unless that one continued meanwhile. If it
+//! has no parent and starts at a lower revision, it is a rival.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;

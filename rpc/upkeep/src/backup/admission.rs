@@ -1,7 +1,8 @@
 //! Settles whether this store may write to the prefix, and on which timeline.
 //!
 //! A restart, a restore, a drill and a cloned volume all look alike from within. So the store asks in the bucket and
-//! waits. A running owner sees the question, and refuses.
+//! waits. A running owner sees the question, and refuses. The first upload after a start waits that long; a new leader
+//! of a running cluster does not ask.
 
 use std::thread;
 use std::time::Duration;
