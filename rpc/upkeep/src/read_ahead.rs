@@ -44,7 +44,7 @@ fn read(path: &Path, memory_bytes: u64, is_stopped: impl Fn() -> bool) -> io::Re
     while bytes < len && !is_stopped() {
         let begun = Instant::now();
         piece.truncate(usize::try_from(len - bytes).unwrap_or(usize::MAX));
-        request(&file, bytes, piece.len() as u64)?;
+        rpc_net::system::request_in_bulk(&file, bytes, piece.len() as u64)?;
         file.read_exact(&mut piece)?;
         bytes += piece.len() as u64;
 
@@ -52,25 +52,6 @@ fn read(path: &Path, memory_bytes: u64, is_stopped: impl Fn() -> bool) -> io::Re
         std::thread::sleep(begun.elapsed() / 4);
     }
     Ok(bytes)
-}
-
-/// Asks the disk for a piece in few large requests.
-#[cfg(target_os = "linux")]
-fn request(file: &File, offset: u64, len: u64) -> io::Result<()> {
-    use rustix::fs::{Advice, fadvise};
-    const REQUEST_BYTES: usize = 1 << 20;
-
-    // The kernel's own read-ahead fills large folios, and asks for each block alone where one spans several extents.
-    fadvise(file, 0, None, Advice::Random)?;
-    for start in (offset..offset + len).step_by(REQUEST_BYTES) {
-        fadvise(file, start, std::num::NonZeroU64::new(REQUEST_BYTES as u64), Advice::WillNeed)?;
-    }
-    Ok(())
-}
-
-#[cfg(not(target_os = "linux"))]
-fn request(_file: &File, _offset: u64, _len: u64) -> io::Result<()> {
-    Ok(())
 }
 
 #[cfg(test)]

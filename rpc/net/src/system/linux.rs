@@ -1,7 +1,9 @@
 //! What Linux reports in `/proc` and `statx`, and its calls for threads, restarts and abstract sockets.
 
 use std::ffi::OsStr;
+use std::fs::File;
 use std::io;
+use std::num::NonZeroU64;
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::net::SocketAddr;
@@ -9,7 +11,7 @@ use std::path::{Path, PathBuf};
 
 use procfs::process::Process;
 use procfs::{Current, CurrentSI, KernelStats, Meminfo};
-use rustix::fs::{AtFlags, CWD, StatxAttributes, StatxFlags, statx};
+use rustix::fs::{Advice, AtFlags, CWD, StatxAttributes, StatxFlags, fadvise, statx};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use super::{ProcessUsage, cgroups};
@@ -67,6 +69,18 @@ pub fn name_process(name: &OsStr) {
 /// The address of a unix socket in the abstract namespace.
 pub fn abstract_address(name: &[u8]) -> io::Result<SocketAddr> {
     SocketAddr::from_abstract_name(name)
+}
+
+/// Begins to read a part of a file into the page cache, in few large requests.
+pub fn request_in_bulk(file: &File, offset: u64, len: u64) -> io::Result<()> {
+    const REQUEST_BYTES: usize = 1 << 20;
+
+    // The kernel's own read-ahead fills large folios, and asks for each block alone where one spans several extents.
+    fadvise(file, 0, None, Advice::Random)?;
+    for start in (offset..offset + len).step_by(REQUEST_BYTES) {
+        fadvise(file, start, NonZeroU64::new(REQUEST_BYTES as u64), Advice::WillNeed)?;
+    }
+    Ok(())
 }
 
 /// True if `path` is the root of a mount; `None` before Linux 5.8.

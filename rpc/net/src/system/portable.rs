@@ -1,6 +1,7 @@
 //! The fallback for systems other than Linux, which have no `/proc`, cgroups or abstract sockets.
 
 use std::ffi::OsStr;
+use std::fs::File;
 use std::io::{self, ErrorKind};
 use std::os::unix::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -59,6 +60,11 @@ pub fn name_process(_name: &OsStr) {}
 /// Always `Unsupported`.
 pub fn abstract_address(_name: &[u8]) -> io::Result<SocketAddr> {
     Err(io::Error::new(ErrorKind::Unsupported, "only Linux has abstract sockets"))
+}
+
+/// Leaves that to the system's read-ahead.
+pub fn request_in_bulk(_file: &File, _offset: u64, _len: u64) -> io::Result<()> {
+    Ok(())
 }
 
 /// Never known.
