@@ -12,7 +12,7 @@ use tonic::{Response, Status};
 
 use super::context::Context;
 use super::range_reply::{self, BegunAnswer};
-use super::reading::{Reading, WhileAwaited};
+use super::reading::{ReadError, Reading, WhileAwaited};
 
 /// The largest reply to a write request, in bytes.
 const ANSWER_BYTES_MAX: usize = 64 << 20;
@@ -38,16 +38,16 @@ impl Context {
         let find = move |context: &Context, permit: &WhileAwaited| {
             let bytes = context.keyspace.answer_bytes(&txn, ANSWER_BYTES_MAX, permit)?;
             if bytes > ANSWER_BYTES_MAX {
-                return Ok(Err(status::answer_too_large(ANSWER_BYTES_MAX)));
+                return Err(status::answer_too_large(ANSWER_BYTES_MAX).into());
             }
             // Once as it is read, once as it is sent.
             permit.go_on(2 * bytes)?;
             let room = Arc::clone(permit.memory());
             // Pin the memory: a committed write cannot be refused.
-            room.pin(true).map_err(|_| permit.refuse())?;
-            Ok(Ok((txn, Some((room, reservation)))))
+            room.pin(true).map_err(|_| ReadError::NoMemory)?;
+            Ok((txn, Some((room, reservation))))
         };
-        Box::pin(self.reading(find)).await?
+        Box::pin(self.read(find)).await
     }
 
     /// Like `reserve_for_reply`, for a deletion that returns the deleted keys.
@@ -126,11 +126,11 @@ impl Context {
             let reply = committed.read(permit)?;
             let first = range_reply::message(&context.keyspace, &message(&context, reply), permit);
             // Unpin, so that a stalled client cannot keep the memory from others.
-            permit.memory().pin(false).map_err(|_| permit.refuse())?;
+            permit.memory().pin(false).map_err(|_| ReadError::NoMemory)?;
             first
         };
         let begun = match room {
-            Some((room, reservation)) => BegunAnswer { first: Reading::within(room, read).await??, reservation },
+            Some((room, reservation)) => BegunAnswer { first: Reading::within(room, read).await?, reservation },
             None => BegunAnswer::read(self, |_, permit| read(permit)).await?,
         };
         Ok(raw_reply::reply(M::default(), begun.pieces(Arc::clone(self))))

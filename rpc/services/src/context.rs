@@ -19,7 +19,7 @@ use tokio::sync::{Semaphore, watch};
 use tonic::{Request, Response, Status};
 
 use super::inline_reads::InlineReads;
-use super::reading::{Reading, WhileAwaited};
+use super::reading::{ReadError, Reading, WhileAwaited};
 use crate::config::ServiceConfig;
 
 /// The most pieces read ahead, across all replies. Further replies read each piece on demand.
@@ -129,29 +129,21 @@ impl Context {
         self.config.state.metrics.durations.request(kind, work).await
     }
 
-    /// Runs a call that may wait for the disk on a blocking thread.
-    pub(super) async fn blocking<T, F>(self: &Arc<Self>, call: F) -> Result<T, Status>
+    /// Runs a call that may wait for the disk on a blocking thread. A long one must check its permit between steps, so
+    /// that a cancelled read stops.
+    pub(super) async fn read<T, F>(self: &Arc<Self>, call: F) -> Result<T, Status>
     where
         T: Send + 'static,
-        F: FnOnce(&Context) -> Result<T, Error> + Send + 'static,
+        F: FnOnce(&Context, &WhileAwaited) -> Result<T, ReadError> + Send + 'static,
     {
-        self.reading(move |context, _| call(context)).await
+        self.begin_read(call).await
     }
 
-    /// Like `blocking`, for a long read. `call` must check its permit between steps, so that a cancelled read stops.
-    pub(super) async fn reading<T, F>(self: &Arc<Self>, call: F) -> Result<T, Status>
+    /// Like `read`, but starts at once. Dropping the result cancels the read.
+    pub(super) fn begin_read<T, F>(self: &Arc<Self>, call: F) -> Reading<T>
     where
         T: Send + 'static,
-        F: FnOnce(&Context, &WhileAwaited) -> Result<T, Error> + Send + 'static,
-    {
-        self.begin(call).await
-    }
-
-    /// Like `reading`, but starts at once. Dropping the result cancels the read.
-    pub(super) fn begin<T, F>(self: &Arc<Self>, call: F) -> Reading<T>
-    where
-        T: Send + 'static,
-        F: FnOnce(&Context, &WhileAwaited) -> Result<T, Error> + Send + 'static,
+        F: FnOnce(&Context, &WhileAwaited) -> Result<T, ReadError> + Send + 'static,
     {
         let context = Arc::clone(self);
         Reading::begin(&self.config.state.memory.requests, move |permit| call(&context, permit))
@@ -164,7 +156,7 @@ impl Context {
         F: FnOnce(&Context) -> Result<T, Error> + Send + 'static,
     {
         if !self.patience.is_there() {
-            return self.blocking(call).await;
+            return self.read(|context, _| Ok(call(context)?)).await;
         }
         self.patience.spend(|| call(self)).map_err(|error| status::of(&error))
     }
@@ -177,7 +169,7 @@ impl Context {
     {
         if replies::is_scarce() || !self.patience.is_there() {
             let _reservation = replies::reserve().await;
-            return self.blocking(call).await;
+            return self.read(|context, _| Ok(call(context)?)).await;
         }
         self.patience.spend(|| call(self)).map_err(|error| status::of(&error))
     }

@@ -63,7 +63,7 @@ impl KvService {
     async fn read_if_small(&self, request: RangeRequest) -> Result<Option<RangeReply>, Status> {
         let is_small =
             |reply: &RangeReply| reply.kvs.iter().all(|kv| kv.key.len() + kv.value.len() <= SMALL_REPLY_BYTES);
-        self.context.blocking(move |context| Ok(Some(context.keyspace.range(&request)?).filter(is_small))).await
+        self.context.read(move |context, _| Ok(Some(context.keyspace.range(&request)?).filter(is_small))).await
     }
 
     /// Reads a range. Returns the first piece of the reply.
@@ -87,9 +87,9 @@ impl KvService {
         // The permit moves to the thread, which keeps waiting even if the client disconnects.
         let turn = Arc::clone(&self.sweep).acquire_owned().await.map_err(|_| status::stopped())?;
         self.context
-            .blocking(move |context| {
+            .read(move |context, _| {
                 let _turn = turn;
-                swept(context)
+                Ok(swept(context)?)
             })
             .await
     }

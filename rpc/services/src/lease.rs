@@ -102,7 +102,7 @@ impl Lease for LeaseService {
         self.context.barrier().await?;
         let _reservation = if keys { Some(replies::reserve().await) } else { None };
         let mut lease =
-            self.context.blocking(move |context| context.keyspace.lease_time_to_live(LeaseId(id), keys)).await?;
+            self.context.read(move |context, _| Ok(context.keyspace.lease_time_to_live(LeaseId(id), keys)?)).await?;
         lease.iter().try_for_each(|lease| check_readable(&self.context, &caller, &lease.keys))?;
         if let Some(counted_here) = lease.as_ref().map(|lease| lease.ttl) {
             let ttl = self.context.config.node.time_to_live(LeaseId(id), counted_here).await?;
@@ -143,17 +143,15 @@ impl Lease for LeaseService {
         if self.context.keyspace.access().check_root(&caller).is_err() {
             let leases = leases.clone();
             self.context
-                .reading(move |context, permit| {
+                .read(move |context, permit| {
                     for id in leases {
                         permit.go_on(0)?;
                         let keys = context.keyspace.lease_time_to_live(id, true)?.map(|lease| lease.keys);
-                        if let Err(refusal) = check_readable(context, &caller, &keys.unwrap_or_default()) {
-                            return Ok(Err(refusal));
-                        }
+                        check_readable(context, &caller, &keys.unwrap_or_default())?;
                     }
-                    Ok(Ok(()))
+                    Ok(())
                 })
-                .await??;
+                .await?;
         }
         let leases = leases.into_iter().map(|id| pb::LeaseStatus { id: id.0 }).collect();
         Ok(Response::new(pb::LeaseLeasesResponse { header, leases }))

@@ -94,7 +94,7 @@ impl MaintenanceService {
     async fn hash_at(&self, revision: i64) -> Result<pb::HashKvResponse, Status> {
         let begun = Instant::now();
         let hashed =
-            self.context.reading(move |context, permit| hash_kv::hash(&context.keyspace, revision, permit)).await?;
+            self.context.read(move |context, permit| Ok(hash_kv::hash(&context.keyspace, revision, permit)?)).await?;
         self.context.config.state.metrics.durations.hashed(begun.elapsed());
         let hashed = hashed.ok_or_else(status::hash_disturbed)?;
         Ok(pb::HashKvResponse {

@@ -19,7 +19,7 @@ use tonic::Status;
 
 use super::context::Context;
 use super::read_ahead;
-use super::reading::WhileAwaited;
+use super::reading::{ReadError, WhileAwaited};
 
 /// The target sizes of the first piece and of later pieces from the disk, in bytes of keys and values. Each is handed to a
 /// blocking thread; for a small piece that costs more than the encoding. The first holds a page of 500 objects of 1 KiB.
@@ -59,10 +59,10 @@ impl BegunAnswer {
     /// Waits for room, then runs `read` on a blocking thread.
     pub(super) async fn read(
         context: &Arc<Context>,
-        read: impl FnOnce(&Context, &WhileAwaited) -> Result<Result<AnswerStep, Status>, Error> + Send + 'static,
+        read: impl FnOnce(&Context, &WhileAwaited) -> Result<AnswerStep, ReadError> + Send + 'static,
     ) -> Result<BegunAnswer, Status> {
         let reservation = replies::reserve().await;
-        Ok(BegunAnswer { first: context.reading(read).await??, reservation })
+        Ok(BegunAnswer { first: context.read(read).await?, reservation })
     }
 
     /// All pieces of the answer.
@@ -150,11 +150,7 @@ pub(super) struct LongAnswer {
 }
 
 /// Selects the keys of a range and encodes the first piece of the reply. Blocks on the disk.
-pub(super) fn range(
-    context: &Context,
-    request: &RangeRequest,
-    permit: &WhileAwaited,
-) -> Result<Result<AnswerStep, Status>, Error> {
+pub(super) fn range(context: &Context, request: &RangeRequest, permit: &WhileAwaited) -> Result<AnswerStep, ReadError> {
     let window_bytes = (permit.memory().budget_bytes() / WINDOW_SHARE).min(WINDOW_BYTES_MAX);
     // A message begins with its length, so the keys that do not stay in memory are measured first.
     let mut rest_len = 0;
@@ -166,18 +162,22 @@ pub(super) fn range(
 }
 
 /// Like `range`, for a read-only transaction.
-pub(super) fn txn(context: &Context, txn: &Txn, permit: &WhileAwaited) -> Result<Result<AnswerStep, Status>, Error> {
+pub(super) fn txn(context: &Context, txn: &Txn, permit: &WhileAwaited) -> Result<AnswerStep, ReadError> {
     let mut parts = VecDeque::new();
     let mut len = 0;
     let listed = context.keyspace.list_txn(txn, permit, &mut |listing| {
         let part = Part::in_txn(listing);
         len += part.len;
         parts.push_back(part);
-        // Stop reading a reply that is too long to send. The error is replaced below.
-        if len > MESSAGE_BYTES_MAX { Err(Error::Stopped) } else { Ok(()) }
+        // Stop reading a reply that is too long to send.
+        if len > MESSAGE_BYTES_MAX {
+            Err(Error::RequestTooLarge { size: len, limit: MESSAGE_BYTES_MAX })
+        } else {
+            Ok(())
+        }
     });
     if len > MESSAGE_BYTES_MAX {
-        return Ok(Err(status::too_long(len, MESSAGE_BYTES_MAX)));
+        return Err(status::too_long(len, MESSAGE_BYTES_MAX).into());
     }
     let (revision, succeeded) = listed?;
     begin(&context.keyspace, convert::txn_head(context.header(revision), succeeded), parts, permit)
@@ -188,7 +188,7 @@ pub(super) fn message(
     keyspace: &Keyspace,
     message: &impl Message,
     permit: &WhileAwaited,
-) -> Result<Result<AnswerStep, Status>, Error> {
+) -> Result<AnswerStep, ReadError> {
     permit.go_on(message.encoded_len())?;
     begin(keyspace, Vec::new(), VecDeque::from([Part::encoded(message.encode_to_vec())]), permit)
 }
@@ -199,17 +199,17 @@ fn begin(
     mut head: Vec<u8>,
     parts: VecDeque<Part>,
     permit: &WhileAwaited,
-) -> Result<Result<AnswerStep, Status>, Error> {
+) -> Result<AnswerStep, ReadError> {
     let left = parts.iter().map(|part| part.len).sum::<usize>();
     let len = head.len() + left;
     let announced = u32::try_from(len).ok().filter(|_| len <= MESSAGE_BYTES_MAX);
-    let Some(announced) = announced else { return Ok(Err(status::too_long(len, MESSAGE_BYTES_MAX))) };
+    let Some(announced) = announced else { return Err(status::too_long(len, MESSAGE_BYTES_MAX).into()) };
     let prefix = raw_reply::prefix(announced);
     let mut first = buffers::take(prefix.len() + len.min(FIRST_BYTES + ROOM_BYTES) + convert::FRAMING_BYTES);
     first.extend(prefix);
     first.append(&mut head);
     let answer = LongAnswer { parts: Arc::new(Mutex::new(parts)), left, memory: Arc::clone(permit.memory()) };
-    answer.piece(keyspace, FIRST_BYTES, first).map(Ok)
+    Ok(answer.piece(keyspace, FIRST_BYTES, first)?)
 }
 
 impl LongAnswer {
@@ -233,11 +233,11 @@ impl LongAnswer {
     }
 
     /// Reads and encodes the next piece.
-    fn next(self, keyspace: &Keyspace, permit: &WhileAwaited) -> Result<AnswerStep, Error> {
+    fn next(self, keyspace: &Keyspace) -> Result<AnswerStep, ReadError> {
         if self.memory.must_give_back() {
-            return Err(permit.refuse());
+            return Err(ReadError::NoMemory);
         }
-        self.pooled_piece(keyspace, PIECE_BYTES)
+        Ok(self.pooled_piece(keyspace, PIECE_BYTES)?)
     }
 
     /// Like `next`, for an answer that `is_in_memory`. Does not block.
@@ -316,7 +316,7 @@ fn pieces_in_memory(keyspace: Keyspace, answer: LongAnswer) -> impl Stream<Item 
 /// The pieces of an answer that has begun.
 fn pieces(context: Arc<Context>, (first, answer): AnswerStep) -> impl Stream<Item = Result<Bytes, Status>> + Send {
     let releasing = answer.as_ref().map(|answer| Releasing::after(AS_IT_WAS, answer));
-    let read = |context: &Context, answer: LongAnswer, permit: &WhileAwaited| answer.next(&context.keyspace, permit);
+    let read = |context: &Context, answer: LongAnswer, _: &WhileAwaited| answer.next(&context.keyspace);
     let rest = match answer {
         Some(answer) if answer.is_in_memory() => pieces_in_memory(context.keyspace.clone(), answer).left_stream(),
         answer => read_ahead::pieces(context, answer, read).right_stream(),
@@ -403,7 +403,7 @@ mod tests {
             begin(&keyspace, Vec::new(), parts, permit)
         };
         let begun = Reading::begin(memory, read).await;
-        let (first, answer) = begun.expect("it is read").expect("it is not too long");
+        let (first, answer) = begun.expect("it is read");
         let answer = answer.expect("more than a piece");
         assert!(first.len() >= FIRST_BYTES / 2 && answer.left > VALUE_BYTES);
         (first, answer)
@@ -411,7 +411,7 @@ mod tests {
 
     async fn next(keyspace: &Keyspace, answer: LongAnswer) -> Result<AnswerStep, Status> {
         let keyspace = keyspace.clone();
-        Reading::begin(&memory(), move |permit| answer.next(&keyspace, permit)).await
+        Reading::begin(&memory(), move |_| answer.next(&keyspace)).await
     }
 
     #[tokio::test]

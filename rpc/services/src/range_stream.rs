@@ -6,12 +6,12 @@ use bytes::Bytes;
 use futures_util::{Stream, StreamExt, stream};
 use rpc_net::memory::MemoryAccount;
 use rpc_wire::{buffers, convert, raw_reply, status};
-use storage::{At, Content, Error, Key, Listing, RangeRequest, Revision, SortTarget};
+use storage::{At, Content, Key, Listing, RangeRequest, Revision, SortTarget};
 use tonic::Status;
 
 use super::context::Context;
 use super::read_ahead;
-use super::reading::WhileAwaited;
+use super::reading::{ReadError, WhileAwaited};
 
 /// The keys of the first piece.
 const FIRST_KEYS: i64 = 10;
@@ -55,7 +55,7 @@ fn next(
     context: &Context,
     (mut place, rest): StreamState,
     permit: &WhileAwaited,
-) -> Result<(Bytes, Option<StreamState>), Error> {
+) -> Result<(Bytes, Option<StreamState>), ReadError> {
     let bytes_max = 2 * place.piece_bytes;
     let (mut selection, bytes) = match rest {
         Some(rest) => (rest, bytes_max),

@@ -6,12 +6,11 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::{Stream, stream};
-use storage::Error;
 use tokio::sync::OwnedSemaphorePermit;
 use tonic::Status;
 
 use super::context::Context;
-use super::reading::{Reading, WhileAwaited};
+use super::reading::{ReadError, Reading, WhileAwaited};
 
 /// A piece, and where to go on, unless it was the last.
 type PieceStep<P> = (Bytes, Option<P>);
@@ -32,7 +31,7 @@ pub(super) fn pieces<P, R>(
 ) -> impl Stream<Item = Result<Bytes, Status>> + Send
 where
     P: Send + 'static,
-    R: Fn(&Context, P, &WhileAwaited) -> Result<PieceStep<P>, Error> + Copy + Send + Sync + 'static,
+    R: Fn(&Context, P, &WhileAwaited) -> Result<PieceStep<P>, ReadError> + Copy + Send + Sync + 'static,
 {
     let first = place.map(|place| Coming::ahead(&context, place, read));
     stream::unfold(first, move |coming| {
@@ -40,7 +39,7 @@ where
         async move {
             let task = match coming? {
                 Coming::Read { task, .. } => task,
-                Coming::At(place) => context.begin(move |context, permit| read(context, place, permit)),
+                Coming::At(place) => context.begin_read(move |context, permit| read(context, place, permit)),
             };
             Some(match task.await {
                 Ok((piece, place)) => (Ok(piece), place.map(|place| Coming::ahead(&context, place, read))),
@@ -54,11 +53,11 @@ impl<P: Send + 'static> Coming<P> {
     /// Starts reading the piece, unless the read-ahead limit is reached.
     fn ahead<R>(context: &Arc<Context>, place: P, read: R) -> Coming<P>
     where
-        R: Fn(&Context, P, &WhileAwaited) -> Result<PieceStep<P>, Error> + Send + 'static,
+        R: Fn(&Context, P, &WhileAwaited) -> Result<PieceStep<P>, ReadError> + Send + 'static,
     {
         match Arc::clone(&context.ahead).try_acquire_owned() {
             Ok(permit) => {
-                let task = context.begin(move |context, permit| read(context, place, permit));
+                let task = context.begin_read(move |context, permit| read(context, place, permit));
                 Coming::Read { task, _permit: permit }
             }
             Err(_) => Coming::At(place),

@@ -11,6 +11,27 @@ use storage::{Error, ReadPermit};
 use tokio::sync::oneshot;
 use tonic::Status;
 
+/// Why a read has no result.
+#[derive(Debug)]
+pub(super) enum ReadError {
+    Keyspace(Error),
+    NoMemory,
+    /// The service refuses the read, with this answer.
+    Refused(Status),
+}
+
+impl From<Error> for ReadError {
+    fn from(error: Error) -> ReadError {
+        ReadError::Keyspace(error)
+    }
+}
+
+impl From<Status> for ReadError {
+    fn from(refusal: Status) -> ReadError {
+        ReadError::Refused(refusal)
+    }
+}
+
 /// The future of a running read. Dropping it stops the read at its next step.
 pub(super) struct Reading<T> {
     outcome: oneshot::Receiver<Result<T, Status>>,
@@ -23,7 +44,7 @@ pub(super) struct WhileAwaited {
     memory: Arc<MemoryAccount>,
     /// True if all of the read's memory was reserved in advance.
     is_paid: bool,
-    /// True once memory was refused.
+    /// True once `go_on` has ended the read.
     refused: AtomicBool,
 }
 
@@ -31,7 +52,7 @@ impl<T: Send + 'static> Reading<T> {
     /// Starts a read on the next free blocking thread, unless the read is cancelled by then.
     pub(super) fn begin(
         budget: &Arc<MemoryBudget>,
-        read: impl FnOnce(&WhileAwaited) -> Result<T, Error> + Send + 'static,
+        read: impl FnOnce(&WhileAwaited) -> Result<T, ReadError> + Send + 'static,
     ) -> Reading<T> {
         Reading::start(Arc::new(budget.open()), false, read)
     }
@@ -39,7 +60,7 @@ impl<T: Send + 'static> Reading<T> {
     /// Like `begin`, with all memory already reserved in `memory`.
     pub(super) fn within(
         memory: Arc<MemoryAccount>,
-        read: impl FnOnce(&WhileAwaited) -> Result<T, Error> + Send + 'static,
+        read: impl FnOnce(&WhileAwaited) -> Result<T, ReadError> + Send + 'static,
     ) -> Reading<T> {
         Reading::start(memory, true, read)
     }
@@ -47,7 +68,7 @@ impl<T: Send + 'static> Reading<T> {
     fn start(
         memory: Arc<MemoryAccount>,
         is_paid: bool,
-        read: impl FnOnce(&WhileAwaited) -> Result<T, Error> + Send + 'static,
+        read: impl FnOnce(&WhileAwaited) -> Result<T, ReadError> + Send + 'static,
     ) -> Reading<T> {
         let awaited = Arc::new(());
         let refused = AtomicBool::new(false);
@@ -56,7 +77,8 @@ impl<T: Send + 'static> Reading<T> {
         let (sender, outcome) = oneshot::channel();
         // With the box, tokio's task is compiled once, and not for each kind of read.
         let job: Box<dyn FnOnce() + Send> = Box::new(move || {
-            let outcome = permit.go_on(0).and_then(|()| read(&permit)).map_err(|error| permit.status(&error));
+            let outcome = permit.go_on(0).map_err(ReadError::from).and_then(|()| read(&permit));
+            let outcome = outcome.map_err(|error| permit.status(error));
             // The read's memory is free before its caller goes on.
             drop(permit);
             drop(sender.send(outcome));
@@ -81,26 +103,26 @@ impl WhileAwaited {
         &self.memory
     }
 
-    /// Ends the read for want of memory.
-    pub(super) fn refuse(&self) -> Error {
-        self.refused.store(true, Ordering::Relaxed);
-        // A placeholder: `status` reports the lack of memory instead.
-        Error::Stopped
-    }
-
-    fn status(&self, error: &Error) -> Status {
-        if self.refused.load(Ordering::Relaxed) { status::no_memory() } else { status::of(error) }
+    fn status(&self, error: ReadError) -> Status {
+        match error {
+            ReadError::NoMemory => status::no_memory(),
+            ReadError::Keyspace(_) if self.refused.load(Ordering::Relaxed) => status::no_memory(),
+            ReadError::Keyspace(error) => status::of(&error),
+            ReadError::Refused(refusal) => refusal,
+        }
     }
 }
 
 impl ReadPermit for WhileAwaited {
+    /// A read may take no more once its caller is gone, or its memory is refused.
     fn go_on(&self, bytes: usize) -> Result<(), Error> {
-        if self.awaited.strong_count() == 0 {
-            // The caller is gone, so any error will do.
-            return Err(Error::Stopped);
+        let has_memory =
+            || if bytes == 0 || self.is_paid { !self.memory.must_give_back() } else { self.memory.take(bytes).is_ok() };
+        if self.awaited.strong_count() > 0 && has_memory() {
+            return Ok(());
         }
-        let taken =
-            if bytes == 0 || self.is_paid { !self.memory.must_give_back() } else { self.memory.take(bytes).is_ok() };
-        if taken { Ok(()) } else { Err(self.refuse()) }
+
+        self.refused.store(true, Ordering::Relaxed);
+        Err(Error::RequestTooLarge { size: bytes, limit: 0 })
     }
 }

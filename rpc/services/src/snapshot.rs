@@ -79,12 +79,12 @@ async fn next_of(stage: &mut mpsc::Receiver<StageOutput>) -> StageOutput {
 }
 
 async fn read_all(context: &Arc<Context>, out: &mpsc::Sender<StageOutput>) -> Result<(), Status> {
-    let mut stream: SnapshotStream = context.begin(|context, _| Ok(context.keyspace.snapshot().without_hash())).await?;
+    let mut stream: SnapshotStream = context.read(|context, _| Ok(context.keyspace.snapshot().without_hash())).await?;
     let mut unsent = Bytes::new();
     while let Ok(place) = out.reserve().await {
         if unsent.is_empty() {
             let read;
-            (read, stream) = context.begin(move |_, _| Ok((stream.next_piece()?, stream))).await?;
+            (read, stream) = context.read(move |_, _| Ok((stream.next_piece()?, stream))).await?;
             let Some(read) = read else { break };
             unsent = read;
         }
@@ -108,7 +108,7 @@ async fn hash_all(
         };
         place.send(Ok(Some((piece.clone(), behind))));
         hash = context
-            .begin(move |_, _| {
+            .read(move |_, _| {
                 hash.update(&piece);
                 Ok(hash)
             })

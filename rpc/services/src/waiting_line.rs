@@ -145,7 +145,7 @@ impl Contender {
         let request =
             RangeRequest { limit: 1, order, target: SortTarget::Create, filters, ..RangeRequest::new(line.clone()) };
         self.context.barrier().await?;
-        let read = self.context.reading(move |context, permit| context.keyspace.range_with(&request, permit));
+        let read = self.context.read(move |context, permit| Ok(context.keyspace.range_with(&request, permit)?));
         let mut reply = self.context.permitted(&self.caller, |rights| rights.check_read(line), read).await?;
         Ok((reply.revision, reply.kvs.pop()))
     }
@@ -179,7 +179,7 @@ impl Contender {
             }
             if watch.stream.is_behind() {
                 let stream = Arc::clone(&watch.stream);
-                self.context.blocking(move |_| stream.catch_up()).await?;
+                self.context.read(move |_, _| Ok(stream.catch_up()?)).await?;
                 continue;
             }
             tokio::select! {

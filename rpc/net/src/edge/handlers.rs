@@ -2,7 +2,7 @@
 //!
 //! The HTTP/2 library would spawn a task per request. Requests that wait for the same sync finish together, but each reply would be a
 //! separate write, because the task woken last runs first. In one task all ready replies become one write (`write_buffer.rs`) and one wake-up.
-//! A call that may block for long runs on another thread (`Context::blocking`).
+//! A call that may block for long runs on another thread (`Context::read`).
 
 use std::pin::Pin;
 use std::sync::Arc;

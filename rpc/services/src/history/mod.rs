@@ -138,14 +138,14 @@ impl HistoryService {
         view_of: fn(&Keyspace) -> HistoryView,
         read: impl FnOnce(&HistoryView, &dyn ReadPermit) -> Result<T, Error> + Send + 'static,
     ) -> Result<T, Status> {
-        let reading = self.0.reading(move |context, permit| {
+        let reading = self.0.read(move |context, permit| {
             let view = view_of(&context.keyspace);
             match read(&view, permit) {
-                Err(Error::Compacted { .. }) => Ok(Err(status::below_floor(moment(&view, view.floor())?))),
-                other => other.map(Ok),
+                Err(Error::Compacted { .. }) => Err(status::below_floor(moment(&view, view.floor())?).into()),
+                other => Ok(other?),
             }
         });
-        reading.await?
+        reading.await
     }
 
     async fn stream(&self, caller: Caller, keys: KeyFilter, walk: impl ChangePieces) -> Response<ChangeStream> {

@@ -166,7 +166,7 @@ impl CensusSlot {
             }
             let _turn = TURN.lock().await;
             let slot = Arc::clone(self);
-            let step = move |context: &Context| {
+            let step = move |context: &Context, _: &_| {
                 let begun = Instant::now();
                 let sizes = context.keyspace.key_sizes(&range)?;
                 census.add(&slot.scope, &slot.viewer, sizes.keys);
@@ -174,7 +174,7 @@ impl CensusSlot {
                 Ok((census, left, begun.elapsed()))
             };
             let took;
-            (census, left, took) = context.blocking(step).await?;
+            (census, left, took) = context.read(step).await?;
             work += took;
             sleep(took * PAUSE_PER_STEP).await;
         }

@@ -76,7 +76,7 @@ impl Activity for ActivityService {
             Some(_) if viewer != first_viewer => CensusState { is_counting: true, ..CensusState::default() },
             sizes => sizes.unwrap_or_default(),
         };
-        let build = move |context: &Context| {
+        let build = move |context: &Context, _: &_| {
             let _turn = turn;
             let mut table = TopTable::new(&scope, request.by(), sizes.last.as_deref());
             let traffic = reports.iter().filter_map(|report| report.traffic.as_ref().ok()).flatten();
@@ -92,7 +92,7 @@ impl Activity for ActivityService {
                 ..table.response(request.order(), request.limit)
             })
         };
-        self.context.blocking(build).await.map(Response::new)
+        self.context.read(build).await.map(Response::new)
     }
 }
 
