@@ -246,21 +246,23 @@ async fn a_mount_point_is_refused_before_any_work() {
         return kit::skip("it needs STERNPOST_TEST_SIZE=long, and root to mount a folder");
     }
     let server = stopped_with_a_key(&[IN_ETCDS_PLACE]).await;
-    let check_refused = |command: &str| {
-        let script = r#"mount --bind member member && exec "$@" --data-dir . 2>&1"#;
+    let check_refused = |command: &str, folder: &str| {
+        let script = r#"mount --bind "$0" "$0" && exec "$@" --data-dir . 2>&1"#;
         let mut unshare = Command::new("unshare");
-        unshare.args(["--mount", "sh", "-c", script, "sh"]).arg(program()).arg(command);
+        unshare.args(["--mount", "sh", "-c", script, folder]).arg(program()).arg(command);
         let output = unshare.current_dir(server.data()).output().unwrap();
 
         let text = String::from_utf8_lossy(&output.stdout);
-        assert!(output.status.code() == Some(1) && text.contains("is a mount point"), "{text}");
+        assert!(output.status.code() == Some(1) && text.contains(&format!("{folder} is a mount point")), "{text}");
     };
 
-    check_refused("hand-back");
+    check_refused("hand-back", "member");
     assert_eq!(names(&server.data()), ["member"]);
 
     sternpost("hand-back --data-dir").arg(server.data()).run().printed();
-    check_refused("check-migration");
+    for folder in ["member", "member/wal", "member/snap"] {
+        check_refused("check-migration", folder);
+    }
 }
 
 #[tokio::test]

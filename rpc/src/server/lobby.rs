@@ -4,6 +4,8 @@
 //!
 //! A call waits if this server is the only one, and is refused at once if the client can turn to another member. Once
 //! the server is ready, the lobby keeps its connections and passes their calls on.
+//!
+//! While a member of etcd's cluster migrates, gRPC clients get no connection at all, so that they turn to the others.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -14,7 +16,8 @@ use axum::response::Response;
 use futures_util::future::BoxFuture;
 use http::Request;
 use rpc_net::edge::{
-    self, Admission, ConnectionBudgets, Doors, Grpc, Listener, LoginCheck, Logins, PlacedListener, Serves, ServingEnds,
+    self, Admission, ConnectionBudgets, Doors, Grpc, Http2Ban, Listener, LoginCheck, Logins, PlacedListener, Serves,
+    ServingEnds,
 };
 use rpc_node::members::{StartProgress, StartStage};
 use rpc_node::metrics::Checks;
@@ -167,7 +170,9 @@ impl LobbyDesk {
             calls: Arc::clone(&self.state.metrics.calls),
             memory: Arc::clone(&self.state.memory.requests),
         };
+        let progress = self.progress.clone();
         Doors::new(grpc, http_endpoints::routes(self.clone()), http_endpoints::probes(self), settings.web.clone())
+            .with_http2_ban(Http2Ban::during(move || progress.migrates_with_others()))
     }
 
     /// The services that may answer a call now.

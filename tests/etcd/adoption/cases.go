@@ -31,6 +31,8 @@ func cases(versions []servers.Version) []story {
 	}
 	newest := versions[len(versions)-1]
 	add(newest, "a waiting member names the others, and can go back", waitingMember)
+	add(newest, "a waiting member gives gRPC clients no connection", noConnectionWhileWaiting)
+	add(newest, "a Sternpost joins no etcds, and leaves no files", addedToEtcds)
 	add(newest, "writes of etcd after a take-over are not dropped", lateWrites)
 	add(newest, "members that stopped with different writes do not share an etcd", differentHandBacks)
 	add(newest, "restores by etcdutl", restores)

@@ -53,6 +53,9 @@ func obstacles(versions []servers.Version) []story {
 	add(newest, "the check and the start name the same obstacles", sameObstacles)
 	add(newest, "the check accepts a peer CA on P-256", peerCA(elliptic.P256(), 0, "ok +peers .*accepts connections"))
 	add(newest, "the check refuses a peer CA on P-521", peerCA(elliptic.P521(), 1, "obstacle +peers .*P-521"))
+	add(newest, "peers with TLS need a CA", peersWithoutCA)
+	add(newest, "--force-new-cluster is an obstacle beside running members", leftoverForce)
+	add(newest, "a second WAL is an obstacle", secondWal)
 	add(newest, "a member that lost its log costs no write", lostLog)
 	add(newest, "an equal member replaces one that fails", failingSupplier)
 	add(newest, "an equal member replaces one that died in its import", interruptedSupplier)
@@ -148,10 +151,13 @@ func peerCA(curve elliptic.Curve, code int, pattern string) func(*trial, servers
 		c.each((*node).awaitStored)
 
 		c[0].expectCheck(code, pattern)
+		c[0].changeImage(syscall.SIGTERM)
 		if code != 0 {
-			c[0].changeImage(syscall.SIGTERM)
 			t.awaitLine(c[0].process, "needs another certificate or CA")
+			return
 		}
+		t.awaitLine(c[0].process, "it runs etcd")
+		t.holds(!strings.Contains(c[0].log(), "certificate"), "a normal wait blames certificates")
 	}
 }
 

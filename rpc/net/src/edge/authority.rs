@@ -51,6 +51,11 @@ impl TolerantReader {
         self.frames.unfinished_head_bytes
     }
 
+    /// True once the whole preface has come.
+    pub(super) fn is_http2(&self) -> bool {
+        !self.frames.other && self.frames.greeted == PREFACE.len()
+    }
+
     /// The bytes of HTTP/2 bodies since the last call.
     pub(super) fn take_body_bytes(&mut self) -> usize {
         std::mem::take(&mut self.frames.body_bytes)

@@ -27,6 +27,7 @@ use super::connection_slots::{ConnectionPlace, Occupant};
 use super::front::{self, ConnectionAccounts, Front};
 use super::gateway::{Farewell, WebsocketSlot};
 use super::handlers::{Begun, Handlers};
+use super::http2_ban::Http2Ban;
 use super::limits::Limits;
 use super::listen::ReachedAddress;
 use super::reply_budget::UnsentReplies;
@@ -55,6 +56,7 @@ static NO_MEMORY: RareLine = RareLine::new();
 #[derive(Clone)]
 pub(super) struct Protocol {
     pub(super) front: Front,
+    pub(super) http2_ban: Http2Ban,
     pub(super) limits: Arc<Limits>,
     pub(super) stop: watch::Receiver<bool>,
     /// The local address of a TCP connection.
@@ -63,8 +65,8 @@ pub(super) struct Protocol {
 
 impl Protocol {
     /// Connections that are answered by `front` until `stop` turns true.
-    pub(super) fn new(front: Front, limits: Arc<Limits>, stop: watch::Receiver<bool>) -> Protocol {
-        Protocol { front, limits, stop, reached: None }
+    pub(super) fn new(front: Front, http2_ban: Http2Ban, limits: Arc<Limits>, stop: watch::Receiver<bool>) -> Protocol {
+        Protocol { front, http2_ban, limits, stop, reached: None }
     }
 }
 
@@ -96,7 +98,7 @@ pub(super) async fn serve<S>(stream: S, client: Option<ClientName>, place: &Conn
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
-    let Protocol { front, limits, mut stop, reached } = protocol;
+    let Protocol { front, http2_ban, limits, mut stop, reached } = protocol;
     let begun = Begun::default();
     let builder = builder(&limits, begun.clone());
     let mut handlers = Handlers::new(begun);
@@ -113,6 +115,7 @@ where
         greeting: greeting.clone(),
         input: Arc::clone(&input),
         unsent: unsent.clone(),
+        http2_ban,
     });
     let websocket = WebsocketSlot::default();
     let service = service_fn(|request: Request<Incoming>| {
@@ -286,6 +289,7 @@ struct Greeted<S> {
     greeting: Greeting,
     input: Arc<InputMeter>,
     unsent: Option<Arc<UnsentReplies>>,
+    http2_ban: Http2Ban,
 }
 
 impl<S> Greeted<S> {
@@ -304,7 +308,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for Greeted<S> {
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         let before = buffer.filled().len();
-        let Greeted { stream, reader, merger, unread, greeting, input, .. } = &mut *self;
+        let Greeted { stream, reader, merger, unread, greeting, input, http2_ban, .. } = &mut *self;
         if unread.pause_if_due() {
             return Poll::Pending;
         }
@@ -318,6 +322,11 @@ impl<S: AsyncRead + Unpin> AsyncRead for Greeted<S> {
         } else {
             reader.poll_read(stream, context, buffer)
         };
+
+        if polled.is_ready() && reader.is_http2() && http2_ban.applies() {
+            buffer.set_filled(before);
+            return Poll::Ready(Err(io::Error::other("HTTP/2 is not served now")));
+        }
 
         let merged = merger.merge(buffer.filled_mut().split_at_mut(before).1);
         buffer.set_filled(before + merged.bytes);

@@ -18,6 +18,7 @@ use crate::edge::call_budget::{CallBudget, OpenCalls};
 use crate::edge::connection_memory::body_budget;
 use crate::edge::connection_slots::Occupant;
 use crate::edge::endpoint::{Endpoint, Serves};
+use crate::edge::http2_ban::Http2Ban;
 use crate::edge::message_size;
 use crate::edge::origins::WebSettings;
 use crate::edge::reply_budget::UnsentReplies;
@@ -250,13 +251,14 @@ pub struct Doors {
     ui: Router,
     budgets: Option<ConnectionBudgets>,
     web: WebSettings,
+    http2_ban: Http2Ban,
 }
 
 impl Doors {
     /// `grpc` answers calls and `pages` everything else; `probes` has only the health and metrics pages.
     pub fn new(grpc: Grpc, pages: Router, probes: Router, web: WebSettings) -> Doors {
         let budgets = Some(ConnectionBudgets::beside(&grpc.memory));
-        Doors { budgets, grpc: Some(grpc), pages, probes, ui: Router::new(), web }
+        Doors { budgets, grpc: Some(grpc), pages, probes, ui: Router::new(), web, http2_ban: Http2Ban::default() }
     }
 
     /// Draws on `budgets`, which other doors may share.
@@ -278,7 +280,18 @@ impl Doors {
             probes: Router::new(),
             ui: Router::new(),
             web: WebSettings::default(),
+            http2_ban: Http2Ban::default(),
         }
+    }
+
+    /// Applies the ban to the endpoints with gRPC.
+    pub fn with_http2_ban(self, http2_ban: Http2Ban) -> Doors {
+        Doors { http2_ban, ..self }
+    }
+
+    pub(super) fn http2_ban(&self, endpoint: &Endpoint) -> Http2Ban {
+        let has_grpc = matches!(endpoint.serves, Serves::Everything | Serves::Grpc);
+        if has_grpc { self.http2_ban.clone() } else { Http2Ban::default() }
     }
 
     /// The router for an endpoint of this kind.

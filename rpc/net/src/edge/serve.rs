@@ -94,7 +94,12 @@ async fn serve_addresses(
     for listener in listeners {
         let endpoint = listener.endpoint();
         let tls = endpoint.tls.then(|| tls.clone().expect("without certificates no endpoint has TLS"));
-        let protocol = Protocol::new(doors.front(endpoint), Arc::clone(&limits), ends.connections.clone());
+        let protocol = Protocol::new(
+            doors.front(endpoint),
+            doors.http2_ban(endpoint),
+            Arc::clone(&limits),
+            ends.connections.clone(),
+        );
         addresses.spawn(serve_address(listener, tls, protocol, ends.accepting.clone()));
     }
 
@@ -180,7 +185,7 @@ async fn serve_stream<S>(
 {
     let Some(tls) = tls else { return connection::serve(stream, None, place, protocol).await };
     let accepted = tokio::select! {
-        accepted = Arc::clone(&tls).accept(stream, protocol.limits.handshake_timeout) => accepted,
+        accepted = Arc::clone(&tls).accept(stream, protocol.limits.handshake_timeout, &protocol.http2_ban) => accepted,
         // There is no request to finish yet.
         _ = protocol.stop.wait_for(|stop| *stop) => return,
         () = place.is_needed() => return,

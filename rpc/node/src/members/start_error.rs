@@ -13,6 +13,8 @@ pub enum StartError {
     Refused(String),
     /// An empty cluster would be bootstrapped beside the remains or the backup of another.
     BesideFormerStore(String),
+    /// No cluster takes this server, and none has got to know its directory.
+    CannotJoin(String),
     /// The directory cannot be read or written.
     Storage(storage::Error),
     /// A member's files are corrupt or do not fit together. The advice is for a start that has no remedy.
@@ -55,7 +57,9 @@ impl From<Departure> for StartError {
 impl fmt::Display for StartError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            StartError::Refused(why) | StartError::BesideFormerStore(why) => f.write_str(why),
+            StartError::Refused(why) | StartError::BesideFormerStore(why) | StartError::CannotJoin(why) => {
+                f.write_str(why)
+            }
             StartError::Storage(error @ (storage::Error::Corrupt { .. } | storage::Error::LogMismatch { .. })) => {
                 write!(f, "{error}; {AFTER_DAMAGE}")
             }

@@ -14,6 +14,7 @@ use tokio_rustls::server::TlsStream;
 use super::name::{ClientName, common_name};
 use super::refusals::explained;
 use super::reload::Tls;
+use crate::edge::Http2Ban;
 use crate::threads::on_own_thread;
 
 /// Limits the handshakes that check the files at the same time.
@@ -25,12 +26,26 @@ impl Tls {
         self: Arc<Self>,
         stream: S,
         patience: Duration,
+        http2_ban: &Http2Ban,
     ) -> io::Result<(TlsStream<S>, Option<ClientName>)>
     where
         S: AsyncRead + AsyncWrite + Unpin,
     {
-        let handshake = async { TlsAcceptor::from(self.refreshed(patience / 2).await).accept(stream).await };
-        let stream = timeout(patience, handshake).await?.map_err(|error| explained(error, self.settings.flags))?;
+        let is_banned = http2_ban.applies();
+        let handshake = async {
+            let mut config = self.refreshed(patience / 2).await;
+            if is_banned {
+                Arc::make_mut(&mut config).alpn_protocols.retain(|protocol| protocol != b"h2");
+            }
+            TlsAcceptor::from(config).accept(stream).await
+        };
+        let stream = timeout(patience, handshake).await?.map_err(|error| {
+            match error.get_ref().and_then(|inner| inner.downcast_ref()) {
+                // That is the ban's purpose, and worth no warning.
+                Some(rustls::Error::NoApplicationProtocol) if is_banned => error,
+                _ => explained(error, self.settings.flags),
+            }
+        })?;
         let client = self.client_name(&stream);
         Ok((stream, client))
     }

@@ -2,6 +2,7 @@
 
 pub(super) mod bootstrap;
 mod default_dir;
+mod listed_etcd;
 mod member;
 pub(super) mod opening;
 pub(super) mod progress;

@@ -55,6 +55,8 @@ pub struct StartReport {
     pub stage: StartStage,
     /// True if clients have other members to turn to.
     pub has_colleagues: bool,
+    /// True until a migration has taken over etcd's directory.
+    is_migrating: bool,
 }
 
 /// The report of one start; clones share it.
@@ -72,6 +74,16 @@ impl StartProgress {
 
     pub(in crate::members) fn set_has_colleagues(&self, has_colleagues: bool) {
         self.0.send_modify(|report| report.has_colleagues = has_colleagues);
+    }
+
+    pub(in crate::members) fn set_migrating(&self, is_migrating: bool) {
+        self.0.send_modify(|report| report.is_migrating = is_migrating);
+    }
+
+    /// True while this member of a cluster migrates. The others may still run etcd, for any length of time.
+    pub fn migrates_with_others(&self) -> bool {
+        let report = self.0.borrow();
+        report.is_migrating && report.has_colleagues
     }
 
     /// Resolves once the start is not in this stage.

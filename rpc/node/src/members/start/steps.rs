@@ -62,16 +62,11 @@ pub struct Start<'a> {
     backup: Option<&'a dyn BackupSource>,
     facts: StartFacts,
     /// From `CheckFormerStore`.
-    former_store: Option<FormerStore>,
+    former_store_refusal: Option<String>,
+    /// The entries of a directory without data, before this start prepared it.
+    first_entries: Option<Vec<String>>,
     /// From `OpenLog`.
     locked: Option<LockedMember>,
-}
-
-/// A directory without data that has remains of a store, or whose bucket has the backup of one.
-struct FormerStore {
-    refusal: String,
-    /// The entries that the directory had at that time.
-    entries: Vec<String>,
 }
 
 impl<'a> Start<'a> {
@@ -98,7 +93,8 @@ impl<'a> Start<'a> {
             adoption,
             backup,
             facts,
-            former_store: None,
+            former_store_refusal: None,
+            first_entries: None,
             locked: None,
         }
     }
@@ -126,6 +122,10 @@ impl<'a> Start<'a> {
                 StartStep::FinishMigration | StartStep::Adopt | StartStep::Nest => self.data_dir.clone(),
                 _ => layout.place(self.fs(), &self.data_dir),
             };
+
+            if self.first_entries.is_none() && state.is_new() {
+                self.first_entries = Some(self.fs().list(&self.opening.dir).unwrap_or_default());
+            }
 
             match step {
                 StartStep::ServeAlone => {
@@ -252,18 +252,19 @@ impl<'a> Start<'a> {
             settings.bootstrap_refusal = Some(refusal.clone());
         }
         self.facts.has_former_store = true;
-        self.former_store = Some(FormerStore { refusal, entries: self.fs().list(dir).unwrap_or_default() });
+        self.former_store_refusal = Some(refusal);
     }
 
-    /// A member prepares its directory before it learns that no cluster runs. That must not hinder the restore.
+    /// A member prepares its directory before it learns that no cluster takes it. That must hinder no restore, and no etcd.
     fn undo_preparation(&mut self, error: &StartError) {
-        let (StartError::BesideFormerStore(_), Some(earlier)) = (error, self.former_store.take()) else { return };
+        let (StartError::BesideFormerStore(_) | StartError::CannotJoin(_)) = error else { return };
+        let Some(earlier) = self.first_entries.take() else { return };
         self.locked = None;
 
         let fs = self.fs();
         let dir = &self.opening.dir;
         // The guard goes before the identity: alone, it would stop the next start.
-        for name in fs.list(dir).unwrap_or_default().iter().rev().filter(|name| !earlier.entries.contains(name)) {
+        for name in fs.list(dir).unwrap_or_default().iter().rev().filter(|name| !earlier.contains(name)) {
             let path = dir.join(name);
             drop(fs.remove(&path).or_else(|_| fs.remove_tree(&path)));
         }
@@ -290,7 +291,7 @@ impl<'a> Start<'a> {
             StartRefusal::NothingExists => NOTHING_EXISTS,
             StartRefusal::Unlisted => self.flags.unlisted.as_ref().expect("the flags have the reason"),
             StartRefusal::BesideFormerStore => {
-                &self.former_store.as_ref().expect("CheckFormerStore has found it").refusal
+                self.former_store_refusal.as_ref().expect("CheckFormerStore has found it")
             }
             StartRefusal::ForceWithoutState => FORCE_WITHOUT_STATE,
         };

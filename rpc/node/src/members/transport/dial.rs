@@ -68,26 +68,21 @@ pub(super) fn channel_on(
     let trust = trust.clone();
     Ok(endpoint.connect_with_connector_lazy(tower::service_fn(move |uri| {
         let trust = trust.clone();
-        async move { open_tls(&uri, &trust, b"h2", limit).await.map(TokioIo::new) }
+        async move { open_tls(&uri, &trust, limit).await.map(TokioIo::new) }
     })))
 }
 
 /// `limit` does not count the lookup of the name.
-pub(in crate::members) async fn open(uri: &Uri, limit: Duration) -> io::Result<TcpStream> {
+pub(super) async fn open(uri: &Uri, limit: Duration) -> io::Result<TcpStream> {
     edge::connect(host(uri), uri.port_u16().ok_or_else(|| io::Error::other("its URL has no port"))?, limit).await
 }
 
-pub(in crate::members) async fn open_tls(
-    uri: &Uri,
-    trust: &PeerTrust,
-    protocol: &[u8],
-    limit: Duration,
-) -> io::Result<DialledStream> {
+async fn open_tls(uri: &Uri, trust: &PeerTrust, limit: Duration) -> io::Result<DialledStream> {
     let stream = open(uri, limit).await?;
-    timeout(limit, trust.shake_hands(host(uri), stream, protocol)).await?
+    timeout(limit, trust.shake_hands(host(uri), stream, b"h2")).await?
 }
 
-fn host(uri: &Uri) -> &str {
+pub(super) fn host(uri: &Uri) -> &str {
     uri.host().unwrap_or_default().trim_matches(['[', ']'])
 }
 

@@ -11,4 +11,5 @@ pub(super) mod dial;
 pub(super) mod dial_error;
 pub(super) mod listener;
 pub(super) mod outsider;
+pub(super) mod peer_probe;
 pub(super) mod peers;

@@ -8,13 +8,13 @@ use storage::fs::{FileSystem, RealFs};
 use storage::migration::{DataSize, LogKind, estimate_import};
 use storage::{AlarmKind, Error, MemberId, Options};
 
-use super::AdoptionFlags;
 use super::etcd_member::EtcdMember;
 use super::finding::{Finding, Severity, Topic};
 use super::mount_point::mount_point_obstacle;
-use super::peer_probe::PeerProbe;
-use crate::members::migrate::etcd_files::DATABASE_FILE;
-use crate::members::settings::NodeFlags;
+use super::peer_check::check_peers;
+use super::{AdoptionFlags, holds_wal};
+use crate::members::migrate::etcd_files::{DATABASE_FILE, WAL_FOLDER};
+use crate::members::settings::{MemberSettings, NodeFlags};
 use crate::members::start_error::StartError;
 use crate::units::size;
 
@@ -61,45 +61,29 @@ impl MigrationCheck<'_> {
 
     fn read_once(&self, folder: &Path) -> Result<Vec<Finding>, StartError> {
         let mut etcd = EtcdMember::peek(folder, self.adoption.wal_dir.as_deref())?;
-        if self.flags.member.as_ref().is_ok_and(|settings| settings.force_new_cluster) {
-            etcd.remove_others();
-        }
+        let data = estimate_import(&RealFs, &etcd.database)?;
 
-        let mut findings = self.of_files(&etcd, estimate_import(&RealFs, &etcd.database)?)?;
-        findings.extend(etcd.others().map(|id| MigrationCheck::peer(&etcd.label(id), self.probe(&etcd, id))));
-        Ok(findings)
-    }
+        // Invalid flags of a member are an obstacle by themselves.
+        let mut of_peers = Vec::new();
+        if let Ok(settings) = &self.flags.member {
+            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+            let runtime = runtime.map_err(|error| Error::io("starting a runtime".to_owned(), &error))?;
+            of_peers = runtime.block_on(check_peers(&etcd, settings));
+            // A lookup of a name may hang.
+            runtime.shutdown_background();
 
-    /// The obstacles of the other members' certificates. Blocks.
-    pub(super) fn of_certificates(&self, etcd: &EtcdMember) -> impl Iterator<Item = Finding> {
-        let probes = etcd.others().map(|id| (id, self.probe(etcd, id)));
-        let refused = probes.filter(|(_, probe)| matches!(probe, Some(PeerProbe::CertificateRefused(_))));
-        refused.map(|(id, probe)| MigrationCheck::peer(&etcd.label(id), probe))
-    }
-
-    fn probe(&self, etcd: &EtcdMember, id: MemberId) -> Option<PeerProbe> {
-        let trust = self.flags.member.as_ref().ok().map(|settings| &settings.trust);
-        let urls = etcd.table.members.get(&id).into_iter().flat_map(|row| &row.peer_urls);
-        urls.map(|url| PeerProbe::of(url, trust)).max()
-    }
-
-    fn peer(member: &str, probe: Option<PeerProbe>) -> Finding {
-        match probe {
-            Some(PeerProbe::Reachable) => Topic::Peers.fine(format!("member {member} accepts connections")),
-            Some(PeerProbe::CertificateRefused(why)) => {
-                Topic::Peers.obstacle(format!("member {member} needs another certificate or CA: {why}"))
+            if settings.force_new_cluster {
+                etcd.remove_others();
             }
-            Some(PeerProbe::Unreachable) | None => Topic::Peers.obstacle(format!(
-                "member {member} accepts no connection, and the migration waits for every member; start it, or run \
-                 `etcdctl member update` or `etcdctl member remove`"
-            )),
         }
+        Ok(self.of_files(&etcd, data)?.into_iter().chain(of_peers).collect())
     }
 
     /// All that the directory and the flags tell.
     pub(super) fn of_files(&self, etcd: &EtcdMember, data: DataSize) -> Result<Vec<Finding>, Error> {
         let mut findings = vec![version(etcd), self.member_flags(etcd), alarms(etcd), self.v2_keys(etcd)];
         findings.extend(self.folder());
+        findings.extend(self.second_wal());
         findings.push(self.space(etcd, data, 0)?);
         findings.extend(self.quota(data));
         findings.extend([self.own_urls(etcd), pause(etcd, data)]);
@@ -138,6 +122,22 @@ impl MigrationCheck<'_> {
         )))
     }
 
+    /// Only the operator knows which WAL belongs to the database file. The other one would change the data silently.
+    fn second_wal(&self) -> Option<Finding> {
+        let separate = self.adoption.wal_dir.as_deref()?;
+        let inner = Entry::EtcdMember.path(self.dir).join(WAL_FOLDER);
+        let is_second = holds_wal(&RealFs, &inner) && inner.canonicalize().ok() != separate.canonicalize().ok();
+
+        is_second.then(|| {
+            Topic::Folder.obstacle(format!(
+                "both {} and --wal-dir {} hold a WAL; after `etcdutl snapshot restore` without --wal-dir, remove the \
+                 flag; otherwise move the WAL away that etcd does not use",
+                inner.display(),
+                separate.display()
+            ))
+        })
+    }
+
     fn quota(&self, data: DataSize) -> Option<Finding> {
         let quota = bytes(self.options.quota_bytes.filter(|quota| *quota <= data.used_bytes)?);
         Some(Topic::Space.warning(format!(
@@ -157,7 +157,9 @@ impl MigrationCheck<'_> {
 
         let refusal = match &self.flags.member {
             _ if !self.becomes_member(etcd) => None,
-            Ok(settings) => settings.tls.as_ref().and_then(|tls| tls.check().err()),
+            Ok(settings) => {
+                settings.tls.as_ref().and_then(|tls| tls.check().err()).or_else(|| missing_trust(etcd, settings))
+            }
             Err(why) => Some(why.clone()),
         };
         refusal.map_or_else(|| Topic::Flags.fine("they fit etcd's members"), |why| Topic::Flags.obstacle(why))
@@ -195,6 +197,16 @@ impl MigrationCheck<'_> {
             _ => Topic::Peers.fine(own),
         }
     }
+}
+
+/// Why this member can never call another one: all URLs of that one need TLS, and the flags give no CA.
+fn missing_trust(etcd: &EtcdMember, settings: &MemberSettings) -> Option<String> {
+    let needs_tls = |id: &MemberId| {
+        etcd.table.members.get(id).is_some_and(|row| row.peer_urls.iter().all(|url| url.starts_with("https://")))
+    };
+    let member = etcd.label(etcd.others().find(needs_tls)?);
+    let why = settings.trust.config().err()?;
+    Some(format!("member {member} cannot be called: {why}; the system's CAs do not count"))
 }
 
 /// The reader of the database file has refused a newer storage version.

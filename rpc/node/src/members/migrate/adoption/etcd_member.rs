@@ -6,7 +6,6 @@ use std::path::{Path, PathBuf};
 use cluster::MemberTable;
 use storage::fs::RealFs;
 use storage::{Error, MemberId, StoppedEtcd};
-use tracing::warn;
 
 use super::replay::{Replay, ReplayError, Witness};
 use crate::members::migrate::etcd_files::{
@@ -75,10 +74,6 @@ impl EtcdMember {
     pub(super) fn remove_others(&mut self) {
         let others: Vec<_> = self.others().collect();
         for id in others {
-            warn!(
-                member = self.label(id),
-                "--force-new-cluster removes a member of etcd, with writes that only it has"
-            );
             self.table.members.remove(&id);
             self.table.removed.insert(id);
         }

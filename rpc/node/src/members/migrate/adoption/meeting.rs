@@ -18,6 +18,7 @@ use crate::members::start::progress::{StartProgress, StartStage};
 use crate::members::start_error::StartError;
 use crate::members::transport::dial;
 use crate::members::transport::dial_error::DialError;
+use crate::members::transport::peer_probe::PeerProbe;
 
 /// The pause between two rounds of questions. An etcd that still runs logs each of them.
 const PAUSE_FOR_ANSWERS: Duration = Duration::from_millis(500);
@@ -189,15 +190,22 @@ impl<'a> Meeting<'a> {
                     }
                 }
                 Ok(Ok(_)) => "it runs Sternpost, and is taking over or has no directory of this etcd".to_owned(),
-                // The advice about certificates would mislead.
-                Ok(Err(DialError::ClosedUnanswered)) if url.starts_with("http://") => {
-                    "it runs etcd, or is stopping".to_owned()
-                }
-                Ok(Err(why)) => format!("it runs etcd, is down, or cannot be called ({why})"),
+                Ok(Err(error)) => self.explain(url, error).await,
                 Err(_) => "it does not answer in time".to_owned(),
             };
         }
         Ok(Err(why))
+    }
+
+    /// An etcd ends our calls as a member does that refuses our certificate, so only a probe tells them apart.
+    async fn explain(&self, url: &str, error: DialError) -> String {
+        match PeerProbe::of(url, &self.settings.trust, self.settings.election).await {
+            PeerProbe::Etcd => "it runs etcd".to_owned(),
+            PeerProbe::Silent(why) => format!("it is down, or cannot be reached ({why})"),
+            PeerProbe::Untrusted(why) => format!("it needs another certificate or CA ({why})"),
+            PeerProbe::OtherProgram if error == DialError::ClosedUnanswered => "it is starting or stopping".to_owned(),
+            PeerProbe::OtherProgram => format!("it cannot be called ({error})"),
+        }
     }
 
     async fn ask(&self, to: MemberId, url: &str) -> Result<PeerAnswer, DialError> {

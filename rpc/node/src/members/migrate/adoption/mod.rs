@@ -10,7 +10,7 @@ mod finding;
 mod meeting;
 mod mount_point;
 mod note;
-mod peer_probe;
+mod peer_check;
 mod replay;
 mod rule;
 mod waiting_port;
@@ -23,6 +23,7 @@ use storage::data_dir::{Entry, Migration};
 use storage::fs::{FileSystem, RealFs};
 use storage::migration::{DataSize, estimate_import};
 use storage::{Environment, Error, MemberDirectory, Options, Position, SnapshotFile};
+use tokio::runtime::Handle;
 use tracing::{info, warn};
 
 pub use check::MigrationCheck;
@@ -31,6 +32,7 @@ pub use finding::{Finding, Severity, Topic};
 use meeting::{Meeting, Turn};
 pub use mount_point::mount_point_obstacle;
 use note::AdoptionNote;
+use peer_check::check_peers;
 use replay::{Doubt, Evidence, Replay, Witness};
 
 use super::etcd_files::{DATABASE_FILE, EntryId, WAL_FOLDER};
@@ -60,9 +62,24 @@ pub struct AdoptionFlags {
 impl AdoptionFlags {
     /// True if `--wal-dir` holds a file of etcd's WAL.
     pub(in crate::members) fn has_separate_wal(&self, fs: &dyn FileSystem) -> bool {
-        let names = self.wal_dir.as_ref().and_then(|dir| fs.list(dir).ok());
-        names.is_some_and(|names| names.iter().any(|name| name.ends_with(".wal")))
+        self.wal_dir.as_ref().is_some_and(|dir| holds_wal(fs, dir))
     }
+}
+
+fn holds_wal(fs: &dyn FileSystem, dir: &Path) -> bool {
+    fs.list(dir).is_ok_and(|names| names.iter().any(|name| name.ends_with(".wal")))
+}
+
+/// Logs the warnings, and refuses at the first obstacle.
+fn heed(findings: impl IntoIterator<Item = Finding>) -> Result<(), StartError> {
+    for Finding { severity, text, .. } in findings {
+        match severity {
+            Severity::Fine => {}
+            Severity::Warning => warn!("{text}"),
+            Severity::Obstacle => return Err(StartError::Refused(text)),
+        }
+    }
+    Ok(())
 }
 
 /// Migrates etcd's data in place. Blocks; needs a runtime.
@@ -114,9 +131,11 @@ impl<'a> Adoption<'a> {
         let mut etcd = EtcdMember::read(&folder, wal_dir)?;
         let absolute = |path: &Path| std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
         let wal_dir = wal_dir.map(absolute).filter(|path| *path != absolute(&folder.join(WAL_FOLDER)));
-        if flags.member.as_ref().is_ok_and(|settings| settings.force_new_cluster) {
+        if let Some(settings) = flags.member.as_ref().ok().filter(|settings| settings.force_new_cluster) {
+            heed(Handle::current().block_on(check_peers(&etcd, settings)))?;
             etcd.remove_others();
         }
+        opening.progress.set_migrating(true);
         opening.progress.set_has_colleagues(etcd.table.members.len() > 1);
         Ok(Adoption { opening, flags, check, etcd, workshop, wal_dir })
     }
@@ -131,6 +150,7 @@ impl<'a> Adoption<'a> {
         let kept = self.workshop.take_over()?;
         info!(kept = %kept.display(), "took over the data directory of etcd; delete etcd's files when all is well");
         self.opening.state.metrics.peers.set_role(Role::Leader);
+        self.opening.progress.set_migrating(false);
         self.opening.progress.enter(StartStage::Replaying);
         Ok(())
     }
@@ -153,16 +173,14 @@ impl<'a> Adoption<'a> {
     /// the others can go on if it stays to answer them.
     fn check_first(&self) -> Result<Option<String>, StartError> {
         let data = estimate_import(&RealFs, &self.etcd.database);
-        let mut flaw = data.as_ref().err().map(Error::to_string);
+        let unreadable = data.as_ref().err().map(Error::to_string);
 
-        for Finding { topic, severity, text } in self.check.of_files(&self.etcd, data.unwrap_or_default())? {
-            match severity {
-                Severity::Fine => {}
-                Severity::Warning => warn!("{text}"),
-                Severity::Obstacle if topic == Topic::Space => flaw = Some(text),
-                Severity::Obstacle => return Err(StartError::Refused(text)),
-            }
-        }
+        let mut findings = self.check.of_files(&self.etcd, data.unwrap_or_default())?;
+        let is_lack = |finding: &mut Finding| finding.topic == Topic::Space && finding.severity == Severity::Obstacle;
+        let lack = findings.extract_if(.., is_lack).last();
+        heed(findings)?;
+
+        let flaw = lack.map(|finding| finding.text).or(unreadable);
         Ok(flaw.inspect(|text| warn!("{text}")))
     }
 
@@ -201,11 +219,6 @@ impl<'a> Adoption<'a> {
         // A memory limit or a probe may kill this member in every import, so an equal member goes first.
         let flaw = flaw.or_else(|| self.workshop.path().exists().then(|| "its last try was interrupted".to_owned()));
         let mut meeting = Meeting::open(&self.etcd, settings, &self.opening.progress, flaw)?;
-        // No obstacle ends the start here: the other member may restart with a new certificate. The meeting itself
-        // names the members that do not answer.
-        for finding in self.check.of_certificates(&self.etcd) {
-            warn!("{}", finding.text);
-        }
 
         let last = self.supply_or_copy(&mut meeting)?;
         meeting.close();

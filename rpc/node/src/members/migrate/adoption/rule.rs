@@ -3,6 +3,9 @@
 //! It is the one whose log is furthest by raft's order, and it applies all of that log. Every acknowledged write is
 //! there. The highest `consistent_index` would not do, nor would the highest commit: a killed etcd has stored neither
 //! for the last writes that it acknowledged. Of several equal logs, one whose member has not failed supplies.
+//!
+//! It needs the answer of every member: a silent one may have migrated already, and a second supplier would bootstrap
+//! a second cluster.
 
 use std::collections::BTreeMap;
 

@@ -6,18 +6,20 @@ use cluster::{Departure, MemberTable};
 use storage::data_dir::remains_of_store;
 use storage::fs::RealFs;
 use storage::{MemberId, Position};
+use tokio::runtime::Handle;
 use tracing::info;
 
 use super::Bootstrap;
 use super::fetch::FETCH_PATIENCE;
 use super::inquiry::{PeerAddress, PeerReply};
-use super::running_etcd::runs_etcd;
 use crate::members::notes::DirectoryNote;
 use crate::members::protocol::{PeerAnswer, PeerQuestion, PeerRefusal};
 use crate::members::settings::{MemberSettings, cluster_id};
+use crate::members::start::listed_etcd::check_joins_no_etcd;
 use crate::members::start::progress::StartStage;
 use crate::members::start_error::StartError;
 use crate::members::transport::dial_error::DialError;
+use crate::members::transport::peer_probe::PeerProbe;
 use rpc_net::edge::peer_urls::{self, LOOKUP_PATIENCE};
 
 /// Refuses to convert a single node with the flags of several members.
@@ -78,10 +80,12 @@ impl Bootstrap<'_> {
             is_running |= matches!(reply, Ok(PeerReply { first: PeerAnswer::Members { .. }, .. }));
             is_led |= matches!(reply, Ok(PeerReply { first: PeerAnswer::Members { leader: Some(_), .. }, .. }));
             // An etcd ends our call at once, so a silent port is not waited for twice.
-            if reply.is_err_and(|why| why != DialError::TimedOut) && runs_etcd(&other.url, settings) {
-                return Err(StartError::Refused(format!(
+            let probe = || Handle::current().block_on(PeerProbe::of(&other.url, &settings.trust, settings.election));
+            if reply.is_err_and(|why| why != DialError::TimedOut) && probe() == PeerProbe::Etcd {
+                return Err(StartError::CannotJoin(format!(
                     "it holds no data, and an etcd runs as member {}; to take that cluster over, give --data-dir the \
-                     directory of this member's etcd, and check that its volume is mounted",
+                     directory of this member's etcd, and check that its volume is mounted; see \
+                     docs/migrate/from-etcd.md",
                     settings.label(&table, other.id)
                 )));
             }
@@ -162,12 +166,14 @@ impl Bootstrap<'_> {
             let own = settings.peer_urls.join(",");
             reasons.push(format!("the cluster has no member at {own}; add it with etcdctl member add"));
         }
+
+        Handle::current().block_on(check_joins_no_etcd(settings))?;
         reasons.dedup();
         if reasons.is_empty() {
             reasons.push("--initial-cluster names no other member; is the volume mounted?".to_owned());
         }
         let why = reasons.join("; ");
-        Err(StartError::Refused(format!(
+        Err(StartError::CannotJoin(format!(
             "it holds no keyspace, and --initial-cluster-state=existing cannot join: {why}"
         )))
     }

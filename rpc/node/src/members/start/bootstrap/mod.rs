@@ -4,7 +4,6 @@ mod fetch;
 mod first_start;
 mod force;
 mod inquiry;
-mod running_etcd;
 
 use std::path::Path;
 

@@ -15,6 +15,7 @@ use super::choice::{Applicant, Choice, Neighbour};
 use super::vacancy::VacantPort;
 use crate::members::protocol::{PeerGreeting, SeatChange, Vacancy};
 use crate::members::settings::{MemberSettings, Seat};
+use crate::members::start::listed_etcd::check_joins_no_etcd;
 use crate::members::start::opening::Opening;
 use crate::members::start::progress::{StartProgress, StartStage};
 use crate::members::start::remains;
@@ -115,12 +116,12 @@ fn search(
     };
     let progress = opening.progress.clone();
     let task = tokio::spawn(async move {
-        let port = VacantPort::open(&settings, own.clone()).await?;
+        let port = VacantPort::open(&settings, own.clone()).await.map_err(StartError::Refused)?;
         let found = SeatSearch { settings: &settings, own, unfit, port: &port }.run(&progress).await;
         port.close().await;
         found
     });
-    Handle::current().block_on(task).unwrap_or_else(|ended| Err(ended.to_string())).map_err(StartError::Refused)
+    Handle::current().block_on(task).unwrap_or_else(|ended| Err(StartError::refused(ended.to_string())))
 }
 
 struct SeatSearch<'a> {
@@ -131,8 +132,7 @@ struct SeatSearch<'a> {
 }
 
 impl SeatSearch<'_> {
-    /// The error is one line.
-    async fn run(self, progress: &StartProgress) -> Result<FoundSeat, String> {
+    async fn run(self, progress: &StartProgress) -> Result<FoundSeat, StartError> {
         let mut leader_seen = Instant::now();
         let mut logged = None::<(String, Instant)>;
         loop {
@@ -145,11 +145,14 @@ impl SeatSearch<'_> {
                 Err(why) => why,
             };
             if let Some(reason) = self.unfit.as_ref().filter(|_| leader_seen.elapsed() > LEADERLESS_PATIENCE) {
-                return Err(format!(
+                return Err(StartError::Refused(format!(
                     "{reason}; no cluster replaces this member: {why}; if no member has sound data, {AFTER_DAMAGE}"
-                ));
+                )));
             }
             if logged.as_ref().is_none_or(|(last, at)| *last != why || at.elapsed() > REMINDER_INTERVAL) {
+                if neighbours.iter().all(|neighbour| neighbour.occupant.is_err()) {
+                    check_joins_no_etcd(self.settings).await?;
+                }
                 info!("waiting for a seat in the cluster: {why}");
                 logged = Some((why.clone(), Instant::now()));
             }

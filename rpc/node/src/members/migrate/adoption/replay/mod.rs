@@ -2,6 +2,14 @@
 //!
 //! Uncommitted entries count too. Their clients were told no outcome, and no later write was committed without them.
 //! To cut them off would be less safe: a member that has lost its log makes a committed entry look the same.
+//!
+//! Three kinds of entries stop the migration if a quorum has them in the WAL, and the supplier's database file does not.
+//! Without a quorum, they are left out if their leader stopped in order. If it was killed, it has not stored its last
+//! commit, and the entry may be an acknowledged one:
+//!
+//! - A change of members takes effect. A removal or an update of the supplier itself stops the migration.
+//! - A CORRUPT alarm is raised.
+//! - A request that etcd's patch releases judge differently stops the migration.
 
 mod request;
 #[cfg(test)]
