@@ -1,5 +1,7 @@
 //! A server alone or as one member of several: its start, its connections to the others, and the calls that need the leader.
 
+mod adoption_note;
+mod etcd_member_row;
 mod member_ids;
 mod migrate;
 mod notes;

@@ -19,7 +19,7 @@ use tracing::{info, warn};
 use super::displacement::{self, Tenant};
 use super::membership::Membership;
 use super::traffic_reports::{answer_with_conflicts, own_traffic};
-use crate::members::migrate::adoption;
+use crate::members::adoption_note;
 use crate::members::protocol::{
     LARGE_BYTES, PacketStream, PeerAnswer, PeerGreeting, PeerQuestion, PeerRefusal, PeerRequest,
 };
@@ -89,7 +89,7 @@ impl Membership {
             },
             (None, PeerQuestion::State) => self.state(greeting).await,
             (None, PeerQuestion::StateBytes) => packet(&PeerAnswer::StateBytes(self.state_bytes(&greeting))).into(),
-            (None, PeerQuestion::Adoption) => packet(&adoption::answer_of_member(tenant.dir()).await).into(),
+            (None, PeerQuestion::Adoption) => packet(&adoption_note::answer_of_member(tenant.dir()).await).into(),
             (None, question) => packet(&self.answer(question).await).into(),
         }
     }

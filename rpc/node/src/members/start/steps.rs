@@ -19,7 +19,6 @@ use super::member::{self, LockedMember};
 use super::opening::Opening;
 use super::rejoin;
 use super::restart_order::RestartOrder;
-use crate::members::migrate::adoption::{self, AdoptionFlags};
 use crate::members::notes::DirectoryNote;
 use crate::members::running::displacement::check_not_displaced;
 use crate::members::running::node::Node;
@@ -52,13 +51,31 @@ pub trait BackupSource {
     fn bootstrap_refusal(&self, dir: &Path) -> Option<String>;
 }
 
+/// etcd's files, as a start uses them. The methods block.
+pub trait EtcdSource {
+    /// `--adopt-etcd-data`.
+    fn is_wanted(&self) -> bool;
+
+    /// `NAME.sternpost`, if the data directory is etcd's default, `NAME.etcd`.
+    fn unused_default_dir(&self) -> Option<&Path>;
+
+    /// True if `--wal-dir` holds a file of etcd's WAL.
+    fn has_separate_wal(&self, fs: &dyn FileSystem) -> bool;
+
+    /// Migrates etcd's data in place. Needs a runtime.
+    fn adopt(&self, opening: &Opening, flags: &NodeFlags) -> Result<(), StartError>;
+
+    /// The refusal of etcd's folder with a WAL and without a database file.
+    fn database_missing(&self, dir: &Path) -> StartError;
+}
+
 /// One start of a single node or a member.
 pub struct Start<'a> {
     /// `--data-dir`. Each step finds the folder with our files in `opening.dir`.
     data_dir: PathBuf,
     opening: Opening,
     flags: NodeFlags,
-    adoption: &'a AdoptionFlags,
+    adoption: &'a dyn EtcdSource,
     backup: Option<&'a dyn BackupSource>,
     facts: StartFacts,
     /// From `CheckFormerStore`.
@@ -73,7 +90,7 @@ impl<'a> Start<'a> {
     pub fn new(
         opening: Opening,
         mut flags: NodeFlags,
-        adoption: &'a AdoptionFlags,
+        adoption: &'a dyn EtcdSource,
         backup: Option<&'a dyn BackupSource>,
     ) -> Start<'a> {
         if let (Some(inheritance), Ok(settings)) = (&opening.inheritance, &mut flags.member) {
@@ -111,7 +128,7 @@ impl<'a> Start<'a> {
     fn take_steps(mut self, row: MemberRow) -> Result<Node, StartError> {
         let flags = self.start_flags();
         let layout = if flags.adopts { Layout::Nested } else { Layout::Flat };
-        if let Some(path) = self.adoption.unused_default_dir.as_ref().filter(|_| flags.adopts) {
+        if let Some(path) = self.adoption.unused_default_dir().filter(|_| flags.adopts) {
             guard_default_dir(self.fs(), path);
         }
 
@@ -150,7 +167,7 @@ impl<'a> Start<'a> {
             replicated: self.flags.replicated,
             must_exist: self.flags.must_exist,
             is_unlisted: self.flags.unlisted.is_some(),
-            adopts: self.adoption.is_wanted,
+            adopts: self.adoption.is_wanted(),
             has_backup: self.backup.is_some(),
             restores: self.backup.is_some_and(BackupSource::restores),
             member: self.flags.member.as_ref().ok().map(MemberSettings::start_flags),
@@ -168,7 +185,7 @@ impl<'a> Start<'a> {
                 }
             }
             StartStep::Nest => self.report_move(Nesting::of(self.fs(), dir).run()?),
-            StartStep::Adopt => adoption::adopt(opening, &self.flags, self.adoption)?,
+            StartStep::Adopt => self.adoption.adopt(opening, &self.flags)?,
             StartStep::WarnOfEtcdFolder => {
                 let folder = Entry::EtcdMember.path(&self.data_dir);
                 warn!(folder = %folder.display(), "etcd would start on this folder, which is not served; move it away");
@@ -278,7 +295,7 @@ impl<'a> Start<'a> {
         let line = match refusal {
             StartRefusal::Unreadable(error) => return error.into(),
             StartRefusal::LostLog => return Departure::Forgetful.into(),
-            StartRefusal::EtcdDatabaseMissing => return adoption::database_missing(dir),
+            StartRefusal::EtcdDatabaseMissing => return self.adoption.database_missing(dir),
             StartRefusal::TwoStores if *dir != locate(self.fs(), dir) => MIXED_FOLDER,
             StartRefusal::TwoStores => &format!(
                 "it holds both our data and etcd's folder {}; move that folder away to keep our data, or all other \

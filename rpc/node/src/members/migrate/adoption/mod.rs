@@ -9,7 +9,6 @@ mod etcd_member;
 mod finding;
 mod meeting;
 mod mount_point;
-mod note;
 mod peer_check;
 mod replay;
 mod rule;
@@ -31,18 +30,18 @@ use etcd_member::EtcdMember;
 pub use finding::{Finding, Severity, Topic};
 use meeting::{Meeting, Turn};
 pub use mount_point::mount_point_obstacle;
-use note::AdoptionNote;
 use peer_check::check_peers;
 use replay::{Doubt, Evidence, Replay, Witness};
 
 use super::etcd_files::{DATABASE_FILE, EntryId, WAL_FOLDER};
+use crate::members::adoption_note::AdoptionNote;
 use crate::members::notes::DirectoryNote;
-use crate::members::protocol::{AdoptionState, PeerAnswer};
 use crate::members::settings::{MemberSettings, NodeFlags};
 use crate::members::start::bootstrap::{Bootstrap, OpenRecords};
 use crate::members::start::opening::Opening;
 use crate::members::start::progress::StartStage;
 use crate::members::start::restored::{RestoredMember, successor_id};
+use crate::members::start::steps::EtcdSource;
 use crate::members::start_error::StartError;
 use crate::members::stored_row::StoredRow;
 use crate::metrics::Role;
@@ -59,10 +58,29 @@ pub struct AdoptionFlags {
     pub unused_default_dir: Option<PathBuf>,
 }
 
-impl AdoptionFlags {
-    /// True if `--wal-dir` holds a file of etcd's WAL.
-    pub(in crate::members) fn has_separate_wal(&self, fs: &dyn FileSystem) -> bool {
+impl EtcdSource for AdoptionFlags {
+    fn is_wanted(&self) -> bool {
+        self.is_wanted
+    }
+
+    fn unused_default_dir(&self) -> Option<&Path> {
+        self.unused_default_dir.as_deref()
+    }
+
+    fn has_separate_wal(&self, fs: &dyn FileSystem) -> bool {
         self.wal_dir.as_ref().is_some_and(|dir| holds_wal(fs, dir))
+    }
+
+    fn adopt(&self, opening: &Opening, flags: &NodeFlags) -> Result<(), StartError> {
+        Adoption::begin(opening, flags, self).map_err(not_adopted)?.carry_out()
+    }
+
+    fn database_missing(&self, dir: &Path) -> StartError {
+        let database = Entry::EtcdMember.path(dir).join(DATABASE_FILE);
+        not_adopted(StartError::Refused(format!(
+            "{} is missing; put it back, or restore a snapshot",
+            database.display()
+        )))
     }
 }
 
@@ -80,27 +98,6 @@ fn heed(findings: impl IntoIterator<Item = Finding>) -> Result<(), StartError> {
         }
     }
     Ok(())
-}
-
-/// Migrates etcd's data in place. Blocks; needs a runtime.
-pub(in crate::members) fn adopt(
-    opening: &Opening,
-    flags: &NodeFlags,
-    adoption: &AdoptionFlags,
-) -> Result<(), StartError> {
-    Adoption::begin(opening, flags, adoption).map_err(not_adopted)?.carry_out()
-}
-
-/// The refusal of etcd's folder with a WAL and without a database file.
-pub(in crate::members) fn database_missing(dir: &Path) -> StartError {
-    let database = Entry::EtcdMember.path(dir).join(DATABASE_FILE);
-    not_adopted(StartError::Refused(format!("{} is missing; put it back, or restore a snapshot", database.display())))
-}
-
-/// What a running member answers to one that is about to adopt.
-pub(in crate::members) async fn answer_of_member(dir: &Path) -> PeerAnswer {
-    let note = AdoptionNote::read(dir).await;
-    note.map_or(PeerAnswer::NotNow, |note| PeerAnswer::Adoption(AdoptionState::TakenOver(note.last)))
 }
 
 /// The take-over of one directory.

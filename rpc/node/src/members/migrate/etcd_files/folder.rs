@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use storage::fs::{FileSystem, RealFs};
 use storage::{Error, EtcdMembers, MemberId, SnapshotFile, SnapshotInfo, SnapshotStream};
 
-use super::member_row::EtcdMemberRow;
+use super::EtcdMemberRow;
 use super::records::{self, ConfState, HardState, RaftSnapshot, SnapFile, SnapshotPlace, WalIds, WalSnapshot};
 use super::wal::WalWriter;
 use super::{DATABASE_FILE, WAL_FOLDER};

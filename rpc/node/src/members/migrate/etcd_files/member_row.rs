@@ -1,43 +1,18 @@
-//! A member in the JSON of etcd's database file.
+//! The members that etcd's database file lists.
 
 use std::collections::BTreeMap;
 
 use cluster::{MemberRow, MemberTable};
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 use storage::{MemberId, StoppedEtcd};
 
+use super::EtcdMemberRow;
 use super::raft_members::RaftMembers;
 use super::v2_store::V2Store;
-
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[serde(default)]
-pub(in crate::members) struct EtcdMemberRow {
-    pub(in crate::members) id: u64,
-    #[serde(rename = "peerURLs")]
-    pub(super) peer_urls: Vec<String>,
-    #[serde(rename = "isLearner")]
-    pub(super) is_learner: bool,
-    pub(in crate::members) name: String,
-    #[serde(rename = "clientURLs", skip_serializing_if = "Vec::is_empty")]
-    pub(in crate::members) client_urls: Vec<String>,
-}
 
 #[derive(Debug, Default, Deserialize)]
 struct StoredConfState {
     voters: Vec<u64>,
-}
-
-impl EtcdMemberRow {
-    pub(super) fn of(id: MemberId, row: &MemberRow) -> EtcdMemberRow {
-        let name = row.published.as_ref().map(|own| own.name.clone()).unwrap_or_default();
-        EtcdMemberRow {
-            id: id.0,
-            peer_urls: row.peer_urls.clone(),
-            is_learner: row.is_learner,
-            name,
-            client_urls: Vec::new(),
-        }
-    }
 }
 
 /// etcd's members as a first table, and etcd's row of each. The error is one line.

@@ -10,10 +10,11 @@ mod tests;
 mod v2_store;
 mod wal;
 
+pub(super) use crate::members::etcd_member_row::EtcdMemberRow;
 pub(in crate::members) use crate::members::protocol::EntryId;
 pub use folder::EtcdFounding;
 pub(super) use member_change::EtcdMemberChange;
-pub(super) use member_row::{EtcdMemberRow, table_of};
+pub(super) use member_row::table_of;
 pub(super) use raft_members::RaftMembers;
 #[cfg(test)]
 pub(super) use records::RequestSender;

@@ -9,7 +9,7 @@ use prost::Message;
 use serde::Deserialize;
 use storage::{Error, MemberId};
 
-use super::member_row::EtcdMemberRow;
+use super::EtcdMemberRow;
 use super::raft_members::newest_snapshot;
 use super::records::{self, ConfChange, RaftEntry, V2Request};
 use super::wal::visit_records;

@@ -7,24 +7,25 @@ use std::path::Path;
 use cluster::{MemberTable, Publication};
 use storage::MemberId;
 
-use crate::members::migrate::etcd_files::{EntryId, EtcdMemberRow};
+use crate::members::etcd_member_row::EtcdMemberRow;
 use crate::members::notes::DirectoryNote;
+use crate::members::protocol::{AdoptionState, EntryId, PeerAnswer};
 use crate::members::running::node::Node;
 
-pub(super) struct AdoptionNote {
-    pub(super) last: EntryId,
-    pub(super) members: Vec<EtcdMemberRow>,
+pub(in crate::members) struct AdoptionNote {
+    pub(in crate::members) last: EntryId,
+    pub(in crate::members) members: Vec<EtcdMemberRow>,
 }
 
 impl AdoptionNote {
     /// `None` unless the directory was adopted together with others.
-    pub(super) async fn read(dir: &Path) -> Option<AdoptionNote> {
+    async fn read(dir: &Path) -> Option<AdoptionNote> {
         let dir = dir.to_owned();
         let text = tokio::task::spawn_blocking(move || DirectoryNote::Adopted.read(&dir)).await.ok()?;
         AdoptionNote::parse(&text.ok()??)
     }
 
-    pub(super) fn text(&self) -> String {
+    pub(in crate::members) fn text(&self) -> String {
         format!("{} {}\n{}\n", self.last.term, self.last.index, serde_json::json!(self.members))
     }
 
@@ -34,6 +35,12 @@ impl AdoptionNote {
         let members = lines.next().and_then(|json| serde_json::from_str(json).ok()).unwrap_or_default();
         Some(AdoptionNote { last: EntryId { term: term.parse().ok()?, index: index.parse().ok()? }, members })
     }
+}
+
+/// What a running member answers to one that is about to adopt.
+pub(in crate::members) async fn answer_of_member(dir: &Path) -> PeerAnswer {
+    let note = AdoptionNote::read(dir).await;
+    note.map_or(PeerAnswer::NotNow, |note| PeerAnswer::Adoption(AdoptionState::TakenOver(note.last)))
 }
 
 impl Node {
