@@ -25,8 +25,8 @@ const SPARE_BYTES: u64 = 1 << 20;
 
 const AFTER_HELP: &str = "Keys, revisions, leases, users, roles and members are kept. Sternpost's files move to DIR/sternpost-data.
 
-For a cluster, stop all members and run the command on each. All members must print the same cluster=, or etcd will not join them.
-If writes were in flight, first run `export etcd` on each member, and pass the most advanced snapshot to all with --snapshot.";
+For a cluster, stop all members, and run `export etcd` on each. Give all of them the file with the highest raft_term, then raft_index,
+as --snapshot. All members must print the same cluster=, or etcd will not join them. See docs/migrate/back-to-etcd.md.";
 
 pub(super) fn arguments() -> Command {
     let flag = |name: &'static str, value: &'static str| Arg::new(name).long(name).value_name(value);
