@@ -7,7 +7,7 @@ use std::hint::black_box;
 use std::net::{IpAddr, Ipv4Addr};
 use std::time::{Duration, Instant};
 
-use rpc_node::traffic::{KeySpan, SampledRequest, Traffic, TrafficClient};
+use rpc_state::traffic::{KeySpan, SampledRequest, Traffic, TrafficClient};
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

@@ -16,7 +16,7 @@ pub use server::{embed, testing};
 
 /// Names the commit that the program reports beside its version. The first call counts.
 pub fn name_commit(commit: &'static str) {
-    rpc_node::metrics::build::COMMIT.get_or_init(|| commit);
+    rpc_state::metrics::build::COMMIT.get_or_init(|| commit);
 }
 
 /// Carries out the command that the command line names. Without one it runs the server, as command line and environment say, until a

@@ -10,7 +10,8 @@ use std::time::Instant;
 
 use clap::{Arg, ArgMatches, Command, value_parser};
 use cluster::{MemberRow, MemberTable, Publication, RaftStore, StoppedLog};
-use rpc_node::members::{DirectoryNote, EtcdFounding, StoredRow, WAL_FOLDER, mount_point_obstacle};
+use rpc_members::{DirectoryNote, StoredRow};
+use rpc_migrate::{EtcdFounding, WAL_FOLDER, mount_point_obstacle};
 use rpc_services::is_peer_url;
 use storage::data_dir::{Entry, HandBack, free_name};
 use storage::fs::{FileSystem, RealFs};

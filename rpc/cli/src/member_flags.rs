@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use clap::{Arg, ArgMatches};
-use rpc_node::members::RestoredMember;
+use rpc_members::RestoredMember;
 use rpc_services::is_peer_url;
 use storage::fs::RealFs;
 use storage::{Environment, Options};

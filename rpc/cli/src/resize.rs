@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
-use rpc_node::members::{Login, PeerTrust, Resize};
-use rpc_node::units::duration;
+use rpc_members::{Login, PeerTrust, Resize};
 use rpc_services::is_peer_url;
+use rpc_state::units::duration;
 
 use super::{connection, dial};
 

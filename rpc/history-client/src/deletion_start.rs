@@ -16,7 +16,7 @@ use std::collections::HashMap;
 use bytes::Bytes;
 use futures_util::future::try_join_all;
 use objects::ReadableValue;
-use rpc_node::registry::{DEFINITIONS, NAMESPACES};
+use rpc_state::registry::{DEFINITIONS, NAMESPACES};
 use rpc_wire::pb::mvccpb::KeyValue;
 use serde_json::Value;
 

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use objects::{EncryptionKey, escaped_line};
-use rpc_node::registry::resource_name;
+use rpc_state::registry::resource_name;
 use rpc_wire::status;
 use tonic::Status;
 

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use bytes::Bytes;
 use objects::{ObjectEdit, active_namespace, edited, escaped_line};
-use rpc_node::registry::NAMESPACES;
+use rpc_state::registry::NAMESPACES;
 
 use super::relations::ObjectFacts;
 use super::steps::UndoStep;

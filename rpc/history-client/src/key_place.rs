@@ -1,7 +1,7 @@
 //! Says where a key belongs, in the words of a user: namespace, type and name.
 
 use objects::escaped_line;
-use rpc_node::registry::{KubeRegistry, folder_of_key, resource_name};
+use rpc_state::registry::{KubeRegistry, folder_of_key, resource_name};
 
 /// The segments that make the folder of a key that is no object's.
 const FOLDER_DEPTH: usize = 2;

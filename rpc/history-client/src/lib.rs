@@ -35,7 +35,7 @@ pub use client::{PastClient, PastError, one_key};
 pub use deletions::{DeletedGroup, Deletions};
 pub use naming::TypedName;
 pub use recent_changes::{RecentChange, recent_changes};
-pub use rpc_node::registry::KubeRegistry;
+pub use rpc_state::registry::KubeRegistry;
 pub use rpc_wire::pb::sternpost::v1 as pb;
 pub use scope::Dependents;
 pub use scope::{UndoKind, UndoScope};

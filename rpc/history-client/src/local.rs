@@ -3,13 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use rpc_auth::{Passwords, TokenSettings};
+use rpc_members::{Node, SingleNode};
 use rpc_net::memory::Memory;
 use rpc_net::meters::CallTiming;
-use rpc_node::auth::{Passwords, TokenSettings};
-use rpc_node::members::{Node, SingleNode};
-use rpc_node::state::ServerState;
 use rpc_services::config::ServiceConfig;
 use rpc_services::{Context, HistoryService};
+use rpc_state::state::ServerState;
 use rpc_wire::{API_VERSION, STORAGE_VERSION, raw_reply};
 use storage::{Keyspace, Options};
 use tonic::body::Body;

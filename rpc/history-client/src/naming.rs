@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use objects::{ReadableValue, escaped_line};
-use rpc_node::registry::{DEFINITIONS, KubeRegistry, ObjectKey};
+use rpc_state::registry::{DEFINITIONS, KubeRegistry, ObjectKey};
 
 use super::selection::containing;
 use super::{KeySelection, PastClient, PastError};

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, HashMap, HashSet};
 
 use bytes::Bytes;
-use rpc_node::registry::{KubeRegistry, NAMESPACES};
+use rpc_state::registry::{KubeRegistry, NAMESPACES};
 
 use super::deletion_start::{LEAD_MS, SPAN_MS};
 use super::left_out::LeftOutReason;

@@ -4,7 +4,7 @@ use std::collections::HashSet;
 
 use bytes::Bytes;
 use objects::{FieldChange, ObjectEdit, ReadableValue, ValueChanges, edited, escaped_line};
-use rpc_node::registry::{DEFINITIONS, KubeRegistry, NAMESPACES};
+use rpc_state::registry::{DEFINITIONS, KubeRegistry, NAMESPACES};
 use rpc_wire::pb::mvccpb::KeyValue;
 
 use super::families::{self, StepGroup};

@@ -6,7 +6,7 @@ use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 
 use bytes::Bytes;
 use objects::{ReadableValue, escaped_line, has_kubernetes_magic};
-use rpc_node::registry::{DEFINITIONS, NAMESPACES};
+use rpc_state::registry::{DEFINITIONS, NAMESPACES};
 use rpc_wire::pb::mvccpb::KeyValue;
 use serde_json::Value;
 

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use objects::escaped_line;
-use rpc_node::registry::{DEFINITIONS, KubeRegistry, NAMESPACES, ObjectKey};
+use rpc_state::registry::{DEFINITIONS, KubeRegistry, NAMESPACES, ObjectKey};
 use storage::{Key, KeyRange, RangeEnd};
 
 use super::key_place::Ephemeral;

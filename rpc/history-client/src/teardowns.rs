@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::ops::RangeInclusive;
 
 use bytes::Bytes;
-use rpc_node::registry::{DEFINITIONS, NAMESPACES};
+use rpc_state::registry::{DEFINITIONS, NAMESPACES};
 use rpc_wire::pb::mvccpb::KeyValue;
 use rpc_wire::status;
 

@@ -6,7 +6,7 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
 use prost::Message;
-use rpc_node::auth::caller;
+use rpc_auth::caller;
 use rpc_wire::convert::Envelope;
 use rpc_wire::pb::etcdserverpb::auth_server::Auth;
 use rpc_wire::pb::{authpb, etcdserverpb as pb};

@@ -4,8 +4,8 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
 use cluster::{MemberChange, MemberRow, MemberTable, Publication};
+use rpc_members::Node;
 use rpc_net::edge::ReachedAddress;
-use rpc_node::members::Node;
 use rpc_wire::pb::etcdserverpb as pb;
 use rpc_wire::pb::etcdserverpb::cluster_server::Cluster;
 use rpc_wire::status;

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use rpc_node::auth::{Passwords, Tokens};
-use rpc_node::members::Node;
-use rpc_node::state::ServerState;
+use rpc_auth::{Passwords, Tokens};
+use rpc_members::Node;
+use rpc_state::state::ServerState;
 use tokio::sync::watch;
 
 /// Settings of the services; the flags and the edge fill them in.

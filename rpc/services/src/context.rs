@@ -6,9 +6,9 @@ use std::sync::Arc;
 use futures_util::stream::{self, BoxStream};
 use futures_util::{Stream, StreamExt};
 use prost::Message;
+use rpc_members::MemberGate;
 use rpc_net::memory::replies;
-use rpc_node::members::MemberGate;
-use rpc_node::metrics::Timed;
+use rpc_state::metrics::Timed;
 use rpc_wire::convert::Envelope;
 use rpc_wire::pb::etcdserverpb::ResponseHeader;
 use rpc_wire::status;
@@ -66,7 +66,7 @@ impl Context {
     /// The outcome of a write that users and roles may refuse.
     pub(super) async fn judged<T>(&self, write: Pending<Judged<T>>) -> Result<T, Status> {
         let outcome = self.in_time(write).await;
-        if matches!((&self.config.node, &outcome), (rpc_node::members::Node::Member(_), Err(Error::OutcomeUnknown))) {
+        if matches!((&self.config.node, &outcome), (rpc_members::Node::Member(_), Err(Error::OutcomeUnknown))) {
             self.config.state.metrics.peers.write_timed_out();
         }
         outcome.map_err(|error| status::of(&error))?.map_err(status::refused)

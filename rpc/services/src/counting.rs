@@ -1,8 +1,8 @@
 //! Counts the requests for keys as they arrive, so that refused and failing ones show in `top` too.
 
+use rpc_auth::caller;
 use rpc_net::edge::{ClientAddress, ClientName};
-use rpc_node::auth::caller;
-use rpc_node::traffic::{KeySpan, SampledRequest, TrafficClient};
+use rpc_state::traffic::{KeySpan, SampledRequest, TrafficClient};
 use rpc_wire::pb::etcdserverpb as pb;
 use rpc_wire::pb::etcdserverpb::request_op::Request as Operation;
 use tonic::Request;

@@ -4,9 +4,9 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use futures_util::Stream;
+use rpc_auth::caller;
 use rpc_net::memory::replies::{self, SMALL_REPLY_BYTES};
-use rpc_node::auth::caller;
-use rpc_node::metrics::Timed;
+use rpc_state::metrics::Timed;
 use rpc_wire::convert::{self, Envelope};
 use rpc_wire::pb::etcdserverpb as pb;
 use rpc_wire::pb::etcdserverpb::kv_server::Kv;

@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt, stream};
+use rpc_auth::{Credentials, caller};
 use rpc_net::memory::replies;
-use rpc_node::auth::{Credentials, caller};
-use rpc_node::metrics::Timed;
+use rpc_state::metrics::Timed;
 use rpc_wire::convert::{self, Envelope};
 use rpc_wire::pb::etcdserverpb as pb;
 use rpc_wire::pb::etcdserverpb::lease_server::Lease;

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use futures_util::stream::{self, BoxStream, StreamExt, TryStreamExt};
 use prost::Message;
-use rpc_node::auth::caller;
-use rpc_node::traffic::KeySpan;
+use rpc_auth::caller;
+use rpc_state::traffic::KeySpan;
 use rpc_wire::convert::{self, Envelope};
 use rpc_wire::pb::mvccpb::KeyValue;
 use rpc_wire::pb::v3electionpb::{self as pb, election_server::Election};

@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
 
 use futures_util::Stream;
-use rpc_node::auth::caller;
-use rpc_node::metrics::{Timed, data_limit};
+use rpc_auth::caller;
+use rpc_state::metrics::{Timed, data_limit};
 use rpc_upkeep::rewrite;
 use rpc_wire::convert::{self, Envelope};
 use rpc_wire::pb::etcdserverpb as pb;

@@ -334,10 +334,10 @@ mod tests {
     use super::super::reading::Reading;
     use super::*;
     use futures_util::FutureExt;
+    use rpc_auth::{Passwords, TokenSettings};
+    use rpc_members::{Node, SingleNode};
     use rpc_net::memory::{Memory, MemoryBudget};
-    use rpc_node::auth::{Passwords, TokenSettings};
-    use rpc_node::members::{Node, SingleNode};
-    use rpc_node::state::ServerState;
+    use rpc_state::state::ServerState;
     use storage::fs::RealFs;
     use storage::{Environment, KeyRange, Options, Put, PutLease, PutValue, RangeRequest, SystemClock, SystemEntropy};
 

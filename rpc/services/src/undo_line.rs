@@ -1,6 +1,6 @@
 //! The log line for each transaction of an undo.
 
-use rpc_node::auth::caller;
+use rpc_auth::caller;
 use rpc_wire::UNDO_HEADER;
 use rpc_wire::pb::etcdserverpb::{TxnRequest, TxnResponse};
 use storage::access::Caller;

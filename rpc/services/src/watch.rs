@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 use futures_util::stream::BoxStream;
-use rpc_node::auth::Credentials;
+use rpc_auth::Credentials;
 use rpc_wire::convert::Answer;
 use rpc_wire::message_stream;
 use rpc_wire::pb::etcdserverpb as pb;

@@ -5,7 +5,7 @@ use std::future::poll_fn;
 use std::sync::Arc;
 
 use rpc_net::memory::MemoryAccount;
-use rpc_node::traffic::{CountedWatch, KeySpan, OpenWatches, TrafficClient};
+use rpc_state::traffic::{CountedWatch, KeySpan, OpenWatches, TrafficClient};
 use rpc_wire::convert::Answer;
 use rpc_wire::pb::etcdserverpb as pb;
 use rpc_wire::status;

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::ArgMatches;
+use rpc_auth::{JwtKeys, Passwords, TokenSettings};
 use rpc_net::edge::WebSettings;
-use rpc_node::auth::{JwtKeys, Passwords, TokenSettings};
-use rpc_node::units::duration;
+use rpc_state::units::duration;
 
 use super::settings::{count, text};
 

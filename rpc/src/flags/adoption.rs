@@ -4,7 +4,7 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use clap::ArgMatches;
-use rpc_node::members::{AdoptionFlags, DATABASE_FILE};
+use rpc_migrate::{AdoptionFlags, DATABASE_FILE};
 use storage::data_dir::{self, Entry};
 use storage::fs::RealFs;
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use archive::{Bucket, BucketSettings, Identities, Recipients};
 use clap::ArgMatches;
 use clap::parser::ValueSource;
-use rpc_node::backup::{BackupSettings, bucket_settings};
+use rpc_state::backup::{BackupSettings, bucket_settings};
 
 use super::settings::{count, duration};
 use super::table::EFFECTIVE;

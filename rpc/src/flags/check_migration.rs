@@ -1,7 +1,7 @@
 //! `sternpost check-migration`: reads etcd's flags as the server would, and prints what stands in a migration's way.
 
 use rpc_cli::{Stop, check_migration};
-use rpc_node::members::{MigrationCheck, Severity, Topic};
+use rpc_migrate::{MigrationCheck, Severity, Topic};
 
 use super::{Settings, environment};
 

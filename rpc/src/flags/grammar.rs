@@ -7,7 +7,7 @@ use clap::builder::{PossibleValuesParser, ValueParser};
 use clap::error::{ContextKind, ContextValue};
 use clap::{Arg, ArgAction, ArgMatches, Command};
 use rpc_cli::Stop;
-use rpc_node::units::{duration, number, size};
+use rpc_state::units::{duration, number, size};
 
 use super::help;
 use super::ignored::{DISCOVERY, INERT, INERT_SWITCHES, REFUSED};

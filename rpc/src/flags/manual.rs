@@ -4,7 +4,7 @@ use std::io;
 
 use clap_complete::Shell;
 use rpc_cli::{self, Stop};
-use rpc_node::metrics::build::VERSION;
+use rpc_state::metrics::build::VERSION;
 
 /// The command's line in the server's help.
 pub(super) const SUMMARY: &str = "`sternpost manual DIR` writes man pages and completions for bash, zsh and fish.";

@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use clap::ArgMatches;
 use clap::parser::ValueSource;
+use rpc_members::{MemberSettings, NodeFlags, PeerTrust};
 use rpc_net::edge::{ClientCertificates, Endpoint, Limits, Serves, TlsSettings};
-use rpc_node::members::{MemberSettings, NodeFlags, PeerTrust};
-use rpc_node::units::duration;
 use rpc_services::is_peer_url;
+use rpc_state::units::duration;
 
 use super::settings::{count, text};
 use super::tls::{self, is_given, list, path};

@@ -30,7 +30,7 @@ mod url;
 use std::path::Path;
 
 use rpc_cli::Stop;
-use rpc_node::metrics::build;
+use rpc_state::metrics::build;
 use rpc_wire::API_VERSION;
 
 use grammar::Given;

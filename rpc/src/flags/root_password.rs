@@ -1,7 +1,7 @@
 //! The variables for the password of `root`. They have no flag, because every user of a machine can read a command line.
 
 use archive::TypedFile;
-use rpc_node::auth::RootPassword;
+use rpc_auth::RootPassword;
 
 const PASSWORD: &str = "ETCD_ROOT_PASSWORD";
 const FILE: &str = "ETCD_ROOT_PASSWORD_FILE";

@@ -5,11 +5,12 @@ use std::time::Duration;
 
 use clap::ArgMatches;
 use compaction::Policy;
+use rpc_auth::{Passwords, RootPassword, TokenSettings};
+use rpc_members::NodeFlags;
+use rpc_migrate::AdoptionFlags;
 use rpc_net::edge::{Endpoint, Limits, Serves, TlsSettings, WebSettings};
 use rpc_net::meters::CallTiming;
-use rpc_node::auth::{Passwords, RootPassword, TokenSettings};
-use rpc_node::backup::BackupSettings;
-use rpc_node::members::{AdoptionFlags, NodeFlags};
+use rpc_state::backup::BackupSettings;
 use rpc_web_ui::UiSettings;
 
 use super::log::{self, LogSettings};
@@ -288,7 +289,7 @@ fn retention(matches: &ArgMatches) -> Result<Policy, String> {
     }
     let period = match number {
         Some(hours) => Duration::from_secs(3600 * u64::from(hours)),
-        None => rpc_node::units::duration::parse(keep).map_err(|_| refused())?,
+        None => rpc_state::units::duration::parse(keep).map_err(|_| refused())?,
     };
     Ok(if period.is_zero() { Policy::KeepAll } else { Policy::Age(period) })
 }

@@ -5,9 +5,9 @@ use std::path::Path;
 use std::sync::Once;
 
 use compaction::Policy;
+use rpc_members::RestartOrder;
 use rpc_net::edge::{Address, Endpoint, Serves};
-use rpc_node::members::RestartOrder;
-use rpc_node::metrics::build;
+use rpc_state::metrics::build;
 use rpc_wire::API_VERSION;
 use storage::{Environment, Keyspace, OlderFormat};
 use tracing::{info, warn};

@@ -5,11 +5,11 @@ use std::sync::{Arc, Once};
 use std::time::Duration;
 
 use cluster::guards::defect::Defect;
+use rpc_members::{Growth, Inheritance, Node, RestartOrder, StartError, StartProgress};
 use rpc_net::edge::{self, Listener, TlsSettings};
 use rpc_net::memory::Memory;
-use rpc_node::members::{Growth, Inheritance, Node, RestartOrder, StartError, StartProgress};
-use rpc_node::metrics::Role;
-use rpc_node::state::ServerState;
+use rpc_state::metrics::Role;
+use rpc_state::state::ServerState;
 use rpc_wire::notice;
 use storage::{Environment, MemberDirectory};
 use tracing::{error, warn};

@@ -10,7 +10,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use parking_lot::{Condvar, Mutex};
-use rpc_node::metrics::LOG_LINES_LOST;
+use rpc_state::metrics::LOG_LINES_LOST;
 use tracing::warn;
 
 /// The queue's limit in bytes; beyond it the older half is dropped.

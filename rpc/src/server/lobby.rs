@@ -15,14 +15,14 @@ use axum::body::Body;
 use axum::response::Response;
 use futures_util::future::BoxFuture;
 use http::Request;
+use rpc_members::{StartProgress, StartStage};
 use rpc_net::edge::{
     self, Admission, ConnectionBudgets, Doors, Grpc, Http2Ban, Listener, LoginCheck, Logins, PlacedListener, Serves,
     ServingEnds,
 };
-use rpc_node::members::{StartProgress, StartStage};
-use rpc_node::metrics::Checks;
-use rpc_node::state::ServerState;
 use rpc_services::http_endpoints::{self, ServerView};
+use rpc_state::metrics::Checks;
+use rpc_state::state::ServerState;
 use rpc_wire::{METHODS, status};
 use storage::AlarmKind;
 use tokio::sync::watch;

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use axum::body::Body;
 use http::Request;
+use rpc_auth::{Credentials, Tokens};
 use rpc_net::edge::{LoginCheck, Logins};
-use rpc_node::auth::{Credentials, Tokens};
 use storage::Keyspace;
 
 /// The users of a keyspace, and their tokens.

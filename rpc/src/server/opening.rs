@@ -5,11 +5,9 @@ use std::sync::{Arc, Once};
 use std::time::Duration;
 
 use cluster::{MemberRow, Publication};
-use rpc_node::members::{
-    BackupSource, Inheritance, KeysHash, Node, Opening, Start, StartError, StartProgress, StartStage,
-};
-use rpc_node::state::ServerState;
+use rpc_members::{BackupSource, Inheritance, KeysHash, Node, Opening, Start, StartError, StartProgress, StartStage};
 use rpc_services::hash_kv;
+use rpc_state::state::ServerState;
 use storage::{Environment, Keyspace, ToTheEnd};
 use tracing::info;
 

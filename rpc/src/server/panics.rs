@@ -7,7 +7,7 @@ use std::sync::OnceLock;
 use std::time::Instant;
 
 use cluster::guards::defect::Defect;
-use rpc_node::members::RestartOrder;
+use rpc_members::RestartOrder;
 use storage::{Environment, MemberDirectory};
 
 use super::{logging, restart};

@@ -7,8 +7,8 @@ use std::process::Command;
 use std::time::Duration;
 
 use cluster::guards::defect::Defect;
+use rpc_members::RestartOrder;
 use rpc_net::system;
-use rpc_node::members::RestartOrder;
 
 /// After so much service, the restarts before it do not lengthen the next pause.
 const RECOVERED_AFTER: Duration = Duration::from_secs(60);

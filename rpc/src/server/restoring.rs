@@ -5,8 +5,8 @@ use std::path::Path;
 use archive::{Progress, RestoreRequest};
 use rpc_cli::backup::bump::Bump;
 use rpc_cli::backup::restore::DirectoryRestore;
-use rpc_node::backup::BackupSettings;
-use rpc_node::members::{BackupSource, Opening, StartError, StartStage};
+use rpc_members::{BackupSource, Opening, StartError, StartStage};
+use rpc_state::backup::BackupSettings;
 use tracing::{info, warn};
 
 /// The backup of `--backup-to`.

@@ -3,8 +3,8 @@
 //! This takes four changes. Each follows from the stored users and roles alone, so a start continues what a killed
 //! start began, and several members may work at the same time.
 
-use rpc_node::auth::{Passwords, RootPassword};
-use rpc_node::members::Node;
+use rpc_auth::{Passwords, RootPassword};
+use rpc_members::Node;
 use storage::access::{Access, AccessChange, Caller, ROOT};
 use storage::{Error, Revision};
 use tracing::{info, warn};

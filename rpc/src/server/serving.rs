@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use cluster::Departure;
 use compaction::Progress;
+use rpc_members::{Node, RestartOrder};
 use rpc_net::edge::{self, Doors, Grpc, ServingEnds, Tls};
 use rpc_net::threads::on_own_thread;
-use rpc_node::members::{Node, RestartOrder};
-use rpc_node::state::ServerState;
 use rpc_services::HealthHandle;
 use rpc_services::http_endpoints;
+use rpc_state::state::ServerState;
 use rpc_upkeep::backup::RunningBackup;
 use rpc_upkeep::{compactor, full_store, read_ahead, report, scrub};
 use tokio::sync::{Semaphore, watch};

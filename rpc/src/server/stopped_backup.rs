@@ -1,7 +1,7 @@
 //! Notices a store that had a continuous backup, and starts without one.
 
-use rpc_node::backup::note::{self, LineNote};
-use rpc_node::state::ServerState;
+use rpc_state::backup::note::{self, LineNote};
+use rpc_state::state::ServerState;
 use tracing::warn;
 
 use crate::flags::Settings;

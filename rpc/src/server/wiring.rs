@@ -6,16 +6,16 @@ use axum::Router;
 use bytes::Bytes;
 use compaction::{Policy, Progress};
 use futures_util::future::BoxFuture;
+use rpc_members::Node;
 use rpc_net::edge::{Admission, Logins, Methods};
-use rpc_node::members::Node;
-use rpc_node::metrics::Checks;
-use rpc_node::state::ServerState;
 use rpc_services::config::ServiceConfig;
 use rpc_services::http_endpoints::ServerView;
 use rpc_services::{
     ActivityService, AuthService, BackupService, ClusterService, Context, HealthHandle, HistoryService, KvService,
     LeaseService, MaintenanceService, RecipeService, WatchService,
 };
+use rpc_state::metrics::Checks;
+use rpc_state::state::ServerState;
 use rpc_wire::pb::etcdserverpb::auth_server::AuthServer;
 use rpc_wire::pb::etcdserverpb::cluster_server::ClusterServer;
 use rpc_wire::pb::etcdserverpb::kv_server::KvServer;

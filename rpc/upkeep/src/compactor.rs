@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use compaction::{Progress, Proposal};
-use rpc_node::metrics::Metrics;
+use rpc_state::metrics::Metrics;
 use storage::upkeep::{UpkeepEvent, UpkeepSettings};
 use storage::{Error, Keyspace};
 use tokio::sync::{mpsc, watch};

@@ -4,7 +4,7 @@ use std::mem::discriminant;
 use std::sync::Arc;
 use std::time::Duration;
 
-use rpc_node::metrics::{FullCause, FullStore, Metrics};
+use rpc_state::metrics::{FullCause, FullStore, Metrics};
 use storage::upkeep::{EarlyCompaction, RefusedPuts};
 use storage::{Error, Key, KeyRange, Keyspace, Revision, SpaceUse};
 use tokio::sync::watch;

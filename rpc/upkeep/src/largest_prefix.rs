@@ -1,6 +1,6 @@
 //! Finds the deepest prefix that has most of the bytes, among keys in ascending order.
 
-use rpc_node::metrics::LargestPrefix;
+use rpc_state::metrics::LargestPrefix;
 
 /// A prefix ends with one of these.
 const SEPARATORS: &[u8] = b"/:";

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use rpc_node::metrics::Metrics;
+use rpc_state::metrics::Metrics;
 use storage::{Distribution, Keyspace, SlowWrites};
 use tokio::sync::watch;
 use tokio::time::timeout;

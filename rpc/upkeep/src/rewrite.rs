@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use rpc_node::metrics::Metrics;
+use rpc_state::metrics::Metrics;
 use storage::{Error, Keyspace, Shrunk};
 use tokio::time::Instant;
 use tracing::{info, warn};

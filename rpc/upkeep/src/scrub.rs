@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use compaction::Scrubbing;
-use rpc_node::metrics::Metrics;
+use rpc_state::metrics::Metrics;
 use rpc_wire::notice::AFTER_DAMAGE;
 use storage::{Error, Keyspace, ScrubStep};
 use tokio::sync::watch;

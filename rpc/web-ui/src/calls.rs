@@ -1,9 +1,9 @@
 //! The calls of the page, as JSON. A key travels as base64, beside its escaped text.
 
+use rpc_auth::Credentials;
 use rpc_history_client::when::When;
 use rpc_history_client::{KeySelection, PastClient, PastError, pb};
 use rpc_net::memory::MemoryAccount;
-use rpc_node::auth::Credentials;
 use rpc_wire::pb::etcdserverpb as etcd;
 use serde::Deserialize;
 use serde_json::{Value, json};

@@ -1,7 +1,7 @@
 //! Judges a cluster: the page is green only if this file finds no problem.
 
-use rpc_node::backup::BackupStatus;
-use rpc_node::members::{Attendee, MemberCondition, Presence};
+use rpc_members::{Attendee, MemberCondition, Presence};
+use rpc_state::backup::BackupStatus;
 use serde::Serialize;
 use storage::{Alarm, AlarmKind};
 
@@ -149,7 +149,7 @@ mod tests {
     use storage::MemberId;
 
     use super::*;
-    use rpc_node::backup::BackupExtent;
+    use rpc_state::backup::BackupExtent;
 
     fn sound() -> MemberCondition {
         MemberCondition { revision: 50_000, has_leader: true, ..MemberCondition::default() }

@@ -3,8 +3,8 @@
 use objects::escaped_line;
 use rpc_history_client::when::When;
 use rpc_history_client::{PastClient, PastError, pb};
-use rpc_node::backup::BackupStatus;
-use rpc_node::members::{Attendee, Presence};
+use rpc_members::{Attendee, Presence};
+use rpc_state::backup::BackupStatus;
 use rpc_wire::pb::etcdserverpb as etcd;
 use serde_json::{Value, json};
 

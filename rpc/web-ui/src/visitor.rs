@@ -5,9 +5,9 @@
 use base64::prelude::{BASE64_STANDARD, Engine};
 use bytes::Bytes;
 use objects::escaped_line;
+use rpc_auth::Credentials;
 use rpc_history_client::{KeySelection, KubeRegistry, pb};
-use rpc_node::auth::Credentials;
-use rpc_node::members::Node;
+use rpc_members::Node;
 use rpc_wire::status;
 use serde::Deserialize;
 use serde_json::{Value, json};

@@ -7,7 +7,7 @@ use storage::Environment;
 
 use archive::{Catalog, LineCheck, LineId, LineObjects, Moment, Reader};
 use clap::{Arg, ArgMatches, Command};
-use rpc_node::units::duration;
+use rpc_state::units::duration;
 
 use super::source::{BackupSource, ProgressLines, explain, line_argument};
 use super::{age, moment, now_ms, of_bucket, size, when_argument};

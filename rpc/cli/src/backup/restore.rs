@@ -9,7 +9,7 @@ use archive::{
 };
 use clap::{Arg, ArgMatches, Command, value_parser};
 use rpc_history_client::when::{self, When};
-use rpc_node::backup::note::{self, LineNote};
+use rpc_state::backup::note::{self, LineNote};
 use storage::Environment;
 use storage::data_dir::{Contents, blocks_restore, inspect};
 use storage::fs::RealFs;

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use archive::{ArchiveError, Bucket, BucketSettings, Catalog, Identities, LineId, Progress};
 use clap::{Arg, ArgAction, ArgMatches, value_parser};
-use rpc_node::backup::bucket_settings;
+use rpc_state::backup::bucket_settings;
 
 use super::size;
 use crate::progress::ProgressLine;

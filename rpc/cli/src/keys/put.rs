@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use clap::{Arg, ArgMatches, Command};
 use objects::escaped_line;
-use rpc_node::units::duration;
+use rpc_state::units::duration;
 use rpc_wire::pb::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use rpc_wire::pb::etcdserverpb::{
     Compare, LeaseGrantRequest, LeaseGrantResponse, LeaseRevokeRequest, LeaseRevokeResponse, PutRequest, PutResponse,

@@ -42,7 +42,7 @@ pub(super) fn arguments() -> Command {
         .long("quiet-time")
         .value_name("DURATION")
         .default_value("15s")
-        .value_parser(rpc_node::units::duration::parse)
+        .value_parser(rpc_state::units::duration::parse)
         .help("Refuse a source that changes within this time, or during the import");
     Command::new("kine")
         .about("Import the datastore of k3s or kine: SQLite, PostgreSQL or MySQL")

@@ -12,8 +12,8 @@ use std::time::{Duration, Instant};
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
 use objects::escaped_json;
 use rpc_history_client::{KubeRegistry, pb, top_json};
-use rpc_node::traffic::WINDOW_SECONDS;
-use rpc_node::units::duration;
+use rpc_state::traffic::WINDOW_SECONDS;
+use rpc_state::units::duration;
 use tokio::time::sleep;
 
 use super::history::print;

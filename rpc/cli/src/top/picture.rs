@@ -3,8 +3,8 @@
 use objects::escaped_line;
 use rpc_history_client::pb::top_member::State;
 use rpc_history_client::pb::{self, TopOrder};
-use rpc_node::traffic::WINDOW_SECONDS;
-use rpc_node::units::size::text as bytes;
+use rpc_state::traffic::WINDOW_SECONDS;
+use rpc_state::units::size::text as bytes;
 
 use super::view::{self, GROUPINGS, ORDERS, name_of};
 use crate::columns::{self, Align};

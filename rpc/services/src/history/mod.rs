@@ -9,8 +9,8 @@ use std::sync::Arc;
 
 use futures_util::StreamExt;
 use futures_util::stream::{self, BoxStream};
+use rpc_auth::caller;
 use rpc_net::memory::replies;
-use rpc_node::auth::caller;
 use rpc_wire::pb::sternpost::v1 as pb;
 use rpc_wire::pb::sternpost::v1::history_server::History;
 use rpc_wire::pb::sternpost::v1::resolve_request::When;

@@ -16,7 +16,7 @@ use axum::response::Response;
 use axum::routing::any;
 use futures_util::future::BoxFuture;
 use http::{Method, Request, StatusCode};
-use rpc_node::metrics;
+use rpc_state::metrics;
 use rpc_wire::{API_VERSION, STORAGE_VERSION};
 use storage::AlarmKind;
 

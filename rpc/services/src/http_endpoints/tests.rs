@@ -6,7 +6,7 @@ use axum::body::Body;
 use http::{Request, StatusCode};
 use kit::while_threads_are_busy;
 use rpc_net::meters::CallTiming;
-use rpc_node::metrics::Metrics;
+use rpc_state::metrics::Metrics;
 use storage::AlarmKind;
 use tower::ServiceExt;
 

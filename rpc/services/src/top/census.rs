@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::time::Instant;
 
 use bytes::Bytes;
-use rpc_node::traffic::KeySpan;
+use rpc_state::traffic::KeySpan;
 use storage::{KeySize, Revision};
 
 use super::pb::{self, GroupSizes};

@@ -10,8 +10,8 @@ mod viewer;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use rpc_node::auth::caller;
-use rpc_node::members::{NoReport, TrafficReport};
+use rpc_auth::caller;
+use rpc_members::{NoReport, TrafficReport};
 use rpc_wire::pb::sternpost::v1 as pb;
 use rpc_wire::pb::sternpost::v1::activity_server::Activity;
 use rpc_wire::pb::sternpost::v1::top_member::State;

@@ -1,8 +1,8 @@
 //! The keys that a table is about, and the group that each of them belongs to.
 
 use bytes::Bytes;
-use rpc_node::registry::{KubeRegistry, folder_of_key, resource_name};
-use rpc_node::traffic::KeySpan;
+use rpc_state::registry::{KubeRegistry, folder_of_key, resource_name};
+use rpc_state::traffic::KeySpan;
 use storage::{Key, KeyRange};
 
 use super::pb;

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use objects::escaped_line;
-use rpc_node::traffic::{KeySpan, KeyTraffic, TrafficRates};
+use rpc_state::traffic::{KeySpan, KeyTraffic, TrafficRates};
 
 use super::census::Census;
 use super::pb::{self, GroupSizes, TopGrouping, TopOrder};

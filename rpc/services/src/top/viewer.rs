@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use rpc_node::traffic::{KeySpan, TrafficClient};
+use rpc_state::traffic::{KeySpan, TrafficClient};
 use rpc_wire::status;
 use storage::access::{Access, Caller};
 use storage::{Key, KeyRange, RangeEnd};

@@ -5,10 +5,10 @@ use std::mem::ManuallyDrop;
 use std::sync::{Arc, Once};
 use std::thread::{self, JoinHandle};
 
+use rpc_members::StartProgress;
 use rpc_net::edge::{self, Listener, TlsSettings};
 use rpc_net::memory::Memory;
-use rpc_node::members::StartProgress;
-use rpc_node::state::ServerState;
+use rpc_state::state::ServerState;
 use storage::fs::{FileSystem, SimFs};
 use storage::{Environment, Keyspace, MemberDirectory};
 use tokio::runtime::{Builder, Runtime};

@@ -10,7 +10,7 @@ use std::time::Duration;
 use archive::{
     Admission, ArchiveError, Catalog, Claim, LineKey, LineObjects, LineParent, LinePart, Resumption, StoreOrigin,
 };
-use rpc_node::backup::note::LineNote;
+use rpc_state::backup::note::LineNote;
 use storage::{Revision, SystemEntropy};
 use tracing::{info, warn};
 

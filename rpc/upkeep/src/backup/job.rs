@@ -6,7 +6,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use archive::ArchiveError;
-use rpc_node::backup::{BackupDesk, BackupTask};
+use rpc_state::backup::{BackupDesk, BackupTask};
 
 use crate::backup::work::TICK;
 

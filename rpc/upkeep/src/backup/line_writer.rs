@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use archive::{FullUpload, LineKey, ObjectKind, PieceCutter, Point, Recipients, StoredObject};
 use rpc_net::memory::MemoryAccount;
-use rpc_node::backup::{BackupExtent, BackupTask};
+use rpc_state::backup::{BackupExtent, BackupTask};
 use storage::Revision;
 use tracing::{error, info};
 

@@ -21,10 +21,10 @@ use std::time::{Duration, Instant};
 
 use archive::{ArchiveError, Catalog, LineId, LineObjects, LinePart};
 use parking_lot::Mutex;
-use rpc_node::backup::BackupSettings;
-use rpc_node::backup::note::{self, LineNote};
-use rpc_node::members::Node;
-use rpc_node::state::ServerState;
+use rpc_members::Node;
+use rpc_state::backup::BackupSettings;
+use rpc_state::backup::note::{self, LineNote};
+use rpc_state::state::ServerState;
 use storage::{Keyspace, Revision};
 use tokio::runtime::Handle;
 use tokio::task::AbortHandle;

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use archive::{LineId, Piece, PieceCutter, Point, Round, StoredObject};
 use rpc_net::memory::MemoryAccount;
-use rpc_node::backup::BackupTask;
+use rpc_state::backup::BackupTask;
 use storage::{LeaseId, Position, Revision};
 
 use super::job::Job;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use archive::{ArchiveError, LineId, PieceCutter, Resumption};
-use rpc_node::backup::BackupTask;
+use rpc_state::backup::BackupTask;
 use storage::Error;
 use tracing::{info, warn};
 

@@ -2,10 +2,10 @@
 
 use archive::{LineId, LineKey};
 use parking_lot::Mutex;
+use rpc_members::Node;
 use rpc_net::memory::MemoryBudget;
-use rpc_node::backup::note::LineNote;
-use rpc_node::backup::{BackupDesk, BackupSettings};
-use rpc_node::members::Node;
+use rpc_state::backup::note::LineNote;
+use rpc_state::backup::{BackupDesk, BackupSettings};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;

@@ -1,0 +1,80 @@
+//! What a member remembers of a migration that it made together with others.
+//!
+//! The first line has term and index of etcd's last entry. The second has etcd's members in JSON; 0.3.0 wrote none.
+
+use std::path::Path;
+
+use cluster::{MemberTable, Publication};
+use storage::MemberId;
+
+use crate::etcd_member_row::EtcdMemberRow;
+use crate::notes::DirectoryNote;
+use crate::protocol::{AdoptionState, EntryId, PeerAnswer};
+use crate::running::node::Node;
+
+pub struct AdoptionNote {
+    pub last: EntryId,
+    pub members: Vec<EtcdMemberRow>,
+}
+
+impl AdoptionNote {
+    /// `None` unless the directory was adopted together with others.
+    async fn read(dir: &Path) -> Option<AdoptionNote> {
+        let dir = dir.to_owned();
+        let text = tokio::task::spawn_blocking(move || DirectoryNote::Adopted.read(&dir)).await.ok()?;
+        AdoptionNote::parse(&text.ok()??)
+    }
+
+    pub fn text(&self) -> String {
+        format!("{} {}\n{}\n", self.last.term, self.last.index, serde_json::json!(self.members))
+    }
+
+    fn parse(text: &str) -> Option<AdoptionNote> {
+        let mut lines = text.lines();
+        let (term, index) = lines.next()?.split_once(' ')?;
+        let members = lines.next().and_then(|json| serde_json::from_str(json).ok()).unwrap_or_default();
+        Some(AdoptionNote { last: EntryId { term: term.parse().ok()?, index: index.parse().ok()? }, members })
+    }
+}
+
+/// What a running member answers to one that is about to adopt.
+pub(crate) async fn answer_of_member(dir: &Path) -> PeerAnswer {
+    let note = AdoptionNote::read(dir).await;
+    note.map_or(PeerAnswer::NotNow, |note| PeerAnswer::Adoption(AdoptionState::TakenOver(note.last)))
+}
+
+impl Node {
+    /// The members for `MemberList`. One that has not started since a migration has etcd's name and client URLs.
+    ///
+    /// The shared table cannot have those: a publication there also binds the member to one directory.
+    pub async fn listed_table(&self) -> MemberTable {
+        let mut table = self.table();
+        if let Node::Member(member) = self
+            && table.members.values().any(|row| row.published.is_none())
+            && let Some(note) = AdoptionNote::read(&member.dir).await
+        {
+            for EtcdMemberRow { id, name, client_urls, .. } in note.members {
+                if let Some(row) = table.members.get_mut(&MemberId(id)) {
+                    row.published.get_or_insert(Publication { name, client_urls, ..Publication::default() });
+                }
+            }
+        }
+        table
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_notes_of_all_releases_are_read() {
+        let members = r#"[{"id":7,"name":"a","clientURLs":["http://a:2379"]}]"#;
+        for (text, urls) in [("3 20\n".to_owned(), ""), (format!("3 20\n{members}\n"), "http://a:2379")] {
+            let note = AdoptionNote::parse(&text).and_then(|note| AdoptionNote::parse(&note.text())).expect("a note");
+
+            assert_eq!(note.last, EntryId { term: 3, index: 20 });
+            assert_eq!(note.members.into_iter().flat_map(|row| row.client_urls).collect::<String>(), urls);
+        }
+    }
+}

@@ -1,0 +1,103 @@
+//! Small text files in the data directory, in which one start leaves a fact for later ones.
+
+use std::collections::BTreeSet;
+use std::fs::{self, File};
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
+
+use storage::data_dir::{Entry, write_atomic};
+use storage::fs::RealFs;
+use storage::{Error, MemberId};
+
+/// A file that exists while its fact holds. Every method may fail with `Io` or `NoSpace`.
+#[derive(Clone, Copy, Debug)]
+pub enum DirectoryNote {
+    /// The ids that were removed from the cluster that this single node was, in hex, one per line.
+    RemovedMembers,
+    /// The name and the peer URLs of a single node; `StoredRow` has the format.
+    OwnMember,
+    /// Every start since the last use of `--force-new-cluster` has had that flag.
+    Forced,
+    /// The member has lost entries that it confirmed.
+    LostLog,
+    /// A file of 0.4.0, which a start removes: that release would trust it after a downgrade.
+    Terms,
+    /// The ids of the members whose verdicts no longer count, as in `RemovedMembers`.
+    Overruled,
+    /// A cluster expects one of its members at this node's peer URLs. The text says so to the operator.
+    Displaced,
+    /// The term and the index of the last entry of etcd's log that the members have adopted.
+    Adopted,
+    /// The adopted etcd had `--wal-dir`, with this path. Its old log may still be there.
+    EtcdWalDir,
+}
+
+impl DirectoryNote {
+    pub(super) fn path(self, dir: &Path) -> PathBuf {
+        let entry = match self {
+            DirectoryNote::RemovedMembers => Entry::RemovedMembers,
+            DirectoryNote::OwnMember => Entry::OwnMember,
+            DirectoryNote::Forced => Entry::Forced,
+            DirectoryNote::LostLog => Entry::LostLog,
+            DirectoryNote::Terms => Entry::Terms,
+            DirectoryNote::Overruled => Entry::Overruled,
+            DirectoryNote::Displaced => Entry::Displaced,
+            DirectoryNote::Adopted => Entry::Adopted,
+            DirectoryNote::EtcdWalDir => Entry::EtcdWalDir,
+        };
+        entry.path(dir)
+    }
+
+    pub fn read(self, dir: &Path) -> Result<Option<String>, Error> {
+        match fs::read_to_string(self.path(dir)) {
+            Ok(text) => Ok(Some(text)),
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+            Err(error) => Err(self.failure("read", dir, &error)),
+        }
+    }
+
+    /// A crash leaves the old text or the new one.
+    pub fn write(self, dir: &Path, text: &str) -> Result<(), Error> {
+        write_atomic(&RealFs, &self.path(dir), text.as_bytes()).map_err(|error| self.failure("write", dir, &error))
+    }
+
+    pub(super) fn remove(self, dir: &Path) -> Result<(), Error> {
+        if !self.path(dir).try_exists().map_err(|error| self.failure("look at", dir, &error))? {
+            return Ok(());
+        }
+        let removed = fs::remove_file(self.path(dir)).and_then(|()| File::open(dir)?.sync_all());
+        removed.map_err(|error| self.failure("remove", dir, &error))
+    }
+
+    /// Writes ids in hex, one per line.
+    pub(super) fn write_ids(self, dir: &Path, ids: &BTreeSet<MemberId>) -> Result<(), Error> {
+        let lines: Vec<_> = ids.iter().map(|id| format!("{:x}\n", id.0)).collect();
+        self.write(dir, &lines.concat())
+    }
+
+    /// None without the file. Errors: also `Corrupt`.
+    pub(super) fn read_ids(self, dir: &Path) -> Result<BTreeSet<MemberId>, Error> {
+        let no_id =
+            |line| Error::corrupt(self.path(dir).display().to_string(), format!("{line:?} is no id of a member"));
+        let text = self.read(dir)?.unwrap_or_default();
+        text.lines().map(|line| u64::from_str_radix(line, 16).map(MemberId).map_err(|_| no_id(line))).collect()
+    }
+
+    fn failure(self, verb: &str, dir: &Path, error: &io::Error) -> Error {
+        Error::io(format!("{verb} {}", self.path(dir).display()), error)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_overruled_members_of_0_4_0_are_read() {
+        let dir = tempfile::tempdir().expect("a directory");
+        fs::write(dir.path().join("overruled"), "57466db315a9df42\n").expect("it is writable");
+
+        let ids = DirectoryNote::Overruled.read_ids(dir.path()).expect("the ids");
+        assert_eq!(ids, BTreeSet::from([MemberId(0x5746_6db3_15a9_df42)]));
+    }
+}

@@ -1,0 +1,64 @@
+//! The parts of a greeting that came after the first release. Earlier releases ignore these headers.
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use cluster::{PacketReader, packet};
+use http::HeaderMap;
+use http::request::Builder;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use super::{PeerGreeting, SMALL_BYTES};
+
+/// Only 0.3.0 reads this one.
+const UNSTARTED: &str = "sternpost-to-unstarted";
+/// Lists the features of the database file that the sender reads. Without it, the sender gets a state without them.
+const FEATURES: &str = "sternpost-features";
+const COMPRESSED_VALUES: &str = "compressed-values";
+/// These three are packets in base64.
+const INCARNATION: &str = "sternpost-incarnation";
+const CLAIM: &str = "sternpost-claim";
+const LOGIN: &str = "sternpost-login";
+
+/// A user and its password, with which `resize` proves its right to change the members.
+#[derive(Clone, Serialize, Deserialize)]
+pub struct Login {
+    pub user: String,
+    pub password: String,
+}
+
+pub(crate) fn write(mut request: Builder, greeting: &PeerGreeting, login: Option<&Login>) -> Builder {
+    request = request.header(FEATURES, COMPRESSED_VALUES);
+    if greeting.cluster != 0 && greeting.claim.as_ref().is_some_and(|claim| claim.expected.is_none()) {
+        request = request.header(UNSTARTED, "true");
+    }
+    if let Some(claim) = &greeting.claim {
+        request = request.header(CLAIM, STANDARD.encode(packet(claim)));
+    }
+    if let Some(incarnation) = &greeting.incarnation {
+        request = request.header(INCARNATION, STANDARD.encode(packet(incarnation)));
+    }
+    if let Some(login) = login {
+        request = request.header(LOGIN, STANDARD.encode(packet(login)));
+    }
+    request
+}
+
+/// Completes the greeting of the packet. `None` if a header is malformed.
+pub(super) fn read(headers: &HeaderMap, greeting: PeerGreeting) -> Option<(PeerGreeting, Option<Login>)> {
+    let greeting = PeerGreeting {
+        reads_compressed: headers.get_all(FEATURES).iter().any(|name| name == COMPRESSED_VALUES),
+        claim: optional_packet(headers, CLAIM)?,
+        incarnation: optional_packet(headers, INCARNATION)?,
+        ..greeting
+    };
+    Some((greeting, optional_packet(headers, LOGIN)?))
+}
+
+fn optional_packet<T: DeserializeOwned>(headers: &HeaderMap, name: &str) -> Option<Option<T>> {
+    let Some(value) = headers.get(name) else { return Some(None) };
+
+    let mut reader = PacketReader::default();
+    reader.push(&STANDARD.decode(value).ok()?);
+    reader.take(SMALL_BYTES).ok()?.map(Some)
+}

@@ -1,0 +1,239 @@
+//! The protocol between members: one HTTP/2 request per question, with packets in both bodies.
+//!
+//! A request has a greeting and a question. New questions and answers go last in their lists.
+
+mod adoption;
+pub(super) mod etcd_call;
+pub(super) mod headers;
+mod rejoin;
+mod reports;
+
+use std::time::Duration;
+
+use axum::body::{Body, BodyDataStream};
+use bytes::Bytes;
+use cluster::guards::health::MemberHealth;
+pub use cluster::guards::identity::{PeerGreeting, PeerRefusal};
+use cluster::guards::last_copy::TermEnds;
+use cluster::{ChangeRefusal, LogPoint, MemberChange, MemberTable, PacketReader, PeerMessage};
+use futures_util::StreamExt;
+use http::header::CONTENT_TYPE;
+use http::{Request, StatusCode};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use storage::access::Caller;
+use storage::{LeaseId, MemberId, Position};
+use tokio::time::timeout;
+
+pub use self::adoption::{AdoptionState, EntryId, EtcdStanding};
+pub use self::headers::Login;
+pub(super) use self::rejoin::{ChangedCluster, RejoinAnswer, RejoinQuestion, SeatChange, Vacancy};
+pub use self::reports::MemberCondition;
+pub(super) use self::reports::{BackupAnswer, BackupQuestion, StateAnswer, StateQuestion};
+use rpc_state::traffic::KeyTraffic;
+
+/// The path has the version of the protocol.
+pub(super) const PATH: &str = "/sternpost/member/1";
+/// A web page cannot send this type to another origin.
+pub(super) const MEDIA_TYPE: &str = "application/x-sternpost-packets";
+/// The limits of a packet: from a stranger, and from a member.
+pub(super) const SMALL_BYTES: usize = 64 << 10;
+pub(super) const LARGE_BYTES: usize = storage::log::frame::LARGE_FRAME_LEN_MAX;
+/// A request that brings no greeting is ended after this time.
+const GREETING_TIMEOUT: Duration = Duration::from_secs(30);
+
+#[derive(Clone, Serialize, Deserialize)]
+pub enum PeerQuestion {
+    /// Raft's messages follow. The answers are signs of life, for a sender with a claim, and a refusal.
+    Messages,
+    Members,
+    /// The whole state: a point, then pieces. A sender with a claim gets signs of life in each pause.
+    State,
+    Change(MemberId, MemberChange),
+    Renew(LeaseId),
+    TimeToLive(LeaseId),
+    /// The caller of a simple token that the receiver knows.
+    Token(String),
+    /// The hash of the keys at a revision.
+    Hash(i64),
+    /// Takes forgotten versions out of the files. A release without this question ends the request.
+    Erase,
+    /// Measures a round trip, and asks how the receiver fares.
+    Probe,
+    /// The receiver cannot call the sender, and is to send raft's messages in the answer, as `PeerAnswer::Messages`.
+    Collect(Lane),
+    /// The receiver's state at a position.
+    Compare(StateQuestion),
+    /// A renewal that the receiver judges itself.
+    RenewFor(Caller, LeaseId),
+    /// Simple tokens that the sender has issued or seen in use.
+    Tokens(Vec<(String, Caller)>),
+    /// The size of the state, before it is fetched.
+    StateBytes,
+    /// The last position that the receiver has applied.
+    Applied,
+    /// What the receiver has of etcd's history, while the members adopt etcd's directories.
+    Adoption,
+    /// A change of the members for somebody who is none.
+    Rejoin(RejoinQuestion),
+    /// About the backup in a bucket.
+    Backup(BackupQuestion),
+    /// The requests and watches that the receiver serves. A release without this question ends the request.
+    Traffic,
+    /// The receiver's row in the page for browsers.
+    Condition,
+    /// This member asks the leader whether it may step out for a snapshot transfer.
+    Leave(MemberId),
+    /// Where the terms of the receiver's log ended.
+    Terms,
+    /// Like `Traffic`, with the rate of conflicts beside each row.
+    TrafficAndConflicts,
+    /// Like `Probe`, with the receiver's health and incarnation.
+    Health,
+}
+
+/// One of the two connections that carry raft's messages to a member.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Lane {
+    /// Heartbeats, votes, confirmations and reads: small messages that must not wait.
+    Signals,
+    /// Entries and proposals, in their order.
+    Entries,
+}
+
+#[derive(Serialize, Deserialize)]
+pub enum PeerAnswer {
+    Refused(PeerRefusal),
+    /// Ask again, or ask another member.
+    NotNow,
+    Members {
+        cluster: u64,
+        leader: Option<MemberId>,
+        table: MemberTable,
+    },
+    Point(LogPoint),
+    Piece(Bytes),
+    Changed(Result<MemberTable, ChangeRefusal>),
+    /// `None` if there is no such lease.
+    Seconds(Option<i64>),
+    Caller(Option<Caller>),
+    Hash(KeysHash),
+    /// The files that were not erased, each with the reason.
+    Erased(Vec<String>),
+    Probed(ProbeReport),
+    Messages(Vec<PeerMessage>),
+    Compared(StateAnswer),
+    StateBytes(u64),
+    Applied(Position),
+    TokensKept,
+    Adoption(AdoptionState),
+    Rejoin(RejoinAnswer),
+    Backup(BackupAnswer),
+    Traffic(Vec<KeyTraffic>),
+    Condition(MemberCondition),
+    LeaveGranted,
+    /// The connection of a stream of messages, or of a state, still works.
+    Listening,
+    Terms(TermEnds),
+    TrafficAndConflicts(Vec<(f64, KeyTraffic)>),
+    Health(ProbeReport, MemberHealth, u64),
+}
+
+/// The answer to a probe.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ProbeReport {
+    /// The clock of the machine.
+    pub(super) wall_ms: u64,
+    pub(super) committed: u64,
+    /// Why this member cannot call the one that asks.
+    pub(super) cannot_call: Option<String>,
+    /// False if a quorum cannot call this member.
+    pub(super) is_callable: bool,
+}
+
+/// The answer of `HashKV`. Two hashes compare if their compacted revisions are equal.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KeysHash {
+    pub compacted: i64,
+    pub hash: u32,
+}
+
+/// A request of another member.
+pub struct PeerRequest {
+    pub greeting: PeerGreeting,
+    pub question: PeerQuestion,
+    pub(super) login: Option<Login>,
+    /// The packets behind the question.
+    pub(super) rest: PacketStream,
+}
+
+impl PeerRequest {
+    /// Reads greeting and question. The error is the status of the refusal.
+    pub(super) async fn read(request: Request<Body>) -> Result<PeerRequest, StatusCode> {
+        if request.headers().get(CONTENT_TYPE).is_none_or(|kind| kind != MEDIA_TYPE) {
+            return Err(StatusCode::UNSUPPORTED_MEDIA_TYPE);
+        }
+        let (head, body) = request.into_parts();
+        let mut rest = PacketStream::new(body);
+        let Ok(Ok((greeting, question))) = timeout(GREETING_TIMEOUT, rest.next(SMALL_BYTES)).await else {
+            return Err(StatusCode::BAD_REQUEST);
+        };
+        let (greeting, login) = headers::read(&head.headers, greeting).ok_or(StatusCode::BAD_REQUEST)?;
+        Ok(PeerRequest { greeting, question, login, rest })
+    }
+}
+
+/// The packets of a body.
+pub struct PacketStream {
+    body: BodyDataStream,
+    reader: PacketReader,
+    /// The bytes that arrived since this was last set to zero.
+    pub(super) received: u64,
+    /// The stream fails when no byte arrives for so long.
+    pub(super) silence_max: Option<Duration>,
+}
+
+impl PacketStream {
+    pub(super) fn new(body: Body) -> PacketStream {
+        PacketStream { body: body.into_data_stream(), reader: PacketReader::default(), received: 0, silence_max: None }
+    }
+
+    /// The next packet. Dropping the future loses nothing. The error is one line.
+    pub(super) async fn next<T: DeserializeOwned>(&mut self, bytes_max: usize) -> Result<T, String> {
+        loop {
+            if let Some(value) = self.reader.take(bytes_max).map_err(|error| error.to_string())? {
+                return Ok(value);
+            }
+
+            let chunk = match self.silence_max {
+                Some(limit) => timeout(limit, self.body.next()).await.map_err(|_| "no byte arrives on a connection")?,
+                None => self.body.next().await,
+            };
+            let bytes = chunk.ok_or("the other member ended the call")?.map_err(|error| first_cause(&error))?;
+            self.received += bytes.len() as u64;
+            self.reader.push(&bytes);
+        }
+    }
+}
+
+/// The outer errors of a body say only that it could not be read.
+fn first_cause(error: &dyn std::error::Error) -> String {
+    error.source().map_or_else(|| error.to_string(), first_cause)
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::stream;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_stream_that_falls_silent_within_a_packet_fails() {
+        let chunks = [cluster::packet(&7_u8), vec![1]].map(std::io::Result::Ok);
+        let mut packets = PacketStream::new(Body::from_stream(stream::iter(chunks).chain(stream::pending())));
+        packets.silence_max = Some(Duration::from_millis(1));
+
+        assert_eq!(packets.next(SMALL_BYTES).await, Ok(7_u8));
+        assert_eq!(packets.next::<u8>(SMALL_BYTES).await, Err("no byte arrives on a connection".to_owned()));
+    }
+}

@@ -1,0 +1,58 @@
+//! What servers without a seat, and `resize`, exchange with members. New questions and answers go last in their lists.
+
+use std::collections::BTreeMap;
+
+use cluster::MemberTable;
+use serde::{Deserialize, Serialize};
+use storage::MemberId;
+
+/// A request to the leader of one cluster. The sender is no member.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct RejoinQuestion {
+    /// An address may have passed to a member of another cluster.
+    pub(crate) cluster: u64,
+    pub(crate) change: SeatChange,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum SeatChange {
+    /// Swaps a member for a learner with its peer URLs.
+    Swap {
+        old: MemberId,
+        new: MemberId,
+    },
+    /// Adds a row for a voter that is yet to start at these peer URLs.
+    Reserve(Vec<String>),
+    Remove(MemberId),
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum RejoinAnswer {
+    /// The answer of a server without a seat to the question for the members.
+    Vacant(Vacancy),
+    Changed(ChangedCluster),
+    /// The reason, in one line.
+    Refused(String),
+    /// The same for a refusal that asking again does not change. Only for a sender with a claim.
+    Forbidden(String),
+}
+
+/// The cluster after a change.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ChangedCluster {
+    pub(crate) table: MemberTable,
+    /// The size of the state that a new member copies. Only a receiver of 0.3.0 reads it.
+    pub(crate) state_bytes: u64,
+}
+
+/// A server without a seat, as it describes itself.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Vacancy {
+    pub(crate) name: String,
+    pub(crate) token: String,
+    pub(crate) initial_cluster: BTreeMap<String, Vec<String>>,
+    /// The number from which its member id follows.
+    pub(crate) seed: u64,
+    /// Why it takes no part in founding a cluster.
+    pub(crate) objection: Option<String>,
+}

@@ -1,0 +1,50 @@
+//! What members report to each other: their condition, their state and their backup.
+
+use serde::{Deserialize, Serialize};
+use storage::{Fingerprint, Key, MemberId, Position, Revision};
+
+use rpc_state::backup::BackupReport;
+
+/// What a member says of itself.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct MemberCondition {
+    pub version: String,
+    pub commit: String,
+    pub revision: i64,
+    pub used_bytes: u64,
+    pub has_leader: bool,
+    /// Why it is out of service or refuses puts, with the next step.
+    pub trouble: Option<String>,
+}
+
+/// The part of the state that one round compares.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct StateQuestion {
+    /// The position of the last round.
+    pub(crate) since: Position,
+    pub(crate) position: Position,
+    pub(crate) first_key: Key,
+}
+
+/// One member's answer. A part is `None` if the member cannot tell it, for example after a restart or a compaction.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct StateAnswer {
+    pub(crate) fingerprint: Fingerprint,
+    pub(crate) changes: Option<u64>,
+    pub(crate) keys: Option<u32>,
+}
+
+/// A release without backups ends the request at such a question, and goes on.
+#[derive(Clone, Serialize, Deserialize)]
+pub enum BackupQuestion {
+    /// The sender and its report. The answer is the receiver's report.
+    Report(MemberId, BackupReport),
+    /// Upload at once, perhaps a full too.
+    Now { full: bool },
+}
+
+#[derive(Serialize, Deserialize)]
+pub enum BackupAnswer {
+    Report(BackupReport),
+    Uploaded(Result<Revision, String>),
+}

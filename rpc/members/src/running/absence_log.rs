@@ -1,0 +1,58 @@
+//! Sizes the log that a leader keeps for a member that is away, by the room on the volume.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use rpc_net::threads::on_own_thread;
+use storage::fs::FileSystem;
+use tokio::sync::Semaphore;
+
+use super::membership::Membership;
+
+/// A minute of writes at 40 MB/s, and the weight of their entries. An entry weighs 4 KiB or more, so the index of this
+/// log has at most 786,432 entries, which take 24 MiB of memory.
+const BYTES_MAX: u64 = 3 << 30;
+/// Stays free for the ordinary log and a flush. A smaller volume keeps only the ordinary log.
+const RESERVE_BYTES: u64 = 2 << 30;
+const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+
+static LOOKING: Semaphore = Semaphore::const_new(1);
+
+/// The log lowers `free` as it grows, so it ends at half of the room that it began with. The other half is left for new
+/// data, and the log shrinks as that comes.
+fn allowance(free: u64, data_bytes: u64) -> u64 {
+    // The budget refuses puts unless the data and a copy of it fit, each with a margin of 12.5 %.
+    let for_data = (data_bytes / 4).saturating_mul(9);
+    free.saturating_sub(for_data).saturating_sub(RESERVE_BYTES).min(BYTES_MAX)
+}
+
+impl Membership {
+    /// Follows the free space of the volume of `dir` until the process ends.
+    pub(crate) async fn size_absence_log(self: Arc<Self>, fs: Arc<dyn FileSystem>, dir: PathBuf) {
+        loop {
+            let member = Arc::clone(&self);
+            let fs = Arc::clone(&fs);
+            let dir = dir.clone();
+            let look =
+                move || fs.volume(&dir).map(|volume| allowance(volume.free, member.keyspace.status().used_bytes));
+            let bytes = on_own_thread(&LOOKING, look).await.ok().and_then(Result::ok).unwrap_or(0);
+            self.handle.store().keep_for_absent(bytes);
+            tokio::time::sleep(LOOK_INTERVAL).await;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const GIB: u64 = 1 << 30;
+
+    #[test]
+    fn data_and_a_reserve_come_before_the_log() {
+        let allowed =
+            [(1, 0), (3, 0), (11, 4), (12, 4), (100, 4)].map(|(free, data)| allowance(free * GIB, data * GIB));
+        assert_eq!(allowed, [0, GIB, 0, GIB, BYTES_MAX]);
+    }
+}

@@ -1,0 +1,121 @@
+//! Decides whether a server that is alone gives way to a cluster that expects one of its members at these peer URLs.
+//!
+//! The first member of a cluster often keeps flags that list only itself. If it comes back with an empty volume, the
+//! calls of the others are the only sign that its empty keyspace must not be served.
+//!
+//! Only a caller with this server's token and name displaces it. A call for a member that was added and never started
+//! has no name, so it only causes a warning. An etcd sends neither token nor name: it must call the member id that this
+//! server's token and peer URLs give a founder.
+
+use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
+use std::time::{Duration, Instant};
+
+use cluster::guards::identity::{Kinship, ServerIdentity};
+use rpc_net::meters::RareLine;
+use storage::{Keyspace, MemberId, Revision};
+use tracing::{error, warn};
+
+use crate::notes::DirectoryNote;
+use crate::protocol::PeerGreeting;
+use crate::start_error::StartError;
+
+/// The revision of a keyspace to which no key was ever written.
+const UNWRITTEN: Revision = Revision(1);
+/// A keyspace that began empty gives way to a cluster for so long. Later a stray call must not end it.
+const NEW_FOR: Duration = Duration::from_secs(3600);
+
+static STRAY_CALL: RareLine = RareLine::new();
+
+/// The keyspace that is served at these URLs now. Its methods may sync a file.
+#[derive(Debug)]
+pub(crate) struct Tenant {
+    keyspace: Keyspace,
+    dir: PathBuf,
+    identity: ServerIdentity,
+    /// `None` if the keyspace had keys at the start.
+    began_empty: Option<Instant>,
+    /// The reason, once it has given way.
+    displaced: OnceLock<String>,
+}
+
+impl Tenant {
+    pub(crate) fn new(keyspace: &Keyspace, dir: &Path, identity: ServerIdentity) -> Tenant {
+        Tenant {
+            keyspace: keyspace.clone(),
+            dir: dir.to_owned(),
+            identity,
+            began_empty: (keyspace.revision() <= UNWRITTEN).then(Instant::now),
+            displaced: OnceLock::new(),
+        }
+    }
+
+    pub(crate) fn dir(&self) -> &Path {
+        &self.dir
+    }
+
+    /// Gives way if the keyspace is new and the caller means this very server, and answers the reason.
+    pub(super) fn hear_other_cluster(&self, greeting: &PeerGreeting) -> Option<String> {
+        self.hear(greeting, self.identity.kinship(greeting))
+    }
+
+    /// The same for an etcd, which names neither token nor member. The id of a `founder` is a hash of token and URLs.
+    pub(super) fn hear_etcd(&self, caller: &PeerGreeting, founder: MemberId) -> Option<String> {
+        self.hear(caller, if caller.to == founder { Kinship::Own } else { Kinship::Unsure })
+    }
+
+    fn hear(&self, greeting: &PeerGreeting, kinship: Kinship) -> Option<String> {
+        let is_new = self.began_empty.is_some_and(|began| began.elapsed() < NEW_FOR);
+        if kinship == Kinship::Own && (is_new || self.keyspace.revision() <= UNWRITTEN) {
+            return Some(self.give_way(greeting));
+        }
+        warn_of_stray_call(greeting);
+        None
+    }
+
+    /// Keeps later starts from serving the directory, and answers the reason.
+    pub(super) fn give_way(&self, greeting: &PeerGreeting) -> String {
+        let leave_note = || {
+            let note = DirectoryNote::Displaced;
+            let path = note.path(&self.dir);
+            let why = format!("{}; to serve this directory anyway, delete {}", reason(greeting), path.display());
+            if let Err(error) = note.write(&self.dir, &why) {
+                error!(%error, "the next start may serve this directory again");
+            }
+            why
+        };
+        self.displaced.get_or_init(leave_note).clone()
+    }
+}
+
+/// Refuses a directory that has given way to a cluster before.
+pub(crate) fn check_not_displaced(dir: &Path) -> Result<(), StartError> {
+    let note = DirectoryNote::Displaced;
+    let Some(why) = note.read(dir)? else { return Ok(()) };
+    Err(StartError::refused(format!("the file {} forbids a start: {}", note.path(dir).display(), why.trim())))
+}
+
+/// Why this server must not serve, in one line.
+pub(crate) fn reason(greeting: &PeerGreeting) -> String {
+    format!(
+        "{}, and this directory lacks that member's data; mount its volume, or remove the member, add it again, and \
+         start it with an empty directory and --initial-cluster-state=existing",
+        call(greeting)
+    )
+}
+
+pub(super) fn warn_of_stray_call(greeting: &PeerGreeting) {
+    if STRAY_CALL.is_due().is_some() {
+        warn!("{}; this node has a keyspace of its own and serves on", call(greeting));
+    }
+}
+
+fn call(greeting: &PeerGreeting) -> String {
+    format!(
+        "member {:x} at {} of cluster {:x} expects its member {:x} at this node's peer URLs",
+        greeting.from.0,
+        greeting.peer_urls.join(",").escape_debug(),
+        greeting.cluster,
+        greeting.to.0
+    )
+}

@@ -1,0 +1,95 @@
+//! Takes the bytes of forgotten versions out of the files: of this server, and of every member.
+
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use futures_util::future::join_all;
+use rpc_net::threads::on_own_thread;
+use storage::data_dir::{DivergedFiles, Replacement};
+use storage::fs::RealFs;
+use storage::{Keyspace, MemberId};
+use tokio::sync::Semaphore;
+use tokio::time::timeout;
+use tracing::{info, warn};
+
+use super::membership::Membership;
+use crate::protocol::{PeerAnswer, PeerQuestion};
+use rpc_state::state::ServerState;
+
+static ERASING: Semaphore = Semaphore::const_new(1);
+/// How long a member may take. Most of it is the rewrite of its database file.
+const ERASURE_TIMEOUT: Duration = Duration::from_secs(15 * 60);
+
+/// Erases the files of this server. Returns those that may still have the bytes, each with the reason. Dropping the
+/// future cancels nothing that has begun.
+pub(crate) async fn erase_here(keyspace: &Keyspace, state: &Arc<ServerState>) -> Vec<String> {
+    state.backup.give_way(keyspace.status().compacted).await;
+    let keyspace = keyspace.clone();
+    let state = Arc::clone(state);
+    let erase = move || {
+        let begun = Instant::now();
+        state.metrics.chores.rewrite_begins();
+        let erasure = keyspace.erase_forgotten();
+        state.metrics.chores.rewrite_ended(&erasure.rewritten, begun.elapsed());
+        let remains: Vec<_> = erasure.remains.iter().map(ToString::to_string).collect();
+        if remains.is_empty() {
+            info!(seconds = begun.elapsed().as_secs_f64(), "erased forgotten versions from the files");
+        } else {
+            warn!(files = remains.join(", "), "forgotten versions may still be in files");
+        }
+        remains
+    };
+    on_own_thread(&ERASING, erase).await.unwrap_or_else(|error| all_files(&error.to_string()))
+}
+
+/// The old directories that remedies have left. They may be the last copy of other writes, so nothing erases them.
+pub(super) fn kept_folders(dir: &Path) -> Vec<String> {
+    let list = || {
+        let replaced = Replacement::of(&RealFs, dir).list()?.into_iter().map(|files| files.path);
+        io::Result::Ok(replaced.chain(DivergedFiles::of(&RealFs, dir).list()?))
+    };
+
+    match list() {
+        Ok(folders) => folders.map(|folder| format!("{} (delete it by hand)", folder.display())).collect(),
+        Err(error) => vec![format!("replaced/ and diverged/ in {} ({error})", dir.display())],
+    }
+}
+
+fn all_files(why: &str) -> Vec<String> {
+    vec![format!("base.redb and the log ({why})")]
+}
+
+impl Membership {
+    /// Erases the files of all members at the same time. Returns a text for each member that may still have the bytes.
+    pub(crate) async fn erase_everywhere(&self) -> Vec<String> {
+        let table = &self.handle.store().table();
+        let erased = table.members.keys().map(|id| async move {
+            let remains = timeout(ERASURE_TIMEOUT, self.erase_at(*id)).await;
+            let remains = remains.unwrap_or_else(|_| all_files("it has not finished in time"));
+            let name = table.published(*id).map(|own| format!(" ({})", own.name)).unwrap_or_default();
+            (!remains.is_empty()).then(|| format!("member {:x}{name}: {}", id.0, remains.join(", ")))
+        });
+        join_all(erased).await.into_iter().flatten().collect()
+    }
+
+    async fn erase_at(&self, id: MemberId) -> Vec<String> {
+        if id == self.id() {
+            return self.erase().await;
+        }
+        match self.peers.ask(id, &PeerQuestion::Erase).await {
+            PeerAnswer::Erased(remains) => remains,
+            _ => all_files("it does not answer, or runs an earlier release"),
+        }
+    }
+
+    /// Erases the files of this member, once it knows what was forgotten.
+    pub(super) async fn erase(&self) -> Vec<String> {
+        match self.in_time(self.keyspace.caught_up()).await {
+            Ok(Ok(())) => [erase_here(&self.keyspace, &self.server).await, kept_folders(&self.dir)].concat(),
+            Ok(Err(error)) => all_files(&error.to_string()),
+            Err(_) => all_files("it has not caught up with the leader"),
+        }
+    }
+}

@@ -1,0 +1,125 @@
+//! The gate of a member: it knows the logins, grants and revocations of other members, and refuses calls that ask for a leader in vain.
+
+use std::sync::{Arc, OnceLock};
+
+use axum::body::Body;
+use futures_util::future::BoxFuture;
+use http::{HeaderMap, Request};
+use rpc_net::edge::Admission;
+use rpc_wire::status;
+use storage::Error;
+use storage::access::{Caller, ROOT};
+use tokio::time::{sleep, timeout};
+use tonic::Status;
+
+use super::membership::Membership;
+use rpc_auth::{AccessGate, Credentials};
+
+/// The gate of a member, around that of a single node.
+#[derive(Debug)]
+pub struct MemberGate(pub AccessGate, pub Arc<Membership>);
+
+/// How recent the users and roles must be that admit a call.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Recency {
+    /// Those of this member. The log or the service judges the call again, or it reads only what this member has applied.
+    Local,
+    /// The leader's if it answers soon. The call is of use without a majority too.
+    Preferred,
+    /// The leader's.
+    Required,
+}
+
+/// An extension of a call that requires recent rights; it is set if the member could not catch up.
+#[derive(Clone, Debug, Default)]
+struct CatchUpFailure(Arc<OnceLock<Error>>);
+
+/// `caller` is `None` while authentication is off at this member.
+fn recency(path: &str, caller: Option<&Caller>) -> Recency {
+    match path.trim_start_matches('/').split_once('/').unwrap_or_default() {
+        ("etcdserverpb.Cluster", "MemberList") if caller.is_some() => Recency::Preferred,
+        ("sternpost.v1.Activity", "Top") => Recency::Preferred,
+        ("etcdserverpb.Cluster", "MemberList") | ("etcdserverpb.Maintenance", "Status") => Recency::Local,
+        ("etcdserverpb.Cluster", _)
+        | ("etcdserverpb.Maintenance", "Alarm")
+        | ("etcdserverpb.Lease", "LeaseTimeToLive" | "LeaseLeases")
+        | ("etcdserverpb.Auth", "UserGet" | "RoleGet")
+        | ("sternpost.v1.Backup", _)
+        | ("sternpost.v1.History", "Resolve") => Recency::Required,
+        ("etcdserverpb.Maintenance", _) => match caller {
+            // No change takes the role from the certificate of root. So the last member can still give a snapshot.
+            Some(Caller::Named(name)) if **name == *ROOT => Recency::Local,
+            Some(_) => Recency::Required,
+            None => Recency::Preferred,
+        },
+        _ => Recency::Local,
+    }
+}
+
+impl MemberGate {
+    /// True if the client would rather look elsewhere than wait for an election.
+    pub fn needs_leader(headers: &HeaderMap) -> bool {
+        headers.get("hasleader").is_some_and(|value| value == "true")
+    }
+
+    /// Catches up and learns the call's token, if the call needs that.
+    fn refresh_rights(&self, request: &mut Request<Body>) -> Option<BoxFuture<'static, ()>> {
+        let member = Arc::clone(&self.1);
+        let unseen =
+            Credentials::sent_with(request).token().filter(|token| !member.tokens.is_kept(token)).map(str::to_owned);
+        let is_admitted = self.0.admit(request).is_ok();
+        let is_leaderless = || member.standing().leader.is_none();
+        let stranger = (!is_admitted).then_some(Caller::Nobody);
+        let failure = match recency(request.uri().path(), request.extensions().get().or(stranger.as_ref())) {
+            // The call is refused at once, also if a leader appears before `admit`.
+            Recency::Required if MemberGate::needs_leader(request.headers()) && is_leaderless() => {
+                request.extensions_mut().insert(CatchUpFailure(Arc::new(Error::OutcomeUnknown.into())));
+                return None;
+            }
+            Recency::Required => Some(request.extensions_mut().get_or_insert_default::<CatchUpFailure>().clone()),
+            Recency::Preferred if !is_leaderless() => None,
+            _ if unseen.is_none() && is_admitted => return None,
+            _ => None,
+        };
+        let patience = 2 * member.peers.settings.election;
+        Some(Box::pin(async move {
+            // First, so that no other call finds the token before its user is here.
+            let caught_up = member.keyspace.caught_up();
+            if let Some(CatchUpFailure(failure)) = failure {
+                if let Err(error) = member.in_time(caught_up).await.and_then(|caught_up| caught_up) {
+                    failure.get_or_init(|| error);
+                    return;
+                }
+            } else if timeout(patience, caught_up).await.is_err() {
+                // The call is judged by the state here.
+                return;
+            }
+            if let Some(token) = unseen {
+                drop(timeout(patience, member.learn_token(&token)).await);
+            }
+        }))
+    }
+}
+
+impl Admission for MemberGate {
+    fn prepare(&self, request: &mut Request<Body>) -> Option<BoxFuture<'static, ()>> {
+        let refresh = self.refresh_rights(request);
+        let Some(delay) = self.1.pulse.delay() else { return refresh };
+        Some(Box::pin(async move {
+            sleep(delay).await;
+            if let Some(refresh) = refresh {
+                refresh.await;
+            }
+        }))
+    }
+
+    fn admit(&self, request: &mut Request<Body>) -> Result<(), Status> {
+        let is_of_no_use = || self.1.standing().leader.is_none() || self.1.stall().is_some();
+        if MemberGate::needs_leader(request.headers()) && is_of_no_use() {
+            return Err(status::leaderless());
+        }
+        self.0.admit(request)?;
+        let failure = request.extensions().get::<CatchUpFailure>().and_then(|failure| failure.0.get());
+        failure.map_or(Ok(()), |error| Err(status::of(error)))
+    }
+}

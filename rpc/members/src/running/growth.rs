@@ -1,0 +1,56 @@
+//! The step from a single node to a cluster, which `MemberAdd` takes within the running process.
+
+use std::sync::Arc;
+
+use cluster::{MemberChange, MemberTable};
+use rpc_wire::status;
+use storage::MemberId;
+use tokio::sync::{mpsc, oneshot};
+use tonic::Status;
+
+use super::node::Node;
+use rpc_auth::Tokens;
+
+/// A call of `MemberAdd` that waits for its single node to become a member.
+#[derive(Debug)]
+pub(super) struct Addition {
+    pub(crate) id: MemberId,
+    pub(crate) change: MemberChange,
+    pub(crate) reply: oneshot::Sender<Result<MemberTable, Status>>,
+}
+
+/// What a member inherits from the single node that it was.
+#[derive(Clone, Debug)]
+pub struct Inheritance {
+    /// As `MemberList` showed them.
+    pub(crate) peer_urls: Vec<String>,
+    pub(crate) tokens: Arc<Tokens>,
+}
+
+/// The calls that ask a single node to grow.
+#[derive(Debug)]
+pub struct Growth {
+    pub inheritance: Inheritance,
+    pub(super) first: Addition,
+    /// Calls that reach the single node before its connections end.
+    pub(super) later: mpsc::Receiver<Addition>,
+}
+
+impl Growth {
+    /// Carries the calls out at the member, and answers them.
+    pub async fn complete(mut self, member: Node) {
+        let mut next = Some(self.first);
+        while let Some(Addition { id, change, reply }) = next {
+            // A voter that nobody starts would cost the majority.
+            if !reply.is_closed() {
+                drop(reply.send(member.change(id, change).await));
+            }
+            next = self.later.recv().await;
+        }
+    }
+
+    /// Tells the first caller why the node stays single. The others learn that it stopped.
+    pub fn fail(self, why: &str) {
+        drop(self.first.reply.send(Err(status::not_grown(why))));
+    }
+}

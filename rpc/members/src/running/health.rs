@@ -1,0 +1,117 @@
+//! Gives the members' health to `HealthRules`, and carries out what they decide.
+
+use std::sync::Arc;
+
+use cluster::guards::health::{FreeSpace, HealthAction, HealthRules, HealthTable, MemberHealth, Stall};
+use storage::log::Standing;
+use storage::{Alarm, AlarmKind};
+use tokio::time::{sleep, timeout};
+use tracing::{error, info, warn};
+
+use super::membership::Membership;
+
+/// A member says this before its volume is full. It stays ready, because deletions must still reach it.
+pub(super) const VOLUME_SHORT: &str =
+    "the volume of this member is nearly full, so it refuses puts; free space on it or enlarge it";
+
+impl Membership {
+    /// The reason why this member is out of service, if it is.
+    pub fn stall(&self) -> Option<Stall> {
+        *self.stall.borrow()
+    }
+
+    /// Term and leader, for clients and metrics. A stalled leader may not have noticed that it was replaced.
+    pub(super) fn shown_standing(&self) -> Standing {
+        let standing = self.standing();
+        let is_doubtful = standing.leader == Some(self.id()) && self.stall().is_some();
+        if is_doubtful { Standing { leader: None, ..standing } } else { standing }
+    }
+
+    /// Resolves when this member is out of service.
+    pub(super) async fn stalled(&self) -> Stall {
+        let found = self.stall.subscribe().wait_for(Option::is_some).await.ok().and_then(|stall| *stall);
+        found.expect("`self` has the sender")
+    }
+
+    pub(super) fn health(&self) -> MemberHealth {
+        MemberHealth::of(&self.keyspace, &self.handle, self.stall(), self.peers.is_callable())
+    }
+
+    pub(crate) fn with_health_table<T>(&self, read: impl FnOnce(&HealthTable<'_>) -> T) -> T {
+        let view = self.view();
+        read(&HealthTable {
+            id: self.id(),
+            standing: view.standing,
+            members: &view.table,
+            own: self.health(),
+            peers: self.others().into_iter().map(|id| (id, self.peers.health_of(id))).collect(),
+            alarms: HealthTable::alarms_of(&self.keyspace, self.has_sticky_alarms),
+        })
+    }
+
+    pub(super) async fn follow_health_rules(self: Arc<Self>) {
+        let mut rules = HealthRules::default();
+        let mut was_short = false;
+        loop {
+            sleep(self.peers.settings.heartbeat).await;
+            let is_short = self.keyspace.is_volume_short();
+            match (std::mem::replace(&mut was_short, is_short), is_short) {
+                (false, true) => warn!("{VOLUME_SHORT}"),
+                (true, false) => info!("the volume of this member has room for puts again"),
+                _ => {}
+            }
+
+            let election = self.peers.settings.election;
+            let actions = self.with_health_table(|table| {
+                // The puts of the others are filling this volume, so their free space must be known soon.
+                if table.own.free_space != FreeSpace::Enough {
+                    self.peers.hasten_probes();
+                }
+                rules.tick(self.started.elapsed(), election, table)
+            });
+            for action in actions {
+                // The Raft thread may be the one that hangs. The rules repeat an action that has had no effect.
+                drop(timeout(election, self.carry_out(action)).await);
+            }
+        }
+    }
+
+    async fn carry_out(&self, action: HealthAction) {
+        match action {
+            HealthAction::SetStall(stall) => self.set_stall(stall),
+            HealthAction::SetVolumeNeeded(is_needed) => {
+                self.keyspace.set_volume_needed(is_needed);
+                if is_needed {
+                    warn!(
+                        "no quorum of members has free space, so this member raises NOSPACE; delete keys, or enlarge the volumes"
+                    );
+                }
+            }
+            HealthAction::ShedLog => self.handle.shed_log(),
+            HealthAction::StepDown => self.handle.hand_over(None).await,
+            HealthAction::TransferTo(successor) => {
+                let to = self.peers.label(successor);
+                info!(%to, "this member hands the leadership on, because a quorum cannot call it");
+                self.handle.hand_over(Some(successor)).await;
+            }
+            HealthAction::ClearAlarm(member) => {
+                drop(self.keyspace.set_alarm(Alarm { member, kind: AlarmKind::NoSpace }, false).await);
+            }
+            HealthAction::ClearShortage(member) => {
+                if self.keyspace.clear_shortage_of(member).await == Ok(true) {
+                    info!(member = self.peers.label(member), "cleared the NOSPACE alarm of an absent member");
+                }
+            }
+        }
+    }
+
+    fn set_stall(&self, stall: Option<Stall>) {
+        self.stall.send_replace(stall);
+        self.peers.metrics.peers.set_stalled(stall.is_some());
+        self.peers.metrics.peers.set_role(self.role(self.shown_standing().leader));
+        match stall {
+            Some(stall) => error!("{stall}; its watches end, and it is not ready"),
+            None => info!("this member serves again"),
+        }
+    }
+}

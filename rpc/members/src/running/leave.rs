@@ -1,0 +1,60 @@
+//! A member with a corrupt row steps out for a snapshot transfer only with the leader's permission.
+
+use std::time::Duration;
+
+use cluster::guards::quorum::LeaveRequest;
+use futures_util::future::join_all;
+use storage::MemberId;
+use tokio::time::{sleep, timeout};
+use tracing::{info, warn};
+
+use super::membership::Membership;
+use crate::protocol::{PeerAnswer, PeerQuestion};
+
+/// How long a member asks before its log says that it waits.
+const QUIET_FOR: Duration = Duration::from_secs(30);
+
+impl Membership {
+    /// Resolves when this member may step out, and does not lead.
+    pub(super) async fn await_leave(&self) {
+        let granted = async {
+            while !timeout(2 * self.peers.patience(), self.ask_for_leave()).await.unwrap_or_default() {
+                sleep(self.peers.settings.election).await;
+            }
+        };
+        tokio::pin!(granted);
+
+        if timeout(QUIET_FOR, &mut granted).await.is_err() {
+            warn!("this member fetches a snapshot once all other voters are healthy, and are a quorum without it");
+            granted.await;
+        }
+        self.step_down().await;
+    }
+
+    async fn ask_for_leave(&self) -> bool {
+        match self.standing().leader {
+            Some(leader) if leader == self.id() => self.grant_leave(leader).await,
+            Some(leader) => {
+                matches!(self.peers.ask(leader, &PeerQuestion::Leave(self.id())).await, PeerAnswer::LeaveGranted)
+            }
+            None => false,
+        }
+    }
+
+    pub(super) async fn grant_leave(&self, from: MemberId) -> bool {
+        // The time comes first: an answer to a probe may be older than the departure that a later time implies.
+        let now = self.started.elapsed();
+        join_all(self.others().into_iter().map(|id| self.peers.probe(id))).await;
+
+        let is_granted = self.with_health_table(|health| {
+            let request =
+                LeaveRequest { from, term: health.standing.term, now, election: self.peers.settings.election };
+            health.standing.leader == Some(self.id())
+                && self.leave_desk.lock().grant(request, health.members, |id| health.is_healthy(id))
+        });
+        if is_granted {
+            info!(member = self.peers.label(from), "a member may step out to fetch a snapshot");
+        }
+        is_granted
+    }
+}

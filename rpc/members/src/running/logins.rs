@@ -1,0 +1,85 @@
+//! Simple tokens among members: a login at one member holds at all, also after that member has ended.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::StreamExt;
+use futures_util::future::join_all;
+use futures_util::stream::FuturesUnordered;
+use storage::MemberId;
+use storage::access::Caller;
+use tokio::time::{sleep, timeout};
+
+use super::membership::Membership;
+use crate::protocol::{PeerAnswer, PeerQuestion};
+use rpc_auth::Tokens;
+
+const SHARE_INTERVAL: Duration = Duration::from_secs(2);
+/// A question must fit a small packet.
+const TOKENS_PER_QUESTION: usize = 100;
+
+impl Membership {
+    /// Tells the others of a new simple token. Waits until a majority has it, for an election timeout at most.
+    pub(super) async fn share_token(self: &Arc<Self>, token: &str) {
+        let Some(caller) = self.tokens.caller(token).filter(|_| Tokens::is_simple(token)) else { return };
+        let question = PeerQuestion::Tokens(vec![(token.to_owned(), caller)]);
+        // Tasks, so that the slower members get it too.
+        let tell = |id| {
+            let member = Arc::clone(self);
+            let question = question.clone();
+            tokio::spawn(async move {
+                let answer = timeout(member.peers.settings.election, member.peers.ask(id, &question)).await;
+                matches!(answer, Ok(PeerAnswer::TokensKept)).then_some(id)
+            })
+        };
+        let mut told: FuturesUnordered<_> = self.others().into_iter().map(tell).collect();
+        let table = self.view().table;
+        let mut holders = vec![self.id()];
+        while !table.majority(|id| holders.contains(&id))
+            && let Some(holder) = told.next().await
+        {
+            holders.extend(holder.ok().flatten());
+        }
+    }
+
+    /// Tells the others of the tokens in use, which would otherwise expire there, or be lost in their restarts.
+    pub(crate) async fn share_used_tokens(self: Arc<Self>) {
+        loop {
+            sleep((self.tokens.ttl() / 3).clamp(self.peers.settings.heartbeat, SHARE_INTERVAL)).await;
+            let used = self.tokens.take_used();
+            join_all(self.others().into_iter().map(|id| self.tell_of_tokens(id, &used))).await;
+        }
+    }
+
+    async fn tell_of_tokens(&self, id: MemberId, tokens: &[(String, Caller)]) {
+        for some in tokens.chunks(TOKENS_PER_QUESTION) {
+            let question = PeerQuestion::Tokens(some.to_vec());
+            if timeout(self.peers.settings.election, self.peers.ask(id, &question)).await.is_err() {
+                return;
+            }
+        }
+    }
+
+    /// Keeps the tokens that another member tells of.
+    pub(super) async fn keep_tokens(&self, tokens: Vec<(String, Caller)>) -> Option<()> {
+        // First, so that no call finds a token before its user is here.
+        self.keyspace.caught_up().await.ok()?;
+        tokens.into_iter().for_each(|(token, caller)| self.tokens.adopt(&token, caller));
+        Some(())
+    }
+
+    /// Asks the others for a simple token that this member has missed or forgotten.
+    pub(super) async fn learn_token(&self, token: &str) {
+        if !Tokens::is_simple(token) {
+            return;
+        }
+        let question = PeerQuestion::Token(token.to_owned());
+        let mut answers: FuturesUnordered<_> =
+            self.others().into_iter().map(|id| self.peers.ask(id, &question)).collect();
+        while let Some(answer) = answers.next().await {
+            if let PeerAnswer::Caller(Some(caller)) = answer {
+                return self.tokens.adopt(token, caller);
+            }
+        }
+    }
+}

@@ -1,0 +1,264 @@
+//! A running member, as the services see it.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use cluster::guards::defect::store_departure;
+use cluster::guards::health::Stall;
+use cluster::guards::quorum::LeaveDesk;
+use cluster::{
+    ChangeRefusal, ClusterHandle, ClusterView, Departure, LOG_VERSION, MemberChange, MemberTable, Publication,
+    TICKS_PER_HEARTBEAT,
+};
+use parking_lot::Mutex;
+use rpc_wire::status;
+use storage::fs::RealFs;
+use storage::log::Standing;
+use storage::{Keyspace, LeaseId, MemberId};
+use tokio::sync::watch;
+use tokio::time::{MissedTickBehavior, sleep, timeout};
+use tonic::Status;
+use tracing::{error, info, warn};
+
+use super::pulse::Pulse;
+use super::readiness::Readiness;
+use super::state_comparison::Progress;
+use super::verdict::Verdict;
+use crate::protocol::{KeysHash, PeerAnswer, PeerQuestion};
+use crate::transport::peers::Peers;
+use rpc_auth::Tokens;
+use rpc_state::metrics::Role;
+use rpc_state::state::ServerState;
+
+/// A call waits this long for a majority, and two election timeouts more, as in etcd.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// A running member.
+#[derive(Debug)]
+pub struct Membership {
+    pub keyspace: Keyspace,
+    pub handle: ClusterHandle,
+    pub tokens: Arc<Tokens>,
+    pub(crate) view: watch::Receiver<ClusterView>,
+    pub(crate) peers: Arc<Peers>,
+    pub(crate) server: Arc<ServerState>,
+    pub(crate) dir: PathBuf,
+    pub(crate) pulse: Pulse,
+    pub(crate) leave_desk: Mutex<LeaveDesk>,
+    pub(crate) started: Instant,
+    /// Only an operator clears NOSPACE.
+    pub(crate) has_sticky_alarms: bool,
+    pub(crate) stall: watch::Sender<Option<Stall>>,
+    pub(crate) readiness: watch::Sender<Readiness>,
+    /// Hashes the keys at a revision. Blocks.
+    pub(crate) hash: fn(&Keyspace, i64) -> Option<KeysHash>,
+}
+
+impl Membership {
+    pub(crate) fn id(&self) -> MemberId {
+        self.peers.own.from
+    }
+
+    pub(crate) fn others(&self) -> Vec<MemberId> {
+        self.view().table.members.keys().copied().filter(|id| *id != self.id()).collect()
+    }
+
+    /// Term, leader and members now.
+    pub fn view(&self) -> ClusterView {
+        self.view.borrow().clone()
+    }
+
+    /// Term and leader now.
+    pub fn standing(&self) -> Standing {
+        self.view.borrow().standing
+    }
+
+    pub fn leads(&self) -> bool {
+        self.view.borrow().standing.leader == Some(self.id())
+    }
+
+    pub fn is_learner(&self) -> bool {
+        self.view.borrow().table.members.get(&self.id()).is_some_and(|own| own.is_learner)
+    }
+
+    /// Resolves when this member cannot go on, and later starts will know that too. May sync a file.
+    pub(super) async fn departed(&self) -> Departure {
+        let departure = self.handle.departed().await;
+        if let Err(error) = store_departure(&departure, &self.peers.own, self.handle.store(), &RealFs, &self.dir) {
+            error!(%error, "do not start this member again: it would vote without the entries that it has lost");
+        }
+        departure
+    }
+
+    /// Resolves once a quorum has accepted this member's directory, which follows the comparison of its state.
+    pub(crate) async fn published(&self) {
+        self.until(|view| self.peers.own.is_published_in(&view.table)).await;
+    }
+
+    /// Limits the wait for a majority. A write that times out may still happen.
+    pub async fn in_time<T>(&self, work: impl Future<Output = T>) -> Result<T, storage::Error> {
+        timeout(REQUEST_TIMEOUT + 2 * self.peers.settings.election, work)
+            .await
+            .map_err(|_| storage::Error::OutcomeUnknown)
+    }
+
+    /// Renews a lease at the leader. Answers its TTL; `None` if there is no such lease.
+    pub async fn renew(&self, id: LeaseId) -> Result<Option<i64>, Status> {
+        self.seconds(PeerQuestion::Renew(id)).await
+    }
+
+    /// The seconds that a lease has left at the leader.
+    pub async fn time_to_live(&self, id: LeaseId) -> Result<Option<i64>, Status> {
+        self.seconds(PeerQuestion::TimeToLive(id)).await
+    }
+
+    async fn seconds(&self, question: PeerQuestion) -> Result<Option<i64>, Status> {
+        let asked =
+            self.ask_leader(question, |answer| if let PeerAnswer::Seconds(left) = answer { Some(left) } else { None });
+        self.in_time(asked).await.map_err(|error| status::of(&error))
+    }
+
+    /// Changes a member through the leader, and answers the new table.
+    pub async fn change(&self, id: MemberId, change: MemberChange) -> Result<MemberTable, Status> {
+        self.in_time(self.change_whenever(id, change)).await.map_err(|error| status::of(&error))?
+    }
+
+    async fn change_whenever(&self, id: MemberId, change: MemberChange) -> Result<MemberTable, Status> {
+        let pick = |answer| if let PeerAnswer::Changed(outcome) = answer { Some(outcome) } else { None };
+        self.ask_leader(PeerQuestion::Change(id, change), pick).await.map_err(status::refused_change)
+    }
+
+    /// Asks until a leader answers. A leader that hangs is given up shortly after the next election begins.
+    async fn ask_leader<T>(&self, question: PeerQuestion, pick: impl Fn(PeerAnswer) -> Option<T>) -> T {
+        let mut view = self.view.clone();
+        let heartbeat = self.peers.settings.heartbeat;
+        loop {
+            let standing = view.borrow().standing;
+            let asked = async {
+                match standing.leader {
+                    Some(leader) if leader == self.id() => self.answer(question.clone()).await,
+                    Some(leader) => self.peers.ask(leader, &question).await,
+                    None => PeerAnswer::NotNow,
+                }
+            };
+            let answer = tokio::select! {
+                answer = asked => pick(answer),
+                () = async { drop(view.wait_for(|now| now.standing != standing).await); sleep(heartbeat).await } => None,
+            };
+            match answer {
+                Some(answer) => return answer,
+                None => sleep(heartbeat / 5).await,
+            }
+        }
+    }
+
+    /// Waits for a majority, catches up, and publishes name and client URLs. The error is one line.
+    pub async fn arrive(&self, client_urls: Vec<String>) -> Result<(), String> {
+        let name = self.peers.settings.name.clone();
+        let directory = self.peers.own.directory;
+        let own = Publication { name, client_urls, directory, log_version: LOG_VERSION };
+        // Reads fail once the member has departed, and the departure has the better words.
+        let arrival = async {
+            self.keyspace.caught_up().await.ok()?;
+            if self.compare_state(&mut Progress::default()).await == Verdict::Outvoted {
+                // The member departs to fetch the state, and must not serve meanwhile.
+                return None;
+            }
+            if self.handle.store().table().published(self.id()) == Some(&own) {
+                return Some(Ok(()));
+            }
+            let published = self.change_whenever(self.id(), MemberChange::Publish(own)).await;
+            self.keyspace.caught_up().await.ok()?;
+            Some(published.map(drop).map_err(|refusal| refusal.message().to_owned()))
+        };
+        match arrival.await {
+            Some(outcome) => outcome,
+            None => Err(self.keyspace.failed().await.to_string()),
+        }
+    }
+
+    /// Hands the leadership to a member, and waits until it leads.
+    pub async fn move_leader(&self, to: MemberId) -> Result<(), Status> {
+        if !self.leads() {
+            return Err(status::refused_change(ChangeRefusal::NotNow));
+        }
+        self.view().table.voters().find(|id| *id == to).ok_or_else(status::bad_transferee)?;
+        self.handle.hand_over(Some(to)).await;
+        self.in_time(self.until(|view| view.standing.leader == Some(to))).await.map_err(|error| status::of(&error))
+    }
+
+    /// Hands the leadership on before a stop, which spares the others an election.
+    pub async fn step_down(&self) {
+        if self.leads() && self.view().table.voters().count() > 1 {
+            self.handle.hand_over(None).await;
+            let succeeded = self.until(|view| view.standing.leader.is_some_and(|leader| leader != self.id()));
+            drop(timeout(self.peers.settings.election, succeeded).await);
+        }
+    }
+
+    /// Resolves after three election timeouts without a leader. Noticing the loss takes the first.
+    pub async fn leaderless(&self) {
+        loop {
+            self.until(|view| view.standing.leader.is_none()).await;
+            if timeout(2 * self.peers.settings.election, self.until(|view| view.standing.leader.is_some()))
+                .await
+                .is_err()
+            {
+                return;
+            }
+        }
+    }
+
+    async fn until(&self, holds: impl FnMut(&ClusterView) -> bool) {
+        // `self.handle` has the sender.
+        drop(self.view.clone().wait_for(holds).await);
+    }
+
+    pub(crate) async fn tick(self: Arc<Self>) {
+        let mut ticks = tokio::time::interval(self.peers.settings.heartbeat / TICKS_PER_HEARTBEAT);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
+        loop {
+            ticks.tick().await;
+            self.handle.tick().await;
+        }
+    }
+
+    /// This member's role under a leader, or without one.
+    pub(crate) fn role(&self, leader: Option<MemberId>) -> Role {
+        match leader {
+            Some(leader) if leader == self.id() => Role::Leader,
+            _ if self.is_learner() => Role::Learner { has_leader: leader.is_some() },
+            _ => Role::Follower { has_leader: leader.is_some() },
+        }
+    }
+
+    /// Logs and counts the changes of leader and voters.
+    pub(crate) async fn report(self: Arc<Self>) {
+        let mut before = ClusterView::default();
+        loop {
+            let now = self.view();
+            let elected = now.standing.leader.filter(|_| now.standing != before.standing);
+            self.peers.metrics.peers.set_role(self.role(now.standing.leader));
+            if elected.is_some() {
+                self.peers.metrics.peers.count_leader_change();
+            }
+            match elected {
+                Some(leader) => info!(
+                    leader = self.peers.label(leader),
+                    term = now.standing.term,
+                    here = self.leads(),
+                    "a leader is elected"
+                ),
+                None if now.standing.leader.is_none() && before.standing.leader.is_some() => info!("no leader"),
+                None => {}
+            }
+            let voters = now.table.voters().count();
+            if voters.is_multiple_of(2) && voters != before.table.voters().count() {
+                warn!(voters, "an even number of voters survives no more losses than one voter less");
+            }
+            before = now;
+            self.until(|view| *view != before).await;
+        }
+    }
+}

@@ -1,0 +1,253 @@
+//! The one seam between a single node and a member: every call that differs between the two.
+
+use std::future::pending;
+use std::sync::Arc;
+
+use cluster::guards::health::Stall;
+use cluster::{Departure, MemberChange, MemberTable};
+use rpc_net::edge::Admission;
+use rpc_wire::status;
+use storage::access::Caller;
+use storage::log::Standing;
+use storage::{Error, Keyspace, LeaseId, MemberId, Pending, Position};
+use tonic::Status;
+
+use super::erasure::{erase_here, kept_folders};
+use super::gate::MemberGate;
+use super::growth::Growth;
+use super::health::VOLUME_SHORT;
+use super::membership::Membership;
+use super::renewals::Renewal;
+use super::single::SingleNode;
+use crate::start_error::StartError;
+use rpc_auth::{AccessGate, Tokens};
+use rpc_state::state::ServerState;
+
+/// An open server; clones share it.
+///
+/// On the paths of common calls a member's futures are boxed, so that their timers do not enlarge those of a single node.
+#[derive(Clone, Debug)]
+pub enum Node {
+    /// It decides alone, on its own log.
+    Single(Arc<SingleNode>),
+    /// It shares a log with others, or is ready to.
+    Member(Arc<Membership>),
+}
+
+impl Node {
+    pub fn keyspace(&self) -> &Keyspace {
+        match self {
+            Node::Single(single) => &single.keyspace,
+            Node::Member(member) => &member.keyspace,
+        }
+    }
+
+    pub fn tokens(&self) -> &Arc<Tokens> {
+        match self {
+            Node::Single(single) => &single.tokens,
+            Node::Member(member) => &member.tokens,
+        }
+    }
+
+    /// The gate that every call passes.
+    pub fn gate(&self) -> Arc<dyn Admission> {
+        let gate = AccessGate { keyspace: self.keyspace().clone(), tokens: Arc::clone(self.tokens()) };
+        match self {
+            Node::Single(_) => Arc::new(gate),
+            Node::Member(member) => Arc::new(MemberGate(gate, Arc::clone(member))),
+        }
+    }
+
+    /// Term and leader now.
+    pub fn standing(&self) -> Standing {
+        match self {
+            Node::Single(single) => single.standing(),
+            Node::Member(member) => member.shown_standing(),
+        }
+    }
+
+    /// True for a member without a vote.
+    pub fn is_learner(&self) -> bool {
+        matches!(self, Node::Member(member) if member.is_learner())
+    }
+
+    /// The members, as far as this server knows.
+    pub fn table(&self) -> MemberTable {
+        match self {
+            Node::Single(single) => single.table(),
+            Node::Member(member) => member.handle.store().table(),
+        }
+    }
+
+    /// The last committed position, given the last applied one.
+    pub fn committed(&self, applied: Position) -> Position {
+        match self {
+            Node::Single(_) => applied,
+            Node::Member(member) => member.handle.store().committed(),
+        }
+    }
+
+    /// The size that `Status` reports. A member's log is left out, as etcd leaves its WAL out: it is kept for members
+    /// that lag, so `defrag` cannot free it.
+    pub fn db_size(&self, status: &storage::Status) -> u64 {
+        match self {
+            Node::Single(_) => status.size_bytes,
+            // The bytes in use include changes that the file does not have yet.
+            Node::Member(_) => status.base_bytes.max(status.used_bytes),
+        }
+    }
+
+    /// Waits for work that may need a majority. A write that times out may still happen.
+    pub async fn in_time<T>(&self, work: Pending<T>) -> Result<T, Error> {
+        match self {
+            Node::Single(_) => work.await,
+            Node::Member(member) => Box::pin(member.in_time(work)).await?,
+        }
+    }
+
+    /// Makes every acknowledged write visible here.
+    pub async fn barrier(&self) -> Result<(), Error> {
+        match self {
+            Node::Single(single) => single.barrier(),
+            Node::Member(member) => {
+                member.peers.metrics.peers.catch_up(self.in_time(member.keyspace.caught_up())).await
+            }
+        }
+    }
+
+    /// Renews a lease. Answers its TTL; `None` if there is no such lease.
+    pub async fn renew(&self, id: LeaseId) -> Result<Option<i64>, Status> {
+        match self {
+            Node::Single(single) => single.keyspace.lease_keep_alive(id).await.map_err(|error| status::of(&error)),
+            Node::Member(member) => Box::pin(member.renew(id)).await,
+        }
+    }
+
+    /// The seconds that a lease has left, given those that this server counts. Only a leader's count is right.
+    pub async fn time_to_live(&self, id: LeaseId, counted_here: i64) -> Result<Option<i64>, Status> {
+        match self {
+            Node::Single(_) => Ok(Some(counted_here)),
+            Node::Member(member) => member.time_to_live(id).await,
+        }
+    }
+
+    /// Changes a member, and answers the new table.
+    pub async fn change(&self, id: MemberId, change: MemberChange) -> Result<MemberTable, Status> {
+        match self {
+            Node::Single(single) => single.change(id, change).await,
+            Node::Member(member) => member.change(id, change).await,
+        }
+    }
+
+    /// Hands the leadership to a member, and waits until it leads.
+    pub async fn move_leader(&self, to: MemberId) -> Result<(), Status> {
+        match self {
+            Node::Single(single) if to == single.id => Ok(()),
+            Node::Single(_) => Err(status::bad_transferee()),
+            Node::Member(member) => member.move_leader(to).await,
+        }
+    }
+
+    /// Erases forgotten versions from the files of every member. Returns a text for each file that may still have them.
+    pub async fn erase(&self, state: &Arc<ServerState>) -> Vec<String> {
+        match self {
+            Node::Single(single) => {
+                let kept = single.dir.as_deref().map(kept_folders).unwrap_or_default();
+                [erase_here(&single.keyspace, state).await, kept].concat()
+            }
+            Node::Member(member) => member.erase_everywhere().await,
+        }
+    }
+
+    /// Resolves with the error that ends a stream, so that its client looks elsewhere; `None` if that cannot happen.
+    pub fn end_of_stream(&self, needs_leader: bool) -> Option<impl Future<Output = Status> + Send + use<>> {
+        let Node::Member(member) = self.clone() else { return None };
+        Some(async move {
+            tokio::select! {
+                () = member.leaderless(), if needs_leader => status::leaderless(),
+                stall = member.stalled() => if needs_leader { status::leaderless() } else { status::stalled(&stall) },
+            }
+        })
+    }
+
+    /// The reason why this server is out of service, if it is.
+    pub fn stall(&self) -> Option<Stall> {
+        match self {
+            Node::Single(_) => None,
+            Node::Member(member) => member.stall(),
+        }
+    }
+
+    /// The reason why a member that serves is not ready yet, if it is not.
+    pub fn awaited_callers(&self) -> Option<String> {
+        if let Node::Member(member) = self { member.awaited_callers() } else { None }
+    }
+
+    /// The reason why a member refuses puts although no alarm is raised, if it does.
+    pub fn volume_shortage(&self) -> Option<&'static str> {
+        matches!(self, Node::Member(member) if member.keyspace.is_volume_short()).then_some(VOLUME_SHORT)
+    }
+
+    /// Makes a new token hold at every member.
+    pub async fn share_token(&self, token: &str) {
+        if let Node::Member(member) = self {
+            member.share_token(token).await;
+        }
+    }
+
+    /// Renews a lease the short way of members. `None` if the caller must use `barrier` and `renew`.
+    pub async fn renew_directly(&self, caller: impl FnOnce() -> Option<Caller>, id: LeaseId) -> Option<Renewal> {
+        let Node::Member(member) = self else { return None };
+        Box::pin(member.renew_directly(caller()?, id)).await
+    }
+
+    /// Resolves when a member has caught up with a majority, so that no client sees it go back in time.
+    pub async fn arrive(&self, client_urls: Vec<String>) -> Result<(), StartError> {
+        let Node::Member(member) = self else { return Ok(()) };
+        tokio::select! {
+            biased;
+            departure = member.departed() => Err(departure.into()),
+            arrived = member.arrive(client_urls) => arrived.map_err(StartError::Refused),
+        }?;
+        member.become_ready().await;
+        Ok(())
+    }
+
+    /// Resolves when a single node is asked to add a member.
+    pub async fn growth(&self) -> Growth {
+        match self {
+            Node::Single(single) => single.growth().await,
+            Node::Member(_) => pending().await,
+        }
+    }
+
+    /// Prepares a single node for being opened again as a member.
+    pub async fn retire(&self) {
+        if let Node::Single(single) = self {
+            single.retire().await;
+        }
+    }
+
+    /// Resolves when the others can do without this server for a snapshot transfer. A single node waits for ever.
+    pub async fn await_leave(&self) {
+        match self {
+            Node::Single(_) => pending().await,
+            Node::Member(member) => member.await_leave().await,
+        }
+    }
+
+    /// Hands the leadership on before a stop.
+    pub async fn step_down(&self) {
+        if let Node::Member(member) = self {
+            member.step_down().await;
+        }
+    }
+
+    /// Resolves when the server cannot go on as what it is.
+    pub async fn departed(&self) -> Departure {
+        match self {
+            Node::Single(single) => Departure::Failed(single.displaced().await),
+            Node::Member(member) => member.departed().await,
+        }
+    }
+}

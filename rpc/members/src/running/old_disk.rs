@@ -1,0 +1,72 @@
+//! Finds out that this member runs on a disk from before its cluster grew, shrank or had its members replaced.
+
+use std::sync::Arc;
+
+use cluster::Departure;
+use cluster::guards::identity::PeerGreeting;
+use futures_util::future::join_all;
+use rpc_net::meters::RareLine;
+use tokio::time::sleep;
+use tracing::{error, warn};
+
+use super::membership::Membership;
+use crate::notes::DirectoryNote;
+use crate::transport::outsider::{ClusterSight, Occupant, Outsider};
+
+const OUTGROWN: &str = "this directory is a copy from before the cluster grew, which lacks any write since this start";
+
+static CALLED_REMOVED: RareLine = RareLine::new();
+
+impl Membership {
+    /// Ends a sole voter that the caller has outgrown. True if it does.
+    pub(super) async fn give_way_to_successor(&self, caller: &PeerGreeting) -> bool {
+        // The view may lag behind a member that this one has just added.
+        let is_outgrown = |table: &_| self.peers.own.is_outgrown_by(caller, &self.peers.settings.identity(), table);
+        if !is_outgrown(&self.view().table) || !is_outgrown(&self.handle.store().newest_table()) {
+            return false;
+        }
+        // A table that 0.4.0 has forced has no higher edition than the abandoned cluster's.
+        if !self.view().table.removed.is_empty() && self.sight_at(&caller.peer_urls).await.is_none() {
+            return false;
+        }
+
+        error!(member = ?caller.peer_urls, "{OUTGROWN}");
+        self.handle.depart(Departure::Forgetful);
+        true
+    }
+
+    /// While this member has no leader, asks the members of `--initial-cluster` whether it was removed. Those of its own
+    /// table may all be gone.
+    pub(super) async fn ask_listed_members(self: Arc<Self>) {
+        let settings = &self.peers.settings;
+        let listed: Vec<_> = settings.initial_cluster.iter().filter(|(name, _)| **name != settings.name).collect();
+        loop {
+            self.leaderless().await;
+            let overruled = DirectoryNote::Overruled.read_ids(&self.dir).unwrap_or_default();
+            let sights = join_all(listed.iter().map(|(_, urls)| self.sight_at(urls))).await;
+            let says_removed = |sight: &&ClusterSight| {
+                sight.leader.is_some_and(|id| !overruled.contains(&id)) && sight.table.removed.contains(&self.id())
+            };
+            let witnesses = sights.iter().flatten().filter(says_removed).count();
+
+            if 2 * witnesses > settings.initial_cluster.len() && self.standing().leader.is_none() {
+                return self.handle.depart(Departure::Removed);
+            }
+            if witnesses > 0 && CALLED_REMOVED.is_due().is_some() {
+                warn!(
+                    "a minority of --initial-cluster says that this member was removed; \
+                     if they are the cluster, list only its members, or start with an empty directory"
+                );
+            }
+            sleep(self.peers.patience()).await;
+        }
+    }
+
+    /// This cluster as the member at some URLs sees it, unless that member has abandoned this one's history or vice versa.
+    async fn sight_at(&self, urls: &[String]) -> Option<ClusterSight> {
+        let outsider = Outsider { token: None, ..Outsider::new(&self.peers.settings) };
+        let Ok(Occupant::Member(sight)) = outsider.look_at(urls).await else { return None };
+
+        (sight.id == self.peers.own.cluster && sight.table.may_follow(&self.view().table)).then_some(sight)
+    }
+}

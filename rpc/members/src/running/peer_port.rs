@@ -1,0 +1,177 @@
+//! The peer URLs of a single node, at which it hears whether a cluster expects a member in its place.
+//!
+//! A new directory waits for such a call for 1.5 election timeouts and two heartbeats. During that wait, a default
+//! token or name counts as a match, because a member may be restarted without its first flags.
+
+use std::path::Path;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use axum::body::Body;
+use cluster::guards::identity::{Kinship, ServerIdentity};
+use cluster::{MemberTable, packet};
+use rpc_net::edge;
+use storage::data_dir::{Entry, directory_id};
+use storage::fs::RealFs;
+use storage::{Keyspace, MemberId};
+use tokio::runtime::Handle;
+use tokio::sync::watch;
+use tokio::time::timeout;
+
+use super::displacement::{self, Tenant};
+use crate::notes::DirectoryNote;
+use crate::protocol::{PeerAnswer, PeerGreeting, PeerQuestion, PeerRefusal, PeerRequest};
+use crate::settings::MemberSettings;
+use crate::start_error::StartError;
+use crate::transport::listener::{PeerHandler, PeerListener};
+
+/// The longest wait for a call before a new directory serves.
+const CALL_WAIT_MAX: Duration = Duration::from_secs(10);
+
+/// The served peer URLs. Dropping it closes them.
+#[derive(Debug)]
+pub(crate) struct PeerPort {
+    state: Arc<PortState>,
+    listener: PeerListener,
+}
+
+#[derive(Debug)]
+struct PortState {
+    identity: ServerIdentity,
+    /// The id that these flags give a founder.
+    founder: MemberId,
+    is_forced: bool,
+    /// Unset while a new directory waits for calls.
+    node: OnceLock<ListeningNode>,
+    /// Why this node must not serve, once a cluster has called.
+    displaced: watch::Sender<Option<String>>,
+}
+
+#[derive(Debug)]
+struct ListeningNode {
+    tenant: Tenant,
+    own: PeerGreeting,
+    /// It has only this node, and those that were removed.
+    table: MemberTable,
+    /// True if a release that kept no list of the removed members has made it a single node.
+    has_unknown_past: bool,
+}
+
+impl PeerPort {
+    /// Blocks; needs a runtime. The error is one line.
+    pub(crate) fn open(settings: &MemberSettings) -> Result<PeerPort, String> {
+        if settings.listen.is_empty() {
+            return Err("--listen-peer-urls is empty".to_owned());
+        }
+        let listeners = Handle::current().block_on(edge::bind(&settings.listen))?;
+        let state = Arc::new(PortState {
+            identity: settings.identity(),
+            founder: settings.founder_id(&settings.peer_urls),
+            is_forced: settings.force_new_cluster,
+            node: OnceLock::new(),
+            displaced: watch::Sender::default(),
+        });
+        let listener = PeerListener::serve(listeners, &settings.with_loaded_tls()?, Arc::clone(&state));
+        Ok(PeerPort { state, listener })
+    }
+
+    /// Blocks until a cluster that lists these URLs would have called. Errors: `Refused` if one did.
+    pub(crate) fn await_calls(&self, settings: &MemberSettings) -> Result<(), StartError> {
+        let silence = settings.call_wait().min(CALL_WAIT_MAX);
+        let called = Handle::current().block_on(timeout(silence, self.displaced()));
+        called.map_or(Ok(()), |why| Err(StartError::Refused(why)))
+    }
+
+    /// Answers for this node from now on. `table` has its row. Errors: those of reading the notes.
+    pub(crate) fn answer_for(&self, keyspace: &Keyspace, dir: &Path, table: MemberTable) -> Result<(), StartError> {
+        let removed = DirectoryNote::RemovedMembers.read_ids(dir)?;
+        let status = keyspace.status();
+        let directory = directory_id(&RealFs, dir)?.unwrap_or_default();
+        let node = ListeningNode {
+            tenant: Tenant::new(keyspace, dir, self.state.identity.clone()),
+            own: PeerGreeting { cluster: status.cluster, from: status.member, directory, ..PeerGreeting::default() },
+            table: MemberTable { removed, ..table },
+            // A conversion leaves this folder behind, empty.
+            has_unknown_past: Entry::Raft.path(dir).exists() && DirectoryNote::RemovedMembers.read(dir)?.is_none(),
+        };
+        self.state.node.get_or_init(|| node);
+        Ok(())
+    }
+
+    /// Resolves, with one line, when this node must stop serving.
+    pub(super) async fn displaced(&self) -> String {
+        let mut displaced = self.state.displaced.subscribe();
+        let why = displaced.wait_for(Option::is_some).await.ok().and_then(|why| why.clone());
+        why.expect("`self` has the sender")
+    }
+
+    /// Frees the ports.
+    pub(crate) async fn close(&self) {
+        self.listener.close().await;
+    }
+}
+
+impl PeerHandler for PortState {
+    async fn handle(self: Arc<Self>, PeerRequest { greeting, question, .. }: PeerRequest) -> Body {
+        // A note may have to be synced.
+        let answer = tokio::task::spawn_blocking(move || self.answer(&greeting, &question)).await;
+        packet(&answer.unwrap_or(PeerAnswer::NotNow)).into()
+    }
+
+    fn hear_etcd(&self, caller: &PeerGreeting) {
+        let why = match self.node.get() {
+            None => Some(displacement::reason(caller)),
+            Some(node) => node.tenant.hear_etcd(caller, self.founder),
+        };
+        if why.is_some() {
+            self.displaced.send_replace(why);
+        }
+    }
+}
+
+impl PortState {
+    fn answer(&self, greeting: &PeerGreeting, question: &PeerQuestion) -> PeerAnswer {
+        let node = self.node.get();
+        if greeting.cluster == 0 {
+            // A new member that was started too early learns that it has to be added.
+            let members = |node: &ListeningNode| PeerAnswer::Members {
+                cluster: node.own.cluster,
+                leader: node.table.voters().next(),
+                table: node.table.clone(),
+            };
+            return node.map_or(PeerAnswer::NotNow, members);
+        }
+        let of_own_cluster = node.filter(|node| node.own.cluster == greeting.cluster);
+        if let Some(node) = of_own_cluster.filter(|node| node.table.removed.contains(&greeting.from)) {
+            let refusal = node.own.refusal_of(greeting, &node.table, None);
+            return PeerAnswer::Refused(refusal.unwrap_or(PeerRefusal::Stranger));
+        }
+        // Founders ask for the members before their cluster exists. The refusal ends their start.
+        if !matches!(question, PeerQuestion::Members) {
+            self.hear(greeting);
+        }
+        PeerAnswer::Refused(if of_own_cluster.is_some() { PeerRefusal::Stranger } else { PeerRefusal::OtherCluster })
+    }
+
+    /// Reacts to the call of a running cluster.
+    fn hear(&self, greeting: &PeerGreeting) {
+        let why = match self.node.get() {
+            None if self.identity.kinship(greeting) == Kinship::Foreign => {
+                displacement::warn_of_stray_call(greeting);
+                None
+            }
+            None => Some(displacement::reason(greeting)),
+            Some(node) if greeting.cluster == node.own.cluster => {
+                // The caller was not removed. So the cluster has grown from this directory, which is an old copy.
+                if node.has_unknown_past || self.is_forced || self.identity.is_drill(greeting) {
+                    return displacement::warn_of_stray_call(greeting);
+                }
+                Some(node.tenant.give_way(greeting))
+            }
+            Some(node) => node.tenant.hear_other_cluster(greeting),
+        };
+        if why.is_some() {
+            self.displaced.send_replace(why);
+        }
+    }
+}

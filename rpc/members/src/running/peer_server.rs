@@ -1,0 +1,266 @@
+//! The peer URLs: checks who asks, and answers other members.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::body::Body;
+use cluster::guards::last_copy::TermEnds;
+use cluster::{ChangeRefusal, Departure, packet};
+use futures_util::{StreamExt, stream};
+use rpc_net::threads::on_own_thread;
+use storage::Error;
+use tokio::runtime::Handle;
+use tokio::sync::{Semaphore, mpsc};
+use tokio::time::{sleep, timeout};
+use tokio_stream::wrappers::ReceiverStream;
+use tracing::{info, warn};
+
+use super::displacement::{self, Tenant};
+use super::membership::Membership;
+use super::traffic_reports::{answer_with_conflicts, own_traffic};
+use crate::adoption_note;
+use crate::protocol::{LARGE_BYTES, PacketStream, PeerAnswer, PeerGreeting, PeerQuestion, PeerRefusal, PeerRequest};
+use crate::transport::listener::PeerHandler;
+use crate::transport::peers::CLOCKS_APART_MS;
+
+/// States that are being sent. Each pins pages of the database file.
+static SENDING: Semaphore = Semaphore::const_new(2);
+static HASHING: Semaphore = Semaphore::const_new(1);
+/// A request that takes no piece of a state is ended after this time.
+const STALLED: Duration = Duration::from_secs(30);
+
+/// Answers for a member that runs.
+pub(crate) struct MemberHandler {
+    pub(crate) member: Arc<Membership>,
+    pub(crate) tenant: Arc<Tenant>,
+}
+
+impl PeerHandler for MemberHandler {
+    async fn handle(self: Arc<Self>, request: PeerRequest) -> Body {
+        Arc::clone(&self.member).serve(request, &self.tenant).await
+    }
+
+    fn hear_etcd(&self, caller: &PeerGreeting) {
+        let settings = &self.member.peers.settings;
+        if self.member.was_always_alone()
+            && let Some(why) = self.tenant.hear_etcd(caller, settings.founder_id(&settings.peer_urls))
+        {
+            self.member.handle.depart(Departure::Failed(why));
+        }
+    }
+}
+
+impl Membership {
+    async fn serve(self: Arc<Self>, request: PeerRequest, tenant: &Arc<Tenant>) -> Body {
+        let PeerRequest { greeting, question, login, rest: packets } = request;
+        // A server of 0.4.0 that looks for a seat asks for the terms.
+        let is_newcomer = greeting.cluster == 0
+            && matches!(question, PeerQuestion::Members | PeerQuestion::Rejoin(_) | PeerQuestion::Terms);
+        // Founders ask for the members before their cluster exists.
+        if ![0, self.peers.own.cluster].contains(&greeting.cluster) && !matches!(question, PeerQuestion::Members) {
+            self.hear_other_cluster(greeting.clone(), Arc::clone(tenant)).await;
+        }
+
+        let refusal = if is_newcomer {
+            self.peers.settings.identity().refusal_of_outsider(&greeting)
+        } else if self.give_way_to_successor(&greeting).await {
+            Some(PeerRefusal::Stranger)
+        } else {
+            self.refusal(&greeting)
+        };
+        match (refusal, question) {
+            (Some(refusal), _) => packet(&PeerAnswer::Refused(refusal)).into(),
+            (None, PeerQuestion::Messages) => self.listen_and_answer(greeting, packets),
+            (None, PeerQuestion::Rejoin(question)) => {
+                packet(&PeerAnswer::Rejoin(self.answer_outsider(question, &greeting, login).await)).into()
+            }
+            (None, PeerQuestion::Probe) => packet(&PeerAnswer::Probed(self.peers.report_for(greeting.from))).into(),
+            (None, PeerQuestion::Health) => {
+                let incarnation = self.peers.own.incarnation.unwrap_or_default();
+                packet(&PeerAnswer::Health(self.peers.report_for(greeting.from), self.health(), incarnation)).into()
+            }
+            (None, PeerQuestion::Collect(lane)) => match self.peers.settings.identity().refusal_of_collector(&greeting)
+            {
+                Some(refusal) => packet(&PeerAnswer::Refused(refusal)).into(),
+                None => self.peers.messages_for(greeting.from, lane),
+            },
+            (None, PeerQuestion::State) => self.state(greeting).await,
+            (None, PeerQuestion::StateBytes) => packet(&PeerAnswer::StateBytes(self.state_bytes(&greeting))).into(),
+            (None, PeerQuestion::Adoption) => packet(&adoption_note::answer_of_member(tenant.dir()).await).into(),
+            (None, question) => packet(&self.answer(question).await).into(),
+        }
+    }
+
+    fn was_always_alone(&self) -> bool {
+        let table = self.view().table;
+        table.members.len() <= 1 && table.removed.is_empty()
+    }
+
+    /// A cluster of one that is new may stand in the place of another cluster's member.
+    async fn hear_other_cluster(&self, greeting: PeerGreeting, tenant: Arc<Tenant>) {
+        if !self.was_always_alone() {
+            return displacement::warn_of_stray_call(&greeting);
+        }
+        if let Ok(Some(why)) = tokio::task::spawn_blocking(move || tenant.hear_other_cluster(&greeting)).await {
+            self.handle.depart(Departure::Failed(why));
+        }
+    }
+
+    fn refusal(&self, greeting: &PeerGreeting) -> Option<PeerRefusal> {
+        let heard = self.peers.known().get(&greeting.from).and_then(|known| Some(known.greeting.as_ref()?.directory));
+        self.peers.own.refusal_of(greeting, &self.view().table, heard).or_else(|| self.peers.admit(greeting))
+    }
+
+    /// Gives signs of life while it listens, so that the sender notices a connection that has died in silence.
+    fn listen_and_answer(self: Arc<Self>, greeting: PeerGreeting, packets: PacketStream) -> Body {
+        let (answers, waiting) = mpsc::channel(1);
+        // An earlier release takes any answer for the end of the stream.
+        let wants_signs = greeting.claim.is_some();
+
+        tokio::spawn(async move {
+            let signs = async {
+                while answers.send(packet(&PeerAnswer::Listening)).await.is_ok() {
+                    sleep(self.peers.patience() / 3).await;
+                    if let Some(refusal) = self.peers.admit(&greeting) {
+                        warn!(
+                            member = self.peers.label(greeting.from),
+                            "a copy of a member has called, and is cut off"
+                        );
+                        return PeerAnswer::Refused(refusal);
+                    }
+                }
+                PeerAnswer::NotNow
+            };
+            let last = tokio::select! {
+                last = self.listen(greeting.clone(), packets) => last,
+                last = signs, if wants_signs => last,
+            };
+            drop(answers.send(packet(&last)).await);
+        });
+        Body::from_stream(ReceiverStream::new(waiting).map(Ok::<_, Infallible>))
+    }
+
+    /// Delivers a member's messages until its stream ends, or it is no member any more.
+    async fn listen(&self, greeting: PeerGreeting, mut packets: PacketStream) -> PeerAnswer {
+        let from = greeting.from;
+        let mut view = self.view.clone();
+        self.peers.clock.learn(from, greeting.wall_ms);
+        let apart_ms = self.peers.clock.own_wall_ms().abs_diff(greeting.wall_ms);
+        if apart_ms > CLOCKS_APART_MS {
+            let member = self.peers.label(from);
+            warn!(%member, apart_ms, "the clock of a member differs, or its connection was slow");
+        }
+        let is_news = {
+            let mut known = self.peers.known();
+            let known = known.entry(from).or_default();
+            let is_first = known.greeting.replace(greeting.clone()).is_none();
+            let had_failed = known.failure.take().is_some();
+            is_first || had_failed
+        };
+        if is_news {
+            // Start scripts for etcd wait for these words.
+            info!(member = %self.peers.label(from), "established TCP streaming connection with remote peer");
+        }
+        let received = self.peers.metrics.peers.received(from);
+        while let Ok(message) = packets.next(LARGE_BYTES).await {
+            received.inc_by(std::mem::take(&mut packets.received));
+            let has_changed = view.borrow_and_update().has_changed();
+            if has_changed && let Some(refusal) = self.refusal(&greeting) {
+                return PeerAnswer::Refused(refusal);
+            }
+            self.handle.deliver(from, message).await;
+        }
+        PeerAnswer::NotNow
+    }
+
+    /// Answers a question that has one answer.
+    pub(crate) async fn answer(&self, question: PeerQuestion) -> PeerAnswer {
+        let keyspace = &self.keyspace;
+        let answer = match question {
+            PeerQuestion::Members => {
+                let leader = self.view().standing.leader;
+                let table = self.handle.store().table();
+                Some(PeerAnswer::Members { cluster: self.peers.own.cluster, leader, table })
+            }
+            PeerQuestion::Change(id, change) => Some(self.handle.change(id, change).await)
+                .filter(|outcome| *outcome != Err(ChangeRefusal::NotNow))
+                .map(PeerAnswer::Changed),
+            PeerQuestion::Renew(id) => keyspace.lease_keep_alive(id).await.ok().map(PeerAnswer::Seconds),
+            PeerQuestion::TimeToLive(id) if keyspace.caught_up().await.is_ok() && keyspace.keeps_time() => keyspace
+                .lease_time_to_live(id, false)
+                .ok()
+                .map(|lease| PeerAnswer::Seconds(lease.map(|lease| lease.ttl))),
+            PeerQuestion::Token(token) => Some(PeerAnswer::Caller(self.tokens.caller(&token))),
+            PeerQuestion::Hash(revision) if keyspace.caught_up().await.is_ok() => {
+                let keyspace = keyspace.clone();
+                let hash = self.hash;
+                on_own_thread(&HASHING, move || hash(&keyspace, revision)).await.ok().flatten().map(PeerAnswer::Hash)
+            }
+            PeerQuestion::Compare(question) => self.tell_state(question).await.map(PeerAnswer::Compared),
+            PeerQuestion::RenewFor(caller, id) => Some(PeerAnswer::Seconds(self.renew_for(caller, id).await)),
+            PeerQuestion::Tokens(tokens) => self.keep_tokens(tokens).await.map(|()| PeerAnswer::TokensKept),
+            PeerQuestion::Applied => Some(PeerAnswer::Applied(keyspace.status().applied)),
+            PeerQuestion::Backup(question) => Some(PeerAnswer::Backup(self.answer_about_backup(question).await)),
+            PeerQuestion::Condition => Some(PeerAnswer::Condition(self.condition())),
+            PeerQuestion::Erase => Some(PeerAnswer::Erased(self.erase().await)),
+            PeerQuestion::Leave(id) => self.grant_leave(id).await.then_some(PeerAnswer::LeaveGranted),
+            PeerQuestion::Terms => Some(PeerAnswer::Terms(TermEnds::of(self.handle.store()))),
+            PeerQuestion::Traffic => own_traffic(&self.server).await.map(PeerAnswer::Traffic),
+            PeerQuestion::TrafficAndConflicts => own_traffic(&self.server).await.map(answer_with_conflicts),
+            _ => None,
+        };
+        answer.unwrap_or(PeerAnswer::NotNow)
+    }
+
+    fn state_bytes(&self, receiver: &PeerGreeting) -> u64 {
+        let decoded = if receiver.reads_compressed { 0 } else { self.keyspace.bytes_saved_by_compression() };
+        self.keyspace.status().used_bytes + decoded
+    }
+
+    async fn state(self: Arc<Self>, receiver: PeerGreeting) -> Body {
+        let to = receiver.from;
+        // An earlier release knows no signs of life.
+        let pause_max = if receiver.claim.is_some() { self.peers.patience() / 3 } else { Duration::MAX };
+
+        let transfer = self.handle.begin_transfer(to).await;
+        let (packets, waiting) = mpsc::channel(2);
+        let runtime = Handle::current();
+        tokio::spawn(on_own_thread(&SENDING, move || {
+            let send = |answer| {
+                runtime
+                    .block_on(packets.send_timeout(packet(&answer), STALLED))
+                    .map_err(|error| Error::Io { doing: "sending".into(), reason: error.to_string() })
+            };
+            let member = self.peers.label(to);
+            match self.send_state(&receiver, send) {
+                Ok(()) => {
+                    transfer.finish();
+                    info!(%member, "sent the state to a member");
+                }
+                Err(error) => warn!(%member, %error, "a member did not get the state"),
+            }
+        }));
+
+        Body::from_stream(stream::unfold(waiting, move |mut waiting| async move {
+            let next =
+                timeout(pause_max, waiting.recv()).await.unwrap_or_else(|_| Some(packet(&PeerAnswer::Listening)));
+            Some((Ok::<_, Infallible>(next?), waiting))
+        }))
+    }
+
+    fn send_state(&self, receiver: &PeerGreeting, send: impl Fn(PeerAnswer) -> Result<(), Error>) -> Result<(), Error> {
+        let store = self.handle.store();
+        let mut pieces = if receiver.reads_compressed {
+            self.keyspace.state_pieces(store.committed())?
+        } else {
+            self.keyspace.plain_state_pieces(store.committed())?
+        };
+        let Some(point) = store.point_at(pieces.position()) else {
+            send(PeerAnswer::NotNow)?;
+            return Err(Error::LogMismatch { position: pieces.position(), reason: "it was trimmed meanwhile".into() });
+        };
+        send(PeerAnswer::Point(point))?;
+        pieces.try_for_each(|piece| send(PeerAnswer::Piece(piece?.into())))
+    }
+}

@@ -1,0 +1,82 @@
+//! A member is ready once the others can call it, so that a rolling update waits for their name servers.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use storage::MemberId;
+use tokio::time::{Instant, sleep, timeout};
+use tracing::warn;
+
+use super::membership::Membership;
+
+/// A name server's cache keeps an old address for 30 s. A link that stays one-way for longer is taken as it is.
+const CALLERS_WAIT_MAX: Duration = Duration::from_secs(45);
+const LOOK_INTERVAL: Duration = Duration::from_millis(20);
+
+/// How far a member is with its first calls.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Readiness {
+    /// It has not caught up yet.
+    Starting,
+    AwaitsCallers,
+    Ready,
+}
+
+impl Membership {
+    /// Why this member is not ready, although it serves.
+    pub(super) fn awaited_callers(&self) -> Option<String> {
+        let missing = (*self.readiness.borrow() == Readiness::AwaitsCallers).then(|| self.missing_callers())??;
+        Some(format!("waiting until these members can call this one: {missing}"))
+    }
+
+    /// Call this when the member has caught up. In a healthy cluster it is ready afterwards.
+    pub(super) async fn become_ready(&self) {
+        self.readiness.send_replace(Readiness::AwaitsCallers);
+        let mut readiness = self.readiness.subscribe();
+        drop(timeout(self.peers.settings.election, readiness.wait_for(|now| *now == Readiness::Ready)).await);
+    }
+
+    pub(super) async fn await_callers(self: Arc<Self>) {
+        // The table may be old until the member has caught up, which wrong URLs can prevent.
+        let mut readiness = self.readiness.subscribe();
+        let mut caught_up = async || drop(readiness.wait_for(|now| *now != Readiness::Starting).await);
+        drop(timeout(2 * self.peers.patience(), caught_up()).await);
+        self.check_peer_urls();
+        caught_up().await;
+
+        let deadline = Instant::now() + CALLERS_WAIT_MAX;
+        while let Some(members) = self.missing_callers() {
+            if Instant::now() >= deadline {
+                warn!(members, "these members still cannot call this one, which is ready over its own connections");
+                break;
+            }
+            sleep(LOOK_INTERVAL).await;
+        }
+        self.readiness.send_replace(Readiness::Ready);
+    }
+
+    /// Names the voters that answer this member and have not called it, if there are any.
+    fn missing_callers(&self) -> Option<String> {
+        let table = self.view().table;
+        let has_tls =
+            |id| table.members.get(&id).is_some_and(|row| row.peer_urls.iter().all(|url| url.starts_with("https")));
+        // During a switch to TLS, a member without certificates will not call however long this one waits.
+        let is_able = |id: &MemberId| has_tls(*id) || !has_tls(self.id());
+        let missing = table.voters().filter(|id| self.peers.is_one_way(*id)).filter(is_able);
+        missing.map(|id| self.peers.label(id)).reduce(|all, next| format!("{all}, {next}"))
+    }
+
+    fn check_peer_urls(&self) {
+        let of_flag = &self.peers.settings.peer_urls;
+        let Some(row) = self.view().table.members.get(&self.id()).cloned() else { return };
+        if row.peer_urls.len() != of_flag.len() || !row.peer_urls.iter().all(|url| of_flag.contains(url)) {
+            warn!(
+                stored = row.peer_urls.join(","),
+                "--initial-advertise-peer-urls differs from the stored peer URLs, which the other members call; \
+                 to change them, run `etcdctl member update {:x} --peer-urls {}`",
+                self.id().0,
+                of_flag.join(",")
+            );
+        }
+    }
+}

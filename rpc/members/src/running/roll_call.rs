@@ -1,0 +1,114 @@
+//! Asks every member how it fares, for the page. It needs no leader.
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use storage::{Keyspace, MemberId};
+use tokio::time::timeout;
+
+use super::health::VOLUME_SHORT;
+use super::membership::Membership;
+use super::node::Node;
+use crate::protocol::{MemberCondition, PeerAnswer, PeerQuestion};
+use rpc_state::metrics::build;
+
+/// The outcome of asking a member.
+#[derive(Clone, Debug)]
+pub enum Presence {
+    Told(MemberCondition),
+    /// It answers, but its release does not know the question.
+    Older,
+    /// `since` counts from the first failed probe of this member.
+    Silent {
+        why: String,
+        since: Duration,
+    },
+    /// It was added, and has never started.
+    Unstarted,
+}
+
+/// A member in a roll call.
+#[derive(Clone, Debug)]
+pub struct Attendee {
+    pub id: MemberId,
+    /// Its id in hex, if it has published no name.
+    pub name: String,
+    /// Its client URLs, or else its peer URLs.
+    pub urls: Vec<String>,
+    pub is_learner: bool,
+    pub is_leader: bool,
+    /// True for the member that asks.
+    pub is_here: bool,
+    pub presence: Presence,
+}
+
+impl MemberCondition {
+    fn of(keyspace: &Keyspace) -> MemberCondition {
+        let status = keyspace.status();
+        MemberCondition {
+            version: build::VERSION.to_owned(),
+            commit: build::commit().to_owned(),
+            revision: status.revision.0,
+            used_bytes: status.used_bytes,
+            has_leader: true,
+            trouble: None,
+        }
+    }
+}
+
+impl Node {
+    /// All members, by name. A member that hangs delays the answer only until its probes have failed too.
+    pub async fn roll_call(&self) -> Vec<Attendee> {
+        let here = self.keyspace().status().member;
+        let leader = self.standing().leader;
+        let attendees = self.table().members.into_iter().map(|(id, row)| async move {
+            let presence = match self {
+                Node::Single(_) => Presence::Told(MemberCondition::of(self.keyspace())),
+                Node::Member(member) => match member.presence_of(id).await {
+                    Presence::Silent { .. } if row.published.is_none() => Presence::Unstarted,
+                    presence => presence,
+                },
+            };
+            let (name, urls) = match row.published {
+                Some(own) => (own.name, own.client_urls),
+                None => (format!("{:x}", id.0), row.peer_urls),
+            };
+            let is_leader = leader == Some(id);
+            Attendee { id, name, urls, is_learner: row.is_learner, is_leader, is_here: id == here, presence }
+        });
+        let mut attendees = join_all(attendees).await;
+        attendees.sort_by(|one, other| one.name.cmp(&other.name));
+        attendees
+    }
+}
+
+impl Membership {
+    pub(super) fn condition(&self) -> MemberCondition {
+        let shortage = self.keyspace.is_volume_short().then(|| VOLUME_SHORT.to_owned());
+        MemberCondition {
+            has_leader: self.shown_standing().leader.is_some(),
+            trouble: self.stall().map(|stall| stall.to_string()).or(shortage),
+            ..MemberCondition::of(&self.keyspace)
+        }
+    }
+
+    async fn presence_of(&self, id: MemberId) -> Presence {
+        if id == self.id() {
+            return Presence::Told(self.condition());
+        }
+        if let Some((why, since)) = self.peers.silence_of(id) {
+            return Presence::Silent { why, since };
+        }
+        let answer = timeout(self.peers.patience(), self.ask_for_condition(id)).await.ok().flatten();
+        answer.unwrap_or_else(|| Presence::Silent { why: "it does not answer".to_owned(), since: Duration::ZERO })
+    }
+
+    async fn ask_for_condition(&self, id: MemberId) -> Option<Presence> {
+        if let PeerAnswer::Condition(condition) = self.peers.ask(id, &PeerQuestion::Condition).await {
+            return Some(Presence::Told(condition));
+        }
+        // Every release knows this question.
+        matches!(self.peers.ask(id, &PeerQuestion::Members).await, PeerAnswer::Members { .. })
+            .then_some(Presence::Older)
+    }
+}

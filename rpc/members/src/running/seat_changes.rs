@@ -1,0 +1,144 @@
+//! The leader's side: it swaps a lost member for its successor, and adds and removes seats for `resize`.
+
+use std::time::Instant;
+
+use cluster::guards::identity::ServerIdentity;
+use cluster::{ChangeRefusal, MemberChange, MemberRow, MemberTable};
+use storage::access::{Access, Caller};
+use storage::{Entropy, MemberId, SystemEntropy};
+use tokio::sync::Mutex;
+use tracing::info;
+
+use super::membership::Membership;
+use crate::member_ids::{IdSeed, Role, marked};
+use crate::protocol::{ChangedCluster, Login, PeerGreeting, RejoinAnswer, RejoinQuestion, SeatChange};
+use crate::transport::outsider::{Occupant, Outsider};
+use rpc_auth::Passwords;
+
+/// The election timeouts for which the next voter waits until the last successor is promoted. A successor that is lost
+/// too must not hold the others up for ever.
+const SUCCESSOR_ELECTIONS: u32 = 120;
+
+/// The learner that last took the place of a voter here, and when. It is locked during a swap.
+static LAST_SUCCESSOR: Mutex<Option<(MemberId, Instant)>> = Mutex::const_new(None);
+
+impl Membership {
+    pub(crate) async fn answer_outsider(
+        &self,
+        question: RejoinQuestion,
+        greeting: &PeerGreeting,
+        login: Option<Login>,
+    ) -> RejoinAnswer {
+        if question.cluster != self.peers.own.cluster {
+            return RejoinAnswer::Refused("it belongs to another cluster".to_owned());
+        }
+        if !self.leads() {
+            return RejoinAnswer::Refused(explain(ChangeRefusal::NotNow));
+        }
+        if !matches!(question.change, SeatChange::Swap { .. }) {
+            if !matches!(self.in_time(self.keyspace.caught_up()).await, Ok(Ok(()))) {
+                return RejoinAnswer::Refused(explain(ChangeRefusal::Unhealthy));
+            }
+            match self.check_resize(login).await {
+                Ok(()) => {}
+                Err(why) if greeting.claim.is_some() => return RejoinAnswer::Forbidden(why),
+                Err(why) => return RejoinAnswer::Refused(why),
+            }
+        }
+
+        let change = async {
+            match question.change {
+                SeatChange::Swap { old, new } => self.swap(old, new).await,
+                SeatChange::Reserve(peer_urls) => self.reserve_seat(peer_urls).await,
+                SeatChange::Remove(id) => self.remove_seat(id).await,
+            }
+        };
+        match self.in_time(change).await.unwrap_or_else(|_| Err(explain(ChangeRefusal::Unhealthy))) {
+            Ok(table) => {
+                RejoinAnswer::Changed(ChangedCluster { table, state_bytes: self.keyspace.status().used_bytes })
+            }
+            Err(why) => RejoinAnswer::Refused(why),
+        }
+    }
+
+    /// With authentication on, the proof is a member's certificate, or the password of a user with the role root.
+    async fn check_resize(&self, login: Option<Login>) -> Result<(), String> {
+        if !self.peers.settings.rejoins {
+            return Err("it runs without --rejoin; change its members with etcdctl member add and remove".to_owned());
+        }
+        let access = self.keyspace.access();
+        if !access.is_enabled() || self.peers.settings.has_mutual_tls() {
+            return Ok(());
+        }
+
+        let Login { user, password } = login.ok_or("authentication is on; give --user and its password")?;
+        let is_root = |name: &str, access: &Access| Ok(access.check_root(&Caller::Named(name.into())).is_ok());
+        // The cost counts only if no user has a password.
+        if matches!(Passwords { cost: bcrypt::DEFAULT_COST }.check(access, user, password, is_root).await, Ok(true)) {
+            return Ok(());
+        }
+        Err("the password is wrong, or the user lacks the role root".to_owned())
+    }
+
+    async fn swap(&self, old: MemberId, new: MemberId) -> Result<MemberTable, String> {
+        self.check_successor(old, new).await?;
+        let mut last_successor = LAST_SUCCESSOR.lock().await;
+        let table = self.view().table;
+        let loses_a_voter = table.voters().any(|voter| voter == old);
+        if let Some((last, since)) = *last_successor
+            && loses_a_voter
+            && table.members.get(&last).is_some_and(|row| row.is_learner)
+            && since.elapsed() < SUCCESSOR_ELECTIONS * self.peers.settings.election
+        {
+            return Err(format!("it replaces one voter at a time, and {} is not promoted yet", self.peers.label(last)));
+        }
+        let label = self.peers.label(old);
+        let table = self.handle.swap(old, new).await.map_err(|refusal| match refusal {
+            ChangeRefusal::UrlsTaken => format!("it still hears member {label}"),
+            other => explain(other),
+        })?;
+        if loses_a_voter {
+            *last_successor = Some((new, Instant::now()));
+        }
+        info!(old = label, new = format_args!("{:x}", new.0), "a member is replaced by a learner at its peer URLs");
+        Ok(table)
+    }
+
+    /// Calls the member's URLs. A server that only has the same flags must not displace a member that is merely down.
+    async fn check_successor(&self, old: MemberId, new: MemberId) -> Result<(), String> {
+        let table = self.view().table;
+        let urls = &table.members.get(&old).ok_or_else(|| explain(ChangeRefusal::NotFound))?.peer_urls;
+        match Outsider::new(&self.peers.settings).look_at(urls).await {
+            Ok(Occupant::Vacant(vacancy)) if IdSeed(vacancy.seed).id(Role::of(old, &table), &table) == new => {
+                let successor = ServerIdentity { token: vacancy.token, name: vacancy.name };
+                successor.check_succeeds(old, &table, &self.peers.settings.token).map_err(|why| why.to_string())
+            }
+            Ok(_) => Err(format!("another server answers it at {}", urls.join(","))),
+            Err(why) => Err(format!("it cannot call this server at {}: {why}", urls.join(","))),
+        }
+    }
+
+    async fn reserve_seat(&self, peer_urls: Vec<String>) -> Result<MemberTable, String> {
+        let id = marked(SystemEntropy.next_u64());
+        let row = MemberRow { peer_urls, is_learner: true, published: None };
+        let table = self.handle.change(id, MemberChange::Add(row)).await.map_err(explain)?;
+        info!(member = self.peers.label(id), "resize has added a member");
+        Ok(table)
+    }
+
+    async fn remove_seat(&self, id: MemberId) -> Result<MemberTable, String> {
+        let member = self.peers.label(id);
+        let table = self.handle.change(id, MemberChange::Remove).await.map_err(explain)?;
+        info!(member, "resize has removed a member");
+        Ok(table)
+    }
+}
+
+fn explain(refusal: ChangeRefusal) -> String {
+    match refusal {
+        ChangeRefusal::NotNow => "it does not lead, or another change is under way",
+        ChangeRefusal::NotFound | ChangeRefusal::UrlsTaken => "the members have changed meanwhile",
+        _ => "voters that the change needs do not answer",
+    }
+    .to_owned()
+}

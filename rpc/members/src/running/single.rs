@@ -1,0 +1,134 @@
+//! A single node, as the calls about members see it: a cluster of one that leads itself.
+
+use std::future::pending;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use cluster::{ChangeRefusal, MemberChange, MemberRow, MemberTable};
+use parking_lot::Mutex;
+use rpc_wire::status;
+use storage::log::Standing;
+use storage::{Error, Keyspace, MemberId};
+use tokio::sync::{mpsc, oneshot};
+use tonic::Status;
+
+use super::growth::{Addition, Growth, Inheritance};
+use super::peer_port::PeerPort;
+use crate::stored_row::StoredRow;
+use rpc_auth::{TokenSettings, Tokens};
+
+/// The term of a single node.
+const TERM: u64 = 2;
+/// Calls of `MemberAdd` that are queued while the node becomes a member; further ones wait.
+const ADDITIONS_MAX: usize = 8;
+
+/// A running single node.
+#[derive(Debug)]
+pub struct SingleNode {
+    pub(crate) keyspace: Keyspace,
+    pub(crate) tokens: Arc<Tokens>,
+    pub(crate) id: MemberId,
+    /// Without it the node cannot grow, and the text says why.
+    pub(crate) port: Result<PeerPort, String>,
+    /// `None` for a command that works on a stopped store.
+    pub(crate) dir: Option<PathBuf>,
+    /// From the flags and the [`StoredRow`].
+    row: Arc<Mutex<MemberRow>>,
+    additions: mpsc::Sender<Addition>,
+    /// `growth` takes it.
+    waiting: Mutex<Option<mpsc::Receiver<Addition>>>,
+    /// True once a member may be serving the directory.
+    is_retired: AtomicBool,
+}
+
+impl SingleNode {
+    /// A node without peer URLs. `row` is what `MemberList` shows.
+    pub fn new(keyspace: Keyspace, tokens: TokenSettings, row: MemberRow) -> SingleNode {
+        let id = keyspace.status().member;
+        let (additions, waiting) = mpsc::channel(ADDITIONS_MAX);
+        SingleNode {
+            keyspace,
+            tokens: Arc::new(Tokens::new(tokens, id)),
+            id,
+            dir: None,
+            port: Err("restart it with --listen-peer-urls and --initial-advertise-peer-urls".to_owned()),
+            row: Arc::new(Mutex::new(row)),
+            additions,
+            waiting: Mutex::new(Some(waiting)),
+            is_retired: AtomicBool::new(false),
+        }
+    }
+
+    pub(crate) fn standing(&self) -> Standing {
+        Standing { term: TERM, leader: Some(self.id) }
+    }
+
+    pub(crate) fn table(&self) -> MemberTable {
+        MemberTable { members: [(self.id, self.row.lock().clone())].into(), ..MemberTable::default() }
+    }
+
+    /// Errors: `Stopped` on a connection that has outlived the single node, which lacks the writes of the member.
+    pub(super) fn barrier(&self) -> Result<(), Error> {
+        if self.is_retired.load(Ordering::SeqCst) { Err(Error::Stopped) } else { self.keyspace.barrier() }
+    }
+
+    /// Answers the table after the change.
+    pub(crate) async fn change(&self, id: MemberId, change: MemberChange) -> Result<MemberTable, Status> {
+        let is_own = |url: &String| self.row.lock().peer_urls.contains(url);
+        Err(status::refused_change(match change {
+            MemberChange::Add(new) if new.peer_urls.iter().any(is_own) => ChangeRefusal::UrlsTaken,
+            MemberChange::Add(_) => return self.add(id, change).await,
+            _ if self.is_retired.load(Ordering::SeqCst) => return Err(status::stopped()),
+            _ if id != self.id => ChangeRefusal::NotFound,
+            MemberChange::Move(urls) => return self.move_to(urls).await,
+            MemberChange::Promote => ChangeRefusal::NoLearner,
+            _ => ChangeRefusal::TooFewStarted,
+        }))
+    }
+
+    async fn move_to(&self, peer_urls: Vec<String>) -> Result<MemberTable, Status> {
+        let row = Arc::clone(&self.row);
+        let dir = self.dir.clone();
+        let store = move || {
+            // The lock puts concurrent updates into the same order on the disk and in memory.
+            let mut row = row.lock();
+            let moved = MemberRow { peer_urls, ..row.clone() };
+            dir.iter().try_for_each(|dir| StoredRow::of(&moved).write(dir)).map(|()| *row = moved)
+        };
+
+        tokio::task::spawn_blocking(store).await.map_err(|_| status::stopped())?.map_err(|error| status::of(&error))?;
+        Ok(self.table())
+    }
+
+    async fn add(&self, id: MemberId, change: MemberChange) -> Result<MemberTable, Status> {
+        self.port.as_ref().map_err(|why| status::second_member(why))?;
+        let (reply, outcome) = oneshot::channel();
+        self.additions.send(Addition { id, change, reply }).await.map_err(|_| status::stopped())?;
+        outcome.await.map_err(|_| status::stopped())?
+    }
+
+    /// Resolves at the first `MemberAdd`. Only one call of it ever resolves.
+    pub(crate) async fn growth(&self) -> Growth {
+        let Some(mut later) = self.waiting.lock().take() else { return pending().await };
+        let first = later.recv().await.expect("`self` has a sender");
+        let peer_urls = self.row.lock().peer_urls.clone();
+        Growth { inheritance: Inheritance { peer_urls, tokens: Arc::clone(&self.tokens) }, first, later }
+    }
+
+    /// Refuses further reads and frees the peer ports, before the directory is opened again.
+    pub(super) async fn retire(&self) {
+        self.is_retired.store(true, Ordering::SeqCst);
+        if let Ok(port) = &self.port {
+            port.close().await;
+        }
+    }
+
+    /// Resolves, with one line, when a cluster turns out to expect a member in this node's place.
+    pub(super) async fn displaced(&self) -> String {
+        match &self.port {
+            Ok(port) => port.displaced().await,
+            Err(_) => pending().await,
+        }
+    }
+}

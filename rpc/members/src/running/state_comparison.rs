@@ -1,0 +1,141 @@
+//! Compares this member's state with the others': at the start, every few seconds, and when a frame raises doubt.
+//!
+//! One round covers the log, the revisions, all leases, users and roles, the changes since the last round, and a sample
+//! of the stored keys. The samples of successive rounds walk through all keys. So a round costs the same in any store.
+//!
+//! The sample has 256 keys, or about 256 KiB.
+//!
+//! A member that has applied more than the quorum has committed resyncs. It learns that commit by a linearizable read,
+//! so a quorum confirms the leader after the question. A deposed leader or a late answer thus causes no resync.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
+use rpc_net::threads::on_own_thread;
+use storage::log::Colleagues;
+use storage::{Key, KeyRange, MemberId, Position};
+use tokio::sync::Semaphore;
+use tokio::time::{sleep, timeout};
+
+use super::membership::Membership;
+use super::verdict::Verdict;
+use crate::protocol::{PeerAnswer, PeerQuestion, SMALL_BYTES, StateAnswer, StateQuestion};
+
+const ROUND_INTERVAL: Duration = Duration::from_secs(5);
+/// A round covers the changes of at most so many frames: half of those that a keyspace remembers.
+const FRAMES_MAX: u64 = 8192;
+/// A longer key is cut in the question, which must fit a small packet.
+const KEY_BYTES_MAX: usize = SMALL_BYTES / 2;
+static SAMPLING: Semaphore = Semaphore::const_new(2);
+
+impl StateAnswer {
+    /// The first part in which two answers differ.
+    fn difference(&self, other: &StateAnswer) -> Option<&'static str> {
+        let ours = &self.fingerprint;
+        let theirs = &other.fingerprint;
+        let parts = [
+            ("the log", ours.log != theirs.log),
+            ("the leases", ours.leases != theirs.leases),
+            ("the users and roles", ours.access != theirs.access),
+            ("the revisions", ours != theirs),
+            ("the recent changes", self.changes.zip(other.changes).is_some_and(|(ours, theirs)| ours != theirs)),
+            ("the stored keys", self.keys.zip(other.keys).is_some_and(|(ours, theirs)| ours != theirs)),
+        ];
+        parts.into_iter().find_map(|(part, differs)| differs.then_some(part))
+    }
+}
+
+/// Where the next round goes on.
+#[derive(Debug, Default)]
+pub(super) struct Progress {
+    position: Option<Position>,
+    next_key: Option<Key>,
+}
+
+impl Membership {
+    pub(crate) async fn compare_states(self: Arc<Self>) {
+        let mut progress = Progress::default();
+        loop {
+            // A wrong member writes many frames in a row, and one round decides about them all.
+            sleep(self.peers.settings.heartbeat).await;
+            drop(timeout(ROUND_INTERVAL, self.keyspace.other_history_seen()).await);
+            self.compare_state(&mut progress).await;
+        }
+    }
+
+    /// One round. It ends as soon as a majority agrees with this member.
+    pub(super) async fn compare_state(&self, progress: &mut Progress) -> Verdict {
+        let table = self.view().table;
+        if table.members.len() == 1 {
+            return Verdict::Sound;
+        }
+        let position = self.keyspace.status().applied;
+        let since = progress.position.unwrap_or(position).max(Position(position.0.saturating_sub(FRAMES_MAX)));
+        let first_key = progress.next_key.take().unwrap_or(KeyRange::all().start);
+        let question = StateQuestion { since, position, first_key };
+        let Some((own, next_key)) = self.look_at_state(question.clone()).await else { return Verdict::Unknown };
+        let next_key = next_key.and_then(|next| shortened(&next)).filter(|next| *next != question.first_key);
+        *progress = Progress { position: Some(position), next_key };
+
+        let is_ahead = self.is_beyond_commit(position).await;
+        let others = table.members.keys().filter(|id| **id != self.id());
+        let mut asked: FuturesUnordered<_> = others.map(|id| self.ask_for_state(*id, question.clone())).collect();
+        let mut answers = BTreeMap::from([(self.id(), own.clone())]);
+        let judge = |answers: &_| Verdict::of(&own, answers, &table, |one, other| one.difference(other).is_none());
+        while judge(&answers) != Verdict::Sound
+            && let Some(answer) = asked.next().await
+        {
+            answers.extend(answer);
+        }
+        let verdict = match judge(&answers) {
+            Verdict::Unknown if is_ahead => Verdict::Outvoted,
+            verdict => verdict,
+        };
+        let part = answers.values().find_map(|other| own.difference(other)).unwrap_or("the state");
+        self.obey(verdict, &format!("{part} at position {position}")).await;
+        verdict
+    }
+
+    /// True if the quorum has not committed a position that is applied here, so that none of its members can answer for
+    /// it. That quorum has lost writes, and Raft does not notice if it has used their term again.
+    async fn is_beyond_commit(&self, applied: Position) -> bool {
+        let committed = timeout(2 * self.peers.settings.election, self.handle.read_index()).await;
+        matches!(committed, Ok(Ok(committed)) if committed < applied)
+    }
+
+    async fn ask_for_state(&self, id: MemberId, question: StateQuestion) -> Option<(MemberId, StateAnswer)> {
+        let question = PeerQuestion::Compare(question);
+        match timeout(2 * self.peers.settings.election, self.peers.ask(id, &question)).await {
+            Ok(PeerAnswer::Compared(answer)) => Some((id, answer)),
+            _ => None,
+        }
+    }
+
+    /// Answers another member.
+    pub(super) async fn tell_state(&self, question: StateQuestion) -> Option<StateAnswer> {
+        if self.keyspace.status().applied < question.position {
+            self.keyspace.caught_up().await.ok()?;
+        }
+        self.look_at_state(question).await.map(|(answer, _)| answer)
+    }
+
+    /// This member's answer, and the first key behind its sample.
+    async fn look_at_state(&self, question: StateQuestion) -> Option<(StateAnswer, Option<Key>)> {
+        let fingerprint = self.keyspace.fingerprint(question.position)?;
+        let changes = self.keyspace.changes_sum(question.since, question.position);
+        let keyspace = self.keyspace.clone();
+        let sample = move || keyspace.sample_keys(question.first_key, fingerprint.revision);
+        // The scrub reports keys that cannot be read.
+        let sample = on_own_thread(&SAMPLING, sample).await.ok().and_then(Result::ok);
+        let keys = sample.as_ref().map(|sample| sample.checksum);
+        Some((StateAnswer { fingerprint, changes, keys }, sample.and_then(|sample| sample.next)))
+    }
+}
+
+fn shortened(key: &Key) -> Option<Key> {
+    let bytes = key.bytes();
+    Key::new(bytes.slice(..bytes.len().min(KEY_BYTES_MAX))).ok()
+}

@@ -1,0 +1,52 @@
+//! The one owner of a running member's background tasks, and of its peer URLs.
+
+use std::sync::Arc;
+
+use rpc_net::edge::Listener;
+use storage::fs::FileSystem;
+use tokio::task::JoinSet;
+
+use super::membership::Membership;
+use super::peer_server::MemberHandler;
+use crate::start::remains::{expire_remains, report_diverged};
+use crate::transport::listener::PeerListener;
+
+/// They run until the runtime ends. Some end earlier, when their work is done.
+pub(crate) fn start(
+    member: &Arc<Membership>,
+    fs: &Arc<dyn FileSystem>,
+    sockets: Vec<Listener>,
+    handler: MemberHandler,
+) {
+    let own = || Arc::clone(member);
+    let settings = &member.peers.settings;
+    let mut tasks = JoinSet::new();
+
+    tasks.spawn(own().tick());
+    tasks.spawn(own().report());
+    tasks.spawn(Arc::clone(&member.peers).probe_all(member.dir.clone()));
+    tasks.spawn(own().follow_health_rules());
+    tasks.spawn(own().await_callers());
+    tasks.spawn(own().ask_listed_members());
+    tasks.spawn(own().compare_states());
+    tasks.spawn(own().share_used_tokens());
+    tasks.spawn(own().claim_vote());
+    tasks.spawn(expire_remains(Arc::clone(fs), own()));
+    tasks.spawn(report_diverged(Arc::clone(fs), member.dir.clone(), Arc::clone(&member.peers.metrics)));
+    if settings.checkpoints_leases {
+        tasks.spawn(own().checkpoint_leases());
+    }
+    if settings.sizes_log_by_volume {
+        tasks.spawn(own().size_absence_log(Arc::clone(fs), member.dir.clone()));
+    }
+    if let Some(interval) = settings.compare_interval {
+        tasks.spawn(own().compare_hashes_every(interval));
+    }
+
+    let member = own();
+    let listener = PeerListener::serve(sockets, settings, Arc::new(handler));
+    tokio::spawn(async move {
+        let _owned = (tasks, listener);
+        member.pulse.keep_beating().await;
+    });
+}

@@ -1,0 +1,89 @@
+//! Collects the traffic that each member serves.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use rpc_net::threads::on_own_thread;
+use storage::MemberId;
+use tokio::sync::Semaphore;
+use tokio::time::timeout;
+
+use super::membership::Membership;
+use super::node::Node;
+use crate::protocol::{PeerAnswer, PeerQuestion};
+use rpc_state::state::ServerState;
+use rpc_state::traffic::{KeyTraffic, TrafficRates};
+
+static REPORTING: Semaphore = Semaphore::const_new(1);
+/// A member that takes longer is left out.
+const REPORT_TIMEOUT: Duration = Duration::from_millis(1500);
+
+/// The answer of one member.
+#[derive(Debug)]
+pub struct TrafficReport {
+    pub id: MemberId,
+    /// Empty if the member has never started.
+    pub name: String,
+    /// All of it: the member that asks judges a user's rights, since the others may not know the latest ones.
+    pub traffic: Result<Vec<KeyTraffic>, NoReport>,
+}
+
+/// Why a member's traffic is missing.
+#[derive(Clone, Copy, Debug)]
+pub enum NoReport {
+    Silent,
+    OlderRelease,
+}
+
+pub(super) async fn own_traffic(state: &Arc<ServerState>) -> Option<Vec<KeyTraffic>> {
+    let state = Arc::clone(state);
+    on_own_thread(&REPORTING, move || state.traffic.report()).await.ok()
+}
+
+pub(super) fn answer_with_conflicts(traffic: Vec<KeyTraffic>) -> PeerAnswer {
+    PeerAnswer::TrafficAndConflicts(traffic.into_iter().map(|row| (row.rates.conflicts, row)).collect())
+}
+
+fn traffic_in(answer: PeerAnswer) -> Option<Vec<KeyTraffic>> {
+    let joined =
+        |(conflicts, row): (f64, KeyTraffic)| KeyTraffic { rates: TrafficRates { conflicts, ..row.rates }, ..row };
+    match answer {
+        PeerAnswer::Traffic(rows) => Some(rows),
+        PeerAnswer::TrafficAndConflicts(rows) => Some(rows.into_iter().map(joined).collect()),
+        _ => None,
+    }
+}
+
+impl Node {
+    /// Asks all members at the same time. It needs no leader.
+    pub async fn traffic_reports(&self, state: &Arc<ServerState>) -> Vec<TrafficReport> {
+        let table = &self.table();
+        let reports = table.members.keys().map(|id| async move {
+            let traffic = match self {
+                Node::Member(member) if *id != member.id() => {
+                    timeout(REPORT_TIMEOUT, member.traffic_of(*id)).await.unwrap_or(Err(NoReport::Silent))
+                }
+                _ => own_traffic(state).await.ok_or(NoReport::Silent),
+            };
+            let name = table.published(*id).map(|own| own.name.clone()).unwrap_or_default();
+            TrafficReport { id: *id, name, traffic }
+        });
+        join_all(reports).await
+    }
+}
+
+impl Membership {
+    async fn traffic_of(&self, id: MemberId) -> Result<Vec<KeyTraffic>, NoReport> {
+        if let Some(traffic) = traffic_in(self.peers.ask(id, &PeerQuestion::TrafficAndConflicts).await) {
+            return Ok(traffic);
+        }
+        // An older release ends the request as a broken connection does, but it answers this question.
+        match self.peers.ask(id, &PeerQuestion::Members).await {
+            PeerAnswer::Members { .. } => {
+                traffic_in(self.peers.ask(id, &PeerQuestion::Traffic).await).ok_or(NoReport::OlderRelease)
+            }
+            _ => Err(NoReport::Silent),
+        }
+    }
+}

@@ -1,0 +1,151 @@
+//! The settings of a member, and the ids that follow from them.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use cluster::MemberTable;
+use cluster::guards::identity::ServerIdentity;
+use cluster::start::MemberFlags;
+use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
+pub use rpc_net::edge::PeerTrust;
+use rpc_net::edge::{Endpoint, Limits, Tls, TlsSettings};
+use storage::MemberId;
+
+/// The flags that decide between a single node and a member.
+#[derive(Clone, Debug)]
+pub struct NodeFlags {
+    /// Whether this is a member of a cluster; `None` leaves that to the directory.
+    pub replicated: Option<bool>,
+    /// True if a keyspace must be there already: an empty directory may be a volume that is not mounted.
+    pub must_exist: bool,
+    /// True if a flag gives this server's peer URLs.
+    pub has_peer_urls: bool,
+    /// Why a new directory is refused, if `--initial-cluster` names only somebody else.
+    pub unlisted: Option<String>,
+    /// The error stops only a member.
+    pub member: Result<MemberSettings, String>,
+}
+
+impl NodeFlags {
+    /// True if a single node serves its peer URLs, and can grow.
+    pub fn listens_alone(&self) -> bool {
+        self.has_peer_urls && self.replicated != Some(false)
+    }
+}
+
+/// The settings of a member.
+#[derive(Clone, Debug)]
+pub struct MemberSettings {
+    pub name: String,
+    /// The sorted peer URLs of each name, this member's included. Only a directory without data uses them.
+    pub initial_cluster: BTreeMap<String, Vec<String>>,
+    /// This member's advertised peer URLs, sorted.
+    pub peer_urls: Vec<String>,
+    pub token: String,
+    /// A directory without data joins the others instead of founding a cluster with them.
+    pub joins: bool,
+    /// `--rejoin`: an empty or unfit directory asks the others for a seat.
+    pub rejoins: bool,
+    /// The seat, once the start has found one.
+    pub seat: Option<Seat>,
+    pub force_new_cluster: bool,
+    /// Why no empty cluster may be bootstrapped, once the start has found a reason.
+    pub bootstrap_refusal: Option<String>,
+    pub listen: Vec<Endpoint>,
+    pub tls: Option<TlsSettings>,
+    pub trust: PeerTrust,
+    pub limits: Limits,
+    pub heartbeat: Duration,
+    pub election: Duration,
+    /// True if the volume, not `--recent-bytes`, limits the log that is kept for a member that is away.
+    pub sizes_log_by_volume: bool,
+    /// `--enable-lease-checkpoint`.
+    pub checkpoints_leases: bool,
+    /// How often the keys are compared with those of the others.
+    pub compare_interval: Option<Duration>,
+}
+
+impl MemberSettings {
+    pub(super) fn start_flags(&self) -> MemberFlags {
+        MemberFlags {
+            lists_several: self.initial_cluster.len() > 1,
+            lists_itself: self.initial_cluster.contains_key(&self.name),
+            rejoins: self.rejoins,
+            forces: self.force_new_cluster,
+        }
+    }
+
+    pub(super) fn identity(&self) -> ServerIdentity {
+        ServerIdentity { token: self.token.clone(), name: self.name.clone() }
+    }
+
+    /// Blocks. The error is one line.
+    pub fn with_loaded_tls(&self) -> Result<MemberSettings, String> {
+        let rules = self.tls.clone().map(Tls::load).transpose()?.map(Arc::new);
+        Ok(MemberSettings { trust: PeerTrust { rules, ..self.trust.clone() }, ..self.clone() })
+    }
+
+    /// Within this time, a cluster that lists these URLs calls: a leader with each heartbeat, and without a leader
+    /// somebody asks for votes within 1.5 election timeouts.
+    pub(super) fn call_wait(&self) -> Duration {
+        self.election * 3 / 2 + 2 * self.heartbeat
+    }
+
+    /// True if every caller at the peer URLs has shown a certificate of the members' CA.
+    pub(super) fn has_mutual_tls(&self) -> bool {
+        self.listen.iter().all(|endpoint| endpoint.tls) && self.trust.authorities.is_some()
+    }
+
+    /// This member as `--initial-cluster` should list it.
+    pub(super) fn own_entries(&self) -> String {
+        self.peer_urls.iter().map(|url| format!("{}={url}", self.name)).collect::<Vec<_>>().join(",")
+    }
+
+    /// Each name and URL of `--initial-cluster`, but for this member's.
+    pub(super) fn listed_others(&self) -> impl Iterator<Item = (&String, &String)> {
+        let listed = self.initial_cluster.iter().flat_map(|(name, urls)| urls.iter().map(move |url| (name, url)));
+        listed.filter(|(_, url)| !self.peer_urls.contains(url))
+    }
+
+    /// The id of a founding member, as etcd computes it.
+    pub(super) fn founder_id(&self, peer_urls: &[String]) -> MemberId {
+        founder_id(peer_urls, &self.token)
+    }
+}
+
+/// The same for sorted peer URLs and any token.
+pub(super) fn founder_id(peer_urls: &[String], token: &str) -> MemberId {
+    MemberId(short_hash((peer_urls.concat() + token).as_bytes()))
+}
+
+/// The id of a cluster from the ids of its founders in ascending order, as etcd computes it.
+pub(super) fn cluster_id(founders: impl Iterator<Item = MemberId>) -> u64 {
+    short_hash(&founders.flat_map(|id| id.0.to_be_bytes()).collect::<Vec<_>>())
+}
+
+pub fn short_hash(bytes: &[u8]) -> u64 {
+    u64::from_be_bytes(*digest(&SHA1_FOR_LEGACY_USE_ONLY, bytes).as_ref().first_chunk().expect("SHA-1 has 20 bytes"))
+}
+
+/// The row of a table that a new directory takes.
+#[derive(Clone, Debug)]
+pub struct Seat {
+    pub(crate) cluster: u64,
+    pub(crate) id: MemberId,
+    pub(crate) table: MemberTable,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn default_flags_give_the_ids_of_a_default_etcd() {
+        let member = short_hash(b"http://localhost:2380etcd-cluster");
+        assert_eq!(
+            (member, cluster_id([MemberId(member)].into_iter())),
+            (0x8e9e_05c5_2164_694d, 0xcdf8_1819_4e3a_8c32)
+        );
+    }
+}

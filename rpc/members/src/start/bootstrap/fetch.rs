@@ -1,0 +1,241 @@
+//! Fetches the state of another member, for a new member and for one that the log has left behind.
+
+use std::time::{Duration, Instant};
+
+use cluster::MemberTable;
+use cluster::guards::defect::Defect;
+use cluster::guards::last_copy::{SnapshotOffer, SnapshotReceiver, TermEnds};
+use rpc_wire::notice::AFTER_DAMAGE;
+use storage::Error;
+use storage::data_dir::DivergedFiles;
+use storage::fs::RealFs;
+use tracing::{info, warn};
+
+use super::inquiry::{OfOneUrl, PeerAddress, PeerReply, within};
+use super::{Bootstrap, OpenRecords};
+use crate::protocol::{LARGE_BYTES, PacketStream, PeerAnswer, PeerQuestion};
+use crate::start::progress::StartStage;
+use crate::start::restart_order::RestartOrder;
+use crate::start_error::StartError;
+use crate::transport::dial;
+use crate::transport::dial_error::DialError;
+use crate::transport::outsider::ClusterSight;
+
+/// How long a member without a usable state asks for one before it gives up, and how long each piece may take.
+pub(super) const FETCH_PATIENCE: Duration = Duration::from_secs(60);
+/// The longest pause between two fetches.
+const PAUSE_MAX: Duration = Duration::from_secs(30);
+/// How often the log shows the progress of a copy.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
+
+const NO_NEWER_STATE: &str = "it has no newer state; if that lasts, begin a new term with etcdctl move-leader";
+
+/// The pause after so many failures in a row: half an election timeout, doubled for each.
+fn pause_after(failures: u32, election: Duration) -> Duration {
+    (election / 2).saturating_mul(2_u32.saturating_pow(failures)).min(PAUSE_MAX)
+}
+
+impl Bootstrap<'_> {
+    /// Fetches the state for a directory that is a member's already.
+    pub(super) fn catch_up(&self, order: &RestartOrder) -> Result<(), StartError> {
+        if order.defect != Defect::Behind {
+            warn!("{}; this member fetches a snapshot, and keeps its files until that has arrived", order.reason);
+        }
+        if order.restarts > 1 {
+            let pause = order.pause(self.settings.election);
+            warn!(restarts = order.restarts, ?pause, "the last fetch did not bring this member back");
+            self.pause(pause);
+        }
+        let patience = if self.records.can_go_on()? { Duration::ZERO } else { FETCH_PATIENCE };
+        match self.fetch(self.records.store.table(), &order.heard_urls, patience) {
+            // The others may need this member's vote. The leader will say again that it is behind.
+            Err(StartError::Refused(why)) if self.records.can_go_on()? => warn!("{why}"),
+            Err(StartError::Refused(why)) if order.defect == Defect::CorruptFile => {
+                return Err(StartError::Refused(format!(
+                    "{}; {why}; if no member has healthy data, {AFTER_DAMAGE}",
+                    order.reason
+                )));
+            }
+            fetched => fetched?,
+        }
+        Ok(())
+    }
+
+    /// Tries until `patience` is over, once at least.
+    pub(super) fn fetch(
+        &self,
+        table: MemberTable,
+        heard_urls: &[String],
+        patience: Duration,
+    ) -> Result<(), StartError> {
+        let begun = Instant::now();
+        let mut known = ClusterSight { id: self.records.own.cluster, leader: None, table };
+        let mut failures = 0;
+        loop {
+            self.progress.enter(StartStage::Inquiring);
+            self.survey(&mut known, heard_urls)?;
+            let mut sources = self.inquiry().others(&known.table);
+            // Only the leader can keep the log meanwhile.
+            sources.sort_by_key(|source| Some(source.id) != known.leader);
+            let mut reasons = Vec::new();
+            for source in &sources {
+                let from = self.settings.label(&known.table, source.id);
+                match self.fetch_from(source, &from)? {
+                    Ok(()) => {
+                        info!(from, position = %self.records.store.trimmed(), "fetched the state of another member");
+                        return Ok(());
+                    }
+                    Err(why) => reasons.push(format!("member {from}: {why}")),
+                }
+            }
+            let why = if sources.is_empty() { "there is no other member".to_owned() } else { reasons.join("; ") };
+            if sources.is_empty() || begun.elapsed() >= patience {
+                return Err(StartError::Refused(format!("no member sends its state: {why}")));
+            }
+            let pause = pause_after(failures, self.settings.election);
+            warn!(?pause, "no member sends its state: {why}");
+            self.pause(pause);
+            failures += 1;
+        }
+    }
+
+    fn pause(&self, pause: Duration) {
+        // The alert must not wait for a snapshot that may never come.
+        if let Ok(folders) = DivergedFiles::of(&RealFs, self.dir).list() {
+            self.metrics.peers.set_diverged_folders(folders.len());
+        }
+
+        self.progress.enter(StartStage::Pausing);
+        std::thread::sleep(pause);
+    }
+
+    /// Learns the leader and the newest table. Members that have moved or were replaced are found through the flags and `heard_urls`.
+    fn survey(&self, known: &mut ClusterSight, heard_urls: &[String]) -> Result<(), StartError> {
+        let inquiry = self.inquiry();
+        let others = inquiry.others(&known.table);
+        let mut reports = Vec::new();
+        for other in &others {
+            reports.extend(inquiry.report_of(other)?);
+        }
+        if reports.iter().all(|report| report.leader.is_none()) {
+            let hints = heard_urls.iter().chain(self.settings.listed_others().map(|(_, url)| url));
+            reports.extend(hints.flat_map(|url| inquiry.report_at(url)));
+        }
+        known.leader = None;
+        for report in reports {
+            if report.id == known.id && report.table.may_follow(&known.table) {
+                known.leader = report.leader.or(known.leader);
+                known.table = report.table;
+            }
+        }
+        Ok(())
+    }
+
+    /// `from` names the source in the log.
+    fn fetch_from(&self, source: &PeerAddress, from: &str) -> Result<OfOneUrl<()>, StartError> {
+        if let Some(lack) = self.lack_of_room(source)? {
+            return Ok(Err(lack.into()));
+        }
+
+        let patience = dial::silence_max(self.settings);
+        let (terms, silence_max) = match self.inquiry().ask(source, &PeerQuestion::Terms, patience)? {
+            Ok(PeerReply { first: PeerAnswer::Terms(terms), .. }) => (terms, patience),
+            // An earlier release knows neither the question nor signs of life.
+            Err(DialError::UnknownProtocol) => (TermEnds::default(), FETCH_PATIENCE),
+            Ok(other) => return Ok(Err(other.complaint())),
+            Err(why) => return Ok(Err(why)),
+        };
+
+        let received = self.inquiry().ask(source, &PeerQuestion::State, silence_max)?.and_then(|mut reply| {
+            reply.rest.silence_max = Some(silence_max);
+            self.receive(reply, terms, from)
+        });
+        self.metrics.peers.set_copying(None);
+        Ok(received)
+    }
+
+    /// Why the state of a member would not fit. A copy that fails at its end costs the sender and the link for nothing.
+    fn lack_of_room(&self, source: &PeerAddress) -> Result<Option<String>, StartError> {
+        let reply = self.inquiry().ask(source, &PeerQuestion::StateBytes, self.settings.election)?;
+        // An earlier release does not know the question.
+        let Ok(PeerReply { first: PeerAnswer::StateBytes(needed), .. }) = reply else { return Ok(None) };
+        let directory = &self.records.directory;
+        if directory.room_to_receive()? < needed {
+            directory.remove_orphaned_values()?;
+        }
+        let free = directory.room_to_receive()?;
+        Ok((free < needed).then(|| {
+            let dir = self.dir.display();
+            format!("its state takes {} MiB, and {dir} has {} MiB free; enlarge that volume, or delete what is in replaced/", needed >> 20, free >> 20)
+        }))
+    }
+
+    fn receive(&self, mut reply: PeerReply, terms: TermEnds, from: &str) -> OfOneUrl<()> {
+        if matches!(reply.first, PeerAnswer::Listening) {
+            reply.first = next_part(&mut reply.rest)?;
+        }
+        let PeerAnswer::Point(point) = reply.first else { return Err(reply.complaint()) };
+        let position = point.index;
+
+        let OpenRecords { directory, store, own, .. } = &*self.records;
+        let receiver = SnapshotReceiver { id: own.from, directory, store, fs: &RealFs, dir: self.dir };
+
+        let mut rest = reply.rest;
+        let mut logged = Instant::now();
+        let mut bytes = 0;
+        let pieces = std::iter::repeat_with(|| {
+            if bytes == 0 {
+                info!(from, position, "copying the state of another member");
+            }
+            self.progress.enter(StartStage::Copying { bytes });
+            self.metrics.peers.set_copying(Some(bytes));
+            if logged.elapsed() >= PROGRESS_INTERVAL {
+                logged = Instant::now();
+                info!(from, bytes, "still copying the state");
+            }
+            match next_part(&mut rest) {
+                Ok(PeerAnswer::Piece(piece)) => {
+                    bytes += piece.len() as u64;
+                    Ok(piece)
+                }
+                other => Err(Error::Io {
+                    doing: "receiving".into(),
+                    reason: other.err().map(String::from).unwrap_or_default(),
+                }),
+            }
+        });
+
+        let received = match receiver.install(SnapshotOffer { point, terms }, pieces) {
+            Ok(false) => return Err(DialError::Other(NO_NEWER_STATE.to_owned())),
+            // A copy needs a little more room than the state has bytes.
+            Err(Error::NoSpace) => directory.remove_orphaned_values().and(Err(Error::NoSpace)),
+            other => other.map(drop),
+        };
+        let received = received.inspect_err(|error| warn!(from, %error, "the copy of the state has failed"));
+        received.map_err(|error| DialError::Other(error.to_string()))
+    }
+}
+
+/// The next answer that is no sign of life.
+fn next_part(answers: &mut PacketStream) -> OfOneUrl<PeerAnswer> {
+    within(FETCH_PATIENCE, async {
+        loop {
+            match answers.next(LARGE_BYTES).await? {
+                PeerAnswer::Listening => {}
+                part => return Ok(part),
+            }
+        }
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn pauses_double_up_to_their_limit() {
+        let pauses =
+            [0, 1, 2, 5, 6, u32::MAX].map(|failures| pause_after(failures, Duration::from_secs(1)).as_millis());
+        assert_eq!(pauses, [500, 1000, 2000, 16_000, 30_000, 30_000]);
+    }
+}

@@ -1,0 +1,207 @@
+//! The first start of a directory as a member's: it founds a cluster, joins one, or was a single node's.
+
+use std::time::Duration;
+
+use cluster::{Departure, MemberTable};
+use storage::data_dir::remains_of_store;
+use storage::fs::RealFs;
+use storage::{MemberId, Position};
+use tokio::runtime::Handle;
+use tracing::info;
+
+use super::Bootstrap;
+use super::fetch::FETCH_PATIENCE;
+use super::inquiry::{PeerAddress, PeerReply};
+use crate::notes::DirectoryNote;
+use crate::protocol::{PeerAnswer, PeerQuestion, PeerRefusal};
+use crate::settings::{MemberSettings, cluster_id};
+use crate::start::listed_etcd::check_joins_no_etcd;
+use crate::start::progress::StartStage;
+use crate::start_error::StartError;
+use crate::transport::dial_error::DialError;
+use crate::transport::peer_probe::PeerProbe;
+use rpc_net::edge::peer_urls::{self, LOOKUP_PATIENCE};
+
+/// Refuses to convert a single node with the flags of several members.
+pub(crate) fn check_alone(settings: &MemberSettings) -> Result<(), StartError> {
+    if settings.initial_cluster.len() > 1 && settings.joins {
+        return Err(StartError::refused(
+            "it is the directory of a single node, and only an empty directory can join a cluster: move it away",
+        ));
+    }
+    if settings.initial_cluster.len() > 1 {
+        return Err(StartError::refused(
+            "it is the directory of a single node: start it alone with --replicated, \
+             then add the other members, each with an empty directory",
+        ));
+    }
+    Ok(())
+}
+
+impl Bootstrap<'_> {
+    /// `begin` gives the directory its ids and the beginning of its log.
+    pub(super) fn become_member(
+        &mut self,
+        begin: impl FnOnce(&mut Self) -> Result<(), StartError>,
+    ) -> Result<(), StartError> {
+        assert!(!self.records.directory.is_member(), "a member has its ids");
+        self.progress.set_has_colleagues(self.settings.initial_cluster.len() > 1);
+        begin(self)?;
+
+        if self.settings.force_new_cluster {
+            // There is nobody to remove yet, and a later start must not remove those who come.
+            self.spend_force()?;
+        }
+        self.records.directory.become_member(self.records.own.cluster, self.records.own.from)?;
+        self.report_colleagues();
+        Ok(())
+    }
+
+    pub(super) fn found(&mut self) -> Result<(), StartError> {
+        let settings = self.settings;
+        self.progress.enter(StartStage::Inquiring);
+        let founders = settings.initial_cluster.values().map(|urls| (settings.founder_id(urls), urls.clone()));
+        let table = MemberTable::founding(founders);
+        self.records.own.cluster = cluster_id(table.voters());
+        // The others derive this member's id from the list, so its spelling counts.
+        self.records.own.from = settings.founder_id(listed_urls(settings)?);
+        let mut is_running = false;
+        let mut is_led = false;
+        for other in self.inquiry().others(&table) {
+            // A member that does not answer may start later.
+            let reply = self.inquiry().ask(&other, &PeerQuestion::Members, settings.election)?;
+            if let Ok(PeerReply { first: PeerAnswer::Refused(PeerRefusal::OtherCluster), .. }) = reply {
+                return Err(self.other_cluster(&table, &other));
+            }
+            // A directory that has never run loses nothing by believing this.
+            if let Ok(PeerReply { first: PeerAnswer::Refused(PeerRefusal::BothRemoved), .. }) = reply {
+                return Err(Departure::Removed.into());
+            }
+            is_running |= matches!(reply, Ok(PeerReply { first: PeerAnswer::Members { .. }, .. }));
+            is_led |= matches!(reply, Ok(PeerReply { first: PeerAnswer::Members { leader: Some(_), .. }, .. }));
+            // An etcd ends our call at once, so a silent port is not waited for twice.
+            let probe = || Handle::current().block_on(PeerProbe::of(&other.url, &settings.trust, settings.election));
+            if reply.is_err_and(|why| why != DialError::TimedOut) && probe() == PeerProbe::Etcd {
+                return Err(StartError::CannotJoin(format!(
+                    "it holds no data, and an etcd runs as member {}; to take that cluster over, give --data-dir the \
+                     directory of this member's etcd, and check that its volume is mounted; see \
+                     docs/migrate/from-etcd.md",
+                    settings.label(&table, other.id)
+                )));
+            }
+        }
+        // A late founder may find the backup of its own cluster. Remains are older, so it completes no quorum beside them.
+        let is_late = if remains_of_store(&RealFs, self.dir).is_some() { is_led } else { is_running };
+        if let Some(why) = settings.bootstrap_refusal.as_ref().filter(|_| !is_late) {
+            return Err(StartError::BesideFormerStore(why.clone()));
+        }
+        Ok(self.records.store.found(Position(0), table)?)
+    }
+
+    fn other_cluster(&self, founders: &MemberTable, other: &PeerAddress) -> StartError {
+        let label = self.settings.label(founders, other.id);
+        let lists_this = self.inquiry().report_at(&other.url).is_ok_and(|report| self.own_id(&report.table).is_some());
+        StartError::Refused(if lists_this {
+            format!(
+                "member {label} belongs to another cluster, which lists this member: to join that cluster, start with \
+                 --initial-cluster-state=existing; to found one, give all the same --initial-cluster and its token"
+            )
+        } else {
+            format!(
+                "member {label} belongs to another cluster: compare --initial-cluster and --initial-cluster-token; \
+                 to join that cluster, run etcdctl member add and start with --initial-cluster-state=existing"
+            )
+        })
+    }
+
+    /// Takes the seat that `--rejoin` has found.
+    pub(super) fn take_seat(&mut self) -> Result<(), StartError> {
+        let seat = self.settings.seat.clone().expect("an earlier step has found it");
+        self.records.own.cluster = seat.cluster;
+        self.records.own.from = seat.id;
+        self.progress.set_has_colleagues(seat.table.members.len() > 1);
+        // A table that has never changed is that of the founders, whose log begins empty.
+        if seat.table.edition == 0 {
+            return Ok(self.records.store.found(Position(0), seat.table)?);
+        }
+        self.fetch(seat.table, &[], FETCH_PATIENCE)
+    }
+
+    pub(super) fn convert(&self) -> Result<(), StartError> {
+        check_alone(self.settings)?;
+        let mut table = MemberTable::founding([(self.records.own.from, self.settings.peer_urls.clone())]);
+        table.removed = DirectoryNote::RemovedMembers.read_ids(self.dir)?;
+        let flushed = self.records.directory.flushed()?.ok_or_else(|| StartError::refused("base.redb is missing"))?;
+        info!(
+            "this single node becomes a cluster of one; \
+             earlier releases open its directory only after a start with --replicated=false"
+        );
+        Ok(self.records.store.found(flushed, table)?)
+    }
+
+    pub(super) fn join(&mut self) -> Result<(), StartError> {
+        let settings = self.settings;
+        let mut reasons = Vec::new();
+        self.progress.enter(StartStage::Inquiring);
+        for (name, url) in settings.listed_others() {
+            let report = match self.inquiry().report_at(url) {
+                Ok(report) => report,
+                Err(why) => {
+                    reasons.push(format!("{name} at {url}: {why}"));
+                    continue;
+                }
+            };
+            let never_served = report.leader.is_none() && report.table.edition == 0;
+            if let Some(why) = remains_of_store(&RealFs, self.dir).filter(|_| never_served) {
+                reasons.push(format!("the cluster of {name} has never had a leader, and {why}"));
+                continue;
+            }
+
+            if let Some(id) = self.own_id(&report.table) {
+                self.records.own.cluster = report.id;
+                self.records.own.from = id;
+                self.progress.set_has_colleagues(true);
+                return self.fetch(report.table, &[], FETCH_PATIENCE);
+            }
+            let own = settings.peer_urls.join(",");
+            reasons.push(format!("the cluster has no member at {own}; add it with etcdctl member add"));
+        }
+
+        Handle::current().block_on(check_joins_no_etcd(settings))?;
+        reasons.dedup();
+        if reasons.is_empty() {
+            reasons.push("--initial-cluster names no other member; is the volume mounted?".to_owned());
+        }
+        let why = reasons.join("; ");
+        Err(StartError::CannotJoin(format!(
+            "it holds no keyspace, and --initial-cluster-state=existing cannot join: {why}"
+        )))
+    }
+
+    /// The member of a table that has this server's peer URLs, in whichever spelling.
+    fn own_id(&self, table: &MemberTable) -> Option<MemberId> {
+        let own = &self.settings.peer_urls;
+        let listed = self.settings.initial_cluster.get(&self.settings.name);
+        let spelt_alike = table.members.iter().find(|(_, row)| row.peer_urls == *own);
+        let resolved = || {
+            table.members.iter().find(|(_, row)| {
+                // The name of another member may well not resolve.
+                let patience = if Some(&row.peer_urls) == listed { LOOKUP_PATIENCE } else { Duration::ZERO };
+                peer_urls::are_same(&row.peer_urls, own, patience) == Ok(true)
+            })
+        };
+        spelt_alike.or_else(resolved).map(|(id, _)| *id)
+    }
+}
+
+/// This member's peer URLs as `--initial-cluster` spells them.
+fn listed_urls(settings: &MemberSettings) -> Result<&[String], StartError> {
+    let own = settings.own_entries();
+    let rule = format!("--initial-cluster must name this member as --name and --initial-advertise-peer-urls do: {own}");
+    let Some(listed) = settings.initial_cluster.get(&settings.name) else { return Err(StartError::Refused(rule)) };
+    match peer_urls::are_same(listed, &settings.peer_urls, LOOKUP_PATIENCE) {
+        Ok(true) => Ok(listed),
+        Ok(false) => Err(StartError::Refused(rule)),
+        Err(why) => Err(StartError::Refused(format!("{rule}; {why}"))),
+    }
+}

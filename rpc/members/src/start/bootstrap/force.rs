@@ -1,0 +1,92 @@
+//! `--force-new-cluster`: it removes the other members once, and only if their majority is lost.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use cluster::MemberTable;
+use tracing::warn;
+
+use super::Bootstrap;
+use super::inquiry::Inquiry;
+use crate::notes::DirectoryNote;
+use crate::start_error::StartError;
+
+const SPENT: &str = "--force-new-cluster has been used or refused, and has no effect while this file exists.\n\
+                     A start without the flag deletes the file.\n";
+
+/// True if the flag was given at an earlier start too, and so has no effect.
+pub(crate) fn is_force_spent(dir: &Path) -> Result<bool, StartError> {
+    let is_spent = DirectoryNote::Forced.read(dir)?.is_some();
+    if is_spent {
+        warn!(
+            "--force-new-cluster is left from an earlier start and has no effect: drop the flag; \
+             to use it again, delete {}",
+            DirectoryNote::Forced.path(dir).display()
+        );
+    }
+    Ok(is_spent)
+}
+
+/// Refuses if other members answer that are a majority together with this one.
+///
+/// The refusal spends the flag. Else a supervisor would repeat the start until the others are away for a moment.
+pub(crate) fn check_majority_is_lost(
+    inquiry: &Inquiry<'_>,
+    own_table: &MemberTable,
+    dir: &Path,
+) -> Result<(), StartError> {
+    let mut answering = BTreeSet::new();
+    let mut table = own_table.clone();
+    let mut asked = BTreeSet::new();
+    // An answer may name members that this one has not heard of.
+    while let Some(other) = inquiry.others(&table).into_iter().find(|other| asked.insert(other.url.clone())) {
+        let Ok(report) = inquiry.report_of(&other)? else { continue };
+        answering.insert(other.id);
+        if report.table.edition > table.edition {
+            table = report.table;
+        }
+    }
+    if answering.is_empty() || !table.majority(|id| id == inquiry.own.from || answering.contains(&id)) {
+        return Ok(());
+    }
+    let labels: Vec<_> = answering.iter().map(|id| inquiry.settings.label(&table, *id)).collect();
+    DirectoryNote::Forced.write(dir, SPENT)?;
+    Err(StartError::Refused(format!(
+        "--force-new-cluster is refused while a majority answers: this member and {}; start without the flag. \
+         Later starts ignore the flag until {} is deleted",
+        labels.join(", "),
+        DirectoryNote::Forced.path(dir).display()
+    )))
+}
+
+impl Bootstrap<'_> {
+    pub(super) fn check_quorum_is_lost(&self) -> Result<(), StartError> {
+        check_majority_is_lost(&self.inquiry(), &self.records.store.table(), self.dir)
+    }
+
+    pub(super) fn reclaim(&self) -> Result<(), StartError> {
+        self.check_quorum_is_lost()?;
+
+        warn!("--force-new-cluster: this member takes back the data that it had given up as wrong");
+        Ok(self.records.store.reclaim()?)
+    }
+
+    pub(super) fn force(&self) -> Result<(), StartError> {
+        rpc_state::backup::note::leave_line(self.dir)?;
+        let position = self.records.store.force_alone_at(self.records.own.from, &self.settings.peer_urls)?;
+        DirectoryNote::LostLog.remove(self.dir)?;
+        // After a crash in between, the next start cuts down a cluster that has one member already.
+        self.spend_force()?;
+        self.report_colleagues();
+        warn!(
+            %position,
+            "--force-new-cluster: all other members are removed, and writes after this position are lost; drop the flag"
+        );
+        Ok(())
+    }
+
+    /// Takes the effect from the flag until a start lacks it. Silence cannot tell a lost majority from one that boots.
+    pub(super) fn spend_force(&self) -> Result<(), StartError> {
+        Ok(DirectoryNote::Forced.write(self.dir, SPENT)?)
+    }
+}

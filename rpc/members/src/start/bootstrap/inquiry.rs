@@ -1,0 +1,117 @@
+//! Questions to other members before raft runs.
+
+use std::path::Path;
+use std::rc::Rc;
+use std::time::Duration;
+
+use cluster::MemberTable;
+use storage::MemberId;
+use tokio::runtime::Handle;
+use tokio::time::timeout;
+
+use crate::notes::DirectoryNote;
+use crate::protocol::{Lane, PacketStream, PeerAnswer, PeerGreeting, PeerQuestion};
+use crate::settings::MemberSettings;
+use crate::start_error::StartError;
+use crate::transport::dial;
+use crate::transport::dial_error::DialError;
+use crate::transport::outsider::ClusterSight;
+
+/// Asks in the name of one member. Its methods block, and need a runtime.
+pub(crate) struct Inquiry<'a> {
+    pub(crate) settings: &'a MemberSettings,
+    pub(crate) own: &'a PeerGreeting,
+    pub(crate) dir: &'a Path,
+}
+
+/// One URL of another member.
+pub(super) struct PeerAddress {
+    pub(super) id: MemberId,
+    pub(super) url: String,
+    /// The table that has this member.
+    table: Rc<MemberTable>,
+}
+
+/// The answer to one question.
+pub(super) struct PeerReply {
+    pub(super) first: PeerAnswer,
+    pub(super) rest: PacketStream,
+}
+
+/// The error concerns one URL alone.
+pub(super) type OfOneUrl<T> = Result<T, DialError>;
+
+impl PeerReply {
+    /// Why this is not the answer that was asked for.
+    pub(super) fn complaint(&self) -> DialError {
+        DialError::Other(match self.first {
+            PeerAnswer::Refused(refusal) => format!("it refuses this member: {refusal}"),
+            _ => "it cannot answer now".to_owned(),
+        })
+    }
+
+    fn into_report(self) -> OfOneUrl<ClusterSight> {
+        match self.first {
+            PeerAnswer::Members { cluster, leader, table } => Ok(ClusterSight { id: cluster, leader, table }),
+            _ => Err(self.complaint()),
+        }
+    }
+}
+
+impl Inquiry<'_> {
+    /// Every URL of the other members of a table.
+    pub(super) fn others(&self, table: &MemberTable) -> Vec<PeerAddress> {
+        let shared = Rc::new(table.clone());
+        let others = table.members.iter().filter(|(id, _)| **id != self.own.from);
+        let urls = others.flat_map(|(id, row)| row.peer_urls.iter().map(move |url| (*id, url.clone())));
+        urls.map(|(id, url)| PeerAddress { id, url, table: Rc::clone(&shared) }).collect()
+    }
+
+    /// Errors: `Departed` if the other member knows that this one must not run.
+    pub(super) fn ask(
+        &self,
+        to: &PeerAddress,
+        question: &PeerQuestion,
+        patience: Duration,
+    ) -> Result<OfOneUrl<PeerReply>, StartError> {
+        // A table that only this start has heard of must not make a stranger known.
+        let greeting = PeerGreeting { edition: 0, ..self.own.addressed(to.id, &to.table, &self.settings.token) };
+        let reply = self.call(&to.url, greeting, question, patience);
+        if let Ok(PeerReply { first: PeerAnswer::Refused(refusal), .. }) = &reply
+            && let Some(departure) = self.own.departure_after(*refusal, &to.table)
+            && !DirectoryNote::Overruled.read_ids(self.dir).unwrap_or_default().contains(&to.id)
+        {
+            return Err(departure.into());
+        }
+        Ok(reply)
+    }
+
+    /// Asks a member of this cluster for its table. Errors: as `ask`.
+    pub(super) fn report_of(&self, member: &PeerAddress) -> Result<OfOneUrl<ClusterSight>, StartError> {
+        Ok(self.ask(member, &PeerQuestion::Members, self.settings.election)?.and_then(PeerReply::into_report))
+    }
+
+    /// Asks whichever member answers at a URL for its table. It may belong to any cluster.
+    pub(super) fn report_at(&self, url: &str) -> OfOneUrl<ClusterSight> {
+        self.call(url, PeerGreeting::default(), &PeerQuestion::Members, 3 * self.settings.election)?.into_report()
+    }
+
+    fn call(
+        &self,
+        url: &str,
+        greeting: PeerGreeting,
+        question: &PeerQuestion,
+        patience: Duration,
+    ) -> OfOneUrl<PeerReply> {
+        // The answer to a ping waits behind a snapshot, as it does behind entries.
+        let lane = if matches!(question, PeerQuestion::State) { Lane::Entries } else { Lane::Signals };
+        within(patience, async {
+            let channel = dial::channel(url, &self.settings.trust, self.settings.election, lane)?;
+            dial::ask(channel, greeting, question, None).await.map(|(first, rest)| PeerReply { first, rest })
+        })
+    }
+}
+
+pub(super) fn within<T>(patience: Duration, work: impl Future<Output = OfOneUrl<T>>) -> OfOneUrl<T> {
+    Handle::current().block_on(timeout(patience, work)).map_err(|_| DialError::TimedOut)?
+}

@@ -1,0 +1,157 @@
+//! Brings a member's directory into the state in which raft can start on it.
+
+mod fetch;
+mod first_start;
+mod force;
+mod inquiry;
+
+use std::path::Path;
+
+use cluster::RaftStore;
+use cluster::guards::defect::{Defect, OpenedLog, keep_disowned, open_log};
+use cluster::start::{LogState, LogStep};
+use storage::fs::RealFs;
+use storage::log::{LocalLog, Log};
+use storage::{Error, MemberDirectory};
+use tracing::warn;
+
+pub(super) use first_start::check_alone;
+pub(crate) use force::{check_majority_is_lost, is_force_spent};
+pub(super) use inquiry::Inquiry;
+
+use super::progress::StartProgress;
+use super::restart_order::RestartOrder;
+use crate::notes::DirectoryNote;
+use crate::protocol::PeerGreeting;
+use crate::settings::MemberSettings;
+use crate::start_error::StartError;
+use rpc_state::metrics::Metrics;
+
+/// A locked directory with its log.
+pub struct OpenRecords {
+    pub(crate) directory: MemberDirectory,
+    pub(crate) store: RaftStore,
+    /// This member, without a receiver.
+    pub(crate) own: PeerGreeting,
+    /// Why the database file counts as missing, if the open has found it corrupt.
+    corrupt_file: Option<Error>,
+}
+
+impl OpenRecords {
+    pub fn open(directory: MemberDirectory) -> Result<OpenRecords, StartError> {
+        // `open_records` reads the database file too, whose damage needs other advice.
+        directory.flushed()?;
+        let log = directory.open_records().map_err(error_of_log)?;
+        OpenRecords::on(directory, log, None)
+    }
+
+    /// The same, but a corrupt database file counts as missing if another member can send a snapshot.
+    pub(crate) fn open_beside_corruption(
+        mut directory: MemberDirectory,
+        defect: Option<Defect>,
+    ) -> Result<OpenRecords, StartError> {
+        let OpenedLog { log, corrupt_file } = open_log(&mut directory, defect).map_err(error_of_log)?;
+        let records = OpenRecords::on(directory, log, corrupt_file)?;
+
+        match records.corrupt_file {
+            Some(error) if records.store.table().members.len() == 1 => Err(error.into()),
+            _ => Ok(records),
+        }
+    }
+
+    fn on(directory: MemberDirectory, log: LocalLog, corrupt_file: Option<Error>) -> Result<OpenRecords, StartError> {
+        let (cluster, from) = directory.ids();
+        let own = PeerGreeting { cluster, from, directory: log.id().0, ..PeerGreeting::default() };
+        Ok(OpenRecords { directory, store: RaftStore::open(log).map_err(error_of_log)?, own, corrupt_file })
+    }
+
+    /// Finds a missing value file before the start has changed anything.
+    fn check_value_files(&self) -> Result<(), StartError> {
+        let has_others = self.store.table().members.len() > 1;
+        self.directory
+            .check_value_files()
+            .map_err(|error| if has_others { StartError::of_database_file(error) } else { error.into() })
+    }
+
+    pub(crate) fn state(&self) -> Result<LogState, Error> {
+        LogState::of(&self.directory, &self.store)
+    }
+
+    /// True if the log continues the database file.
+    fn can_go_on(&self) -> Result<bool, Error> {
+        Ok(self.state()? == LogState::Whole)
+    }
+}
+
+fn error_of_log(error: Error) -> StartError {
+    let advice = "remove the member, and add it again with an empty directory";
+    match error {
+        Error::Corrupt { .. } => StartError::Defective { defect: Defect::Unusable, error, advice },
+        other => other.into(),
+    }
+}
+
+/// The preparation of one start. Its methods block, and need a runtime.
+pub struct Bootstrap<'a> {
+    pub records: &'a mut OpenRecords,
+    pub dir: &'a Path,
+    pub settings: &'a MemberSettings,
+    pub progress: &'a StartProgress,
+    pub metrics: &'a Metrics,
+}
+
+impl Bootstrap<'_> {
+    pub fn run(&mut self, step: LogStep) -> Result<(), StartError> {
+        match step {
+            LogStep::CheckValueFiles => self.records.check_value_files(),
+            LogStep::Reclaim => self.reclaim(),
+            LogStep::CheckQuorumIsLost => self.check_quorum_is_lost(),
+            LogStep::KeepDisowned => self.keep_disowned(),
+            LogStep::Resync => self.catch_up(&self.reason_to_resync()),
+            LogStep::Convert => self.become_member(|bootstrap| bootstrap.convert()),
+            LogStep::TakeSeat => self.become_member(Self::take_seat),
+            LogStep::Join => self.become_member(Self::join),
+            LogStep::Bootstrap => self.become_member(Self::found),
+            LogStep::StartLog => {
+                Ok(self.records.store.start_at(self.records.directory.flushed()?.unwrap_or_default())?)
+            }
+            LogStep::Force => self.force(),
+            LogStep::RearmForce => Ok(DirectoryNote::Forced.remove(self.dir)?),
+            LogStep::CheckForce => unreachable!("the caller learns this fact itself"),
+        }
+    }
+
+    pub fn report_colleagues(&self) {
+        self.progress.set_has_colleagues(self.records.store.table().members.len() > 1);
+    }
+
+    fn keep_disowned(&self) -> Result<(), StartError> {
+        let OpenRecords { directory, store, .. } = &*self.records;
+        match keep_disowned(directory, store, &RealFs, self.dir) {
+            Ok(folder) => {
+                folder.inspect(|folder| warn!(path = %folder.display(), "the files of this member are copied before a snapshot replaces them"));
+                Ok(())
+            }
+            Err(error) => Err(StartError::Refused(format!(
+                "its files may have writes that the cluster lacks, and cannot be copied to diverged/: {error}; \
+                 enlarge the volume, or save the directory elsewhere and replace the member"
+            ))),
+        }
+    }
+
+    fn reason_to_resync(&self) -> RestartOrder {
+        let order = RestartOrder::of_this_process();
+        match &self.records.corrupt_file {
+            Some(error) => RestartOrder {
+                defect: Defect::CorruptFile,
+                reason: error.to_string(),
+                ..order.unwrap_or_else(|| RestartOrder::new(Defect::CorruptFile, ""))
+            },
+            None => order.unwrap_or_else(|| RestartOrder::new(Defect::Behind, "")),
+        }
+    }
+
+    fn inquiry(&self) -> Inquiry<'_> {
+        Inquiry { settings: self.settings, own: &self.records.own, dir: self.dir }
+    }
+}

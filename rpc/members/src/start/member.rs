@@ -1,0 +1,204 @@
+//! The start of a member: its directory, raft, its keyspace and its peer URLs; and the way back to a single node.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use cluster::guards::defect::Defect;
+use cluster::{ClusterHandle, NodeSettings, SharedLog, TICKS_PER_HEARTBEAT};
+use parking_lot::Mutex;
+use rpc_net::edge;
+use storage::data_dir::{Contents, DirState};
+use storage::{Environment, Error, LogId, MemberDirectory};
+use tokio::runtime::Handle;
+use tokio::sync::watch;
+use tracing::{info, warn};
+
+use super::bootstrap::{Bootstrap, Inquiry, OpenRecords, check_alone, check_majority_is_lost, is_force_spent};
+use super::opening::Opening;
+use super::progress::StartStage;
+use crate::notes::DirectoryNote;
+use crate::running::displacement::Tenant;
+use crate::running::membership::Membership;
+use crate::running::peer_server::MemberHandler;
+use crate::running::pulse::Pulse;
+use crate::running::readiness::Readiness;
+use crate::running::tasks;
+use crate::settings::MemberSettings;
+use crate::start_error::StartError;
+use crate::transport::cluster_clock::ClusterClock;
+use crate::transport::peers::Peers;
+use rpc_auth::Tokens;
+use rpc_state::metrics::Role;
+
+/// A member's directory between its lock and the start of Raft.
+pub(super) struct LockedMember {
+    pub(crate) records: OpenRecords,
+    clock: Arc<ClusterClock>,
+}
+
+/// Locks the directory, opens Raft's log, and loads the peer certificates into `settings`. Blocks; needs a runtime.
+pub(crate) fn lock(
+    opening: &Opening,
+    settings: &mut MemberSettings,
+    state: &DirState,
+    defect: Option<Defect>,
+) -> Result<LockedMember, StartError> {
+    let Opening { dir, options, environment, progress, .. } = opening;
+    let metrics = &opening.state.metrics;
+    metrics.peers.begin_as_member();
+    metrics.peers.set_role(Role::Starting);
+
+    // The lock rewrites the directory of a single node, and a start that is refused must change nothing.
+    if state.contents == Contents::Single {
+        check_conversion(settings)?;
+    }
+    let clock = Arc::new(ClusterClock::new(Arc::clone(&environment.clock)));
+    let environment = &Environment { clock: clock.clone(), ..environment.clone() };
+    let directory = MemberDirectory::lock(dir, options.clone(), environment)?;
+    progress.enter(StartStage::Replaying);
+
+    // A port in use must not leave a founded cluster or certificates behind. Others would wait at a port that is not served yet.
+    drop(bind(settings)?);
+    if !settings.has_mutual_tls() {
+        warn!("peer URLs without mutual TLS: everybody who reaches them can read and write everything");
+    }
+    if settings.tls.is_some() {
+        *settings = settings.trust.config().and_then(|_| settings.with_loaded_tls()).map_err(StartError::Refused)?;
+    }
+
+    let mut records = OpenRecords::open_beside_corruption(directory, defect.filter(|defect| !defect.needs_new_id()))?;
+    check_owner(&records, settings)?;
+    // The first comparison after the copy clears it.
+    metrics.peers.set_differs(records.store.awaits_state());
+    if records.directory.is_member() {
+        Bootstrap { records: &mut records, dir, settings, progress, metrics }.report_colleagues();
+    }
+    Ok(LockedMember { records, clock })
+}
+
+/// Starts Raft, opens the keyspace, and serves the peer URLs until the process ends. Blocks; needs a runtime.
+pub(crate) fn serve(
+    opening: Opening,
+    settings: MemberSettings,
+    locked: LockedMember,
+) -> Result<Arc<Membership>, StartError> {
+    let Opening { dir, options, environment, tokens, state, progress, hash, inheritance } = opening;
+    let LockedMember { records: OpenRecords { directory, store, mut own, .. }, clock } = locked;
+    assert!(directory.is_member(), "an earlier step has made it a member's");
+
+    progress.enter(StartStage::Replaying);
+    if store.table().voters().any(|voter| voter != own.from) {
+        clock.await_second_clock();
+    }
+    let listeners = bind(&settings)?;
+    DirectoryNote::Terms.remove(&dir)?;
+
+    let tail_bytes = 2 * options.recent_bytes as u64;
+    let ticks = settings.election.as_micros() / (settings.heartbeat / TICKS_PER_HEARTBEAT).as_micros();
+    let node = NodeSettings { id: own.from, election_ticks: usize::try_from(ticks).unwrap_or(usize::MAX), tail_bytes };
+    let id = LogId(own.cluster);
+    own.incarnation = Some(environment.entropy.next_u64());
+    let peers = Arc::new(Peers::new(settings, own, store.clone(), Arc::clone(&state.metrics), clock));
+    let handle = ClusterHandle::start(node, store.clone(), Arc::clone(&peers).sender())?;
+    peers.handle.get_or_init(|| handle.clone());
+
+    let has_others = store.table().members.len() > 1;
+    let directory = directory.deletion_bytes(rpc_net::memory::deletion_bytes(&options));
+    let opened = directory.open(Box::new(SharedLog { id, store, member: Some(handle.clone()) }));
+    let keyspace =
+        opened.map_err(|error| if has_others { StartError::of_database_file(error) } else { error.into() })?;
+
+    progress.enter(StartStage::AwaitingMajority);
+    let tokens = inheritance.map_or_else(|| Arc::new(Tokens::new(tokens, node.id)), |inherited| inherited.tokens);
+    let member = Arc::new(Membership {
+        keyspace,
+        view: handle.view(),
+        handle,
+        tokens,
+        peers,
+        server: state,
+        dir: dir.clone(),
+        stall: watch::Sender::default(),
+        readiness: watch::Sender::new(Readiness::Starting),
+        pulse: Pulse::new(),
+        leave_desk: Mutex::default(),
+        started: Instant::now(),
+        has_sticky_alarms: options.sticky_no_space,
+        hash,
+    });
+    let name = member.peers.settings.name.as_str();
+    for listener in &listeners {
+        info!(address = %listener.endpoint(), member = format_args!("{:x}", node.id.0), name, "waiting for a majority of members");
+    }
+
+    let tenant = Arc::new(Tenant::new(&member.keyspace, &dir, member.peers.settings.identity()));
+    let handler = MemberHandler { member: Arc::clone(&member), tenant };
+    tasks::start(&member, &environment.fs, listeners, handler);
+    Ok(member)
+}
+
+/// Refuses the directory of another member. Two processes with one id would vote twice.
+fn check_owner(records: &OpenRecords, settings: &MemberSettings) -> Result<(), StartError> {
+    let table = records.store.table();
+    let id = records.own.from;
+    let owner = settings.label(&table, id);
+
+    if !settings.force_new_cluster && settings.identity().other_owner(&settings.peer_urls, id, &table).is_some() {
+        return Err(StartError::Refused(format!(
+            "it is the directory of member {owner}, and the flags describe another member; mount the right volume, \
+             or replace this member, which needs an empty directory"
+        )));
+    }
+
+    if !settings.force_new_cluster && settings.identity().is_unlike(&settings.peer_urls, id, &table) {
+        return Err(StartError::Refused(format!(
+            "it is the directory of member {owner}, and the flags give another name and other peer URLs; a copy needs \
+             --force-new-cluster, and a member that has moved keeps its name for one start"
+        )));
+    }
+    Ok(())
+}
+
+/// Every reason not to turn a single node into a member that can be known without its directory.
+fn check_conversion(settings: &MemberSettings) -> Result<(), StartError> {
+    check_alone(settings)?;
+    if let Some(tls) = &settings.tls {
+        tls.check().map_err(StartError::Refused)?;
+        settings.trust.config().map_err(StartError::Refused)?;
+    }
+    bind(settings).map(drop)
+}
+
+fn bind(settings: &MemberSettings) -> Result<Vec<edge::Listener>, StartError> {
+    Handle::current().block_on(edge::bind(&settings.listen)).map_err(StartError::Refused)
+}
+
+/// Turns the last member of a cluster into a single node; with `--force-new-cluster` any member. Blocks.
+pub(super) fn leave_cluster(opening: &Opening, settings: Option<&MemberSettings>) -> Result<(), StartError> {
+    let directory = MemberDirectory::lock(&opening.dir, opening.options.clone(), &opening.environment)?;
+    let OpenRecords { directory, store, own, .. } = OpenRecords::open(directory)?;
+    directory.check_value_files()?;
+    if let Some(settings) = settings.filter(|settings| settings.force_new_cluster)
+        && !is_force_spent(&opening.dir)?
+    {
+        check_majority_is_lost(&Inquiry { settings, own: &own, dir: &opening.dir }, &store.table(), &opening.dir)?;
+        rpc_state::backup::note::leave_line(&opening.dir)?;
+        store.reclaim()?;
+    } else if !store.table().members.keys().eq([&own.from]) {
+        return Err(StartError::refused("--replicated=false: the cluster has other members; remove them first"));
+    }
+    store.start_at(directory.flushed()?.ok_or_else(|| StartError::refused("base.redb is missing"))?)?;
+    store.force_alone(own.from)?;
+    DirectoryNote::LostLog.remove(&opening.dir)?;
+    DirectoryNote::RemovedMembers.write_ids(&opening.dir, &store.table().removed)?;
+    let log = SharedLog { id: LogId(own.cluster), store, member: None };
+    directory.become_single(Box::new(log)).map_err(|error| match error {
+        Error::NoSpace => StartError::refused(
+            "--replicated=false: the volume has no room to move the data of raft/ into base.redb; \
+             free some space, or start without that flag",
+        ),
+        other => other.into(),
+    })?;
+    info!("this member is a single node from now on");
+    Ok(())
+}

@@ -1,0 +1,115 @@
+//! What each step of a start works with, and the last step of a single node.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use cluster::MemberRow;
+use storage::data_dir::{Entry, Layout};
+use storage::fs::RealFs;
+use storage::{Environment, Keyspace, Options};
+use tracing::warn;
+
+use super::progress::{StartProgress, StartStage};
+use super::remains::report_diverged;
+use crate::protocol::KeysHash;
+use crate::running::growth::Inheritance;
+use crate::running::node::Node;
+use crate::running::peer_port::PeerPort;
+use crate::running::single::SingleNode;
+use crate::settings::{MemberSettings, NodeFlags};
+use crate::start_error::StartError;
+use crate::stored_row::StoredRow;
+use rpc_auth::TokenSettings;
+use rpc_state::metrics::Role;
+use rpc_state::state::ServerState;
+
+/// What a start needs beside the flags about members.
+pub struct Opening {
+    pub dir: PathBuf,
+    pub options: Options,
+    pub environment: Environment,
+    pub tokens: TokenSettings,
+    pub state: Arc<ServerState>,
+    pub progress: StartProgress,
+    /// Hashes the keys at a revision. Blocks.
+    pub hash: fn(&Keyspace, i64) -> Option<KeysHash>,
+    /// Set if a single node becomes a member within this process.
+    pub inheritance: Option<Inheritance>,
+}
+
+impl Opening {
+    /// `new` is the layout of a store that begins with this start.
+    pub(super) fn open_single(
+        self,
+        flags: &NodeFlags,
+        row: MemberRow,
+        new: Option<Layout>,
+    ) -> Result<Node, StartError> {
+        let open_port = || flags.member.as_ref().map_err(String::clone).and_then(PeerPort::open);
+        // The port may create a certificate in the directory, so one with data is locked first.
+        let early_port = (flags.listens_alone() && new.is_some()).then(open_port);
+        if let (Some(Ok(port)), Ok(settings)) = (&early_port, &flags.member) {
+            self.await_calls(port, settings)?;
+        }
+        let stored = StoredRow::read(&self.dir)?;
+        let builder = Keyspace::builder(&self.dir).deletion_bytes(rpc_net::memory::deletion_bytes(&self.options));
+        let keyspace =
+            builder.options(self.options).environment(self.environment).open().map_err(storage::Error::from)?;
+        if new == Some(Layout::Nested) {
+            // Some installers of etcd pass the `--initial-` flags only to an empty directory.
+            StoredRow::of(&row).write_if_chosen(&self.dir)?;
+        }
+        let row = match stored {
+            Some(stored) => with_stored_urls(row, &stored, &self.dir),
+            None => row,
+        };
+
+        let mut node = SingleNode::new(keyspace, self.tokens, row);
+        node.dir = Some(self.dir.clone());
+        if Entry::Diverged.path(&self.dir).exists() {
+            tokio::spawn(report_diverged(Arc::new(RealFs), self.dir.clone(), Arc::clone(&self.state.metrics)));
+        }
+
+        match early_port.or_else(|| flags.listens_alone().then(open_port)) {
+            Some(Ok(port)) => {
+                port.answer_for(&node.keyspace, &self.dir, node.table())?;
+                node.port = Ok(port);
+            }
+            Some(Err(why)) => {
+                warn!("the peer URLs are not served, so no member can be added and no cluster is heard: {why}");
+                node.port = Err(why);
+            }
+            None if flags.replicated == Some(false) => node.port = Err("restart it without --replicated=false".into()),
+            None => {}
+        }
+        Ok(Node::Single(Arc::new(node)))
+    }
+
+    pub(super) fn await_calls(&self, port: &PeerPort, settings: &MemberSettings) -> Result<(), StartError> {
+        self.progress.enter(StartStage::AwaitingCallers);
+        self.state.metrics.peers.set_role(Role::Starting);
+        port.await_calls(settings)?;
+        self.state.metrics.peers.set_role(Role::Leader);
+        self.progress.enter(StartStage::Replaying);
+        Ok(())
+    }
+}
+
+/// The row of the flags, with the peer URLs of the locked directory.
+fn with_stored_urls(row: MemberRow, stored: &StoredRow, dir: &Path) -> MemberRow {
+    let given = StoredRow::of(&row);
+    if given.is_chosen() && given.peer_urls.iter().any(|url| !stored.peer_urls.contains(url)) {
+        warn!(
+            stored = stored.peer_urls.join(","),
+            "--initial-advertise-peer-urls differs from the stored peer URLs, which stay; `etcdctl member update` changes them"
+        );
+    }
+
+    let row = MemberRow { peer_urls: stored.peer_urls.clone(), ..row };
+    if given.name != stored.name
+        && let Err(error) = StoredRow::of(&row).write(dir)
+    {
+        warn!(%error, "the name of this node is not stored, so `hand-back` needs --name");
+    }
+    row
+}

@@ -1,0 +1,94 @@
+//! How far a start has come, for probes, early calls and the supervisor.
+
+use std::fmt;
+use std::sync::Arc;
+
+use tokio::sync::watch;
+
+/// What a start is doing. The text follows "the server".
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum StartStage {
+    /// Nothing is known about the directory yet, and it may be another process's.
+    #[default]
+    Beginning,
+    /// etcd's directory is unchanged. The text says whom this member waits for.
+    AwaitingAdopters(String),
+    Importing,
+    /// `--restore-if-missing` reads the bucket.
+    Restoring,
+    /// A new directory waits whether a cluster calls at its peer URLs.
+    AwaitingCallers,
+    Inquiring,
+    /// `--rejoin` waits, for this reason.
+    AwaitingSeat(String),
+    /// A fetch has failed.
+    Pausing,
+    Copying {
+        bytes: u64,
+    },
+    Replaying,
+    AwaitingMajority,
+}
+
+impl fmt::Display for StartStage {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            StartStage::Beginning | StartStage::Replaying => f.write_str("opens its data directory"),
+            StartStage::AwaitingAdopters(awaited) => write!(f, "waits for {awaited}"),
+            StartStage::Importing => f.write_str("imports the data of etcd"),
+            StartStage::Restoring => f.write_str("restores its backup"),
+            StartStage::AwaitingCallers => f.write_str("makes sure that no cluster expects a member at its peer URLs"),
+            StartStage::Inquiring => f.write_str("asks the other members"),
+            StartStage::AwaitingSeat(why) => write!(f, "waits for a seat in the cluster: {why}"),
+            StartStage::Pausing => f.write_str("waits to fetch the state of another member again"),
+            StartStage::Copying { bytes } => {
+                write!(f, "copies the state of another member, {} MiB so far", bytes >> 20)
+            }
+            StartStage::AwaitingMajority => f.write_str("waits for a majority of members, and catches up with it"),
+        }
+    }
+}
+
+/// What a start knows so far.
+#[derive(Clone, Debug, Default)]
+pub struct StartReport {
+    pub stage: StartStage,
+    /// True if clients have other members to turn to.
+    pub has_colleagues: bool,
+    /// True until a migration has taken over etcd's directory.
+    is_migrating: bool,
+}
+
+/// The report of one start; clones share it.
+#[derive(Clone, Debug, Default)]
+pub struct StartProgress(Arc<watch::Sender<StartReport>>);
+
+impl StartProgress {
+    pub fn report(&self) -> StartReport {
+        self.0.borrow().clone()
+    }
+
+    pub fn enter(&self, stage: StartStage) {
+        self.0.send_modify(|report| report.stage = stage);
+    }
+
+    pub fn set_has_colleagues(&self, has_colleagues: bool) {
+        self.0.send_modify(|report| report.has_colleagues = has_colleagues);
+    }
+
+    pub fn set_migrating(&self, is_migrating: bool) {
+        self.0.send_modify(|report| report.is_migrating = is_migrating);
+    }
+
+    /// True while this member of a cluster migrates. The others may still run etcd, for any length of time.
+    pub fn migrates_with_others(&self) -> bool {
+        let report = self.0.borrow();
+        report.is_migrating && report.has_colleagues
+    }
+
+    /// Resolves once the start is not in this stage.
+    pub async fn left(&self, stage: StartStage) {
+        // `self` has the sender.
+        drop(self.0.subscribe().wait_for(|report| report.stage != stage).await);
+    }
+}

@@ -1,0 +1,227 @@
+//! What a server without a seat does, given the answers of the others.
+
+use cluster::MemberTable;
+use cluster::guards::identity::ServerIdentity;
+use storage::MemberId;
+
+use crate::member_ids::{IdSeed, Role, is_marked};
+use crate::protocol::Vacancy;
+use crate::settings::{Seat, cluster_id};
+use crate::transport::outsider::{ClusterSight, Occupant};
+
+/// The answer of one other server.
+pub(super) struct Neighbour {
+    /// Its name in `--initial-cluster`; `None` if it is known only by its calls.
+    pub(super) name: Option<String>,
+    pub(super) occupant: Result<Occupant, String>,
+}
+
+#[derive(Debug)]
+pub(super) enum Choice {
+    /// Found the cluster of this table.
+    Found(Seat),
+    /// The row was made for this directory.
+    Take(Seat),
+    /// `member add` has made the row. Take it unless the leader has heard from it; else swap it.
+    TakeIfUnheard { cluster: ClusterSight, old: MemberId, new: MemberId },
+    /// Ask the leader to swap the member at this server's URLs.
+    Swap { cluster: ClusterSight, old: MemberId, new: MemberId },
+    /// The reason, in one line.
+    Wait(String),
+}
+
+/// A server without a seat.
+pub(super) struct Applicant<'a> {
+    pub(super) own: &'a Vacancy,
+    pub(super) peer_urls: &'a [String],
+    /// `--initial-cluster-state=existing`.
+    pub(super) joins: bool,
+}
+
+impl Applicant<'_> {
+    pub(super) fn choose(&self, neighbours: &[Neighbour]) -> Choice {
+        let mut clusters = ClusterSight::merge(neighbours.iter().flat_map(|neighbour| &neighbour.occupant));
+        if clusters.is_empty() {
+            return self.founders(neighbours).map_or_else(Choice::Wait, Choice::Found);
+        }
+        clusters.retain(|cluster| cluster.member_at(self.peer_urls).is_some());
+        if clusters.iter().any(|cluster| cluster.leader.is_some()) {
+            clusters.retain(|cluster| cluster.leader.is_some());
+        }
+        let urls = self.peer_urls.join(",");
+        match clusters.as_slice() {
+            [cluster] => self.choose_in(cluster.clone()),
+            [] => Choice::Wait(format!("the cluster has no member at {urls}; add it with sternpost resize")),
+            _ => Choice::Wait(format!("several clusters have a member at {urls}; stop those that are not wanted")),
+        }
+    }
+
+    fn choose_in(&self, cluster: ClusterSight) -> Choice {
+        let table = &cluster.table;
+        let old = cluster.member_at(self.peer_urls).expect("the caller has looked");
+        // A member with another token has refused to answer.
+        let identity = ServerIdentity { token: self.own.token.clone(), name: self.own.name.clone() };
+        if let Err(mismatch) = identity.check_succeeds(old, table, &self.own.token) {
+            return Choice::Wait(mismatch.to_string());
+        }
+
+        let role = Role::of(old, table);
+        let seed = IdSeed(self.own.seed);
+        let new = seed.id(role, table);
+        let is_added_by_hand = !is_marked(old) && table.published(old).is_none();
+        // The second voter of a cluster costs the majority until it runs, so no leader can swap it.
+        let is_second_voter = role == Role::Voter && table.voters().count() == 2 && table.edition > 0;
+        let is_awaited = self.joins && is_added_by_hand && is_second_voter;
+        match cluster.leader {
+            _ if old == new => Choice::Take(Seat { cluster: cluster.id, id: old, table: cluster.table }),
+            None if is_awaited => Choice::Take(Seat { cluster: cluster.id, id: old, table: cluster.table }),
+            None if is_added_by_hand && is_second_voter => Choice::Wait(
+                "the cluster has no leader until its second member runs; if this server has just been added, \
+                 start it once with --initial-cluster-state=existing"
+                    .to_owned(),
+            ),
+            None => Choice::Wait(
+                "the cluster has no leader; start its other members, or if a majority is lost for good, \
+                 start a survivor with --force-new-cluster"
+                    .to_owned(),
+            ),
+            Some(_) if is_added_by_hand && role == Role::Learner => Choice::TakeIfUnheard { cluster, old, new },
+            Some(_) => Choice::Swap { cluster, old, new },
+        }
+    }
+
+    /// This server's seat in a new cluster, or why it founds none now.
+    fn founders(&self, neighbours: &[Neighbour]) -> Result<Seat, String> {
+        let id = IdSeed(self.own.seed).founder_id();
+        let mut founders = vec![(id, self.peer_urls.to_vec())];
+        let mut missing = Vec::new();
+        for (name, urls) in self.own.initial_cluster.iter().filter(|(name, _)| **name != self.own.name) {
+            match self.founder_id(name, neighbours) {
+                Ok(id) => founders.push((id, urls.clone())),
+                Err(why) => missing.push(format!("{name} at {}: {why}", urls.join(","))),
+            }
+        }
+        if !missing.is_empty() {
+            return Err(format!("no member answers, and not all are known to be empty: {}", missing.join("; ")));
+        }
+        if let Some(objection) = &self.own.objection {
+            return Err(format!("no member answers, and this server founds no cluster: {objection}"));
+        }
+        if let Some(first) = self.own.initial_cluster.keys().next().filter(|first| **first != self.own.name) {
+            return Err(format!("all members are empty, and {first} is to found the cluster"));
+        }
+        let table = MemberTable::founding(founders);
+        if table.members.len() < self.own.initial_cluster.len() {
+            return Err("two empty data directories are copies of each other; delete one".to_owned());
+        }
+        Ok(Seat { cluster: cluster_id(table.voters()), id, table })
+    }
+
+    fn founder_id(&self, name: &str, neighbours: &[Neighbour]) -> Result<MemberId, String> {
+        let neighbour = neighbours.iter().find(|neighbour| neighbour.name.as_deref() == Some(name));
+        let Occupant::Vacant(other) = neighbour.ok_or("it was not asked")?.occupant.clone()? else {
+            return Err("it is a member".to_owned());
+        };
+        if other.name != name {
+            return Err(format!("{} answers there", other.name.escape_debug()));
+        }
+        if other.initial_cluster != self.own.initial_cluster || other.token != self.own.token {
+            return Err("its --initial-cluster or --initial-cluster-token differs".to_owned());
+        }
+        other.objection.map_or(Ok(IdSeed(other.seed).founder_id()), Err)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use cluster::Publication;
+
+    use super::*;
+
+    const NAMES: [&str; 3] = ["a", "b", "c"];
+
+    fn urls(name: &str) -> Vec<String> {
+        vec![format!("http://{name}:2380")]
+    }
+
+    fn empty(name: &str, seed: u64) -> Vacancy {
+        let initial_cluster = NAMES.map(|name| (name.to_owned(), urls(name))).into();
+        Vacancy { name: name.to_owned(), token: String::new(), initial_cluster, seed, objection: None }
+    }
+
+    /// The occupants are those of the other names, in order.
+    fn choose(own: &Vacancy, occupants: [Result<Occupant, String>; 2]) -> Choice {
+        let names = NAMES.into_iter().filter(|name| *name != own.name).map(|name| Some(name.to_owned()));
+        let neighbours: Vec<_> = names.zip(occupants).map(|(name, occupant)| Neighbour { name, occupant }).collect();
+        Applicant { own, peer_urls: &urls(&own.name), joins: false }.choose(&neighbours)
+    }
+
+    fn vacant(vacancy: Vacancy) -> Result<Occupant, String> {
+        Ok(Occupant::Vacant(vacancy))
+    }
+
+    fn silent() -> Result<Occupant, String> {
+        Err("no answer".to_owned())
+    }
+
+    fn member(id: u64, has_leader: bool, table: &MemberTable) -> Result<Occupant, String> {
+        let leader = table.voters().next().filter(|_| has_leader);
+        Ok(Occupant::Member(ClusterSight { id, leader, table: table.clone() }))
+    }
+
+    fn founded() -> MemberTable {
+        match choose(&empty("a", 1), [vacant(empty("b", 2)), vacant(empty("c", 3))]) {
+            Choice::Found(seat) => seat.table,
+            other => panic!("{other:?}"),
+        }
+    }
+
+    #[track_caller]
+    fn check_waits(choice: Choice, text: &str) {
+        assert!(matches!(&choice, Choice::Wait(why) if why.contains(text)), "{choice:?}");
+    }
+
+    #[test]
+    fn only_the_first_member_founds_and_only_if_all_are_empty() {
+        assert_eq!(founded().voters().count(), 3);
+        check_waits(choose(&empty("b", 2), [vacant(empty("a", 1)), vacant(empty("c", 3))]), "a is to found");
+        let objection = Some("its log is damaged".to_owned());
+        for (third, text) in [
+            (silent(), "c at http://c:2380: no answer"),
+            (vacant(empty("b", 2)), "b answers there"),
+            (vacant(empty("c", 2)), "copies of each other"),
+            (vacant(Vacancy { token: "other".to_owned(), ..empty("c", 3) }), "differs"),
+            (vacant(Vacancy { objection: objection.clone(), ..empty("c", 3) }), "damaged"),
+            (member(7, false, &MemberTable::default()), "has no member at"),
+        ] {
+            check_waits(choose(&empty("a", 1), [vacant(empty("b", 2)), third]), text);
+        }
+        let damaged = Vacancy { objection, ..empty("a", 1) };
+        check_waits(choose(&damaged, [vacant(empty("b", 2)), vacant(empty("c", 3))]), "damaged");
+    }
+
+    #[test]
+    fn a_seat_is_taken_only_by_the_directory_that_it_was_made_for() {
+        let mut table = founded();
+        assert!(matches!(choose(&empty("b", 2), [member(7, false, &table), silent()]), Choice::Take(_)));
+        check_waits(choose(&empty("b", 4), [member(7, false, &table), vacant(empty("c", 5))]), "no leader");
+        assert!(matches!(choose(&empty("b", 4), [member(7, true, &table), silent()]), Choice::Swap { .. }));
+        // A copy of the directory from before its first start has forgotten its votes too.
+        table
+            .members
+            .values_mut()
+            .for_each(|row| row.published = Some(Publication { name: "b".to_owned(), ..Publication::default() }));
+        let choice = choose(&empty("b", 2), [member(7, true, &table), silent()]);
+        assert!(matches!(choice, Choice::Swap { old, new, .. } if old != new && is_marked(new)), "{choice:?}");
+        check_waits(choose(&empty("c", 6), [member(7, true, &table), silent()]), "member at these peer URLs is \"b\"");
+    }
+
+    #[test]
+    fn the_newest_table_counts_and_two_clusters_get_no_member() {
+        let table = founded();
+        let mut newer = MemberTable { edition: 1, ..table.clone() };
+        newer.members.retain(|_, row| row.peer_urls != urls("b"));
+        check_waits(choose(&empty("b", 2), [member(7, true, &table), member(7, true, &newer)]), "has no member at");
+        check_waits(choose(&empty("b", 4), [member(7, true, &table), member(8, true, &table)]), "several clusters");
+    }
+}

@@ -1,0 +1,208 @@
+//! Gives a cluster the members of a list, before servers with `--rejoin` are started or stopped.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use futures_util::future::join_all;
+use storage::MemberId;
+use tokio::time::sleep;
+
+use crate::member_ids::Role;
+use crate::protocol::{Login, SeatChange};
+use crate::settings::PeerTrust;
+use crate::transport::outsider::{ChangeFailure, ClusterSight, Occupant, Outsider};
+
+/// The default of servers. It only scales the time that a question may take.
+const ELECTION: Duration = Duration::from_secs(1);
+const PAUSE: Duration = Duration::from_millis(250);
+/// How long no name may resolve before a cluster counts as absent.
+const ABSENT_AFTER: Duration = Duration::from_secs(5);
+
+/// One run of `sternpost resize`.
+pub struct Resize {
+    /// The sorted peer URLs of each wanted voter, by name.
+    pub members: BTreeMap<String, Vec<String>>,
+    pub trust: PeerTrust,
+    /// With it, members of a cluster with another token are not touched.
+    pub token: Option<String>,
+    pub login: Option<Login>,
+    pub timeout: Duration,
+    /// Succeed if no host of the list exists.
+    pub allows_absence: bool,
+}
+
+/// What one look at the cluster has led to.
+enum ResizeStep {
+    Changed(String),
+    Done(String),
+    /// The list is wrong, so waiting does not help.
+    Refused(String),
+}
+
+impl Resize {
+    /// Tells `report` each change. Answers the last line; the error is one line too.
+    pub async fn run(&self, report: impl Fn(&str)) -> Result<String, String> {
+        if self.allows_absence && self.is_absent().await {
+            return Ok("no host of the list exists, so there is no cluster to resize".to_owned());
+        }
+        if self.members.values().flatten().any(|url| url.starts_with("https://")) {
+            self.trust.config()?;
+        }
+        let begun = Instant::now();
+        loop {
+            match self.step().await {
+                Ok(ResizeStep::Done(line)) => return Ok(line),
+                Ok(ResizeStep::Changed(line)) => report(&line),
+                Ok(ResizeStep::Refused(why)) => return Err(format!("the cluster is not resized: {why}")),
+                Err(why) if begun.elapsed() >= self.timeout => {
+                    return Err(format!("the cluster is not resized: {why}"));
+                }
+                Err(_) => sleep(PAUSE).await,
+            }
+        }
+    }
+
+    async fn is_absent(&self) -> bool {
+        let begun = Instant::now();
+        while begun.elapsed() < ABSENT_AFTER {
+            for url in self.members.values().flatten() {
+                let (_, authority) = url.split_once("://").unwrap_or_default();
+                if tokio::net::lookup_host(authority).await.err().is_none_or(|error| !is_unknown_name(&error)) {
+                    return false;
+                }
+            }
+            sleep(PAUSE).await;
+        }
+        true
+    }
+
+    /// Makes one change at most.
+    async fn step(&self) -> Result<ResizeStep, String> {
+        let outsider = Outsider {
+            trust: &self.trust,
+            election: ELECTION,
+            token: self.token.as_deref(),
+            login: self.login.as_ref(),
+        };
+        let occupants = join_all(self.members.values().map(|urls| outsider.look_at(urls))).await;
+        let cluster = self.cluster_among(&occupants)?;
+        if let Some(why) = self.misspelling(&cluster).or_else(|| self.misnomer(&cluster)) {
+            return Ok(ResizeStep::Refused(why));
+        }
+        let mut refusals = Vec::new();
+        for change in self.changes_of(&cluster) {
+            let outcome = match change {
+                SeatChange::Remove(id) if is_voter(&cluster, id) && !self.can_stand_alone(&cluster, &occupants) => {
+                    Err(ChangeFailure::NotNow(
+                        "no voter is removed until a majority of the listed members are voters and answer".to_owned(),
+                    ))
+                }
+                _ => outsider.change(&cluster, change.clone()).await,
+            };
+            match outcome {
+                Ok(_) => return Ok(ResizeStep::Changed(describe(&change, &cluster))),
+                Err(ChangeFailure::Forbidden(why)) => return Ok(ResizeStep::Refused(why)),
+                Err(ChangeFailure::NotNow(why)) => refusals.push(why),
+            }
+        }
+        refusals.dedup();
+        if !refusals.is_empty() {
+            return Err(refusals.join("; "));
+        }
+        Ok(ResizeStep::Done(self.summary(&cluster)))
+    }
+
+    /// A listed name whose member has other URLs. Obeying the list would remove that member.
+    fn misspelling(&self, cluster: &ClusterSight) -> Option<String> {
+        cluster.table.members.keys().find_map(|id| {
+            let name = &cluster.table.published(*id)?.name;
+            let listed = self.members.get(name).filter(|urls| cluster.member_at(urls).is_none())?.join(",");
+            let known = cluster.urls_of(*id).join(",");
+            Some(format!("{name} is the member at {known}, and the list says {listed}; etcdctl member update moves it"))
+        })
+    }
+
+    /// A listed URL whose member has another name. The list may be meant for another cluster.
+    fn misnomer(&self, cluster: &ClusterSight) -> Option<String> {
+        self.members.iter().find_map(|(listed, urls)| {
+            let name = &cluster.table.published(cluster.member_at(urls)?)?.name;
+            (name != listed).then(|| format!("the member at {} is {name}, and the list says {listed}", urls.join(",")))
+        })
+    }
+
+    fn summary(&self, cluster: &ClusterSight) -> String {
+        let describe = |(name, urls): (&String, &Vec<String>)| match cluster.member_at(urls) {
+            Some(id) if is_voter(cluster, id) => name.clone(),
+            _ => format!("{name} (no vote yet)"),
+        };
+        let names: Vec<_> = self.members.iter().map(describe).collect();
+        format!("cluster {:x} has the members {}", cluster.id, names.join(", "))
+    }
+
+    /// The one cluster that has members of the list.
+    fn cluster_among(&self, occupants: &[Result<Occupant, String>]) -> Result<ClusterSight, String> {
+        let mut clusters = ClusterSight::merge(occupants.iter().flatten());
+        clusters.retain(|cluster| self.members.values().any(|urls| cluster.member_at(urls).is_some()));
+        if clusters.len() > 1 {
+            let describe = |cluster: &ClusterSight| {
+                let listed =
+                    self.members.iter().zip(occupants).filter(
+                        |(_, occupant)| matches!(occupant, Ok(Occupant::Member(sight)) if sight.id == cluster.id),
+                    );
+                let names: Vec<_> = listed.map(|((name, _), _)| name.as_str()).collect();
+                format!("{:x} ({})", cluster.id, names.join(", "))
+            };
+            let clusters: Vec<_> = clusters.iter().map(describe).collect();
+            return Err(format!(
+                "the listed members belong to several clusters: {}; empty the directories of all but one",
+                clusters.join(", ")
+            ));
+        }
+        clusters.pop().ok_or_else(|| {
+            let state = |(name, occupant): (&String, &Result<Occupant, String>)| match occupant {
+                Ok(Occupant::Member(_)) => format!("{name}: its cluster has no member with the listed URLs"),
+                Ok(Occupant::Vacant(_)) => format!("{name}: it waits for a seat"),
+                Err(why) => format!("{name}: {why}"),
+            };
+            let states: Vec<_> = self.members.keys().zip(occupants).map(state).collect();
+            format!("no listed member runs: {}", states.join("; "))
+        })
+    }
+
+    /// Additions first. The leader goes last, so that the leadership moves once.
+    fn changes_of(&self, cluster: &ClusterSight) -> Vec<SeatChange> {
+        let missing = self.members.values().filter(|urls| cluster.member_at(urls).is_none());
+        let is_wanted = |id: &MemberId| self.members.values().any(|urls| urls == cluster.urls_of(*id));
+        let of_voters = cluster.table.members.keys().filter(|id| Role::of(**id, &cluster.table) == Role::Voter);
+        let mut surplus: Vec<_> = of_voters.copied().filter(|id| !is_wanted(id)).collect();
+        surplus.sort_by_key(|id| (is_voter(cluster, *id), cluster.leader == Some(*id)));
+        missing.cloned().map(SeatChange::Reserve).chain(surplus.into_iter().map(SeatChange::Remove)).collect()
+    }
+
+    /// True if the listed members have a majority among themselves.
+    fn can_stand_alone(&self, cluster: &ClusterSight, occupants: &[Result<Occupant, String>]) -> bool {
+        let votes = self.members.values().zip(occupants).filter(|(urls, occupant)| {
+            matches!(occupant, Ok(Occupant::Member(sight)) if sight.id == cluster.id)
+                && cluster.member_at(urls).is_some_and(|id| is_voter(cluster, id))
+        });
+        2 * votes.count() > self.members.len()
+    }
+}
+
+/// False if the resolver did not answer. The system tells the two apart only in words: these are glibc's and musl's.
+fn is_unknown_name(error: &std::io::Error) -> bool {
+    !["Temporary failure", "Try again"].iter().any(|words| error.to_string().contains(words))
+}
+
+fn is_voter(cluster: &ClusterSight, id: MemberId) -> bool {
+    cluster.table.voters().any(|voter| voter == id)
+}
+
+fn describe(change: &SeatChange, before: &ClusterSight) -> String {
+    match change {
+        SeatChange::Reserve(urls) => format!("added {}", urls.join(",")),
+        SeatChange::Remove(id) | SeatChange::Swap { old: id, .. } => {
+            format!("removed {}", before.urls_of(*id).join(","))
+        }
+    }
+}

@@ -1,0 +1,215 @@
+//! The start of a server with an empty or unfit directory: it asks the others until it has a seat.
+
+use std::time::{Duration, Instant};
+
+use cluster::guards::defect::Defect;
+use futures_util::future::join_all;
+use rpc_wire::notice::AFTER_DAMAGE;
+use storage::data_dir::{Contents, DirState, Entry, remains_of_store};
+use storage::{Error, MemberDirectory, MemberId};
+use tokio::runtime::Handle;
+use tokio::time::sleep;
+use tracing::{info, warn};
+
+use super::choice::{Applicant, Choice, Neighbour};
+use super::vacancy::VacantPort;
+use crate::protocol::{PeerGreeting, SeatChange, Vacancy};
+use crate::settings::{MemberSettings, Seat};
+use crate::start::listed_etcd::check_joins_no_etcd;
+use crate::start::opening::Opening;
+use crate::start::progress::{StartProgress, StartStage};
+use crate::start::remains;
+use crate::start::restart_order::RestartOrder;
+use crate::start_error::StartError;
+use crate::transport::outsider::{ClusterSight, Occupant, Outsider};
+use rpc_state::metrics::Role;
+
+/// An unfit directory ends the process after so long without a leader. The next start tries the directory again, which
+/// matters if the fault has passed and the cluster needs this member.
+const LEADERLESS_PATIENCE: Duration = Duration::from_secs(300);
+/// How often the log repeats why the server waits.
+const REMINDER_INTERVAL: Duration = Duration::from_secs(60);
+
+/// Finds a seat for an unusable directory's successor, and then sets its files aside. Blocks; needs a runtime.
+pub(crate) fn replace(opening: &Opening, settings: &MemberSettings, state: &DirState) -> Result<Seat, StartError> {
+    let Opening { dir, environment, .. } = opening;
+    let order = RestartOrder::of_this_process().filter(|order| order.defect.needs_new_id());
+    let order = order.unwrap_or_else(|| RestartOrder::new(Defect::Unusable, damage_of(state)));
+    check_own_entry(settings)?;
+
+    let lock = environment.fs.lock_unsigned(&Entry::Lock.path(dir), "a replacement by process");
+    let _lock = lock.map_err(|error| Error::io(format!("lock {}", dir.display()), &error))?;
+
+    let pause = order.pause(settings.election);
+    warn!(?pause, "the data directory cannot go on, and the cluster is asked to replace it: {}", order.reason);
+    opening.progress.enter(StartStage::Pausing);
+    std::thread::sleep(pause);
+
+    let (seat, _) = search(opening, settings, environment.entropy.next_u64(), Some(order.reason))?;
+    remains::set_aside(environment.fs.as_ref(), dir)?;
+    Ok(seat)
+}
+
+/// Finds a seat for an empty directory. Blocks; needs a runtime.
+pub(crate) fn find_seat(opening: &Opening, settings: &MemberSettings) -> Result<Seat, StartError> {
+    let Opening { dir, environment, .. } = opening;
+    check_own_entry(settings)?;
+
+    // The directory keeps this random id until it is a member's, so a restart loses no seat.
+    let directory = MemberDirectory::lock(dir, opening.options.clone(), environment)?;
+    let (_, MemberId(seed)) = directory.ids();
+    let (seat, founds) = search(opening, settings, seed, None)?;
+    match settings.bootstrap_refusal.clone().filter(|_| founds) {
+        Some(why) => Err(StartError::BesideFormerStore(why)),
+        None => Ok(seat),
+    }
+}
+
+fn damage_of(state: &DirState) -> String {
+    match &state.contents {
+        Contents::Corrupt(error) => error.to_string(),
+        Contents::Foreign { has_raft_log: true } => "its identity is missing".to_owned(),
+        other => unreachable!("{other:?} is no reason for a replacement"),
+    }
+}
+
+fn check_own_entry(settings: &MemberSettings) -> Result<(), StartError> {
+    if settings.initial_cluster.get(&settings.name) == Some(&settings.peer_urls) {
+        return Ok(());
+    }
+    Err(StartError::Refused(format!(
+        "with --rejoin, --initial-cluster must spell this member as --name and --initial-advertise-peer-urls do: {}",
+        settings.own_entries()
+    )))
+}
+
+/// A seat, and true if it founds a cluster of empty members.
+type FoundSeat = (Seat, bool);
+
+/// Serves the peer URLs until there is a seat. `unfit` is the reason why the directory cannot go on, if it has data.
+fn search(
+    opening: &Opening,
+    settings: &MemberSettings,
+    seed: u64,
+    unfit: Option<String>,
+) -> Result<FoundSeat, StartError> {
+    opening.state.metrics.peers.begin_as_member();
+    opening.state.metrics.peers.set_role(Role::Starting);
+    opening.progress.set_has_colleagues(settings.initial_cluster.len() > 1);
+    opening.progress.enter(StartStage::Inquiring);
+    let settings = settings.with_loaded_tls().map_err(StartError::Refused)?;
+    let objection = match &unfit {
+        Some(reason) => Some(format!("it has a data directory that cannot go on: {reason}")),
+        None if settings.joins => Some("it has --initial-cluster-state=existing".to_owned()),
+        None => remains_of_store(opening.environment.fs.as_ref(), &opening.dir),
+    };
+    let own = Vacancy {
+        name: settings.name.clone(),
+        token: settings.token.clone(),
+        initial_cluster: settings.initial_cluster.clone(),
+        seed,
+        objection,
+    };
+    let progress = opening.progress.clone();
+    let task = tokio::spawn(async move {
+        let port = VacantPort::open(&settings, own.clone()).await.map_err(StartError::Refused)?;
+        let found = SeatSearch { settings: &settings, own, unfit, port: &port }.run(&progress).await;
+        port.close().await;
+        found
+    });
+    Handle::current().block_on(task).unwrap_or_else(|ended| Err(StartError::refused(ended.to_string())))
+}
+
+struct SeatSearch<'a> {
+    settings: &'a MemberSettings,
+    own: Vacancy,
+    unfit: Option<String>,
+    port: &'a VacantPort,
+}
+
+impl SeatSearch<'_> {
+    async fn run(self, progress: &StartProgress) -> Result<FoundSeat, StartError> {
+        let mut leader_seen = Instant::now();
+        let mut logged = None::<(String, Instant)>;
+        loop {
+            let neighbours = self.ask_around().await;
+            if neighbours.iter().any(knows_a_leader) {
+                leader_seen = Instant::now();
+            }
+            let why = match self.act_on(&neighbours).await {
+                Ok(found) => return Ok(found),
+                Err(why) => why,
+            };
+            if let Some(reason) = self.unfit.as_ref().filter(|_| leader_seen.elapsed() > LEADERLESS_PATIENCE) {
+                return Err(StartError::Refused(format!(
+                    "{reason}; no cluster replaces this member: {why}; if no member has sound data, {AFTER_DAMAGE}"
+                )));
+            }
+            if logged.as_ref().is_none_or(|(last, at)| *last != why || at.elapsed() > REMINDER_INTERVAL) {
+                if neighbours.iter().all(|neighbour| neighbour.occupant.is_err()) {
+                    check_joins_no_etcd(self.settings).await?;
+                }
+                info!("waiting for a seat in the cluster: {why}");
+                logged = Some((why.clone(), Instant::now()));
+            }
+            progress.enter(StartStage::AwaitingSeat(why));
+            sleep(self.settings.election / 4).await;
+        }
+    }
+
+    /// Asks the listed members. Only a server that lists nobody else asks those that have called: its flags may be older
+    /// than its cluster.
+    async fn ask_around(&self) -> Vec<Neighbour> {
+        let listed = &self.settings.initial_cluster;
+        let mut questions = Vec::new();
+        for (name, urls) in listed.iter().filter(|(name, _)| **name != self.settings.name) {
+            questions.push(self.ask(Some(name.clone()), urls.clone()));
+        }
+        if questions.is_empty() {
+            questions.extend(self.port.callers().into_iter().map(|urls| self.ask(None, urls)));
+        }
+        join_all(questions).await
+    }
+
+    async fn ask(&self, name: Option<String>, urls: Vec<String>) -> Neighbour {
+        Neighbour { name, occupant: Outsider::new(self.settings).look_at(&urls).await }
+    }
+
+    /// The error says why this server has to wait.
+    async fn act_on(&self, neighbours: &[Neighbour]) -> Result<FoundSeat, String> {
+        let applicant = Applicant { own: &self.own, peer_urls: &self.settings.peer_urls, joins: self.settings.joins };
+        let seat = match applicant.choose(neighbours) {
+            Choice::Wait(why) => return Err(why),
+            Choice::Found(seat) => {
+                self.port.expectation().map_or(Ok(()), Err)?;
+                info!(members = seat.table.members.len(), "all members are empty, and this one founds the cluster");
+                return Ok((seat, true));
+            }
+            Choice::Take(seat) => seat,
+            Choice::TakeIfUnheard { cluster, old, .. } if self.is_unheard(&cluster, old).await => {
+                Seat { cluster: cluster.id, id: old, table: cluster.table }
+            }
+            Choice::TakeIfUnheard { cluster, old, new } | Choice::Swap { cluster, old, new } => {
+                let changed = Outsider::new(self.settings).change(&cluster, SeatChange::Swap { old, new }).await;
+                let changed = changed.map_err(|failure| failure.to_string())?;
+                let old = self.settings.label(&cluster.table, old);
+                info!(old, new = format_args!("{:x}", new.0), "the leader has given this server the seat of a member");
+                Seat { cluster: cluster.id, id: new, table: changed.table }
+            }
+        };
+        Ok((seat, false))
+    }
+
+    /// True if the leader knows of no directory that has run as this learner. It would refuse the greeting otherwise.
+    async fn is_unheard(&self, cluster: &ClusterSight, id: MemberId) -> bool {
+        let Some(leader) = cluster.leader else { return false };
+        let greeting = PeerGreeting { cluster: cluster.id, from: id, to: leader, ..PeerGreeting::default() };
+        let answer = Outsider::new(self.settings).look_as(greeting, cluster.urls_of(leader)).await;
+        let Ok(Occupant::Member(sight)) = answer else { return false };
+        sight.leader == Some(leader) && sight.table.members.get(&id).is_some_and(|row| row.is_learner)
+    }
+}
+
+fn knows_a_leader(neighbour: &Neighbour) -> bool {
+    matches!(&neighbour.occupant, Ok(Occupant::Member(sight)) if sight.leader.is_some())
+}

@@ -1,0 +1,94 @@
+//! The peer URLs of a server without a seat: it describes itself there, and hears whether a cluster expects it.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use axum::body::Body;
+use cluster::guards::identity::{Kinship, ServerIdentity};
+use cluster::packet;
+use parking_lot::Mutex;
+use rpc_net::edge;
+
+use crate::protocol::{PeerAnswer, PeerQuestion, PeerRefusal, PeerRequest, RejoinAnswer, Vacancy};
+use crate::settings::MemberSettings;
+use crate::transport::listener::{PeerHandler, PeerListener};
+
+/// The callers that are remembered. A further one displaces the oldest.
+const CALLERS_MAX: usize = 8;
+
+/// The served peer URLs.
+pub(super) struct VacantPort {
+    desk: Arc<VacantDesk>,
+    listener: PeerListener,
+    opened: Instant,
+    /// Within this time, a cluster that lists these URLs calls.
+    silence: Duration,
+}
+
+struct VacantDesk {
+    own: Vacancy,
+    identity: ServerIdentity,
+    /// The peer URLs of running members, each with the time of its last call. The oldest is first.
+    callers: Mutex<Vec<(Vec<String>, Instant)>>,
+}
+
+impl VacantPort {
+    /// The error is one line.
+    pub(super) async fn open(settings: &MemberSettings, own: Vacancy) -> Result<VacantPort, String> {
+        let listeners = edge::bind(&settings.listen).await?;
+        let desk = Arc::new(VacantDesk { own, identity: settings.identity(), callers: Mutex::default() });
+        let listener = PeerListener::serve(listeners, settings, Arc::clone(&desk));
+        Ok(VacantPort { desk, listener, opened: Instant::now(), silence: settings.call_wait() })
+    }
+
+    /// The peer URLs of the members that have called lately. `--initial-cluster` may lack them.
+    pub(super) fn callers(&self) -> Vec<Vec<String>> {
+        let callers = self.desk.callers.lock();
+        callers.iter().filter(|(_, called)| called.elapsed() < self.silence).map(|(urls, _)| urls.clone()).collect()
+    }
+
+    /// Why a cluster may expect a member here, if one may.
+    pub(super) fn expectation(&self) -> Option<String> {
+        match self.callers().first() {
+            Some(urls) => Some(format!(
+                "a member at {} calls, and expects a member of its cluster here",
+                urls.join(",").escape_debug()
+            )),
+            None if self.opened.elapsed() < self.silence => Some("a running cluster may yet call".to_owned()),
+            None => None,
+        }
+    }
+
+    /// Frees the ports.
+    pub(super) async fn close(self) {
+        self.listener.close().await;
+    }
+}
+
+impl PeerHandler for VacantDesk {
+    async fn handle(self: Arc<Self>, PeerRequest { greeting, question, .. }: PeerRequest) -> Body {
+        let answer = if greeting.cluster == 0 {
+            PeerAnswer::Rejoin(RejoinAnswer::Vacant(self.own.clone()))
+        } else {
+            let kinship = self.identity.kinship(&greeting);
+            let is_meant = kinship == Kinship::Own && greeting.incarnation.is_some();
+            // Founders without the flag ask for the members before their cluster exists.
+            if !matches!(question, PeerQuestion::Members) && kinship != Kinship::Foreign {
+                self.note_caller(greeting.peer_urls);
+            }
+            PeerAnswer::Refused(if is_meant { PeerRefusal::Vacant } else { PeerRefusal::Stranger })
+        };
+        packet(&answer).into()
+    }
+}
+
+impl VacantDesk {
+    fn note_caller(&self, peer_urls: Vec<String>) {
+        let mut callers = self.callers.lock();
+        callers.retain(|(known, _)| *known != peer_urls);
+        if callers.len() == CALLERS_MAX {
+            callers.remove(0);
+        }
+        callers.push((peer_urls, Instant::now()));
+    }
+}

@@ -1,0 +1,145 @@
+//! What a member with a defect tells the process that replaces it, and which ends lead to such a restart.
+
+use std::path::Path;
+use std::time::Duration;
+
+use cluster::Departure;
+use cluster::guards::defect::Defect;
+use storage::Error;
+use storage::data_dir::inspect;
+use storage::fs::RealFs;
+
+use crate::notes::DirectoryNote;
+use crate::running::node::Node;
+use crate::settings::NodeFlags;
+use crate::start_error::StartError;
+
+/// The longest pause before a remedy that follows another.
+const SNAPSHOT_PAUSE_MAX: Duration = Duration::from_secs(30);
+const REPLACEMENT_PAUSE_MAX: Duration = Duration::from_secs(300);
+
+/// It travels in the environment.
+#[derive(Debug)]
+pub struct RestartOrder {
+    pub defect: Defect,
+    /// One line.
+    pub reason: String,
+    /// The restarts in a row, this one included.
+    pub restarts: u32,
+    /// The peer URLs that other members named in their calls. They may be newer than this member's table.
+    pub heard_urls: Vec<String>,
+}
+
+impl RestartOrder {
+    pub const VARIABLE: &str = "STERNPOST_RESTART";
+
+    pub fn new(defect: Defect, reason: impl ToString) -> RestartOrder {
+        RestartOrder { defect, reason: reason.to_string(), restarts: 1, heard_urls: Vec::new() }
+    }
+
+    /// `None` unless this process has replaced a member with a defect.
+    pub fn of_this_process() -> Option<RestartOrder> {
+        RestartOrder::parse(&std::env::var(RestartOrder::VARIABLE).ok()?)
+    }
+
+    /// The value of [`RestartOrder::VARIABLE`].
+    pub fn text(&self) -> String {
+        let RestartOrder { defect, reason, restarts, heard_urls } = self;
+        format!("{defect:?}\n{restarts}\n{}\n{reason}", heard_urls.join(" ").replace('\n', " ")).replace('\0', " ")
+    }
+
+    fn parse(text: &str) -> Option<RestartOrder> {
+        let mut lines = text.splitn(4, '\n');
+        let name = lines.next()?;
+
+        Some(RestartOrder {
+            defect: Defect::ALL.into_iter().find(|defect| format!("{defect:?}") == name)?,
+            restarts: lines.next()?.parse().ok()?,
+            heard_urls: lines.next()?.split_whitespace().map(str::to_owned).collect(),
+            reason: lines.next()?.to_owned(),
+        })
+    }
+
+    /// None at first, then doubling: a disk that corrupts each copy must not keep the cluster busy.
+    pub(super) fn pause(&self, election: Duration) -> Duration {
+        let longest = if self.defect.needs_new_id() { REPLACEMENT_PAUSE_MAX } else { SNAPSHOT_PAUSE_MAX };
+        match self.restarts {
+            ..=1 => Duration::ZERO,
+            restarts => election.saturating_mul(2_u32.saturating_pow(restarts - 2)).min(longest),
+        }
+    }
+}
+
+impl NodeFlags {
+    /// The restart that can heal this end of a start, or of a `node`. A new id needs `--rejoin`.
+    pub fn remedy(&self, dir: &Path, end: &StartError, node: Option<&Node>) -> Option<RestartOrder> {
+        let member = node.and_then(|node| if let Node::Member(member) = node { Some(member) } else { None });
+        let has_others = member.is_some_and(|member| !member.others().is_empty());
+
+        let mut order = match end {
+            StartError::Departed(departure) => {
+                RestartOrder::new(Defect::of_departure(departure)?, reason_of(departure))
+            }
+            StartError::Defective { defect, error, .. } => RestartOrder::new(*defect, error),
+            StartError::Storage(error) if has_others => RestartOrder::new(Defect::of_keyspace(error)?, error),
+            StartError::Storage(error @ (Error::Corrupt { .. } | Error::LogMismatch { .. })) => {
+                RestartOrder::new(Defect::Unusable, error)
+            }
+            _ => return None,
+        };
+        if let Some(member) = member {
+            let known = member.peers.known();
+            order.heard_urls =
+                known.values().flat_map(|known| &known.greeting).flat_map(|told| told.peer_urls.clone()).collect();
+        }
+
+        let can_replace =
+            || self.member.as_ref().is_ok_and(|settings| settings.start_flags().can_replace(&inspect(&RealFs, dir)));
+        // The operator has said that the other members are gone.
+        let is_forced = || {
+            self.member.as_ref().is_ok_and(|settings| settings.force_new_cluster)
+                && DirectoryNote::Forced.read(dir) == Ok(None)
+        };
+
+        let can_help = match order.defect {
+            Defect::Behind | Defect::CorruptRows => true,
+            Defect::CorruptFile => !is_forced(),
+            Defect::Unusable => can_replace(),
+        };
+        can_help.then_some(order)
+    }
+}
+
+fn reason_of(departure: &Departure) -> String {
+    match departure {
+        Departure::Removed => "its member was removed".to_owned(),
+        Departure::Forgetful => "it lacks what its member has confirmed".to_owned(),
+        Departure::Behind | Departure::Failed(_) => departure.to_string(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_repeated_remedy_waits() {
+        let pauses = |defect| {
+            let order = |restarts| RestartOrder { restarts, ..RestartOrder::new(defect, "") };
+            [1, 2, 3, 7, u32::MAX].map(|restarts| order(restarts).pause(Duration::from_secs(1)).as_secs())
+        };
+
+        assert_eq!(pauses(Defect::Behind), [0, 1, 2, 30, 30]);
+        assert_eq!(pauses(Defect::Unusable), [0, 1, 2, 32, 300]);
+    }
+
+    #[test]
+    fn an_order_survives_the_environment() {
+        for defect in Defect::ALL {
+            let heard_urls = vec!["http://a:1".to_owned(), "http://b:2".to_owned()];
+            let order = RestartOrder { restarts: 3, heard_urls, ..RestartOrder::new(defect, "two\nlines") };
+
+            assert_eq!(format!("{:?}", RestartOrder::parse(&order.text())), format!("{:?}", Some(order)));
+        }
+    }
+}

@@ -1,0 +1,65 @@
+//! Makes a restored directory a member's, so that each member can restore the same snapshot by itself.
+//!
+//! The id of the cluster follows from its founders and from the restored state. Members that restored different
+//! snapshots thus belong to different clusters, and refuse each other. So does a member that was not restored.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::time::Duration;
+
+use cluster::{MemberTable, RaftStore};
+use storage::{Digest, Environment, Error, MemberDirectory, MemberId, Options};
+
+use crate::settings::{cluster_id, founder_id, short_hash};
+use rpc_net::edge::peer_urls;
+
+/// One founder of a cluster that begins with restored data.
+#[derive(Clone, Debug)]
+pub struct RestoredMember {
+    /// The id of a cluster that the same founders begin empty.
+    pub cluster: u64,
+    pub id: MemberId,
+    pub table: MemberTable,
+}
+
+impl RestoredMember {
+    /// The member `name` among the founders, whose peer URLs are sorted. `advertised` is compared with its URLs there.
+    /// The error is one line.
+    pub fn among(
+        founders: &BTreeMap<String, Vec<String>>,
+        name: &str,
+        advertised: Option<&[String]>,
+        token: &str,
+    ) -> Result<RestoredMember, String> {
+        let Some(listed) = founders.get(name) else {
+            return Err(format!("--initial-cluster lacks this member, which --name calls {name:?}"));
+        };
+        if let Some(advertised) = advertised
+            && !peer_urls::are_same(listed, advertised, Duration::ZERO)?
+        {
+            return Err(format!(
+                "--initial-cluster gives {name} the peer URLs {}, and --initial-advertise-peer-urls gives it {}",
+                listed.join(","),
+                advertised.join(",")
+            ));
+        }
+        let table = MemberTable::founding(founders.values().map(|urls| (founder_id(urls, token), urls.clone())));
+        Ok(RestoredMember { cluster: cluster_id(table.voters()), id: founder_id(listed, token), table })
+    }
+
+    /// Makes `dir` this member's, and answers the ids of cluster and member. An import or a restore must have filled
+    /// the directory, and nothing may have opened it since. Errors: `Io`, `Corrupt`, `NoSpace`.
+    pub fn take(&self, dir: &Path, options: Options, environment: &Environment) -> Result<(u64, MemberId), Error> {
+        let (mut directory, state) = MemberDirectory::lock_filled(dir, options, environment)?;
+        let cluster = successor_id(self.cluster, state);
+        let store = RaftStore::open(directory.open_records()?)?;
+        store.found(directory.flushed()?.unwrap_or_default(), self.table.clone())?;
+        directory.become_member(cluster, self.id)?;
+        Ok((cluster, self.id))
+    }
+}
+
+/// The id of a cluster that goes on from a state of another, with terms that begin anew.
+pub fn successor_id(cluster: u64, state: Digest) -> u64 {
+    short_hash(&[&cluster.to_be_bytes()[..], &state.0].concat())
+}

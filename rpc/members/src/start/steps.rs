@@ -1,0 +1,341 @@
+//! Runs a start: it inspects the directory, asks [`next_step`], runs that step, and begins again.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use cluster::start::{LogStep, StartFacts, StartFlags, StartRefusal, StartStep, next_step};
+use cluster::{Departure, MemberRow};
+use storage::data_dir::{
+    Contents, DirState, Entry, Layout, Migration, Nesting, NestingOutcome, former_member_folder, inspect, inspect_for,
+    locate, remains_of_store,
+};
+use storage::fs::FileSystem;
+use tokio::runtime::Handle;
+use tracing::warn;
+
+use super::bootstrap::{Bootstrap, is_force_spent};
+use super::default_dir::guard_default_dir;
+use super::member::{self, LockedMember};
+use super::opening::Opening;
+use super::rejoin;
+use super::restart_order::RestartOrder;
+use crate::notes::DirectoryNote;
+use crate::running::displacement::check_not_displaced;
+use crate::running::node::Node;
+use crate::running::peer_port::PeerPort;
+use crate::settings::{MemberSettings, NodeFlags};
+use crate::start_error::StartError;
+use crate::stored_row::StoredRow;
+
+/// Why `--initial-cluster-state=existing` does not start.
+const NOTHING_EXISTS: &str = "it holds no keyspace, and --initial-cluster-state=existing says that there is one; \
+                              is its volume mounted? With --initial-cluster-state=new an empty one is created";
+const MIXED_FOLDER: &str = "its folder member holds both our data and etcd's; move snap/ and wal/ out of it to keep our \
+                            data, or all other files to adopt etcd's";
+const BESIDE_ETCD_WAL: &str = "it holds no data, and --wal-dir holds the WAL of an etcd; is its volume mounted? To begin \
+                               an empty store, move that WAL away, or leave the flag out";
+const RESTORE_OF_MEMBER: &str =
+    "--restore-if-missing: a member gets its data from the others; restore a cluster with `sternpost backup restore`";
+const FORCE_WITHOUT_STATE: &str = "--force-new-cluster needs this member's state, and base.redb is missing, corrupt \
+                                   or older than the log; use another survivor, or start without the flag to fetch the state";
+
+/// The backup, as a start uses it. The methods block.
+pub trait BackupSource {
+    /// `--restore-if-missing`.
+    fn restores(&self) -> bool;
+
+    /// Fills the directory from the backup, if there is one.
+    fn restore(&self, opening: &Opening) -> Result<(), StartError>;
+
+    /// Why no empty store may begin in `dir`, if the bucket has the backup of a store.
+    fn bootstrap_refusal(&self, dir: &Path) -> Option<String>;
+}
+
+/// etcd's files, as a start uses them. The methods block.
+pub trait EtcdSource {
+    /// `--adopt-etcd-data`.
+    fn is_wanted(&self) -> bool;
+
+    /// `NAME.sternpost`, if the data directory is etcd's default, `NAME.etcd`.
+    fn unused_default_dir(&self) -> Option<&Path>;
+
+    /// True if `--wal-dir` holds a file of etcd's WAL.
+    fn has_separate_wal(&self, fs: &dyn FileSystem) -> bool;
+
+    /// Migrates etcd's data in place. Needs a runtime.
+    fn adopt(&self, opening: &Opening, flags: &NodeFlags) -> Result<(), StartError>;
+
+    /// The refusal of etcd's folder with a WAL and without a database file.
+    fn database_missing(&self, dir: &Path) -> StartError;
+}
+
+/// One start of a single node or a member.
+pub struct Start<'a> {
+    /// `--data-dir`. Each step finds the folder with our files in `opening.dir`.
+    data_dir: PathBuf,
+    opening: Opening,
+    flags: NodeFlags,
+    adoption: &'a dyn EtcdSource,
+    backup: Option<&'a dyn BackupSource>,
+    facts: StartFacts,
+    /// From `CheckFormerStore`.
+    former_store_refusal: Option<String>,
+    /// The entries of a directory without data, before this start prepared it.
+    first_entries: Option<Vec<String>>,
+    /// From `OpenLog`.
+    locked: Option<LockedMember>,
+}
+
+impl<'a> Start<'a> {
+    pub fn new(
+        opening: Opening,
+        mut flags: NodeFlags,
+        adoption: &'a dyn EtcdSource,
+        backup: Option<&'a dyn BackupSource>,
+    ) -> Start<'a> {
+        if let (Some(inheritance), Ok(settings)) = (&opening.inheritance, &mut flags.member) {
+            settings.peer_urls.clone_from(&inheritance.peer_urls);
+        }
+        let facts = StartFacts {
+            grows: opening.inheritance.is_some(),
+            defect: RestartOrder::of_this_process().map(|order| order.defect),
+            has_etcd_wal: adoption.has_separate_wal(opening.environment.fs.as_ref()),
+            ..StartFacts::default()
+        };
+
+        Start {
+            data_dir: opening.dir.clone(),
+            opening,
+            flags,
+            adoption,
+            backup,
+            facts,
+            former_store_refusal: None,
+            first_entries: None,
+            locked: None,
+        }
+    }
+
+    /// `row` is what `MemberList` shows of a single node. Blocks; needs a runtime.
+    pub fn run(self, row: MemberRow) -> Result<Node, StartError> {
+        let fs = Arc::clone(&self.opening.environment.fs);
+        let dir = self.data_dir.clone();
+        let before = inspect(fs.as_ref(), &dir);
+
+        self.take_steps(row).inspect_err(|error| undo_move(fs.as_ref(), &dir, &before, error))
+    }
+
+    fn take_steps(mut self, row: MemberRow) -> Result<Node, StartError> {
+        let flags = self.start_flags();
+        let layout = if flags.adopts { Layout::Nested } else { Layout::Flat };
+        if let Some(path) = self.adoption.unused_default_dir().filter(|_| flags.adopts) {
+            guard_default_dir(self.fs(), path);
+        }
+
+        loop {
+            let state = inspect_for(self.fs(), &self.data_dir, layout);
+            let step = next_step(&state, &flags, &self.facts).map_err(|refusal| self.explain(refusal))?;
+            self.opening.dir = match step {
+                StartStep::FinishMigration | StartStep::Adopt | StartStep::Nest => self.data_dir.clone(),
+                _ => layout.place(self.fs(), &self.data_dir),
+            };
+
+            if self.first_entries.is_none() && state.is_new() {
+                self.first_entries = Some(self.fs().list(&self.opening.dir).unwrap_or_default());
+            }
+
+            match step {
+                StartStep::ServeAlone => {
+                    self.warn_of_former_data(&state);
+                    return self.opening.open_single(&self.flags, row, state.is_new().then_some(layout));
+                }
+                StartStep::Serve => {
+                    let settings = self.flags.member.map_err(StartError::Refused)?;
+                    let locked = self.locked.expect("OpenLog has run");
+                    // Raft's log has the peer URLs from here on.
+                    DirectoryNote::OwnMember.remove(&self.opening.dir)?;
+                    return member::serve(self.opening, settings, locked).map(Node::Member);
+                }
+                _ => self.take(step, &state).inspect_err(|error| self.undo_preparation(error))?,
+            }
+            self.facts.last = Some(step);
+        }
+    }
+
+    fn start_flags(&self) -> StartFlags {
+        StartFlags {
+            replicated: self.flags.replicated,
+            must_exist: self.flags.must_exist,
+            is_unlisted: self.flags.unlisted.is_some(),
+            adopts: self.adoption.is_wanted(),
+            has_backup: self.backup.is_some(),
+            restores: self.backup.is_some_and(BackupSource::restores),
+            member: self.flags.member.as_ref().ok().map(MemberSettings::start_flags),
+        }
+    }
+
+    fn take(&mut self, step: StartStep, state: &DirState) -> Result<(), StartError> {
+        let opening = &self.opening;
+        let dir = opening.dir.as_path();
+
+        match step {
+            StartStep::FinishMigration => {
+                if let Some(outcome) = Migration::finish_interrupted(&opening.environment.fs, dir)? {
+                    self.report_move(outcome);
+                }
+            }
+            StartStep::Nest => self.report_move(Nesting::of(self.fs(), dir).run()?),
+            StartStep::Adopt => self.adoption.adopt(opening, &self.flags)?,
+            StartStep::WarnOfEtcdFolder => {
+                let folder = Entry::EtcdMember.path(&self.data_dir);
+                warn!(folder = %folder.display(), "etcd would start on this folder, which is not served; move it away");
+            }
+            StartStep::Restore => self.backup.expect("the flags have a backup").restore(opening)?,
+            StartStep::CheckFormerStore => self.check_former_store(),
+            StartStep::Replace | StartStep::FindSeat => {
+                let settings = member_settings(&mut self.flags)?;
+                settings.seat = Some(match step {
+                    StartStep::Replace => rejoin::replace(opening, settings, state)?,
+                    _ => rejoin::find_seat(opening, settings)?,
+                });
+                self.facts.has_seat = true;
+            }
+            StartStep::CheckNotDisplaced => check_not_displaced(dir)?,
+            StartStep::LeaveCluster => member::leave_cluster(opening, self.flags.member.as_ref().ok())?,
+            StartStep::AwaitCallers => {
+                let settings = member_settings(&mut self.flags)?;
+                // `OpenLog` reports a port that cannot be opened.
+                if let Ok(port) = PeerPort::open(settings) {
+                    opening.await_calls(&port, settings)?;
+                    Handle::current().block_on(port.close());
+                }
+            }
+            StartStep::OpenLog => {
+                let settings = member_settings(&mut self.flags)?;
+                if state.contents == Contents::Single
+                    && let Some(stored) = StoredRow::read(dir)?
+                {
+                    settings.peer_urls = stored.peer_urls;
+                }
+                let locked = member::lock(opening, settings, state, self.facts.defect)?;
+                self.facts.log = Some(locked.records.state()?);
+                self.locked = Some(locked);
+            }
+            StartStep::Prepare(LogStep::CheckForce) => self.facts.may_force = !is_force_spent(dir)?,
+            StartStep::Prepare(step) => {
+                let progress = &opening.progress;
+                let metrics = &opening.state.metrics;
+                let settings = member_settings(&mut self.flags)?;
+                let records = &mut self.locked.as_mut().expect("OpenLog has run").records;
+                Bootstrap { records, dir, settings, progress, metrics }.run(step)?;
+                if step == LogStep::Reclaim {
+                    self.facts.log = Some(records.state()?);
+                }
+            }
+            StartStep::ServeAlone | StartStep::Serve => unreachable!("`run` takes the last step"),
+        }
+        Ok(())
+    }
+
+    fn report_move(&self, outcome: NestingOutcome) {
+        let folder = Entry::EtcdMember.path(&self.data_dir);
+        match outcome {
+            NestingOutcome::Moved => warn!(
+                folder = %folder.display(),
+                "moved the data into this folder; to go back to 0.3.0, follow docs/operate/upgrade.md#downgrade"
+            ),
+            NestingOutcome::StaysFlat(error) => warn!(
+                folder = %folder.display(),
+                %error,
+                "the data cannot move into this folder, and stays beside it; back up the whole data directory"
+            ),
+        }
+    }
+
+    fn warn_of_former_data(&self, state: &DirState) {
+        if state.is_new()
+            && let Some(former) = former_member_folder(self.fs(), &self.data_dir)
+        {
+            warn!(not_served = %former.display(), "the folder member has no data, so an empty store begins");
+        }
+    }
+
+    fn check_former_store(&mut self) {
+        let dir = &self.opening.dir;
+        let of_backup = self.backup.and_then(|backup| backup.bootstrap_refusal(dir));
+        let Some(refusal) = of_backup.or_else(|| remains_of_store(self.fs(), dir)) else { return };
+
+        if let Ok(settings) = &mut self.flags.member {
+            settings.bootstrap_refusal = Some(refusal.clone());
+        }
+        self.facts.has_former_store = true;
+        self.former_store_refusal = Some(refusal);
+    }
+
+    /// A member prepares its directory before it learns that no cluster takes it. That must hinder no restore, and no etcd.
+    fn undo_preparation(&mut self, error: &StartError) {
+        let (StartError::BesideFormerStore(_) | StartError::CannotJoin(_)) = error else { return };
+        let Some(earlier) = self.first_entries.take() else { return };
+        self.locked = None;
+
+        let fs = self.fs();
+        let dir = &self.opening.dir;
+        // The guard goes before the identity: alone, it would stop the next start.
+        for name in fs.list(dir).unwrap_or_default().iter().rev().filter(|name| !earlier.contains(name)) {
+            let path = dir.join(name);
+            drop(fs.remove(&path).or_else(|_| fs.remove_tree(&path)));
+        }
+        if *dir != self.data_dir {
+            drop(fs.remove_dir(dir));
+        }
+    }
+
+    fn explain(&self, refusal: StartRefusal) -> StartError {
+        let dir = &self.data_dir;
+        let line = match refusal {
+            StartRefusal::Unreadable(error) => return error.into(),
+            StartRefusal::LostLog => return Departure::Forgetful.into(),
+            StartRefusal::EtcdDatabaseMissing => return self.adoption.database_missing(dir),
+            StartRefusal::TwoStores if *dir != locate(self.fs(), dir) => MIXED_FOLDER,
+            StartRefusal::TwoStores => &format!(
+                "it holds both our data and etcd's folder {}; move that folder away to keep our data, or all other \
+                 files to adopt etcd's",
+                Entry::EtcdMember.path(dir).display()
+            ),
+            StartRefusal::BesideEtcdWal => BESIDE_ETCD_WAL,
+            StartRefusal::RestoreOfMember => RESTORE_OF_MEMBER,
+            StartRefusal::InvalidMemberFlags => self.flags.member.as_ref().expect_err("the flags are invalid"),
+            StartRefusal::NothingExists => NOTHING_EXISTS,
+            StartRefusal::Unlisted => self.flags.unlisted.as_ref().expect("the flags have the reason"),
+            StartRefusal::BesideFormerStore => {
+                self.former_store_refusal.as_ref().expect("CheckFormerStore has found it")
+            }
+            StartRefusal::ForceWithoutState => FORCE_WITHOUT_STATE,
+        };
+        StartError::refused(line)
+    }
+
+    fn fs(&self) -> &dyn FileSystem {
+        self.opening.environment.fs.as_ref()
+    }
+}
+
+/// A failed start leaves a flat directory flat, so that a rollback needs only the old program.
+fn undo_move(fs: &dyn FileSystem, dir: &Path, before: &DirState, error: &StartError) {
+    let after = inspect(fs, dir);
+    let has_moved = before.is_store() && before.layout == Layout::Flat && after.layout == Layout::Nested;
+    // Such a member may restart to repair itself, and 0.3.0 would vote without its log.
+    let needs_repair = after.has_lost_log || matches!(error, StartError::Defective { .. } | StartError::Departed(_));
+    if !has_moved || needs_repair {
+        return;
+    }
+
+    match Nesting::of(fs, dir).move_back() {
+        Ok(()) => warn!("the start has failed, so the data has moved back out of member/"),
+        Err(error) => warn!(%error, "the start has failed, and the data cannot move back out of member/"),
+    }
+}
+
+fn member_settings(flags: &mut NodeFlags) -> Result<&mut MemberSettings, StartError> {
+    flags.member.as_mut().map_err(|why| StartError::refused(why.as_str()))
+}

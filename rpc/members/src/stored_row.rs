@@ -1,0 +1,54 @@
+//! The file `own-member`: the name and the peer URLs of a single node, as JSON. A member has them in Raft's log.
+
+use std::path::Path;
+
+use cluster::MemberRow;
+use serde::{Deserialize, Serialize};
+use storage::Error;
+
+use super::notes::DirectoryNote;
+
+/// etcd's default, which nobody has chosen.
+const DEFAULT_PEER_URL: &str = "http://localhost:2380";
+
+/// As in etcd, these URLs count in place of `--initial-advertise-peer-urls`, while the name follows `--name`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StoredRow {
+    pub name: String,
+    pub peer_urls: Vec<String>,
+}
+
+impl Default for StoredRow {
+    fn default() -> StoredRow {
+        StoredRow { name: "default".to_owned(), peer_urls: vec![DEFAULT_PEER_URL.to_owned()] }
+    }
+}
+
+impl StoredRow {
+    pub fn of(row: &MemberRow) -> StoredRow {
+        let name = row.published.as_ref().map(|published| published.name.clone()).unwrap_or_default();
+        StoredRow { name, peer_urls: row.peer_urls.clone() }
+    }
+
+    /// `None` without the file. Errors: `Io`, also if the file is damaged, which harms no data.
+    pub fn read(dir: &Path) -> Result<Option<StoredRow>, Error> {
+        let damaged = |error| Error::Io {
+            doing: format!("read {}", DirectoryNote::OwnMember.path(dir).display()),
+            reason: format!("{error}; remove that file to take the peer URLs from the flags"),
+        };
+        DirectoryNote::OwnMember.read(dir)?.map(|text| serde_json::from_str(&text).map_err(damaged)).transpose()
+    }
+
+    pub(super) fn write(&self, dir: &Path) -> Result<(), Error> {
+        DirectoryNote::OwnMember.write(dir, &serde_json::to_string(self).expect("it has only strings"))
+    }
+
+    /// Writes nothing for the default URL, so that a later flag replaces it.
+    pub fn write_if_chosen(&self, dir: &Path) -> Result<(), Error> {
+        if self.is_chosen() { self.write(dir) } else { Ok(()) }
+    }
+
+    pub(super) fn is_chosen(&self) -> bool {
+        self.peer_urls != [DEFAULT_PEER_URL]
+    }
+}

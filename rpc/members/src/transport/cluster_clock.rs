@@ -1,0 +1,150 @@
+//! The time of day as most members have it, so that one wrong clock does not move the time of history.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use storage::{Clock, MemberId};
+
+/// A clock whose time of day is the median of this machine's and the other members'.
+///
+/// Of two middle values it takes the earlier one: the time of history never goes back, so a late clock does no lasting
+/// harm. A member that has a leader has been greeted, so it knows a second clock before it writes its first frame.
+#[derive(Debug)]
+pub(crate) struct ClusterClock {
+    own: Arc<dyn Clock>,
+    readings: Mutex<BTreeMap<MemberId, ClockReading>>,
+    /// True until a second clock is known, or none is to be expected. The time is 0 meanwhile, so no history ages.
+    is_unconfirmed: AtomicBool,
+}
+
+/// The clock of another member. It stays valid while that member is down, and when this machine's clock jumps.
+#[derive(Clone, Copy, Debug)]
+struct ClockReading {
+    wall_ms: u64,
+    /// The monotonic time here at which it arrived. The delay on the way makes a reading late, never early.
+    at: Duration,
+}
+
+impl ClusterClock {
+    pub(crate) fn new(own: Arc<dyn Clock>) -> ClusterClock {
+        ClusterClock { own, readings: Mutex::default(), is_unconfirmed: AtomicBool::new(false) }
+    }
+
+    /// Distrusts the own clock until that of another member is known.
+    pub(crate) fn await_second_clock(&self) {
+        self.is_unconfirmed.store(true, Ordering::Relaxed);
+    }
+
+    /// Notes what the clock of another member's machine showed a moment ago.
+    pub(crate) fn learn(&self, member: MemberId, wall_ms: u64) {
+        self.readings.lock().insert(member, ClockReading { wall_ms, at: self.own.monotonic() });
+        self.is_unconfirmed.store(false, Ordering::Relaxed);
+    }
+
+    /// Forgets the clocks of former members.
+    pub(crate) fn retain(&self, is_member: impl Fn(MemberId) -> bool) {
+        self.readings.lock().retain(|id, _| is_member(*id));
+    }
+
+    /// The clock of this machine.
+    pub(crate) fn own_wall_ms(&self) -> u64 {
+        self.own.wall_ms()
+    }
+
+    /// How far the clock of this machine is ahead of the median.
+    pub(super) fn own_offset_ms(&self) -> i64 {
+        let own_ms = self.own.wall_ms();
+        own_ms.wrapping_sub(self.median_with(own_ms)).cast_signed()
+    }
+
+    fn median_with(&self, own_ms: u64) -> u64 {
+        let now = self.own.monotonic();
+        let carried = |reading: &ClockReading| {
+            let since_ms = u64::try_from(now.saturating_sub(reading.at).as_millis()).unwrap_or(u64::MAX);
+            reading.wall_ms.saturating_add(since_ms)
+        };
+        let mut clocks: Vec<u64> = self.readings.lock().values().map(carried).chain([own_ms]).collect();
+        let middle = (clocks.len() - 1) / 2;
+        *clocks.select_nth_unstable(middle).1
+    }
+}
+
+impl Clock for ClusterClock {
+    fn monotonic(&self) -> Duration {
+        self.own.monotonic()
+    }
+
+    fn wall_ms(&self) -> u64 {
+        if self.is_unconfirmed.load(Ordering::Relaxed) { 0 } else { self.median_with(self.own.wall_ms()) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::AtomicU64;
+
+    use super::*;
+
+    const NOON_MS: u64 = 1_000_000;
+    const WRONG_MS: u64 = 9_000_000;
+
+    #[derive(Debug, Default)]
+    struct SetClock {
+        monotonic_ms: AtomicU64,
+        wall_ms: AtomicU64,
+    }
+
+    impl Clock for SetClock {
+        fn monotonic(&self) -> Duration {
+            Duration::from_millis(self.monotonic_ms.load(Ordering::Relaxed))
+        }
+
+        fn wall_ms(&self) -> u64 {
+            self.wall_ms.load(Ordering::Relaxed)
+        }
+    }
+
+    fn clock_of(own_ms: u64, others_ms: &[u64]) -> (Arc<SetClock>, ClusterClock) {
+        let own = Arc::new(SetClock { wall_ms: own_ms.into(), ..SetClock::default() });
+        let clock = ClusterClock::new(own.clone());
+        (1..).zip(others_ms).for_each(|(id, wall_ms)| clock.learn(MemberId(id), *wall_ms));
+        (own, clock)
+    }
+
+    #[test]
+    fn one_wrong_clock_does_not_move_the_time() {
+        let check = |own_ms, others_ms| assert_eq!(clock_of(own_ms, others_ms).1.wall_ms(), NOON_MS);
+        check(NOON_MS, &[]);
+        check(WRONG_MS, &[NOON_MS]);
+        check(NOON_MS, &[WRONG_MS]);
+        check(WRONG_MS, &[NOON_MS, NOON_MS]);
+        check(0, &[NOON_MS, NOON_MS]);
+        check(NOON_MS, &[0, NOON_MS]);
+        check(NOON_MS, &[u64::MAX, NOON_MS]);
+    }
+
+    #[test]
+    fn a_clock_that_starts_ahead_ages_nothing() {
+        let (_, clock) = clock_of(WRONG_MS, &[]);
+        clock.await_second_clock();
+        assert_eq!(clock.wall_ms(), 0);
+        clock.learn(MemberId(1), NOON_MS);
+        assert_eq!(clock.wall_ms(), NOON_MS);
+    }
+
+    #[test]
+    fn the_clocks_of_silent_members_run_on_while_the_own_one_jumps() {
+        let (own, clock) = clock_of(NOON_MS, &[NOON_MS, NOON_MS]);
+        own.monotonic_ms.store(5000, Ordering::Relaxed);
+        for jumped_ms in [0, WRONG_MS] {
+            own.wall_ms.store(jumped_ms, Ordering::Relaxed);
+            assert_eq!(clock.wall_ms(), NOON_MS + 5000);
+        }
+        assert_eq!(clock.own_offset_ms(), 7_995_000);
+        clock.retain(|_| false);
+        assert_eq!(clock.wall_ms(), WRONG_MS);
+    }
+}

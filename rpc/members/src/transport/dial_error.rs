@@ -1,0 +1,58 @@
+//! Why a call to another member has failed.
+
+/// Each case is one line, in which "it" is the other member.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum DialError {
+    #[error("it refuses this member's certificate ({0}); check --peer-cert-file, and see its log")]
+    CertificateRefused(String),
+    #[error(
+        "it closed the connection without an answer; unless it is stopping, it refuses this member's certificate \
+         (--peer-cert-file) or expects https; see its log"
+    )]
+    ClosedUnanswered,
+    /// Another program answers, or a release that cannot read the question.
+    #[error("it is no peer URL of a Sternpost; etcd and Sternpost cannot share a cluster")]
+    UnknownProtocol,
+    #[error("no answer in time")]
+    TimedOut,
+    #[error("{0}")]
+    Other(String),
+}
+
+impl DialError {
+    /// TLS 1.3 refuses a caller's certificate after the handshake. The HTTP/2 library keeps only the text of an I/O
+    /// error, and often not even that, so this function alone reads the text.
+    pub(super) fn of_transport(error: &dyn std::error::Error) -> DialError {
+        if let Some(source) = error.source() {
+            return DialError::of_transport(source);
+        }
+
+        let cause = error.to_string();
+        let is_closed = |text: &&str| cause.to_lowercase().contains(text);
+        if cause.contains("fatal alert") {
+            DialError::CertificateRefused(cause)
+        } else if ["connection closed", "broken pipe", "invalid size"].iter().any(is_closed) {
+            DialError::ClosedUnanswered
+        } else {
+            DialError::Other(cause)
+        }
+    }
+
+    /// False if an earlier failure has said the same, or more: a refused certificate shows with its reason or without,
+    /// by chance.
+    pub(super) fn adds_to(&self, earlier: &DialError) -> bool {
+        self != earlier && !matches!((self, earlier), (DialError::ClosedUnanswered, DialError::CertificateRefused(_)))
+    }
+}
+
+impl From<String> for DialError {
+    fn from(line: String) -> DialError {
+        DialError::Other(line)
+    }
+}
+
+impl From<DialError> for String {
+    fn from(error: DialError) -> String {
+        error.to_string()
+    }
+}

@@ -1,0 +1,67 @@
+//! Serves the peer URLs: it reads each request's greeting and question, and sends the answer of a handler.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Router;
+use axum::body::Body;
+use axum::response::IntoResponse;
+use http::header::CONTENT_TYPE;
+use http::{HeaderMap, Request, StatusCode};
+use rpc_net::edge::{self, Doors, Listener};
+use tokio::sync::watch;
+use tokio::time::timeout;
+
+use crate::protocol::{MEDIA_TYPE, PATH, PeerGreeting, PeerRequest, etcd_call};
+use crate::settings::MemberSettings;
+
+/// How long closing waits for connections. The ports are free at its beginning.
+const CLOSE_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// What a server answers at its peer URLs in one phase of its life.
+pub trait PeerHandler: Send + Sync + 'static {
+    /// The packets of the answer.
+    fn handle(self: Arc<Self>, request: PeerRequest) -> impl Future<Output = Body> + Send;
+
+    /// A running etcd has called, and gets no stream. May block.
+    fn hear_etcd(&self, _caller: &PeerGreeting) {}
+}
+
+/// The served peer URLs. Dropping it closes them.
+#[derive(Debug)]
+pub struct PeerListener {
+    stop: watch::Sender<bool>,
+}
+
+impl PeerListener {
+    /// Needs a runtime.
+    pub fn serve(sockets: Vec<Listener>, settings: &MemberSettings, handler: Arc<impl PeerHandler>) -> Self {
+        let called = Arc::clone(&handler);
+        let hear_etcd = move |headers: HeaderMap| async move {
+            if let Some(caller) = etcd_call::greeting(&headers) {
+                drop(tokio::task::spawn_blocking(move || called.hear_etcd(&caller)).await);
+            }
+            StatusCode::NOT_FOUND
+        };
+        let respond = move |request: Request<Body>| async move {
+            match PeerRequest::read(request).await {
+                Ok(request) => ([(CONTENT_TYPE, MEDIA_TYPE)], handler.handle(request).await).into_response(),
+                Err(status) => status.into_response(),
+            }
+        };
+        let routes = Router::new()
+            .route(PATH, axum::routing::post(respond))
+            .route(etcd_call::STREAM_PATHS, axum::routing::get(hear_etcd));
+
+        let (stop, stopped) = watch::channel(false);
+        let doors = Doors::for_members(routes);
+        tokio::spawn(edge::serve(sockets, doors, settings.trust.rules.clone(), settings.limits.clone(), stopped));
+        PeerListener { stop }
+    }
+
+    /// Frees the ports.
+    pub async fn close(&self) {
+        self.stop.send_replace(true);
+        drop(timeout(CLOSE_TIMEOUT, self.stop.closed()).await);
+    }
+}

@@ -1,0 +1,15 @@
+//! Connections between members: dialling, the links for Raft's messages, and probes.
+//!
+//! - A connection is dropped if it reaches another member, or if a probe fails on it.
+//! - A connection on which nothing arrives for six election timeouts, and 6 s at least, is opened anew. A snapshot
+//!   transfer then starts over. A transfer from a member of 0.3.0 or earlier waits 60 s.
+//! - Calls use the loaded certificates, so an invalid new file breaks none.
+
+pub(super) mod cluster_clock;
+mod connection_tasks;
+pub mod dial;
+pub mod dial_error;
+pub mod listener;
+pub(super) mod outsider;
+pub mod peer_probe;
+pub(super) mod peers;

@@ -1,0 +1,160 @@
+//! Questions of somebody who is no member.
+
+use std::time::Duration;
+
+use cluster::MemberTable;
+use cluster::guards::identity::Claim;
+use storage::MemberId;
+use tokio::time::timeout;
+
+use super::dial;
+use super::dial_error::DialError;
+use crate::protocol::{
+    ChangedCluster, Lane, Login, PeerAnswer, PeerGreeting, PeerQuestion, RejoinAnswer, RejoinQuestion, SeatChange,
+    Vacancy,
+};
+use crate::settings::{MemberSettings, PeerTrust};
+
+/// The election timeouts that a question may take. A change includes a call back and a roll call.
+const LOOK_ELECTIONS: u32 = 3;
+const CHANGE_ELECTIONS: u32 = 10;
+
+/// Makes a new connection for each question, so that it finds a name at its present address. Errors are one line.
+#[derive(Clone, Copy)]
+pub(crate) struct Outsider<'a> {
+    pub(crate) trust: &'a PeerTrust,
+    pub(crate) election: Duration,
+    /// Members of a cluster with another token refuse it.
+    pub(crate) token: Option<&'a str>,
+    /// Only the leader gets it, with a change.
+    pub(crate) login: Option<&'a Login>,
+}
+
+/// Why the leader has not made a change.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ChangeFailure {
+    #[error("{0}")]
+    NotNow(String),
+    /// Asking again does not help.
+    #[error("{0}")]
+    Forbidden(String),
+}
+
+/// Who answers at a peer URL.
+#[derive(Clone, Debug)]
+pub(crate) enum Occupant {
+    Member(ClusterSight),
+    Vacant(Vacancy),
+}
+
+/// A cluster as one of its members sees it.
+#[derive(Clone, Debug)]
+pub(crate) struct ClusterSight {
+    pub(crate) id: u64,
+    pub(crate) leader: Option<MemberId>,
+    pub(crate) table: MemberTable,
+}
+
+impl ClusterSight {
+    /// One sight per cluster: its newest table, and a leader if any member knows one.
+    pub(crate) fn merge<'a>(occupants: impl IntoIterator<Item = &'a Occupant>) -> Vec<ClusterSight> {
+        let mut clusters = Vec::<ClusterSight>::new();
+        for occupant in occupants {
+            let Occupant::Member(sight) = occupant else { continue };
+            match clusters.iter_mut().find(|known| known.id == sight.id) {
+                Some(known) if sight.table.edition > known.table.edition => {
+                    *known = ClusterSight { leader: sight.leader.or(known.leader), ..sight.clone() };
+                }
+                Some(known) => known.leader = known.leader.or(sight.leader),
+                None => clusters.push(sight.clone()),
+            }
+        }
+        clusters
+    }
+
+    /// The member with these peer URLs. Names are not resolved: the address of one pod may pass to another.
+    pub(crate) fn member_at(&self, peer_urls: &[String]) -> Option<MemberId> {
+        self.table.members.iter().find(|(_, row)| row.peer_urls == peer_urls).map(|(id, _)| *id)
+    }
+
+    pub(crate) fn urls_of(&self, id: MemberId) -> &[String] {
+        self.table.members.get(&id).map_or(&[], |row| &row.peer_urls)
+    }
+}
+
+impl<'a> Outsider<'a> {
+    pub(crate) fn new(settings: &'a MemberSettings) -> Outsider<'a> {
+        Outsider { trust: &settings.trust, election: settings.election, token: Some(&settings.token), login: None }
+    }
+
+    /// Asks who is at the peer URLs of one server.
+    pub(crate) async fn look_at(self, urls: &[String]) -> Result<Occupant, String> {
+        self.look_as(PeerGreeting::default(), urls).await
+    }
+
+    /// The same in the name of a member.
+    pub(crate) async fn look_as(self, greeting: PeerGreeting, urls: &[String]) -> Result<Occupant, String> {
+        match self.ask(urls, greeting, &PeerQuestion::Members, LOOK_ELECTIONS).await? {
+            PeerAnswer::Members { cluster, leader, table } => {
+                Ok(Occupant::Member(ClusterSight { id: cluster, leader, table }))
+            }
+            PeerAnswer::Rejoin(RejoinAnswer::Vacant(vacancy)) => Ok(Occupant::Vacant(vacancy)),
+            PeerAnswer::Refused(refusal) => Err(refusal.to_string()),
+            _ => Err("it cannot answer now".to_owned()),
+        }
+    }
+
+    /// Asks the leader for a change.
+    pub(crate) async fn change(
+        self,
+        cluster: &ClusterSight,
+        change: SeatChange,
+    ) -> Result<ChangedCluster, ChangeFailure> {
+        let leader = cluster.leader.ok_or_else(|| ChangeFailure::NotNow("the cluster has no leader".to_owned()))?;
+        let urls = cluster.urls_of(leader);
+        let of_leader = |why: String| format!("the leader at {}: {why}", urls.join(","));
+        let question = PeerQuestion::Rejoin(RejoinQuestion { cluster: cluster.id, change });
+        let why = match self.ask(urls, PeerGreeting::default(), &question, CHANGE_ELECTIONS).await {
+            Ok(PeerAnswer::Rejoin(RejoinAnswer::Changed(changed))) => return Ok(changed),
+            Ok(PeerAnswer::Rejoin(RejoinAnswer::Refused(why))) => why,
+            Ok(PeerAnswer::Rejoin(RejoinAnswer::Forbidden(why))) => {
+                return Err(ChangeFailure::Forbidden(of_leader(why)));
+            }
+            Ok(PeerAnswer::Refused(refusal)) => refusal.to_string(),
+            Ok(_) => "it is no member of a cluster now".to_owned(),
+            // An earlier release ends a request that it cannot read as any other program would.
+            Err(DialError::UnknownProtocol) => {
+                "its release lacks --rejoin; upgrade it, or move the leadership with etcdctl move-leader".to_owned()
+            }
+            Err(why) => why.to_string(),
+        };
+        Err(ChangeFailure::NotNow(of_leader(why)))
+    }
+
+    /// The answer at the first URL that gives one.
+    async fn ask(
+        self,
+        urls: &[String],
+        greeting: PeerGreeting,
+        question: &PeerQuestion,
+        elections: u32,
+    ) -> Result<PeerAnswer, DialError> {
+        let patience = elections * self.election.max(Duration::from_secs(1));
+        let claim = Claim { token: self.token.map(str::to_owned), expected: None };
+        let greeting = PeerGreeting { claim: Some(claim), ..greeting };
+        let login = self.login.filter(|_| matches!(question, PeerQuestion::Rejoin(_)));
+
+        let mut outcome = Err(DialError::Other("it has no URL".to_owned()));
+        for url in urls {
+            let call = async {
+                let channel = dial::channel(url, self.trust, self.election, Lane::Signals)?;
+                Ok(dial::ask(channel, greeting.clone(), question, login).await?.0)
+            };
+            outcome = timeout(patience, call).await.unwrap_or(Err(DialError::TimedOut));
+            if outcome.is_ok() {
+                break;
+            }
+        }
+        outcome
+    }
+}

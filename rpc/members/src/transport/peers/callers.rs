@@ -1,0 +1,38 @@
+//! Which processes call in a member's name, and whether they are the one at its peer URLs.
+
+use std::time::Instant;
+
+use cluster::guards::identity::Reception;
+use storage::MemberId;
+
+use super::Peers;
+use crate::protocol::{PeerGreeting, PeerRefusal};
+
+const CALLERS_MAX: usize = 4;
+
+impl Peers {
+    /// Notes a call that its greeting allows. Refuses it if another process answers at the member's peer URLs.
+    pub(crate) fn admit(&self, caller: &PeerGreeting) -> Option<PeerRefusal> {
+        let mut known = self.known();
+        let known = known.entry(caller.from).or_default();
+        let Some((_, first_call)) = known.callers.iter().find(|(incarnation, _)| *incarnation == caller.incarnation)
+        else {
+            known.callers.insert(0, (caller.incarnation, Instant::now()));
+            known.callers.truncate(CALLERS_MAX);
+            // The caller is ready once it has been called.
+            known.wake.notify_one();
+            return None;
+        };
+
+        // An earlier probe may have reached the caller's predecessor.
+        let is_fresh = known.probed.is_some_and(|begun| begun > *first_call);
+        let is_other = known.incarnation.is_some_and(|at_url| Some(at_url) != caller.incarnation)
+            || known.reception == Reception::Refuses(PeerRefusal::Vacant);
+        (is_fresh && is_other && caller.incarnation.is_some()).then_some(PeerRefusal::Duplicate)
+    }
+
+    /// True if a member answers this process, and has never called it.
+    pub(crate) fn is_one_way(&self, id: MemberId) -> bool {
+        self.known().get(&id).is_some_and(|known| known.reception == Reception::Accepts && known.callers.is_empty())
+    }
+}

@@ -1,0 +1,157 @@
+//! The streams of raft's messages to one member: two connections, so that no heartbeat waits behind entries.
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::sync::Arc;
+
+use cluster::PeerMessage;
+use futures_util::StreamExt;
+use storage::MemberId;
+use tokio::runtime::Handle;
+use tokio::sync::mpsc;
+use tokio::task::JoinHandle;
+use tokio_stream::wrappers::ReceiverStream;
+use tracing::warn;
+
+use super::Peers;
+use crate::protocol::{LARGE_BYTES, Lane, PeerAnswer, PeerQuestion};
+use crate::transport::connection_tasks::{EagerHandle, EagerTasks};
+use crate::transport::dial;
+use crate::transport::dial_error::DialError;
+
+/// Messages that may wait in one lane; more are dropped. Raft limits the entries among them.
+pub(super) const WAITING_MAX: usize = 4096;
+/// Messages that are sent as one piece.
+const TOGETHER_MAX: usize = 16;
+/// Raft writes messages with up to so many bytes of entries itself. Larger ones would delay its sync.
+const EAGER_BYTES_MAX: usize = 16 << 10;
+
+/// Both lanes to a member. They end together.
+struct PeerLink {
+    signals: LaneEntrance,
+    entries: LaneEntrance,
+    task: JoinHandle<()>,
+}
+
+/// Raft's end of a lane.
+struct LaneEntrance {
+    queue: mpsc::Sender<PeerMessage>,
+    connection: EagerHandle,
+}
+
+/// The connection's end of a lane.
+struct LaneExit {
+    lane: Lane,
+    waiting: mpsc::Receiver<PeerMessage>,
+    tasks: Arc<EagerTasks>,
+}
+
+fn open_lane(lane: Lane, runtime: &Handle) -> (LaneEntrance, LaneExit) {
+    let (queue, waiting) = mpsc::channel(WAITING_MAX);
+    let tasks = EagerTasks::new(runtime.clone());
+    (LaneEntrance { queue, connection: tasks.handle() }, LaneExit { lane, waiting, tasks })
+}
+
+impl LaneEntrance {
+    /// False if a message was dropped.
+    fn send(&self, messages: Vec<PeerMessage>) -> bool {
+        if messages.is_empty() {
+            return true;
+        }
+        let is_small = messages.iter().map(PeerMessage::entry_bytes).sum::<usize>() <= EAGER_BYTES_MAX;
+        let queue = || messages.into_iter().all(|message| self.queue.try_send(message).is_ok());
+        if is_small { self.connection.run_after(queue) } else { queue() }
+    }
+}
+
+impl Peers {
+    /// The function by which raft sends. It opens a link to a member that has none.
+    pub(crate) fn sender(self: Arc<Self>) -> impl FnMut(MemberId, Vec<PeerMessage>) -> bool + Send + use<> {
+        let runtime = Handle::current();
+        let mut links = BTreeMap::<_, PeerLink>::new();
+        move |to, messages| {
+            links.retain(|_, link| !link.task.is_finished());
+            if let Some(path) = self.return_path(to) {
+                return path.send(messages);
+            }
+            let link = links.entry(to).or_insert_with(|| self.open_link(to, &runtime));
+            let (entries, signals) = messages.into_iter().partition(PeerMessage::belongs_with_entries);
+            let has_sent_entries = link.entries.send(entries);
+            link.signals.send(signals) && has_sent_entries
+        }
+    }
+
+    fn open_link(self: &Arc<Self>, to: MemberId, runtime: &Handle) -> PeerLink {
+        let (signals, signals_exit) = open_lane(Lane::Signals, runtime);
+        let (entries, entries_exit) = open_lane(Lane::Entries, runtime);
+        PeerLink { signals, entries, task: runtime.spawn(Arc::clone(self).run_link(to, signals_exit, entries_exit)) }
+    }
+
+    async fn run_link(self: Arc<Self>, to: MemberId, signals: LaneExit, entries: LaneExit) {
+        let turn = self.url_turn(to);
+        let Err(why) = tokio::select! {
+            biased;
+            ended = self.run_lane(to, signals) => ended,
+            ended = self.run_lane(to, entries) => ended,
+        };
+        self.handle.get().inspect(|handle| handle.report_broken_link(to));
+        self.metrics.peers.failed(to);
+        self.try_next_url(to, turn);
+        let is_news = {
+            let mut known = self.known();
+            let before = &mut known.entry(to).or_default().failure;
+            let is_news = before.as_ref().is_none_or(|before| why.adds_to(before));
+            if is_news {
+                *before = Some(why.clone());
+            }
+            is_news
+        };
+        if is_news {
+            warn!(member = %self.label(to), why = why.to_string(), "a member cannot be reached");
+        }
+        tokio::time::sleep(self.settings.heartbeat / 2).await;
+    }
+
+    async fn run_lane(
+        &self,
+        to: MemberId,
+        LaneExit { lane, waiting, tasks }: LaneExit,
+    ) -> Result<Infallible, DialError> {
+        tokio::select! {
+            ended = self.send_all(to, lane, waiting, tasks.handle()) => ended,
+            never = tasks.drive() => Ok(never),
+        }
+    }
+
+    async fn send_all(
+        &self,
+        to: MemberId,
+        lane: Lane,
+        waiting: mpsc::Receiver<PeerMessage>,
+        tasks: EagerHandle,
+    ) -> Result<Infallible, DialError> {
+        let (url, greeting) = self.address(to)?;
+        let sent = self.metrics.peers.sent(to);
+        let packets = ReceiverStream::new(waiting).ready_chunks(TOGETHER_MAX).filter_map(move |messages| {
+            let bytes = messages.iter().map(cluster::packet).reduce(|mut all, mut next| {
+                all.append(&mut next);
+                all
+            });
+            std::future::ready(bytes.inspect(|bytes| sent.inc_by(bytes.len() as u64)))
+        });
+        let channel = dial::channel_on(tasks, &url, &self.settings.trust, self.settings.election, lane)?;
+        let mut answers = dial::call(channel, greeting, &PeerQuestion::Messages, None, packets).await?;
+
+        // A receiver of 0.3.0 or earlier gives no signs of life, so the first answer has no deadline.
+        let mut answer = answers.next(LARGE_BYTES).await?;
+        answers.silence_max = Some(dial::silence_max(&self.settings));
+        while matches!(answer, PeerAnswer::Listening) {
+            answer = answers.next(LARGE_BYTES).await?;
+        }
+
+        Err(DialError::Other(match answer {
+            PeerAnswer::Refused(refusal) => format!("it refuses this member: {refusal}"),
+            _ => "it ended the stream".to_owned(),
+        }))
+    }
+}

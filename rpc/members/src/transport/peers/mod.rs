@@ -1,0 +1,144 @@
+//! The way out to other members: two connections for raft's messages to each, and a third for questions and probes.
+
+mod callers;
+mod link;
+mod probes;
+mod return_path;
+mod verdicts;
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, OnceLock};
+use std::time::Instant;
+
+use cluster::guards::health::MemberHealth;
+use cluster::guards::identity::Reception;
+use cluster::{ClusterHandle, MemberTable, PeerMessage, RaftStore};
+use futures_util::future::BoxFuture;
+use parking_lot::{Mutex, MutexGuard};
+use storage::MemberId;
+use tokio::sync::{Notify, mpsc};
+use tonic::transport::Channel;
+
+pub(crate) use self::probes::CLOCKS_APART_MS;
+use super::cluster_clock::ClusterClock;
+use super::dial;
+use super::dial_error::DialError;
+use crate::protocol::{Lane, PeerAnswer, PeerGreeting, PeerQuestion};
+use crate::settings::MemberSettings;
+use rpc_state::metrics::Metrics;
+
+/// The other members.
+#[derive(Debug)]
+pub(crate) struct Peers {
+    pub(crate) settings: MemberSettings,
+    /// This member, without a receiver.
+    pub(crate) own: PeerGreeting,
+    pub(crate) store: RaftStore,
+    pub(crate) handle: OnceLock<ClusterHandle>,
+    pub(crate) metrics: Arc<Metrics>,
+    pub(crate) clock: Arc<ClusterClock>,
+    known: Mutex<BTreeMap<MemberId, KnownPeer>>,
+}
+
+/// The facts about a member that are not in the table.
+#[derive(Debug, Default)]
+pub(crate) struct KnownPeer {
+    /// The greeting of its last stream of messages.
+    pub(crate) greeting: Option<PeerGreeting>,
+    /// The last failure that was logged.
+    pub(crate) failure: Option<DialError>,
+    /// Rises with each failed call, and so moves on to the member's next URL.
+    url_turn: usize,
+    /// Why the last probe failed, if it did.
+    probe_failure: Option<String>,
+    reception: Reception,
+    /// When the first of the probes that failed in a row began.
+    silent_since: Option<Instant>,
+    /// When the last probe began.
+    probed: Option<Instant>,
+    /// These three are from the answer to the last probe.
+    committed: u64,
+    health: Option<MemberHealth>,
+    incarnation: Option<u64>,
+    /// Ends the pause between two probes.
+    wake: Arc<Notify>,
+    /// The last incarnations that have called in its name, each with the time of its first call.
+    callers: Vec<(Option<u64>, Instant)>,
+    /// True if it keeps reporting that it cannot call this member.
+    cannot_call: bool,
+    /// The lanes that it collects.
+    collected: BTreeMap<Lane, mpsc::Sender<PeerMessage>>,
+    questions: Option<(String, Channel)>,
+}
+
+impl MemberSettings {
+    /// As `Peers::label`, for a member that has not started yet.
+    pub(crate) fn label(&self, table: &MemberTable, id: MemberId) -> String {
+        let Some(row) = table.members.get(&id) else { return format!("{:x}", id.0) };
+        let listed = || self.initial_cluster.iter().find(|(_, urls)| **urls == row.peer_urls).map(|(name, _)| name);
+        let name = row.published.as_ref().map(|own| &own.name).or_else(listed).map_or("unstarted", String::as_str);
+        format!("{:x} ({name} at {})", id.0, row.peer_urls.join(","))
+    }
+}
+
+impl Peers {
+    pub(crate) fn new(
+        settings: MemberSettings,
+        own: PeerGreeting,
+        store: RaftStore,
+        metrics: Arc<Metrics>,
+        clock: Arc<ClusterClock>,
+    ) -> Peers {
+        Peers { settings, own, store, handle: OnceLock::new(), metrics, clock, known: Mutex::default() }
+    }
+
+    /// A member for a line of the log: its id, its name if that is known, and its peer URLs.
+    pub(crate) fn label(&self, id: MemberId) -> String {
+        self.settings.label(&self.store.table(), id)
+    }
+
+    pub(crate) fn known(&self) -> MutexGuard<'_, BTreeMap<MemberId, KnownPeer>> {
+        self.known.lock()
+    }
+
+    /// The answer of a member; `NotNow` if it cannot be reached.
+    ///
+    /// The future is boxed, so that the protocol is compiled here, and not again in each crate that awaits an answer.
+    pub(crate) fn ask<'a>(&'a self, to: MemberId, question: &'a PeerQuestion) -> BoxFuture<'a, PeerAnswer> {
+        Box::pin(async move { self.try_to_ask(to, question).await.unwrap_or(PeerAnswer::NotNow) })
+    }
+
+    async fn try_to_ask(&self, to: MemberId, question: &PeerQuestion) -> Result<PeerAnswer, DialError> {
+        let (url, greeting) = self.address(to)?;
+        let connect = || dial::channel(&url, &self.settings.trust, self.settings.election, Lane::Signals);
+        let channel = match &mut self.known().entry(to).or_default().questions {
+            Some((connected, channel)) if *connected == url => channel.clone(),
+            other => other.insert((url.clone(), connect()?)).1.clone(),
+        };
+        Ok(dial::ask(channel, greeting, question, None).await?.0)
+    }
+
+    fn url_turn(&self, of: MemberId) -> usize {
+        self.known().get(&of).map_or(0, |known| known.url_turn)
+    }
+
+    /// Moves on after a failure in `turn`, unless another failure has done so.
+    fn try_next_url(&self, of: MemberId, turn: usize) {
+        let mut known = self.known();
+        let known = known.entry(of).or_default();
+        known.url_turn = known.url_turn.max(turn + 1);
+    }
+
+    /// A URL of a member, and the greeting for it.
+    fn address(&self, to: MemberId) -> Result<(String, PeerGreeting), String> {
+        let table = self.store.table();
+        let known = self.known();
+        let listed = |id| table.members.get(&id).map(|row| row.peer_urls.clone()).unwrap_or_default();
+        let newer =
+            known.get(&to).and_then(|known| known.greeting.as_ref()).filter(|told| told.edition > table.edition);
+        let urls = newer.map_or_else(|| listed(to), |told| told.peer_urls.clone());
+        let url =
+            urls.get(known.get(&to).map_or(0, |known| known.url_turn) % urls.len().max(1)).ok_or("it has no URL")?;
+        Ok((url.clone(), self.own.addressed(to, &table, &self.settings.token)))
+    }
+}

@@ -1,0 +1,228 @@
+//! Asks each member twice per election timeout how it fares: its health, its clock, and whether it can call this one.
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use cluster::guards::health::{FreeSpace, MemberHealth, PeerHealth};
+use cluster::guards::identity::Reception;
+use storage::MemberId;
+use tokio::sync::watch;
+use tokio::task::{AbortHandle, JoinSet};
+use tokio::time::{sleep, timeout};
+use tracing::{debug, info, warn};
+
+use super::Peers;
+use super::verdicts::Verdicts;
+use crate::protocol::{PeerAnswer, PeerQuestion, ProbeReport};
+use crate::transport::dial_error::DialError;
+
+/// Clocks that differ more are worth a warning.
+pub(crate) const CLOCKS_APART_MS: u64 = 1000;
+
+/// The answer to a probe. Earlier releases tell less.
+#[derive(Default)]
+struct Probed {
+    reception: Reception,
+    round_trip: Duration,
+    report: Option<ProbeReport>,
+    health: Option<MemberHealth>,
+    incarnation: Option<u64>,
+}
+
+impl Peers {
+    /// Probes the members of the table, as it changes.
+    pub(crate) async fn probe_all(self: Arc<Self>, dir: PathBuf) {
+        let mut probes = BTreeMap::<MemberId, AbortHandle>::new();
+        let mut was_clock_off = false;
+        let mut tasks = JoinSet::new();
+        let mut verdicts = Verdicts::recall(dir);
+        loop {
+            let members = self.store.table().members;
+            for id in members.keys().filter(|id| **id != self.own.from) {
+                probes.entry(*id).or_insert_with(|| tasks.spawn(Arc::clone(&self).attend_to(*id)));
+            }
+            for id in probes.keys().copied().filter(|id| !members.contains_key(id)).collect::<Vec<_>>() {
+                probes.remove(&id).iter().for_each(AbortHandle::abort);
+                self.metrics.peers.forget(self.own.from, id);
+            }
+            while tasks.try_join_next().is_some() {}
+
+            self.clock.retain(|id| members.contains_key(&id) || !self.store.table().removed.contains(&id));
+            verdicts.heed(&self);
+            was_clock_off = self.check_own_clock(was_clock_off);
+            let committed = members.keys().filter_map(|id| Some(self.known().get(id)?.committed)).max();
+            self.metrics.peers.set_committed_elsewhere(committed.unwrap_or(0));
+            sleep(self.settings.election / 2).await;
+        }
+    }
+
+    /// The answer to the probe of another member.
+    pub(crate) fn report_for(&self, asker: MemberId) -> ProbeReport {
+        let cannot_call = self.known().get(&asker).and_then(|known| known.probe_failure.clone());
+        let committed = self.store.committed().0;
+        ProbeReport { wall_ms: self.clock.own_wall_ms(), committed, cannot_call, is_callable: self.is_callable() }
+    }
+
+    /// The time after which a member counts as silent.
+    pub(crate) fn patience(&self) -> Duration {
+        3 * self.settings.election.max(Duration::from_secs(1))
+    }
+
+    /// Why the probes of a member fail, and for how long they have; `None` if the last one was answered.
+    pub(crate) fn silence_of(&self, id: MemberId) -> Option<(String, Duration)> {
+        let known = self.known();
+        let known = known.get(&id)?;
+        Some((known.probe_failure.clone()?, known.silent_since?.elapsed()))
+    }
+
+    pub(crate) fn health_of(&self, id: MemberId) -> PeerHealth {
+        let is_silent = self.silence_of(id).is_some_and(|(_, since)| since > self.patience());
+        if is_silent && self.return_path(id).is_none() {
+            return PeerHealth::Absent;
+        }
+        self.known().get(&id).and_then(|known| known.health).map_or(PeerHealth::Unknown, PeerHealth::Reported)
+    }
+
+    /// Ends the pause before the next probe of each member.
+    pub(crate) fn hasten_probes(&self) {
+        self.known().values().for_each(|known| known.wake.notify_one());
+    }
+
+    /// Probes one member for ever, and collects its messages while it cannot call.
+    async fn attend_to(self: Arc<Self>, id: MemberId) -> Infallible {
+        let (collects, told) = watch::channel(false);
+        tokio::select! {
+            never = self.keep_probing(id, collects) => never,
+            never = self.collect_when_told(id, told) => never,
+        }
+    }
+
+    async fn keep_probing(&self, id: MemberId, collects: watch::Sender<bool>) -> Infallible {
+        let wake = Arc::clone(&self.known().entry(id).or_default().wake);
+        let mut complains_since = None::<Instant>;
+        loop {
+            let report = self.probe(id).await;
+            let complaint = report.as_ref().and_then(|report| report.cannot_call.as_deref());
+            complains_since = complaint.map(|_| complains_since.unwrap_or_else(Instant::now));
+            // The first complaints may be about the time before this member's start.
+            let cannot_call = complains_since.is_some_and(|since| since.elapsed() >= self.settings.election * 3 / 2);
+            if collects.send_replace(cannot_call) != cannot_call {
+                match complaint {
+                    Some(why) => warn!(
+                        member = %self.label(id),
+                        here = %self.label(self.own.from),
+                        why,
+                        "a member cannot call this one, and sends over the connections from here; \
+                         if only that member says so, check its resolver, firewall and certificate; \
+                         else check this member's peer URLs and certificate"
+                    ),
+                    None if report.is_some() => info!(member = %self.label(id), "a member can call this one again"),
+                    None => {}
+                }
+            }
+            self.known().entry(id).or_default().cannot_call = cannot_call;
+            drop(timeout(self.settings.election / 2, wake.notified()).await);
+        }
+    }
+
+    async fn collect_when_told(&self, id: MemberId, mut told: watch::Receiver<bool>) -> Infallible {
+        loop {
+            // The sender lives as long as this future.
+            drop(told.wait_for(|collects| *collects).await);
+            let no_longer = async { drop(told.wait_for(|collects| !collects).await) };
+            tokio::select! {
+                why = self.collect_from(id) => debug!(member = %self.label(id), why, "collecting messages failed"),
+                () = no_longer => {}
+            }
+            sleep(self.settings.heartbeat).await;
+        }
+    }
+
+    /// Probes once, and notes the answer or the failure. A release without probes gives no report.
+    pub(crate) async fn probe(&self, id: MemberId) -> Option<ProbeReport> {
+        let turn = self.url_turn(id);
+        let begun = Instant::now();
+        let answer = timeout(self.patience(), self.ask_how_it_fares(id)).await;
+        let (failure, probed) = match answer {
+            Ok(Ok(probed @ Probed { reception: Reception::Refuses(refusal), .. })) => {
+                (Some(format!("it refuses: {refusal}")), probed)
+            }
+            Ok(Ok(probed)) => (None, probed),
+            Ok(Err(why)) => (Some(why.to_string()), Probed::default()),
+            Err(_) => (Some("it does not answer".to_owned()), Probed::default()),
+        };
+
+        self.metrics.peers.probed(self.own.from, id, failure.is_none().then_some(probed.round_trip));
+        probed.report.iter().for_each(|report| self.clock.learn(id, report.wall_ms));
+        if failure.is_some() {
+            self.try_next_url(id, turn);
+        }
+
+        let mut known = self.known();
+        let known = known.entry(id).or_default();
+        // The connection may lead to whoever has got the member's old address.
+        known.questions.take_if(|_| failure.is_some());
+        known.silent_since = failure.is_some().then(|| known.silent_since.unwrap_or(begun));
+        known.probe_failure = failure;
+        known.probed = Some(begun);
+        known.reception = probed.reception;
+        known.committed = probed.report.as_ref().map_or(0, |report| report.committed);
+        known.health = probed.health;
+        known.incarnation = probed.incarnation;
+        probed.report
+    }
+
+    /// Asks the newest question that the member's release knows.
+    async fn ask_how_it_fares(&self, id: MemberId) -> Result<Probed, DialError> {
+        for question in [PeerQuestion::Health, PeerQuestion::Probe, PeerQuestion::Members] {
+            let begun = Instant::now();
+            let answer = self.try_to_ask(id, &question).await;
+            let plain = Probed { reception: Reception::Accepts, round_trip: begun.elapsed(), ..Probed::default() };
+
+            return Ok(match answer {
+                Err(DialError::UnknownProtocol) => continue,
+                Err(why) => return Err(why),
+                Ok(PeerAnswer::Refused(refusal)) => Probed { reception: Reception::Refuses(refusal), ..plain },
+                Ok(PeerAnswer::Health(report, health, incarnation)) => {
+                    Probed { report: Some(report), health: Some(health), incarnation: Some(incarnation), ..plain }
+                }
+                Ok(PeerAnswer::Probed(report)) => {
+                    Probed { health: self.health_of_0_4_0(id, report.is_callable).await, report: Some(report), ..plain }
+                }
+                Ok(_) => plain,
+            });
+        }
+        Err(DialError::UnknownProtocol)
+    }
+
+    /// That release tells whether it has a trouble, but not which.
+    async fn health_of_0_4_0(&self, id: MemberId, is_callable: bool) -> Option<MemberHealth> {
+        let PeerAnswer::Applied(applied) = self.ask(id, &PeerQuestion::Applied).await else { return None };
+        let PeerAnswer::Condition(told) = self.ask(id, &PeerQuestion::Condition).await else { return None };
+
+        let free_space = if told.trouble.is_some() { FreeSpace::Short } else { FreeSpace::Enough };
+        Some(MemberHealth { applied, free_space, stall: None, has_leader: told.has_leader, is_callable })
+    }
+
+    /// A member that alone cannot call is the broken one, so only the word of a quorum counts.
+    pub(crate) fn is_callable(&self) -> bool {
+        let table = self.store.table();
+        let known = self.known();
+        !table.majority(|id| known.get(&id).is_some_and(|known| known.cannot_call))
+    }
+
+    /// True if the clock of this machine is off. Warns when that begins.
+    fn check_own_clock(&self, was_off: bool) -> bool {
+        let ahead_ms = self.clock.own_offset_ms();
+        self.metrics.peers.set_clock_offset(ahead_ms);
+        // A clock near the limit must not warn again and again.
+        let is_off = ahead_ms.unsigned_abs() > if was_off { CLOCKS_APART_MS / 2 } else { CLOCKS_APART_MS };
+        if is_off && !was_off {
+            warn!(ahead_ms, "the clock of this machine differs from the other members'; history follows theirs");
+        }
+        is_off
+    }
+}

@@ -1,0 +1,81 @@
+//! Raft's messages for a member that cannot be called: it calls, and collects them as the answer.
+//!
+//! So a member takes part behind a wrong peer URL, or with `https` while the others have no certificates yet.
+
+use std::convert::Infallible;
+
+use axum::body::Body;
+use cluster::{PeerMessage, packet};
+use futures_util::{StreamExt, stream};
+use storage::MemberId;
+use tokio::sync::mpsc;
+use tokio_stream::wrappers::ReceiverStream;
+
+use super::Peers;
+use super::link::WAITING_MAX;
+use crate::protocol::{LARGE_BYTES, Lane, PeerAnswer, PeerQuestion};
+use crate::transport::dial;
+
+/// The queues from which a member collects.
+pub(super) struct ReturnPath {
+    signals: mpsc::Sender<PeerMessage>,
+    entries: mpsc::Sender<PeerMessage>,
+}
+
+impl ReturnPath {
+    /// False if a message was dropped.
+    pub(super) fn send(&self, messages: Vec<PeerMessage>) -> bool {
+        let mut has_sent_all = true;
+        for message in messages {
+            let queue = if message.belongs_with_entries() { &self.entries } else { &self.signals };
+            has_sent_all &= queue.try_send(message).is_ok();
+        }
+        has_sent_all
+    }
+}
+
+impl Peers {
+    /// The path to a member that collects both lanes, as long as calls to it fail.
+    pub(super) fn return_path(&self, to: MemberId) -> Option<ReturnPath> {
+        let known = self.known();
+        let known = known.get(&to).filter(|known| known.probe_failure.is_some())?;
+        let open = |lane| known.collected.get(&lane).filter(|queue| !queue.is_closed()).cloned();
+        Some(ReturnPath { signals: open(Lane::Signals)?, entries: open(Lane::Entries)? })
+    }
+
+    /// The answer to `PeerQuestion::Collect`. It ends an earlier one for that lane.
+    pub(crate) fn messages_for(&self, to: MemberId, lane: Lane) -> Body {
+        let (queue, waiting) = mpsc::channel(WAITING_MAX);
+        self.known().entry(to).or_default().collected.insert(lane, queue);
+        let sent = self.metrics.peers.sent(to);
+        Body::from_stream(ReceiverStream::new(waiting).map(move |message| {
+            let bytes = packet(&PeerAnswer::Messages(vec![message]));
+            sent.inc_by(bytes.len() as u64);
+            Ok::<_, Infallible>(bytes)
+        }))
+    }
+
+    /// Collects the messages of a member until a connection fails, and answers why it did.
+    pub(super) async fn collect_from(&self, from: MemberId) -> String {
+        let Err(why) = tokio::select! {
+            ended = self.collect_lane(from, Lane::Signals) => ended,
+            ended = self.collect_lane(from, Lane::Entries) => ended,
+        };
+        why
+    }
+
+    async fn collect_lane(&self, from: MemberId, lane: Lane) -> Result<Infallible, String> {
+        let handle = self.handle.get().ok_or("this member has not started")?;
+        let (url, greeting) = self.address(from)?;
+        let channel = dial::channel(&url, &self.settings.trust, self.settings.election, lane)?;
+        let mut answers = dial::call(channel, greeting, &PeerQuestion::Collect(lane), None, stream::empty()).await?;
+        let received = self.metrics.peers.received(from);
+        while let PeerAnswer::Messages(messages) = answers.next(LARGE_BYTES).await? {
+            received.inc_by(std::mem::take(&mut answers.received));
+            for message in messages {
+                handle.deliver(from, message).await;
+            }
+        }
+        Err("it refuses this member".to_owned())
+    }
+}

@@ -1,0 +1,89 @@
+//! Ends this member if the refusals of its probes show that it must not run.
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+use std::time::{Duration, Instant};
+
+use cluster::guards::identity::Reception;
+use storage::MemberId;
+use storage::log::Colleagues;
+use tracing::{error, warn};
+
+use super::Peers;
+use crate::notes::DirectoryNote;
+
+/// What this member remembers beside the last answers.
+pub(super) struct Verdicts {
+    dir: PathBuf,
+    has_had_leader: bool,
+    overruled: BTreeSet<MemberId>,
+    /// Since when a quorum has worked with this member against the word of a further one.
+    contested_since: Option<Instant>,
+}
+
+impl Verdicts {
+    pub(super) fn recall(dir: PathBuf) -> Verdicts {
+        let read = DirectoryNote::Overruled.read_ids(&dir);
+        let overruled =
+            read.inspect_err(|error| warn!(%error, "every member's refusal counts again")).unwrap_or_default();
+        Verdicts { dir, has_had_leader: false, overruled, contested_since: None }
+    }
+
+    /// False until a further member has been overruled for all of `patience`. The answers to one round of probes differ
+    /// in age, so an ordinary removal looks the same for a moment.
+    fn is_settled(&mut self, overruled: &BTreeSet<MemberId>, now: Instant, patience: Duration) -> bool {
+        let is_contested = !overruled.is_subset(&self.overruled);
+        self.contested_since = is_contested.then(|| self.contested_since.unwrap_or(now));
+        self.contested_since.is_none_or(|since| now - since > patience)
+    }
+
+    /// Syncs a file if the overruled members change.
+    pub(super) fn heed(&mut self, peers: &Peers) {
+        let Some(handle) = peers.handle.get() else { return };
+        let table = peers.store.table();
+        let has_leader = handle.standing().leader.is_some();
+        let reception = |id| peers.known().get(&id).map(|known| known.reception).unwrap_or_default();
+        self.has_had_leader |= has_leader;
+
+        let overruled = peers.own.overruled(&self.overruled, &table, has_leader, reception);
+        let is_settled = self.is_settled(&overruled, Instant::now(), peers.patience());
+
+        if overruled != self.overruled && is_settled {
+            for id in overruled.difference(&self.overruled) {
+                error!(
+                    member = peers.label(*id),
+                    "a member calls this one removed, and a quorum goes on without that member; \
+                     if it was started with --force-new-cluster, two clusters run: stop one"
+                );
+            }
+            if let Err(error) = DirectoryNote::Overruled.write_ids(&self.dir, &overruled) {
+                warn!(%error, "the next start may believe that this member was removed");
+            }
+            self.overruled = overruled;
+        }
+
+        let counted = |id| if self.overruled.contains(&id) { Reception::Silent } else { reception(id) };
+        if let Some(departure) = peers.own.expulsion(&table, self.has_had_leader, counted) {
+            handle.depart(departure);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_lasting_dispute_overrules_a_member() {
+        let dir = tempfile::tempdir().expect("a folder");
+        let mut verdicts = Verdicts::recall(dir.path().to_owned());
+        let begun = Instant::now();
+        let one = Some(MemberId(1));
+
+        let settled = [(0, one), (2, None), (4, one), (6, one), (8, one)].map(|(second, overruled)| {
+            let now = begun + Duration::from_secs(second);
+            verdicts.is_settled(&overruled.into_iter().collect(), now, Duration::from_secs(3))
+        });
+        assert_eq!(settled, [false, true, false, false, true]);
+    }
+}

@@ -1,0 +1,243 @@
+//! Looks for obstacles to a migration: beside a running etcd for `check-migration`, and at the start of the migration.
+
+use std::path::Path;
+use std::time::Duration;
+
+use storage::data_dir::Entry;
+use storage::fs::{FileSystem, RealFs};
+use storage::migration::{DataSize, LogKind, estimate_import};
+use storage::{AlarmKind, Error, MemberId, Options};
+
+use super::etcd_member::EtcdMember;
+use super::finding::{Finding, Severity, Topic};
+use super::mount_point::mount_point_obstacle;
+use super::peer_check::check_peers;
+use super::{AdoptionFlags, holds_wal};
+use crate::etcd_files::{DATABASE_FILE, WAL_FOLDER};
+use rpc_members::settings::{MemberSettings, NodeFlags};
+use rpc_members::start_error::StartError;
+use rpc_state::units::size;
+
+/// A read of a running etcd's files fails if it meets a write, so it is tried several times.
+const READS_MAX: u32 = 10;
+const READ_PAUSE: Duration = Duration::from_millis(130);
+const OLDEST_RELEASE: (u64, u64) = (3, 4);
+/// The speed of an import on two cores. The copy to a second member takes about as long again.
+const BYTES_PER_SECOND: u64 = 80 << 20;
+const VERSIONS_PER_SECOND: u64 = 100_000;
+/// For the start of a process, or for an election.
+const FIXED_SECONDS: u64 = 1;
+
+/// The check of one member, with the settings that the server has or would have.
+pub struct MigrationCheck<'a> {
+    pub dir: &'a Path,
+    pub flags: &'a NodeFlags,
+    pub adoption: &'a AdoptionFlags,
+    pub options: &'a Options,
+}
+
+impl MigrationCheck<'_> {
+    /// Takes no lock and writes nothing, so etcd may run. Blocks.
+    pub fn beside_etcd(&self) -> Result<Vec<Finding>, StartError> {
+        let folder = Entry::EtcdMember.path(self.dir);
+        if storage::data_dir::is_ours(&RealFs, self.dir) {
+            return Err(StartError::refused("it is a data directory of Sternpost already"));
+        }
+        if let Ok(false) = folder.join(DATABASE_FILE).try_exists() {
+            return Err(StartError::refused("it holds no data of etcd; give the command etcd's --data-dir"));
+        }
+
+        let mut reads = 0;
+        loop {
+            reads += 1;
+            match self.read_once(&folder) {
+                Err(_) if reads < READS_MAX => std::thread::sleep(READ_PAUSE),
+                // The usual advice after corruption concerns a directory of ours.
+                Err(StartError::Storage(error)) => return Err(StartError::Refused(error.to_string())),
+                outcome => return outcome,
+            }
+        }
+    }
+
+    fn read_once(&self, folder: &Path) -> Result<Vec<Finding>, StartError> {
+        let mut etcd = EtcdMember::peek(folder, self.adoption.wal_dir.as_deref())?;
+        let data = estimate_import(&RealFs, &etcd.database)?;
+
+        // Invalid flags of a member are an obstacle by themselves.
+        let mut of_peers = Vec::new();
+        if let Ok(settings) = &self.flags.member {
+            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+            let runtime = runtime.map_err(|error| Error::io("starting a runtime".to_owned(), &error))?;
+            of_peers = runtime.block_on(check_peers(&etcd, settings));
+            // A lookup of a name may hang.
+            runtime.shutdown_background();
+
+            if settings.force_new_cluster {
+                etcd.remove_others();
+            }
+        }
+        Ok(self.of_files(&etcd, data)?.into_iter().chain(of_peers).collect())
+    }
+
+    /// All that the directory and the flags tell.
+    pub(super) fn of_files(&self, etcd: &EtcdMember, data: DataSize) -> Result<Vec<Finding>, Error> {
+        let mut findings = vec![version(etcd), self.member_flags(etcd), alarms(etcd), self.v2_keys(etcd)];
+        findings.extend(self.folder());
+        findings.extend(self.second_wal());
+        findings.push(self.space(etcd, data, 0)?);
+        findings.extend(self.quota(data));
+        findings.extend([self.own_urls(etcd), pause(etcd, data)]);
+        Ok(findings)
+    }
+
+    /// Whether the store will take puts beside etcd's files. It has `written_bytes` on the volume already.
+    pub(super) fn space(&self, etcd: &EtcdMember, data: DataSize, written_bytes: u64) -> Result<Finding, Error> {
+        let volume = RealFs.volume(self.dir);
+        let volume = volume.map_err(|error| Error::io(format!("measuring {}", self.dir.display()), &error))?;
+        let free = volume.free + written_bytes;
+        let log = if self.becomes_member(etcd) { LogKind::Shared } else { LogKind::Local };
+        let needed = data.space_needed(self.options, log);
+
+        let figures = format!(
+            "{} of free space is needed for up to {} of data, and the volume has {}",
+            bytes(needed),
+            bytes(data.used_bytes),
+            bytes(free)
+        );
+        Ok(if free < needed {
+            Topic::Space.obstacle(format!("{figures}; enlarge it, or compact and defragment etcd"))
+        } else {
+            Topic::Space.fine(figures)
+        })
+    }
+
+    fn folder(&self) -> Option<Finding> {
+        let Ok(target) = Entry::EtcdMember.path(self.dir).read_link() else {
+            return mount_point_obstacle(self.dir).map(|why| Topic::Folder.obstacle(why));
+        };
+        Some(Topic::Folder.warning(format!(
+            "member is a symbolic link to {}, and the migration replaces the link: the data will lie on the volume of {}",
+            target.display(),
+            self.dir.display()
+        )))
+    }
+
+    /// Only the operator knows which WAL belongs to the database file. The other one would change the data silently.
+    fn second_wal(&self) -> Option<Finding> {
+        let separate = self.adoption.wal_dir.as_deref()?;
+        let inner = Entry::EtcdMember.path(self.dir).join(WAL_FOLDER);
+        let is_second = holds_wal(&RealFs, &inner) && inner.canonicalize().ok() != separate.canonicalize().ok();
+
+        is_second.then(|| {
+            Topic::Folder.obstacle(format!(
+                "both {} and --wal-dir {} hold a WAL; after `etcdutl snapshot restore` without --wal-dir, remove the \
+                 flag; otherwise move the WAL away that etcd does not use",
+                inner.display(),
+                separate.display()
+            ))
+        })
+    }
+
+    fn quota(&self, data: DataSize) -> Option<Finding> {
+        let quota = bytes(self.options.quota_bytes.filter(|quota| *quota <= data.used_bytes)?);
+        Some(Topic::Space.warning(format!(
+            "unless the data compresses, it fills the quota of {quota}, and puts fail; raise --quota-backend-bytes"
+        )))
+    }
+
+    fn becomes_member(&self, etcd: &EtcdMember) -> bool {
+        etcd.table.members.len() > 1 || self.flags.replicated == Some(true)
+    }
+
+    fn member_flags(&self, etcd: &EtcdMember) -> Finding {
+        let has_others = etcd.table.members.len() > 1;
+        if has_others && self.flags.replicated == Some(false) {
+            return Topic::Flags.obstacle("--replicated=false, and etcd has other members; remove them");
+        }
+
+        let refusal = match &self.flags.member {
+            _ if !self.becomes_member(etcd) => None,
+            Ok(settings) => {
+                settings.tls.as_ref().and_then(|tls| tls.check().err()).or_else(|| missing_trust(etcd, settings))
+            }
+            Err(why) => Some(why.clone()),
+        };
+        refusal.map_or_else(|| Topic::Flags.fine("they fit etcd's members"), |why| Topic::Flags.obstacle(why))
+    }
+
+    fn v2_keys(&self, etcd: &EtcdMember) -> Finding {
+        let keys = match etcd.v2_store.as_ref().map(|store| (store.keys.len(), store.keys.first())) {
+            Ok((_, None)) => return Topic::V2Keys.fine("none"),
+            Ok((count, Some(first))) => format!("up to {count} keys of the v2 API, such as /{}", first.escape_debug()),
+            Err(error) => format!("any keys of the v2 API, which cannot be counted ({error})"),
+        };
+
+        if self.adoption.drops_v2_keys {
+            return Topic::V2Keys.warning(format!("the migration drops {keys}"));
+        }
+        Topic::V2Keys.obstacle(format!(
+            "the migration would drop {keys}; move them to v3 and delete them, or give Sternpost \
+             --v2-deprecation=write-only-drop-data"
+        ))
+    }
+
+    /// etcd ignores `--initial-advertise-peer-urls` after its first start, so a difference alone is no obstacle.
+    fn own_urls(&self, etcd: &EtcdMember) -> Finding {
+        let own = format!("this is member {}", etcd.label(etcd.log.member));
+        let stored = etcd.table.members.get(&etcd.log.member).map(|row| &row.peer_urls);
+        match &self.flags.member {
+            Ok(settings) if self.flags.has_peer_urls && stored != Some(&settings.peer_urls) => {
+                let advertised = settings.peer_urls.join(",");
+                let severity = if etcd.table.members.len() > 1 { Severity::Warning } else { Severity::Fine };
+                let text = format!(
+                    "{own}, and its flags advertise {advertised}; if it has moved, run `etcdctl member update` on etcd"
+                );
+                Finding { topic: Topic::Peers, severity, text }
+            }
+            _ => Topic::Peers.fine(own),
+        }
+    }
+}
+
+/// Why this member can never call another one: all URLs of that one need TLS, and the flags give no CA.
+fn missing_trust(etcd: &EtcdMember, settings: &MemberSettings) -> Option<String> {
+    let needs_tls = |id: &MemberId| {
+        etcd.table.members.get(id).is_some_and(|row| row.peer_urls.iter().all(|url| url.starts_with("https://")))
+    };
+    let member = etcd.label(etcd.others().find(needs_tls)?);
+    let why = settings.trust.config().err()?;
+    Some(format!("member {member} cannot be called: {why}; the system's CAs do not count"))
+}
+
+/// The reader of the database file has refused a newer storage version.
+fn version(etcd: &EtcdMember) -> Finding {
+    match etcd.file.release {
+        Some((major, minor)) if (major, minor) < OLDEST_RELEASE => {
+            Topic::Version.warning(format!("the cluster version is {major}.{minor}; only 3.4 and later are tested"))
+        }
+        Some((major, minor)) => Topic::Version.fine(format!("etcd {major}.{minor}")),
+        None => Topic::Version.fine("the database file names none yet"),
+    }
+}
+
+fn alarms(etcd: &EtcdMember) -> Finding {
+    if etcd.file.alarms.iter().any(|alarm| alarm.kind == AlarmKind::Corrupt) {
+        Topic::Alarms.obstacle("etcd's CORRUPT alarm is raised: its members disagree; restore a snapshot")
+    } else if etcd.file.alarms.is_empty() {
+        Topic::Alarms.fine("none")
+    } else {
+        Topic::Alarms.warning("etcd's NOSPACE alarm is left behind")
+    }
+}
+
+fn pause(etcd: &EtcdMember, data: DataSize) -> Finding {
+    let import = FIXED_SECONDS + data.used_bytes / BYTES_PER_SECOND + data.versions / VERSIONS_PER_SECOND;
+    Topic::Pause.fine(match etcd.table.members.len() {
+        1 => format!("writes resume about {import} s after Sternpost starts"),
+        _ => format!("writes resume about {} s after the last member starts Sternpost", 2 * import),
+    })
+}
+
+fn bytes(count: u64) -> String {
+    size::text(count as f64)
+}

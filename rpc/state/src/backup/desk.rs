@@ -1,0 +1,238 @@
+//! The state that the writer of the backup shares with calls, metrics and members.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
+
+use archive::{ArchiveError, LineKey};
+use storage::{MemberId, Revision};
+use tokio::sync::watch;
+use tokio::time::timeout;
+use tracing::{error, info, warn};
+
+use super::{BackupExtent, BackupReport, BackupSettings, BackupStatus};
+
+/// How long a request for the removal of compacted versions waits for the bucket.
+const GIVE_WAY_AFTER: Duration = Duration::from_secs(30);
+/// The time between two lines about a failure that lasts.
+const REMINDER_INTERVAL: Duration = Duration::from_secs(600);
+
+/// The backup of one process; clones share it.
+#[derive(Clone, Debug, Default)]
+pub struct BackupDesk(watch::Sender<DeskState>);
+
+/// A kind of work that can fail.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum BackupTask {
+    Listing,
+    Piece,
+    Full,
+}
+
+/// Counts the requests for an upload at once: all of them, and those for a full.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Tickets {
+    pub any: u64,
+    pub full: u64,
+}
+
+#[derive(Debug, Default)]
+pub struct DeskState {
+    /// `None` while the server has no backup.
+    settings: Option<BackupSettings>,
+    /// The store had a backup, has none now, and the operator has not confirmed that.
+    pub is_stopped: bool,
+    /// The newest line that this member knows.
+    pub line: Option<LineKey>,
+    pub is_writer: bool,
+    pub extent: BackupExtent,
+    /// When the bucket last had every change.
+    pub covered_at: Option<Instant>,
+    /// The lowest revision that the writer keeps stored, for pieces or for a full.
+    pub held: Option<Revision>,
+    /// The writer must end a hold or a full that lies below this revision.
+    pub must_release: Revision,
+    pub asked: Tickets,
+    pub done: Tickets,
+    /// Rises when failed work should be tried again at once.
+    pub nudges: u64,
+    pub written: BTreeMap<BackupTask, u64>,
+    pub failed: BTreeMap<BackupTask, u64>,
+    pub bytes: u64,
+    pub holes: u64,
+    pub failed_prunings: u64,
+    /// Set while another store owns or contests the prefix: the time of the last line in the log.
+    pub conflict: Option<Instant>,
+    /// A leader with other settings has written, perhaps for other recipients.
+    pub owes_full: bool,
+    /// The tasks that fail at present, each with the time of its last line in the log.
+    failing: BTreeMap<BackupTask, Instant>,
+    /// The members that are known to have other settings.
+    differing: BTreeSet<MemberId>,
+}
+
+impl DeskState {
+    fn lag(&self) -> Duration {
+        self.covered_at.map_or(Duration::ZERO, |at| at.elapsed())
+    }
+
+    fn failures(&self) -> u64 {
+        self.failed.values().sum()
+    }
+}
+
+impl BackupDesk {
+    pub fn read<T>(&self, read: impl FnOnce(&DeskState) -> T) -> T {
+        read(&self.0.borrow())
+    }
+
+    pub fn change(&self, change: impl FnOnce(&mut DeskState)) {
+        self.0.send_modify(change);
+    }
+
+    /// The lag counts from now, until the bucket is known.
+    pub fn turn_on(&self, settings: &BackupSettings) {
+        self.change(|state| {
+            state.settings = Some(settings.clone());
+            state.covered_at.get_or_insert_with(Instant::now);
+        });
+    }
+
+    /// `None` if the server has no backup. Any member answers, with what it has heard from the leader.
+    pub fn status(&self) -> Option<BackupStatus> {
+        self.read(|state| {
+            let interval = state.settings.as_ref()?.interval;
+            Some(BackupStatus { interval, lag: state.lag(), extent: state.extent.clone() })
+        })
+    }
+
+    /// Begins or ends the work of a writer.
+    pub fn set_writer(&self, is_writer: bool) {
+        self.change(|state| {
+            state.is_writer = is_writer;
+            state.held = None;
+            state.conflict = None;
+            state.failing.clear();
+            state.extent.failure = None;
+        });
+    }
+
+    /// `why` is set while another store owns or contests the prefix.
+    pub fn set_conflict(&self, why: Option<&str>) {
+        let mut is_news = false;
+        self.change(|state| {
+            let recent = state.conflict.filter(|logged| logged.elapsed() < REMINDER_INTERVAL);
+            is_news = recent.is_none();
+            state.conflict = why.map(|_| recent.unwrap_or_else(Instant::now));
+        });
+        if let Some(why) = why.filter(|_| is_news) {
+            error!(%why, "another store owns or contests the prefix of the backup");
+        }
+    }
+
+    pub fn succeeded(&self, task: BackupTask, bytes: u64) {
+        let mut has_recovered = false;
+        self.change(|state| {
+            *state.written.entry(task).or_default() += 1;
+            state.bytes += bytes;
+            has_recovered = state.failing.remove(&task).is_some() && state.failing.is_empty();
+            state.extent.failure.take_if(|_| has_recovered);
+        });
+        if has_recovered {
+            info!("the bucket takes the backup again");
+        }
+    }
+
+    pub fn failed(&self, task: BackupTask, error: &ArchiveError) {
+        let mut is_news = false;
+        self.change(|state| {
+            *state.failed.entry(task).or_default() += 1;
+            state.extent.failure = Some(error.to_string());
+            is_news = state.failing.get(&task).is_none_or(|logged| logged.elapsed() >= REMINDER_INTERVAL);
+            if is_news {
+                state.failing.insert(task, Instant::now());
+            }
+            // A denial has its own line.
+            is_news &= !(task == BackupTask::Listing && state.conflict.is_some());
+        });
+        if is_news {
+            let lag_seconds = self.read(DeskState::lag).as_secs();
+            warn!(?task, %error, lag_seconds, "the backup fails; the server goes on, and tries again");
+        }
+    }
+
+    /// Has all changes uploaded at once, and waits for it. Returns the bucket's revision, or one line.
+    pub async fn upload_now(&self, full: bool) -> Result<Revision, String> {
+        let mut ticket = Tickets::default();
+        let mut failures = 0;
+        self.change(|state| {
+            state.asked.any += 1;
+            state.asked.full += u64::from(full);
+            state.nudges += 1;
+            ticket = Tickets { full: if full { state.asked.full } else { 0 }, ..state.asked };
+            failures = state.failures();
+        });
+        let outcome = |state: &DeskState| match &state.extent.failure {
+            _ if state.done.any >= ticket.any && state.done.full >= ticket.full => {
+                Some(Ok(Revision(state.extent.revision)))
+            }
+            _ if state.settings.is_none() => {
+                Some(Err("the server has no backup: start it with --backup-to".to_owned()))
+            }
+            Some(failure) if state.failures() > failures => Some(Err(failure.clone())),
+            _ => None,
+        };
+        let mut changes = self.0.subscribe();
+        let state = changes.wait_for(|state| outcome(state).is_some()).await.expect("this desk is a sender");
+        outcome(&state).expect("it was waited for")
+    }
+
+    /// Waits until the backup no longer keeps versions below a compacted revision. If the bucket does not take them in
+    /// time, the backup gets a hole. Dropping the future cancels nothing.
+    pub async fn give_way(&self, compacted: Revision) {
+        let is_released = move |state: &DeskState| state.held.is_none_or(|held| held >= compacted);
+        if self.read(is_released) {
+            return;
+        }
+        let desk = self.clone();
+        let release = async move {
+            let mut changes = desk.0.subscribe();
+            desk.change(|state| state.nudges += 1);
+            if timeout(GIVE_WAY_AFTER, changes.wait_for(is_released)).await.is_err() {
+                desk.change(|state| state.must_release = state.must_release.max(compacted));
+                drop(timeout(GIVE_WAY_AFTER, changes.wait_for(is_released)).await);
+            }
+        };
+        drop(tokio::spawn(release).await);
+    }
+
+    pub fn report(&self) -> BackupReport {
+        self.read(|state| BackupReport {
+            fingerprint: state.settings.as_ref().map(|settings| settings.fingerprint),
+            line: state.line.clone(),
+            written: state.is_writer.then(|| (state.extent.clone(), state.lag())),
+        })
+    }
+
+    /// Takes in the report of another member. `label` names the member in the log.
+    pub fn hear(&self, member: MemberId, label: &str, report: BackupReport) {
+        let mut is_news = false;
+        self.change(|state| {
+            if report.fingerprint == state.settings.as_ref().map(|settings| settings.fingerprint) {
+                state.differing.remove(&member);
+            } else {
+                is_news = state.differing.insert(member);
+                state.owes_full |= report.written.is_some() && !state.is_writer;
+            }
+            if report.line.as_ref().map(|line| line.id) > state.line.as_ref().map(|line| line.id) {
+                state.line = report.line;
+            }
+            if let Some((extent, lag)) = report.written.filter(|_| !state.is_writer) {
+                state.extent = extent;
+                state.covered_at = Instant::now().checked_sub(lag).or(state.covered_at);
+            }
+        });
+        if is_news {
+            warn!(member = label, "a member has other backup settings; give all members the same --backup flags");
+        }
+    }
+}

@@ -1,0 +1,95 @@
+//! The file `backup-line` in the data directory, which names the line of the backup and has its secret.
+//!
+//! The line is no part of the log, so releases without a backup run beside this one and ignore the file. A directory
+//! without the file is a stranger to any prefix that has a backup.
+
+use std::fs::{self, OpenOptions};
+use std::io::{self, Write};
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
+use std::path::Path;
+
+use archive::{LineKey, LineParent};
+use serde::{Deserialize, Serialize};
+use storage::data_dir::Entry;
+
+/// What a start knows of the past of its directory.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum LineNote {
+    /// The directory goes on with this line. A copy of the directory has another inode, and does not.
+    Writes { line: LineKey, inode: u64 },
+    /// The directory has left this line.
+    Left(archive::LineId),
+    /// The directory was restored from this line.
+    Restored(LineParent),
+    /// The directory is a copy of one that wrote this line. The file says `Writes`.
+    #[serde(skip)]
+    Copied(LineKey),
+}
+
+/// `None` if the file is missing or damaged.
+pub fn read(dir: &Path) -> Option<LineNote> {
+    match stored(dir)? {
+        LineNote::Writes { line, inode } if inode != fs::metadata(dir).ok()?.ino() => Some(LineNote::Copied(line)),
+        note => Some(note),
+    }
+}
+
+fn stored(dir: &Path) -> Option<LineNote> {
+    serde_json::from_slice(&fs::read(Entry::BackupLine.path(dir)).ok()?).ok()
+}
+
+/// Keeps the line of a directory whose files have moved into `dir`, its folder `member`. That is no copy.
+pub fn follow_move(dir: &Path) -> io::Result<()> {
+    let Some(former) = dir.parent().filter(|_| dir.ends_with(Entry::EtcdMember)) else { return Ok(()) };
+    match stored(dir) {
+        Some(LineNote::Writes { line, inode }) if fs::metadata(former).is_ok_and(|former| former.ino() == inode) => {
+            keep_line(dir, &line)
+        }
+        _ => Ok(()),
+    }
+}
+
+pub fn keep_line(dir: &Path, line: &LineKey) -> io::Result<()> {
+    write(dir, &LineNote::Writes { line: line.clone(), inode: fs::metadata(dir)?.ino() })
+}
+
+/// Makes the next start begin a new line.
+pub fn leave_line(dir: &Path) -> Result<(), storage::Error> {
+    let Some(LineNote::Writes { line, .. } | LineNote::Copied(line)) = read(dir) else { return Ok(()) };
+    let written = write(dir, &LineNote::Left(line.id));
+    written.map_err(|error| storage::Error::io(format!("write {}", Entry::BackupLine.path(dir).display()), &error))
+}
+
+/// A crash leaves the old note or the new one. Only the owner may read it, because it has a secret.
+pub fn write(dir: &Path, note: &LineNote) -> io::Result<()> {
+    let unfinished = Entry::BackupLineDraft.path(dir);
+    let mut file = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&unfinished)?;
+    file.write_all(&serde_json::to_vec(note)?)?;
+    file.sync_all()?;
+    fs::rename(&unfinished, Entry::BackupLine.path(dir))?;
+    fs::File::open(dir)?.sync_all()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A note that cannot be read counts as missing, and the store would lose its prefix.
+    #[test]
+    fn the_notes_of_0_4_0_keep_their_bytes() {
+        let writes = concat!(
+            r#"{"writes":{"line":{"id":"01a2c04b16858d2e62cd","parent":null,"#,
+            r#""secret":[1,167,146,94,217,210,252,112,105,236,108,224,105,210,215,90,"#,
+            r#"207,36,92,12,134,101,89,150,45,42,244,144,43,16,13,46]},"inode":9996356}}"#,
+        );
+        let restored = r#"{"restored":{"line":"01a2c04b16858d2e62cd","revision":2}}"#;
+        let dir = tempfile::tempdir().expect("a directory");
+
+        for text in [writes, restored] {
+            fs::write(dir.path().join("backup-line"), text).expect("it is writable");
+            let note = stored(dir.path()).expect("a note");
+            assert_eq!(serde_json::to_string(&note).expect("JSON"), text);
+        }
+    }
+}

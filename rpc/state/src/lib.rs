@@ -1,0 +1,17 @@
+//! What the parts of one server share. A module imports only from those below it in this list.
+//!
+//! - `state`: all of it in one value.
+//! - `metrics`: the figures for Prometheus.
+//! - `backup`: the settings and the state of the backup in a bucket.
+//! - `traffic`: a sample of the requests, and the open watches, by key and client.
+//! - `registry`: the parts of keys, above all of those that Kubernetes writes.
+//! - `units`: the grammar of numbers, durations and sizes.
+
+#![allow(missing_docs, reason = "an internal crate without a stable API")]
+
+pub mod backup;
+pub mod metrics;
+pub mod registry;
+pub mod state;
+pub mod traffic;
+pub mod units;
