@@ -1,6 +1,9 @@
 # What the scripts in pages/ share: the blocks of their page, certificates, three members and a writer.
 # shellcheck shell=bash
 
+set -E
+trap 'echo "FAILED: $BASH_COMMAND" >&2' ERR
+
 fail() {
     echo "FAILED: $*" >&2
     exit 1

@@ -1,0 +1,53 @@
+# docs/migrate/from-etcd.md: three etcds migrate in place under a writer, and one moves by a snapshot.
+# shellcheck shell=bash
+
+# as_the_unit NAME: what systemd does with the drop-in at a restart.
+as_the_unit() {
+    local unit
+    unit=$(printed unit "FLAGS=$(flags "$1")" /usr/local/bin/=)
+    grep -qx ExecStart= <<<"$unit" || fail "systemd refuses a second ExecStart"
+    stop "$1"
+    # shellcheck disable=SC2046 # The settings are words.
+    env $(sed -n 's/^Environment=//p' <<<"$unit") $(sed -n 's/^ExecStart=//p' <<<"$unit") 2>>"$1.log" &
+    echo $! >"$1.pid"
+}
+
+make_certificates
+start_cluster etcd
+start_writer
+connect https://10.0.0.1:2379
+
+await grep -q 'cluster version is updated\|set initial cluster version' a.log
+block check "FLAGS=$(flags a)"
+block snapshot
+etcdutl snapshot status before.db
+
+as_the_unit a
+await grep -q 'it runs etcd' a.log
+await curl --fail --cacert ca.crt --cert client.crt --key client.key https://10.0.0.1:2379/livez
+writer_goes_on
+as_the_unit b
+as_the_unit c
+healthy a b c
+same "$(grep -l '"took over the data directory of etcd' ./?.log | wc -l)" 3
+await eval 'block health 2>&1 | grep -c "is healthy" | grep -x 3'
+writer_goes_on
+stop_writer
+check_writes
+for name in a b c; do stop $name; done
+
+# From a snapshot
+rm acknowledged
+start etcd d --initial-cluster d=https://10.0.0.4:2380
+connect https://10.0.0.4:2379
+start_writer https://10.0.0.4:2379
+stop_writer
+block last-snapshot >noted
+hash=$(grep ^https:// noted)
+stop d
+mv d.data d.etcd
+block import DIR=d.data
+start sternpost d
+healthy d
+same "$(etcdctl endpoint hashkv)" "$hash"
+check_writes
