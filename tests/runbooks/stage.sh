@@ -2,7 +2,7 @@
 # shellcheck shell=bash
 
 set -E
-trap 'echo "FAILED: $BASH_COMMAND" >&2' ERR
+trap '[ "$BASH_SUBSHELL" -gt 0 ] || echo "FAILED: $BASH_COMMAND" >&2' ERR
 
 fail() {
     echo "FAILED: $*" >&2

@@ -41,7 +41,7 @@ reached=$(awk 'END { print $2 }' acknowledged)
 for name in a b c; do stop $name; done
 for name in a b c; do
     mv $name.data $name.lost
-    block restore DIR=$name.data NAME=$name "PEER_URL=https://${ADDRESS[$name]}:2380" "MEMBERS=$PEER_URLS"
+    block restore DIR=$name.data NAME=$name "PEER_URL=https://${ADDRESS[$name]}:2380" "MEMBERS=$PEER_URLS" 2>>restore.log
 done
 start_cluster etcd
 check_writes before-migration

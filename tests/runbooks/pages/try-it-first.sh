@@ -14,13 +14,14 @@ restart_apiserver() {
     [ ! -e apiserver.pid ] || stop apiserver KILL
     kube-apiserver --etcd-servers https://10.0.0.1:2379 --etcd-cafile ca.crt --etcd-certfile client.crt --etcd-keyfile client.key \
         --tls-cert-file server.crt --tls-private-key-file server.key --client-ca-file ca.crt --advertise-address 10.0.0.1 \
-        --service-account-issuer https://runbook --service-account-key-file server.key --service-account-signing-key-file server.key \
+        --service-account-issuer https://runbook --service-account-key-file accounts.key --service-account-signing-key-file accounts.key \
         --service-cluster-ip-range 10.96.0.0/24 "$@" 2>>apiserver.log &
     echo $! >apiserver.pid
     await api /readyz
 }
 
 make_certificates
+openssl genrsa -out accounts.key 2048
 start etcd a --initial-cluster a=https://10.0.0.1:2380
 connect https://10.0.0.1:2379
 start_writer https://10.0.0.1:2379

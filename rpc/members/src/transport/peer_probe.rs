@@ -35,9 +35,13 @@ impl PeerProbe {
     }
 
     /// A failure after the connection is made. The TLS library has a kind of its own, and the system never gives `Other`.
-    fn of_tls_failure(error: io::Error) -> io::Result<PeerProbe> {
+    fn of_tls_failure(error: io::Error, trust: &PeerTrust) -> io::Result<PeerProbe> {
         match error.kind() {
-            ErrorKind::InvalidData | ErrorKind::Other => Ok(PeerProbe::Untrusted(error.to_string())),
+            // Under `--peer-auto-tls` an etcd has a key on P-521, which its migration replaces.
+            ErrorKind::Unsupported if trust.accepts_any && trust.authorities.is_none() => Ok(PeerProbe::Etcd),
+            ErrorKind::Unsupported | ErrorKind::InvalidData | ErrorKind::Other => {
+                Ok(PeerProbe::Untrusted(error.to_string()))
+            }
             _ => Err(error),
         }
     }
@@ -53,7 +57,7 @@ async fn call(url: &str, trust: &PeerTrust, limit: Duration) -> io::Result<PeerP
 
     let asked =
         async { ask_for_members(trust.shake_hands(dial::host(&uri), stream, b"http/1.1").await?, authority).await };
-    asked.await.or_else(PeerProbe::of_tls_failure)
+    asked.await.or_else(|error| PeerProbe::of_tls_failure(error, trust))
 }
 
 /// Asks as a founding etcd does, and reads only the head of the answer.

@@ -47,6 +47,10 @@ impl MigrationCheck<'_> {
             return Err(StartError::refused("it holds no data of etcd; give the command etcd's --data-dir"));
         }
 
+        if let Some(obstacle) = self.second_wal() {
+            return Ok(vec![obstacle]);
+        }
+
         let mut reads = 0;
         loop {
             reads += 1;
@@ -83,7 +87,6 @@ impl MigrationCheck<'_> {
     pub(super) fn of_files(&self, etcd: &EtcdMember, data: DataSize) -> Result<Vec<Finding>, Error> {
         let mut findings = vec![version(etcd), self.member_flags(etcd), alarms(etcd), self.v2_keys(etcd)];
         findings.extend(self.folder());
-        findings.extend(self.second_wal());
         findings.push(self.space(etcd, data, 0)?);
         findings.extend(self.quota(data));
         findings.extend([self.own_urls(etcd), pause(etcd, data)]);
@@ -123,7 +126,7 @@ impl MigrationCheck<'_> {
     }
 
     /// Only the operator knows which WAL belongs to the database file. The other one would change the data silently.
-    fn second_wal(&self) -> Option<Finding> {
+    pub(super) fn second_wal(&self) -> Option<Finding> {
         let separate = self.adoption.wal_dir.as_deref()?;
         let inner = Entry::EtcdMember.path(self.dir).join(WAL_FOLDER);
         let is_second = holds_wal(&RealFs, &inner) && inner.canonicalize().ok() != separate.canonicalize().ok();

@@ -124,6 +124,8 @@ impl<'a> Adoption<'a> {
         if let Some(path) = workshop.obstacle() {
             return Err(StartError::Refused(format!("the server needs the name {}; move that away", path.display())));
         }
+        heed(check.second_wal())?;
+
         let folder = Entry::EtcdMember.path(&opening.dir);
         let mut etcd = EtcdMember::read(&folder, wal_dir)?;
         let absolute = |path: &Path| std::path::absolute(path).unwrap_or_else(|_| path.to_owned());

@@ -7,6 +7,7 @@ use std::task::{Context, Poll};
 
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
+use rustls::AlertDescription;
 use rustls::pki_types::UnixTime;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
@@ -50,10 +51,14 @@ impl DialledStream {
         Ok(DialledStream { stream, verdict: Verdict::Accepted(refusal.boxed()) })
     }
 
-    /// The failure of a handshake in plain words.
-    pub fn explain(error: io::Error) -> io::Error {
+    /// The failure of a handshake in plain words. Its kind is `Unsupported` if the two sides share no algorithm.
+    pub(super) fn explain(error: io::Error) -> io::Error {
         match error.get_ref().and_then(|inner| inner.downcast_ref()) {
             Some(rustls::Error::InvalidMessage(_)) => io::Error::other("it does not speak TLS at its https:// URL"),
+            Some(rustls::Error::AlertReceived(AlertDescription::HandshakeFailure)) => io::Error::new(
+                io::ErrorKind::Unsupported,
+                "it shares no cipher suite or signature scheme with this server; a key on P-521 is not supported",
+            ),
             Some(inner) => io::Error::other(reason(inner, TlsSettings::PEER_FLAGS)),
             None => error,
         }
