@@ -48,7 +48,12 @@ block() {
     local block_text
     block_text=$(printed "$@")
     echo "== $1" >&2
-    if [[ $block_text == '$ '* ]]; then transcript "$block_text"; else eval "$block_text"; fi
+    if [[ $block_text == '$ '* ]]; then transcript "$block_text"; else eval "$(strictly "$block_text")"; fi
+}
+
+# strictly TEXT: `set -e` overlooks a failure before an &&, so such a line gets a check of its own.
+strictly() {
+    sed -E 's/^[^#]* && [^#]*[^\&}]$/& || fail "a command before an \&\&"/' <<<"$1"
 }
 
 # transcript TEXT: runs the lines that begin with a prompt. Each other line must be in the output, and ^C interrupts.
@@ -77,9 +82,9 @@ has_printed() {
 
 all_blocks_ran() {
     local name
-    for name in $(awk -v list=names -f ../../blocks.awk ../page.md); do
+    while read -r name; do
         grep -qx "$name" ../ran || fail "the block $name has not run"
-    done
+    done < <(awk -v list=names -f ../../blocks.awk ../page.md)
 }
 
 # Certificates

@@ -58,13 +58,26 @@ func addedToEtcds(t *trial, version servers.Version) {
 	c := t.startEtcds(version, 2)
 	n := t.newNode(version, "added")
 	c.add(n)
-	for _, flag := range []string{"--adopt-etcd-data", "--adopt-etcd-data=false", "--rejoin"} {
-		p := t.start("sternpost "+flag, t.sternpost, append(slices.Clone(n.flags), flag)...)
-		t.awaitRefusal(p, "cannot join a cluster of etcds")
-		t.holds(strings.Contains(p.log(), "docs/migrate/from-etcd.md"), "the refusal names no page")
-		left, _ := os.ReadDir(n.dataDir)
-		t.holds(len(left) == 0, "with %s it leaves %v", flag, left)
+	listing := func() string { return t.command("sh", "-c", `find "$0" | sort`, n.dataDir) }
+	refusals := func() {
+		before := listing()
+		for _, flags := range [][]string{{"--adopt-etcd-data"}, {"--adopt-etcd-data", "--rejoin"}, {}, {"--rejoin"}} {
+			p := t.start("sternpost", t.sternpost, slices.Concat(n.flags, flags)...)
+			t.awaitRefusal(p, "cannot join a cluster of etcds")
+			t.holds(strings.Contains(p.log(), "docs/migrate/from-etcd.md"), "the refusal names no page")
+			t.holds(listing() == before, "with %v the directory has changed from\n%s\nto\n%s", flags, before, listing())
+		}
 	}
+
+	check(os.Mkdir(n.dataDir, 0o700))
+	refusals()
+	check(os.Mkdir(filepath.Join(n.dataDir, "member"), 0o700))
+	refusals()
+	check(os.Mkdir(filepath.Join(n.dataDir, "member/snap.old"), 0o700))
+	for _, name := range []string{"notes", "member/before.db", "member/snap.old/db"} {
+		t.file(filepath.Join(n.name, name), []byte("the operator's"))
+	}
+	refusals()
 }
 
 func peersWithoutCA(t *trial, version servers.Version) {
@@ -98,6 +111,12 @@ func leftoverForce(t *trial, version servers.Version) {
 
 	c[2].terminate()
 	n.expectCheck(0, "warning +peers .*--force-new-cluster")
+
+	// All restart together, and this one is the first.
+	n.startSternpost()
+	t.awaitLine(n.process, "waits whether another member answers")
+	c[1].startSternpost()
+	t.awaitRefusal(n.process, "a second cluster beside member")
 }
 
 // secondWal restores a snapshot without the --wal-dir that the flags still have.

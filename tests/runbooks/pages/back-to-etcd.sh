@@ -25,6 +25,7 @@ writer_goes_on
 stop b KILL
 stop c
 for name in a b c; do block export NAME=$name DIR=$name.data | sed "s/\$/ $name.db/"; done >exports
+same "$(grep -c raft_index exports)" 3
 cp "$(sed -E 's/.*raft_term=([0-9]+) raft_index=([0-9]+).* /\1 \2 /' exports | sort -k1,1n -k2,2n | awk 'END { print $3 }')" newest.db
 for name in a b c; do block hand-back DIR=$name.data; done >handed
 same "$(grep -o ' cluster=[0-9a-f]*' handed | uniq -c | awk '{ print $1 }')" 3

@@ -4,6 +4,7 @@ pub mod bootstrap;
 mod default_dir;
 mod listed_etcd;
 mod member;
+mod new_entries;
 pub mod opening;
 pub mod progress;
 pub(super) mod rejoin;

@@ -16,6 +16,7 @@ use tracing::warn;
 use super::bootstrap::{Bootstrap, is_force_spent};
 use super::default_dir::guard_default_dir;
 use super::member::{self, LockedMember};
+use super::new_entries::NewEntries;
 use super::opening::Opening;
 use super::rejoin;
 use super::restart_order::RestartOrder;
@@ -80,8 +81,6 @@ pub struct Start<'a> {
     facts: StartFacts,
     /// From `CheckFormerStore`.
     former_store_refusal: Option<String>,
-    /// The entries of a directory without data, before this start prepared it.
-    first_entries: Option<Vec<String>>,
     /// From `OpenLog`.
     locked: Option<LockedMember>,
 }
@@ -111,7 +110,6 @@ impl<'a> Start<'a> {
             backup,
             facts,
             former_store_refusal: None,
-            first_entries: None,
             locked: None,
         }
     }
@@ -121,8 +119,12 @@ impl<'a> Start<'a> {
         let fs = Arc::clone(&self.opening.environment.fs);
         let dir = self.data_dir.clone();
         let before = inspect(fs.as_ref(), &dir);
+        let new_entries = before.is_new().then(|| NewEntries::missing_in(fs.as_ref(), &dir));
 
-        self.take_steps(row).inspect_err(|error| undo_move(fs.as_ref(), &dir, &before, error))
+        self.take_steps(row).inspect_err(|error| match (error, new_entries) {
+            (StartError::BesideFormerStore(_) | StartError::CannotJoin(_), Some(made)) => made.remove(fs.as_ref()),
+            _ => undo_move(fs.as_ref(), &dir, &before, error),
+        })
     }
 
     fn take_steps(mut self, row: MemberRow) -> Result<Node, StartError> {
@@ -140,10 +142,6 @@ impl<'a> Start<'a> {
                 _ => layout.place(self.fs(), &self.data_dir),
             };
 
-            if self.first_entries.is_none() && state.is_new() {
-                self.first_entries = Some(self.fs().list(&self.opening.dir).unwrap_or_default());
-            }
-
             match step {
                 StartStep::ServeAlone => {
                     self.warn_of_former_data(&state);
@@ -156,7 +154,7 @@ impl<'a> Start<'a> {
                     DirectoryNote::OwnMember.remove(&self.opening.dir)?;
                     return member::serve(self.opening, settings, locked).map(Node::Member);
                 }
-                _ => self.take(step, &state).inspect_err(|error| self.undo_preparation(error))?,
+                _ => self.take(step, &state)?,
             }
             self.facts.last = Some(step);
         }
@@ -270,24 +268,6 @@ impl<'a> Start<'a> {
         }
         self.facts.has_former_store = true;
         self.former_store_refusal = Some(refusal);
-    }
-
-    /// A member prepares its directory before it learns that no cluster takes it. That must hinder no restore, and no etcd.
-    fn undo_preparation(&mut self, error: &StartError) {
-        let (StartError::BesideFormerStore(_) | StartError::CannotJoin(_)) = error else { return };
-        let Some(earlier) = self.first_entries.take() else { return };
-        self.locked = None;
-
-        let fs = self.fs();
-        let dir = &self.opening.dir;
-        // The guard goes before the identity: alone, it would stop the next start.
-        for name in fs.list(dir).unwrap_or_default().iter().rev().filter(|name| !earlier.contains(name)) {
-            let path = dir.join(name);
-            drop(fs.remove(&path).or_else(|_| fs.remove_tree(&path)));
-        }
-        if *dir != self.data_dir {
-            drop(fs.remove_dir(dir));
-        }
     }
 
     fn explain(&self, refusal: StartRefusal) -> StartError {

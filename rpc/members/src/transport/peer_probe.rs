@@ -55,9 +55,15 @@ async fn call(url: &str, trust: &PeerTrust, limit: Duration) -> io::Result<PeerP
         return ask_for_members(stream, authority).await;
     }
 
-    let asked =
-        async { ask_for_members(trust.shake_hands(dial::host(&uri), stream, b"http/1.1").await?, authority).await };
-    asked.await.or_else(|error| PeerProbe::of_tls_failure(error, trust))
+    let asked = match trust.shake_hands(dial::host(&uri), stream, b"http/1.1").await {
+        // etcd checks a caller's names and revocation after the handshake, and then only closes the connection.
+        Ok(stream) => ask_for_members(stream, authority).await.map_err(|error| match error.kind() {
+            ErrorKind::InvalidData => error,
+            _ => io::Error::other("it hangs up after the handshake; unless it is stopping, it refuses this member"),
+        }),
+        Err(error) => Err(error),
+    };
+    asked.or_else(|error| PeerProbe::of_tls_failure(error, trust))
 }
 
 /// Asks as a founding etcd does, and reads only the head of the answer.

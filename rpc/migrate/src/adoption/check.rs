@@ -129,7 +129,9 @@ impl MigrationCheck<'_> {
     pub(super) fn second_wal(&self) -> Option<Finding> {
         let separate = self.adoption.wal_dir.as_deref()?;
         let inner = Entry::EtcdMember.path(self.dir).join(WAL_FOLDER);
-        let is_second = holds_wal(&RealFs, &inner) && inner.canonicalize().ok() != separate.canonicalize().ok();
+        let is_second = holds_wal(&RealFs, &inner)
+            && holds_wal(&RealFs, separate)
+            && inner.canonicalize().ok() != separate.canonicalize().ok();
 
         is_second.then(|| {
             Topic::Folder.obstacle(format!(

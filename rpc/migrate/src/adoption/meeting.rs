@@ -178,9 +178,9 @@ impl<'a> Meeting<'a> {
 
     /// Tries each URL of a member. Errors: `Departed` if the member knows that this one must not run.
     async fn state_of(&self, id: MemberId) -> Result<Result<AdoptionState, String>, StartError> {
-        let mut why = "it has no peer URL".to_owned();
+        let mut reasons = Vec::new();
         for url in self.etcd.table.members.get(&id).into_iter().flat_map(|row| &row.peer_urls) {
-            why = match timeout(2 * self.settings.election, self.ask(id, url)).await {
+            let why = match timeout(2 * self.settings.election, self.ask(id, url)).await {
                 Ok(Ok(PeerAnswer::Adoption(state))) => return Ok(Ok(state)),
                 Ok(Ok(PeerAnswer::Refused(PeerRefusal::OtherCluster))) => OF_OTHER_CLUSTER.to_owned(),
                 Ok(Ok(PeerAnswer::Refused(refusal))) => {
@@ -193,8 +193,15 @@ impl<'a> Meeting<'a> {
                 Ok(Err(error)) => self.explain(url, error).await,
                 Err(_) => "it does not answer in time".to_owned(),
             };
+            reasons.push(why);
         }
-        Ok(Err(why))
+
+        reasons.dedup();
+        Ok(Err(if reasons.is_empty() {
+            "it has no peer URL".to_owned()
+        } else {
+            reasons.join(", and at its next URL ")
+        }))
     }
 
     /// An etcd ends our calls as a member does that refuses our certificate, so only a probe tells them apart.

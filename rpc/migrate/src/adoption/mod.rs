@@ -30,7 +30,7 @@ use etcd_member::EtcdMember;
 pub use finding::{Finding, Severity, Topic};
 use meeting::{Meeting, Turn};
 pub use mount_point::mount_point_obstacle;
-use peer_check::check_peers;
+use peer_check::check_others_are_gone;
 use replay::{Doubt, Evidence, Replay, Witness};
 
 use super::etcd_files::{DATABASE_FILE, EntryId, WAL_FOLDER};
@@ -131,7 +131,7 @@ impl<'a> Adoption<'a> {
         let absolute = |path: &Path| std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
         let wal_dir = wal_dir.map(absolute).filter(|path| *path != absolute(&folder.join(WAL_FOLDER)));
         if let Some(settings) = flags.member.as_ref().ok().filter(|settings| settings.force_new_cluster) {
-            heed(Handle::current().block_on(check_peers(&etcd, settings)))?;
+            heed(Handle::current().block_on(check_others_are_gone(&etcd, settings)))?;
             etcd.remove_others();
         }
         opening.progress.set_migrating(true);

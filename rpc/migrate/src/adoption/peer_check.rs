@@ -1,16 +1,21 @@
 //! Dials etcd's other members as the migration will, and says what that means for it.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use storage::MemberId;
+use tokio::time::sleep;
+use tracing::info;
 
 use super::etcd_member::EtcdMember;
-use super::finding::{Finding, Topic};
+use super::finding::{Finding, Severity, Topic};
 use rpc_members::settings::MemberSettings;
 use rpc_members::transport::peer_probe::PeerProbe;
 
 const TIMEOUT: Duration = Duration::from_secs(3);
+/// The members of a cluster restart together for a migration, so a silent one may be back within this time.
+const RESTART_TIME: Duration = Duration::from_secs(15);
+const PAUSE: Duration = Duration::from_millis(500);
 
 /// Another member of etcd, and what each of its stored peer URLs does.
 struct ProbedMember {
@@ -32,6 +37,23 @@ pub(super) async fn check_peers(etcd: &EtcdMember, settings: &MemberSettings) ->
         return members.iter().map(ProbedMember::beside_force).collect();
     }
     members.iter().flat_map(ProbedMember::findings).collect()
+}
+
+/// `check_peers` for a start with `--force-new-cluster`. It waits for members that are only restarting.
+pub(super) async fn check_others_are_gone(etcd: &EtcdMember, settings: &MemberSettings) -> Vec<Finding> {
+    if etcd.others().next().is_none() {
+        return Vec::new();
+    }
+    info!(seconds = RESTART_TIME.as_secs(), "--force-new-cluster waits whether another member answers");
+
+    let deadline = Instant::now() + RESTART_TIME;
+    loop {
+        let findings = check_peers(etcd, settings).await;
+        if findings.iter().any(|finding| finding.severity == Severity::Obstacle) || Instant::now() >= deadline {
+            return findings;
+        }
+        sleep(PAUSE).await;
+    }
 }
 
 impl ProbedMember {
