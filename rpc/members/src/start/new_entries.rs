@@ -5,26 +5,19 @@
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
-use storage::data_dir::Entry;
+use storage::data_dir::{Contents, Entry, inspect, locate};
 use storage::fs::FileSystem;
 use tracing::info;
 
-/// All that a preparation makes. The guards go before the identity: alone, they would stop the next start.
-const PREPARED: [Entry; 10] = [
-    Entry::SnapGuard,
-    Entry::WalFolder,
-    Entry::EtcdMember,
-    Entry::Fixtures,
-    Entry::Raft,
-    Entry::Log,
-    Entry::Base,
-    Entry::Ballast,
-    Entry::Identity,
-    Entry::Lock,
-];
+/// What a preparation makes. The guards go before the identity: alone, they would stop the next start.
+const PREPARED: [Entry; 7] =
+    [Entry::SnapGuard, Entry::WalFolder, Entry::EtcdMember, Entry::Raft, Entry::Ballast, Entry::Identity, Entry::Lock];
 
-/// The entries of `PREPARED` that a data directory lacked before the start, in `member/` and beside it.
-pub(super) struct NewEntries(Vec<(Entry, PathBuf)>);
+/// The entries that a data directory lacked before the start, in `member/` and beside it.
+pub(super) struct NewEntries {
+    data_dir: PathBuf,
+    missing: Vec<PathBuf>,
+}
 
 impl NewEntries {
     pub(super) fn missing_in(fs: &dyn FileSystem, data_dir: &Path) -> NewEntries {
@@ -36,22 +29,100 @@ impl NewEntries {
                 // Nothing is known to be missing there.
                 Err(_) => continue,
             };
-            let absent = PREPARED.into_iter().filter(|entry| !names.iter().any(|name| name == entry.name()));
-            missing.extend(absent.map(|entry| (entry, entry.path(folder))));
+            // Some file systems ignore the case.
+            let is_missing = |entry: &Entry| !names.iter().any(|name| name.eq_ignore_ascii_case(entry.name()));
+            let entries = PREPARED.into_iter().chain([Entry::Fixtures]);
+            missing.extend(entries.filter(is_missing).map(|entry| entry.path(folder)));
         }
-        NewEntries(missing)
+        NewEntries { data_dir: data_dir.to_owned(), missing }
     }
 
-    /// A folder that is not wholly ours goes only if it is empty.
+    /// Does nothing if the directory is in use, or has got data meanwhile: a start may wait for hours, while an
+    /// operator puts a store back.
     pub(super) fn remove(self, fs: &dyn FileSystem) {
-        let is_removed = |(entry, path): &&(Entry, PathBuf)| match entry {
-            Entry::Raft | Entry::Log | Entry::Fixtures => fs.remove_tree(path).is_ok(),
-            _ => fs.remove(path).or_else(|_| fs.remove_dir(path)).is_ok(),
-        };
-
-        let entries = self.0.iter().filter(is_removed).count();
-        if entries > 0 {
-            info!(entries, "removed the files that this start had made");
+        let dir = locate(fs, &self.data_dir);
+        let has_no_data = || inspect(fs, &self.data_dir).contents == Contents::Creating;
+        if !self.missing.contains(&Entry::Identity.path(&dir)) || !has_no_data() {
+            return;
         }
+        let Ok(_lock) = fs.lock_unsigned(&Entry::Lock.path(&dir), "a failed start by process") else { return };
+        if !has_no_data() {
+            return;
+        }
+
+        let fixtures = Entry::Fixtures.path(&self.data_dir);
+        if self.missing.contains(&fixtures) {
+            drop(fs.remove_tree(&fixtures));
+        }
+        // The folder may be a mount point. It had no WAL, because the directory had no identity.
+        let wal = Entry::Raft.path(&dir);
+        for segment in fs.list(&wal).unwrap_or_default().iter().filter(|name| name.ends_with(".log")) {
+            drop(fs.remove(&wal.join(segment)));
+        }
+
+        // A folder goes only if it is empty.
+        let paths = PREPARED.map(|entry| entry.path(&dir)).into_iter().chain([dir.clone()]);
+        for path in paths.filter(|path| self.missing.contains(path)) {
+            drop(fs.remove(&path).or_else(|_| fs.remove_dir(&path)));
+        }
+        info!(dir = %dir.display(), "removed the files that this start had made");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use storage::fs::RealFs;
+    use storage::{Environment, Keyspace, MemberDirectory, Options};
+
+    use super::*;
+
+    fn prepared(dir: &Path) -> MemberDirectory {
+        let directory = MemberDirectory::lock(dir, Options::standard(), &Environment::system()).expect("it is empty");
+        directory.open_records().expect("it has space");
+        directory
+    }
+
+    fn names(dir: &Path) -> Vec<String> {
+        let mut names = RealFs.list(dir).expect("a folder");
+        names.sort();
+        names
+    }
+
+    #[test]
+    fn earlier_entries_stay_as_they_were() {
+        let dir = tempfile::tempdir().expect("a directory");
+        fs::create_dir(dir.path().join("raft")).expect("a folder");
+        fs::write(dir.path().join("notes"), "the operator's").expect("a file");
+        let made = NewEntries::missing_in(&RealFs, dir.path());
+        drop(prepared(dir.path()));
+
+        made.remove(&RealFs);
+        assert_eq!(names(dir.path()), ["notes", "raft"]);
+        assert_eq!(names(&dir.path().join("raft")), [""; 0]);
+    }
+
+    #[test]
+    fn a_directory_in_use_stays() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let made = NewEntries::missing_in(&RealFs, dir.path());
+        let _of_another_start = prepared(dir.path());
+        let before = names(dir.path());
+
+        made.remove(&RealFs);
+        assert_eq!(names(dir.path()), before);
+    }
+
+    #[test]
+    fn a_store_that_came_meanwhile_stays() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let made = NewEntries::missing_in(&RealFs, dir.path());
+        let keyspace = Keyspace::open(dir.path(), Options::standard(), Environment::system()).expect("it is empty");
+        keyspace.close().expect("it closes");
+        let before = names(dir.path());
+
+        made.remove(&RealFs);
+        assert_eq!(names(dir.path()), before);
     }
 }
