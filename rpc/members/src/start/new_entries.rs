@@ -54,7 +54,7 @@ impl NewEntries {
         if self.missing.contains(&fixtures) {
             drop(fs.remove_tree(&fixtures));
         }
-        // The folder may be a mount point. It had no WAL, because the directory had no identity.
+        // The folder may be a mount point. Its segments are new: a start makes no identity beside a WAL.
         let wal = Entry::Raft.path(&dir);
         for segment in fs.list(&wal).unwrap_or_default().iter().filter(|name| name.ends_with(".log")) {
             drop(fs.remove(&wal.join(segment)));

@@ -119,10 +119,10 @@ impl<'a> Start<'a> {
         let fs = Arc::clone(&self.opening.environment.fs);
         let dir = self.data_dir.clone();
         let before = inspect(fs.as_ref(), &dir);
-        let new_entries = before.is_new().then(|| NewEntries::missing_in(fs.as_ref(), &dir));
+        let new_entries = NewEntries::missing_in(fs.as_ref(), &dir);
 
-        self.take_steps(row).inspect_err(|error| match (error, new_entries) {
-            (StartError::BesideFormerStore(_) | StartError::CannotJoin(_), Some(made)) => made.remove(fs.as_ref()),
+        self.take_steps(row).inspect_err(|error| match error {
+            StartError::BesideFormerStore(_) | StartError::CannotJoin(_) => new_entries.remove(fs.as_ref()),
             _ => undo_move(fs.as_ref(), &dir, &before, error),
         })
     }
