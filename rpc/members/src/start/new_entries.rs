@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use storage::data_dir::{Contents, Entry, inspect, locate};
 use storage::fs::FileSystem;
-use tracing::info;
+use tracing::{info, warn};
 
 /// What a preparation makes. The guards go before the identity: alone, they would stop the next start.
 const PREPARED: [Entry; 7] =
@@ -65,7 +65,12 @@ impl NewEntries {
         for path in paths.filter(|path| self.missing.contains(path)) {
             drop(fs.remove(&path).or_else(|_| fs.remove_dir(&path)));
         }
-        info!(dir = %dir.display(), "removed the files that this start had made");
+
+        if inspect(fs, &self.data_dir).has_identity() {
+            warn!(dir = %dir.display(), "cannot remove the files that this start has made; they hold no data");
+        } else {
+            info!(dir = %dir.display(), "removed the files that this start had made");
+        }
     }
 }
 

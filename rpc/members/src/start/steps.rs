@@ -121,9 +121,11 @@ impl<'a> Start<'a> {
         let before = inspect(fs.as_ref(), &dir);
         let new_entries = NewEntries::missing_in(fs.as_ref(), &dir);
 
-        self.take_steps(row).inspect_err(|error| match error {
-            StartError::BesideFormerStore(_) | StartError::CannotJoin(_) => new_entries.remove(fs.as_ref()),
-            _ => undo_move(fs.as_ref(), &dir, &before, error),
+        self.take_steps(row).inspect_err(|error| {
+            undo_move(fs.as_ref(), &dir, &before, error);
+            if matches!(error, StartError::BesideFormerStore(_) | StartError::CannotJoin(_)) {
+                new_entries.remove(fs.as_ref());
+            }
         })
     }
 
