@@ -276,3 +276,24 @@ fn a_directory_with_compressed_values_and_differences_opens_whole() {
         }
     }
 }
+
+/// The server of 0.5.0 wrote `file7_counted`, the first file that stores the size of its data:
+/// 2 and 3: `colour` is `red`, then `blue`; 4 and 5: `gone` is put and deleted; 6: `squares` has those of 0 to 999.
+#[test]
+fn the_stored_size_of_the_data_is_that_of_a_new_count() {
+    let scratch = TempDir::new().unwrap();
+    let dir = scratch.path().join("data");
+    copy(&Path::new(env!("CARGO_MANIFEST_DIR")).join("formats/file7_counted"), &dir);
+    assert_eq!(storage::verify(&dir, &environment().fs, 1 << 20).unwrap().damage, []);
+
+    let keyspace = open(&dir);
+    let squares: Vec<String> = (0..1000).map(|number| (number * number).to_string()).collect();
+    let pairs = |pairs: [(&str, &str); 2]| pairs.map(|(key, value)| (key.to_owned(), value.to_owned()));
+    assert_eq!(at(&keyspace, 4).unwrap(), pairs([("colour", "blue"), ("gone", "soon")]));
+    assert_eq!(at(&keyspace, 6).unwrap(), pairs([("colour", "blue"), ("squares", &squares.join(" "))]));
+
+    // A copy counts its rows anew.
+    let stored = keyspace.status().used_bytes;
+    keyspace.defragment().wait().unwrap();
+    assert_eq!(keyspace.status().used_bytes, stored);
+}
