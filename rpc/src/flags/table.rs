@@ -160,7 +160,7 @@ pub(super) const EFFECTIVE: &[Flag] = &[
         "Least severe level that is logged"),
     flag(LOGGING, "log-format", Kind::Choice(&["console", "json"]), "FORMAT", "console", "Format of a log line"),
     flag(LOGGING, "log-outputs", Kind::Text, "OUTPUTS", "default", "Log destinations, comma-separated: default (stderr), stderr, stdout, or the path of a file"),
-    flag(LOGGING, "warning-apply-duration", Kind::Duration, "DURATION", "100ms", "Log each request that is slower than this; 0 means the default"),
+    flag(LOGGING, "warning-apply-duration", Kind::Duration, "DURATION", "100ms", "Log requests that are slower than this; 0 means the default"),
     flag(LOGGING, "metrics", Kind::Text, "DETAIL", "basic", "With extensive, /metrics has a histogram of durations for each gRPC method"),
     flag(HISTORY, "history-retention", Kind::Duration, "DURATION", "24h",
         "How long compacted versions stay readable for `sternpost history` and `undo`, deleted Secrets too; 0 keeps none"),
@@ -189,7 +189,7 @@ pub(super) const EFFECTIVE: &[Flag] = &[
     flag(MEMORY, "segment-bytes", Kind::Size, "BYTES", "", "Size of a WAL segment [default: 4 MiB, or 1/256 of a small volume]"),
     flag(MEMORY, "ballast-bytes", Kind::Size, "BYTES", "", "Disk space reserved so that deletes and compaction still work on a full disk [default: 64 MiB, or half of the volume]"),
     flag(MEMORY, "shrink-interval", Kind::Duration, "DURATION", "10s",
-        "How often to check whether defragmenting or releasing WAL segments is worthwhile; 0 means only on request"),
+        "How often to check whether defragmenting or releasing WAL segments is worthwhile; 0 means only on request, or when disk space runs out"),
     flag(MEMORY, "scrub-interval", Kind::Duration, "DURATION", "24h",
         "How often all stored data is read again, slowly, to find corruption; 0 means never"),
 ];

@@ -68,6 +68,10 @@ fn record(event: UpkeepEvent, metrics: &Metrics) -> Option<Progress> {
         }
         UpkeepEvent::Defragmenting(_, bytes) => rewrite::note_begun(metrics, "little else to do", bytes),
         UpkeepEvent::Defragmented(result, took) => rewrite::note_ended(metrics, &result, took),
+        UpkeepEvent::DefragmentedEarly(shrunk, took) => {
+            rewrite::note_begun(metrics, "a later copy might lack disk space", shrunk.bytes_before);
+            rewrite::note_ended(metrics, &Ok(shrunk), took);
+        }
     }
     None
 }

@@ -98,6 +98,8 @@ pub(crate) struct Shared {
     pub(crate) slow_writes: SlowWriteTally,
     /// Requests to rewrite base. Each names the position that base must have reached first.
     pub(crate) rewrites: Requests<Position, Shrunk>,
+    /// The last rewrite that nobody asked for and its duration, until the upkeep has reported it.
+    pub(crate) unasked_rewrite: Mutex<Option<(Shrunk, Duration)>>,
     /// The commands that were refused for lack of space.
     pub(crate) refusals: AtomicUsize,
     /// Callers that wait for the sweep.
@@ -140,6 +142,7 @@ impl Shared {
             meters,
             slow_writes: SlowWriteTally::default(),
             rewrites: Requests::default(),
+            unasked_rewrite: Mutex::default(),
             refusals: AtomicUsize::new(0),
             sweep_waiters: AtomicUsize::new(0),
             room,

@@ -22,6 +22,7 @@ use crate::api::error::Error;
 use crate::api::reply::Shrunk;
 use crate::base::{Base, Garbage, Rewrite, RewriteStep};
 use crate::engine::shared::{Published, Shared};
+use crate::locks::lock;
 
 /// The rows to copy per flushed change. More than one, so that the copy catches up.
 const ROWS_OWED: u64 = 2;
@@ -46,6 +47,7 @@ pub(crate) struct RewriteRun {
 struct Running {
     rewrite: Rewrite,
     bytes_before: u64,
+    begun: Duration,
     owed: u64,
 }
 
@@ -111,7 +113,9 @@ impl RewriteRun {
         let base = shared.base();
         let bytes_before = self.bytes_asked.take().unwrap_or_else(|| base.size_bytes());
         match obstacle.map_or_else(|| Rewrite::begin(&base), |error| Err(base.shrink_error(error))) {
-            Ok(rewrite) => self.running = Some(Running { rewrite, bytes_before, owed: 0 }),
+            Ok(rewrite) => {
+                self.running = Some(Running { rewrite, bytes_before, begun: shared.clock.monotonic(), owed: 0 });
+            }
             Err(error) => {
                 self.failed_with = Some(spare_bytes(&shared.published()));
                 shared.rewrites.answer_all(&Err(error));
@@ -146,7 +150,7 @@ impl RewriteRun {
     /// Replaces base with the copy, first on disk, then for readers. No flush runs in between, so both files hold the
     /// same data.
     fn take_over(&mut self, shared: &Shared) -> Result<(), Error> {
-        let Some(Running { rewrite, bytes_before, .. }) = self.running.take() else { return Ok(()) };
+        let Some(Running { rewrite, bytes_before, begun, .. }) = self.running.take() else { return Ok(()) };
         let old = shared.base();
         let taken = rewrite.finish().map(|mut copy| {
             let snapshot = copy.snapshot()?;
@@ -160,6 +164,9 @@ impl RewriteRun {
             Ok(Ok(shrunk)) => {
                 self.failed_with = None;
                 self.old = Some(old);
+                if shared.rewrites.is_empty() {
+                    *lock(&shared.unasked_rewrite) = Some((shrunk, shared.clock.monotonic().saturating_sub(begun)));
+                }
                 shared.rewrites.answer_all(&Ok(shrunk));
                 Ok(())
             }

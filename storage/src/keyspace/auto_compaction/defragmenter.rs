@@ -11,6 +11,7 @@ use crate::api::reply::Shrunk;
 use crate::keyspace::Keyspace;
 use crate::keyspace::auto_compaction::settings::{UpkeepEvent, UpkeepSettings};
 use crate::keyspace::pending::Pending;
+use crate::locks::lock;
 
 pub(super) struct Defragmenter {
     settings: UpkeepSettings,
@@ -26,6 +27,10 @@ impl Defragmenter {
     }
 
     pub(super) fn look(&mut self, keyspace: &Keyspace) -> Option<UpkeepEvent> {
+        if let Some((shrunk, took)) = lock(&keyspace.inner.shared.unasked_rewrite).take() {
+            return Some(UpkeepEvent::DefragmentedEarly(shrunk, took));
+        }
+
         let now = keyspace.now();
         let Some(rewrite) = &mut self.rewrite else { return self.ask(keyspace, now) };
         let Poll::Ready(outcome) = Pin::new(rewrite).poll(&mut Context::from_waker(Waker::noop())) else { return None };

@@ -45,7 +45,7 @@ impl AutoCompactionStats {
         match event {
             UpkeepEvent::Compacted(_) => self.compactions += 1,
             UpkeepEvent::CompactedEarly { .. } => self.early_compactions += 1,
-            UpkeepEvent::Defragmented(Ok(_), _) => self.defragmentations += 1,
+            UpkeepEvent::Defragmented(Ok(_), _) | UpkeepEvent::DefragmentedEarly(..) => self.defragmentations += 1,
             UpkeepEvent::Swept(_) | UpkeepEvent::Defragmenting(..) => {}
             UpkeepEvent::Defragmented(Err(Error::Stopped), _) => {}
             UpkeepEvent::CompactionFailed(_, error)

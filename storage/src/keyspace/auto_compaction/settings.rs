@@ -21,7 +21,7 @@ pub struct UpkeepSettings {
     pub early: EarlyCompaction,
     /// How long a compaction may take. A member without a quorum cannot compact, and puts do not wait longer for it.
     pub timeout: Duration,
-    /// The pause between two looks at the file's size; `None` defragments only on request.
+    /// The pause between two looks at the file's size; `None` defragments only on request, or early.
     pub defragment_interval: Option<Duration>,
     /// `Options::segment_bytes`.
     pub segment_bytes: u64,
@@ -75,4 +75,6 @@ pub enum UpkeepEvent {
     Defragmenting(Proposal, u64),
     /// It has ended, after this time.
     Defragmented(Result<Shrunk, Error>, Duration),
+    /// The file was defragmented in this time, because a later copy might have lacked disk space.
+    DefragmentedEarly(Shrunk, Duration),
 }

@@ -4,6 +4,7 @@ use super::*;
 use crate::fs::sim::{CrashStyle, Fault, FaultKind, Op as DiskOp, Prng};
 use crate::fs::{FileSystem, OpenMode};
 use crate::tests::gate::within;
+use crate::upkeep::{EarlyCompaction, UpkeepEvent, UpkeepSettings};
 
 /// Everything that can be seen of a keyspace.
 #[derive(Debug, PartialEq)]
@@ -182,6 +183,39 @@ fn without_room_a_rewrite_is_refused_with_numbers_and_nothing_else() {
     machine.disk.set_capacity(u64::MAX);
     keyspace.put(put("after", "1")).wait().unwrap();
     keyspace.defragment().wait().unwrap();
+}
+
+#[test]
+fn a_rewrite_that_nobody_asked_for_is_reported() {
+    let machine = Machine::new(2);
+    let keyspace = with_garbage(&machine);
+    // The gain must exceed the fixed cost of a copy.
+    for n in 0..500 {
+        keyspace.put(put("busy", vec![n as u8; 9000])).wait().unwrap();
+    }
+    keyspace.flush().unwrap();
+    keyspace.compact(keyspace.revision().0).wait().unwrap();
+    keyspace.wait_swept(keyspace.revision()).unwrap();
+
+    let settings = UpkeepSettings {
+        retention: compaction::Policy::KeepAll,
+        spares_watches: false,
+        early: EarlyCompaction::Never,
+        timeout: Duration::MAX,
+        defragment_interval: None,
+        segment_bytes: 0,
+    };
+    let (sender, events) = std::sync::mpsc::channel();
+    keyspace.start_upkeep(settings, move |event| drop(sender.send(event))).unwrap();
+
+    // The copy fits now, and may not fit after another flush.
+    let copy = keyspace.inner.shared.base().room_to_rewrite();
+    machine.disk.set_capacity(u64::MAX - keyspace.free_bytes().unwrap() + copy + (64 << 10));
+
+    let event = within("the report", move || events.recv().unwrap());
+    let UpkeepEvent::DefragmentedEarly(shrunk, _) = event else { panic!("{event:?}") };
+    assert_eq!(shrunk.bytes_after, keyspace.status().base_bytes);
+    assert!(shrunk.bytes_after < shrunk.bytes_before / 2, "{shrunk:?}");
 }
 
 #[test]
