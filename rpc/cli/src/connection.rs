@@ -166,8 +166,7 @@ impl ChosenEndpoint {
         } else if status::is_request_too_large(refusal) {
             "the server's --max-request-bytes sets the limit"
         } else if status::is_corruption(refusal) {
-            "if the server's log names a key, `sternpost forget KEY` removes its corrupt version; otherwise choose fewer \
-             keys, and run `sternpost verify`. A server of 0.3.0 or earlier cannot name or skip a corrupt version"
+            "`sternpost health` shows whether the alarm CORRUPT is raised; if it is not, the server's log has the cause"
         } else if !self.has_leader {
             "it had no leader: start the other members, or name them in --endpoints"
         } else {

@@ -3,6 +3,7 @@
 use std::fs::File;
 use std::process::Stdio;
 
+use etcd_client::{AlarmAction, AlarmType};
 use kit::support::program::{Run, sternpost};
 use kit::support::server::Server;
 use rustix::process::{Pid, Signal, kill_process};
@@ -30,6 +31,15 @@ async fn standard_input_is_stored_exactly_unless_it_is_empty() {
 
     server.client_command("put a").run().check_refusal("no value");
     assert_eq!(server.client_command("get a --print-value-only").output().unwrap().stdout, b"\xff\x1b\n\n");
+}
+
+#[tokio::test]
+async fn a_put_under_the_corrupt_alarm_leads_to_that_alarm() {
+    let (server, mut client) = connected(&[]).await;
+    client.alarm(AlarmAction::Activate, AlarmType::Corrupt, None).await.unwrap();
+
+    server.client_command("put a 1").run().check_refusal("`sternpost health` shows whether the alarm CORRUPT");
+    server.client_command("health").run().check(1, "ALARM CORRUPT");
 }
 
 #[tokio::test]
