@@ -57,6 +57,8 @@ pub(super) struct SimPort<'a> {
     pub(super) applied: &'a mut u64,
     pub(super) network: &'a mut SimNetwork,
     pub(super) writer: &'a mut SimWriter,
+    /// Why its committer could not read the log. That ends the member.
+    pub(super) read_error: Option<storage::Error>,
 }
 
 impl SimPort<'_> {
@@ -94,8 +96,8 @@ impl Surroundings for SimPort<'_> {
         }
         assert!(self.store.committed().0 <= self.store.last_synced(), "released before its sync");
         let entries = match self.store.read(*self.applied + 1, self.store.committed().0 + 1, u64::MAX) {
-            // The writer has met a fault, and has yet to report it.
-            Err(storage::Error::Io { .. }) => return,
+            // A write or an erasure has met a fault, and the node does not know yet.
+            Err(error @ storage::Error::Io { .. }) => return self.read_error = Some(error),
             entries => entries.unwrap(),
         };
         for entry in entries {

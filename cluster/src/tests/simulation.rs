@@ -127,12 +127,15 @@ impl SimCluster<'_> {
         member.node.raw.raft.set_randomized_election_timeout(ELECTION_TICKS + self.random.below(5) as usize);
         let store = member.node.raw.store().clone();
         let (applied, writer) = (&mut member.applied, &mut member.writer);
-        let mut port = SimPort { id, store, applied, writer, network: &mut self.network };
+        let mut port = SimPort { id, store, applied, writer, network: &mut self.network, read_error: None };
         let had_room = !port.store.is_out_of_room();
         let starts_over = matches!(input, NodeInput::StartOver(_));
         let mut outcome = member.node.handle(input);
         if outcome.is_ok() && self.random.chance(80) {
             outcome = member.node.advance(&mut port);
+        }
+        if let (Ok(()), Some(error)) = (&outcome, port.read_error) {
+            outcome = Err(error.into());
         }
         assert!(starts_over || outcome != Err(Departure::Behind) || !port.store.is_disowned(), "a false contradiction");
         match outcome {
@@ -287,7 +290,7 @@ impl SimCluster<'_> {
                 member.disk.inject(Fault::new(kind, 1 + self.random.below(3)).on(op));
                 member.has_fault = true;
             }
-            // The committer's thread. A failure also ends the next write.
+            // The committer's thread. A failure also ends the next write, or the next read from the disk.
             109..111 => drop(self.members[&id].node.raw.store().erase(Position(self.members[&id].flushed))),
             _ if self.may_start_over(id) => self.give(id, NodeInput::StartOver("its keys differ".into())),
             _ => {}
@@ -382,4 +385,10 @@ fn members_agree_and_remember_whatever_network_and_power_do() {
     });
     println!("{seeds} clusters: {seen:?}");
     assert!(seen.len() == 10 && seen.values().all(|count| *count >= seeds / 10), "{seen:?}");
+}
+
+/// The power fails during an erasure. The member awaits a second voter, so it writes nothing: only its committer notices.
+#[test]
+fn a_member_that_cannot_read_its_log_starts_again() {
+    live(1_089_007_127_920_747_311, &mut BTreeMap::new());
 }
