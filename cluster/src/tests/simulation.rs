@@ -298,11 +298,18 @@ impl SimCluster<'_> {
     }
 
     /// True if the others are a majority without this member, which may have to wait for their next commit.
+    ///
+    /// A voter that is being removed does not count. It may end before the others learn of its removal, and they then
+    /// lack a quorum. The server does not check this; docs/design/replication.md states the limit.
     fn may_start_over(&self, id: MemberId) -> bool {
+        let leaving: Vec<_> =
+            self.members.values().flat_map(|member| member.node.raw.store().newest_table().removed).collect();
+        let stays = |voter| voter != id && self.members.contains_key(&voter) && !leaving.contains(&voter);
+
         let can_spare = |member: &SimMember| {
             // The view of a member without room may lack a table that is committed.
             let tables = [&*member.node.view.table, &member.node.raw.store().newest_table()];
-            tables.iter().all(|table| table.majority(|voter| voter != id && self.members.contains_key(&voter)))
+            tables.iter().all(|table| table.majority(stays))
         };
         self.disowned.is_empty() && self.members.values().all(can_spare)
     }
