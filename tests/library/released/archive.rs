@@ -219,3 +219,8 @@ const _: () = { const UNIT: archive::TypedFileError = archive::TypedFileError::I
 const _: () = { const UNIT: archive::TypedFileError = archive::TypedFileError::IndentedPem; };
 const _: () = { fn traits(value: archive::TypedFileError) -> impl Send + Sync + Unpin + std::error::Error + std::fmt::Debug + std::fmt::Display { value } };
 const _: () = { fn call(reader: &archive::Reader<'_>, catalog: &archive::Catalog, line: &archive::LineObjects, environment: &sternpost::Environment, progress: &mut dyn FnMut(archive::Progress<'_>)) -> Result<archive::LineCheck, archive::ArchiveError> { archive::check_line(reader, catalog, line, environment, progress) } };
+const _: () = { fn call<'s>(self_: &'s archive::Bucket, name: &archive::ObjectName) -> Result<archive::Retention, archive::ArchiveError> { archive::Bucket::retention(self_, name) } };
+const _: () = { const UNIT: archive::Retention = archive::Retention::None; };
+const _: () = { const UNIT: archive::Retention = archive::Retention::Version; };
+const _: () = { fn build((f0, ): (u64, )) -> archive::Retention { archive::Retention::LockedVersion(f0, ) } };
+const _: () = { fn traits(value: archive::Retention) -> impl Clone + Copy + Eq + PartialEq + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { value } };

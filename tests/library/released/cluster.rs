@@ -89,3 +89,4 @@ const _: () = { fn call<'s>(self_: &'s cluster::RaftStore, term: u64) -> Result<
 const _: () = { fn call<'s>(self_: &'s cluster::RaftStore) -> cluster::MemberTable { cluster::RaftStore::newest_table(self_) } };
 const _: () = { fn call<'s>(self_: &'s cluster::ClusterHandle, to: sternpost::MemberId) { cluster::ClusterHandle::report_broken_link(self_, to) } };
 const _: () = { fn call<'s>(self_: &'s cluster::MemberTable, earlier: &cluster::MemberTable) -> bool { cluster::MemberTable::may_follow(self_, earlier) } };
+const _: () = { fn call<'s>(self_: &'s cluster::RaftStore, id: sternpost::MemberId, peer_urls: &[String]) -> Result<sternpost::Position, sternpost::Error> { cluster::RaftStore::force_alone_at(self_, id, peer_urls) } };

@@ -31,3 +31,7 @@ const _: () = { fn call(stored: &[u8]) -> usize { objects::memory_needed(stored)
 const _: () = { fn call(stored: &[u8], other: &[u8]) -> Option<Vec<u8>> { objects::with_owners_of(stored, other) } };
 const _: () = { fn call(stored: &[u8]) -> Option<Vec<u8>> { objects::without_owners(stored) } };
 const _: () = { fn call(stored: &[u8]) -> Option<Vec<u8>> { objects::active_namespace(stored) } };
+const _: () = { fn call(stored: &[u8]) -> Option<objects::EncryptionKey> { objects::EncryptionKey::of(stored) } };
+const _: () = { fn traits(value: objects::EncryptionKey) -> impl Clone + Eq + Ord + PartialEq + PartialOrd + Send + Sync + Unpin + std::fmt::Debug + std::fmt::Display + std::hash::Hash + std::panic::RefUnwindSafe + std::panic::UnwindSafe { value } };
+const _: () = { fn call(json: &str) -> String { objects::escaped_json_text(json) } };
+const _: () = { fn call(stored: &[u8]) -> bool { objects::has_kubernetes_magic(stored) } };

@@ -14,3 +14,4 @@ const _: () = { fn build((f0, ): (String, )) -> rpc::embed::StartError { rpc::em
 const _: () = { fn build((f0, ): (String, )) -> rpc::embed::StartError { rpc::embed::StartError::DataDir(f0, ) } };
 const _: () = { fn build((f0, ): (String, )) -> rpc::embed::StartError { rpc::embed::StartError::Thread(f0, ) } };
 const _: () = { fn traits(value: rpc::embed::StartError) -> impl Clone + Eq + PartialEq + Send + Sync + Unpin + std::error::Error + std::fmt::Debug + std::fmt::Display + std::panic::RefUnwindSafe + std::panic::UnwindSafe { value } };
+const _: () = { fn call<'s>(self_: &'s rpc::embed::StartError) -> bool { rpc::embed::StartError::is_locked(self_) } };
