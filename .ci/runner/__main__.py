@@ -1,9 +1,9 @@
 """Runs the entries of .ci/entries. docs/develop/testing.md explains them.
 
   .ci/run                the gate: it decides whether a change lands
+  .ci/run extended       the suites that judge data
+  .ci/run full           the gate, `extended` and all other suites, without what has passed on this tree
   .ci/run quick          text checks, lints and the quick unit tests
-  .ci/run due COMMIT     the long entries whose paths changed since COMMIT
-  .ci/run full           the fixed entries of the gate, and every long entry
   .ci/run soak           the searches for lost and wrong data, at their largest size
   .ci/run NAME...        the entries with these names
   .ci/run hunt NAME N    a test or an entry, N times, beside two busy loops
@@ -11,7 +11,7 @@
   --list                 prints the entries, and runs nothing
   --fail-fast            stops after the first entry that fails
 
-The seed comes from the commit; full, soak and hunt take it from the clock.
+The seed comes from the commit; extended, full, soak and hunt take it from the clock.
 STERNPOST_TEST_SEED replaces it everywhere but in the gate.
 Other variables, such as STERNPOST_BINARY, reach only named entries and hunts.
 """
@@ -25,45 +25,28 @@ import sys
 import time
 from pathlib import Path
 
-from . import checkout, selection
+from .checkout import PassedEntries, git
 from .hunt import find_quarry, hunt
 from .processes import Launcher
-from .repeatable import RULES, parse_rules
 from .report import say
 from .schedule import run_entries
-from .table import TABLE, Entry, Run, UsageError, parse_table
+from .table import LISTS, TABLE, Entry, Run, UsageError, named, parse_table
 from .verdicts import Judge
 
 # The gate is killed after 90 minutes. It ends before that, so that it can say what was slow.
 GATE_LIMIT_S = 5200
 SEED_BITS = 48
 SEEDS = 1 << SEED_BITS
-MODES = ("quick", "due", "full", "soak")
 OPTIONS = ("--list", "--fail-fast")
+LOGS = Path(os.environ.get("CARGO_TARGET_DIR", "target")) / "ci"
 
 
 def choose(table: list[Entry], words: list[str]) -> list[Entry]:
-    first = selection.marked(table, Run.FIRST)
-    match words:
-        case []:
-            drawn = selection.drawn(table, checkout.commit_of("HEAD"))
-            return selection.marked(table, Run.FIRST, Run.GATE) + drawn
-        case ["quick"]:
-            return selection.one_by_one(selection.marked(table, Run.QUICK))
-        case ["full"]:
-            return selection.marked(table, Run.FIRST, Run.GATE, Run.LONG)
-        case ["soak"]:
-            return selection.marked(table, Run.FIRST, Run.SOAK)
-        case ["due", name]:
-            commit = checkout.commit_of(name)
-            due = selection.due(table, checkout.changed_since(commit), checkout.table_at(commit))
-            return first + due if due else []
-        case ["due", *_]:
-            raise UsageError("due takes one commit: the last one before your changes, such as origin/main")
-        case ["quick" | "full" | "soak" as mode, *_]:
-            raise UsageError(f"{mode} takes no further word")
-        case _:
-            return selection.one_by_one(selection.named(table, words))
+    if words[0] not in LISTS:
+        return named(table, words)
+    if len(words) > 1:
+        raise UsageError(f"{words[0]} takes no further word")
+    return [entry for entry in table if entry.runs & LISTS[words[0]]]
 
 
 def given_seed() -> int | None:
@@ -79,18 +62,13 @@ def clock_seed() -> int:
     return time.time_ns() // 1000 % SEEDS
 
 
-def seed_for(words: list[str]) -> int:
-    given = given_seed() if words else None
+def seed_for(name: str) -> int:
+    given = None if name == "gate" else given_seed()
     if given is not None:
         return given
-    if words in (["full"], ["soak"]):
+    if name in ("extended", "full", "soak"):
         return clock_seed()
-    return int(checkout.commit_of("HEAD")[: SEED_BITS // 4], 16)
-
-
-def make_judge(seed: int, deadline: float = math.inf) -> Judge:
-    logs = Path(os.environ.get("CARGO_TARGET_DIR", "target")) / "ci"
-    return Judge(Launcher(logs), parse_rules(Path(RULES).read_text()), seed, deadline)
+    return int(git("rev-parse", "HEAD")[: SEED_BITS // 4], 16)
 
 
 def start_hunt(table: list[Entry], words: list[str]) -> bool:
@@ -101,7 +79,7 @@ def start_hunt(table: list[Entry], words: list[str]) -> bool:
     first = clock_seed()
     # Tests count up from their seed, so neighbouring seeds would repeat most of the work.
     seeds = [(first + number * 1_000_003) % SEEDS if given is None else given for number in range(times)]
-    return hunt(make_judge(first), find_quarry(table, words[0]), seeds)
+    return hunt(Judge(Launcher(LOGS), first), find_quarry(table, words[0]), seeds)
 
 
 def forget_the_callers_settings() -> None:
@@ -124,17 +102,23 @@ def main(arguments: list[str]) -> bool:
         if words != arguments:
             raise UsageError("hunt takes no option")
         return start_hunt(table, words[1:])
+
+    words = words or ["gate"]
     entries = choose(table, words)
-    if not entries:
-        say("no entry is due")
-        return True
+    passed = PassedEntries(LOGS) if words[0] in LISTS else None
+    if passed and words == ["full"]:
+        left = [entry for entry in entries if Run.FIRST in entry.runs or not passed.has(entry)]
+        print(f"== {len(entries) - len(left)} entries have passed on this tree: {passed.file}", file=sys.stderr)
+        entries = left
     if "--list" in arguments:
         say(*(f"{entry.full_name:<22} {entry.command}" for entry in entries))
         return True
-    judge = make_judge(seed_for(words), deadline=math.inf if words else time.monotonic() + GATE_LIMIT_S)
-    if not words or words[0] in MODES:
+
+    deadline = time.monotonic() + GATE_LIMIT_S if words == ["gate"] else math.inf
+    judge = Judge(Launcher(LOGS), seed_for(words[0]), deadline)
+    if words[0] in LISTS:
         forget_the_callers_settings()
-    return run_entries(judge, entries, fail_fast="--fail-fast" in arguments)
+    return run_entries(judge, entries, passed, fail_fast="--fail-fast" in arguments)
 
 
 if __name__ == "__main__":

@@ -12,7 +12,6 @@ from dataclasses import dataclass, replace
 from .processes import Ending
 from .programs import Program, build_programs, gave_a_pass
 from .report import indented, say
-from .selection import is_named
 from .table import Entry, UsageError
 from .tally import count_tests, excerpt
 from .verdicts import Judge
@@ -54,7 +53,7 @@ class HuntedTest:
 
 def find_quarry(table: list[Entry], name: str) -> HuntedEntry | HuntedTest:
     for entry in table:
-        if is_named(entry, name):
+        if entry.is_named(name):
             return HuntedEntry(entry)
     tests = [HuntedTest(program, test) for program in build_programs() for test in program.tests()]
     similar = [test for test in tests if name in f"{test.program.name}::{test.name}"]

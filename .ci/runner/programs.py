@@ -1,4 +1,4 @@
-"""Finds cargo's test programs, to run one test alone."""
+"""Finds cargo's test programs, to list their tests or run one alone."""
 
 from __future__ import annotations
 
@@ -15,11 +15,12 @@ from .tally import count_tests
 @dataclass(frozen=True)
 class Program:
     name: str
+    kind: str
     executable: str
     package: Path
 
-    def tests(self) -> list[str]:
-        listed = subprocess.run([self.executable, "--list"], capture_output=True, text=True, check=True).stdout
+    def tests(self, *filters: str) -> list[str]:
+        listed = subprocess.check_output([self.executable, "--list", *filters], text=True)
         return [line.removesuffix(": test") for line in listed.splitlines() if line.endswith(": test")]
 
     def alone(self, test: str, variables: dict[str, str]) -> Command:
@@ -35,7 +36,10 @@ def build_programs() -> list[Program]:
     messages = [json.loads(line) for line in done.stdout.splitlines()]
     return [
         Program(
-            message["target"]["name"].replace("-", "_"), message["executable"], Path(message["manifest_path"]).parent
+            name=message["target"]["name"].replace("-", "_"),
+            kind=message["target"]["kind"][0],
+            executable=message["executable"],
+            package=Path(message["manifest_path"]).parent,
         )
         for message in messages
         if message.get("executable") and message["profile"]["test"]

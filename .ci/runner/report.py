@@ -27,15 +27,15 @@ def headline(verdict: Verdict) -> str:
     if verdict.problem:
         word = f"FAILED: {verdict.problem}"
     else:
-        word = "FLAKY" if verdict.flakes else "ok"
+        word = "FLAKY" if verdict.flaky_output else "ok"
     return f"{entry.full_name:<22} {verdict.seconds:5.0f} s of {entry.limit_s:4}  {counts:<23} {word}"
 
 
 def report_entry(verdict: Verdict) -> None:
     say(headline(verdict), *indented([f"skipped {reason}" for reason in verdict.tally.skipped]))
-    for flake in verdict.flakes:
-        say(f"FLAKY {flake.name}: it passed alone. Its first output:")
-        say(*indented(flake.first_output.splitlines()[-SHOWN_LINES:]))
+    if verdict.flaky_output:
+        say("    It passed at the second try. Its first output:")
+        say(*indented(verdict.flaky_output.splitlines()[-SHOWN_LINES:]))
     if verdict.problem:
         failed_tests = verdict.tally.unfinished + verdict.tally.failed_tests
         for output in [f"---- {test.name}\n{test.output}" for test in failed_tests] or [verdict.ending.output]:
@@ -47,8 +47,8 @@ def report_run(verdicts: list[Verdict], not_run: int, seed: int, seconds: float)
     if not_run:
         say(f"{not_run} entries did not run, because of the failure before them")
     for verdict in verdicts:
-        for flake in verdict.flakes:
-            say(f"FLAKY {flake.name}", *indented(excerpt(flake.first_output)))
+        if verdict.flaky_output:
+            say(f"FLAKY {verdict.entry.full_name}", *indented(excerpt(verdict.flaky_output)))
     for verdict in verdicts:
         if verdict.problem:
             say(headline(verdict), *indented(excerpt(verdict.ending.output)))

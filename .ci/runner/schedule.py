@@ -6,6 +6,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 
+from .checkout import PassedEntries
 from .report import report_entry, report_run, say
 from .table import Entry, Run
 from .verdicts import Judge, Verdict
@@ -43,7 +44,7 @@ def run_stage(judge: Judge, stage: Stage) -> list[Verdict]:
     return [judge.reconsider(verdict) for verdict in verdicts]
 
 
-def run_entries(judge: Judge, entries: list[Entry], *, fail_fast: bool) -> bool:
+def run_entries(judge: Judge, entries: list[Entry], passed: PassedEntries | None, *, fail_fast: bool) -> bool:
     """Returns whether all passed."""
     began = time.monotonic()
     say(f"== {len(entries)} entries, seed {judge.seed}; their outputs are in {judge.launcher.logs}")
@@ -52,6 +53,8 @@ def run_entries(judge: Judge, entries: list[Entry], *, fail_fast: bool) -> bool:
         for verdict in run_stage(judge, stage):
             report_entry(verdict)
             verdicts.append(verdict)
+            if passed:
+                passed.record(verdict.entry, verdict.problem)
         failed = [verdict.entry for verdict in verdicts if verdict.problem]
         if any(fail_fast or Run.FIRST in entry.runs for entry in failed):
             break

@@ -2,13 +2,11 @@
 
 from __future__ import annotations
 
-import re
 from dataclasses import dataclass, replace
 from enum import Enum
-from fnmatch import fnmatchcase
 
 TABLE = ".ci/entries"
-COLUMNS = ("name", "runs", "paths", "takes", "limit", "least", "repeat", "command")
+COLUMNS = ("name", "runs", "limit", "least", "tries", "command")
 
 
 class UsageError(Exception):
@@ -22,16 +20,18 @@ class Run(Enum):
     QUICK = "quick"
     GATE = "gate"
     BEHIND = "behind"
-    LONG = "long"
+    EXTENDED = "extended"
+    FULL = "full"
     SOAK = "soak"
 
 
-class Repeat(Enum):
-    """A word of the column `repeat`."""
-
-    NEVER = "never"
-    WHOLE = "whole"
-    TESTS = "tests"
+LISTS = {
+    "gate": {Run.FIRST, Run.GATE},
+    "extended": {Run.FIRST, Run.EXTENDED},
+    "full": {Run.FIRST, Run.GATE, Run.EXTENDED, Run.FULL},
+    "quick": {Run.QUICK},
+    "soak": {Run.FIRST, Run.SOAK},
+}
 
 
 @dataclass(frozen=True)
@@ -40,11 +40,9 @@ class Entry:
 
     name: str
     runs: frozenset[Run]
-    paths: tuple[str, ...]
-    takes_s: int | None
     limit_s: int
     least: int
-    repeat: Repeat
+    tries: int
     command: str
     piece: int = 1
     pieces: int = 1
@@ -53,57 +51,34 @@ class Entry:
     def full_name(self) -> str:
         return self.name if self.pieces == 1 else f"{self.name}.{self.piece}"
 
+    def is_named(self, name: str) -> bool:
+        return name in (self.name, self.full_name)
+
     @property
     def size(self) -> str:
         """The value of STERNPOST_TEST_SIZE."""
         if Run.SOAK in self.runs:
             return "soak"
-        return "long" if Run.LONG in self.runs else "small"
-
-    def concerns(self, path: str) -> bool:
-        return any(matches(pattern, path) for pattern in self.paths)
-
-
-def matches(pattern: str, path: str) -> bool:
-    """A pattern that ends in a slash names a folder; any other is a shell pattern."""
-    return path.startswith(pattern) if pattern.endswith("/") else fnmatchcase(path, pattern)
-
-
-def lines_of(text: str) -> list[tuple[int, str]]:
-    """The numbered lines that are neither empty nor a comment."""
-    numbered = enumerate((line.strip() for line in text.splitlines()), start=1)
-    return [(number, line) for number, line in numbered if line and not line.startswith("#")]
+        return "long" if self.runs & {Run.EXTENDED, Run.FULL} else "small"
 
 
 def parse_table(text: str) -> list[Entry]:
-    groups: dict[str, tuple[str, ...]] = {}
     entries: list[Entry] = []
-    for number, line in lines_of(text):
+    for number, line in enumerate(text.splitlines(), start=1):
+        if not line.strip() or line.startswith("#"):
+            continue
         try:
-            if line.startswith("@"):
-                name, *paths = line.split()
-                groups[name] = expand(paths, groups)
-                continue
-            pieces = parse_row(line, groups)
-            if any(entry.name == pieces[0].name for entry in entries):
-                raise ValueError(f"an earlier row is named {pieces[0].name} too")
+            pieces = parse_row(line)
+            if any(entry.name == pieces[0].name for entry in entries) or pieces[0].name in LISTS:
+                raise ValueError(f"a list or an earlier row is named {pieces[0].name} too")
             entries += pieces
         except ValueError as error:
             raise UsageError(f"{TABLE}:{number}: {error}") from error
     return entries
 
 
-def expand(words: list[str], groups: dict[str, tuple[str, ...]]) -> tuple[str, ...]:
-    paths: list[str] = []
-    for word in words:
-        if word.startswith("@") and word not in groups:
-            raise ValueError(f"no line above defines {word}")
-        paths += groups.get(word, (word,))
-    return tuple(paths)
-
-
-def parse_row(line: str, groups: dict[str, tuple[str, ...]]) -> list[Entry]:
-    cells = line.split(maxsplit=len(COLUMNS) - 1)
+def parse_row(line: str) -> list[Entry]:
+    cells = line.strip().split(maxsplit=len(COLUMNS) - 1)
     if len(cells) != len(COLUMNS):
         raise ValueError(f"a row has the columns {', '.join(COLUMNS)}")
     row = dict(zip(COLUMNS, cells, strict=True))
@@ -111,18 +86,22 @@ def parse_row(line: str, groups: dict[str, tuple[str, ...]]) -> list[Entry]:
     entry = Entry(
         name=name,
         runs=frozenset(Run(word) for word in row["runs"].split(",")),
-        paths=() if row["paths"] == "-" else expand(row["paths"].split(","), groups),
-        takes_s=None if row["takes"] == "-" else int(row["takes"]),
         limit_s=int(row["limit"]),
         least=0 if row["least"] == "-" else int(row["least"]),
-        repeat=Repeat(row["repeat"]),
+        tries=int(row["tries"]),
         command=row["command"],
         pieces=int(pieces or 1),
     )
-    if entry.pieces < 1:
-        raise ValueError("a row has at least one piece")
-    if entry.repeat is Repeat.TESTS and not re.fullmatch(r"cargo test[^;&|]* --no-fail-fast[^;&|]*", entry.command):
-        raise ValueError("`tests` needs one `cargo test` with --no-fail-fast, or a flake could hide a failure")
-    if Run.LONG in entry.runs and not entry.paths:
-        raise ValueError("a long entry without paths would never be due")
+    if entry.pieces < 1 or entry.tries not in (1, 2):
+        raise ValueError("a row has at least one piece, and one or two tries")
+    if not any(entry.runs & runs for runs in LISTS.values()):
+        raise ValueError("a row belongs to a list")
     return [replace(entry, piece=piece) for piece in range(1, entry.pieces + 1)]
+
+
+def named(table: list[Entry], names: list[str]) -> list[Entry]:
+    """These entries, one after the other."""
+    for name in names:
+        if not any(entry.is_named(name) for entry in table):
+            raise UsageError(f"no entry is named {name}; {TABLE} has the names")
+    return [replace(entry, runs=entry.runs - {Run.BEHIND}) for entry in table if any(map(entry.is_named, names))]

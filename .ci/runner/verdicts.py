@@ -1,26 +1,14 @@
-"""Runs one entry and judges it, with a second chance where the tables allow one."""
+"""Runs one entry and judges it, with a second chance where the table allows one."""
 
 from __future__ import annotations
 
 import math
 import time
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 
 from .processes import Command, Ending, Launcher
-from .programs import build_programs, gave_a_pass
-from .repeatable import RepeatRules
-from .table import Entry, Repeat
+from .table import Entry
 from .tally import Tally, count_tests
-
-CARGO_TEST_FAILED = 101
-
-
-@dataclass(frozen=True)
-class Flake:
-    """What failed and then passed alone, with the output of the failure."""
-
-    name: str
-    first_output: str
 
 
 @dataclass
@@ -32,7 +20,8 @@ class Verdict:
     tally: Tally
     problem: str
     seconds: float
-    flakes: list[Flake] = field(default_factory=list)
+    # The output of a first try that failed, if the second has passed.
+    flaky_output: str | None = None
 
 
 def problem_of(entry: Entry, tally: Tally, exit_problem: str) -> str:
@@ -52,7 +41,6 @@ def problem_of(entry: Entry, tally: Tally, exit_problem: str) -> str:
 @dataclass(frozen=True)
 class Judge:
     launcher: Launcher
-    rules: RepeatRules
     seed: int
     # The end of the whole run, on the monotonic clock.
     deadline: float = math.inf
@@ -79,42 +67,16 @@ class Judge:
         tally = count_tests(ending.output)
         return Verdict(entry, ending, tally, problem_of(entry, tally, ending.problem), ending.seconds)
 
-    def reconsider(self, verdict: Verdict) -> Verdict:
-        """Repeats what failed, if that is allowed. Call it while nothing else runs."""
-        if verdict.problem and verdict.entry.repeat is Repeat.WHOLE:
-            return self.repeat_whole(verdict)
-        if verdict.entry.repeat is Repeat.TESTS and self.only_repeatable_tests_failed(verdict):
-            return self.repeat_tests(verdict)
-        return verdict
+    def reconsider(self, first: Verdict) -> Verdict:
+        """Repeats an entry that failed, if it has a second try. Call it while nothing else runs."""
+        if not first.problem or first.entry.tries == 1:
+            return first
 
-    def repeat_whole(self, first: Verdict) -> Verdict:
         second = self.run(first.entry, f"{first.entry.full_name}.repeated")
         if second.problem:
             first.problem += f"; a second run: {second.problem}"
             first.seconds += second.seconds
             return first
         second.seconds += first.seconds
-        second.flakes.append(Flake(f"{first.entry.full_name} ({first.problem})", first.ending.output))
+        second.flaky_output = f"{first.ending.output}{first.problem}\n"
         return second
-
-    def only_repeatable_tests_failed(self, verdict: Verdict) -> bool:
-        tally = verdict.tally
-        all_are_named = 0 < tally.failed == len(tally.failed_tests)
-        ran_to_its_end = verdict.ending.code == CARGO_TEST_FAILED and not tally.unfinished
-        return all_are_named and ran_to_its_end and all(self.rules.allow(test) for test in tally.failed_tests)
-
-    def repeat_tests(self, verdict: Verdict) -> Verdict:
-        entry = verdict.entry
-        programs = {program.name: program for program in build_programs()}
-        for test in verdict.tally.failed_tests:
-            command = programs[test.program].alone(test.name, self.variables(entry))
-            ending = self.launcher.run(command, self.limit_s(entry), f"{entry.full_name}.repeated.{test.name}")
-            verdict.seconds += ending.seconds
-            if ending.problem or not gave_a_pass(ending.output):
-                verdict.problem = f"{test.name} failed, and again alone"
-                return verdict
-            verdict.tally.failed -= 1
-            verdict.tally.passed += 1
-            verdict.flakes.append(Flake(f"{test.program} {test.name}", test.output))
-        verdict.problem = problem_of(entry, verdict.tally, exit_problem="")
-        return verdict

@@ -1,0 +1,61 @@
+"""Names each test that no list runs.
+
+A Rust test needs an entry of the size long, because a test that skips itself fails only there.
+"""
+
+from __future__ import annotations
+
+import re
+import shlex
+import sys
+from itertools import pairwise
+from pathlib import Path
+
+from .programs import Program, build_programs
+from .table import LISTS, TABLE, Entry, parse_table
+
+
+def cargo_tests(entry: Entry) -> list[list[str]]:
+    """The arguments of each `cargo test` in the entry's command, or in the script that it ends with."""
+    text = entry.command.split("&& ")[-1]
+    script, _, arguments = text.partition(" ")
+    if Path(script).is_file():
+        text = re.sub(r'"\$\{@:-(.*?)\}"', lambda found: arguments or found[1], Path(script).read_text())
+    calls = [shlex.split(found) for found in re.findall(r"^[^#\n]*?cargo test (.*)", text, re.MULTILINE)]
+    return [call for call in calls if not {"--no-run", "--features", "--package"} & set(call)]
+
+
+def tests_run_by(call: list[str], program: Program) -> set[str]:
+    split = call.index("--") if "--" in call else len(call)
+    cargo = call[:split]
+    by_kind = {"lib": "--lib", "example": "--examples"}.get(program.kind) in cargo
+    if not by_kind and (f"--{program.kind}", program.name) not in pairwise(cargo):
+        return set()
+
+    filters = [word for flag, word in pairwise(cargo) if word[0] != "-" and flag not in ("--test", "--example")]
+    tests = set(program.tests(*filters, *call[split + 1 :]))
+    if not {"--ignored", "--include-ignored"} & set(call):
+        tests -= set(program.tests("--ignored"))
+    return tests
+
+
+def unlisted_rust_tests(entries: list[Entry]) -> list[str]:
+    calls = [call for entry in entries if entry.size == "long" for call in cargo_tests(entry)]
+    unlisted: list[str] = []
+    for program in build_programs():
+        tests = set(program.tests()).difference(*(tests_run_by(call, program) for call in calls))
+        unlisted += [f"{program.name}::{test}" for test in sorted(tests)]
+    return unlisted
+
+
+def unlisted_suites(entries: list[Entry]) -> list[str]:
+    commands = "\n".join(entry.command for entry in entries)
+    return [str(script) for script in sorted(Path("tests").rglob("run")) if str(script) not in commands]
+
+
+if __name__ == "__main__":
+    listed = [entry for entry in parse_table(Path(TABLE).read_text()) if entry.runs & LISTS["full"]]
+    names = unlisted_rust_tests(listed) + unlisted_suites(listed)
+    for name in names:
+        print(f"{name} is in no entry of `extended` or `full`")
+    sys.exit(1 if names else 0)

@@ -1,0 +1,25 @@
+# The usual commands. docs/develop/testing.md explains them.
+
+[private]
+default:
+    @just --list
+
+# Run the server on localhost:2379
+run *flags:
+    cargo run --release -- {{ flags }}
+
+# Run the README's tests, or those with these words in their names
+test *filters:
+    cargo test --workspace --lib --test keyspace --test server --test library -- {{ filters }}
+
+# Format the Rust code
+fmt:
+    .ci/rust lints cargo fmt --all
+
+# Run the text checks, the lints and the quick unit tests
+quick:
+    .ci/run quick
+
+# Run the gate, or `extended`, `full` or entries by name
+ci *names:
+    .ci/run {{ names }}
