@@ -69,6 +69,21 @@ groups:
         annotations:
           summary: "The clock of {{ $labels.instance }} is {{ $value }} seconds ahead of the other members'."
           description: "See docs/operate/troubleshooting.md#members in Sternpost's manual."
+      - alert: SternpostCertificateExpiresSoon
+        expr: (sternpost_certificate_expiry_timestamp_seconds - time() >= 0) <= 30 * 86400
+        for: 30m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The certificate {{ $labels.subject }} in {{ $labels.file }} of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}."
+          description: "See docs/operate/security.md#expiry in Sternpost's manual."
+      - alert: SternpostCertificateExpired
+        expr: sternpost_certificate_expiry_timestamp_seconds < time()
+        labels:
+          severity: critical
+        annotations:
+          summary: "The certificate {{ $labels.subject }} in {{ $labels.file }} of {{ $labels.instance }} has expired."
+          description: "See docs/operate/security.md#expiry in Sternpost's manual."
       - alert: SternpostBackupLate
         expr: sternpost_backup_lag_seconds > sternpost_backup_interval_seconds + 60
         for: 5m

@@ -257,6 +257,20 @@ def backing_up():
     expect("the backup gets holes", page, ["SternpostBackupHole"], {"sternpost_backup_holes_total": 1})
 
 
+def expiring():
+    with Server("--auto-tls", "--listen-metrics-urls=https://127.0.0.1:0") as server:
+        page = server.page()
+    (sample,) = (name for name in page if name.startswith("sternpost_certificate_expiry_timestamp_seconds{"))
+    # promtool's clock begins at 0, and the certificate lasts a year.
+    left = page[sample] - time.time()
+    for days_later, alerts in [
+        (334, []),
+        (336, ["SternpostCertificateExpiresSoon"]),
+        (366, ["SternpostCertificateExpired"]),
+    ]:
+        expect(f"a certificate after {days_later} days", page | {sample: left - days_later * 86400}, alerts)
+
+
 # The servers have sessions of their own, so only leaving their `with` ends them.
 signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
 filling()
@@ -265,6 +279,7 @@ fragmenting()
 slow_disk()
 members()
 backing_up()
+expiring()
 expect("down", {"up": 0}, ["etcdMembersDown", "etcdInsufficientMembers"])
 print(
     f"test result: {'ok' if all(results) else 'FAILED'}. {results.count(True)} passed; {results.count(False)} failed;"

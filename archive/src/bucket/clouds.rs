@@ -2,7 +2,7 @@
 //!
 //! `object_store` panics at its first request if a setting fits no URL or header, so every setting is checked here.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,14 +11,15 @@ use object_store::azure::{AzureConfigKey, MicrosoftAzureBuilder};
 use object_store::gcp::{GoogleCloudStorageBuilder, GoogleConfigKey};
 use object_store::local::LocalFileSystem;
 use object_store::multipart::MultipartStore;
-use object_store::{Certificate, ClientOptions, ObjectStore, RetryConfig};
+use object_store::{ClientOptions, ObjectStore, RetryConfig};
 
+use super::BucketSettings;
 use super::address::{BucketAddress, Cloud, is_plain_name, is_server_url};
+use super::ca_file::CaFile;
 use super::client::one_line;
 use super::guards::{CheckedCredentials, GuardedConnector, Outages};
-use super::{BucketSettings, self_signed};
 
-pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The library's own retries only bridge a hiccup. The caller decides what follows a failure.
 const RETRIES_MAX: usize = 3;
 const RETRY_TIMEOUT: Duration = Duration::from_secs(20);
@@ -53,10 +54,8 @@ pub(super) fn connect(address: &BucketAddress, settings: &BucketSettings) -> Res
     drop(rustls::crypto::ring::default_provider().install_default());
 
     let ca_file = settings.ca_file.clone().or_else(|| amazon_ca_bundle(address, settings));
-    let pem = ca_file.as_ref().and_then(|file| std::fs::read(file).ok());
-    let connector =
-        GuardedConnector { self_signed: pem.and_then(|pem| self_signed::config(&pem)), ..Default::default() };
-    let settings = &BucketSettings { ca_file, ..settings.clone() };
+    let ca_file = ca_file.as_deref().map(CaFile::read).transpose()?;
+    let connector = GuardedConnector { ca_file, ..Default::default() };
     match address.cloud {
         Cloud::Amazon => amazon(&address.bucket, settings, connector),
         Cloud::Google => google(&address.bucket, settings, connector),
@@ -91,7 +90,7 @@ fn amazon(bucket: &str, settings: &BucketSettings, connector: GuardedConnector) 
     if endpoint.is_none() && !is_server_url(&format!("https://{bucket}.s3.{region}.amazonaws.com")) {
         return Err("bucket and region make no valid host name".to_owned());
     }
-    let mut builder = AmazonS3Builder::new().with_client_options(client_options(settings, endpoint)?);
+    let mut builder = AmazonS3Builder::new().with_client_options(client_options(endpoint));
     builder = variables.apply(builder, AmazonS3Builder::with_config);
     if !has_choice {
         builder = builder.with_checksum_algorithm(Checksum::SHA256);
@@ -117,7 +116,7 @@ fn google(bucket: &str, settings: &BucketSettings, connector: GuardedConnector) 
     use GoogleConfigKey as Key;
     let variables = CloudVariables::<Key>::read(settings, "GOOGLE_", &[])?;
     let endpoint = settings.endpoint.as_deref().or(variables.get(&Key::BaseUrl));
-    let mut builder = GoogleCloudStorageBuilder::new().with_client_options(client_options(settings, endpoint)?);
+    let mut builder = GoogleCloudStorageBuilder::new().with_client_options(client_options(endpoint));
     builder = variables.apply(builder, GoogleCloudStorageBuilder::with_config);
     // Always set, so that no unchecked URL comes from the file of a service account.
     builder = builder.with_base_url(endpoint.unwrap_or("https://storage.googleapis.com").trim_end_matches('/'));
@@ -140,7 +139,7 @@ fn azure(container: &str, settings: &BucketSettings, connector: GuardedConnector
     if variables.get(&Key::AccountName).is_none() {
         return Err("set AZURE_STORAGE_ACCOUNT_NAME".to_owned());
     }
-    let mut builder = MicrosoftAzureBuilder::new().with_client_options(client_options(settings, endpoint)?);
+    let mut builder = MicrosoftAzureBuilder::new().with_client_options(client_options(endpoint));
     builder = variables.apply(builder, MicrosoftAzureBuilder::with_config);
     if let Some(endpoint) = endpoint {
         builder = builder.with_endpoint(endpoint.to_owned());
@@ -217,20 +216,11 @@ fn check_variable(name: &str, value: &str) -> Result<(), &'static str> {
     if is_valid { Ok(()) } else { Err(expected) }
 }
 
-fn client_options(settings: &BucketSettings, endpoint: Option<&str>) -> Result<ClientOptions, String> {
+fn client_options(endpoint: Option<&str>) -> ClientOptions {
     let is_clear = endpoint.is_some_and(|endpoint| endpoint.starts_with("http://"));
     // The caller limits the time of each call by its size. Clear text must work on a system without certificates.
     let options = ClientOptions::new().with_timeout_disabled().with_connect_timeout(CONNECT_TIMEOUT);
-    let options = options.with_allow_http(is_clear).with_no_system_certificates(is_clear);
-    let authorities = settings.ca_file.as_deref().map_or(Ok(Vec::new()), authorities)?;
-    Ok(authorities.into_iter().fold(options, ClientOptions::with_root_certificate))
-}
-
-fn authorities(file: &Path) -> Result<Vec<Certificate>, String> {
-    let pem = crate::TypedFile::read(file).and_then(|typed| typed.pem());
-    let pem = pem.map_err(|error| format!("cannot read {}: {error}", file.display()))?;
-    let found = Certificate::from_pem_bundle(&pem).ok().filter(|found| !found.is_empty());
-    found.ok_or_else(|| format!("{} has no certificate in PEM", file.display()))
+    options.with_allow_http(is_clear).with_no_system_certificates(is_clear)
 }
 
 fn retries() -> RetryConfig {

@@ -1,5 +1,6 @@
 //! Keeps answers from the library that would exhaust the memory, make it panic, or pass for a whole listing.
 
+use std::error::Error;
 use std::fmt::Debug;
 use std::io;
 use std::pin::Pin;
@@ -7,6 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use futures_util::StreamExt;
+use jiff::SignedDuration;
 use object_store::aws::AwsCredential;
 use object_store::azure::AzureCredential;
 use object_store::client::{
@@ -15,8 +17,8 @@ use object_store::client::{
 use object_store::gcp::GcpCredential;
 use object_store::{ClientConfigKey, ClientOptions, CredentialProvider};
 
+use super::ca_file::CaFile;
 use super::client::as_metadata;
-use super::clouds::CONNECT_TIMEOUT;
 
 /// The largest answer other than an object. A page of a listing has less than 5 MiB.
 const ANSWER_BYTES_MAX: usize = 16 << 20;
@@ -58,33 +60,60 @@ impl Outages {
 /// Makes HTTP clients that check each answer.
 #[derive(Clone, Debug, Default)]
 pub(super) struct GuardedConnector {
-    /// The TLS for a bucket with a self-signed certificate, if there is a CA file.
-    pub(super) self_signed: Option<rustls::ClientConfig>,
+    pub(super) ca_file: Option<CaFile>,
     pub(super) outages: Outages,
 }
 
 #[derive(Debug)]
 struct GuardedClient {
     client: HttpClient,
-    /// Tried if `client` cannot connect, and first once it has answered.
-    self_signed: Option<HttpClient>,
-    is_self_signed: AtomicBool,
     outages: Outages,
 }
 
 impl HttpConnector for GuardedConnector {
     fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {
-        let client = ReqwestConnector::default().connect(options)?;
-        // The second client would go around a proxy that only the library knows.
-        let tls = self.self_signed.clone().filter(|_| options.get_config_value(&ClientConfigKey::ProxyUrl).is_none());
-        let self_signed = tls.and_then(|tls| {
-            let builder = reqwest::Client::builder().tls_backend_preconfigured(tls).https_only(true);
-            builder.connect_timeout(CONNECT_TIMEOUT).http1_only().build().ok().map(HttpClient::new)
-        });
-
-        let outages = self.outages.clone();
-        Ok(HttpClient::new(GuardedClient { client, self_signed, is_self_signed: AtomicBool::new(false), outages }))
+        let client = match &self.ca_file {
+            Some(ca_file) if !is_set(options, ClientConfigKey::AllowInvalidCertificates) => {
+                client_for(ca_file, options)
+                    .map_err(|source| object_store::Error::Generic { store: "HTTP client", source })?
+            }
+            _ => ReqwestConnector::default().connect(options)?,
+        };
+        Ok(HttpClient::new(GuardedClient { client, outages: self.outages.clone() }))
     }
+}
+
+fn is_set(options: &ClientOptions, key: ClientConfigKey) -> bool {
+    let value = options.get_config_value(&key).unwrap_or_default();
+    ["1", "true", "on", "yes", "y"].iter().any(|spelling| value.eq_ignore_ascii_case(spelling))
+}
+
+/// The library's client takes no verifier, so this one repeats its options for TLS, proxy and time limits.
+fn client_for(ca_file: &CaFile, options: &ClientOptions) -> Result<HttpClient, Box<dyn Error + Send + Sync>> {
+    use ClientConfigKey as Key;
+    let text = |key| options.get_config_value(&key);
+    let tls =
+        ca_file.tls(&text(Key::ProxyCaCertificate).unwrap_or_default(), !is_set(options, Key::NoSystemCertificates))?;
+    let mut builder = reqwest::Client::builder().tls_backend_preconfigured(tls).http1_only();
+    builder = builder.https_only(!is_set(options, Key::AllowHttp));
+    builder = builder.user_agent(text(Key::UserAgent).unwrap_or_else(|| "sternpost".to_owned()));
+
+    if let Some(url) = text(Key::ProxyUrl) {
+        let excluded = text(Key::ProxyExcludes).and_then(|hosts| reqwest::NoProxy::from_string(&hosts));
+        builder = builder.proxy(reqwest::Proxy::all(url)?.no_proxy(excluded));
+    }
+
+    let limit = |key| text(key).map(|limit| limit.parse().map(SignedDuration::unsigned_abs)).transpose();
+    if let Some(limit) = limit(Key::ConnectTimeout)? {
+        builder = builder.connect_timeout(limit);
+    }
+    if let Some(limit) = limit(Key::ReadTimeout)? {
+        builder = builder.read_timeout(limit);
+    }
+    if let Some(limit) = limit(Key::Timeout)? {
+        builder = builder.timeout(limit);
+    }
+    Ok(HttpClient::new(builder.build()?))
 }
 
 impl HttpService for GuardedClient {
@@ -98,20 +127,6 @@ impl HttpService for GuardedClient {
 }
 
 impl GuardedClient {
-    async fn execute(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
-        let Some(self_signed) = &self.self_signed else { return self.client.execute(request).await };
-        let was_self_signed = self.is_self_signed.load(Ordering::Relaxed);
-        let [first, second] = if was_self_signed { [self_signed, &self.client] } else { [&self.client, self_signed] };
-        match first.execute(request.clone()).await {
-            Err(error) if error.kind() == HttpErrorKind::Connect => {
-                let response = second.execute(request).await.map_err(|_| error)?;
-                self.is_self_signed.store(!was_self_signed, Ordering::Relaxed);
-                Ok(response)
-            }
-            outcome => outcome,
-        }
-    }
-
     async fn checked(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
         // The client for Google encodes dots too.
         let path = request.uri().path().replace("%2E", ".");
@@ -120,7 +135,7 @@ impl GuardedClient {
         let mut parameters = request.uri().query().unwrap_or_default().split('&');
         let asks_for_listing = parameters.any(|parameter| matches!(parameter, "list-type=2" | "comp=list"));
 
-        let response = self.execute(request).await.inspect_err(|_| self.outages.note_broken_connection())?;
+        let response = self.client.execute(request).await.inspect_err(|_| self.outages.note_broken_connection())?;
         self.outages.note_status(response.status());
         if asks_for_object && response.status().is_success() {
             return Ok(response);

@@ -2,6 +2,8 @@
 
 #[cfg(feature = "backup")]
 mod address;
+#[cfg(feature = "backup")]
+mod ca_file;
 mod claims;
 #[cfg(feature = "backup")]
 mod client;
@@ -13,8 +15,6 @@ mod guards;
 mod listing;
 mod patience;
 mod retention;
-#[cfg(feature = "backup")]
-mod self_signed;
 
 use std::fmt::{self, Debug};
 use std::io::Read;

@@ -24,11 +24,13 @@ fn of_their_certificate(error: &CertificateError, trust: &Trust) -> String {
         CertificateError::UnknownIssuer | CertificateError::BadSignature => {
             format!("no authority in --cacert={} issued it; give the file of the one that did", cacert.display())
         }
-        CertificateError::Expired | CertificateError::ExpiredContext { .. } => {
-            "it has expired; renew the server's --cert-file".to_owned()
+        CertificateError::ExpiredContext { .. } => "it has expired; renew the server's --cert-file".to_owned(),
+        CertificateError::Expired => {
+            format!("a CA in its chain or in --cacert={} has expired; renew that CA", cacert.display())
         }
-        CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. } => {
-            "it is not valid yet; check the clocks".to_owned()
+        CertificateError::NotValidYetContext { .. } => "it is not valid yet; check the clocks".to_owned(),
+        CertificateError::NotValidYet => {
+            format!("a CA in its chain or in --cacert={} is not valid yet; check the clocks", cacert.display())
         }
         CertificateError::NotValidForNameContext { expected, presented } => {
             // The library writes `DnsName("a")` and `IpAddress(10.0.0.1)`.
@@ -74,7 +76,7 @@ fn of_alert(alert: AlertDescription, trust: &Trust) -> String {
     };
     let why = match alert {
         Alert::UnknownCA | Alert::CertificateRequired => "give one from an authority in its --trusted-ca-file",
-        Alert::CertificateExpired => "it has expired or is not valid yet; renew it",
+        Alert::CertificateExpired => "it has expired, is not valid yet, or has such a CA; renew the one at fault",
         Alert::CertificateRevoked => "it is revoked; get a new one",
         Alert::UnsupportedCertificate => "give one whose extended key usage has clientAuth",
         _ => "check its authority, dates and allowed names; the server's log has the reason",

@@ -9,7 +9,7 @@ use cluster::guards::identity::ServerIdentity;
 use cluster::start::MemberFlags;
 use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 pub use rpc_net::edge::PeerTrust;
-use rpc_net::edge::{Endpoint, Limits, Tls, TlsSettings};
+use rpc_net::edge::{Endpoint, Limits, LoadedCertificates, Tls, TlsSettings};
 use storage::MemberId;
 
 /// The flags that decide between a single node and a member.
@@ -84,6 +84,15 @@ impl MemberSettings {
     pub fn with_loaded_tls(&self) -> Result<MemberSettings, String> {
         let rules = self.tls.clone().map(Tls::load).transpose()?.map(Arc::new);
         Ok(MemberSettings { trust: PeerTrust { rules, ..self.trust.clone() }, ..self.clone() })
+    }
+
+    /// Like `with_loaded_tls`, for files that the server goes on to use: `certificates` follows their expiry.
+    pub(super) fn with_followed_tls(&self, certificates: &LoadedCertificates) -> Result<MemberSettings, String> {
+        let settings = self.with_loaded_tls()?;
+        if let Some(tls) = &settings.trust.rules {
+            certificates.follow(tls);
+        }
+        Ok(settings)
     }
 
     /// Within this time, a cluster that lists these URLs calls: a leader with each heartbeat, and without a leader

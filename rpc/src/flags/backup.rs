@@ -52,6 +52,7 @@ pub(super) fn settings(matches: &ArgMatches) -> Result<Option<BackupSettings>, S
         restores_with: identities(matches, recipients.as_ref())?,
         lag_bytes_max: count(matches, "backup-max-lag-bytes"),
         bucket,
+        ca_file: place.ca_file,
         recipients,
         interval,
         full_interval,

@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, OnceLock};
 
-use rpc_net::edge::{Tls, TlsSettings};
+use rpc_net::edge::{LoadedCertificates, Tls, TlsSettings};
 use tracing::warn;
 
 /// Clones share the loaded files.
@@ -10,11 +10,13 @@ use tracing::warn;
 pub(super) struct ClientTls {
     settings: Option<TlsSettings>,
     loaded: Arc<OnceLock<Result<Arc<Tls>, String>>>,
+    certificates: Arc<LoadedCertificates>,
 }
 
 impl ClientTls {
-    pub(super) fn new(settings: Option<TlsSettings>) -> ClientTls {
-        ClientTls { settings, loaded: Arc::default() }
+    /// The files are added to `certificates` once they are loaded.
+    pub(super) fn new(settings: Option<TlsSettings>, certificates: &Arc<LoadedCertificates>) -> ClientTls {
+        ClientTls { settings, loaded: Arc::default(), certificates: Arc::clone(certificates) }
     }
 
     /// True if loading creates a certificate in the data directory, which must be known to be ours first.
@@ -24,9 +26,9 @@ impl ClientTls {
 
     /// `None` if no URL uses TLS. The error is one line.
     pub(super) fn load(&self) -> Result<Option<Arc<Tls>>, String> {
-        let load =
-            |settings: &TlsSettings| self.loaded.get_or_init(|| Tls::load(settings.clone()).map(Arc::new)).clone();
-        self.settings.as_ref().map(load).transpose()
+        let Some(settings) = &self.settings else { return Ok(None) };
+        let load = || Tls::load(settings.clone()).map(Arc::new).inspect(|tls| self.certificates.follow(tls));
+        self.loaded.get_or_init(load).clone().map(Some)
     }
 
     /// Like `load`, once the data directory is locked. A self-signed certificate is kept there, and replaces etcd's.

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use cluster::guards::defect::Defect;
 use rpc_members::{Growth, Inheritance, Node, RestartOrder, StartError, StartProgress};
-use rpc_net::edge::{self, Listener, TlsSettings};
+use rpc_net::edge::{self, Listener, LoadedCertificates, TlsSettings};
 use rpc_net::memory::Memory;
 use rpc_state::metrics::Role;
 use rpc_state::state::ServerState;
@@ -52,7 +52,8 @@ impl BoundServer {
         settings.advertise_client_urls = announce::client_urls(&settings, listeners.iter().map(Listener::endpoint));
         settings.learn_directory(is_member(&settings));
         let state = Arc::new(ServerState::new(Memory::beside(&settings.storage), settings.timing));
-        let tls = ClientTls::new(settings.tls.clone());
+        tokio::spawn(LoadedCertificates::log_expiries(Arc::downgrade(&state.metrics.certificates)));
+        let tls = ClientTls::new(settings.tls.clone(), &state.metrics.certificates);
         Ok(BoundServer { settings, listeners, tls, state, signals, announced: Once::new() })
     }
 

@@ -84,6 +84,9 @@ impl WiredNode {
             tokio::spawn(scrub::run(keyspace.clone(), interval, Arc::clone(&state.metrics), stop.subscribe()));
         }
         super::stopped_backup::report(settings, state);
+        if let Some(file) = settings.backup.as_ref().and_then(|backup| backup.ca_file.as_ref()) {
+            state.metrics.certificates.add_backup_ca(file);
+        }
         let backup =
             settings.backup.as_ref().map(|backup| RunningBackup::start(&node, backup, &settings.store_dir(), state));
         let ui =

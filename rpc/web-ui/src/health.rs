@@ -1,6 +1,9 @@
 //! Judges a cluster: the page is green only if this file finds no problem.
 
+use std::collections::BTreeMap;
+
 use rpc_members::{Attendee, MemberCondition, Presence};
+use rpc_net::edge::{CertificateExpiry, ExpiryStage};
 use rpc_state::backup::BackupStatus;
 use serde::Serialize;
 use storage::{Alarm, AlarmKind};
@@ -37,6 +40,9 @@ pub(super) struct HealthFacts<'a> {
     pub(super) backup: Option<&'a BackupStatus>,
     /// The cause and the next step, if the store is full or nearly so.
     pub(super) full_store: Option<&'a str>,
+    /// Those of this member, sorted.
+    pub(super) certificates: &'a [CertificateExpiry],
+    pub(super) now_seconds: u64,
 }
 
 pub(super) fn condition(member: &Attendee) -> Option<&MemberCondition> {
@@ -67,6 +73,7 @@ impl HealthFacts<'_> {
         problems.extend(self.members.iter().filter_map(|member| self.of_member(member)));
         problems.extend(self.of_backup());
         problems.extend(self.of_space());
+        problems.extend(self.of_certificates());
         problems.sort_by_key(|problem| !problem.grave);
         problems
     }
@@ -140,6 +147,32 @@ impl HealthFacts<'_> {
         let advice = self.full_store.filter(|_| self.alarms.iter().all(|alarm| alarm.kind != AlarmKind::NoSpace))?;
         Some(HealthProblem::mild("nearly full", format!("Little space is left for puts: {advice}.")))
     }
+
+    /// One problem for each file, about its earliest expiry.
+    fn of_certificates(&self) -> Vec<HealthProblem> {
+        let mut earliest = BTreeMap::new();
+        for expiry in self.certificates {
+            earliest.entry(&expiry.file).or_insert(expiry);
+        }
+
+        let mut problems = Vec::new();
+        for (file, expiry) in earliest {
+            let which = format!("The certificate {} in {}", expiry.certificate.subject, file.display());
+            let date = expiry.certificate.not_after;
+            match expiry.stage(self.now_seconds) {
+                ExpiryStage::Distant => {}
+                ExpiryStage::Near => problems.push(HealthProblem::mild(
+                    "a certificate expires soon",
+                    format!("{which} expires on {date}. Renew it, and check the other members."),
+                )),
+                ExpiryStage::Past => problems.push(HealthProblem::grave(
+                    "a certificate has expired",
+                    format!("{which} has expired on {date}. Renew it, or remove it if it is unused."),
+                )),
+            }
+        }
+        problems
+    }
 }
 
 #[cfg(test)]
@@ -174,7 +207,7 @@ mod tests {
     }
 
     fn facts(members: &[Attendee]) -> HealthFacts<'_> {
-        HealthFacts { members, alarms: &[], backup: None, full_store: None }
+        HealthFacts { members, alarms: &[], backup: None, full_store: None, certificates: &[], now_seconds: 0 }
     }
 
     fn headlines(facts: &HealthFacts<'_>) -> String {

@@ -23,6 +23,8 @@ pub(super) async fn health(server: &PageServer, store: &etcd::StatusResponse, vi
         members: &members,
         alarms: &keyspace.status().alarms,
         full_store: full_store.as_deref(),
+        certificates: &server.state.metrics.certificates.all(),
+        now_seconds: keyspace.wall_ms() / 1000,
     };
     json!({
         "problems": facts.problems(), "members": members.iter().map(|one| member(one, &facts)).collect::<Value>(),

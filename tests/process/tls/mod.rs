@@ -3,6 +3,7 @@
 #![allow(unreachable_pub, clippy::unwrap_used, reason = "a test that panics has failed")]
 
 mod client;
+mod expiry;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -151,19 +152,26 @@ async fn certificates_change_under_traffic_and_bad_ones_are_not_taken() {
         more(20).await;
     }
     let last = secured.shown().await;
-    let complaints = || secured.server.log().matches("the old ones stay in use").count();
-    assert_eq!(complaints(), 0);
+    // A look at the files may fall between a certificate and its key, so the count begins with the damaged file.
+    let complaints = || {
+        let log = secured.server.log();
+        log.lines()
+            .skip_while(|line| !line.contains("no certificate in PEM"))
+            .filter(|line| line.contains("the old ones stay in use"))
+            .count()
+    };
     write(&secured.file("cert"), "damaged");
     for _ in 0..5 {
         assert_eq!(secured.shown().await, last);
     }
-    secured.server.await_nth_line("the old ones stay in use", 0).await;
+    secured.server.await_line("no certificate in PEM").await;
+    let so_far = secured.server.log().matches("the old ones stay in use").count();
     assert_eq!(complaints(), 1, "{}", secured.server.log());
     // Half a change is no change.
     let pair = secured.authority.server();
     write(&secured.file("cert"), &pair.cert);
     assert_eq!(secured.shown().await, last);
-    secured.server.await_nth_line("the old ones stay in use", 1).await;
+    secured.server.await_nth_line("the old ones stay in use", so_far).await;
     assert_eq!(complaints(), 2, "{}", secured.server.log());
     write(&secured.file("key"), &pair.key);
     assert_eq!(secured.shown().await, *pair.der());

@@ -59,7 +59,7 @@ struct ListeningNode {
 
 impl PeerPort {
     /// Blocks; needs a runtime. The error is one line.
-    pub(crate) fn open(settings: &MemberSettings) -> Result<PeerPort, String> {
+    pub(crate) fn open(settings: &MemberSettings, certificates: &edge::LoadedCertificates) -> Result<PeerPort, String> {
         if settings.listen.is_empty() {
             return Err("--listen-peer-urls is empty".to_owned());
         }
@@ -71,7 +71,7 @@ impl PeerPort {
             node: OnceLock::new(),
             displaced: watch::Sender::default(),
         });
-        let listener = PeerListener::serve(listeners, &settings.with_loaded_tls()?, Arc::clone(&state));
+        let listener = PeerListener::serve(listeners, &settings.with_followed_tls(certificates)?, Arc::clone(&state));
         Ok(PeerPort { state, listener })
     }
 

@@ -63,7 +63,8 @@ pub(crate) fn lock(
         warn!("peer URLs without mutual TLS: everybody who reaches them can read and write everything");
     }
     if settings.tls.is_some() {
-        *settings = settings.trust.config().and_then(|_| settings.with_loaded_tls()).map_err(StartError::Refused)?;
+        settings.trust.config().map_err(StartError::Refused)?;
+        *settings = settings.with_followed_tls(&metrics.certificates).map_err(StartError::Refused)?;
     }
 
     let mut records = OpenRecords::open_beside_corruption(directory, defect.filter(|defect| !defect.needs_new_id()))?;

@@ -45,7 +45,8 @@ impl Opening {
         row: MemberRow,
         new: Option<Layout>,
     ) -> Result<Node, StartError> {
-        let open_port = || flags.member.as_ref().map_err(String::clone).and_then(PeerPort::open);
+        let certificates = Arc::clone(&self.state.metrics.certificates);
+        let open_port = || PeerPort::open(flags.member.as_ref().map_err(String::clone)?, &certificates);
         // The port may create a certificate in the directory, so one with data is locked first.
         let early_port = (flags.listens_alone() && new.is_some()).then(open_port);
         if let (Some(Ok(port)), Ok(settings)) = (&early_port, &flags.member) {

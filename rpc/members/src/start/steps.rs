@@ -205,7 +205,7 @@ impl<'a> Start<'a> {
             StartStep::AwaitCallers => {
                 let settings = member_settings(&mut self.flags)?;
                 // `OpenLog` reports a port that cannot be opened.
-                if let Ok(port) = PeerPort::open(settings) {
+                if let Ok(port) = PeerPort::open(settings, &opening.state.metrics.certificates) {
                     opening.await_calls(&port, settings)?;
                     Handle::current().block_on(port.close());
                 }

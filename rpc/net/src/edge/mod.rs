@@ -45,8 +45,8 @@ pub use resolver::connect;
 pub use serve::{PlacedListener, ServingEnds, serve, serve_placed};
 pub use strangers::{LoginCheck, Logins};
 pub use tls::{
-    Allowed, ClientCertificates, ClientName, DialledStream, Named, PeerTrust, SelfSigned, Tls, TlsSettings, Versions,
-    suites, with_public_point,
+    Allowed, CertificateExpiry, CertificateRole, ClientCertificates, ClientName, DialledStream, ExpiryStage,
+    LoadedCertificates, Named, PeerTrust, SelfSigned, Tls, TlsSettings, Versions, suites, with_public_point,
 };
 pub use turn::Turn;
 pub use unknown::Methods;

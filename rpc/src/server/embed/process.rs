@@ -6,7 +6,7 @@ use std::sync::{Arc, Once};
 use std::thread::{self, JoinHandle};
 
 use rpc_members::StartProgress;
-use rpc_net::edge::{self, Listener, TlsSettings};
+use rpc_net::edge::{self, Listener, LoadedCertificates, TlsSettings};
 use rpc_net::memory::Memory;
 use rpc_state::state::ServerState;
 use storage::fs::{FileSystem, SimFs};
@@ -186,7 +186,9 @@ async fn start(mut settings: Settings, host: &Host) -> Result<(ServingNode, Stri
     let opened = opening::open(&settings, environment, &state, &StartProgress::default(), None).await;
     let node = opened.map_err(|error| cannot_open(&error))?;
 
-    let tls = ClientTls::new(settings.tls.clone()).load_in_own_directory().map_err(StartError::Settings)?;
+    tokio::spawn(LoadedCertificates::log_expiries(Arc::downgrade(&state.metrics.certificates)));
+    let tls = ClientTls::new(settings.tls.clone(), &state.metrics.certificates);
+    let tls = tls.load_in_own_directory().map_err(StartError::Settings)?;
     announced.call_once(|| announce::starting(&settings));
     announce::opened(&settings, node.keyspace());
     listeners.iter().map(Listener::endpoint).for_each(announce::listening);

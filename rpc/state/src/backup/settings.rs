@@ -1,5 +1,6 @@
 //! The settings of the backup.
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use archive::{Bucket, BucketSettings, Identities, Recipients};
@@ -8,6 +9,8 @@ use archive::{Bucket, BucketSettings, Identities, Recipients};
 #[derive(Clone, Debug)]
 pub struct BackupSettings {
     pub bucket: Bucket,
+    /// `--backup-ca-file`, which `bucket` has read.
+    pub ca_file: Option<PathBuf>,
     /// `None` leaves the objects unencrypted.
     pub recipients: Option<Recipients>,
     /// The most time of changes that can be lost.

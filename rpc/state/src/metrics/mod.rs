@@ -2,6 +2,7 @@
 
 mod backup;
 pub mod build;
+mod certificates;
 mod checks;
 mod chores;
 mod conflicts;
@@ -38,6 +39,7 @@ pub use space::{FullCause, FullStore, LargestPrefix, SpaceMetrics};
 use state_log::StateLog;
 
 use crate::backup::BackupDesk;
+use rpc_net::edge::LoadedCertificates;
 use rpc_net::memory::Memory;
 use rpc_net::meters::{CallTiming, Calls};
 use rpc_wire::API_VERSION;
@@ -57,6 +59,8 @@ pub struct Metrics {
     registry: Registry,
     /// gRPC calls.
     pub calls: std::sync::Arc<Calls>,
+    /// The certificates and CAs in use.
+    pub certificates: std::sync::Arc<LoadedCertificates>,
     /// Health checks.
     pub checks: Checks,
     /// Rewriting and scrubbing.
@@ -81,6 +85,7 @@ impl Metrics {
         let registry = Registry::new();
         Metrics {
             calls: std::sync::Arc::new(Calls::new(&registry, timing)),
+            certificates: std::sync::Arc::default(),
             checks: Checks::new(&registry),
             chores: Chores::new(&registry),
             conflicts: ConflictCounts::default(),
@@ -141,6 +146,7 @@ impl Metrics {
             LOG_LINES_LOST.load(Ordering::Relaxed),
         ));
         families.extend(backup::families(backup));
+        families.push(certificates::family(&self.certificates));
         families.extend(process::families());
         families.retain(|family| !family.get_metric().is_empty());
         families.sort_unstable_by(|a, b| a.name().cmp(b.name()));

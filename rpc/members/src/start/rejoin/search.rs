@@ -97,7 +97,7 @@ fn search(
     opening.state.metrics.peers.set_role(Role::Starting);
     opening.progress.set_has_colleagues(settings.initial_cluster.len() > 1);
     opening.progress.enter(StartStage::Inquiring);
-    let settings = settings.with_loaded_tls().map_err(StartError::Refused)?;
+    let settings = settings.with_followed_tls(&opening.state.metrics.certificates).map_err(StartError::Refused)?;
     let objection = match &unfit {
         Some(reason) => Some(format!("it has a data directory that cannot go on: {reason}")),
         None if settings.joins => Some("it has --initial-cluster-state=existing".to_owned()),

@@ -43,7 +43,7 @@ impl Tls {
             match error.get_ref().and_then(|inner| inner.downcast_ref()) {
                 // That is the ban's purpose, and worth no warning.
                 Some(rustls::Error::NoApplicationProtocol) if is_banned => error,
-                _ => explained(error, self.settings.flags),
+                _ => explained(error, self.settings.flags, &self.loaded.borrow().expiries),
             }
         })?;
         let client = self.client_name(&stream);

@@ -2,23 +2,32 @@
 
 use std::time::{Duration, SystemTime};
 
+use certificates::{Purpose, TrustedCertificates, for_webpki};
 use der::Tag;
 use kit::{Rng, seed, size};
 use rcgen::{BasicConstraints, CertificateParams, CustomExtension, DistinguishedName, DnType, IsCa, Issuer, KeyPair};
 use rustls::crypto::ring::default_provider;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 
-use super::certificate::{NAME_CONSTRAINTS, SUBJECT_ALT_NAME, for_webpki};
-use super::policies::{ANY_POLICY, CERTIFICATE_POLICIES, INHIBIT_ANY_POLICY, POLICY_CONSTRAINTS, POLICY_MAPPINGS};
-use super::verifier::{Purpose, Verifier};
-use super::x509::{encode, explicit, sequence};
+use super::der_elements::{encode, explicit, sequence};
+use super::verifier::Verifier;
 use super::{Allowed, Named, TlsSettings, refusals};
+
+/// The last numbers of identifiers below 2.5.29.
+const SUBJECT_ALT_NAME: u64 = 17;
+const NAME_CONSTRAINTS: u64 = 30;
+const CERTIFICATE_POLICIES: u64 = 32;
+const POLICY_MAPPINGS: u64 = 33;
+const POLICY_CONSTRAINTS: u64 = 36;
+const INHIBIT_ANY_POLICY: u64 = 54;
 
 const ACCEPTED: &str = "accepted";
 const VIOLATES: &str = "violates the nameConstraints";
 const INCOMPARABLE: &str = "cannot compare";
+const MALFORMED: &str = "is malformed";
 const NO_POLICY: &str = "none is valid for the whole chain";
 
+const ANY_POLICY: &[u8] = &[0x55, 0x1d, 32, 0];
 const GOLD: &[u8] = &[42, 3, 4];
 const SILVER: &[u8] = &[42, 3, 5];
 
@@ -47,8 +56,12 @@ fn list(items: impl IntoIterator<Item = Vec<u8>>) -> Vec<u8> {
     sequence(&[&items.into_iter().flatten().collect::<Vec<u8>>()]).expect("DER")
 }
 
-fn critical(id: &[u8], value: Vec<u8>) -> CustomExtension {
-    let mut extension = CustomExtension::from_oid_content(&[2, 5, 29, (*id.last().expect("an id")).into()], value);
+fn plain(id: u64, value: Vec<u8>) -> CustomExtension {
+    CustomExtension::from_oid_content(&[2, 5, 29, id], value)
+}
+
+fn critical(id: u64, value: Vec<u8>) -> CustomExtension {
+    let mut extension = plain(id, value);
     extension.set_criticality(true);
     extension
 }
@@ -72,12 +85,12 @@ fn directory(tag: u8, organization: &str) -> Vec<u8> {
 }
 
 fn names(names: &[Vec<u8>]) -> CustomExtension {
-    critical(SUBJECT_ALT_NAME, list(names.to_vec()))
+    plain(SUBJECT_ALT_NAME, list(names.to_vec()))
 }
 
 fn subtrees(number: u32, bases: &[Vec<u8>]) -> CustomExtension {
     let subtrees: Vec<u8> = bases.iter().flat_map(|base| list([base.clone()])).collect();
-    critical(NAME_CONSTRAINTS, list(encode(explicit(number), &subtrees)))
+    plain(NAME_CONSTRAINTS, list(encode(explicit(number), &subtrees)))
 }
 
 fn permits(bases: &[Vec<u8>]) -> CustomExtension {
@@ -139,9 +152,9 @@ impl TestChain {
     }
 
     fn verdict_on(&self, presented: &[CertificateDer<'_>]) -> String {
-        let root = webpki::anchor_from_trusted_cert(self.root.der()).expect("an authority").to_owned();
+        let root = TrustedCertificates::new(vec![self.root.der().clone()]).expect("an authority");
         let own_name = format!("level {}", self.presented.len());
-        let verifier = Verifier::new(vec![root], Vec::new(), Allowed::Names(vec![own_name]));
+        let verifier = Verifier::new(root, Vec::new(), Allowed::Names(vec![own_name]));
 
         let (own, intermediates) = presented.split_first().expect("a certificate");
         match verifier.check(Purpose::Client, own, intermediates, UnixTime::now()) {
@@ -199,11 +212,11 @@ fn the_host_of_a_uri_must_obey_uri_constraints() {
         (".example.org", "spiffe://other.org/a.example.org", VIOLATES, ACCEPTED),
         (".example.org", "spiffe://a.example.org@other.org", VIOLATES, ACCEPTED),
         (".example.org", "spiffe://other.org#@a.example.org", VIOLATES, ACCEPTED),
-        (".example.org", "spiffe://other.org\\@a.example.org", INCOMPARABLE, INCOMPARABLE),
-        (".example.org", "//other.org/x://a.example.org", INCOMPARABLE, INCOMPARABLE),
-        (".example.org", "x/?y://a.example.org", INCOMPARABLE, INCOMPARABLE),
-        (".example.org", "spiffe://a.example.org./b", INCOMPARABLE, INCOMPARABLE),
-        (".example.org", "spiffe://a.%65xample.org", INCOMPARABLE, INCOMPARABLE),
+        (".example.org", "spiffe://other.org\\@a.example.org", MALFORMED, MALFORMED),
+        (".example.org", "//other.org/x://a.example.org", MALFORMED, MALFORMED),
+        (".example.org", "x/?y://a.example.org", MALFORMED, MALFORMED),
+        (".example.org", "spiffe://a.example.org./b", MALFORMED, MALFORMED),
+        (".example.org", "spiffe://a.%65xample.org", MALFORMED, MALFORMED),
         (".example.org", "https://10.0.0.1", INCOMPARABLE, INCOMPARABLE),
         (".example.org", "urn:a.example.org", INCOMPARABLE, INCOMPARABLE),
     ] {
@@ -242,6 +255,20 @@ fn other_constraints_hold_beside_those_that_webpki_lacks() {
 }
 
 #[test]
+fn below_any_constraint_every_name_must_be_comparable() {
+    for name in [uri("urn:a"), uri("https://10.0.0.1"), email("nobody"), dns("a..org")] {
+        check_names(excludes(&[tagged(0x87, &[10, 0, 0, 0, 255, 0, 0, 0])]), &[name.clone()], INCOMPARABLE);
+        check(&[&[], &[names(&[name])]], ACCEPTED);
+    }
+}
+
+#[test]
+fn a_policy_may_be_a_uuid() {
+    let uuid = [&[105][..], &[0x83; 18], &[1]].concat();
+    check(&[&[policy(&uuid)], &[policy(&uuid), requires_policy_after(0)], &[policy(&uuid)]], ACCEPTED);
+}
+
+#[test]
 fn policies_matter_only_where_a_ca_requires_one() {
     check(&[&[], &[policy(GOLD)], &[]], ACCEPTED);
     check(&[&[], &[policy(GOLD)], &[policy(SILVER)]], ACCEPTED);
@@ -265,7 +292,7 @@ fn mappings_and_any_policy_count_unless_they_are_inhibited() {
     let mapping = [policy(GOLD), maps(GOLD, SILVER)];
     check(&[&[], &strict, &mapping, &[policy(SILVER)]], ACCEPTED);
     check(&[&[], &strict, &mapping, &[policy(GOLD)]], NO_POLICY);
-    check(&[&[], &[maps(ANY_POLICY, GOLD)], &[]], "cannot be read");
+    check(&[&[], &[maps(ANY_POLICY, GOLD)], &[]], "map anyPolicy");
 
     let no_mapping = critical(POLICY_CONSTRAINTS, list([tagged(0x80, &[0]), tagged(0x81, &[0])]));
     check(&[&[], &[policy(GOLD), no_mapping], &mapping, &[policy(SILVER)]], NO_POLICY);
@@ -277,9 +304,15 @@ fn mappings_and_any_policy_count_unless_they_are_inhibited() {
 
 #[test]
 fn an_unknown_critical_extension_is_still_refused() {
-    let unknown = [policy(GOLD), critical(&[99], list([]))];
+    let unknown = [policy(GOLD), critical(99, list([]))];
     check(&[&[], &unknown, &[]], "critical extension");
     check(&[&[], &[], &unknown], "critical extension");
+    check(&[&unknown, &[]], "critical extension");
+
+    // Go knows no constraint on directory names.
+    let mut obeyed = permits(&[directory(12, "acme")]);
+    obeyed.set_criticality(true);
+    check_names(obeyed, &[], "critical extension");
 }
 
 #[test]
@@ -320,16 +353,15 @@ fn such_a_chain_serves_as_a_server_s_own_and_for_those_who_dial_it() {
     assert_eq!(sent, chain.presented);
 
     let (own, intermediates) = sent.split_first().expect("a certificate");
-    for verifier in [ca.member_verifier(), ca.server_verifier()].map(|verifier| verifier.expect("an authority")) {
-        let dial = |host| {
-            let host = ServerName::try_from(host).expect("a host");
-            verifier.verify_server_cert(own, intermediates, &host, &[], UnixTime::now())
-        };
-        dial("a.example.org").expect("its name");
+    let verifier = ca.server_verifier().expect("an authority");
+    let dial = |host| {
+        let host = ServerName::try_from(host).expect("a host");
+        verifier.verify_server_cert(own, intermediates, &host, &[], UnixTime::now())
+    };
+    dial("a.example.org").expect("its name");
 
-        let refusal = refusals::reason(&dial("b.example.org").expect_err("another name"), TlsSettings::PEER_FLAGS);
-        assert!(refusal.ends_with("its subjectAltName lacks b.example.org"), "{refusal}");
-    }
+    let refusal = refusals::reason(&dial("b.example.org").expect_err("another name"), TlsSettings::PEER_FLAGS);
+    assert!(refusal.ends_with("its subjectAltName lacks b.example.org"), "{refusal}");
 }
 
 #[test]
@@ -368,7 +400,7 @@ fn no_mutated_extension_admits_a_name_that_another_ca_excludes() {
 
 #[test]
 fn an_intermediate_must_be_allowed_to_sign_certificates() {
-    let usage = |bits: [u8; 2]| [critical(&[15], tagged(3, &bits))];
+    let usage = |bits: [u8; 2]| [critical(15, tagged(3, &bits))];
     check(&[&[], &usage([2, 0x04]), &usage([7, 0x80])], ACCEPTED);
     check(&[&[], &usage([7, 0x80]), &[]], "lacks keyCertSign");
 }

@@ -3,17 +3,17 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use certificates::{RevocationError, RevocationList, ServerVerifier, TrustedCertificates, for_webpki};
+use rustls::client::danger::ServerCertVerifier;
 use rustls::crypto::{CryptoProvider, ring};
-use rustls::pki_types::TrustAnchor;
 use rustls::server::NoServerSessionStorage;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::version::{TLS12, TLS13};
-use rustls::{Error, InconsistentKeys, RootCertStore, ServerConfig, SupportedProtocolVersion};
+use rustls::{Error, InconsistentKeys, ServerConfig, SupportedProtocolVersion};
 use tracing::warn;
 
-use super::certificate::for_webpki;
+use super::expiry::{CertificateExpiry, CertificateRole};
 use super::files::Named;
-use super::revocation::RevocationList;
 use super::settings::{ClientCertificates, TlsFlags, TlsSettings};
 use super::verifier::Verifier;
 
@@ -28,6 +28,8 @@ pub(super) struct LoadedFiles {
     pub(super) caller: Arc<CertifiedKey>,
     pub(super) verifier: Option<Arc<Verifier>>,
     pub(super) config: Arc<ServerConfig>,
+    /// Of all certificates above.
+    pub(super) expiries: Vec<CertificateExpiry>,
 }
 
 impl PartialEq for LoadedFiles {
@@ -82,7 +84,17 @@ impl TlsSettings {
         // A resumed session would accept a certificate revoked meanwhile. Connections are few and long, so resumption gains little.
         config.send_tls13_tickets = 0;
         config.session_storage = Arc::new(NoServerSessionStorage {});
-        Ok(LoadedFiles { own, caller, verifier, config: Arc::new(config) })
+
+        let [own_role, ca_role] = self.flags.roles;
+        let mut expiries = CertificateExpiry::of_all(own_role, &self.cert_file, &own.cert);
+        if let Some([(_, file), _]) = &self.caller {
+            expiries.extend(CertificateExpiry::of_all(CertificateRole::PeerClient, file, &caller.cert));
+        }
+        if let Some((clients, verifier)) = self.clients.as_ref().zip(verifier.as_ref()) {
+            let trusted = verifier.authorities.certificates();
+            expiries.extend(CertificateExpiry::of_all(ca_role, &clients.trusted_ca_file, trusted));
+        }
+        Ok(LoadedFiles { own, caller, verifier, config: Arc::new(config), expiries })
     }
 
     fn provider(&self) -> CryptoProvider {
@@ -112,6 +124,11 @@ impl Named<'_> {
             ),
         })
     }
+
+    /// The verifier for a dialled server whose certificate comes from the authorities in this file.
+    pub fn server_verifier(&self) -> Result<Arc<dyn ServerCertVerifier>, String> {
+        Ok(Arc::new(ServerVerifier::new(authorities(*self)?)))
+    }
 }
 
 pub(super) fn key_pair(files: &[(&str, PathBuf); 2], provider: &CryptoProvider) -> Result<Arc<CertifiedKey>, String> {
@@ -134,18 +151,25 @@ fn verifier(clients: &ClientCertificates, flags: &TlsFlags, old: Option<&Verifie
     let read = |path| {
         let file = Named { flag: flags.crl_file, path };
         let in_use = in_use.map(Vec::as_slice).unwrap_or_default();
-        let read =
-            |list: &[u8]| RevocationList::read(list, &authorities, in_use, flags).map_err(|why| file.refuse(why));
+        let refusal = |error| match error {
+            RevocationError::UnknownSigner => file.refuse(format_args!(
+                "no authority of --{} signed this list; that file must hold the certificate of its issuer",
+                flags.trusted_ca_file
+            )),
+            other => file.refuse(other),
+        };
+        let read = |list: &[u8]| RevocationList::read(list, &authorities, in_use).map_err(refusal);
         file.revocation_lists()?.iter().map(|list| read(list)).collect()
     };
     let revoked = or_old(clients.crl_file.as_deref().map_or(Ok(Vec::new()), read), in_use)?;
     Ok(Arc::new(Verifier::new(authorities, revoked, clients.allowed.clone())))
 }
 
-pub(super) fn authorities(ca: Named<'_>) -> Result<Vec<TrustAnchor<'static>>, String> {
-    let mut store = RootCertStore::empty();
-    for certificate in ca.certificates()? {
-        store.add(certificate).map_err(|error| ca.refuse(format_args!("a certificate cannot be read: {error}")))?;
+fn authorities(ca: Named<'_>) -> Result<TrustedCertificates, String> {
+    let trusted = TrustedCertificates::new(ca.certificates()?);
+    let trusted = trusted.map_err(|why| ca.refuse(format_args!("a certificate cannot be read: {why}")))?;
+    for (place, why) in trusted.skipped() {
+        warn!("{}", ca.refuse(format_args!("certificate {place} is not trusted, because {why}; reissue or remove it")));
     }
-    Ok(store.roots)
+    Ok(trusted)
 }

@@ -5,6 +5,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
+use certificates::Purpose;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use rustls::AlertDescription;
@@ -17,7 +18,6 @@ use tracing::warn;
 use super::refusals::reason;
 use super::reload::Tls;
 use super::settings::TlsSettings;
-use super::verifier::Purpose;
 
 /// A connection whose reads and writes fail once changed files refuse the other side.
 pub struct DialledStream {

@@ -3,7 +3,7 @@
 use der::Tag;
 use rustls::pki_types::{PrivateKeyDer, alg_id};
 
-use super::x509::{DerElement, encode, exactly, explicit, sequence, sequence_of};
+use super::der_elements::{DerElement, encode, exactly, explicit, sequence, sequence_of};
 
 const PKCS8_VERSION: &[u8] = &[2, 1, 0];
 const SEC1_VERSION: &[u8] = &[2, 1, 1];

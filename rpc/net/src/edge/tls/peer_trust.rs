@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use certificates::ServerVerifier;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::{WebPkiSupportedAlgorithms, ring, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
@@ -16,10 +17,7 @@ use tokio_rustls::TlsConnector;
 use super::config::key_pair;
 use super::dialled::DialledStream;
 use super::files::Named;
-use super::member_certificate::MemberVerifier;
 use super::reload::Tls;
-use super::settings::Allowed;
-use super::verifier::Verifier;
 
 /// How long a new connection waits for a look at the files.
 const LOOK_PATIENCE: Duration = Duration::from_millis(500);
@@ -57,10 +55,8 @@ impl PeerTrust {
         let loaded = self.rules.as_ref().map(|rules| Arc::clone(&rules.loaded.borrow()));
 
         let verifier = match (loaded.as_ref().and_then(|loaded| loaded.verifier.as_ref()), &self.authorities) {
-            (Some(of_callers), _) => {
-                Arc::new(MemberVerifier(Verifier::new(of_callers.authorities.clone(), Vec::new(), Allowed::Anyone)))
-            }
-            (None, Some(path)) => Named { flag: "peer-trusted-ca-file", path }.member_verifier()?,
+            (Some(of_callers), _) => Arc::new(ServerVerifier::new(of_callers.authorities.clone())),
+            (None, Some(path)) => Named { flag: "peer-trusted-ca-file", path }.server_verifier()?,
             (None, None) if self.accepts_any => Arc::new(AnyCertificate(provider.signature_verification_algorithms)),
             (None, None) => {
                 return Err("a peer URL with https:// needs --peer-trusted-ca-file or --peer-auto-tls".to_owned());

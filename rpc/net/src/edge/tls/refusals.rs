@@ -2,10 +2,14 @@
 
 use std::fmt::Display;
 use std::io;
+use std::time::Duration;
 
+use der::DateTime;
+use rustls::pki_types::UnixTime;
 use rustls::{AlertDescription, CertificateError};
 use tracing::{debug, warn};
 
+use super::expiry::{self, CertificateExpiry};
 use super::settings::TlsFlags;
 use crate::meters::RareLine;
 
@@ -25,11 +29,29 @@ impl Display for Disagreement {
 impl std::error::Error for Disagreement {}
 
 /// Puts the TLS error of a failed handshake into words; any other error stays as it is.
-pub(super) fn explained(error: io::Error, flags: &TlsFlags) -> io::Error {
-    match error.get_ref().and_then(|inner| inner.downcast_ref()) {
-        Some(disagreement) => io::Error::new(error.kind(), Disagreement(reason(disagreement, flags))),
-        None => error,
-    }
+///
+/// Go's clients send the same alert for every fault of a certificate, so the dates of the `loaded` ones are consulted.
+pub(super) fn explained(error: io::Error, flags: &TlsFlags, loaded: &[CertificateExpiry]) -> io::Error {
+    use AlertDescription::{BadCertificate, CertificateExpired, CertificateUnknown, UnknownCA};
+    let Some(disagreement) = error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>()) else {
+        return error;
+    };
+
+    let is_about_own = matches!(
+        disagreement,
+        rustls::Error::AlertReceived(BadCertificate | CertificateExpired | CertificateUnknown | UnknownCA)
+    );
+    let why = match expiry::expired_in_own_chain(loaded, flags.roles, UnixTime::now()) {
+        Some(CertificateExpiry { file, certificate, .. }) if is_about_own => format!(
+            "the {} refuses this server's certificate: {} in {} has expired on {}",
+            flags.partner,
+            certificate.subject,
+            file.display(),
+            certificate.not_after
+        ),
+        _ => reason(disagreement, flags),
+    };
+    io::Error::new(error.kind(), Disagreement(why))
 }
 
 /// Logs why a handshake failed: a TLS error as a warning, a client that left only at DEBUG.
@@ -53,14 +75,23 @@ pub(super) fn reason(error: &rustls::Error, flags: &TlsFlags) -> String {
         rustls::Error::AlertReceived(AlertDescription::UnknownCA | AlertDescription::BadCertificate) => {
             format!("the {partner} does not trust this server's certificate")
         }
+        rustls::Error::AlertReceived(AlertDescription::CertificateExpired) => {
+            format!("the {partner} says that this server's certificate or its CA has expired, or is not valid yet")
+        }
         other => other.to_string(),
     }
 }
 
 fn refused_certificate(error: &CertificateError, flags: &TlsFlags) -> String {
     let why: &dyn Display = match error {
-        CertificateError::Expired => &"it has expired",
-        CertificateError::NotValidYet => &"it is not valid yet",
+        CertificateError::ExpiredContext { not_after, .. } => &format!("it has expired on {}", date(*not_after)),
+        CertificateError::NotValidYetContext { not_before, .. } => {
+            &format!("it is not valid yet, but from {}", date(*not_before))
+        }
+        CertificateError::Expired => &format!("a CA in its chain or in --{} has expired", flags.trusted_ca_file),
+        CertificateError::NotValidYet => {
+            &format!("a CA in its chain or in --{} is not valid yet", flags.trusted_ca_file)
+        }
         CertificateError::Revoked => &"it is revoked",
         CertificateError::UnknownIssuer => &format!("no authority of --{} issued it", flags.trusted_ca_file),
         CertificateError::BadSignature => &"a signature is wrong, or made with an RSA key below 2048 bits",
@@ -72,4 +103,8 @@ fn refused_certificate(error: &CertificateError, flags: &TlsFlags) -> String {
         other => other,
     };
     format!("the {}'s certificate is refused: {why}", flags.partner)
+}
+
+fn date(time: UnixTime) -> DateTime {
+    DateTime::from_unix_duration(Duration::from_secs(time.as_secs())).unwrap_or(DateTime::INFINITY)
 }

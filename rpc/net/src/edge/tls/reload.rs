@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use certificates::Purpose;
 use parking_lot::Mutex;
 use rustls::ServerConfig;
 use rustls::pki_types::{CertificateDer, UnixTime};
@@ -14,7 +15,6 @@ use super::files::{Stamp, stamp};
 use super::refusals::reason;
 use super::self_signed;
 use super::settings::TlsSettings;
-use super::verifier::Purpose;
 use crate::threads::on_own_thread;
 
 /// The pause between two checks of the files; a revoked client stays connected about this long.
@@ -72,13 +72,14 @@ impl Tls {
         Arc::clone(&self.loaded.borrow().config)
     }
 
-    /// Checks the files for ever, if clients need certificates. Warns once of each overdue revocation list. Such a list stays in force:
+    /// Checks the files for ever. Warns once of each overdue revocation list. Such a list stays in force:
     /// refusing every client would turn a late list into an outage.
     pub(in crate::edge) async fn follow_files(self: Arc<Self>) {
         let mut warned = None;
         loop {
-            let Some(verifier) = self.loaded.borrow().verifier.clone() else { return };
-            let overdue = verifier.revoked.iter().filter_map(|list| list.overdue(UnixTime::now())).max();
+            let verifier = self.loaded.borrow().verifier.clone();
+            let lists = verifier.iter().flat_map(|verifier| &verifier.revoked);
+            let overdue = lists.filter_map(|list| list.overdue(UnixTime::now())).max();
             if let Some(next_update) = overdue.filter(|_| overdue != warned) {
                 let flag = self.settings.flags.crl_file;
                 warn!(%next_update, "the list of --{flag} has expired: newer revocations may be missing");
@@ -96,14 +97,17 @@ impl Tls {
         self.until_refused_as(Purpose::Client, &chain).await
     }
 
-    /// Validity is judged at the time of the handshake, so a certificate that expires keeps its connection.
+    /// Validity is judged at the time of the handshake, so a certificate that expires keeps its connection. A CA that was renewed since
+    /// then was not valid at that time, so the present counts too.
     pub(super) async fn until_refused_as(&self, purpose: Purpose, chain: &[CertificateDer<'_>]) -> String {
         let mut loaded = self.loaded.subscribe();
         let accepted_at = UnixTime::now();
         // The first round covers a change during the handshake.
         loaded.mark_changed();
         while loaded.changed().await.is_ok() {
-            if let Some(why) = self.refusal(purpose, chain, accepted_at) {
+            if self.refusal(purpose, chain, accepted_at).is_some()
+                && let Some(why) = self.refusal(purpose, chain, UnixTime::now())
+            {
                 return why;
             }
         }

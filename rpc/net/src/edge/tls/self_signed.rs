@@ -6,11 +6,10 @@ use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, fchown};
 use std::path::Path;
 use std::time::{Duration, SystemTime};
 
+use certificates::CertificateSummary;
 use rcgen::{CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, KeyPair, KeyUsagePurpose};
-use rustls::crypto::ring;
-use rustls::pki_types::{CertificateDer, UnixTime};
+use rustls::pki_types::UnixTime;
 use tracing::{info, warn};
-use webpki::{EndEntityCert, KeyUsage, anchor_from_trusted_cert};
 
 use super::files::Named;
 use super::settings::{SelfSigned, TlsSettings};
@@ -68,18 +67,8 @@ pub(super) fn replace_files_of_etcd(settings: &TlsSettings) -> io::Result<()> {
 
 fn has_expired(cert_file: Named<'_>) -> Result<bool, String> {
     let certificates = cert_file.certificates()?;
-    Ok(certificates
-        .first()
-        .is_some_and(|certificate| matches!(verify(certificate), Err(webpki::Error::CertExpired { .. }))))
-}
-
-/// Verifies the certificate like a client that trusts it.
-fn verify(certificate: &CertificateDer<'_>) -> Result<(), webpki::Error> {
-    let parsed = EndEntityCert::try_from(certificate)?;
-    let anchors = [anchor_from_trusted_cert(certificate)?];
-    let algorithms = ring::default_provider().signature_verification_algorithms.all;
-    let usage = KeyUsage::server_auth();
-    parsed.verify_for_usage(algorithms, &anchors, &[], UnixTime::now(), usage, None, None).map(drop)
+    let own = certificates.first().and_then(|certificate| CertificateSummary::of(certificate));
+    Ok(own.is_some_and(|own| own.not_after.unix_duration().as_secs() < UnixTime::now().as_secs()))
 }
 
 fn make(wanted: &SelfSigned) -> Result<(String, String), rcgen::Error> {

@@ -5,6 +5,8 @@ use std::path::PathBuf;
 use rustls::SupportedCipherSuite;
 use rustls::pki_types::ServerName;
 
+use super::expiry::CertificateRole;
+
 /// The values of the TLS flags.
 #[derive(Clone, Debug)]
 pub struct TlsSettings {
@@ -36,6 +38,8 @@ pub struct TlsFlags {
     pub(super) auto_tls: &'static str,
     /// The other side of a connection.
     pub(super) partner: &'static str,
+    /// Of the certificate file, and of the CA file.
+    pub(super) roles: [CertificateRole; 2],
 }
 
 impl TlsSettings {
@@ -47,6 +51,7 @@ impl TlsSettings {
         crl_file: "client-crl-file",
         auto_tls: "auto-tls",
         partner: "client",
+        roles: [CertificateRole::Server, CertificateRole::ClientCa],
     };
 
     /// The flags for the URLs of members.
@@ -57,6 +62,7 @@ impl TlsSettings {
         crl_file: "peer-crl-file",
         auto_tls: "peer-auto-tls",
         partner: "member",
+        roles: [CertificateRole::Peer, CertificateRole::PeerCa],
     };
 }
 

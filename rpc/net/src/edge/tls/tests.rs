@@ -5,12 +5,12 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::sync::Arc;
 
+use certificates::{ParsedCertificate, RevocationList, TrustedCertificates};
 use kit::pki::{Authority, Pair, der, expired};
 use rcgen::DnType;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, ServerName, UnixTime};
 use rustls::server::danger::ClientCertVerifier;
-use webpki::EndEntityCert;
 
 use super::*;
 
@@ -74,10 +74,7 @@ fn a_certificate_of_our_own_is_kept_until_it_expires() {
     for host in ["localhost", "::1", "etcd.example"] {
         let name = ServerName::try_from(host).expect("a name");
         let certificate = der(&first);
-        EndEntityCert::try_from(&certificate)
-            .expect("a certificate")
-            .verify_is_valid_for_subject_name(&name)
-            .expect(host);
+        assert!(ParsedCertificate::parse(&certificate).expect("a certificate").is_for_host(&name), "{host}");
     }
     let mode = |name: &str| fs::metadata(below.join(name)).expect("it was made").permissions().mode() & 0o777;
     assert_eq!((mode("key"), mode("")), (0o600, 0o700));
@@ -119,9 +116,8 @@ fn cipher_suites_go_by_gos_names() {
 
 /// The verifier for clients of one authority.
 fn verifier_of(authority: &Authority, revoked: &[u64]) -> verifier::Verifier {
-    let anchors = vec![webpki::anchor_from_trusted_cert(&der(&authority.pem)).expect("an authority").to_owned()];
-    let list = revocation::RevocationList::read(&list_of(authority, revoked), &anchors, &[], TlsSettings::CLIENT_FLAGS)
-        .expect("a list");
+    let anchors = TrustedCertificates::new(vec![der(&authority.pem)]).expect("an authority");
+    let list = RevocationList::read(&list_of(authority, revoked), &anchors, &[]).expect("a list");
     verifier::Verifier::new(anchors, vec![list], Allowed::Names(vec!["alice".to_owned()]))
 }
 
@@ -129,16 +125,49 @@ fn list_of(authority: &Authority, revoked: &[u64]) -> Vec<u8> {
     CertificateRevocationListDer::from_pem_slice(authority.revoke(revoked).as_bytes()).expect("PEM").to_vec()
 }
 
-/// A certificate without its version and extensions, signed again.
-fn version_1(authority: &Authority, pair: &Pair) -> Vec<u8> {
-    let certificate = pair.der();
-    let object = x509::SignedObject::parse(&certificate).expect("a certificate");
-    let fields = x509::elements(object.body.content).expect("fields");
-    let body =
-        x509::sequence(&fields.iter().skip(1).take(6).map(|field| field.whole).collect::<Vec<_>>()).expect("DER");
+/// A certificate or a list whose body has changed fields, signed again.
+pub(super) fn signed_again(authority: &Authority, signed: &[u8], change: impl FnOnce(&mut Vec<Vec<u8>>)) -> Vec<u8> {
+    let [body, algorithm, _]: [_; 3] = der_elements::sequence_of(signed).expect("DER").try_into().expect("three parts");
+    let mut fields =
+        der_elements::sequence_of(body.whole).expect("fields").iter().map(|field| field.whole.to_vec()).collect();
+    change(&mut fields);
+
+    let body = der_elements::sequence(&[&fields.concat()]).expect("DER");
     let signature = rcgen::SigningKey::sign(authority.issuer.key(), &body).expect("a signature");
     let bit_string = [3, u8::try_from(signature.len() + 1).expect("a short signature"), 0];
-    x509::sequence(&[&body, object.algorithm.whole, &bit_string, &signature]).expect("DER")
+    der_elements::sequence(&[&body, algorithm.whole, &bit_string, &signature]).expect("DER")
+}
+
+/// Removes the version and the extensions.
+pub(super) fn to_version_1(fields: &mut Vec<Vec<u8>>) {
+    fields.remove(0);
+    fields.pop();
+}
+
+fn version_1(authority: &Authority, pair: &Pair) -> Vec<u8> {
+    signed_again(authority, &pair.der(), to_version_1)
+}
+
+#[test]
+fn a_list_of_version_1_revokes() {
+    let authority = Authority::new("authority");
+    let list = signed_again(&authority, &list_of(&authority, &[7]), to_version_1);
+    let list = RevocationList::read(&list, &verifier_of(&authority, &[]).authorities, &[]).expect("a list");
+    assert!(list.contains(&[7]) && !list.contains(&[8]));
+}
+
+#[test]
+fn a_wildcard_stands_for_one_label_also_before_a_short_name() {
+    let certificate = Authority::new("authority").issue("", &["*.store", "plain.example", "127.0.0.1"], |_| {}).der();
+    let certificate = ParsedCertificate::parse(&certificate).expect("a certificate");
+    let is_for = |host: &str| certificate.is_for_host(&ServerName::try_from(host).expect("a host"));
+
+    for host in ["m1.store", "M1.Store", "plain.example", "127.0.0.1"] {
+        assert!(is_for(host), "{host}");
+    }
+    for host in ["store", "a.m1.store", "m1.other", "other.example", "127.0.0.2"] {
+        assert!(!is_for(host), "{host}");
+    }
 }
 
 #[test]
@@ -177,10 +206,7 @@ fn no_damaged_certificate_or_list_is_accepted() {
         assert!(verifier.verify_client_cert(&bytes, &[], UnixTime::now()).is_err(), "{bytes:?}");
     }
     for bytes in damaged(&list_of(&authority, &[7, 8])) {
-        assert!(
-            revocation::RevocationList::read(&bytes, &verifier.authorities, &[], TlsSettings::CLIENT_FLAGS).is_err(),
-            "{bytes:?}"
-        );
+        assert!(RevocationList::read(&bytes, &verifier.authorities, &[]).is_err(), "{bytes:?}");
     }
 }
 

@@ -1,28 +1,32 @@
 //! The signature algorithms accepted on certificates and revocation lists: ring's, and ECDSA with SHA-512.
 
+use der::Encode;
 use p256::ecdsa::signature::hazmat::PrehashVerifier;
-use rustls::pki_types::{AlgorithmIdentifier, InvalidSignature, SignatureVerificationAlgorithm, TrustAnchor, alg_id};
+use rustls::pki_types::{AlgorithmIdentifier, InvalidSignature, SignatureVerificationAlgorithm, alg_id};
 use sha2::{Digest, Sha512};
 
-use super::chain::PresentedChain;
-use super::x509::{SignedObject, public_key};
+use crate::chain::PresentedChain;
+use crate::encoding::{PublicKey, SignedObject};
 
 type Algorithm = &'static dyn SignatureVerificationAlgorithm;
 
 /// Every accepted algorithm.
-pub(super) fn algorithms() -> impl Iterator<Item = Algorithm> {
+pub(crate) fn algorithms() -> impl Iterator<Item = Algorithm> {
     let more: [Algorithm; 2] = [&EcdsaSha512::P256, &EcdsaSha512::P384];
     webpki::ALL_VERIFICATION_ALGS.iter().copied().chain(more)
 }
 
-/// True if the authority's key made the object's signature.
-pub(super) fn is_signed_by(object: &SignedObject<'_>, authority: &TrustAnchor<'_>) -> bool {
-    let Some(((kind, key), signature)) = public_key(&authority.subject_public_key_info).zip(object.signature()) else {
+/// True if the key made the object's signature.
+pub(crate) fn is_signed_by(object: &SignedObject<'_>, key: &PublicKey<'_>) -> bool {
+    let (Some(bits), Some(signature), Ok(body)) =
+        (key.bits.as_bytes(), object.signature.as_bytes(), object.body.to_der())
+    else {
         return false;
     };
     algorithms()
-        .filter(|known| *known.public_key_alg_id() == *kind && *known.signature_alg_id() == *object.algorithm.content)
-        .any(|known| known.verify_signature(key, object.body.whole, signature).is_ok())
+        .filter(|known| *known.public_key_alg_id() == *key.algorithm.value())
+        .filter(|known| *known.signature_alg_id() == *object.algorithm.value())
+        .any(|known| known.verify_signature(bits, &body, signature).is_ok())
 }
 
 #[derive(Debug)]
@@ -33,6 +37,11 @@ enum EcdsaSha512 {
 
 impl SignatureVerificationAlgorithm for EcdsaSha512 {
     fn verify_signature(&self, key: &[u8], message: &[u8], signature: &[u8]) -> Result<(), InvalidSignature> {
+        // ring and Go take only uncompressed points.
+        if key.first() != Some(&4) {
+            return Err(InvalidSignature);
+        }
+
         let hash = Sha512::digest(message);
         let verify = || match self {
             EcdsaSha512::P256 => p256::ecdsa::VerifyingKey::from_sec1_bytes(key)?
@@ -57,15 +66,15 @@ impl SignatureVerificationAlgorithm for EcdsaSha512 {
 
 /// Checks the signature of a certificate's copy against the original body, so that webpki verifies the whole chain by its usual rules.
 #[derive(Debug)]
-pub(super) struct OverOriginal<'a> {
-    pub(super) algorithm: Algorithm,
-    pub(super) chain: &'a PresentedChain<'a>,
+pub(crate) struct OverOriginal<'a> {
+    pub(crate) algorithm: Algorithm,
+    pub(crate) chain: &'a PresentedChain<'a>,
 }
 
 impl SignatureVerificationAlgorithm for OverOriginal<'_> {
     fn verify_signature(&self, key: &[u8], message: &[u8], signature: &[u8]) -> Result<(), InvalidSignature> {
-        let original = self.chain.original_of(message).and_then(SignedObject::parse).ok_or(InvalidSignature)?;
-        self.algorithm.verify_signature(key, original.body.whole, signature)
+        let original = self.chain.original_of(message).ok_or(InvalidSignature)?;
+        self.algorithm.verify_signature(key, &original.signed.body.to_der().map_err(|_| InvalidSignature)?, signature)
     }
 
     fn public_key_alg_id(&self) -> AlgorithmIdentifier {

@@ -1,0 +1,49 @@
+//! Refusals as rustls errors. The error decides the alert that the other side gets, and the reason in the log.
+
+use std::sync::Arc;
+
+use rustls::{CertificateError, Error, OtherError};
+
+use crate::encoding::Malformed;
+
+pub(crate) const UNKNOWN_EXTENSION: &str = "it or a CA in its chain has a critical extension that is not supported";
+
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+struct NotAllowed(String);
+
+/// A refusal with a reason in words, in which "it" is the other side's certificate.
+pub fn refuse(why: impl ToString) -> Error {
+    CertificateError::Other(OtherError(Arc::new(NotAllowed(why.to_string())))).into()
+}
+
+impl From<Malformed> for Error {
+    fn from(malformed: Malformed) -> Error {
+        refuse(malformed)
+    }
+}
+
+/// The dates and the purpose of the first certificate are checked before webpki runs, so those errors are about a CA.
+pub(crate) fn of_webpki(error: webpki::Error) -> Error {
+    use webpki::Error as Found;
+    match error {
+        Found::CertExpired { .. } | Found::InvalidCertValidity => CertificateError::Expired.into(),
+        Found::CertNotValidYet { .. } => CertificateError::NotValidYet.into(),
+        Found::UnknownIssuer => CertificateError::UnknownIssuer.into(),
+        Found::InvalidSignatureForPublicKey => CertificateError::BadSignature.into(),
+        Found::CaUsedAsEndEntity => {
+            refuse("it is the certificate of an authority, and not itself among the trusted ones")
+        }
+        Found::UnsupportedSignatureAlgorithmContext(_) | Found::UnsupportedSignatureAlgorithmForPublicKeyContext(_) => {
+            refuse("it is signed with an unsupported algorithm, such as SHA-1 or a key on P-521")
+        }
+        Found::EndEntityUsedAsCa => refuse("its issuer is not marked as an authority (basicConstraints CA:TRUE)"),
+        Found::PathLenConstraintViolated | Found::MaximumPathDepthExceeded => {
+            refuse("its chain is longer than an authority allows")
+        }
+        Found::NameConstraintViolation => refuse("it has a name that its authority may not issue"),
+        Found::UnsupportedCriticalExtension => refuse(UNKNOWN_EXTENSION),
+        Found::MalformedDnsIdentifier => refuse("a DNS name in it is malformed"),
+        _ => refuse("it is malformed, or breaks a rule of its authority; `openssl verify -x509_strict` may say which"),
+    }
+}

@@ -1,0 +1,92 @@
+// Writes certificates in DER. x509.CreateCertificate refuses many of those that a verifier must judge.
+package main
+
+import (
+	"crypto"
+	"crypto/ecdsa"
+	"crypto/sha256"
+	"crypto/x509"
+	"encoding/asn1"
+	"slices"
+	"time"
+)
+
+// Tags of DER, and of the forms of a GeneralName.
+const (
+	tagBoolean, tagInteger, tagBits, tagOctets           = 1, 2, 3, 4
+	tagUTF8, tagPrintable, tagTeletex, tagVisible        = 12, 19, 20, 26
+	tagSequence, tagSet, tagConstructed                  = 0x30, 0x31, 0xa0
+	tagEmail, tagDNS, tagDirectory, tagURI, tagIP, tagID = 0x81, 0x82, 0xa4, 0x86, 0x87, 0x88
+)
+
+var yes = tagged(tagBoolean, []byte{0xff})
+
+func tagged(tag byte, parts ...[]byte) []byte {
+	encoded := must(asn1.Marshal(append([]byte{}, slices.Concat(parts...)...)))
+	encoded[0] = tag
+	return encoded
+}
+
+func text(tag byte, value string) []byte { return tagged(tag, []byte(value)) }
+func sequence(parts ...[]byte) []byte    { return tagged(tagSequence, parts...) }
+func integer(value int) []byte           { return must(asn1.Marshal(value)) }
+func id(numbers ...int) []byte           { return must(asn1.Marshal(asn1.ObjectIdentifier(numbers))) }
+
+// attribute is a relative name with one attribute below 2.5.4.
+func attribute(number int, value []byte) []byte {
+	return tagged(tagSet, sequence(id(2, 5, 4, number), value))
+}
+
+type extension struct {
+	id       []byte
+	critical bool
+	value    []byte
+}
+
+// certificate has the fields of one that is not signed yet.
+type certificate struct {
+	label               string
+	version             int
+	serial, subject     []byte
+	notBefore, notAfter time.Time
+	key                 crypto.Signer
+	extensions          []extension
+}
+
+// add appends the extension 2.5.29.number.
+func (c *certificate) add(number int, critical bool, value []byte) {
+	c.extensions = append(c.extensions, extension{id(2, 5, 29, number), critical, value})
+}
+
+// signed names `issuer` as the issuer, and signs with `key`.
+func (c *certificate) signed(issuer []byte, key crypto.Signer) []byte {
+	algorithm := sequence(id(1, 3, 101, 112))
+	_, isECDSA := key.(*ecdsa.PrivateKey)
+	if isECDSA {
+		algorithm = sequence(id(1, 2, 840, 10045, 4, 3, 2))
+	}
+
+	var version, extensions []byte
+	if c.version > 1 {
+		version = tagged(tagConstructed, integer(c.version-1))
+	}
+	if c.version == 3 && len(c.extensions) > 0 {
+		for _, e := range c.extensions {
+			var flag []byte
+			if e.critical {
+				flag = yes
+			}
+			extensions = append(extensions, sequence(e.id, flag, tagged(tagOctets, e.value))...)
+		}
+		extensions = tagged(tagConstructed+3, sequence(extensions))
+	}
+	validity := sequence(must(asn1.Marshal(c.notBefore.UTC())), must(asn1.Marshal(c.notAfter.UTC())))
+	body := sequence(version, c.serial, algorithm, issuer, validity, c.subject, must(x509.MarshalPKIXPublicKey(c.key.Public())), extensions)
+
+	message, hash := body, crypto.Hash(0)
+	if isECDSA {
+		digest := sha256.Sum256(body)
+		message, hash = digest[:], crypto.SHA256
+	}
+	return sequence(body, algorithm, tagged(tagBits, []byte{0}, must(key.Sign(nil, message, hash))))
+}

@@ -1,0 +1,88 @@
+//! An expiry shows in the log, the metrics, the web UI and the errors of commands.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use kit::pki::expired;
+use kit::support::page::{Metrics, ask_with};
+use kit::support::program::{Run, sternpost};
+use kit::support::server::free_port;
+
+use super::{Secured, write};
+
+const METRIC: &str = "sternpost_certificate_expiry_timestamp_seconds";
+
+/// The samples by their labels `file` and `role`, the file without its directory.
+async fn expiries(secured: &Secured) -> BTreeMap<String, f64> {
+    let start = format!("{METRIC}{{file=\"{}/", secured.server.scratch().display());
+    let samples = Metrics::of(&secured.server.url()).await.samples.into_iter();
+    let key = |name: &str| Some(name.strip_prefix(&start)?.split_once("\",serial=")?.0.replace("\",role=\"", " "));
+    samples.filter_map(|(name, value)| Some((key(&name)?, value))).collect()
+}
+
+async fn problems(ui: &str) -> String {
+    let head = "POST /api HTTP/1.0\r\nhost: localhost\r\norigin: http://localhost\r\ncontent-type: application/json";
+    let (_, answer) = ask_with(ui, head, r#"{"health":{}}"#).await;
+    serde_json::from_str::<serde_json::Value>(&answer).unwrap()["problems"].to_string()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_expiry_is_announced_until_the_certificate_is_renewed() {
+    let ui = format!("http://127.0.0.1:{}", free_port());
+    let secured = Secured::start(&["--listen-ui-urls", &ui]).await;
+    let file = secured.file("cert").display().to_string();
+
+    let warning = secured.server.await_line("a certificate expires soon").await;
+    assert!(warning.contains("WARN") && warning.contains(&file) && warning.contains("not_after=20"), "{warning}");
+    let shown = problems(&ui).await;
+    assert!(shown.contains("expires soon") && shown.contains(&file) && shown.contains(r#""grave":false"#), "{shown}");
+
+    // No handshake is needed to notice a new file.
+    secured.show(&secured.authority.issue("server", &["127.0.0.1"], expired));
+    let error = secured.server.await_line("a certificate has expired").await;
+    assert!(error.contains("ERROR") && error.contains(&file) && error.contains("not_after=20"), "{error}");
+    let shown = problems(&ui).await;
+    assert!(shown.contains("has expired") && shown.contains(r#""grave":true"#), "{shown}");
+
+    let health = format!("health --endpoints {} --cacert {}", secured.target.url(), secured.file("ca").display());
+    sternpost(&health).run().check(1, "it has expired; renew the server's --cert-file");
+    let refusal = secured.server.await_line("TLS handshake failed").await;
+    assert!(refusal.contains(&format!("in {file} has expired on 20")), "{refusal}");
+
+    let end = SystemTime::now() + Duration::from_secs(31 * 24 * 3600);
+    secured.show(&secured.authority.issue("server", &["127.0.0.1"], |own| own.not_after = end.into()));
+    sternpost(&health).run().check(0, "is healthy");
+    assert_eq!(problems(&ui).await, "[]");
+    let seconds = end.duration_since(UNIX_EPOCH).unwrap().as_secs() as f64;
+    assert_eq!(expiries(&secured).await, BTreeMap::from([("cert server".to_owned(), seconds)]));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn every_loaded_file_has_its_metric_on_a_single_node_and_on_a_member() {
+    for kind in ["--replicated=false", "--replicated"] {
+        let peer = format!("https://127.0.0.1:{}", free_port());
+        let flags = format!(
+            "{kind} --trusted-ca-file=PKI/ca --peer-cert-file=PKI/cert --peer-key-file=PKI/key --peer-trusted-ca-file=PKI/ca \
+             --peer-client-cert-file=PKI/cert --peer-client-key-file=PKI/key --listen-peer-urls={peer} \
+             --initial-advertise-peer-urls={peer} --initial-cluster=default={peer}"
+        );
+        let mut secured = Secured::prepare(&flags.split(' ').collect::<Vec<_>>());
+        // Two samples with the same labels would fail the scrape.
+        write(&secured.file("ca"), &secured.authority.pem.repeat(2));
+        secured.server.start_again().await;
+
+        let found: Vec<_> = expiries(&secured).await.into_keys().collect();
+        assert_eq!(found, ["ca client-ca", "ca peer-ca", "cert peer", "cert peer-client", "cert server"], "{kind}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_ca_of_the_backup_has_its_metric() {
+    let endpoint = format!("--backup-endpoint=https://127.0.0.1:{}", free_port());
+    let mut secured =
+        Secured::prepare(&["--backup-to=s3://bucket", "--backup-unencrypted", "--backup-ca-file=PKI/ca", &endpoint]);
+    secured.server.limit(Some("export AWS_ACCESS_KEY_ID=a AWS_SECRET_ACCESS_KEY=b".to_owned()));
+    secured.server.start_again().await;
+
+    assert!(expiries(&secured).await.contains_key("ca backup-ca"));
+}
