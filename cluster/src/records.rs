@@ -163,6 +163,11 @@ impl RecordLog {
         self.log.make_room(frame_bytes + RESERVE_BYTES, self.digest).map_err(plain_error)
     }
 
+    /// As `LocalLog::begin_anew`.
+    pub(crate) fn begin_anew(&mut self, frame_bytes: usize) -> Result<bool, Error> {
+        self.log.begin_anew(frame_bytes, self.digest)
+    }
+
     pub(crate) fn free_spares(&mut self) -> Result<(), Error> {
         while self.log.release(Position(0), self.digest)? {}
         Ok(())

@@ -5,6 +5,8 @@
 pub use crate::api::reply::{OpenReport, Shrunk};
 pub use crate::base::Lost;
 pub use crate::keyspace::erasure::{Erasure, FileKind, Remains};
+#[doc(hidden)]
+pub use crate::offline::downgrade::downgrade;
 pub use crate::offline::import::{Import, ImportReport, ImportedLease};
 pub use crate::offline::salvage::{SalvageReport, salvage};
 pub use crate::offline::verify::{VerifyReport, verify};

@@ -45,7 +45,7 @@ fn the_default_options_fit_a_small_volume() {
     disk.set_capacity(32 << 20);
     let keyspace = Keyspace::builder("/data").file_system(disk.clone()).open().unwrap();
     put(&keyspace, "colour", "blue");
-    let longest_segment = disk.files().into_iter().filter(|file| file.starts_with("/data/log"));
+    let longest_segment = disk.files().into_iter().filter(|file| file.starts_with("/data/segments"));
     let longest_segment = longest_segment.map(|file| disk.metadata(&file).unwrap().unwrap().len).max();
     assert!(longest_segment.unwrap() < Options::standard().segment_bytes);
 }
@@ -128,7 +128,7 @@ fn a_newer_identity_is_a_newer_format() {
 #[test]
 fn a_newer_log_is_a_newer_format() {
     let disk = used_disk();
-    for segment in disk.files().iter().filter(|file| file.extension().is_some_and(|suffix| suffix == "log")) {
+    for segment in disk.files().iter().filter(|file| file.extension().is_some_and(|suffix| suffix == "seg")) {
         disk.damage(segment, 8, &99_u16.to_le_bytes()).unwrap();
         let checksum = crc32fast::hash(&disk.contents(segment).unwrap()[..56]);
         disk.damage(segment, 56, &checksum.to_le_bytes()).unwrap();

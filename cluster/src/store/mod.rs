@@ -4,6 +4,7 @@
 //! the log's writer on an order (`queue.rs`), or else the caller.
 
 mod absence;
+mod cut;
 mod disowning;
 mod queue;
 mod read_ahead;
@@ -401,7 +402,9 @@ impl RaftStore {
     /// Has the next order forget flushed entries up to `upto`, but for the newest `tail_bytes` of the log, and
     /// free one segment.
     pub(crate) fn trim(&self, upto: u64, tail_bytes: u64) {
+        let awaits_repair = self.awaits_repair();
         let mut index = self.index();
+        index.queue.stores_commit |= awaits_repair;
         index.queue.frees_file = index.first_needed_place() > index.freed_before;
         let (Some(first), Some(last)) = (index.slots.front(), index.slots.back()) else { return };
         let goes = |slot: &EntrySlot| slot.index <= upto.min(index.flushed) && slot.upto + tail_bytes < last.upto;

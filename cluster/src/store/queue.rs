@@ -20,7 +20,7 @@ pub(super) struct Queue {
     entries: VecDeque<LogEntry>,
     /// The last entry that is to be forgotten.
     pub(super) point: Option<u64>,
-    stores_commit: bool,
+    pub(super) stores_commit: bool,
     /// Each tick asks for one at most, because a file costs a sync of the directory.
     pub(super) frees_file: bool,
     /// True from an order until its result is learned.
@@ -202,7 +202,7 @@ impl RaftStore {
 
         // The next ticks ask for the upkeep again.
         let queue = std::mem::take(&mut self.index().queue);
-        if queue.was_refused && queue.point.is_some() {
+        if queue.was_refused && (queue.point.is_some() || self.records().log.is_cut()) {
             self.shed()?;
         }
 

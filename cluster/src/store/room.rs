@@ -66,6 +66,7 @@ impl RaftStore {
     /// Frees the files whose entries are all flushed. A member that needs them has to fetch the state.
     pub(super) fn shed(&self) -> Result<(), Error> {
         self.finish_order()?;
+        self.rewrite_if_cut()?;
         let (last, needed) = {
             let index = self.index();
             let last = index.flushed.min(index.hard.commit);

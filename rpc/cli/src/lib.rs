@@ -11,6 +11,7 @@ pub mod check_migration;
 mod columns;
 mod connection;
 mod dial;
+mod downgrade;
 mod download;
 mod etcd_wal;
 mod export;
@@ -65,6 +66,7 @@ const COMMANDS: &[CommandEntry] = &[
     CommandEntry { arguments: export::arguments, run: export::run },
     CommandEntry { arguments: hand_back::arguments, run: hand_back::run },
     CommandEntry { arguments: verify::arguments, run: verify::run },
+    CommandEntry { arguments: downgrade::arguments, run: downgrade::run },
     CommandEntry { arguments: resize::arguments, run: resize::run },
     CommandEntry { arguments: health::arguments, run: health::run },
 ];

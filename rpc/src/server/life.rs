@@ -15,6 +15,7 @@ use storage::{Environment, MemberDirectory};
 use tracing::{error, warn};
 
 use super::client_tls::ClientTls;
+use super::last_copy::{self, unless_directory_is_lost};
 use super::lobby::Lobby;
 use super::serving::{ServingNode, WiredNode};
 use super::signals::{Signal, Signals};
@@ -90,7 +91,7 @@ impl BoundServer {
         Err(tokio::select! {
             // A departure fails the keyspace too, and has the better words.
             biased;
-            departure = node.departed() => {
+            departure = unless_directory_is_lost(&node, node.departed()) => {
                 let_go();
                 match remedy(departure.clone().into()) {
                     Some(order) => serving.end_to_heal(order, &mut self.signals).await,
@@ -101,18 +102,18 @@ impl BoundServer {
                 let_go();
                 serving.end_in_order(signal, &mut self.signals).await
             }
-            error = node.keyspace().failed() => {
+            error = last_copy::failure(&node) => {
                 let_go();
                 match remedy(error.clone().into()) {
                     Some(order) => serving.end_to_heal(order, &mut self.signals).await,
                     None => serving.end_after_failure(&error).await,
                 }
             }
-            order = corrupt_row_to_heal(&node) => {
+            order = unless_directory_is_lost(&node, corrupt_row_to_heal(&node)) => {
                 let_go();
                 serving.end_to_heal(order, &mut self.signals).await
             }
-            growth = node.growth() => return Ok(growth),
+            growth = unless_directory_is_lost(&node, node.growth()) => return Ok(growth),
         })
     }
 

@@ -9,6 +9,7 @@ mod announce;
 mod client_tls;
 pub mod embed;
 mod json_lines;
+mod last_copy;
 mod life;
 mod line_queue;
 mod lobby;

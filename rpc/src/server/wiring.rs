@@ -134,6 +134,10 @@ impl ServerView for Server {
     }
 
     fn read(&self, serializable: bool) -> Result<(), String> {
+        // A failed liveness probe would end the last copy.
+        if !serializable && let Some(loss) = self.node.keyspace().directory_loss() {
+            return Err(loss.to_string());
+        }
         if let Some(stall) = self.node.stall().filter(|_| !serializable) {
             return Err(stall.to_string());
         }

@@ -7,7 +7,7 @@ use rpc_state::metrics::Metrics;
 use storage::{Distribution, Keyspace, SlowWrites};
 use tokio::sync::watch;
 use tokio::time::timeout;
-use tracing::warn;
+use tracing::{error, warn};
 
 /// The pause between two looks at alarms and compactions.
 const INTERVAL: Duration = Duration::from_millis(200);
@@ -25,6 +25,9 @@ pub async fn run(keyspace: Keyspace, quota_bytes: i64, metrics: Arc<Metrics>, mu
     for look in (0..LOOKS_PER_SYNC_CHECK).cycle() {
         let stopped = timeout(INTERVAL, stop.wait_for(|stop| *stop)).await.is_ok();
         metrics.state_log.look(&keyspace, quota_bytes);
+        for report in keyspace.take_file_reports() {
+            error!("{report}. Find the program that changes files in the data directory");
+        }
         if look == 0 || stopped {
             keyspace.take_history_losses().iter().for_each(|loss| metrics.space.lost_history(loss));
             keyspace.take_slow_writes().iter().for_each(log_slow_writes);

@@ -5,13 +5,14 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
 use super::entries::{Entry, SORT_FILE_PREFIX};
-use super::files::write_atomic;
+use super::files::{exists, write_atomic};
 use super::identity::{COMPLETE, CREATING, FILLING, Identity, encode, random_id, read_identity};
 use super::layout::{locate, locate_whole};
 use super::listing::{
     beginning, file_in, is_lock_or_guard, list_names, names, obstacle, remains_of_store, stored_data, trace_of_data,
 };
 use super::member_folder::add_guards;
+use super::names::{self as renaming, log_folder};
 use super::refusal::Refusal;
 use super::state::Contents;
 use crate::api::env::Entropy;
@@ -19,13 +20,15 @@ use crate::api::error::Error;
 use crate::api::types::MemberId;
 use crate::fs::{FileSystem, HeldLock, OpenMode, Repairs};
 use crate::locks::lock;
-use crate::log::{LocalLog, Log};
+use crate::log::{LocalLog, Log, LogEnd, Naming};
 
 /// A data directory that this process holds.
 #[derive(Debug)]
 pub(crate) struct Directory {
     fs: Arc<dyn FileSystem>,
     path: PathBuf,
+    /// The folder of a single node's WAL.
+    log_folder: PathBuf,
     pub(crate) identity: Identity,
     /// The directory still has to be filled and completed.
     pub(crate) fresh: bool,
@@ -77,15 +80,22 @@ impl Directory {
         admit(fs.as_ref(), path, unfinished)?;
         fs.create_dir(path).map_err(|error| Error::io(format!("create {}", path.display()), &error))?;
         let deed = if unfinished == FILLING { FILLED } else { OPENED };
-        let note = format!("{} {deed} {}\n", path.display(), std::process::id());
-        let lock = take_lock(fs.as_ref(), path, &note)?;
+        let lock = take_lock(fs.as_ref(), path, &lock_note(path, deed))?;
         // Look again: another process may have filled the directory, or moved its files, before the lock was taken.
         let (identity, fresh) = match admit_locked(fs.as_ref(), path, unfinished)? {
-            Some((identity, state)) => (identity, state != COMPLETE),
+            Some((identity, COMPLETE)) => (identity, false),
+            Some((identity, _)) => (Identity { naming: Naming::Current, ..identity }, true),
             None => (random_id(entropy), true),
         };
-        let directory =
-            Directory { fs: fs.clone(), path: absolute, identity, fresh, lock: Some(lock), repairs: Mutex::default() };
+        let directory = Directory {
+            fs: fs.clone(),
+            log_folder: log_folder(fs.as_ref(), &absolute),
+            path: absolute,
+            identity,
+            fresh,
+            lock: Some(lock),
+            repairs: Mutex::default(),
+        };
         if fresh {
             // A note in the lock file without an identity marks a part of a directory.
             directory.write_identity(unfinished)?;
@@ -103,6 +113,16 @@ impl Directory {
         Directory::open_read_only_as(fs, path, || complete_identity(fs, path))
     }
 
+    /// Locks a complete directory against all other processes, and changes nothing. Errors: as `open_read_only`.
+    pub(crate) fn lock_complete(fs: &Arc<dyn FileSystem>, path: &Path) -> Result<Directory, Error> {
+        let mut directory = Directory::open_read_only(fs, path)?;
+        directory.release();
+        directory.lock = Some(take_lock(fs.as_ref(), &directory.path, &directory.lock_note())?);
+        directory.identity = complete_identity(fs, &directory.path)?;
+        directory.log_folder = log_folder(fs.as_ref(), &directory.path);
+        Ok(directory)
+    }
+
     /// The same for a salvage. If the identity is lost, the log tells its own id, and the loss is
     /// returned too. The ids of cluster and member are then 0.
     pub(crate) fn open_for_salvage(fs: &Arc<dyn FileSystem>, path: &Path) -> Result<(Directory, Option<Error>), Error> {
@@ -112,12 +132,14 @@ impl Directory {
         };
         let path = &locate(fs.as_ref(), path);
         let is_member = file_in(fs.as_ref(), &Entry::Raft.path(path), LocalLog::owns_file).is_some();
-        let folder = if is_member { Entry::Raft } else { Entry::Log };
-        let Some(log) = LocalLog::stored_id(fs.as_ref(), &folder.path(path)) else {
+        let folder = if is_member { Entry::Raft.path(path) } else { log_folder(fs.as_ref(), path) };
+        let Some(log) = LocalLog::stored_id(fs.as_ref(), &folder) else {
             let advice = if is_member { "replace this member, or restore a snapshot" } else { "restore a snapshot" };
             return Err(Refusal::foreign(path, &format!("{loss}; no log can stand in for it: {advice}")).into());
         };
-        let identity = Identity { cluster: 0, member: MemberId(0), log, replicated: is_member };
+        let has_end_file = exists(fs.as_ref(), &end_entry(is_member).path(path));
+        let naming = if has_end_file { Naming::Current } else { Naming::Former };
+        let identity = Identity { cluster: 0, member: MemberId(0), log, replicated: is_member, naming };
         Ok((Directory::open_read_only_as(fs, path, || Ok(identity))?, Some(loss)))
     }
 
@@ -136,6 +158,7 @@ impl Directory {
         Ok(Directory {
             fs: fs.clone(),
             path: path.to_owned(),
+            log_folder: log_folder(fs.as_ref(), path),
             identity: identity()?,
             fresh: false,
             lock,
@@ -217,9 +240,69 @@ impl Directory {
     pub(crate) fn complete(&mut self) -> Result<(), Error> {
         self.keep_etcd_out_of_parent()?;
         self.sync()?;
-        self.write_identity(COMPLETE)?;
+        let path = end_entry(self.identity.replicated).path(&self.path);
+        self.raise_format(&Arc::clone(&self.fs))
+            .map_err(|error| Error::io(format!("write {} and identity", path.display()), &error))?;
         self.fresh = false;
         Ok(())
+    }
+
+    /// Writes an empty record of the WAL's end, and then the identity that relies on it.
+    fn raise_format(&mut self, fs: &Arc<dyn FileSystem>) -> std::io::Result<()> {
+        let identity = Identity { naming: Naming::Current, ..self.identity };
+        let end_file = end_entry(identity.replicated).path(&self.path);
+        write_atomic(fs.as_ref(), &end_file, &LogEnd::default().file_bytes(identity.log))?;
+        write_atomic(fs.as_ref(), &Entry::Identity.path(&self.path), &encode(&identity, COMPLETE))?;
+        self.identity = identity;
+        Ok(())
+    }
+
+    /// Gives the files their current names, before the WAL is opened. `fs` may use the ballast; if the disk is full even
+    /// so, a later start does the rest.
+    pub(crate) fn take_current_names(&mut self, fs: &Arc<dyn FileSystem>) -> Result<(), Error> {
+        let raised = if self.identity.naming == Naming::Former { self.raise_format(fs) } else { Ok(()) };
+        let renamed = unless_full(raised.and_then(|()| renaming::take_current(self.fs.as_ref(), &self.path)));
+        self.log_folder = log_folder(self.fs.as_ref(), &self.path);
+        renamed.map_err(|error| Error::io(format!("rename the files of {}", self.path.display()), &error))
+    }
+
+    /// Makes the directory one that 0.5.0 opens. No log may be open.
+    pub(crate) fn take_former_names(&mut self) -> Result<(), Error> {
+        let failure = |error| Error::io(format!("rename the files of {}", self.path.display()), &error);
+        renaming::take_former(self.fs.as_ref(), &self.path).map_err(failure)?;
+
+        self.identity.naming = Naming::Former;
+        self.log_folder = Entry::FormerLog.path(&self.path);
+        self.write_identity(COMPLETE)?;
+
+        // The next upgrade overwrites a record that a crash leaves here.
+        self.remove_end_file(self.identity.replicated)
+    }
+
+    fn remove_end_file(&self, of_member: bool) -> Result<(), Error> {
+        let path = end_entry(of_member).path(&self.path);
+        let removed = if exists(self.fs.as_ref(), &path) { self.fs.remove(&path) } else { Ok(()) };
+        removed.map_err(|error| Error::io(format!("remove {}", path.display()), &error))
+    }
+
+    /// The file that records the end of the WAL. A directory with the former names has none.
+    pub(crate) fn end_file(&self) -> Option<PathBuf> {
+        (self.identity.naming == Naming::Current).then(|| end_entry(self.identity.replicated).path(&self.path))
+    }
+
+    /// How far the WAL has reached at least. Errors: `Corrupt` if the record is lost; `Io`.
+    pub(crate) fn log_end(&self) -> Result<Option<LogEnd>, Error> {
+        self.end_file().map(|path| LogEnd::read(self.fs.as_ref(), &path, self.identity.log)).transpose()
+    }
+
+    /// The content of the file `identity`.
+    pub(crate) fn identity_bytes(&self) -> Vec<u8> {
+        encode(&self.identity, COMPLETE)
+    }
+
+    /// The content of the lock file while a keyspace is open.
+    pub(crate) fn lock_note(&self) -> String {
+        lock_note(&self.path, OPENED)
     }
 
     /// The path of the directory.
@@ -234,7 +317,7 @@ impl Directory {
 
     /// Where the log is.
     pub(crate) fn log(&self) -> PathBuf {
-        if self.identity.replicated { self.records() } else { Entry::Log.path(&self.path) }
+        if self.identity.replicated { self.records() } else { self.log_folder.clone() }
     }
 
     /// Where the log of a member is.
@@ -244,9 +327,10 @@ impl Directory {
 
     /// Empties the log of the other kind of directory, which a conversion has left or begun.
     pub(crate) fn clear_unused_log(&self) -> Result<(), Error> {
-        let log = if self.identity.replicated { Entry::Log } else { Entry::Raft }.path(&self.path);
+        let log = if self.identity.replicated { self.log_folder.clone() } else { self.records() };
         // The identity that makes the log unused must be durable first.
         self.sync()?;
+        self.remove_end_file(!self.identity.replicated)?;
         self.clear_log(&log).map_err(|error| Error::io(format!("clear {}", log.display()), &error))
     }
 
@@ -308,6 +392,15 @@ impl Directory {
 /// In the lock file, until the first start after an import, restore or salvage.
 const FILLED: &str = "was filled by process";
 const OPENED: &str = "was last opened by process";
+
+fn lock_note(path: &Path, deed: &str) -> String {
+    format!("{} {deed} {}\n", path.display(), std::process::id())
+}
+
+fn end_entry(of_member: bool) -> Entry {
+    if of_member { Entry::RaftEnd } else { Entry::LogEnd }
+}
+
 /// Errors: `Corrupt` if the identity is damaged, or missing beside data; `Io`.
 fn complete_identity(fs: &Arc<dyn FileSystem>, path: &Path) -> Result<Identity, Error> {
     let names = names(fs.as_ref(), path)?;

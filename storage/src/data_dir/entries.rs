@@ -18,6 +18,12 @@ pub enum Entry {
     Raft,
     /// The same for a single node.
     Log,
+    /// Its name up to 0.5.0, which a link or a mount point keeps.
+    FormerLog,
+    /// How far the WAL of a member has reached.
+    RaftEnd,
+    /// The same for a single node.
+    LogEnd,
     /// The database file.
     Base,
     /// Its successor while that is written. A start removes it.
@@ -32,6 +38,8 @@ pub enum Entry {
     OwnMember,
     /// The member has lost entries that it confirmed, and must not vote again.
     LostLog,
+    /// Its name up to 0.5.0.
+    FormerLostLog,
     /// Where each term of Raft ended.
     Terms,
     /// Members that call this one removed, although a quorum has gone on with it.
@@ -108,7 +116,7 @@ pub(super) struct Row {
 
 /// Entries move in this order. A replacement must move the WAL first and the identity last.
 #[rustfmt::skip]
-static TABLE: [Row; 32] = {
+static TABLE: [Row; 36] = {
     use Effect::{Allows, Blocks};
     use Fate::{Moves, Stays};
 
@@ -119,14 +127,18 @@ static TABLE: [Row; 32] = {
     [
         //                                             hand-back, replacement, nesting, restore
         row(Entry::Raft,            "raft",            Moves, Moves, Moves, Blocks),
-        row(Entry::Log,             "log",             Moves, Moves, Moves, Blocks),
+        row(Entry::Log,             "segments",        Moves, Moves, Moves, Blocks),
+        row(Entry::FormerLog,       "log",             Moves, Moves, Moves, Blocks),
+        row(Entry::RaftEnd,         "raft.end",        Moves, Moves, Moves, Blocks),
+        row(Entry::LogEnd,          "segments.end",    Moves, Moves, Moves, Blocks),
         row(Entry::Base,            "base.redb",       Moves, Moves, Moves, Blocks),
         row(Entry::BaseDraft,       "base.new",        Moves, Moves, Moves, Blocks),
         row(Entry::Adopted,         "adopted",         Moves, Moves, Moves, Blocks),
         row(Entry::Forced,          "forced",          Moves, Moves, Moves, Blocks),
         row(Entry::RemovedMembers,  "removed-members", Moves, Moves, Moves, Blocks),
         row(Entry::OwnMember,       "own-member",      Moves, Moves, Moves, Blocks),
-        row(Entry::LostLog,         "lost-log",        Moves, Moves, Moves, Blocks),
+        row(Entry::LostLog,         "never-vote",      Moves, Moves, Moves, Blocks),
+        row(Entry::FormerLostLog,   "lost-log",        Moves, Moves, Moves, Blocks),
         row(Entry::Terms,           "terms",           Moves, Moves, Moves, Blocks),
         row(Entry::Overruled,       "overruled",       Moves, Moves, Moves, Blocks),
         row(Entry::Identity,        "identity",        Moves, Moves, Stays, Blocks),

@@ -19,11 +19,10 @@ use crate::api::env::Entropy;
 use crate::api::error::Error;
 use crate::api::types::{LogId, MemberId};
 use crate::fs::{FileSystem, OpenMode};
+use crate::log::Naming;
 
-/// The format of the directory of a single node.
-const FORMAT: u32 = 1;
-/// The format of a member's directory. Served alone, it would begin a second history.
-const MEMBER_FORMAT: u32 = 2;
+/// The newest format. Those of a member are even: served alone, its directory would begin a second history.
+const FORMAT_MAX: u32 = 4;
 
 pub(super) const MAGIC: &[u8; 8] = b"STERNPST";
 pub(super) const IDENTITY_LEN: usize = 44;
@@ -39,6 +38,18 @@ pub(crate) struct Identity {
     pub(crate) log: LogId,
     /// True for a member of a cluster.
     pub(crate) replicated: bool,
+    pub(crate) naming: Naming,
+}
+
+impl Identity {
+    pub(crate) fn format(&self) -> u32 {
+        match (self.naming, self.replicated) {
+            (Naming::Former, false) => 1,
+            (Naming::Former, true) => 2,
+            (Naming::Current, false) => 3,
+            (Naming::Current, true) => FORMAT_MAX,
+        }
+    }
 }
 
 pub(super) fn read_identity(
@@ -61,7 +72,7 @@ pub(super) fn read_identity(
 pub(super) fn encode(identity: &Identity, state: u32) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(IDENTITY_LEN);
     bytes.extend_from_slice(MAGIC);
-    bytes.extend_from_slice(&if identity.replicated { MEMBER_FORMAT } else { FORMAT }.to_le_bytes());
+    bytes.extend_from_slice(&identity.format().to_le_bytes());
     bytes.extend_from_slice(&state.to_le_bytes());
     bytes.extend_from_slice(&identity.cluster.to_le_bytes());
     bytes.extend_from_slice(&identity.member.0.to_le_bytes());
@@ -78,14 +89,14 @@ fn decode(bytes: &[u8], file: &Path) -> Result<(Identity, u32), Refusal> {
     if bytes.get(..MAGIC.len()) != Some(MAGIC) {
         return Err(corrupt("it is not the identity of a data directory"));
     }
-    match number(8) {
-        Some(FORMAT | MEMBER_FORMAT) => {}
+    let format = match number(8) {
+        Some(format @ 1..=FORMAT_MAX) => format,
         Some(found) => {
-            let reason = format!("format {found}; this version knows format {FORMAT} and format {MEMBER_FORMAT}");
+            let reason = format!("format {found}; this version knows format 1 to format {FORMAT_MAX}");
             return Err(Refusal::NewerFormat(Error::Io { doing: format!("open {}", place()), reason }));
         }
         None => return Err(corrupt(&format!("{} of {IDENTITY_LEN} bytes", bytes.len()))),
-    }
+    };
     let sum = bytes.get(..IDENTITY_LEN - 4).map(crc32fast::hash);
     let fields = (number(12), long(16), long(24), long(32));
     match fields {
@@ -97,7 +108,8 @@ fn decode(bytes: &[u8], file: &Path) -> Result<(Identity, u32), Refusal> {
                     cluster,
                     member: MemberId(member),
                     log: LogId(log),
-                    replicated: number(8) == Some(MEMBER_FORMAT),
+                    replicated: format.is_multiple_of(2),
+                    naming: if format <= 2 { Naming::Former } else { Naming::Current },
                 },
                 state,
             ))
@@ -113,7 +125,13 @@ pub(super) fn random_id(entropy: &dyn Entropy) -> Identity {
             return number;
         }
     };
-    Identity { cluster: number(), member: MemberId(number()), log: LogId(number()), replicated: false }
+    Identity {
+        cluster: number(),
+        member: MemberId(number()),
+        log: LogId(number()),
+        replicated: false,
+        naming: Naming::Current,
+    }
 }
 
 #[cfg(test)]
@@ -121,14 +139,20 @@ mod tests {
     use super::*;
 
     fn identity() -> Identity {
-        Identity { cluster: 0x0102, member: MemberId(0x0304), log: LogId(0x0506), replicated: false }
+        Identity {
+            cluster: 0x0102,
+            member: MemberId(0x0304),
+            log: LogId(0x0506),
+            replicated: false,
+            naming: Naming::Current,
+        }
     }
 
     #[test]
     fn the_bytes_of_an_identity_are_fixed() {
         let bytes = encode(&identity(), COMPLETE);
         let text: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
-        let body = "535445524e505354010000000200000002010000000000000403000000000000060500000000000";
+        let body = "535445524e505354030000000200000002010000000000000403000000000000060500000000000";
         assert!(text.starts_with(body), "{text}");
         assert_eq!(bytes.len(), IDENTITY_LEN);
         assert_eq!(decode(&bytes, Path::new("identity")), Ok((identity(), COMPLETE)));

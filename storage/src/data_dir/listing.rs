@@ -16,7 +16,7 @@ use crate::log::LocalLog;
 pub(super) const ETCD_FILE: &str = "member/snap/db";
 /// In the lock file of every release.
 const IN_EVERY_NOTE: &str = " by process ";
-const LOST_AND_FOUND: &str = "lost+found";
+pub(super) const LOST_AND_FOUND: &str = "lost+found";
 const NOTE_BYTES_MAX: usize = 8192;
 
 /// What only a directory with a store gets, and keeps after that store is gone.
@@ -96,6 +96,9 @@ pub(super) fn traces(fs: &dyn FileSystem, folder: &Path) -> impl Iterator<Item =
             | Entry::RemovedMembers
             | Entry::OwnMember
             | Entry::LostLog
+            | Entry::FormerLostLog
+            | Entry::LogEnd
+            | Entry::RaftEnd
             | Entry::Terms
             | Entry::Overruled => is_plain_file(fs, &path),
             _ => false,
@@ -186,16 +189,16 @@ pub(super) fn stored_data(fs: &dyn FileSystem, path: &Path, names: &[String]) ->
 /// A file that holds none of our data, but that a start would overwrite, remove or stumble over.
 fn reserved_name(fs: &dyn FileSystem, path: &Path, names: &[String]) -> Option<String> {
     let is_reserved = |name: &&String| match Entry::named(name) {
-        Some(Entry::Log | Entry::Raft) => fs.list(&path.join(name)).is_err(),
+        Some(Entry::Log | Entry::FormerLog | Entry::Raft) => fs.list(&path.join(name)).is_err(),
         Some(Entry::Ballast | Entry::BaseDraft | Entry::Outgoing) => true,
         _ => name.starts_with(SORT_FILE_PREFIX),
     };
     names.iter().find(is_reserved).cloned().or_else(|| file_in_logs(fs, path, LocalLog::refuses_file))
 }
 
-/// The first such file in `log/` or `raft/`, with its folder.
+/// The first such file in the folder of a WAL, with that folder.
 fn file_in_logs(fs: &dyn FileSystem, path: &Path, is_wanted: fn(&str) -> bool) -> Option<String> {
-    [Entry::Log, Entry::Raft]
+    [Entry::Log, Entry::FormerLog, Entry::Raft]
         .into_iter()
         .find_map(|log| Some(format!("{log}/{}", file_in(fs, &log.path(path), is_wanted)?)))
 }
@@ -215,7 +218,7 @@ pub(super) fn is_lock_or_guard(fs: &dyn FileSystem, path: &Path, name: &str) -> 
     }
 }
 
-fn is_empty_dir(fs: &dyn FileSystem, dir: &Path) -> bool {
+pub(super) fn is_empty_dir(fs: &dyn FileSystem, dir: &Path) -> bool {
     fs.list(dir).is_ok_and(|names| names.iter().all(|name| is_placeholder(name)))
 }
 

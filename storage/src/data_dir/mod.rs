@@ -13,6 +13,7 @@ mod layout;
 mod listing;
 mod member_folder;
 mod migration;
+mod names;
 mod nesting;
 mod refusal;
 mod replacement;
@@ -35,4 +36,6 @@ pub use nesting::{Nesting, NestingOutcome};
 pub use refusal::HELD;
 pub(crate) use refusal::Refusal;
 pub use replacement::{ReplacedFiles, Replacement};
-pub use state::{Contents, DirState, EtcdFolder, blocks_restore, directory_id, inspect, inspect_for, is_ours};
+pub use state::{
+    Contents, DirState, EtcdFolder, blocks_restore, directory_id, has_former_names, inspect, inspect_for, is_ours,
+};

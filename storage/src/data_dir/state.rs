@@ -9,6 +9,7 @@ use super::layout::{Layout, has_snap_guard, locate, locate_whole};
 use super::listing::{ETCD_FILE, is_placeholder, names, obstacle_to_start, remains_of_store};
 use crate::api::error::Error;
 use crate::fs::FileSystem;
+use crate::log::Naming;
 
 /// The result of [`inspect`].
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -78,7 +79,7 @@ pub fn inspect_for(fs: &dyn FileSystem, dir: &Path, layout: Layout) -> DirState 
         contents,
         etcd: EtcdFolder::read(fs, dir),
         layout: Layout::of(fs, dir),
-        has_lost_log: exists(fs, &Entry::LostLog.path(&store)),
+        has_lost_log: [Entry::LostLog, Entry::FormerLostLog].iter().any(|note| exists(fs, &note.path(&store))),
         has_remains: remains_of_store(fs, dir).is_some(),
     }
 }
@@ -95,6 +96,13 @@ pub fn is_ours(fs: &dyn FileSystem, dir: &Path) -> bool {
 pub fn directory_id(fs: &dyn FileSystem, dir: &Path) -> Result<Option<u64>, Error> {
     let dir = &locate(fs, dir);
     Ok(read_identity(fs, dir, &names(fs, dir)?)?.map(|(identity, _)| identity.log.0))
+}
+
+/// True for a complete directory whose files have the names of 0.5.0.
+pub fn has_former_names(fs: &dyn FileSystem, dir: &Path) -> bool {
+    let dir = &locate(fs, dir);
+    let identity = names(fs, dir).and_then(|names| read_identity(fs, dir, &names));
+    matches!(identity, Ok(Some((identity, COMPLETE))) if identity.naming == Naming::Former)
 }
 
 /// True if the directory has an entry that rules out a restore. Only for a directory without an identity: a restore

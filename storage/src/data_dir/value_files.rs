@@ -4,6 +4,9 @@ use std::path::Path;
 use std::sync::Arc;
 
 use super::entries::Entry;
+use super::files::parent;
+use super::listing::file_in;
+use super::names::log_folder;
 use crate::fs::FileSystem;
 use crate::log::{LocalLog, ValueFiles};
 
@@ -11,12 +14,10 @@ impl ValueFiles {
     /// Those of a database file. They are a member's if only `raft/` has a log. Both directories have one only during a
     /// conversion, which carries all values first.
     pub(crate) fn beside(fs: &Arc<dyn FileSystem>, base: &Path) -> Arc<ValueFiles> {
-        let has_log = |folder: Entry| {
-            let names = fs.list(&base.with_file_name(folder.name()));
-            names.is_ok_and(|names| names.iter().any(|name| LocalLog::owns_file(name)))
-        };
-        let is_member = has_log(Entry::Raft) && !has_log(Entry::Log);
-        ValueFiles::within(fs, base.with_file_name(if is_member { Entry::Raft } else { Entry::Log }.name()))
+        let has_log = |folder: &Path| file_in(fs.as_ref(), folder, LocalLog::owns_file).is_some();
+        let raft = Entry::Raft.path(parent(base));
+        let own = log_folder(fs.as_ref(), parent(base));
+        ValueFiles::within(fs, if has_log(&raft) && !has_log(&own) { raft } else { own })
     }
 
     pub(crate) fn are_of_member(&self) -> bool {

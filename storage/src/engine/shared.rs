@@ -310,6 +310,8 @@ impl Shared {
 
     /// Ends the keyspace and keeps the first error. Further writes are refused; published data stays readable.
     pub(crate) fn fail(&self, error: Error) {
+        // Any step may be the first to stumble over a lost directory.
+        let error = self.base().value_files().open_files().check_directory().err().unwrap_or(error);
         if self.failure.set(error).is_ok() {
             self.base().refuse_changes();
         }

@@ -195,6 +195,10 @@ impl File for DeferredFile {
         self.seen().len()
     }
 
+    fn len_at(&self, path: &Path) -> io::Result<Option<u64>> {
+        self.file.len_at(path)
+    }
+
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<()> {
         self.seen().read_at(offset, buffer)
     }

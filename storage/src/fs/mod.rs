@@ -159,6 +159,12 @@ pub trait File: Send + Sync + Debug {
     fn is_empty(&self) -> io::Result<bool> {
         Ok(self.len()? == 0)
     }
+    /// The length in bytes if `path` names this file; `None` if it names another file or none. Fails with `Unsupported`
+    /// if that cannot be known.
+    fn len_at(&self, path: &Path) -> io::Result<Option<u64>> {
+        let _ = path;
+        Err(io::ErrorKind::Unsupported.into())
+    }
     /// Fills `buffer` from `offset`; `UnexpectedEof` past the end.
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<()>;
     /// Begins to read a byte range into the page cache. Only speed depends on it.

@@ -4,8 +4,8 @@ use std::fs::{DirBuilder, File as StdFile, OpenOptions, TryLockError};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::{DirBuilderExt, FileExt, FileTypeExt, MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, OnceLock};
 
 use crate::fs::direct::Direct;
 use crate::fs::{File, FileSystem, HeldLock, Metadata, OpenMode, Volume, system};
@@ -33,6 +33,8 @@ pub struct RealFs;
 struct RealFile {
     file: StdFile,
     direct: Direct,
+    /// The device and the inode, once `len_at` has needed them.
+    id: OnceLock<(u64, u64)>,
     /// The offset of the last read, and the number of the last stretch that `read_behind` began in.
     last_read: AtomicU64,
     announced: AtomicU64,
@@ -107,6 +109,7 @@ impl FileSystem for RealFs {
         Ok(Arc::new(RealFile {
             file,
             direct: Direct::new(path.to_owned()),
+            id: OnceLock::new(),
             last_read: 0.into(),
             announced: u64::MAX.into(),
         }))
@@ -194,6 +197,21 @@ impl FileSystem for RealFs {
 impl File for RealFile {
     fn len(&self) -> io::Result<u64> {
         Ok(self.file.metadata()?.len())
+    }
+
+    fn len_at(&self, path: &Path) -> io::Result<Option<u64>> {
+        let (found, len) = match system::id_and_len(path) {
+            Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => return Ok(None),
+            found => found?,
+        };
+        if self.id.get() == Some(&found) {
+            return Ok(Some(len));
+        }
+
+        let own = self.file.metadata()?;
+        let own = (own.dev(), own.ino());
+        self.id.get_or_init(|| own);
+        Ok((own == found).then_some(len))
     }
 
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<()> {

@@ -119,7 +119,7 @@ impl fmt::Display for Remains {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let files = match self.files {
             FileKind::All => "base.redb and the log",
-            FileKind::Log => "log/",
+            FileKind::Log => "segments/",
             FileKind::SharedLog => "raft/",
             FileKind::Database => "base.redb and the files *.val",
             FileKind::Values => "the files *.val",

@@ -5,15 +5,15 @@ use std::path::Path;
 use crate::api::history::HistoryPolicy;
 use crate::api::options::Environment;
 use crate::base::{self, Feature, Features};
-use crate::data_dir::Directory;
+use crate::data_dir::{Directory, Identity};
 use crate::keyspace::Keyspace;
-use crate::log::LocalLog;
+use crate::log::{LocalLog, Naming};
 
 /// A part of a data directory that an earlier release wrote.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct OlderFormat {
-    /// `log` or `database file`.
+    /// `directory`, `log` or `database file`.
     pub part: &'static str,
     /// Its format now.
     pub found: u32,
@@ -56,6 +56,9 @@ impl Keyspace {
             .format();
         let base = base::stored_format(fs, &directory.base()).ok();
         let base = base.map(|found| OlderFormat { part: "database file", found, raised });
-        log.into_iter().chain(base).filter(|format| format.found < format.raised).collect()
+        let found = directory.identity.format();
+        let raised = Identity { naming: Naming::Current, ..directory.identity }.format();
+        let names = OlderFormat { part: "directory", found, raised };
+        log.into_iter().chain(base).chain([names]).filter(|format| format.found < format.raised).collect()
     }
 }

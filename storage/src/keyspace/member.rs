@@ -19,7 +19,7 @@ use crate::engine::maintain::scrub::ScrubRun;
 use crate::fs::Ballast;
 use crate::keyspace::leases::done;
 use crate::keyspace::pending::{Pending, block_on};
-use crate::keyspace::{Keyspace, open};
+use crate::keyspace::{Keyspace, log_end, open};
 use crate::log::{LocalLog, Log, TERM_WRITER, ValueFiles};
 use crate::meters::Meters;
 use crate::recent::PartData;
@@ -117,9 +117,15 @@ impl MemberDirectory {
             let single = Keyspace::builder(dir).options(options.clone()).deletion_bytes(options.recent_bytes);
             single.environment(environment.clone()).open()?.close_flushed()?;
         }
-        let directory = Directory::open_any(&environment.fs, dir, environment.entropy.as_ref())?;
+        let mut directory = Directory::open_any(&environment.fs, dir, environment.entropy.as_ref())?;
         directory.clear_unused_log()?;
         let (ballast, environment) = open::ballast(&directory, &options, environment)?;
+        // A directory with a WAL that will be refused stays as the previous release has left it.
+        if directory.end_file().is_some()
+            || LocalLog::look(Arc::clone(&environment.fs), &directory.log(), directory.identity.log).is_ok()
+        {
+            directory.take_current_names(&environment.fs)?;
+        }
         if !directory.fresh && !directory.identity.replicated {
             // The log is about to be deleted.
             let base = Base::open(&environment.fs, &directory.base(), options.cache_bytes)?;
@@ -212,7 +218,10 @@ impl MemberDirectory {
         let id = self.directory.identity.log;
         let dir = self.directory.records();
         let log = if self.is_member() {
-            self.directory.open_unchanged(fs, |fs| LocalLog::open(fs, &dir, id, self.options.segment_bytes))?
+            self.directory.open_unchanged(fs, |unchanged| {
+                let mut log = LocalLog::open(unchanged, &dir, id, self.options.segment_bytes)?;
+                log_end::check(fs, &self.directory, &mut log).map(|()| log)
+            })?
         } else {
             LocalLog::create(Arc::clone(fs), &dir, id, self.options.segment_bytes)?
         };

@@ -48,9 +48,11 @@ pub(crate) mod key_sizes;
 mod key_turns;
 pub(crate) mod leases;
 pub(crate) mod listing;
+pub(crate) mod log_end;
 pub(crate) mod long_listing;
 pub(crate) mod member;
 pub(crate) mod member_checks;
+pub(crate) mod monitor;
 pub(crate) mod on_behalf;
 pub(crate) mod open;
 pub(crate) mod open_error;
@@ -260,7 +262,11 @@ impl Keyspace {
         if self.inner.shared.sequencer.is_shared() {
             return self.caught_up().wait();
         }
-        self.inner.shared.failure().map_or_else(|| self.check_open(), Err)
+        // Without its directory the keyspace still has every write, and may be their last copy.
+        match self.inner.shared.failure() {
+            Some(failure) if self.directory_loss().is_none() => Err(failure),
+            _ => self.check_open(),
+        }
     }
 
     /// The current revision.
@@ -425,7 +431,7 @@ impl Keyspace {
     ) -> Result<oneshot::Receiver<Settled>, Error> {
         let shared = &self.inner.shared;
         if let Some(error) = shared.over() {
-            return Err(if error.is_final() { Error::Stopped } else { error });
+            return Err(self.directory_loss().unwrap_or(if error.is_final() { Error::Stopped } else { error }));
         }
         let bytes = command.bytes_within(self.inner.command_bytes_max.load(Ordering::Relaxed))?;
         let (reply, receiver) = oneshot::channel();
@@ -459,6 +465,7 @@ impl KeyspaceInner {
         // Nothing may be written after the lock is released, not even by redb on drop. Every commit is already
         // complete.
         self.shared.base().halt();
+        lock(&held.threads.monitor).release();
         held.directory.release();
     }
 }

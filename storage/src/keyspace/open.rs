@@ -5,8 +5,8 @@
 use std::cell::Cell;
 use std::ops::RangeInclusive;
 use std::path::Path;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
@@ -27,8 +27,9 @@ use crate::engine::sequencer::Sequencer;
 use crate::engine::shared::{Published, Shared};
 use crate::engine::space::{self, DataVolume, DiskUse, Limits, LogKind};
 use crate::fs::{Ballast, Ballasted, FileSystem, Repairs};
+use crate::keyspace::monitor::Monitor;
 use crate::keyspace::pending::block_on;
-use crate::keyspace::replay;
+use crate::keyspace::{log_end, replay};
 use crate::log::frame::MAX_FRAME_LEN;
 use crate::log::{LocalLog, Log, LogScrub, frames};
 use crate::meters::Meters;
@@ -52,6 +53,7 @@ pub(crate) struct Threads {
     committer: Option<JoinHandle<()>>,
     others: Vec<JoinHandle<()>>,
     ended: Arc<AtomicBool>,
+    pub(super) monitor: Arc<Mutex<Monitor>>,
 }
 
 /// The committer's stack: transactions may be nested a few hundred deep.
@@ -68,8 +70,25 @@ pub(crate) fn open(
     environment: &Environment,
 ) -> Result<Opened, Refusal> {
     let mut directory = Directory::open(&environment.fs, path, environment.entropy.as_ref())?;
+    let plain = &environment.fs;
     let (ballast, environment) = ballast(&directory, options, environment)?;
-    let environment = &environment;
+    let had_former_names = directory.end_file().is_none();
+    let renamed = directory.take_current_names(&environment.fs);
+    let renamed = renamed.map_err(Refusal::Failure);
+    let opened = renamed.and_then(|()| open_locked(directory, ballast, (options, deletion_bytes), &environment));
+    if opened.is_err() && had_former_names {
+        // The previous release may be the way out. The error of the start says more than a second one.
+        drop(Directory::lock_complete(plain, path).and_then(|mut directory| directory.take_former_names()));
+    }
+    opened
+}
+
+fn open_locked(
+    mut directory: Directory,
+    ballast: Arc<Ballast>,
+    (options, deletion_bytes): (&Options, usize),
+    environment: &Environment,
+) -> Result<Opened, Refusal> {
     let fs = &environment.fs;
     let id = directory.identity.log;
     let created = directory.fresh;
@@ -81,8 +100,9 @@ pub(crate) fn open(
         (log, base)
     } else {
         failpoint!(OpenLog, |error| Err(Refusal::Failure(error)));
-        let log =
+        let mut log =
             open_log(&directory, fs, options.segment_bytes).map_err(|error| log_refusal(&directory, fs, error))?;
+        log_end::check(fs, &directory, &mut log)?;
         failpoint!(OpenBase, |error| Err(Refusal::Failure(error)));
         (log, open_base(&directory, fs, options).map_err(|error| base_refusal(&directory, fs, error))?)
     };
@@ -106,7 +126,7 @@ fn log_refusal(directory: &Directory, fs: &Arc<dyn FileSystem>, error: Error) ->
         Error::LogMismatch { .. } if LocalLog::has_newer_format(fs.as_ref(), &directory.log()) => {
             Refusal::NewerFormat(error)
         }
-        _ => Refusal::Failure(error),
+        _ => Refusal::Failure(log_end::explain(fs, directory, error)),
     }
 }
 
@@ -250,7 +270,9 @@ pub(super) fn start(
         committer.join(agreement);
     }
     failpoint!(Start, Err);
-    let threads = Threads::spawn(committer, scrub, &shared, &hub, small!(&options.tuning.sweep_rows, &(3..=3)))?;
+    let monitor = Monitor::new(&environment.fs, &directory, &shared)?;
+    let threads =
+        Threads::spawn(committer, scrub, monitor, &shared, &hub, small!(&options.tuning.sweep_rows, &(3..=3)))?;
     let report = OpenReport { frames_replayed, ..OpenReport::default() };
     Ok(Opened { shared, hub, directory, threads, report })
 }
@@ -311,11 +333,13 @@ impl Threads {
     fn spawn(
         committer: Committer,
         scrub: ScrubRun,
+        monitor: Monitor,
         shared: &Arc<Shared>,
         hub: &Arc<Hub>,
         sweep_rows: &RangeInclusive<usize>,
     ) -> Result<Threads, Error> {
-        let mut threads = Threads { committer: None, others: Vec::new(), ended: Arc::new(AtomicBool::new(false)) };
+        let monitor = Arc::new(Mutex::new(monitor));
+        let mut threads = Threads { committer: None, others: Vec::new(), ended: Arc::default(), monitor };
         let spawned = threads.spawn_all(committer, scrub, shared, hub, sweep_rows);
         if let Err(error) = &spawned {
             shared.fail(error.clone());
@@ -357,6 +381,10 @@ impl Threads {
                 shared.rewrites.answer_all(&Err(error));
             },
         )?);
+        let monitor = self.monitor.clone();
+        let monitored = shared.clone();
+        let monitor_ended = has_ended(&self.ended);
+        self.others.push(spawn("monitor", shared, move || Monitor::run(&monitor, &monitored, &monitor_ended), |_| ())?);
         self.committer = Some(spawn("committer", shared, move || committer.run(), commit::leave)?);
         Ok(())
     }
@@ -368,6 +396,7 @@ impl Threads {
         }
         self.ended.store(true, Ordering::Release);
         shared.nudge();
+        self.others.iter().for_each(|thread| thread.thread().unpark());
         self.others.drain(..).for_each(|thread| join(thread, shared));
     }
 }

@@ -19,8 +19,11 @@ mod tests;
 pub(crate) use colleagues::TERM_WRITER;
 pub use colleagues::{Colleagues, ReadIndex, Standing};
 pub use local::spare_descriptors::keep_value_files_open;
+pub(crate) use local::{
+    EndFile, FrameMark, LONG, LogDamage, LogEnd, LogScrub, Naming, OpenFiles, SegmentPin, ValueFiles, ValuePointer,
+    ValueReader,
+};
 pub use local::{FrameReader, Held, LocalLog, Recovery};
-pub(crate) use local::{LONG, LogDamage, LogScrub, SegmentPin, ValueFiles, ValuePointer, ValueReader};
 pub use memory::{MemoryLog, Trick};
 
 /// Bytes of frames that are read from a log at once.

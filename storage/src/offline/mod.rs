@@ -1,5 +1,6 @@
 //! Tools for a closed data directory: import, verify and salvage.
 
+pub(crate) mod downgrade;
 pub(crate) mod import;
 mod part_writer;
 pub(crate) mod salvage;

@@ -18,7 +18,7 @@ use crate::engine::shared::{Published, Shared};
 use crate::engine::space::{DataVolume, DiskUse, Limits, LogKind};
 use crate::fs::{Ballast, ReadOnlyFs};
 use crate::keyspace::open::on_a_large_stack;
-use crate::keyspace::{member, replay};
+use crate::keyspace::{log_end, member, replay};
 use crate::log::{Held, LocalLog, Log, frames};
 use crate::meters::Meters;
 use crate::read::Sources;
@@ -88,6 +88,7 @@ impl SalvageWork<'_> {
         let members = (self.source.identity.member, directory.identity.member);
         let held = base.snapshot()?.applied();
         let log = self.log(held, whole, &mut lost)?;
+        let lack = self.lack_at_end(log.as_ref())?;
         let hollow = Arc::new(hollow);
         let (base, frames) = match log {
             Some(log) if whole => self.replay(directory, base, log, &hollow, &mut lost)?,
@@ -100,6 +101,13 @@ impl SalvageWork<'_> {
         }
         let snapshot = base.snapshot()?;
         let Applied { position, digest, revision, compacted, .. } = snapshot.applied();
+        if let Some((what, reached)) = lack
+            && lost.iter().all(|lost| lost.table != "log")
+        {
+            let what =
+                if reached > revision { format!("{what}; the store had reached revision {reached}") } else { what };
+            lost.push(Lost { table: "log", keys: None, revisions: Some(behind(revision)), what });
+        }
         let fs = &self.environment.fs;
         let id = directory.identity.log;
         LocalLog::create_at(fs.clone(), &directory.log(), id, self.options.segment_bytes, position.next(), digest)?;
@@ -112,6 +120,16 @@ impl SalvageWork<'_> {
         base.halt();
         directory.complete()?;
         Ok(SalvageReport { revision, compacted, keys, versions: snapshot.changes_stored(), frames, lost })
+    }
+
+    /// Why the log may lack its last frames although it looks whole, and a revision that it had reached.
+    fn lack_at_end(&self, log: Option<&LocalLog>) -> Result<Option<(String, Revision)>, Error> {
+        match (self.source.log_end(), log) {
+            (Ok(Some(end)), Some(log)) => Ok(log_end::lack(log, end).map(|lack| (lack, end.revision))),
+            (Ok(_), _) => Ok(None),
+            (Err(error @ Error::Corrupt { .. }), _) => Ok(Some((error.to_string(), Revision::FIRST))),
+            (Err(error), _) => Err(error),
+        }
     }
 
     /// Salvages base. Returns an empty base if no table is readable but the log still starts at position 1.

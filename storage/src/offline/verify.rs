@@ -10,6 +10,7 @@ use crate::base::{self, Damaged, Snapshot};
 use crate::data_dir::Directory;
 use crate::engine::commit;
 use crate::fs::{FileSystem, ReadOnlyFs};
+use crate::keyspace::log_end;
 use crate::keyspace::open::{check_log, on_a_large_stack};
 use crate::log::{Held, LocalLog, Log, frames};
 use crate::recent::rows::Applied;
@@ -52,7 +53,7 @@ pub fn verify(dir: &Path, fs: &Arc<dyn FileSystem>, cache_bytes: usize) -> Resul
     report.damage.iter_mut().for_each(|error| name_the_file(error, &directory));
     // The records of a member have positions of their own, and no commands.
     let replicated = directory.identity.replicated;
-    match look(fs, &directory, applied.filter(|_| !replicated)) {
+    match look(fs, &directory, applied.filter(|_| !replicated).map(held_by)) {
         Ok(log) => {
             report.damage.extend(log.recovery().damage.iter().cloned());
             report.frames = log.recovery().frames;
@@ -117,18 +118,23 @@ fn verify_base(
     Some(applied)
 }
 
-/// The log. If its beginning is damaged, the part that the database file lacks.
-pub(crate) fn look(
-    fs: &Arc<dyn FileSystem>,
-    directory: &Directory,
-    applied: Option<Applied>,
-) -> Result<LocalLog, Error> {
+/// How far a database file in this state holds the log.
+pub(crate) fn held_by(Applied { position, digest, .. }: Applied) -> Held {
+    Held { position, digest }
+}
+
+/// The log, unless it ends too early. If its beginning is damaged, the part that the database file lacks.
+pub(crate) fn look(fs: &Arc<dyn FileSystem>, directory: &Directory, held: Option<Held>) -> Result<LocalLog, Error> {
+    let mut log = look_at_frames(fs, directory, held).map_err(|error| log_end::explain(fs, directory, error))?;
+    log_end::check(fs, directory, &mut log).map(|()| log)
+}
+
+fn look_at_frames(fs: &Arc<dyn FileSystem>, directory: &Directory, held: Option<Held>) -> Result<LocalLog, Error> {
     let dir = directory.log();
     let id = directory.identity.log;
     let log = LocalLog::look(ReadOnlyFs::over(fs), &dir, id);
-    match (log, applied) {
-        (Err(damage @ Error::Corrupt { .. }), Some(Applied { position, digest, .. })) => {
-            let held = Held { position, digest };
+    match (log, held) {
+        (Err(damage @ Error::Corrupt { .. }), Some(held)) => {
             let (log, stop) = LocalLog::look_behind(ReadOnlyFs::over(fs), &dir, id, (held, damage))?;
             stop.map_or(Ok(log), Err)
         }

@@ -15,7 +15,7 @@ use crate::data_dir::Directory;
 use crate::keyspace::open::{check_log, on_a_large_stack};
 use crate::keyspace::replay;
 use crate::log::{LocalLog, Log};
-use crate::offline::verify::look;
+use crate::offline::verify::{held_by, look};
 use crate::read::Sources;
 use crate::recent::rows::Lease;
 
@@ -74,7 +74,7 @@ impl SnapshotStream {
             return Err(Error::Io { doing: format!("reading {}", dir.display()), reason });
         }
         let mut closed = ClosedKeyspace::read(directory, environment)?;
-        let mut log = look(&environment.fs, &closed.directory, Some(closed.state.applied))?;
+        let mut log = look(&environment.fs, &closed.directory, Some(held_by(closed.state.applied)))?;
         closed.apply(&mut log)?;
         Ok(closed.snapshot())
     }

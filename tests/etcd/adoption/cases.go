@@ -364,7 +364,7 @@ func takenName(t *trial, version servers.Version) {
 	n := t.startEtcds(version, 1)[0]
 	n.put("home", "etcd")
 	n.terminate()
-	taken := filepath.Join(n.dataDir, "log")
+	taken := filepath.Join(n.dataDir, "segments")
 	check(os.MkdirAll(filepath.Join(taken, "of-the-user"), 0o700))
 	n.startSternpost()
 	n.expect("home", "etcd")

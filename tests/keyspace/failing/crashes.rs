@@ -17,7 +17,7 @@ pub fn suite(_: &Arc<Scope>, seed: u64) -> Checked {
         let nth = if rng.chance(60) { 1 } else { 1 + rng.below(3) as u64 };
         let faults = [(FaultKind::Freeze, Op::Sync), (FaultKind::Partial, Op::Sync), (FaultKind::Partial, Op::Write)];
         let (kind, op) = *rng.pick(&faults);
-        Fault::new(kind, nth).on(op).in_file(".log")
+        Fault::new(kind, nth).on(op).in_file(".seg")
     })?;
     renamed()?;
     // Anywhere, while parts are flushed all the time.

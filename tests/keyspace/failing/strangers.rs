@@ -91,7 +91,7 @@ fn another_future(rng: &mut Rng, more: u64) -> Checked {
         drop(keyspace);
     }
     let ours = ours.restart();
-    for file in theirs.files().iter().filter(|file| file.extension().is_some_and(|end| end == "log")) {
+    for file in theirs.files().iter().filter(|file| file.extension().is_some_and(|end| end == "seg")) {
         ours.damage(file, 0, &theirs.contents(file).unwrap_or_default())?;
     }
     refused(open(&ours, never_flushing()))

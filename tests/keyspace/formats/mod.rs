@@ -121,7 +121,7 @@ fn goes_on(keyspace: &Keyspace) {
 
 #[test]
 fn a_directory_of_each_earlier_format_opens_whole_and_goes_on() {
-    let older: [&[u32]; 5] = [&[1, 1], &[1, 2], &[2], &[], &[]];
+    let older: [&[u32]; 5] = [&[1, 1, 1], &[1, 2, 1], &[2, 1], &[1], &[1]];
     for (stored, older) in stored().into_iter().zip(older) {
         let scratch = TempDir::new().unwrap();
         let dir = scratch.path().join("data");

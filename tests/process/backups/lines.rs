@@ -29,7 +29,7 @@ async fn a_moved_directory_succeeds_its_line_and_a_rolled_back_one_contests_it()
 
     // The same revision gets other contents.
     moved.kill();
-    fs::remove_dir_all(moved.data().join("log")).unwrap();
+    fs::remove_dir_all(moved.data().join("segments")).unwrap();
     copy(&saved, &moved.data());
     let mut without = Server::prepare(&[]).on(moved.data());
     without.start_again().await;

@@ -41,14 +41,16 @@ impl Phase {
     fn from(self) -> fn(&Site) -> bool {
         match self {
             Phase::FirstStart | Phase::Start | Phase::Recovery | Phase::Stop => |_| true,
-            Phase::Puts => |site| site.call == "pwrite64" && site.path.starts_with("log/"),
+            Phase::Puts => |site| site.call == "pwrite64" && site.path.starts_with("segments/"),
             Phase::Flush | Phase::Sweep => |site| site.path == "base.redb",
             // A segment that is not needed any more is kept under another name, or removed where that is of no use.
             Phase::Trim => |site| {
-                let gone = if site.call == "rename" { ".new" } else { ".log" };
-                matches!(site.call, "rename" | "unlink") && site.path.starts_with("log/") && site.path.ends_with(gone)
+                let gone = if site.call == "rename" { ".new" } else { ".seg" };
+                matches!(site.call, "rename" | "unlink")
+                    && site.path.starts_with("segments/")
+                    && site.path.ends_with(gone)
             },
-            Phase::Release => |site| site.call == "unlink" && site.path.starts_with("log/"),
+            Phase::Release => |site| site.call == "unlink" && site.path.starts_with("segments/"),
             Phase::Rewrite => |site| site.path == "base.new",
         }
     }

@@ -13,6 +13,7 @@ mod harmless;
 mod healing;
 mod last_copy;
 mod leases;
+mod lost_files;
 mod names;
 mod nested_samples;
 mod old_disks;

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use etcd_client::{Client, ConnectOptions, GetOptions, PutOptions, WatchOptions};
 use kit::support::history_run::Recording;
 use kit::support::page::ask_with;
-use kit::support::program::{Run, program};
+use kit::support::program::{Run, program, sternpost};
 use kit::support::server::Server;
 use kit::{seed, size, skip};
 
@@ -125,6 +125,9 @@ impl Upgrade {
     }
 
     async fn start_as(&mut self, nth: usize, release: Release) {
+        if matches!(release, Release::Older) {
+            sternpost("downgrade").arg(self.fleet.servers[nth].data()).run().printed();
+        }
         self.fleet.servers[nth].program = match release {
             Release::Older => self.older.clone(),
             Release::This => program(),
@@ -283,6 +286,7 @@ async fn the_older_release_starts_no_empty_store_beside_a_moved_default_director
     server.start_again().await;
     server.kill();
 
+    sternpost("downgrade").arg(server.scratch().join("default.etcd")).run().printed();
     let knows_the_move = !is_release(&older, "0.2") && !is_release(&older, "0.3");
     server.program = older;
     use_default_dir(&mut server, false);

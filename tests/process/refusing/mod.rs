@@ -135,7 +135,7 @@ async fn stopped() -> Server {
 async fn a_directory_without_its_log_is_refused_unchanged_and_can_be_salvaged() {
     let server = stopped().await;
     let data = server.data();
-    std::fs::remove_dir_all(data.join("log")).expect("it is there");
+    std::fs::remove_dir_all(data.join("segments")).expect("it is there");
     std::fs::remove_file(data.join("ballast")).ok();
     let files = || -> BTreeMap<PathBuf, Vec<u8>> {
         let paths = std::fs::read_dir(&data).expect("it is there").map(|entry| entry.expect("an entry").path());

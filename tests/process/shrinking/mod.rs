@@ -216,7 +216,7 @@ const ROW_BYTES: u64 = 64 + 311;
 
 /// The bytes of disk that the log takes.
 fn log_bytes(server: &Server) -> u64 {
-    let files = std::fs::read_dir(server.data().join("log")).expect("the log is there");
+    let files = std::fs::read_dir(server.data().join("segments")).expect("the log is there");
     files.map(|file| file.and_then(|file| file.metadata()).map_or(0, |metadata| metadata.blocks() * 512)).sum()
 }
 

@@ -270,8 +270,10 @@ async fn the_program_tells_a_sound_directory_from_a_damaged_one() {
     let line = verify(&data);
     println!("{line}");
     assert!(line.starts_with("sound ") && number(&line, "frames") > 0 && number(&line, "versions") > 0);
-    let mut segments: Vec<_> =
-        std::fs::read_dir(data.join("log")).expect("the log").map(|entry| entry.expect("a segment").path()).collect();
+    let mut segments: Vec<_> = std::fs::read_dir(data.join("segments"))
+        .expect("the log")
+        .map(|entry| entry.expect("a segment").path())
+        .collect();
     segments.sort();
     let newest = segments.last().expect("a segment");
     let mut bytes = std::fs::read(newest).expect("a segment");

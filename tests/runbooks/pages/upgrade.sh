@@ -32,9 +32,10 @@ for name in a b c; do
 done
 check_writes
 
-# To 0.4.0
+# To 0.5.0 or 0.4.0
 for name in a b c; do
     stop $name
+    block rename DIR=$name.data
     start old $name
     healthy $name
     runs old $name
@@ -48,6 +49,7 @@ start new c --adopt-etcd-data
 healthy c
 stop c
 test -f c.data/member/identity
+block rename DIR=c.data
 (block move-up DIR=c.data)
 test -f c.data/identity
 start old c
@@ -56,7 +58,7 @@ healthy c
 # To 0.2.0
 head --bytes 100000 /dev/zero | tr '\0' x | etcdctl put compressible
 stop c
-block decompress FLAGS="$(flags c)" 2>back.log
+block decompress DIR=c.data FLAGS="$(flags c)" 2>back.log
 echo $! >c.pid
 healthy c
 runs old c

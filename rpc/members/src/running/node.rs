@@ -243,6 +243,13 @@ impl Node {
         }
     }
 
+    /// Takes a member out of Raft, for good. It goes on answering from its own data.
+    pub fn withdraw(&self, reason: &Error) {
+        if let Node::Member(member) = self {
+            member.handle.depart(reason.clone().into());
+        }
+    }
+
     /// Resolves when the server cannot go on as what it is.
     pub async fn departed(&self) -> Departure {
         match self {

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 
 use storage::data_dir::{Contents, Entry, inspect, locate};
 use storage::fs::FileSystem;
+use storage::log::LocalLog;
 use tracing::{info, warn};
 
 /// What a preparation makes. The guards go before the identity: alone, they would stop the next start.
@@ -56,7 +57,7 @@ impl NewEntries {
         }
         // The folder may be a mount point. Its segments are new: a start makes no identity beside a WAL.
         let wal = Entry::Raft.path(&dir);
-        for segment in fs.list(&wal).unwrap_or_default().iter().filter(|name| name.ends_with(".log")) {
+        for segment in fs.list(&wal).unwrap_or_default().iter().filter(|name| LocalLog::owns_file(name)) {
             drop(fs.remove(&wal.join(segment)));
         }
 

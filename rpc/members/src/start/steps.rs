@@ -6,8 +6,8 @@ use std::sync::Arc;
 use cluster::start::{LogStep, StartFacts, StartFlags, StartRefusal, StartStep, next_step};
 use cluster::{Departure, MemberRow};
 use storage::data_dir::{
-    Contents, DirState, Entry, Layout, Migration, Nesting, NestingOutcome, former_member_folder, inspect, inspect_for,
-    locate, remains_of_store,
+    Contents, DirState, Entry, Layout, Migration, Nesting, NestingOutcome, former_member_folder, has_former_names,
+    inspect, inspect_for, locate, remains_of_store,
 };
 use storage::fs::FileSystem;
 use tokio::runtime::Handle;
@@ -119,10 +119,14 @@ impl<'a> Start<'a> {
         let fs = Arc::clone(&self.opening.environment.fs);
         let dir = self.data_dir.clone();
         let before = inspect(fs.as_ref(), &dir);
+        let had_former_names = has_former_names(fs.as_ref(), &dir);
         let new_entries = NewEntries::missing_in(fs.as_ref(), &dir);
 
         self.take_steps(row).inspect_err(|error| {
             undo_move(fs.as_ref(), &dir, &before, error);
+            if had_former_names && !needs_repair(&inspect(fs.as_ref(), &dir), error) {
+                undo_renaming(&fs, &dir);
+            }
             if matches!(error, StartError::BesideFormerStore(_) | StartError::CannotJoin(_)) {
                 new_entries.remove(fs.as_ref());
             }
@@ -306,9 +310,7 @@ impl<'a> Start<'a> {
 fn undo_move(fs: &dyn FileSystem, dir: &Path, before: &DirState, error: &StartError) {
     let after = inspect(fs, dir);
     let has_moved = before.is_store() && before.layout == Layout::Flat && after.layout == Layout::Nested;
-    // Such a member may restart to repair itself, and 0.3.0 would vote without its log.
-    let needs_repair = after.has_lost_log || matches!(error, StartError::Defective { .. } | StartError::Departed(_));
-    if !has_moved || needs_repair {
+    if !has_moved || needs_repair(&after, error) {
         return;
     }
 
@@ -316,6 +318,20 @@ fn undo_move(fs: &dyn FileSystem, dir: &Path, before: &DirState, error: &StartEr
         Ok(()) => warn!("the start has failed, so the data has moved back out of member/"),
         Err(error) => warn!(%error, "the start has failed, and the data cannot move back out of member/"),
     }
+}
+
+/// The same for the names of the files.
+fn undo_renaming(fs: &Arc<dyn FileSystem>, dir: &Path) {
+    if !has_former_names(fs.as_ref(), dir)
+        && let Err(error) = storage::tools::downgrade(dir, fs)
+    {
+        warn!(%error, "the start has failed, and 0.5.0 will refuse the directory until `sternpost downgrade` succeeds");
+    }
+}
+
+/// Such a member may restart to repair itself, and 0.3.0 would vote without its log.
+fn needs_repair(state: &DirState, error: &StartError) -> bool {
+    state.has_lost_log || matches!(error, StartError::Defective { .. } | StartError::Departed(_))
 }
 
 fn member_settings(flags: &mut NodeFlags) -> Result<&mut MemberSettings, StartError> {

@@ -205,6 +205,7 @@ async fn serve(
     panics: &PanicWatch,
 ) -> Ending {
     let keyspace = serving.node.keyspace().clone();
+    let node = rpc_members::Node::clone(&serving.node);
     let until_the_end = async {
         tokio::select! {
             biased;
@@ -215,7 +216,7 @@ async fn serve(
                 }
                 Ok(ending)
             }
-            error = keyspace.failed() => Err(error),
+            error = crate::server::last_copy::failure(&node) => Err(error),
         }
     };
 

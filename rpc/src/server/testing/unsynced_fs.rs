@@ -60,6 +60,10 @@ impl File for UnsyncedFile {
         self.0.len()
     }
 
+    fn len_at(&self, path: &Path) -> io::Result<Option<u64>> {
+        self.0.len_at(path)
+    }
+
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<()> {
         self.0.read_at(offset, buffer)
     }

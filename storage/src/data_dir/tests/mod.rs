@@ -19,7 +19,7 @@ use crate::fs::sim::{CrashStyle, Fault, FaultKind};
 use crate::fs::{FileSystem, SimFs};
 
 const DIR: &str = "/data";
-const SEGMENT: &str = "raft/00000000000000000001.log";
+const SEGMENT: &str = "raft/00000000000000000001.seg";
 
 /// Contents by path within `DIR`.
 type Files = BTreeMap<String, Vec<u8>>;
@@ -33,7 +33,10 @@ fn shared(disk: &SimFs) -> Arc<dyn FileSystem> {
 }
 
 fn identity(replicated: bool, state: u32) -> Vec<u8> {
-    encode(&Identity { cluster: 1, member: MemberId(2), log: LogId(3), replicated }, state)
+    encode(
+        &Identity { cluster: 1, member: MemberId(2), log: LogId(3), replicated, naming: crate::log::Naming::Current },
+        state,
+    )
 }
 
 /// A guard is empty, an identity is a member's, and any other file holds `owner` and its path.

@@ -1,5 +1,6 @@
 //! The committer on a log of its own: appends frames, and logs the time for the sake of leases.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use crate::api::error::Error;
@@ -54,6 +55,7 @@ impl Committer {
                     self.shared.queue.pause(AGAIN);
                     self.catch_up(batch)?;
                 }
+                Err(AppendError::Full) if self.replace_cut_log()? => {}
                 Err(AppendError::Full) => return Err(Refused::Full),
                 Err(AppendError::TooLarge { size, limit }) if size > MAX_FRAME_LEN && !begun => {
                     return Err(Refused::Alone(Error::RequestTooLarge { size, limit }));
@@ -69,6 +71,23 @@ impl Committer {
             }
         }
         Err(Refused::Final(Error::OutcomeUnknown))
+    }
+
+    /// Flushes all changes if the log has lost frames, so that it can begin anew. True if it has done so.
+    fn replace_cut_log(&mut self) -> Result<bool, Error> {
+        let files = Arc::clone(self.shared.base().value_files().open_files());
+        if !files.is_cut() {
+            return Ok(false);
+        }
+
+        self.finish()?;
+        self.shared.failure().map_or(Ok(()), Err)?;
+
+        let flushed = self.shared.published().sources.base.applied().position;
+        self.log.release(flushed.next(), self.state.applied.digest)?;
+        self.trimmed = Position(0);
+        while self.trim()? {}
+        Ok(!files.is_cut())
     }
 
     /// Applies the log's frames after the applied position.
@@ -90,8 +109,11 @@ impl Committer {
         self.time_kept + (deadline.saturating_sub(self.time_kept) / 8).max(TIME_KEPT_MIN)
     }
 
-    /// Logs the time if there are leases, and no frame has done so lately.
+    /// Logs the time if there are leases, and no frame has done so lately. An idle log also needs a frame to repair itself.
     pub(super) fn log_time_if_due(&mut self) -> Result<(), Error> {
+        if self.shared.base().value_files().open_files().is_suspect() {
+            return self.log_time(self.shared.clock.monotonic());
+        }
         let Some(deadline) = self.shared.lease_clock.next_deadline() else { return Ok(()) };
         let now = self.shared.clock.monotonic();
         if now >= self.time_kept_until(deadline) { self.log_time(now) } else { Ok(()) }
@@ -99,6 +121,13 @@ impl Committer {
 
     /// Logs the time of an orderly stop, if there are leases.
     pub(super) fn log_last_time(&mut self) -> Result<(), Error> {
+        // The next start needs the files, even if they hold nothing that the database file lacks.
+        let files = Arc::clone(self.shared.base().value_files().open_files());
+        if !files.are_in_place() || files.is_cut() {
+            files.suspect();
+            return self.log_time(self.shared.clock.monotonic());
+        }
+
         let has_leases = self.shared.lease_clock.next_deadline().is_some();
         let now = self.shared.clock.monotonic();
         if has_leases && now > self.time_kept { self.log_time(now) } else { Ok(()) }

@@ -154,7 +154,7 @@ impl RewriteRun {
         let old = shared.base();
         let taken = rewrite.finish().map(|mut copy| {
             let snapshot = copy.snapshot()?;
-            copy.take_name_of(&old)?;
+            old.value_files().open_files().replace_database(|| copy.take_name_of(&old))?;
             failpoint!(Replace, Err);
             let bytes_after = copy.size_bytes();
             shared.replace_base(copy, snapshot);

@@ -2,11 +2,12 @@
 
 use std::fmt;
 use std::io::{self, ErrorKind};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
 use crate::fs::sim::fault::{self, FaultKind, Op};
 use crate::fs::sim::node::{FileNode, WritePath};
+use crate::fs::sim::paths::plain;
 use crate::fs::sim::state::{DiskState, NodeRef};
 use crate::fs::sim::tape::Deed;
 use crate::fs::{File, HeldLock};
@@ -115,6 +116,13 @@ impl File for SimFile {
     fn len(&self) -> io::Result<u64> {
         lock(&self.state).begin(Op::Metadata, &self.path, 0)?;
         Ok(lock(&self.node).live().len)
+    }
+
+    /// It is not counted, and meets no fault.
+    fn len_at(&self, path: &Path) -> io::Result<Option<u64>> {
+        let state = lock(&self.state);
+        let is_named = state.names.get(&plain(path)).is_some_and(|node| Arc::ptr_eq(node, &self.node));
+        Ok(is_named.then(|| lock(&self.node).live().len))
     }
 
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<()> {

@@ -50,6 +50,18 @@ pub(in crate::fs) fn exchange(one: &Path, other: &Path) -> io::Result<()> {
     }
 }
 
+/// The device and inode of the file at `path`, and its length. It asks for no times: after that, Linux would update
+/// them at the next write, however soon it comes.
+pub(in crate::fs) fn id_and_len(path: &Path) -> io::Result<((u64, u64), u64)> {
+    match rustix::fs::statx(CWD, path, AtFlags::empty(), StatxFlags::INO | StatxFlags::SIZE) {
+        Ok(found) => {
+            Ok(((rustix::fs::makedev(found.stx_dev_major, found.stx_dev_minor), found.stx_ino), found.stx_size))
+        }
+        Err(Errno::NOSYS) => std::fs::metadata(path).map(|found| ((found.dev(), found.ino()), found.len())),
+        Err(error) => Err(error.into()),
+    }
+}
+
 /// True if the file system under `path` is known to overwrite in place.
 pub(in crate::fs) fn writes_in_place(path: &Path) -> bool {
     rustix::fs::statfs(path).is_ok_and(|volume| IN_PLACE.contains(&volume.f_type))

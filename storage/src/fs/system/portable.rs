@@ -4,6 +4,7 @@
 
 use std::fs::File;
 use std::io::{self, ErrorKind};
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 pub(in crate::fs) use self::{full_sync as sync_dir, full_sync as sync_file};
@@ -43,6 +44,11 @@ pub(in crate::fs) fn write_behind(_file: &File) -> io::Result<()> {
 /// Always `Unsupported`, so the caller renames twice.
 pub(in crate::fs) fn exchange(_one: &Path, _other: &Path) -> io::Result<()> {
     Err(ErrorKind::Unsupported.into())
+}
+
+/// The device and inode of the file at `path`, and its length.
+pub(in crate::fs) fn id_and_len(path: &Path) -> io::Result<((u64, u64), u64)> {
+    std::fs::metadata(path).map(|found| ((found.dev(), found.ino()), found.len()))
 }
 
 /// Assumes copy on write, as on APFS.

@@ -1,10 +1,11 @@
 //! What the directory of a log tells without the log being opened.
 
-use std::path::Path;
+use std::io;
+use std::path::{Path, PathBuf};
 
-use crate::api::types::{LogId, Position};
+use crate::api::types::LogId;
 use crate::fs::{FileSystem, OpenMode};
-use crate::log::local::segment::{self, HeaderSector};
+use crate::log::local::segment::{self, HeaderSector, Naming, unless_missing};
 use crate::log::local::{LocalLog, recover};
 
 impl LocalLog {
@@ -13,8 +14,8 @@ impl LocalLog {
 
     /// The format of the newest segment in `dir`; `None` if its header cannot be read.
     pub(crate) fn stored_format(fs: &dyn FileSystem, dir: &Path) -> Option<u16> {
-        let newest = *recover::list(fs, dir).ok()?.last()?;
-        match header_of(fs, dir, newest)? {
+        let (_, newest) = recover::list(fs, dir).ok()?.pop()?;
+        match header_of(fs, &newest)? {
             HeaderSector::Valid(header) => Some(header.format()),
             HeaderSector::Newer(format) => Some(format),
             HeaderSector::Blank | HeaderSector::Damaged(_) => None,
@@ -23,13 +24,13 @@ impl LocalLog {
 
     /// True if a newer release wrote one of the segments in `dir`.
     pub(crate) fn has_newer_format(fs: &dyn FileSystem, dir: &Path) -> bool {
-        let is_newer = |first| matches!(header_of(fs, dir, first), Some(HeaderSector::Newer(_)));
-        recover::list(fs, dir).is_ok_and(|firsts| firsts.into_iter().any(is_newer))
+        let is_newer = |(_, path): (_, PathBuf)| matches!(header_of(fs, &path), Some(HeaderSector::Newer(_)));
+        recover::list(fs, dir).is_ok_and(|files| files.into_iter().any(is_newer))
     }
 
     /// The id in the newest valid header in `dir`.
     pub(crate) fn stored_id(fs: &dyn FileSystem, dir: &Path) -> Option<LogId> {
-        recover::list(fs, dir).ok()?.into_iter().rev().find_map(|first| match header_of(fs, dir, first)? {
+        recover::list(fs, dir).ok()?.into_iter().rev().find_map(|(_, path)| match header_of(fs, &path)? {
             HeaderSector::Valid(header) => Some(header.log),
             HeaderSector::Newer(_) | HeaderSector::Blank | HeaderSector::Damaged(_) => None,
         })
@@ -41,13 +42,27 @@ impl LocalLog {
     }
 
     /// True for the name of a segment, a spare or a value file.
-    pub(crate) fn owns_file(name: &str) -> bool {
+    #[doc(hidden)]
+    pub fn owns_file(name: &str) -> bool {
         segment::begins_with_position(name)
+    }
+
+    /// Renames the segments of a closed log durably, and overwrites none. `dir` may be missing.
+    pub(crate) fn rename_segments(fs: &dyn FileSystem, dir: &Path, naming: Naming) -> io::Result<()> {
+        let names = unless_missing(fs.list(dir))?;
+        let mut has_renamed = false;
+        for name in &names {
+            let Some(Ok(first)) = segment::parse_name(name) else { continue };
+            if !names.contains(&naming.name(first)) {
+                fs.rename(&dir.join(name), &dir.join(naming.name(first)))?;
+                has_renamed = true;
+            }
+        }
+        if has_renamed { fs.sync_dir(dir) } else { Ok(()) }
     }
 }
 
-fn header_of(fs: &dyn FileSystem, dir: &Path, first: Position) -> Option<HeaderSector> {
-    let path = dir.join(segment::name(first));
-    let file = fs.open(&path, OpenMode::Read).ok()?;
-    segment::read_header(fs, file.as_ref(), &path).ok()?
+fn header_of(fs: &dyn FileSystem, path: &Path) -> Option<HeaderSector> {
+    let file = fs.open(path, OpenMode::Read).ok()?;
+    segment::read_header(fs, file.as_ref(), path).ok()?
 }

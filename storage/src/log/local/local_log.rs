@@ -8,13 +8,14 @@ use bytes::Bytes;
 
 use crate::api::env::Clock;
 use crate::api::error::Error;
-use crate::api::types::{Digest, LogId, Position};
+use crate::api::types::{Digest, LogId, Position, Revision};
 use crate::fs::{Aligned, FileSystem};
 use crate::log::frame::{FrameBuffer, LARGE_FRAME_LEN_MAX, MAX_FRAME_LEN};
 use crate::log::local::frame_reader::FrameReader;
+use crate::log::local::open_files::OpenFiles;
 use crate::log::local::recover::{Recovery, place};
 use crate::log::local::sectors::{Layout, Use, data_offset};
-use crate::log::local::segment::{AHEAD, FRAMES_AT, Header, NoSegment, Segment, error_at};
+use crate::log::local::segment::{AHEAD, FRAMES_AT, Header, Naming, NoSegment, Segment, error_at, unless_missing};
 use crate::log::local::skip_damage::{Begin, Behind, Held};
 use crate::log::local::spares::Spare;
 use crate::log::local::value_files::ValueFiles;
@@ -37,31 +38,36 @@ const FREE_PER_LONG: u64 = 16;
 const KEPT: u64 = 24;
 const KEPT_FOR_RECENT_BYTES: usize = 64 << 20;
 
+/// How often the making of a segment is tried again after a repair.
+const REPAIRS_MAX: usize = 3;
+
 /// Write-ahead files. One frame is in flight at a time: `append` returns after its sync.
 ///
 /// An error in an operation that has started is fatal: the state of the disk is unknown, and a second sync would prove
 /// nothing. Every later call returns that error. The next start recovers from the files.
 #[derive(Debug)]
 pub struct LocalLog {
-    fs: Arc<dyn FileSystem>,
-    dir: PathBuf,
+    pub(super) fs: Arc<dyn FileSystem>,
+    pub(super) dir: PathBuf,
     id: LogId,
-    segment_bytes: u64,
+    pub(super) segment_bytes: u64,
     /// Oldest first; the last one is written to. Never empty.
-    segments: Vec<Segment>,
+    pub(super) segments: Vec<Segment>,
     /// Where the next frame goes in the last segment.
     offset: u64,
     /// Old segment files kept for reuse.
-    spares: Vec<Spare>,
+    pub(super) spares: Vec<Spare>,
     /// True if files are reused on this file system.
     keeps_spares: bool,
     /// Files are kept for reuse while the log's total size is at most this many normal segments.
     kept_segments: u64,
     /// A segment that begins before this position is not reused.
-    erased_below: Position,
+    pub(super) erased_below: Position,
+    /// A segment that begins before this position may have lost frames, and only waits for its removal.
+    pub(super) abandoned_below: Position,
     /// The disk's physical sector size.
     sector_bytes: u64,
-    end: Position,
+    pub(super) end: Position,
     /// The start of the usable log, if earlier frames are damaged.
     begin: Option<Begin>,
     /// The position and offset after the last frame read, so that sequential reads need no search.
@@ -72,7 +78,8 @@ pub struct LocalLog {
     bytes_read: u64,
     timed: Option<(Arc<dyn Clock>, Arc<LogMeters>)>,
     /// The segments that base points into.
-    values: Option<Arc<ValueFiles>>,
+    pub(super) values: Option<Arc<ValueFiles>>,
+    pub(super) files: Arc<OpenFiles>,
     last_appended: Option<FramePlace>,
 }
 
@@ -145,6 +152,7 @@ impl LocalLog {
             kept_segments: KEPT,
             sector_bytes: fs.sector_bytes(dir),
             erased_below: Position(0),
+            abandoned_below: Position(0),
             spares,
             fs,
             dir: dir.to_owned(),
@@ -161,6 +169,7 @@ impl LocalLog {
             recovery,
             timed: None,
             values: None,
+            files: Arc::default(),
             last_appended: None,
         }
     }
@@ -179,7 +188,14 @@ impl LocalLog {
 
     /// Keeps pinned segments from now on, and tells where each frame lies.
     pub(crate) fn keeping(self, values: &Arc<ValueFiles>) -> LocalLog {
-        LocalLog { values: Some(Arc::clone(values)), ..self }
+        let log = LocalLog { values: Some(Arc::clone(values)), files: Arc::clone(values.open_files()), ..self };
+        log.publish();
+        log
+    }
+
+    /// The first position of the newest segment.
+    pub(crate) fn newest_segment(&self) -> Position {
+        self.segments.last().map_or(self.end, |newest| newest.header.first)
     }
 
     /// The findings and repairs of `open`.
@@ -196,7 +212,7 @@ impl LocalLog {
         self.failure.clone().map_or(Ok(()), Err)
     }
 
-    fn fail<T>(&mut self, error: Error) -> Result<T, Error> {
+    pub(super) fn fail<T>(&mut self, error: Error) -> Result<T, Error> {
         self.failure = Some(error.clone());
         Err(error)
     }
@@ -267,6 +283,11 @@ impl LocalLog {
         let start = ValuePlace { segment: segment.header.first, offset: data_offset(offset) };
         let keeps_values = self.values.is_some() && layout != Layout::Tagged;
         self.last_appended = keeps_values.then_some(FramePlace { start, segment_len: segment.header.len });
+        if !segment.is_in_place() {
+            self.repair().map_err(AppendError::Final)?;
+            self.refuse_if_cut()?;
+        }
+        self.files.appended(position, offset);
         let end = offset + self.sectors.len() as u64;
         let active = self.active();
         active.written = active.written.max(end);
@@ -324,10 +345,14 @@ impl Log for LocalLog {
         self.usable()?;
         let goes = |segments: &[Segment]| matches!(segments, [_, second, ..] if second.header.first <= below);
         let Some(oldest) = self.segments.first().filter(|_| goes(&self.segments)) else { return Ok(false) };
-        match self.values.as_ref().map_or(Ok(false), |values| values.retire(oldest.header.first)) {
+        if let Err(loss) = self.files.check_directory() {
+            return self.fail(loss);
+        }
+        match self.values.as_ref().map_or(Ok(false), |values| values.retire(oldest)) {
             Ok(false) => {}
             Ok(true) => {
                 self.segments.remove(0);
+                self.publish();
                 return Ok(goes(&self.segments));
             }
             Err(error) => {
@@ -342,7 +367,7 @@ impl Log for LocalLog {
         });
         failpoint!(TrimSync, |error| self.fail(error));
         // Sync the directory each time: if a crash kept an older segment but not a newer one, the log would have a gap.
-        match gone.and_then(|spare| self.fs.sync_dir(&self.dir).map(|()| spare)) {
+        match unless_missing(gone.and_then(|spare| self.fs.sync_dir(&self.dir).map(|()| spare))) {
             Ok(spare) => self.spares.extend(spare),
             Err(error) => {
                 let error = error_at("removing", &oldest.path, &error);
@@ -350,11 +375,16 @@ impl Log for LocalLog {
             }
         }
         self.segments.remove(0);
+        self.publish();
         Ok(goes(&self.segments))
     }
 
     fn release(&mut self, below: Position, digest: Digest) -> Result<bool, Error> {
         self.usable()?;
+        self.check_directory()?;
+        if self.is_cut() && below >= self.end {
+            return self.begin_anew(0, digest);
+        }
         if let Some(spare) = self.spares.pop() {
             return spare.remove(&*self.fs).or_else(|error| self.fail(error)).map(|()| true);
         }
@@ -373,6 +403,7 @@ impl Log for LocalLog {
     fn erase(&mut self, below: Position, digest: Digest) -> Result<bool, Error> {
         self.usable()?;
         if self.erased_below < below {
+            self.check_directory()?;
             // A reused file has old frames behind its new ones, so the log goes on in a file that was never used.
             while let Some(spare) = self.spares.pop() {
                 spare.remove(&*self.fs).or_else(|error| self.fail(error))?;
@@ -402,7 +433,7 @@ fn spare_bytes(fs: &dyn FileSystem, dir: &Path, segment_bytes: u64) -> u64 {
 }
 
 /// A whole number of pages with room for one sector of a frame at least.
-fn rounded(bytes: u64) -> u64 {
+pub(super) fn rounded(bytes: u64) -> u64 {
     bytes.max(2 * FRAMES_AT).next_multiple_of(FRAMES_AT)
 }
 
@@ -429,7 +460,7 @@ impl LocalLog {
         fs.create_dir(dir).map_err(|error| error_at("creating", dir, &error))?;
         let header = Header::of_new_file(id, first, digest, rounded(segment_bytes), fs.sector_bytes(dir));
         remove_leftover(&*fs, dir, header)?;
-        let segment = segment::create(&*fs, dir, header).map_err(|none| match none {
+        let segment = segment::create(&*fs, dir, header, Naming::Current).map_err(|none| match none {
             NoSegment::Full => Error::NoSpace,
             NoSegment::Failed(error) => error,
         })?;
@@ -446,6 +477,7 @@ impl LocalLog {
 
     /// Ensures that a frame of `len` bytes fits into the last segment. Writes nothing of the frame.
     fn roll_if_full(&mut self, len: usize, digest: Digest) -> Result<(), AppendError> {
+        self.repair_if_suspect()?;
         let active = self.active().header;
         let layout = self.layout();
         let fits = self.offset + active.layout.stretch(len) as u64 <= active.len;
@@ -473,7 +505,7 @@ impl LocalLog {
             Err(NoSegment::Failed(error)) => self.fail(error).map_err(AppendError::Final),
             // On a full disk, a frame that fits stays in the current segment despite its outdated layout.
             Err(NoSegment::Full) if !fits => Err(AppendError::Full),
-            _ => Ok(()),
+            _ => self.refuse_if_cut(),
         }
     }
 
@@ -487,8 +519,27 @@ impl LocalLog {
         Layout::suiting(self.sector_bytes, Use::FIRST)
     }
 
-    /// Starts a new active segment. Reuses a spare file of at least `len` bytes if there is one.
-    fn begin_segment(&mut self, len: u64, digest: Digest) -> Result<(), NoSegment> {
+    /// Starts a new active segment, and records that before it gets a frame.
+    pub(super) fn begin_segment(&mut self, len: u64, digest: Digest) -> Result<(), NoSegment> {
+        self.check_directory().map_err(NoSegment::Failed)?;
+        let mut made = self.make_segment(len, digest);
+        // Somebody may be deleting the folder.
+        for _ in 0..REPAIRS_MAX {
+            if !matches!(made, Err(NoSegment::Failed(_))) || !self.repair().map_err(NoSegment::Failed)? {
+                break;
+            }
+            made = self.make_segment(len, digest);
+        }
+        made?;
+
+        self.publish();
+        self.files.record_end(Revision::default()).map_err(NoSegment::Failed)
+    }
+
+    /// Reuses a spare file of at least `len` bytes if there is one.
+    fn make_segment(&mut self, len: u64, digest: Digest) -> Result<(), NoSegment> {
+        // The previous release must find every segment of a directory that it would open.
+        let naming = Naming::of(&self.active().path);
         let fits = self.spares.iter().enumerate().filter(|(_, spare)| spare.len >= len);
         let spare = fits.min_by_key(|(_, spare)| spare.len).map(|(number, _)| number);
         let spare = spare.map(|number| self.spares.swap_remove(number));
@@ -498,10 +549,11 @@ impl LocalLog {
         let header = Header::of_new_file(log, first, digest, len, self.sector_bytes);
         // An active segment without frames has the new segment's name, so it is replaced.
         let in_place = self.segments.last().is_some_and(|active| active.header.first == first);
-        let segment = match spare {
-            Some(spare) => spares::take(fs, &self.dir, spare, (log, first, digest)).map_err(NoSegment::Failed)?,
-            None if in_place => segment::replace(fs, &self.dir, header)?,
-            None => segment::create(fs, &self.dir, header)?,
+        let reused = spare.map_or(Ok(None), |spare| spares::take(fs, &self.dir, spare, (log, first, digest), naming));
+        let segment = match reused.map_err(NoSegment::Failed)? {
+            Some(segment) => segment,
+            None if in_place => segment::replace(fs, &self.dir, header, naming)?,
+            None => segment::create(fs, &self.dir, header, naming)?,
         };
         if in_place {
             *self.active() = segment;
@@ -518,12 +570,9 @@ impl LocalLog {
 fn remove_leftover(fs: &dyn FileSystem, dir: &Path, header: Header) -> Result<(), Error> {
     let first = header.first;
     let found = recover::list(fs, dir)?;
-    if found.is_empty() {
-        return Ok(());
-    }
-    let path = dir.join(segment::name(first));
-    if found != [first] || !recover::is_without_frames(fs, &path, header)? {
-        let reason = format!("it holds a log already, with segments from position {}", found.first().unwrap_or(&first));
+    let Some((oldest, path)) = found.first().cloned() else { return Ok(()) };
+    if found.len() > 1 || oldest != first || !recover::is_without_frames(fs, &path, header)? {
+        let reason = format!("it holds a log already, with segments from position {oldest}");
         return Err(Error::Io { doing: format!("creating a log in {}", dir.display()), reason });
     }
     let gone = fs.remove(&path).and_then(|()| fs.sync_dir(dir));

@@ -1,9 +1,12 @@
 //! The log on this machine's disk: write-ahead segment files in one directory.
 
 mod directory;
+mod end_file;
 mod frame_reader;
 mod local_log;
+mod open_files;
 mod recover;
+mod repair;
 mod scrub;
 mod sectors;
 mod segment;
@@ -14,10 +17,13 @@ mod tail;
 mod value_files;
 mod window;
 
+pub(crate) use end_file::{EndFile, LogEnd};
 pub use frame_reader::FrameReader;
 pub(crate) use local_log::LONG;
 pub use local_log::LocalLog;
+pub(crate) use open_files::{FrameMark, OpenFiles};
 pub use recover::Recovery;
 pub(crate) use scrub::{LogDamage, LogScrub};
+pub(crate) use segment::Naming;
 pub use skip_damage::Held;
 pub(crate) use value_files::{SegmentPin, ValueFiles, ValuePointer, ValueReader};

@@ -14,7 +14,7 @@ use crate::api::error::Error;
 use crate::api::types::{Digest, LogId, Position};
 use crate::fs::{Aligned, FileSystem, OpenMode};
 use crate::log::local::sectors::{SECTOR, SECTOR_BYTES, is_zero};
-use crate::log::local::segment::{FORMAT, FRAMES_AT, Header, HeaderSector, Segment, error_at};
+use crate::log::local::segment::{FORMAT, FRAMES_AT, Header, HeaderSector, Naming, Segment, error_at};
 use crate::log::local::spares::Spare;
 use crate::log::local::tail::{Tail, judge};
 use crate::log::local::window::Window;
@@ -53,12 +53,11 @@ pub(super) fn inspect(fs: &dyn FileSystem, dir: &Path, log: LogId) -> Result<Rec
 
 /// The segments with a header, and the newest file if its header was not written, or not whole.
 fn find(fs: &dyn FileSystem, dir: &Path, log: LogId) -> Result<(Vec<Segment>, Option<PathBuf>), Error> {
-    let firsts = list(fs, dir)?;
+    let mut files = list(fs, dir)?.into_iter().peekable();
     let mut segments = Vec::new();
-    for first in &firsts {
-        let path = dir.join(segment::name(*first));
-        let newest = firsts.last() == Some(first);
-        match open_segment(fs, &path, *first, log)? {
+    while let Some((first, path)) = files.next() {
+        let newest = files.peek().is_none();
+        match open_segment(fs, &path, first, log)? {
             FoundFile::Segment(segment) => segments.push(segment),
             // A torn header can be recognised only if earlier segments determine its intended bytes.
             FoundFile::Damaged(_) | FoundFile::Blank if newest && !segments.is_empty() => {
@@ -72,16 +71,23 @@ fn find(fs: &dyn FileSystem, dir: &Path, log: LogId) -> Result<(Vec<Segment>, Op
     Ok((segments, None))
 }
 
-/// The positions that the directory's segment files are named after, in order. Other files are left alone.
-pub(super) fn list(fs: &dyn FileSystem, dir: &Path) -> Result<Vec<Position>, Error> {
+/// The directory's segment files in order, each with the position in its name. Other files are left alone.
+pub(super) fn list(fs: &dyn FileSystem, dir: &Path) -> Result<Vec<(Position, PathBuf)>, Error> {
     let names = fs.list(dir).map_err(|error| match error.kind() {
         ErrorKind::NotFound => Error::corrupt(dir.display().to_string(), "the directory of the log is missing"),
         _ => error_at("listing", dir, &error),
     })?;
-    let parsed = names.iter().filter_map(|name| segment::parse_name(name)).collect::<Result<Vec<_>, _>>();
-    let mut firsts = parsed.map_err(|reason| Error::corrupt(dir.display().to_string(), reason))?;
-    firsts.sort_unstable();
-    Ok(firsts)
+    let file = |name: &String| Some(segment::parse_name(name)?.map(|first| (first, dir.join(name))));
+    let parsed = names.iter().filter_map(file).collect::<Result<Vec<_>, _>>();
+    let mut files = parsed.map_err(|reason| Error::corrupt(dir.display().to_string(), reason))?;
+    files.sort_unstable();
+
+    // Only a mixture of two copies has both names, and either file may be the older one.
+    if let Some([(_, one), (_, other)]) = files.windows(2).find(|pair| matches!(pair, [one, other] if one.0 == other.0))
+    {
+        return Err(Error::corrupt(one.display().to_string(), format!("{} is the same segment", other.display())));
+    }
+    Ok(files)
 }
 
 /// True if a segment file holds at most a header: a valid one, or part of `intended`.
@@ -231,7 +237,7 @@ impl LogWalk {
         if let Some(offset) = written {
             return damaged(offset, "the segment has no header, but something was written to it");
         }
-        if torn || path.file_name() != Some(segment::name(self.position).as_ref()) {
+        if torn || path.file_name() != Some(Naming::of(path).name(self.position).as_ref()) {
             return damaged(0, &format!("the segment has no header, and the ones before it end at {}", self.position));
         }
         Ok(())

@@ -87,15 +87,15 @@ impl LogScrub {
         let names = recover::list(&*self.fs, &self.dir)?;
         // Skip segments removed since the last step: base holds their changes.
         let from = at.as_ref().map_or(Position(0), |at| at.segment);
-        let mut rest = names.iter().copied().skip_while(|name| *name < from).peekable();
-        let mut at = at.filter(|at| rest.peek() == Some(&at.segment));
-        while let Some(name) = rest.next() {
+        let mut rest = names.iter().skip_while(|(name, _)| *name < from).peekable();
+        let mut at = at.filter(|at| rest.peek().is_some_and(|(name, _)| *name == at.segment));
+        while let Some(&(name, ref path)) = rest.next() {
             if name > upto {
                 return Ok(None);
             }
-            let end = rest.peek().copied().unwrap_or(Position(u64::MAX)).min(upto.next());
-            match self.segment(name, at.take(), end, bytes_max, did)? {
-                Walked::Over(digest) => at = rest.peek().map(|next| ScrubPlace::of(*next, digest)),
+            let end = rest.peek().map_or(Position(u64::MAX), |(next, _)| *next).min(upto.next());
+            match self.segment((name, path.clone()), at.take(), end, bytes_max, did)? {
+                Walked::Over(digest) => at = rest.peek().map(|(next, _)| ScrubPlace::of(*next, digest)),
                 Walked::Pause(place) => return Ok(Some(place)),
             }
         }
@@ -105,13 +105,12 @@ impl LogScrub {
     /// The frames of one segment below `end`.
     fn segment(
         &self,
-        name: Position,
+        (name, path): (Position, PathBuf),
         at: Option<ScrubPlace>,
         end: Position,
         bytes_max: usize,
         did: &mut LogScrubbed,
     ) -> Result<Walked, Error> {
-        let path = self.dir.join(segment::name(name));
         let file = match self.fs.open(&path, OpenMode::Read) {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Walked::Over(None)),
             file => file.map_err(|error| error_at("opening", &path, &error))?,

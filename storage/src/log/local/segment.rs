@@ -43,10 +43,39 @@ pub(super) const FRAMES_AT: u64 = BLOCK_BYTES;
 /// The newest segment format that this release reads.
 pub(super) const FORMAT: u16 = 3;
 const MAGIC: [u8; 7] = *b"SPSEGMT";
-const SUFFIX: &str = ".log";
-/// The suffix of a spare file, which will become a segment.
-const SPARE_SUFFIX: &str = ".new";
+/// That of a spare file, which will become a segment.
+pub(super) const SPARE_EXTENSION: &str = "new";
 const DIGITS: usize = 16;
+
+/// The names of a directory's files.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Naming {
+    /// Those of 0.5.0 and earlier.
+    Former,
+    Current,
+}
+
+impl Naming {
+    pub(super) const ALL: [Naming; 2] = [Naming::Current, Naming::Former];
+
+    fn extension(self) -> &'static str {
+        match self {
+            Naming::Former => "log",
+            Naming::Current => "seg",
+        }
+    }
+
+    /// The name of a segment.
+    pub(super) fn name(self, first: Position) -> String {
+        format!("{:0DIGITS$}.{}", first.0, self.extension())
+    }
+
+    /// That of a segment's file.
+    pub(super) fn of(path: &Path) -> Naming {
+        let is_former = path.extension().is_some_and(|extension| extension == Naming::Former.extension());
+        if is_former { Naming::Former } else { Naming::Current }
+    }
+}
 
 /// The header of a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -62,7 +91,7 @@ pub(super) struct Header {
 }
 
 /// A segment in use.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Segment {
     pub(super) header: Header,
     pub(super) path: PathBuf,
@@ -90,26 +119,24 @@ pub(super) enum NoSegment {
     Failed(Error),
 }
 
-pub(super) fn name(first: Position) -> String {
-    format!("{:0DIGITS$}{SUFFIX}", first.0)
-}
-
 /// The position in a segment's name; `None` for another file, an error for a name that only looks like one.
 pub(super) fn parse_name(name: &str) -> Option<Result<Position, String>> {
     // A name like `etcd.log` is the operator's file, not a misnamed segment.
-    let digits = name.strip_suffix(SUFFIX).filter(|stem| stem.starts_with(|first: char| first.is_ascii_digit()))?;
-    let position = digits.parse::<u64>().map(Position).ok().filter(|position| self::name(*position) == name);
+    let (digits, extension) =
+        name.rsplit_once('.').filter(|_| name.starts_with(|first: char| first.is_ascii_digit()))?;
+    let naming = Naming::ALL.into_iter().find(|naming| naming.extension() == extension)?;
+    let position = digits.parse::<u64>().map(Position).ok().filter(|position| naming.name(*position) == name);
     Some(position.ok_or_else(|| format!("{name} is not the name of a segment")))
 }
 
 /// The name of a spare file, from the first position of its previous or next segment.
 pub(super) fn spare_name(first: Position) -> String {
-    format!("{:0DIGITS$}{SPARE_SUFFIX}", first.0)
+    format!("{:0DIGITS$}.{SPARE_EXTENSION}", first.0)
 }
 
 /// True for the name of a spare file.
 pub(super) fn is_spare_name(name: &str) -> bool {
-    let position = name.strip_suffix(SPARE_SUFFIX).and_then(|digits| digits.parse().ok());
+    let position = name.split_once('.').and_then(|(digits, _)| digits.parse().ok());
     position.is_some_and(|position| spare_name(Position(position)) == name)
 }
 
@@ -220,20 +247,20 @@ fn decode(sector: &[u8]) -> Result<HeaderSector, Error> {
 
 /// Creates and allocates a segment, and makes its header and name durable. A crash leaves either a valid empty segment,
 /// or a file with zeros and at most a partial header, which the next start removes.
-pub(super) fn create(fs: &dyn FileSystem, dir: &Path, header: Header) -> Result<Segment, NoSegment> {
-    make(fs, dir, header, dir.join(name(header.first)))
+pub(super) fn create(fs: &dyn FileSystem, dir: &Path, header: Header, naming: Naming) -> Result<Segment, NoSegment> {
+    make(fs, dir, header, dir.join(naming.name(header.first)))
 }
 
 /// Replaces an empty segment with one of another length. The new file is built under a temporary name, so no header is
 /// overwritten and a crash leaves either the old segment or the new one.
-pub(super) fn replace(fs: &dyn FileSystem, dir: &Path, header: Header) -> Result<Segment, NoSegment> {
+pub(super) fn replace(fs: &dyn FileSystem, dir: &Path, header: Header, naming: Naming) -> Result<Segment, NoSegment> {
     let path = dir.join(spare_name(header.first));
     let error = |error| failed("replacing", &path, &error);
     if fs.metadata(&path).map_err(error)?.is_some() {
         fs.remove(&path).map_err(error)?;
     }
     let made = make(fs, dir, header, path.clone())?;
-    made.take_name(fs, dir).map_err(NoSegment::Failed)
+    made.take_name(fs, dir, naming).map_err(NoSegment::Failed)
 }
 
 fn make(fs: &dyn FileSystem, dir: &Path, header: Header, path: PathBuf) -> Result<Segment, NoSegment> {
@@ -267,9 +294,14 @@ impl Segment {
         Segment { header, path, file, written: header.len }
     }
 
+    /// False if the file has left its name or changed its length. True if that cannot be known.
+    pub(super) fn is_in_place(&self) -> bool {
+        self.file.len_at(&self.path).ok().is_none_or(|len| len == Some(self.header.len))
+    }
+
     /// Renames a complete file to its segment name, replacing any file with that name.
-    pub(super) fn take_name(self, fs: &dyn FileSystem, dir: &Path) -> Result<Segment, Error> {
-        let path = dir.join(name(self.header.first));
+    pub(super) fn take_name(self, fs: &dyn FileSystem, dir: &Path, naming: Naming) -> Result<Segment, Error> {
+        let path = dir.join(naming.name(self.header.first));
         let named = fs.rename(&self.path, &path);
         failpoint!(SegmentName, Err);
         let named = named.and_then(|()| fs.sync_dir(dir));
@@ -307,6 +339,11 @@ impl Segment {
 
 pub(super) fn is_full(error: &io::Error) -> bool {
     error.kind() == ErrorKind::StorageFull
+}
+
+/// For a step on a file or folder that somebody else may have deleted.
+pub(super) fn unless_missing<T: Default>(outcome: io::Result<T>) -> io::Result<T> {
+    outcome.or_else(|error| if error.kind() == ErrorKind::NotFound { Ok(T::default()) } else { Err(error) })
 }
 
 pub(super) fn error_at(doing: &str, path: &Path, error: &io::Error) -> Error {

@@ -49,10 +49,10 @@ pub(super) struct Behind {
 pub(super) fn inspect(fs: &dyn FileSystem, dir: &Path, log: LogId, held: Held, damage: Error) -> Result<Behind, Error> {
     let names = list(fs, dir)?;
     let next = held.position.next();
-    let Some(older) = names.partition_point(|first| *first <= next).checked_sub(1) else { return Err(damage) };
+    let Some(older) = names.partition_point(|(first, _)| *first <= next).checked_sub(1) else { return Err(damage) };
     let old = names.iter().take(older);
-    let mut segments = old.map(|first| old_segment(fs, dir, *first, log)).collect::<Result<Vec<_>, _>>()?;
-    let (needed, unfinished, unreadable) = needed(fs, dir, log, names.get(older..).unwrap_or_default())?;
+    let mut segments = old.map(|(first, path)| old_segment(fs, path, *first, log)).collect::<Result<Vec<_>, _>>()?;
+    let (needed, unfinished, unreadable) = needed(fs, log, names.get(older..).unwrap_or_default())?;
     let mut walk = LogWalk::new(log, next, held.digest);
     let mut begin = Begin { first: next, digest: held.digest, segment: next, offset: FRAMES_AT };
     let mut tail = Tail::Clean;
@@ -88,16 +88,15 @@ pub(super) fn inspect(fs: &dyn FileSystem, dir: &Path, log: LogId, held: Held, d
 #[expect(clippy::type_complexity, reason = "three things that one walk over names finds")]
 fn needed(
     fs: &dyn FileSystem,
-    dir: &Path,
     log: LogId,
-    names: &[Position],
+    names: &[(Position, PathBuf)],
 ) -> Result<(Vec<Segment>, Option<PathBuf>, Option<Error>), Error> {
     let mut segments = Vec::new();
-    for first in names {
-        let path = dir.join(segment::name(*first));
-        match open_segment(fs, &path, *first, log) {
+    for file in names {
+        let (first, path) = file.clone();
+        match open_segment(fs, &path, first, log) {
             Ok(FoundFile::Segment(segment)) => segments.push(segment),
-            Ok(_) if Some(first) == names.last() && !segments.is_empty() => return Ok((segments, Some(path), None)),
+            Ok(_) if Some(file) == names.last() && !segments.is_empty() => return Ok((segments, Some(path), None)),
             Ok(FoundFile::Blank) => return Ok((segments, None, Some(Error::corrupt(place(&path, 0), "no header")))),
             Ok(FoundFile::Damaged(reason)) => {
                 return Ok((segments, None, Some(Error::corrupt(place(&path, 0), reason))));
@@ -123,8 +122,7 @@ fn from_footing(
 }
 
 /// Opens a segment that holds no needed frame, so that a later trim removes it.
-fn old_segment(fs: &dyn FileSystem, dir: &Path, first: Position, log: LogId) -> Result<Segment, Error> {
-    let path = &dir.join(segment::name(first));
+fn old_segment(fs: &dyn FileSystem, path: &Path, first: Position, log: LogId) -> Result<Segment, Error> {
     let file = fs.open(path, OpenMode::ReadWrite).map_err(|error| error_at("opening", path, &error))?;
     let len = file.len().map_err(|error| error_at("measuring", path, &error))?;
     let header = match segment::read_header(fs, &*file, path)? {
@@ -132,7 +130,7 @@ fn old_segment(fs: &dyn FileSystem, dir: &Path, first: Position, log: LogId) -> 
         // Use format 1, so that the file is never reused.
         _ => Header { log, first, digest: Digest::default(), len, layout: Layout::Tagged },
     };
-    Ok(Segment::found(header, path.clone(), file))
+    Ok(Segment::found(header, path.to_owned(), file))
 }
 
 /// Where the frame at `wanted` begins, or is to begin.

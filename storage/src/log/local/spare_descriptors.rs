@@ -3,11 +3,12 @@
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
 
-static LIMIT: AtomicUsize = AtomicUsize::new(0);
+static LIMIT: AtomicUsize = AtomicUsize::new(64);
 static TAKEN: AtomicUsize = AtomicUsize::new(0);
 
-/// Lets the keyspaces of this process keep up to `files_max` value files open, which saves two system calls for each
-/// read of a large value. By default they keep none. A file stays open until it is removed, or its keyspace is dropped.
+/// Lets the keyspaces of this process keep up to `files_max` value files open, 64 by default. That saves two system calls
+/// for each read of a large value, and an open file survives its deletion by another program. A file stays open until
+/// it is removed, or its keyspace is dropped.
 pub fn keep_value_files_open(files_max: usize) {
     LIMIT.store(files_max, Relaxed);
 }

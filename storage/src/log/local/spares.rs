@@ -10,7 +10,7 @@ use crate::api::error::Error;
 use crate::api::types::{Digest, LogId, Position};
 use crate::fs::{FileSystem, OpenMode};
 use crate::log::local::sectors::{Layout, Use};
-use crate::log::local::segment::{self, Header, HeaderSector, Segment, error_at};
+use crate::log::local::segment::{self, Header, HeaderSector, Naming, Segment, error_at, unless_missing};
 
 /// A former segment file. Its frames are obsolete, and its blocks stay allocated.
 #[derive(Debug)]
@@ -33,19 +33,25 @@ pub(super) fn retire(fs: &dyn FileSystem, dir: &Path, segment: &Segment) -> io::
 }
 
 /// Turns a spare file into a segment. The header is durable before the rename, so a crash leaves a spare file or an
-/// empty segment.
+/// empty segment. `None` if somebody has deleted or truncated the file.
 pub(super) fn take(
     fs: &dyn FileSystem,
     dir: &Path,
     spare: Spare,
     (log, first, digest): (LogId, Position, Digest),
-) -> Result<Segment, Error> {
+    naming: Naming,
+) -> Result<Option<Segment>, Error> {
     let Spare { path, len, next, written } = spare;
-    let file = fs.open(&path, OpenMode::ReadWrite).map_err(|error| error_at("opening", &path, &error))?;
+    let file = unless_missing(fs.open(&path, OpenMode::ReadWrite).map(Some));
+    let Some(file) = file.map_err(|error| error_at("opening", &path, &error))? else { return Ok(None) };
+    if file.len_at(&path).is_ok_and(|found| found != Some(len)) {
+        return Spare { path, len, next, written }.remove(fs).map(|()| None);
+    }
+
     let header = Header { log, first, digest, len, layout: Layout::suiting(fs.sector_bytes(dir), next) };
     let segment = Segment { header, path, file, written };
     segment.write_header()?;
-    segment.take_name(fs, dir)
+    segment.take_name(fs, dir, naming).map(Some)
 }
 
 /// Finds the valid spare files of at least `len_min` bytes that an earlier process left. Removes all other spare files.
@@ -82,6 +88,6 @@ fn next_use(header: &Header) -> Option<Use> {
 impl Spare {
     /// Deletes the file to free its blocks.
     pub(super) fn remove(self, fs: &dyn FileSystem) -> Result<(), Error> {
-        fs.remove(&self.path).map_err(|error| error_at("removing", &self.path, &error))
+        unless_missing(fs.remove(&self.path)).map_err(|error| error_at("removing", &self.path, &error))
     }
 }

@@ -1,25 +1,30 @@
 //! Value files: segments that keep large values, which are then written only once.
 //!
-//! Base pins the segments that its rows point into. The log does not reuse a pinned segment: it renames `N.log` to
+//! Base pins the segments that its rows point into. The log does not reuse a pinned segment: it renames `N.seg` to
 //! `N.val`, and forgets the file. The file is removed once no commit and no reader pins it.
 //!
 //! After a crash around that rename, a start reads the file under either name. It removes a value file that no row
 //! refers to.
+//!
+//! A running keyspace holds value files open, as far as it has descriptors. So it can write one again that somebody has
+//! deleted.
 
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::SeqCst;
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, Mutex};
 
 use crate::api::error::Error;
 use crate::api::types::Position;
 use crate::fs::{File, FileSystem, OpenMode};
 use crate::locks::lock;
+use crate::log::local::open_files::OpenFiles;
 use crate::log::local::recover;
+use crate::log::local::repair::{copied_back, copy_back};
 use crate::log::local::sectors;
-use crate::log::local::segment::{self, error_at};
+use crate::log::local::segment::{Naming, Segment, error_at, unless_missing};
 use crate::log::local::spare_descriptors::SpareDescriptor;
 use crate::recent::rows::ValuePlace;
 
@@ -30,13 +35,24 @@ const RETIRED: &str = "val";
 pub(crate) struct SegmentPin {
     retired: AtomicBool,
     /// The retired file, if it is kept open. It closes with the pin, so its removal frees its space.
-    kept: OnceLock<(Arc<OpenSegment>, SpareDescriptor)>,
+    kept: Mutex<Option<(Arc<OpenSegment>, SpareDescriptor)>>,
 }
 
 impl SegmentPin {
     /// True once the segment has left the log, under a durable new name.
     pub(crate) fn is_retired(&self) -> bool {
         self.retired.load(SeqCst)
+    }
+
+    fn kept(&self) -> Option<Arc<OpenSegment>> {
+        lock(&self.kept).as_ref().map(|(open, _)| Arc::clone(open))
+    }
+
+    /// Does nothing without a spare descriptor.
+    fn keep(&self, open: &Arc<OpenSegment>) {
+        let mut kept = lock(&self.kept);
+        let descriptor = kept.take().map(|(_, descriptor)| descriptor).or_else(SpareDescriptor::take);
+        *kept = descriptor.map(|descriptor| (Arc::clone(open), descriptor));
     }
 }
 
@@ -47,12 +63,24 @@ pub(crate) struct ValueFiles {
     dir: PathBuf,
     pins: Mutex<BTreeMap<Position, Arc<SegmentPin>>>,
     closed: AtomicBool,
+    open_files: Arc<OpenFiles>,
 }
 
 impl ValueFiles {
     /// Those of the log in `dir`.
     pub(crate) fn within(fs: &Arc<dyn FileSystem>, dir: PathBuf) -> Arc<ValueFiles> {
-        Arc::new(ValueFiles { fs: Arc::clone(fs), dir, pins: Mutex::default(), closed: AtomicBool::new(false) })
+        Arc::new(ValueFiles {
+            fs: Arc::clone(fs),
+            dir,
+            pins: Mutex::default(),
+            closed: AtomicBool::new(false),
+            open_files: Arc::default(),
+        })
+    }
+
+    /// The segments of the log that keeps these files.
+    pub(crate) fn open_files(&self) -> &Arc<OpenFiles> {
+        &self.open_files
     }
 
     pub(crate) fn dir(&self) -> &Path {
@@ -64,8 +92,9 @@ impl ValueFiles {
         self.closed.store(true, SeqCst);
     }
 
+    /// Also true while a segment awaits its repair.
     pub(crate) fn is_closed(&self) -> bool {
-        self.closed.load(SeqCst)
+        self.closed.load(SeqCst) || !self.open_files.are_in_place()
     }
 
     /// The segment stays until the first `remove_unpinned` after the last clone of the pin is gone.
@@ -73,18 +102,21 @@ impl ValueFiles {
         Arc::clone(lock(&self.pins).entry(segment).or_default())
     }
 
-    fn path(&self, segment: Position, retired: bool) -> PathBuf {
-        let path = self.dir.join(segment::name(segment));
-        if retired { path.with_extension(RETIRED) } else { path }
+    fn retired_path(&self, segment: Position) -> PathBuf {
+        self.dir.join(Naming::Current.name(segment)).with_extension(RETIRED)
     }
 
     /// Takes a segment out of the log if it is pinned.
-    pub(super) fn retire(&self, segment: Position) -> io::Result<bool> {
+    pub(super) fn retire(&self, segment: &Segment) -> io::Result<bool> {
+        let first = segment.header.first;
+        let path = self.retired_path(first);
         let pins = lock(&self.pins);
-        let Some(pin) = pins.get(&segment).cloned() else { return Ok(false) };
-        self.fs.rename(&self.path(segment, false), &self.path(segment, true))?;
+        let Some(pin) = pins.get(&first).cloned() else { return Ok(false) };
+        // `put_back_retired` writes a deleted file again.
+        unless_missing(self.fs.rename(&segment.path, &path))?;
         drop(pins);
-        self.fs.sync_dir(&self.dir)?;
+        unless_missing(self.fs.sync_dir(&self.dir))?;
+        pin.keep(&Arc::new(OpenSegment { segment: first, path, file: Arc::clone(&segment.file) }));
         pin.retired.store(true, SeqCst);
         Ok(true)
     }
@@ -96,12 +128,58 @@ impl ValueFiles {
         let names = self.names()?;
         for name in &names {
             let segment = name.split('.').next().and_then(|digits| digits.parse().ok()).map(Position);
-            if let Some(segment) = segment.filter(|segment| self.path(*segment, true).ends_with(name)) {
+            if let Some(segment) = segment.filter(|segment| self.retired_path(*segment).ends_with(name)) {
                 pins.entry(segment).or_default().retired.store(true, SeqCst);
             }
         }
-        let lost = pins.iter().find(|(segment, pin)| !pin.is_retired() && !names.contains(&segment::name(**segment)));
+        let is_in_log = |segment| Naming::ALL.iter().any(|naming| names.contains(&naming.name(segment)));
+        let lost = pins.iter().find(|(segment, pin)| !pin.is_retired() && !is_in_log(**segment));
         lost.map_or(Ok(()), |(segment, _)| Err(self.missing(*segment)))
+    }
+
+    fn retired_pins(&self) -> Vec<(Position, Arc<SegmentPin>)> {
+        let pins = lock(&self.pins);
+        pins.iter().filter(|(_, pin)| pin.is_retired()).map(|(segment, pin)| (*segment, Arc::clone(pin))).collect()
+    }
+
+    /// Opens the retired files, until no descriptor is left. A read of a value reports an error.
+    pub(crate) fn hold_retired(&self) {
+        for (segment, pin) in self.retired_pins() {
+            if self.open_and_keep(segment).is_ok() && pin.kept().is_none() {
+                return;
+            }
+        }
+    }
+
+    /// The open files that have left their names. The pins keep them from being removed meanwhile.
+    fn displaced(&self) -> impl Iterator<Item = (Arc<SegmentPin>, Arc<OpenSegment>)> {
+        let open = self.retired_pins().into_iter().filter_map(|(_, pin)| pin.kept().map(|open| (pin, open)));
+        open.filter(|(_, open)| matches!(open.file.len_at(&open.path), Ok(None)))
+    }
+
+    pub(crate) fn are_retired_in_place(&self) -> bool {
+        self.displaced().next().is_none()
+    }
+
+    /// Writes the open files again that somebody has deleted or replaced, and reports each.
+    pub(crate) fn put_back_retired(&self) {
+        for (pin, open) in self.displaced() {
+            if self.open_files.check_directory().is_err() {
+                return;
+            }
+
+            let OpenSegment { segment, path, file } = &*open;
+            match file.len().and_then(|len| copy_back(&*self.fs, &**file, path, len)) {
+                Ok(file) => {
+                    pin.keep(&Arc::new(OpenSegment { segment: *segment, path: path.clone(), file }));
+                    self.open_files.report(copied_back(path));
+                }
+                Err(error) => self.open_files.report(format!(
+                    "{} was deleted, and cannot be written again ({error}); only this process has its values",
+                    path.display()
+                )),
+            }
+        }
     }
 
     fn names(&self) -> Result<Vec<String>, Error> {
@@ -122,10 +200,11 @@ impl ValueFiles {
         let mut retired = Vec::new();
         lock(&self.pins).retain(|segment, pin| {
             let Some(pin) = Arc::get_mut(pin) else { return true };
-            retired.extend(pin.is_retired().then(|| self.path(*segment, true)));
+            retired.extend(pin.is_retired().then(|| self.retired_path(*segment)));
             false
         });
         for path in &retired {
+            self.open_files.check_directory()?;
             match self.fs.remove(path) {
                 Err(error) if error.kind() != ErrorKind::NotFound => return Err(error_at("removing", path, &error)),
                 _ => {}
@@ -143,7 +222,7 @@ impl ValueFiles {
         }
     }
 
-    /// A reader of values in pinned segments. It opens each file by its name, so it notices a missing one.
+    /// A reader of values in pinned segments. It leaves no further file open.
     pub(crate) fn reader(&self) -> ValueReader<'_> {
         ValueReader { files: self, opener: ValueFiles::open, open: None, sectors: Vec::new() }
     }
@@ -156,20 +235,26 @@ impl ValueFiles {
     fn open_and_keep(&self, segment: Position) -> Result<Arc<OpenSegment>, Error> {
         let pin = lock(&self.pins).get(&segment).filter(|pin| pin.is_retired()).cloned();
         let Some(pin) = pin else { return self.open(segment) };
-        if let Some((kept, _)) = pin.kept.get() {
-            return Ok(Arc::clone(kept));
+        if let Some(kept) = pin.kept() {
+            return Ok(kept);
         }
 
-        let open = self.open(segment)?;
-        if let Some(descriptor) = SpareDescriptor::take() {
-            pin.kept.get_or_init(|| (Arc::clone(&open), descriptor));
+        self.open_by_name(segment).inspect(|open| pin.keep(open))
+    }
+
+    /// Prefers a file that is open already, because it may have lost its name. The log holds it first, then its pin.
+    fn open(&self, segment: Position) -> Result<Arc<OpenSegment>, Error> {
+        if let Some(Segment { path, file, .. }) = self.open_files.segment(segment) {
+            return Ok(Arc::new(OpenSegment { segment, path, file }));
         }
-        Ok(open)
+        let kept = lock(&self.pins).get(&segment).and_then(|pin| pin.kept());
+        kept.map_or_else(|| self.open_by_name(segment), Ok)
     }
 
     /// The last name to try is the later one, so a rename in between does no harm.
-    fn open(&self, segment: Position) -> Result<Arc<OpenSegment>, Error> {
-        for path in [true, false, true].into_iter().map(|retired| self.path(segment, retired)) {
+    fn open_by_name(&self, segment: Position) -> Result<Arc<OpenSegment>, Error> {
+        let [current, former] = Naming::ALL.map(|naming| self.dir.join(naming.name(segment)));
+        for path in [self.retired_path(segment), current, former, self.retired_path(segment)] {
             match self.fs.open(&path, OpenMode::Read) {
                 Ok(file) => return Ok(Arc::new(OpenSegment { segment, path, file })),
                 Err(error) if error.kind() == ErrorKind::NotFound => {}
@@ -181,7 +266,7 @@ impl ValueFiles {
 
     /// Base does not record whether the segment was retired, so the error has both names.
     fn missing(&self, segment: Position) -> Error {
-        let name = segment::name(segment);
+        let name = Naming::Current.name(segment);
         let retired = Path::new(&name).with_extension(RETIRED);
         let reason = format!("the file {name} or {} is missing, and it holds values", retired.display());
         Error::corrupt(self.dir.display().to_string(), reason)

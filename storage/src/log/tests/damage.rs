@@ -45,7 +45,7 @@ fn every_bit_of_the_last_frame_is_guarded_even_if_its_values_are_zeros() {
     for bit in start * 8..(start + last) * 8 {
         bench.disk.flip_bit(file(1), bit as u64).unwrap();
         let message = refuse(&bench.disk);
-        assert!(message.contains("0000000000000001.log at offset 5120"), "{message}");
+        assert!(message.contains("0000000000000001.seg at offset 5120"), "{message}");
         bench.disk.flip_bit(file(1), bit as u64).unwrap();
     }
     check_image(&bench.disk, &bench.acknowledged);
@@ -100,7 +100,7 @@ fn a_missing_a_misnamed_and_a_shortened_segment_are_corrupt() {
         short.disk.open(&file(first), OpenMode::ReadWrite).unwrap().set_len(len).unwrap();
         let message = refuse(&short.disk);
         assert!(
-            message.contains(&format!("{first:016}.log")) && message.contains(&format!("offset {len}")),
+            message.contains(&format!("{first:016}.seg")) && message.contains(&format!("offset {len}")),
             "{message}"
         );
     }
@@ -126,7 +126,7 @@ fn another_history_in_an_older_segment_breaks_the_chain() {
     let foreign = other.disk.contents(file(4)).unwrap();
     bench.disk.damage(file(4), 4096, &foreign[4096..]).unwrap();
     let message = refuse(&bench.disk);
-    assert!(message.contains("0000000000000007.log at offset 0") && message.contains("digest"), "{message}");
+    assert!(message.contains("0000000000000007.seg at offset 0") && message.contains("digest"), "{message}");
 }
 
 /// The sectors of a frame, as they lie on the disk in the `number`th use of a file.

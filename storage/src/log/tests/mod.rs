@@ -33,7 +33,7 @@ fn dir() -> &'static Path {
 }
 
 fn file(first: u64) -> PathBuf {
-    dir().join(format!("{first:016}.log"))
+    dir().join(format!("{first:016}.seg"))
 }
 
 fn header(number: u64) -> FrameHeader {
@@ -110,7 +110,7 @@ fn release_all(log: &mut LocalLog, below: Position, digest: Digest) -> Result<()
 
 /// The files that are segments.
 fn segments(disk: &SimFs) -> Vec<PathBuf> {
-    disk.files().into_iter().filter(|path| path.extension().is_some_and(|end| end == "log")).collect()
+    disk.files().into_iter().filter(|path| path.extension().is_some_and(|end| end == "seg")).collect()
 }
 
 /// Those that are to become some.

@@ -114,7 +114,7 @@ fn a_frame_whose_physical_sector_is_lost_is_cut_if_it_is_the_last_one_and_damage
         match open(&image) {
             Ok(log) => assert!(is_last && log.recovery().cut == Some((Position(3), PHYSICAL))),
             Err(error) => {
-                assert!(!is_last && error.to_string().contains(&format!("0000000000000001.log at offset {at}")));
+                assert!(!is_last && error.to_string().contains(&format!("0000000000000001.seg at offset {at}")));
             }
         }
     }
@@ -143,7 +143,7 @@ fn a_disk_that_cannot_be_read_at_all_is_an_error_and_no_torn_frame() {
     let bench = bench(&[700; 3]);
     for nth in 1.. {
         let next = bench.disk.restart();
-        next.inject(Fault::new(FaultKind::Io, nth).on(Op::Read).in_file(".log").lasting());
+        next.inject(Fault::new(FaultKind::Io, nth).on(Op::Read).in_file(".seg").lasting());
         match open(&next) {
             Ok(log) => {
                 // Only the look past the cache failed: the frame was written again.

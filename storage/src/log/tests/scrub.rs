@@ -59,7 +59,7 @@ fn a_frame_that_is_damaged_hides_those_behind_it_in_its_segment() {
     let found = damage(&bench.disk, 7);
     let [(from, upto, error)] = found.as_slice() else { panic!("{found:?}") };
     assert_eq!((*from, *upto), (2, first_of_second - 1));
-    assert!(error.contains("0000000000000001.log at offset 5120"), "{error}");
+    assert!(error.contains("0000000000000001.seg at offset 5120"), "{error}");
 }
 
 #[test]

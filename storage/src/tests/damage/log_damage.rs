@@ -27,7 +27,7 @@ fn after_a_crash(seed: u64, flushed: i64, more: i64) -> (Machine, Vec<KeyValue>)
 /// Flips a bit within the value of the `n`th put, in the log.
 fn damage(machine: &Machine, n: i64, rng: &mut Prng) {
     let needle = format!("{n:06}").repeat(3);
-    let file = machine.disk.files().into_iter().find(|file| file.starts_with(dir().join("log"))).unwrap();
+    let file = machine.disk.files().into_iter().find(|file| file.starts_with(dir().join("segments"))).unwrap();
     let image = machine.disk.contents(&file).unwrap();
     let at = (0..image.len() - needle.len()).find(|at| image[*at..].starts_with(needle.as_bytes())).unwrap();
     machine.disk.flip_bit(&file, at as u64 * 8 + rng.below(100)).unwrap();
@@ -43,10 +43,10 @@ fn damage_below_what_base_holds_is_reported_and_damage_above_stops_the_start() {
         damage(&machine, n, &mut rng);
         let looked_at = verify(&dir(), &(Arc::new(machine.disk.clone()) as _), 1 << 20).unwrap();
         let opened = machine.open();
-        assert!(matches!(looked_at.damage.as_slice(), [Error::Corrupt { place, .. }] if place.contains(".log at")));
+        assert!(matches!(looked_at.damage.as_slice(), [Error::Corrupt { place, .. }] if place.contains(".seg at")));
         if n >= 40 {
             let text = opened.unwrap_err().to_string();
-            assert!(text.contains(".log at offset"), "{text}");
+            assert!(text.contains(".seg at offset"), "{text}");
             stopped += 1;
             continue;
         }
@@ -100,7 +100,7 @@ fn a_segment_whose_file_is_used_again_while_it_is_read_is_not_damaged() {
     let scrub = scrub.spawn(move || walk.step(Position(16), usize::MAX)).unwrap();
     gate.somebody_waits();
     // The walk has the first segment open; its file takes new frames now.
-    let first = disk.contents(path.join("0000000000000001.log")).unwrap();
+    let first = disk.contents(path.join("0000000000000001.seg")).unwrap();
     while log.trim(Position(17)).unwrap() {}
     (0..16).for_each(|_| append(&mut log));
     assert!(disk.files().iter().all(|file| disk.contents(file).unwrap() != first));

@@ -107,7 +107,7 @@ impl Original {
     /// The sector of the last frame, which raises an alarm.
     fn last_frame(&self, machine: &Machine) -> Vec<u8> {
         let (file, sectors) =
-            targets(&self.machine).into_iter().rfind(|(file, _)| file.starts_with(dir().join("log"))).unwrap();
+            targets(&self.machine).into_iter().rfind(|(file, _)| file.starts_with(dir().join("segments"))).unwrap();
         let at = *sectors.last().unwrap() as usize;
         machine.disk.contents(&file).unwrap()[at..at + 512].to_vec()
     }

@@ -158,11 +158,11 @@ fn a_damaged_frame_is_named_and_what_it_held_is_brought_to_base() {
     let keyspace = with_keys(&machine);
     put_in_log_alone(&keyspace, "a value to be found");
     let position = keyspace.status().applied;
-    let log = machine.disk.files().into_iter().rfind(|file| file.starts_with(dir().join("log"))).unwrap();
+    let log = machine.disk.files().into_iter().rfind(|file| file.starts_with(dir().join("segments"))).unwrap();
     assert!(alter(&machine, &log, b"a value to be found") >= 1);
     let found = scrub(&keyspace, 1000).unwrap();
     let Some(Error::Corrupt { place, reason }) = found.damage.last() else { panic!("{found:?}") };
-    assert!(place.contains(".log at offset") && reason.contains("brought to base"), "{place} {reason}");
+    assert!(place.contains(".seg at offset") && reason.contains("brought to base"), "{place} {reason}");
     // Without being asked.
     keyspace.inner.shared.wait_for_base(|head| (head.sources.base.applied().position >= position).then_some(()));
     let found = scrub(&keyspace, 1000).unwrap();

@@ -61,7 +61,7 @@ fn a_flipped_bit_in_a_value_and_a_cut_log_are_named() {
     let (mut base, mut log) = (0, 0);
     for seed in 0..40 {
         let machine = after_a_crash(seed);
-        let name = if seed % 2 == 0 { "base.redb" } else { "log" };
+        let name = if seed % 2 == 0 { "base.redb" } else { "segments" };
         let is_spare = |file: &PathBuf| file.extension().is_some_and(|end| end == "new");
         let mut files_there = machine.disk.files().into_iter().filter(|file| !is_spare(file));
         let target = files_there.find(|file| file.starts_with(dir().join(name))).unwrap();
@@ -141,6 +141,6 @@ fn a_salvage_does_not_take_a_member_without_identity_for_a_single_node() {
     let machine = after_a_crash(1);
     machine.disk.remove(&dir().join("identity")).unwrap();
     machine.disk.create_dir(&dir().join("raft")).unwrap();
-    machine.disk.open(&dir().join("raft/0000000000000001.log"), OpenMode::CreateNew).unwrap();
+    machine.disk.open(&dir().join("raft/0000000000000001.seg"), OpenMode::CreateNew).unwrap();
     assert!(super::salvaging::salvaged(&machine).unwrap_err().to_string().contains("replace this member"));
 }

@@ -4,7 +4,25 @@ use super::*;
 
 mod endings;
 mod failures;
+mod former_names;
+mod log_end;
+mod lost_files;
 mod real_disk;
 mod refused_starts;
 mod value_files;
 mod value_places;
+
+/// Ends the disk's recording, and checks the machine as power cuts after each step leave it.
+fn each_power_cut(machine: &Machine, check: impl Fn(&Machine)) {
+    use crate::fs::sim::CrashStyle::{HeaderBytes, KeepNone, Sectors};
+
+    let tape = machine.disk.take_tape().unwrap();
+    let mut player = tape.play();
+    for step in 1..=tape.steps().len() {
+        player.advance_to(step);
+        for style in [KeepNone, Sectors, HeaderBytes] {
+            let seed = machine.seed + step as u64;
+            check(&Machine { disk: player.crash(style, seed), ..machine.clone() });
+        }
+    }
+}

@@ -10,7 +10,7 @@ use crate::fs::{FileSystem, OpenMode};
 use crate::log::frame::{FrameBuffer, FrameHeader};
 use crate::log::{LocalLog, Log};
 
-const SEGMENT: &str = "/data/log/0000000000000001.log";
+const SEGMENT: &str = "/data/segments/0000000000000001.seg";
 const BASE: &str = "/data/base.redb";
 
 fn write(machine: &Machine, path: &str, bytes: &[u8]) {
@@ -63,7 +63,7 @@ fn crashed() -> Machine {
     drop(keyspace);
     let machine = machine.after_power_cut(CrashStyle::KeepAll);
     write(&machine, "/data/base.new", b"an unfinished rewrite");
-    write(&machine, "/data/log/0000000000000000.new", b"an unfinished segment");
+    write(&machine, "/data/segments/0000000000000000.new", b"an unfinished segment");
     machine.disk.open(Path::new("/data/ballast"), OpenMode::CreateNew).unwrap().set_len(1 << 16).unwrap();
     machine
 }
@@ -78,7 +78,7 @@ fn repairs_are_made_only_by_a_start_that_is_accepted() {
     };
     check_refused(&torn(&|machine| machine.disk.remove(Path::new(BASE)).unwrap()), Machine::open, "is missing");
     check_refused(&torn(&|machine| machine.disk.zero(BASE, 0, 512).unwrap()), Machine::open, "not a file of redb");
-    for (puts, reason) in [(1, "digest"), (5, ".log at offset")] {
+    for (puts, reason) in [(1, "digest"), (5, ".seg at offset")] {
         let other = Machine::new(2);
         let keyspace = other.open().unwrap();
         (0..puts).for_each(|_| drop(keyspace.put(put("c", "1")).wait().unwrap()));
@@ -102,7 +102,7 @@ fn a_replay_that_fails_changes_nothing() {
     let machine = crashed();
     let fs = machine.environment().fs;
     let id = Directory::open_read_only(&fs, &dir()).unwrap().identity.log;
-    let mut log = LocalLog::open(fs, &dir().join("log"), id, 64 << 10).unwrap();
+    let mut log = LocalLog::open(fs, &dir().join("segments"), id, 64 << 10).unwrap();
     append(&mut log, b"whole");
     append(&mut log, &[b'c'; 3000]);
     lose_a_sector(&machine, SEGMENT, b'c');
@@ -126,7 +126,7 @@ fn a_flushed_frame_that_looks_torn_is_not_cut() {
 #[test]
 fn the_log_of_a_member_is_repaired_by_its_first_record() {
     let machine = Machine::new(1);
-    let records = "/data/raft/0000000000000001.log";
+    let records = "/data/raft/0000000000000001.seg";
     let lock = || MemberDirectory::lock(&dir(), small(), &machine.environment()).unwrap();
     let mut directory = lock();
     append(&mut directory.open_records().unwrap(), &[b'c'; 9000]);
@@ -162,9 +162,11 @@ fn a_first_start_takes_a_directory_unless_it_holds_data() {
         (&["identity.new"], "a file identity.new"),
         (&["wal/.keep", "wal/0.wal"], "an etcd"),
         (&["log"], "log, a name that the server reserves"),
+        (&["segments"], "segments, a name that the server reserves"),
+        (&["log/0000000000000001.log"], "no identity"),
         (&["log/7.log"], "log/7.log, a name that the server reserves"),
         (&["log/0000000000000001.val"], "no identity"),
-        (&["raft/0000000000000001.log"], "no identity"),
+        (&["raft/0000000000000001.seg"], "no identity"),
         (&["member/wal/0.wal"], "an etcd"),
         (&["default.etcd/member/snap/db"], "sternpost import etcd /data/default.etcd/member/snap/db"),
         (&["member", "etcd-member/snap/db"], "an etcd from before an adoption"),
@@ -181,7 +183,7 @@ fn a_first_start_takes_a_directory_unless_it_holds_data() {
 #[test]
 fn the_operators_files_beside_the_segments_stop_no_start() {
     let machine = Machine::new(1);
-    let strangers = ["/data/log/etcd.log", "/data/log/messages", "/data/raft/.old.log"];
+    let strangers = ["/data/log/etcd.log", "/data/segments/etcd.log", "/data/log/messages", "/data/raft/.old.log"];
     strangers.iter().for_each(|file| write(&machine, file, b"not ours"));
     let keyspace = machine.open().unwrap();
     keyspace.put(put("key", "value")).wait().unwrap();
@@ -217,11 +219,11 @@ fn a_start_puts_the_guard_against_etcd_into_new_and_old_directories() {
 fn becoming_a_member_removes_only_the_files_of_the_log() {
     let machine = Machine::new(1);
     machine.open().unwrap().close().unwrap();
-    let strangers = ["/data/log/.keep", "/data/log/notes.txt", "/data/raft/.keep"];
+    let strangers = ["/data/segments/.keep", "/data/segments/notes.txt", "/data/raft/.keep"];
     strangers.iter().for_each(|file| write(&machine, file, b"not ours"));
     let mut directory = MemberDirectory::lock(&dir(), small(), &machine.environment()).unwrap();
     directory.open_records().unwrap();
     directory.become_member(1, MemberId(1)).unwrap();
-    assert_eq!(machine.disk.list(Path::new("/data/log")).unwrap(), [".keep", "notes.txt"]);
+    assert_eq!(machine.disk.list(Path::new("/data/segments")).unwrap(), [".keep", "notes.txt"]);
     assert!(strangers.iter().all(|file| machine.disk.contents(file).unwrap() == b"not ours"));
 }

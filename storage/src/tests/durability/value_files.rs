@@ -220,7 +220,7 @@ fn values_of_a_frame_that_the_scrub_finds_damaged_are_copied_from_memory() {
     let keyspace =
         Keyspace::open(&dir(), Options { tuning: Tuning::STANDARD, ..options() }, machine.environment()).unwrap();
     fill(&keyspace, 0..30);
-    machine.disk.flip_bit(dir().join("log/0000000000000001.log"), 8 * 5000).unwrap();
+    machine.disk.flip_bit(dir().join("segments/0000000000000001.seg"), 8 * 5000).unwrap();
     while !keyspace.scrub_step(1 << 20).wait().unwrap().done {}
     keyspace.flush().unwrap();
     check(&keyspace, 0..30);
@@ -263,7 +263,8 @@ fn values_leave_the_log_before_anybody_else_gets_it() {
 
     let environment = machine.environment();
     let id = crate::data_dir::Directory::open_read_only(&environment.fs, &dir()).unwrap().identity.log;
-    let log: Box<dyn Log> = Box::new(LocalLog::open(environment.fs.clone(), &dir().join("log"), id, 64 << 10).unwrap());
+    let log: Box<dyn Log> =
+        Box::new(LocalLog::open(environment.fs.clone(), &dir().join("segments"), id, 64 << 10).unwrap());
     let keyspace = Keyspace::open_with_log(&dir(), options(), environment, log).unwrap();
     fill(&keyspace, KEYS..2 * KEYS);
     settle(&keyspace);
@@ -358,7 +359,7 @@ fn a_lost_sector_of_the_last_frame_costs_one_value_before_and_after_a_start() {
     while keyspace.give_turn().is_some() {}
     let machine = machine.after_power_cut(CrashStyle::KeepAll);
     assert_eq!(format(&machine), 6);
-    let file = machine.disk.files().into_iter().rfind(|path| path.extension().is_some_and(|kind| kind == "log"));
+    let file = machine.disk.files().into_iter().rfind(|path| path.extension().is_some_and(|kind| kind == "seg"));
     machine.disk.zero(file.unwrap(), 4096 + 1024, 512).unwrap();
     check(&salvaged(&machine), 1..10);
     let keyspace = open(&machine);

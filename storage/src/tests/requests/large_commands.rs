@@ -31,7 +31,7 @@ fn a_large_command_is_replayed_and_flushed_without_being_allowed_again() {
 #[test]
 fn a_large_frame_without_its_first_sector_is_a_torn_tail() {
     let machine = with_a_large_value();
-    let segment = machine.disk.open(&dir().join("log/0000000000000002.log"), OpenMode::ReadWrite).unwrap();
+    let segment = machine.disk.open(&dir().join("segments/0000000000000002.seg"), OpenMode::ReadWrite).unwrap();
     segment.write_at(4096, &[0; 512]).unwrap();
     let keyspace = machine.open().unwrap();
     assert!(get(&keyspace, "small").is_some() && get(&keyspace, "large").is_none());

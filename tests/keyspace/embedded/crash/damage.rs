@@ -23,7 +23,8 @@ pub enum Damage {
 pub fn kind_of(path: &Path) -> &'static str {
     match path.extension().and_then(|name| name.to_str()) {
         Some("redb") => "base",
-        Some("log" | "val") => "log",
+        Some("seg" | "val") => "log",
+        Some("end") => "end",
         _ => "identity",
     }
 }
@@ -44,7 +45,7 @@ impl Files {
             let bytes = image.contents(&path).expect("it is there");
             let sectors = bytes.chunks(SECTOR).enumerate().filter(|(_, sector)| sector.iter().any(|byte| *byte != 0));
             let written: Vec<usize> = sectors.map(|(number, _)| number).collect();
-            if path.extension().is_some_and(|name| name == "log") {
+            if path.extension().is_some_and(|name| name == "seg") {
                 // A frame's first sector has a tag of its own, and the number that the header has for the file's use.
                 let wanted = [&[0xa5], &bytes[12..15]].concat();
                 let tag = |number: usize| &bytes[number * SECTOR + 4..number * SECTOR + 8];
@@ -59,7 +60,8 @@ impl Files {
 
     /// A damage somewhere, of what holds data most of the time.
     pub fn damage(&self, rng: &mut Rng) -> (PathBuf, Damage) {
-        let wanted = *rng.pick(&["base", "base", "base", "base", "base", "log", "log", "last", "last", "identity"]);
+        let wanted =
+            *rng.pick(&["base", "base", "base", "base", "base", "log", "log", "last", "last", "identity", "end"]);
         let last = wanted == "last";
         let fits = |path: &&PathBuf| match &self.newest_segment {
             Some(newest) if last => *path == newest,

@@ -33,7 +33,7 @@ pub struct Over {
 }
 
 fn writes_log(step: &Step) -> bool {
-    matches!(step.deed, Deed::Write(..)) && step.path.extension().is_some_and(|extension| extension == "log")
+    matches!(step.deed, Deed::Write(..)) && step.path.extension().is_some_and(|extension| extension == "seg")
 }
 
 /// True for what is done to a file that was a segment or will be one.

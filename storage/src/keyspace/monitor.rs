@@ -1,0 +1,300 @@
+//! The thread that looks after the files of an open keyspace, twice a second.
+//!
+//! | it finds | it does |
+//! |---|---|
+//! | no database file | ends the keyspace, which stays readable |
+//! | a segment that is gone or truncated | has the log repair itself |
+//! | a value file, the identity, the lock or the record of the WAL's end gone | writes it again |
+//! | a WAL that has grown | records its end |
+//! | a quiet minute | asks for a flush |
+
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use crate::api::error::Error;
+use crate::api::types::{LogId, Position};
+use crate::data_dir::{Directory, Entry, write_atomic};
+use crate::engine::shared::Shared;
+use crate::fs::{File, FileSystem, HeldLock, OpenMode};
+use crate::keyspace::Keyspace;
+use crate::locks::lock;
+use crate::log::{EndFile, FrameMark, OpenFiles, ValueFiles};
+
+const LOOK_INTERVAL: Duration = Duration::from_millis(500);
+/// The pause before a repair. A deletion of the whole directory should not find new files in it.
+const SETTLE_INTERVAL: Duration = Duration::from_millis(100);
+/// A store is quiet if it writes fewer frames than this within so many looks, which are a minute.
+const QUIET_FRAMES: u64 = 600;
+pub(crate) const QUIET_LOOKS: u32 = 120;
+
+#[derive(Debug)]
+pub(crate) struct Monitor {
+    fs: Arc<dyn FileSystem>,
+    log: LogId,
+    values: Arc<ValueFiles>,
+    identity: SmallFile,
+    identity_bytes: Vec<u8>,
+    lock_file: SmallFile,
+    lock_note: String,
+    /// The lock on a new lock file. The directory holds that of the first one.
+    later_lock: Option<Box<dyn HeldLock>>,
+    /// The newest frame at the last look.
+    frame: Option<FrameMark>,
+    /// The last look has found something amiss.
+    is_settling: bool,
+    looks: u32,
+    /// The position when `looks` was 0.
+    counted_from: Position,
+}
+
+/// A file that is held open only to see whether it keeps its name.
+#[derive(Debug)]
+struct SmallFile {
+    path: PathBuf,
+    file: Arc<dyn File>,
+}
+
+impl SmallFile {
+    fn open(fs: &dyn FileSystem, path: PathBuf) -> Result<SmallFile, Error> {
+        let file = fs.open(&path, OpenMode::Read).map_err(|error| failure("opening", &path, &error))?;
+        Ok(SmallFile { path, file })
+    }
+
+    fn is_in_place(&self) -> bool {
+        !matches!(self.file.len_at(&self.path), Ok(None))
+    }
+}
+
+impl Monitor {
+    /// For a directory whose start is accepted: the frames of its log are durable. Errors: `Io`.
+    pub(super) fn new(fs: &Arc<dyn FileSystem>, directory: &Directory, shared: &Shared) -> Result<Monitor, Error> {
+        let values = Arc::clone(shared.base().value_files());
+        let log = directory.identity.log;
+        let end_file = directory.end_file().map(|path| EndFile::open(&**fs, &path, log)).transpose()?;
+        values.open_files().bind(fs, &directory.base(), end_file)?;
+        values.hold_retired();
+
+        Ok(Monitor {
+            fs: Arc::clone(fs),
+            log,
+            values,
+            identity: SmallFile::open(&**fs, Entry::Identity.path(directory.path()))?,
+            identity_bytes: directory.identity_bytes(),
+            lock_file: SmallFile::open(&**fs, Entry::Lock.path(directory.path()))?,
+            lock_note: directory.lock_note(),
+            later_lock: None,
+            frame: None,
+            is_settling: false,
+            looks: 0,
+            counted_from: shared.published().position,
+        })
+    }
+
+    /// Runs until `ended`, and must be unparked then.
+    pub(super) fn run(monitor: &Mutex<Monitor>, shared: &Shared, ended: &dyn Fn() -> bool) {
+        // Tests that schedule by turns, or that hold the clock, expect no spontaneous writes.
+        if shared.pace.is_by_turns() {
+            return;
+        }
+
+        let mut looked = shared.clock.monotonic();
+        while !ended() {
+            let pause = if lock(monitor).is_settling { SETTLE_INTERVAL } else { LOOK_INTERVAL };
+            std::thread::park_timeout(pause);
+
+            let now = shared.clock.monotonic();
+            if now > looked && !ended() {
+                looked = now;
+                lock(monitor).look(shared);
+            }
+        }
+
+        if !shared.queue.is_cut_off() {
+            lock(monitor).record_last_end(shared);
+        }
+    }
+
+    /// Lets go of the directory.
+    pub(super) fn release(&mut self) {
+        self.later_lock = None;
+        self.files().release();
+    }
+
+    fn files(&self) -> &OpenFiles {
+        self.values.open_files()
+    }
+
+    fn look(&mut self, shared: &Shared) {
+        if shared.failure().is_none()
+            && let Err(error) = self.look_after_files(shared)
+        {
+            shared.fail(error);
+        }
+    }
+
+    /// Errors, final: `Io`.
+    fn look_after_files(&mut self, shared: &Shared) -> Result<(), Error> {
+        self.files().check_directory()?;
+
+        let newest = self.files().last_frame();
+        let has_frames = self.frame.into_iter().chain(newest).all(|frame| self.files().still_has(frame));
+        let is_log_whole = has_frames && self.files().are_in_place() && !self.files().is_cut();
+        let is_amiss = !is_log_whole || !self.are_other_files_in_place();
+        self.is_settling = is_amiss && !self.is_settling;
+        if self.is_settling {
+            return Ok(());
+        }
+        self.frame = newest;
+
+        if !is_log_whole {
+            self.files().suspect();
+            shared.queue.poke();
+        }
+        if is_amiss {
+            self.put_back_other_files();
+            self.files().check_directory()?;
+        }
+
+        let revision = shared.published().revision;
+        self.files().record_end(revision)?;
+        self.flush_if_due(shared);
+        Ok(())
+    }
+
+    fn record_last_end(&mut self, shared: &Shared) {
+        if self.files().check_directory().is_ok() {
+            self.put_back_other_files();
+        }
+
+        let revision = shared.published().revision;
+        if let Err(error) = self.files().check_directory().and_then(|()| self.files().record_end(revision)) {
+            shared.fail(error);
+        }
+    }
+
+    fn is_identity_in_place(&self) -> bool {
+        let len = self.identity.file.len_at(&self.identity.path);
+        len.ok().is_none_or(|len| len == Some(self.identity_bytes.len() as u64))
+    }
+
+    fn are_other_files_in_place(&self) -> bool {
+        self.is_identity_in_place()
+            && self.lock_file.is_in_place()
+            && self.files().end_file().as_ref().is_none_or(EndFile::is_in_place)
+            && self.values.are_retired_in_place()
+    }
+
+    /// A later look tries again after an error.
+    fn put_back_other_files(&mut self) {
+        let outcomes = [self.lock_again(), self.put_back_identity(), self.put_back_end_file()];
+        for error in outcomes.into_iter().filter_map(Result::err) {
+            self.files().report(format!("a file of the data directory is gone, and the next start needs it: {error}"));
+        }
+        self.values.put_back_retired();
+    }
+
+    fn lock_again(&mut self) -> Result<(), Error> {
+        if self.lock_file.is_in_place() {
+            return Ok(());
+        }
+
+        let path = self.lock_file.path.clone();
+        self.later_lock = None;
+        match self.fs.lock(&path, &self.lock_note) {
+            Ok(lock) => self.later_lock = Some(lock),
+            // The simulated disk locks names, so the directory's own lock still holds there.
+            Err(error) if error.kind() == ErrorKind::WouldBlock && error.to_string() == self.lock_note => return Ok(()),
+            Err(error) if error.kind() == ErrorKind::WouldBlock => {
+                self.files().lose(&path, "it was deleted, and another process has opened the directory");
+                return Ok(());
+            }
+            Err(error) => return Err(failure("locking", &path, &error)),
+        }
+        self.files().report(written_again(&path));
+        self.lock_file = SmallFile::open(&*self.fs, path)?;
+        Ok(())
+    }
+
+    fn put_back_identity(&mut self) -> Result<(), Error> {
+        if !self.is_identity_in_place() {
+            self.write_again(&self.identity.path, &self.identity_bytes)?;
+            self.identity = SmallFile::open(&*self.fs, self.identity.path.clone())?;
+        }
+        Ok(())
+    }
+
+    fn put_back_end_file(&self) -> Result<(), Error> {
+        if let Some(file) = &mut *self.files().end_file()
+            && !file.is_in_place()
+        {
+            self.write_again(file.path(), &file.file_bytes())?;
+            *file = EndFile::open(&*self.fs, file.path(), self.log)?;
+        }
+        Ok(())
+    }
+
+    fn write_again(&self, path: &Path, content: &[u8]) -> Result<(), Error> {
+        self.files().check_directory()?;
+        write_atomic(&*self.fs, path, content).map_err(|error| failure("writing", path, &error))?;
+        self.files().report(written_again(path));
+        Ok(())
+    }
+
+    /// A busy store flushes by itself. A quiet one would leave its changes to the WAL alone for days, and a member whose
+    /// log is cut waits for a flush.
+    fn flush_if_due(&mut self, shared: &Shared) {
+        let (position, flushed) = {
+            let head = shared.published();
+            (head.position, head.sources.base.applied().position)
+        };
+
+        self.looks = (self.looks + 1) % QUIET_LOOKS;
+        let is_quiet = self.looks == 0 && position.0 - self.counted_from.0 < QUIET_FRAMES;
+        if self.looks == 0 {
+            self.counted_from = position;
+        }
+
+        if flushed < position && (is_quiet || self.files().is_cut()) {
+            shared.request_flush();
+        }
+    }
+}
+
+fn written_again(path: &Path) -> String {
+    format!("{} was deleted, replaced or truncated; the store has written it again", path.display())
+}
+
+fn failure(doing: &str, path: &Path, error: &std::io::Error) -> Error {
+    Error::io(format!("{doing} {}", path.display()), error)
+}
+
+impl Keyspace {
+    /// The error that has ended the keyspace because its data directory is gone. Reads and snapshots still work.
+    #[doc(hidden)]
+    pub fn directory_loss(&self) -> Option<Error> {
+        self.inner.shared.base().value_files().open_files().loss()
+    }
+
+    /// One line for each file that was found deleted, replaced or truncated since the last call.
+    #[doc(hidden)]
+    pub fn take_file_reports(&self) -> Vec<String> {
+        self.inner.shared.base().value_files().open_files().take_reports()
+    }
+
+    /// Does now what the keyspace does twice a second: checks its files, and records the end of the WAL.
+    #[doc(hidden)]
+    pub fn look_after_files(&self) {
+        let held = lock(&self.inner.held);
+        if self.check_open().is_err() {
+            return;
+        }
+
+        let mut monitor = lock(&held.threads.monitor);
+        monitor.look(&self.inner.shared);
+        if monitor.is_settling {
+            monitor.look(&self.inner.shared);
+        }
+    }
+}

@@ -1,0 +1,28 @@
+//! Gives a closed data directory the names that 0.5.0 and earlier releases know.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use crate::api::error::Error;
+use crate::base;
+use crate::data_dir::Directory;
+use crate::fs::FileSystem;
+use crate::offline::verify::look;
+
+/// Returns false if the directory had those names already. After an interruption, this release opens the directory and
+/// earlier ones refuse it.
+///
+/// Errors: `Corrupt`, with nothing changed, if the WAL is not whole, because an earlier release might not notice; `Io`,
+/// also if a process has the directory open.
+#[doc(hidden)]
+pub fn downgrade(dir: &Path, fs: &Arc<dyn FileSystem>) -> Result<bool, Error> {
+    let mut directory = Directory::lock_complete(fs, dir)?;
+    if directory.end_file().is_none() {
+        return Ok(false);
+    }
+
+    let held = if directory.identity.replicated { None } else { Some(base::reached(fs, &directory.base())?) };
+    drop(look(fs, &directory, held)?);
+
+    directory.take_former_names().map(|()| true)
+}
