@@ -4,6 +4,7 @@ use std::net::TcpStream;
 use std::path::Path;
 
 use etcd_client::Client;
+use kit::support::page::ask;
 use sternpost::embed::{Server, ServerBuilder, StartError};
 use sternpost::server::MemberDirectory;
 use sternpost::{Environment, Error, Keyspace, Put};
@@ -83,7 +84,7 @@ async fn the_directory_of_a_member_is_not_converted() {
 }
 
 #[tokio::test]
-async fn a_read_that_panics_on_a_corrupt_page_stops_the_server() {
+async fn a_corrupt_page_fails_the_probes_and_the_writes_also_after_a_restart() {
     const PAGE_BYTES: usize = 4096;
     let dir = tempfile::tempdir().unwrap();
     let keyspace = Keyspace::builder(&dir).open().unwrap();
@@ -99,16 +100,22 @@ async fn a_read_that_panics_on_a_corrupt_page_stops_the_server() {
     file.chunks_mut(PAGE_BYTES).filter(has_the_value).for_each(|page| page[0] = 9);
     std::fs::write(&path, file).unwrap();
 
-    let without_upkeep = ["--compress-values=false", "--history-retention=0", "--scrub-interval=0"];
-    let server =
-        without_upkeep.into_iter().fold(on_a_free_port(dir.path()), ServerBuilder::flag).start().await.unwrap();
-    let mut client = Client::connect([server.endpoint()], None).await.unwrap();
-    assert!(client.get("k/500", None).await.is_err());
+    let builder = || on_a_free_port(dir.path()).flag("--scrub-interval=0");
+    for is_known in [false, true] {
+        let server = builder().start().await.unwrap();
+        let health = async || ask(server.endpoint(), "GET", "/health").await.0;
+        assert_eq!(health().await, if is_known { 503 } else { 200 });
 
-    let keyspace = server.keyspace().clone();
-    let error = server.shutdown().await.unwrap_err();
-    assert!(error.to_string().contains("the server thread panicked"), "{error}");
-    assert_eq!(keyspace.failed().await, error);
+        let mut client = Client::connect([server.endpoint()], None).await.unwrap();
+        assert!(client.get("k/500", None).await.is_err());
+        assert_eq!(health().await, 503);
+
+        let cause = server.keyspace().failed().await;
+        assert!(cause.to_string().contains("base.redb is damaged: the page at offset"), "{cause}");
+        assert!(client.put("k/001", "new", None).await.unwrap_err().to_string().contains("corrupt cluster"));
+        assert_eq!(client.get("k/001", None).await.unwrap().kvs()[0].value(), "value 001".repeat(20).as_bytes());
+        assert_eq!(server.shutdown().await, Err(cause));
+    }
 }
 
 #[tokio::test]

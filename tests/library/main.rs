@@ -1,6 +1,7 @@
 //! The crate `sternpost` as its users see it: the builder, requests, watches, the test server, and released items.
 
 mod crash_test;
+mod damage;
 mod embedded_server;
 mod kubernetes;
 mod no_hangs;

@@ -20,7 +20,7 @@ pub(super) async fn unless_directory_is_lost<T>(node: &Node, reason_to_end: impl
 /// Resolves with the error that has ended the keyspace. If that is the loss of the directory, it names the rescue
 /// instead, and never resolves.
 pub(super) async fn failure(node: &Node) -> Error {
-    let error = node.keyspace().failed().await;
+    let error = node.keyspace().failed_to_serve().await;
     if node.keyspace().directory_loss().is_none() {
         return error;
     }

@@ -189,7 +189,7 @@ impl NoStart {
     }
 }
 
-/// Waits until a request has met a corrupt row, and the leader lets this member step out. Until then it serves its
+/// Waits until corruption was found, and the leader lets this member step out. Until then it serves its
 /// intact keys.
 async fn corrupt_row_to_heal(node: &Node) -> RestartOrder {
     if RestartOrder::of_this_process().is_some_and(|order| order.defect == Defect::CorruptRows) {

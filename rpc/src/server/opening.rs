@@ -59,6 +59,8 @@ pub(super) async fn open(
             match stored {
                 // A full disk must not stop the start: the setting follows when there is room.
                 Ok(()) | Err(storage::Error::NoSpace) => {}
+                // A keyspace that is read-only serves with the stored setting.
+                Err(storage::Error::CorruptAlarm) => {}
                 Err(error) => return Err(StartError::from(error)),
             }
         }

@@ -1,5 +1,7 @@
-//! Ends the process at a panic. A panic means a bug or a damaged database file, and kills a thread that the server needs.
-//! Acknowledged changes are safe in the log.
+//! Ends the process at a panic, which kills a thread that the server needs. Acknowledged changes are safe in the log.
+//!
+//! redb gets only pages that match their checksums. It can still panic on one that was damaged before its checksum was
+//! computed, so such a panic counts as corruption.
 
 use std::panic::PanicHookInfo;
 use std::path::PathBuf;
@@ -8,6 +10,7 @@ use std::time::Instant;
 
 use cluster::guards::defect::Defect;
 use rpc_members::RestartOrder;
+use rpc_wire::notice::AFTER_DAMAGE;
 use storage::{Environment, MemberDirectory};
 
 use super::{logging, restart};
@@ -25,7 +28,13 @@ static SERVER: OnceLock<StartedServer> = OnceLock::new();
 pub(super) fn end_at_a_panic() {
     std::panic::set_hook(Box::new(|panic| {
         let what = panic.to_string().replace('\n', " ");
-        logging::say(&format!("sternpost: ended by a fault, or by damage to the database file: {what}"));
+        match SERVER.get().filter(|_| is_in_redb(panic)) {
+            Some(server) => logging::say(&format!(
+                "sternpost: base.redb in {} may be damaged; {AFTER_DAMAGE} ({what})",
+                server.data_dir.display()
+            )),
+            None => logging::say(&format!("sternpost: ended by a fault: {what}")),
+        }
         let is_member = |server: &&StartedServer| {
             MemberDirectory::exists(&server.data_dir, &Environment::system()).unwrap_or_default()
         };

@@ -14,7 +14,7 @@ use rpc_services::HealthHandle;
 use rpc_services::http_endpoints;
 use rpc_state::state::ServerState;
 use rpc_upkeep::backup::RunningBackup;
-use rpc_upkeep::{compactor, full_store, read_ahead, report, scrub};
+use rpc_upkeep::{compactor, corruption, full_store, read_ahead, report, scrub};
 use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout, timeout_at};
@@ -79,6 +79,7 @@ impl WiredNode {
         let upkeep = wiring::upkeep(settings);
         compactor::start(keyspace, upkeep, Arc::clone(&state.metrics), retention);
         tokio::spawn(full_store::run(keyspace.clone(), upkeep.early, Arc::clone(&state.metrics), stop.subscribe()));
+        tokio::spawn(corruption::run(keyspace.clone(), stop.subscribe()));
         read_ahead::start(storage::data_dir::Entry::Base.path(&settings.store_dir()), stop.subscribe());
         if let Some(interval) = settings.scrub_interval {
             tokio::spawn(scrub::run(keyspace.clone(), interval, Arc::clone(&state.metrics), stop.subscribe()));

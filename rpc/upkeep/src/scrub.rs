@@ -22,8 +22,8 @@ pub async fn run(keyspace: Keyspace, interval: Duration, metrics: Arc<Metrics>, 
         scrubbing.begun(begun.elapsed());
         match scrub(&keyspace, &metrics, &mut stop).await {
             Ok(true) => {}
-            Ok(false) | Err(Error::Stopped) => return,
-            // This damage ended the keyspace, because a read could have returned wrong data.
+            Ok(false) | Err(Error::Stopped | Error::CorruptAlarm) => return,
+            // This damage has ended the writes, or the keyspace.
             Err(error) => return error!(%error, "the scrub met damage; {AFTER_DAMAGE}"),
         }
     }

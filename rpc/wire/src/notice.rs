@@ -34,7 +34,12 @@ pub fn tell(error: &Error) {
     }
 }
 
-/// Waits until a request of this process has met damaged data.
+/// Announces corruption that the store has found without failing a request.
+pub fn announce_damage(error: &Error) {
+    DAMAGE.send_replace(Some(error.clone()));
+}
+
+/// Waits until this process has met damaged data.
 pub async fn damage() -> Error {
     let mut damage = DAMAGE.subscribe();
     let found = damage.wait_for(Option::is_some).await.ok().and_then(|found| found.clone());

@@ -64,7 +64,8 @@ pub(crate) fn lease_writable(
     Ok(verdict)
 }
 
-fn leases(command: &Command) -> BTreeSet<LeaseId> {
+/// The leases that a command revokes, or attaches keys to.
+pub(crate) fn leases(command: &Command) -> BTreeSet<LeaseId> {
     let attached = |put: &Put| if let PutLease::Attach(lease) = put.lease { Some(lease) } else { None };
     match command {
         Command::Put(put) => attached(put).into_iter().collect(),

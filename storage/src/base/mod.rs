@@ -7,7 +7,7 @@
 //! The *place* of a version is its `RevisionPair`: the revision, and the number of the change within that revision.
 //!
 //! Each of these imports only from the ones before it: `file`, `schema`, `codec`, `usage`, `read`, `open`, `scrub`,
-//! `write`, `copy`, `salvage`.
+//! `corruption`, `write`, `copy`, `salvage`.
 
 use std::any::Any;
 use std::collections::BTreeMap;
@@ -28,6 +28,7 @@ use crate::recent::rows::{AlarmRow, Applied, LeaseRow, WriterRow};
 
 mod codec;
 pub(crate) mod copy;
+mod corruption;
 pub(crate) mod file;
 mod open;
 mod read;
@@ -42,7 +43,8 @@ mod write;
 pub(crate) use copy::builder::Builder;
 pub(crate) use copy::rewrite::{Rewrite, RewriteStep, unfinished};
 use file::backend::Backend;
-use file::errors::InTable;
+use file::errors::{InTable, name_file};
+use file::guard::PageGuard;
 pub(crate) use open::check_pages;
 pub(crate) use open::{has_newer_format, pin_value_files, reached, stored_format};
 pub(crate) use read::backward_reader::{BackwardReader, ChangeHead};
@@ -147,6 +149,7 @@ impl std::fmt::Display for Totals {
 pub(crate) struct Base {
     database: Arc<Database>,
     backend: Backend,
+    guard: Arc<PageGuard>,
     /// Serialises commits, because each starts from the `meta` of the previous one.
     commits: Mutex<()>,
     /// The `meta` of the last commit. Never locked during disk I/O, because every put reads the totals.
@@ -185,12 +188,12 @@ impl Base {
 
     /// Opens base. Errors: `Corrupt` for a missing, empty, damaged or foreign file; `Io`, also for a newer format.
     pub(crate) fn open(fs: &Arc<dyn FileSystem>, file: &Path, cache_bytes: usize) -> Result<Base, Error> {
-        open::open(fs, file, cache_bytes)
+        open::open(fs, file, cache_bytes).map_err(|error| name_file(file, error))
     }
 
     /// Reads the small tables. Errors: `Io`, `Corrupt`.
     pub(crate) fn small_tables(&self) -> Result<SmallTables, Error> {
-        self.snapshot()?.small_tables()
+        self.snapshot().and_then(|snapshot| snapshot.small_tables()).map_err(|error| self.named(error))
     }
 
     /// Base as it is now. Only the thread that removes value files may call this. Errors: `Io`, `Corrupt`.
@@ -275,6 +278,8 @@ impl Base {
     /// Runs `work` in one durable commit. `work` receives the previous `meta` and returns the new one.
     fn commit<T>(&self, work: impl FnOnce(&BaseTxn<'_>, &Meta) -> Result<(Meta, T), Error>) -> Result<T, Error> {
         let _commits = lock(&self.commits);
+        self.check_name()?;
+        let _commit = self.guard.begin_commit()?;
         let before = *self.meta();
         let scrub = lock(&self.scrub);
         let scrub = scrub.as_ref().map(|scrub| scrub as &dyn RowObserver);
@@ -294,6 +299,9 @@ impl Base {
         *self.meta() = after;
         *self.used_files() = used_files;
         *self.row_count() = count;
+
+        // The log is trimmed next, so the commit must be in the file that a start would open.
+        self.check_name()?;
         Ok(report)
     }
 

@@ -11,14 +11,26 @@ use redb::{BackendError, ConcurrencyMode, Database, ReadOnlyDatabase, ReadableDa
 use crate::api::error::Error;
 use crate::base::file::backend::Backend;
 use crate::base::file::errors::{InTable, file_fault};
+use crate::base::file::guard::PageGuard;
+use crate::base::file::verdict::CorruptionVerdict;
 use crate::base::schema::features::StoredFormat;
 use crate::base::schema::meta::Meta;
-use crate::base::schema::tables;
+use crate::base::schema::{layout, tables};
 use crate::base::{Base, Snapshot};
 use crate::fs::{File, FileSystem, OpenMode, Overlay};
 use crate::log::{Held, ValueFiles};
 use crate::recent::cost::PAGE_BYTES;
 use crate::recent::rows::Applied;
+
+/// The checks for one handle of a file. Each open database needs its own.
+pub(super) fn guard(path: &Path, verdict: Arc<CorruptionVerdict>) -> Arc<PageGuard> {
+    Arc::new(PageGuard::new(path, verdict, layout::correct_byte))
+}
+
+/// The same with a verdict of its own.
+fn new_guard(path: &Path) -> Arc<PageGuard> {
+    guard(path, Arc::default())
+}
 
 /// A new file with an empty database, not yet durable.
 pub(super) fn create_file(
@@ -28,7 +40,7 @@ pub(super) fn create_file(
 ) -> Result<(Database, Backend), Error> {
     let name = path.display();
     let file = fs.open(path, OpenMode::CreateNew).map_err(|error| no_room(format!("creating {name}"), &error))?;
-    hand_over(file, path, cache_bytes)
+    hand_over(file, path, cache_bytes, Some(&new_guard(path)))
 }
 
 /// Makes the name of a file durable.
@@ -42,7 +54,7 @@ pub(super) fn sync_directory(fs: &Arc<dyn FileSystem>, path: &Path) -> Result<()
 pub(super) fn open(fs: &Arc<dyn FileSystem>, path: &Path, cache_bytes: usize) -> Result<Base, Error> {
     let file = file_of_redb(fs, path, OpenMode::ReadWrite)?;
     check_before_writing(Arc::clone(&file), path)?;
-    let (database, backend) = hand_over(file, path, cache_bytes)?;
+    let (database, backend) = hand_over(file, path, cache_bytes, Some(&new_guard(path)))?;
     base(fs, path, database, backend, cache_bytes)
 }
 
@@ -54,9 +66,11 @@ pub(super) fn close(base: Base) -> Result<(), Error> {
 
 /// Opens base without writing to the file. If redb must repair the file, the repair stays in memory.
 pub(super) fn read_only(fs: &Arc<dyn FileSystem>, path: &Path, cache_bytes: usize) -> Result<Snapshot, Error> {
-    match beside(fs, path, cache_bytes) {
+    match beside(fs, path, cache_bytes, Arc::default()) {
         Ok((snapshot, _)) => Ok(snapshot),
-        Err(_) => Snapshot::new(&repaired(fs, path, cache_bytes)?, &ValueFiles::beside(fs, path)),
+        Err(_) => {
+            Snapshot::new(&repaired(fs, path, cache_bytes, Some(&new_guard(path)))?, &ValueFiles::beside(fs, path))
+        }
     }
 }
 
@@ -66,12 +80,10 @@ pub(crate) fn check_pages(fs: &Arc<dyn FileSystem>, path: &Path, cache_bytes: us
     let file = file_of_redb(fs, path, OpenMode::Read)?;
     let doing = format!("checking the pages of {}", path.display());
     let overlay = Overlay::new(file).map_err(|error| Error::io(&doing, &error))?;
-    let backend = Backend::new(Arc::new(overlay)).map_err(|error| Error::io(&doing, &error))?;
+    let backend = Backend::new(Arc::new(overlay), Some(&new_guard(path))).map_err(|error| Error::io(&doing, &error))?;
     let mut builder = Database::builder();
     builder.set_cache_size(cache_bytes).set_check_integrity_on_open(true);
     let database = Arc::new(builder.create_with_backend(backend).map_err(|error| file_fault(&doing, path, error))?);
-    // Never dropped: redb would make a last commit.
-    std::mem::forget(Arc::clone(&database));
     let found = Snapshot::new(&database, &ValueFiles::beside(fs, path))?.meta;
     if found == expected {
         return Ok(());
@@ -81,24 +93,39 @@ pub(crate) fn check_pages(fs: &Arc<dyn FileSystem>, path: &Path, cache_bytes: us
     Err(Error::corrupt(path.display().to_string(), reason))
 }
 
-/// Like `read_only`, but ignores `meta`, which may be damaged.
+/// Like `read_only`, for a salvage. It passes damaged pages to redb, which may panic: their intact rows are wanted.
+pub(super) fn read_unchecked(fs: &Arc<dyn FileSystem>, path: &Path, cache_bytes: usize) -> Result<Snapshot, Error> {
+    let file = file_of_redb(fs, path, OpenMode::Read)?;
+    let files = ValueFiles::beside(fs, path);
+    database_beside(file, path, cache_bytes, None)
+        .and_then(|(database, _)| Snapshot::new(&database, &files))
+        .or_else(|_| Snapshot::new(&repaired(fs, path, cache_bytes, None)?, &files))
+}
+
+/// Like `read_unchecked`, but ignores `meta`, which may be damaged.
 pub(super) fn read_tables(fs: &Arc<dyn FileSystem>, path: &Path, cache_bytes: usize) -> Result<Snapshot, Error> {
     let file = file_of_redb(fs, path, OpenMode::Read)?;
     let files = ValueFiles::beside(fs, path);
-    match database_beside(file, path, cache_bytes).and_then(|(database, _)| Snapshot::of_tables(&database, &files)) {
-        Ok(snapshot) => Ok(snapshot),
-        Err(_) => Snapshot::of_tables(&repaired(fs, path, cache_bytes)?, &files),
-    }
+    database_beside(file, path, cache_bytes, None)
+        .and_then(|(database, _)| Snapshot::of_tables(&database, &files))
+        .or_else(|_| Snapshot::of_tables(&repaired(fs, path, cache_bytes, None)?, &files))
 }
 
 /// The file as redb would repair it, with everything that it writes kept in memory.
-fn repaired(fs: &Arc<dyn FileSystem>, path: &Path, cache_bytes: usize) -> Result<Arc<Database>, Error> {
+fn repaired(
+    fs: &Arc<dyn FileSystem>,
+    path: &Path,
+    cache_bytes: usize,
+    guard: Option<&Arc<PageGuard>>,
+) -> Result<Arc<Database>, Error> {
     let file = file_of_redb(fs, path, OpenMode::Read)?;
     let overlay = Overlay::new(file).map_err(|error| Error::io(format!("reading {}", path.display()), &error))?;
-    let (database, _) = hand_over(Arc::new(overlay), path, cache_bytes)?;
+    let (database, _) = hand_over(Arc::new(overlay), path, cache_bytes, guard)?;
     let database = Arc::new(database);
-    // Never dropped: redb would make a last commit, over pages that may be damaged.
-    std::mem::forget(Arc::clone(&database));
+    if guard.is_none() {
+        // Never dropped: redb would make a last commit, over pages that may be damaged.
+        std::mem::forget(Arc::clone(&database));
+    }
     Ok(database)
 }
 
@@ -106,7 +133,8 @@ fn repaired(fs: &Arc<dyn FileSystem>, path: &Path, cache_bytes: usize) -> Result
 /// untouched. Quick repair makes this work after a crash too. If the read-only open fails, the open for writing reports
 /// the reason.
 fn check_before_writing(file: Arc<dyn File>, path: &Path) -> Result<(), Error> {
-    let backend = Backend::new(file).map_err(|error| Error::io(format!("reading {}", path.display()), &error))?;
+    let backend = Backend::new(file, Some(&new_guard(path)))
+        .map_err(|error| Error::io(format!("reading {}", path.display()), &error))?;
     let Ok(database) = Database::builder().set_cache_size(1 << 20).open_read_only_with_backend(backend) else {
         return Ok(());
     };
@@ -115,9 +143,14 @@ fn check_before_writing(file: Arc<dyn File>, path: &Path) -> Result<(), Error> {
     super::KeptHistory::read(&table, &Meta::read(&table)?).map(drop)
 }
 
-fn hand_over(file: Arc<dyn File>, path: &Path, cache_bytes: usize) -> Result<(Database, Backend), Error> {
+fn hand_over(
+    file: Arc<dyn File>,
+    path: &Path,
+    cache_bytes: usize,
+    guard: Option<&Arc<PageGuard>>,
+) -> Result<(Database, Backend), Error> {
     let doing = format!("opening {}", path.display());
-    let backend = Backend::new(file).map_err(|error| Error::io(&doing, &error))?;
+    let backend = Backend::new(file, guard).map_err(|error| Error::io(&doing, &error))?;
     let database = Database::builder()
         .set_cache_size(cache_bytes)
         .create_with_backend(backend.clone())
@@ -132,6 +165,8 @@ pub(super) fn base(
     backend: Backend,
     cache_bytes: usize,
 ) -> Result<Base, Error> {
+    let guard = Arc::clone(backend.guard().expect("only a salvage reads without checks"));
+    guard.admit_readers();
     let database = Arc::new(database);
     let files = ValueFiles::beside(fs, path);
     let opened = Snapshot::new(&database, &files).and_then(|opened| Ok((opened.stored_row_count(&backend)?, opened)));
@@ -147,6 +182,7 @@ pub(super) fn base(
     Ok(Base {
         database,
         backend,
+        guard,
         commits: Mutex::new(()),
         meta,
         scrub,
@@ -204,9 +240,29 @@ pub(super) fn file_of_redb(fs: &Arc<dyn FileSystem>, path: &Path, mode: OpenMode
 /// redb lets readers share a file with a writer only if file locks announce the writer; otherwise it repairs a file
 /// that was not closed. Here no lock is needed: the caller commits nothing meanwhile, or holds a data directory that no
 /// process has open. And every commit leaves a file that needs no repair. Errors: `Corrupt`, `Io`.
-pub(super) fn beside(fs: &Arc<dyn FileSystem>, path: &Path, cache_bytes: usize) -> Result<(Snapshot, Backend), Error> {
-    let (database, backend) = database_beside(file_of_redb(fs, path, OpenMode::Read)?, path, cache_bytes)?;
-    Ok((Snapshot::new(&database, &ValueFiles::beside(fs, path))?, backend))
+pub(super) fn beside(
+    fs: &Arc<dyn FileSystem>,
+    path: &Path,
+    cache_bytes: usize,
+    verdict: Arc<CorruptionVerdict>,
+) -> Result<(Snapshot, Backend), Error> {
+    let file = file_of_redb(fs, path, OpenMode::Read)?;
+    let guard = guard(path, verdict);
+    let (database, backend) = database_beside(file, path, cache_bytes, Some(&guard))?;
+    let snapshot = Snapshot::new(&database, &ValueFiles::beside(fs, path))?;
+    Ok((snapshot, backend))
+}
+
+/// Opens a file that no process has open, to read its `meta`.
+fn closed_database(fs: &Arc<dyn FileSystem>, path: &Path) -> Result<Arc<ReadOnlyDatabase>, Error> {
+    let guard = new_guard(path);
+    let (database, _) = database_beside(file_of_redb(fs, path, OpenMode::Read)?, path, 1 << 20, Some(&guard))?;
+    guard.admit_readers();
+    Ok(database)
+}
+
+fn closed_snapshot(fs: &Arc<dyn FileSystem>, path: &Path) -> Result<Snapshot, Error> {
+    Snapshot::new(&closed_database(fs, path)?, &ValueFiles::beside(fs, path))
 }
 
 /// Opens the database in `file` read-only. Also returns the backend, which counts the bytes read.
@@ -214,9 +270,10 @@ pub(super) fn database_beside(
     file: Arc<dyn File>,
     path: &Path,
     cache_bytes: usize,
+    guard: Option<&Arc<PageGuard>>,
 ) -> Result<(Arc<ReadOnlyDatabase>, Backend), Error> {
     let doing = format!("reading {}", path.display());
-    let backend = Backend::new(file).map_err(|error| Error::io(&doing, &error))?;
+    let backend = Backend::new(file, guard).map_err(|error| Error::io(&doing, &error))?;
     let mut builder = Database::builder();
     builder.set_cache_size(cache_bytes).set_concurrency_mode(ConcurrencyMode::SingleWriter);
     let database = builder
@@ -227,25 +284,24 @@ pub(super) fn database_beside(
 
 /// The log position and digest of a base that no process has open. Errors: `Corrupt`, `Io`.
 pub(crate) fn reached(fs: &Arc<dyn FileSystem>, path: &Path) -> Result<Held, Error> {
-    let Applied { position, digest, .. } = beside(fs, path, 1 << 20)?.0.applied();
+    let Applied { position, digest, .. } = closed_snapshot(fs, path)?.applied();
     Ok(Held { position, digest })
 }
 
 /// Pins the segments that a base points into. No process may have it open. Errors: `Corrupt`, `Io`.
 pub(crate) fn pin_value_files(fs: &Arc<dyn FileSystem>, path: &Path, files: &Arc<ValueFiles>) -> Result<(), Error> {
-    let (database, _) = database_beside(file_of_redb(fs, path, OpenMode::Read)?, path, 1 << 20)?;
-    Snapshot::new(&database, files).map(drop)
+    Snapshot::new(&closed_database(fs, path)?, files).map(drop)
 }
 
 /// The format of a base that no process has open. Errors: `Corrupt`, `Io`.
 pub(crate) fn stored_format(fs: &Arc<dyn FileSystem>, path: &Path) -> Result<u32, Error> {
-    Ok(beside(fs, path, 1 << 20)?.0.stored_format()?.number)
+    Ok(closed_snapshot(fs, path)?.stored_format()?.number)
 }
 
 /// True if the file has a format or a feature that this release does not know. False if it cannot be read.
 pub(crate) fn has_newer_format(fs: &Arc<dyn FileSystem>, path: &Path) -> bool {
     let read = || {
-        let (database, _) = database_beside(file_of_redb(fs, path, OpenMode::Read)?, path, 1 << 20)?;
+        let database = closed_database(fs, path)?;
         let txn = database.begin_read().in_table("the last commit")?;
         StoredFormat::read(&txn.open_table(tables::META).in_table("meta")?)
     };

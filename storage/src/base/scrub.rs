@@ -12,15 +12,17 @@
 //! have become values, so a walk of `history` that may have passed some begins again.
 //!
 //! The scrub also looks up each row by its key, checks the pieces of long values, and checks the values in the log
-//! against the checksums in their rows.
+//! against the checksums in their rows. Its findings enter the verdict on the file; a whole scrub without one ends it.
 
 use std::cell::RefCell;
+use std::sync::Arc;
 
 use redb::ReadableTable;
 
 use crate::api::error::Error;
 use crate::api::types::{LeaseId, RevisionPair};
-use crate::base::file::errors::InTable;
+use crate::base::file::errors::{InTable, name_file};
+use crate::base::file::verdict::Severity;
 use crate::base::open::beside;
 use crate::base::read::scan;
 use crate::base::read::scan::ScannedRows;
@@ -65,6 +67,8 @@ pub(super) struct Scrub {
     versions: [u64; 2],
     /// Rows of each table that do not match their checksum.
     altered: [u64; TableId::ALL.len()],
+    /// The findings of the verdict when the walk began.
+    findings_before: u64,
 }
 
 impl RowObserver for RefCell<Scrub> {
@@ -337,25 +341,42 @@ fn mixed(prefix: &[u8], at: RevisionPair, (kind, len): (u64, u64)) -> u64 {
 impl Base {
     /// Scrubs about `bytes_max` of rows, starting a new scrub if none is running. No commit may run meanwhile.
     ///
-    /// Errors: `Corrupt` if damage could cause a wrong answer; `Io`. After an error the next step starts a new scrub.
+    /// Errors: `Corrupt` for more than altered rows; `Io`. After an error the next step starts a new scrub.
     pub(crate) fn scrub_step(&self, bytes_max: usize) -> Result<Scrubbed, Error> {
+        self.check_writable()?;
+        let verdict = self.verdict();
+        let findings = verdict.findings();
         let mut state = lock(&self.scrub);
-        let result = self.scrub_on(state.get_or_insert_default().get_mut(), bytes_max);
+        let scrub =
+            state.get_or_insert_with(|| Scrub { findings_before: findings, ..Scrub::default() }.into()).get_mut();
+        let findings_before = scrub.findings_before;
+        let result = self.scrub_on(scrub, bytes_max);
         if result.as_ref().map_or(true, |did| did.done) {
             *state = None;
         }
-        let placed = |error| match error {
-            Error::Corrupt { place, reason } => {
-                Error::Corrupt { place: format!("{}, {place}", self.file.display()), reason }
+
+        let did = result.map_err(|error| self.named(error)).inspect_err(|error| {
+            if matches!(error, Error::Corrupt { .. }) {
+                // Reads notice a damaged page too, but not a contradiction among intact pages.
+                let is_page_damaged = verdict.findings() > findings;
+                verdict.record(if is_page_damaged { Severity::Unwritable } else { Severity::Inconsistent }, error);
             }
-            other => other,
-        };
-        let did = result.map_err(placed)?;
-        Ok(Scrubbed { damage: did.damage.into_iter().map(placed).collect(), ..did })
+        })?;
+        let damage: Vec<Error> = did.damage.into_iter().map(|error| self.named(error)).collect();
+        damage.iter().for_each(|error| verdict.record(Severity::Rows, error));
+        if did.done {
+            verdict.acquit(findings_before);
+        }
+        Ok(Scrubbed { damage, ..did })
+    }
+
+    /// Puts the file before a place that is only one of its tables.
+    pub(crate) fn named(&self, error: Error) -> Error {
+        name_file(&self.file, error)
     }
 
     fn scrub_on(&self, scrub: &mut Scrub, bytes_max: usize) -> Result<Scrubbed, Error> {
-        let (snapshot, backend) = beside(&self.fs, &self.file, CACHE_BYTES)?;
+        let (snapshot, backend) = beside(&self.fs, &self.file, CACHE_BYTES, Arc::clone(self.verdict()))?;
         let found = snapshot.meta;
         let written = *self.meta();
         if found != written {
@@ -373,6 +394,9 @@ impl Base {
         let mut state = lock(&old.scrub).take();
         if let Some(scrub) = state.as_mut().filter(|_| !old.used_files().is_empty()) {
             scrub.get_mut().restart_history();
+        }
+        if let Some(scrub) = &mut state {
+            scrub.get_mut().findings_before = self.verdict().findings();
         }
         *lock(&self.scrub) = state;
     }

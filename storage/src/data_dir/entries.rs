@@ -28,6 +28,8 @@ pub enum Entry {
     Base,
     /// Its successor while that is written. A start removes it.
     BaseDraft,
+    /// The database file was found corrupt, so a start checks all of it.
+    Corrupt,
     /// The last entry of etcd's log that the members have taken over.
     Adopted,
     /// Marks `--force-new-cluster` as used.
@@ -116,7 +118,7 @@ pub(super) struct Row {
 
 /// Entries move in this order. A replacement must move the WAL first and the identity last.
 #[rustfmt::skip]
-static TABLE: [Row; 36] = {
+static TABLE: [Row; 37] = {
     use Effect::{Allows, Blocks};
     use Fate::{Moves, Stays};
 
@@ -133,6 +135,7 @@ static TABLE: [Row; 36] = {
         row(Entry::LogEnd,          "segments.end",    Moves, Moves, Moves, Blocks),
         row(Entry::Base,            "base.redb",       Moves, Moves, Moves, Blocks),
         row(Entry::BaseDraft,       "base.new",        Moves, Moves, Moves, Blocks),
+        row(Entry::Corrupt,         "corrupt",         Moves, Moves, Moves, Blocks),
         row(Entry::Adopted,         "adopted",         Moves, Moves, Moves, Blocks),
         row(Entry::Forced,          "forced",          Moves, Moves, Moves, Blocks),
         row(Entry::RemovedMembers,  "removed-members", Moves, Moves, Moves, Blocks),

@@ -1,6 +1,7 @@
 //! The engine: a queue of commands, one thread that commits them, one that keeps base up to date.
 
 pub(crate) mod commit;
+pub(crate) mod corruption;
 pub(crate) mod fingerprints;
 pub(crate) mod history_losses;
 pub(crate) mod holds;

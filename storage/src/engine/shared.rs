@@ -113,6 +113,8 @@ pub(crate) struct Shared {
     pub(crate) erasures: Requests<Position, bool>,
     base: Mutex<Arc<Base>>,
     failure: OnceLock<Error>,
+    /// The corruption that has ended the writes, while reads go on.
+    read_only: OnceLock<Error>,
     failed: Notify,
     stopped: AtomicBool,
 }
@@ -151,6 +153,7 @@ impl Shared {
             erasures: Requests::default(),
             base: Mutex::new(Arc::new(base)),
             failure: OnceLock::new(),
+            read_only: OnceLock::new(),
             failed: Notify::new(),
             stopped: AtomicBool::new(false),
         }
@@ -321,6 +324,20 @@ impl Shared {
         self.failed.notify_waiters();
     }
 
+    /// Refuses all further writes with `CorruptAlarm`. Reads and watches go on.
+    pub(crate) fn end_writes(&self, cause: Error) {
+        self.read_only.get_or_init(|| cause);
+        self.queue.end(QueueEnd::Abrupt);
+        self.lease_clock.end();
+        self.nudge();
+        self.failed.notify_waiters();
+    }
+
+    /// The error that has ended the keyspace, or its writes.
+    pub(crate) fn write_failure(&self) -> Option<Error> {
+        self.failure().or_else(|| self.read_only.get().cloned())
+    }
+
     /// Fails the keyspace after a thread panicked. An invariant is broken, so unfinished work is left untouched.
     pub(crate) fn panicked(&self, thread: &str) {
         self.base().keep_for_good();
@@ -334,9 +351,10 @@ impl Shared {
         self.nudge();
     }
 
-    /// The reason why the keyspace has ended, if it has: its failure or `Stopped`.
+    /// The reason why the keyspace has ended, if it has: its failure, `CorruptAlarm` or `Stopped`.
     pub(crate) fn over(&self) -> Option<Error> {
-        self.failure().or_else(|| self.stopped.load(Ordering::Acquire).then_some(Error::Stopped))
+        let refusal = self.failure().or_else(|| self.read_only.get().map(|_| Error::CorruptAlarm));
+        refusal.or_else(|| self.stopped.load(Ordering::Acquire).then_some(Error::Stopped))
     }
 
     /// The error that ended the keyspace, if any.
@@ -361,11 +379,11 @@ impl Shared {
         self.sequencer.keeps_time(self.room.member, || self.published().term)
     }
 
-    /// Waits until something ends the keyspace.
-    pub(crate) async fn failed(&self) -> Error {
+    /// Waits until `failure` gives an error.
+    pub(crate) async fn failed(&self, failure: fn(&Shared) -> Option<Error>) -> Error {
         loop {
             let notified = self.failed.notified();
-            if let Some(error) = self.failure() {
+            if let Some(error) = failure(self) {
                 return error;
             }
             notified.await;

@@ -40,7 +40,8 @@ pub(crate) mod builder;
 pub(crate) mod change_hold;
 pub(crate) mod committed;
 mod compression;
-pub(crate) mod erasure;
+pub(crate) mod corruption;
+mod erasure;
 pub(crate) mod formats;
 mod history_policy;
 pub(crate) mod history_view;
@@ -321,7 +322,7 @@ impl Keyspace {
             base_bytes_if_rewritten: head.disk.base_bytes_if_rewritten,
             member: self.inner.identity.member,
             cluster: self.inner.identity.cluster,
-            alarms: head.alarms.clone(),
+            alarms: self.with_corruption(head.alarms.clone()),
             opened: self.inner.opened.clone(),
         }
     }
@@ -371,9 +372,9 @@ impl Keyspace {
         self.inner.timers.poke();
     }
 
-    /// Resolves with the error that ended the keyspace; never if it is closed in order.
+    /// Resolves with the error that ended the keyspace or made it read-only; never if it is closed in order.
     pub async fn failed(&self) -> Error {
-        self.inner.shared.failed().await
+        self.inner.shared.failed(Shared::write_failure).await
     }
 
     /// For a server whose own thread has panicked: ends the keyspace, and returns the error that has ended it.
@@ -399,7 +400,7 @@ impl Keyspace {
 
         self.inner.end(QueueEnd::Orderly);
         let refused = (refusals.load(Ordering::SeqCst) > refused_before).then_some(Error::NoSpace);
-        self.inner.shared.failure().or(refused).map_or(Ok(()), Err)
+        self.inner.shared.write_failure().or(refused).map_or(Ok(()), Err)
     }
 
     /// Queues a command. The future is its outcome, and reads the missing parts of the answer.

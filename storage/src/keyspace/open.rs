@@ -19,6 +19,7 @@ use crate::base::{self, Base, Snapshot};
 use crate::data_dir::{Directory, Identity, Refusal};
 use crate::engine::commit::deletions::{DELETION_BYTES_DEFAULT, DeletionLimit};
 use crate::engine::commit::parking::Parking;
+use crate::engine::commit::preread::Preread;
 use crate::engine::commit::value_spans::ValueLimits;
 use crate::engine::commit::{self, Committer, Writer};
 use crate::engine::maintain;
@@ -223,6 +224,7 @@ pub(super) fn start(
             return Err(error);
         }
     };
+    let verdict_note = base.review_verdict().inspect_err(|_| base.halt())?;
     let flushed = state.applied.position;
     let sources = Sources::of_base(snapshot);
     let member = directory.identity.member;
@@ -237,11 +239,13 @@ pub(super) fn start(
         batch_bytes: options.batch_bytes.min(BATCH_BYTES_MAX),
     };
     let replayed = on_a_large_stack(|| replay::all(&shared, &mut state, log.as_mut(), bounds));
-    let accepted = replayed.and_then(|replayed| replayed).and_then(|frames| {
+    let replayed = replayed.and_then(|replayed| replayed).map_err(|error| shared.base().explained(error));
+    let accepted = replayed.and_then(|frames| {
         shared.room.ballast.drop_holes();
         directory.accept().map(|()| frames)
     });
     let frames_replayed = accepted.inspect_err(|_| shared.base().halt())?;
+    shared.base().keep_verdict(verdict_note);
     space::measure(&shared)
         .map_err(|error| Error::io(format!("looking for room beside {}", shared.room.path.display()), &error))?;
     shared.lease_clock.start(&state.leases, state.applied.time_ms, environment.clock.monotonic());
@@ -258,6 +262,7 @@ pub(super) fn start(
         value_limits: ValueLimits::new(options.segment_bytes),
         parking: Parking::default(),
         deletions: DeletionLimit::new(deletion_bytes),
+        preread: Preread::default(),
         trimmed: flushed.next(),
         held_back: false,
         time_kept: shared.clock.monotonic(),

@@ -23,8 +23,8 @@ impl Keyspace {
     /// `verify` does. Each step goes on where the last one ended, also while data is written, compacted or rewritten.
     /// The caller decides the pace. A flush may wait for one step.
     ///
-    /// Errors that end the keyspace: `Corrupt`, with file, table and key, if a read could be answered wrongly; `Io`.
-    /// Others: `Stopped`, and the error that ended the keyspace before.
+    /// Errors that end the writes: `Corrupt`, with the file and the place, for more than altered values; `Io`.
+    /// Others: `Stopped`, `CorruptAlarm`, and the error that ended the keyspace before.
     pub fn scrub_step(&self, bytes_max: usize) -> Pending<ScrubStep> {
         let shared = &self.inner.shared;
         let asked = shared.scrubs.add(bytes_max);

@@ -237,15 +237,13 @@ async fn two_members_with_corrupt_rows_heal_in_turn_under_their_ids() {
     for nth in [1, 2] {
         ids.push(fleet.id(nth).await);
         fleet.put(nth, &format!("k{nth}"), &format!("{VALUE}{nth}")).await;
+    }
+    for nth in [1, 2] {
         fleet.stop(nth).await;
         fleet.corrupt(nth, &format!("{VALUE}{nth}"));
-        fleet.start(&[nth]).await;
     }
-    fleet.move_leader(0, &[0, 1, 2]).await;
-
-    for nth in [1, 2] {
-        assert!(fleet.client(nth).await.get(format!("k{nth}"), None).await.is_err());
-    }
+    // The index has one page, so each start finds its corrupt row.
+    fleet.start(&[1, 2]).await;
 
     for (nth, id) in [1, 2].into_iter().zip(ids) {
         fleet.servers[nth].await_line("fetched the state").await;

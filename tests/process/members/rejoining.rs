@@ -187,9 +187,9 @@ async fn a_member_whose_read_meets_damage_fetches_a_snapshot_once_it_can_be_spar
     let places: Vec<_> = (0..bytes.len()).filter(|at| bytes[*at..].starts_with(VALUE.as_bytes())).collect();
     places.iter().for_each(|at| bytes[*at] = b'L');
     std::fs::write(file, bytes).unwrap();
+    fleet.servers[2].kill();
     fleet.start(&[1]).await;
 
-    fleet.servers[2].kill();
     fleet.put(0, "b", "2").await;
     assert!(fleet.client(1).await.get("k", None).await.is_err());
     fleet.put(1, "b", "3").await;

@@ -1,6 +1,6 @@
 //! Tells an embedded server of a panic in its runtime. Tokio would end only the task, and the server would look healthy.
 //!
-//! A panic means a bug or a corrupt database file. The program exits then; an embedded server must not.
+//! A panic means a bug. The program exits then; an embedded server must not.
 
 use std::cell::OnceCell;
 use std::panic::{set_hook, take_hook};
@@ -39,4 +39,29 @@ fn add_hook() {
         _ = WATCH.try_with(|watch| watch.get().map(|watch| watch.0.notify_one()));
         earlier(panic);
     }));
+}
+
+#[cfg(test)]
+mod tests {
+    use std::task::{Context, Waker};
+
+    use super::*;
+
+    #[test]
+    fn only_a_panic_of_a_covered_thread_is_told() {
+        for is_covered in [false, true] {
+            let watch = PanicWatch::default();
+            let of_thread = watch.clone();
+            let thread = std::thread::spawn(move || {
+                if is_covered {
+                    of_thread.cover_this_thread();
+                }
+                panic!("on purpose");
+            });
+            assert!(thread.join().is_err());
+
+            let told = std::pin::pin!(watch.panicked()).poll(&mut Context::from_waker(Waker::noop()));
+            assert_eq!(told.is_ready(), is_covered);
+        }
+    }
 }

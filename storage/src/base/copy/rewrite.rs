@@ -226,6 +226,7 @@ impl Base {
         self.file.clone_from(&old.file);
         failpoint!(Renamed, Err);
         self.take_over_scrub(old);
+        self.take_over_verdict(old);
         self.files = Arc::clone(&old.files);
         open::sync_directory(&self.fs, &self.file)
     }

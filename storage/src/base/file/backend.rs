@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, Mutex, MutexGuard};
 
+use crate::base::file::guard::PageGuard;
 use crate::base::file::pacer::{Pacer, WriteBackStep};
 use crate::fs::File;
 use crate::locks::lock;
@@ -40,6 +41,8 @@ impl FileRoom {
 #[derive(Debug)]
 struct SharedFile {
     file: Arc<dyn File>,
+    /// `None` for a salvage, which reads what is left of damaged pages.
+    guard: Option<Arc<PageGuard>>,
     room: Mutex<FileRoom>,
     halted: AtomicBool,
     read_only: AtomicBool,
@@ -56,11 +59,12 @@ pub(crate) struct Backend(Arc<SharedFile>);
 impl Backend {
     /// Wraps an open file. Assumes that its blocks are contiguous from offset 0, because the file grows that way, and
     /// that all of them were written. At worst this allocates slightly too much.
-    pub(crate) fn new(file: Arc<dyn File>) -> io::Result<Backend> {
+    pub(crate) fn new(file: Arc<dyn File>, guard: Option<&Arc<PageGuard>>) -> io::Result<Backend> {
         let len = file.len()?;
         let allocated_to = file.allocated_bytes()?.min(len);
         Ok(Backend(Arc::new(SharedFile {
             file,
+            guard: guard.cloned(),
             room: Mutex::new(FileRoom { len, allocated_to, written_to: allocated_to, ahead_max: u64::MAX }),
             halted: AtomicBool::new(false),
             read_only: AtomicBool::new(false),
@@ -69,6 +73,14 @@ impl Backend {
             bytes_written: AtomicU64::new(0),
             unsynced: WriteBack::default(),
         })))
+    }
+
+    pub(crate) fn file(&self) -> Arc<dyn File> {
+        Arc::clone(&self.0.file)
+    }
+
+    pub(crate) fn guard(&self) -> Option<&Arc<PageGuard>> {
+        self.0.guard.as_ref()
     }
 
     /// Makes all further calls fail, so that a failing process writes no last commit when it drops the database.
@@ -168,7 +180,10 @@ impl redb::StorageBackend for Backend {
     fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
         self.check()?;
         self.0.bytes_read.fetch_add(out.len() as u64, Relaxed);
-        self.0.file.read_at(offset, out)
+        match &self.0.guard {
+            Some(guard) => guard.read(&*self.0.file, offset, out),
+            None => self.0.file.read_at(offset, out),
+        }
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
@@ -191,6 +206,9 @@ impl redb::StorageBackend for Backend {
         self.before_write(offset.saturating_add(data.len() as u64))?;
         self.0.bytes_written.fetch_add(data.len() as u64, Relaxed);
         self.0.unsynced.wrote(offset, data.len() as u64);
+        if let Some(guard) = &self.0.guard {
+            guard.note_write(offset, data);
+        }
         self.0.file.write_at(offset, data)
     }
 }
@@ -267,7 +285,7 @@ mod tests {
         let disk = SimFs::new();
         let file = disk.open("/base".as_ref(), OpenMode::CreateNew).expect("the disk is empty");
         file.allocate(0, 16 << 20).expect("the disk is empty");
-        let backend = Backend::new(file).expect("the file is there");
+        let backend = Backend::new(file, None).expect("the file is there");
         backend.set_len(32 << 20).expect("that takes no blocks");
         disk.set_capacity(18 << 20);
         let behind_a_gap = || backend.write(19 << 20, &[1; 4096]);

@@ -4,6 +4,7 @@ use std::io::ErrorKind;
 use std::path::Path;
 
 use crate::api::error::Error;
+use crate::base::file::page::DEAD_END_WORDS;
 
 /// Says where a redb call failed.
 pub(crate) trait InTable<T> {
@@ -18,7 +19,13 @@ impl<T, E: Into<redb::Error>> InTable<T> for Result<T, E> {
 }
 
 pub(crate) fn fault(place: &str, error: redb::Error) -> Error {
-    let reason = error.to_string();
+    let reason = match &error {
+        redb::Error::Io(cause) if cause.kind() == ErrorKind::InvalidData => cause.to_string(),
+        redb::Error::Corrupted(cause) if cause.contains(DEAD_END_WORDS) => {
+            "a page of the database file does not match its checksum".to_owned()
+        }
+        _ => error.to_string(),
+    };
     if is_damage(&error) {
         Error::corrupt(place, reason)
     } else {
@@ -31,6 +38,17 @@ pub(crate) fn file_fault(doing: &str, file: &Path, error: impl Into<redb::Error>
     match fault(&file.display().to_string(), error.into()) {
         Error::Io { reason, .. } => Error::Io { doing: doing.to_owned(), reason },
         damage => damage,
+    }
+}
+
+/// Puts the file before a place that is only one of its tables.
+pub(crate) fn name_file(file: &Path, error: Error) -> Error {
+    let file = file.display().to_string();
+    match error {
+        Error::Corrupt { place, reason } if !place.starts_with(&file) => {
+            Error::Corrupt { place: format!("{file}, {place}"), reason }
+        }
+        other => other,
     }
 }
 

@@ -67,7 +67,7 @@ impl Damaged {
     /// Reads `meta`, which holds the expected count and sum of each table. Errors: `Corrupt`, `Io`.
     pub(crate) fn meta(&self) -> Result<Meta, Error> {
         let Damaged { fs, file, cache_bytes } = self.clone();
-        catch_redb_panic(move || Ok(open::read_only(&fs, &file, cache_bytes)?.meta))?
+        catch_redb_panic(move || Ok(open::read_unchecked(&fs, &file, cache_bytes)?.meta))?
     }
 
     /// The features of the file; none if damage hides them. Errors: `Io` for a newer format or an unknown feature, which

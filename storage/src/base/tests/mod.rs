@@ -21,6 +21,7 @@ mod faults;
 mod features;
 mod model;
 mod packing;
+mod pages;
 mod refusals;
 mod rewrite;
 mod row_count;

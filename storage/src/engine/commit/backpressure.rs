@@ -139,7 +139,7 @@ impl Committer {
     /// Waits until the frozen part, if any, is flushed. Returns false if it cannot be.
     fn flushed(&self) -> bool {
         self.shared.wait_for_base(|head| {
-            let given_up = head.disk.out_of_room || self.shared.failure().is_some();
+            let given_up = head.disk.out_of_room || self.shared.write_failure().is_some();
             let flushing = head.sources.frozen.is_some();
             Pacer::set_urgent(flushing);
             if flushing { given_up.then_some(false) } else { Some(true) }

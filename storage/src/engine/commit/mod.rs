@@ -12,6 +12,7 @@ mod kept_values;
 mod local_log;
 mod log_erasure;
 pub(crate) mod parking;
+pub(crate) mod preread;
 mod shared_log;
 mod staged_expiry;
 pub(crate) mod value_spans;
@@ -28,13 +29,14 @@ use crate::apply::{Effects, Incoming, Outcome, State};
 use crate::engine::commit::conditions::Verdict;
 use crate::engine::commit::deletions::DeletionLimit;
 use crate::engine::commit::parking::Parking;
+use crate::engine::commit::preread::Preread;
 use crate::engine::commit::value_spans::ValueLimits;
 use crate::engine::lease_clock::{Due, EXPIRIES_PER_FRAME};
 use crate::engine::queue::{QueueEnd, Queued, Wake};
 use crate::engine::sequencer::Sequencer;
 use crate::engine::shared::Shared;
 use crate::engine::slow_writes::FrameTimes;
-use crate::engine::space;
+use crate::engine::{corruption, space};
 use crate::log::frame::{Frame, FrameBuffer, FrameHeader, RECORD_HEAD_LEN};
 use crate::log::{Log, StoredFrame};
 use crate::read::tally::Turnover;
@@ -60,6 +62,7 @@ pub(crate) struct Committer {
     pub(crate) value_limits: ValueLimits,
     pub(crate) parking: Parking,
     pub(crate) deletions: DeletionLimit,
+    pub(crate) preread: Preread,
     /// The log is trimmed up to this position. All earlier frames are in base.
     pub(crate) trimmed: Position,
     /// Expiries could not be logged for lack of room: they are tried again after a while.
@@ -89,7 +92,7 @@ impl Committer {
     /// Runs until the end; an error that ends the keyspace is published.
     pub(crate) fn run(mut self) {
         if let Err(error) = self.serve() {
-            self.shared.fail(error);
+            corruption::end_after(&self.shared, error);
         }
     }
 
@@ -194,6 +197,7 @@ impl Committer {
         }
         let admitted = self.shared.clock.monotonic();
         let rest = self.decide(&mut commands)?;
+        let due = &self.refuse_corrupt(&mut commands, due)?;
         let decided = self.shared.clock.monotonic();
         if commands.is_empty() && due.is_empty() {
             return Ok(rest);
@@ -206,7 +210,9 @@ impl Committer {
         let mut frame = FrameBuffer::with_capacity(&header, bytes);
         let values = self.value_limits.fill(&mut frame, commands.iter().map(|queued| &queued.command).chain(&expiries));
         let mut batch = Batch { commands, expiries, outcomes: None, unread: Vec::new() };
-        match self.commit(&header, &mut frame, &mut batch) {
+        let committed = self.commit(&header, &mut frame, &mut batch);
+        self.preread = Preread::default();
+        match committed {
             Ok(()) => self.held_back = false,
             Err(Refused::Full) => {
                 self.hold_back(due);
@@ -312,7 +318,7 @@ impl Committer {
     /// Applies a frame and publishes it. Callers get their replies afterwards.
     fn apply(&mut self, incoming: &Incoming<'_>) -> Result<Effects, Error> {
         failpoint!(Apply, Err);
-        let sources = self.shared.published().sources.clone();
+        let sources = self.preread.add_to(self.shared.published().sources.clone());
         let before = sources.active.read().changes.len();
         let begun = self.shared.clock.monotonic();
         self.time_kept = begun;

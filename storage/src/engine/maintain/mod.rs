@@ -26,7 +26,7 @@ use crate::engine::maintain::rewrite::RewriteRun;
 use crate::engine::maintain::scrub::ScrubRun;
 use crate::engine::maintain::value_files::CarryFailures;
 use crate::engine::shared::{Published, Shared};
-use crate::engine::space;
+use crate::engine::{corruption, space};
 use crate::recent::Part;
 
 /// The next task of the maintenance thread. A flush normally has priority.
@@ -78,7 +78,7 @@ pub(crate) fn run(shared: &Shared, ended: &dyn Fn() -> bool, scrub: ScrubRun, sw
         flushed_parts: Vec::new(),
     };
     if let Err(error) = thread.serve(ended) {
-        shared.fail(error);
+        corruption::end_maintenance_after(shared, error);
     }
     thread.rewrite.abandon(shared, Error::Stopped);
 }
@@ -103,6 +103,7 @@ impl Maintenance<'_> {
     fn serve(&mut self, ended: &dyn Fn() -> bool) -> Result<(), Error> {
         self.update_space()?;
         loop {
+            self.scrub.look_at_file(self.shared)?;
             if self.shared.queue.is_ending() {
                 self.rewrite.abandon(self.shared, Error::Stopped);
             }

@@ -2,19 +2,24 @@
 //!
 //! The maintenance thread scrubs between flushes, so no commit runs meanwhile. The caller sets the pace.
 //!
-//! Damage that a reader of base would not notice ends the keyspace, like any error of base. Other damage is only
-//! reported:
+//! A damaged page ends the writes. Damage that a reader of base would not notice ends the keyspace. Other damage is
+//! only reported:
 //!
 //! - A row that is altered but in its place: every read of the row fails.
 //! - A flushed frame of the log: only values that base points to are read again, and base's scrub checks those.
 //! - An unflushed frame: its changes are still in memory, so the scrub requests a flush. Until the next start
 //!   no value is left in the log.
 
+use std::time::Duration;
+
 use crate::api::error::Error;
 use crate::api::reply::ScrubStep;
 use crate::api::types::Position;
 use crate::engine::shared::Shared;
 use crate::log::{LogDamage, LogScrub};
+
+/// The pause between two checks that the database file is in its place.
+const LOOK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The maintenance thread's scrub state.
 #[derive(Debug, Default)]
@@ -23,11 +28,27 @@ pub(crate) struct ScrubRun {
     log: Option<LogScrub>,
     /// Base is finished; the next step reads the log.
     at_log: bool,
+    /// When the database file was last looked at, on the monotonic clock.
+    looked: Duration,
 }
 
 impl ScrubRun {
     pub(crate) fn new(log: Option<LogScrub>) -> ScrubRun {
-        ScrubRun { log, at_log: false }
+        ScrubRun { log, ..ScrubRun::default() }
+    }
+
+    /// Errors: `Corrupt` if a single node's database file takes no more commits. A member goes on until its next
+    /// commit, so that the leader can choose when it steps out for a snapshot.
+    pub(crate) fn look_at_file(&mut self, shared: &Shared) -> Result<(), Error> {
+        let base = shared.base();
+        let now = shared.clock.monotonic();
+        let is_due = now >= self.looked + LOOK_INTERVAL && !shared.pace.is_by_turns();
+        if is_due {
+            self.looked = now;
+        }
+
+        let writable = if is_due { base.check_writable() } else { base.verdict().check_writable() };
+        if shared.sequencer.is_shared() { Ok(()) } else { writable }
     }
 
     /// Serves the oldest request. Errors, final: `Corrupt` and `Io` of base.

@@ -2,6 +2,7 @@
 
 use super::*;
 
+mod corruption;
 mod log_damage;
 mod read_only_volume;
 pub(super) mod salvaging;

@@ -111,11 +111,11 @@ fn with_keys(machine: &Machine) -> Keyspace {
     keyspace
 }
 
-/// Alters a bit in each place of the file where these bytes are. Answers how many there are.
-fn alter(machine: &Machine, file: &PathBuf, bytes: &[u8]) -> usize {
+/// Alters a bit of the byte `within` each place of the file where these bytes are. Answers how many there are.
+fn alter(machine: &Machine, file: &PathBuf, bytes: &[u8], within: usize) -> usize {
     let image = machine.disk.contents(file).unwrap();
     let places: Vec<usize> = (0..image.len() - bytes.len()).filter(|at| image[*at..].starts_with(bytes)).collect();
-    places.iter().for_each(|at| machine.disk.flip_bit(file, *at as u64 * 8 + 1).unwrap());
+    places.iter().for_each(|at| machine.disk.flip_bit(file, (at + within) as u64 * 8 + 1).unwrap());
     places.len()
 }
 
@@ -123,7 +123,7 @@ fn alter(machine: &Machine, file: &PathBuf, bytes: &[u8]) -> usize {
 fn an_altered_value_is_named_and_everything_else_goes_on() {
     let machine = Machine::new(2);
     let keyspace = with_keys(&machine);
-    assert!(alter(&machine, &base_file(), "value number 0123value".as_bytes()) > 0);
+    assert!(alter(&machine, &base_file(), b"key number 0123value", 20) > 0);
     let found = scrub(&keyspace, 5000).unwrap();
     let [Error::Corrupt { place, reason }] = found.damage.as_slice() else { panic!("{found:?}") };
     assert!(place.contains("base.redb") && place.contains("history") && reason.contains("row "), "{place} {reason}");
@@ -136,19 +136,19 @@ fn an_altered_value_is_named_and_everything_else_goes_on() {
 }
 
 #[test]
-fn an_altered_key_ends_the_keyspace_before_it_is_taken_for_absent_for_long() {
+fn an_altered_key_ends_the_writes() {
     let machine = Machine::new(3);
     let keyspace = with_keys(&machine);
-    assert!(alter(&machine, &base_file(), b"key number 0200\0\x01") > 0);
+    assert!(alter(&machine, &base_file(), b"key number 0200\0\x01", 0) > 0);
     let error = scrub(&keyspace, 5000).unwrap_err();
     let text = error.to_string();
-    assert!(text.contains("base.redb, index") && text.contains("the row of key \"ke"), "{text}");
+    assert!(text.contains("base.redb, index") && text.contains("the page at offset"), "{text}");
     let failed = within("the end", {
         let keyspace = keyspace.clone();
         move || Pending::new(async move { Ok(keyspace.failed().await) }).wait().unwrap()
     });
-    assert_eq!(failed, error);
-    assert_eq!(keyspace.put(put("after", "1")).wait(), Err(Error::Stopped));
+    assert_eq!(Some(failed), keyspace.corruption());
+    assert_eq!(keyspace.put(put("after", "1")).wait(), Err(Error::CorruptAlarm));
     assert!(keyspace.scrub_step(1000).wait().is_err());
 }
 
@@ -159,7 +159,7 @@ fn a_damaged_frame_is_named_and_what_it_held_is_brought_to_base() {
     put_in_log_alone(&keyspace, "a value to be found");
     let position = keyspace.status().applied;
     let log = machine.disk.files().into_iter().rfind(|file| file.starts_with(dir().join("segments"))).unwrap();
-    assert!(alter(&machine, &log, b"a value to be found") >= 1);
+    assert!(alter(&machine, &log, b"a value to be found", 0) >= 1);
     let found = scrub(&keyspace, 1000).unwrap();
     let Some(Error::Corrupt { place, reason }) = found.damage.last() else { panic!("{found:?}") };
     assert!(place.contains(".seg at offset") && reason.contains("brought to base"), "{place} {reason}");

@@ -246,6 +246,32 @@ pub(crate) fn unseal<'a>(table: &'static str, key: &[u8], row: &'a [u8]) -> Resu
     }
 }
 
+/// Corrects one byte of a row, if that makes the row match its checksum. This only tells where a page is damaged: the
+/// result is never served.
+///
+/// The difference of two CRCs depends only on the wrong bits and their distance from the end. Undoing one step of the
+/// CRC per byte leaves those bits when their byte is reached.
+pub(crate) fn correct_byte(key: &[u8], row: &mut [u8]) {
+    const POLYNOMIAL: u32 = 0xedb8_8320;
+    let Some((head, payload)) = row.split_first_chunk_mut::<4>() else { return };
+    let found = checksum(key, payload);
+    let mut difference = u32::from_be_bytes(*head) ^ found;
+    if difference.to_be_bytes().iter().filter(|byte| **byte != 0).count() <= 1 {
+        *head = found.to_be_bytes();
+        return;
+    }
+
+    for byte in payload.iter_mut().rev() {
+        for _ in 0..8 {
+            difference = if difference >> 31 == 1 { (difference ^ POLYNOMIAL) << 1 | 1 } else { difference << 1 };
+        }
+        if let Ok(wrong_bits) = u8::try_from(difference) {
+            *byte ^= wrong_bits;
+            return;
+        }
+    }
+}
+
 /// The error for a missing row that another row refers to.
 pub(crate) fn missing(table: &'static str, key: &[u8]) -> Error {
     Error::corrupt(table, format!("{} is missing", row_name(table, key)))

@@ -1,0 +1,40 @@
+//! Logs the verdict on the database file, and has a member heal.
+
+use std::time::Duration;
+
+use rpc_wire::notice::{self, AFTER_DAMAGE};
+use storage::Keyspace;
+use tokio::sync::watch;
+use tokio::time::timeout;
+use tracing::{error, info};
+
+/// The pause between two looks at the verdict.
+const INTERVAL: Duration = Duration::from_millis(500);
+
+/// Logs each change of the verdict until `stop` turns true.
+pub async fn run(keyspace: Keyspace, mut stop: watch::Receiver<bool>) {
+    let mut logged = None;
+    let mut is_stopped = false;
+    loop {
+        let verdict = keyspace.corruption();
+        match &verdict {
+            _ if verdict == logged => {}
+            Some(error) => {
+                let effect = if keyspace.is_read_only() {
+                    "it takes no more writes, and reads of the damaged part fail"
+                } else {
+                    "reads and writes of the damaged rows fail"
+                };
+                error!(%error, "the database file is corrupt: {effect}. A member fetches a snapshot; on a single node, {AFTER_DAMAGE}");
+                notice::announce_damage(error);
+            }
+            None => info!("the database file is sound again"),
+        }
+        logged = verdict;
+
+        if is_stopped {
+            return;
+        }
+        is_stopped = timeout(INTERVAL, stop.wait_for(|stop| *stop)).await.is_ok();
+    }
+}

@@ -1,0 +1,70 @@
+//! The checks of pages accept all that redb writes, and keep every damaged page from it.
+
+use super::build::{everything, try_everything};
+use super::*;
+
+#[test]
+fn pages_of_every_length_match_their_checksums() {
+    let lens = (0..270).chain(1000..1150).chain([2048, 4000, 4096, 20_000]);
+    let names: Vec<(String, Vec<u8>)> = lens.map(|len| (len.to_string(), Rng::new(1).bytes(len))).collect();
+    let table = |name| redb::TableDefinition::<&[u8], &[u8]>::new(name);
+
+    let disk = MemoryDisk::new();
+    let write = |txn: &redb::WriteTransaction| {
+        for (name, value) in &names {
+            txn.open_table(table(name)).unwrap().insert(&[][..], value.as_slice()).unwrap();
+        }
+        Ok(())
+    };
+    transaction::durably(&new_base(&disk).database, write).unwrap();
+
+    let txn = reopen(&disk).snapshot().unwrap();
+    for (name, value) in &names {
+        assert_eq!(txn.txn.open_table(table(name)).unwrap().get(&[][..]).unwrap().unwrap().value(), value);
+    }
+}
+
+#[test]
+fn one_wrong_byte_of_a_row_is_located() {
+    let mut rng = Rng::new(kit::seed());
+    for _ in 0..2000 {
+        let len = rng.below(300);
+        let row = layout::seal(b"key", |payload| payload.extend(rng.bytes(len)));
+        let mut altered = row.clone();
+        altered[rng.below(row.len())] ^= 1 + rng.below(255) as u8;
+        layout::correct_byte(b"key", &mut altered);
+        assert_eq!(altered, row);
+    }
+}
+
+/// One of the sectors holds the map of free pages, in which zeros mean "free".
+#[test]
+fn no_zeroed_sector_lets_a_flush_overwrite_a_row() {
+    let changes = |from: i64| (from..from + 150).map(|main| put(&format!("key {main}"), main, vec![1; 100])).collect();
+    let write = |base: &Base| base.flush(&part(2, -1, changes(200)), Garbage::Drop);
+    let disk = MemoryDisk::new();
+    let base = new_base(&disk);
+    base.flush(&part(1, -1, changes(2)), Garbage::Drop).unwrap();
+    let image = disk.read(&path());
+    write(&base).unwrap();
+    let right = everything(&base.snapshot().unwrap()).1;
+
+    let mut refused_starts = 0;
+    for at in (0..image.len()).step_by(512).filter(|at| image[*at..*at + 512] != [0; 512]) {
+        let mut damaged = image.clone();
+        damaged[at..at + 512].fill(0);
+        let disk = MemoryDisk::new();
+        disk.write(&path(), damaged);
+        let Ok(base) = Base::open(&on(&disk), &path(), CACHE_BYTES) else {
+            refused_starts += 1;
+            continue;
+        };
+
+        let was_whole = try_everything(&base.snapshot().unwrap()).is_ok();
+        if write(&base).is_ok() {
+            assert!(was_whole, "a flush after damage at {at} was seen");
+            assert!(everything(&reopen(&disk).snapshot().unwrap()).1 == right, "zeros at {at}");
+        }
+    }
+    assert!(refused_starts > 2, "{refused_starts}");
+}

@@ -1,0 +1,207 @@
+//! Reads the rows that `apply` will need, before their frame is logged.
+//!
+//! A logged frame cannot be refused. If `apply` met a corrupt row, the keyspace would end, and so would every later
+//! start that replays the frame. So a write to such a row is refused here, alone, and a lease with such a key does not
+//! expire. `apply` gets the versions that were found, so a put still costs one lookup in base.
+
+use std::sync::{Arc, Weak};
+
+use bytes::Bytes;
+
+use crate::api::error::Error;
+use crate::api::permit::ToTheEnd;
+use crate::api::request::{CompareTarget, KeyRange, Op, Put, PutValue, RangeEnd, Txn};
+use crate::api::types::{LeaseId, RevisionPair};
+use crate::apply::branches::Taken;
+use crate::apply::command::Command;
+use crate::apply::{State, judge};
+use crate::base::Snapshot;
+use crate::engine::commit::{Committer, answer};
+use crate::engine::lease_clock::Due;
+use crate::engine::queue::Queued;
+use crate::read::range::RangeReader;
+use crate::read::{FoundVersion, Known, Sources};
+
+/// The most versions that are kept for `apply`. It looks further ones up again.
+const KNOWN_MAX: usize = 16_384;
+/// The keys that a range reads at a time. Few, because a key can be as large as a request.
+const RANGE_STEP: usize = 64;
+
+/// The versions in base of the keys of one frame.
+#[derive(Debug, Default)]
+pub(crate) struct Preread {
+    base: Weak<Snapshot>,
+    known: Option<Arc<Known>>,
+}
+
+impl Preread {
+    /// Adds the versions, unless a flush has outdated them.
+    pub(super) fn add_to(&self, sources: Sources) -> Sources {
+        if self.base.as_ptr() != Arc::as_ptr(&sources.base) {
+            return sources;
+        }
+        Sources { known: self.known.clone(), ..sources }
+    }
+}
+
+impl Committer {
+    /// Refuses the commands that would meet corruption. Returns the expiries that would not, and holds the others back.
+    /// Errors: `Io`; `Corrupt` if a single node's database file takes no more commits.
+    pub(super) fn refuse_corrupt(&mut self, commands: &mut Vec<Queued>, due: &[Due]) -> Result<Vec<Due>, Error> {
+        if !self.shared.sequencer.is_shared()
+            && let Err(error) = self.shared.base().verdict().check_writable()
+        {
+            commands.drain(..).for_each(|queued| self.refuse_unlogged(queued, Error::CorruptAlarm));
+            return Err(error);
+        }
+
+        let sources = self.shared.published().sources.clone();
+        let mut reader =
+            RowReader { sources: &sources, state: &self.state, known: Known::new(), keys_hint: commands.len() };
+        let mut next = 0;
+        while let Some(queued) = commands.get(next) {
+            match reader.command(queued) {
+                Ok(()) => next += 1,
+                Err(error @ Error::Corrupt { .. }) => self.refuse_unlogged(commands.remove(next), error),
+                Err(error) => return Err(error),
+            }
+        }
+
+        let mut readable = Vec::with_capacity(due.len());
+        for expiry in due {
+            let expires = self.state.would_expire(expiry.id, expiry.mark);
+            match if expires { reader.lease(expiry.id) } else { Ok(()) } {
+                Ok(()) => readable.push(*expiry),
+                Err(error @ Error::Corrupt { .. }) => self.shared.lease_clock.put_back(&[*expiry], &error),
+                Err(error) => return Err(error),
+            }
+        }
+
+        let known = reader.known;
+        self.held_back |= readable.len() < due.len();
+        if !known.is_empty() {
+            self.preread = Preread { base: Arc::downgrade(&sources.base), known: Some(Arc::new(known)) };
+        }
+        Ok(readable)
+    }
+
+    fn refuse_unlogged(&self, queued: Queued, error: Error) {
+        self.shared.meters.failed.add(1);
+        answer(queued, Err(error));
+    }
+}
+
+/// Makes the reads of `apply`, and changes nothing.
+struct RowReader<'a> {
+    sources: &'a Sources,
+    state: &'a State,
+    known: Known,
+    /// About the number of keys in the frame.
+    keys_hint: usize,
+}
+
+impl RowReader<'_> {
+    fn command(&mut self, queued: &Queued) -> Result<(), Error> {
+        if let Command::OnBehalf(caller, action) = &queued.command
+            && self.state.access.is_enabled()
+        {
+            for lease in judge::leases(action) {
+                // `apply` gives the verdict.
+                let _ = judge::lease_writable(&self.state.access, self.sources, caller, lease)?;
+            }
+        }
+
+        match queued.command.action() {
+            Command::Put(put) => self.put(put),
+            Command::DeleteRange(delete) => self.deletion(&delete.range),
+            Command::Txn(txn, Some(branches)) => self.decided(txn, &mut branches.taken()),
+            Command::Txn(txn, None) => self.undecided(txn, queued.effort_max),
+            Command::LeaseRevoke(lease) => self.lease(*lease),
+            _ => Ok(()),
+        }
+    }
+
+    fn decided(&mut self, txn: &Txn, taken: &mut Taken<'_>) -> Result<(), Error> {
+        for op in taken.branch(txn)?.1 {
+            match op {
+                Op::Txn(nested) => self.decided(nested, taken)?,
+                op => self.write(op)?,
+            }
+        }
+        Ok(())
+    }
+
+    /// `apply` may take any branch. The outermost conditions were read when the branches were to be decided.
+    fn undecided(&mut self, txn: &Txn, effort_max: usize) -> Result<(), Error> {
+        let mut keys_left = effort_max;
+        let conditions = txn.with_nested().filter(|nested| !std::ptr::eq(*nested, txn)).flat_map(|txn| &txn.compares);
+        for compare in conditions {
+            self.visit(&compare.range, &mut |found| {
+                if matches!(compare.target, CompareTarget::Value(_)) {
+                    self.sources.key_value(&found)?;
+                }
+                keys_left = keys_left.saturating_sub(1);
+                Ok(keys_left > 0)
+            })?;
+        }
+
+        txn.with_nested().flat_map(|txn| txn.success.iter().chain(&txn.failure)).try_for_each(|op| self.write(op))
+    }
+
+    /// The caller runs a transaction's reads, after `apply`.
+    fn write(&mut self, op: &Op) -> Result<(), Error> {
+        match op {
+            Op::Put(put) => self.put(put),
+            Op::DeleteRange(delete) => self.deletion(&delete.range),
+            Op::Range(_) | Op::Txn(_) => Ok(()),
+        }
+    }
+
+    fn put(&mut self, put: &Put) -> Result<(), Error> {
+        if put.value == PutValue::Keep
+            && let Some(found) = self.sources.get_live(put.key.bytes(), RevisionPair::MAX)?
+        {
+            self.sources.key_value(&found)?;
+        }
+        self.key(put.key.bytes())
+    }
+
+    fn deletion(&mut self, range: &KeyRange) -> Result<(), Error> {
+        if range.end == RangeEnd::SingleKey {
+            return self.key(range.start.bytes());
+        }
+        self.visit(range, &mut |_| Ok(true))
+    }
+
+    fn lease(&mut self, lease: LeaseId) -> Result<(), Error> {
+        let sources = self.sources;
+        sources.visit_lease_keys(lease, &[], &mut |key| self.key(&key).map(|()| true))
+    }
+
+    fn key(&mut self, key: &Bytes) -> Result<(), Error> {
+        if self.sources.parts().any(|part| part.read().keys.contains_key(key)) {
+            return Ok(());
+        }
+
+        let stored = self.sources.base.get(key, RevisionPair::MAX)?;
+        if self.known.is_empty() {
+            self.known.reserve(self.keys_hint);
+        }
+        if self.known.len() < KNOWN_MAX {
+            self.known.insert(key.clone(), stored);
+        }
+        Ok(())
+    }
+
+    fn visit(&self, range: &KeyRange, visit: &mut dyn FnMut(FoundVersion) -> Result<bool, Error>) -> Result<(), Error> {
+        let reader = RangeReader {
+            sources: self.sources,
+            at: RevisionPair::MAX,
+            current: self.state.applied.revision,
+            counts: None,
+            known: None,
+            permit: &ToTheEnd,
+        };
+        reader.visit_in_steps(range, RANGE_STEP, visit)
+    }
+}

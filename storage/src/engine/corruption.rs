@@ -1,0 +1,40 @@
+//! Turns a keyspace read-only when its database file takes no more commits.
+//!
+//! Every read is still right or refused, and the process may hold the last copy. So a single node ends its writes and
+//! serves on. A member fails, because it can fetch a snapshot.
+
+use crate::api::error::Error;
+use crate::base::file::verdict::Severity;
+use crate::engine::shared::Shared;
+
+/// Handles the error that has ended the committer.
+pub(crate) fn end_after(shared: &Shared, error: Error) {
+    let base = shared.base();
+    // redb answers with `Io` once a commit has met a damaged page.
+    let cause = match (base.verdict().worst(), &error) {
+        (Some((Severity::Unwritable, cause)), Error::Corrupt { .. } | Error::Io { .. }) => cause,
+        (Some((Severity::Rows, _)), Error::Corrupt { .. }) => base.named(error),
+        _ => return shared.fail(error),
+    };
+
+    base.verdict().record(Severity::Unwritable, &cause);
+    if shared.sequencer.is_shared() { shared.fail(cause) } else { shared.end_writes(cause) }
+}
+
+/// Handles the error that has ended the maintenance thread, on that thread.
+pub(crate) fn end_maintenance_after(shared: &Shared, error: Error) {
+    let base = shared.base();
+    let error = base.named(error);
+    if matches!(error, Error::Corrupt { .. }) {
+        base.verdict().record(Severity::Unwritable, &error);
+    }
+
+    if let Some(snapshot) = base.snapshot_after_damage() {
+        shared.publish_base(|head| {
+            if head.sources.base.applied() == snapshot.applied() {
+                head.sources.base = snapshot;
+            }
+        });
+    }
+    end_after(shared, error);
+}

@@ -1,0 +1,190 @@
+//! A corrupt database file under an open keyspace: what is refused, what goes on, and how long the verdict lasts.
+
+use super::*;
+use crate::fs::{FileSystem, OpenMode};
+use crate::tests::damage::scrubbing::scrub;
+use crate::tests::gate::within;
+
+const KEYS: usize = 600;
+const HIT: &str = "key 0300";
+const LEASE: LeaseId = LeaseId(5);
+
+fn base_file() -> PathBuf {
+    dir().join("base.redb")
+}
+
+fn name(number: usize) -> String {
+    format!("key {number:04}")
+}
+
+/// A closed store without unused pages, in which `HIT` has a lease.
+fn filled() -> Machine {
+    let machine = Machine::new(1);
+    let keyspace = machine.open().unwrap();
+    keyspace.lease_grant(Some(LEASE), 10).wait().unwrap();
+    for number in 0..KEYS {
+        let lease = if name(number) == HIT { PutLease::Attach(LEASE) } else { PutLease::Detach };
+        keyspace.put(Put { lease, ..put(&name(number), format!("value {number:04}")) }).wait().unwrap();
+    }
+    keyspace.defragment().wait().unwrap();
+    keyspace.close().unwrap();
+    machine
+}
+
+/// Flips a bit in the last of these bytes, wherever the file has them.
+fn flip(machine: &Machine, bytes: &[u8]) {
+    let file = machine.disk.contents(base_file()).unwrap();
+    let places: Vec<usize> = (0..file.len()).filter(|at| file[*at..].starts_with(bytes)).collect();
+    assert!(!places.is_empty());
+    places.iter().for_each(|at| machine.disk.flip_bit(base_file(), 8 * (at + bytes.len()) as u64 - 2).unwrap());
+}
+
+fn is_corrupt<T>(outcome: Result<T, Error>) -> bool {
+    matches!(outcome, Err(Error::Corrupt { .. }))
+}
+
+fn has_alarm(keyspace: &Keyspace) -> bool {
+    keyspace.status().alarms.iter().any(|alarm| alarm.kind == AlarmKind::Corrupt)
+}
+
+/// The number of keys that are refused. The others must be right.
+fn refused_keys(keyspace: &Keyspace) -> usize {
+    let mut refused = 0;
+    for number in 0..KEYS {
+        match keyspace.get(name(number)) {
+            Err(Error::Corrupt { .. }) => refused += 1,
+            found => assert_eq!(found.unwrap().unwrap().value, format!("value {number:04}")),
+        }
+    }
+    refused
+}
+
+fn await_end_of_writes(keyspace: &Keyspace) -> Error {
+    let keyspace = keyspace.clone();
+    within("the end of writes", move || Pending::new(async move { Ok(keyspace.failed().await) }).wait().unwrap())
+}
+
+#[test]
+fn a_write_to_a_corrupt_row_is_refused_alone_and_before_the_log() {
+    let mut machine = filled();
+    flip(&machine, b"value 0300");
+
+    for start in 0..3 {
+        let keyspace = machine.open().unwrap();
+        assert_eq!(has_alarm(&keyspace), start > 0);
+
+        let applied = keyspace.status().applied;
+        let nested = Txn::new().then(Txn::new().then(put(HIT, "again")));
+        assert!(is_corrupt(keyspace.put(put(HIT, "again")).wait()));
+        assert!(is_corrupt(keyspace.delete(HIT).wait()));
+        assert!(is_corrupt(keyspace.delete_range(DeleteRange::prefix("key").unwrap()).wait()));
+        assert!(is_corrupt(keyspace.txn(nested.clone()).wait()));
+        assert!(is_corrupt(keyspace.txn(nested.when(Compare::missing("none").unwrap())).wait()));
+        assert!(is_corrupt(keyspace.lease_revoke(LEASE).wait()));
+        assert_eq!(keyspace.status().applied, applied);
+
+        // The flush copies the damaged row into a page with a new checksum.
+        keyspace.put(put(&name(301), "value 0301")).wait().unwrap();
+        keyspace.flush().unwrap();
+        assert_eq!(refused_keys(&keyspace), 1);
+        assert!(has_alarm(&keyspace) && keyspace.corruption().unwrap().to_string().starts_with("/data/base.redb"));
+        machine = machine.after_power_cut(fs::sim::CrashStyle::KeepNone);
+    }
+}
+
+#[test]
+fn a_lease_with_a_corrupt_row_stays_while_others_expire() {
+    let machine = filled();
+    flip(&machine, b"value 0300");
+    let keyspace = machine.open().unwrap();
+    keyspace.lease_grant(Some(LeaseId(6)), 20).wait().unwrap();
+
+    machine.clock.advance(30_000);
+    keyspace.put(put("other", "1")).wait().unwrap();
+    keyspace.put(put("other", "2")).wait().unwrap();
+    assert_eq!(keyspace.leases(), [LEASE]);
+    keyspace.close().unwrap();
+    machine.open().unwrap().put(put("other", "3")).wait().unwrap();
+}
+
+#[test]
+fn a_damaged_key_makes_the_store_read_only_until_the_file_is_restored() {
+    let machine = filled();
+    flip(&machine, b"key 0300\0\x01");
+
+    for start in 0..2 {
+        let keyspace = machine.open().unwrap();
+        assert_eq!(has_alarm(&keyspace), start > 0);
+        let refusal = keyspace.get(HIT).unwrap_err().to_string();
+        assert!(refusal.ends_with("a page of the database file does not match its checksum"), "{refusal}");
+        assert!((1..KEYS / 4).contains(&refused_keys(&keyspace)));
+
+        let cause = await_end_of_writes(&keyspace);
+        assert!(cause.to_string().starts_with("/data/base.redb is damaged: the page at offset"), "{cause}");
+        assert_eq!(keyspace.put(put("other", "1")).wait(), Err(Error::CorruptAlarm));
+        assert_eq!((keyspace.barrier(), keyspace.close()), (Ok(()), Err(cause)));
+    }
+
+    flip(&machine, b"key 0300\0\x41");
+    let keyspace = machine.open().unwrap();
+    assert!(!has_alarm(&keyspace) && machine.disk.contents(dir().join("corrupt")).is_none());
+    keyspace.put(put("other", "1")).wait().unwrap();
+}
+
+#[test]
+fn reads_go_on_after_a_flush_has_met_a_damaged_page() {
+    let machine = filled();
+    // The last rows of `history`, behind which a flush appends.
+    let last = (KEYS as i64 + 1).to_be_bytes();
+    flip(&machine, &[&last[..], &[0; 8]].concat());
+
+    let keyspace = machine.open().unwrap();
+    keyspace.put(put("new", "1")).wait().unwrap();
+    assert_eq!(keyspace.flush(), Err(Error::CorruptAlarm));
+    assert_eq!(refused_keys(&keyspace), 0);
+    assert_eq!(get(&keyspace, "new").unwrap().value, "1");
+    assert_eq!(get(&machine.after_power_cut(fs::sim::CrashStyle::KeepNone).open().unwrap(), "new").unwrap().value, "1");
+}
+
+#[test]
+fn a_scrub_that_finds_nothing_ends_the_verdict() {
+    let machine = filled();
+    let keyspace = machine.open().unwrap();
+    flip(&machine, b"value 0300");
+    assert_eq!(scrub(&keyspace, 5000).unwrap().damage.len(), 1);
+    assert!(has_alarm(&keyspace) && machine.disk.contents(dir().join("corrupt")).is_some());
+
+    flip(&machine, b"value 030p");
+    assert_eq!(scrub(&keyspace, 5000).unwrap().damage, []);
+    assert!(!has_alarm(&keyspace) && machine.disk.contents(dir().join("corrupt")).is_none());
+}
+
+#[test]
+fn no_flush_counts_once_the_file_has_left_its_place() {
+    fn replace(disk: &SimFs, bytes: &[u8]) {
+        disk.remove(&base_file()).unwrap();
+        disk.open(&base_file(), OpenMode::CreateNew).unwrap().write_at(0, bytes).unwrap();
+    }
+    let accidents: [fn(&SimFs, &[u8]); 4] = [
+        |disk, _| disk.remove(&base_file()).unwrap(),
+        |disk, _| disk.open(&base_file(), OpenMode::ReadWrite).unwrap().set_len(8192).unwrap(),
+        |disk, _| replace(disk, &disk.contents(base_file()).unwrap()),
+        |disk, older| disk.damage(base_file(), 0, older).unwrap(),
+    ];
+
+    for accident in accidents {
+        let machine = filled();
+        let older = machine.disk.contents(base_file()).unwrap();
+        let keyspace = machine.open().unwrap();
+        keyspace.put(put("new", "1")).wait().unwrap();
+        keyspace.flush().unwrap();
+        keyspace.put(put("new", "2")).wait().unwrap();
+        let flushed = || keyspace.inner.shared.published().sources.base.applied();
+        let before = flushed();
+
+        accident(&machine.disk, &older);
+        assert!(keyspace.flush().is_err() && keyspace.put(put("new", "3")).wait().is_err());
+        assert_eq!(flushed(), before);
+        assert_eq!(get(&keyspace, "new").unwrap().value, "2");
+    }
+}

@@ -1,0 +1,179 @@
+//! One seeded fault in any file of a single node or a member, closed or running: every answer is right or refused.
+//!
+//! `STERNPOST_TEST_FAULT` repeats the fault with that number alone.
+
+mod faults;
+mod ledger;
+mod store;
+
+use std::collections::BTreeMap;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
+
+use kit::Rng;
+use storage::fs::{FileSystem, SimFs};
+use storage::{AlarmKind, Error};
+
+use faults::{Fault, Images};
+use ledger::Ledger;
+use store::{Role, Store, data_dir};
+
+#[test]
+fn after_any_fault_a_single_node_answers_rightly_or_refuses() {
+    try_faults(Role::Single);
+}
+
+#[test]
+fn after_any_fault_a_member_answers_rightly_or_refuses() {
+    try_faults(Role::Member);
+}
+
+/// What became of a fault.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Outcome {
+    Unnoticed,
+    /// A start, a scrub or an alarm has told of it, and every request succeeded.
+    Reported,
+    RequestRefused,
+    StartRefused,
+}
+
+fn try_faults(role: Role) {
+    let seed = kit::seed();
+    let (histories, faults_each) = kit::size((2, 40), (10, 250), (40, 250));
+    let only: Option<u64> = std::env::var("STERNPOST_TEST_FAULT").ok().map(|number| number.parse().unwrap());
+
+    let mut outcomes = BTreeMap::<Outcome, u64>::new();
+    let mut files = BTreeMap::<String, u64>::new();
+    let mut failures = Vec::new();
+    for history in (0..histories).filter(|history| only.is_none_or(|only| only / faults_each == *history)) {
+        let (images, ledger) = live(role, &mut Rng::new(seed << 32 | history), history % 2 == 0);
+        let numbers = history * faults_each..(history + 1) * faults_each;
+
+        for number in numbers.filter(|number| only.is_none_or(|only| only == *number)) {
+            let mut rng = Rng::new(!(seed << 32 | number));
+            let fault = images.fault(&mut rng);
+            let is_running = rng.chance(40);
+            *files.entry(fault.kind_of_file()).or_default() += 1;
+
+            let trial = Trial { role, disk: images.last().restart(), ledger: ledger.clone(), rng };
+            let run = || if is_running { trial.while_running(&fault) } else { trial.while_closed(&fault) };
+            match catch_unwind(AssertUnwindSafe(run)).unwrap_or_else(|_| Err("a panic".to_owned())) {
+                Ok(outcome) => *outcomes.entry(outcome).or_default() += 1,
+                Err(wrong) => failures.push(format!("fault {number}, running: {is_running}, {fault}: {wrong}")),
+            }
+        }
+    }
+
+    println!("{role:?}: {outcomes:?} in {files:?}");
+    assert!(failures.is_empty(), "{} faults went wrong:\n{}", failures.len(), failures.join("\n"));
+    let is_covered = [Outcome::Unnoticed, Outcome::RequestRefused, Outcome::StartRefused];
+    assert!(only.is_some() || is_covered.iter().all(|outcome| outcomes.contains_key(outcome)));
+}
+
+/// Fills a store in rounds, and keeps its disk after each. The last round stays in the WAL if the store is killed.
+fn live(role: Role, rng: &mut Rng, is_killed: bool) -> (Images, Ledger) {
+    let disk = SimFs::new();
+    let store = Store::create(role, &disk);
+    let mut ledger = Ledger::new(&store);
+    let mut images = Vec::new();
+
+    for round in 0..6 {
+        ledger.write(&store, rng, 70).unwrap();
+        match round {
+            1 => store.keyspace.wait_swept(store.wait(store.keyspace.compact(40)).unwrap()).unwrap(),
+            2 => ledger.remember_revision(),
+            _ => {}
+        }
+        store.keyspace.flush().unwrap();
+        images.push(disk.restart());
+    }
+    ledger.write(&store, rng, 15).unwrap();
+
+    ledger.read(&store).unwrap();
+    assert_eq!(ledger.refusals, 0, "before any fault");
+    images.push(if is_killed { store.kill_at_rest() } else { store.close() });
+    (Images::new(images), ledger)
+}
+
+/// One fault on a copy of the disk. Errors tell what went wrong.
+struct Trial {
+    role: Role,
+    disk: SimFs,
+    ledger: Ledger,
+    rng: Rng,
+}
+
+impl Trial {
+    fn while_closed(mut self, fault: &Fault) -> Result<Outcome, String> {
+        fault.strike(&self.disk);
+        self.verify_and_start()
+    }
+
+    fn while_running(mut self, fault: &Fault) -> Result<Outcome, String> {
+        let store = Store::start(self.role, &self.disk).map_err(|error| format!("before the fault: {error}"))?;
+        if self.rng.chance(50) {
+            self.ledger.read(&store)?;
+        }
+
+        fault.strike(&self.disk);
+        let outcome = self.work(&store)?;
+        self.disk = store.kill();
+        Ok(outcome.max(self.verify_and_start().map_err(|wrong| format!("after a restart: {wrong}"))?))
+    }
+
+    /// `verify` finds damage if the store does, and only then.
+    fn verify_and_start(&mut self) -> Result<Outcome, String> {
+        let fs: Arc<dyn FileSystem> = Arc::new(self.disk.clone());
+        let damage = storage::verify(data_dir(), &fs, 1 << 20).map_or_else(Some, |found| found.damage.first().cloned());
+
+        let (outcome, cause) = match Store::start(self.role, &self.disk) {
+            Ok(store) => (self.work(&store)?, self.ledger.last_refusal.take()),
+            Err(error) => (Outcome::StartRefused, Some(error)),
+        };
+        match (&damage, outcome) {
+            (Some(damage), _) if damage.to_string().contains("does not expect") => Err(format!("a panic: {damage}")),
+            (Some(damage), Outcome::Unnoticed) => Err(format!("the store notices nothing, but verify says: {damage}")),
+            (None, Outcome::RequestRefused | Outcome::StartRefused) => {
+                Err(format!("verify finds nothing, but {outcome:?}: {cause:?}"))
+            }
+            _ => Ok(outcome),
+        }
+    }
+
+    /// Reads everything, writes, perhaps flushes and scrubs, and reads again.
+    fn work(&mut self, store: &Store) -> Result<Outcome, String> {
+        let keyspace = &store.keyspace;
+        self.ledger.refusals = 0;
+        self.ledger.read(store)?;
+        self.ledger.write(store, &mut self.rng, 6)?;
+        if self.rng.chance(70) {
+            self.ledger.accept(keyspace.flush())?;
+        }
+
+        let scrubbed = scrub(store);
+        self.ledger.write(store, &mut self.rng, 2)?;
+        self.ledger.read(store)?;
+
+        let status = keyspace.status();
+        let has_alarm = status.alarms.iter().any(|alarm| alarm.kind == AlarmKind::Corrupt);
+        Ok(if self.ledger.refusals > 0 {
+            Outcome::RequestRefused
+        } else if has_alarm || scrubbed.is_err() || !status.opened.damage.is_empty() {
+            Outcome::Reported
+        } else {
+            Outcome::Unnoticed
+        })
+    }
+}
+
+/// Errors: the first damage.
+fn scrub(store: &Store) -> Result<(), Error> {
+    loop {
+        let step = store.wait(store.keyspace.scrub_step(1 << 20))?;
+        step.damage.into_iter().next().map_or(Ok(()), Err)?;
+        if step.done {
+            return Ok(());
+        }
+    }
+}
