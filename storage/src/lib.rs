@@ -53,6 +53,7 @@ pub use api::request::{
 };
 pub use api::types::{LeaseId, Revision, RevisionPair, WatchId};
 pub use apply::command::{COMMAND_BYTES_MAX, LARGE_COMMAND_BYTES_MAX};
+pub use engine::watchdog::DiskWait;
 pub use keyspace::Keyspace;
 pub use keyspace::auto_compaction::AutoCompactionStats;
 pub use keyspace::builder::KeyspaceBuilder;

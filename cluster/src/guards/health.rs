@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use storage::log::Standing;
-use storage::{AlarmKind, Keyspace, MemberId, Position};
+use storage::{AlarmKind, DiskWait, Keyspace, MemberId, Position};
 
 use crate::handle::ClusterHandle;
 use crate::table::MemberTable;
@@ -24,7 +24,7 @@ pub enum Stall {
     /// Its volume has no room for the log, or for a flush.
     #[error("the volume of this member is full; free space on it or enlarge it")]
     VolumeFull,
-    /// It does not apply what the others have committed.
+    /// Its disk is stalled, or it does not apply what the others have committed. Older members know no other variant.
     #[error("this member does not keep up with the others; check its disk, CPU and link")]
     NoProgress,
 }
@@ -98,6 +98,8 @@ pub struct HealthTable<'a> {
     pub members: &'a MemberTable,
     /// Its own health.
     pub own: MemberHealth,
+    /// Its oldest running call to the disk.
+    pub disk_wait: Option<DiskWait>,
     /// That of the others.
     pub peers: BTreeMap<MemberId, PeerHealth>,
     /// The members that have a NOSPACE alarm. True if only an operator may clear it.
@@ -171,6 +173,10 @@ impl HealthRules {
         self.full_since = (own.free_space == FreeSpace::None).then(|| self.full_since.unwrap_or(now));
         if self.full_since.is_some_and(|since| now - since >= election / 2) {
             return Some(Stall::VolumeFull);
+        }
+
+        if table.disk_wait.as_ref().is_some_and(DiskWait::is_stall) {
+            return Some(Stall::NoProgress);
         }
 
         // Without a quorum no member catches up, and clients hear of that as "no leader". A new leader gets time too.

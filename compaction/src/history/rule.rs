@@ -76,6 +76,11 @@ impl HistoryRule {
         self.above_reserve(OldVersions::Replaced) + self.above_reserve(OldVersions::Deleted)
     }
 
+    /// The shortfall that drops everything but the reserves.
+    pub fn all_above_reserves(&self) -> Shortfall {
+        Shortfall { lacking: self.yieldable(), slack: 0 }
+    }
+
     /// The most bytes that the reserves may still absorb.
     pub(crate) fn unfilled_reserves(&self) -> u64 {
         2 * self.reserve - (self.kept.total() - self.yieldable())

@@ -44,7 +44,7 @@ impl MaintenanceService {
         let enabled = self.downgrading.load(Ordering::Relaxed);
         let target_version = if enabled { format!("3.{DOWNGRADE_MINOR}.0") } else { String::new() };
         let standing = self.context.standing();
-        let stall = config.node.stall().map(|stall| stall.to_string());
+        let stall = config.node.stall();
         let stall = stall.or_else(|| config.node.volume_shortage().map(str::to_owned));
         let stall = self.context.keyspace.directory_loss().map(|loss| loss.to_string()).or(stall);
         let leaderless = standing.leader.is_none().then(|| status::leaderless().message().to_owned());
@@ -136,6 +136,10 @@ impl Maintenance for MaintenanceService {
         let request = request.into_inner();
         if request.action != AlarmAction::Get as i32 {
             self.context.keyspace.access().check_root(&caller).map_err(status::refused)?;
+        }
+        // `etcdctl endpoint health` lists the alarms. In etcd that needs the log, so it fails on a stalled disk.
+        if let Some(wait) = self.context.keyspace.disk_stall() {
+            return Err(status::stalled(&wait));
         }
         let answer = match AlarmAction::try_from(request.action) {
             Ok(AlarmAction::Get) => self.context.barrier().await.map(|()| self.alarms(&request))?,

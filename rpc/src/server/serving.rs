@@ -14,7 +14,7 @@ use rpc_services::HealthHandle;
 use rpc_services::http_endpoints;
 use rpc_state::state::ServerState;
 use rpc_upkeep::backup::RunningBackup;
-use rpc_upkeep::{compactor, corruption, full_store, read_ahead, report, scrub};
+use rpc_upkeep::{compactor, corruption, disk_stall, full_store, read_ahead, report, scrub};
 use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout, timeout_at};
@@ -76,6 +76,7 @@ impl WiredNode {
         let quota_bytes = wiring::quota_bytes(settings);
         state.metrics.state_log.look(keyspace, quota_bytes);
         tokio::spawn(report::run(keyspace.clone(), quota_bytes, Arc::clone(&state.metrics), stop.subscribe()));
+        tokio::spawn(disk_stall::run(node.clone(), Arc::clone(&state.metrics), stop.subscribe()));
         let upkeep = wiring::upkeep(settings);
         compactor::start(keyspace, upkeep, Arc::clone(&state.metrics), retention);
         tokio::spawn(full_store::run(keyspace.clone(), upkeep.early, Arc::clone(&state.metrics), stop.subscribe()));

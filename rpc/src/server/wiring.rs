@@ -139,7 +139,7 @@ impl ServerView for Server {
             return Err(loss.to_string());
         }
         if let Some(stall) = self.node.stall().filter(|_| !serializable) {
-            return Err(stall.to_string());
+            return Err(stall);
         }
         if !serializable && !self.has_leader() {
             return Err(status::leaderless().message().to_owned());

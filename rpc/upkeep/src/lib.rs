@@ -5,6 +5,7 @@
 pub mod backup;
 pub mod compactor;
 pub mod corruption;
+pub mod disk_stall;
 pub mod full_store;
 mod largest_prefix;
 pub mod read_ahead;

@@ -9,6 +9,11 @@ pub trait Clock: Send + Sync + Debug + 'static {
     fn monotonic(&self) -> Duration;
     /// Milliseconds since 1970.
     fn wall_ms(&self) -> u64;
+    /// True if `monotonic` follows real time. A jump is then a pause of the process, which does not count against
+    /// leases. A clock that a test moves by hand keeps the default.
+    fn is_real_time(&self) -> bool {
+        false
+    }
 }
 
 /// Randomness as a keyspace sees it.
@@ -39,6 +44,10 @@ impl Clock for SystemClock {
     fn wall_ms(&self) -> u64 {
         let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
+    }
+
+    fn is_real_time(&self) -> bool {
+        true
     }
 }
 

@@ -7,7 +7,7 @@ use crate::api::types::{LeaseId, Position, WatchId};
 /// Why a request was not carried out, or why the keyspace cannot go on.
 ///
 /// A refused request has written nothing. `OutcomeUnknown`, `Io` and `Corrupt` are final: the keyspace refuses all
-/// further writes, and published data stays readable.
+/// further writes, and published data stays readable. Only after a write that timed out, the keyspace goes on.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Error {
     /// A key is empty.
@@ -91,7 +91,8 @@ pub enum Error {
     },
     /// The keyspace is stopping or stopped; the command was not begun.
     Stopped,
-    /// The command may or may not take effect: the log failed while it was being written.
+    /// The command may or may not take effect: the log failed while it was being written, or the
+    /// [disk is stalled](crate::Keyspace::disk_stall).
     OutcomeUnknown,
     /// An input/output error that ends the keyspace.
     Io {
@@ -175,7 +176,7 @@ impl fmt::Display for Error {
             Error::CorruptAlarm => write!(f, "a CORRUPT alarm is raised"),
             Error::TooManyRequests { queued } => write!(f, "{queued} commands are waiting already"),
             Error::Stopped => write!(f, "the keyspace is stopped"),
-            Error::OutcomeUnknown => write!(f, "the log failed: the command may or may not take effect"),
+            Error::OutcomeUnknown => write!(f, "the log failed or hangs: the command may or may not take effect"),
             Error::Io { doing, reason } => write!(f, "{doing}: {reason}"),
             Error::Corrupt { place, reason } => write!(f, "{place} is damaged: {reason}"),
             Error::LogMismatch { position, reason } => {

@@ -4,6 +4,7 @@ use crate::api::error::Error;
 use crate::api::reply::LeaseGrantReply;
 use crate::api::request::LEASE_TTL_MAX_SECONDS;
 use crate::api::types::{LeaseId, Position};
+use crate::apply::command::Command;
 use crate::apply::write::RequestWriter;
 use crate::apply::{LeaseEvent, Outcome, Reply, State};
 use crate::read::Sources;
@@ -12,6 +13,16 @@ use crate::recent::rows::LeaseRow;
 /// No lease has this id. Its expiry, with a term in place of the mark, is a checkpoint: every release applies that as
 /// a no-op.
 pub(crate) const CHECKPOINT: LeaseId = LeaseId(0);
+
+/// No position has this bit. With it, the mark of an expiry says that the expiry only begins.
+const BEGINS: u64 = 1 << 63;
+
+impl Command {
+    /// Marks a lease as expiring, unless it was renewed after `mark`. Release 0.5.0 applies this as a no-op.
+    pub(crate) fn begin_expiry(id: LeaseId, mark: Position) -> Command {
+        Command::LeaseExpire(id, Position(mark.0 | BEGINS))
+    }
+}
 
 impl State {
     pub(super) fn lease_grant(
@@ -31,7 +42,8 @@ impl State {
         let remaining_ms = ttl.saturating_mul(1000);
         let mark = self.mark_of_frame();
         // A shared log records no renewal, so every lease counts as renewed.
-        let row = LeaseRow { ttl, remaining_ms, since_ms: self.applied.time_ms, mark, renewed: self.term() > 0 };
+        let renewed = self.term() > 0;
+        let row = LeaseRow { ttl, remaining_ms, since_ms: self.applied.time_ms, mark, renewed, is_expiring: false };
         self.store(sources, id, row);
         self.leases_sum += checksum(id, ttl);
         news.push(LeaseEvent::Granted(id, ttl, mark));
@@ -56,6 +68,8 @@ impl State {
     }
 
     /// Renews a lease. A missing lease is not an error; the reply says whether it was found.
+    ///
+    /// An expiring lease counts as missing. It still gets the new mark, as on a member that does not know that flag.
     pub(super) fn lease_renew(&mut self, sources: &Sources, id: LeaseId, news: &mut Vec<LeaseEvent>) -> Reply {
         let now = self.applied.time_ms;
         let Some(row) = self.leases.get(&id).copied() else {
@@ -65,7 +79,7 @@ impl State {
         let remaining_ms = row.ttl.saturating_mul(1000);
         self.store(sources, id, LeaseRow { remaining_ms, since_ms: now, mark, renewed: true, ..row });
         news.push(LeaseEvent::Renewed(id, mark));
-        Reply::Done(self.applied.revision, true)
+        Reply::Done(self.applied.revision, !row.is_expiring)
     }
 
     /// A new leader does not know the renewals that the last one answered. The new marks void that one's expiries.
@@ -84,6 +98,12 @@ impl State {
         mark: Position,
         news: &mut Vec<LeaseEvent>,
     ) -> Outcome {
+        if let Some(row) = self.leases.get(&id).filter(|row| row.mark.0 | BEGINS == mark.0) {
+            self.store(sources, id, LeaseRow { is_expiring: true, ..*row });
+            news.push(LeaseEvent::Expiring(id));
+            return Ok(Reply::Done(self.applied.revision, false));
+        }
+
         match self.leases.get(&id) {
             Some(row) if row.mark == mark => self.lease_revoke(sources, id, news),
             Some(_) => {
@@ -133,6 +153,9 @@ impl LeaseRow {
     /// The milliseconds left for a process that starts after frame time `last_ms`. A renewed lease gets its full TTL,
     /// because only the first renewal is logged. Any other gets `remaining_ms` minus the time since `since_ms`.
     pub(crate) fn left_ms(&self, last_ms: u64) -> i64 {
+        if self.is_expiring {
+            return 0;
+        }
         if self.renewed {
             return self.ttl.saturating_mul(1000);
         }

@@ -65,6 +65,8 @@ pub(crate) enum LeaseEvent {
     TermBegun,
     /// The leader of this term has logged a checkpoint.
     Checkpoint,
+    /// Its expiry has begun. Nothing renews it any more.
+    Expiring(LeaseId),
     /// Revoked or expired.
     Gone(LeaseId),
     /// An expiry came too late: the lease had been renewed.
@@ -155,7 +157,11 @@ impl State {
     /// Applies the next frame: changes go into the active part, above every reader's revision.
     pub(crate) fn apply(&mut self, sources: &Sources, frame: &Incoming<'_>) -> Result<Effects, Error> {
         self.check_history(frame)?;
-        sources.active.write().log_bytes += frame.len.next_multiple_of(LOG_SECTOR);
+        let mut active = sources.active.write();
+        active.note_cut(self.applied);
+        active.log_bytes += frame.len.next_multiple_of(LOG_SECTOR);
+        drop(active);
+
         let mut effects = Effects::default();
         if self.admit(sources, frame)? {
             if frame.header.member == TERM_WRITER {

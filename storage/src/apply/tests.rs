@@ -159,7 +159,8 @@ fn an_expiry_takes_the_lease_that_it_was_judged_by() {
 
 #[test]
 fn a_lease_has_left_what_it_had_less_the_time_that_the_log_saw() {
-    let row = LeaseRow { ttl: 10, remaining_ms: 7000, since_ms: 1000, mark: Position(1), renewed: false };
+    let row =
+        LeaseRow { ttl: 10, remaining_ms: 7000, since_ms: 1000, mark: Position(1), renewed: false, is_expiring: false };
     assert_eq!([0, 1000, 3500, 8000, 9000].map(|now| row.left_ms(now)), [7000, 7000, 4500, 0, 0]);
     let mut bench = Bench::new();
     bench.go_on(0, &[Command::LeaseGrant(LeaseId(7), 10)]);

@@ -1,7 +1,7 @@
 //! The lease clock tracks deadlines and proposes expiries. Apply decides whether an expiry takes effect.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::sync::{Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use tokio::sync::oneshot;
@@ -10,6 +10,7 @@ use crate::api::error::Error;
 use crate::api::types::{LeaseId, Position};
 use crate::apply::LeaseEvent;
 use crate::engine::lease_checkpoints::{CheckpointCount, Checkpoints};
+use crate::engine::pauses::Pauses;
 use crate::locks::lock;
 use crate::recent::rows::{Lease, LeaseRow};
 
@@ -42,9 +43,10 @@ pub(crate) struct Due {
     pub(crate) mark: Position,
 }
 
-/// Deadlines of all leases, on the monotonic clock.
-#[derive(Debug, Default)]
+/// Deadlines of all leases. Its methods take and give monotonic times, but the deadlines leave out the pauses.
+#[derive(Debug)]
 pub(crate) struct LeaseClock {
+    pauses: Arc<Pauses>,
     inner: Mutex<LeaseClockInner>,
 }
 
@@ -73,11 +75,17 @@ struct Timer {
     renewed: CheckpointCount,
     /// A renewal since the grant or the start is in the log, so that a start gives the full TTL.
     logged: bool,
+    /// The log says that its expiry has begun, so the deadline stays in the past.
+    is_final: bool,
     /// Set while an expiry is pending. Holds the keep-alives that wait for its outcome.
     expiring: Option<Vec<oneshot::Sender<ExpiryOutcome>>>,
 }
 
 impl LeaseClock {
+    pub(crate) fn new(pauses: Arc<Pauses>) -> LeaseClock {
+        LeaseClock { pauses, inner: Mutex::default() }
+    }
+
     /// Starts the clocks of the leases that base and log hold, `last_ms` being the time of the last frame.
     pub(crate) fn start(&self, leases: &BTreeMap<LeaseId, LeaseRow>, last_ms: u64, now: Duration) {
         let mut inner = self.lock();
@@ -85,6 +93,9 @@ impl LeaseClock {
             let left = Duration::from_millis(u64::try_from(row.left_ms(last_ms)).unwrap_or(0));
             // This process's first frame restarts all leases in the state, so no renewal counts as logged.
             inner.insert(*id, row.ttl, now + left, row.mark);
+            if row.is_expiring {
+                inner.make_final(*id);
+            }
         }
     }
 
@@ -106,11 +117,20 @@ impl LeaseClock {
 
     /// Gives a lease that has not run out its whole TTL, and promises nothing.
     pub(crate) fn extend(&self, id: LeaseId, now: Duration) {
+        self.lock().extend(id, self.pauses.running(now));
+    }
+
+    /// The same for every lease.
+    pub(crate) fn extend_all(&self, now: Duration) {
+        let now = self.pauses.running(now);
         let mut inner = self.lock();
-        let running = inner.leases.get(&id).filter(|timer| timer.expiring.is_none() && timer.deadline > now);
-        if let Some(ttl) = running.map(|timer| timer.ttl) {
-            inner.set_deadline(id, now + seconds(ttl));
-        }
+        let ids: Vec<LeaseId> = inner.leases.keys().copied().collect();
+        ids.into_iter().for_each(|id| inner.extend(id, now));
+    }
+
+    /// Logs the next renewal of each lease, as after a start.
+    pub(crate) fn forget_logged_renewals(&self) {
+        self.lock().leases.values_mut().for_each(|timer| timer.logged = false);
     }
 
     /// Updates the timers from a frame's lease events.
@@ -118,6 +138,7 @@ impl LeaseClock {
         if news.is_empty() {
             return;
         }
+        let now = self.pauses.running(now);
         let mut inner = self.lock();
         for news in news {
             match *news {
@@ -126,6 +147,7 @@ impl LeaseClock {
                 LeaseEvent::Restarted(id, mark) => inner.restarted(id, mark, now),
                 LeaseEvent::TermBegun => inner.checkpoints.begin_term(),
                 LeaseEvent::Checkpoint => inner.checkpoints.add_one(),
+                LeaseEvent::Expiring(id) => inner.make_final(id),
                 LeaseEvent::Gone(id) => inner.gone(id),
                 LeaseEvent::ExpiryIgnored(id) => inner.settle(id, now),
             }
@@ -134,6 +156,7 @@ impl LeaseClock {
 
     /// Renews a lease in memory, if that needs no log write.
     pub(crate) fn keep_alive(&self, id: LeaseId, now: Duration) -> KeepAlive {
+        let now = self.pauses.running(now);
         let mut inner = self.lock();
         if inner.ended {
             return KeepAlive::Ended;
@@ -162,6 +185,7 @@ impl LeaseClock {
 
     /// The leases that have run out, at most `limit`; they are expiring from now on.
     pub(crate) fn due(&self, now: Duration, limit: usize) -> Vec<Due> {
+        let now = self.pauses.running(now);
         let mut inner = self.lock();
         let ids: Vec<_> = inner.by_deadline.iter().take_while(|(at, _)| *at <= now).take(limit).copied().collect();
         let mut due = Vec::with_capacity(ids.len());
@@ -194,6 +218,7 @@ impl LeaseClock {
 
     /// Gives every lease its whole TTL again. No expiry may be on its way.
     pub(crate) fn renew_all(&self, now: Duration) {
+        let now = self.pauses.running(now);
         let mut inner = self.lock();
         let marks: Vec<_> = inner.leases.iter().map(|(id, timer)| (*id, timer.mark)).collect();
         marks.into_iter().for_each(|(id, mark)| inner.renewed(id, mark, now));
@@ -208,23 +233,26 @@ impl LeaseClock {
 
     /// When the next lease runs out.
     pub(crate) fn next_deadline(&self) -> Option<Duration> {
-        self.lock().by_deadline.first().map(|(at, _)| *at)
+        self.lock().by_deadline.first().map(|(at, _)| self.pauses.monotonic(*at))
     }
 
-    /// TTL granted and milliseconds left; negative for a lease that is being expired.
+    /// TTL granted and milliseconds left; 0 or less for a lease that is being expired.
     pub(crate) fn time_to_live(&self, id: LeaseId, now: Duration) -> Option<(i64, i64)> {
         let inner = self.lock();
         let timer = inner.leases.get(&id)?;
         let ms = |duration: Duration| i64::try_from(duration.as_millis()).unwrap_or(i64::MAX);
-        Some((timer.ttl, ms(timer.deadline) - ms(now)))
+        let left_ms = if timer.is_final { 0 } else { ms(timer.deadline) - ms(self.pauses.running(now)) };
+        Some((timer.ttl, left_ms))
     }
 
     /// Every lease as a snapshot holds it, in the order of ids.
     pub(crate) fn all(&self, now: Duration) -> Vec<Lease> {
         let ms = |duration: Duration| i64::try_from(duration.as_millis()).unwrap_or(i64::MAX);
+        let now = self.pauses.running(now);
         let inner = self.lock();
         let lease = |(id, timer): (&LeaseId, &Timer)| {
-            let left_ms = ms(if inner.shared { seconds(timer.ttl) } else { timer.deadline.saturating_sub(now) });
+            let is_unknown = inner.shared && !timer.is_final;
+            let left_ms = ms(if is_unknown { seconds(timer.ttl) } else { timer.deadline.saturating_sub(now) });
             Lease { id: *id, ttl: timer.ttl, left_ms }
         };
         let mut leases: Vec<Lease> = inner.leases.iter().map(lease).collect();
@@ -252,7 +280,8 @@ impl LeaseClock {
 
 impl LeaseClockInner {
     fn insert(&mut self, id: LeaseId, ttl: i64, deadline: Duration, mark: Position) {
-        let timer = Timer { ttl, deadline, mark, renewed: self.checkpoints.count(), logged: false, expiring: None };
+        let renewed = self.checkpoints.count();
+        let timer = Timer { ttl, deadline, mark, renewed, logged: false, is_final: false, expiring: None };
         self.by_deadline.insert((timer.deadline, id));
         self.leases.insert(id, timer);
     }
@@ -260,8 +289,22 @@ impl LeaseClockInner {
     fn set_deadline(&mut self, id: LeaseId, deadline: Duration) {
         if let Some(timer) = self.leases.get_mut(&id) {
             self.by_deadline.remove(&(timer.deadline, id));
-            timer.deadline = deadline;
-            self.by_deadline.insert((deadline, id));
+            timer.deadline = if timer.is_final { Duration::ZERO } else { deadline };
+            self.by_deadline.insert((timer.deadline, id));
+        }
+    }
+
+    fn make_final(&mut self, id: LeaseId) {
+        if let Some(timer) = self.leases.get_mut(&id) {
+            timer.is_final = true;
+            self.set_deadline(id, Duration::ZERO);
+        }
+    }
+
+    fn extend(&mut self, id: LeaseId, now: Duration) {
+        let running = self.leases.get(&id).filter(|timer| timer.expiring.is_none() && timer.deadline > now);
+        if let Some(ttl) = running.map(|timer| timer.ttl) {
+            self.set_deadline(id, now + seconds(ttl));
         }
     }
 

@@ -40,6 +40,7 @@ impl Meters {
                 | LeaseEvent::Restarted(..)
                 | LeaseEvent::TermBegun
                 | LeaseEvent::Checkpoint
+                | LeaseEvent::Expiring(_)
                 | LeaseEvent::ExpiryIgnored(_) => {}
             }
         }

@@ -1,7 +1,8 @@
 //! The bounded queue of commands that wait for the committer.
 
 use std::collections::VecDeque;
-use std::sync::{Mutex, MutexGuard};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use tokio::sync::{Notify, oneshot};
@@ -11,6 +12,7 @@ use crate::api::types::Position;
 use crate::apply::command::Command;
 use crate::apply::unread::Settled;
 use crate::base::file::pacer::Pacer;
+use crate::engine::sequencer::LATE;
 use crate::locks::{CountedCondvar, lock};
 use crate::log::frame::RECORD_HEAD_LEN;
 
@@ -23,14 +25,39 @@ pub(crate) struct Queued {
     /// The `Effort` limit for its conditions.
     pub(crate) effort_max: usize,
     pub(crate) reply: Option<oneshot::Sender<Settled>>,
-    /// The time of the call on the monotonic clock; `None` for the store's own commands.
-    pub(crate) called: Option<Duration>,
+    /// `None` for the store's own commands.
+    pub(crate) called: Option<Call>,
+}
+
+/// What a caller and its command share.
+#[derive(Clone, Debug)]
+pub(crate) struct Call {
+    /// The time of the call on the monotonic clock.
+    pub(crate) at: Duration,
+    is_withdrawn: Arc<AtomicBool>,
+}
+
+impl Call {
+    pub(crate) fn new(at: Duration) -> Call {
+        Call { at, is_withdrawn: Arc::default() }
+    }
+
+    /// Asks that the command does not run late.
+    pub(crate) fn withdraw(&self) {
+        self.is_withdrawn.store(true, Ordering::SeqCst);
+    }
 }
 
 impl Queued {
     /// True if its caller no longer waits for the outcome.
     pub(crate) fn is_abandoned(&self) -> bool {
         self.reply.as_ref().is_some_and(oneshot::Sender::is_closed)
+    }
+
+    /// True if it must not begin any more. A late renewal does no harm, and saves a lease whose holder has kept trying.
+    pub(crate) fn is_withdrawn(&self, now: Duration) -> bool {
+        let is_late = |call: &Call| now >= call.at + LATE && call.is_withdrawn.load(Ordering::SeqCst);
+        self.called.as_ref().is_some_and(is_late) && !matches!(self.command, Command::LeaseRenew(_))
     }
 }
 
@@ -307,10 +334,10 @@ impl Queue {
         renewals
     }
 
-    /// Drops the commands whose callers are gone.
-    pub(crate) fn drop_abandoned(&self) {
+    /// Drops commands whose callers are gone.
+    pub(crate) fn drop_commands(&self, is_dropped: impl Fn(&Queued) -> bool) {
         let mut inner = self.lock();
-        inner.waiting.retain(|queued| !queued.is_abandoned());
+        inner.waiting.retain(|queued| !is_dropped(queued));
         inner.bytes = inner.waiting.iter().map(|queued| queued.bytes).sum();
     }
 

@@ -20,12 +20,14 @@ use crate::engine::holds::RevisionHold;
 use crate::engine::lease_clock::LeaseClock;
 use crate::engine::maintain::requests::Requests;
 use crate::engine::maintain::test_pace::Pace;
+use crate::engine::pauses::Pauses;
 use crate::engine::queue::{Queue, QueueEnd};
 use crate::engine::retention::Retention;
 use crate::engine::running_lists::RunningLists;
 use crate::engine::sequencer::Sequencer;
 use crate::engine::slow_writes::SlowWriteTally;
 use crate::engine::space::{DataVolume, DiskUse};
+use crate::engine::watchdog::WriteTimeouts;
 use crate::locks::{CountedCondvar, lock};
 use crate::meters::Meters;
 use crate::read::Sources;
@@ -92,6 +94,8 @@ pub(crate) struct Shared {
     /// `Options::recent_bytes` is only the most that the changes in memory may grow to.
     pub(crate) recent_follows_data: AtomicBool,
     pub(crate) lease_clock: LeaseClock,
+    pub(crate) pauses: Arc<Pauses>,
+    pub(crate) write_timeouts: Arc<WriteTimeouts>,
     pub(crate) counts: RangeCounts,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) meters: Meters,
@@ -129,6 +133,13 @@ impl Shared {
         room: DataVolume,
         base: Base,
     ) -> Shared {
+        let pauses = Arc::new(Pauses::default());
+        room.ballast.io.time_by({
+            let pauses = Arc::clone(&pauses);
+            let clock = Arc::clone(&clock);
+            move || pauses.running(clock.monotonic())
+        });
+
         Shared {
             head: Mutex::new(head),
             published: CountedCondvar::default(),
@@ -138,7 +149,9 @@ impl Shared {
             applied: Notify::new(),
             queue: Queue::new(options.queue_commands, options.queue_bytes),
             recent_follows_data: AtomicBool::new(false),
-            lease_clock: LeaseClock::default(),
+            lease_clock: LeaseClock::new(Arc::clone(&pauses)),
+            pauses,
+            write_timeouts: Arc::new(WriteTimeouts::new(Arc::clone(&clock))),
             counts: RangeCounts::default(),
             clock,
             meters,

@@ -9,6 +9,7 @@ use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard};
 
+use crate::fs::running_io::RunningIo;
 use crate::fs::{File, FileSystem, HeldLock, Metadata, OpenMode, Volume};
 use crate::locks::lock;
 
@@ -24,6 +25,8 @@ pub(crate) struct Ballast {
     /// The target size in bytes.
     target: u64,
     held: Mutex<HeldBlocks>,
+    /// The running calls of every [`Ballasted`] with this ballast.
+    pub(crate) io: RunningIo,
 }
 
 #[derive(Debug)]
@@ -49,7 +52,7 @@ impl Ballast {
             let has_holes = file.allocated_bytes()? < len;
             held = HeldBlocks { file: Some(file), bytes: if has_holes { 0 } else { len }, has_holes };
         }
-        Ok(Ballast { fs: fs.clone(), path: path.to_owned(), target, held: Mutex::new(held) })
+        Ok(Ballast { fs: fs.clone(), path: path.to_owned(), target, held: Mutex::new(held), io: RunningIo::default() })
     }
 
     /// Empties a file with holes: they reserve nothing, and their offsets are unknown.
@@ -156,12 +159,13 @@ impl FileSystem for Ballasted {
     }
 
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>> {
-        let file = self.ballast.meet(0, || self.fs.open(path, mode))?;
-        Ok(Arc::new(BallastedFile { file, ballast: self.ballast.clone() }))
+        let path: Arc<Path> = path.into();
+        let file = self.ballast.io.run("open", &path, || self.ballast.meet(0, || self.fs.open(&path, mode)))?;
+        Ok(Arc::new(BallastedFile { file, path, ballast: self.ballast.clone() }))
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        self.ballast.meet(0, || self.fs.rename(from, to))
+        self.ballast.io.run("rename", &from.into(), || self.ballast.meet(0, || self.fs.rename(from, to)))
     }
 
     fn remove(&self, path: &Path) -> io::Result<()> {
@@ -169,7 +173,7 @@ impl FileSystem for Ballasted {
     }
 
     fn sync_dir(&self, path: &Path) -> io::Result<()> {
-        self.fs.sync_dir(path)
+        self.ballast.io.run("fsync", &path.into(), || self.fs.sync_dir(path))
     }
 
     fn lock(&self, path: &Path, note: &str) -> io::Result<Box<dyn HeldLock>> {
@@ -178,7 +182,7 @@ impl FileSystem for Ballasted {
 
     /// The ballast counts as free space.
     fn volume(&self, path: &Path) -> io::Result<Volume> {
-        let Volume { total, free } = self.fs.volume(path)?;
+        let Volume { total, free } = self.ballast.io.run("statfs", &path.into(), || self.fs.volume(path))?;
         Ok(Volume { total, free: free.saturating_add(self.ballast.bytes()) })
     }
 
@@ -194,7 +198,14 @@ impl FileSystem for Ballasted {
 #[derive(Debug)]
 struct BallastedFile {
     file: Arc<dyn File>,
+    path: Arc<Path>,
     ballast: Arc<Ballast>,
+}
+
+impl BallastedFile {
+    fn listed<T>(&self, operation: &'static str, call: impl FnOnce() -> T) -> T {
+        self.ballast.io.run(operation, &self.path, call)
+    }
 }
 
 impl File for BallastedFile {
@@ -207,19 +218,19 @@ impl File for BallastedFile {
     }
 
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<()> {
-        self.file.read_at(offset, buffer)
+        self.listed("read", || self.file.read_at(offset, buffer))
     }
 
     fn write_at(&self, offset: u64, data: &[u8]) -> io::Result<()> {
-        self.ballast.meet(data.len() as u64, || self.file.write_at(offset, data))
+        self.listed("write", || self.ballast.meet(data.len() as u64, || self.file.write_at(offset, data)))
     }
 
     fn write_direct(&self, offset: u64, data: &[u8]) -> io::Result<()> {
-        self.ballast.meet(data.len() as u64, || self.file.write_direct(offset, data))
+        self.listed("write", || self.ballast.meet(data.len() as u64, || self.file.write_direct(offset, data)))
     }
 
     fn is_on_disk(&self, offset: u64, data: &[u8]) -> bool {
-        self.file.is_on_disk(offset, data)
+        self.listed("read", || self.file.is_on_disk(offset, data))
     }
 
     fn prefetch(&self, offset: u64, len: u64) {
@@ -231,23 +242,23 @@ impl File for BallastedFile {
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
-        self.ballast.meet(0, || self.file.set_len(len))
+        self.listed("truncation", || self.ballast.meet(0, || self.file.set_len(len)))
     }
 
     fn allocate(&self, offset: u64, len: u64) -> io::Result<()> {
-        self.ballast.meet(len, || self.file.allocate(offset, len))
+        self.listed("allocation", || self.ballast.meet(len, || self.file.allocate(offset, len)))
     }
 
     fn write_behind(&self) -> io::Result<()> {
-        self.file.write_behind()
+        self.listed("write-back", || self.file.write_behind())
     }
 
     fn write_back(&self, offset: u64, len: u64) -> io::Result<()> {
-        self.file.write_back(offset, len)
+        self.listed("write-back", || self.file.write_back(offset, len))
     }
 
     fn sync(&self) -> io::Result<()> {
-        self.file.sync()
+        self.listed("fsync", || self.file.sync())
     }
 
     fn allocated_bytes(&self) -> io::Result<u64> {

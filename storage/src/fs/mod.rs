@@ -14,6 +14,7 @@ mod io_file;
 mod overlay;
 mod read_only;
 mod real;
+mod running_io;
 pub mod sim;
 mod system;
 #[cfg(test)]

@@ -2,8 +2,6 @@
 
 use std::fmt;
 
-use tokio::sync::oneshot::error::RecvError;
-
 use crate::api::error::Error;
 use crate::api::permit::ReadPermit;
 use crate::api::reply::{DeleteRangeReply, PutReply, TxnReply};
@@ -25,12 +23,9 @@ pub struct Committed<T> {
 }
 
 impl<T> Committed<T> {
-    /// From the outcome of a command. If the sender is gone, the committer ended while it wrote.
-    pub(super) fn new(
-        settled: Result<Settled, RecvError>,
-        pick: fn(Reply) -> Option<T>,
-    ) -> Result<Committed<T>, Error> {
-        let Settled { outcome, unread } = settled.map_err(|_| Error::OutcomeUnknown)?;
+    /// From the outcome of a command.
+    pub(super) fn new(settled: Result<Settled, Error>, pick: fn(Reply) -> Option<T>) -> Result<Committed<T>, Error> {
+        let Settled { outcome, unread } = settled?;
         Ok(Committed { reply: outcome?, unread, pick })
     }
 

@@ -10,6 +10,8 @@ use crate::apply::command::Command;
 use crate::apply::lease::CHECKPOINT;
 use crate::engine::lease_checkpoints;
 use crate::engine::lease_clock::KeepAlive;
+use crate::engine::queue::Call;
+use crate::engine::watchdog::CommandLength;
 use crate::keyspace::Keyspace;
 use crate::keyspace::pending::Pending;
 
@@ -50,7 +52,7 @@ impl Keyspace {
 
     /// Renews a lease, once it is polled. Replies with its TTL in seconds; `None` if there is no such lease. Waits for
     /// the outcome if the lease is being expired. Errors: `NoSpace` if the log had no room for the expiry or for the
-    /// first renewal, `TooManyRequests`.
+    /// first renewal, `TooManyRequests`, `OutcomeUnknown` if either has timed out on a stalled disk.
     ///
     /// On a shared log only the member that [keeps the time](Keyspace::keeps_time) renews; others answer `OutcomeUnknown`.
     pub fn lease_keep_alive(&self, id: LeaseId) -> Pending<Option<i64>> {
@@ -83,8 +85,11 @@ impl Keyspace {
                     }
                     KeepAlive::Expiring(outcome) => {
                         keyspace.poke();
+                        let shared = &keyspace.inner.shared;
+                        let call = Call::new(shared.clock.monotonic());
+                        let outcome = shared.write_timeouts.limit(&call, CommandLength::Unbounded, outcome).await?;
                         // If the lease survives, another renewal overtook the expiry, so retry.
-                        if !outcome.await.map_err(|_| Error::Stopped)?? {
+                        if !outcome.map_err(|_| Error::Stopped)?? {
                             return Ok(None);
                         }
                     }

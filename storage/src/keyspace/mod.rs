@@ -21,8 +21,9 @@ use crate::apply::command::{COMMAND_BYTES_MAX, Command, LARGE_COMMAND_BYTES_MAX}
 use crate::apply::unread::Settled;
 use crate::data_dir::{Contents, Directory, Identity};
 use crate::engine::commit::deletions::DELETION_BYTES_DEFAULT;
-use crate::engine::queue::{QueueEnd, QueuePlace, Queued};
+use crate::engine::queue::{Call, QueueEnd, QueuePlace, Queued};
 use crate::engine::shared::Shared;
+use crate::engine::watchdog::CommandLength;
 use crate::keyspace::auto_compaction::AutoCompactionStats;
 use crate::keyspace::committed::{Committed, check, pick_deleted, pick_put, pick_txn};
 use crate::keyspace::key_turns::KeyTurns;
@@ -67,6 +68,7 @@ mod scan_pages;
 mod single_keys;
 pub(crate) mod single_watch;
 pub(crate) mod space_use;
+mod stalls;
 mod timers;
 pub(crate) mod transaction;
 mod turns;
@@ -148,6 +150,7 @@ impl Keyspace {
     fn new(opened: Opened, environment: &Environment) -> Keyspace {
         let Opened { shared, hub, directory, threads, report } = opened;
         let timers = Timers::new(shared.clock.clone());
+        stalls::start_watchdog(&shared, &timers);
         let inner = Arc::new(KeyspaceInner {
             turns: KeyTurns::new(timers.clone()),
             timers,
@@ -420,25 +423,40 @@ impl Keyspace {
         }
     }
 
-    fn submit(&self, command: Command, effort_max: usize) -> Result<oneshot::Receiver<Settled>, Error> {
+    fn submit(
+        &self,
+        command: Command,
+        effort_max: usize,
+    ) -> Result<impl Future<Output = Result<Settled, Error>> + Send + use<>, Error> {
         self.submit_to(QueuePlace::IfFree, command, effort_max)
     }
 
+    /// Queues a command. The future fails with `OutcomeUnknown` at the timeout, or if the committer ends while it writes.
     fn submit_to(
         &self,
         place: QueuePlace,
         command: Command,
         effort_max: usize,
-    ) -> Result<oneshot::Receiver<Settled>, Error> {
+    ) -> Result<impl Future<Output = Result<Settled, Error>> + Send + use<>, Error> {
         let shared = &self.inner.shared;
         if let Some(error) = shared.over() {
             return Err(self.directory_loss().unwrap_or(if error.is_final() { Error::Stopped } else { error }));
         }
         let bytes = command.bytes_within(self.inner.command_bytes_max.load(Ordering::Relaxed))?;
         let (reply, receiver) = oneshot::channel();
-        let called = Some(shared.clock.monotonic());
+        let call = Call::new(shared.clock.monotonic());
+        let length = if command.deletes_many() { CommandLength::Unbounded } else { CommandLength::Short };
+        let called = Some(call.clone());
         shared.queue.push_to(place, Queued { command, bytes, effort_max, reply: Some(reply), called })?;
-        Ok(receiver)
+
+        let timeouts = (!shared.sequencer.is_shared()).then(|| Arc::clone(&shared.write_timeouts));
+        Ok(async move {
+            let settled = match timeouts {
+                Some(timeouts) => timeouts.limit(&call, length, receiver).await?,
+                None => receiver.await,
+            };
+            settled.map_err(|_| Error::OutcomeUnknown)
+        })
     }
 }
 

@@ -12,6 +12,8 @@ use crate::api::error::Error;
 /// The outcome of a command: await it, or call `wait`. Dropping it does not cancel a queued write. A member of a
 /// cluster, however, gives a write up if it has waited a second and its outcome was dropped.
 ///
+/// A write fails with `OutcomeUnknown` after 7 seconds if the [disk is stalled](crate::Keyspace::disk_stall).
+///
 /// Writes are queued when the call returns. A keep-alive begins when it is polled. A `Pending` does not keep the
 /// keyspace open.
 #[must_use = "without its outcome nobody knows whether the command was carried out"]

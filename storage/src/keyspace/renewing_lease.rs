@@ -69,8 +69,8 @@ impl RenewingLease {
         self.keyspace.lease_revoke(self.id)
     }
 
-    /// Resolves when the renewals end: this handle is gone, or a renewal finds the lease revoked or expired. A lease
-    /// expires if the process is paused for too long, so guard writes that depend on it with a transaction.
+    /// Resolves when the renewals end: this handle is gone, or a renewal finds the lease revoked or expired. That
+    /// may be noticed late, so guard writes that depend on the lease with a transaction.
     ///
     /// Errors: `Stopped` if the keyspace is closed; the error that ended the keyspace or the renewals.
     pub fn lost(&self) -> Pending<()> {
@@ -84,6 +84,7 @@ impl RenewingLease {
 
 /// Begins with a renewal at once: the first one needs the queue and the log, and so gets the most time.
 async fn renew(keyspace: Keyspace, lease: LeaseGrantReply, mut stopped: oneshot::Receiver<()>) -> Result<(), Error> {
+    let shared = &keyspace.inner.shared;
     let timers = &keyspace.inner.timers;
     let interval = Duration::from_secs(lease.ttl.unsigned_abs()) / RENEWALS_PER_TTL;
     loop {
@@ -92,6 +93,10 @@ async fn renew(keyspace: Keyspace, lease: LeaseGrantReply, mut stopped: oneshot:
             Ok(Some(_)) => regular,
             Ok(None) => return Ok(()),
             Err(Error::TooManyRequests { .. } | Error::NoSpace) => timers.sleep(RETRY_PAUSE),
+            // The disk is stalled. If the keyspace has failed instead, the next try says so.
+            Err(Error::OutcomeUnknown) if !shared.sequencer.is_shared() && shared.over().is_none() => {
+                timers.sleep(RETRY_PAUSE)
+            }
             Err(error) => return Err(error),
         };
 

@@ -1,4 +1,4 @@
-//! Timeouts and small background tasks without a runtime, on one thread that starts with their first use.
+//! Timeouts and small background tasks without a runtime, on one thread that never waits for the disk.
 
 use std::collections::BTreeMap;
 use std::future::poll_fn;

@@ -241,8 +241,14 @@ impl Import {
             if id.0 == 0 || !(1..=LEASE_TTL_MAX_SECONDS).contains(&ttl) || !(0..=ttl).contains(&remaining) {
                 return Err(wrong(format!("lease {id} with a TTL of {ttl} s, {remaining} s left")));
             }
-            let row =
-                LeaseRow { ttl, remaining_ms: remaining * 1000, since_ms: now_ms, mark: POSITION, renewed: false };
+            let row = LeaseRow {
+                ttl,
+                remaining_ms: remaining * 1000,
+                since_ms: now_ms,
+                mark: POSITION,
+                renewed: false,
+                is_expiring: false,
+            };
             self.digest = self.digest.chain(&numbers(&[id.0, ttl, remaining]));
             if self.part.leases.contains_key(&id) {
                 return Err(wrong(format!("lease {id} comes twice")));

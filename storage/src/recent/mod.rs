@@ -1,6 +1,7 @@
 //! The changes of every table that are not yet in base.
 
 pub(crate) mod cost;
+pub(crate) mod cuts;
 pub(crate) mod key_changes;
 pub(crate) mod rows;
 
@@ -15,6 +16,7 @@ use crate::api::change::Change;
 use crate::api::history::HistoryGap;
 use crate::api::options::Options;
 use crate::api::types::{LeaseId, MemberId, Position, Revision, RevisionPair};
+use crate::recent::cuts::Cut;
 use crate::recent::key_changes::KeyChanges;
 use crate::recent::rows::{AlarmRow, Applied, LeaseRow, ValuePlace, WriterRow};
 
@@ -34,6 +36,8 @@ pub(crate) struct PartData {
     pub(crate) segment_lens: BTreeMap<Position, u64>,
     /// Leases granted or altered (`Some`) and gone (`None`).
     pub(crate) leases: BTreeMap<LeaseId, Option<LeaseRow>>,
+    /// Every row that `leases` has had, in order.
+    pub(crate) lease_rows: Vec<(LeaseId, Option<LeaseRow>)>,
     /// Keys attached to (`true`) and detached from (`false`) a lease.
     pub(crate) lease_keys: BTreeMap<(LeaseId, Bytes), bool>,
     /// Alarms raised (`true`) and cleared (`false`).
@@ -54,13 +58,19 @@ pub(crate) struct PartData {
     pub(crate) page_bytes: u64,
     /// The estimated disk bytes of the part's log frames, including frames that changed nothing.
     pub(crate) log_bytes: usize,
+    /// The places at which the part can be cut, oldest first, and its weight at the last one.
+    pub(crate) cuts: Vec<Cut>,
+    pub(crate) weight_at_cut: usize,
 }
 
 impl PartData {
     /// Adds a change, which must be newer than all before it.
     pub(crate) fn push(&mut self, change: Change) {
+        self.push_shared(Arc::new(change));
+    }
+
+    fn push_shared(&mut self, change: Arc<Change>) {
         debug_assert!(self.changes.last().is_none_or(|last| last.at < change.at), "changes come in order");
-        let change = Arc::new(change);
         self.weight += change.weight();
         self.page_bytes += cost::change_bytes(&change);
         self.keys.entry(change.key.clone()).or_default().push(change.clone());
@@ -72,6 +82,7 @@ impl PartData {
         self.weight += SMALL_ROW;
         self.page_bytes += if row.is_some() { cost::small_row_bytes(0) } else { 0 };
         self.leases.insert(id, row);
+        self.lease_rows.push((id, row));
     }
 
     /// Records that a key is attached to a lease or detached from it.
@@ -95,6 +106,12 @@ pub(crate) fn lease_key_weight(key: &[u8]) -> usize {
 #[derive(Debug, Default)]
 pub(crate) struct Part {
     data: RwLock<PartData>,
+}
+
+impl From<PartData> for Part {
+    fn from(data: PartData) -> Part {
+        Part { data: RwLock::new(data) }
+    }
 }
 
 impl Part {

@@ -17,6 +17,8 @@ pub(crate) struct LeaseRow {
     pub(crate) mark: Position,
     /// A renewal was logged since the last start.
     pub(crate) renewed: bool,
+    /// Its expiry has begun, so it may have lost keys. No replicated state depends on this: release 0.5.0 lacks it.
+    pub(crate) is_expiring: bool,
 }
 
 /// A lease with its remaining time, for a snapshot.

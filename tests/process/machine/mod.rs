@@ -16,6 +16,7 @@ mod power;
 mod probe;
 mod scene;
 mod sectors;
+mod stalls;
 mod stopping;
 mod traps;
 mod volume;

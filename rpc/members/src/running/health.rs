@@ -20,6 +20,11 @@ impl Membership {
         *self.stall.borrow()
     }
 
+    /// The same in words. They name a stalled disk, which `Stall` cannot.
+    pub(super) fn stall_reason(&self) -> Option<String> {
+        self.keyspace.disk_stall().map(|wait| wait.to_string()).or_else(|| self.stall().map(|stall| stall.to_string()))
+    }
+
     /// Term and leader, for clients and metrics. A stalled leader may not have noticed that it was replaced.
     pub(super) fn shown_standing(&self) -> Standing {
         let standing = self.standing();
@@ -44,6 +49,7 @@ impl Membership {
             standing: view.standing,
             members: &view.table,
             own: self.health(),
+            disk_wait: self.keyspace.oldest_disk_wait(),
             peers: self.others().into_iter().map(|id| (id, self.peers.health_of(id))).collect(),
             alarms: HealthTable::alarms_of(&self.keyspace, self.has_sticky_alarms),
         })
@@ -109,8 +115,8 @@ impl Membership {
         self.stall.send_replace(stall);
         self.peers.metrics.peers.set_stalled(stall.is_some());
         self.peers.metrics.peers.set_role(self.role(self.shown_standing().leader));
-        match stall {
-            Some(stall) => error!("{stall}; its watches end, and it is not ready"),
+        match stall.and(self.stall_reason()) {
+            Some(reason) => error!("{reason}; its watches end, and it is not ready"),
             None => info!("this member serves again"),
         }
     }

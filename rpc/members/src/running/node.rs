@@ -3,7 +3,6 @@
 use std::future::pending;
 use std::sync::Arc;
 
-use cluster::guards::health::Stall;
 use cluster::{Departure, MemberChange, MemberTable};
 use rpc_net::edge::Admission;
 use rpc_wire::status;
@@ -100,6 +99,7 @@ impl Node {
     /// Waits for work that may need a majority. A write that times out may still happen.
     pub async fn in_time<T>(&self, work: Pending<T>) -> Result<T, Error> {
         match self {
+            // Its keyspace times the write out, without a timer for each.
             Node::Single(_) => work.await,
             Node::Member(member) => Box::pin(member.in_time(work)).await?,
         }
@@ -171,10 +171,10 @@ impl Node {
     }
 
     /// The reason why this server is out of service, if it is.
-    pub fn stall(&self) -> Option<Stall> {
+    pub fn stall(&self) -> Option<String> {
         match self {
-            Node::Single(_) => None,
-            Node::Member(member) => member.stall(),
+            Node::Single(single) => single.keyspace.disk_stall().map(|wait| wait.to_string()),
+            Node::Member(member) => member.stall_reason(),
         }
     }
 

@@ -51,7 +51,7 @@ impl MemberCondition {
             revision: status.revision.0,
             used_bytes: status.used_bytes,
             has_leader: true,
-            trouble: None,
+            trouble: keyspace.disk_stall().map(|wait| wait.to_string()),
         }
     }
 }
@@ -87,7 +87,7 @@ impl Membership {
         let shortage = self.keyspace.is_volume_short().then(|| VOLUME_SHORT.to_owned());
         MemberCondition {
             has_leader: self.shown_standing().leader.is_some(),
-            trouble: self.stall().map(|stall| stall.to_string()).or(shortage),
+            trouble: self.stall_reason().or(shortage),
             ..MemberCondition::of(&self.keyspace)
         }
     }

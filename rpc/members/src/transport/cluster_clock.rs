@@ -80,6 +80,10 @@ impl Clock for ClusterClock {
     fn wall_ms(&self) -> u64 {
         if self.is_unconfirmed.load(Ordering::Relaxed) { 0 } else { self.median_with(self.own.wall_ms()) }
     }
+
+    fn is_real_time(&self) -> bool {
+        self.own.is_real_time()
+    }
 }
 
 #[cfg(test)]

@@ -23,6 +23,10 @@ const CORRUPT: u8 = 2;
 /// Since format 2.
 const NO_SPACE_BY_ITSELF: u8 = 3;
 
+/// The flags of a lease. Release 0.5.0 reads either as `RENEWED`, which gives the lease its TTL as that release would.
+const RENEWED: u8 = 1;
+const EXPIRING: u8 = 2;
+
 /// Writes the small tables of a part. `floor` is that of the kept history.
 pub(crate) fn write(txn: &BaseTxn<'_>, sums: &mut Sums, part: &PartData, floor: Option<Revision>) -> Result<(), Error> {
     write_leases(txn, sums, part)?;
@@ -127,7 +131,7 @@ fn lease_row(key: &[u8], lease: &LeaseRow) -> Vec<u8> {
         out.extend(lease.remaining_ms.to_be_bytes());
         out.extend(lease.since_ms.to_be_bytes());
         out.extend(lease.mark.0.to_be_bytes());
-        out.push(u8::from(lease.renewed));
+        out.push(u8::from(lease.renewed) * RENEWED + u8::from(lease.is_expiring) * EXPIRING);
     })
 }
 
@@ -191,15 +195,15 @@ pub(crate) fn read_lease(key: &[u8], row: &[u8]) -> Result<(LeaseId, LeaseRow), 
     let id = LeaseId(name.i64()?);
     name.end()?;
     let mut reader = layout::unseal("leases", key, row)?;
-    let lease = LeaseRow {
-        ttl: reader.i64()?,
-        remaining_ms: reader.i64()?,
-        since_ms: reader.u64()?,
-        mark: Position(reader.u64()?),
-        renewed: reader.u8()? != 0,
-    };
+    let ttl = reader.i64()?;
+    let remaining_ms = reader.i64()?;
+    let since_ms = reader.u64()?;
+    let mark = Position(reader.u64()?);
+    let flags = reader.u8()?;
     reader.end()?;
-    Ok((id, lease))
+
+    let renewed = flags & RENEWED != 0;
+    Ok((id, LeaseRow { ttl, remaining_ms, since_ms, mark, renewed, is_expiring: flags & EXPIRING != 0 }))
 }
 
 pub(crate) fn read_alarm(key: &[u8], row: &[u8]) -> Result<(MemberId, AlarmRow), Error> {

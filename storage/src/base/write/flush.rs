@@ -47,7 +47,7 @@ pub(crate) fn scattered_rows_max(part: &PartData, garbage: Garbage) -> usize {
 }
 
 /// Marks lie in the order of time, added at one end and removed at the other.
-const MARK_PAGES_MAX: usize = 2 + small_tables::MARKS_REMOVED_MAX / 64;
+pub(super) const MARK_PAGES_MAX: usize = 2 + small_tables::MARKS_REMOVED_MAX / 64;
 
 fn drops_max(part: &PartData) -> usize {
     small!(DROPS_PER_CHANGE * part.changes.len() + DROPS_MIN, 1)
@@ -371,7 +371,11 @@ impl DropPlan {
 /// The most disk space that flushing this part needs: the scattered rows, plus twice the data, because split pages are
 /// half full.
 pub(crate) fn worst_flush_bytes(part: &PartData, garbage: Garbage, in_use: u64) -> u64 {
+    bytes_with_leaves(part, scattered_rows_max(part, garbage), in_use)
+}
+
+/// The same if the flush rewrites at most so many leaves.
+pub(super) fn bytes_with_leaves(part: &PartData, leaves: usize, in_use: u64) -> u64 {
     let data = part.changes.iter().map(|change| cost::change_bytes(change)).sum::<u64>().max(part.page_bytes);
-    scattered_bytes(scattered_rows_max(part, garbage), in_use)
-        + 2 * (data + part.access.as_deref().map_or(0, access_rows::bytes))
+    scattered_bytes(leaves, in_use) + 2 * (data + part.access.as_deref().map_or(0, access_rows::bytes))
 }

@@ -6,6 +6,7 @@ pub(super) mod commit_size;
 pub(super) mod differences;
 pub(super) mod encoded_value;
 pub(super) mod flush;
+mod flush_size;
 pub(super) mod history_rows;
 pub(super) mod index_rows;
 pub(super) mod recode;

@@ -45,7 +45,9 @@ impl Committer {
                 continue;
             }
             if out_of_room {
-                return Ok(false);
+                // Waiting is in vain. A single node goes on while it has the memory, so that leases expire.
+                let has_memory = !self.bounds.reached(&self.shared.published().sources.active);
+                return Ok(has_memory && !self.shared.sequencer.is_shared());
             }
 
             self.shared.meters.flush_waits.add(u64::from(!has_waited));

@@ -25,7 +25,7 @@ pub(crate) const DELETION_BYTES_DEFAULT: usize = 1 << 30;
 
 /// Flushing and sweeping a deleted key may rewrite three pages, which is so many times its memory.
 const DISK_PER_MEMORY: u64 = 48;
-/// Deletions of this size are taken however full the disk is, while flushes succeed.
+/// Deletions of this size are taken however full the disk is, and wait for no flush.
 const DISK_BYTES_MIN: usize = 256 << 10;
 
 /// The pause between two checks of a flush, and of the memory that it frees.
@@ -86,8 +86,8 @@ enum FrameOrigin {
 
 impl Committer {
     /// Commits one frame, as far as its deletions fit. Returns the commands that must wait for the next frame.
-    pub(super) fn batch_within_memory(&mut self, mut commands: Vec<Queued>, due: &[Due]) -> Result<Vec<Queued>, Error> {
-        self.refuse_late_renewals(&mut commands);
+    pub(super) fn batch_within_memory(&mut self, commands: Vec<Queued>, due: &[Due]) -> Result<Vec<Queued>, Error> {
+        self.deletions.staged.retain_current(&self.state);
         if due.is_empty() && !commands.iter().any(|queued| queued.command.deletes_many()) {
             return self.batch(commands, due);
         }
@@ -205,7 +205,7 @@ impl Committer {
 
         let fits_memory = excess == 0 || excess.saturating_add(bytes) <= self.deletions.bytes_max;
         let fits_disk = origin == FrameOrigin::Peer
-            || weight <= DISK_BYTES_MIN
+            || weight.min(bytes) <= DISK_BYTES_MIN
             || weight.saturating_add(bytes) <= disk_limit(&head.disk);
         bytes == 0 || (fits_memory && fits_disk)
     }
@@ -239,8 +239,7 @@ impl Committer {
                 return self.shared.failure().map_or(Ok(Err(Error::Stopped)), Err);
             }
             if origin == FrameOrigin::Own {
-                let mut renewals = self.shared.queue.take_renewals(0, self.bounds.batch_bytes);
-                self.refuse_late_renewals(&mut renewals);
+                let renewals = self.shared.queue.take_renewals(0, self.bounds.batch_bytes);
                 self.commit_renewals(renewals)?;
             }
             self.pause_for_deletion();

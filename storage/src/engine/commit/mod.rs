@@ -77,6 +77,8 @@ pub(crate) struct Committer {
     pub(crate) pass_unwatched: Box<dyn Fn(Revision) -> bool + Send>,
     /// The first frame from this time on wakes the maintenance thread.
     pub(crate) next_look: Duration,
+    /// The pauses of the process that the log's leases have been spared.
+    pub(crate) pauses_logged: Duration,
 }
 
 /// The delay before retrying expiries that could not be logged.
@@ -84,6 +86,9 @@ const HELD_BACK: Duration = Duration::from_millis(100);
 /// While frames arrive, the maintenance thread measures free space this often. Doing so after each frame would cost a
 /// lone put 4 % of its CPU time.
 const LOOK_INTERVAL: Duration = Duration::from_millis(20);
+
+/// Shorter pauses of the process are not worth a new row for each lease.
+const LOGGED_PAUSE_MIN: Duration = Duration::from_secs(1);
 
 /// A command of more bytes than this shares its frame with no expiry.
 const LARGE: usize = 1 << 20;
@@ -196,6 +201,8 @@ impl Committer {
             self.drop_late(agreement, &mut commands);
         }
         let admitted = self.shared.clock.monotonic();
+        let withdrawn = commands.extract_if(.., |queued| queued.is_withdrawn(admitted)).count();
+        self.shared.meters.failed.add(withdrawn as u64);
         let rest = self.decide(&mut commands)?;
         let due = &self.refuse_corrupt(&mut commands, due)?;
         let decided = self.shared.clock.monotonic();
@@ -204,6 +211,7 @@ impl Committer {
         }
         let commands = space::lift_alarms(&self.state, commands)?;
         let expiries: Vec<Command> = due.iter().map(|due| Command::LeaseExpire(due.id, due.mark)).collect();
+        self.leave_pauses_out(decided);
         let header = self.header();
         let bytes = commands.iter().map(|queued| queued.bytes + RECORD_HEAD_LEN).sum();
         self.at_rest = false;
@@ -238,7 +246,9 @@ impl Committer {
         failpoint!(Answer);
         let applied = self.shared.clock.monotonic();
         let times = FrameTimes { taken, admitted, decided, logged: self.time_kept, applied };
-        self.shared.slow_writes.note(times, batch.commands.iter().filter_map(|queued| queued.called));
+        self.shared
+            .slow_writes
+            .note(times, batch.commands.iter().filter_map(|queued| Some(queued.called.as_ref()?.at)));
 
         let values = values.stored(batch.outcomes.as_deref().unwrap_or_default());
         batch.answer();
@@ -274,6 +284,19 @@ impl Committer {
     fn hold_back(&mut self, due: &[Due]) {
         self.held_back |= !due.is_empty();
         self.shared.lease_clock.put_back(due, &Error::NoSpace);
+    }
+
+    /// A start ages the leases by the times in the frames, and those include pauses. So after a pause, a single node
+    /// writes as a new process would: `apply` then counts no time between the last frame and the next.
+    fn leave_pauses_out(&mut self, now: Duration) {
+        let paused = self.shared.pauses.total(now);
+        if paused < self.pauses_logged + LOGGED_PAUSE_MIN || self.shared.sequencer.is_shared() {
+            return;
+        }
+
+        self.pauses_logged = paused;
+        self.shared.lease_clock.forget_logged_renewals();
+        self.begin_generation_after(self.writer.generation);
     }
 
     fn header(&self) -> FrameHeader {

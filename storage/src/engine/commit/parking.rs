@@ -76,6 +76,11 @@ fn needed_bytes(sources: &Sources, queued: &Queued) -> u64 {
     bytes + kept_bytes(sources, command).map_or(0, |kept| cost::split_bytes(kept as u64))
 }
 
+/// True if the command deletes a range. Revocations and single keys always pass, because locks are released by them.
+fn deletes_range(queued: &Queued) -> bool {
+    queued.command.deletes_many() && !matches!(queued.command.action(), Command::LeaseRevoke(_))
+}
+
 impl Committer {
     /// Parks or refuses the commands that lack room, and releases parked ones. Returns the commands of the next frame.
     /// Commits earlier frames itself if more commands are released than one frame takes.
@@ -117,7 +122,8 @@ impl Committer {
         if commands.iter().any(|queued| queued.called.is_some()) {
             head.retention.confirm_settings();
         }
-        needed == 0 || head.admit(needed, 0) == Admission::Fits
+        (needed == 0 || head.admit(needed, 0) == Admission::Fits)
+            && (!commands.iter().any(deletes_range) || head.admit_deletion() == Admission::Fits)
     }
 
     /// Admits, parks or refuses one command.
@@ -128,6 +134,10 @@ impl Committer {
         sources: &Sources,
         now: Duration,
     ) -> Result<(), Error> {
+        if command.queued.is_withdrawn(now) {
+            self.shared.meters.failed.add(1);
+            return Ok(());
+        }
         let waited = now.saturating_sub(command.since);
         if self.shared.sequencer.is_shared() && waited >= LATE && command.queued.is_abandoned() {
             self.refuse(command.queued, Error::NoSpace);
@@ -149,7 +159,7 @@ impl Committer {
             Admission::Waits if !round.may_wait => self.refuse(command.queued, Error::NoSpace),
             Admission::Waits => {
                 if self.park(command, footprint, round) {
-                    round.wanted_bytes = Some(round.wanted_bytes.map_or(needed, |wanted| wanted.min(needed)));
+                    round.wanted_bytes = Some(round.wanted_bytes.map_or(needed, |wanted| wanted.min(needed)).max(1));
                     round.is_overdue |= waited >= PASSING_MAX;
                 }
             }
@@ -166,7 +176,11 @@ impl Committer {
 
     fn admission(&mut self, command: &ParkedCommand, needed: u64, round: &AdmissionRound) -> Admission {
         let head = self.shared.published();
-        let admission = if needed == 0 { Admission::Fits } else { head.admit(needed, round.admitted_bytes) };
+        let admission = match needed {
+            0 if deletes_range(&command.queued) => head.admit_deletion(),
+            0 => Admission::Fits,
+            _ => head.admit(needed, round.admitted_bytes),
+        };
         if admission == Admission::Fits
             || (space::is_compactor_put(&command.queued.command) && self.parking.compactor_passes.take(head.compacted))
         {
@@ -219,8 +233,10 @@ impl Committer {
     /// Tells the maintenance thread how many bytes to make room for, and which measurement the parked puts await.
     fn ask_for_room(&self, wanted_bytes: u64) {
         let awaited = self.parking.commands.last().map_or(0, |parked| parked.measurement);
+        let has_deletion = self.parking.commands.iter().any(|parked| deletes_range(&parked.queued));
         let mut head = self.shared.published();
         let disk = &mut head.disk;
+        disk.is_deletion_parked = has_deletion;
         let is_news = disk.parked_bytes != wanted_bytes || disk.measurements_asked < awaited;
         disk.parked_bytes = wanted_bytes;
         disk.measurements_asked = disk.measurements_asked.max(awaited);

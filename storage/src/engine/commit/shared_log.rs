@@ -92,7 +92,7 @@ impl Committer {
     pub(super) fn drop_late(&self, agreement: &Agreement, taken: &mut Vec<Queued>) {
         if agreement.is_late(self.shared.clock.monotonic()) {
             taken.retain(|queued| !queued.is_abandoned());
-            self.shared.queue.drop_abandoned();
+            self.shared.queue.drop_commands(Queued::is_abandoned);
         }
     }
 
@@ -162,7 +162,7 @@ impl Committer {
         Proposal { bytes: Bytes::copy_from_slice(frame.stamp(self.log.id(), Position(0))), sent: None }
     }
 
-    fn begin_generation_after(&mut self, generation: u64) {
+    pub(super) fn begin_generation_after(&mut self, generation: u64) {
         self.writer.generation = generation + 1;
         self.writer.number = 0;
     }

@@ -1,7 +1,8 @@
 //! Expires a lease whose keys do not fit into memory at once, by deleting them in stages first.
 //!
 //! A stage is an ordinary transaction, so every release applies it alike. The lease stays due meanwhile, and expires
-//! after the last stage. A restart or an election may give it a new TTL, with the keys that it has left.
+//! after the last stage. Before the first stage the log marks the lease as expiring, so that neither a renewal nor a
+//! restart nor an election gives it time again.
 
 use std::collections::BTreeMap;
 
@@ -11,11 +12,11 @@ use tokio::sync::oneshot;
 use crate::api::error::Error;
 use crate::api::request::{AlarmKind, Compare, CompareResult, CompareTarget, DeleteRange, Key, KeyRange, Op, Txn};
 use crate::api::types::{LeaseId, Position};
-use crate::apply::Reply;
+use crate::apply::State;
 use crate::apply::command::Command;
 use crate::apply::deletion_cost::leased_key_cost;
+use crate::engine::commit::Committer;
 use crate::engine::commit::deletions::disk_limit;
-use crate::engine::commit::{Committer, answer};
 use crate::engine::lease_clock::Due;
 use crate::engine::queue::Queued;
 
@@ -39,6 +40,11 @@ impl StagedExpiries {
         self.0.insert(expiry.id, Progress { mark: expiry.mark, next: Some(Bytes::new()) });
     }
 
+    /// Forgets the leases that are gone, or have a new mark.
+    pub(super) fn retain_current(&mut self, state: &State) {
+        self.0.retain(|lease, progress| state.would_expire(*lease, progress.mark));
+    }
+
     /// True if the expiry has begun, and needs another stage.
     pub(super) fn has_keys_left(&self, expiry: Due) -> bool {
         self.next_key(expiry).is_some()
@@ -50,23 +56,6 @@ impl StagedExpiries {
 }
 
 impl Committer {
-    /// Answers the renewals of leases that have begun to lose their keys: such a lease is gone.
-    pub(super) fn refuse_late_renewals(&mut self, commands: &mut Vec<Queued>) {
-        let staged = &mut self.deletions.staged.0;
-        if staged.is_empty() {
-            return;
-        }
-
-        staged.retain(|lease, progress| self.state.would_expire(*lease, progress.mark));
-        let is_late = |queued: &mut Queued| match queued.command.action() {
-            Command::LeaseRenew(lease) => staged.contains_key(lease),
-            _ => false,
-        };
-        for renewal in commands.extract_if(.., is_late) {
-            answer(renewal, Ok(Reply::Done(self.state.applied.revision, false)));
-        }
-    }
-
     /// Deletes the next keys of the lease, in a frame of their own. A stage that fails is tried again after a pause.
     pub(super) fn commit_expiry_stage(&mut self, expiry: Due) -> Result<(), Error> {
         let is_current = self.state.would_expire(expiry.id, expiry.mark) && self.shared.keeps_time();
@@ -77,16 +66,15 @@ impl Committer {
             return Ok(());
         }
 
+        if !self.mark_as_expiring(expiry)? {
+            self.held_back = true;
+            return Ok(());
+        }
+
         let (keys, next) = self.keys_of_stage(expiry.id, &start)?;
         if !keys.is_empty() {
-            let command = Command::Txn(deletion_of(expiry.id, keys)?, None);
-            let bytes = command.bytes_within(usize::MAX)?;
-            // Without a receiver the stage counts as abandoned, so a member that is cut off gives it up.
-            let (reply, _) = oneshot::channel();
-            let stage = Queued { command, bytes, effort_max: usize::MAX, reply: Some(reply), called: None };
-
             let before = self.state.applied.revision;
-            self.batch(vec![stage], &[])?;
+            self.commit_alone(Command::Txn(deletion_of(expiry.id, keys)?, None))?;
             self.freeze_if(None);
             if self.state.applied.revision == before {
                 self.held_back = true;
@@ -97,6 +85,24 @@ impl Committer {
         // The expiry counts the keys again, and so finds those that a stage has missed.
         self.deletions.staged.0.insert(expiry.id, Progress { mark: expiry.mark, next });
         Ok(())
+    }
+
+    /// Returns false if the mark is not in the log, because the log is full or the lease was renewed first. No stage
+    /// shares its frame: the stage would delete keys in either case.
+    fn mark_as_expiring(&mut self, expiry: Due) -> Result<bool, Error> {
+        let is_marked = |state: &State| state.leases.get(&expiry.id).is_some_and(|row| row.is_expiring);
+        if !is_marked(&self.state) {
+            self.commit_alone(Command::begin_expiry(expiry.id, expiry.mark))?;
+        }
+        Ok(is_marked(&self.state))
+    }
+
+    fn commit_alone(&mut self, command: Command) -> Result<(), Error> {
+        let bytes = command.bytes_within(usize::MAX)?;
+        // Without a receiver the command counts as abandoned, so a member that is cut off gives it up.
+        let (reply, _) = oneshot::channel();
+        let queued = Queued { command, bytes, effort_max: usize::MAX, reply: Some(reply), called: None };
+        self.batch(vec![queued], &[]).map(drop)
     }
 
     /// The keys of one stage, and the first key of the next.

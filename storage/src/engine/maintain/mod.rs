@@ -3,6 +3,7 @@
 mod compression;
 mod floor;
 mod history_tally;
+mod partial_flush;
 pub(crate) mod requests;
 pub(crate) mod rewrite;
 pub(crate) mod scrub;
@@ -171,7 +172,11 @@ impl Maintenance<'_> {
                 let rewrites = self.rewrite.is_running() || !self.shared.rewrites.is_empty();
                 let leaves = !rewrites && value_files::may_leave_values(self.shared, &self.shared.published());
                 let values = if leaves { LargeValues::Leave } else { LargeValues::Copy };
-                let flushed = flush_part(self.shared, &part, garbage, values);
+                let flushed = if self.flushes_in_pieces(&part)? {
+                    partial_flush::flush_oldest(self.shared, &part)
+                } else {
+                    flush_part(self.shared, &part, garbage, values)
+                };
                 self.stuck = flushed == Err(Error::NoSpace) && !self.shared.pace.is_by_turns();
                 flushed?;
                 self.rewrite.flushed(part.read().changes.len());
@@ -199,6 +204,16 @@ impl Maintenance<'_> {
             Next::LookAgain | Next::End => return Ok(()),
         }
         self.update_space()
+    }
+
+    /// True if the part may not fit at once. A rewrite that frees space comes first: the pieces could take its room.
+    fn flushes_in_pieces(&self, part: &Part) -> Result<bool, Error> {
+        if self.rewrite.is_running() || !partial_flush::is_needed(&self.shared.base(), part)? {
+            return Ok(false);
+        }
+
+        self.update_space()?;
+        Ok(!self.rewrite.saves_room(&self.shared.published(), true))
     }
 
     /// Carries or recodes one step, then rests. `step` tells whether base has changed.

@@ -42,6 +42,34 @@ impl Published {
         if may_come_free && self.alarms_end_with_space() { Admission::Waits } else { Admission::Full(self.shortage()) }
     }
 
+    /// Decides on the deletion of a range. A deletion takes space until it is swept, and the sweep needs some too. So on
+    /// a volume that other programs have filled, deletions stop short of the last bytes, and go on after a compaction.
+    pub(crate) fn admit_deletion(&self) -> Admission {
+        let disk = &self.disk;
+        if disk.free_without_copies() >= disk.limits.for_sweep + self.unflushed_bytes() {
+            return Admission::Fits;
+        }
+
+        let is_filled = disk.deletions_fill_volume();
+        let is_under_way = self.sources.frozen.is_some() || (is_filled && self.compaction_is_under_way());
+        if is_under_way && !disk.out_of_room {
+            return Admission::Waits;
+        }
+        if is_filled && !disk.is_fully_compacted { Admission::Full(None) } else { Admission::Fits }
+    }
+
+    /// True until the last compaction has freed all that it will.
+    fn compaction_is_under_way(&self) -> bool {
+        self.remedy() == Some(Remedy::Flush)
+            || self.retention.sweep_is_due()
+            || self.retention.count_is_due()
+            || self.demand_of_deletions().is_some()
+    }
+
+    fn demand_of_deletions(&self) -> Option<Demand> {
+        self.retention.demand(self.retention.rule(&self.disk).all_above_reserves(), &self.disk)
+    }
+
     /// True unless an alarm depends on an operator or on other members.
     fn alarms_end_with_space(&self) -> bool {
         let limits = &self.disk.limits;
@@ -99,8 +127,12 @@ impl Published {
         })
     }
 
-    /// The kept history that must go next, for its limit or for puts that wait.
+    /// The kept history that must go next, for its limit, or for puts or deletions that wait.
     pub(crate) fn history_demand(&self) -> Option<Demand> {
+        if self.disk.is_deletion_parked && self.disk.deletions_fill_volume() {
+            return self.demand_of_deletions();
+        }
+
         let shortfall = self.awaited_space().and_then(|deficit| deficit.shortfall());
         self.retention.demand(shortfall.unwrap_or_default(), &self.disk)
     }

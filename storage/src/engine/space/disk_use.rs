@@ -38,6 +38,8 @@ pub(crate) struct DiskUse {
     pub(crate) is_fully_compacted: bool,
     /// The bytes of the smallest put that is parked.
     pub(crate) parked_bytes: u64,
+    /// The deletion of a range is parked.
+    pub(crate) is_deletion_parked: bool,
     /// The bytes of the last put that was refused, until a server logs it.
     pub(crate) refused_bytes: Option<u64>,
     /// No room for the part that waits to be flushed.
@@ -69,6 +71,7 @@ impl DiskUse {
             deleted: base.deleted_bytes(),
             is_fully_compacted: false,
             parked_bytes: 0,
+            is_deletion_parked: false,
             refused_bytes: None,
             out_of_room: false,
             alarm_raised: false,
@@ -144,6 +147,16 @@ impl DiskUse {
     /// True if puts are refused or wait until there is more space.
     pub(crate) fn puts_lack_space(&self) -> bool {
         self.out_of_room || self.awaits_useful_room() || self.parked_bytes > 0 || self.overrun
+    }
+
+    /// True if stored deletions have taken the space that other programs left. Only their sweep lets more follow.
+    pub(super) fn deletions_fill_volume(&self) -> bool {
+        self.free_without_copies() < self.limits.for_sweep.min(self.deleted)
+    }
+
+    /// The free space once a rewrite has given its temporary files up.
+    pub(super) fn free_without_copies(&self) -> u64 {
+        self.volume.free.saturating_add(self.beside_bytes)
     }
 
     /// True if the log should give up the files that it keeps for speed.

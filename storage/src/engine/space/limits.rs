@@ -23,6 +23,9 @@ const USEFUL_BYTES_MAX: u64 = 64 << 20;
 const USEFUL_SHARE_OF_QUOTA: u64 = 16;
 const USEFUL_SHARE_OF_CAPACITY: u64 = 2;
 
+/// The share of the ballast that deletions leave to the sweep.
+const SWEEP_SHARE_OF_BALLAST: u64 = 4;
+
 /// The log of a store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LogKind {
@@ -38,6 +41,8 @@ pub(crate) struct Limits {
     pub(crate) quota: u64,
     /// The worst-case size of a flush.
     flush: u64,
+    /// The free space that a compaction and its sweep must still find after deletions.
+    pub(super) for_sweep: u64,
     /// The maximum size of the log.
     pub(crate) log: u64,
     pub(crate) log_kind: LogKind,
@@ -51,6 +56,7 @@ impl Limits {
         Limits {
             quota: options.quota_bytes.unwrap_or(u64::MAX),
             flush: worst_part_bytes(options.recent_changes / 2, options.recent_bytes / 2),
+            for_sweep: options.ballast_bytes / SWEEP_SHARE_OF_BALLAST + COMMIT_BYTES,
             log: if log_kind == LogKind::Shared { log.saturating_mul(2) } else { log },
             log_kind,
             is_sticky: options.sticky_no_space,

@@ -9,6 +9,7 @@ mod log_end;
 mod lost_files;
 mod real_disk;
 mod refused_starts;
+mod stalls;
 mod value_files;
 mod value_places;
 

@@ -171,6 +171,39 @@ fn of_three_swaps_at_once_one_wins_through_flushes_restarts_and_elections() {
 }
 
 #[test]
+fn a_lease_that_has_lost_keys_is_renewed_by_no_later_leader() {
+    const KEYS: i64 = 100;
+    let (log, machines, [first, second, _]) = three();
+    drop(first);
+    let directory = lock(&machines[0]).unwrap().deletion_bytes(4 << 10);
+    log.0.lock().unwrap().starts += 1;
+    let first = directory.open(Box::new(log.clone())).unwrap();
+    let lease = first.lease_grant(None, 10).wait().unwrap().id;
+    let puts = (0..KEYS).map(|number| Op::Put(put(&format!("{number:03}"), "").with_lease(lease)));
+    first.txn(Txn { success: puts.collect(), ..Txn::default() }).wait().unwrap();
+    let count = |member: &Keyspace| member.range(&RangeRequest::new(KeyRange::all())).unwrap().count;
+
+    // The mark and one stage get through.
+    let mut proposal = log.intercept(|| {
+        machines[0].clock.advance(11_000);
+        first.poke();
+    });
+    for _ in 0..2 {
+        proposal = log.intercept(|| log.commit(FrameBuffer::from_stamped(&proposal).unwrap()));
+    }
+    drop(first);
+    second.barrier().unwrap();
+    assert!((1..KEYS).contains(&count(&second)));
+
+    // The next leader knows the mark only from its database file.
+    second.close().unwrap();
+    let second = log.start(&machines[1], 2);
+    log.elect(2);
+    assert_eq!(second.lease_keep_alive(lease).wait(), Ok(None));
+    assert_eq!(count(&second), 0);
+}
+
+#[test]
 fn only_the_leader_keeps_time_and_a_restart_of_another_changes_nothing() {
     let (log, machines, [leader, follower, _]) = three();
     let id = follower.lease_grant(None, 3).wait().unwrap().id;

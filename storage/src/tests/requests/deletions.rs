@@ -1,7 +1,7 @@
 //! Deletions take no more memory than their limit: they are refused, split over frames, or staged.
 
 use super::*;
-use crate::fs::sim::CrashStyle;
+use crate::fs::sim::{CrashStyle, Fault, FaultKind};
 use crate::tests::replication::members::SharedLog;
 
 /// The weight of a tombstone with a key of `fill`, and of one with a lease.
@@ -170,6 +170,35 @@ fn a_lease_that_does_not_fit_is_not_revoked_but_expires_in_stages() {
 
     let again = open(&machine.after_power_cut(CrashStyle::KeepNone));
     assert_eq!((count(&again, "a/"), count(&again, "b/")), (1, 0));
+}
+
+#[test]
+fn a_lease_that_has_lost_keys_is_not_renewed_after_a_power_cut() {
+    const KEYS: usize = 2500;
+    let filled = Machine::new(1);
+    let keyspace = open(&filled);
+    fill(&keyspace, "a", KEYS, Some(1));
+    keyspace.lease_keep_alive(LeaseId(1)).wait().unwrap();
+    keyspace.close().unwrap();
+
+    let mut half_expired = 0;
+    for nth in [1, 3, 5, 8, 30, 100] {
+        let machine = filled.after_power_cut(CrashStyle::KeepAll);
+        let keyspace = open(&machine);
+        let before = keyspace.revision();
+        machine.disk.inject(Fault::new(FaultKind::Freeze, nth));
+        machine.clock.advance(11_000);
+        drop(keyspace.lease_keep_alive(LeaseId(1)).wait());
+        let revisions = keyspace.revision().0 - before.0;
+        let is_left = !keyspace.leases().is_empty();
+        drop(keyspace);
+
+        let again = open(&machine.after_power_cut(CrashStyle::KeepNone));
+        let is_renewed = again.lease_keep_alive(LeaseId(1)).wait().unwrap().is_some();
+        assert_eq!(count(&again, "a/"), if is_renewed { KEYS } else { 0 }, "frozen at operation {nth}");
+        half_expired += usize::from(revisions > 0 && is_left);
+    }
+    assert!(half_expired > 0);
 }
 
 #[test]

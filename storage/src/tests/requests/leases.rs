@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::fs::sim::CrashStyle;
+use crate::tests::space::room::await_that;
 
 fn grant(keyspace: &Keyspace, id: i64, ttl: i64) {
     keyspace.lease_grant(Some(LeaseId(id)), ttl).wait().unwrap();
@@ -160,4 +161,47 @@ fn a_lease_that_nobody_renews_runs_out_however_often_its_quiet_keyspace_is_kille
         assert!(lived <= 180, "{lived} seconds of 100");
     }
     assert!(lived >= 90, "{lived} seconds of 100");
+}
+
+/// A clock whose jumps are pauses of the process.
+#[derive(Debug)]
+struct PausedClock(Arc<TestClock>);
+
+impl Clock for PausedClock {
+    fn monotonic(&self) -> Duration {
+        self.0.monotonic()
+    }
+
+    fn wall_ms(&self) -> u64 {
+        self.0.wall_ms()
+    }
+
+    fn is_real_time(&self) -> bool {
+        true
+    }
+}
+
+#[test]
+fn a_pause_counts_against_no_lease_even_after_a_restart() {
+    let machine = Machine::new(1);
+    let environment = Environment { clock: Arc::new(PausedClock(machine.clock.clone())), ..machine.environment() };
+    let keyspace = Keyspace::open(&dir(), small(), environment).unwrap();
+    let pauses = &keyspace.inner.shared.pauses;
+    await_that("the watchdog beats", &keyspace, || !pauses.total(Duration::from_secs(1)).is_zero());
+    for id in [5, 6, 7] {
+        grant(&keyspace, id, 10);
+    }
+    keyspace.lease_keep_alive(LeaseId(6)).wait().unwrap();
+
+    pass(&machine, &keyspace, 60_000);
+    assert_eq!([5, 6, 7].map(|id| left(&keyspace, id)), [Some(9); 3]);
+    assert_eq!(keyspace.lease_keep_alive(LeaseId(6)).wait(), Ok(Some(10)));
+
+    let again = machine.after_power_cut(CrashStyle::KeepNone).open().unwrap();
+    assert_eq!([5, 6, 7].map(|id| left(&again, id)), [Some(10); 3]);
+    await_that("the leases expire while the process runs", &keyspace, || {
+        pass(&machine, &keyspace, 250);
+        keyspace.poke();
+        keyspace.leases().is_empty()
+    });
 }

@@ -9,6 +9,7 @@ mod history_rule;
 mod kept_room;
 mod letting_go;
 mod parked_puts;
+mod partial_flushes;
 pub(super) mod room;
 mod room_cuts;
 pub(super) mod shrinking;

@@ -20,7 +20,7 @@
 //!                  5 · key length varint · key · value length varint · crc u32 · steps length varint · first piece of the steps
 //!                  6 · key length varint · key · main varint · sub varint · the rest as in 5      (compressed | a difference)
 //! further pieces   main i64 · sub i64 · number u32 → piece    (1, 2, … directly behind the row that they continue)
-//! leases         id i64                  → ttl i64 · remaining_ms i64 · since_ms u64 · mark u64 · renewed u8
+//! leases         id i64                  → ttl i64 · remaining_ms i64 · since_ms u64 · mark u64 · flags u8    (1 renewed, 2 expiring)
 //! lease_keys     id i64 · user key       → nothing
 //! alarms         member u64 · kind u8    → nothing    (requested: 1 NOSPACE, 2 CORRUPT; automatic: 3 NOSPACE)
 //! writers        member u64              → generation u64 · writer u64 · number u64

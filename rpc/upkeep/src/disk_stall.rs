@@ -1,0 +1,34 @@
+//! Logs when the disk stalls, and when it returns.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use rpc_members::Node;
+use rpc_state::metrics::Metrics;
+use tokio::sync::watch;
+use tokio::time::timeout;
+use tracing::{error, info};
+
+/// The pause between two looks.
+const INTERVAL: Duration = Duration::from_millis(500);
+
+/// Runs until `stop` turns true. It reads nothing that a thread may hold while it waits for the disk.
+pub async fn run(node: Node, metrics: Arc<Metrics>, mut stop: watch::Receiver<bool>) {
+    let mut was_stalled = false;
+    while timeout(INTERVAL, stop.wait_for(|stop| *stop)).await.is_err() {
+        let stall = node.keyspace().disk_stall();
+        if stall.is_some() == was_stalled {
+            continue;
+        }
+
+        was_stalled = stall.is_some();
+        match stall {
+            Some(wait) => error!("the disk is stalled, so writes time out and this server is not ready: {wait}"),
+            None => info!("the disk answers again"),
+        }
+        // A member has more reasons to stall, and sets the gauge itself.
+        if matches!(node, Node::Single(_)) {
+            metrics.peers.set_stalled(was_stalled);
+        }
+    }
+}

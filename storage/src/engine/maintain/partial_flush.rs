@@ -1,0 +1,77 @@
+//! Flushes a part in several commits if the volume lacks the space for its worst case.
+//!
+//! Other programs can fill the volume while many changes are in memory. Each commit then takes the oldest frames that
+//! fit, and the rest stays frozen. The next commit measures the volume again. It usually finds as much space as before:
+//! the estimate is an upper bound, redb reuses the pages that earlier commits have replaced, and the log is trimmed.
+
+use std::sync::Arc;
+
+use crate::api::error::Error;
+use crate::base::{Base, COMMIT_BYTES, Garbage};
+use crate::engine::shared::Shared;
+use crate::recent::cuts::Cut;
+use crate::recent::{Part, PartData};
+
+/// The space that one commit should need at most: half of the free space, so that the log and the next commit have some.
+fn commit_budget(free: u64) -> u64 {
+    free.min(COMMIT_BYTES + free.saturating_sub(COMMIT_BYTES) / 2)
+}
+
+/// True if the part may be too large for one commit. Errors: `Io`.
+pub(super) fn is_needed(base: &Base, part: &Part) -> Result<bool, Error> {
+    Ok(base.worst_flush_bytes(&part.read()) > commit_budget(base.free_bytes()?))
+}
+
+/// Flushes the oldest frames of the frozen part that fit, or all of them. Errors: `NoSpace` if not even those before
+/// the first cut fit, with nothing written; `Io`, `Corrupt`.
+pub(super) fn flush_oldest(shared: &Shared, part: &Part) -> Result<(), Error> {
+    failpoint!(Reserve, |_| Err(Error::NoSpace));
+    let base = shared.base();
+    let whole = part.read();
+    let oldest = match choose_cut(&base, &whole)? {
+        Some(cut) => Some((whole.before(cut), Arc::new(Part::from(whole.after(cut))))),
+        None => None,
+    };
+    let flushed = oldest.as_ref().map_or(&*whole, |(before, _)| before);
+
+    failpoint!(Flush, Err);
+    let begun = shared.clock.monotonic();
+    base.allocate_nothing_ahead();
+    let report = base.flush(flushed, Garbage::Keep)?;
+    shared.meters.flushed(flushed.changes.len(), report, shared.clock.monotonic().saturating_sub(begun));
+    drop(whole);
+
+    // A crash from here on replays only the rest.
+    failpoint!(FlushPublish, Err);
+    super::publish(shared, |head| head.sources.frozen = oldest.map(|(_, rest)| rest))?;
+    shared.queue.poke();
+    Ok(())
+}
+
+/// The cut up to which the part is flushed; `None` for the whole part. Each try doubles the frames, so the cost follows
+/// from what fits, and not from the size of the part.
+fn choose_cut<'p>(base: &Base, part: &'p PartData) -> Result<Option<&'p Cut>, Error> {
+    let free = base.free_bytes()?;
+    let mut fitting = None;
+    let mut cuts = 1;
+    loop {
+        let cut = part.cuts.get(cuts - 1);
+        let needed = match cut {
+            Some(cut) => base.measured_flush_bytes(&part.before(cut))?,
+            None => base.measured_flush_bytes(part)?,
+        };
+
+        if needed > commit_budget(free) {
+            return match fitting {
+                Some(smaller) => Ok(Some(smaller)),
+                None if needed <= free => Ok(cut),
+                None => Err(Error::NoSpace),
+            };
+        }
+        if cut.is_none() {
+            return Ok(None);
+        }
+        fitting = cut;
+        cuts *= 2;
+    }
+}
