@@ -159,7 +159,7 @@ async fn a_fault_of_the_disk_ends_the_server_and_the_data_survives() {
         let mut client = client_of(&server).await;
         client.put("kept", "", None).await.unwrap();
         let mut watch = client.watch("kept", None).await.unwrap();
-        server.disk().unwrap().inject(Fault::new(kind, 1).on(Op::Sync).in_file(".seg"));
+        server.disk().unwrap().inject(Fault::new(kind, 1).on(Op::Sync).in_file(".log"));
         assert!(client.put("unknown", "", None).await.is_err());
         while let Ok(Some(_)) = watch.message().await {}
 

@@ -20,6 +20,8 @@ pub enum DirectoryNote {
     Forced,
     /// The member has lost entries that it confirmed.
     LostLog,
+    /// Its name up to 0.5.0, which stays if the disk was too full for the renaming.
+    FormerLostLog,
     /// A file of 0.4.0, which a start removes: that release would trust it after a downgrade.
     Terms,
     /// The ids of the members whose verdicts no longer count, as in `RemovedMembers`.
@@ -39,6 +41,7 @@ impl DirectoryNote {
             DirectoryNote::OwnMember => Entry::OwnMember,
             DirectoryNote::Forced => Entry::Forced,
             DirectoryNote::LostLog => Entry::LostLog,
+            DirectoryNote::FormerLostLog => Entry::FormerLostLog,
             DirectoryNote::Terms => Entry::Terms,
             DirectoryNote::Overruled => Entry::Overruled,
             DirectoryNote::Displaced => Entry::Displaced,

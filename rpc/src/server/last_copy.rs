@@ -9,7 +9,7 @@ use tracing::error;
 /// Resolves as `reason_to_end` does, or never if the directory is gone by then.
 pub(super) async fn unless_directory_is_lost<T>(node: &Node, reason_to_end: impl Future<Output = T>) -> T {
     let reason = reason_to_end.await;
-    if node.keyspace().directory_loss().is_none() {
+    if !node.keyspace().has_lost_directory() {
         return reason;
     }
 

@@ -230,7 +230,8 @@ impl Base {
         garbage: Garbage,
         values: LargeValues,
     ) -> Result<FlushReport, Error> {
-        let values = if self.files.is_closed() { LargeValues::Copy } else { values };
+        let values =
+            if self.files.is_closed_for(part.segment_lens.keys().copied()) { LargeValues::Copy } else { values };
         let write = |txn: &BaseTxn<'_>, meta: &Meta| {
             if values == LargeValues::Leave {
                 txn.used_files.borrow_mut().admit(part, &self.files);
@@ -248,7 +249,11 @@ impl Base {
     /// Returns how many rows a sweep step may visit: `rows_max`, or fewer if disk space is short.
     /// Errors: `NoSpace`, with nothing written; `Io`.
     pub(crate) fn reserve_sweep(&self, rows_max: usize) -> Result<usize, Error> {
-        let free = self.free_bytes()?;
+        self.reserve_sweep_within(rows_max, self.free_bytes()?)
+    }
+
+    /// The same if the step may take `free` bytes.
+    pub(crate) fn reserve_sweep_within(&self, rows_max: usize, free: u64) -> Result<usize, Error> {
         let in_use = self.size_bytes();
         let mut rows = rows_max.max(1);
         while usage::worst_sweep_bytes(rows, in_use) > free {

@@ -47,17 +47,20 @@ pub(super) fn take_current(fs: &dyn FileSystem, dir: &Path) -> io::Result<()> {
 /// Gives every entry its former name.
 pub(super) fn take_former(fs: &dyn FileSystem, dir: &Path) -> io::Result<()> {
     let folder = log_folder(fs, dir);
-    for folder in [&folder, &Entry::Raft.path(dir)] {
-        LocalLog::rename_segments(fs, folder, Naming::Former)?;
-    }
-
     let former = Entry::FormerLog.path(dir);
     if folder != former && is_folder(fs, &folder) {
         // The WAL moves in one step, so the operator's files in `log/` join it first.
         if is_folder(fs, &former) {
             move_chosen(fs, &former, &folder, |_| true)?;
         }
-        fs.rename(&folder, &former)?;
+        let advice = |error: &io::Error| {
+            format!("{error}; if segments/ is a mount point, mount that volume at log/, and try again")
+        };
+        fs.rename(&folder, &former).map_err(|error| io::Error::new(error.kind(), advice(&error)))?;
+    }
+
+    for folder in [former, Entry::Raft.path(dir)] {
+        LocalLog::rename_segments(fs, &folder, Naming::Former)?;
     }
 
     rename_note(fs, dir, Entry::LostLog, Entry::FormerLostLog)?;

@@ -20,11 +20,11 @@ use crate::engine::shared::Shared;
 use crate::fs::{File, FileSystem, HeldLock, OpenMode};
 use crate::keyspace::Keyspace;
 use crate::locks::lock;
-use crate::log::{EndFile, FrameMark, OpenFiles, ValueFiles};
+use crate::log::{EndFile, FrameMark, OpenFiles, SETTLE_INTERVAL, ValueFiles};
 
 const LOOK_INTERVAL: Duration = Duration::from_millis(500);
-/// The pause before a repair. A deletion of the whole directory should not find new files in it.
-const SETTLE_INTERVAL: Duration = Duration::from_millis(100);
+/// A member that closes waits so many times `SETTLE_INTERVAL` for Raft to repair its log.
+const LAST_REPAIR_PAUSES: u32 = 20;
 /// A store is quiet if it writes fewer frames than this within so many looks, which are a minute.
 const QUIET_FRAMES: u64 = 600;
 pub(crate) const QUIET_LOOKS: u32 = 120;
@@ -164,8 +164,23 @@ impl Monitor {
     }
 
     fn record_last_end(&mut self, shared: &Shared) {
-        if self.files().check_directory().is_ok() {
+        // The files are about to be closed, and Raft writes nothing at a stop unless it is asked to.
+        let is_log_whole = |files: &OpenFiles| files.are_in_place() && !files.is_cut();
+        for _ in 0..LAST_REPAIR_PAUSES {
+            let awaits_raft = shared.sequencer.is_shared() && !is_log_whole(self.files());
+            if !awaits_raft && self.are_other_files_in_place() {
+                break;
+            }
+
+            std::thread::sleep(SETTLE_INTERVAL);
+            if self.files().check_directory().is_err() {
+                break;
+            }
+            self.files().suspect();
             self.put_back_other_files();
+            if !awaits_raft {
+                break;
+            }
         }
 
         let revision = shared.published().revision;
@@ -275,6 +290,12 @@ impl Keyspace {
     #[doc(hidden)]
     pub fn directory_loss(&self) -> Option<Error> {
         self.inner.shared.base().value_files().open_files().loss()
+    }
+
+    /// The same after a look at the disk, which may block.
+    #[doc(hidden)]
+    pub fn has_lost_directory(&self) -> bool {
+        self.inner.shared.base().value_files().open_files().check_directory().is_err()
     }
 
     /// One line for each file that was found deleted, replaced or truncated since the last call.

@@ -36,7 +36,11 @@ async fn three_members_outlast_the_loss_of_all_their_wals() {
         }
     }
 
-    fleet.servers.iter_mut().for_each(Server::kill);
+    // This member stops before it has looked at its files.
+    segments(&fleet.servers[0]).for_each(|file| fs::remove_file(file).unwrap());
+    fleet.stop(0).await;
+
+    fleet.servers[1..].iter_mut().for_each(Server::kill);
     fleet.servers.iter().for_each(|server| drop(verify(&server.data())));
     fleet.start(&[0, 1, 2]).await;
     for key in keys {

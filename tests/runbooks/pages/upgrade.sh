@@ -63,7 +63,7 @@ echo $! >c.pid
 healthy c
 runs old c
 # Only a file without compressed values has a format to raise.
-grep 'this start raises a format' back.log
+grep 'this start raises a format.*database file' back.log
 writer_goes_on
 stop_writer
 check_writes

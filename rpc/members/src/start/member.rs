@@ -191,6 +191,7 @@ pub(super) fn leave_cluster(opening: &Opening, settings: Option<&MemberSettings>
     store.start_at(directory.flushed()?.ok_or_else(|| StartError::refused("base.redb is missing"))?)?;
     store.force_alone(own.from)?;
     DirectoryNote::LostLog.remove(&opening.dir)?;
+    DirectoryNote::FormerLostLog.remove(&opening.dir)?;
     DirectoryNote::RemovedMembers.write_ids(&opening.dir, &store.table().removed)?;
     let log = SharedLog { id: LogId(own.cluster), store, member: None };
     directory.become_single(Box::new(log)).map_err(|error| match error {

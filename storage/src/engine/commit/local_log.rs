@@ -81,7 +81,7 @@ impl Committer {
         }
 
         self.finish()?;
-        self.shared.failure().map_or(Ok(()), Err)?;
+        self.shared.write_failure().map_or(Ok(()), Err)?;
 
         let flushed = self.shared.published().sources.base.applied().position;
         self.log.release(flushed.next(), self.state.applied.digest)?;
@@ -124,6 +124,7 @@ impl Committer {
         // The next start needs the files, even if they hold nothing that the database file lacks.
         let files = Arc::clone(self.shared.base().value_files().open_files());
         if !files.are_in_place() || files.is_cut() {
+            std::thread::sleep(crate::log::SETTLE_INTERVAL);
             files.suspect();
             return self.log_time(self.shared.clock.monotonic());
         }

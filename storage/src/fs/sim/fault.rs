@@ -82,15 +82,17 @@ impl Fault {
         Fault { op: Some(op), ..self }
     }
 
-    /// Only operations on paths that end with `name` count.
+    /// Only operations on paths that end with `name` count. A segment of the WAL also has its former suffix, `.log`.
     pub fn in_file(self, name: &str) -> Fault {
         Fault { file: Some(name.trim_start_matches("./").to_owned()), ..self }
     }
 
     /// Counts an operation. Returns the kind of fault if the operation must fail.
     pub(super) fn meets(&mut self, op: Op, path: &str) -> Option<FaultKind> {
-        let matches = self.op.is_none_or(|wanted| wanted == op)
-            && self.file.as_ref().is_none_or(|name| path.ends_with(name.as_str()));
+        let has_name = |name: &str| {
+            path.ends_with(name) || path.strip_suffix(".seg").is_some_and(|stem| format!("{stem}.log").ends_with(name))
+        };
+        let matches = self.op.is_none_or(|wanted| wanted == op) && self.file.as_deref().is_none_or(has_name);
         if !matches || self.left == 0 {
             return (matches && self.lasting).then_some(self.kind);
         }

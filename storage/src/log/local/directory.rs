@@ -58,7 +58,8 @@ impl LocalLog {
                 has_renamed = true;
             }
         }
-        if has_renamed { fs.sync_dir(dir) } else { Ok(()) }
+        // An earlier try may have died before its sync, and 0.5.0 would overlook a name that a power cut brings back.
+        if has_renamed || naming == Naming::Former { unless_missing(fs.sync_dir(dir)) } else { Ok(()) }
     }
 }
 

@@ -21,7 +21,7 @@ pub(crate) use end_file::{EndFile, LogEnd};
 pub use frame_reader::FrameReader;
 pub(crate) use local_log::LONG;
 pub use local_log::LocalLog;
-pub(crate) use open_files::{FrameMark, OpenFiles};
+pub(crate) use open_files::{FrameMark, OpenFiles, SETTLE_INTERVAL};
 pub use recover::Recovery;
 pub(crate) use scrub::{LogDamage, LogScrub};
 pub(crate) use segment::Naming;

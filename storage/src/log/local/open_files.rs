@@ -12,6 +12,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::SeqCst;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
+use std::time::Duration;
 
 use crate::api::error::Error;
 use crate::api::types::{Position, Revision};
@@ -24,6 +25,9 @@ use crate::log::local::segment::{Segment, error_at};
 
 /// The reports that wait for a reader. Later ones are dropped.
 const REPORTS_MAX: usize = 32;
+
+/// The pause before a repair. A deletion of the whole directory should not find new files in it.
+pub(crate) const SETTLE_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Shared by one log, its value files and its keyspace.
 #[derive(Debug, Default)]

@@ -11,6 +11,7 @@ use crate::api::error::Error;
 use crate::api::types::{Digest, Position};
 use crate::fs::{File, FileSystem, OpenMode};
 use crate::log::local::local_log::{LocalLog, rounded};
+use crate::log::local::open_files::SETTLE_INTERVAL;
 use crate::log::local::segment::{self, FRAMES_AT, HeaderSector, NoSegment, Segment, unless_missing};
 use crate::log::local::window::Window;
 use crate::log::{AppendError, Log};
@@ -78,6 +79,10 @@ impl LocalLog {
     /// Copies back each segment that has lost its name, and cuts the log if one has lost frames. Returns true if a file
     /// was not in place. Errors, final: `Io` if the directory is lost, or if no keyspace can stand in for the file.
     pub(super) fn repair(&mut self) -> Result<bool, Error> {
+        // The thread that raises a suspicion has waited already.
+        if !self.files.is_suspect() && !self.files.are_in_place() {
+            std::thread::sleep(SETTLE_INTERVAL);
+        }
         self.files.clear_suspicion();
         self.check_directory()?;
 

@@ -23,6 +23,12 @@ impl SpareDescriptor {
         let one_more = |taken: usize| (taken < LIMIT.load(Relaxed)).then_some(taken + 1);
         TAKEN.fetch_update(Relaxed, Relaxed, one_more).ok().map(|_| SpareDescriptor(()))
     }
+
+    /// For a file that is open already, and whose data would be lost by closing it.
+    pub(super) fn beyond_limit() -> SpareDescriptor {
+        TAKEN.fetch_add(1, Relaxed);
+        SpareDescriptor(())
+    }
 }
 
 impl Drop for SpareDescriptor {

@@ -48,10 +48,12 @@ impl SegmentPin {
         lock(&self.kept).as_ref().map(|(open, _)| Arc::clone(open))
     }
 
-    /// Does nothing without a spare descriptor.
+    /// Does nothing without a spare descriptor, unless the open file is the last copy.
     fn keep(&self, open: &Arc<OpenSegment>) {
         let mut kept = lock(&self.kept);
         let descriptor = kept.take().map(|(_, descriptor)| descriptor).or_else(SpareDescriptor::take);
+        let is_last_copy = || matches!(open.file.len_at(&open.path), Ok(None));
+        let descriptor = descriptor.or_else(|| is_last_copy().then(SpareDescriptor::beyond_limit));
         *kept = descriptor.map(|descriptor| (Arc::clone(open), descriptor));
     }
 }
@@ -92,9 +94,10 @@ impl ValueFiles {
         self.closed.store(true, SeqCst);
     }
 
-    /// Also true while a segment awaits its repair.
-    pub(crate) fn is_closed(&self) -> bool {
-        self.closed.load(SeqCst) || !self.open_files.are_in_place()
+    /// True if a flush must copy the values in these segments: after `close`, or while one of them awaits its repair.
+    pub(crate) fn is_closed_for(&self, segments: impl Iterator<Item = Position>) -> bool {
+        let mut open = segments.filter_map(|first| self.open_files.segment(first));
+        self.closed.load(SeqCst) || open.any(|segment| !segment.is_in_place())
     }
 
     /// The segment stays until the first `remove_unpinned` after the last clone of the pin is gone.

@@ -73,7 +73,7 @@ fn a_refused_start_leaves_the_former_names() {
 fn a_mount_point_keeps_its_name() {
     let machine = former();
     // The simulated disk reports a rename under its target.
-    machine.disk.inject(Fault::new(FaultKind::Io, 2).on(Op::Rename).in_file("/data/segments"));
+    machine.disk.inject(Fault::new(FaultKind::Io, 1).on(Op::Rename).in_file("/data/segments"));
     machine.open().unwrap().close().unwrap();
     assert!(wal(&machine).iter().all(|name| name.starts_with("log/") && !name.contains(".log")), "{:?}", wal(&machine));
 

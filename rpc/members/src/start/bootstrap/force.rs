@@ -75,6 +75,7 @@ impl Bootstrap<'_> {
         rpc_state::backup::note::leave_line(self.dir)?;
         let position = self.records.store.force_alone_at(self.records.own.from, &self.settings.peer_urls)?;
         DirectoryNote::LostLog.remove(self.dir)?;
+        DirectoryNote::FormerLostLog.remove(self.dir)?;
         // After a crash in between, the next start cuts down a cluster that has one member already.
         self.spend_force()?;
         self.report_colleagues();
