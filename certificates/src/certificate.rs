@@ -11,14 +11,15 @@ use der::{DateTime, Decode, Encode, Sequence, Tag, Tagged};
 use rustls::pki_types::CertificateDer;
 use x509_cert::Version;
 use x509_cert::ext::Extension;
-use x509_cert::ext::pkix::name::GeneralName;
+use x509_cert::ext::pkix::name::{DistributionPointName, GeneralName};
 use x509_cert::ext::pkix::{
     self, AuthorityInfoAccessSyntax, AuthorityKeyIdentifier, CrlDistributionPoints, ExtendedKeyUsage, KeyUsage,
     SubjectAltName, SubjectKeyIdentifier,
 };
 use x509_cert::name::Name;
 
-use crate::encoding::{CertificateBody, Malformed, PublicKey, SignedObject, time};
+use crate::encoding::{CertificateBody, Malformed, SignedObject, time};
+use crate::keys::PublicKey;
 use crate::name_constraints::NameConstraints;
 use crate::names;
 use crate::policies::{CertificatePolicies, POLICY_EXTENSIONS};
@@ -83,9 +84,16 @@ impl CertificateBody<'_> {
         if self.extensions().iter().any(|extension| extension.critical && never_critical.contains(&extension.extn_id)) {
             return Err(Malformed("critical key identifier or authorityInfoAccess"));
         }
-        self.extension::<AuthorityKeyIdentifier>(AuthorityKeyIdentifier::OID, "authorityKeyIdentifier")?;
+        // x509-cert's type refuses an issuer's serial number above 20 bytes.
+        self.extension::<Vec<AnyRef<'_>>>(AuthorityKeyIdentifier::OID, "authorityKeyIdentifier")?;
         self.extension::<SubjectKeyIdentifier>(SubjectKeyIdentifier::OID, "subjectKeyIdentifier")?;
-        self.extension::<CrlDistributionPoints>(CrlDistributionPoints::OID, "cRLDistributionPoints")?;
+
+        let points = self.extension::<CrlDistributionPoints>(CrlDistributionPoints::OID, "cRLDistributionPoints")?;
+        let mut names =
+            points.iter().flat_map(|points| &points.0).filter_map(|point| point.distribution_point.as_ref());
+        if names.any(|name| !matches!(name, DistributionPointName::FullName(_))) {
+            return Err(Malformed("cRLDistributionPoints"));
+        }
         let access =
             self.extension::<AuthorityInfoAccessSyntax>(AuthorityInfoAccessSyntax::OID, "authorityInfoAccess")?;
         if access.is_some_and(|access| !access.0.iter().all(|one| is_plain_id(&one.access_method))) {
@@ -137,7 +145,7 @@ impl<'a> ParsedCertificate<'a> {
 
         Ok(ParsedCertificate {
             subject: names::directory_name(body.subject).ok_or(Malformed("subject"))?,
-            key: body.key.decode_as().map_err(|_| Malformed("public key"))?,
+            key: body.key.decode_as().ok().filter(PublicKey::is_well_formed).ok_or(Malformed("public key"))?,
             not_before: time(body.validity.not_before)?,
             not_after: time(body.validity.not_after)?,
             basic_constraints: body.extension(pkix::BasicConstraints::OID, "basicConstraints")?,

@@ -96,8 +96,9 @@ impl<'a> PresentedChain<'a> {
 /// The rules that webpki applies only to intermediates.
 fn check_trusted(root: &ParsedCertificate<'_>, below: &[&ParsedCertificate<'_>], now: UnixTime) -> Result<(), Error> {
     let name = &root.subject;
-    // Versions 1 and 2 cannot say whether they are a CA.
-    if root.body.version == Version::V3 && !root.basic_constraints.is_some_and(|stated| stated.is_ca) {
+    // Versions 1 and 2 cannot say whether they are a CA. Go takes each for one, also a client's as `openssl x509 -req` issues it.
+    let is_old_root = root.body.version != Version::V3 && root.is_self_issued();
+    if !is_old_root && !root.basic_constraints.is_some_and(|stated| stated.is_ca) {
         return Err(refuse(format!(
             "the trusted certificate {name} lacks basicConstraints CA:TRUE, and admits only itself"
         )));

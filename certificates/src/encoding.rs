@@ -5,9 +5,8 @@
 
 use std::time::Duration;
 
-use der::asn1::{AnyRef, BitStringRef, GeneralizedTime, IntRef, UintRef, UtcTime};
+use der::asn1::{AnyRef, BitStringRef, GeneralizedTime, IntRef, UtcTime};
 use der::{DateTime, Decode, Sequence, Tag, Tagged};
-use rustls::pki_types::alg_id;
 use x509_cert::Version;
 use x509_cert::ext::Extension;
 
@@ -57,24 +56,6 @@ pub(crate) struct CertificateBody<'a> {
 pub(crate) struct EncodedValidity<'a> {
     pub(crate) not_before: AnyRef<'a>,
     pub(crate) not_after: AnyRef<'a>,
-}
-
-/// A SubjectPublicKeyInfo.
-#[derive(Clone, Debug, Sequence)]
-pub(crate) struct PublicKey<'a> {
-    pub(crate) algorithm: AnyRef<'a>,
-    pub(crate) bits: BitStringRef<'a>,
-}
-
-impl PublicKey<'_> {
-    /// The size of the key, rounded up to bytes; `None` unless it is RSA.
-    pub(crate) fn rsa_bits(&self) -> Option<usize> {
-        if self.algorithm.value() != &*alg_id::RSA_ENCRYPTION {
-            return None;
-        }
-        let numbers = Vec::<UintRef<'_>>::from_der(self.bits.as_bytes()?).ok()?;
-        Some(8 * numbers.first()?.as_bytes().len())
-    }
 }
 
 /// Reads a time in either encoding. `der` knows no year before 1970, and a CA that a Go program has made may begin in the year 1. Such a

@@ -6,6 +6,7 @@ mod certificate;
 mod chain;
 mod encoding;
 mod hosts;
+mod keys;
 mod name_constraints;
 mod names;
 mod policies;

@@ -6,7 +6,8 @@ use rustls::pki_types::{AlgorithmIdentifier, InvalidSignature, SignatureVerifica
 use sha2::{Digest, Sha512};
 
 use crate::chain::PresentedChain;
-use crate::encoding::{PublicKey, SignedObject};
+use crate::encoding::SignedObject;
+use crate::keys::PublicKey;
 
 type Algorithm = &'static dyn SignatureVerificationAlgorithm;
 
@@ -37,11 +38,6 @@ enum EcdsaSha512 {
 
 impl SignatureVerificationAlgorithm for EcdsaSha512 {
     fn verify_signature(&self, key: &[u8], message: &[u8], signature: &[u8]) -> Result<(), InvalidSignature> {
-        // ring and Go take only uncompressed points.
-        if key.first() != Some(&4) {
-            return Err(InvalidSignature);
-        }
-
         let hash = Sha512::digest(message);
         let verify = || match self {
             EcdsaSha512::P256 => p256::ecdsa::VerifyingKey::from_sec1_bytes(key)?

@@ -117,6 +117,10 @@ impl TrustedCertificates {
             );
         }
 
+        if presented.iter().any(|shown| shown.key.rsa_bits().is_some_and(|bits| bits > *RSA_BITS.end())) {
+            return Err(refuse(format!("a CA in its chain has an RSA key above {} bits", RSA_BITS.end())));
+        }
+
         // Only the same bytes count. Whoever has a CA's key can sign its subject and key again, with other names and without its limits.
         if !self.certificates.iter().any(|trusted| trusted.as_ref() == own.as_ref()) {
             PresentedChain::new(&presented)?.verify(self, purpose, now)?;

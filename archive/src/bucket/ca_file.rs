@@ -1,15 +1,15 @@
-//! Trusts the certificates of a CA file by the rules for clients and members, beside the system's CAs.
+//! Trusts the certificates of a CA file, and the system's beside them, by the rules for clients and members.
 //!
 //! The library's own HTTP client would take each of them for an unlimited CA, and refuse a bucket whose certificate is its own CA.
 
 use std::path::Path;
 use std::sync::Arc;
 
-use certificates::{ServerVerifier, TrustedCertificates};
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use certificates::{ParsedCertificate, ServerVerifier, TrustedCertificates};
+use rustls::client::Resumption;
+use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use rustls::{CertificateError, ClientConfig, DigitallySignedStruct, Error, SignatureScheme};
+use rustls::{ClientConfig, Error};
 
 /// The certificates that a bucket's CA file lists.
 #[derive(Clone, Debug)]
@@ -32,54 +32,19 @@ impl CaFile {
 
     /// Also trusts the CA of a proxy, in PEM, and the system's CAs if `with_system` is set.
     pub(super) fn tls(&self, proxy_ca: &str, with_system: bool) -> Result<ClientConfig, Error> {
-        let of_proxy = CertificateDer::pem_slice_iter(proxy_ca.as_bytes()).map_while(Result::ok);
-        let file = ServerVerifier::new(TrustedCertificates::new(self.0.iter().cloned().chain(of_proxy).collect())?);
-
-        let builder = ClientConfig::builder();
-        // A system without CAs needs none here.
-        let system =
-            with_system.then(|| rustls_platform_verifier::Verifier::new(Arc::clone(builder.crypto_provider())));
-        let verifier = FileOrSystem { file, system: system.and_then(Result::ok) };
-        Ok(builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier)).with_no_client_auth())
-    }
-}
-
-#[derive(Debug)]
-struct FileOrSystem {
-    file: ServerVerifier,
-    system: Option<rustls_platform_verifier::Verifier>,
-}
-
-type Signed = Result<HandshakeSignatureValid, Error>;
-
-impl ServerCertVerifier for FileOrSystem {
-    fn verify_server_cert(
-        &self,
-        own: &CertificateDer<'_>,
-        intermediates: &[CertificateDer<'_>],
-        name: &ServerName<'_>,
-        ocsp: &[u8],
-        now: UnixTime,
-    ) -> Result<ServerCertVerified, Error> {
-        let verdict = self.file.verify_server_cert(own, intermediates, name, ocsp, now);
-        let (Err(refusal), Some(system)) = (&verdict, &self.system) else { return verdict };
-
-        match system.verify_server_cert(own, intermediates, name, ocsp, now) {
-            // If the file has the issuer, its reason says more.
-            Err(_) if *refusal != CertificateError::UnknownIssuer.into() => verdict,
-            of_system => of_system,
+        let mut all = self.0.clone();
+        all.extend(CertificateDer::pem_slice_iter(proxy_ca.as_bytes()).map_while(Result::ok));
+        if with_system {
+            // A system without CAs, or with an unreadable one, needs none of them here.
+            let of_system = rustls_native_certs::load_native_certs().certs.into_iter();
+            all.extend(of_system.filter(|certificate| ParsedCertificate::parse(certificate).is_ok()));
         }
-    }
 
-    fn verify_tls12_signature(&self, text: &[u8], by: &CertificateDer<'_>, signed: &DigitallySignedStruct) -> Signed {
-        self.file.verify_tls12_signature(text, by, signed)
-    }
-
-    fn verify_tls13_signature(&self, text: &[u8], by: &CertificateDer<'_>, signed: &DigitallySignedStruct) -> Signed {
-        self.file.verify_tls13_signature(text, by, signed)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.file.supported_verify_schemes()
+        let verifier = Arc::new(ServerVerifier::new(TrustedCertificates::new(all)?));
+        let mut config =
+            ClientConfig::builder().dangerous().with_custom_certificate_verifier(verifier).with_no_client_auth();
+        // A resumed session verifies nothing, so it would outlast an expiry.
+        config.resumption = Resumption::disabled();
+        Ok(config)
     }
 }

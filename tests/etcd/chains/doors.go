@@ -2,6 +2,7 @@
 package main
 
 import (
+	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
@@ -17,14 +18,15 @@ import (
 	"sternpost/tests/etcd/servers"
 )
 
-// limit bounds a start, and one handshake.
+// limit bounds one handshake.
 const limit = 60 * time.Second
 
-// The options with which crypto/tls verifies each side.
-var (
-	client  = x509.VerifyOptions{KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}}
-	dialled = x509.VerifyOptions{DNSName: "127.0.0.1"}
-)
+// These two give the options with which crypto/tls verifies each side.
+func (c *chain) asClient() error {
+	return c.verdictOfGo(x509.VerifyOptions{KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}})
+}
+
+func (c *chain) asServer() error { return c.verdictOfGo(x509.VerifyOptions{DNSName: c.host}) }
 
 func (c *chain) verdictOfGo(options x509.VerifyOptions) error {
 	options.Roots, options.Intermediates = x509.NewCertPool(), x509.NewCertPool()
@@ -58,19 +60,19 @@ func startServer(dir string) *listeners {
 	s.caFile = write(dir, "ca", own.ChainPEM())
 
 	peerURL := "https://" + s.peerPort
-	s.Server = must(servers.Prepare(servers.Sternpost, must(servers.Binary(servers.Sternpost)), dir, "https://"+s.clientPort, nil,
+	s.Server = must(servers.Prepare(servers.Sternpost, must(servers.Binary(servers.Sternpost)), dir, "https://"+s.clientPort, own.ClientConfig(own),
 		"--cert-file", cert, "--key-file", key, "--trusted-ca-file", s.caFile,
 		"--peer-cert-file", cert, "--peer-key-file", key, "--peer-trusted-ca-file", s.caFile,
 		"--listen-peer-urls", peerURL, "--initial-advertise-peer-urls", peerURL, "--initial-cluster", "default="+peerURL,
 		"--replicated"))
-	if err := s.Spawn(); err != nil {
+	if err := s.Run(context.Background()); err != nil {
 		panic(err)
 	}
 	return s
 }
 
-// trust replaces the CA file, and returns once both ports use it.
-func (s *listeners) trust(chains []*chain) {
+// trust replaces the CA file, and tells whether the server has loaded it.
+func (s *listeners) trust(chains []*chain) bool {
 	marker := servers.SelfSigned("marker", servers.AsAuthority)
 	text := marker.ChainPEM()
 	for _, c := range chains {
@@ -78,21 +80,21 @@ func (s *listeners) trust(chains []*chain) {
 	}
 	write(filepath.Dir(s.caFile), filepath.Base(s.caFile), text)
 
+	// A handshake waits for a look at the files, unless the machine is very slow.
 	shown := marker.Issue("client").TLS()
-	deadline := time.Now().Add(limit)
-	for visit(s.clientPort, shown) != nil || visit(s.peerPort, shown) != nil {
-		if !s.Alive() || time.Now().After(deadline) {
-			panic("the server does not use the CA file: " + s.LogTail())
+	for range 3 {
+		if s.admits(s.clientPort, shown) && s.admits(s.peerPort, shown) {
+			return true
 		}
-		time.Sleep(20 * time.Millisecond)
 	}
+	return false
 }
 
 // admits tells whether a port answers a caller. Only an alert is a refusal.
-func admits(address string, shown *tls.Certificate) bool {
+func (s *listeners) admits(address string, shown *tls.Certificate) bool {
 	err := visit(address, shown)
 	if alert := new(net.OpError); err != nil && (!errors.As(err, &alert) || alert.Op != "remote error") {
-		panic(fmt.Sprintf("%s gives no verdict: %v", address, err))
+		panic(fmt.Sprintf("%s gives no verdict: %v\n%s", address, err, s.LogTail()))
 	}
 	return err == nil
 }
@@ -124,15 +126,25 @@ func backup(url, caFile string) []string {
 	return []string{"backup", "list", "s3://bucket/prefix", "--backup-endpoint", url, "--backup-ca-file", caFile}
 }
 
+// listen needs no name server: a command takes the host from the name of a socket file.
+func listen(dir, host string) (net.Listener, string) {
+	if net.ParseIP(host) == nil {
+		path := filepath.Join(dir, host+":1")
+		return must(net.Listen("unix", path)), "unixs://" + path
+	}
+	listener := must(net.Listen("tcp", host+":0"))
+	return listener, "https://" + listener.Addr().String()
+}
+
 // trusts tells whether the program completes its first handshake with a server that shows the chain.
 func trusts(dir string, c *chain, arguments func(url, caFile string) []string) bool {
-	listener := must(net.Listen("tcp", "127.0.0.1:0"))
+	listener, url := listen(dir, c.host)
 	defer listener.Close()
 	caFile := write(dir, "cacert", c.trusted)
 
-	program := exec.Command(must(servers.Binary(servers.Sternpost)), arguments("https://"+listener.Addr().String(), caFile)...)
-	// With these keys the program asks no cloud for any. The system's CAs would only cost time.
-	program.Env = []string{"AWS_ACCESS_KEY_ID=a", "AWS_SECRET_ACCESS_KEY=b", "SSL_CERT_FILE=" + os.DevNull}
+	program := exec.Command(must(servers.Binary(servers.Sternpost)), arguments(url, caFile)...)
+	// With these keys the program asks no cloud for any. The system trusts the same certificates, which must lift no limit.
+	program.Env = []string{"AWS_ACCESS_KEY_ID=a", "AWS_SECRET_ACCESS_KEY=b", "SSL_CERT_FILE=" + caFile}
 	program.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	if err := program.Start(); err != nil {
 		panic(err)

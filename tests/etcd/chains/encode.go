@@ -50,12 +50,23 @@ type certificate struct {
 	serial, subject     []byte
 	notBefore, notAfter time.Time
 	key                 crypto.Signer
-	extensions          []extension
+	// If set, it stands in the place of the public key.
+	otherKey   []byte
+	extensions []extension
+	// The reasons for which Sternpost may refuse it, unless it is itself trusted.
+	kinds []kind
 }
 
 // add appends the extension 2.5.29.number.
 func (c *certificate) add(number int, critical bool, value []byte) {
 	c.extensions = append(c.extensions, extension{id(2, 5, 29, number), critical, value})
+}
+
+func (c *certificate) publicKey() []byte {
+	if c.otherKey != nil {
+		return c.otherKey
+	}
+	return must(x509.MarshalPKIXPublicKey(c.key.Public()))
 }
 
 // signed names `issuer` as the issuer, and signs with `key`.
@@ -81,7 +92,7 @@ func (c *certificate) signed(issuer []byte, key crypto.Signer) []byte {
 		extensions = tagged(tagConstructed+3, sequence(extensions))
 	}
 	validity := sequence(must(asn1.Marshal(c.notBefore.UTC())), must(asn1.Marshal(c.notAfter.UTC())))
-	body := sequence(version, c.serial, algorithm, issuer, validity, c.subject, must(x509.MarshalPKIXPublicKey(c.key.Public())), extensions)
+	body := sequence(version, c.serial, algorithm, issuer, validity, c.subject, c.publicKey(), extensions)
 
 	message, hash := body, crypto.Hash(0)
 	if isECDSA {

@@ -56,7 +56,7 @@ func (g *generator) basics(c *certificate, level int) {
 		c.notBefore, c.notAfter = dates[0], dates[1]
 		g.note("%s: valid from %v to %v", c.label, c.notBefore, c.notAfter)
 		if c.notBefore.IsZero() {
-			g.mayRefuse(beyondLimits)
+			c.kinds = append(c.kinds, beyondLimits)
 		}
 	}
 
@@ -89,10 +89,10 @@ func (g *generator) basicConstraints(c *certificate, level int, isIssuer bool) {
 		pathLength = integer(g.IntN(4))
 	} else if isCA && g.odd() {
 		pathLength = integer(1<<31 - 1)
-		g.mayRefuse(beyondLimits)
+		c.kinds = append(c.kinds, beyondLimits)
 	}
 	if isCA && !isIssuer {
-		g.mayRefuse(caAsEndEntity)
+		c.kinds = append(c.kinds, caAsEndEntity)
 	}
 	c.add(19, g.chance(80), sequence(flag, pathLength))
 }
@@ -138,6 +138,9 @@ func (g *generator) altNames(c *certificate, isIssuer bool) {
 	var names [][]byte
 	if !isIssuer && !g.odd() {
 		names = append(names, address("127.0.0.1"))
+	}
+	if !isIssuer && g.host != "127.0.0.1" {
+		names = append(names, text(tagDNS, pick(g, g.host, g.host, "A.example.org", "*.example.org", "*.a.example.org", "a*.example.org", "example.org")))
 	}
 	for range 3 {
 		if g.chance(g.naming) && (!isIssuer || g.chance(15)) {
@@ -255,10 +258,15 @@ func (g *generator) policies(c *certificate) {
 // others adds extensions that decide nothing, unless they are critical or come twice.
 func (g *generator) others(c *certificate) {
 	location := text(tagURI, "http://ca.example.org/a")
+	longSerial := tagged(0x82, slices.Repeat([]byte{1}, 30))
+	point := tagged(tagConstructed, location)
+	if g.odd() {
+		point = tagged(tagConstructed+1, sequence(id(2, 5, 4, 3), text(tagUTF8, "list")))
+	}
 	for _, e := range []extension{
 		{id: id(2, 5, 29, 14), value: text(tagOctets, "own")},
-		{id: id(2, 5, 29, 35), value: sequence(text(0x80, "issuer"))},
-		{id: id(2, 5, 29, 31), value: sequence(sequence(tagged(tagConstructed, tagged(tagConstructed, location))))},
+		{id: id(2, 5, 29, 35), value: sequence(text(0x80, "issuer"), pick(g, nil, slices.Concat(tagged(tagConstructed+1, directory("acme")), longSerial)))},
+		{id: id(2, 5, 29, 31), value: sequence(sequence(tagged(tagConstructed, point)))},
 		{id: id(1, 3, 6, 1, 5, 5, 7, 1, 1), value: sequence(sequence(id(1, 3, 6, 1, 5, 5, 7, 48, 2), location))},
 		{id: id(2, 5, 29, 18), value: sequence(location)},
 		{id: gold, value: sequence()},
@@ -271,6 +279,24 @@ func (g *generator) others(c *certificate) {
 	if len(c.extensions) > 0 && g.odd() && g.chance(30) {
 		c.extensions = append(c.extensions, pick(g, c.extensions...))
 	}
+}
+
+// unneeded is a certificate that no path uses, with an unusual key.
+func (g *generator) unneeded() []byte {
+	curve := func(name []byte, point ...[]byte) []byte {
+		return sequence(sequence(id(1, 2, 840, 10045, 2, 1), name), tagged(tagBits, []byte{0}, slices.Concat(point...)))
+	}
+	rsa := func(parameters []byte, exponent int) []byte {
+		modulus := tagged(tagInteger, slices.Repeat([]byte{0x41}, 256))
+		return sequence(sequence(id(1, 2, 840, 113549, 1, 1, 1), parameters), tagged(tagBits, []byte{0}, sequence(modulus, integer(exponent))))
+	}
+	p256, secp256k1, ones := id(1, 2, 840, 10045, 3, 1, 7), id(1, 3, 132, 0, 10), slices.Repeat([]byte{1}, 32)
+
+	c := &certificate{version: 1, serial: integer(1), subject: sequence(attribute(3, text(tagUTF8, "unneeded"))), notBefore: time.Now(), notAfter: time.Now()}
+	c.otherKey = pick(g, curve(p256, []byte{4}, ones, ones), curve(p256, []byte{2}, ones), curve(secp256k1, []byte{4}, ones, ones),
+		rsa([]byte{5, 0}, 65537), rsa([]byte{5, 0}, -3), rsa(nil, 65537), sequence(sequence(gold), tagged(tagBits, []byte{0}, ones)))
+	g.note("an unneeded certificate has the key %x", c.otherKey)
+	return c.signed(c.subject, g.newKey())
 }
 
 // mutate damages the value of one extension. The signature will be right, so the parsers decide.

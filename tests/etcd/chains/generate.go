@@ -20,7 +20,9 @@ import (
 type chain struct {
 	number  int
 	trusted []byte
-	shown   *tls.Certificate
+	// The name by which its server is dialled.
+	host  string
+	shown *tls.Certificate
 	// The reasons for which Sternpost may be stricter than Go.
 	kinds []kind
 	// What is unusual about it, for a report.
@@ -61,6 +63,11 @@ func generate(seed uint64, number int) *chain {
 	g := &generator{Rand: rand.New(rand.NewPCG(seed, uint64(number))), chain: &chain{number: number}}
 	g.oddness, g.naming, g.policing = pick(g, 1, 4, 8), pick(g, 3, 3, 50), pick(g, 2, 2, 2, 70)
 
+	g.host = "127.0.0.1"
+	if number%(2*processShare) == 0 {
+		g.host = "a.example.org"
+	}
+
 	// From the root down; a chain of one is self-signed.
 	depth := pick(g, 1, 2, 2, 2, 2, 3, 3, 3, 3, 4, 4, 5)
 	var levels []*certificate
@@ -81,13 +88,13 @@ func generate(seed uint64, number int) *chain {
 	}
 
 	// A CA may have a second certificate for its subject and key, with other limits.
-	signed := make([][][]byte, depth)
+	signed, drawn := make([][][]byte, depth), make([][]*certificate, depth)
 	for level, c := range levels {
-		signed[level] = [][]byte{sign(c, level)}
+		signed[level], drawn[level] = [][]byte{sign(c, level)}, []*certificate{c}
 		if level+1 < depth && g.chance(8) {
 			twin := g.certificate(c.label+", twin", level, true)
 			twin.subject, twin.key = c.subject, c.key
-			signed[level] = append(signed[level], sign(twin, level))
+			signed[level], drawn[level] = append(signed[level], sign(twin, level)), append(drawn[level], twin)
 		}
 	}
 
@@ -96,6 +103,15 @@ func generate(seed uint64, number int) *chain {
 	for _, level := range trustedLevels {
 		for _, der := range signed[level] {
 			g.trusted = append(g.trusted, servers.PEM("CERTIFICATE", der)...)
+		}
+	}
+	for level, certificates := range drawn {
+		for _, c := range certificates {
+			if !slices.Contains(trustedLevels, level) {
+				g.kinds = append(g.kinds, c.kinds...)
+			} else if c.version < 3 && level > 0 && level+1 < depth {
+				g.mayRefuse(issuedVersion1)
+			}
 		}
 	}
 
@@ -125,6 +141,9 @@ func (g *generator) intermediates(signed [][][]byte) (shown [][]byte) {
 		} else if level > 0 || g.chance(20) {
 			shown = append(shown, signed[level]...)
 		}
+	}
+	if g.odd() {
+		shown = append(shown, g.unneeded())
 	}
 	if g.chance(20) {
 		g.Shuffle(len(shown), func(a, b int) { shown[a], shown[b] = shown[b], shown[a] })

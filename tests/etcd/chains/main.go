@@ -34,9 +34,9 @@ var reasons = []string{
 }
 
 type tally struct {
-	accepted, refused, wrong int64
-	byReason                 map[string]int
-	byKind                   map[kind]int
+	accepted, refused, wrong, admitted int64
+	byReason                           map[string]int
+	byKind                             map[kind]int
 }
 
 func main() {
@@ -57,7 +57,8 @@ func main() {
 	for _, kind := range slices.Sorted(maps.Keys(all.byKind)) {
 		fmt.Printf("chains: %d times refused unlike Go: %s\n", all.byKind[kind], kind)
 	}
-	fmt.Printf("chains: seed %d, %d chains; both accept %d times and refuse %d times\n", *seed, *count, all.accepted, all.refused)
+	fmt.Printf("chains: seed %d, %d chains; both accept %d times and refuse %d times; only Sternpost accepts %d times\n",
+		*seed, *count, all.accepted, all.refused, all.admitted)
 	servers.Result(all.accepted+all.refused, all.wrong, time.Since(began))
 	if all.wrong > 0 {
 		os.Exit(1)
@@ -75,19 +76,32 @@ func (t *tally) run(seed uint64, first, count int) {
 		for number := start; number < min(start+batch, first+count); number++ {
 			chains = append(chains, generate(seed, number))
 		}
-		server.trust(chains)
+		t.compareAtPorts(server, chains)
 
 		for _, c := range chains {
-			asClient := c.verdictOfGo(client)
-			t.note(c, "the client port", asClient, admits(server.clientPort, c.shown))
-			t.note(c, "the peer port", asClient, admits(server.peerPort, c.shown))
 			switch c.number % processShare {
 			case 0:
-				t.note(c, "a command", c.verdictOfGo(dialled), trusts(dir, c, command))
+				t.note(c, "a command", c.asServer(), trusts(dir, c, command))
 			case 1:
-				t.note(c, "the backup", c.verdictOfGo(dialled), trusts(dir, c, backup))
+				t.note(c, "the backup", c.asServer(), trusts(dir, c, backup))
 			}
 		}
+	}
+}
+
+// compareAtPorts splits a CA file that the server refuses, so that only the chain at fault counts as refused.
+func (t *tally) compareAtPorts(server *listeners, chains []*chain) {
+	isLoaded := server.trust(chains)
+	if half := len(chains) / 2; !isLoaded && half > 0 {
+		t.compareAtPorts(server, chains[:half])
+		t.compareAtPorts(server, chains[half:])
+		return
+	}
+
+	for _, c := range chains {
+		ofGo := c.asClient()
+		t.note(c, "the client port", ofGo, isLoaded && server.admits(server.clientPort, c.shown))
+		t.note(c, "the peer port", ofGo, isLoaded && server.admits(server.peerPort, c.shown))
 	}
 }
 
@@ -103,6 +117,7 @@ func (t *tally) note(c *chain, door string, ofGo error, accepted bool) {
 			}
 		}
 	case accepted:
+		t.admitted++
 		t.fail("chain %d: %s ACCEPTS what Go refuses: %v\n%s", c.number, door, ofGo, c)
 	case len(c.kinds) == 0:
 		t.fail("chain %d: %s refuses what Go accepts, and the chain is of no listed kind\n%s", c.number, door, c)

@@ -6,6 +6,7 @@ type kind string
 
 const (
 	caAsEndEntity   kind = "a CA certificate as a client or server certificate"
+	issuedVersion1  kind = "a trusted certificate of version 1 or 2 that another has issued"
 	directoryName   kind = "a subject or `dirName` that violates"
 	subtreeDistance kind = "a name constraint with a `minimum` or `maximum`"
 	subdomain       kind = "a URI or email address at `a.example.org`"
@@ -16,5 +17,5 @@ const (
 )
 
 var allKinds = []kind{
-	caAsEndEntity, directoryName, subtreeDistance, subdomain, incomparable, mapsAnyPolicy, malformed, beyondLimits,
+	caAsEndEntity, issuedVersion1, directoryName, subtreeDistance, subdomain, incomparable, mapsAnyPolicy, malformed, beyondLimits,
 }

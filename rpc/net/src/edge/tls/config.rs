@@ -165,7 +165,7 @@ fn verifier(clients: &ClientCertificates, flags: &TlsFlags, old: Option<&Verifie
     Ok(Arc::new(Verifier::new(authorities, revoked, clients.allowed.clone())))
 }
 
-fn authorities(ca: Named<'_>) -> Result<TrustedCertificates, String> {
+pub(super) fn authorities(ca: Named<'_>) -> Result<TrustedCertificates, String> {
     let trusted = TrustedCertificates::new(ca.certificates()?);
     let trusted = trusted.map_err(|why| ca.refuse(format_args!("a certificate cannot be read: {why}")))?;
     for (place, why) in trusted.skipped() {

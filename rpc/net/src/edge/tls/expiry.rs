@@ -10,6 +10,7 @@ use parking_lot::Mutex;
 use rustls::pki_types::{CertificateDer, UnixTime};
 use tracing::{error, warn};
 
+use super::config::authorities;
 use super::files::Named;
 use super::reload::Tls;
 
@@ -132,8 +133,10 @@ impl LoadedCertificates {
 
     /// Adds the CA file of the backup, which is read only at the start. Blocks.
     pub fn add_backup_ca(&self, path: &Path) {
-        match (Named { flag: "backup-ca-file", path }).certificates() {
-            Ok(all) => *self.of_backup.lock() = CertificateExpiry::of_all(CertificateRole::BackupCa, path, &all),
+        match authorities(Named { flag: "backup-ca-file", path }) {
+            Ok(all) => {
+                *self.of_backup.lock() = CertificateExpiry::of_all(CertificateRole::BackupCa, path, all.certificates())
+            }
             Err(why) => warn!("the expiry of a CA is unknown: {why}"),
         }
     }

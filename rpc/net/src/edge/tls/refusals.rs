@@ -43,7 +43,7 @@ pub(super) fn explained(error: io::Error, flags: &TlsFlags, loaded: &[Certificat
     );
     let why = match expiry::expired_in_own_chain(loaded, flags.roles, UnixTime::now()) {
         Some(CertificateExpiry { file, certificate, .. }) if is_about_own => format!(
-            "the {} refuses this server's certificate: {} in {} has expired on {}",
+            "the {} refuses this server's certificate; {} in {} has expired on {}",
             flags.partner,
             certificate.subject,
             file.display(),

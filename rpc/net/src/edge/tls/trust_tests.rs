@@ -96,6 +96,12 @@ fn a_listed_certificate_admits_only_its_own_bytes() {
     check(&issued, &issued, ACCEPTED);
     check(&issued, &[issuer.client("a").der()], "no authority");
 
+    // Version 1 has no CA flag, and only a root is taken for a CA.
+    let client = intermediate(&issuer);
+    let of_version_1 = [signed_again(&issuer, &der(&client.pem), to_version_1).into()];
+    check(&of_version_1, &of_version_1, ACCEPTED);
+    check(&of_version_1, &[client.client("root").der()], "admits only itself");
+
     let mut renamed = ca_params("top");
     renamed.subject_alt_names = CertificateParams::new(["admin.example".to_owned()]).expect("a name").subject_alt_names;
     let renamed = renamed.self_signed(issuer.issuer.key()).expect("a certificate");
