@@ -66,8 +66,8 @@ impl Base {
         }
     }
 
-    /// Errors: `Corrupt` if the file takes no more commits, because of a damaged page or because it was deleted, cut
-    /// short or replaced.
+    /// Errors: `Corrupt` if the file takes no more commits, because of a damaged page or because it was cut short or
+    /// overwritten; `Io` if it has lost its name.
     pub(crate) fn check_writable(&self) -> Result<(), Error> {
         let _commits = lock(&self.commits);
         self.check_name()
@@ -80,6 +80,7 @@ impl Base {
             return self.verdict().check_writable();
         }
 
+        self.files.open_files().check_directory()?;
         self.verdict().store();
         self.guard.check_name(self.fs.as_ref())
     }

@@ -117,7 +117,7 @@ impl Scrub {
                 return Err(layout::not_found(table.name(), key));
             }
             if let Err(error) = check_row(snapshot, &leases, table, key, row) {
-                if !is_harmless(snapshot, table, key) {
+                if !is_harmless(snapshot, table, key, row) {
                     return Err(error);
                 }
                 did.damage.push(error);
@@ -228,13 +228,20 @@ fn check_row(
 
 /// True if every read that needs this damaged row finds it and fails. That requires an intact key; with a damaged key
 /// the version would silently disappear.
-fn is_harmless(snapshot: &Snapshot, table: TableId, key: &[u8]) -> bool {
+fn is_harmless(snapshot: &Snapshot, table: TableId, key: &[u8], row: &[u8]) -> bool {
     match table {
         // A history row is found through `index`, by a scan, or as the next piece. None of these skips it.
         TableId::History => layout::read_place(key).is_ok(),
-        TableId::Index => names_its_version(snapshot, key).unwrap_or(false),
+        TableId::Index => has_only_a_wrong_value(table, key, row) || names_its_version(snapshot, key).unwrap_or(false),
+        TableId::LeaseKeys => has_only_a_wrong_value(table, key, row),
         _ => false,
     }
+}
+
+fn has_only_a_wrong_value(table: TableId, key: &[u8], row: &[u8]) -> bool {
+    let mut corrected = row.to_vec();
+    layout::correct_byte(key, &mut corrected);
+    corrected != row && layout::unseal(table.name(), key, &corrected).is_ok()
 }
 
 fn names_its_version(snapshot: &Snapshot, key: &[u8]) -> Result<bool, Error> {
@@ -358,7 +365,7 @@ impl Base {
         let did = result.map_err(|error| self.named(error)).inspect_err(|error| {
             if matches!(error, Error::Corrupt { .. }) {
                 // Reads notice a damaged page too, but not a contradiction among intact pages.
-                let is_page_damaged = verdict.findings() > findings;
+                let is_page_damaged = matches!(verdict.worst(), Some((Severity::Unwritable, _)));
                 verdict.record(if is_page_damaged { Severity::Unwritable } else { Severity::Inconsistent }, error);
             }
         })?;
@@ -386,6 +393,9 @@ impl Base {
             ));
         }
         let did = scrub.step(&snapshot, bytes_max)?;
+        if did.done {
+            backend.guard().expect("only a salvage reads without checks").check_system_tables(&*backend.file())?;
+        }
         Ok(Scrubbed { bytes_read: did.bytes_read + backend.bytes_read(), ..did })
     }
 

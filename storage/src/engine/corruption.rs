@@ -10,6 +10,10 @@ use crate::engine::shared::Shared;
 /// Handles the error that has ended the committer.
 pub(crate) fn end_after(shared: &Shared, error: Error) {
     let base = shared.base();
+    if let Err(loss) = base.value_files().open_files().check_directory() {
+        return shared.fail(loss);
+    }
+
     // redb answers with `Io` once a commit has met a damaged page.
     let cause = match (base.verdict().worst(), &error) {
         (Some((Severity::Unwritable, cause)), Error::Corrupt { .. } | Error::Io { .. }) => cause,
@@ -31,8 +35,10 @@ pub(crate) fn end_maintenance_after(shared: &Shared, error: Error) {
 
     if let Some(snapshot) = base.snapshot_after_damage() {
         shared.publish_base(|head| {
-            if head.sources.base.applied() == snapshot.applied() {
-                head.sources.base = snapshot;
+            // A reader may have met the damage after the last I/O of a flush, which has then succeeded.
+            let is_flushed = head.sources.frozen.take_if(|part| part.read().applied == snapshot.applied()).is_some();
+            if is_flushed || head.sources.base.applied() == snapshot.applied() {
+                head.take_base(snapshot, &base);
             }
         });
     }

@@ -15,8 +15,6 @@ const CLUSTER: u64 = 5;
 const MEMBER: MemberId = MemberId(1);
 /// A request that takes so long hangs.
 const HANG: Duration = Duration::from_secs(60);
-/// The WAL's last second is not protected.
-const UNPROTECTED: Duration = Duration::from_millis(1500);
 
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Role {
@@ -100,14 +98,15 @@ impl Store {
         self.disk.restart()
     }
 
+    /// Kills after the end of the WAL is recorded.
     pub(super) fn kill_at_rest(self) -> SimFs {
-        std::thread::sleep(UNPROTECTED);
+        self.keyspace.look_after_files();
         self.kill()
     }
 
     pub(super) fn close(self) -> SimFs {
         self.keyspace.close().unwrap();
-        self.kill_at_rest()
+        self.kill()
     }
 }
 

@@ -8,9 +8,11 @@
 //! Cost: a hash per miss of redb's cache, and memory of at most 0.25 % of the file.
 
 use std::collections::BTreeMap;
+use std::io;
 use std::sync::Mutex;
 
-use crate::base::file::page::{self, PAGE_BYTES, PageLink, RowWidths, TreePage};
+use crate::base::file::page::{PAGE_BYTES, PageLink, RowWidths, TableList, TreePage};
+use crate::fs::File;
 use crate::locks::lock;
 
 /// The table grows by so many pages.
@@ -63,8 +65,8 @@ impl PageChecksums {
 
     /// Learns the roots. redb verifies the commit that names them.
     pub(super) fn note_header(&self, header: &[u8]) {
-        let roots = page::roots(header).unwrap_or_default();
-        self.note_links(roots.into_iter().map(|root| (root, RowWidths::VARIABLE)), Links::ToTables);
+        let roots = TableList::BOTH.into_iter().filter_map(|list| list.root(header));
+        self.note_links(roots.map(|root| (root, RowWidths::VARIABLE)), Links::ToTables);
     }
 
     pub(super) fn note_write(&self, offset: u64, bytes: &[u8]) {
@@ -89,8 +91,7 @@ impl PageChecksums {
                 self.note_links(page.children().map(|child| (child, widths)), links);
                 *entry(&mut lock(&self.chunks), offset) = Expected::Stored(checksum, widths, Links::Followed);
             } else if links == Links::ToTables {
-                let roots = page.rows().filter_map(|(_, value)| page::table_root(bytes.get(value)?));
-                self.note_links(roots, Links::ToRows);
+                self.note_links(page.tables(), Links::ToRows);
             }
         }
         PageState::Intact
@@ -123,6 +124,31 @@ impl Expected {
             Expected::Stored(checksum, widths, _) => TreePage { bytes, widths }.checksum() == Some(checksum),
         }
     }
+}
+
+/// Reads all tables of a list without redb. Returns the offset of a page that is damaged or missing.
+pub(super) fn find_damage(file: &dyn File, header: &[u8], list: TableList) -> io::Result<Option<u64>> {
+    let file_len = file.len()?;
+    let mut unread = Vec::from_iter(list.root(header).map(|root| (root, RowWidths::VARIABLE, Links::ToTables)));
+    let mut bytes = Vec::new();
+    while let Some((link, widths, links)) = unread.pop() {
+        if link.offset + link.len > file_len {
+            return Ok(Some(link.offset));
+        }
+
+        bytes.resize(usize::try_from(link.len).map_err(io::Error::other)?, 0);
+        file.read_at(link.offset, &mut bytes)?;
+        let page = TreePage { bytes: &bytes, widths };
+        if page.checksum() != Some(link.checksum) {
+            return Ok(Some(link.offset));
+        }
+
+        unread.extend(page.children().map(|child| (child, widths, links)));
+        if links == Links::ToTables {
+            unread.extend(page.tables().map(|(root, widths)| (root, widths, Links::ToRows)));
+        }
+    }
+    Ok(None)
 }
 
 fn entry(chunks: &mut BTreeMap<u64, Box<[Expected]>>, offset: u64) -> &mut Expected {

@@ -9,8 +9,8 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
 use crate::api::error::Error;
-use crate::base::file::checksums::{PageChecksums, PageState, RowCorrection};
-use crate::base::file::page::{self, COMMITS, HEADER_BYTES};
+use crate::base::file::checksums::{PageChecksums, PageState, RowCorrection, find_damage};
+use crate::base::file::page::{self, COMMITS, HEADER_BYTES, TableList};
 use crate::base::file::verdict::{CorruptionVerdict, Severity};
 use crate::fs::{File, FileSystem, OpenMode};
 use crate::locks::lock;
@@ -76,6 +76,26 @@ impl PageGuard {
         path.clone_into(&mut lock(&self.state).path);
     }
 
+    /// Keeps out the commit that redb makes when it closes: that one could meet a dead end too.
+    pub(super) fn check_change(&self) -> io::Result<()> {
+        if !lock(&self.state).has_only_readers {
+            return Ok(());
+        }
+        self.verdict.check_writable().map_err(|cause| io::Error::other(cause.to_string()))
+    }
+
+    /// Verifies redb's own tables, which only a commit would read. No commit may run. Errors: `Corrupt`, `Io`.
+    pub(crate) fn check_system_tables(&self, file: &dyn File) -> Result<(), Error> {
+        let header = lock(&self.state).header;
+        let found = find_damage(file, &header, TableList::System)
+            .map_err(|error| Error::io(format!("reading {}", lock(&self.state).path.display()), &error))?;
+        let Some(offset) = found else { return Ok(()) };
+
+        let error = self.damage(mismatch(offset));
+        self.verdict.record(Severity::Unwritable, &error);
+        Err(error)
+    }
+
     pub(super) fn note_write(&self, offset: u64, data: &[u8]) {
         match data.first_chunk() {
             Some(header) if offset == 0 => lock(&self.state).header = *header,
@@ -100,7 +120,7 @@ impl PageGuard {
                 self.verdict.record(Severity::Rows, &self.damage(reason));
                 Ok(())
             }
-            PageState::Damaged => self.refuse(out, format!("the page at offset {offset} does not match its checksum")),
+            PageState::Damaged => self.refuse(out, mismatch(offset)),
         }
     }
 
@@ -110,7 +130,9 @@ impl PageGuard {
         let len = file.len()?;
         let reason = match page::file_len(&header) {
             None => "its header names impossible sizes".to_owned(),
-            Some(needed) if len < needed => format!("the file is cut short: it has {len} of {needed} bytes"),
+            Some(needed) if len < needed && !has_only_a_torn_len(file, &header, len)? => {
+                format!("the file is cut short: it has {len} of {needed} bytes")
+            }
             Some(_) => {
                 lock(&self.state).header = header;
                 self.checksums.note_header(&header);
@@ -142,7 +164,7 @@ impl PageGuard {
     /// Checks that the file under the name has the last commit, and so is the one that a start would open. No commit
     /// may run. Errors: `Corrupt`, also for an earlier verdict that forbids commits.
     ///
-    /// A file that cannot be read proves nothing: the process may be out of descriptors.
+    /// A file that cannot be read proves nothing: the process may be out of descriptors. The log notices a deletion.
     pub(crate) fn check_name(&self, fs: &dyn FileSystem) -> Result<(), Error> {
         let (path, expected) = {
             let state = lock(&self.state);
@@ -152,7 +174,6 @@ impl PageGuard {
         let mut found = [0; HEADER_BYTES];
         let len = fs.open(&path, OpenMode::Read).and_then(|file| file.read_at(0, &mut found).and_then(|()| file.len()));
         let accident = match len.map_err(|error| error.kind()) {
-            Err(ErrorKind::NotFound) => Some("deleted"),
             Err(ErrorKind::UnexpectedEof) => Some("cut short"),
             Ok(_) if found.get(COMMITS) != expected.get(COMMITS) => Some("replaced or overwritten"),
             Ok(len) if Some(len) < page::file_len(&expected) => Some("cut short"),
@@ -165,4 +186,22 @@ impl PageGuard {
         }
         self.verdict.check_writable()
     }
+}
+
+fn mismatch(offset: u64) -> String {
+    format!("the page at offset {offset} does not match its checksum")
+}
+
+/// True if a file that is shorter than its header says lacks nothing. redb then goes by `len`.
+fn has_only_a_torn_len(file: &dyn File, header: &[u8], len: u64) -> io::Result<bool> {
+    if !page::may_have_torn_len(header, len) {
+        return Ok(false);
+    }
+
+    for list in TableList::BOTH {
+        if find_damage(file, header, list)?.is_some() {
+            return Ok(false);
+        }
+    }
+    Ok(true)
 }

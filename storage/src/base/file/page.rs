@@ -24,6 +24,10 @@ pub(super) const HEADER_BYTES: usize = 320;
 /// The two commits in the header.
 pub(super) const COMMITS: Range<usize> = 64..HEADER_BYTES;
 
+/// Flags of the header: the second commit is the last one; the file was not closed.
+const SECOND_COMMIT: u8 = 1;
+const IS_OPEN: u8 = 2;
+
 const LEAF: u8 = 1;
 const BRANCH: u8 = 2;
 
@@ -31,6 +35,7 @@ const BRANCH: u8 = 2;
 #[derive(Clone, Copy, Debug)]
 pub(super) struct PageLink {
     pub(super) offset: u64,
+    pub(super) len: u64,
     /// The low bits of the page's checksum.
     pub(super) checksum: u32,
 }
@@ -67,7 +72,7 @@ fn link(bytes: &[u8], number_at: usize, checksum_at: usize) -> Option<PageLink> 
     let index = (number << order) % PAGES_PER_REGION;
     let region = (number >> 20) % (1 << 20);
     let offset = (1 + region * PAGES_PER_REGION + index) * PAGE_BYTES;
-    Some(PageLink { offset, checksum: u32_at(bytes, checksum_at)? })
+    Some(PageLink { offset, len: PAGE_BYTES << order, checksum: u32_at(bytes, checksum_at)? })
 }
 
 /// The length that the file had at its last commit. redb makes a growth durable before the header names it.
@@ -79,20 +84,42 @@ pub(super) fn file_len(header: &[u8]) -> Option<u64> {
     (1 + field(24)? * PAGES_PER_REGION + field(28)?).checked_mul(PAGE_BYTES)
 }
 
-/// The roots of the last commit. Their trees list the tables.
-pub(super) fn roots(header: &[u8]) -> Option<Vec<PageLink>> {
-    let commit = header.get(COMMITS)?.get(128 * usize::from(header.get(9)? & 1)..)?;
-    let mut roots = Vec::new();
-    for (flag_at, at) in [(1, 8), (2, 40)] {
-        if *commit.get(flag_at)? != 0 {
-            roots.push(link(commit, at, at + 8)?);
-        }
+/// True if a power cut during a resize to or from `len` may have left the header's longer length. That length has no
+/// checksum, and a torn one mixes the bytes of two lengths. It exceeds `len` only if it has the highest part of `len`.
+pub(super) fn may_have_torn_len(header: &[u8], len: u64) -> bool {
+    let highest_part = |len: u64| {
+        let pages = (len / PAGE_BYTES).saturating_sub(1);
+        let unit = [PAGES_PER_REGION, 1 << 16, 1 << 8].into_iter().find(|unit| pages >= *unit).unwrap_or(1);
+        pages / unit * unit
+    };
+    let was_open = header.get(9).is_some_and(|flags| flags & IS_OPEN != 0);
+    was_open && len.is_multiple_of(PAGE_BYTES) && file_len(header).map(highest_part) == Some(highest_part(len))
+}
+
+/// The two trees of a commit. Each lists tables.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum TableList {
+    Ours,
+    /// redb's own tables: the map of free pages, and the pages that will be freed.
+    System,
+}
+
+impl TableList {
+    pub(super) const BOTH: [TableList; 2] = [TableList::Ours, TableList::System];
+
+    /// The root in the last commit; `None` for an empty tree.
+    pub(super) fn root(self, header: &[u8]) -> Option<PageLink> {
+        let commit = header.get(COMMITS)?.get(128 * usize::from(header.get(9)? & SECOND_COMMIT)..)?;
+        let (flag_at, at) = match self {
+            TableList::Ours => (1, 8),
+            TableList::System => (2, 40),
+        };
+        if *commit.get(flag_at)? == 0 { None } else { link(commit, at, at + 8) }
     }
-    Some(roots)
 }
 
 /// The root of a table, from its row in the list of tables; `None` for an empty table.
-pub(super) fn table_root(row: &[u8]) -> Option<(PageLink, RowWidths)> {
+fn table_root(row: &[u8]) -> Option<(PageLink, RowWidths)> {
     if *row.get(9)? == 0 {
         return None;
     }
@@ -163,6 +190,11 @@ impl TreePage<'_> {
             Some((key, self.end_of_values(row)?..self.end_of_values(row + 1)?))
         })
     }
+
+    /// The roots of the tables in a leaf of a `TableList`.
+    pub(super) fn tables(self) -> impl Iterator<Item = (PageLink, RowWidths)> {
+        self.rows().filter_map(move |(_, value)| table_root(self.bytes.get(value)?))
+    }
 }
 
 /// A part of redb's message for a dead end. That message would mislead, because it names no page of the file.
@@ -192,7 +224,8 @@ mod tests {
             let widths = RowWidths { key: byte(&mut random).unwrap_or(0), value: byte(&mut random).unwrap_or(0) };
             let page = TreePage { bytes: &bytes, widths };
 
-            let _ = (file_len(&bytes), roots(&bytes), table_root(&bytes));
+            let _ = (may_have_torn_len(&bytes, 4096), file_len(&bytes), TableList::System.root(&bytes));
+            let _ = table_root(&bytes);
             assert!(page.children().count() == 0 || page.rows().count() == 0);
             with_checksum += usize::from(page.checksum().is_some());
         }

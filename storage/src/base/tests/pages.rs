@@ -41,10 +41,11 @@ fn one_wrong_byte_of_a_row_is_located() {
 #[test]
 fn no_zeroed_sector_lets_a_flush_overwrite_a_row() {
     let changes = |from: i64| (from..from + 150).map(|main| put(&format!("key {main}"), main, vec![1; 100])).collect();
-    let write = |base: &Base| base.flush(&part(2, -1, changes(200)), Garbage::Drop);
+    let write = |base: &Base| base.flush(&part(3, -1, changes(200)), Garbage::Drop);
     let disk = MemoryDisk::new();
     let base = new_base(&disk);
     base.flush(&part(1, -1, changes(2)), Garbage::Drop).unwrap();
+    base.flush(&part(2, -1, vec![put("key 2", 152, "again")]), Garbage::Drop).unwrap();
     let image = disk.read(&path());
     write(&base).unwrap();
     let right = everything(&base.snapshot().unwrap()).1;
@@ -55,6 +56,7 @@ fn no_zeroed_sector_lets_a_flush_overwrite_a_row() {
         damaged[at..at + 512].fill(0);
         let disk = MemoryDisk::new();
         disk.write(&path(), damaged);
+        let copy = disk.copy();
         let Ok(base) = Base::open(&on(&disk), &path(), CACHE_BYTES) else {
             refused_starts += 1;
             continue;
@@ -64,7 +66,39 @@ fn no_zeroed_sector_lets_a_flush_overwrite_a_row() {
         if write(&base).is_ok() {
             assert!(was_whole, "a flush after damage at {at} was seen");
             assert!(everything(&reopen(&disk).snapshot().unwrap()).1 == right, "zeros at {at}");
+        } else {
+            let base = reopen(&copy);
+            while base.scrub_step(usize::MAX).is_ok_and(|step| !step.done) {}
+            assert!(base.verdict().worst().is_some(), "only a flush finds the zeros at {at}");
+
+            let before = copy.read(&path());
+            drop(base);
+            assert!(copy.read(&path()) == before, "redb has closed a file with zeros at {at}");
         }
     }
     assert!(refused_starts > 2, "{refused_starts}");
+}
+
+#[test]
+fn a_torn_length_in_the_header_is_told_from_a_lost_end() {
+    let disk = MemoryDisk::new();
+    let base = new_base(&disk);
+    let changes = (2..3000).map(|main| put(&format!("key {main}"), main, vec![1; 500])).collect();
+    base.flush(&part(1, -1, changes), Garbage::Drop).unwrap();
+    let right = everything(&base.snapshot().unwrap()).1;
+
+    // The lowest byte of the number of pages is from another length.
+    let mut image = disk.read(&path());
+    assert!(image[28] < 0xff && image[29] > 0);
+    image[28] = 0xff;
+    let torn = MemoryDisk::new();
+    torn.write(&path(), image.clone());
+    assert!(everything(&reopen(&torn).snapshot().unwrap()).1 == right);
+
+    // The same header on a file that lacks pages.
+    image[29] = 1;
+    image.truncate((1 + 0x100) * 4096);
+    torn.write(&path(), image);
+    let refusal = Base::open(&on(&torn), &path(), CACHE_BYTES).unwrap_err().to_string();
+    assert!(refusal.contains("cut short"), "{refusal}");
 }

@@ -88,11 +88,15 @@ fn the_format_before_is_read_and_becomes_this_one() {
 }
 
 #[test]
-fn a_lost_row_is_found_by_verify() {
+fn a_lost_row_is_found_by_verify_and_by_the_scrub() {
     for table in [TableId::Index, TableId::History] {
         let disk = altered(|txn| drop(txn.open_table(table.definition()).unwrap().pop_last().unwrap()));
         let error = reopen(&disk).snapshot().unwrap().verify().unwrap_err();
         assert!(is_corrupt(&error) && error.to_string().contains(table.name()), "{error}");
+
+        let base = reopen(&disk);
+        while base.scrub_step(usize::MAX).is_ok_and(|step| !step.done) {}
+        assert_eq!(base.verdict().worst().unwrap().0, crate::base::file::verdict::Severity::Inconsistent);
     }
 }
 

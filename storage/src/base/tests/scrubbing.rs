@@ -203,15 +203,8 @@ mod slow {
                     assert!(damage.iter().all(named), "{damage:?}");
                     "an altered row"
                 }
-                Ok(Verdict::Final(error)) => match error.to_string() {
-                    text if text.contains("looking it up") => "a lookup",
-                    text if text.contains("checksum") => "a row with another key",
-                    text if text.contains("not in order") => "the order",
-                    text if text.contains(", meta") => "the header",
-                    text if text.contains("expected") => "the sums",
-                    text if text.contains("reading /data") => "opening it",
-                    _ => "redb",
-                },
+                Ok(Verdict::Final(error)) if error.to_string().contains("page") => "a damaged page",
+                Ok(Verdict::Final(_)) => "something else",
             };
             *kinds.entry(kind).or_default() += 1;
             changed += u64::from(changes);
@@ -221,7 +214,7 @@ mod slow {
         println!("{flips} flips, {changed} change what is read, {writes_made} writes meanwhile, found by {kinds:?}");
         let found = |kind: &str| kinds.get(kind).copied().unwrap_or_default();
         assert!(changed >= flips / 2 && writes_made.cast_unsigned() >= flips);
-        assert!(found("an altered row") >= flips / 10 && found("a row with another key") >= flips / 100);
-        assert!(found("redb") + found("the sums") + found("a lookup") + found("the order") >= 3, "{kinds:?}");
+        assert!(found("an altered row") >= flips / 10 && found("a damaged page") >= flips / 100, "{kinds:?}");
+        assert_eq!(found("a panic"), 0);
     }
 }

@@ -148,7 +148,12 @@ impl Committer {
             if self.deletions.staged.has_keys_left(*expiry) {
                 staged.get_or_insert(*expiry);
             } else if !is_full {
-                match counter.of_command(&Command::LeaseExpire(expiry.id, expiry.mark), bytes_max - plan.bytes)? {
+                let cost = counter.of_command(&Command::LeaseExpire(expiry.id, expiry.mark), bytes_max - plan.bytes);
+                if let Err(error @ Error::Corrupt { .. }) = &cost {
+                    self.set_aside(*expiry, error);
+                    continue;
+                }
+                match cost? {
                     DeletionCost::Fits(bytes) => {
                         plan.bytes += bytes;
                         plan.due.push(*expiry);

@@ -45,7 +45,7 @@ impl Preread {
 }
 
 impl Committer {
-    /// Refuses the commands that would meet corruption. Returns the expiries that would not, and holds the others back.
+    /// Refuses the commands that would meet corruption. Returns the expiries that would not, and sets the others aside.
     /// Errors: `Io`; `Corrupt` if a single node's database file takes no more commits.
     pub(super) fn refuse_corrupt(&mut self, commands: &mut Vec<Queued>, due: &[Due]) -> Result<Vec<Due>, Error> {
         if !self.shared.sequencer.is_shared()
@@ -72,17 +72,21 @@ impl Committer {
             let expires = self.state.would_expire(expiry.id, expiry.mark);
             match if expires { reader.lease(expiry.id) } else { Ok(()) } {
                 Ok(()) => readable.push(*expiry),
-                Err(error @ Error::Corrupt { .. }) => self.shared.lease_clock.put_back(&[*expiry], &error),
+                Err(error @ Error::Corrupt { .. }) => self.set_aside(*expiry, &error),
                 Err(error) => return Err(error),
             }
         }
 
         let known = reader.known;
-        self.held_back |= readable.len() < due.len();
         if !known.is_empty() {
             self.preread = Preread { base: Arc::downgrade(&sources.base), known: Some(Arc::new(known)) };
         }
         Ok(readable)
+    }
+
+    /// Puts off an expiry that has met a corrupt row.
+    pub(super) fn set_aside(&self, expiry: Due, error: &Error) {
+        self.shared.lease_clock.set_aside(expiry, error, self.shared.clock.monotonic());
     }
 
     fn refuse_unlogged(&self, queued: Queued, error: Error) {
@@ -115,7 +119,7 @@ impl RowReader<'_> {
             Command::Put(put) => self.put(put),
             Command::DeleteRange(delete) => self.deletion(&delete.range),
             Command::Txn(txn, Some(branches)) => self.decided(txn, &mut branches.taken()),
-            Command::Txn(txn, None) => self.undecided(txn, queued.effort_max),
+            Command::Txn(txn, None) => self.undecided(txn),
             Command::LeaseRevoke(lease) => self.lease(*lease),
             _ => Ok(()),
         }
@@ -131,17 +135,14 @@ impl RowReader<'_> {
         Ok(())
     }
 
-    /// `apply` may take any branch. The outermost conditions were read when the branches were to be decided.
-    fn undecided(&mut self, txn: &Txn, effort_max: usize) -> Result<(), Error> {
-        let mut keys_left = effort_max;
-        let conditions = txn.with_nested().filter(|nested| !std::ptr::eq(*nested, txn)).flat_map(|txn| &txn.compares);
-        for compare in conditions {
+    /// `apply` may take any branch. After earlier commands of the frame, any condition may hold up to its last key.
+    fn undecided(&mut self, txn: &Txn) -> Result<(), Error> {
+        for compare in txn.with_nested().flat_map(|txn| &txn.compares) {
             self.visit(&compare.range, &mut |found| {
                 if matches!(compare.target, CompareTarget::Value(_)) {
                     self.sources.key_value(&found)?;
                 }
-                keys_left = keys_left.saturating_sub(1);
-                Ok(keys_left > 0)
+                Ok(true)
             })?;
         }
 

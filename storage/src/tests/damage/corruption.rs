@@ -93,6 +93,22 @@ fn a_write_to_a_corrupt_row_is_refused_alone_and_before_the_log() {
 }
 
 #[test]
+fn a_condition_that_only_an_earlier_write_leads_to_is_read_before_the_log() {
+    let machine = filled();
+    flip(&machine, b"value 0300");
+    let keyspace = machine.open().unwrap();
+
+    let txn = Txn::new().when(Compare::exists("new").unwrap()).when(Compare::missing(HIT).unwrap());
+    keyspace.hold(true);
+    let (first, second) = (keyspace.put(put("new", "1")), keyspace.txn(txn));
+    keyspace.hold(false);
+
+    first.wait().unwrap();
+    assert!(is_corrupt(second.wait()));
+    assert!(!keyspace.is_read_only());
+}
+
+#[test]
 fn a_lease_with_a_corrupt_row_stays_while_others_expire() {
     let machine = filled();
     flip(&machine, b"value 0300");

@@ -328,7 +328,9 @@ impl Life {
 
 fn check(request: &Request, expected: &Result<Expected, Refusal>, answer: Result<Reply, Failure>) -> Result<(), Wrong> {
     let answer = match answer {
-        Err(Failure::By(error)) if error.is_final() || matches!(error, Error::NoSpace | Error::Stopped) => {
+        Err(Failure::By(error))
+            if error.is_final() || matches!(error, Error::NoSpace | Error::Stopped | Error::CorruptAlarm) =>
+        {
             return Err(Wrong::Error(error));
         }
         Err(failure) => Err(failure.refusal()),

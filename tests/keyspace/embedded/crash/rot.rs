@@ -2,8 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::ops::Range;
-use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::process::Command;
 use std::sync::Arc;
 
 use kit::Rng;
@@ -45,12 +43,9 @@ impl Tally {
         other.ends.iter().for_each(|(name, count)| *self.ends.entry(name.clone()).or_default() += count);
     }
 
-    /// Takes a report: file, damage, end.
-    fn take(&mut self, report: &str) {
-        let (what, end) = report.rsplit_once(' ').unwrap_or((report, ""));
-        let file = what.split(' ').next().unwrap_or_default();
-        *self.kinds.entry(what.to_owned()).or_default() += 1;
-        *self.ends.entry(format!("{file} {end}")).or_default() += 1;
+    fn take(&mut self, file: &str, damage: &str, end: End) {
+        *self.kinds.entry(format!("{file} {damage}")).or_default() += 1;
+        *self.ends.entry(format!("{file} {end:?}")).or_default() += 1;
         self.damages += 1;
     }
 
@@ -67,83 +62,25 @@ enum End {
     Refused,
     /// A read says so.
     Read,
-    /// A read misses something, or shows what a key was before, and verify says so: rows have vanished from a tree.
-    Missing,
-    /// The same rows were missing when the log was replayed: a key begins anew, or a deletion changes nothing. Verify says so.
-    Replayed,
     /// Reads see nothing of it, verify does.
     Verify,
     /// Nothing that holds data was damaged.
     Harmless,
     /// As before, and then a write met it, which ended the keyspace.
     Later,
-    /// The process ends: a panic within the database.
-    Stopped,
     /// The last frame lacks a sector, as after a power cut that came before its sync returned. Nothing tells the one from the other.
     Torn,
 }
 
-/// Damages of one history, or the one that is asked for. They are tried in processes of their own: a panic within the database may end one.
+/// Damages of one history, or the one that is asked for.
 pub fn history(seed: u64, only: Option<u64>, tally: &mut Tally) -> Result<(), Stop> {
-    if let Some(only) = only {
-        return damages(seed, only..only + 1, |_, _| {});
-    }
-    let mut next = 0;
-    while next < DAMAGES {
-        let (reports, stopped) = in_a_process(seed, next)?;
-        next += reports.len() as u64;
-        for report in &reports {
-            tally.take(report);
-        }
-        if stopped {
-            tally.take("base ? Stopped");
-            next += 1;
-        }
-    }
+    damages(seed, only.map_or(0..DAMAGES, |only| only..only + 1), tally)?;
     tally.histories += 1;
     Ok(())
 }
 
-/// Has the damages from a number on tried by another process. What it reported, and whether it ended before it was through.
-fn in_a_process(seed: u64, first: u64) -> Result<(Vec<String>, bool), Stop> {
-    let program = std::env::current_exe().expect("this program has a name");
-    let child = Command::new(program)
-        .args(["--exact", TEST, "--nocapture"])
-        .env(PART, format!("{seed} {first}"))
-        .output()
-        .expect("it can be started");
-    let text = String::from_utf8_lossy(&child.stdout).into_owned();
-    let lines = || text.lines();
-    if let Some(wrong) = lines().find_map(|line| line.strip_prefix("wrong ")) {
-        let (number, what) = wrong.split_once(' ').unwrap_or((wrong, ""));
-        let number = number.parse().unwrap_or(first);
-        return Err(Stop::new(seed, number, "damage".into(), Wrong::Answer(what.to_owned())));
-    }
-    let reports: Vec<String> = lines().filter_map(|line| line.strip_prefix("damage ")).map(str::to_owned).collect();
-    let through = first + reports.len() as u64 >= DAMAGES;
-    // A process that ends before it has begun would go on for ever.
-    assert!(through || !child.status.success(), "it tried no more than {}: {text}", reports.len());
-    Ok((reports, !through))
-}
-
-/// The name of the test, and what tells a process that it is to do a part of it.
-const TEST: &str = "embedded::crash::suite::rot_is_found_and_never_served";
-const PART: &str = "STERNPOST_TEST_ROT_PART";
-
-/// Does a part of the test if this process was started for that.
-pub fn do_part() -> bool {
-    let Ok(part) = std::env::var(PART) else { return false };
-    let mut numbers = part.split(' ').map(|number| number.parse::<u64>().expect("a number"));
-    let (seed, first) = (numbers.next().expect("a seed"), numbers.next().expect("a damage"));
-    let report = |what: &str, end: End| println!("damage {what} {end:?}");
-    if let Err(Stop { number, wrong, place, .. }) = damages(seed, first..DAMAGES, report) {
-        println!("wrong {number} {place}: {wrong}");
-    }
-    true
-}
-
 /// Tries damages of one history.
-fn damages(seed: u64, numbers: Range<u64>, mut report: impl FnMut(&str, End)) -> Result<(), Stop> {
+fn damages(seed: u64, numbers: Range<u64>, tally: &mut Tally) -> Result<(), Stop> {
     let (disk, clock, mut rng) = (new_disk(seed), Arc::new(HandClock::default()), Rng::new(seed));
     let flushed = rng.chance(50);
     let lead = || {
@@ -162,14 +99,13 @@ fn damages(seed: u64, numbers: Range<u64>, mut report: impl FnMut(&str, End)) ->
         if number < numbers.start {
             continue;
         }
-        let (torn, of_base) = (files.in_last_frame(&path, damage), kind_of(&path) == "base");
-        let case = Case { clock: &clock, world: &world, torn, of_base };
+        let case = Case { clock: &clock, world: &world, torn: files.in_last_frame(&path, damage) };
         let disk = image.restart();
         files.apply(&disk, &path, damage);
         let end = case.examine(&disk, &mut Rng::new(seed_of_case));
         let end = end.map_err(|wrong| Stop::new(seed, number, format!("{damage:?} in {}", path.display()), wrong))?;
         let name = format!("{damage:?}");
-        report(&format!("{} {}", kind_of(&path), name.split('(').next().unwrap_or_default()), end);
+        tally.take(kind_of(&path), name.split('(').next().unwrap_or_default(), end);
     }
     Ok(())
 }
@@ -196,6 +132,14 @@ enum Seen {
 }
 
 impl Seen {
+    fn is_right(&self) -> Result<(), Wrong> {
+        match self {
+            Seen::All => Ok(()),
+            Seen::Missing => Err(Wrong::Answer("not all is there, and no read fails".into())),
+            Seen::Wrong(what) => Err(Wrong::Answer(format!("it shows what never was, {what}"))),
+        }
+    }
+
     fn complete(&mut self, complete: bool) {
         if !complete && matches!(self, Seen::All) {
             *self = Seen::Missing;
@@ -214,19 +158,14 @@ struct Case<'a> {
     clock: &'a Arc<HandClock>,
     world: &'a Arc<World>,
     torn: bool,
-    /// Base is damaged.
-    of_base: bool,
 }
 
 impl Case<'_> {
     fn examine(&self, disk: &SimFs, rng: &mut Rng) -> Result<End, Wrong> {
         let before = disk.restart();
-        let opened = catch_unwind(AssertUnwindSafe(|| open(disk, self.clock, rng.number(), options())));
-        let keyspace = match opened {
-            Err(_) => return Ok(End::Stopped),
-            Ok(Err(Error::Corrupt { .. } | Error::LogMismatch { .. } | Error::Io { .. })) => return Ok(End::Refused),
-            Ok(Err(error)) => return Err(Wrong::Error(error)),
-            Ok(Ok(keyspace)) => keyspace,
+        let keyspace = match open(disk, self.clock, rng.number(), options()) {
+            Err(Error::Corrupt { .. } | Error::LogMismatch { .. } | Error::Io { .. }) => return Ok(End::Refused),
+            opened => opened?,
         };
         keyspace.rest();
         let applied = keyspace.status().applied.0;
@@ -236,26 +175,13 @@ impl Case<'_> {
         if applied != self.world.applied {
             return Err(Wrong::Answer(format!("it is at position {applied} of {}", self.world.applied)));
         }
-        // What is replayed is worked out anew on what base answers, which may also have an older page where a newer one was.
-        let replayed = self.of_base && keyspace.status().opened.frames_replayed > 0;
-        let looked = catch_unwind(AssertUnwindSafe(|| (self.read(&keyspace), keyspace.verify())));
-        let end = match looked {
-            Err(_) => Ok(End::Stopped),
-            Ok((Ok(Seen::Wrong(what)), found)) if !replayed || found.is_ok() => {
-                Err(Wrong::Answer(format!("it shows what never was, {what}; verify says {found:?}")))
-            }
-            Ok((Ok(Seen::Missing), Ok(()))) => Err(Wrong::Answer("not all is there, and verify sees nothing".into())),
-            Ok((Err(_), _)) => Ok(End::Read),
-            Ok((Ok(Seen::All), Err(_))) => Ok(End::Verify),
-            Ok((Ok(Seen::Missing), Err(_))) => Ok(End::Missing),
-            Ok((Ok(Seen::Wrong(_)), _)) => Ok(End::Replayed),
-            Ok((Ok(Seen::All), Ok(()))) => Ok(End::Harmless),
-        };
-        let dropped = catch_unwind(AssertUnwindSafe(|| drop(keyspace)));
-        match end {
-            Ok(End::Harmless) if dropped.is_ok() => self.go_on(&before, rng),
-            end => end,
+        match (self.read(&keyspace), keyspace.verify()) {
+            (Err(_), _) => return Ok(End::Read),
+            (Ok(seen), Err(_)) => return seen.is_right().map(|()| End::Verify),
+            (Ok(seen), Ok(())) => seen.is_right()?,
         }
+        drop(keyspace);
+        self.go_on(&before, rng)
     }
 
     /// Reads everything. Errors: what a read says.
@@ -306,27 +232,21 @@ impl Case<'_> {
     fn go_on(&self, disk: &SimFs, rng: &mut Rng) -> Result<End, Wrong> {
         let seed = rng.number();
         let worlds = std::slice::from_ref(self.world);
-        let went = catch_unwind(AssertUnwindSafe(|| {
+        let go_on = || {
             let mut life = Life::begin(disk, self.clock, worlds, seed)?;
             life.clear_alarm()?;
             life.steps(STEPS_AFTER)?;
             life.settle()?;
             life.keyspace.barrier()?;
             let world = life.world().clone();
-            let case = Case { clock: self.clock, world: &Arc::new(world), torn: false, of_base: false };
-            let seen = case.read(&life.keyspace)?;
-            life.keyspace.verify()?;
-            match seen {
-                Seen::All => Ok(()),
-                Seen::Missing => Err(Wrong::Answer("not all is there, and verify sees nothing".into())),
-                Seen::Wrong(what) => Err(Wrong::Answer(format!("it shows what never was, {what}"))),
-            }
-        }));
-        match went {
-            Err(_) => Ok(End::Stopped),
-            Ok(Ok(())) => Ok(End::Harmless),
-            Ok(Err(Wrong::Error(_))) => Ok(End::Later),
-            Ok(Err(wrong)) => Err(wrong.within("when it went on")),
+            let case = Case { clock: self.clock, world: &Arc::new(world), torn: false };
+            case.read(&life.keyspace)?.is_right()?;
+            Ok::<_, Wrong>(life.keyspace.verify()?)
+        };
+        match go_on() {
+            Ok(()) => Ok(End::Harmless),
+            Err(Wrong::Error(_)) => Ok(End::Later),
+            Err(wrong) => Err(wrong.within("when it went on")),
         }
     }
 }

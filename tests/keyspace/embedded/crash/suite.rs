@@ -73,10 +73,7 @@ fn an_error_of_any_operation_of_the_disk_tells_nobody_a_lie() {
 
 #[test]
 fn rot_is_found_and_never_served() {
-    use super::rot::{Tally, do_part, history};
-    if do_part() {
-        return;
-    }
+    use super::rot::{Tally, history};
     let first = seed();
     let flips = size(300, 1000, 12_000);
     let begun = Instant::now();
