@@ -462,7 +462,13 @@ impl Snapshot {
         if leases.get(id.as_slice()).in_table("leases")?.is_none() {
             return Err(wrong("which does not exist"));
         }
-        match self.get(key, RevisionPair::MAX)? {
+        let found = self.get(key, RevisionPair::MAX);
+        if matches!(found, Err(Error::Corrupt { .. })) {
+            // The walk of `index` judges that row.
+            return Ok(());
+        }
+
+        match found? {
             Some((_, Version::Put { lease: named, .. })) if named == lease.0 => Ok(()),
             Some((_, Version::Put { lease: 0, .. })) => Err(wrong("but names no lease")),
             Some((_, Version::Put { lease: named, .. })) => Err(wrong(&format!("but names lease {}", LeaseId(named)))),
