@@ -57,6 +57,7 @@ var checks = []check{
 	{number: 28, name: "undo under controllers", run: underControllers(""), limit: 10 * time.Minute, long: true},
 	{number: 29, name: "undo under controllers, Secrets encrypted", run: underControllers("secrets"), limit: 10 * time.Minute, long: true},
 	{number: 30, name: "undo under controllers, all encrypted", run: underControllers("*.*"), limit: 10 * time.Minute, long: true},
+	{number: 31, name: "accidents of the disk", run: diskAccidents, long: true},
 }
 
 // test is what a check gets.
