@@ -140,7 +140,11 @@ func (g *generator) altNames(c *certificate, isIssuer bool) {
 		names = append(names, address("127.0.0.1"))
 	}
 	if !isIssuer && g.host != "127.0.0.1" {
-		names = append(names, text(tagDNS, pick(g, g.host, g.host, "A.example.org", "*.example.org", "*.a.example.org", "a*.example.org", "example.org")))
+		name := pick(g, g.host, g.host, "A.example.org", "*.example.org", "*.a.example.org", "a*.example.org", "example.org")
+		if name == "a*.example.org" {
+			g.mayRefuse(incomparable)
+		}
+		names = append(names, text(tagDNS, name))
 	}
 	for range 3 {
 		if g.chance(g.naming) && (!isIssuer || g.chance(15)) {
@@ -165,10 +169,10 @@ func (g *generator) altName() []byte {
 	host := pick(g, "example.org", "a.example.org", "A.Example.ORG", "b.a.example.org", "badexample.org", "other.net")
 	switch g.IntN(7) {
 	case 0:
-		g.hasSubdomain = g.hasSubdomain || host != "example.org"
+		g.hosts = append(g.hosts, host)
 		return text(tagURI, pick(g, "spiffe://", "https://user@")+host+pick(g, "", "/a", ":443/a?b"))
 	case 1:
-		g.hasSubdomain = g.hasSubdomain || host != "example.org"
+		g.hosts = append(g.hosts, host)
 		return text(tagEmail, pick(g, "a@", "b@")+host)
 	case 2:
 		return address(pick(g, "10.0.0.1", "10.1.0.1", "192.168.0.1", "fd00::1", "::1"))
@@ -210,7 +214,9 @@ func (g *generator) base(isPermitted bool) []byte {
 	host := pick(g, "example.org", "example.org", ".example.org", "a.example.org", "EXAMPLE.org", "org", "other.net", "")
 	switch g.IntN(8) {
 	case 0, 1:
-		g.permitsOneHost = g.permitsOneHost || isPermitted && host != "" && host[0] != '.'
+		if isPermitted {
+			g.permittedHosts = append(g.permittedHosts, host)
+		}
 		return text(pick[byte](g, tagURI, tagEmail), host)
 	case 2:
 		return text(tagEmail, "a@example.org")

@@ -36,8 +36,8 @@ type generator struct {
 	*chain
 	// The chances in percent of an unusual field, of names and their constraints, and of policies.
 	oddness, naming, policing int
-	// Together these two make the kind `subdomain`.
-	permitsOneHost, hasSubdomain bool
+	// Those of URIs and email addresses, and of the constraints on them.
+	hosts, permittedHosts []string
 }
 
 func (g *generator) chance(percent int) bool { return g.IntN(100) < percent }
@@ -116,8 +116,11 @@ func generate(seed uint64, number int) *chain {
 	}
 
 	g.shown = &tls.Certificate{Certificate: slices.Concat(signed[depth-1], g.intermediates(signed)), PrivateKey: levels[depth-1].key}
-	if g.permitsOneHost && g.hasSubdomain {
-		g.mayRefuse(subdomain)
+	for _, host := range g.hosts {
+		isAbove := func(base string) bool { return strings.HasSuffix(strings.ToLower(host), "."+strings.ToLower(base)) }
+		if slices.ContainsFunc(g.permittedHosts, isAbove) {
+			g.mayRefuse(subdomain)
+		}
 	}
 	return g.chain
 }
