@@ -25,6 +25,7 @@ pub(super) async fn failure(node: &Node) -> Error {
         return error;
     }
 
+    rpc_wire::notice::note_lost_directory();
     node.withdraw(&error);
     let cluster = match node {
         Node::Single(_) => "",

@@ -17,6 +17,12 @@ pub const AFTER_DAMAGE: &str = "run `sternpost verify DIR` while the server is s
 
 static LAST_REFUSAL: Mutex<Option<Instant>> = Mutex::new(None);
 static DAMAGE: LazyLock<watch::Sender<Option<Error>>> = LazyLock::new(watch::Sender::default);
+static IS_DIRECTORY_LOST: AtomicBool = AtomicBool::new(false);
+
+/// Ends the advice after damage. It says to stop the server, which may hold the last copy of the data.
+pub fn note_lost_directory() {
+    IS_DIRECTORY_LOST.store(true, Ordering::Relaxed);
+}
 
 /// Logs an error that needs an operator. Ignores errors that concern only the client.
 pub fn tell(error: &Error) {
@@ -24,6 +30,7 @@ pub fn tell(error: &Error) {
         Error::NoSpace if is_news(Instant::now()) => {
             warn!("no space: puts and lease grants are refused until there is room again");
         }
+        Error::Io { .. } if IS_DIRECTORY_LOST.load(Ordering::Relaxed) => {}
         Error::Corrupt { .. } | Error::LogMismatch { .. } | Error::Io { .. } => {
             error!(%error, "a request met damage; {AFTER_DAMAGE}. A member of three or more first tries to heal itself");
             if matches!(error, Error::Corrupt { .. }) {

@@ -297,3 +297,25 @@ fn the_stored_size_of_the_data_is_that_of_a_new_count() {
     keyspace.defragment().wait().unwrap();
     assert_eq!(keyspace.status().used_bytes, stored);
 }
+
+/// `directory3` is the first with `segments/` and the record of the WAL's end: 2 and 3: `colour` is `red`, then `blue`;
+/// after a restart, 4: `last`. Then the process was killed.
+#[test]
+fn a_directory_with_the_record_of_its_end_opens_whole_or_not_at_all() {
+    let scratch = TempDir::new().unwrap();
+    let [whole, short] = ["whole", "short"].map(|name| scratch.path().join(name));
+    for dir in [&whole, &short] {
+        copy(&Path::new(env!("CARGO_MANIFEST_DIR")).join("formats/directory3"), dir);
+    }
+
+    let expected = [("colour", "blue"), ("last", "in the log")].map(|(key, value)| (key.to_owned(), value.to_owned()));
+    assert_eq!(at(&open(&whole), 4).unwrap(), expected);
+
+    let segment = short.join("segments/0000000000000001.seg");
+    let mut bytes = std::fs::read(&segment).unwrap();
+    let value_at = bytes.windows(10).position(|bytes| bytes == b"in the log").unwrap();
+    bytes.iter_mut().skip(value_at / 512 * 512).for_each(|byte| *byte = 0);
+    std::fs::write(&segment, bytes).unwrap();
+    let refusal = Keyspace::open(&short, Options::standard(), environment()).unwrap_err();
+    assert!(refusal.to_string().contains("the revisions 4 to 4 are missing"), "{refusal}");
+}

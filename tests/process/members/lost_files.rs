@@ -57,6 +57,7 @@ async fn check_last_copy(server: &mut Server) {
 
     let mut client = Client::connect([server.url()], None).await.unwrap();
     client.put("b", "2", None).await.unwrap_err();
+    assert!(!server.log().contains("while the server is stopped"), "{}", server.log());
     let found = client.get("a", Some(GetOptions::new().with_serializable())).await.unwrap();
     assert_eq!(found.kvs()[0].value(), b"1");
     for (page, code) in [("/readyz", 503), ("/health", 503), ("/livez", 200)] {
