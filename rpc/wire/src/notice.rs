@@ -1,6 +1,7 @@
 //! Logs the request errors that an operator must know about.
 
 use std::sync::LazyLock;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
