@@ -59,7 +59,8 @@ async fn an_expiry_is_announced_until_the_certificate_is_renewed() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_loaded_file_has_its_metric_on_a_single_node_and_on_a_member() {
-    for kind in ["--replicated=false", "--replicated"] {
+    // Without `--replicated`, one entry in `--initial-cluster` makes a single node.
+    for kind in ["--name=default", "--replicated"] {
         let peer = format!("https://127.0.0.1:{}", free_port());
         let flags = format!(
             "{kind} --trusted-ca-file=PKI/ca --peer-cert-file=PKI/cert --peer-key-file=PKI/key --peer-trusted-ca-file=PKI/ca \
