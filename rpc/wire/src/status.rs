@@ -54,7 +54,7 @@ fn parts(error: &Error) -> (Code, &'static str) {
         Error::WatchRangeEmpty => (Code::InvalidArgument, "mvcc: watcher range is empty"),
         Error::WatchIdTaken(_) => (Code::InvalidArgument, "mvcc: duplicate watch ID provided on the WatchStream"),
         Error::WatchStartNegative(_) => (Code::OutOfRange, COMPACTED),
-        Error::NoSpace => (Code::ResourceExhausted, "etcdserver: mvcc: database space exceeded"),
+        Error::NoSpace => (Code::ResourceExhausted, NO_SPACE),
         Error::NoRoomToShrink { .. } => (Code::ResourceExhausted, "sternpost: no room to rewrite the database file"),
         Error::ShrinkFailed { .. } => (Code::Internal, "sternpost: the database file was not rewritten"),
         Error::CorruptAlarm => (Code::DataLoss, CORRUPT),
@@ -91,6 +91,7 @@ pub const CODE_NAMES: [&str; 17] = [
 ];
 
 const COMPACTED: &str = "etcdserver: mvcc: required revision has been compacted";
+const NO_SPACE: &str = "etcdserver: mvcc: database space exceeded";
 const REQUEST_TOO_LARGE: &str = "etcdserver: request is too large";
 const CORRUPT: &str = "etcdserver: corrupt cluster";
 const STOPPED: &str = "etcdserver: server stopped";
@@ -171,6 +172,11 @@ pub fn is_corruption(status: &Status) -> bool {
 /// True if a read has asked for a revision that is compacted.
 pub fn is_compacted(status: &Status) -> bool {
     status.message() == COMPACTED
+}
+
+/// True if the store is full. Nothing was written.
+pub fn is_no_space(status: &Status) -> bool {
+    status.message() == NO_SPACE
 }
 
 /// True if a deletion, or its reply, is too large for the server's memory. Nothing was deleted.

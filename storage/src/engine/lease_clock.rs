@@ -18,6 +18,9 @@ use crate::recent::rows::{Lease, LeaseRow};
 /// ms instead of 11 ms.
 pub(crate) const EXPIRIES_PER_FRAME: usize = 50;
 
+/// The pause before an expiry that has met a corrupt row is tried again.
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+
 /// The result of a keep-alive.
 #[derive(Debug)]
 pub(crate) enum KeepAlive {
@@ -57,6 +60,8 @@ const GONE_MAX: usize = 4096;
 struct LeaseClockInner {
     leases: HashMap<LeaseId, Timer>,
     by_deadline: BTreeSet<(Duration, LeaseId)>,
+    /// Overdue leases that return to `by_deadline` at these times.
+    set_aside: BTreeSet<(Duration, LeaseId)>,
     /// The latest leases that are gone, with their TTLs.
     gone: std::collections::VecDeque<(LeaseId, i64)>,
     ended: bool,
@@ -75,7 +80,7 @@ struct Timer {
     renewed: CheckpointCount,
     /// A renewal since the grant or the start is in the log, so that a start gives the full TTL.
     logged: bool,
-    /// The log says that its expiry has begun, so the deadline stays in the past.
+    /// The log says that its expiry has begun, so only a new term moves the deadline.
     is_final: bool,
     /// Set while an expiry is pending. Holds the keep-alives that wait for its outcome.
     expiring: Option<Vec<oneshot::Sender<ExpiryOutcome>>>,
@@ -162,6 +167,9 @@ impl LeaseClock {
             return KeepAlive::Ended;
         }
         let Some(timer) = inner.leases.get_mut(&id) else { return KeepAlive::Unknown };
+        if timer.is_final && timer.deadline > now {
+            return KeepAlive::Unknown;
+        }
         if timer.expiring.is_none() && timer.deadline <= now {
             // The deadline has passed. The next frame proposes the expiry, and its outcome decides.
             timer.expiring = Some(Vec::new());
@@ -187,6 +195,13 @@ impl LeaseClock {
     pub(crate) fn due(&self, now: Duration, limit: usize) -> Vec<Due> {
         let now = self.pauses.running(now);
         let mut inner = self.lock();
+        while let Some((at, id)) = inner.set_aside.first().copied()
+            && at <= now
+        {
+            inner.set_aside.pop_first();
+            inner.overdue(id);
+        }
+
         let ids: Vec<_> = inner.by_deadline.iter().take_while(|(at, _)| *at <= now).take(limit).copied().collect();
         let mut due = Vec::with_capacity(ids.len());
         for (deadline, id) in ids {
@@ -211,6 +226,17 @@ impl LeaseClock {
         }
     }
 
+    /// Makes a lease due again after a pause, so that an expiry which fails each time delays no other. Waiting
+    /// keep-alives get `error`.
+    pub(crate) fn set_aside(&self, due: Due, error: &Error, now: Duration) {
+        let retry = self.pauses.running(now) + RETRY_INTERVAL;
+        let inner = &mut *self.lock();
+        let Some(timer) = inner.leases.get_mut(&due.id) else { return };
+        tell(timer.expiring.get_or_insert_default(), &Err(error.clone()));
+        inner.by_deadline.remove(&(timer.deadline, due.id));
+        inner.set_aside.insert((retry, due.id));
+    }
+
     /// Makes a lease due again whose expiry has to wait for a later frame. Its keep-alives go on waiting.
     pub(crate) fn postpone(&self, due: Due) {
         self.lock().overdue(due.id);
@@ -233,7 +259,9 @@ impl LeaseClock {
 
     /// When the next lease runs out.
     pub(crate) fn next_deadline(&self) -> Option<Duration> {
-        self.lock().by_deadline.first().map(|(at, _)| self.pauses.monotonic(*at))
+        let inner = self.lock();
+        let next = inner.by_deadline.first().into_iter().chain(inner.set_aside.first()).min();
+        next.map(|(at, _)| self.pauses.monotonic(*at))
     }
 
     /// TTL granted and milliseconds left; 0 or less for a lease that is being expired.
@@ -251,9 +279,8 @@ impl LeaseClock {
         let now = self.pauses.running(now);
         let inner = self.lock();
         let lease = |(id, timer): (&LeaseId, &Timer)| {
-            let is_unknown = inner.shared && !timer.is_final;
-            let left_ms = ms(if is_unknown { seconds(timer.ttl) } else { timer.deadline.saturating_sub(now) });
-            Lease { id: *id, ttl: timer.ttl, left_ms }
+            let left_ms = ms(if inner.shared { seconds(timer.ttl) } else { timer.deadline.saturating_sub(now) });
+            Lease { id: *id, ttl: timer.ttl, left_ms: if timer.is_final { 0 } else { left_ms } }
         };
         let mut leases: Vec<Lease> = inner.leases.iter().map(lease).collect();
         leases.sort_unstable_by_key(|lease| lease.id);
@@ -289,7 +316,7 @@ impl LeaseClockInner {
     fn set_deadline(&mut self, id: LeaseId, deadline: Duration) {
         if let Some(timer) = self.leases.get_mut(&id) {
             self.by_deadline.remove(&(timer.deadline, id));
-            timer.deadline = if timer.is_final { Duration::ZERO } else { deadline };
+            timer.deadline = if timer.is_final { timer.deadline.min(deadline) } else { deadline };
             self.by_deadline.insert((timer.deadline, id));
         }
     }
@@ -329,8 +356,15 @@ impl LeaseClockInner {
     }
 
     /// Handles the start of a term: the lease goes on from the checkpoints, or else with its whole TTL.
+    ///
+    /// A final lease keeps its keys for that time too, because a leader of release 0.5.0 may have renewed it.
     fn restarted(&mut self, id: LeaseId, mark: Position, now: Duration) {
         let Some(timer) = self.leases.get_mut(&id) else { return };
+        if timer.is_final {
+            self.by_deadline.remove(&(timer.deadline, id));
+            timer.deadline = Duration::MAX;
+        }
+
         let Some(remaining) = self.checkpoints.remaining(seconds(timer.ttl), timer.renewed) else {
             return self.renewed(id, mark, now);
         };

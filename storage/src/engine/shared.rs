@@ -1,7 +1,7 @@
 //! The state that a keyspace's threads share: published data, the queue, the lease clock and the failure status.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, Weak};
 use std::time::Duration;
 
 use tokio::sync::{Notify, watch};
@@ -64,6 +64,8 @@ pub(crate) struct Published {
     pub(crate) lists: RunningLists,
     /// A setting for compression that is not in base yet.
     pub(crate) compression_asked: Option<bool>,
+    /// The earlier snapshots of base that may still have readers.
+    earlier_bases: Vec<Weak<Snapshot>>,
 }
 
 /// One consistent picture of the keyspace at a revision.
@@ -430,6 +432,7 @@ impl Published {
             retention: Retention::new(&sources.base, state.applied.compacted),
             lists: RunningLists::default(),
             compression_asked: None,
+            earlier_bases: Vec::new(),
             sources,
             tallies: Tallies::default(),
             alarms: Vec::new(),
@@ -457,7 +460,14 @@ impl Published {
     pub(crate) fn take_base(&mut self, snapshot: Arc<Snapshot>, base: &Base) {
         self.disk.take_base(base);
         self.retention.take_base(&snapshot);
+        self.earlier_bases.retain(|earlier| earlier.strong_count() > 0);
+        self.earlier_bases.push(Arc::downgrade(&self.sources.base));
         self.sources.base = snapshot;
+    }
+
+    /// True if a reader keeps redb from reusing the pages that commits replace.
+    pub(crate) fn pins_old_pages(&self) -> bool {
+        self.earlier_bases.iter().any(|earlier| earlier.strong_count() > 0)
     }
 
     /// True if the kept history is to be counted, or some of it may have to go.

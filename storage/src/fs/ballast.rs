@@ -6,7 +6,8 @@
 //! The file holds no data and is never synced. After a crash it may have any length, and regrows as space allows.
 
 use std::io::{self, ErrorKind};
-use std::path::{Path, PathBuf};
+use std::path::Path;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use crate::fs::running_io::RunningIo;
@@ -21,9 +22,11 @@ const TAKEN_BYTES_MIN: u64 = 64 << 10;
 #[derive(Debug)]
 pub(crate) struct Ballast {
     fs: Arc<dyn FileSystem>,
-    path: PathBuf,
+    path: Arc<Path>,
     /// The target size in bytes.
     target: u64,
+    /// The bytes to hold beyond the target for now.
+    extra: AtomicU64,
     held: Mutex<HeldBlocks>,
     /// The running calls of every [`Ballasted`] with this ballast.
     pub(crate) io: RunningIo,
@@ -52,14 +55,15 @@ impl Ballast {
             let has_holes = file.allocated_bytes()? < len;
             held = HeldBlocks { file: Some(file), bytes: if has_holes { 0 } else { len }, has_holes };
         }
-        Ok(Ballast { fs: fs.clone(), path: path.to_owned(), target, held: Mutex::new(held), io: RunningIo::default() })
+        let io = RunningIo::default();
+        Ok(Ballast { fs: fs.clone(), path: path.into(), target, extra: AtomicU64::new(0), held: Mutex::new(held), io })
     }
 
     /// Empties a file with holes: they reserve nothing, and their offsets are unknown.
     pub(crate) fn drop_holes(&self) {
         let mut held = self.held();
         if std::mem::take(&mut held.has_holes) {
-            held.cut(0);
+            self.io.run("truncation", &self.path, || held.cut(0));
         }
     }
 
@@ -68,18 +72,25 @@ impl Ballast {
         self.held().bytes
     }
 
+    /// Raises the target by so many bytes, from the next `restore` until the next call. A target of 0 stays.
+    pub(crate) fn set_extra(&self, bytes: u64) {
+        self.extra.store(if self.target == 0 { 0 } else { bytes }, Ordering::Relaxed);
+    }
+
     /// Shrinks the ballast to its target, or grows it by at most `free`, the free space without the ballast. A later
-    /// call retries any shortfall.
+    /// call retries any shortfall. The extra bytes leave half of `free` to other programs.
     pub(crate) fn restore(&self, free: u64) {
         let mut held = self.held();
-        if held.bytes > self.target {
-            held.cut(self.target);
+        let target = self.target.saturating_add(self.extra.load(Ordering::Relaxed));
+        if held.bytes > target {
+            self.io.run("truncation", &self.path, || held.cut(target));
             return;
         }
-        let missing = self.target - held.bytes;
+
+        let missing = if target - held.bytes <= free / 2 { target } else { self.target }.saturating_sub(held.bytes);
         let wanted = missing.min(free);
         if wanted > 0 && (wanted == missing || wanted >= TAKEN_BYTES_MIN) {
-            held.grow(&*self.fs, &self.path, wanted);
+            self.io.run("allocation", &self.path, || held.grow(&*self.fs, &self.path, wanted));
         }
     }
 
@@ -151,11 +162,11 @@ impl FileSystem for Ballasted {
     }
 
     fn list(&self, path: &Path) -> io::Result<Vec<String>> {
-        self.fs.list(path)
+        self.ballast.io.run("listing", &path.into(), || self.fs.list(path))
     }
 
     fn metadata(&self, path: &Path) -> io::Result<Option<Metadata>> {
-        self.fs.metadata(path)
+        self.ballast.io.run("stat", &path.into(), || self.fs.metadata(path))
     }
 
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>> {
@@ -169,7 +180,7 @@ impl FileSystem for Ballasted {
     }
 
     fn remove(&self, path: &Path) -> io::Result<()> {
-        self.fs.remove(path)
+        self.ballast.io.run("removal", &path.into(), || self.fs.remove(path))
     }
 
     fn sync_dir(&self, path: &Path) -> io::Result<()> {
@@ -182,8 +193,10 @@ impl FileSystem for Ballasted {
 
     /// The ballast counts as free space.
     fn volume(&self, path: &Path) -> io::Result<Volume> {
+        // Under the lock, so that a growing ballast does not count twice.
+        let held = self.ballast.held();
         let Volume { total, free } = self.ballast.io.run("statfs", &path.into(), || self.fs.volume(path))?;
-        Ok(Volume { total, free: free.saturating_add(self.ballast.bytes()) })
+        Ok(Volume { total, free: free.saturating_add(held.bytes) })
     }
 
     fn writes_in_place(&self, path: &Path) -> bool {

@@ -247,7 +247,7 @@ impl Import {
                 since_ms: now_ms,
                 mark: POSITION,
                 renewed: false,
-                is_expiring: false,
+                is_expiring: remaining == 0,
             };
             self.digest = self.digest.chain(&numbers(&[id.0, ttl, remaining]));
             if self.part.leases.contains_key(&id) {

@@ -47,6 +47,17 @@ impl PartData {
         });
     }
 
+    /// The number of the first cut behind all stretches of more than `changes_max` changes without a cut, if there is
+    /// such a stretch. The end of the part counts as the last cut.
+    pub(crate) fn cut_behind_large_frames(&self, changes_max: usize) -> Option<usize> {
+        let end = |number: usize| self.cuts.get(number).map_or(self.changes.len(), |cut| cut.changes);
+        (0..=self.cuts.len()).rev().find(|number| end(*number) - number.checked_sub(1).map_or(0, end) > changes_max)
+    }
+
+    pub(crate) fn changes_since_cut(&self) -> usize {
+        self.changes.len() - self.cuts.last().map_or(0, |cut| cut.changes)
+    }
+
     /// The frames before a cut, as a part. Neither this nor `after` leaves a value in the log.
     pub(crate) fn before(&self, cut: &Cut) -> PartData {
         let mut part = PartData {

@@ -93,6 +93,8 @@ async fn delete(session: &Session<'_>, keys: WireRange, deleted: &mut DeletedKey
     let answer: DeleteRangeResponse = answer.map_err(|refusal| {
         if status::is_deletion_too_large(&refusal) {
             KeyError::DeletionTooLarge(Box::new(session.failure(refusal)))
+        } else if status::is_no_space(&refusal) {
+            KeyError::DeletionLacksSpace(Box::new(session.failure(refusal)))
         } else {
             session.write_failure(refusal)
         }

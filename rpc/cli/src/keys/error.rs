@@ -37,6 +37,8 @@ pub(crate) enum KeyError {
     RangeUnconfirmed,
     #[error("{0}; `del --batch-size N` deletes N keys at a time, without --prev-kv")]
     DeletionTooLarge(Box<KeyError>),
+    #[error("{0}; deletions take space until they are compacted: run `etcdctl compact` with the current revision")]
+    DeletionLacksSpace(Box<KeyError>),
     #[error("{cause}; earlier pieces deleted {deleted} keys: run the command again for the rest")]
     PartlyDeleted { cause: Box<KeyError>, deleted: i64 },
     #[error("revision {0} has been compacted; on Sternpost, `sternpost show KEY --at {0}` reads the kept history")]

@@ -18,6 +18,8 @@ const STEP_BYTES_MIN: u64 = 64 << 10;
 /// A write more than this many steps past the allocated part is a stray write and leaves the gap unallocated. redb
 /// places a few pages at the end of a large region without using the pages before them.
 const GAP_STEPS_MAX: u64 = 4;
+/// A commit allocates at most this share of the spare space ahead.
+const AHEAD_SHARE: u64 = 8;
 
 /// The length of the file, and the ends of its allocated and written parts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -125,10 +127,10 @@ impl Backend {
         self.room().written_to
     }
 
-    /// Limits the allocations ahead to the free space that the next commit does not need. A step and the gap before it
-    /// may be several times as large as the commit.
+    /// Limits the allocations ahead to a share of the free `bytes` that the next commit does not need. A step and the gap
+    /// before it may be several times as large as the commit, and their blocks never count as free again.
     pub(crate) fn allow_ahead(&self, bytes: u64) {
-        self.room().ahead_max = bytes;
+        self.room().ahead_max = bytes / AHEAD_SHARE;
     }
 
     /// Makes `allocated_to` at least `wanted`, rounded up to a step, but not more than the file's length. If that is
@@ -156,6 +158,7 @@ impl Backend {
 
     fn check_change(&self) -> io::Result<()> {
         self.check()?;
+        self.0.guard.as_deref().map_or(Ok(()), PageGuard::check_change)?;
         if self.0.read_only.load(Relaxed) { Err(io::Error::other("base takes no more changes")) } else { Ok(()) }
     }
 

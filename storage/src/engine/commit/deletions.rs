@@ -16,7 +16,7 @@ use crate::engine::commit::staged_expiry::StagedExpiries;
 use crate::engine::commit::{Committer, answer, decode};
 use crate::engine::lease_clock::Due;
 use crate::engine::queue::Queued;
-use crate::engine::space::DiskUse;
+use crate::engine::space::{self, DiskUse};
 use crate::log::StoredFrame;
 use crate::recent::Part;
 
@@ -92,6 +92,7 @@ impl Committer {
             return self.batch(commands, due);
         }
 
+        space::look_before_deleting(&self.shared);
         let bytes_max = self.deletions.bytes_max.min(disk_limit(&self.shared.published().disk));
         let mut plan = FramePlan { commands, due: Vec::new(), later: Vec::new(), bytes: 0, bytes_max };
         let staged = self.plan_frame(&mut plan, due)?;

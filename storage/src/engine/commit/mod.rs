@@ -244,6 +244,7 @@ impl Committer {
             }
         }
         failpoint!(Answer);
+        space::cover_large_frame(&self.shared);
         let applied = self.shared.clock.monotonic();
         let times = FrameTimes { taken, admitted, decided, logged: self.time_kept, applied };
         self.shared

@@ -11,7 +11,7 @@ use tokio::sync::oneshot;
 
 use crate::api::error::Error;
 use crate::api::request::{AlarmKind, Compare, CompareResult, CompareTarget, DeleteRange, Key, KeyRange, Op, Txn};
-use crate::api::types::{LeaseId, Position};
+use crate::api::types::{LeaseId, Position, RevisionPair};
 use crate::apply::State;
 use crate::apply::command::Command;
 use crate::apply::deletion_cost::leased_key_cost;
@@ -71,7 +71,13 @@ impl Committer {
             return Ok(());
         }
 
-        let (keys, next) = self.keys_of_stage(expiry.id, &start)?;
+        let stage = self.keys_of_stage(expiry.id, &start);
+        if let Err(error @ Error::Corrupt { .. }) = &stage {
+            self.set_aside(expiry, error);
+            return Ok(());
+        }
+
+        let (keys, next) = stage?;
         if !keys.is_empty() {
             let before = self.state.applied.revision;
             self.commit_alone(Command::Txn(deletion_of(expiry.id, keys)?, None))?;
@@ -115,6 +121,8 @@ impl Committer {
         let mut bytes = 0;
         let mut next = None;
         sources.visit_lease_keys(lease, start, &mut |key| {
+            // A corrupt row would have the stage refused, again and again.
+            sources.get_live(&key, RevisionPair::MAX)?;
             bytes += leased_key_cost(&key);
             if bytes > bytes_max && !keys.is_empty() {
                 next = Some(key);

@@ -12,7 +12,7 @@ use crate::api::request::KeyRange;
 use crate::api::types::Revision;
 use crate::base::{Base, KeptHistory, Snapshot};
 use crate::engine::maintain::history_tally::HistoryTally;
-use crate::engine::maintain::rest_after_step;
+use crate::engine::maintain::{commit_space, rest_after_step};
 use crate::engine::retention::{HistoryCount, PolicyChange};
 use crate::engine::shared::Shared;
 
@@ -119,7 +119,7 @@ fn drop_below(
     }
 
     let base = shared.base();
-    let rows = base.reserve_sweep(small!(STEP_ROWS, 2))?;
+    let rows = commit_space::reserve_sweep(shared, small!(STEP_ROWS, 2))?;
     let begins = base.widen_busy_gap(range, versions, target, rows)?;
     publish(shared, &base).map(|()| begins)
 }

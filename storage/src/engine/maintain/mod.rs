@@ -1,5 +1,6 @@
 //! The maintenance thread flushes frozen parts to base. Between flushes it sweeps, carries, rewrites and scrubs.
 
+mod commit_space;
 mod compression;
 mod floor;
 mod history_tally;
@@ -208,7 +209,7 @@ impl Maintenance<'_> {
 
     /// True if the part may not fit at once. A rewrite that frees space comes first: the pieces could take its room.
     fn flushes_in_pieces(&self, part: &Part) -> Result<bool, Error> {
-        if self.rewrite.is_running() || !partial_flush::is_needed(&self.shared.base(), part)? {
+        if self.rewrite.is_running() || !partial_flush::is_needed(self.shared, part)? {
             return Ok(false);
         }
 
@@ -330,7 +331,7 @@ fn sweep(shared: &Shared, compacted: Revision, within: &RangeInclusive<usize>, r
     let begun = shared.clock.monotonic();
     failpoint!(Sweep, Err);
     // Where room is scarce a smaller step may fit.
-    *rows = base.reserve_sweep(*rows)?;
+    *rows = commit_space::reserve_sweep(shared, *rows)?;
     let report = base.sweep(compacted, *rows)?;
     shared.meters.swept(compacted, report, begun, shared.clock.monotonic(), shared.clock.wall_ms());
     publish(shared, |_| {})?;

@@ -7,19 +7,16 @@
 use std::sync::Arc;
 
 use crate::api::error::Error;
-use crate::base::{Base, COMMIT_BYTES, Garbage};
+use crate::base::Garbage;
+use crate::engine::maintain::commit_space::{budget, usable_bytes};
 use crate::engine::shared::Shared;
 use crate::recent::cuts::Cut;
 use crate::recent::{Part, PartData};
 
-/// The space that one commit should need at most: half of the free space, so that the log and the next commit have some.
-fn commit_budget(free: u64) -> u64 {
-    free.min(COMMIT_BYTES + free.saturating_sub(COMMIT_BYTES) / 2)
-}
-
 /// True if the part may be too large for one commit. Errors: `Io`.
-pub(super) fn is_needed(base: &Base, part: &Part) -> Result<bool, Error> {
-    Ok(base.worst_flush_bytes(&part.read()) > commit_budget(base.free_bytes()?))
+pub(super) fn is_needed(shared: &Shared, part: &Part) -> Result<bool, Error> {
+    let usable = usable_bytes(shared)?;
+    Ok(shared.base().worst_flush_bytes(&part.read()) > budget(usable))
 }
 
 /// Flushes the oldest frames of the frozen part that fit, or all of them. Errors: `NoSpace` if not even those before
@@ -28,7 +25,7 @@ pub(super) fn flush_oldest(shared: &Shared, part: &Part) -> Result<(), Error> {
     failpoint!(Reserve, |_| Err(Error::NoSpace));
     let base = shared.base();
     let whole = part.read();
-    let oldest = match choose_cut(&base, &whole)? {
+    let oldest = match choose_cut(shared, &whole)? {
         Some(cut) => Some((whole.before(cut), Arc::new(Part::from(whole.after(cut))))),
         None => None,
     };
@@ -50,18 +47,28 @@ pub(super) fn flush_oldest(shared: &Shared, part: &Part) -> Result<(), Error> {
 
 /// The cut up to which the part is flushed; `None` for the whole part. Each try doubles the frames, so the cost follows
 /// from what fits, and not from the size of the part.
-fn choose_cut<'p>(base: &Base, part: &'p PartData) -> Result<Option<&'p Cut>, Error> {
-    let free = base.free_bytes()?;
+fn choose_cut<'p>(shared: &Shared, part: &'p PartData) -> Result<Option<&'p Cut>, Error> {
+    let base = shared.base();
+    let free = usable_bytes(shared)?;
+    let needed_up_to = |cut: Option<&Cut>| match cut {
+        Some(cut) => base.measured_flush_bytes(&part.before(cut)),
+        None => base.measured_flush_bytes(part),
+    };
+
+    // The ballast has grown for the large frames. Smaller commits before them could take that space.
+    let limits = shared.published().disk.limits;
+    if let Some(cut) = part.cut_behind_large_frames(limits.frame_changes_max).map(|number| part.cuts.get(number))
+        && needed_up_to(cut)? + limits.for_sweep <= free
+    {
+        return Ok(cut);
+    }
+
     let mut fitting = None;
     let mut cuts = 1;
     loop {
         let cut = part.cuts.get(cuts - 1);
-        let needed = match cut {
-            Some(cut) => base.measured_flush_bytes(&part.before(cut))?,
-            None => base.measured_flush_bytes(part)?,
-        };
-
-        if needed > commit_budget(free) {
+        let needed = needed_up_to(cut)?;
+        if needed > budget(free) {
             return match fitting {
                 Some(smaller) => Ok(Some(smaller)),
                 None if needed <= free => Ok(cut),

@@ -66,7 +66,11 @@ impl Published {
             || self.demand_of_deletions().is_some()
     }
 
+    /// None before a compaction: the deletions in the way are no history yet, so the next one is refused anyway.
     fn demand_of_deletions(&self) -> Option<Demand> {
+        if !self.disk.is_fully_compacted {
+            return None;
+        }
         self.retention.demand(self.retention.rule(&self.disk).all_above_reserves(), &self.disk)
     }
 

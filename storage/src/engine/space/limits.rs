@@ -26,6 +26,14 @@ const USEFUL_SHARE_OF_CAPACITY: u64 = 2;
 /// The share of the ballast that deletions leave to the sweep.
 const SWEEP_SHARE_OF_BALLAST: u64 = 4;
 
+/// Any stretch between two cuts of a part may have so many changes.
+const FRAME_CHANGES_MIN: usize = 256;
+
+fn frame_changes_max(ballast_bytes: u64) -> usize {
+    let changes = ballast_bytes / SWEEP_SHARE_OF_BALLAST / (worst_part_bytes(1, 0) - COMMIT_BYTES);
+    usize::try_from(changes).unwrap_or(usize::MAX).max(FRAME_CHANGES_MIN)
+}
+
 /// The log of a store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LogKind {
@@ -42,7 +50,9 @@ pub(crate) struct Limits {
     /// The worst-case size of a flush.
     flush: u64,
     /// The free space that a compaction and its sweep must still find after deletions.
-    pub(super) for_sweep: u64,
+    pub(crate) for_sweep: u64,
+    /// A frame of more changes is large: `for_sweep` may not hold its flush.
+    pub(crate) frame_changes_max: usize,
     /// The maximum size of the log.
     pub(crate) log: u64,
     pub(crate) log_kind: LogKind,
@@ -57,6 +67,7 @@ impl Limits {
             quota: options.quota_bytes.unwrap_or(u64::MAX),
             flush: worst_part_bytes(options.recent_changes / 2, options.recent_bytes / 2),
             for_sweep: options.ballast_bytes / SWEEP_SHARE_OF_BALLAST + COMMIT_BYTES,
+            frame_changes_max: frame_changes_max(options.ballast_bytes),
             log: if log_kind == LogKind::Shared { log.saturating_mul(2) } else { log },
             log_kind,
             is_sticky: options.sticky_no_space,

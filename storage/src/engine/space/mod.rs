@@ -6,6 +6,7 @@
 
 mod admission;
 mod alarm;
+mod ballast_size;
 mod compactor;
 mod disk_use;
 mod forecast;
@@ -25,6 +26,7 @@ use crate::fs::{Ballast, FileSystem, Volume};
 
 pub(crate) use admission::{Admission, Shortage};
 pub(crate) use alarm::stop_puts;
+pub(crate) use ballast_size::{cover_large_frame, look_before_deleting};
 pub(crate) use compactor::{COMPACTOR_KEY, CompactorPasses, is_compactor_put, lift_alarms};
 pub(crate) use disk_use::DiskUse;
 pub use forecast::DataSize;
@@ -67,8 +69,7 @@ pub(crate) fn measure(shared: &Shared) -> io::Result<Volume> {
 pub(crate) fn update(shared: &Shared, beside: u64) -> Result<(), Error> {
     shared.published().disk.beside_bytes = beside;
     if let Ok(volume) = measure(shared) {
-        let ballast = &shared.room.ballast;
-        ballast.restore(volume.free.saturating_sub(ballast.bytes()));
+        ballast_size::restore(shared, volume);
     }
     alarm::review(shared)?;
 

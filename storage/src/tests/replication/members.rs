@@ -170,8 +170,12 @@ fn of_three_swaps_at_once_one_wins_through_flushes_restarts_and_elections() {
     }
 }
 
-#[test]
-fn a_lease_that_has_lost_keys_is_renewed_by_no_later_leader() {
+fn count(member: &Keyspace) -> i64 {
+    member.range(&RangeRequest::new(KeyRange::all())).unwrap().count
+}
+
+/// The second member, after the leader has ended between two stages of an expiry.
+fn with_half_expired_lease() -> (SharedLog, [Machine; 3], Keyspace, LeaseId) {
     const KEYS: i64 = 100;
     let (log, machines, [first, second, _]) = three();
     drop(first);
@@ -181,7 +185,6 @@ fn a_lease_that_has_lost_keys_is_renewed_by_no_later_leader() {
     let lease = first.lease_grant(None, 10).wait().unwrap().id;
     let puts = (0..KEYS).map(|number| Op::Put(put(&format!("{number:03}"), "").with_lease(lease)));
     first.txn(Txn { success: puts.collect(), ..Txn::default() }).wait().unwrap();
-    let count = |member: &Keyspace| member.range(&RangeRequest::new(KeyRange::all())).unwrap().count;
 
     // The mark and one stage get through.
     let mut proposal = log.intercept(|| {
@@ -194,13 +197,69 @@ fn a_lease_that_has_lost_keys_is_renewed_by_no_later_leader() {
     drop(first);
     second.barrier().unwrap();
     assert!((1..KEYS).contains(&count(&second)));
+    (log, machines, second, lease)
+}
+
+#[test]
+fn a_lease_that_has_lost_keys_is_renewed_by_no_later_leader() {
+    let (log, machines, second, lease) = with_half_expired_lease();
+    let left = count(&second);
 
     // The next leader knows the mark only from its database file.
     second.close().unwrap();
     let second = log.start(&machines[1], 2);
     log.elect(2);
     assert_eq!(second.lease_keep_alive(lease).wait(), Ok(None));
-    assert_eq!(count(&second), 0);
+
+    // An older leader may have promised a whole TTL.
+    machines[1].clock.advance(9000);
+    assert_eq!((second.lease_keep_alive(lease).wait(), count(&second)), (Ok(None), left));
+    machines[1].clock.advance(1001);
+    assert_eq!((second.lease_keep_alive(lease).wait(), count(&second)), (Ok(None), 0));
+}
+
+/// Restores the snapshot, without its hash, as a new cluster, and renews the lease there.
+fn renew_after_restore(mut snapshot: SnapshotStream, lease: LeaseId) -> Option<i64> {
+    let pieces: Vec<Bytes> = std::iter::from_fn(|| snapshot.next_piece().unwrap()).collect();
+    let machine = Machine::new(7);
+    let path = std::path::Path::new("/snapshot");
+    fs::FileSystem::open(&machine.disk, path, fs::OpenMode::CreateNew).unwrap().write_at(0, &pieces.concat()).unwrap();
+    let file = SnapshotFile::open(&machine.disk, path, true).unwrap();
+    file.restore(&dir(), 0, &small(), &machine.environment()).unwrap();
+
+    let log = SharedLog::default();
+    let restored = machine.open().unwrap();
+    log.0.lock().unwrap().before = restored.status().applied.0;
+    restored.close().unwrap();
+    drop(restored);
+    let member = log.start(&machine, 1);
+    log.elect(1);
+    member.barrier().unwrap();
+    member.lease_keep_alive(lease).wait().unwrap()
+}
+
+#[test]
+fn a_lease_that_has_lost_keys_is_not_renewed_after_a_restore() {
+    let (_log, _machines, second, lease) = with_half_expired_lease();
+    assert_eq!(renew_after_restore(second.snapshot().without_hash(), lease), None);
+}
+
+#[test]
+#[ignore = "known fault: a snapshot without our own rows, as etcd reads it, gives the lease its whole TTL"]
+fn a_lease_that_has_lost_keys_has_no_time_in_the_rows_of_etcd() {
+    let (_log, _machines, second, lease) = with_half_expired_lease();
+    let mut snapshot = second.snapshot();
+    let pieces: Vec<Bytes> = std::iter::from_fn(|| snapshot.next_piece().unwrap()).collect();
+
+    // etcd's row: the id in field 1 and the TTL in field 2. A time left would follow as field 3.
+    let mut row = vec![0x08];
+    let mut id = lease.0.cast_unsigned();
+    while id >= 0x80 {
+        row.push(id.to_le_bytes()[0] | 0x80);
+        id >>= 7;
+    }
+    row.extend([id.to_le_bytes()[0], 0x10, 10]);
+    assert!(!pieces.concat().windows(row.len()).any(|bytes| bytes == row));
 }
 
 #[test]

@@ -108,6 +108,36 @@ fn one_frame_with_more_keys_than_free_pages_is_flushed_if_they_share_their_pages
 }
 
 #[test]
+fn the_ballast_grows_for_one_frame_of_scattered_keys_until_that_is_flushed() {
+    let (machine, keyspace) = with_stored_keys(false);
+    let ballast = &keyspace.inner.shared.room.ballast;
+    let scattered = || (0..STORED_KEYS).step_by(2).map(|number| put(&long_name(number), "new"));
+    put_all(&keyspace, scattered());
+    assert!(ballast.bytes() > 3 * MIB);
+    keyspace.flush().unwrap();
+    await_that("the ballast shrinks", &keyspace, || ballast.bytes() == 3 * MIB);
+
+    put_all(&keyspace, scattered());
+    others_fill(&machine);
+    keyspace.flush().unwrap();
+}
+
+#[test]
+fn flushes_beside_a_long_reader_leave_space_for_the_time_after_it() {
+    let (machine, keyspace) = with_stored_keys(false);
+    let reader = keyspace.inner.shared.view();
+    for first in 0..100 {
+        put_all(&keyspace, (first..STORED_KEYS).step_by(100).map(|number| put(&long_name(number), "new")));
+    }
+    others_fill(&machine);
+    assert_eq!(keyspace.flush(), Err(Error::NoSpace));
+
+    drop(reader);
+    await_that("the rest is flushed", &keyspace, || keyspace.flush().is_ok());
+    keyspace.verify().unwrap();
+}
+
+#[test]
 fn deleting_gets_a_volume_out_that_others_fill_before_a_flush_and_leases_expire_meanwhile() {
     let (machine, keyspace) = with_stored_keys(false);
     let lease = keyspace.lease_grant(None, 10).wait().unwrap().id;
@@ -132,9 +162,10 @@ fn deleting_gets_a_volume_out_that_others_fill_before_a_flush_and_leases_expire_
     keyspace.verify().unwrap();
 }
 
-#[test]
-fn deletions_that_outgrow_the_ballast_go_on_after_a_compaction() {
-    const KEYS: usize = 8000;
+const KEYS: usize = 8000;
+
+/// A store whose deletions take 8 MiB, with a ballast of 6 MiB and no free pages.
+fn with_many_keys() -> (Machine, Keyspace) {
     let machine = Machine::new(1);
     machine.disk.set_capacity(4096 * MIB);
     let options = Options { ballast_bytes: 6 * MIB, ..options(false) };
@@ -147,6 +178,23 @@ fn deletions_that_outgrow_the_ballast_go_on_after_a_compaction() {
     keyspace.flush().unwrap();
     await_that("the ballast is there", &keyspace, || keyspace.inner.shared.room.ballast.bytes() == 6 * MIB);
     await_that("the old file is gone", &keyspace, || keyspace.inner.shared.published().disk.beside_bytes == 0);
+    (machine, keyspace)
+}
+
+#[test]
+fn the_ballast_grows_for_many_small_deletions_in_memory() {
+    let (machine, keyspace) = with_many_keys();
+    for batch in 0..KEYS / 100 {
+        keyspace.delete_range(DeleteRange::prefix(format!("stored/{batch:03}")).unwrap()).wait().unwrap();
+    }
+
+    others_fill(&machine);
+    keyspace.flush().unwrap();
+}
+
+#[test]
+fn deletions_that_outgrow_the_ballast_go_on_after_a_compaction() {
+    let (machine, keyspace) = with_many_keys();
     others_fill(&machine);
 
     let mut refusals = 0;

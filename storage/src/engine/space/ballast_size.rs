@@ -1,0 +1,62 @@
+//! Enlarges the ballast while it could not hold the flush of the changes in memory.
+//!
+//! Flushes take whole frames, in order. If other programs filled the volume and one frame did not fit, no later deletion
+//! would ever be flushed.
+
+use crate::base::{COMMIT_BYTES, worst_part_bytes};
+use crate::engine::shared::{Published, Shared};
+use crate::fs::Volume;
+
+/// Call this after a frame is applied, and before its replies.
+pub(crate) fn cover_large_frame(shared: &Shared) {
+    let head = shared.published();
+    let is_large = head.sources.active.read().changes_since_cut() > head.disk.limits.frame_changes_max;
+    drop(head);
+
+    // After an error, the maintenance thread tries again.
+    if is_large && let Ok(volume) = shared.room.fs.volume(&shared.room.path) {
+        restore(shared, volume);
+    }
+}
+
+/// Call this before deletions are counted. They take far more space than their requests, so a measurement of half a
+/// second ago is too old. Only the maintenance thread can tell that space has come back.
+pub(crate) fn look_before_deleting(shared: &Shared) {
+    let Ok(volume) = shared.room.fs.volume(&shared.room.path) else { return };
+    let mut head = shared.published();
+    head.disk.volume.free = head.disk.volume.free.min(volume.free);
+    let has_extra = extra_bytes(&head) > 0;
+    drop(head);
+
+    if has_extra {
+        restore(shared, volume);
+    }
+}
+
+/// Gives the ballast the size that the changes in memory need, as far as the volume allows.
+pub(super) fn restore(shared: &Shared, volume: Volume) {
+    let ballast = &shared.room.ballast;
+    let head = shared.published();
+    // Under the lock, so that an older figure replaces no newer one.
+    ballast.set_extra(extra_bytes(&head));
+    drop(head);
+
+    ballast.restore(volume.free.saturating_sub(ballast.bytes()));
+}
+
+/// The worst case of all flushes, if a frame is large: those before it could take its space. Otherwise small commits
+/// reuse their pages, and need only the growth that trimming the log does not make up for.
+fn extra_bytes(head: &Published) -> u64 {
+    let mut has_large_frame = false;
+    let mut worst = 0;
+    let mut growth = 0;
+    for part in head.sources.parts() {
+        let part = part.read();
+        has_large_frame |= part.cut_behind_large_frames(head.disk.limits.frame_changes_max).is_some();
+
+        let rows = part.keys.len() + part.leases.len() + part.lease_keys.len();
+        worst += worst_part_bytes(rows, 0).min(head.disk.base_bytes + COMMIT_BYTES) + 2 * part.page_bytes;
+        growth += part.page_bytes.saturating_sub(part.log_bytes as u64);
+    }
+    if has_large_frame { worst } else { growth.saturating_sub(head.disk.limits.for_sweep) }
+}
