@@ -140,7 +140,10 @@ impl Shared {
 
         let is_stalled = self.oldest_disk_wait().is_some_and(|wait| wait.is_stall());
         self.write_timeouts.is_disk_stalled.store(is_stalled, Ordering::SeqCst);
-        self.write_timeouts.looked.notify_waiters();
+        // A wake ends the caller's turn at its keys, so there is none unless a write can time out.
+        if is_stalled || self.write_timeouts.serves_clients.load(Ordering::Relaxed) {
+            self.write_timeouts.looked.notify_waiters();
+        }
         if !is_stalled {
             return;
         }
