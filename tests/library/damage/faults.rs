@@ -1,9 +1,10 @@
-//! The faults of a disk. They know no file by its name.
+//! The faults of a disk, in any file that a store has written.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
 
 use kit::Rng;
+use storage::data_dir::Entry;
 use storage::fs::{FileSystem, OpenMode, SimFs};
 
 use super::store::data_dir;
@@ -67,13 +68,16 @@ impl Images {
         self.disks.last().unwrap()
     }
 
-    /// A third of the faults hit any file alike, and the others go by the bytes written.
+    /// A third of the faults hit any file alike, a third the database file, and a third go by the bytes written.
     fn file(&self, rng: &mut Rng) -> &StoredFile {
-        if rng.chance(33) {
-            return rng.pick(&self.files);
+        match rng.below(3) {
+            0 => rng.pick(&self.files),
+            1 => self.files.iter().find(|file| file.path == Entry::Base.path(data_dir())).unwrap(),
+            _ => {
+                let by_sector = self.files.iter().flat_map(|file| file.written.iter().map(move |_| file));
+                rng.pick::<&StoredFile>(&by_sector.collect::<Vec<_>>())
+            }
         }
-        let by_sector: Vec<_> = self.files.iter().flat_map(|file| file.written.iter().map(move |_| file)).collect();
-        rng.pick::<&StoredFile>(&by_sector)
     }
 
     pub(super) fn fault(&self, rng: &mut Rng) -> Fault {

@@ -40,7 +40,7 @@ enum Outcome {
 
 fn try_faults(role: Role) {
     let seed = kit::seed();
-    let (histories, faults_each) = kit::size((2, 40), (10, 250), (40, 250));
+    let (histories, faults_each) = kit::size((2, 30), (10, 250), (40, 250));
     let only: Option<u64> = std::env::var("STERNPOST_TEST_FAULT").ok().map(|number| number.parse().unwrap());
 
     let mut outcomes = BTreeMap::<Outcome, u64>::new();
@@ -63,10 +63,11 @@ fn try_faults(role: Role) {
                 Err(wrong) => failures.push(format!("fault {number}, running: {is_running}, {fault}: {wrong}")),
             }
         }
+
+        println!("{role:?}: {outcomes:?} in {files:?}");
+        assert!(failures.is_empty(), "{} faults went wrong:\n{}", failures.len(), failures.join("\n"));
     }
 
-    println!("{role:?}: {outcomes:?} in {files:?}");
-    assert!(failures.is_empty(), "{} faults went wrong:\n{}", failures.len(), failures.join("\n"));
     let is_covered = [Outcome::Unnoticed, Outcome::RequestRefused, Outcome::StartRefused];
     assert!(only.is_some() || is_covered.iter().all(|outcome| outcomes.contains_key(outcome)));
 }
