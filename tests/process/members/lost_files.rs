@@ -17,7 +17,8 @@ fn segments(server: &Server) -> impl Iterator<Item = PathBuf> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn three_members_outlast_the_loss_of_all_their_wals() {
-    let harms: [(fn(PathBuf), &str); 2] = [
+    type Harm = fn(PathBuf);
+    let harms: [(Harm, &str); 2] = [
         (|file| fs::remove_file(file).unwrap(), "has written it again"),
         (|file| fs::write(file, "").unwrap(), "begins a new WAL"),
     ];

@@ -25,10 +25,7 @@ pub(super) fn flush_oldest(shared: &Shared, part: &Part) -> Result<(), Error> {
     failpoint!(Reserve, |_| Err(Error::NoSpace));
     let base = shared.base();
     let whole = part.read();
-    let oldest = match choose_cut(shared, &whole)? {
-        Some(cut) => Some((whole.before(cut), Arc::new(Part::from(whole.after(cut))))),
-        None => None,
-    };
+    let oldest = choose_cut(shared, &whole)?.map(|cut| (whole.before(cut), Arc::new(Part::from(whole.after(cut)))));
     let flushed = oldest.as_ref().map_or(&*whole, |(before, _)| before);
 
     failpoint!(Flush, Err);
