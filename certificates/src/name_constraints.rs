@@ -105,6 +105,12 @@ impl NameConstraints {
             if let Some(name) = certificate.alt_names.iter().find(|name| !names::is_comparable(name)) {
                 return Err(NameError::Incomparable(form(name)));
             }
+            let address = certificate.alt_names.iter().find(|name| matches!(name, GeneralName::IpAddress(_)));
+            if let Some(address) = address
+                && self.has_ambiguous_ranges()
+            {
+                return Err(NameError::Incomparable(form(address)));
+            }
             if self.bases().all(is_for_webpki) {
                 continue;
             }
@@ -123,6 +129,20 @@ impl NameConstraints {
             names.iter().try_for_each(|name| self.check_name(name))?;
         }
         Ok(())
+    }
+
+    /// Go sorts the permitted ranges by their unmasked addresses. So beside one such as `10.0.0.5/8`, it may miss the range of an address.
+    fn has_ambiguous_ranges(&self) -> bool {
+        let mut count = 0;
+        let mut has_host_bits = false;
+        for base in &self.permitted {
+            if let GeneralName::IpAddress(range) = base {
+                let (address, mask) = range.as_bytes().split_at(range.as_bytes().len() / 2);
+                has_host_bits |= address.iter().zip(mask).any(|(byte, mask)| byte & !mask != 0);
+                count += 1;
+            }
+        }
+        has_host_bits && count > 1
     }
 
     fn compared_bytes(&self, names: &[&GeneralName]) -> usize {

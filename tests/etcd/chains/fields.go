@@ -186,6 +186,13 @@ func (g *generator) altName() []byte {
 
 func (g *generator) nameConstraints(c *certificate) {
 	var lists [2][]byte
+	if g.chance(8) {
+		g.mayRefuse(hostBits)
+		lists[0] = sequence(tagged(tagIP, []byte{127, 0, 0, 5, 255, 0, 0, 0}))
+		if g.chance(70) {
+			lists[0] = append(lists[0], sequence(network(pick(g, "10.0.0.0/8", "192.168.0.0/16")))...)
+		}
+	}
 	for range 1 + g.IntN(3) {
 		list := g.IntN(2)
 		var distance []byte

@@ -11,11 +11,12 @@ const (
 	subtreeDistance kind = "a name constraint with a `minimum` or `maximum`"
 	subdomain       kind = "a URI or email address at `a.example.org`"
 	incomparable    kind = "a constrained name that cannot be compared"
+	hostBits        kind = "an IP address below a permitted range with host bits"
 	mapsAnyPolicy   kind = "a policy mapping from or to `anyPolicy`"
 	malformed       kind = "an extension or URI that is malformed"
 	beyondLimits    kind = "a chain beyond the libraries' limits"
 )
 
 var allKinds = []kind{
-	caAsEndEntity, issuedVersion1, directoryName, subtreeDistance, subdomain, incomparable, mapsAnyPolicy, malformed, beyondLimits,
+	caAsEndEntity, issuedVersion1, directoryName, subtreeDistance, subdomain, incomparable, hostBits, mapsAnyPolicy, malformed, beyondLimits,
 }
