@@ -170,6 +170,33 @@ async fn the_manuals_downgrade_moves_only_our_folder() {
 }
 
 #[tokio::test]
+async fn a_downgrade_keeps_a_link_to_the_wal_and_the_files_in_log() {
+    let mut server = stopped_with_a_key(&[]).await;
+    let data = server.data();
+    let elsewhere = server.scratch().join("elsewhere");
+    fs::rename(data.join("segments"), &elsewhere).unwrap();
+    std::os::unix::fs::symlink(&elsewhere, data.join("segments")).unwrap();
+    fs::create_dir(data.join("log")).unwrap();
+    fs::write(data.join("log/notes.txt"), "mine").unwrap();
+
+    sternpost("downgrade").arg(&data).run().printed();
+    assert_eq!(fs::read_link(data.join("log")).unwrap(), elsewhere);
+    assert_eq!(fs::read_to_string(data.join("log/notes.txt")).unwrap(), "mine");
+    assert_eq!(keys_after_a_start(&mut server).await, 1);
+}
+
+#[tokio::test]
+async fn only_the_owner_may_downgrade() {
+    let server = stopped_with_a_key(&[]).await;
+    if std::os::unix::fs::chown(server.data().join("identity"), Some(65534), None).is_err() {
+        return kit::skip("it needs root");
+    }
+
+    sternpost("downgrade").arg(server.data()).run().check(1, "belongs to the user 65534");
+    assert!(server.data().join("segments").is_dir());
+}
+
+#[tokio::test]
 async fn a_failed_start_leaves_a_flat_directory_flat() {
     let port = free_port();
     let mut member =

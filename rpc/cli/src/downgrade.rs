@@ -1,6 +1,7 @@
 //! `sternpost downgrade`: gives a closed data directory the file names of 0.5.0.
 
-use std::path::PathBuf;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use clap::{Arg, ArgMatches, Command, value_parser};
@@ -20,10 +21,24 @@ pub(super) fn arguments() -> Command {
 
 pub(super) fn run(matches: &ArgMatches) -> Result<String, String> {
     let dir = matches.get_one::<PathBuf>("DIR").expect("clap requires it");
+    if let Some(owner) = other_owner(dir) {
+        return Err(format!(
+            "the data in {} belongs to the user {owner}, who could not read a file that another user writes; \
+             run this command as that user, such as with `sudo -u '#{owner}'`",
+            dir.display()
+        ));
+    }
+
     let fs: Arc<dyn FileSystem> = Arc::new(RealFs);
     match storage::tools::downgrade(dir, &fs) {
         Ok(true) => Ok(format!("{} has the file names of 0.5.0 now", dir.display())),
         Ok(false) => Ok(format!("{} has the file names of 0.5.0 already", dir.display())),
         Err(error) => Err(crate::verify::with_next_step(&error, dir)),
     }
+}
+
+/// The owner of the file `identity`, which the command replaces, unless that is the caller.
+fn other_owner(dir: &Path) -> Option<u32> {
+    let identity = ["identity", "member/identity"].iter().find_map(|name| dir.join(name).metadata().ok())?;
+    if identity.uid() == rustix::process::geteuid().as_raw() { None } else { Some(identity.uid()) }
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use rpc_wire::notice::{self, AFTER_DAMAGE};
+use rpc_wire::notice::{self, AFTER_DAMAGE_WHILE_RUNNING};
 use storage::Keyspace;
 use tokio::sync::watch;
 use tokio::time::timeout;
@@ -25,7 +25,7 @@ pub async fn run(keyspace: Keyspace, mut stop: watch::Receiver<bool>) {
                 } else {
                     "reads and writes of the damaged rows fail"
                 };
-                error!(%error, "the database file is corrupt: {effect}. A member fetches a snapshot; on a single node, {AFTER_DAMAGE}");
+                error!(%error, "the database file is corrupt: {effect}. A member fetches a snapshot; on a single node, {AFTER_DAMAGE_WHILE_RUNNING}");
                 notice::announce_damage(error);
             }
             None => info!("the database file is sound again"),

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use compaction::Scrubbing;
 use rpc_state::metrics::Metrics;
-use rpc_wire::notice::AFTER_DAMAGE;
+use rpc_wire::notice::AFTER_DAMAGE_WHILE_RUNNING;
 use storage::{Error, Keyspace, ScrubStep};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
@@ -23,8 +23,10 @@ pub async fn run(keyspace: Keyspace, interval: Duration, metrics: Arc<Metrics>, 
         match scrub(&keyspace, &metrics, &mut stop).await {
             Ok(true) => {}
             Ok(false) | Err(Error::Stopped | Error::CorruptAlarm) => return,
+            // That loss has its own advice.
+            Err(_) if keyspace.directory_loss().is_some() => return,
             // This damage has ended the writes, or the keyspace.
-            Err(error) => return error!(%error, "the scrub met damage; {AFTER_DAMAGE}"),
+            Err(error) => return error!(%error, "the scrub met damage; {AFTER_DAMAGE_WHILE_RUNNING}"),
         }
     }
 }
@@ -40,7 +42,7 @@ async fn scrub(keyspace: &Keyspace, metrics: &Metrics, stop: &mut watch::Receive
         let step_begun = Instant::now();
         let step: ScrubStep = keyspace.scrub_step(Scrubbing::STEP_BYTES).await?;
         for error in &step.damage {
-            warn!(%error, "the scrub met damage; nobody is answered wrongly because of it; {AFTER_DAMAGE}");
+            warn!(%error, "the scrub met damage; nobody is answered wrongly because of it; {AFTER_DAMAGE_WHILE_RUNNING}");
         }
         metrics.chores.scrub_step(&step);
         rows += step.rows;

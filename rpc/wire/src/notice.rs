@@ -16,6 +16,11 @@ const PAUSE: Duration = Duration::from_secs(60);
 pub const AFTER_DAMAGE: &str = "run `sternpost verify DIR` while the server is stopped; \
     then restore a snapshot, or save the intact data with `sternpost verify --salvage NEW DIR`";
 
+/// The same while the server runs. Its memory and open files may hold what no start can read.
+pub const AFTER_DAMAGE_WHILE_RUNNING: &str = "first save the data with `sternpost snapshot save FILE`, and keep the \
+    server running until you have tried that; then stop it, run `sternpost verify DIR`, and restore a snapshot or save \
+    the intact data with `sternpost verify --salvage NEW DIR`";
+
 static LAST_REFUSAL: Mutex<Option<Instant>> = Mutex::new(None);
 static DAMAGE: LazyLock<watch::Sender<Option<Error>>> = LazyLock::new(watch::Sender::default);
 static IS_DIRECTORY_LOST: AtomicBool = AtomicBool::new(false);
@@ -33,7 +38,7 @@ pub fn tell(error: &Error) {
         }
         Error::Io { .. } if IS_DIRECTORY_LOST.load(Ordering::Relaxed) => {}
         Error::Corrupt { .. } | Error::LogMismatch { .. } | Error::Io { .. } => {
-            error!(%error, "a request met damage; {AFTER_DAMAGE}. A member of three or more first tries to heal itself");
+            error!(%error, "a request met damage; {AFTER_DAMAGE_WHILE_RUNNING}. A member of three or more first tries to heal itself");
             if matches!(error, Error::Corrupt { .. }) {
                 DAMAGE.send_replace(Some(error.clone()));
             }

@@ -52,6 +52,10 @@ pub(super) fn take_former(fs: &dyn FileSystem, dir: &Path) -> io::Result<()> {
         // The WAL moves in one step, so the operator's files in `log/` join it first.
         if is_folder(fs, &former) {
             move_chosen(fs, &former, &folder, |_| true)?;
+            // A rename replaces an empty folder only by another folder.
+            if fs.is_symlink(&folder) {
+                fs.remove_dir(&former)?;
+            }
         }
         let advice = |error: &io::Error| {
             format!("{error}; if segments/ is a mount point, mount that volume at log/, and try again")

@@ -191,7 +191,12 @@ impl Monitor {
 
     fn is_identity_in_place(&self) -> bool {
         let len = self.identity.file.len_at(&self.identity.path);
-        len.ok().is_none_or(|len| len == Some(self.identity_bytes.len() as u64))
+        if len.is_ok_and(|len| len != Some(self.identity_bytes.len() as u64)) {
+            return false;
+        }
+
+        let mut stored = vec![0; self.identity_bytes.len()];
+        self.identity.file.read_at(0, &mut stored).is_err() || stored == self.identity_bytes
     }
 
     fn are_other_files_in_place(&self) -> bool {
@@ -278,7 +283,7 @@ impl Monitor {
 }
 
 fn written_again(path: &Path) -> String {
-    format!("{} was deleted, replaced or truncated; the store has written it again", path.display())
+    format!("{} was deleted, replaced or overwritten; the store has written it again", path.display())
 }
 
 fn failure(doing: &str, path: &Path, error: &std::io::Error) -> Error {

@@ -87,7 +87,9 @@ impl SalvageWork<'_> {
         let Salvaged { base, mut lost, whole, hollow } = self.base(directory)?;
         let members = (self.source.identity.member, directory.identity.member);
         let held = base.snapshot()?.applied();
+        let first_of_log = lost.len();
         let log = self.log(held, whole, &mut lost)?;
+        let unread_frames = lost.len() - first_of_log;
         let lack = self.lack_at_end(log.as_ref())?;
         let hollow = Arc::new(hollow);
         let (base, frames) = match log {
@@ -101,6 +103,10 @@ impl SalvageWork<'_> {
         }
         let snapshot = base.snapshot()?;
         let Applied { position, digest, revision, compacted, .. } = snapshot.applied();
+        // The replay has saved the revisions before those frames.
+        for lost in lost.iter_mut().skip(first_of_log).take(unread_frames) {
+            lost.revisions = Some(behind(revision));
+        }
         if let Some((what, reached)) = lack
             && lost.iter().all(|lost| lost.table != "log")
         {

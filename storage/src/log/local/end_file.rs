@@ -123,8 +123,11 @@ impl EndFile {
         &self.path
     }
 
+    /// False if the file has left its name, or lost the record. True if that cannot be known.
     pub(crate) fn is_in_place(&self) -> bool {
-        self.file.len_at(&self.path).ok().is_none_or(|len| len == Some(FILE_LEN as u64))
+        let has_name = self.file.len_at(&self.path).ok().is_none_or(|len| len == Some(FILE_LEN as u64));
+        let slots = read_slots(&*self.file, self.log).ok();
+        has_name && slots.is_none_or(|[first, second]| first.max(second) >= Some(self.newest))
     }
 
     /// What a file in place of a lost one must hold.

@@ -146,10 +146,10 @@ impl OpenFiles {
         lock(&self.log).segments.iter().find(|segment| segment.header.first == first).cloned()
     }
 
-    /// False if a segment has left its name or changed its length.
+    /// False if a segment has left its name or changed its length, or if the active one has lost its header.
     pub(crate) fn are_in_place(&self) -> bool {
         let segments = lock(&self.log).segments.clone();
-        segments.iter().all(Segment::is_in_place)
+        segments.iter().all(Segment::is_in_place) && segments.last().is_none_or(Segment::has_header)
     }
 
     pub(crate) fn last_frame(&self) -> Option<FrameMark> {

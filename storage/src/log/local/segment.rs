@@ -299,6 +299,12 @@ impl Segment {
         self.file.len_at(&self.path).ok().is_none_or(|len| len == Some(self.header.len))
     }
 
+    /// False if the header was overwritten. No start can read the frames then. True if that cannot be known.
+    pub(super) fn has_header(&self) -> bool {
+        let mut sector = [0; SECTOR];
+        self.file.read_at(0, &mut sector).is_err() || Header::decode(&sector) == HeaderSector::Valid(self.header)
+    }
+
     /// Renames a complete file to its segment name, replacing any file with that name.
     pub(super) fn take_name(self, fs: &dyn FileSystem, dir: &Path, naming: Naming) -> Result<Segment, Error> {
         let path = dir.join(naming.name(self.header.first));

@@ -155,6 +155,9 @@ fn check(original: &Original, machine: &Machine, report: &SalvageReport) {
     for key in expected.keys().filter(|key| !found.contains_key(*key)) {
         assert!(vanished || named(key), "{key:?} is gone without a word: {report:?}");
     }
+    for lost in report.lost.iter().filter(|lost| lost.what.starts_with("frames from position")) {
+        assert!(lost.revisions.is_some_and(|(first, _)| first > report.revision), "{report:?}");
+    }
     // Without its last frame a log looks like one whose last write a crash cut short.
     let cut_short = original.last_frame(machine).iter().all(|byte| *byte == 0);
     if report.revision < original.revision && !cut_short {

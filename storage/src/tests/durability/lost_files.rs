@@ -54,6 +54,11 @@ fn replace(disk: &SimFs, path: &Path) {
     disk.open(path, OpenMode::CreateNew).unwrap();
 }
 
+fn zero(disk: &SimFs, path: &Path) {
+    let len = disk.contents(path).unwrap().len();
+    disk.damage(path, 0, &vec![0; len]).unwrap();
+}
+
 fn each_segment(disk: &SimFs, harm: fn(&SimFs, &Path)) {
     files(disk, "seg").iter().for_each(|path| harm(disk, path));
 }
@@ -128,6 +133,20 @@ fn an_older_copy_that_is_written_over_the_segment_is_noticed() {
 }
 
 #[test]
+fn a_segment_without_its_header_is_replaced() {
+    for len in [SMALL, LARGE] {
+        let machine = Machine::new(1);
+        let keyspace = open(&machine);
+        fill(&keyspace, 0..5, len);
+        machine.disk.damage(files(&machine.disk, "seg").last().unwrap(), 0, &[0; 4096]).unwrap();
+
+        look(&keyspace);
+        fill(&keyspace, 5..10, len);
+        check_after_power_cut(&machine, 0..10, len);
+    }
+}
+
+#[test]
 fn a_power_cut_during_a_repair_leaves_every_write_or_a_refusal() {
     for (harm, seed) in HARMS.into_iter().zip(seeds(6)) {
         let machine = Machine::new(seed);
@@ -167,7 +186,7 @@ fn deleted_value_files_are_read_meanwhile_and_written_again() {
 
 #[test]
 fn small_files_are_written_again() {
-    for harm in [truncate, replace, |disk: &SimFs, path: &Path| disk.remove(path).unwrap()] {
+    for harm in [truncate, replace, zero, |disk: &SimFs, path: &Path| disk.remove(path).unwrap()] {
         let machine = Machine::new(1);
         let keyspace = open(&machine);
         fill(&keyspace, 0..5, SMALL);
