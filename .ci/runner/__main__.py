@@ -79,7 +79,10 @@ def start_hunt(table: list[Entry], words: list[str]) -> bool:
     first = clock_seed()
     # Tests count up from their seed, so neighbouring seeds would repeat most of the work.
     seeds = [(first + number * 1_000_003) % SEEDS if given is None else given for number in range(times)]
-    return hunt(Judge(Launcher(LOGS), first), find_quarry(table, words[0]), seeds)
+    if hunt(Judge(Launcher(LOGS), first), find_quarry(table, words[0]), seeds):
+        return True
+    PassedEntries(LOGS, judges_this_tree=False).forget(table)
+    return False
 
 
 def forget_the_callers_settings() -> None:
@@ -105,8 +108,8 @@ def main(arguments: list[str]) -> bool:
 
     words = words or ["gate"]
     entries = choose(table, words)
-    passed = PassedEntries(LOGS) if words[0] in LISTS else None
-    if passed and words == ["full"]:
+    passed = PassedEntries(LOGS, judges_this_tree=words[0] in LISTS)
+    if words == ["full"]:
         left = [entry for entry in entries if Run.FIRST in entry.runs or not passed.has(entry)]
         print(f"== {len(entries) - len(left)} entries have passed on this tree: {passed.file}", file=sys.stderr)
         entries = left

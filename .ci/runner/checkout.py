@@ -27,17 +27,23 @@ def current_tree() -> str:
 class PassedEntries:
     """A file with the entries whose latest run on one tree has passed."""
 
-    def __init__(self, logs: Path) -> None:
+    def __init__(self, logs: Path, *, judges_this_tree: bool) -> None:
         self.tree = current_tree()
         self.file = logs / f"passed-{self.tree}"
         self.names = set(self.file.read_text().split()) if self.file.exists() else set()
+        # A named entry may judge another program, so its pass does not count.
+        self.judges_this_tree = judges_this_tree
 
     def has(self, entry: Entry) -> bool:
         return entry.full_name in self.names
 
-    def record(self, entry: Entry, problem: str) -> None:
-        self.names.discard(entry.full_name)
-        # After an edit during the run, the entry has judged other files.
-        if not problem and current_tree() == self.tree:
-            self.names.add(entry.full_name)
+    def forget(self, entries: list[Entry]) -> None:
+        """Call it before they start, so that an interrupt cannot hide a failure."""
+        self.names -= {entry.full_name for entry in entries}
         self.file.write_text("\n".join(sorted(self.names)))
+
+    def add(self, entry: Entry) -> None:
+        # After an edit during the run, the entry has judged other files.
+        if self.judges_this_tree and current_tree() == self.tree:
+            self.names.add(entry.full_name)
+            self.file.write_text("\n".join(sorted(self.names)))

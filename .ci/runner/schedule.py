@@ -44,17 +44,18 @@ def run_stage(judge: Judge, stage: Stage) -> list[Verdict]:
     return [judge.reconsider(verdict) for verdict in verdicts]
 
 
-def run_entries(judge: Judge, entries: list[Entry], passed: PassedEntries | None, *, fail_fast: bool) -> bool:
+def run_entries(judge: Judge, entries: list[Entry], passed: PassedEntries, *, fail_fast: bool) -> bool:
     """Returns whether all passed."""
     began = time.monotonic()
     say(f"== {len(entries)} entries, seed {judge.seed}; their outputs are in {judge.launcher.logs}")
     verdicts: list[Verdict] = []
     for stage in stages_of(entries):
+        passed.forget([stage.front, *stage.behind])
         for verdict in run_stage(judge, stage):
             report_entry(verdict)
             verdicts.append(verdict)
-            if passed:
-                passed.record(verdict.entry, verdict.problem)
+            if not verdict.problem:
+                passed.add(verdict.entry)
         failed = [verdict.entry for verdict in verdicts if verdict.problem]
         if any(fail_fast or Run.FIRST in entry.runs for entry in failed):
             break

@@ -1,6 +1,7 @@
 """Names each test that no list runs.
 
 A Rust test needs an entry of the size long, because a test that skips itself fails only there.
+An ignored test named `known_fault_*` shows a fault, and needs none.
 """
 
 from __future__ import annotations
@@ -44,18 +45,40 @@ def unlisted_rust_tests(entries: list[Entry]) -> list[str]:
     unlisted: list[str] = []
     for program in build_programs():
         tests = set(program.tests()).difference(*(tests_run_by(call, program) for call in calls))
+        tests -= set(program.tests("--ignored", "known_fault_"))
         unlisted += [f"{program.name}::{test}" for test in sorted(tests)]
     return unlisted
 
 
 def unlisted_suites(entries: list[Entry]) -> list[str]:
-    commands = "\n".join(entry.command for entry in entries)
-    return [str(script) for script in sorted(Path("tests").rglob("run")) if str(script) not in commands]
+    """Scripts, the judges beside etcd, and the features that switch tests on."""
+    commands = "".join(f"{entry.command} \n" for entry in entries)
+    suites = [f"{script} " for script in Path("tests").rglob("run")]
+    judges = [main.parent for main in Path("tests/etcd").glob("*/main.go") if not main.with_name("run").exists()]
+    suites += [f"tests/etcd/run {judge.name} " for judge in judges]
+    manifests = "".join(manifest.read_text() for manifest in Path().glob("storage/Cargo.toml"))
+    suites += [f"--features {name} " for name in re.findall(r"# For tests:.*\n(\w+) =", manifests)]
+    tests = re.sub(r".*cargo clippy.*", "", commands)
+    return sorted(suite.strip() for suite in suites if suite not in tests)
+
+
+def unlisted_kubernetes_checks(entries: list[Entry]) -> list[str]:
+    listed: set[int] = set()
+    for entry in entries:
+        command = re.sub(r"\$\(\((\d+) \+ PIECE\)\)", rf"\1+{entry.piece}", entry.command)
+        text = command + "".join(Path(word).read_text() for word in command.split() if word == "tests/etcd/kine/run")
+        for part in ",".join(re.findall(r"--checks ([\d,+-]+)", text)).split(","):
+            bounds = [sum(map(int, bound.split("+"))) for bound in part.split("-") if bound]
+            listed.update(range(bounds[0], bounds[-1] + 1) if bounds else ())
+    table = "".join(file.read_text() for file in Path().glob("tests/kubernetes/checks.go"))
+    return [
+        f"kubernetes-check-{number}" for number in re.findall(r"\{number: (\d+)", table) if int(number) not in listed
+    ]
 
 
 if __name__ == "__main__":
     listed = [entry for entry in parse_table(Path(TABLE).read_text()) if entry.runs & LISTS["full"]]
-    names = unlisted_rust_tests(listed) + unlisted_suites(listed)
+    names = unlisted_rust_tests(listed) + unlisted_suites(listed) + unlisted_kubernetes_checks(listed)
     for name in names:
-        print(f"{name} is in no entry of `extended` or `full`")
+        print(f"{name} is in no entry that must run it")
     sys.exit(1 if names else 0)

@@ -149,6 +149,12 @@ class RustTests(Project):
         self.assertEqual(unlisted(most, slips, small), ["demo::ignored", "demo::timing_holds", "tests/suite/run"])
         self.assertEqual(unlisted(most, slips, "rest full 9 - 1 tests/suite/run ignored holds"), [])
 
+        self.write("tests/etcd/judge/main.go", "")
+        self.write("tests/kubernetes/checks.go", "{number: 1}, {number: 2}, {number: 3}, {number: 4}")
+        rows = [most, slips, "rest full 9 - 1 tests/suite/run ignored holds", "a gate 9 - 1 echo --checks 1-2"]
+        rows += ["b*1 full 9 - 1 echo --checks $((3 + PIECE))"]
+        self.assertEqual(unlisted(*rows), ["tests/etcd/run", "kubernetes-check-3"])
+
     def test_a_program_that_aborts_is_a_failure(self):
         self.suite("aborts timing_slips")
         self.assertIn("FAILED: the tests of demo did not finish", self.run_ci(code=1))
@@ -205,9 +211,19 @@ class Choices(Project):
         (self.root / "new").unlink()
         self.assertEqual(self.listed("full"), ["build", "b"])
 
+        for failing in ([], ["a"], ["hunt", "a", "1"]):
+            self.run_ci()
+            self.write("target/broken", "")
+            self.run_ci(*failing, code=1)
+            self.assertEqual(self.listed("full"), ["build", "a", "b"])
+            (self.root / "target/broken").unlink()
+
+    def test_an_interrupted_entry_has_not_passed(self):
+        self.table("a extended 9 - 1 [ ! -e target/broken ] || kill -INT $PPID")
+        self.run_ci("full")
         self.write("target/broken", "")
-        self.run_ci(code=1)
-        self.assertEqual(self.listed("full"), ["build", "a", "b"])
+        self.run_ci("extended", code=130)
+        self.assertEqual(self.listed("full"), ["a"])
 
     def test_a_pass_after_an_edit_is_not_remembered(self):
         self.table("edits full 9 - 1 touch new")

@@ -47,7 +47,9 @@ fn of_their_certificate(error: &CertificateError, trust: &Trust) -> String {
         CertificateError::InvalidPurpose | CertificateError::InvalidPurposeContext { .. } => {
             "its extended key usage lacks serverAuth; replace the server's --cert-file".to_owned()
         }
-        CertificateError::Other(why) => format!("{why}; replace the server's --cert-file"),
+        CertificateError::Other(why) => {
+            format!("{why}; replace that certificate, in the server's --cert-file or in --cacert={}", cacert.display())
+        }
         other => format!("{other}; replace the server's --cert-file"),
     };
     format!("the server's TLS certificate is refused: {why}")

@@ -16,7 +16,6 @@ pub(super) fn short() -> String {
     format!(
         "{ABOUT}
 Usage: {USAGE}
-
 {}
 The server takes etcd's flags, such as --data-dir and --listen-client-urls.
 `sternpost --help` lists all flags; `sternpost help COMMAND` explains a command.",

@@ -246,7 +246,7 @@ fn a_lease_that_has_lost_keys_is_not_renewed_after_a_restore() {
 
 #[test]
 #[ignore = "known fault: a snapshot without our own rows, as etcd reads it, gives the lease its whole TTL"]
-fn a_lease_that_has_lost_keys_has_no_time_in_the_rows_of_etcd() {
+fn known_fault_a_lease_that_has_lost_keys_has_no_time_in_the_rows_of_etcd() {
     let (_log, _machines, second, lease) = with_half_expired_lease();
     let mut snapshot = second.snapshot();
     let pieces: Vec<Bytes> = std::iter::from_fn(|| snapshot.next_piece().unwrap()).collect();
