@@ -10,7 +10,7 @@ run *flags:
 
 # Run the README's tests, or those with these words in their names
 test *filters:
-    cargo test --workspace --lib --test keyspace --test server --test library -- {{ filters }}
+    cargo test --workspace --lib --test keyspace --test server --test library -- --skip slow:: {{ filters }}
 
 # Format the Rust code
 fmt:

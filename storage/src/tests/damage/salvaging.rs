@@ -298,7 +298,8 @@ mod slow {
                     2 => machine.disk.zero(file, at, 512 << rng.below(4)).unwrap(),
                     _ => {
                         let other = sectors[rng.below(sectors.len() as u64) as usize] as usize;
-                        let (image, at) = (machine.disk.contents(file).unwrap(), at as usize);
+                        let (mut image, at) = (machine.disk.contents(file).unwrap(), at as usize);
+                        image.resize(image.len().next_multiple_of(512), 0);
                         machine.disk.damage(file, at as u64, &image[other..other + 512]).unwrap();
                         machine.disk.damage(file, other as u64, &image[at..at + 512]).unwrap();
                     }
