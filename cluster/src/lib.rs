@@ -23,6 +23,7 @@ mod table;
 #[cfg(test)]
 mod tests;
 mod transfer;
+mod verify;
 
 pub use encoding::{PacketReader, packet};
 pub use handle::ClusterHandle;
@@ -34,3 +35,4 @@ pub use stopped_log::StoppedLog;
 pub use store::RaftStore;
 pub use table::{ChangeRefusal, LOG_VERSION, MemberChange, MemberRow, MemberTable, Publication};
 pub use transfer::StateTransfer;
+pub use verify::verify;

@@ -1,11 +1,9 @@
 //! `sternpost verify`: checks a closed data directory for damage, and can salvage the intact data.
 
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::time::Instant;
 
 use clap::{Arg, ArgMatches, Command, value_parser};
-use storage::fs::{FileSystem, RealFs};
 use storage::{Environment, Error, Options};
 
 /// The most losses that are listed individually.
@@ -42,9 +40,8 @@ pub(super) fn run(matches: &ArgMatches) -> Result<String, String> {
 
 fn verify(dir: &Path) -> Result<String, String> {
     let begun = Instant::now();
-    let fs: Arc<dyn FileSystem> = Arc::new(RealFs);
-    let report =
-        storage::verify(dir, &fs, Options::standard().cache_bytes).map_err(|error| with_next_step(&error, dir))?;
+    let report = cluster::verify(dir, &Environment::system(), Options::standard().cache_bytes)
+        .map_err(|error| with_next_step(&error, dir))?;
     let line = format!(
         "base_revision={} base_compacted={} versions={} rows={} frames={} frames_ahead={} torn_bytes={} seconds={:.1}",
         report.revision,

@@ -11,7 +11,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
 use kit::Rng;
-use storage::fs::{FileSystem, SimFs};
+use storage::fs::SimFs;
 use storage::{AlarmKind, Error};
 
 use faults::{Fault, Images};
@@ -125,8 +125,9 @@ impl Trial {
 
     /// `verify` finds damage if the store does, and only then.
     fn verify_and_start(&mut self) -> Result<Outcome, String> {
-        let fs: Arc<dyn FileSystem> = Arc::new(self.disk.clone());
-        let damage = storage::verify(data_dir(), &fs, 1 << 20).map_or_else(Some, |found| found.damage.first().cloned());
+        let environment = storage::Environment { fs: Arc::new(self.disk.clone()), ..storage::Environment::system() };
+        let damage =
+            cluster::verify(data_dir(), &environment, 1 << 20).map_or_else(Some, |found| found.damage.first().cloned());
 
         let (outcome, cause) = match Store::start(self.role, &self.disk) {
             Ok(store) => (self.work(&store)?, self.ledger.last_refusal.take()),

@@ -1,0 +1,21 @@
+//! Checks a stopped data directory, including the records that only a member's start would read.
+
+use std::path::Path;
+
+use storage::{Environment, Error, StoppedMember, VerifyReport};
+
+use crate::store::RaftStore;
+
+/// As [`storage::verify`], which takes a member's records for plain frames. A WAL without its oldest segment has intact
+/// frames, but may lack entries that a start needs.
+pub fn verify(dir: &Path, environment: &Environment, cache_bytes: usize) -> Result<VerifyReport, Error> {
+    let mut report = storage::verify(dir, &environment.fs, cache_bytes)?;
+    if !report.damage.is_empty() {
+        return Ok(report);
+    }
+
+    if let Some(member) = StoppedMember::lock(dir, environment)? {
+        report.damage.extend(member.records().and_then(RaftStore::open).err());
+    }
+    Ok(report)
+}
