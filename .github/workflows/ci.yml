@@ -28,4 +28,4 @@ jobs:
     timeout-minutes: 45
     steps:
       - uses: actions/checkout@v4
-      - run: cargo test --workspace --lib --test keyspace --test server --test library -- --skip slow::
+      - run: "cargo test --workspace --lib --test keyspace --test server --test library -- --skip slow::"
