@@ -372,6 +372,15 @@ impl Shared {
         refusal.or_else(|| self.stopped.load(Ordering::Acquire).then_some(Error::Stopped))
     }
 
+    /// Refuses the scrubs and rewrites that wait, if the keyspace has ended. A request that was served keeps its answer,
+    /// which may be the cause of that end.
+    pub(crate) fn refuse_maintenance_if_over(&self) {
+        if let Some(error) = self.over() {
+            self.scrubs.answer_all(&Err(error.clone()));
+            self.rewrites.answer_all(&Err(error));
+        }
+    }
+
     /// The error that ended the keyspace, if any.
     pub(crate) fn failure(&self) -> Option<Error> {
         self.failure.get().cloned()

@@ -353,9 +353,7 @@ impl Keyspace {
         let asked = shared.rewrites.add(shared.published().position);
         shared.request_flush();
         shared.nudge();
-        if let Some(error) = shared.over() {
-            return Pending::new(std::future::ready(Err(error)));
-        }
+        shared.refuse_maintenance_if_over();
         Pending::new(async move { asked.await.unwrap_or(Err(Error::Stopped)) })
     }
 

@@ -29,9 +29,7 @@ impl Keyspace {
         let shared = &self.inner.shared;
         let asked = shared.scrubs.add(bytes_max);
         shared.nudge();
-        if let Some(error) = shared.over() {
-            return Pending::new(std::future::ready(Err(error)));
-        }
+        shared.refuse_maintenance_if_over();
         Pending::new(async move { asked.await.unwrap_or(Err(Error::Stopped)) })
     }
 }
