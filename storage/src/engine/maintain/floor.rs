@@ -10,7 +10,7 @@ use crate::api::error::Error;
 use crate::api::history::{HistoryLoss, OldVersions};
 use crate::api::request::KeyRange;
 use crate::api::types::Revision;
-use crate::base::{Base, KeptHistory, Snapshot};
+use crate::base::{Base, KeptHistory};
 use crate::engine::maintain::history_tally::HistoryTally;
 use crate::engine::maintain::{commit_space, rest_after_step};
 use crate::engine::retention::{HistoryCount, PolicyChange};
@@ -92,7 +92,16 @@ fn drop_demanded(shared: &Shared, tally: &mut HistoryTally, demand: Demand) -> R
     let (range, step_bytes) = tally.busiest(demand.versions, kept.busy_gaps());
     let begins = kept.begins_of(&range, demand.versions);
     let (target, _) = snapshot.floor_freeing(demand.bytes.min(step_bytes), &range, demand.versions, begins, upto)?;
-    let below = drop_below(shared, &snapshot, &range, demand.versions, target)?;
+    let below = if demand.versions == OldVersions::Deleted && range == KeyRange::all() {
+        let mut raised = kept.clone();
+        raised.raise_floor(target);
+        store(shared, Some(kept), Some(&raised))?;
+        target
+    } else {
+        // It would keep each commit from reusing the pages of the one before.
+        drop(snapshot);
+        widen_gap(shared, &range, demand.versions, target)?
+    };
 
     count(shared, tally)?;
     let bytes = before.total().saturating_sub(tally.bytes().total());
@@ -105,23 +114,26 @@ fn drop_demanded(shared: &Shared, tally: &mut HistoryTally, demand: Demand) -> R
 }
 
 /// Moves the beginning of a range's history towards `target`. Returns the new beginning.
-fn drop_below(
-    shared: &Shared,
-    snapshot: &Snapshot,
-    range: &KeyRange,
-    versions: OldVersions,
-    target: Revision,
-) -> Result<Revision, Error> {
-    if versions == OldVersions::Deleted && *range == KeyRange::all() {
-        let mut kept = snapshot.kept().cloned();
-        kept.iter_mut().for_each(|kept| kept.raise_floor(target));
-        return store(shared, snapshot.kept(), kept.as_ref()).map(|()| target);
-    }
-
+///
+/// Where space is short, a step takes several commits. Choosing the target anew for each would cost more than the commit.
+fn widen_gap(shared: &Shared, range: &KeyRange, versions: OldVersions, target: Revision) -> Result<Revision, Error> {
     let base = shared.base();
-    let rows = commit_space::reserve_sweep(shared, small!(STEP_ROWS, 2))?;
-    let begins = base.widen_busy_gap(range, versions, target, rows)?;
-    publish(shared, &base).map(|()| begins)
+    let mut rows_left = small!(STEP_ROWS, 2);
+    let mut rows = commit_space::reserve_sweep(shared, rows_left)?;
+    loop {
+        let begins = base.widen_busy_gap(range, versions, target, rows)?;
+        publish(shared, &base)?;
+
+        rows_left -= rows;
+        if begins >= target || rows_left == 0 {
+            return Ok(begins);
+        }
+        rows = match commit_space::reserve_sweep(shared, rows_left) {
+            // The caller records what is gone already. The next step meets the error again.
+            Err(Error::NoSpace) => return Ok(begins),
+            reserved => reserved?,
+        };
+    }
 }
 
 /// Commits and publishes the row, unless base has it already.
