@@ -133,8 +133,11 @@ impl Published {
 
     /// The kept history that must go next, for its limit, or for puts or deletions that wait.
     pub(crate) fn history_demand(&self) -> Option<Demand> {
-        if self.disk.is_deletion_parked && self.disk.deletions_fill_volume() {
-            return self.demand_of_deletions();
+        if self.disk.is_deletion_parked
+            && self.disk.deletions_fill_volume()
+            && let Some(demand) = self.demand_of_deletions()
+        {
+            return Some(demand);
         }
 
         let shortfall = self.awaited_space().and_then(|deficit| deficit.shortfall());
