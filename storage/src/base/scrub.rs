@@ -239,9 +239,8 @@ fn is_harmless(snapshot: &Snapshot, table: TableId, key: &[u8], row: &[u8]) -> b
 }
 
 fn has_only_a_wrong_value(table: TableId, key: &[u8], row: &[u8]) -> bool {
-    let mut corrected = row.to_vec();
-    layout::correct_byte(key, &mut corrected);
-    corrected != row && layout::unseal(table.name(), key, &corrected).is_ok()
+    let corrected = layout::as_written(key, row);
+    *corrected != *row && layout::unseal(table.name(), key, &corrected).is_ok()
 }
 
 fn names_its_version(snapshot: &Snapshot, key: &[u8]) -> Result<bool, Error> {

@@ -49,7 +49,8 @@ impl Snapshot {
             }
             walk.pass(at);
             if range.contains(key) {
-                failure = walk.add_change(self, key, at).err();
+                // A damaged row counts for nothing, as in `count_history`.
+                failure = walk.add_change(self, key, at).err().filter(|error| !matches!(error, Error::Corrupt { .. }));
             }
             failure.is_none()
         })?;

@@ -86,7 +86,7 @@ impl Snapshot {
                 continue;
             }
             let key = RowOwner::of(&self.index, place.value(), row.value())?.key;
-            if !visit(layout::read_history_key(place.value())?, key) {
+            if !visit(layout::read_history_key(place.value())?, &key) {
                 return Ok(false);
             }
         }

@@ -35,10 +35,11 @@ impl<'t> Rows<'t> {
     pub(crate) fn put(&mut self, key: &[u8], row: &[u8]) -> Result<(), Error> {
         let old = self.table.insert(key, row).in_table(self.id.name())?;
         self.sum.add(self.id, key, row);
+        let old = old.as_ref().map(|old| layout::as_written(key, old.value()));
         if let Some(old) = &old {
-            self.sum.subtract(self.id, key, old.value());
+            self.sum.subtract(self.id, key, old);
         }
-        self.txn.changed(self.id, key, old.as_ref().map(|old| old.value()), Some(row));
+        self.txn.changed(self.id, key, old.as_deref(), Some(row));
         Ok(())
     }
 
@@ -72,8 +73,9 @@ impl<'t> Rows<'t> {
         let Rows { id, table, sum, txn } = self;
         let old = table.remove(key).in_table(id.name())?;
         if let Some(old) = &old {
-            sum.subtract(*id, key, old.value());
-            txn.changed(*id, key, Some(old.value()), None);
+            let old = layout::as_written(key, old.value());
+            sum.subtract(*id, key, &old);
+            txn.changed(*id, key, Some(&old), None);
         }
         Ok(old.is_some())
     }
@@ -92,10 +94,11 @@ impl<'t> Rows<'t> {
         let range = place.as_slice()..=last.as_slice();
         for row in table.extract_from_if::<&[u8], _>(range, |_, _| true).in_table(id.name())? {
             let (key, row) = row.in_table(id.name())?;
-            // A bad checksum is harmless here: the version can no longer be read.
-            chain.pass(key.value(), row.value())?;
-            sum.subtract(*id, key.value(), row.value());
-            txn.changed(*id, key.value(), Some(row.value()), None);
+            // A damaged version can no longer be read, but the sums must lose what they once gained.
+            let row = layout::as_written(key.value(), row.value());
+            chain.pass(key.value(), &row)?;
+            sum.subtract(*id, key.value(), &row);
+            txn.changed(*id, key.value(), Some(&row), None);
         }
         if chain.is_empty() { Err(layout::missing(id.name(), &place)) } else { chain.end() }
     }

@@ -99,7 +99,8 @@ impl Differences {
             self.reached = at.main;
             self.read_bytes += key.len() as u64;
             if at.main > floors.of(key) {
-                failure = self.add(base, key, at).err();
+                // The versions of a damaged row stay whole, and the scrub reports it.
+                failure = self.add(base, key, at).err().filter(|error| !matches!(error, Error::Corrupt { .. }));
             }
             failure.is_none()
         })?;

@@ -269,7 +269,7 @@ pub(crate) struct KeyVersions {
     pub(crate) floor: Option<VersionSummary>,
     /// Those before `floor`, newest first, up to a limit.
     pub(crate) older: Vec<VersionSummary>,
-    /// True if the limit did not truncate `older`.
+    /// True if neither the limit nor a damaged row has truncated `older`.
     pub(crate) complete: bool,
     /// The rows that hold these versions, newest first.
     pub(crate) rows: Vec<KeyRow>,
@@ -303,7 +303,14 @@ impl KeyVersions {
                 }
                 continue;
             }
-            let row = KeyRow::read(key.value(), value.value())?;
+            let row = KeyRow::read(key.value(), value.value());
+            if row.is_err() && found.newest.is_some() {
+                // A write needs only the newest row. The scrub reports this one.
+                found.complete = false;
+                break;
+            }
+
+            let row = row?;
             row.versions
                 .iter()
                 .rev()

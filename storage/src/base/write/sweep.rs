@@ -62,7 +62,7 @@ pub(crate) fn step(
 }
 
 /// Moves a cursor. Invariant: below the cursor each key has at most one version, which is a put or was written exactly
-/// at the compacted revision. A key's last visit in a step removes its older versions, both those left by earlier steps
+/// at the compacted revision, unless its index is damaged. A key's last visit in a step removes its older versions, both those left by earlier steps
 /// and those visited in this one. With `OldVersions::Replaced`, deletions and the version before each stay as well.
 pub(super) fn advance(
     txn: &BaseTxn<'_>,
@@ -136,13 +136,15 @@ fn to_visit(
         }
         let owner = RowOwner::of(&index.table, place.value(), row.value())?;
         key_bytes += owner.key.len();
-        visits.push(Visit { at, key: owner.key.to_vec(), tombstone: owner.is_tombstone });
+        visits.push(Visit { at, key: owner.key.into_owned(), tombstone: owner.is_tombstone });
     }
     Ok(visits)
 }
 
 /// The versions that the visited version supersedes, and their rows. Includes the visited version itself if it is a
 /// deletion below the compacted revision.
+///
+/// A damaged row stays, with the older ones, and the scrub reports it. The visited deletion then stays too, to hide them.
 fn outdated(
     index: &Rows<'_>,
     prefix: &[u8],
@@ -162,7 +164,10 @@ fn outdated(
     let mut newer_is_deletion = false;
     for row in index.table.range::<&[u8]>(start.as_slice()..end.as_slice()).in_table("index")? {
         let (place, row) = row.in_table("index")?;
-        let row = KeyRow::read(place.value(), row.value())?;
+        let Ok(row) = KeyRow::read(place.value(), row.value()) else {
+            outdated.retain(|version: &VersionSummary| version.at != visit.at);
+            break;
+        };
         let before = outdated.len();
         for version in row.versions.iter().rev().map(VersionSummary::of_version) {
             let is_spared = versions == OldVersions::Replaced && (version.tombstone || newer_is_deletion);

@@ -92,6 +92,85 @@ fn a_write_to_a_corrupt_row_is_refused_alone_and_before_the_log() {
     }
 }
 
+/// A closed store in which `HIT` has index rows from three lives, and `gone` is deleted.
+fn with_old_versions(keeps_history: bool) -> Machine {
+    let machine = Machine::new(1);
+    let keyspace = machine.open().unwrap();
+    keyspace.compress_values(keeps_history).unwrap();
+    keyspace.keep_history(keeps_history.then(|| HistoryPolicy::new(Duration::from_secs(3600)))).unwrap();
+    for life in ["first life", "second life", "third life"] {
+        keyspace.delete(HIT).wait().unwrap();
+        keyspace.put(put(HIT, life)).wait().unwrap();
+    }
+    keyspace.put(put("gone", "long ".repeat(200))).wait().unwrap();
+    keyspace.delete("gone").wait().unwrap();
+    keyspace.put(put("last", "1")).wait().unwrap();
+    keyspace.defragment().wait().unwrap();
+    keyspace.close().unwrap();
+    machine
+}
+
+fn compact_all(keyspace: &Keyspace) {
+    keyspace.put(put("last", "2")).wait().unwrap();
+    let revision = keyspace.revision();
+    keyspace.compact(revision.0).wait().unwrap();
+    keyspace.wait_swept(revision).unwrap();
+}
+
+#[test]
+fn a_compaction_passes_an_altered_index_row_and_brings_no_deleted_key_back() {
+    for (life, keeps_history) in
+        [("first life", false), ("first life", true), ("third life", false), ("third life", true)]
+    {
+        let machine = with_old_versions(keeps_history);
+        flip(&machine, life.as_bytes());
+
+        for _ in 0..2 {
+            let keyspace = machine.open().unwrap();
+            let is_newest = life == "third life";
+            assert_eq!(is_corrupt(keyspace.delete(HIT).wait()), is_newest);
+            compact_all(&keyspace);
+
+            assert!(if is_newest { is_corrupt(keyspace.get(HIT)) } else { keyspace.get(HIT) == Ok(None) });
+            assert_eq!(scrub(&keyspace, 5000).unwrap().damage.len(), 1, "{life} {keeps_history}");
+            assert!(has_alarm(&keyspace) && !keyspace.is_read_only());
+            keyspace.close().unwrap();
+        }
+    }
+}
+
+#[test]
+fn a_compaction_drops_an_old_version_whichever_of_its_bytes_is_altered() {
+    let sound = with_old_versions(false);
+    let keyspace = sound.open().unwrap();
+    // The deletion of `gone`.
+    let mut row = Vec::new();
+    let mut note_last = |_: &[u8], found: &[u8]| {
+        if found.windows(4).any(|bytes| bytes == b"gone") {
+            row = found.to_vec();
+        }
+        Ok(())
+    };
+    keyspace.inner.shared.view().sources.base.each_row(crate::base::TableId::History, &mut note_last).unwrap();
+    assert!(!row.is_empty());
+    keyspace.close().unwrap();
+
+    for byte in 0..row.len() {
+        let machine = sound.after_power_cut(fs::sim::CrashStyle::KeepAll);
+        let file = machine.disk.contents(base_file()).unwrap();
+        for at in (0..file.len()).filter(|at| file[*at..].starts_with(&row)) {
+            machine.disk.flip_bit(base_file(), 8 * (at + byte) as u64).unwrap();
+        }
+
+        let keyspace = machine.open().unwrap();
+        assert_eq!(scrub(&keyspace, 5000).unwrap().damage.len(), 1, "byte {byte}");
+        compact_all(&keyspace);
+        assert_eq!(scrub(&keyspace, 5000).unwrap().damage, [], "byte {byte}");
+        keyspace.verify().unwrap();
+        assert!(!has_alarm(&keyspace) && keyspace.get("gone") == Ok(None));
+    }
+}
+
 #[test]
 fn a_condition_that_only_an_earlier_write_leads_to_is_read_before_the_log() {
     let machine = filled();

@@ -33,6 +33,8 @@
 //! the newest first. The escape makes every key's rows one run: no encoded key is a prefix of another. The index row
 //! repeats the length of a value in history, so that totals are kept without fetching it.
 
+use std::borrow::Cow;
+
 use crate::api::change::{Change, ChangeKind};
 use crate::api::error::Error;
 use crate::api::fields::Fields;
@@ -246,8 +248,20 @@ pub(crate) fn unseal<'a>(table: &'static str, key: &[u8], row: &'a [u8]) -> Resu
     }
 }
 
-/// Corrects one byte of a row, if that makes the row match its checksum. This only tells where a page is damaged: the
-/// result is never served.
+/// The row as it was written, if at most one of its bytes is wrong; otherwise as it is. For counting, never for serving.
+pub(crate) fn as_written<'a>(key: &[u8], row: &'a [u8]) -> Cow<'a, [u8]> {
+    let is_intact =
+        row.split_first_chunk::<4>().is_some_and(|(head, payload)| u32::from_be_bytes(*head) == checksum(key, payload));
+    if is_intact {
+        return Cow::Borrowed(row);
+    }
+
+    let mut corrected = row.to_vec();
+    correct_byte(key, &mut corrected);
+    Cow::Owned(corrected)
+}
+
+/// Corrects one byte of a row, if that makes the row match its checksum. The result is never served.
 ///
 /// The difference of two CRCs depends only on the wrong bits and their distance from the end. Undoing one step of the
 /// CRC per byte leaves those bits when their byte is reached.
