@@ -43,8 +43,9 @@ impl RunningIo {
 
     /// Lists `call` while it runs.
     pub(super) fn run<T>(&self, operation: &'static str, path: &Arc<Path>, call: impl FnOnce() -> T) -> T {
-        let since = self.clock.get().map(|now| now());
         let mut calls = lock(&self.calls);
+        // Under the lock, so that the list is in the order of age.
+        let since = self.clock.get().map(|now| now());
         calls.begun += 1;
         let number = calls.begun;
         calls.running.push(IoCall { number, operation, path: Arc::clone(path), since });

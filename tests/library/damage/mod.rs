@@ -28,6 +28,9 @@ fn after_any_fault_a_member_answers_rightly_or_refuses() {
     try_faults(Role::Member);
 }
 
+/// A small draw can miss an outcome, and then goes on for so many histories at most.
+const HISTORIES_MORE: u64 = 10;
+
 /// What became of a fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Outcome {
@@ -46,7 +49,18 @@ fn try_faults(role: Role) {
     let mut outcomes = BTreeMap::<Outcome, u64>::new();
     let mut files = BTreeMap::<String, u64>::new();
     let mut failures = Vec::new();
-    for history in (0..histories).filter(|history| only.is_none_or(|only| only / faults_each == *history)) {
+    let is_covered = |outcomes: &BTreeMap<Outcome, u64>| {
+        [Outcome::Unnoticed, Outcome::RequestRefused, Outcome::StartRefused]
+            .iter()
+            .all(|one| outcomes.contains_key(one))
+    };
+    for history in
+        (0..histories + HISTORIES_MORE).filter(|history| only.is_none_or(|only| only / faults_each == *history))
+    {
+        if history >= histories && is_covered(&outcomes) {
+            break;
+        }
+
         let (images, ledger) = live(role, &mut Rng::new(seed << 32 | history), history % 2 == 0);
         let numbers = history * faults_each..(history + 1) * faults_each;
 
@@ -68,8 +82,7 @@ fn try_faults(role: Role) {
         assert!(failures.is_empty(), "{} faults went wrong:\n{}", failures.len(), failures.join("\n"));
     }
 
-    let is_covered = [Outcome::Unnoticed, Outcome::RequestRefused, Outcome::StartRefused];
-    assert!(only.is_some() || is_covered.iter().all(|outcome| outcomes.contains_key(outcome)));
+    assert!(only.is_some() || is_covered(&outcomes), "{outcomes:?}");
 }
 
 /// Fills a store in rounds, and keeps its disk after each. The last round stays in the WAL if the store is killed.

@@ -139,7 +139,8 @@ fn a_wait_for_a_flush_is_counted_while_it_lasts() {
         while other.flush_wait_time().is_zero() {
             machine.clock.advance(other.flush_waits());
             other.poke();
-            std::thread::yield_now();
+            // The clock must stay behind the real one, or the put times out.
+            std::thread::sleep(Duration::from_millis(2));
         }
     });
     assert_eq!(keyspace.flush_waits(), 1);

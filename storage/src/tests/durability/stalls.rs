@@ -5,6 +5,7 @@ use std::task::{Context, Waker};
 
 use super::*;
 use crate::tests::gate::{Gate, within};
+use crate::tests::space::room::await_that;
 
 fn gated() -> (Machine, Gate, Keyspace) {
     let machine = Machine::new(1);
@@ -17,6 +18,15 @@ fn gated() -> (Machine, Gate, Keyspace) {
 fn pass(machine: &Machine, keyspace: &Keyspace, ms: u64) {
     machine.clock.advance(ms);
     keyspace.inner.shared.look_for_stall();
+}
+
+/// Lets the time pass in steps, so that no call of a background thread grows old.
+fn pass_on_sound_disk(machine: &Machine, keyspace: &Keyspace, seconds: u64) {
+    let is_young = || keyspace.inner.shared.oldest_disk_wait().is_none_or(|wait| wait.age.is_zero());
+    for _ in 0..seconds {
+        await_that("the earlier calls return", keyspace, is_young);
+        pass(machine, keyspace, 1000);
+    }
 }
 
 fn still_waits<T>(write: &mut Pending<T>) -> bool {
@@ -35,6 +45,8 @@ fn a_write_that_times_out_behind_a_hung_fsync_never_runs() {
     gate.somebody_waits();
     let mut queued = keyspace.put(put("queued", ""));
     drop(keyspace.put(put("not awaited", "")));
+    let is_oldest = || keyspace.inner.shared.oldest_disk_wait().is_some_and(|wait| wait.operation == "fsync");
+    await_that("the earlier calls return", &keyspace, is_oldest);
 
     pass(&machine, &keyspace, 4999);
     assert_eq!(keyspace.disk_stall(), None);
@@ -73,7 +85,7 @@ fn on_a_sound_disk_only_the_writes_of_a_server_time_out() {
     let (machine, _, keyspace) = gated();
     keyspace.hold(true);
     let mut of_library = keyspace.put(put("library", ""));
-    pass(&machine, &keyspace, 60_000);
+    pass_on_sound_disk(&machine, &keyspace, 60);
     assert!(still_waits(&mut of_library));
 
     keyspace.time_out_as_server();
@@ -82,7 +94,7 @@ fn on_a_sound_disk_only_the_writes_of_a_server_time_out() {
     let mut left = keyspace.put(put("its client has left", ""));
     assert!(still_waits(&mut left));
     drop(left);
-    pass(&machine, &keyspace, 7000);
+    pass_on_sound_disk(&machine, &keyspace, 7);
     assert!(times_out(late) && still_waits(&mut deletion));
 
     keyspace.hold(false);
