@@ -28,7 +28,8 @@ static SERVER: OnceLock<StartedServer> = OnceLock::new();
 pub(super) fn end_at_a_panic() {
     std::panic::set_hook(Box::new(|panic| {
         let what = panic.to_string().replace('\n', " ");
-        match SERVER.get().filter(|_| is_in_redb(panic)) {
+        let damaged = if is_in_redb(panic) { SERVER.get() } else { None };
+        match damaged {
             Some(server) => logging::say(&format!(
                 "sternpost: base.redb in {} may be damaged; {AFTER_DAMAGE} ({what})",
                 server.data_dir.display()
@@ -38,7 +39,7 @@ pub(super) fn end_at_a_panic() {
         let is_member = |server: &&StartedServer| {
             MemberDirectory::exists(&server.data_dir, &Environment::system()).unwrap_or_default()
         };
-        if let Some(server) = SERVER.get().filter(|_| is_in_redb(panic)).filter(is_member) {
+        if let Some(server) = damaged.filter(is_member) {
             let damage = storage::Error::Corrupt { place: "base.redb".to_owned(), reason: what };
             // It returns only after a failure, and the exit follows.
             drop(restart::start_again(RestartOrder::new(Defect::CorruptFile, damage), server.since.elapsed()));

@@ -122,8 +122,11 @@ pub(super) enum NoSegment {
 /// The position in a segment's name; `None` for another file, an error for a name that only looks like one.
 pub(super) fn parse_name(name: &str) -> Option<Result<Position, String>> {
     // A name like `etcd.log` is the operator's file, not a misnamed segment.
-    let (digits, extension) =
-        name.rsplit_once('.').filter(|_| name.starts_with(|first: char| first.is_ascii_digit()))?;
+    if !name.starts_with(|first: char| first.is_ascii_digit()) {
+        return None;
+    }
+
+    let (digits, extension) = name.rsplit_once('.')?;
     let naming = Naming::ALL.into_iter().find(|naming| naming.extension() == extension)?;
     let position = digits.parse::<u64>().map(Position).ok().filter(|position| naming.name(*position) == name);
     Some(position.ok_or_else(|| format!("{name} is not the name of a segment")))

@@ -32,7 +32,7 @@ pub(super) fn exactly<const N: usize>(bytes: &[u8]) -> Option<[DerElement<'_>; N
 /// The values in `bytes`, which is one whole sequence.
 pub(super) fn sequence_of(bytes: &[u8]) -> Option<Vec<DerElement<'_>>> {
     let [outer] = exactly(bytes)?;
-    elements(outer.content).filter(|_| outer.tag == Tag::Sequence)
+    if outer.tag == Tag::Sequence { elements(outer.content) } else { None }
 }
 
 /// The tag `[number]` of a value that contains others.
