@@ -112,6 +112,15 @@ pub(super) fn expired_in_own_chain(
     })
 }
 
+/// The expired certificates in the CA file of a listener.
+pub(super) fn expired_cas(
+    loaded: &[CertificateExpiry],
+    [_, ca_role]: [CertificateRole; 2],
+    now: UnixTime,
+) -> Vec<&CertificateExpiry> {
+    loaded.iter().filter(|one| one.role == ca_role && one.stage(now.as_secs()) == ExpiryStage::Past).collect()
+}
+
 /// The certificates of one server. It logs each near or past expiry once a day.
 #[derive(Debug, Default)]
 pub struct LoadedCertificates {

@@ -15,14 +15,19 @@ use crate::meters::RareLine;
 
 /// A refused client retries at once.
 static REFUSED: RareLine = RareLine::new();
+/// Its own limit, so that other refusals cannot hide an expiry.
+static EXPIRED: RareLine = RareLine::new();
 
 /// A TLS error in plain words.
 #[derive(Debug)]
-struct Disagreement(String);
+struct Disagreement {
+    why: String,
+    is_expiry: bool,
+}
 
 impl Display for Disagreement {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(&self.0)
+        f.write_str(&self.why)
     }
 }
 
@@ -41,23 +46,35 @@ pub(super) fn explained(error: io::Error, flags: &TlsFlags, loaded: &[Certificat
         disagreement,
         rustls::Error::AlertReceived(BadCertificate | CertificateExpired | CertificateUnknown | UnknownCA)
     );
-    let why = match expiry::expired_in_own_chain(loaded, flags.roles, UnixTime::now()) {
-        Some(CertificateExpiry { file, certificate, .. }) if is_about_own => format!(
-            "the {} refuses this server's certificate; {} in {} has expired on {}",
-            flags.partner,
-            certificate.subject,
-            file.display(),
-            certificate.not_after
-        ),
-        _ => reason(disagreement, flags),
+    let now = UnixTime::now();
+    let (mut why, expired) = if is_about_own && let Some(own) = expiry::expired_in_own_chain(loaded, flags.roles, now) {
+        (format!("the {} refuses this server's certificate", flags.partner), vec![own])
+    } else if *disagreement == CertificateError::Expired.into() {
+        (reason(disagreement, flags), expiry::expired_cas(loaded, flags.roles, now))
+    } else {
+        (reason(disagreement, flags), Vec::new())
     };
-    io::Error::new(error.kind(), Disagreement(why))
+    for CertificateExpiry { file, certificate, .. } in &expired {
+        why += &format!("; {} in {} has expired on {}", certificate.subject, file.display(), certificate.not_after);
+    }
+
+    let is_expiry = !expired.is_empty() || names_expiry(disagreement);
+    io::Error::new(error.kind(), Disagreement { why, is_expiry })
+}
+
+fn names_expiry(error: &rustls::Error) -> bool {
+    matches!(
+        error,
+        rustls::Error::InvalidCertificate(CertificateError::Expired | CertificateError::ExpiredContext { .. })
+            | rustls::Error::AlertReceived(AlertDescription::CertificateExpired)
+    )
 }
 
 /// Logs why a handshake failed: a TLS error as a warning, a client that left only at DEBUG.
 pub(in crate::edge) fn tell(error: &io::Error, from: impl Display) {
-    let disagreement = error.get_ref().filter(|inner| inner.is::<Disagreement>());
-    match disagreement.and_then(|_| REFUSED.is_due()) {
+    let disagreement = error.get_ref().and_then(|inner| inner.downcast_ref::<Disagreement>());
+    let line = disagreement.map(|disagreement| if disagreement.is_expiry { &EXPIRED } else { &REFUSED });
+    match line.and_then(RareLine::is_due) {
         Some(unsaid) => warn!(%from, %error, unsaid, "TLS handshake failed"),
         None => debug!(%from, %error, "TLS handshake failed"),
     }

@@ -177,6 +177,16 @@ fn a_client_s_vague_alert_is_explained_by_the_expiry_of_the_server_s_ca() {
     }
 }
 
+#[test]
+fn a_refusal_below_an_expired_ca_names_its_subject_its_file_and_its_date() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let tls = load(dir.path(), &root(expired), 40);
+    let refusal = std::io::Error::other(rustls::Error::from(rustls::CertificateError::Expired));
+
+    let found = refusals::explained(refusal, TlsSettings::CLIENT_FLAGS, &tls.loaded.borrow().expiries).to_string();
+    assert!(found.contains("has expired; CN=top in ") && found.contains("/ca has expired on 20"), "{found}");
+}
+
 #[tokio::test]
 async fn a_renewed_ca_keeps_the_connections_that_are_older_than_it() {
     let dir = tempfile::tempdir().expect("a directory");
