@@ -68,6 +68,10 @@ fn begin(dir: &Path) -> Result<(SnapshotStream, Option<StoppedLog>), Error> {
     let Some(mut member) = StoppedMember::lock(dir, &environment)? else {
         return Ok((SnapshotStream::of_directory(dir, &environment)?, None));
     };
+    if let Some(loss) = member.overlook_lost_end() {
+        eprintln!("sternpost: warning: {loss}, and the export may lack the last writes");
+    }
+
     let log = StoppedLog::apply_to(&mut member)?;
     Ok((member.snapshot(), Some(log)))
 }

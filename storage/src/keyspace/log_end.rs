@@ -19,7 +19,15 @@ const CACHE_BYTES: usize = 8 << 20;
 
 /// Errors: `Corrupt` if the log ends too early, or if the record is lost; `Io`.
 pub(crate) fn check(fs: &Arc<dyn FileSystem>, directory: &Directory, log: &mut LocalLog) -> Result<(), Error> {
-    let Some(recorded) = directory.log_end()? else { return Ok(()) };
+    let recorded = match directory.log_end() {
+        Ok(Some(recorded)) => recorded,
+        Ok(None) => return Ok(()),
+        // A salvage does not read a member's WAL.
+        Err(Error::Corrupt { place, reason }) if directory.identity.replicated => {
+            return Err(Error::corrupt(place, format!("{reason} (`sternpost export etcd` saves all that it has)")));
+        }
+        Err(error) => return Err(error),
+    };
     let Some(lack) = lack(log, recorded) else { return Ok(()) };
 
     let revisions = if directory.identity.replicated {

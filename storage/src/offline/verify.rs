@@ -129,7 +129,12 @@ pub(crate) fn look(fs: &Arc<dyn FileSystem>, directory: &Directory, held: Option
     log_end::check(fs, directory, &mut log).map(|()| log)
 }
 
-fn look_at_frames(fs: &Arc<dyn FileSystem>, directory: &Directory, held: Option<Held>) -> Result<LocalLog, Error> {
+/// The same without a look at the record of its end.
+pub(crate) fn look_at_frames(
+    fs: &Arc<dyn FileSystem>,
+    directory: &Directory,
+    held: Option<Held>,
+) -> Result<LocalLog, Error> {
     let dir = directory.log();
     let id = directory.identity.log;
     let log = LocalLog::look(ReadOnlyFs::over(fs), &dir, id);

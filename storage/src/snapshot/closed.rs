@@ -15,7 +15,7 @@ use crate::data_dir::Directory;
 use crate::keyspace::open::{check_log, on_a_large_stack};
 use crate::keyspace::replay;
 use crate::log::{LocalLog, Log};
-use crate::offline::verify::{held_by, look};
+use crate::offline::verify::{held_by, look, look_at_frames};
 use crate::read::Sources;
 use crate::recent::rows::Lease;
 
@@ -29,13 +29,15 @@ struct ClosedKeyspace {
     environment: Environment,
     sources: Sources,
     state: State,
+    /// The record of the WAL's end is lost, and the caller takes the WAL as it is.
+    is_end_overlooked: bool,
 }
 
 impl ClosedKeyspace {
     fn read(directory: Directory, environment: &Environment) -> Result<ClosedKeyspace, Error> {
         let sources = Sources::of_base(Snapshot::of_file(&environment.fs, &directory.base(), CACHE_BYTES)?.into());
         let state = State::new(sources.base.tables_at_start()?);
-        Ok(ClosedKeyspace { directory, environment: environment.clone(), sources, state })
+        Ok(ClosedKeyspace { directory, environment: environment.clone(), sources, state, is_end_overlooked: false })
     }
 
     fn apply(&mut self, log: &mut dyn Log) -> Result<(), Error> {
@@ -44,7 +46,7 @@ impl ClosedKeyspace {
     }
 
     fn snapshot(self) -> SnapshotStream {
-        let ClosedKeyspace { directory, environment, sources, state } = self;
+        let ClosedKeyspace { directory, environment, sources, state, .. } = self;
         let last_ms = state.applied.time_ms;
         let leases =
             state.leases.iter().map(|(id, row)| Lease { id: *id, ttl: row.ttl, left_ms: row.left_ms(last_ms) });
@@ -107,9 +109,18 @@ impl StoppedMember {
         self.0.state.applied.position
     }
 
+    /// Lets [`StoppedMember::records`] read a WAL whose record of its end is lost. Returns that loss, if there is one.
+    #[doc(hidden)]
+    pub fn overlook_lost_end(&mut self) -> Option<Error> {
+        let loss = self.0.directory.log_end().err().filter(|error| matches!(error, Error::Corrupt { .. }));
+        self.0.is_end_overlooked = loss.is_some();
+        loss
+    }
+
     /// The log in `raft/`, for reading only. A torn last frame is left out, and stays on the disk.
     pub fn records(&self) -> Result<LocalLog, Error> {
-        look(&self.0.environment.fs, &self.0.directory, None)
+        let read = if self.0.is_end_overlooked { look_at_frames } else { look };
+        read(&self.0.environment.fs, &self.0.directory, None)
     }
 
     /// Applies the frames after [`StoppedMember::position`] in memory, and returns the revision that they reach.

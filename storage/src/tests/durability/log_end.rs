@@ -105,6 +105,14 @@ fn a_member_refuses_records_that_end_too_early() {
     let refusal = lock().open_records().unwrap_err();
     assert!(refusal.to_string().contains("without the frames 1 to 3"), "{refusal}");
     assert_eq!(verify(&dir(), &machine.environment().fs, 1 << 20).unwrap().damage, [refusal]);
+
+    let stopped = || StoppedMember::lock(&dir(), &machine.environment()).unwrap().unwrap();
+    assert!(stopped().overlook_lost_end().is_none() && stopped().records().is_err());
+
+    machine.disk.remove(Path::new("/data/raft.end")).unwrap();
+    let mut member = stopped();
+    assert!(member.records().unwrap_err().to_string().contains("sternpost export etcd"));
+    assert!(member.overlook_lost_end().is_some() && member.records().is_ok());
 }
 
 #[test]
