@@ -7,12 +7,13 @@ use crate::api::error::Error;
 use crate::base;
 use crate::data_dir::Directory;
 use crate::fs::FileSystem;
+use crate::keyspace::open::check_log;
 use crate::offline::verify::look;
 
 /// Returns false if the directory had those names already. After an interruption, this release opens the directory and
 /// earlier ones refuse it.
 ///
-/// Errors: `Corrupt`, with nothing changed, if the WAL is not whole, because an earlier release might not notice; `Io`,
+/// Errors: `Corrupt` or `LogMismatch`, with nothing changed, if the WAL is not whole, because an earlier release might not notice; `Io`,
 /// also if a process has the directory open.
 #[doc(hidden)]
 pub fn downgrade(dir: &Path, fs: &Arc<dyn FileSystem>) -> Result<bool, Error> {
@@ -22,7 +23,11 @@ pub fn downgrade(dir: &Path, fs: &Arc<dyn FileSystem>) -> Result<bool, Error> {
     }
 
     let held = if directory.identity.replicated { None } else { Some(base::reached(fs, &directory.base())?) };
-    drop(look(fs, &directory, held)?);
+    let mut log = look(fs, &directory, held)?;
+    if let Some(held) = held {
+        check_log(&mut log, held.position, held.digest)?;
+    }
+    drop(log);
 
     directory.take_former_names().map(|()| true)
 }
