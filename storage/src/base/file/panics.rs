@@ -35,13 +35,22 @@ pub(crate) fn catch_redb_panic<T: Send + 'static>(work: impl FnOnce() -> T + Sen
     let spawned = thread::Builder::new().name("contained".to_owned()).spawn(body);
     spawned.map_err(|error| Error::io("start a thread", &error))?;
     let verdict = verdict.recv().unwrap_or_else(|gone| Err(gone.to_string()));
-    verdict.map_err(|panic| Error::corrupt("base", format!("redb met what it does not expect: {panic}")))
+    verdict.map_err(|reason| Error::corrupt("base", reason))
+}
+
+/// A panic of this crate keeps its text. One of redb tells the user nothing but that a page is damaged.
+fn reason_for(panic: &PanicHookInfo<'_>) -> String {
+    let own_sources = file!().trim_end_matches("base/file/panics.rs");
+    if panic.location().is_some_and(|place| place.file().starts_with(own_sources)) {
+        return panic.to_string().replace('\n', " ");
+    }
+    "a page cannot be decoded".to_owned()
 }
 
 /// The process-wide panic hook. Passes panics of other threads to `others`.
 fn stop_if_contained(panic: &PanicHookInfo<'_>, others: &(dyn Fn(&PanicHookInfo<'_>) + Send + Sync)) {
     let Some(report) = REPORT.try_with(RefCell::take).ok().flatten() else { return others(panic) };
-    report(panic.to_string().replace('\n', " "));
+    report(reason_for(panic));
     #[cfg(panic = "abort")]
     loop {
         thread::park();

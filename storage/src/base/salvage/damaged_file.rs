@@ -157,6 +157,9 @@ impl Damaged {
                 let key = key.value().to_vec();
                 let row = row.value().to_vec();
                 if last.as_ref().is_some_and(|last| key <= *last) {
+                    if !matches!(from, Bound::Included(start) | Bound::Excluded(start) if *key <= *start) {
+                        drop_rows_ahead(&mut lock(&found), &key);
+                    }
                     return Err(layout::out_of_order(table.name(), &key));
                 }
                 bytes += key.len() + row.len();
@@ -227,6 +230,14 @@ impl Damaged {
             });
             found.ok().flatten().filter(|key| *key >= candidate && key.as_slice() > last)
         })
+    }
+}
+
+/// A misplaced page of higher keys shows only at the `next` row. Going on behind its keys would skip all rows up to them.
+/// If `next` was read before, it is itself on a misplaced page.
+fn drop_rows_ahead(rows: &mut Vec<DamagedRow>, next: &[u8]) {
+    if let Err(place) = rows.binary_search_by(|(key, _)| key.as_slice().cmp(next)) {
+        rows.truncate(place);
     }
 }
 

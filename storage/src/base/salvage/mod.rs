@@ -296,6 +296,7 @@ impl std::fmt::Display for Lost {
         }
         match self.revisions {
             Some((first, last)) if first == last => write!(f, ", revision {first}")?,
+            Some((first, Revision(i64::MAX))) => write!(f, ", revisions from {first} on")?,
             Some((first, last)) => write!(f, ", revisions {first} to {last}")?,
             None => {}
         }

@@ -240,6 +240,32 @@ fn a_value_that_is_damaged_costs_its_key_and_nothing_else() {
 }
 
 #[test]
+fn a_misplaced_page_costs_only_the_rows_that_it_covers_and_no_panic_shows() {
+    const KEYS: u64 = 600;
+    let sound = Machine::new(1);
+    let keyspace = sound.open().unwrap();
+    for number in 0..KEYS {
+        keyspace.put(put(&format!("key {number:03}"), format!("<{number:03}>").repeat(60))).wait().unwrap();
+    }
+    keyspace.defragment().wait().unwrap();
+    keyspace.close().unwrap();
+    drop(keyspace);
+
+    let file = dir().join("base.redb");
+    let image = sound.disk.contents(&file).unwrap();
+    let page_of = |value: &[u8]| image.windows(value.len()).position(|bytes| bytes == value).unwrap() / 4096 * 4096;
+    let [low, high] = [page_of(b"<100><100>"), page_of(b"<500><500>")];
+    for (page, at) in [(&image[high..][..4096], low), (&image[low..][..4096], high), (&[0; 4096][..], low)] {
+        let machine = sound.after_power_cut(CrashStyle::KeepAll);
+        machine.disk.damage(&file, at as u64, page).unwrap();
+
+        let report = salvaged(&machine).unwrap();
+        assert!((KEYS - 15..KEYS).contains(&report.keys), "{}", report.keys);
+        assert!(report.lost.iter().all(|lost| !lost.what.contains("panicked")), "{report:?}");
+    }
+}
+
+#[test]
 fn without_base_the_log_is_enough_if_it_has_everything() {
     let machine = Machine::new(9);
     let keyspace = Keyspace::open(&dir(), roomy(), machine.environment()).unwrap();
