@@ -5,6 +5,7 @@
 //! | no database file | ends the keyspace, which stays readable |
 //! | a segment that is gone or truncated | has the log repair itself |
 //! | a value file, the identity, the lock or the record of the WAL's end gone | writes it again |
+//! | a large value that a read has found corrupt | adds it to the verdict |
 //! | a WAL that has grown | records its end |
 //! | a quiet minute | asks for a flush |
 
@@ -15,6 +16,7 @@ use std::time::Duration;
 
 use crate::api::error::Error;
 use crate::api::types::{LogId, Position};
+use crate::base::file::verdict::Severity;
 use crate::data_dir::{Directory, Entry, write_atomic};
 use crate::engine::shared::Shared;
 use crate::fs::{File, FileSystem, HeldLock, OpenMode};
@@ -137,6 +139,9 @@ impl Monitor {
     /// Errors, final: `Io`.
     fn look_after_files(&mut self, shared: &Shared) -> Result<(), Error> {
         self.files().check_directory()?;
+        if let Some(damage) = self.values.take_damage() {
+            shared.base().verdict().record(Severity::Rows, &damage);
+        }
 
         let newest = self.files().last_frame();
         let has_frames = self.frame.into_iter().chain(newest).all(|frame| self.files().still_has(frame));

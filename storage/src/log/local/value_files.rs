@@ -66,6 +66,8 @@ pub(crate) struct ValueFiles {
     pins: Mutex<BTreeMap<Position, Arc<SegmentPin>>>,
     closed: AtomicBool,
     open_files: Arc<OpenFiles>,
+    /// The first corruption that a read has met since the last `take_damage`.
+    damage: Mutex<Option<Error>>,
 }
 
 impl ValueFiles {
@@ -77,6 +79,7 @@ impl ValueFiles {
             pins: Mutex::default(),
             closed: AtomicBool::new(false),
             open_files: Arc::default(),
+            damage: Mutex::default(),
         })
     }
 
@@ -87,6 +90,10 @@ impl ValueFiles {
 
     pub(crate) fn dir(&self) -> &Path {
         &self.dir
+    }
+
+    pub(crate) fn take_damage(&self) -> Option<Error> {
+        lock(&self.damage).take()
     }
 
     /// From now on, flushes copy all values.
@@ -302,7 +309,15 @@ pub(crate) struct ValueReader<'a> {
 
 impl ValueReader<'_> {
     /// Errors: `Corrupt`, with file and offset; `Io`.
-    pub(crate) fn read(&mut self, ValuePointer { place, len, checksum }: ValuePointer) -> Result<Vec<u8>, Error> {
+    pub(crate) fn read(&mut self, pointer: ValuePointer) -> Result<Vec<u8>, Error> {
+        let value = self.read_checked(pointer);
+        if let Err(damage @ Error::Corrupt { .. }) = &value {
+            lock(&self.files.damage).get_or_insert_with(|| damage.clone());
+        }
+        value
+    }
+
+    fn read_checked(&mut self, ValuePointer { place, len, checksum }: ValuePointer) -> Result<Vec<u8>, Error> {
         let open = self.open.take().filter(|open| open.segment == place.segment);
         let open = open.map_or_else(|| (self.opener)(self.files, place.segment), Ok)?;
         let OpenSegment { path, file, .. } = &**self.open.insert(open);

@@ -205,6 +205,17 @@ fn a_damaged_value_is_named_never_served_and_costs_only_its_key() {
 }
 
 #[test]
+fn a_read_from_a_truncated_file_raises_the_verdict() {
+    let (machine, keyspace) = filled();
+    let file = crate::fs::FileSystem::open(&machine.disk, &value_files(&machine)[0], crate::fs::OpenMode::ReadWrite);
+    file.unwrap().set_len(0).unwrap();
+
+    assert!(matches!(keyspace.range(&RangeRequest::new(KeyRange::all())), Err(Error::Corrupt { .. })));
+    keyspace.look_after_files();
+    assert!(keyspace.corruption().unwrap().to_string().contains(".val") && !keyspace.is_read_only());
+}
+
+#[test]
 fn a_missing_file_stops_the_start_and_a_salvage_keeps_the_others() {
     let (machine, _) = filled();
     let files = value_files(&machine);
