@@ -29,8 +29,17 @@ pub struct BusyRange {
     pub name: Vec<u8>,
     /// False for a prefix.
     pub is_whole_key: bool,
-    /// The most bytes that it loses in one step.
+    /// The bytes that it loses in one step, if the other ranges can give the rest.
     pub step_bytes: u64,
+}
+
+impl BusyRange {
+    /// The bytes that it loses next, if `wanted` of `all` bytes must go. What the other ranges cannot give goes at once,
+    /// because each step counts the history again.
+    pub fn loss(&self, wanted: u64, all: u64) -> u64 {
+        let of_others = all.saturating_sub(self.step_bytes * STEP_SHARE);
+        wanted.min(self.step_bytes).max(wanted.saturating_sub(of_others))
+    }
 }
 
 /// Chooses the range for one step, in a history that has so many gaps for busy keys already.
@@ -161,6 +170,12 @@ mod tests {
     fn a_crowd_goes_before_a_large_key_only_if_it_has_more_bytes() {
         assert_eq!(busiest_of(&[("config", 1, 100), ("hot-#", 90, 5)]), "hot-*");
         assert_eq!(busiest_of(&[("config", 1, 500), ("hot-#", 90, 5)]), "config");
+    }
+
+    #[test]
+    fn a_range_loses_a_quarter_or_all_that_the_others_cannot_give() {
+        let range = BusyRange { name: Vec::new(), is_whole_key: false, step_bytes: 200 };
+        assert_eq!([50, 300, 900].map(|wanted| range.loss(wanted, 1000)), [50, 200, 700]);
     }
 
     #[test]

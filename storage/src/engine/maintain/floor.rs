@@ -31,7 +31,8 @@ pub(super) fn follow(shared: &Shared, tally: &mut HistoryTally) -> Result<(), Er
     if shared.published().retention.age_is_due(now) {
         drop_aged(shared, now)?;
     }
-    count(shared, tally)?;
+    let counted = count(shared, tally)?;
+    shared.publish_base(|head| head.retention.note_counted(counted));
     if shared.published().retention.count_is_due() {
         // After a start, the whole history is counted.
         rest_after_step(shared, now);
@@ -67,17 +68,15 @@ fn drop_aged(shared: &Shared, now: Duration) -> Result<(), Error> {
     Ok(())
 }
 
-/// Takes a step of the count, and publishes its result.
-fn count(shared: &Shared, tally: &mut HistoryTally) -> Result<(), Error> {
+/// Takes a step of the count.
+fn count(shared: &Shared, tally: &mut HistoryTally) -> Result<HistoryCount, Error> {
     let head = shared.published();
     let base = head.sources.base.clone();
     let upto = head.retention.countable();
     drop(head);
 
     let is_complete = tally.advance(&base, upto)?;
-    let count = HistoryCount { upto: is_complete.then_some(upto), bytes: tally.bytes() };
-    shared.publish_base(|head| head.retention.note_counted(count));
-    Ok(())
+    Ok(HistoryCount { upto: is_complete.then_some(upto), bytes: tally.bytes() })
 }
 
 /// Drops the oldest versions of the busiest range, and records the loss.
@@ -89,9 +88,9 @@ fn drop_demanded(shared: &Shared, tally: &mut HistoryTally, demand: Demand) -> R
     let Some(kept) = snapshot.kept() else { return Ok(()) };
 
     let before = tally.bytes();
-    let (range, step_bytes) = tally.busiest(demand.versions, kept.busy_gaps());
+    let (range, step_bytes) = tally.busiest(demand, kept.busy_gaps());
     let begins = kept.begins_of(&range, demand.versions);
-    let (target, _) = snapshot.floor_freeing(demand.bytes.min(step_bytes), &range, demand.versions, begins, upto)?;
+    let (target, _) = snapshot.floor_freeing(step_bytes, &range, demand.versions, begins, upto)?;
     let below = if demand.versions == OldVersions::Deleted && range == KeyRange::all() {
         let mut raised = kept.clone();
         raised.raise_floor(target);
@@ -103,13 +102,16 @@ fn drop_demanded(shared: &Shared, tally: &mut HistoryTally, demand: Demand) -> R
         widen_gap(shared, &range, demand.versions, target)?
     };
 
-    count(shared, tally)?;
+    let counted = count(shared, tally)?;
     let bytes = before.total().saturating_sub(tally.bytes().total());
     if bytes > 0 {
         let has_deletions = demand.versions == OldVersions::Deleted;
         let loss = HistoryLoss { range, below, bytes, has_deletions, cause: demand.cause };
         shared.published().retention.losses.add(loss);
     }
+
+    // The count ends the wait for the sweep, so the loss is on record first.
+    shared.publish_base(|head| head.retention.note_counted(counted));
     Ok(())
 }
 

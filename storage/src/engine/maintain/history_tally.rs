@@ -3,10 +3,10 @@
 //! The count consists of stretches of revisions. Nothing is ever subtracted: a stretch that has lost versions is
 //! counted again, which costs about as much as dropping them did.
 
-use compaction::history::{NamedBytes, busiest};
+use compaction::history::{Demand, NamedBytes, busiest};
 
 use crate::api::error::Error;
-use crate::api::history::{HistoryBytes, KeyFloors, OldVersions};
+use crate::api::history::{HistoryBytes, KeyFloors};
 use crate::api::request::{Key, KeyRange};
 use crate::api::types::Revision;
 use crate::base::{CountedStretch, KeptHistory, Snapshot};
@@ -46,8 +46,8 @@ impl HistoryTally {
         self.stretches.iter().flat_map(|stretch| &stretch.counts).map(|count| count.bytes).sum()
     }
 
-    /// The range with the most bytes of these versions, and the bytes that it may lose in one step.
-    pub(super) fn busiest(&self, versions: OldVersions, busy_gaps: usize) -> (KeyRange, u64) {
+    /// The range with the most bytes of the demanded versions, and the bytes that it loses in the next step.
+    pub(super) fn busiest(&self, Demand { versions, bytes, .. }: Demand, busy_gaps: usize) -> (KeyRange, u64) {
         let counts = self.stretches.iter().flat_map(|stretch| &stretch.counts);
         let names = counts.map(|count| NamedBytes {
             name: &count.name,
@@ -56,8 +56,9 @@ impl HistoryTally {
         });
         let busy = busiest(names.filter(|named| named.bytes > 0).collect(), busy_gaps);
 
+        let loss = busy.loss(bytes, self.bytes().of(versions));
         let range_of = if busy.is_whole_key { KeyRange::single } else { KeyRange::prefix };
-        (Key::new(busy.name).map_or_else(|_| KeyRange::all(), range_of), busy.step_bytes)
+        (Key::new(busy.name).map_or_else(|_| KeyRange::all(), range_of), loss)
     }
 
     /// Drops the stretches that a higher floor, a new gap, other settings or new encodings have changed.
