@@ -115,7 +115,8 @@ fn a_power_cut_while_a_torn_frame_is_cut_is_cut_again() {
     bench.disk.inject(Fault::new(FaultKind::Freeze, 1).on(Op::Sync));
     let acknowledged = bench.acknowledged.clone();
     bench.append(6000).unwrap_err();
-    for torn in images(&bench.disk, 60) {
+    let seeds = kit::size(15, 60, 60);
+    for torn in images(&bench.disk, seeds) {
         for nth in 1.. {
             let process = torn.restart();
             process.inject(Fault::new(FaultKind::Freeze, nth));
@@ -130,7 +131,7 @@ fn a_power_cut_while_a_torn_frame_is_cut_is_cut_again() {
         }
     }
     println!("{tried} images of cutting opened");
-    assert!(tried > 5000);
+    assert!(tried * 60 > 5000 * seeds);
 }
 
 #[test]

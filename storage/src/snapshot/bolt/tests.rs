@@ -167,7 +167,8 @@ fn no_shorter_file_and_no_flipped_bits_make_it_panic_or_go_on_for_ever() {
         assert!(read_all(&sound[..len]).is_err(), "{len} bytes");
     }
     let (mut errors, mut right) = (0, 0);
-    for _ in 0..20_000 {
+    let files = kit::size(5_000, 20_000, 20_000);
+    for _ in 0..files {
         let mut damaged = sound.clone();
         for _ in 0..=rng.below(4) {
             let at = rng.below(damaged.len());
@@ -179,7 +180,7 @@ fn no_shorter_file_and_no_flipped_bits_make_it_panic_or_go_on_for_ever() {
         }
     }
     println!("{errors} damaged files refused, {right} read");
-    assert!(errors >= 2_000 && right >= 2_000);
+    assert!(errors >= files / 10 && right >= files / 10);
 }
 
 #[test]
