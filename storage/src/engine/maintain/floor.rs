@@ -118,6 +118,7 @@ fn drop_demanded(shared: &Shared, tally: &mut HistoryTally, demand: Demand) -> R
 /// Moves the beginning of a range's history towards `target`. Returns the new beginning.
 ///
 /// Where space is short, a step takes several commits. Choosing the target anew for each would cost more than the commit.
+/// A flush or a stop waits for one commit only.
 fn widen_gap(shared: &Shared, range: &KeyRange, versions: OldVersions, target: Revision) -> Result<Revision, Error> {
     let base = shared.base();
     let mut rows_left = small!(STEP_ROWS, 2);
@@ -127,7 +128,8 @@ fn widen_gap(shared: &Shared, range: &KeyRange, versions: OldVersions, target: R
         publish(shared, &base)?;
 
         rows_left -= rows;
-        if begins >= target || rows_left == 0 {
+        let is_awaited = shared.published().sources.frozen.is_some() || shared.queue.is_ending();
+        if begins >= target || rows_left == 0 || is_awaited {
             return Ok(begins);
         }
         rows = match commit_space::reserve_sweep(shared, rows_left) {
