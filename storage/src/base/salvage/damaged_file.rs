@@ -14,6 +14,7 @@ use crate::base::file::panics::catch_redb_panic;
 use crate::base::schema::layout;
 use crate::base::schema::meta::Meta;
 use crate::base::schema::tables::TableId;
+use crate::base::usage::PAGE_BYTES;
 use crate::base::{Features, Snapshot, open};
 use crate::fs::FileSystem;
 use crate::locks::lock;
@@ -166,6 +167,7 @@ impl Damaged {
                 last = Some(key.clone());
                 lock(&found).push((key, row));
                 if bytes >= PIECE_BYTES {
+                    hold_back_last_page(&mut lock(&found));
                     return Ok(true);
                 }
             }
@@ -238,6 +240,14 @@ impl Damaged {
 fn drop_rows_ahead(rows: &mut Vec<DamagedRow>, next: &[u8]) {
     if let Err(place) = rows.binary_search_by(|(key, _)| key.as_slice().cmp(next)) {
         rows.truncate(place);
+    }
+}
+
+/// Leaves a page's worth of rows to the next batch, because they may lie on a misplaced page. One row always stays.
+fn hold_back_last_page(rows: &mut Vec<DamagedRow>) {
+    let mut bytes = 0;
+    while bytes < PAGE_BYTES && rows.len() > 1 {
+        bytes += rows.pop().map_or(0, |(key, row)| (key.len() + row.len()) as u64);
     }
 }
 
