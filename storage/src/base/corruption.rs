@@ -31,6 +31,13 @@ impl Base {
         }
     }
 
+    /// Adds to the verdict what a read of a large value has found.
+    pub(crate) fn note_value_damage(&self) {
+        if let Some(damage) = self.files.take_damage() {
+            self.verdict().record(Severity::Rows, &damage);
+        }
+    }
+
     fn note_path(&self) -> PathBuf {
         self.file.with_file_name(Entry::Corrupt.name())
     }

@@ -350,6 +350,8 @@ impl Base {
     /// Errors: `Corrupt` for more than altered rows; `Io`. After an error the next step starts a new scrub.
     pub(crate) fn scrub_step(&self, bytes_max: usize) -> Result<Scrubbed, Error> {
         self.check_writable()?;
+        // A finding from before this scrub must not outlive it.
+        self.note_value_damage();
         let verdict = self.verdict();
         let findings = verdict.findings();
         let mut state = lock(&self.scrub);

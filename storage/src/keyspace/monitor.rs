@@ -16,7 +16,6 @@ use std::time::Duration;
 
 use crate::api::error::Error;
 use crate::api::types::{LogId, Position};
-use crate::base::file::verdict::Severity;
 use crate::data_dir::{Directory, Entry, write_atomic};
 use crate::engine::shared::Shared;
 use crate::fs::{File, FileSystem, HeldLock, OpenMode};
@@ -139,9 +138,7 @@ impl Monitor {
     /// Errors, final: `Io`.
     fn look_after_files(&mut self, shared: &Shared) -> Result<(), Error> {
         self.files().check_directory()?;
-        if let Some(damage) = self.values.take_damage() {
-            shared.base().verdict().record(Severity::Rows, &damage);
-        }
+        shared.base().note_value_damage();
 
         let newest = self.files().last_frame();
         let has_frames = self.frame.into_iter().chain(newest).all(|frame| self.files().still_has(frame));
