@@ -59,7 +59,7 @@ impl Ledger {
     pub(super) fn accept<T>(&mut self, answer: Result<T, Error>) -> Result<Option<T>, String> {
         match answer {
             Ok(answer) => Ok(Some(answer)),
-            Err(error) if error.to_string().contains("panicked") => Err(error.to_string()),
+            Err(error) if is_panic(&error) => Err(error.to_string()),
             Err(error) if error.is_final() || matches!(error, Error::CorruptAlarm | Error::Stopped) => {
                 self.refusals += 1;
                 self.last_refusal = Some(error);
@@ -176,4 +176,9 @@ impl Ledger {
             keys.extend(changes.iter().map(|change| change.key.clone()));
         }
     }
+}
+
+/// True for a contained panic: one of the store, or one of redb, whose text no user sees.
+pub(super) fn is_panic(error: &Error) -> bool {
+    ["panicked", "a page cannot be decoded"].iter().any(|sign| error.to_string().contains(sign))
 }

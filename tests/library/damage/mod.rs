@@ -147,7 +147,7 @@ impl Trial {
             Err(error) => (Outcome::StartRefused, Some(error)),
         };
         match (&damage, outcome) {
-            (Some(damage), _) if damage.to_string().contains("does not expect") => Err(format!("a panic: {damage}")),
+            (Some(damage), _) if ledger::is_panic(damage) => Err(format!("a panic: {damage}")),
             (Some(damage), Outcome::Unnoticed) => Err(format!("the store notices nothing, but verify says: {damage}")),
             (None, Outcome::RequestRefused | Outcome::StartRefused) => {
                 Err(format!("verify finds nothing, but {outcome:?}: {cause:?}"))
