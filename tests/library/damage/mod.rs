@@ -161,6 +161,8 @@ impl Trial {
         let keyspace = &store.keyspace;
         self.ledger.refusals = 0;
         self.ledger.read(store)?;
+        // A flush may write the damaged row anew, and the scrub then ends the alarm.
+        let had_alarm = has_alarm(store);
         self.ledger.write(store, &mut self.rng, 6)?;
         if self.rng.chance(70) {
             self.ledger.accept(keyspace.flush())?;
@@ -170,16 +172,18 @@ impl Trial {
         self.ledger.write(store, &mut self.rng, 2)?;
         self.ledger.read(store)?;
 
-        let status = keyspace.status();
-        let has_alarm = status.alarms.iter().any(|alarm| alarm.kind == AlarmKind::Corrupt);
         Ok(if self.ledger.refusals > 0 {
             Outcome::RequestRefused
-        } else if has_alarm || scrubbed.is_err() || !status.opened.damage.is_empty() {
+        } else if had_alarm || has_alarm(store) || scrubbed.is_err() || !keyspace.status().opened.damage.is_empty() {
             Outcome::Reported
         } else {
             Outcome::Unnoticed
         })
     }
+}
+
+fn has_alarm(store: &Store) -> bool {
+    store.keyspace.status().alarms.iter().any(|alarm| alarm.kind == AlarmKind::Corrupt)
 }
 
 /// Errors: the first damage.
