@@ -115,16 +115,14 @@ impl OpenFiles {
         let mut file = lock(&database.file);
         self.check_database(database, file.as_deref())?;
 
-        // The rename may have happened even after an error.
+        // The rename may have happened even after an error or a panic. The old file must not count as lost then.
+        let old = file.take();
         let replaced = replace();
-        match database.fs.open(&database.path, OpenMode::Read) {
-            Ok(successor) => *file = Some(successor),
-            Err(error) if error.kind() == ErrorKind::NotFound => {}
-            Err(error) => {
-                *file = None;
-                return Err(error_at("opening", &database.path, &error));
-            }
-        }
+        *file = match database.fs.open(&database.path, OpenMode::Read) {
+            Ok(successor) => Some(successor),
+            Err(error) if error.kind() == ErrorKind::NotFound => old,
+            Err(error) => return Err(error_at("opening", &database.path, &error)),
+        };
         replaced
     }
 
