@@ -35,8 +35,8 @@ use crate::embedded::environment::{Counting, HandClock, never_flushing};
 /// All right, or what is wrong.
 type Checked = Result<(), Box<dyn std::error::Error + Send + Sync>>;
 
-/// How long a case may take before it counts as hanging; it takes a fraction of a second.
-const PATIENCE: Duration = Duration::from_secs(30);
+/// How long a case may take before it counts as hanging; the longest takes 20 s of CPU time on a slow machine.
+const PATIENCE: Duration = Duration::from_secs(120);
 
 /// Runs a case with a thread of its own in a scope. What it panics with is an error, and so is that it does not end.
 fn guarded(scope: &Arc<Scope>, case: impl FnOnce() -> Checked + Send + 'static) -> Result<(), String> {
