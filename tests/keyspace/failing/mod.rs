@@ -35,7 +35,7 @@ use crate::embedded::environment::{Counting, HandClock, never_flushing};
 /// All right, or what is wrong.
 type Checked = Result<(), Box<dyn std::error::Error + Send + Sync>>;
 
-/// How long a case may take before it counts as hanging; the longest takes 20 s of CPU time on a slow machine.
+/// How long a case may take before it counts as hanging. The longest examines 600 crash images.
 const PATIENCE: Duration = Duration::from_secs(120);
 
 /// Runs a case with a thread of its own in a scope. What it panics with is an error, and so is that it does not end.
