@@ -78,6 +78,19 @@ fn a_lost_folder_is_refused_with_the_revisions_that_it_held() {
 }
 
 #[test]
+fn a_downgrade_refuses_a_wal_without_its_first_segment() {
+    let machine = crashed(Keyspace::look_after_files);
+    let first = machine.disk.files().into_iter().find(|path| path.ends_with("0000000000000001.seg")).unwrap();
+    machine.disk.remove(&first).unwrap();
+    let contents = || machine.disk.files().into_iter().map(|path| (machine.disk.contents(&path), path));
+    let before: Vec<_> = contents().collect();
+
+    let refusal = downgrade(&dir(), &machine.environment().fs);
+    assert!(matches!(refusal, Err(Error::LogMismatch { position: Position(1), .. })), "{refusal:?}");
+    assert!(contents().eq(before));
+}
+
+#[test]
 fn one_intact_slot_is_enough_and_none_is_not() {
     for slot in [0, 4096] {
         let machine = crashed(Keyspace::look_after_files);

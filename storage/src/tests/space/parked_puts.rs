@@ -5,6 +5,7 @@ use std::task::{Context, Poll, Waker};
 
 use super::room::*;
 use super::*;
+use crate::engine::space::Admission;
 use crate::tests::gate::within;
 
 const QUOTA: u64 = 4 << 20;
@@ -89,6 +90,31 @@ fn commands_on_the_key_of_a_parked_put_keep_their_order() {
     assert_eq!(outcome(deletion).unwrap().deleted, 1);
     assert_eq!(get(&keyspace, "a/1"), None);
     assert_eq!(get(&keyspace, "b").unwrap().value, "2");
+}
+
+#[test]
+fn a_parked_deletion_leaves_a_parked_put_its_history_to_drop() {
+    let keyspace = full_of_history(&Machine::new(8), small());
+    outcome(keyspace.delete_range(delete("other"))).unwrap();
+    keyspace.freeze();
+    run_maintenance(&keyspace);
+
+    let parked = keyspace.put(large("a/1"));
+    let mut deletion = keyspace.delete_range(DeleteRange { range: KeyRange::prefix(key("a/")), prev_kv: false });
+    assert!(waits(&keyspace, &mut deletion));
+
+    // This stands for a volume with less free space than the stored deletions take, but enough for a commit.
+    let shared = &keyspace.inner.shared;
+    let understate_free_space = || shared.published().disk.volume.free = 0;
+    understate_free_space();
+    assert_ne!(shared.published().admit_deletion(), Admission::Fits);
+    while keyspace.give_turn().is_some() {
+        // Each turn ends with a measurement.
+        understate_free_space();
+    }
+
+    outcome(parked).unwrap();
+    assert_eq!(outcome(deletion).unwrap().deleted, 1);
 }
 
 #[test]

@@ -162,6 +162,37 @@ fn deleting_gets_a_volume_out_that_others_fill_before_a_flush_and_leases_expire_
     keyspace.verify().unwrap();
 }
 
+#[test]
+#[ignore = "known fault: without the ballast, a filled volume has no space for a flush or a new segment of the WAL"]
+fn known_fault_deleting_gets_a_filled_volume_out_without_its_ballast_and_leases_expire() {
+    let (machine, keyspace) = with_stored_keys(false);
+    let lease = keyspace.lease_grant(None, 10).wait().unwrap().id;
+    keyspace.put(put("lock", "").with_lease(lease)).wait().unwrap();
+    keyspace.close().unwrap();
+    drop(keyspace);
+
+    fs::FileSystem::remove(&machine.disk, &dir().join("ballast")).unwrap();
+    others_fill(&machine);
+    let keyspace = Keyspace::open(&dir(), options(false), machine.environment()).unwrap();
+
+    // One frame per key is more than the WAL's segments hold.
+    let delete = |number: usize| {
+        let range = DeleteRange::prefix(format!("stored/{number:05}")).unwrap();
+        keyspace.delete_range(range).wait().is_ok()
+    };
+    let compact = || keyspace.compact(keyspace.revision().0).wait().is_ok();
+    let deleted = (0..STORED_KEYS).take_while(|&number| delete(number) || (compact() && delete(number))).count();
+
+    machine.clock.advance(11_000);
+    keyspace.poke();
+    keyspace.rest();
+    assert_eq!((deleted, get(&keyspace, "lock")), (STORED_KEYS, None));
+
+    compact_to_the_end(&keyspace);
+    await_that("puts are taken", &keyspace, || keyspace.put(put("more", "")).wait().is_ok());
+    keyspace.verify().unwrap();
+}
+
 const KEYS: usize = 8000;
 
 /// A store whose deletions take 8 MiB, with a ballast of 6 MiB and no free pages.
