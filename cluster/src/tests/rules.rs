@@ -168,6 +168,27 @@ fn starting_over_keeps_term_vote_and_confirmed_entries() {
 }
 
 #[test]
+#[ignore = "a member that has disowned its log refuses the older snapshot"]
+fn known_fault_a_leader_that_is_outvoted_just_after_a_removal_returns_from_an_older_snapshot() {
+    let mut bench = Bench::new();
+    bench.holds_back = |message| message.to == B.0 && message.msg_type == MessageType::MsgAppend;
+    bench.give(A, NodeInput::Change(C, MemberChange::Remove, oneshot::channel().0));
+    bench.give(A, NodeInput::StartOver("its keys differ".into()));
+    bench.held.clear();
+    bench.release();
+    bench.pass(3 * ELECTION_TICKS);
+    assert_eq!(Vec::from_iter(bench.departures.clone()), [(A, Departure::Behind), (C, Departure::Removed)]);
+    assert_eq!(bench.leader_of(B), None, "only the log of A knows of the removal");
+
+    let store = bench.open(A);
+    store.go_on_from(bench.store(B).point_at(bench.store(B).committed()).unwrap()).unwrap();
+    bench.start_on(A, store);
+    bench.pass(3 * ELECTION_TICKS);
+    bench.propose(B, "new");
+    assert_eq!(bench.frames(B), ["new"]);
+}
+
+#[test]
 fn a_leader_without_room_hands_over_and_comes_back_with_room() {
     let mut bench = Bench::new();
     bench.disks[&A].set_capacity(64 << 10);
