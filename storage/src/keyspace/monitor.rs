@@ -186,7 +186,8 @@ impl Monitor {
         }
 
         let revision = shared.published().revision;
-        if let Err(error) = self.files().check_directory().and_then(|()| self.files().record_end(revision)) {
+        let present = self.files().check_directory().inspect(|()| shared.base().note_value_damage());
+        if let Err(error) = present.and_then(|()| self.files().record_end(revision)) {
             shared.fail(error);
         }
     }

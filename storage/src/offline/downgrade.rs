@@ -13,8 +13,8 @@ use crate::offline::verify::look;
 /// Returns false if the directory had those names already. After an interruption, this release opens the directory and
 /// earlier ones refuse it.
 ///
-/// Errors: `Corrupt` or `LogMismatch`, with nothing changed, if the WAL is not whole, because an earlier release might not notice; `Io`,
-/// also if a process has the directory open.
+/// Errors: `Corrupt` or `LogMismatch`, with nothing changed, if the WAL is not whole, because an earlier release
+/// might not notice; `Io`, also if a process has the directory open.
 #[doc(hidden)]
 pub fn downgrade(dir: &Path, fs: &Arc<dyn FileSystem>) -> Result<bool, Error> {
     let mut directory = Directory::lock_complete(fs, dir)?;

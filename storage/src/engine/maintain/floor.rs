@@ -128,8 +128,10 @@ fn widen_gap(shared: &Shared, range: &KeyRange, versions: OldVersions, target: R
         publish(shared, &base)?;
 
         rows_left -= rows;
-        let is_awaited = shared.published().sources.frozen.is_some() || shared.queue.is_ending();
-        if begins >= target || rows_left == 0 || is_awaited {
+        let head = shared.published();
+        let flush_waits = head.sources.frozen.is_some() && !head.disk.out_of_room;
+        drop(head);
+        if begins >= target || rows_left == 0 || flush_waits || shared.queue.is_ending() {
             return Ok(begins);
         }
         rows = match commit_space::reserve_sweep(shared, rows_left) {
