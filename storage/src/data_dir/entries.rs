@@ -38,7 +38,7 @@ pub enum Entry {
     RemovedMembers,
     /// The name and the peer URLs of a single node.
     OwnMember,
-    /// The member has lost entries that it confirmed, and must not vote again.
+    /// Stops the start; see [`StartBan`](super::StartBan).
     LostLog,
     /// Its name up to 0.5.0.
     FormerLostLog,
@@ -54,7 +54,7 @@ pub enum Entry {
     Ballast,
     /// The path of the migrated etcd's `--wal-dir`.
     EtcdWalDir,
-    /// Stops the start, because a cluster expects one of its members here.
+    /// The name that a diverged directory's `LostLog` has up to 0.5.0.
     Displaced,
     /// The name and the secret of the backup's timeline.
     BackupLine,
@@ -142,6 +142,7 @@ static TABLE: [Row; 37] = {
         row(Entry::OwnMember,       "own-member",      Moves, Moves, Moves, Blocks),
         row(Entry::LostLog,         "never-vote",      Moves, Moves, Moves, Blocks),
         row(Entry::FormerLostLog,   "lost-log",        Moves, Moves, Moves, Blocks),
+        row(Entry::Displaced,       "displaced",       Moves, Moves, Moves, Blocks),
         row(Entry::Terms,           "terms",           Moves, Moves, Moves, Blocks),
         row(Entry::Overruled,       "overruled",       Moves, Moves, Moves, Blocks),
         row(Entry::Identity,        "identity",        Moves, Moves, Stays, Blocks),
@@ -149,7 +150,6 @@ static TABLE: [Row; 37] = {
         // A replacement deletes it.
         row(Entry::Ballast,         "ballast",         Moves, Stays, Moves, Blocks),
         row(Entry::EtcdWalDir,      "etcd-wal-dir",    Moves, Stays, Moves, Blocks),
-        row(Entry::Displaced,       "displaced",       Moves, Stays, Moves, Blocks),
         // The members of a cluster share it. A hand-back of 0.3.0 has left it beside etcd's folder.
         row(Entry::BackupLine,      "backup-line",     Moves, Stays, Moves, Blocks),
         row(Entry::BackupLineDraft, "backup-line.new", Moves, Stays, Moves, Blocks),

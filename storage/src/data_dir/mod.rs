@@ -17,6 +17,7 @@ mod names;
 mod nesting;
 mod refusal;
 mod replacement;
+mod start_ban;
 mod state;
 #[cfg(test)]
 mod tests;
@@ -36,6 +37,7 @@ pub use nesting::{Nesting, NestingOutcome};
 pub use refusal::HELD;
 pub(crate) use refusal::Refusal;
 pub use replacement::{ReplacedFiles, Replacement};
+pub use start_ban::StartBan;
 pub use state::{
     Contents, DirState, EtcdFolder, blocks_restore, directory_id, has_former_names, inspect, inspect_for, is_ours,
 };

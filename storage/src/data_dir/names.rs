@@ -14,6 +14,7 @@ use std::path::{Path, PathBuf};
 use super::entries::Entry;
 use super::files::{exists, is_folder, move_entries};
 use super::listing::{LOST_AND_FOUND, file_in, is_empty_dir};
+use super::start_ban::StartBan;
 use crate::fs::FileSystem;
 use crate::log::{LocalLog, Naming};
 
@@ -67,7 +68,8 @@ pub(super) fn take_former(fs: &dyn FileSystem, dir: &Path) -> io::Result<()> {
         LocalLog::rename_segments(fs, &folder, Naming::Former)?;
     }
 
-    rename_note(fs, dir, Entry::LostLog, Entry::FormerLostLog)?;
+    let has_diverged = StartBan::read(fs, dir).is_some_and(|ban| ban.has_diverged());
+    rename_note(fs, dir, Entry::LostLog, if has_diverged { Entry::Displaced } else { Entry::FormerLostLog })?;
     fs.sync_dir(dir)
 }
 

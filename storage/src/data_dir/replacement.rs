@@ -1,4 +1,5 @@
 //! The moves of a member's replacement: its files go to `replaced/SECONDS/`, and leave the directory to a new member.
+//! Those of a member that has diverged go to `diverged/SECONDS/`.
 //!
 //! Until the last move the directory stays unusable, so the next start asks for a replacement again.
 
@@ -7,6 +8,7 @@ use std::path::{Path, PathBuf};
 
 use super::entries::{Entry, Fate};
 use super::files::{exists, free_name, move_entries, unless_missing};
+use super::start_ban::StartBan;
 use crate::fs::FileSystem;
 
 /// The replacements in one data directory.
@@ -38,7 +40,8 @@ impl<'a> Replacement<'a> {
         // The ballast only reserves space, which the new folder may need.
         unless_missing(fs.remove(&Entry::Ballast.path(dir)))?;
 
-        let parent = Entry::Replaced.path(dir);
+        let has_diverged = StartBan::read(fs, dir).is_some_and(|ban| ban.has_diverged());
+        let parent = if has_diverged { Entry::Diverged.path(dir) } else { Entry::Replaced.path(dir) };
         let mut folders = (seconds_now..).map(|seconds| parent.join(seconds.to_string()));
         let folder = folders.find(|folder| !exists(fs, folder)).expect("a directory is finite");
         fs.create_dir(&folder)?;
@@ -56,7 +59,7 @@ impl<'a> Replacement<'a> {
         Ok(folder)
     }
 
-    /// The folders that [`Replacement::set_aside`] has made.
+    /// The folders that [`Replacement::set_aside`] has made in `replaced/`.
     pub fn list(self) -> io::Result<Vec<ReplacedFiles>> {
         let parent = Entry::Replaced.path(self.dir);
         let names = match self.fs.list(&parent) {

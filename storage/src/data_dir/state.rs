@@ -7,6 +7,7 @@ use super::files::{exists, is_folder, is_plain_file};
 use super::identity::{COMPLETE, CREATING, read_identity};
 use super::layout::{Layout, has_snap_guard, locate, locate_whole};
 use super::listing::{ETCD_FILE, is_placeholder, names, obstacle_to_start, remains_of_store};
+use super::start_ban::StartBan;
 use crate::api::error::Error;
 use crate::fs::FileSystem;
 use crate::log::Naming;
@@ -20,7 +21,7 @@ pub struct DirState {
     pub etcd: EtcdFolder,
     /// Where our data lies; `Flat` if there is none.
     pub layout: Layout,
-    /// It has the file [`Entry::LostLog`].
+    /// It has a [`StartBan`].
     pub has_lost_log: bool,
     /// It has entries that outlast a store; see [`remains_of_store`].
     pub has_remains: bool,
@@ -79,7 +80,7 @@ pub fn inspect_for(fs: &dyn FileSystem, dir: &Path, layout: Layout) -> DirState 
         contents,
         etcd: EtcdFolder::read(fs, dir),
         layout: Layout::of(fs, dir),
-        has_lost_log: [Entry::LostLog, Entry::FormerLostLog].iter().any(|note| exists(fs, &note.path(&store))),
+        has_lost_log: StartBan::read(fs, &store).is_some(),
         has_remains: remains_of_store(fs, dir).is_some(),
     }
 }

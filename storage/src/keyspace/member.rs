@@ -200,6 +200,15 @@ impl MemberDirectory {
         *self.is_file_overlooked.get_mut() = true;
     }
 
+    /// Deletes a database file that is known to be wrong, once the caller has kept a copy.
+    #[doc(hidden)]
+    pub fn remove_database_file(&self) -> Result<(), Error> {
+        let fs = &self.environment.fs;
+        let file = self.directory.base();
+        let removed = fs.remove(&file).and_then(|()| fs.sync_dir(self.directory.path()));
+        removed.map_err(|error| Error::io(format!("remove {}", file.display()), &error))
+    }
+
     /// The last frame in the database file; `None` if there is no such file.
     pub fn flushed(&self) -> Result<Option<Position>, Error> {
         if self.is_file_overlooked.load(Ordering::Relaxed) {

@@ -7,6 +7,7 @@ use crate::api::error::Error;
 use crate::api::metrics::{Metrics, RecentPart};
 use crate::api::reply::{DataLimit, ScrubStep};
 use crate::engine::slow_writes::SlowWrites;
+use crate::engine::space::offer_space;
 use crate::keyspace::Keyspace;
 use crate::keyspace::pending::Pending;
 use crate::recent::Part;
@@ -45,6 +46,13 @@ impl Keyspace {
     pub fn is_volume_short(&self) -> bool {
         let disk = &self.inner.shared.published().disk;
         disk.out_of_room || disk.volume_short || (disk.alarm_raised && disk.limit().by_volume)
+    }
+
+    /// Says whether the server could delete files on the volume. A put that lacks space there waits meanwhile. True if
+    /// the server is to delete them now, and then withdraw the offer.
+    #[doc(hidden)]
+    pub fn offer_space(&self, is_open: bool) -> bool {
+        offer_space(&self.inner.shared, is_open)
     }
 
     /// How often all writes have had to wait for a flush, because the memory for recent changes was full.

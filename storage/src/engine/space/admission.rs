@@ -28,6 +28,14 @@ pub(crate) enum Shortage {
 impl Published {
     /// Decides whether `bytes` of pages may be added, behind admitted commands of `ahead` bytes.
     pub(crate) fn admit(&self, bytes: u64, ahead: u64) -> Admission {
+        match self.admit_unaided(bytes, ahead) {
+            Admission::Full(_) if self.has_space_offer() => Admission::Waits,
+            admission => admission,
+        }
+    }
+
+    /// The same without the space that the server offers.
+    pub(super) fn admit_unaided(&self, bytes: u64, ahead: u64) -> Admission {
         let disk = &self.disk;
         if disk.out_of_room || disk.volume_short {
             return Admission::Full(self.shortage().or(Some(Shortage::Volume)));

@@ -83,7 +83,7 @@ fn review_overrun(head: &mut Published) {
 /// Notes whether a member's volume is short. The puts of other members fill it too, so this waits for no refusal.
 fn review_own_volume(shared: &Shared) {
     let mut head = shared.published();
-    head.disk.volume_short = if head.disk.volume_short {
+    head.disk.volume_short = if head.disk.volume_short && !head.has_space_offer() {
         head.disk.out_of_room || head.used_bytes() + head.disk.useful() > head.disk.limit_of_volume()
     } else {
         head.admit(1, 0) == Admission::Full(Some(Shortage::Volume))

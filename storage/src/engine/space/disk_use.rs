@@ -6,6 +6,7 @@ use crate::api::reply::DataLimit;
 use crate::api::types::Revision;
 use crate::base::{Base, copy_bytes};
 use crate::engine::space::limits::{Limits, LogKind};
+use crate::engine::space::offer::SpaceOffer;
 use crate::fs::Volume;
 
 /// Deletions fill the quota from this share on.
@@ -52,6 +53,7 @@ pub(crate) struct DiskUse {
     pub(crate) overrun: bool,
     /// The revision at the last look for that.
     pub(super) reviewed: Revision,
+    pub(super) offer: SpaceOffer,
 }
 
 impl DiskUse {
@@ -78,6 +80,7 @@ impl DiskUse {
             volume_short: false,
             overrun: false,
             reviewed: Revision::default(),
+            offer: SpaceOffer::default(),
         }
     }
 

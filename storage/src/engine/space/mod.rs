@@ -11,6 +11,7 @@ mod compactor;
 mod disk_use;
 mod forecast;
 mod limits;
+mod offer;
 
 use std::io;
 use std::path::PathBuf;
@@ -32,6 +33,7 @@ pub(crate) use disk_use::DiskUse;
 pub use forecast::DataSize;
 pub(crate) use limits::Limits;
 pub use limits::LogKind;
+pub(crate) use offer::offer_space;
 
 /// The volume to measure.
 #[derive(Debug)]

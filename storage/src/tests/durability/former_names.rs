@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use super::*;
+use crate::data_dir::StartBan;
 use crate::fs::sim::{Fault, FaultKind, Op};
 use crate::fs::{FileSystem, OpenMode};
 
@@ -56,6 +57,18 @@ fn the_way_up_and_the_way_down_survive_a_power_cut_at_any_step() {
     assert!(machine.disk.contents(STRANGER).is_some() && format(&machine) == 1);
 
     each_power_cut(&machine, check_whole);
+}
+
+#[test]
+fn a_downgrade_gives_a_ban_the_name_that_stops_the_same_starts() {
+    for (reason, name) in [("it lacks entries", "lost-log"), (StartBan::DIVERGED, "displaced")] {
+        let machine = Machine::new(1);
+        drop(machine.open().unwrap());
+        StartBan::impose(&machine.disk, &dir(), &format!("{reason}!")).unwrap();
+
+        downgrade(&dir(), &machine.environment().fs).unwrap();
+        assert_eq!(StartBan::read(&machine.disk, &dir()).unwrap().path, dir().join(name));
+    }
 }
 
 #[test]
