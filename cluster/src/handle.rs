@@ -5,7 +5,7 @@
 
 use std::fmt;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
+use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ use storage::{Error, MemberId, Position};
 use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::message::PeerMessage;
-use crate::node::{ClusterView, Departure, NodeInput, NodeSettings, RaftNode, Surroundings};
+use crate::node::{AskedChange, ClusterView, Departure, NodeInput, NodeSettings, RaftNode, Surroundings};
 use crate::store::{OldEntryReader, RaftStore};
 use crate::table::{ChangeRefusal, MemberChange, MemberTable};
 
@@ -129,8 +129,7 @@ impl ClusterHandle {
         spawn("raft", move || run(&of_thread, received))?;
 
         let of_reader = Arc::downgrade(&seat);
-        let to_node = inputs.downgrade();
-        spawn("raft-reader", move || read_old_entries(reader, &ordered, &of_reader, &to_node))?;
+        spawn("raft-reader", move || read_old_entries(reader, &ordered, &of_reader))?;
         Ok(ClusterHandle { inputs, told, seat })
     }
 
@@ -176,16 +175,18 @@ impl ClusterHandle {
 
     /// Changes a member, if this one leads. Answers the committed table.
     pub async fn change(&self, id: MemberId, change: MemberChange) -> Result<MemberTable, ChangeRefusal> {
-        let (reply, outcome) = oneshot::channel();
-        self.give(NodeInput::Change(id, change, reply)).await;
-        outcome.await.unwrap_or(Err(ChangeRefusal::NotNow))
+        self.ask_for(AskedChange { id, change, successor: None }).await
     }
 
     /// Removes a member and adds a learner with its peer URLs in one change, if this member leads. Answers the committed
     /// table. Errors: those of a removal; `UrlsTaken` while the old member is heard.
     pub async fn swap(&self, old: MemberId, new: MemberId) -> Result<MemberTable, ChangeRefusal> {
+        self.ask_for(AskedChange { id: old, change: MemberChange::Remove, successor: Some(new) }).await
+    }
+
+    async fn ask_for(&self, asked: AskedChange) -> Result<MemberTable, ChangeRefusal> {
         let (reply, outcome) = oneshot::channel();
-        self.give(NodeInput::Swap { old, new, reply }).await;
+        self.give(NodeInput::Change(asked, reply)).await;
         outcome.await.unwrap_or(Err(ChangeRefusal::NotNow))
     }
 
@@ -200,7 +201,7 @@ impl ClusterHandle {
         self.give(NodeInput::HoldFor(id)).await;
     }
 
-    /// Gives log and database file up for good, keeps term and vote, and ends the member as [`Departure::Behind`]. Every
+    /// Gives the database file up for good, keeps log, term and vote, and ends the member as [`Departure::Behind`]. Every
     /// later start needs the state of another member. The only voter ends as [`Departure::Failed`] instead.
     pub fn start_over(&self, reason: impl Into<String>) {
         self.give_surely(NodeInput::StartOver(reason.into()));
@@ -266,27 +267,18 @@ fn write_log(store: &RaftStore, orders: &Receiver<()>, seat: &Weak<NodeSeat>) {
     }
 }
 
-/// Fulfils the node's orders. It keeps neither the node nor its queue alive.
-fn read_old_entries(
-    mut reader: OldEntryReader,
-    orders: &Receiver<u64>,
-    seat: &Weak<NodeSeat>,
-    inputs: &mpsc::WeakSender<NodeInput>,
-) {
+/// Fulfils the node's orders. It keeps the node alive only while it reports.
+fn read_old_entries(mut reader: OldEntryReader, orders: &Receiver<u64>, seat: &Weak<NodeSeat>) {
     while let Ok(mut first) = orders.recv() {
         loop {
             reader.read(first);
 
-            let Some((seat, inputs)) = seat.upgrade().zip(inputs.upgrade()) else { return };
-            seat.queued.fetch_add(1, Ordering::SeqCst);
-            // The queue closes when the member ends, and so do the orders.
-            drop(inputs.blocking_send(NodeInput::EntriesRead));
-            drop((seat, inputs));
+            let Some(seat) = seat.upgrade() else { return };
+            work_on(&mut seat.node.lock(), [NodeInput::EntriesRead]);
+            drop(seat);
 
-            match orders.recv_timeout(READER_IDLE) {
-                Ok(next) => first = next,
-                Err(RecvTimeoutError::Timeout | RecvTimeoutError::Disconnected) => break,
-            }
+            let Ok(next) = orders.recv_timeout(READER_IDLE) else { break };
+            first = next;
         }
         reader.rest();
     }
@@ -369,18 +361,12 @@ impl fmt::Debug for ClusterHandle {
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "tests")]
 mod tests {
-    use std::path::Path;
-
-    use storage::LogId;
-    use storage::fs::sim::SimFs;
-    use storage::log::LocalLog;
-
     use super::*;
+    use crate::tests::simulation::new_store;
 
     #[test]
     fn a_proposal_that_waited_for_the_disk_gives_way_to_a_newer_one() {
-        let log = LocalLog::create(Arc::new(SimFs::new()), Path::new("/raft"), LogId(1), 1 << 20).unwrap();
-        let store = RaftStore::open(log).unwrap();
+        let (_disk, store) = new_store();
         store.found(Position(0), MemberTable::founding([(MemberId(1), Vec::new())])).unwrap();
         let settings = NodeSettings { id: MemberId(1), election_ticks: 40, tail_bytes: 1 << 20 };
         let handle = ClusterHandle::start(settings, store.clone(), |_, _| true).unwrap();

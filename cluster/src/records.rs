@@ -26,8 +26,8 @@ pub(crate) enum RaftRecord {
     Hard(HardRecord),
     /// The entries up to the point are gone. The later ones stay if the flag is true.
     Point(LogPoint, bool),
-    /// From `true` to `false`, the entries and the database file are known to be wrong.
-    Disowned(bool),
+    /// From `true` to `false`, the database file is known to be wrong.
+    Outvoted(bool),
 }
 
 impl RaftRecord {
@@ -42,7 +42,7 @@ impl RaftRecord {
     pub(crate) fn format(&self) -> u8 {
         match self {
             RaftRecord::Entry(_) | RaftRecord::Hard(_) | RaftRecord::Point(..) => 1,
-            RaftRecord::Disowned(_) => 2,
+            RaftRecord::Outvoted(_) => 2,
         }
     }
 }

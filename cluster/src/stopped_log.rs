@@ -34,7 +34,7 @@ impl StoppedLog {
         let (cluster, id) = member.ids();
         let store = RaftStore::open(member.records()?)?;
         // Data that the member has given up may be the only copy of writes that the others have lost.
-        store.overlook_disowning();
+        store.overlook_outvoting();
         let unreadable = |error: raft::Error| Error::corrupt(PLACE, error.to_string());
         let last = store.last_index().map_err(unreadable)?;
         let mut log = SharedLog { id: LogId(cluster), store: store.clone(), member: None };

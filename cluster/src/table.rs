@@ -75,7 +75,7 @@ pub enum ChangeRefusal {
     NameTaken,
     /// The member has a vote already.
     NoLearner,
-    /// The learner has less than 90 % of the log, or is silent.
+    /// The learner has not caught up, or is silent.
     LearnerBehind,
     /// Too few of the voters after the change were ever started.
     TooFewStarted,

@@ -4,7 +4,8 @@
 
 use std::path::{Path, PathBuf};
 
-use storage::data_dir::{DivergedFiles, Entry, write_atomic};
+use serde::{Deserialize, Serialize};
+use storage::data_dir::{DivergedFiles, Entry, StartBan};
 use storage::fs::FileSystem;
 use storage::log::LocalLog;
 use storage::{Error, MemberDirectory};
@@ -13,27 +14,21 @@ use super::identity::PeerGreeting;
 use crate::node::Departure;
 use crate::store::RaftStore;
 
-const LOST_LOG: &str = "This directory lacks entries that its member has confirmed, so the member must not vote again.\n\
-                        Remove the member, and add it again with an empty directory.\n";
-
-/// Why a member starts again. Only a lost log and a disowned state are stored: every other defect shows again by itself,
+/// Why a member starts again. Only a lost log and an outvoted state are stored: every other defect shows again by itself,
 /// unless it has passed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Defect {
-    /// The leader lacks the entries that the member needs, or the member has disowned its state.
+    /// The leader lacks the entries that the member needs, or the member was outvoted.
     Behind,
     /// The database file has a corrupt row. The member can go on with it if no snapshot comes.
     CorruptRows,
     /// The database file cannot be used.
     CorruptFile,
-    /// The log is lost or corrupt, or the member was removed.
+    /// The log is lost, corrupt or contradicted, or the member was removed.
     Unusable,
 }
 
 impl Defect {
-    /// Every defect.
-    pub const ALL: [Defect; 4] = [Defect::Behind, Defect::CorruptRows, Defect::CorruptFile, Defect::Unusable];
-
     /// False if a snapshot under the same id is the remedy.
     pub fn needs_new_id(self) -> bool {
         self == Defect::Unusable
@@ -44,6 +39,7 @@ impl Defect {
         match departure {
             Departure::Behind => Some(Defect::Behind),
             Departure::Removed | Departure::Forgetful => Some(Defect::Unusable),
+            Departure::Failed(_) if departure.is_divergence() => Some(Defect::Unusable),
             Departure::Failed(_) => None,
         }
     }
@@ -59,9 +55,9 @@ impl Defect {
     }
 }
 
-/// Stores that a running member was found to have lost its log, so that no later start votes. Errors: `Io`, `NoSpace`.
+/// Stores that a member's log is lost or contradicted, so that no later start votes. Errors: `Io`, `NoSpace`.
 ///
-/// A directory that no quorum has accepted is not marked. The others refuse it anyway, and it may be a restored one whose
+/// A directory that no quorum has accepted has lost nothing. The others refuse it anyway, and it may be a restored one whose
 /// colleagues are yet to be restored.
 pub fn store_departure(
     departure: &Departure,
@@ -70,12 +66,8 @@ pub fn store_departure(
     fs: &dyn FileSystem,
     dir: &Path,
 ) -> Result<(), Error> {
-    if *departure != Departure::Forgetful || !own.is_published_in(&store.table()) {
-        return Ok(());
-    }
-
-    let path = Entry::LostLog.path(dir);
-    write_atomic(fs, &path, LOST_LOG.as_bytes()).map_err(|error| Error::io(format!("write {}", path.display()), &error))
+    let has_lost_log = *departure == Departure::Forgetful && own.is_published_in(&store.table());
+    if has_lost_log || departure.is_divergence() { StartBan::impose(fs, dir, &departure.to_string()) } else { Ok(()) }
 }
 
 /// The log of a locked directory.
@@ -102,27 +94,21 @@ pub fn open_log(directory: &mut MemberDirectory, defect: Option<Defect>) -> Resu
     }
 }
 
-/// Copies the files of a member that has disowned its state, before a snapshot replaces them. Answers the folder; `None`
-/// if an earlier start has begun the replacement. Errors: `Io`, `NoSpace`, `Corrupt`.
-pub fn keep_disowned(
+/// Copies the files of an outvoted member to `diverged/`, and answers that folder. The member then lacks its database
+/// file. Errors: `Io`, `NoSpace`, `Corrupt`.
+pub fn keep_outvoted(
     directory: &MemberDirectory,
     store: &RaftStore,
     fs: &dyn FileSystem,
     dir: &Path,
-) -> Result<Option<PathBuf>, Error> {
-    assert!(store.awaits_state(), "the member has disowned its state");
+) -> Result<PathBuf, Error> {
+    assert!(store.awaits_state(), "the member was outvoted");
 
-    let flushed = directory.flushed()?;
-    if flushed.is_some_and(|flushed| flushed < store.log_start()) {
-        return Ok(None);
-    }
-
-    let name = format!("term-{}-position-{}", store.hard().term, flushed.unwrap_or_default());
-    keep_files(fs, dir, &name).map(Some)
-}
-
-pub(super) fn keep_files(fs: &dyn FileSystem, dir: &Path, name: &str) -> Result<PathBuf, Error> {
-    DivergedFiles::of(fs, dir).keep(name).map_err(|error| {
+    let name = format!("term-{}-position-{}", store.hard().term, directory.flushed()?.unwrap_or_default());
+    let folder = DivergedFiles::of(fs, dir).keep(&name).map_err(|error| {
         Error::io(format!("copy this member's files to {}", Entry::Diverged.path(dir).display()), &error)
-    })
+    })?;
+
+    directory.remove_database_file()?;
+    Ok(folder)
 }

@@ -15,6 +15,8 @@ use crate::table::MemberTable;
 /// A member is stalled if it has not applied, within so many election timeouts, what a quorum had applied at their
 /// beginning. A slow flush delays a healthy member too, so one timeout is too short where the cause is unknown.
 const CATCH_UP_ELECTIONS: u32 = 5;
+/// A leader hands over if a call to its disk takes so many times the age of a stall. Before, all disks may be slow.
+const HUNG_STALLS: u32 = 2;
 /// The election timeouts between two transfers of a leader that cannot be called. Each try holds writes up.
 const TRANSFER_ELECTIONS: u32 = 30;
 
@@ -157,7 +159,11 @@ impl HealthRules {
         let leads = table.standing.leader == Some(table.id);
         if stall.is_some() {
             actions.extend((table.own.free_space == FreeSpace::None).then_some(HealthAction::ShedLog));
-            actions.extend(leads.then_some(HealthAction::StepDown));
+            let is_hung = table.disk_wait.as_ref().is_some_and(|wait| wait.age >= HUNG_STALLS * DiskWait::STALL);
+            let is_worse = stall == Some(Stall::VolumeFull) || self.is_overdue(now, election) || is_hung;
+            if leads && is_worse && table.does_another_serve() {
+                actions.push(HealthAction::StepDown);
+            }
         } else if leads {
             actions.extend(table.needless_alarms());
             if let Some(successor) = table.callable_successor().filter(|_| now >= self.next_transfer) {
@@ -175,22 +181,22 @@ impl HealthRules {
             return Some(Stall::VolumeFull);
         }
 
-        if table.disk_wait.as_ref().is_some_and(DiskWait::is_stall) {
-            return Some(Stall::NoProgress);
-        }
-
         // Without a quorum no member catches up, and clients hear of that as "no leader". A new leader gets time too.
         let is_new_standing = std::mem::replace(&mut self.standing, table.standing) != table.standing;
-        let pending = self.behind.take().filter(|(theirs, _)| *theirs > own.applied);
-        table.standing.leader?;
+        let is_lacked = |theirs: &Position| table.standing.leader.is_some() && *theirs > own.applied;
+        let pending = self.behind.take().filter(|(theirs, _)| is_lacked(theirs));
 
         // A large deletion, or equally slow disks, delay all members alike.
-        let ahead = table.applied_by_others().filter(|theirs| *theirs > own.applied);
+        let ahead = table.applied_by_others().filter(is_lacked);
         self.behind = pending.filter(|_| !is_new_standing).or(ahead.map(|theirs| (theirs, now)));
 
-        let is_overdue = self.behind.is_some_and(|(_, since)| now - since >= CATCH_UP_ELECTIONS * election);
+        let is_disk_stalled = table.disk_wait.as_ref().is_some_and(DiskWait::is_stall);
         let stays = pending.is_some() && own.stall == Some(Stall::NoProgress);
-        (is_overdue || stays).then_some(Stall::NoProgress)
+        (is_disk_stalled || self.is_overdue(now, election) || stays).then_some(Stall::NoProgress)
+    }
+
+    fn is_overdue(&self, now: Duration, election: Duration) -> bool {
+        self.behind.is_some_and(|(_, since)| now - since >= CATCH_UP_ELECTIONS * election)
     }
 }
 
@@ -204,7 +210,12 @@ impl HealthTable<'_> {
     /// True if every other voter serves. This member may lack space, because of the very files that it would delete.
     pub fn do_others_serve(&self) -> bool {
         let serves = |id| id == self.id || self.health_of(id).is_some_and(|health| health.serves());
-        self.own.has_leader && self.members.voters().all(serves)
+        (self.own.has_leader || self.own.free_space == FreeSpace::None) && self.members.voters().all(serves)
+    }
+
+    /// True if clients have somewhere else to go.
+    pub fn does_another_serve(&self) -> bool {
+        self.members.voters().any(|id| id != self.id && self.health_of(id).is_some_and(|health| health.serves()))
     }
 
     /// True if a member is known to take puts.

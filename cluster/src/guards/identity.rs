@@ -13,7 +13,6 @@
 //! of its own does not count as such a member, nor does one from before `--force-new-cluster`.
 
 use std::collections::BTreeSet;
-use std::fmt;
 
 use serde::{Deserialize, Serialize};
 use storage::MemberId;
@@ -73,22 +72,35 @@ pub struct ExpectedMember {
 }
 
 /// Why a member refuses a call.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum PeerRefusal {
     /// The cluster ids or the tokens differ.
+    #[error(
+        "it belongs to another cluster; compare --initial-cluster and its token, \
+         and after a restore give all members the same snapshot"
+    )]
     OtherCluster,
     /// The receiver is another member, or does not know the sender.
+    #[error(
+        "another member answers at that URL, it runs on another data directory than before, \
+         or it does not know this one yet"
+    )]
     Stranger,
     /// The sender was removed.
+    #[error("this member was removed")]
     Removed,
     /// The sender has run on another directory before.
+    #[error("this member has run on another data directory before")]
     OtherDirectory,
     /// The sender was removed, and so was the member that it means. No directory vouches for that, and a leftover of an
     /// earlier installation says the same. Only for a sender with a claim.
+    #[error("it says that this member was removed, and it is not the member that was there")]
     BothRemoved,
     /// Another process answers at the sender's peer URLs. Only for a sender with an incarnation, like the next one.
+    #[error("another server answers at this member's peer URLs; if this one is a copy, stop it")]
     Duplicate,
     /// The receiver has the token and the name of the member that the sender means, and waits for a seat.
+    #[error("the server there has no usable data, and waits for a seat")]
     Vacant,
 }
 
@@ -321,44 +333,12 @@ impl ServerIdentity {
 }
 
 /// Why a server at a member's peer URLs is not that member's successor.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Mismatch {
     /// The tokens differ.
+    #[error("the cluster has another --initial-cluster-token")]
     Token,
     /// The member has this other name.
+    #[error("the cluster's member at these peer URLs is {0:?}; give this server that --name, or remove the member")]
     Name(String),
-}
-
-impl fmt::Display for Mismatch {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Mismatch::Token => f.write_str("the cluster has another --initial-cluster-token"),
-            Mismatch::Name(name) => write!(
-                f,
-                "the cluster's member at these peer URLs is {name:?}; give this server that --name, or remove the member"
-            ),
-        }
-    }
-}
-
-impl fmt::Display for PeerRefusal {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            PeerRefusal::OtherCluster => {
-                "it belongs to another cluster; compare --initial-cluster and its token, \
-                 and after a restore give all members the same snapshot"
-            }
-            PeerRefusal::Stranger => {
-                "another member answers at that URL, it runs on another data directory than before, \
-                 or it does not know this one yet"
-            }
-            PeerRefusal::Removed => "this member was removed",
-            PeerRefusal::BothRemoved => "it says that this member was removed, and it is not the member that was there",
-            PeerRefusal::OtherDirectory => "this member has run on another data directory before",
-            PeerRefusal::Duplicate => {
-                "another server answers at this member's peer URLs; if this one is a copy, stop it"
-            }
-            PeerRefusal::Vacant => "the server there has no usable data, and waits for a seat",
-        })
-    }
 }

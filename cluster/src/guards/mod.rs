@@ -9,3 +9,4 @@ pub mod last_copy;
 pub mod quorum;
 #[cfg(test)]
 mod tests;
+pub mod verdict;

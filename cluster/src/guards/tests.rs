@@ -3,19 +3,19 @@
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 use std::path::Path;
-use std::sync::Arc;
 use std::time::Duration;
 
 use storage::data_dir::inspect;
-use storage::fs::{FileSystem, SimFs};
-use storage::log::{LocalLog, Standing};
-use storage::{Error, LogId, MemberId, Position};
+use storage::fs::FileSystem;
+use storage::log::Standing;
+use storage::{Error, MemberId, Position};
 
 use super::defect::{Defect, store_departure};
 use super::health::{FreeSpace, HealthAction, HealthRules, HealthTable, MemberHealth, PeerHealth, Stall};
 use super::identity::{Claim, Kinship, Mismatch, PeerGreeting, PeerRefusal, Reception, ServerIdentity};
 use super::quorum::{LeaveDesk, LeaveRequest};
-use crate::{Departure, MemberChange, MemberRow, MemberTable, Publication, RaftStore};
+use crate::tests::simulation::new_store;
+use crate::{Departure, MemberChange, MemberRow, MemberTable, Publication};
 
 const A: MemberId = MemberId(1);
 const B: MemberId = MemberId(2);
@@ -184,6 +184,7 @@ fn only_a_member_without_a_usable_log_needs_a_new_id() {
         (Defect::of_keyspace(&Error::corrupt("base", "")), Defect::CorruptFile, false),
         (Defect::of_keyspace(&mismatch), Defect::Unusable, true),
         (Defect::of_departure(&Departure::Forgetful), Defect::Unusable, true),
+        (Defect::of_departure(&Departure::diverged("another log")), Defect::Unusable, true),
         (Defect::of_departure(&Departure::Removed), Defect::Unusable, true),
     ] {
         assert_eq!((found, defect.needs_new_id()), (Some(defect), needs_new_id));
@@ -198,14 +199,13 @@ fn a_lost_log_is_stored_only_in_a_published_directory() {
     for (departure, own, is_stored) in [
         (Departure::Forgetful, member(A), true),
         (Departure::Forgetful, on_other_directory(A), false),
+        (Departure::diverged("another log"), on_other_directory(A), true),
         (Departure::Behind, member(A), false),
         (Departure::Removed, member(A), false),
     ] {
-        let disk = SimFs::new();
+        let (disk, store) = new_store();
         let dir = Path::new("/data");
         disk.create_dir(dir).unwrap();
-        let log = LocalLog::create(Arc::new(disk.clone()), &dir.join("raft"), LogId(1), 1 << 20).unwrap();
-        let store = RaftStore::open(log).unwrap();
         store.found(Position(0), table()).unwrap();
 
         store_departure(&departure, &own, &store, &disk, dir).unwrap();

@@ -1,4 +1,5 @@
-//! Changes of the members. One that could cost the majority waits until the voters that it needs have answered anew.
+//! Changes of the members. One that could cost the majority waits until the voters that it needs have answered anew,
+//! and have synced what was committed then. A member whose disk hangs still answers.
 
 use std::collections::BTreeSet;
 
@@ -11,12 +12,15 @@ use super::{ChangeOutcome, RaftNode};
 use crate::encoding::encode;
 use crate::table::{ChangeRefusal, MemberChange, MemberTable};
 
+/// The election timeouts after which a roll call fails.
+const ROLL_CALL_ELECTIONS: usize = 2;
+
 /// What one new table is to differ by.
-pub(super) struct AskedChange {
-    pub(super) id: MemberId,
-    pub(super) change: MemberChange,
+pub(crate) struct AskedChange {
+    pub(crate) id: MemberId,
+    pub(crate) change: MemberChange,
     /// For a removal: a learner that gets the peer URLs of the removed member.
-    pub(super) successor: Option<MemberId>,
+    pub(crate) successor: Option<MemberId>,
 }
 
 /// A change, and the members that have answered since it was asked for.
@@ -27,12 +31,15 @@ pub(super) struct RollCall {
     name: Bytes,
     /// The tick at which the silent members count as down.
     deadline: usize,
+    /// The commit when it began.
+    commit: u64,
     present: BTreeSet<MemberId>,
 }
 
 impl RaftNode {
     pub(super) fn ask_for_change(&mut self, asked: AskedChange, reply: oneshot::Sender<ChangeOutcome>) {
-        if let Err(refusal) = self.next_table(&asked, |id| self.is_alive(id)) {
+        // Followers exchange no messages, so a new leader may not have heard a healthy member yet.
+        if let Err(refusal) = self.next_table(&asked, |_| true) {
             return drop(reply.send(Err(refusal)));
         }
         if let Ok(next) = self.next_table(&asked, |id| id == self.settings.id) {
@@ -43,8 +50,9 @@ impl RaftNode {
         }
         self.roll_calls += 1;
         let name = [self.raw.raft.term, self.roll_calls].map(u64::to_be_bytes).concat().into();
-        let deadline = self.ticks + self.settings.election_ticks;
-        self.roll_call = Some(RollCall { asked, reply, name, deadline, present: [self.settings.id].into() });
+        let deadline = self.ticks + ROLL_CALL_ELECTIONS * self.settings.election_ticks;
+        let commit = self.raw.raft.raft_log.committed;
+        self.roll_call = Some(RollCall { asked, reply, name, deadline, commit, present: BTreeSet::new() });
         self.call_the_roll();
     }
 
@@ -69,7 +77,8 @@ impl RaftNode {
 
     fn conclude_roll_call(&mut self) {
         let Some(call) = self.roll_call.take() else { return };
-        match self.next_table(&call.asked, |id| call.present.contains(&id)) {
+        let keeps_up = |id| id == self.settings.id || (call.present.contains(&id) && self.matched(id) >= call.commit);
+        match self.next_table(&call.asked, keeps_up) {
             Ok(next) => self.propose_table(&next, call.reply),
             Err(refusal) if refusal == ChangeRefusal::NotNow || self.ticks >= call.deadline => {
                 drop(call.reply.send(Err(refusal)));
@@ -109,17 +118,15 @@ impl RaftNode {
             Some(successor) => table.swapped(id, successor)?,
             None => table.changed(id, change)?,
         };
-        let last = raft.raft_log.last_index();
-        let started = next.majority(|id| next.published(id).is_some() || self.is_alive(id));
+        let has_started = |id| next.published(id).is_some() || self.is_alive(id);
+        let started = next.majority(has_started);
         Err(match change {
             MemberChange::Add(_) if !started && table.voters().count() > 1 => ChangeRefusal::TooFewStarted,
             MemberChange::Add(_) if !table.voters().all(|voter| voter == id || answers(voter)) => {
                 ChangeRefusal::Unhealthy
             }
             MemberChange::Remove if !started => ChangeRefusal::TooFewStarted,
-            MemberChange::Promote if !answers(id) || self.matched(id) < last - last / 10 => {
-                ChangeRefusal::LearnerBehind
-            }
+            MemberChange::Promote if !has_started(id) || !answers(id) => ChangeRefusal::LearnerBehind,
             MemberChange::Remove | MemberChange::Promote if !next.majority(&answers) => ChangeRefusal::Unhealthy,
             _ => return Ok(next),
         })

@@ -1,19 +1,36 @@
 //! Notices a member whose committed entries contradict another's, before raft panics or confirms what it has not seen.
 //!
 //! That happens when a majority loses entries: a disk lied about a sync, or a machine went back to a snapshot. The
-//! history of the elected leader holds, and the odd member starts over from a copy of its state.
+//! history of the elected leader holds, and the odd member keeps its files and never votes again.
 //!
 //! A member stores its commit with the next write, or after two election timeouts. Storing each commit would cost a
 //! second sync per write. So after a crash, a member may take its last committed entries for uncommitted ones.
 
 use raft::prelude::{Entry, Message, MessageType};
+use storage::data_dir::StartBan;
 use tracing::{error, warn};
 
 use super::{Departure, RaftNode, notes};
 
+impl Departure {
+    /// The end of a member that has committed what its cluster lacks. The enum is closed, so the text marks this case.
+    #[doc(hidden)]
+    pub fn diverged(reason: &str) -> Departure {
+        Departure::Failed(format!(
+            "{}{reason}, so a majority has lost writes that this member has; save them with `sternpost export etcd`, \
+             then remove the member, and add it again with an empty directory",
+            StartBan::DIVERGED
+        ))
+    }
+
+    pub(crate) fn is_divergence(&self) -> bool {
+        matches!(self, Departure::Failed(why) if why.starts_with(StartBan::DIVERGED))
+    }
+}
+
 impl RaftNode {
     /// Checks a message of the leader of this term or a later one.
-    pub(super) fn check_leader(&mut self, message: &Message) -> Result<(), Departure> {
+    pub(super) fn check_leader(&self, message: &Message) -> Result<(), Departure> {
         let log = &self.raw.raft.raft_log;
         let contradiction = match message.msg_type {
             MessageType::MsgHeartbeat => {
@@ -32,11 +49,7 @@ impl RaftNode {
             _ => None,
         };
         let Some(index) = contradiction else { return Ok(()) };
-        Err(self.start_over(&format!(
-            "the leader {:x} has another entry at position {index}: a majority has lost writes that this member has, \
-             up to position {}",
-            message.from, log.committed
-        )))
+        Err(Departure::diverged(&format!("the leader {:x} has another entry at position {index}", message.from)))
     }
 
     /// After a crash, only a stored commit keeps another leader from replacing the last write without notice.
@@ -53,12 +66,12 @@ impl RaftNode {
 
     /// Raft drops such entries in every healthy cluster. The line is the only trace if a quorum has lost them instead.
     pub(super) fn report_replaced_entries(&self, new: &[Entry]) {
-        let last = self.store.last_entry();
-        if let Some(first) = new.first().filter(|first| first.index <= last.index) {
+        let last = self.store.last_synced();
+        if let Some(first) = new.first().filter(|first| first.index <= last) {
             warn!(
                 first = first.index,
-                last = last.index,
-                term = last.term,
+                last,
+                term = raft::Storage::term(&self.store, last).ok(),
                 "the leader replaces entries that this member did not know to be committed"
             );
         }
@@ -86,12 +99,12 @@ impl RaftNode {
         }
     }
 
-    /// Marks log and database file as wrong, and answers the departure that leads to a copy.
+    /// Marks the database file as wrong, and answers the departure that leads to a copy.
     pub(super) fn start_over(&self, reason: &str) -> Departure {
         if self.view.table.voters().all(|id| id == self.settings.id) {
             return Departure::Failed(format!("{reason}; no other voter has the state, so restore a snapshot"));
         }
-        if let Err(error) = self.store.disown() {
+        if let Err(error) = self.store.mark_outvoted() {
             let advice = "remove the member, and add it again with an empty directory";
             return Departure::Failed(format!("{reason}; {advice} ({error})"));
         }

@@ -6,12 +6,13 @@ mod flow;
 mod history;
 mod holds;
 mod notes;
+mod pace;
 mod proposals;
 mod room;
 mod syncs;
+mod votes;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -21,17 +22,20 @@ use storage::log::Standing;
 use storage::{Error, MemberId, Position};
 use tokio::sync::oneshot;
 
-use self::changes::{AskedChange, RollCall};
+pub(crate) use self::changes::AskedChange;
+use self::changes::RollCall;
 use self::holds::LogHolds;
 pub(crate) use self::holds::TransferStep;
+use self::pace::Pace;
 use self::proposals::Proposals;
 use self::syncs::{Unsynced, is_confirmation};
+use self::votes::Canvass;
 use crate::message::PeerMessage;
 use crate::raft_lines;
 use crate::reads::PendingReads;
 use crate::records::{HardRecord, LogEntry};
 use crate::store::RaftStore;
-use crate::table::{ChangeRefusal, LOG_VERSION, MemberChange, MemberTable};
+use crate::table::{ChangeRefusal, LOG_VERSION, MemberTable};
 
 /// Finer ticks make two members stand for election at the same moment less often.
 pub const TICKS_PER_HEARTBEAT: u32 = 4;
@@ -57,15 +61,27 @@ pub struct ClusterView {
 }
 
 /// Why a member cannot go on.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Departure {
     /// The leader has trimmed entries that it lacks. It must fetch the state of another member and start again.
+    #[error("this member is too far behind, and starts again from the state of another")]
     Behind,
     /// It was removed.
+    // Start scripts for etcd wait for the words before the semicolon.
+    #[error(
+        "the member has been permanently removed from the cluster; it can return only through member add, \
+         with an empty directory. After a --force-new-cluster elsewhere, this directory may \
+         have writes that the cluster lacks"
+    )]
     Removed,
     /// It lacks entries that it confirmed: its directory was wiped, or is a copy.
+    #[error(
+        "this member has already been bootstrapped, and its data directory lacks what it confirmed; \
+         remove the member, and add it again with an empty directory"
+    )]
     Forgetful,
     /// Anything else, in one line.
+    #[error("{0}")]
     Failed(String),
 }
 
@@ -79,19 +95,13 @@ pub(crate) enum NodeInput {
     Message(MemberId, PeerMessage),
     Propose(Bytes),
     Read(oneshot::Sender<Position>),
-    Change(MemberId, MemberChange, oneshot::Sender<ChangeOutcome>),
-    /// Puts a learner in place of a silent member.
-    Swap {
-        old: MemberId,
-        new: MemberId,
-        reply: oneshot::Sender<ChangeOutcome>,
-    },
+    Change(AskedChange, oneshot::Sender<ChangeOutcome>),
     /// Hands the leadership to this member, or to the best one.
     HandOver(Option<MemberId>),
     /// Keeps the log for a member that fetches the state.
     HoldFor(MemberId),
     Transfer(MemberId, TransferStep),
-    /// Gives log and database file up, for this reason.
+    /// Gives the database file up, for this reason.
     StartOver(String),
     /// Old entries are in memory now.
     EntriesRead,
@@ -138,6 +148,8 @@ pub(crate) struct RaftNode {
     holds: LogHolds,
     proposals: Proposals,
     unsynced: Unsynced,
+    pace: Pace,
+    canvass: Canvass,
     /// The members that were asked since the last heartbeat whether their entries have arrived.
     asked_for_arrival: BTreeSet<MemberId>,
     /// True while the log has no room. `raw` is ahead of the files then, and must not be used.
@@ -191,6 +203,8 @@ impl RaftNode {
             holds: LogHolds::default(),
             proposals: Proposals::default(),
             unsynced: Unsynced::default(),
+            pace: Pace::default(),
+            canvass: Canvass::default(),
             asked_for_arrival: BTreeSet::new(),
             is_silent: false,
         })
@@ -198,29 +212,26 @@ impl RaftNode {
 
     /// Takes an input. `advance` must follow, after one input or several.
     pub(crate) fn handle(&mut self, input: NodeInput) -> Result<(), Departure> {
-        if self.is_silent {
-            return self.handle_without_room(input);
-        }
         match input {
+            NodeInput::Read(reply) => self.reads.add(reply),
+            NodeInput::HoldFor(id) => self.hold_for(id),
+            NodeInput::Transfer(id, step) => self.note_transfer(id, step),
+            NodeInput::StartOver(reason) => return Err(self.start_over(&reason)),
+            NodeInput::ShedLog => self.store.shed_for_others()?,
+
+            NodeInput::Tick if self.is_silent => self.tick_without_room()?,
+            NodeInput::Change(_, reply) if self.is_silent => drop(reply.send(Err(ChangeRefusal::NotNow))),
+            _ if self.is_silent => {}
+
             NodeInput::Tick => self.tick()?,
             NodeInput::Wake => {}
             NodeInput::Message(from, message) => self.receive(from, message)?,
             NodeInput::Propose(frame) => self.propose(self.settings.id, frame),
-            NodeInput::Read(reply) => self.reads.add(reply),
-            NodeInput::Change(id, change, reply) => {
-                self.ask_for_change(AskedChange { id, change, successor: None }, reply)
-            }
-            NodeInput::Swap { old, new, reply } => {
-                self.ask_for_change(AskedChange { id: old, change: MemberChange::Remove, successor: Some(new) }, reply);
-            }
+            NodeInput::Change(asked, reply) => self.ask_for_change(asked, reply),
             NodeInput::HandOver(to) => self.hand_over(to),
-            NodeInput::HoldFor(id) => self.hold_for(id),
-            NodeInput::Transfer(id, step) => self.note_transfer(id, step),
-            NodeInput::StartOver(reason) => return Err(self.start_over(&reason)),
             NodeInput::EntriesRead => self.send_read_entries(),
             NodeInput::Written => self.store.learn_written()?,
             NodeInput::LinkBroken => self.proposals.forget(self.settings.id),
-            NodeInput::ShedLog => self.store.shed_for_others()?,
         }
         Ok(())
     }
@@ -250,6 +261,8 @@ impl RaftNode {
             self.holds.next_turn();
             self.call_the_roll();
         }
+        self.count_pre_votes();
+        self.compare_disks();
         self.proposals.expire(self.ticks);
         self.tick_holds();
         self.drop_unneeded_entries();
@@ -289,6 +302,8 @@ impl RaftNode {
                 drop(self.raw.step(message));
             }
             MessageType::MsgRequestPreVote | MessageType::MsgRequestVote if self.is_odd_candidate(&message) => {}
+            MessageType::MsgRequestPreVote => self.take_candidate(message),
+            MessageType::MsgRequestPreVoteResponse => self.take_pre_vote(message),
             MessageType::MsgHeartbeatResponse if is_for_leader => self.take_heartbeat_answer(message),
             MessageType::MsgAppendResponse if is_for_leader && !message.reject => self.take_confirmation(message),
             MessageType::MsgSnapshot
@@ -332,6 +347,9 @@ impl RaftNode {
                 self.holds.name_one(message, self.leads());
             }
             MessageType::MsgHeartbeatResponse => self.holds.name_one(message, false),
+            MessageType::MsgRequestPreVoteResponse => {
+                notes::set_has_just_had_leader(message, self.has_just_had_leader())
+            }
             MessageType::MsgReadIndexResp => {
                 message.entries.iter_mut().for_each(|name| PendingReads::untag(&mut name.data))
             }
@@ -529,24 +547,5 @@ impl From<Error> for Departure {
 impl From<raft::Error> for Departure {
     fn from(error: raft::Error) -> Departure {
         Departure::Failed(format!("raft: {error}"))
-    }
-}
-
-impl fmt::Display for Departure {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Departure::Behind => "this member is too far behind, and starts again from the state of another",
-            // Start scripts for etcd wait for the words before the semicolon.
-            Departure::Removed => {
-                "the member has been permanently removed from the cluster; it can return only through member add, \
-                 with an empty directory. After a --force-new-cluster elsewhere, this directory may \
-                 have writes that the cluster lacks"
-            }
-            Departure::Forgetful => {
-                "this member has already been bootstrapped, and its data directory lacks what it confirmed; \
-                 remove the member, and add it again with an empty directory"
-            }
-            Departure::Failed(why) => why,
-        })
     }
 }

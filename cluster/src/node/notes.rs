@@ -49,3 +49,12 @@ pub(super) fn set_hold(message: &mut Message, id: MemberId, index: u64) {
 pub(super) fn hold(message: &Message) -> Option<(MemberId, u64)> {
     (message.commit_term > 0).then_some((MemberId(message.commit_term), message.index))
 }
+
+/// Answers to a pre-vote: the voter has had a leader within an election timeout.
+pub(super) fn set_has_just_had_leader(message: &mut Message, has_had: bool) {
+    message.reject_hint = has_had.into();
+}
+
+pub(super) fn has_just_had_leader(message: &Message) -> bool {
+    message.reject_hint > 0
+}

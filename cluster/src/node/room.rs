@@ -7,16 +7,13 @@ use std::sync::Arc;
 use raft::prelude::{Message, MessageType};
 use tracing::{info, warn};
 
-use super::{Departure, NodeInput, RaftNode, Surroundings, TICKS_PER_HEARTBEAT, Unsynced, check_table, new_raft};
+use super::{Departure, RaftNode, Surroundings, TICKS_PER_HEARTBEAT, Unsynced, check_table, new_raft};
 use crate::message::PeerMessage;
-use crate::table::ChangeRefusal;
 
 impl RaftNode {
     /// Gives the leadership to another voter, and shows no leader.
     pub(super) fn fall_silent(&mut self, around: &mut impl Surroundings) {
-        if std::mem::replace(&mut self.is_silent, true) {
-            return;
-        }
+        self.is_silent = true;
         warn!("no space for the log: this member takes no part in the cluster until its volume has room");
         if let Some(successor) = self.best_successor().filter(|_| self.leads()) {
             let order =
@@ -29,30 +26,11 @@ impl RaftNode {
         around.changed(&self.view);
     }
 
-    pub(super) fn handle_without_room(&mut self, input: NodeInput) -> Result<(), Departure> {
-        match input {
-            NodeInput::Tick => {
-                self.ticks += 1;
-                if self.ticks.is_multiple_of(TICKS_PER_HEARTBEAT as usize) {
-                    self.reads.ask_again();
-                    self.look_for_room()?;
-                }
-            }
-            NodeInput::Read(reply) => self.reads.add(reply),
-            NodeInput::Change(_, _, reply) | NodeInput::Swap { reply, .. } => {
-                drop(reply.send(Err(ChangeRefusal::NotNow)))
-            }
-            NodeInput::HoldFor(id) => self.hold_for(id),
-            NodeInput::Transfer(id, step) => self.note_transfer(id, step),
-            NodeInput::StartOver(reason) => return Err(self.start_over(&reason)),
-            NodeInput::ShedLog => self.store.shed_for_others()?,
-            NodeInput::Wake
-            | NodeInput::EntriesRead
-            | NodeInput::Written
-            | NodeInput::LinkBroken
-            | NodeInput::Message(..)
-            | NodeInput::Propose(_)
-            | NodeInput::HandOver(_) => {}
+    pub(super) fn tick_without_room(&mut self) -> Result<(), Departure> {
+        self.ticks += 1;
+        if self.ticks.is_multiple_of(TICKS_PER_HEARTBEAT as usize) {
+            self.reads.ask_again();
+            self.look_for_room()?;
         }
         Ok(())
     }

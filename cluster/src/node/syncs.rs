@@ -9,11 +9,7 @@ use std::collections::BTreeMap;
 use raft::prelude::{EntryType, Message, MessageType};
 use storage::Error;
 
-use super::{RaftNode, Surroundings, TICKS_PER_HEARTBEAT};
-
-/// After so many ticks the node waits for a write. So a member whose disk hangs falls silent: it loses the leadership,
-/// and no leader counts it as alive.
-const WRITE_TICKS_MAX: usize = TICKS_PER_HEARTBEAT as usize;
+use super::{RaftNode, Surroundings};
 
 /// What waits for the disk.
 #[derive(Default)]
@@ -21,8 +17,6 @@ pub(super) struct Unsynced {
     /// The number of the newest `Ready` for each end of the log that raft does not know to be synced.
     readies: BTreeMap<u64, u64>,
     confirmations: Vec<Message>,
-    /// The tick of the last order.
-    ordered_at: usize,
 }
 
 pub(super) fn is_confirmation(message: &Message) -> bool {
@@ -45,6 +39,8 @@ impl RaftNode {
     /// leader, one that overtakes means lost entries.
     pub(super) fn hold_confirmations(&mut self, messages: &mut Vec<Message>) {
         self.unsynced.confirmations.extend(messages.extract_if(.., |message| is_confirmation(message)));
+        // While a disk hangs, each heartbeat brings the same confirmation again.
+        self.unsynced.confirmations.dedup();
     }
 
     /// Notes a `Ready` whose entries are queued or synced.
@@ -54,15 +50,11 @@ impl RaftNode {
 
     /// Keeps the writer busy, and tells raft and the leader what is synced by now.
     pub(super) fn follow_disk(&mut self, around: &mut impl Surroundings) -> Result<(), Error> {
-        if self.store.has_order() && self.ticks - self.unsynced.ordered_at > WRITE_TICKS_MAX {
-            self.store.finish_order()?;
-        }
         if self.store.was_refused() {
             self.store.sync_queued()?;
         }
 
         if self.store.order_write() {
-            self.unsynced.ordered_at = self.ticks;
             around.write_beside();
         }
 

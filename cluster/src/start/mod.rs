@@ -68,7 +68,7 @@ pub struct StartFacts {
     pub has_seat: bool,
     /// From `CheckForce`: no earlier start has spent `--force-new-cluster`.
     pub may_force: bool,
-    /// From `OpenLog` and `Reclaim`.
+    /// From `OpenLog`.
     pub log: Option<LogState>,
 }
 
@@ -83,8 +83,8 @@ pub enum LogState {
     Whole,
     /// A member's, whose database file is missing or older than the log.
     Gap,
-    /// A member's that has discarded its data.
-    Disowned,
+    /// A member's, whose database file differs from the majority's.
+    Outvoted,
 }
 
 impl LogState {
@@ -96,7 +96,7 @@ impl LogState {
 
         Ok(match directory.flushed()? {
             Some(flushed) if flushed >= store.trimmed() => LogState::Whole,
-            _ if store.awaits_state() => LogState::Disowned,
+            Some(flushed) if flushed >= store.log_start() => LogState::Outvoted,
             _ => LogState::Gap,
         })
     }
@@ -119,8 +119,6 @@ pub enum StartStep {
     Replace,
     /// Ask the other servers for a member entry for this empty directory.
     FindSeat,
-    /// Refuse a directory that has given way to a cluster.
-    CheckNotDisplaced,
     /// Move the files of a flat directory into `member/`.
     Nest,
     /// Turn a member's directory into a single node's.
@@ -144,12 +142,10 @@ pub enum LogStep {
     CheckValueFiles,
     /// Look whether `--force-new-cluster` is spent.
     CheckForce,
-    /// Take discarded data back, unless a quorum answers.
-    Reclaim,
-    /// Refuse to force while a quorum answers.
+    /// Refuse to force while a quorum answers. Otherwise take an outvoted database file back.
     CheckQuorumIsLost,
-    /// Copy discarded data to `diverged/`.
-    KeepDisowned,
+    /// Copy the files of an outvoted member to `diverged/`, and delete its database file.
+    KeepOutvoted,
     /// Fetch the state of another member.
     Resync,
     /// Make a cluster of one from a single node.
@@ -191,8 +187,8 @@ pub enum StartRefusal {
     BesideFormerStore,
     /// `--force-new-cluster` is given to a member that lacks its state.
     ForceWithoutState,
-    /// The member has lost entries that it confirmed.
-    LostLog,
+    /// The directory has a [`StartBan`](storage::data_dir::StartBan).
+    Banned,
 }
 
 /// The step after `facts.last`. Once the directory is locked, `facts.log` counts in place of `dir`.
@@ -240,8 +236,9 @@ impl Start<'_> {
         }
 
         self.check_readable()?;
-        if self.is_ahead(StartStep::CheckNotDisplaced) {
-            return Ok(StartStep::CheckNotDisplaced);
+        let forces = self.dir.contents == Contents::Member && self.flags.member.is_some_and(|member| member.forces);
+        if self.dir.has_lost_log && !forces {
+            return Err(StartRefusal::Banned);
         }
 
         // A start that its flags refuse moves nothing.
@@ -354,14 +351,14 @@ impl Start<'_> {
         let is_ahead = |step| self.is_ahead(StartStep::Prepare(step));
         let may_force = self.facts.may_force;
         let wants_snapshot = self.facts.defect.is_some_and(|defect| !defect.needs_new_id());
-        let resync = if log == LogState::Disowned { LogStep::KeepDisowned } else { LogStep::Resync };
+        let resync = if log == LogState::Outvoted { LogStep::KeepOutvoted } else { LogStep::Resync };
 
         let step = match log {
             _ if !is_ahead(LogStep::Force) => return Ok(StartStep::Serve),
             _ if !is_ahead(LogStep::StartLog) && may_force => LogStep::Force,
             _ if !is_ahead(LogStep::StartLog) && member.forces => return Ok(StartStep::Serve),
             _ if !is_ahead(LogStep::StartLog) => LogStep::RearmForce,
-            _ if self.facts.last == Some(StartStep::Prepare(LogStep::KeepDisowned)) => LogStep::Resync,
+            _ if self.facts.last == Some(StartStep::Prepare(LogStep::KeepOutvoted)) => LogStep::Resync,
             _ if !is_ahead(LogStep::CheckQuorumIsLost) => LogStep::StartLog,
 
             LogState::Single => LogStep::Convert,
@@ -372,12 +369,11 @@ impl Start<'_> {
             _ if wants_snapshot && !self.dir.has_lost_log => resync,
             LogState::Whole if is_ahead(LogStep::CheckValueFiles) => LogStep::CheckValueFiles,
             _ if member.forces && is_ahead(LogStep::CheckForce) => LogStep::CheckForce,
-            _ if self.dir.has_lost_log && !may_force => return Err(StartRefusal::LostLog),
+            _ if self.dir.has_lost_log && !may_force => return Err(StartRefusal::Banned),
 
-            LogState::Disowned if may_force && is_ahead(LogStep::Reclaim) => LogStep::Reclaim,
-            LogState::Disowned | LogState::Gap if may_force => return Err(StartRefusal::ForceWithoutState),
-            LogState::Disowned | LogState::Gap => resync,
-            LogState::Whole if may_force => LogStep::CheckQuorumIsLost,
+            LogState::Gap if may_force => return Err(StartRefusal::ForceWithoutState),
+            _ if may_force => LogStep::CheckQuorumIsLost,
+            LogState::Outvoted | LogState::Gap => resync,
             LogState::Whole => LogStep::StartLog,
         };
         Ok(StartStep::Prepare(step))

@@ -2,8 +2,7 @@
 
 use super::*;
 
-/// Each row: the directory | flags and circumstances | the steps. `FinishMigration`, `CheckNotDisplaced` and `OpenLog`
-/// are left out; `run` checks them.
+/// Each row: the directory | flags and circumstances | the steps. `FinishMigration` and `OpenLog` are left out.
 const OUTCOMES: &str = "
 empty             |                              | ServeAlone
 creating          |                              | ServeAlone
@@ -14,13 +13,15 @@ corrupt           |                              | Unreadable
 unreadable        |                              | Unreadable
 member            |                              | CheckValueFiles StartLog RearmForce Serve
 gap               |                              | Resync StartLog RearmForce Serve
-lost-log          |                              | CheckValueFiles LostLog
-lost-log          | behind                       | CheckValueFiles LostLog
+lost-log          |                              | Banned
+lost-log          | behind                       | Banned
+lost-log          | alone                        | Banned
+single lost-log   | force                        | Banned
 lost-log          | force                        | CheckValueFiles CheckForce CheckQuorumIsLost StartLog Force Serve
-lost-log          | force spent                  | CheckValueFiles CheckForce LostLog
+lost-log          | force spent                  | CheckValueFiles CheckForce Banned
 lost-log          | rejoin several unusable      | Replace TakeSeat StartLog RearmForce Serve
-disowned          | behind                       | KeepDisowned Resync StartLog RearmForce Serve
-disowned          |                              | KeepDisowned Resync StartLog RearmForce Serve
+outvoted          | behind                       | KeepOutvoted Resync StartLog RearmForce Serve
+outvoted          |                              | KeepOutvoted Resync StartLog RearmForce Serve
 member            | behind                       | Resync StartLog RearmForce Serve
 
 empty             | existing                     | NothingExists
@@ -42,7 +43,7 @@ member            | force spent                  | CheckValueFiles CheckForce St
 member            | force behind                 | Resync StartLog Serve
 gap               | force                        | CheckForce ForceWithoutState
 gap               | force spent                  | CheckForce Resync StartLog Serve
-disowned          | force                        | CheckForce Reclaim CheckQuorumIsLost StartLog Force Serve
+outvoted          | force                        | CheckForce CheckQuorumIsLost StartLog Force Serve
 empty             | force replicated several     | Bootstrap StartLog Serve
 
 empty             | rejoin several               | FindSeat TakeSeat StartLog RearmForce Serve
@@ -75,7 +76,7 @@ single nested     |                              | ServeAlone
 member            | adopt                        | Nest CheckValueFiles StartLog RearmForce Serve
 member            | adopt alone                  | Nest LeaveCluster ServeAlone
 member            | adopt invalid                | InvalidMemberFlags
-lost-log          | adopt                        | CheckValueFiles LostLog
+lost-log          | adopt                        | Banned
 corrupt           | adopt                        | Unreadable
 
 empty             | wal-dir                      | ServeAlone
@@ -111,7 +112,7 @@ fn directory(words: &[&str]) -> DirState {
         Some("creating") => Contents::Creating,
         Some("filling") => Contents::Filling,
         Some("single") => Contents::Single,
-        Some("member" | "gap" | "disowned" | "lost-log") => Contents::Member,
+        Some("member" | "gap" | "outvoted" | "lost-log") => Contents::Member,
         Some("foreign") => Contents::Foreign { has_raft_log: false },
         Some("raft-only") => Contents::Foreign { has_raft_log: true },
         Some("corrupt") => Contents::Corrupt(Error::corrupt("identity", "its checksum does not fit")),
@@ -119,7 +120,7 @@ fn directory(words: &[&str]) -> DirState {
         other => panic!("{other:?} is no directory"),
     };
     let etcd = match words.get(1).copied() {
-        None | Some("nested" | "remains") => EtcdFolder::Missing,
+        None | Some("nested" | "remains" | "lost-log") => EtcdFolder::Missing,
         Some("etcd") => EtcdFolder::Database,
         Some("etcd-wal") => EtcdFolder::WalOnly,
         Some("etcd-bare") => EtcdFolder::Bare,
@@ -167,7 +168,6 @@ fn run(dir_words: &[&str], words: &[&str]) -> Vec<String> {
         ..StartFacts::default()
     };
     let mut names = Vec::new();
-    let mut is_checked = false;
 
     loop {
         let step = match next_step(&dir, &flags, &facts) {
@@ -176,10 +176,9 @@ fn run(dir_words: &[&str], words: &[&str]) -> Vec<String> {
             Err(refusal) => return [names, vec![format!("{refusal:?}")]].concat(),
         };
         assert_eq!(step == StartStep::FinishMigration, facts.last.is_none());
-        assert!(is_checked || step <= StartStep::CheckNotDisplaced, "{step:?} runs on a displaced directory");
 
         match step {
-            StartStep::FinishMigration | StartStep::CheckNotDisplaced | StartStep::OpenLog => {}
+            StartStep::FinishMigration | StartStep::OpenLog => {}
             StartStep::Prepare(step) => names.push(format!("{step:?}")),
             step => names.push(format!("{step:?}")),
         }
@@ -193,18 +192,16 @@ fn run(dir_words: &[&str], words: &[&str]) -> Vec<String> {
                 dir = directory(&["empty"]);
                 facts.has_seat = true;
             }
-            StartStep::CheckNotDisplaced => is_checked = true,
             StartStep::OpenLog => {
                 facts.log = Some(match dir.contents {
                     Contents::Single => LogState::Single,
                     Contents::Member if dir_words.contains(&"gap") => LogState::Gap,
-                    Contents::Member if dir_words.contains(&"disowned") => LogState::Disowned,
+                    Contents::Member if dir_words.contains(&"outvoted") => LogState::Outvoted,
                     Contents::Member => LogState::Whole,
                     _ => LogState::New,
                 });
             }
             StartStep::Prepare(LogStep::CheckForce) => facts.may_force = !has("spent"),
-            StartStep::Prepare(LogStep::Reclaim) => facts.log = Some(LogState::Whole),
             StartStep::ServeAlone | StartStep::Serve => return names,
             _ => {}
         }

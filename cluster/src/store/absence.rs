@@ -21,22 +21,16 @@ impl RaftStore {
 
 #[cfg(test)]
 mod tests {
-    use std::path::Path;
-    use std::sync::Arc;
+    use storage::{MemberId, Position};
 
-    use storage::fs::SimFs;
-    use storage::log::LocalLog;
-    use storage::{LogId, MemberId, Position};
-
-    use super::*;
     use crate::records::LogEntry;
     use crate::store::ENTRY_BYTES;
     use crate::table::MemberTable;
+    use crate::tests::simulation::new_store;
 
     #[test]
     fn the_log_stays_for_the_slowest_member_that_it_can_still_serve() {
-        let log = LocalLog::create(Arc::new(SimFs::new()), Path::new("/raft"), LogId(1), 1 << 20).expect("a log");
-        let store = RaftStore::open(log).expect("an empty log");
+        let (_disk, store) = new_store();
         store.found(Position(10), MemberTable::founding([(MemberId(1), Vec::new())])).expect("room");
         let entries = (11..=30).map(|index| LogEntry { index, term: 2, is_table: false, content: Default::default() });
         store.append(entries.collect(), store.hard()).expect("room");

@@ -24,9 +24,6 @@ impl LogIndex {
         let entries = self.cached.iter().filter(|entry| entry.index > point);
         let mut records: Vec<_> = entries.clone().cloned().map(RaftRecord::Entry).collect();
         records.push(RaftRecord::Point(self.point_at(point)?, true));
-        if self.is_disowned {
-            records.push(RaftRecord::Disowned(true));
-        }
         Some((records, entries.map(weight).sum::<u64>() + OTHER_RECORDS_BYTES))
     }
 }

@@ -5,12 +5,12 @@
 
 mod absence;
 mod cut;
-mod disowning;
+mod outvoted;
 mod queue;
 mod read_ahead;
 mod room;
-mod terms;
 
+use std::cmp::Ordering;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
@@ -23,8 +23,6 @@ use storage::{Error, MemberId, Position};
 use self::queue::{Queue, Write};
 pub(crate) use self::read_ahead::OldEntryReader;
 use self::read_ahead::ReadAhead;
-pub(crate) use self::terms::EntryName;
-pub use self::terms::TermEnds;
 use crate::encoding::encode;
 use crate::records::{HardRecord, LogEntry, LogPoint, PLACE, RaftRecord, RecordLog, Reserve, WrittenFrame};
 use crate::table::MemberTable;
@@ -59,8 +57,6 @@ struct LogIndex {
     hard: HardRecord,
     /// The commit that the disk has. That of `hard` may be higher.
     stored_commit: u64,
-    /// The ends of the terms up to the point, as far as this process has seen them.
-    trimmed_terms: TermEnds,
     slots: VecDeque<EntrySlot>,
     queue: Queue,
     /// No whole file lies before this frame.
@@ -82,8 +78,7 @@ struct LogIndex {
     /// A read for raft failed. Raft would ask again for ever.
     failure: Option<Error>,
     is_out_of_room: bool,
-    is_disowned: bool,
-    /// It was disowned when it was opened, and no state has come since.
+    /// It was outvoted when it was opened, and no state has come since.
     awaits_state: bool,
 }
 
@@ -116,7 +111,8 @@ impl LogIndex {
                 self.hard = HardRecord { commit: hard.commit.max(self.hard.commit), ..hard };
                 self.stored_commit = hard.commit;
             }
-            RaftRecord::Disowned(is_disowned) => self.is_disowned = is_disowned,
+            // It counts from the next `open` on.
+            RaftRecord::Outvoted(_) => {}
             RaftRecord::Entry(entry) => {
                 if self.slots.back().is_some_and(|last| last.index >= entry.index) {
                     self.forget_from(entry.index);
@@ -136,12 +132,8 @@ impl LogIndex {
                 if !keeps_rest {
                     self.forget_from(0);
                     self.hard.commit = 0;
-                    self.trimmed_terms = TermEnds::default();
                 }
-                for slot in self.slots.drain(..self.slots.partition_point(|slot| slot.index <= point.index)) {
-                    self.trimmed_terms.learn(EntryName { term: slot.term, index: slot.index });
-                }
-                self.trimmed_terms.learn(EntryName::of(&point));
+                self.slots.drain(..self.slots.partition_point(|slot| slot.index <= point.index));
                 self.tables.retain(|index, _| *index > point.index);
                 self.point = point;
                 self.point_place = place;
@@ -201,6 +193,9 @@ impl RaftStore {
         let mut index = LogIndex::default();
         while let Some(read) = Some(records.read(next)?).filter(|read| !read.is_empty()) {
             for (place, record) in read {
+                if let RaftRecord::Outvoted(is_outvoted) = record {
+                    index.awaits_state = is_outvoted;
+                }
                 index.learn(place, None, record)?;
                 next = place.next();
             }
@@ -209,7 +204,6 @@ impl RaftStore {
         if !in_order || index.hard.commit > index.last() {
             return Err(Error::corrupt(PLACE, format!("entries after {} are missing", index.point.index)));
         }
-        index.awaits_state = index.is_disowned;
         Ok(RaftStore {
             index: Arc::new(Mutex::new(index)),
             records: Arc::new(Mutex::new(records)),
@@ -230,14 +224,33 @@ impl RaftStore {
         self.write_patiently(Vec::new(), HardRecord { term: hard.term.max(term), ..hard })
     }
 
+    /// True if no log can have both this point and the entries that are committed here, or in a file at `flushed`.
+    pub(crate) fn contradicts(&self, point: &LogPoint, flushed: Position) -> bool {
+        let log = self.index();
+        let nearest = point.index.min(flushed.0.max(log.hard.commit)).clamp(log.point.index, log.last());
+        let term = log.term(nearest).expect("the log has no gap");
+
+        // Terms never fall along a log.
+        match point.index.cmp(&nearest) {
+            Ordering::Less => point.term > term,
+            Ordering::Equal => point.term != term,
+            Ordering::Greater => point.term < term,
+        }
+    }
+
+    /// True if a snapshot is of use beside a database file at `flushed`. Without a usable file, an old one is too, if the
+    /// log continues it. That log may be the only one that knows of a commit.
+    pub(crate) fn gains_from(&self, point: &LogPoint, flushed: Option<Position>) -> bool {
+        let has_state = flushed.is_some_and(|flushed| flushed >= self.trimmed());
+        let log = self.index();
+        point.index >= log.hard.commit || (!has_state && log.term(point.index) == Some(point.term))
+    }
+
     /// Goes on from the state of another member. Votes stay, and so do later entries that this member may have confirmed.
     pub fn go_on_from(&self, point: LogPoint) -> Result<(), Error> {
         let mut hard = self.hard();
-        let is_outdone = self.is_outdone_by(&point);
-        let keeps_rest = !is_outdone && self.index().term(point.index) == Some(point.term);
-        if is_outdone {
-            hard.commit = point.index;
-        } else if !keeps_rest && point.index <= hard.commit || self.awaits_state() && point.index < hard.commit {
+        let keeps_rest = self.index().term(point.index) == Some(point.term);
+        if !keeps_rest && point.index <= hard.commit {
             let reason = format!("the state does not fit the log, which is committed up to {}", hard.commit);
             return Err(Error::LogMismatch { position: Position(point.index), reason });
         }
@@ -246,10 +259,13 @@ impl RaftStore {
             hard.vote = 0;
         }
         hard.commit = hard.commit.max(point.index);
-        // The record goes along, so that trimming up to the point cannot lose it.
-        let disowned = self.index().is_disowned.then_some(RaftRecord::Disowned(true));
-        self.write_patiently([RaftRecord::Point(point, keeps_rest)].into_iter().chain(disowned).collect(), hard)?;
-        self.index().awaits_state = false;
+
+        let mut records = vec![RaftRecord::Point(point, keeps_rest)];
+        if self.awaits_state() {
+            records.push(RaftRecord::Outvoted(false));
+        }
+        self.write_patiently(records, hard)?;
+        self.overlook_outvoting();
         Ok(())
     }
 
@@ -274,15 +290,16 @@ impl RaftStore {
     /// Counts a start on a database file at `flushed`, which proves the log committed up to there.
     pub fn start_at(&self, flushed: Position) -> Result<(), Error> {
         let hard = self.hard();
-        let records = self.end_of_disowning(flushed)?.into_iter().collect();
+        if self.awaits_state() {
+            let reason = "this member has given its data up, and needs the state of another member".to_owned();
+            return Err(Error::LogMismatch { position: flushed, reason });
+        }
         if hard.term == 0 || self.index().term(flushed.0).is_none() {
             return Err(Error::corrupt(PLACE, format!("it lacks position {flushed}, at which the database file is")));
         }
         self.set_flushed(flushed.0);
-        self.write_patiently(
-            records,
-            HardRecord { commit: hard.commit.max(flushed.0), starts: hard.starts + 1, ..hard },
-        )
+        let commit = hard.commit.max(flushed.0);
+        self.write_patiently(Vec::new(), HardRecord { commit, starts: hard.starts + 1, ..hard })
     }
 
     /// The position before the first entry. A database file below it cannot go on.

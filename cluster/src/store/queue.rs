@@ -108,6 +108,7 @@ impl RaftStore {
         self.index().last_queued()
     }
 
+    #[cfg(test)]
     pub(crate) fn has_order(&self) -> bool {
         self.index().queue.is_ordered
     }

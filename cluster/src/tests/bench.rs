@@ -5,10 +5,11 @@ use std::collections::BTreeMap;
 use raft::prelude::{Message, MessageType};
 use storage::fs::SimFs;
 use storage::{MemberId, Position};
+use tokio::sync::oneshot::{self, Receiver};
 
 use super::simulation::{new_store, reopen};
-use crate::node::{NodeInput, RaftNode, Surroundings};
-use crate::{ClusterView, Departure, MemberTable, NodeSettings, PeerMessage, RaftStore};
+use crate::node::{AskedChange, ChangeOutcome, NodeInput, RaftNode, Surroundings};
+use crate::{ClusterView, Departure, MemberChange, MemberTable, NodeSettings, PeerMessage, RaftStore};
 
 pub(super) const ELECTION_TICKS: usize = 10;
 pub(super) const A: MemberId = MemberId(1);
@@ -83,7 +84,7 @@ impl Bench {
 
     pub(super) fn elect(&mut self, id: MemberId) {
         self.nodes.get_mut(&id).unwrap().raw.campaign().unwrap();
-        self.pass(1);
+        self.pass(if self.nodes.len() == 3 { 1 } else { ELECTION_TICKS / 2 + 1 });
         assert_eq!(self.leader_of(id), Some(id));
     }
 
@@ -105,6 +106,13 @@ impl Bench {
 
     pub(super) fn propose(&mut self, id: MemberId, frame: &str) {
         self.give(id, NodeInput::Propose(frame.to_owned().into()));
+    }
+
+    /// Asks a leader to change a member.
+    pub(super) fn change(&mut self, at: MemberId, id: MemberId, change: MemberChange) -> Receiver<ChangeOutcome> {
+        let (reply, outcome) = oneshot::channel();
+        self.give(at, NodeInput::Change(AskedChange { id, change, successor: None }, reply));
+        outcome
     }
 
     /// Proposes distinct frames. Every member flushes each.

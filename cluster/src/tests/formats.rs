@@ -25,10 +25,10 @@ fn the_bytes_of_records_are_fixed() {
     encode(&RaftRecord::Entry(entry(7)), &mut bytes);
     encode(&RaftRecord::Hard(HardRecord { term: 3, vote: 4, commit: 5, starts: 6 }), &mut bytes);
     encode(&RaftRecord::Point(LogPoint { index: 7, term: 2, table }, true), &mut bytes);
-    encode(&RaftRecord::Disowned(true), &mut bytes);
+    encode(&RaftRecord::Outvoted(true), &mut bytes);
     let point = [2, 7, 2, 1, 1, 2, 1, 1, 1, b'a', 0, 0, 2, 0, 0, 1, 1, b'n', 0, 9, 1, 0, 1];
     assert_eq!(bytes, [&[0, 7, 2, 0, 1, b'x', 1, 3, 4, 5, 6][..], &point, &[3, 1]].concat());
-    assert_eq!([RaftRecord::Entry(entry(7)), RaftRecord::Disowned(true)].map(|record| record.format()), [1, 2]);
+    assert_eq!([RaftRecord::Entry(entry(7)), RaftRecord::Outvoted(true)].map(|record| record.format()), [1, 2]);
 }
 
 #[test]
@@ -73,30 +73,4 @@ fn a_forced_cluster_keeps_entries_that_were_not_known_to_be_committed() {
     let store = reopen(&disk.restart());
     assert_eq!(store.read(1, store.committed().0, u64::MAX).unwrap(), [entry(1), entry(2)]);
     assert!(store.table().voters().eq([MemberId(2)]) && store.table().removed.contains(&MemberId(1)));
-}
-
-#[test]
-fn the_bytes_of_the_terms_are_fixed() {
-    let (_disk, store) = new_store();
-    store.found(Position(6), table()).unwrap();
-    let entries = [(7, 2), (8, 2), (9, 4), (10, 5)].map(|(index, term)| LogEntry { term, ..entry(index) });
-    store.append(entries.into(), HardRecord { commit: 9, ..store.hard() }).unwrap();
-
-    assert_eq!(packet(&store::TermEnds::of(&store))[8..], [3, 1, 6, 2, 8, 4, 9, 0]);
-}
-
-/// Release 0.4.0 wrote this packet. Term 3 ended at index 3.
-#[test]
-fn the_terms_of_0_4_0_exclude_only_what_they_can_tell() {
-    let mut reader = PacketReader::default();
-    reader.push(&[
-        40, 0, 0, 0, 199, 196, 91, 180, 2, 0, 0, 3, 3, 2, 3, 179, 142, 84, 67, 21, 254, 245, 7, 48, 17, 47, 180, 30,
-        136, 118, 204, 4, 137, 10, 137, 132, 118, 172, 31, 141, 169, 178, 99, 247, 95, 58, 55, 137,
-    ]);
-    let mut terms: store::TermEnds = reader.take(100).unwrap().unwrap();
-    terms.learn(store::EntryName { term: 5, index: 9 });
-
-    let entries = [(3, 3), (5, 7), (5, 20), (6, 20), (3, 4), (4, 4), (6, 9)];
-    let excluded = entries.map(|(term, index)| terms.exclude(store::EntryName { term, index }));
-    assert_eq!(excluded, [false, false, false, false, true, true, true]);
 }

@@ -6,4 +6,4 @@ mod bench;
 mod formats;
 mod network;
 mod rules;
-mod simulation;
+pub(crate) mod simulation;

@@ -6,8 +6,8 @@ use storage::{MemberId, Position};
 use tokio::sync::oneshot;
 
 use super::bench::{A, B, Bench, C, ELECTION_TICKS, is_proposal};
-use crate::node::{NodeInput, TransferStep};
-use crate::{ChangeRefusal, Departure, MemberChange, MemberRow};
+use crate::node::{AskedChange, NodeInput, TransferStep};
+use crate::{ChangeRefusal, Departure, MemberChange, MemberRow, Publication};
 
 #[test]
 fn a_proposal_that_was_long_on_its_way_is_dropped_unless_it_is_large_or_has_no_echo() {
@@ -81,9 +81,8 @@ fn a_change_needs_answers_from_after_it_was_asked_for() {
         // Both must count as started.
         bench.pass(ELECTION_TICKS);
         bench.nodes.retain(|id, _| !stops || *id != C);
-        let (reply, mut outcome) = oneshot::channel();
-        bench.give(A, NodeInput::Change(id, change, reply));
-        bench.pass(2 * ELECTION_TICKS);
+        let mut outcome = bench.change(A, id, change);
+        bench.pass(3 * ELECTION_TICKS);
         outcome.try_recv().unwrap().is_ok()
     };
     assert!(check(false, B, MemberChange::Remove));
@@ -91,6 +90,25 @@ fn a_change_needs_answers_from_after_it_was_asked_for() {
     assert!(check(true, C, MemberChange::Remove));
     assert!(check(false, MemberId(4), MemberChange::Add(MemberRow::default())));
     assert!(!check(true, MemberId(4), MemberChange::Add(MemberRow::default())));
+}
+
+#[test]
+fn a_new_leader_waits_for_a_member_that_it_has_not_heard_but_not_for_a_hung_disk() {
+    for (slow_disks, outcome) in [(vec![], Ok(())), (vec![C], Err(ChangeRefusal::Unhealthy))] {
+        let mut bench = Bench::new();
+        let publish = MemberChange::Publish(Publication::default());
+        bench.change(A, C, publish);
+        bench.holds_back = |message| message.to == C.0;
+        bench.give(A, NodeInput::HandOver(Some(B)));
+        bench.held.retain(|message| message.msg_type != MessageType::MsgRequestVote);
+        bench.slow_disks = slow_disks;
+        bench.propose(B, "new");
+
+        let mut changed = bench.change(B, A, MemberChange::Remove);
+        bench.release();
+        bench.pass(3 * ELECTION_TICKS);
+        assert_eq!(changed.try_recv().unwrap().map(drop), outcome);
+    }
 }
 
 #[test]
@@ -102,8 +120,11 @@ fn only_a_silent_member_is_swapped_and_only_by_a_majority() {
         bench.pass(2 * ELECTION_TICKS);
         bench.nodes.retain(|id, _| !stopped.contains(id));
         let (reply, mut outcome) = oneshot::channel();
-        bench.give(A, NodeInput::Swap { old: C, new, reply });
-        bench.pass(2 * ELECTION_TICKS);
+        bench.give(
+            A,
+            NodeInput::Change(AskedChange { id: C, change: MemberChange::Remove, successor: Some(new) }, reply),
+        );
+        bench.pass(3 * ELECTION_TICKS);
         outcome.try_recv().unwrap()
     };
     assert_eq!(swap(&[]), Err(ChangeRefusal::UrlsTaken));
@@ -112,43 +133,51 @@ fn only_a_silent_member_is_swapped_and_only_by_a_majority() {
     assert!(table.voters().eq([A, B]) && table.members[&new].is_learner && table.removed.contains(&C), "{table:?}");
 }
 
-/// `A` has committed `lost` frames that `B` and `C` lack. Those two have a leader and `new` frames, and `A` is down.
-fn two_histories(lost: usize, new: usize) -> Bench {
+/// `A` has committed `lost` frames with `B`, whose disk has gone back since. `C` has missed them. Nobody runs.
+fn rolled_back(lost: usize) -> Bench {
     let mut bench = Bench::new();
     bench.propose(A, "first");
     bench.nodes.remove(&C);
     let copy = bench.disks[&B].restart();
     (0..lost).for_each(|number| bench.propose(A, &format!("lost {number}")));
-    bench.nodes.get_mut(&A).unwrap().raw.store().start_at(Position(2 + lost as u64)).unwrap();
     bench.nodes.clear();
     bench.disks.insert(B, copy);
-    bench.start(B);
-    bench.start(C);
-    bench.elect(B);
-    (0..new).for_each(|number| bench.propose(B, &format!("new {number}")));
     bench
 }
 
 #[test]
-fn a_member_with_another_history_confirms_nothing_and_goes_on_from_a_copy() {
+fn a_rolled_back_member_gives_way_to_a_complete_copy_that_answers_late() {
+    // The disk of A lacks the commit of its last frame.
+    for lost in [1, 3] {
+        let mut bench = rolled_back(lost);
+        [B, C].into_iter().for_each(|id| bench.start(id));
+        bench.pass(ELECTION_TICKS);
+        bench.start(A);
+        bench.holds_back = |message| message.from == A.0;
+        bench.pass(ELECTION_TICKS / 2);
+        bench.release();
+
+        bench.pass(2 * ELECTION_TICKS);
+        assert_eq!([A, B, C].map(|id| bench.frames(id).len()), [1 + lost; 3]);
+    }
+}
+
+#[test]
+fn a_member_with_another_history_confirms_nothing_and_takes_no_snapshot() {
     for (lost, new) in [(1, 0), (3, 10), (10, 1)] {
-        let mut bench = two_histories(lost, new);
+        let mut bench = rolled_back(lost);
+        bench.open(A).start_at(Position(2 + lost as u64)).unwrap();
+        [B, C].into_iter().for_each(|id| bench.start(id));
+        bench.elect(B);
+        (0..new).for_each(|number| bench.propose(B, &format!("new {number}")));
+
         bench.start(A);
         bench.pass(2 * ELECTION_TICKS);
-        assert_eq!(Vec::from_iter(bench.departures.clone()), [(A, Departure::Behind)]);
+        assert!(bench.departures.len() == 1 && bench.departures[&A].is_divergence(), "{:?}", bench.departures);
         assert!(bench.nodes[&B].raw.raft.prs().get(A.0).unwrap().matched <= 2, "a false confirmation");
 
-        let store = bench.open(A);
-        assert!(store.awaits_state() && store.start_at(Position(0)).is_err());
-        let sound = bench.store(B);
-        assert!(store.go_on_from(sound.point_at(Position(2)).unwrap()).is_err(), "an old state forgets entries");
-        store.go_on_from(sound.point_at(sound.committed()).unwrap()).unwrap();
-        assert!(bench.open(A).awaits_state(), "the old database file may still be there");
-        bench.start_on(A, store);
-        bench.pass(ELECTION_TICKS);
-        bench.propose(A, "last");
-        assert_eq!(bench.frames(A), ["last"]);
-        assert!(!bench.open(A).awaits_state());
+        let contradicts = |at| bench.open(A).contradicts(&bench.store(B).point_at(Position(at)).unwrap(), Position(0));
+        assert_eq!([2, 3].map(contradicts), [false, true]);
     }
 }
 
@@ -168,11 +197,10 @@ fn starting_over_keeps_term_vote_and_confirmed_entries() {
 }
 
 #[test]
-#[ignore = "a member that has disowned its log refuses the older snapshot"]
-fn known_fault_a_leader_that_is_outvoted_just_after_a_removal_returns_from_an_older_snapshot() {
+fn a_leader_that_is_outvoted_just_after_a_removal_returns_from_an_older_snapshot() {
     let mut bench = Bench::new();
     bench.holds_back = |message| message.to == B.0 && message.msg_type == MessageType::MsgAppend;
-    bench.give(A, NodeInput::Change(C, MemberChange::Remove, oneshot::channel().0));
+    bench.change(A, C, MemberChange::Remove);
     bench.give(A, NodeInput::StartOver("its keys differ".into()));
     bench.held.clear();
     bench.release();
@@ -181,7 +209,9 @@ fn known_fault_a_leader_that_is_outvoted_just_after_a_removal_returns_from_an_ol
     assert_eq!(bench.leader_of(B), None, "only the log of A knows of the removal");
 
     let store = bench.open(A);
-    store.go_on_from(bench.store(B).point_at(bench.store(B).committed()).unwrap()).unwrap();
+    let older = bench.store(B).point_at(bench.store(B).committed()).unwrap();
+    assert!(store.start_at(Position(0)).is_err() && store.gains_from(&older, None));
+    store.go_on_from(older).unwrap();
     bench.start_on(A, store);
     bench.pass(3 * ELECTION_TICKS);
     bench.propose(B, "new");
@@ -280,8 +310,7 @@ fn a_member_without_room_refuses_changes_for_now() {
     let mut bench = Bench::new();
     bench.disks[&A].set_capacity(0);
     (0..10).for_each(|number| bench.propose(A, &number.to_string()));
-    let (reply, mut outcome) = oneshot::channel();
-    bench.give(A, NodeInput::Change(B, MemberChange::Remove, reply));
+    let mut outcome = bench.change(A, B, MemberChange::Remove);
     assert_eq!(outcome.try_recv(), Ok(Err(ChangeRefusal::NotNow)));
 }
 
@@ -302,13 +331,12 @@ fn a_member_that_is_a_term_ahead_tells_the_leader_again_if_its_answer_was_lost()
 #[test]
 fn the_survivor_of_two_voters_shows_the_removal_only_once_its_commit_is_durable() {
     let mut bench = Bench::new();
-    let remove = |id| NodeInput::Change(id, MemberChange::Remove, oneshot::channel().0);
     bench.pass(ELECTION_TICKS);
-    bench.give(A, remove(C));
+    bench.change(A, C, MemberChange::Remove);
     bench.pass(2 * ELECTION_TICKS);
 
     bench.holds_back = |message| message.msg_type == MessageType::MsgAppendResponse;
-    bench.give(A, remove(B));
+    bench.change(A, B, MemberChange::Remove);
     bench.pass(ELECTION_TICKS / 2);
     let store = bench.store(A);
     assert!(store.newest_table().removed.contains(&B) && !store.table().removed.contains(&B));
@@ -339,16 +367,22 @@ fn an_entry_commits_once_a_quorum_has_synced_it_and_no_read_waits_for_that() {
 }
 
 #[test]
-fn a_member_waits_for_a_write_that_takes_longer_than_a_heartbeat() {
-    let mut bench = Bench::new();
-    bench.slow_disks = vec![A];
-    bench.propose(A, "ordered");
-    bench.propose(A, "queued");
+fn only_a_leader_that_is_much_slower_than_a_follower_hands_over() {
+    // The ticks that a write takes on each disk, and who leads in the end.
+    for (paces, leader) in [([1000, 1, 1000], B), ([7, 7, 1], C), ([2, 1, 1], A), ([15, 14, 16], A), ([60, 59, 61], A)]
+    {
+        let mut bench = Bench::new();
+        bench.slow_disks = vec![A, B, C];
+        for tick in 1..30 * ELECTION_TICKS {
+            bench.propose(A, &tick.to_string());
+            for (id, _) in [A, B, C].into_iter().zip(paces).filter(|(_, pace)| tick.is_multiple_of(*pace)) {
+                bench.store(id).write_ordered();
+                bench.give(id, NodeInput::Written);
+            }
+            bench.pass(1);
+        }
 
-    bench.pass(crate::TICKS_PER_HEARTBEAT as usize);
-    assert_eq!([A, B].map(|id| bench.frames(id).len()), [0, 2]);
-
-    // It speaks again before the next sync.
-    bench.pass(1);
-    assert_eq!(bench.frames(A), ["ordered"]);
+        let terms = bench.store(B).hard().term - 3;
+        assert_eq!((bench.leader_of(B), terms), (Some(leader), u64::from(leader != A)), "{paces:?}");
+    }
 }

@@ -1,5 +1,5 @@
 //! Random lives of clusters: loss, delay, copies, partitions, late and failed syncs, power cuts at writes and syncs, full
-//! volumes, changes of members, members that give their data up.
+//! volumes, changes of members, members that are outvoted.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -12,7 +12,8 @@ use storage::{LogId, MemberId, Position};
 use tokio::sync::oneshot;
 
 use super::network::{SimNetwork, SimPort, SimWriter};
-use crate::node::{NodeInput, RaftNode, TransferStep};
+use crate::guards::verdict::Verdict;
+use crate::node::{AskedChange, NodeInput, RaftNode, TransferStep};
 use crate::{Departure, MemberChange, MemberRow, MemberTable, NodeSettings, RaftStore};
 
 const ELECTION_TICKS: usize = 10;
@@ -31,6 +32,8 @@ struct SimMember {
     disk_speed: u64,
     /// True if a write or sync is to fail.
     has_fault: bool,
+    /// True from a comparison that it has lost until its raft hears of that.
+    is_outvoted: bool,
 }
 
 struct SimCluster<'a> {
@@ -39,15 +42,15 @@ struct SimCluster<'a> {
     /// The highest id that was started or asked for.
     last_id: u64,
     unstarted: Vec<MemberId>,
-    /// The disks of members that have given their data up, and have found no state yet.
-    disowned: BTreeMap<MemberId, SimFs>,
+    /// The disks of members that have given their database file up, and have found no state yet.
+    stateless: BTreeMap<MemberId, SimFs>,
     network: SimNetwork,
     /// Each with the position that was committed when it began.
     reads: Vec<(u64, oneshot::Receiver<Position>)>,
     seen: &'a mut BTreeMap<&'static str, u64>,
 }
 
-pub(super) fn new_store() -> (SimFs, RaftStore) {
+pub(crate) fn new_store() -> (SimFs, RaftStore) {
     let disk = SimFs::new();
     let log = LocalLog::create(Arc::new(disk.clone()), Path::new("/raft"), LogId(1), SEGMENT_BYTES).unwrap();
     (disk, RaftStore::open(log).unwrap())
@@ -69,22 +72,27 @@ impl SimCluster<'_> {
         match RaftNode::new(NodeSettings { id, election_ticks: ELECTION_TICKS, tail_bytes: 8 << 10 }, store) {
             Ok(node) => {
                 let (writer, disk_speed) = (SimWriter::default(), [20, 60, 100, 100][self.random.below(4) as usize]);
-                let member = SimMember { disk, node, applied: flushed, flushed, writer, disk_speed, has_fault: false };
+                let (applied, has_fault, is_outvoted) = (flushed, false, false);
+                let member = SimMember { disk, node, applied, flushed, writer, disk_speed, has_fault, is_outvoted };
                 self.members.insert(id, member);
             }
             Err(departure) => assert_eq!(departure, Departure::Removed),
         }
     }
 
-    /// Gives a store the state of the most advanced member, if that is beyond `flushed`.
-    fn fetch(&mut self, store: &RaftStore, flushed: u64) -> u64 {
-        let best = self.members.values().max_by_key(|member| member.applied).filter(|best| best.applied > flushed);
-        let Some(point) = best.and_then(|best| best.node.raw.store().point_at(Position(best.applied))) else {
-            return flushed;
-        };
+    /// Offers a store the state of any member, however old. True if it goes on from that.
+    fn fetch(&mut self, id: MemberId, store: &RaftStore, flushed: Option<Position>) -> bool {
+        let sender = self.anyone();
+        let sender = &self.members[&sender];
+        let Some(point) = sender.node.raw.store().point_at(Position(sender.applied)) else { return false };
+        assert!(!store.contradicts(&point, flushed.unwrap_or_default()), "a false contradiction");
+        if !store.gains_from(&point, flushed) || !point.table.members.contains_key(&id) {
+            return false;
+        }
+
         self.count("states fetched");
         store.go_on_from(point).unwrap();
-        store.trimmed().0
+        true
     }
 
     fn cut_power(&mut self, id: MemberId, fetches: bool) {
@@ -99,24 +107,21 @@ impl SimCluster<'_> {
         let store = reopen(&disk);
         if store.awaits_state() {
             self.count("members that gave their data up");
-            return drop(self.disowned.insert(id, disk));
+            return drop(self.stateless.insert(id, disk));
         }
-        let flushed = if fetches { self.fetch(&store, old.flushed) } else { old.flushed };
+        let has_fetched = fetches && !self.members.is_empty() && self.fetch(id, &store, Some(Position(old.flushed)));
+        let flushed = if has_fetched { store.trimmed().0 } else { old.flushed };
         self.start(id, (disk, store), flushed);
     }
 
-    /// Offers each member that has given its data up the state of any other, however old.
     fn offer_states(&mut self) {
-        for (id, disk) in std::mem::take(&mut self.disowned) {
+        for (id, disk) in std::mem::take(&mut self.stateless) {
             let store = reopen(&disk);
-            let sender = self.anyone();
-            let sender = &self.members[&sender];
-            let point = sender.node.raw.store().point_at(Position(sender.applied));
-            if point.is_some_and(|point| store.go_on_from(point).is_ok()) {
+            if self.fetch(id, &store, None) {
                 let flushed = store.trimmed().0;
                 self.start(id, (disk, store), flushed);
             } else {
-                self.disowned.insert(id, disk);
+                self.stateless.insert(id, disk);
             }
         }
     }
@@ -137,7 +142,6 @@ impl SimCluster<'_> {
         if let (Ok(()), Some(error)) = (&outcome, port.read_error) {
             outcome = Err(error.into());
         }
-        assert!(starts_over || outcome != Err(Departure::Behind) || !port.store.is_disowned(), "a false contradiction");
         match outcome {
             Ok(()) if port.store.is_out_of_room() => {
                 assert_eq!(member.node.view.standing.leader, None, "a member without room looks alive");
@@ -152,6 +156,7 @@ impl SimCluster<'_> {
                 self.count("members removed");
             }
             Err(other) => {
+                assert!(other != Departure::Forgetful && !other.is_divergence(), "a false contradiction");
                 assert!(member.disk.is_frozen() || member.has_fault || starts_over, "{other}");
                 let event = if member.disk.is_frozen() { "cuts within a write" } else { "failed writes and syncs" };
                 self.count(event);
@@ -188,6 +193,9 @@ impl SimCluster<'_> {
             if self.random.chance(85) {
                 self.give(id, NodeInput::Tick);
             }
+            if self.members.get(&id).is_some_and(|member| member.is_outvoted) && self.random.chance(15) {
+                self.give(id, NodeInput::StartOver("its keys differ".into()));
+            }
         }
         for _ in 0..2 {
             self.run_writers();
@@ -216,9 +224,9 @@ impl SimCluster<'_> {
             |id: &MemberId| self.members.values().any(|member| member.node.view.table.members.contains_key(id));
         if let Some(number) = self.unstarted.iter().position(is_added) {
             let (disk, store) = new_store();
-            let flushed = self.fetch(&store, 0);
-            if store.table().members.contains_key(&self.unstarted[number]) {
+            if self.fetch(self.unstarted[number], &store, None) {
                 let id = self.unstarted.remove(number);
+                let flushed = store.trimmed().0;
                 self.start(id, (disk, store), flushed);
                 self.count("members added");
             }
@@ -228,8 +236,8 @@ impl SimCluster<'_> {
     fn act(&mut self) {
         let (id, other) = (self.anyone(), self.anyone());
         let leader = self.members[&id].node.view.standing.leader.unwrap_or(id);
-        let change = |of, change| NodeInput::Change(of, change, oneshot::channel().0);
-        match self.random.below(112) {
+        let change = |id, change| NodeInput::Change(AskedChange { id, change, successor: None }, oneshot::channel().0);
+        match self.random.below(115) {
             0..30 => {
                 let frame = self.random.next_u64().to_le_bytes().repeat(1 + self.random.below(80) as usize);
                 self.give(id, NodeInput::Propose(frame.into()));
@@ -271,7 +279,7 @@ impl SimCluster<'_> {
                 self.give(leader, change(MemberId(self.last_id), MemberChange::Add(row)));
             }
             96..98 => self.give(leader, change(other, MemberChange::Promote)),
-            98..100 => self.give(leader, change(other, MemberChange::Remove)),
+            98..100 | 114 => self.give(leader, change(other, MemberChange::Remove)),
             100..103 => self.members[&id].disk.set_capacity(self.random.below(4) * SEGMENT_BYTES),
             103 => self.members.values().for_each(|member| member.disk.set_capacity(u64::MAX)),
             104 => self.give(id, NodeInput::ShedLog),
@@ -292,26 +300,19 @@ impl SimCluster<'_> {
             }
             // The committer's thread. A failure also ends the next write, or the next read from the disk.
             109..111 => drop(self.members[&id].node.raw.store().erase(Position(self.members[&id].flushed))),
-            _ if self.may_start_over(id) => self.give(id, NodeInput::StartOver("its keys differ".into())),
-            _ => {}
+            _ => self.compare_wrong_state(id),
         }
     }
 
-    /// True if the others are a majority without this member, which may have to wait for their next commit.
-    ///
-    /// A voter that is being removed does not count. It may end before the others learn of its removal, and they then
-    /// lack a quorum. The server does not check this; docs/design/replication.md states the limit.
-    fn may_start_over(&self, id: MemberId) -> bool {
-        let leaving: Vec<_> =
-            self.members.values().flat_map(|member| member.node.raw.store().newest_table().removed).collect();
-        let stays = |voter| voter != id && self.members.contains_key(&voter) && !leaving.contains(&voter);
+    /// A member with a state of its own asks the others. Those answer that have applied its position.
+    fn compare_wrong_state(&mut self, id: MemberId) {
+        let SimMember { applied, node, .. } = &self.members[&id];
+        let state = |of: MemberId, member: &SimMember| (of == id || member.is_outvoted).then_some(of);
+        let answering = self.members.iter().filter(|(_, other)| other.applied >= *applied);
+        let answers = answering.map(|(of, other)| (*of, state(*of, other))).collect();
 
-        let can_spare = |member: &SimMember| {
-            // The view of a member without room may lack a table that is committed.
-            let tables = [&*member.node.view.table, &member.node.raw.store().newest_table()];
-            tables.iter().all(|table| table.majority(stays))
-        };
-        self.disowned.is_empty() && self.members.values().all(can_spare)
+        let verdict = Verdict::of(&Some(id), &answers, &node.view.table, PartialEq::eq);
+        self.members.get_mut(&id).unwrap().is_outvoted |= verdict == Verdict::Outvoted;
     }
 
     /// Once the trouble is over, every member applies a new frame.
@@ -334,7 +335,7 @@ impl SimCluster<'_> {
         panic!(
             "no progress; committed: {:?}; without data: {:?}; running: {:#?}",
             self.network.committed.values().map(|entry| (entry.index, entry.term, entry.table())).collect::<Vec<_>>(),
-            self.disowned.iter().map(|(id, disk)| (id, reopen(disk).hard())).collect::<Vec<_>>(),
+            self.stateless.iter().map(|(id, disk)| (id, reopen(disk).hard())).collect::<Vec<_>>(),
             self.members
                 .iter()
                 .map(|(id, member)| format!("{id} {} {:?}", member.applied, member.node.view))
@@ -347,7 +348,7 @@ fn live(seed: u64, seen: &mut BTreeMap<&'static str, u64>) {
     let (mut random, (members, unstarted, network, reads)) = (Prng::new(seed), Default::default());
     let (last_id, trouble) = ([1, 3, 3, 3, 5][random.below(5) as usize], random.below(20));
     let mut cluster =
-        SimCluster { random, members, last_id, unstarted, disowned: BTreeMap::new(), network, reads, seen };
+        SimCluster { random, members, last_id, unstarted, stateless: BTreeMap::new(), network, reads, seen };
     let table = MemberTable::founding((1..=last_id).map(|id| (MemberId(id), Vec::new())));
     for id in table.voters() {
         let (disk, store) = new_store();

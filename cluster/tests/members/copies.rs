@@ -3,8 +3,7 @@
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use cluster::guards::last_copy::{SnapshotOffer, TermEnds};
-use cluster::{RaftStore, StateTransfer};
+use cluster::{LogPoint, RaftStore, StateTransfer};
 use storage::{Keyspace, MemberId};
 
 use crate::clock::{TICK, seconds};
@@ -15,16 +14,15 @@ use crate::threads::at_once;
 const STALLED: Duration = seconds(5);
 
 pub(crate) struct StateCopy {
-    pub(crate) offer: SnapshotOffer,
+    pub(crate) point: LogPoint,
     pub(crate) pieces: Vec<Vec<u8>>,
 }
 
 impl StateCopy {
     fn read(keyspace: &Keyspace, store: &RaftStore) -> Option<StateCopy> {
-        let terms = TermEnds::of(store);
         let pieces = keyspace.state_pieces(store.committed()).ok()?;
         let point = store.point_at(pieces.position())?;
-        Some(StateCopy { offer: SnapshotOffer { point, terms }, pieces: pieces.collect::<Result<_, _>>().ok()? })
+        Some(StateCopy { point, pieces: pieces.collect::<Result<_, _>>().ok()? })
     }
 
     fn bytes(&self) -> usize {

@@ -6,7 +6,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use cluster::guards::defect::{Defect, keep_disowned, open_log};
+use cluster::guards::defect::{Defect, keep_outvoted, open_log};
 use cluster::guards::identity::PeerGreeting;
 use cluster::guards::last_copy::SnapshotReceiver;
 use cluster::start::{LogState, LogStep, StartFacts, StartRefusal, StartStep, next_step};
@@ -116,11 +116,15 @@ impl OpenRecords {
     }
 
     /// True if the copy is of use, and has replaced the database file.
-    fn take(&self, StateCopy { offer, pieces }: StateCopy, disk: &SimFs) -> bool {
+    fn take(&self, StateCopy { point, pieces }: StateCopy, disk: &SimFs) -> Result<bool, Departure> {
         let OpenRecords { directory, store, own } = self;
         let receiver = SnapshotReceiver { id: own.from, directory, store, fs: disk, dir: data_dir() };
-        let received = receiver.install(offer, pieces.into_iter().map(Ok));
-        received.inspect_err(|error| println!("member {} does not take a copy: {error}", own.from.0)) == Ok(true)
+        if !receiver.accepts(&point)? {
+            return Ok(false);
+        }
+
+        let received = receiver.install(point, pieces.into_iter().map(Ok));
+        Ok(received.inspect_err(|error| println!("member {} does not take a copy: {error}", own.from.0)).is_ok())
     }
 }
 
@@ -135,13 +139,13 @@ impl Launch {
             let step = match next_step(&inspect(&self.disk, data_dir()), &flags, &facts) {
                 Ok(step) => step,
                 Err(StartRefusal::Unreadable(error)) => return Err(error.into()),
-                Err(StartRefusal::LostLog) => return Err(Departure::Forgetful.into()),
+                Err(StartRefusal::Banned) => return Err(Departure::Forgetful.into()),
                 Err(refusal) => panic!("the start is refused: {refusal:?}"),
             };
 
             match step {
-                // This world has no etcd, and a server that gives way is not started again.
-                StartStep::FinishMigration | StartStep::CheckNotDisplaced => {}
+                // This world has no etcd.
+                StartStep::FinishMigration => {}
                 // Only a replacement leaves remains here, and its successor has a seat.
                 StartStep::CheckFormerStore => {}
                 StartStep::Replace | StartStep::FindSeat if self.orders.seat.is_none() => {
@@ -183,7 +187,7 @@ impl Launch {
         let OpenRecords { directory, store, .. } = &*records;
         match step {
             LogStep::CheckValueFiles => directory.check_value_files().map_err(ProcessEnd::of_keyspace)?,
-            LogStep::KeepDisowned => drop(keep_disowned(directory, store, &self.disk, data_dir())?),
+            LogStep::KeepOutvoted => drop(keep_outvoted(directory, store, &self.disk, data_dir())?),
             LogStep::Resync => self.resync(records)?,
             LogStep::TakeSeat => self.become_member(self.orders.seat.clone().unwrap(), records)?,
             LogStep::Join | LogStep::Bootstrap => self.become_member(self.flags.entry.clone(), records)?,
@@ -198,7 +202,7 @@ impl Launch {
     /// A member that gets no copy goes on with its own state, if it has one: the others may need its vote.
     fn resync(&mut self, records: &OpenRecords) -> Result<(), NoStart> {
         let has_asked_all = !matches!(self.fetched, Fetched::NotAsked) && self.orders.later_sources.is_empty();
-        let has_copy = self.take_copy(records);
+        let has_copy = self.take_copy(records)?;
 
         if (has_copy || has_asked_all) && records.state()? == LogState::Whole {
             return Ok(());
@@ -212,16 +216,16 @@ impl Launch {
 
         if seat.is_of_founder() {
             records.store.found(Position(0), seat.table)?;
-        } else if !self.take_copy(records) {
+        } else if !self.take_copy(records)? {
             return Err(records.wish_for_copy(seat.table));
         }
         Ok(records.directory.become_member(seat.cluster, seat.id)?)
     }
 
-    fn take_copy(&mut self, records: &OpenRecords) -> bool {
+    fn take_copy(&mut self, records: &OpenRecords) -> Result<bool, Departure> {
         match std::mem::replace(&mut self.fetched, Fetched::Nothing) {
             Fetched::Copy(copy) => records.take(copy, &self.disk),
-            Fetched::NotAsked | Fetched::Nothing => false,
+            Fetched::NotAsked | Fetched::Nothing => Ok(false),
         }
     }
 

@@ -185,7 +185,7 @@ impl World {
             TransferStep::Failed => self.fetch_from_next(nth),
             TransferStep::Arrived(copy) => {
                 let [to, from] = [nth, source].map(|nth| self.id(nth).0);
-                self.note(format!("member {to} has the state at {} of member {from}", copy.offer.point.index));
+                self.note(format!("member {to} has the state at {} of member {from}", copy.point.index));
                 self.machines[nth].copies += 1;
                 self.start_with(nth, Fetched::Copy(copy));
             }

@@ -84,7 +84,7 @@ pub(super) fn run(matches: &ArgMatches) -> Result<String, String> {
 
 /// The flag is required if the adopted etcd had it: etcd would apply its old log to the new database file.
 fn wal_dir<'a>(matches: &'a ArgMatches, source: &Path) -> Result<Option<&'a PathBuf>, String> {
-    let noted = DirectoryNote::EtcdWalDir.read(source).map_err(|error| error.to_string())?;
+    let noted = DirectoryNote(Entry::EtcdWalDir).read(source).map_err(|error| error.to_string())?;
     match (matches.get_one::<PathBuf>("wal-dir"), noted) {
         (Some(given), _) if !given.is_dir() => Err(format!("--wal-dir: {} is no folder", given.display())),
         (None, Some(noted)) => Err(format!(

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use clap::{Arg, ArgMatches};
-use rpc_members::RestoredMember;
+use rpc_members::Seat;
 use rpc_services::is_peer_url;
 use storage::fs::RealFs;
 use storage::{Environment, Options};
@@ -25,7 +25,7 @@ pub(super) fn arguments() -> [Arg; 4] {
 }
 
 /// The member that the flags describe; `None` for a single node. The error is one line.
-pub(super) fn member(matches: &ArgMatches) -> Result<Option<RestoredMember>, String> {
+pub(super) fn member(matches: &ArgMatches) -> Result<Option<Seat>, String> {
     let text = |name: &str| matches.get_one::<String>(name).map_or("", String::as_str);
     let founders = founders(text("initial-cluster"))?;
     if founders.is_empty() {
@@ -34,12 +34,12 @@ pub(super) fn member(matches: &ArgMatches) -> Result<Option<RestoredMember>, Str
     let mut advertised: Vec<String> = items(text("initial-advertise-peer-urls")).map(str::to_owned).collect();
     advertised.sort();
     let advertised = (!advertised.is_empty()).then_some(advertised.as_slice());
-    let member = RestoredMember::among(&founders, text("name"), advertised, text("initial-cluster-token"))?;
+    let member = Seat::among(&founders, text("name"), advertised, text("initial-cluster-token"))?;
     Ok((founders.len() > 1).then_some(member))
 }
 
 /// Makes a directory that was just filled the member's. Answers its ids for the summary line, with a space in front.
-pub(super) fn finish(member: &RestoredMember, dir: &Path) -> Result<String, String> {
+pub(super) fn finish(member: &Seat, dir: &Path) -> Result<String, String> {
     match member.take(dir, Options::for_directory(&RealFs, dir), &Environment::system()) {
         Ok((cluster, id)) => Ok(format!(" cluster={cluster:x} member={:x}", id.0)),
         Err(error) => Err(format!("{error}; remove {}, and run the command again", dir.display())),

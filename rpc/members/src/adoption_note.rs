@@ -6,6 +6,7 @@ use std::path::Path;
 
 use cluster::{MemberTable, Publication};
 use storage::MemberId;
+use storage::data_dir::Entry;
 
 use crate::etcd_member_row::EtcdMemberRow;
 use crate::notes::DirectoryNote;
@@ -21,7 +22,7 @@ impl AdoptionNote {
     /// `None` unless the directory was adopted together with others.
     async fn read(dir: &Path) -> Option<AdoptionNote> {
         let dir = dir.to_owned();
-        let text = tokio::task::spawn_blocking(move || DirectoryNote::Adopted.read(&dir)).await.ok()?;
+        let text = tokio::task::spawn_blocking(move || DirectoryNote(Entry::Adopted).read(&dir)).await.ok()?;
         AdoptionNote::parse(&text.ok()??)
     }
 

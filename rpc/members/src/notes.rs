@@ -11,44 +11,11 @@ use storage::{Error, MemberId};
 
 /// A file that exists while its fact holds. Every method may fail with `Io` or `NoSpace`.
 #[derive(Clone, Copy, Debug)]
-pub enum DirectoryNote {
-    /// The ids that were removed from the cluster that this single node was, in hex, one per line.
-    RemovedMembers,
-    /// The name and the peer URLs of a single node; `StoredRow` has the format.
-    OwnMember,
-    /// Every start since the last use of `--force-new-cluster` has had that flag.
-    Forced,
-    /// The member has lost entries that it confirmed.
-    LostLog,
-    /// Its name up to 0.5.0, which stays if the disk was too full for the renaming.
-    FormerLostLog,
-    /// A file of 0.4.0, which a start removes: that release would trust it after a downgrade.
-    Terms,
-    /// The ids of the members whose verdicts no longer count, as in `RemovedMembers`.
-    Overruled,
-    /// A cluster expects one of its members at this node's peer URLs. The text says so to the operator.
-    Displaced,
-    /// The term and the index of the last entry of etcd's log that the members have adopted.
-    Adopted,
-    /// The adopted etcd had `--wal-dir`, with this path. Its old log may still be there.
-    EtcdWalDir,
-}
+pub struct DirectoryNote(pub Entry);
 
 impl DirectoryNote {
     pub(super) fn path(self, dir: &Path) -> PathBuf {
-        let entry = match self {
-            DirectoryNote::RemovedMembers => Entry::RemovedMembers,
-            DirectoryNote::OwnMember => Entry::OwnMember,
-            DirectoryNote::Forced => Entry::Forced,
-            DirectoryNote::LostLog => Entry::LostLog,
-            DirectoryNote::FormerLostLog => Entry::FormerLostLog,
-            DirectoryNote::Terms => Entry::Terms,
-            DirectoryNote::Overruled => Entry::Overruled,
-            DirectoryNote::Displaced => Entry::Displaced,
-            DirectoryNote::Adopted => Entry::Adopted,
-            DirectoryNote::EtcdWalDir => Entry::EtcdWalDir,
-        };
-        entry.path(dir)
+        self.0.path(dir)
     }
 
     pub fn read(self, dir: &Path) -> Result<Option<String>, Error> {
@@ -100,7 +67,7 @@ mod tests {
         let dir = tempfile::tempdir().expect("a directory");
         fs::write(dir.path().join("overruled"), "57466db315a9df42\n").expect("it is writable");
 
-        let ids = DirectoryNote::Overruled.read_ids(dir.path()).expect("the ids");
+        let ids = DirectoryNote(Entry::Overruled).read_ids(dir.path()).expect("the ids");
         assert_eq!(ids, BTreeSet::from([MemberId(0x5746_6db3_15a9_df42)]));
     }
 }

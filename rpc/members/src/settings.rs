@@ -140,9 +140,9 @@ pub fn short_hash(bytes: &[u8]) -> u64 {
 /// The row of a table that a new directory takes.
 #[derive(Clone, Debug)]
 pub struct Seat {
-    pub(crate) cluster: u64,
-    pub(crate) id: MemberId,
-    pub(crate) table: MemberTable,
+    pub cluster: u64,
+    pub id: MemberId,
+    pub table: MemberTable,
 }
 
 #[cfg(test)]

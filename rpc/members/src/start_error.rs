@@ -5,22 +5,23 @@ use std::fmt;
 use cluster::Departure;
 use cluster::guards::defect::Defect;
 use rpc_wire::notice::AFTER_DAMAGE;
+use storage::data_dir::StartBan;
 
 /// Why a start ends, for a single node and a member alike. Each reason is one line.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum StartError {
     /// The flags, the directory or another member forbid the start.
     Refused(String),
-    /// An empty cluster would be bootstrapped beside the remains or the backup of another.
-    BesideFormerStore(String),
-    /// No cluster takes this server, and none has got to know its directory.
+    /// No cluster takes this server, or knows its directory; or an empty one would begin beside a former store.
     CannotJoin(String),
+    /// An earlier start has left a note that forbids this one.
+    Banned(StartBan),
     /// The directory cannot be read or written.
-    Storage(storage::Error),
+    Storage(#[from] storage::Error),
     /// A member's files are corrupt or do not fit together. The advice is for a start that has no remedy.
     Defective { defect: Defect, error: storage::Error, advice: &'static str },
     /// A member has learnt that it cannot go on.
-    Departed(Departure),
+    Departed(#[from] Departure),
 }
 
 impl StartError {
@@ -42,24 +43,11 @@ impl StartError {
     }
 }
 
-impl From<storage::Error> for StartError {
-    fn from(error: storage::Error) -> StartError {
-        StartError::Storage(error)
-    }
-}
-
-impl From<Departure> for StartError {
-    fn from(departure: Departure) -> StartError {
-        StartError::Departed(departure)
-    }
-}
-
 impl fmt::Display for StartError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            StartError::Refused(why) | StartError::BesideFormerStore(why) | StartError::CannotJoin(why) => {
-                f.write_str(why)
-            }
+            StartError::Refused(why) | StartError::CannotJoin(why) => f.write_str(why),
+            StartError::Banned(ban) => write!(f, "the file {} forbids a start: {}", ban.path.display(), ban.reason),
             StartError::Storage(error @ (storage::Error::Corrupt { .. } | storage::Error::LogMismatch { .. })) => {
                 write!(f, "{error}; {AFTER_DAMAGE}")
             }

@@ -5,6 +5,7 @@ use std::path::Path;
 use cluster::MemberRow;
 use serde::{Deserialize, Serialize};
 use storage::Error;
+use storage::data_dir::Entry;
 
 use super::notes::DirectoryNote;
 
@@ -33,14 +34,14 @@ impl StoredRow {
     /// `None` without the file. Errors: `Io`, also if the file is damaged, which harms no data.
     pub fn read(dir: &Path) -> Result<Option<StoredRow>, Error> {
         let damaged = |error| Error::Io {
-            doing: format!("read {}", DirectoryNote::OwnMember.path(dir).display()),
+            doing: format!("read {}", DirectoryNote(Entry::OwnMember).path(dir).display()),
             reason: format!("{error}; remove that file to take the peer URLs from the flags"),
         };
-        DirectoryNote::OwnMember.read(dir)?.map(|text| serde_json::from_str(&text).map_err(damaged)).transpose()
+        DirectoryNote(Entry::OwnMember).read(dir)?.map(|text| serde_json::from_str(&text).map_err(damaged)).transpose()
     }
 
     pub(super) fn write(&self, dir: &Path) -> Result<(), Error> {
-        DirectoryNote::OwnMember.write(dir, &serde_json::to_string(self).expect("it has only strings"))
+        DirectoryNote(Entry::OwnMember).write(dir, &serde_json::to_string(self).expect("it has only strings"))
     }
 
     /// Writes nothing for the default URL, so that a later flag replaces it.

@@ -74,6 +74,7 @@ impl Context {
 
     /// Makes every acknowledged write visible, grants of permissions included.
     pub(super) async fn barrier(&self) -> Result<(), Status> {
+        self.config.node.check_not_stalled()?;
         self.config.node.barrier().await.map_err(|error| status::of(&error))
     }
 

@@ -79,7 +79,7 @@ impl Lease for LeaseService {
             let renew = move |request: Result<pb::LeaseKeepAliveRequest, Status>| {
                 let context = Arc::clone(&context);
                 let credentials = credentials.clone();
-                async move { renew(&context, &credentials, request?.id).await }
+                async move { context.config.node.unless_disk_hangs(renew(&context, &credentials, request?.id)).await }
             };
             let answers = requests.map(renew).buffered(RENEWALS_AT_ONCE).boxed().take_until(Box::pin(stopping));
             // The first error ends the stream.

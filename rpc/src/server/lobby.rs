@@ -214,16 +214,8 @@ impl Admission for LobbyDesk {
         if let Some(services) = self.services_for(request.uri().path()) {
             return services.gate.admit(request);
         }
-        Err(if needs_text_to_retry(request) { status::not_begun() } else { self.not_ready() })
+        Err(status::before_start(request, self.not_ready()))
     }
-}
-
-/// etcd's Go client retries the listed calls after any `Unavailable`, so they can name the cause. It retries writes,
-/// logins and locks only after one certain text.
-fn needs_text_to_retry(request: &Request<Body>) -> bool {
-    let method = request.uri().path().strip_prefix("/etcdserverpb.");
-    let is_always_retried = matches!(method, Some("KV/Range" | "Cluster/MemberList" | "Maintenance/Status"));
-    request.headers().contains_key("client-api-version") && !is_always_retried
 }
 
 impl Logins for LobbyDesk {

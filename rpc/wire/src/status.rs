@@ -403,9 +403,17 @@ pub fn not_ready(stage: impl std::fmt::Display) -> Status {
     Status::unavailable(format!("etcdserver: not ready: the server {stage}"))
 }
 
-/// A call was refused before it began. etcd's Go client sends a write or a login to another endpoint only after this very text.
-pub fn not_begun() -> Status {
-    Status::unavailable("there is no connection available")
+/// Refuses a call before it has begun, so that its client tries another endpoint.
+///
+/// etcd's Go client retries the listed calls after any `Unavailable`, so they can name the cause. It retries writes,
+/// logins and locks only after one certain text.
+pub fn before_start<B>(request: &http::Request<B>, cause: Status) -> Status {
+    let method = request.uri().path().strip_prefix("/etcdserverpb.");
+    let is_always_retried = matches!(method, Some("KV/Range" | "Cluster/MemberList" | "Maintenance/Status"));
+    if request.headers().contains_key("client-api-version") && !is_always_retried {
+        return Status::unavailable("there is no connection available");
+    }
+    cause
 }
 
 /// The leadership is to go to an unknown member.

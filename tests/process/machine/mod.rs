@@ -16,10 +16,10 @@ mod power;
 mod probe;
 mod scene;
 mod sectors;
-mod stalls;
+pub(crate) mod stalls;
 mod stopping;
 mod traps;
-mod volume;
+pub(crate) mod volume;
 
 use kit::support::program::{Run, sternpost};
 use kit::support::server::Server;
@@ -39,7 +39,7 @@ fn volume(create: impl FnOnce() -> Result<Volume, String>) -> Option<Volume> {
 }
 
 /// The same for a test that does not run at the small size.
-fn volume_unless_small(create: impl FnOnce() -> Result<Volume, String>) -> Option<Volume> {
+pub(crate) fn volume_unless_small(create: impl FnOnce() -> Result<Volume, String>) -> Option<Volume> {
     if Size::chosen() == Size::Small {
         skip("it needs STERNPOST_TEST_SIZE=long");
         return None;

@@ -11,10 +11,10 @@ use rustix::process::Signal;
 use super::volume::Volume;
 
 /// While it lives, every write to the file system hangs.
-struct FrozenVolume<'a>(&'a Path);
+pub(crate) struct FrozenVolume<'a>(&'a Path);
 
 impl FrozenVolume<'_> {
-    fn freeze(volume: &Path) -> FrozenVolume<'_> {
+    pub(crate) fn freeze(volume: &Path) -> FrozenVolume<'_> {
         assert!(Command::new("fsfreeze").arg("--freeze").arg(volume).status().unwrap().success());
         FrozenVolume(volume)
     }

@@ -46,6 +46,6 @@ async fn a_new_store_gives_way_only_to_an_etcd_that_means_it() {
 
         call_as_etcd(&url, FOUNDER).await;
         assert_eq!(server.wait().await.code(), Some(1));
-        assert!(server.data().join("displaced").exists());
+        assert!(server.data().join("never-vote").exists());
     }
 }

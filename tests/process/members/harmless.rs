@@ -207,6 +207,10 @@ async fn a_contradicted_member_keeps_the_writes_that_the_others_have_lost() {
         fleet.move_leader(absent, &[back, absent]).await;
     }
     fleet.put(back, "a", "1").await;
+    fleet.check_no_start(complete, "has another entry").await;
+    fleet.check_no_start(complete, "forbids a start: the directory has diverged").await;
+
+    fleet.servers[complete].give(&["--rejoin"]);
     fleet.start(&[complete]).await;
     assert_eq!(fleet.get(complete, "lost").await, None);
 

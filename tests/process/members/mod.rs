@@ -4,6 +4,7 @@
 
 mod alarms;
 mod backups;
+mod bad_disks;
 mod beside_etcd;
 mod changes;
 mod faults;

@@ -26,7 +26,7 @@ async fn seed() -> Fleet {
     fleet
 }
 
-async fn refusal_of_go_client(server: &Server, call: &str) -> String {
+pub(super) async fn refusal_of_go_client(server: &Server, call: &str) -> String {
     let mut client = tonic::client::Grpc::new(server.endpoint().connect().await.unwrap());
     let mut request = tonic::Request::new(());
     request.metadata_mut().insert("client-api-version", "3.7".parse().unwrap());
@@ -75,6 +75,22 @@ async fn a_single_node_becomes_a_member_within_the_call_and_keeps_writes_and_log
     for key in writing.await.unwrap() {
         assert_eq!(client.get(key.as_str(), None).await.unwrap().count(), 1, "{key}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_lone_voter_whose_second_never_starts_names_the_way_out() {
+    let mut fleet = seed().await;
+    let unstarted = TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = format!("http://{}", unstarted.local_addr().unwrap());
+    fleet.client(0).await.member_add([url.as_str()], None).await.unwrap();
+
+    let line = fleet.servers[0].await_line("has never started").await;
+    assert!(line.contains(&url) && line.contains("--force-new-cluster"), "{line}");
+
+    fleet.stop(0).await;
+    fleet.servers[0].give(&["--force-new-cluster"]);
+    fleet.start(&[0]).await;
+    assert_eq!((fleet.get(0, "a").await.as_deref(), member_count(&fleet, 0).await), (Some("1"), 1));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -154,7 +170,7 @@ async fn a_new_directory_that_is_called_late_stops_for_good() {
     assert_eq!(fleet.servers[0].wait().await.code(), Some(1));
     fleet.servers[1].kill();
     fleet.check_no_start(0, "expects its member").await;
-    std::fs::remove_file(fleet.servers[0].data().join("displaced")).unwrap();
+    std::fs::remove_file(fleet.servers[0].data().join("never-vote")).unwrap();
     fleet.start(&[0]).await;
     assert_eq!(fleet.get(0, "b").await.unwrap(), "2");
 

@@ -14,7 +14,6 @@ use axum::body::{Body, BodyDataStream};
 use bytes::Bytes;
 use cluster::guards::health::MemberHealth;
 pub use cluster::guards::identity::{PeerGreeting, PeerRefusal};
-use cluster::guards::last_copy::TermEnds;
 use cluster::{ChangeRefusal, LogPoint, MemberChange, MemberTable, PacketReader, PeerMessage};
 use futures_util::StreamExt;
 use http::header::CONTENT_TYPE;
@@ -28,8 +27,8 @@ use tokio::time::timeout;
 pub use self::adoption::{AdoptionState, EntryId, EtcdStanding};
 pub use self::headers::Login;
 pub(super) use self::rejoin::{ChangedCluster, RejoinAnswer, RejoinQuestion, SeatChange, Vacancy};
-pub use self::reports::MemberCondition;
 pub(super) use self::reports::{BackupAnswer, BackupQuestion, StateAnswer, StateQuestion};
+pub use self::reports::{ClusterSight, MemberCondition, Renewal};
 use rpc_state::traffic::KeyTraffic;
 
 /// The path has the version of the protocol.
@@ -84,12 +83,14 @@ pub enum PeerQuestion {
     Condition,
     /// This member asks the leader whether it may step out for a snapshot transfer.
     Leave(MemberId),
-    /// Where the terms of the receiver's log ended.
+    /// Only 0.4.0 and 0.5.0 ask this, before they fetch the state.
     Terms,
     /// Like `Traffic`, with the rate of conflicts beside each row.
     TrafficAndConflicts,
     /// Like `Probe`, with the receiver's health and incarnation.
     Health,
+    /// Like `RenewFor`, with the receiver's revision.
+    RenewWithRevision(Caller, LeaseId),
 }
 
 /// One of the two connections that carry raft's messages to a member.
@@ -106,11 +107,7 @@ pub enum PeerAnswer {
     Refused(PeerRefusal),
     /// Ask again, or ask another member.
     NotNow,
-    Members {
-        cluster: u64,
-        leader: Option<MemberId>,
-        table: MemberTable,
-    },
+    Members(ClusterSight),
     Point(LogPoint),
     Piece(Bytes),
     Changed(Result<MemberTable, ChangeRefusal>),
@@ -134,9 +131,11 @@ pub enum PeerAnswer {
     LeaveGranted,
     /// The connection of a stream of messages, or of a state, still works.
     Listening,
-    Terms(TermEnds),
+    /// The lengths of two lists, which are empty.
+    Terms(u8, u8),
     TrafficAndConflicts(Vec<(f64, KeyTraffic)>),
     Health(ProbeReport, MemberHealth, u64),
+    Renewed(Renewal),
 }
 
 /// The answer to a probe.
@@ -217,7 +216,7 @@ impl PacketStream {
 }
 
 /// The outer errors of a body say only that it could not be read.
-fn first_cause(error: &dyn std::error::Error) -> String {
+pub(crate) fn first_cause(error: &dyn std::error::Error) -> String {
     error.source().map_or_else(|| error.to_string(), first_cause)
 }
 

@@ -1,9 +1,18 @@
 //! What members report to each other: their condition, their state and their backup.
 
+use cluster::MemberTable;
 use serde::{Deserialize, Serialize};
 use storage::{Fingerprint, Key, MemberId, Position, Revision};
 
 use rpc_state::backup::BackupReport;
+
+/// A cluster as one of its members sees it.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ClusterSight {
+    pub(crate) id: u64,
+    pub(crate) leader: Option<MemberId>,
+    pub(crate) table: MemberTable,
+}
 
 /// What a member says of itself.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -15,6 +24,15 @@ pub struct MemberCondition {
     pub has_leader: bool,
     /// Why it is out of service or refuses puts, with the next step.
     pub trouble: Option<String>,
+}
+
+/// The answer to a renewal.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct Renewal {
+    /// In seconds; 0 if there is no such lease.
+    pub ttl: i64,
+    /// It includes every acknowledged write, and the answer holds at it.
+    pub revision: Revision,
 }
 
 /// The part of the state that one round compares.

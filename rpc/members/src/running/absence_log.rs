@@ -1,6 +1,5 @@
 //! Sizes the log that a leader keeps for a member that is away, by the room on the volume.
 
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -28,14 +27,14 @@ fn allowance(free: u64, data_bytes: u64) -> u64 {
 }
 
 impl Membership {
-    /// Follows the free space of the volume of `dir` until the process ends.
-    pub(crate) async fn size_absence_log(self: Arc<Self>, fs: Arc<dyn FileSystem>, dir: PathBuf) {
+    /// Follows the free space of this member's volume until the process ends.
+    pub(crate) async fn size_absence_log(self: Arc<Self>, fs: Arc<dyn FileSystem>) {
         loop {
             let member = Arc::clone(&self);
             let fs = Arc::clone(&fs);
-            let dir = dir.clone();
-            let look =
-                move || fs.volume(&dir).map(|volume| allowance(volume.free, member.keyspace.status().used_bytes));
+            let look = move || {
+                fs.volume(&member.dir).map(|volume| allowance(volume.free, member.keyspace.status().used_bytes))
+            };
             let bytes = on_own_thread(&LOOKING, look).await.ok().and_then(Result::ok).unwrap_or(0);
             self.handle.store().keep_for_absent(bytes);
             tokio::time::sleep(LOOK_INTERVAL).await;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use storage::{MemberId, Revision};
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 use super::membership::Membership;
 use super::node::Node;
@@ -33,13 +33,7 @@ impl Node {
     pub async fn back_up_now(&self, desk: &BackupDesk, full: bool) -> Result<Revision, String> {
         let Node::Member(member) = self else { return desk.upload_now(full).await };
         let leader = member.standing().leader.ok_or("the cluster has no leader")?;
-        let question = PeerQuestion::Backup(BackupQuestion::Now { full });
-        let answer = if leader == member.id() {
-            member.answer(question).await
-        } else {
-            member.peers.ask(leader, &question).await
-        };
-        match answer {
+        match member.ask(leader, PeerQuestion::Backup(BackupQuestion::Now { full })).await {
             PeerAnswer::Backup(BackupAnswer::Uploaded(outcome)) => outcome,
             _ => Err(format!("the leader {} does not answer, or runs an earlier release", member.peers.label(leader))),
         }
@@ -49,6 +43,7 @@ impl Node {
 impl Membership {
     pub(super) async fn answer_about_backup(&self, question: BackupQuestion) -> BackupAnswer {
         let desk = &self.server.backup;
+        let deposed = self.until(|view| view.standing.leader != Some(self.id()));
         match question {
             BackupQuestion::Report(from, report) => {
                 self.hear_backup_report(from, report);
@@ -56,18 +51,12 @@ impl Membership {
             }
             BackupQuestion::Now { full } => BackupAnswer::Uploaded(tokio::select! {
                 outcome = desk.upload_now(full) => outcome,
-                () = self.no_longer_leading() => Err("the leader has changed: run the command again".to_owned()),
+                () = deposed => Err("the leader has changed: run the command again".to_owned()),
             }),
         }
     }
 
     fn hear_backup_report(&self, from: MemberId, report: BackupReport) {
         self.server.backup.hear(from, &self.peers.label(from), report);
-    }
-
-    async fn no_longer_leading(&self) {
-        while self.leads() {
-            sleep(self.peers.settings.heartbeat).await;
-        }
     }
 }

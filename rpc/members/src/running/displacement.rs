@@ -13,12 +13,12 @@ use std::time::{Duration, Instant};
 
 use cluster::guards::identity::{Kinship, ServerIdentity};
 use rpc_net::meters::RareLine;
+use storage::data_dir::{Entry, StartBan};
+use storage::fs::RealFs;
 use storage::{Keyspace, MemberId, Revision};
 use tracing::{error, warn};
 
-use crate::notes::DirectoryNote;
 use crate::protocol::PeerGreeting;
-use crate::start_error::StartError;
 
 /// The revision of a keyspace to which no key was ever written.
 const UNWRITTEN: Revision = Revision(1);
@@ -50,10 +50,6 @@ impl Tenant {
         }
     }
 
-    pub(crate) fn dir(&self) -> &Path {
-        &self.dir
-    }
-
     /// Gives way if the keyspace is new and the caller means this very server, and answers the reason.
     pub(super) fn hear_other_cluster(&self, greeting: &PeerGreeting) -> Option<String> {
         self.hear(greeting, self.identity.kinship(greeting))
@@ -76,23 +72,16 @@ impl Tenant {
     /// Keeps later starts from serving the directory, and answers the reason.
     pub(super) fn give_way(&self, greeting: &PeerGreeting) -> String {
         let leave_note = || {
-            let note = DirectoryNote::Displaced;
-            let path = note.path(&self.dir);
-            let why = format!("{}; to serve this directory anyway, delete {}", reason(greeting), path.display());
-            if let Err(error) = note.write(&self.dir, &why) {
+            let path = Entry::LostLog.path(&self.dir);
+            let advice = format!("to serve this directory anyway, delete {}", path.display());
+            let why = format!("{}{}; {advice}", StartBan::DIVERGED, reason(greeting));
+            if let Err(error) = StartBan::impose(&RealFs, &self.dir, &why) {
                 error!(%error, "the next start may serve this directory again");
             }
             why
         };
         self.displaced.get_or_init(leave_note).clone()
     }
-}
-
-/// Refuses a directory that has given way to a cluster before.
-pub(crate) fn check_not_displaced(dir: &Path) -> Result<(), StartError> {
-    let note = DirectoryNote::Displaced;
-    let Some(why) = note.read(dir)? else { return Ok(()) };
-    Err(StartError::refused(format!("the file {} forbids a start: {}", note.path(dir).display(), why.trim())))
 }
 
 /// Why this server must not serve, in one line.

@@ -75,10 +75,7 @@ impl Membership {
     }
 
     async fn erase_at(&self, id: MemberId) -> Vec<String> {
-        if id == self.id() {
-            return self.erase().await;
-        }
-        match self.peers.ask(id, &PeerQuestion::Erase).await {
+        match self.ask(id, PeerQuestion::Erase).await {
             PeerAnswer::Erased(remains) => remains,
             _ => all_files("it does not answer, or runs an earlier release"),
         }

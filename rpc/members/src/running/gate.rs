@@ -1,4 +1,5 @@
-//! The gate of a member: it knows the logins, grants and revocations of other members, and refuses calls that ask for a leader in vain.
+//! The gate of a member: it knows the logins, grants and revocations of other members, and refuses calls
+//! that would wait for a leader or a stalled log in vain.
 
 use std::sync::{Arc, OnceLock};
 
@@ -9,7 +10,7 @@ use rpc_net::edge::Admission;
 use rpc_wire::status;
 use storage::Error;
 use storage::access::{Caller, ROOT};
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 use tonic::Status;
 
 use super::membership::Membership;
@@ -33,6 +34,21 @@ enum Recency {
 /// An extension of a call that requires recent rights; it is set if the member could not catch up.
 #[derive(Clone, Debug, Default)]
 struct CatchUpFailure(Arc<OnceLock<Error>>);
+
+/// An extension of a call that a stalled member refuses.
+#[derive(Clone, Debug)]
+struct TurnedAway(Status);
+
+/// False for the calls that may read only what this member has applied. If they ask for more, `barrier` refuses them.
+fn needs_log(path: &str) -> bool {
+    match path.trim_start_matches('/').split_once('/').unwrap_or_default() {
+        ("etcdserverpb.KV", method) => !method.starts_with("Range"),
+        ("etcdserverpb.Cluster", method) => method != "MemberList",
+        ("etcdserverpb.Maintenance", method) => method == "Alarm",
+        ("etcdserverpb.Lease" | "etcdserverpb.Auth" | "v3lockpb.Lock" | "v3electionpb.Election", _) => true,
+        _ => false,
+    }
+}
 
 /// `caller` is `None` while authentication is off at this member.
 fn recency(path: &str, caller: Option<&Caller>) -> Recency {
@@ -77,7 +93,7 @@ impl MemberGate {
                 return None;
             }
             Recency::Required => Some(request.extensions_mut().get_or_insert_default::<CatchUpFailure>().clone()),
-            Recency::Preferred if !is_leaderless() => None,
+            Recency::Preferred if !is_leaderless() && member.stall().is_none() => None,
             _ if unseen.is_none() && is_admitted => return None,
             _ => None,
         };
@@ -103,17 +119,21 @@ impl MemberGate {
 
 impl Admission for MemberGate {
     fn prepare(&self, request: &mut Request<Body>) -> Option<BoxFuture<'static, ()>> {
-        let refresh = self.refresh_rights(request);
-        let Some(delay) = self.1.pulse.delay() else { return refresh };
-        Some(Box::pin(async move {
-            sleep(delay).await;
-            if let Some(refresh) = refresh {
-                refresh.await;
+        match self.1.check_not_stalled() {
+            Err(stalled) if needs_log(request.uri().path()) => {
+                let refusal = status::before_start(request, stalled);
+                request.extensions_mut().insert(TurnedAway(refusal));
+                None
             }
-        }))
+            _ => self.refresh_rights(request),
+        }
     }
 
     fn admit(&self, request: &mut Request<Body>) -> Result<(), Status> {
+        if let Some(TurnedAway(refusal)) = request.extensions_mut().remove() {
+            return Err(refusal);
+        }
+
         let is_of_no_use = || self.1.standing().leader.is_none() || self.1.stall().is_some();
         if MemberGate::needs_leader(request.headers()) && is_of_no_use() {
             return Err(status::leaderless());

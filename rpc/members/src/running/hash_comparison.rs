@@ -5,13 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cluster::MemberTable;
+use cluster::guards::verdict::Verdict;
 use futures_util::future::join_all;
 use storage::MemberId;
 use tokio::time::timeout;
 use tracing::debug;
 
 use super::membership::Membership;
-use super::verdict::Verdict;
 use crate::protocol::{KeysHash, PeerAnswer, PeerQuestion};
 
 /// A member that has not answered after this time is left out of one comparison.
@@ -39,8 +39,7 @@ impl Membership {
     }
 
     async fn hash_of(&self, id: MemberId, revision: i64) -> Option<(MemberId, KeysHash)> {
-        let question = PeerQuestion::Hash(revision);
-        let answer = if id == self.id() { self.answer(question).await } else { self.peers.ask(id, &question).await };
+        let answer = self.ask(id, PeerQuestion::Hash(revision)).await;
         if let PeerAnswer::Hash(hash) = answer { Some((id, hash)) } else { None }
     }
 }

@@ -3,9 +3,11 @@
 use std::sync::Arc;
 
 use cluster::guards::health::{FreeSpace, HealthAction, HealthRules, HealthTable, MemberHealth, Stall};
+use rpc_wire::status;
 use storage::log::Standing;
 use storage::{Alarm, AlarmKind};
 use tokio::time::{sleep, timeout};
+use tonic::Status;
 use tracing::{error, info, warn};
 
 use super::membership::Membership;
@@ -23,6 +25,14 @@ impl Membership {
     /// The same in words. They name a stalled disk, which `Stall` cannot.
     pub(super) fn stall_reason(&self) -> Option<String> {
         self.keyspace.disk_stall().map(|wait| wait.to_string()).or_else(|| self.stall().map(|stall| stall.to_string()))
+    }
+
+    /// Sends a client elsewhere. Without another member that serves, its call waits, as on a single node.
+    pub(super) fn check_not_stalled(&self) -> Result<(), Status> {
+        match self.stall() {
+            Some(stall) if self.with_health_table(|table| table.does_another_serve()) => Err(status::stalled(&stall)),
+            _ => Ok(()),
+        }
     }
 
     /// Term and leader, for clients and metrics. A stalled leader may not have noticed that it was replaced.

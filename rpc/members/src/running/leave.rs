@@ -32,13 +32,8 @@ impl Membership {
     }
 
     async fn ask_for_leave(&self) -> bool {
-        match self.standing().leader {
-            Some(leader) if leader == self.id() => self.grant_leave(leader).await,
-            Some(leader) => {
-                matches!(self.peers.ask(leader, &PeerQuestion::Leave(self.id())).await, PeerAnswer::LeaveGranted)
-            }
-            None => false,
-        }
+        let Some(leader) = self.standing().leader else { return false };
+        matches!(self.ask(leader, PeerQuestion::Leave(self.id())).await, PeerAnswer::LeaveGranted)
     }
 
     pub(super) async fn grant_leave(&self, from: MemberId) -> bool {

@@ -2,11 +2,13 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 
 use cluster::guards::defect::store_departure;
 use cluster::guards::health::Stall;
 use cluster::guards::quorum::LeaveDesk;
+use cluster::guards::verdict::Verdict;
 use cluster::{
     ChangeRefusal, ClusterHandle, ClusterView, Departure, LOG_VERSION, MemberChange, MemberTable, Publication,
     TICKS_PER_HEARTBEAT,
@@ -15,16 +17,15 @@ use parking_lot::Mutex;
 use rpc_wire::status;
 use storage::fs::RealFs;
 use storage::log::Standing;
-use storage::{Keyspace, LeaseId, MemberId};
+use storage::{Keyspace, MemberId};
 use tokio::sync::watch;
 use tokio::time::{MissedTickBehavior, sleep, timeout};
 use tonic::Status;
 use tracing::{error, info, warn};
 
-use super::pulse::Pulse;
+use super::displacement::Tenant;
 use super::readiness::Readiness;
 use super::state_comparison::Progress;
-use super::verdict::Verdict;
 use crate::protocol::{KeysHash, PeerAnswer, PeerQuestion};
 use crate::transport::peers::Peers;
 use rpc_auth::Tokens;
@@ -44,7 +45,9 @@ pub struct Membership {
     pub(crate) peers: Arc<Peers>,
     pub(crate) server: Arc<ServerState>,
     pub(crate) dir: PathBuf,
-    pub(crate) pulse: Pulse,
+    pub(crate) tenant: Arc<Tenant>,
+    /// True from the resync of an outvoted member until a comparison finds it sound.
+    pub(crate) is_on_probation: AtomicBool,
     pub(crate) leave_desk: Mutex<LeaveDesk>,
     pub(crate) started: Instant,
     /// Only an operator clears NOSPACE.
@@ -91,11 +94,6 @@ impl Membership {
         departure
     }
 
-    /// Resolves once a quorum has accepted this member's directory, which follows the comparison of its state.
-    pub(crate) async fn published(&self) {
-        self.until(|view| self.peers.own.is_published_in(&view.table)).await;
-    }
-
     /// Limits the wait for a majority. A write that times out may still happen.
     pub async fn in_time<T>(&self, work: impl Future<Output = T>) -> Result<T, storage::Error> {
         timeout(REQUEST_TIMEOUT + 2 * self.peers.settings.election, work)
@@ -103,17 +101,8 @@ impl Membership {
             .map_err(|_| storage::Error::OutcomeUnknown)
     }
 
-    /// Renews a lease at the leader. Answers its TTL; `None` if there is no such lease.
-    pub async fn renew(&self, id: LeaseId) -> Result<Option<i64>, Status> {
-        self.seconds(PeerQuestion::Renew(id)).await
-    }
-
-    /// The seconds that a lease has left at the leader.
-    pub async fn time_to_live(&self, id: LeaseId) -> Result<Option<i64>, Status> {
-        self.seconds(PeerQuestion::TimeToLive(id)).await
-    }
-
-    async fn seconds(&self, question: PeerQuestion) -> Result<Option<i64>, Status> {
+    /// Asks the leader to renew a lease, or for its remaining seconds. `None` if there is no such lease.
+    pub(super) async fn seconds(&self, question: PeerQuestion) -> Result<Option<i64>, Status> {
         let asked =
             self.ask_leader(question, |answer| if let PeerAnswer::Seconds(left) = answer { Some(left) } else { None });
         self.in_time(asked).await.map_err(|error| status::of(&error))
@@ -129,6 +118,11 @@ impl Membership {
         self.ask_leader(PeerQuestion::Change(id, change), pick).await.map_err(status::refused_change)
     }
 
+    /// As `Peers::ask`, for this member too.
+    pub(super) async fn ask(&self, to: MemberId, question: PeerQuestion) -> PeerAnswer {
+        if to == self.id() { self.answer(question).await } else { self.peers.ask(to, &question).await }
+    }
+
     /// Asks until a leader answers. A leader that hangs is given up shortly after the next election begins.
     async fn ask_leader<T>(&self, question: PeerQuestion, pick: impl Fn(PeerAnswer) -> Option<T>) -> T {
         let mut view = self.view.clone();
@@ -137,8 +131,7 @@ impl Membership {
             let standing = view.borrow().standing;
             let asked = async {
                 match standing.leader {
-                    Some(leader) if leader == self.id() => self.answer(question.clone()).await,
-                    Some(leader) => self.peers.ask(leader, &question).await,
+                    Some(leader) => self.ask(leader, question.clone()).await,
                     None => PeerAnswer::NotNow,
                 }
             };
@@ -210,7 +203,7 @@ impl Membership {
         }
     }
 
-    async fn until(&self, holds: impl FnMut(&ClusterView) -> bool) {
+    pub(super) async fn until(&self, holds: impl FnMut(&ClusterView) -> bool) {
         // `self.handle` has the sender.
         drop(self.view.clone().wait_for(holds).await);
     }

@@ -16,8 +16,8 @@ use super::gate::MemberGate;
 use super::growth::Growth;
 use super::health::VOLUME_SHORT;
 use super::membership::Membership;
-use super::renewals::Renewal;
 use super::single::SingleNode;
+use crate::protocol::{PeerQuestion, Renewal};
 use crate::start_error::StartError;
 use rpc_auth::{AccessGate, Tokens};
 use rpc_state::state::ServerState;
@@ -105,6 +105,11 @@ impl Node {
         }
     }
 
+    /// Refuses a call that needs the log, if this is a stalled member and another one serves.
+    pub fn check_not_stalled(&self) -> Result<(), Status> {
+        if let Node::Member(member) = self { member.check_not_stalled() } else { Ok(()) }
+    }
+
     /// Makes every acknowledged write visible here.
     pub async fn barrier(&self) -> Result<(), Error> {
         match self {
@@ -119,7 +124,7 @@ impl Node {
     pub async fn renew(&self, id: LeaseId) -> Result<Option<i64>, Status> {
         match self {
             Node::Single(single) => single.keyspace.lease_keep_alive(id).await.map_err(|error| status::of(&error)),
-            Node::Member(member) => Box::pin(member.renew(id)).await,
+            Node::Member(member) => Box::pin(member.seconds(PeerQuestion::Renew(id))).await,
         }
     }
 
@@ -127,7 +132,7 @@ impl Node {
     pub async fn time_to_live(&self, id: LeaseId, counted_here: i64) -> Result<Option<i64>, Status> {
         match self {
             Node::Single(_) => Ok(Some(counted_here)),
-            Node::Member(member) => member.time_to_live(id).await,
+            Node::Member(member) => member.seconds(PeerQuestion::TimeToLive(id)).await,
         }
     }
 
@@ -199,6 +204,16 @@ impl Node {
     pub async fn renew_directly(&self, caller: impl FnOnce() -> Option<Caller>, id: LeaseId) -> Option<Renewal> {
         let Node::Member(member) = self else { return None };
         Box::pin(member.renew_directly(caller()?, id)).await
+    }
+
+    /// Waits for a renewal. A member whose disk delays it ends the stream instead, before a short lease runs out.
+    pub async fn unless_disk_hangs<T>(&self, renewal: impl Future<Output = Result<T, Status>>) -> Result<T, Status> {
+        let Node::Member(member) = self else { return renewal.await };
+        tokio::select! {
+            biased;
+            renewed = renewal => renewed,
+            refusal = Box::pin(member.disk_delays_renewal()) => Err(refusal),
+        }
     }
 
     /// Resolves when a member has caught up with a majority, so that no client sees it go back in time.

@@ -6,12 +6,14 @@ use cluster::Departure;
 use cluster::guards::identity::PeerGreeting;
 use futures_util::future::join_all;
 use rpc_net::meters::RareLine;
+use storage::data_dir::Entry;
 use tokio::time::sleep;
 use tracing::{error, warn};
 
 use super::membership::Membership;
 use crate::notes::DirectoryNote;
-use crate::transport::outsider::{ClusterSight, Occupant, Outsider};
+use crate::protocol::ClusterSight;
+use crate::transport::outsider::{Occupant, Outsider};
 
 const OUTGROWN: &str = "this directory is a copy from before the cluster grew, which lacks any write since this start";
 
@@ -42,7 +44,7 @@ impl Membership {
         let listed: Vec<_> = settings.initial_cluster.iter().filter(|(name, _)| **name != settings.name).collect();
         loop {
             self.leaderless().await;
-            let overruled = DirectoryNote::Overruled.read_ids(&self.dir).unwrap_or_default();
+            let overruled = DirectoryNote(Entry::Overruled).read_ids(&self.dir).unwrap_or_default();
             let sights = join_all(listed.iter().map(|(_, urls)| self.sight_at(urls))).await;
             let says_removed = |sight: &&ClusterSight| {
                 sight.leader.is_some_and(|id| !overruled.contains(&id)) && sight.table.removed.contains(&self.id())

@@ -20,7 +20,7 @@ use tokio::time::timeout;
 
 use super::displacement::{self, Tenant};
 use crate::notes::DirectoryNote;
-use crate::protocol::{PeerAnswer, PeerGreeting, PeerQuestion, PeerRefusal, PeerRequest};
+use crate::protocol::{ClusterSight, PeerAnswer, PeerGreeting, PeerQuestion, PeerRefusal, PeerRequest};
 use crate::settings::MemberSettings;
 use crate::start_error::StartError;
 use crate::transport::listener::{PeerHandler, PeerListener};
@@ -84,7 +84,7 @@ impl PeerPort {
 
     /// Answers for this node from now on. `table` has its row. Errors: those of reading the notes.
     pub(crate) fn answer_for(&self, keyspace: &Keyspace, dir: &Path, table: MemberTable) -> Result<(), StartError> {
-        let removed = DirectoryNote::RemovedMembers.read_ids(dir)?;
+        let removed = DirectoryNote(Entry::RemovedMembers).read_ids(dir)?;
         let status = keyspace.status();
         let directory = directory_id(&RealFs, dir)?.unwrap_or_default();
         let node = ListeningNode {
@@ -92,7 +92,8 @@ impl PeerPort {
             own: PeerGreeting { cluster: status.cluster, from: status.member, directory, ..PeerGreeting::default() },
             table: MemberTable { removed, ..table },
             // A conversion leaves this folder behind, empty.
-            has_unknown_past: Entry::Raft.path(dir).exists() && DirectoryNote::RemovedMembers.read(dir)?.is_none(),
+            has_unknown_past: Entry::Raft.path(dir).exists()
+                && DirectoryNote(Entry::RemovedMembers).read(dir)?.is_none(),
         };
         self.state.node.get_or_init(|| node);
         Ok(())
@@ -134,12 +135,9 @@ impl PortState {
         let node = self.node.get();
         if greeting.cluster == 0 {
             // A new member that was started too early learns that it has to be added.
-            let members = |node: &ListeningNode| PeerAnswer::Members {
-                cluster: node.own.cluster,
-                leader: node.table.voters().next(),
-                table: node.table.clone(),
-            };
-            return node.map_or(PeerAnswer::NotNow, members);
+            let Some(ListeningNode { own, table, .. }) = node else { return PeerAnswer::NotNow };
+            let leader = table.voters().next();
+            return PeerAnswer::Members(ClusterSight { id: own.cluster, leader, table: table.clone() });
         }
         let of_own_cluster = node.filter(|node| node.own.cluster == greeting.cluster);
         if let Some(node) = of_own_cluster.filter(|node| node.table.removed.contains(&greeting.from)) {

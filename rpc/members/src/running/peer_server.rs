@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body;
-use cluster::guards::last_copy::TermEnds;
 use cluster::{ChangeRefusal, Departure, packet};
 use futures_util::{StreamExt, stream};
 use rpc_net::threads::on_own_thread;
@@ -16,11 +15,13 @@ use tokio::time::{sleep, timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use tracing::{info, warn};
 
-use super::displacement::{self, Tenant};
+use super::displacement;
 use super::membership::Membership;
 use super::traffic_reports::{answer_with_conflicts, own_traffic};
 use crate::adoption_note;
-use crate::protocol::{LARGE_BYTES, PacketStream, PeerAnswer, PeerGreeting, PeerQuestion, PeerRefusal, PeerRequest};
+use crate::protocol::{
+    ClusterSight, LARGE_BYTES, PacketStream, PeerAnswer, PeerGreeting, PeerQuestion, PeerRefusal, PeerRequest,
+};
 use crate::transport::listener::PeerHandler;
 use crate::transport::peers::CLOCKS_APART_MS;
 
@@ -30,36 +31,15 @@ static HASHING: Semaphore = Semaphore::const_new(1);
 /// A request that takes no piece of a state is ended after this time.
 const STALLED: Duration = Duration::from_secs(30);
 
-/// Answers for a member that runs.
-pub(crate) struct MemberHandler {
-    pub(crate) member: Arc<Membership>,
-    pub(crate) tenant: Arc<Tenant>,
-}
-
-impl PeerHandler for MemberHandler {
+impl PeerHandler for Membership {
     async fn handle(self: Arc<Self>, request: PeerRequest) -> Body {
-        Arc::clone(&self.member).serve(request, &self.tenant).await
-    }
-
-    fn hear_etcd(&self, caller: &PeerGreeting) {
-        let settings = &self.member.peers.settings;
-        if self.member.was_always_alone()
-            && let Some(why) = self.tenant.hear_etcd(caller, settings.founder_id(&settings.peer_urls))
-        {
-            self.member.handle.depart(Departure::Failed(why));
-        }
-    }
-}
-
-impl Membership {
-    async fn serve(self: Arc<Self>, request: PeerRequest, tenant: &Arc<Tenant>) -> Body {
         let PeerRequest { greeting, question, login, rest: packets } = request;
         // A server of 0.4.0 that looks for a seat asks for the terms.
         let is_newcomer = greeting.cluster == 0
             && matches!(question, PeerQuestion::Members | PeerQuestion::Rejoin(_) | PeerQuestion::Terms);
         // Founders ask for the members before their cluster exists.
         if ![0, self.peers.own.cluster].contains(&greeting.cluster) && !matches!(question, PeerQuestion::Members) {
-            self.hear_other_cluster(greeting.clone(), Arc::clone(tenant)).await;
+            self.hear_other_cluster(greeting.clone()).await;
         }
 
         let refusal = if is_newcomer {
@@ -87,21 +67,33 @@ impl Membership {
             },
             (None, PeerQuestion::State) => self.state(greeting).await,
             (None, PeerQuestion::StateBytes) => packet(&PeerAnswer::StateBytes(self.state_bytes(&greeting))).into(),
-            (None, PeerQuestion::Adoption) => packet(&adoption_note::answer_of_member(tenant.dir()).await).into(),
+            (None, PeerQuestion::Adoption) => packet(&adoption_note::answer_of_member(&self.dir).await).into(),
             (None, question) => packet(&self.answer(question).await).into(),
         }
     }
 
+    fn hear_etcd(&self, caller: &PeerGreeting) {
+        let settings = &self.peers.settings;
+        if self.was_always_alone()
+            && let Some(why) = self.tenant.hear_etcd(caller, settings.founder_id(&settings.peer_urls))
+        {
+            self.handle.depart(Departure::Failed(why));
+        }
+    }
+}
+
+impl Membership {
     fn was_always_alone(&self) -> bool {
         let table = self.view().table;
         table.members.len() <= 1 && table.removed.is_empty()
     }
 
     /// A cluster of one that is new may stand in the place of another cluster's member.
-    async fn hear_other_cluster(&self, greeting: PeerGreeting, tenant: Arc<Tenant>) {
+    async fn hear_other_cluster(&self, greeting: PeerGreeting) {
         if !self.was_always_alone() {
             return displacement::warn_of_stray_call(&greeting);
         }
+        let tenant = Arc::clone(&self.tenant);
         if let Ok(Some(why)) = tokio::task::spawn_blocking(move || tenant.hear_other_cluster(&greeting)).await {
             self.handle.depart(Departure::Failed(why));
         }
@@ -181,7 +173,7 @@ impl Membership {
             PeerQuestion::Members => {
                 let leader = self.view().standing.leader;
                 let table = self.handle.store().table();
-                Some(PeerAnswer::Members { cluster: self.peers.own.cluster, leader, table })
+                Some(PeerAnswer::Members(ClusterSight { id: self.peers.own.cluster, leader, table }))
             }
             PeerQuestion::Change(id, change) => Some(self.handle.change(id, change).await)
                 .filter(|outcome| *outcome != Err(ChangeRefusal::NotNow))
@@ -198,14 +190,17 @@ impl Membership {
                 on_own_thread(&HASHING, move || hash(&keyspace, revision)).await.ok().flatten().map(PeerAnswer::Hash)
             }
             PeerQuestion::Compare(question) => self.tell_state(question).await.map(PeerAnswer::Compared),
-            PeerQuestion::RenewFor(caller, id) => Some(PeerAnswer::Seconds(self.renew_for(caller, id).await)),
+            PeerQuestion::RenewFor(caller, id) => {
+                Some(PeerAnswer::Seconds(self.renew_for(caller, id).await.map(|renewal| renewal.ttl)))
+            }
+            PeerQuestion::RenewWithRevision(caller, id) => self.renew_for(caller, id).await.map(PeerAnswer::Renewed),
             PeerQuestion::Tokens(tokens) => self.keep_tokens(tokens).await.map(|()| PeerAnswer::TokensKept),
             PeerQuestion::Applied => Some(PeerAnswer::Applied(keyspace.status().applied)),
             PeerQuestion::Backup(question) => Some(PeerAnswer::Backup(self.answer_about_backup(question).await)),
             PeerQuestion::Condition => Some(PeerAnswer::Condition(self.condition())),
             PeerQuestion::Erase => Some(PeerAnswer::Erased(self.erase().await)),
             PeerQuestion::Leave(id) => self.grant_leave(id).await.then_some(PeerAnswer::LeaveGranted),
-            PeerQuestion::Terms => Some(PeerAnswer::Terms(TermEnds::of(self.handle.store()))),
+            PeerQuestion::Terms => Some(PeerAnswer::Terms(0, 0)),
             PeerQuestion::Traffic => own_traffic(&self.server).await.map(PeerAnswer::Traffic),
             PeerQuestion::TrafficAndConflicts => own_traffic(&self.server).await.map(answer_with_conflicts),
             _ => None,

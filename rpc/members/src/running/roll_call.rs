@@ -108,7 +108,6 @@ impl Membership {
             return Some(Presence::Told(condition));
         }
         // Every release knows this question.
-        matches!(self.peers.ask(id, &PeerQuestion::Members).await, PeerAnswer::Members { .. })
-            .then_some(Presence::Older)
+        matches!(self.peers.ask(id, &PeerQuestion::Members).await, PeerAnswer::Members(_)).then_some(Presence::Older)
     }
 }

@@ -5,23 +5,26 @@
 //!
 //! The sample has 256 keys, or about 256 KiB.
 //!
-//! A member that has applied more than the quorum has committed resyncs. It learns that commit by a linearizable read,
-//! so a quorum confirms the leader after the question. A deposed leader or a late answer thus causes no resync.
+//! A member that has applied more than the quorum has committed ends. It learns that commit by a linearizable read,
+//! so a quorum confirms the leader after the question. A deposed leader or a late answer thus ends no member.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use cluster::Departure;
+use cluster::guards::verdict::Verdict;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use rpc_net::threads::on_own_thread;
 use storage::log::Colleagues;
-use storage::{Key, KeyRange, MemberId, Position};
+use storage::{Alarm, AlarmKind, Key, KeyRange, MemberId, Position};
 use tokio::sync::Semaphore;
 use tokio::time::{sleep, timeout};
+use tracing::error;
 
 use super::membership::Membership;
-use super::verdict::Verdict;
 use crate::protocol::{PeerAnswer, PeerQuestion, SMALL_BYTES, StateAnswer, StateQuestion};
 
 const ROUND_INTERVAL: Duration = Duration::from_secs(5);
@@ -80,7 +83,11 @@ impl Membership {
         let next_key = next_key.and_then(|next| shortened(&next)).filter(|next| *next != question.first_key);
         *progress = Progress { position: Some(position), next_key };
 
-        let is_ahead = self.is_beyond_commit(position).await;
+        if self.is_beyond_commit(position).await {
+            self.handle.depart(Departure::diverged(&format!("the quorum has not committed position {position}")));
+            return Verdict::Outvoted;
+        }
+
         let others = table.members.keys().filter(|id| **id != self.id());
         let mut asked: FuturesUnordered<_> = others.map(|id| self.ask_for_state(*id, question.clone())).collect();
         let mut answers = BTreeMap::from([(self.id(), own.clone())]);
@@ -90,13 +97,35 @@ impl Membership {
         {
             answers.extend(answer);
         }
-        let verdict = match judge(&answers) {
-            Verdict::Unknown if is_ahead => Verdict::Outvoted,
-            verdict => verdict,
-        };
+        let verdict = judge(&answers);
         let part = answers.values().find_map(|other| own.difference(other)).unwrap_or("the state");
         self.obey(verdict, &format!("{part} at position {position}")).await;
         verdict
+    }
+
+    /// Acts on the verdict about `subject`. A member that is outvoted fetches the state of another, and replays its own
+    /// log on that. If it is then outvoted again, that log is wrong.
+    pub(super) async fn obey(&self, verdict: Verdict, subject: &str) {
+        if verdict != Verdict::Unknown {
+            self.peers.metrics.peers.set_differs(verdict != Verdict::Sound);
+        }
+        match verdict {
+            Verdict::Sound => self.is_on_probation.store(false, Ordering::Relaxed),
+            Verdict::Unknown => {}
+            Verdict::Outvoted if self.is_on_probation.load(Ordering::Relaxed) => {
+                self.handle.depart(Departure::diverged(&format!("after its resync it differs again in {subject}")));
+            }
+            Verdict::Outvoted => self.handle.start_over(format!("this member differs from the majority in {subject}")),
+            Verdict::Undecided => {
+                error!(subject, "members differ; start the missing ones, so that a majority can decide")
+            }
+            Verdict::Split => {
+                error!(subject, "members differ, and no majority agrees; keep one with --force-new-cluster");
+                let alarm = Alarm { member: self.id(), kind: AlarmKind::Corrupt };
+                // The next comparison tries again.
+                drop(self.in_time(self.keyspace.set_alarm(alarm, true)).await);
+            }
+        }
     }
 
     /// True if the quorum has not committed a position that is applied here, so that none of its members can answer for

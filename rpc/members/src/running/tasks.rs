@@ -7,17 +7,11 @@ use storage::fs::FileSystem;
 use tokio::task::JoinSet;
 
 use super::membership::Membership;
-use super::peer_server::MemberHandler;
 use crate::start::remains::{expire_remains, report_diverged};
 use crate::transport::listener::PeerListener;
 
 /// They run until the runtime ends. Some end earlier, when their work is done.
-pub(crate) fn start(
-    member: &Arc<Membership>,
-    fs: &Arc<dyn FileSystem>,
-    sockets: Vec<Listener>,
-    handler: MemberHandler,
-) {
+pub(crate) fn start(member: &Arc<Membership>, fs: &Arc<dyn FileSystem>, sockets: Vec<Listener>) {
     let own = || Arc::clone(member);
     let settings = &member.peers.settings;
     let mut tasks = JoinSet::new();
@@ -28,6 +22,7 @@ pub(crate) fn start(
     tasks.spawn(own().follow_health_rules());
     tasks.spawn(own().await_callers());
     tasks.spawn(own().ask_listed_members());
+    tasks.spawn(own().explain_unstarted_voter());
     tasks.spawn(own().compare_states());
     tasks.spawn(own().share_used_tokens());
     tasks.spawn(own().claim_vote());
@@ -37,16 +32,15 @@ pub(crate) fn start(
         tasks.spawn(own().checkpoint_leases());
     }
     if settings.sizes_log_by_volume {
-        tasks.spawn(own().size_absence_log(Arc::clone(fs), member.dir.clone()));
+        tasks.spawn(own().size_absence_log(Arc::clone(fs)));
     }
     if let Some(interval) = settings.compare_interval {
         tasks.spawn(own().compare_hashes_every(interval));
     }
 
-    let member = own();
-    let listener = PeerListener::serve(sockets, settings, Arc::new(handler));
+    let listener = PeerListener::serve(sockets, settings, own());
     tokio::spawn(async move {
         let _owned = (tasks, listener);
-        member.pulse.keep_beating().await;
+        std::future::pending::<()>().await;
     });
 }

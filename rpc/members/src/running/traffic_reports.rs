@@ -80,7 +80,7 @@ impl Membership {
         }
         // An older release ends the request as a broken connection does, but it answers this question.
         match self.peers.ask(id, &PeerQuestion::Members).await {
-            PeerAnswer::Members { .. } => {
+            PeerAnswer::Members(_) => {
                 traffic_in(self.peers.ask(id, &PeerQuestion::Traffic).await).ok_or(NoReport::OlderRelease)
             }
             _ => Err(NoReport::Silent),

@@ -7,7 +7,8 @@ use cluster::guards::defect::Defect;
 use cluster::{ClusterHandle, NodeSettings, SharedLog, TICKS_PER_HEARTBEAT};
 use parking_lot::Mutex;
 use rpc_net::edge;
-use storage::data_dir::{Contents, DirState};
+use storage::data_dir::{Contents, DirState, Entry, StartBan};
+use storage::fs::RealFs;
 use storage::{Environment, Error, LogId, MemberDirectory};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
@@ -19,8 +20,6 @@ use super::progress::StartStage;
 use crate::notes::DirectoryNote;
 use crate::running::displacement::Tenant;
 use crate::running::membership::Membership;
-use crate::running::peer_server::MemberHandler;
-use crate::running::pulse::Pulse;
 use crate::running::readiness::Readiness;
 use crate::running::tasks;
 use crate::settings::MemberSettings;
@@ -34,6 +33,7 @@ use rpc_state::metrics::Role;
 pub(super) struct LockedMember {
     pub(crate) records: OpenRecords,
     clock: Arc<ClusterClock>,
+    was_outvoted: bool,
 }
 
 /// Locks the directory, opens Raft's log, and loads the peer certificates into `settings`. Blocks; needs a runtime.
@@ -70,11 +70,12 @@ pub(crate) fn lock(
     let mut records = OpenRecords::open_beside_corruption(directory, defect.filter(|defect| !defect.needs_new_id()))?;
     check_owner(&records, settings)?;
     // The first comparison after the copy clears it.
-    metrics.peers.set_differs(records.store.awaits_state());
+    let was_outvoted = records.store.awaits_state();
+    metrics.peers.set_differs(was_outvoted);
     if records.directory.is_member() {
         Bootstrap { records: &mut records, dir, settings, progress, metrics }.report_colleagues();
     }
-    Ok(LockedMember { records, clock })
+    Ok(LockedMember { records, clock, was_outvoted })
 }
 
 /// Starts Raft, opens the keyspace, and serves the peer URLs until the process ends. Blocks; needs a runtime.
@@ -84,7 +85,7 @@ pub(crate) fn serve(
     locked: LockedMember,
 ) -> Result<Arc<Membership>, StartError> {
     let Opening { dir, options, environment, tokens, state, progress, hash, inheritance } = opening;
-    let LockedMember { records: OpenRecords { directory, store, mut own, .. }, clock } = locked;
+    let LockedMember { records: OpenRecords { directory, store, mut own, .. }, clock, was_outvoted } = locked;
     assert!(directory.is_member(), "an earlier step has made it a member's");
 
     progress.enter(StartStage::Replaying);
@@ -92,7 +93,8 @@ pub(crate) fn serve(
         clock.await_second_clock();
     }
     let listeners = bind(&settings)?;
-    DirectoryNote::Terms.remove(&dir)?;
+    // 0.4.0 would trust this file after a downgrade.
+    DirectoryNote(Entry::Terms).remove(&dir)?;
 
     let tail_bytes = 2 * options.recent_bytes as u64;
     let ticks = settings.election.as_micros() / (settings.heartbeat / TICKS_PER_HEARTBEAT).as_micros();
@@ -112,6 +114,7 @@ pub(crate) fn serve(
     progress.enter(StartStage::AwaitingMajority);
     let tokens = inheritance.map_or_else(|| Arc::new(Tokens::new(tokens, node.id)), |inherited| inherited.tokens);
     let member = Arc::new(Membership {
+        tenant: Arc::new(Tenant::new(&keyspace, &dir, peers.settings.identity())),
         keyspace,
         view: handle.view(),
         handle,
@@ -121,7 +124,7 @@ pub(crate) fn serve(
         dir: dir.clone(),
         stall: watch::Sender::default(),
         readiness: watch::Sender::new(Readiness::Starting),
-        pulse: Pulse::new(),
+        is_on_probation: was_outvoted.into(),
         leave_desk: Mutex::default(),
         started: Instant::now(),
         has_sticky_alarms: options.sticky_no_space,
@@ -132,9 +135,7 @@ pub(crate) fn serve(
         info!(address = %listener.endpoint(), member = format_args!("{:x}", node.id.0), name, "waiting for a majority of members");
     }
 
-    let tenant = Arc::new(Tenant::new(&member.keyspace, &dir, member.peers.settings.identity()));
-    let handler = MemberHandler { member: Arc::clone(&member), tenant };
-    tasks::start(&member, &environment.fs, listeners, handler);
+    tasks::start(&member, &environment.fs, listeners);
     Ok(member)
 }
 
@@ -185,14 +186,15 @@ pub(super) fn leave_cluster(opening: &Opening, settings: Option<&MemberSettings>
         check_majority_is_lost(&Inquiry { settings, own: &own, dir: &opening.dir }, &store.table(), &opening.dir)?;
         rpc_state::backup::note::leave_line(&opening.dir)?;
         store.reclaim()?;
+    } else if let Some(ban) = StartBan::read(&RealFs, &opening.dir) {
+        return Err(StartError::Banned(ban));
     } else if !store.table().members.keys().eq([&own.from]) {
         return Err(StartError::refused("--replicated=false: the cluster has other members; remove them first"));
     }
     store.start_at(directory.flushed()?.ok_or_else(|| StartError::refused("base.redb is missing"))?)?;
     store.force_alone(own.from)?;
-    DirectoryNote::LostLog.remove(&opening.dir)?;
-    DirectoryNote::FormerLostLog.remove(&opening.dir)?;
-    DirectoryNote::RemovedMembers.write_ids(&opening.dir, &store.table().removed)?;
+    StartBan::lift(&RealFs, &opening.dir)?;
+    DirectoryNote(Entry::RemovedMembers).write_ids(&opening.dir, &store.table().removed)?;
     let log = SharedLog { id: LogId(own.cluster), store, member: None };
     directory.become_single(Box::new(log)).map_err(|error| match error {
         Error::NoSpace => StartError::refused(

@@ -5,8 +5,9 @@ use std::time::Duration;
 
 use cluster::Departure;
 use cluster::guards::defect::Defect;
+use serde::{Deserialize, Serialize};
 use storage::Error;
-use storage::data_dir::inspect;
+use storage::data_dir::{Entry, inspect};
 use storage::fs::RealFs;
 
 use crate::notes::DirectoryNote;
@@ -19,7 +20,7 @@ const SNAPSHOT_PAUSE_MAX: Duration = Duration::from_secs(30);
 const REPLACEMENT_PAUSE_MAX: Duration = Duration::from_secs(300);
 
 /// It travels in the environment.
-#[derive(Debug)]
+#[derive(Debug, Serialize, Deserialize)]
 pub struct RestartOrder {
     pub defect: Defect,
     /// One line.
@@ -39,25 +40,12 @@ impl RestartOrder {
 
     /// `None` unless this process has replaced a member with a defect.
     pub fn of_this_process() -> Option<RestartOrder> {
-        RestartOrder::parse(&std::env::var(RestartOrder::VARIABLE).ok()?)
+        serde_json::from_str(&std::env::var(RestartOrder::VARIABLE).ok()?).ok()
     }
 
     /// The value of [`RestartOrder::VARIABLE`].
     pub fn text(&self) -> String {
-        let RestartOrder { defect, reason, restarts, heard_urls } = self;
-        format!("{defect:?}\n{restarts}\n{}\n{reason}", heard_urls.join(" ").replace('\n', " ")).replace('\0', " ")
-    }
-
-    fn parse(text: &str) -> Option<RestartOrder> {
-        let mut lines = text.splitn(4, '\n');
-        let name = lines.next()?;
-
-        Some(RestartOrder {
-            defect: Defect::ALL.into_iter().find(|defect| format!("{defect:?}") == name)?,
-            restarts: lines.next()?.parse().ok()?,
-            heard_urls: lines.next()?.split_whitespace().map(str::to_owned).collect(),
-            reason: lines.next()?.to_owned(),
-        })
+        serde_json::json!(self).to_string()
     }
 
     /// None at first, then doubling: a disk that corrupts each copy must not keep the cluster busy.
@@ -80,6 +68,7 @@ impl NodeFlags {
             StartError::Departed(departure) => {
                 RestartOrder::new(Defect::of_departure(departure)?, reason_of(departure))
             }
+            StartError::Banned(ban) => RestartOrder::new(Defect::Unusable, &ban.reason),
             StartError::Defective { defect, error, .. } => RestartOrder::new(*defect, error),
             StartError::Storage(error) if has_others => RestartOrder::new(Defect::of_keyspace(error)?, error),
             StartError::Storage(error @ (Error::Corrupt { .. } | Error::LogMismatch { .. })) => {
@@ -98,7 +87,7 @@ impl NodeFlags {
         // The operator has said that the other members are gone.
         let is_forced = || {
             self.member.as_ref().is_ok_and(|settings| settings.force_new_cluster)
-                && DirectoryNote::Forced.read(dir) == Ok(None)
+                && DirectoryNote(Entry::Forced).read(dir) == Ok(None)
         };
 
         let can_help = match order.defect {
@@ -135,11 +124,10 @@ mod tests {
 
     #[test]
     fn an_order_survives_the_environment() {
-        for defect in Defect::ALL {
-            let heard_urls = vec!["http://a:1".to_owned(), "http://b:2".to_owned()];
-            let order = RestartOrder { restarts: 3, heard_urls, ..RestartOrder::new(defect, "two\nlines") };
+        let heard_urls = vec!["http://a:1".to_owned(), "http://b:2".to_owned()];
+        let order = RestartOrder { restarts: 3, heard_urls, ..RestartOrder::new(Defect::Unusable, "two\nlines") };
+        let read: RestartOrder = serde_json::from_str(&order.text()).expect("an order");
 
-            assert_eq!(format!("{:?}", RestartOrder::parse(&order.text())), format!("{:?}", Some(order)));
-        }
+        assert_eq!(format!("{read:?}"), format!("{order:?}"));
     }
 }

@@ -10,27 +10,18 @@ use std::time::Duration;
 use cluster::{MemberTable, RaftStore};
 use storage::{Digest, Environment, Error, MemberDirectory, MemberId, Options};
 
-use crate::settings::{cluster_id, founder_id, short_hash};
+use crate::settings::{Seat, cluster_id, founder_id, short_hash};
 use rpc_net::edge::peer_urls;
 
-/// One founder of a cluster that begins with restored data.
-#[derive(Clone, Debug)]
-pub struct RestoredMember {
-    /// The id of a cluster that the same founders begin empty.
-    pub cluster: u64,
-    pub id: MemberId,
-    pub table: MemberTable,
-}
-
-impl RestoredMember {
+impl Seat {
     /// The member `name` among the founders, whose peer URLs are sorted. `advertised` is compared with its URLs there.
-    /// The error is one line.
+    /// Its `cluster` is the id of a cluster that the same founders begin empty. The error is one line.
     pub fn among(
         founders: &BTreeMap<String, Vec<String>>,
         name: &str,
         advertised: Option<&[String]>,
         token: &str,
-    ) -> Result<RestoredMember, String> {
+    ) -> Result<Seat, String> {
         let Some(listed) = founders.get(name) else {
             return Err(format!("--initial-cluster lacks this member, which --name calls {name:?}"));
         };
@@ -44,7 +35,7 @@ impl RestoredMember {
             ));
         }
         let table = MemberTable::founding(founders.values().map(|urls| (founder_id(urls, token), urls.clone())));
-        Ok(RestoredMember { cluster: cluster_id(table.voters()), id: founder_id(listed, token), table })
+        Ok(Seat { cluster: cluster_id(table.voters()), id: founder_id(listed, token), table })
     }
 
     /// Makes `dir` this member's, and answers the ids of cluster and member. An import or a restore must have filled

@@ -3,11 +3,11 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use cluster::MemberRow;
 use cluster::start::{LogStep, StartFacts, StartFlags, StartRefusal, StartStep, next_step};
-use cluster::{Departure, MemberRow};
 use storage::data_dir::{
-    Contents, DirState, Entry, Layout, Migration, Nesting, NestingOutcome, former_member_folder, has_former_names,
-    inspect, inspect_for, locate, remains_of_store,
+    Contents, DirState, Entry, Layout, Migration, Nesting, NestingOutcome, StartBan, former_member_folder,
+    has_former_names, inspect, inspect_for, locate, remains_of_store,
 };
 use storage::fs::FileSystem;
 use tokio::runtime::Handle;
@@ -21,7 +21,6 @@ use super::opening::Opening;
 use super::rejoin;
 use super::restart_order::RestartOrder;
 use crate::notes::DirectoryNote;
-use crate::running::displacement::check_not_displaced;
 use crate::running::node::Node;
 use crate::running::peer_port::PeerPort;
 use crate::settings::{MemberSettings, NodeFlags};
@@ -38,7 +37,8 @@ const BESIDE_ETCD_WAL: &str = "it holds no data, and --wal-dir holds the WAL of 
 const RESTORE_OF_MEMBER: &str =
     "--restore-if-missing: a member gets its data from the others; restore a cluster with `sternpost backup restore`";
 const FORCE_WITHOUT_STATE: &str = "--force-new-cluster needs this member's state, and base.redb is missing, corrupt \
-                                   or older than the log; use another survivor, or start without the flag to fetch the state";
+                                   or older than the log; use another survivor or a folder in diverged/, or start \
+                                   without the flag to fetch the state";
 
 /// The backup, as a start uses it. The methods block.
 pub trait BackupSource {
@@ -127,7 +127,7 @@ impl<'a> Start<'a> {
             if had_former_names && !needs_repair(&inspect(fs.as_ref(), &dir), error) {
                 undo_renaming(&fs, &dir);
             }
-            if matches!(error, StartError::BesideFormerStore(_) | StartError::CannotJoin(_)) {
+            if matches!(error, StartError::CannotJoin(_)) {
                 new_entries.remove(fs.as_ref());
             }
         })
@@ -157,7 +157,7 @@ impl<'a> Start<'a> {
                     let settings = self.flags.member.map_err(StartError::Refused)?;
                     let locked = self.locked.expect("OpenLog has run");
                     // Raft's log has the peer URLs from here on.
-                    DirectoryNote::OwnMember.remove(&self.opening.dir)?;
+                    DirectoryNote(Entry::OwnMember).remove(&self.opening.dir)?;
                     return member::serve(self.opening, settings, locked).map(Node::Member);
                 }
                 _ => self.take(step, &state)?,
@@ -204,7 +204,6 @@ impl<'a> Start<'a> {
                 });
                 self.facts.has_seat = true;
             }
-            StartStep::CheckNotDisplaced => check_not_displaced(dir)?,
             StartStep::LeaveCluster => member::leave_cluster(opening, self.flags.member.as_ref().ok())?,
             StartStep::AwaitCallers => {
                 let settings = member_settings(&mut self.flags)?;
@@ -232,9 +231,6 @@ impl<'a> Start<'a> {
                 let settings = member_settings(&mut self.flags)?;
                 let records = &mut self.locked.as_mut().expect("OpenLog has run").records;
                 Bootstrap { records, dir, settings, progress, metrics }.run(step)?;
-                if step == LogStep::Reclaim {
-                    self.facts.log = Some(records.state()?);
-                }
             }
             StartStep::ServeAlone | StartStep::Serve => unreachable!("`run` takes the last step"),
         }
@@ -280,7 +276,10 @@ impl<'a> Start<'a> {
         let dir = &self.data_dir;
         let line = match refusal {
             StartRefusal::Unreadable(error) => return error.into(),
-            StartRefusal::LostLog => return Departure::Forgetful.into(),
+            StartRefusal::Banned => match StartBan::read(self.fs(), &locate(self.fs(), dir)) {
+                Some(ban) => return StartError::Banned(ban),
+                None => "the file never-vote was deleted during this start; start again",
+            },
             StartRefusal::EtcdDatabaseMissing => return self.adoption.database_missing(dir),
             StartRefusal::TwoStores if *dir != locate(self.fs(), dir) => MIXED_FOLDER,
             StartRefusal::TwoStores => &format!(

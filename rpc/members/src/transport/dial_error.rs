@@ -23,11 +23,7 @@ impl DialError {
     /// TLS 1.3 refuses a caller's certificate after the handshake. The HTTP/2 library keeps only the text of an I/O
     /// error, and often not even that, so this function alone reads the text.
     pub(super) fn of_transport(error: &dyn std::error::Error) -> DialError {
-        if let Some(source) = error.source() {
-            return DialError::of_transport(source);
-        }
-
-        let cause = error.to_string();
+        let cause = crate::protocol::first_cause(error);
         let is_closed = |text: &&str| cause.to_lowercase().contains(text);
         if cause.contains("fatal alert") {
             DialError::CertificateRefused(cause)

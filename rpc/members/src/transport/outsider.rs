@@ -10,8 +10,8 @@ use tokio::time::timeout;
 use super::dial;
 use super::dial_error::DialError;
 use crate::protocol::{
-    ChangedCluster, Lane, Login, PeerAnswer, PeerGreeting, PeerQuestion, RejoinAnswer, RejoinQuestion, SeatChange,
-    Vacancy,
+    ChangedCluster, ClusterSight, Lane, Login, PeerAnswer, PeerGreeting, PeerQuestion, RejoinAnswer, RejoinQuestion,
+    SeatChange, Vacancy,
 };
 use crate::settings::{MemberSettings, PeerTrust};
 
@@ -45,14 +45,6 @@ pub(crate) enum ChangeFailure {
 pub(crate) enum Occupant {
     Member(ClusterSight),
     Vacant(Vacancy),
-}
-
-/// A cluster as one of its members sees it.
-#[derive(Clone, Debug)]
-pub(crate) struct ClusterSight {
-    pub(crate) id: u64,
-    pub(crate) leader: Option<MemberId>,
-    pub(crate) table: MemberTable,
 }
 
 impl ClusterSight {
@@ -95,9 +87,7 @@ impl<'a> Outsider<'a> {
     /// The same in the name of a member.
     pub(crate) async fn look_as(self, greeting: PeerGreeting, urls: &[String]) -> Result<Occupant, String> {
         match self.ask(urls, greeting, &PeerQuestion::Members, LOOK_ELECTIONS).await? {
-            PeerAnswer::Members { cluster, leader, table } => {
-                Ok(Occupant::Member(ClusterSight { id: cluster, leader, table }))
-            }
+            PeerAnswer::Members(sight) => Ok(Occupant::Member(sight)),
             PeerAnswer::Rejoin(RejoinAnswer::Vacant(vacancy)) => Ok(Occupant::Vacant(vacancy)),
             PeerAnswer::Refused(refusal) => Err(refusal.to_string()),
             _ => Err("it cannot answer now".to_owned()),

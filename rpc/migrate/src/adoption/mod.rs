@@ -36,11 +36,11 @@ use replay::{Doubt, Evidence, Replay, Witness};
 use super::etcd_files::{DATABASE_FILE, EntryId, WAL_FOLDER};
 use rpc_members::adoption_note::AdoptionNote;
 use rpc_members::notes::DirectoryNote;
-use rpc_members::settings::{MemberSettings, NodeFlags};
+use rpc_members::settings::{MemberSettings, NodeFlags, Seat};
 use rpc_members::start::bootstrap::{Bootstrap, OpenRecords};
 use rpc_members::start::opening::Opening;
 use rpc_members::start::progress::StartStage;
-use rpc_members::start::restored::{RestoredMember, successor_id};
+use rpc_members::start::restored::successor_id;
 use rpc_members::start::steps::EtcdSource;
 use rpc_members::start_error::StartError;
 use rpc_members::stored_row::StoredRow;
@@ -186,7 +186,7 @@ impl<'a> Adoption<'a> {
     /// `hand-back` must know of the old log: etcd would apply it to the new database file.
     fn note_wal_dir(&self) -> Result<(), StartError> {
         let Some(path) = &self.wal_dir else { return Ok(()) };
-        Ok(DirectoryNote::EtcdWalDir.write(self.workshop.path(), &format!("{}\n", path.display()))?)
+        Ok(DirectoryNote(Entry::EtcdWalDir).write(self.workshop.path(), &format!("{}\n", path.display()))?)
     }
 
     /// A single node has a fixed term. Its cluster gets a new id, because the term of one cluster must never fall.
@@ -210,7 +210,7 @@ impl<'a> Adoption<'a> {
             meeting.check_none_is_further()?;
             meeting.close();
         }
-        let member = RestoredMember { cluster: self.etcd.log.cluster, id: self.etcd.log.member, table: self.table() };
+        let member = Seat { cluster: self.etcd.log.cluster, id: self.etcd.log.member, table: self.table() };
         Ok(member.take(self.workshop.path(), self.options(), self.environment()).map(drop)?)
     }
 
@@ -223,7 +223,7 @@ impl<'a> Adoption<'a> {
         meeting.close();
 
         let note = AdoptionNote { last, members: self.etcd.rows.clone() };
-        Ok(DirectoryNote::Adopted.write(self.workshop.path(), &note.text())?)
+        Ok(DirectoryNote(Entry::Adopted).write(self.workshop.path(), &note.text())?)
     }
 
     /// Returns the last entry of etcd that the state has.

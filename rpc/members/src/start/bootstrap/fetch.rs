@@ -2,9 +2,9 @@
 
 use std::time::{Duration, Instant};
 
-use cluster::MemberTable;
 use cluster::guards::defect::Defect;
-use cluster::guards::last_copy::{SnapshotOffer, SnapshotReceiver, TermEnds};
+use cluster::guards::last_copy::SnapshotReceiver;
+use cluster::{LogPoint, MemberTable};
 use rpc_wire::notice::AFTER_DAMAGE;
 use storage::Error;
 use storage::data_dir::DivergedFiles;
@@ -13,13 +13,12 @@ use tracing::{info, warn};
 
 use super::inquiry::{OfOneUrl, PeerAddress, PeerReply, within};
 use super::{Bootstrap, OpenRecords};
-use crate::protocol::{LARGE_BYTES, PacketStream, PeerAnswer, PeerQuestion};
+use crate::protocol::{ClusterSight, LARGE_BYTES, PacketStream, PeerAnswer, PeerQuestion};
 use crate::start::progress::StartStage;
 use crate::start::restart_order::RestartOrder;
 use crate::start_error::StartError;
 use crate::transport::dial;
 use crate::transport::dial_error::DialError;
-use crate::transport::outsider::ClusterSight;
 
 /// How long a member without a usable state asks for one before it gives up, and how long each piece may take.
 pub(super) const FETCH_PATIENCE: Duration = Duration::from_secs(60);
@@ -27,8 +26,6 @@ pub(super) const FETCH_PATIENCE: Duration = Duration::from_secs(60);
 const PAUSE_MAX: Duration = Duration::from_secs(30);
 /// How often the log shows the progress of a copy.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
-
-const NO_NEWER_STATE: &str = "it has no newer state; if that lasts, begin a new term with etcdctl move-leader";
 
 /// The pause after so many failures in a row: half an election timeout, doubled for each.
 fn pause_after(failures: u32, election: Duration) -> Duration {
@@ -137,19 +134,27 @@ impl Bootstrap<'_> {
             return Ok(Err(lack.into()));
         }
 
-        let patience = dial::silence_max(self.settings);
-        let (terms, silence_max) = match self.inquiry().ask(source, &PeerQuestion::Terms, patience)? {
-            Ok(PeerReply { first: PeerAnswer::Terms(terms), .. }) => (terms, patience),
-            // An earlier release knows neither the question nor signs of life.
-            Err(DialError::UnknownProtocol) => (TermEnds::default(), FETCH_PATIENCE),
-            Ok(other) => return Ok(Err(other.complaint())),
+        let silence_max = dial::silence_max(self.settings);
+        let offer = self.inquiry().ask(source, &PeerQuestion::State, silence_max)?.and_then(|mut reply| {
+            reply.rest.silence_max = Some(silence_max);
+            if matches!(reply.first, PeerAnswer::Listening) {
+                reply.first = next_part(&mut reply.rest)?;
+            }
+            let PeerAnswer::Point(point) = reply.first else { return Err(reply.complaint()) };
+            Ok((point, reply.rest))
+        });
+        let (point, rest) = match offer {
+            Ok(offer) => offer,
             Err(why) => return Ok(Err(why)),
         };
 
-        let received = self.inquiry().ask(source, &PeerQuestion::State, silence_max)?.and_then(|mut reply| {
-            reply.rest.silence_max = Some(silence_max);
-            self.receive(reply, terms, from)
-        });
+        let OpenRecords { directory, store, own, .. } = &*self.records;
+        let receiver = SnapshotReceiver { id: own.from, directory, store, fs: &RealFs, dir: self.dir };
+        if !receiver.accepts(&point)? {
+            return Ok(Err(DialError::Other("it has no newer state".to_owned())));
+        }
+
+        let received = self.receive(receiver, point, rest, from);
         self.metrics.peers.set_copying(None);
         Ok(received)
     }
@@ -170,17 +175,8 @@ impl Bootstrap<'_> {
         }))
     }
 
-    fn receive(&self, mut reply: PeerReply, terms: TermEnds, from: &str) -> OfOneUrl<()> {
-        if matches!(reply.first, PeerAnswer::Listening) {
-            reply.first = next_part(&mut reply.rest)?;
-        }
-        let PeerAnswer::Point(point) = reply.first else { return Err(reply.complaint()) };
+    fn receive(&self, to: SnapshotReceiver<'_>, point: LogPoint, mut rest: PacketStream, from: &str) -> OfOneUrl<()> {
         let position = point.index;
-
-        let OpenRecords { directory, store, own, .. } = &*self.records;
-        let receiver = SnapshotReceiver { id: own.from, directory, store, fs: &RealFs, dir: self.dir };
-
-        let mut rest = reply.rest;
         let mut logged = Instant::now();
         let mut bytes = 0;
         let pieces = std::iter::repeat_with(|| {
@@ -205,11 +201,10 @@ impl Bootstrap<'_> {
             }
         });
 
-        let received = match receiver.install(SnapshotOffer { point, terms }, pieces) {
-            Ok(false) => return Err(DialError::Other(NO_NEWER_STATE.to_owned())),
+        let received = match to.install(point, pieces) {
             // A copy needs a little more room than the state has bytes.
-            Err(Error::NoSpace) => directory.remove_orphaned_values().and(Err(Error::NoSpace)),
-            other => other.map(drop),
+            Err(Error::NoSpace) => to.directory.remove_orphaned_values().and(Err(Error::NoSpace)),
+            other => other,
         };
         let received = received.inspect_err(|error| warn!(from, %error, "the copy of the state has failed"));
         received.map_err(|error| DialError::Other(error.to_string()))

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use cluster::{Departure, MemberTable};
-use storage::data_dir::remains_of_store;
+use storage::data_dir::{Entry, remains_of_store};
 use storage::fs::RealFs;
 use storage::{MemberId, Position};
 use tokio::runtime::Handle;
@@ -13,7 +13,7 @@ use super::Bootstrap;
 use super::fetch::FETCH_PATIENCE;
 use super::inquiry::{PeerAddress, PeerReply};
 use crate::notes::DirectoryNote;
-use crate::protocol::{PeerAnswer, PeerQuestion, PeerRefusal};
+use crate::protocol::{ClusterSight, PeerAnswer, PeerQuestion, PeerRefusal};
 use crate::settings::{MemberSettings, cluster_id};
 use crate::start::listed_etcd::check_joins_no_etcd;
 use crate::start::progress::StartStage;
@@ -77,8 +77,9 @@ impl Bootstrap<'_> {
             if let Ok(PeerReply { first: PeerAnswer::Refused(PeerRefusal::BothRemoved), .. }) = reply {
                 return Err(Departure::Removed.into());
             }
-            is_running |= matches!(reply, Ok(PeerReply { first: PeerAnswer::Members { .. }, .. }));
-            is_led |= matches!(reply, Ok(PeerReply { first: PeerAnswer::Members { leader: Some(_), .. }, .. }));
+            is_running |= matches!(reply, Ok(PeerReply { first: PeerAnswer::Members(_), .. }));
+            is_led |=
+                matches!(reply, Ok(PeerReply { first: PeerAnswer::Members(ClusterSight { leader: Some(_), .. }), .. }));
             // An etcd ends our call at once, so a silent port is not waited for twice.
             let probe = || Handle::current().block_on(PeerProbe::of(&other.url, &settings.trust, settings.election));
             if reply.is_err_and(|why| why != DialError::TimedOut) && probe() == PeerProbe::Etcd {
@@ -93,7 +94,7 @@ impl Bootstrap<'_> {
         // A late founder may find the backup of its own cluster. Remains are older, so it completes no quorum beside them.
         let is_late = if remains_of_store(&RealFs, self.dir).is_some() { is_led } else { is_running };
         if let Some(why) = settings.bootstrap_refusal.as_ref().filter(|_| !is_late) {
-            return Err(StartError::BesideFormerStore(why.clone()));
+            return Err(StartError::CannotJoin(why.clone()));
         }
         Ok(self.records.store.found(Position(0), table)?)
     }
@@ -130,7 +131,7 @@ impl Bootstrap<'_> {
     pub(super) fn convert(&self) -> Result<(), StartError> {
         check_alone(self.settings)?;
         let mut table = MemberTable::founding([(self.records.own.from, self.settings.peer_urls.clone())]);
-        table.removed = DirectoryNote::RemovedMembers.read_ids(self.dir)?;
+        table.removed = DirectoryNote(Entry::RemovedMembers).read_ids(self.dir)?;
         let flushed = self.records.directory.flushed()?.ok_or_else(|| StartError::refused("base.redb is missing"))?;
         info!(
             "this single node becomes a cluster of one; \

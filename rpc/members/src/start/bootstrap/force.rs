@@ -4,6 +4,8 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use cluster::MemberTable;
+use storage::data_dir::{Entry, StartBan};
+use storage::fs::RealFs;
 use tracing::warn;
 
 use super::Bootstrap;
@@ -16,12 +18,12 @@ const SPENT: &str = "--force-new-cluster has been used or refused, and has no ef
 
 /// True if the flag was given at an earlier start too, and so has no effect.
 pub(crate) fn is_force_spent(dir: &Path) -> Result<bool, StartError> {
-    let is_spent = DirectoryNote::Forced.read(dir)?.is_some();
+    let is_spent = DirectoryNote(Entry::Forced).read(dir)?.is_some();
     if is_spent {
         warn!(
             "--force-new-cluster is left from an earlier start and has no effect: drop the flag; \
              to use it again, delete {}",
-            DirectoryNote::Forced.path(dir).display()
+            DirectoryNote(Entry::Forced).path(dir).display()
         );
     }
     Ok(is_spent)
@@ -50,32 +52,29 @@ pub(crate) fn check_majority_is_lost(
         return Ok(());
     }
     let labels: Vec<_> = answering.iter().map(|id| inquiry.settings.label(&table, *id)).collect();
-    DirectoryNote::Forced.write(dir, SPENT)?;
+    DirectoryNote(Entry::Forced).write(dir, SPENT)?;
     Err(StartError::Refused(format!(
         "--force-new-cluster is refused while a majority answers: this member and {}; start without the flag. \
          Later starts ignore the flag until {} is deleted",
         labels.join(", "),
-        DirectoryNote::Forced.path(dir).display()
+        DirectoryNote(Entry::Forced).path(dir).display()
     )))
 }
 
 impl Bootstrap<'_> {
     pub(super) fn check_quorum_is_lost(&self) -> Result<(), StartError> {
-        check_majority_is_lost(&self.inquiry(), &self.records.store.table(), self.dir)
-    }
+        check_majority_is_lost(&self.inquiry(), &self.records.store.table(), self.dir)?;
 
-    pub(super) fn reclaim(&self) -> Result<(), StartError> {
-        self.check_quorum_is_lost()?;
-
-        warn!("--force-new-cluster: this member takes back the data that it had given up as wrong");
+        if self.records.store.awaits_state() {
+            warn!("--force-new-cluster: this member takes back the data that it had given up as wrong");
+        }
         Ok(self.records.store.reclaim()?)
     }
 
     pub(super) fn force(&self) -> Result<(), StartError> {
         rpc_state::backup::note::leave_line(self.dir)?;
         let position = self.records.store.force_alone_at(self.records.own.from, &self.settings.peer_urls)?;
-        DirectoryNote::LostLog.remove(self.dir)?;
-        DirectoryNote::FormerLostLog.remove(self.dir)?;
+        StartBan::lift(&RealFs, self.dir)?;
         // After a crash in between, the next start cuts down a cluster that has one member already.
         self.spend_force()?;
         self.report_colleagues();
@@ -88,6 +87,6 @@ impl Bootstrap<'_> {
 
     /// Takes the effect from the flag until a start lacks it. Silence cannot tell a lost majority from one that boots.
     pub(super) fn spend_force(&self) -> Result<(), StartError> {
-        Ok(DirectoryNote::Forced.write(self.dir, SPENT)?)
+        Ok(DirectoryNote(Entry::Forced).write(self.dir, SPENT)?)
     }
 }

@@ -6,16 +6,16 @@ use std::time::Duration;
 
 use cluster::MemberTable;
 use storage::MemberId;
+use storage::data_dir::Entry;
 use tokio::runtime::Handle;
 use tokio::time::timeout;
 
 use crate::notes::DirectoryNote;
-use crate::protocol::{Lane, PacketStream, PeerAnswer, PeerGreeting, PeerQuestion};
+use crate::protocol::{ClusterSight, Lane, PacketStream, PeerAnswer, PeerGreeting, PeerQuestion};
 use crate::settings::MemberSettings;
 use crate::start_error::StartError;
 use crate::transport::dial;
 use crate::transport::dial_error::DialError;
-use crate::transport::outsider::ClusterSight;
 
 /// Asks in the name of one member. Its methods block, and need a runtime.
 pub(crate) struct Inquiry<'a> {
@@ -52,7 +52,7 @@ impl PeerReply {
 
     fn into_report(self) -> OfOneUrl<ClusterSight> {
         match self.first {
-            PeerAnswer::Members { cluster, leader, table } => Ok(ClusterSight { id: cluster, leader, table }),
+            PeerAnswer::Members(sight) => Ok(sight),
             _ => Err(self.complaint()),
         }
     }
@@ -79,7 +79,7 @@ impl Inquiry<'_> {
         let reply = self.call(&to.url, greeting, question, patience);
         if let Ok(PeerReply { first: PeerAnswer::Refused(refusal), .. }) = &reply
             && let Some(departure) = self.own.departure_after(*refusal, &to.table)
-            && !DirectoryNote::Overruled.read_ids(self.dir).unwrap_or_default().contains(&to.id)
+            && !DirectoryNote(Entry::Overruled).read_ids(self.dir).unwrap_or_default().contains(&to.id)
         {
             return Err(departure.into());
         }

@@ -8,8 +8,9 @@ mod inquiry;
 use std::path::Path;
 
 use cluster::RaftStore;
-use cluster::guards::defect::{Defect, OpenedLog, keep_disowned, open_log};
+use cluster::guards::defect::{Defect, OpenedLog, keep_outvoted, open_log};
 use cluster::start::{LogState, LogStep};
+use storage::data_dir::Entry;
 use storage::fs::RealFs;
 use storage::log::{LocalLog, Log};
 use storage::{Error, MemberDirectory};
@@ -105,9 +106,8 @@ impl Bootstrap<'_> {
     pub fn run(&mut self, step: LogStep) -> Result<(), StartError> {
         match step {
             LogStep::CheckValueFiles => self.records.check_value_files(),
-            LogStep::Reclaim => self.reclaim(),
             LogStep::CheckQuorumIsLost => self.check_quorum_is_lost(),
-            LogStep::KeepDisowned => self.keep_disowned(),
+            LogStep::KeepOutvoted => self.keep_outvoted(),
             LogStep::Resync => self.catch_up(&self.reason_to_resync()),
             LogStep::Convert => self.become_member(|bootstrap| bootstrap.convert()),
             LogStep::TakeSeat => self.become_member(Self::take_seat),
@@ -117,7 +117,7 @@ impl Bootstrap<'_> {
                 Ok(self.records.store.start_at(self.records.directory.flushed()?.unwrap_or_default())?)
             }
             LogStep::Force => self.force(),
-            LogStep::RearmForce => Ok(DirectoryNote::Forced.remove(self.dir)?),
+            LogStep::RearmForce => Ok(DirectoryNote(Entry::Forced).remove(self.dir)?),
             LogStep::CheckForce => unreachable!("the caller learns this fact itself"),
         }
     }
@@ -126,29 +126,23 @@ impl Bootstrap<'_> {
         self.progress.set_has_colleagues(self.records.store.table().members.len() > 1);
     }
 
-    fn keep_disowned(&self) -> Result<(), StartError> {
+    fn keep_outvoted(&self) -> Result<(), StartError> {
         let OpenRecords { directory, store, .. } = &*self.records;
-        match keep_disowned(directory, store, &RealFs, self.dir) {
-            Ok(folder) => {
-                folder.inspect(|folder| warn!(path = %folder.display(), "the files of this member are copied before a snapshot replaces them"));
-                Ok(())
-            }
-            Err(error) => Err(StartError::Refused(format!(
+        let folder = keep_outvoted(directory, store, &RealFs, self.dir).map_err(|error| {
+            StartError::Refused(format!(
                 "its files may have writes that the cluster lacks, and cannot be copied to diverged/: {error}; \
                  enlarge the volume, or save the directory elsewhere and replace the member"
-            ))),
-        }
+            ))
+        })?;
+        warn!(path = %folder.display(), "the files of this member are copied before a snapshot replaces them");
+        Ok(())
     }
 
     fn reason_to_resync(&self) -> RestartOrder {
-        let order = RestartOrder::of_this_process();
+        let order = RestartOrder::of_this_process().unwrap_or_else(|| RestartOrder::new(Defect::Behind, ""));
         match &self.records.corrupt_file {
-            Some(error) => RestartOrder {
-                defect: Defect::CorruptFile,
-                reason: error.to_string(),
-                ..order.unwrap_or_else(|| RestartOrder::new(Defect::CorruptFile, ""))
-            },
-            None => order.unwrap_or_else(|| RestartOrder::new(Defect::Behind, "")),
+            Some(error) => RestartOrder { defect: Defect::CorruptFile, reason: error.to_string(), ..order },
+            None => order,
         }
     }
 

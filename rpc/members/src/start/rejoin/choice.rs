@@ -5,9 +5,9 @@ use cluster::guards::identity::ServerIdentity;
 use storage::MemberId;
 
 use crate::member_ids::{IdSeed, Role, is_marked};
-use crate::protocol::Vacancy;
+use crate::protocol::{ClusterSight, Vacancy};
 use crate::settings::{Seat, cluster_id};
-use crate::transport::outsider::{ClusterSight, Occupant};
+use crate::transport::outsider::Occupant;
 
 /// The answer of one other server.
 pub(super) struct Neighbour {

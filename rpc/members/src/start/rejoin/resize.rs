@@ -8,7 +8,7 @@ use storage::MemberId;
 use tokio::time::sleep;
 
 use crate::member_ids::Role;
-use crate::protocol::{Login, SeatChange};
+use crate::protocol::{ClusterSight, Login, SeatChange};
 use crate::settings::PeerTrust;
 use crate::transport::outsider::{ChangeFailure, ClusterSight, Occupant, Outsider};
 

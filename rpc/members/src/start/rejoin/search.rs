@@ -13,7 +13,7 @@ use tracing::{info, warn};
 
 use super::choice::{Applicant, Choice, Neighbour};
 use super::vacancy::VacantPort;
-use crate::protocol::{PeerGreeting, SeatChange, Vacancy};
+use crate::protocol::{ClusterSight, PeerGreeting, SeatChange, Vacancy};
 use crate::settings::{MemberSettings, Seat};
 use crate::start::listed_etcd::check_joins_no_etcd;
 use crate::start::opening::Opening;
@@ -21,7 +21,7 @@ use crate::start::progress::{StartProgress, StartStage};
 use crate::start::remains;
 use crate::start::restart_order::RestartOrder;
 use crate::start_error::StartError;
-use crate::transport::outsider::{ClusterSight, Occupant, Outsider};
+use crate::transport::outsider::{Occupant, Outsider};
 use rpc_state::metrics::Role;
 
 /// An unfit directory ends the process after so long without a leader. The next start tries the directory again, which
@@ -60,7 +60,7 @@ pub(crate) fn find_seat(opening: &Opening, settings: &MemberSettings) -> Result<
     let (_, MemberId(seed)) = directory.ids();
     let (seat, founds) = search(opening, settings, seed, None)?;
     match settings.bootstrap_refusal.clone().filter(|_| founds) {
-        Some(why) => Err(StartError::BesideFormerStore(why)),
+        Some(why) => Err(StartError::CannotJoin(why)),
         None => Ok(seat),
     }
 }

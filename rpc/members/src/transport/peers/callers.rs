@@ -26,13 +26,15 @@ impl Peers {
 
         // An earlier probe may have reached the caller's predecessor.
         let is_fresh = known.probed.is_some_and(|begun| begun > *first_call);
-        let is_other = known.incarnation.is_some_and(|at_url| Some(at_url) != caller.incarnation)
-            || known.reception == Reception::Refuses(PeerRefusal::Vacant);
+        let is_other = known.answer.incarnation.is_some_and(|at_url| Some(at_url) != caller.incarnation)
+            || known.answer.reception == Reception::Refuses(PeerRefusal::Vacant);
         (is_fresh && is_other && caller.incarnation.is_some()).then_some(PeerRefusal::Duplicate)
     }
 
     /// True if a member answers this process, and has never called it.
     pub(crate) fn is_one_way(&self, id: MemberId) -> bool {
-        self.known().get(&id).is_some_and(|known| known.reception == Reception::Accepts && known.callers.is_empty())
+        self.known()
+            .get(&id)
+            .is_some_and(|known| known.answer.reception == Reception::Accepts && known.callers.is_empty())
     }
 }

@@ -10,8 +10,6 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
-use cluster::guards::health::MemberHealth;
-use cluster::guards::identity::Reception;
 use cluster::{ClusterHandle, MemberTable, PeerMessage, RaftStore};
 use futures_util::future::BoxFuture;
 use parking_lot::{Mutex, MutexGuard};
@@ -20,6 +18,7 @@ use tokio::sync::{Notify, mpsc};
 use tonic::transport::Channel;
 
 pub(crate) use self::probes::CLOCKS_APART_MS;
+use self::probes::Probed;
 use super::cluster_clock::ClusterClock;
 use super::dial;
 use super::dial_error::DialError;
@@ -51,15 +50,12 @@ pub(crate) struct KnownPeer {
     url_turn: usize,
     /// Why the last probe failed, if it did.
     probe_failure: Option<String>,
-    reception: Reception,
     /// When the first of the probes that failed in a row began.
     silent_since: Option<Instant>,
     /// When the last probe began.
     probed: Option<Instant>,
-    /// These three are from the answer to the last probe.
-    committed: u64,
-    health: Option<MemberHealth>,
-    incarnation: Option<u64>,
+    /// The answer to the last probe.
+    answer: Probed,
     /// Ends the pause between two probes.
     wake: Arc<Notify>,
     /// The last incarnations that have called in its name, each with the time of its first call.

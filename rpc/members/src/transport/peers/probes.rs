@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use cluster::guards::health::{FreeSpace, MemberHealth, PeerHealth};
 use cluster::guards::identity::Reception;
+use futures_util::future::try_join;
 use storage::MemberId;
 use tokio::sync::watch;
 use tokio::task::{AbortHandle, JoinSet};
@@ -16,20 +17,20 @@ use tracing::{debug, info, warn};
 
 use super::Peers;
 use super::verdicts::Verdicts;
-use crate::protocol::{PeerAnswer, PeerQuestion, ProbeReport};
+use crate::protocol::{Lane, PeerAnswer, PeerQuestion, ProbeReport};
 use crate::transport::dial_error::DialError;
 
 /// Clocks that differ more are worth a warning.
 pub(crate) const CLOCKS_APART_MS: u64 = 1000;
 
 /// The answer to a probe. Earlier releases tell less.
-#[derive(Default)]
-struct Probed {
-    reception: Reception,
+#[derive(Debug, Default)]
+pub(super) struct Probed {
+    pub(super) reception: Reception,
     round_trip: Duration,
     report: Option<ProbeReport>,
     health: Option<MemberHealth>,
-    incarnation: Option<u64>,
+    pub(super) incarnation: Option<u64>,
 }
 
 impl Peers {
@@ -53,7 +54,8 @@ impl Peers {
             self.clock.retain(|id| members.contains_key(&id) || !self.store.table().removed.contains(&id));
             verdicts.heed(&self);
             was_clock_off = self.check_own_clock(was_clock_off);
-            let committed = members.keys().filter_map(|id| Some(self.known().get(id)?.committed)).max();
+            let committed =
+                members.keys().filter_map(|id| Some(self.known().get(id)?.answer.report.as_ref()?.committed)).max();
             self.metrics.peers.set_committed_elsewhere(committed.unwrap_or(0));
             sleep(self.settings.election / 2).await;
         }
@@ -83,7 +85,7 @@ impl Peers {
         if is_silent && self.return_path(id).is_none() {
             return PeerHealth::Absent;
         }
-        self.known().get(&id).and_then(|known| known.health).map_or(PeerHealth::Unknown, PeerHealth::Reported)
+        self.known().get(&id).and_then(|known| known.answer.health).map_or(PeerHealth::Unknown, PeerHealth::Reported)
     }
 
     /// Ends the pause before the next probe of each member.
@@ -133,8 +135,9 @@ impl Peers {
             // The sender lives as long as this future.
             drop(told.wait_for(|collects| *collects).await);
             let no_longer = async { drop(told.wait_for(|collects| !collects).await) };
+            let both = try_join(self.collect_lane(id, Lane::Signals), self.collect_lane(id, Lane::Entries));
             tokio::select! {
-                why = self.collect_from(id) => debug!(member = %self.label(id), why, "collecting messages failed"),
+                Err(why) = both => debug!(member = %self.label(id), why, "collecting messages failed"),
                 () = no_longer => {}
             }
             sleep(self.settings.heartbeat).await;
@@ -168,11 +171,8 @@ impl Peers {
         known.silent_since = failure.is_some().then(|| known.silent_since.unwrap_or(begun));
         known.probe_failure = failure;
         known.probed = Some(begun);
-        known.reception = probed.reception;
-        known.committed = probed.report.as_ref().map_or(0, |report| report.committed);
-        known.health = probed.health;
-        known.incarnation = probed.incarnation;
-        probed.report
+        known.answer = probed;
+        known.answer.report.clone()
     }
 
     /// Asks the newest question that the member's release knows.

@@ -55,16 +55,8 @@ impl Peers {
         }))
     }
 
-    /// Collects the messages of a member until a connection fails, and answers why it did.
-    pub(super) async fn collect_from(&self, from: MemberId) -> String {
-        let Err(why) = tokio::select! {
-            ended = self.collect_lane(from, Lane::Signals) => ended,
-            ended = self.collect_lane(from, Lane::Entries) => ended,
-        };
-        why
-    }
-
-    async fn collect_lane(&self, from: MemberId, lane: Lane) -> Result<Infallible, String> {
+    /// Collects one lane of a member until its connection fails.
+    pub(super) async fn collect_lane(&self, from: MemberId, lane: Lane) -> Result<Infallible, String> {
         let handle = self.handle.get().ok_or("this member has not started")?;
         let (url, greeting) = self.address(from)?;
         let channel = dial::channel(&url, &self.settings.trust, self.settings.election, lane)?;

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use cluster::guards::identity::Reception;
 use storage::MemberId;
+use storage::data_dir::Entry;
 use storage::log::Colleagues;
 use tracing::{error, warn};
 
@@ -23,7 +24,7 @@ pub(super) struct Verdicts {
 
 impl Verdicts {
     pub(super) fn recall(dir: PathBuf) -> Verdicts {
-        let read = DirectoryNote::Overruled.read_ids(&dir);
+        let read = DirectoryNote(Entry::Overruled).read_ids(&dir);
         let overruled =
             read.inspect_err(|error| warn!(%error, "every member's refusal counts again")).unwrap_or_default();
         Verdicts { dir, has_had_leader: false, overruled, contested_since: None }
@@ -42,7 +43,7 @@ impl Verdicts {
         let Some(handle) = peers.handle.get() else { return };
         let table = peers.store.table();
         let has_leader = handle.standing().leader.is_some();
-        let reception = |id| peers.known().get(&id).map(|known| known.reception).unwrap_or_default();
+        let reception = |id| peers.known().get(&id).map(|known| known.answer.reception).unwrap_or_default();
         self.has_had_leader |= has_leader;
 
         let overruled = peers.own.overruled(&self.overruled, &table, has_leader, reception);
@@ -56,7 +57,7 @@ impl Verdicts {
                      if it was started with --force-new-cluster, two clusters run: stop one"
                 );
             }
-            if let Err(error) = DirectoryNote::Overruled.write_ids(&self.dir, &overruled) {
+            if let Err(error) = DirectoryNote(Entry::Overruled).write_ids(&self.dir, &overruled) {
                 warn!(%error, "the next start may believe that this member was removed");
             }
             self.overruled = overruled;

@@ -1,0 +1,46 @@
+//! Decides by majority which member is wrong when their states differ.
+
+use std::collections::BTreeMap;
+
+use storage::MemberId;
+
+use crate::table::MemberTable;
+
+/// The result of a comparison, for the member that asked.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Verdict {
+    /// A majority has the same state.
+    Sound,
+    /// No answer differs, but too few came.
+    Unknown,
+    /// A majority has another state.
+    Outvoted,
+    /// Answers differ, and the voters that could decide are silent.
+    Undecided,
+    /// All voters have answered, and no state has a majority.
+    Split,
+}
+
+impl Verdict {
+    /// `answers` includes the member's own.
+    pub fn of<T>(
+        own: &T,
+        answers: &BTreeMap<MemberId, T>,
+        table: &MemberTable,
+        agree: impl Fn(&T, &T) -> bool,
+    ) -> Verdict {
+        let has_majority = |one: &T| table.majority(|id| answers.get(&id).is_some_and(|other| agree(one, other)));
+        let differing: Vec<&T> = answers.values().filter(|other| !agree(own, other)).collect();
+        if has_majority(own) {
+            Verdict::Sound
+        } else if differing.is_empty() {
+            Verdict::Unknown
+        } else if differing.into_iter().any(has_majority) {
+            Verdict::Outvoted
+        } else if table.voters().all(|id| answers.contains_key(&id)) {
+            Verdict::Split
+        } else {
+            Verdict::Undecided
+        }
+    }
+}

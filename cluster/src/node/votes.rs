@@ -1,0 +1,96 @@
+//! Lets a candidate hear every voter that it can reach, and give way to one with a better log.
+//!
+//! Raft elects with the first majority. That loses writes if a disk went back: `a` and `b` acknowledge a write while `c`
+//! lags, `a` is rolled back, and `a` and `c` elect each other before the refusal of `b` arrives. So the answers to a
+//! pre-vote wait until all are there, or until a deadline. `b` then wins its own campaign.
+//!
+//! Members that have just lost their leader do not wait: they have followed it a moment ago.
+
+use std::collections::BTreeMap;
+
+use raft::StateRole;
+use raft::prelude::{Message, MessageType};
+
+use super::{RaftNode, notes};
+
+/// The campaigns in a row that a candidate gives up for a longer log. That voter may be unable to win. For a log with
+/// a commit that the candidate lacks there is no limit: no healthy cluster would elect the candidate.
+const YIELDS_MAX: usize = 3;
+
+/// The answers to this member's pre-vote.
+#[derive(Default)]
+pub(super) struct Canvass {
+    answers: BTreeMap<u64, Message>,
+    /// The tick at which the silent voters count as down.
+    deadline: usize,
+    /// The last tick with a leader.
+    led_at: Option<usize>,
+    /// The campaigns that were given up since then.
+    yields: usize,
+}
+
+impl RaftNode {
+    /// Raft ignores a candidate while it has a leader. One with a worse log is refused all the same.
+    pub(super) fn take_candidate(&mut self, request: Message) {
+        let raft = &mut self.raw.raft;
+        let is_worse = !raft.raft_log.is_up_to_date(request.index, request.log_term);
+        let to = request.from;
+        let sent = raft.msgs.len();
+        drop(raft.step(request));
+
+        if is_worse && raft.msgs.len() == sent {
+            let (commit, commit_term) = raft.raft_log.commit_info();
+            let refusal = Message { from: raft.id, to, term: raft.term, reject: true, ..Message::default() };
+            raft.msgs.push(Message {
+                msg_type: MessageType::MsgRequestPreVoteResponse,
+                commit,
+                commit_term,
+                ..refusal
+            });
+        }
+    }
+
+    pub(super) fn take_pre_vote(&mut self, answer: Message) {
+        if self.canvass.answers.is_empty() {
+            self.canvass.deadline = self.ticks + self.settings.election_ticks / 2;
+        }
+        self.canvass.answers.insert(answer.from, answer);
+        self.count_pre_votes();
+    }
+
+    pub(super) fn has_just_had_leader(&self) -> bool {
+        self.canvass.led_at.is_some_and(|at| self.ticks - at <= self.settings.election_ticks)
+    }
+
+    /// Gives raft the answers, once they are complete or overdue. Call this on each tick too.
+    pub(super) fn count_pre_votes(&mut self) {
+        let is_failover = self.has_just_had_leader() && self.canvass.answers.values().all(notes::has_just_had_leader);
+        let raft = &mut self.raw.raft;
+        let canvass = &mut self.canvass;
+        if raft.leader_id != raft::INVALID_ID {
+            canvass.led_at = Some(self.ticks);
+            canvass.yields = 0;
+        }
+
+        let is_candidate = raft.state == StateRole::PreCandidate;
+        let has_all = self.view.table.voters().all(|id| id == self.settings.id || canvass.answers.contains_key(&id.0));
+        if is_candidate && !has_all && !is_failover && self.ticks < canvass.deadline {
+            return;
+        }
+
+        let last = (raft.raft_log.last_term(), raft.raft_log.last_index());
+        let may_yield = canvass.yields < YIELDS_MAX;
+        let prevails = |answer: &Message| answer.reject && (may_yield || (answer.commit_term, answer.commit) > last);
+        let yields = is_candidate && canvass.answers.values().any(prevails);
+
+        for answer in std::mem::take(&mut canvass.answers).into_values() {
+            if answer.reject || !yields {
+                drop(raft.step(answer));
+            }
+        }
+        if yields {
+            canvass.yields += 1;
+            raft.become_follower(raft.term, raft::INVALID_ID);
+        }
+    }
+}

@@ -1,0 +1,38 @@
+//! A member's durable word that its database file is wrong. Its log stays valid, as beside a corrupt file.
+
+use storage::{Error, Position};
+
+use super::RaftStore;
+use crate::records::{RaftRecord, Reserve};
+
+impl RaftStore {
+    /// From the next `open` on, the log goes on only from a fetched state.
+    pub(crate) fn mark_outvoted(&self) -> Result<(), Error> {
+        self.write(vec![RaftRecord::Outvoted(true)], self.hard(), Reserve::Used)
+    }
+
+    /// True if the member has given its database file up, and has fetched no state since. Meanwhile `trimmed` is beyond
+    /// every database file, and `committed` is zero.
+    pub fn awaits_state(&self) -> bool {
+        self.index().awaits_state
+    }
+
+    /// The position before the first entry, also meanwhile.
+    pub(crate) fn log_start(&self) -> Position {
+        Position(self.index().point.index)
+    }
+
+    /// Takes data back that was given up, for a member that is the last one left.
+    pub fn reclaim(&self) -> Result<(), Error> {
+        if self.awaits_state() {
+            self.write_patiently(vec![RaftRecord::Outvoted(false)], self.hard())?;
+            self.overlook_outvoting();
+        }
+        Ok(())
+    }
+
+    /// Makes the entries readable again, and writes nothing.
+    pub(crate) fn overlook_outvoting(&self) {
+        self.index().awaits_state = false;
+    }
+}

@@ -1,0 +1,109 @@
+//! A hung or crowded disk costs only its own member.
+
+use std::path::PathBuf;
+
+use etcd_client::GetOptions;
+use kit::{size, skip};
+
+use super::fleet::{Fleet, check_refusal, eventually};
+use super::starts::refusal_of_go_client;
+use crate::machine::stalls::FrozenVolume;
+use crate::{machine, volume};
+
+/// Three members. The first has this directory.
+async fn founded_with(data: PathBuf, arguments: &[&str]) -> Fleet {
+    let mut fleet = Fleet::default();
+    for _ in 0..3 {
+        fleet.prepare("http", arguments).await;
+    }
+    let first = fleet.servers.remove(0).on(data);
+    fleet.servers.insert(0, first);
+    fleet.start_founders().await;
+    fleet.await_voters(&[0, 1, 2]).await;
+    fleet
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_follower_with_a_hung_disk_renews_leases_until_it_turns_its_clients_away() {
+    let Some(volume) = machine::volume_unless_small(machine::volume::Volume::create) else { return };
+    let path = volume.path();
+    let fleet = founded_with(path.join("data"), &[]).await;
+    fleet.move_leader(1, &[0, 1, 2]).await;
+    let mut client = fleet.client(0).await;
+    let lease = client.lease_grant(600, None).await.unwrap().id();
+    let (mut renewals, mut answers) = client.lease_keep_alive(lease).await.unwrap();
+
+    let frozen = FrozenVolume::freeze(&path);
+    let revision = fleet.client(1).await.put("a", "1", None).await.unwrap().header().unwrap().revision();
+    renewals.keep_alive().await.unwrap();
+    let answer = answers.message().await.unwrap().unwrap();
+    assert_eq!((answer.ttl(), answer.header().unwrap().revision()), (600, revision));
+
+    check_refusal(answers.message().await, "does not keep up");
+    check_refusal(client.put("refused", "", None).await, "does not keep up");
+    check_refusal(client.get("a", None).await, "does not keep up");
+    let of_go_client = refusal_of_go_client(&fleet.servers[0], "etcdserverpb.KV/Put").await;
+    assert_eq!(of_go_client, "there is no connection available");
+    assert_eq!(client.get("a", Some(GetOptions::new().with_serializable())).await.unwrap().count(), 0);
+
+    drop(frozen);
+    assert_eq!(fleet.get(0, "a").await.as_deref(), Some("1"));
+    assert_eq!(fleet.get(0, "refused").await, None);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_with_a_hung_disk_hands_over_and_ends_a_renewal_before_it_stalls() {
+    let Some(volume) = machine::volume_unless_small(machine::volume::Volume::create) else { return };
+    let path = volume.path();
+    let fleet = founded_with(path.join("data"), &[]).await;
+    fleet.move_leader(0, &[0, 1, 2]).await;
+    let mut client = fleet.client(0).await;
+    let lease = client.lease_grant(600, None).await.unwrap().id();
+    let (mut renewals, mut answers) = client.lease_keep_alive(lease).await.unwrap();
+
+    let _frozen = FrozenVolume::freeze(&path);
+    fleet.put(1, "a", "1").await;
+    renewals.keep_alive().await.unwrap();
+    check_refusal(answers.message().await, "has not finished");
+
+    fleet.servers[0].await_line("much slower than a follower's").await;
+    fleet.leader_among(&[1, 2]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_files_of_a_replaced_member_yield_to_puts_only_while_the_others_serve() {
+    if size(0, 1, 1) == 0 || !volume::fixture::Volume::can_be_made() {
+        return skip("it needs STERNPOST_TEST_SIZE=long, and root to mount a tmpfs");
+    }
+    let volume = volume::fixture::Volume::new();
+    let mut fleet = founded_with(volume.data(), &["--recent-bytes=1MiB", "--compress-values=false"]).await;
+    let value = "x".repeat(100_000);
+    let put = async |fleet: &Fleet, key: &str| fleet.client(0).await.put(key, value.as_str(), None).await;
+
+    let replaced = volume.data().join(format!("replaced/{}", u32::MAX));
+    let restart_beside_old_files = async |fleet: &mut Fleet| {
+        fleet.stop(0).await;
+        std::fs::create_dir_all(&replaced).unwrap();
+        std::fs::write(replaced.join("base.redb"), vec![1; 28 << 20]).unwrap();
+        fleet.start(&[0]).await;
+    };
+
+    restart_beside_old_files(&mut fleet).await;
+    put(&fleet, "first").await.unwrap();
+    assert!(replaced.exists(), "nothing needs their space yet");
+    for number in 0..100 {
+        put(&fleet, &number.to_string()).await.unwrap();
+    }
+    fleet.servers[0].await_line("because puts need their space").await;
+    assert!(!replaced.exists());
+
+    fleet.servers[2].kill();
+    restart_beside_old_files(&mut fleet).await;
+    fleet.servers[0].await_line("stay until the cluster is healthy").await;
+    check_refusal(put(&fleet, "last").await, "database space exceeded");
+    assert!(replaced.exists());
+
+    fleet.start(&[2]).await;
+    eventually(async || put(&fleet, "last").await).await;
+    assert!(!replaced.exists());
+}
