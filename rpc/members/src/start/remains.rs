@@ -68,7 +68,8 @@ pub(crate) async fn report_diverged(fs: Arc<dyn FileSystem>, dir: PathBuf, metri
 
 /// Deletes the files of replaced members, oldest first. Ends when there are none.
 pub(crate) async fn expire_remains(fs: Arc<dyn FileSystem>, member: Arc<Membership>) {
-    let (of_listing, dir) = (Arc::clone(&fs), member.dir.clone());
+    let of_listing = Arc::clone(&fs);
+    let dir = member.dir.clone();
     let listed = spawn_blocking(move || Replacement::of(of_listing.as_ref(), &dir).list()).await;
     let mut folders = match listed.unwrap_or_else(|ended| Err(ended.into())) {
         Ok(folders) => folders,
@@ -78,7 +79,8 @@ pub(crate) async fn expire_remains(fs: Arc<dyn FileSystem>, member: Arc<Membersh
 
     for files in folders {
         let why = await_end(&member, &files).await;
-        let (fs, path) = (Arc::clone(&fs), files.path.clone());
+        let fs = Arc::clone(&fs);
+        let path = files.path.clone();
         match spawn_blocking(move || fs.remove_tree(&path)).await.unwrap_or_else(|ended| Err(ended.into())) {
             Ok(()) => warn!(path = %files.path.display(), "deleted the files of a replaced member, because {why}"),
             Err(error) if error.kind() == ErrorKind::NotFound => {}

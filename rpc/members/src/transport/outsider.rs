@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use cluster::MemberTable;
 use cluster::guards::identity::Claim;
 use storage::MemberId;
 use tokio::time::timeout;

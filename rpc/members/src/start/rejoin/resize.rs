@@ -10,7 +10,7 @@ use tokio::time::sleep;
 use crate::member_ids::Role;
 use crate::protocol::{ClusterSight, Login, SeatChange};
 use crate::settings::PeerTrust;
-use crate::transport::outsider::{ChangeFailure, ClusterSight, Occupant, Outsider};
+use crate::transport::outsider::{ChangeFailure, Occupant, Outsider};
 
 /// The default of servers. It only scales the time that a question may take.
 const ELECTION: Duration = Duration::from_secs(1);
