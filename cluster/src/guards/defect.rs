@@ -105,10 +105,13 @@ pub fn keep_outvoted(
     assert!(store.awaits_state(), "the member was outvoted");
 
     let name = format!("term-{}-position-{}", store.hard().term, directory.flushed()?.unwrap_or_default());
-    let folder = DivergedFiles::of(fs, dir).keep(&name).map_err(|error| {
-        Error::io(format!("copy this member's files to {}", Entry::Diverged.path(dir).display()), &error)
-    })?;
-
+    let folder = keep_files(fs, dir, &name)?;
     directory.remove_database_file()?;
     Ok(folder)
+}
+
+pub(super) fn keep_files(fs: &dyn FileSystem, dir: &Path, name: &str) -> Result<PathBuf, Error> {
+    DivergedFiles::of(fs, dir).keep(name).map_err(|error| {
+        Error::io(format!("copy this member's files to {}", Entry::Diverged.path(dir).display()), &error)
+    })
 }

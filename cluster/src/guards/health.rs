@@ -15,8 +15,6 @@ use crate::table::MemberTable;
 /// A member is stalled if it has not applied, within so many election timeouts, what a quorum had applied at their
 /// beginning. A slow flush delays a healthy member too, so one timeout is too short where the cause is unknown.
 const CATCH_UP_ELECTIONS: u32 = 5;
-/// A leader hands over if a call to its disk takes so many times the age of a stall. Before, all disks may be slow.
-const HUNG_STALLS: u32 = 2;
 /// The election timeouts between two transfers of a leader that cannot be called. Each try holds writes up.
 const TRANSFER_ELECTIONS: u32 = 30;
 
@@ -159,9 +157,7 @@ impl HealthRules {
         let leads = table.standing.leader == Some(table.id);
         if stall.is_some() {
             actions.extend((table.own.free_space == FreeSpace::None).then_some(HealthAction::ShedLog));
-            let is_hung = table.disk_wait.as_ref().is_some_and(|wait| wait.age >= HUNG_STALLS * DiskWait::STALL);
-            let is_worse = stall == Some(Stall::VolumeFull) || self.is_overdue(now, election) || is_hung;
-            if leads && is_worse && table.does_another_serve() {
+            if leads && table.does_another_serve() {
                 actions.push(HealthAction::StepDown);
             }
         } else if leads {
@@ -190,13 +186,10 @@ impl HealthRules {
         let ahead = table.applied_by_others().filter(is_lacked);
         self.behind = pending.filter(|_| !is_new_standing).or(ahead.map(|theirs| (theirs, now)));
 
+        let is_overdue = self.behind.is_some_and(|(_, since)| now - since >= CATCH_UP_ELECTIONS * election);
         let is_disk_stalled = table.disk_wait.as_ref().is_some_and(DiskWait::is_stall);
         let stays = pending.is_some() && own.stall == Some(Stall::NoProgress);
-        (is_disk_stalled || self.is_overdue(now, election) || stays).then_some(Stall::NoProgress)
-    }
-
-    fn is_overdue(&self, now: Duration, election: Duration) -> bool {
-        self.behind.is_some_and(|(_, since)| now - since >= CATCH_UP_ELECTIONS * election)
+        (is_disk_stalled || is_overdue || stays).then_some(Stall::NoProgress)
     }
 }
 
@@ -232,7 +225,7 @@ impl HealthTable<'_> {
     }
 
     /// The last position that a quorum without this member is known to have applied.
-    fn applied_by_others(&self) -> Option<Position> {
+    pub fn applied_by_others(&self) -> Option<Position> {
         let of_other = |id| self.health_of(id).filter(|_| id != self.id).map(|health| health.applied);
         let is_of_quorum = |position: &Position| self.members.majority(|id| of_other(id) >= Some(*position));
         self.members.voters().filter_map(of_other).filter(is_of_quorum).max()

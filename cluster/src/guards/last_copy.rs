@@ -1,14 +1,17 @@
-//! A snapshot replaces a member's database file, unless it is seen to contradict the member's committed entries.
+//! A snapshot replaces a member's database file, unless the sender's terms show that it lacks committed entries.
 
 use std::path::Path;
 
 use storage::data_dir::StartBan;
 use storage::fs::FileSystem;
 use storage::{Error, MemberDirectory, MemberId, Position};
+use tracing::error;
 
+use super::defect::keep_files;
 use crate::node::Departure;
 use crate::records::LogPoint;
 use crate::store::RaftStore;
+pub use crate::store::TermEnds;
 
 /// A locked directory that is to get a snapshot.
 #[derive(Clone, Copy, Debug)]
@@ -27,15 +30,29 @@ pub struct SnapshotReceiver<'a> {
 
 impl SnapshotReceiver<'_> {
     /// True if the snapshot at this point is of use. Errors: the member has diverged, and later starts will know that.
-    pub fn accepts(self, point: &LogPoint) -> Result<bool, Departure> {
-        let flushed = if self.directory.is_member() { self.directory.flushed()? } else { None };
-        if self.store.contradicts(point, flushed.unwrap_or_default()) {
-            let departure = Departure::diverged(&format!("the snapshot at position {} has another log", point.index));
-            StartBan::impose(self.fs, self.dir, &departure.to_string())?;
-            return Err(departure);
+    pub fn accepts(self, point: &LogPoint, terms: &TermEnds) -> Result<bool, Departure> {
+        let SnapshotReceiver { id, directory, store, fs, dir } = self;
+        if !directory.is_member() {
+            return Ok(point.table.members.contains_key(&id));
         }
 
-        Ok(self.store.gains_from(point, flushed) && point.table.members.contains_key(&self.id))
+        let flushed = directory.flushed()?;
+        if terms.outdo(point, &store.last_committed(flushed.unwrap_or_default())) {
+            let departure = Departure::diverged(&format!("the snapshot at position {} has another log", point.index));
+            StartBan::impose(fs, dir, &departure.to_string())?;
+            return Err(departure);
+        }
+        if !store.gains_from(point, flushed) || !point.table.members.contains_key(&id) {
+            return Ok(false);
+        }
+
+        // The stored commit may lag behind the missing file. An outvoted member has made its copy before.
+        let last = store.last_committed(Position(u64::MAX));
+        if flushed.is_none() && !store.awaits_state() && terms.outdo(point, &last) {
+            error!("the snapshot lacks writes of this member, so its files are copied to diverged/, which needs space");
+            keep_files(fs, dir, &format!("term-{}-entry-{}", last.term, last.index))?;
+        }
+        Ok(true)
     }
 
     /// Replaces the database file by an accepted snapshot, once all pieces have arrived. Errors: those of the pieces and

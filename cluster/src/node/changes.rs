@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use raft::prelude::{ConfChange, Message, MessageType};
+use raft::prelude::{ConfChange, Message};
 use storage::MemberId;
 use tokio::sync::oneshot;
 
@@ -67,7 +67,6 @@ impl RaftNode {
 
     pub(super) fn note_presence(&mut self, message: &Message) {
         if let Some(call) = &mut self.roll_call
-            && message.msg_type == MessageType::MsgHeartbeatResponse
             && message.context == call.name
         {
             call.present.insert(MemberId(message.from));

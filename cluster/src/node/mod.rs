@@ -515,6 +515,10 @@ impl RaftNode {
     /// Answers the members that raft is to probe again: a message was dropped, or the member has to fetch the state.
     fn send(&self, mut messages: Vec<Message>, around: &mut impl Surroundings) -> Vec<u64> {
         let mut unreached = Vec::new();
+        if self.is_disk_stalled() {
+            return unreached;
+        }
+
         messages.iter_mut().for_each(|message| self.add_notes(message));
         while let Some(to) = messages.first().map(|message| message.to) {
             let has_notice =

@@ -11,12 +11,17 @@ use storage::Error;
 
 use super::{RaftNode, Surroundings};
 
+/// A member sends nothing while a write has run for so many election timeouts. Others then treat it as down.
+const STALL_ELECTIONS: usize = 5;
+
 /// What waits for the disk.
 #[derive(Default)]
 pub(super) struct Unsynced {
     /// The number of the newest `Ready` for each end of the log that raft does not know to be synced.
     readies: BTreeMap<u64, u64>,
     confirmations: Vec<Message>,
+    /// The tick of the last order.
+    ordered_at: usize,
 }
 
 pub(super) fn is_confirmation(message: &Message) -> bool {
@@ -48,6 +53,10 @@ impl RaftNode {
         self.unsynced.readies.insert(self.store.last_queued(), ready);
     }
 
+    pub(super) fn is_disk_stalled(&self) -> bool {
+        self.ticks - self.unsynced.ordered_at > STALL_ELECTIONS * self.settings.election_ticks && self.store.has_order()
+    }
+
     /// Keeps the writer busy, and tells raft and the leader what is synced by now.
     pub(super) fn follow_disk(&mut self, around: &mut impl Surroundings) -> Result<(), Error> {
         if self.store.was_refused() {
@@ -55,6 +64,7 @@ impl RaftNode {
         }
 
         if self.store.order_write() {
+            self.unsynced.ordered_at = self.ticks;
             around.write_beside();
         }
 

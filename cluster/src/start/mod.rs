@@ -96,7 +96,7 @@ impl LogState {
 
         Ok(match directory.flushed()? {
             Some(flushed) if flushed >= store.trimmed() => LogState::Whole,
-            Some(flushed) if flushed >= store.log_start() => LogState::Outvoted,
+            Some(_) if store.awaits_state() => LogState::Outvoted,
             _ => LogState::Gap,
         })
     }

@@ -9,8 +9,8 @@ mod outvoted;
 mod queue;
 mod read_ahead;
 mod room;
+mod terms;
 
-use std::cmp::Ordering;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
@@ -23,6 +23,7 @@ use storage::{Error, MemberId, Position};
 use self::queue::{Queue, Write};
 pub(crate) use self::read_ahead::OldEntryReader;
 use self::read_ahead::ReadAhead;
+pub use self::terms::TermEnds;
 use crate::encoding::encode;
 use crate::records::{HardRecord, LogEntry, LogPoint, PLACE, RaftRecord, RecordLog, Reserve, WrittenFrame};
 use crate::table::MemberTable;
@@ -57,6 +58,8 @@ struct LogIndex {
     hard: HardRecord,
     /// The commit that the disk has. That of `hard` may be higher.
     stored_commit: u64,
+    /// The ends of the terms up to the point, as far as this process has seen them.
+    trimmed_terms: TermEnds,
     slots: VecDeque<EntrySlot>,
     queue: Queue,
     /// No whole file lies before this frame.
@@ -132,8 +135,12 @@ impl LogIndex {
                 if !keeps_rest {
                     self.forget_from(0);
                     self.hard.commit = 0;
+                    self.trimmed_terms = TermEnds::default();
                 }
-                self.slots.drain(..self.slots.partition_point(|slot| slot.index <= point.index));
+                for slot in self.slots.drain(..self.slots.partition_point(|slot| slot.index <= point.index)) {
+                    self.trimmed_terms.learn(slot.term, slot.index);
+                }
+                self.trimmed_terms.learn(point.term, point.index);
                 self.tables.retain(|index, _| *index > point.index);
                 self.point = point;
                 self.point_place = place;
@@ -224,26 +231,19 @@ impl RaftStore {
         self.write_patiently(Vec::new(), HardRecord { term: hard.term.max(term), ..hard })
     }
 
-    /// True if no log can have both this point and the entries that are committed here, or in a file at `flushed`.
-    pub(crate) fn contradicts(&self, point: &LogPoint, flushed: Position) -> bool {
+    /// The last entry that is committed by this log or by a database file at `flushed`.
+    pub(crate) fn last_committed(&self, flushed: Position) -> LogPoint {
         let log = self.index();
-        let nearest = point.index.min(flushed.0.max(log.hard.commit)).clamp(log.point.index, log.last());
-        let term = log.term(nearest).expect("the log has no gap");
-
-        // Terms never fall along a log.
-        match point.index.cmp(&nearest) {
-            Ordering::Less => point.term > term,
-            Ordering::Equal => point.term != term,
-            Ordering::Greater => point.term < term,
-        }
+        log.point_at(flushed.0.max(log.hard.commit).clamp(log.point.index, log.last())).expect("the log has no gap")
     }
 
     /// True if a snapshot is of use beside a database file at `flushed`. Without a usable file, an old one is too, if the
     /// log continues it. That log may be the only one that knows of a commit.
     pub(crate) fn gains_from(&self, point: &LogPoint, flushed: Option<Position>) -> bool {
         let has_state = flushed.is_some_and(|flushed| flushed >= self.trimmed());
-        let log = self.index();
-        point.index >= log.hard.commit || (!has_state && log.term(point.index) == Some(point.term))
+        let own = self.last_committed(Position(0));
+        let is_newer = point.index >= own.index && point.term >= own.term;
+        is_newer || (!has_state && self.index().term(point.index) == Some(point.term))
     }
 
     /// Goes on from the state of another member. Votes stay, and so do later entries that this member may have confirmed.

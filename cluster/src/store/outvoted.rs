@@ -1,6 +1,6 @@
 //! A member's durable word that its database file is wrong. Its log stays valid, as beside a corrupt file.
 
-use storage::{Error, Position};
+use storage::Error;
 
 use super::RaftStore;
 use crate::records::{RaftRecord, Reserve};
@@ -15,11 +15,6 @@ impl RaftStore {
     /// every database file, and `committed` is zero.
     pub fn awaits_state(&self) -> bool {
         self.index().awaits_state
-    }
-
-    /// The position before the first entry, also meanwhile.
-    pub(crate) fn log_start(&self) -> Position {
-        Position(self.index().point.index)
     }
 
     /// Takes data back that was given up, for a member that is the last one left.

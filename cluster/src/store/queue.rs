@@ -108,7 +108,6 @@ impl RaftStore {
         self.index().last_queued()
     }
 
-    #[cfg(test)]
     pub(crate) fn has_order(&self) -> bool {
         self.index().queue.is_ordered
     }

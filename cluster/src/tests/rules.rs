@@ -163,7 +163,7 @@ fn a_rolled_back_member_gives_way_to_a_complete_copy_that_answers_late() {
 }
 
 #[test]
-fn a_member_with_another_history_confirms_nothing_and_takes_no_snapshot() {
+fn a_member_with_another_history_confirms_nothing_and_ends() {
     for (lost, new) in [(1, 0), (3, 10), (10, 1)] {
         let mut bench = rolled_back(lost);
         bench.open(A).start_at(Position(2 + lost as u64)).unwrap();
@@ -175,9 +175,6 @@ fn a_member_with_another_history_confirms_nothing_and_takes_no_snapshot() {
         bench.pass(2 * ELECTION_TICKS);
         assert!(bench.departures.len() == 1 && bench.departures[&A].is_divergence(), "{:?}", bench.departures);
         assert!(bench.nodes[&B].raw.raft.prs().get(A.0).unwrap().matched <= 2, "a false confirmation");
-
-        let contradicts = |at| bench.open(A).contradicts(&bench.store(B).point_at(Position(at)).unwrap(), Position(0));
-        assert_eq!([2, 3].map(contradicts), [false, true]);
     }
 }
 
@@ -367,10 +364,9 @@ fn an_entry_commits_once_a_quorum_has_synced_it_and_no_read_waits_for_that() {
 }
 
 #[test]
-fn only_a_leader_that_is_much_slower_than_a_follower_hands_over() {
+fn only_a_leader_that_is_much_slower_than_a_quorum_hands_over() {
     // The ticks that a write takes on each disk, and who leads in the end.
-    for (paces, leader) in [([1000, 1, 1000], B), ([7, 7, 1], C), ([2, 1, 1], A), ([15, 14, 16], A), ([60, 59, 61], A)]
-    {
+    for (paces, leader) in [([1000, 1, 1], C), ([7, 1, 1], C), ([2, 1, 1], A), ([20, 1, 19], A), ([40, 39, 41], A)] {
         let mut bench = Bench::new();
         bench.slow_disks = vec![A, B, C];
         for tick in 1..30 * ELECTION_TICKS {
@@ -385,4 +381,16 @@ fn only_a_leader_that_is_much_slower_than_a_follower_hands_over() {
         let terms = bench.store(B).hard().term - 3;
         assert_eq!((bench.leader_of(B), terms), (Some(leader), u64::from(leader != A)), "{paces:?}");
     }
+}
+
+#[test]
+fn followers_fall_silent_once_their_disks_are_stalled() {
+    let mut bench = Bench::new();
+    bench.slow_disks = vec![B, C];
+    bench.propose(A, "new");
+    let leaders = [4, 4].map(|elections| {
+        bench.pass(elections * ELECTION_TICKS);
+        bench.leader_of(A)
+    });
+    assert_eq!(leaders, [Some(A), None]);
 }

@@ -14,6 +14,7 @@ use tokio::sync::oneshot;
 use super::network::{SimNetwork, SimPort, SimWriter};
 use crate::guards::verdict::Verdict;
 use crate::node::{AskedChange, NodeInput, RaftNode, TransferStep};
+use crate::store::TermEnds;
 use crate::{Departure, MemberChange, MemberRow, MemberTable, NodeSettings, RaftStore};
 
 const ELECTION_TICKS: usize = 10;
@@ -85,7 +86,8 @@ impl SimCluster<'_> {
         let sender = self.anyone();
         let sender = &self.members[&sender];
         let Some(point) = sender.node.raw.store().point_at(Position(sender.applied)) else { return false };
-        assert!(!store.contradicts(&point, flushed.unwrap_or_default()), "a false contradiction");
+        let own = store.last_committed(flushed.unwrap_or_default());
+        assert!(!TermEnds::of(sender.node.raw.store()).outdo(&point, &own), "a false contradiction");
         if !store.gains_from(&point, flushed) || !point.table.members.contains_key(&id) {
             return false;
         }

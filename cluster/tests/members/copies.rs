@@ -3,6 +3,7 @@
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use cluster::guards::last_copy::TermEnds;
 use cluster::{LogPoint, RaftStore, StateTransfer};
 use storage::{Keyspace, MemberId};
 
@@ -15,14 +16,16 @@ const STALLED: Duration = seconds(5);
 
 pub(crate) struct StateCopy {
     pub(crate) point: LogPoint,
+    pub(crate) terms: TermEnds,
     pub(crate) pieces: Vec<Vec<u8>>,
 }
 
 impl StateCopy {
     fn read(keyspace: &Keyspace, store: &RaftStore) -> Option<StateCopy> {
+        let terms = TermEnds::of(store);
         let pieces = keyspace.state_pieces(store.committed()).ok()?;
         let point = store.point_at(pieces.position())?;
-        Some(StateCopy { point, pieces: pieces.collect::<Result<_, _>>().ok()? })
+        Some(StateCopy { point, terms, pieces: pieces.collect::<Result<_, _>>().ok()? })
     }
 
     fn bytes(&self) -> usize {

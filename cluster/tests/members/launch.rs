@@ -116,10 +116,10 @@ impl OpenRecords {
     }
 
     /// True if the copy is of use, and has replaced the database file.
-    fn take(&self, StateCopy { point, pieces }: StateCopy, disk: &SimFs) -> Result<bool, Departure> {
+    fn take(&self, StateCopy { point, terms, pieces }: StateCopy, disk: &SimFs) -> Result<bool, Departure> {
         let OpenRecords { directory, store, own } = self;
         let receiver = SnapshotReceiver { id: own.from, directory, store, fs: disk, dir: data_dir() };
-        if !receiver.accepts(&point)? {
+        if !receiver.accepts(&point, &terms)? {
             return Ok(false);
         }
 

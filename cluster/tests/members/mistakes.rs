@@ -50,8 +50,7 @@ fn a_contradicted_member_keeps_the_last_copy_of_lost_writes() {
 }
 
 #[test]
-#[ignore = "a snapshot beyond the member's log cannot show that the quorum has lost writes"]
-fn known_fault_a_member_keeps_the_last_copy_if_the_leader_has_trimmed_the_contradiction() {
+fn a_member_keeps_the_last_copy_if_the_leader_has_trimmed_the_contradiction() {
     check_with(Replacer::Rejoin, |world, _, _| world.lost_majority(5, NewHistory::BeyondTail));
 }
 

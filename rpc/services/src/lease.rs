@@ -4,7 +4,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use futures_util::{Stream, StreamExt, stream};
+use futures_util::{Stream, StreamExt, TryStreamExt, stream};
 use rpc_auth::{Credentials, caller};
 use rpc_net::memory::replies;
 use rpc_state::metrics::Timed;
@@ -90,7 +90,11 @@ impl Lease for LeaseService {
                 Some((answer, rest))
             })
         };
-        Ok(self.context.while_led(request, answers))
+
+        // At `no leader`, etcd's Go client gives its leases up, although another member would renew them.
+        let node = self.context.config.node.clone();
+        let cause = move |error| node.check_not_stalled().err().unwrap_or(error);
+        Ok(self.context.while_led(request, answers).map(|answers| answers.map_err(cause).boxed()))
     }
 
     async fn lease_time_to_live(

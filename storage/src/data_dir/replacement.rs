@@ -7,7 +7,7 @@ use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
 use super::entries::{Entry, Fate};
-use super::files::{exists, free_name, move_entries, unless_missing};
+use super::files::{exists, free_name, is_taken, move_entries, unless_missing};
 use super::start_ban::StartBan;
 use crate::fs::FileSystem;
 
@@ -47,7 +47,12 @@ impl<'a> Replacement<'a> {
         fs.create_dir(&folder)?;
 
         // No new member starts beside the files of a migrated etcd, and only the user deletes them.
-        unless_missing(fs.rename(&Entry::EtcdKept.path(dir), &free_name(fs, &parent, Entry::EtcdKept.name())))?;
+        let replaced = Entry::Replaced.path(dir);
+        if is_taken(fs, &Entry::EtcdKept.path(dir)) {
+            fs.create_dir(&replaced)?;
+            fs.rename(&Entry::EtcdKept.path(dir), &free_name(fs, &replaced, Entry::EtcdKept.name()))?;
+            fs.sync_dir(&replaced)?;
+        }
         fs.sync_dir(&parent)?;
 
         let mut entries: Vec<_> = Entry::all_with(|row| row.replacement == Fate::Moves).collect();

@@ -66,7 +66,7 @@ async fn a_leader_with_a_hung_disk_hands_over_and_ends_a_renewal_before_it_stall
     renewals.keep_alive().await.unwrap();
     check_refusal(answers.message().await, "has not finished");
 
-    fleet.servers[0].await_line("much slower than a follower's").await;
+    fleet.servers[0].await_line("much slower than the followers'").await;
     fleet.leader_among(&[1, 2]).await;
 }
 

@@ -137,24 +137,16 @@ impl Fleet {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_member_with_a_corrupt_file_keeps_lost_writes_if_its_history_is_longer() {
-    check_corrupt_file_after_losing(40).await;
-}
+async fn a_member_with_a_corrupt_file_keeps_lost_writes_whichever_history_is_longer() {
+    for count in [1, 40] {
+        let mut fleet = founded().await;
+        fleet.lose_writes(count).await;
+        std::fs::write(fleet.servers[0].data().join("base.redb"), vec![0x5a; 1 << 20]).unwrap();
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "a snapshot beyond the member's log cannot show that the quorum has lost writes"]
-async fn known_fault_a_member_with_a_corrupt_file_keeps_lost_writes_if_its_history_is_shorter() {
-    check_corrupt_file_after_losing(2).await;
-}
-
-async fn check_corrupt_file_after_losing(writes: usize) {
-    let mut fleet = founded().await;
-    fleet.lose_writes(writes).await;
-    std::fs::write(fleet.servers[0].data().join("base.redb"), vec![0x5a; 1 << 20]).unwrap();
-
-    fleet.servers[0].give(&["--rejoin"]);
-    fleet.start(&[0]).await;
-    fleet.check_lost_writes_are_kept().await;
+        fleet.servers[0].give(&["--rejoin"]);
+        fleet.start(&[0]).await;
+        fleet.check_lost_writes_are_kept().await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -84,7 +84,7 @@ async fn a_lone_voter_whose_second_never_starts_names_the_way_out() {
     let url = format!("http://{}", unstarted.local_addr().unwrap());
     fleet.client(0).await.member_add([url.as_str()], None).await.unwrap();
 
-    let line = fleet.servers[0].await_line("has never started").await;
+    let line = fleet.servers[0].await_line("has not joined yet").await;
     assert!(line.contains(&url) && line.contains("--force-new-cluster"), "{line}");
 
     fleet.stop(0).await;

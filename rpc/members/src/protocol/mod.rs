@@ -14,6 +14,7 @@ use axum::body::{Body, BodyDataStream};
 use bytes::Bytes;
 use cluster::guards::health::MemberHealth;
 pub use cluster::guards::identity::{PeerGreeting, PeerRefusal};
+use cluster::guards::last_copy::TermEnds;
 use cluster::{ChangeRefusal, LogPoint, MemberChange, MemberTable, PacketReader, PeerMessage};
 use futures_util::StreamExt;
 use http::header::CONTENT_TYPE;
@@ -83,7 +84,7 @@ pub enum PeerQuestion {
     Condition,
     /// This member asks the leader whether it may step out for a snapshot transfer.
     Leave(MemberId),
-    /// Only 0.4.0 and 0.5.0 ask this, before they fetch the state.
+    /// Where the terms of the receiver's log ended.
     Terms,
     /// Like `Traffic`, with the rate of conflicts beside each row.
     TrafficAndConflicts,
@@ -131,8 +132,7 @@ pub enum PeerAnswer {
     LeaveGranted,
     /// The connection of a stream of messages, or of a state, still works.
     Listening,
-    /// The lengths of two lists, which are empty.
-    Terms(u8, u8),
+    Terms(TermEnds),
     TrafficAndConflicts(Vec<(f64, KeyTraffic)>),
     Health(ProbeReport, MemberHealth, u64),
     Renewed(Renewal),

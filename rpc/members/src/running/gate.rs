@@ -8,7 +8,6 @@ use futures_util::future::BoxFuture;
 use http::{HeaderMap, Request};
 use rpc_net::edge::Admission;
 use rpc_wire::status;
-use storage::Error;
 use storage::access::{Caller, ROOT};
 use tokio::time::timeout;
 use tonic::Status;
@@ -31,13 +30,9 @@ enum Recency {
     Required,
 }
 
-/// An extension of a call that requires recent rights; it is set if the member could not catch up.
+/// An extension of a call; it is set if the member is stalled, or could not catch up with the rights.
 #[derive(Clone, Debug, Default)]
-struct CatchUpFailure(Arc<OnceLock<Error>>);
-
-/// An extension of a call that a stalled member refuses.
-#[derive(Clone, Debug)]
-struct TurnedAway(Status);
+struct CatchUpFailure(Arc<OnceLock<Status>>);
 
 /// False for the calls that may read only what this member has applied. If they ask for more, `barrier` refuses them.
 fn needs_log(path: &str) -> bool {
@@ -89,7 +84,7 @@ impl MemberGate {
         let failure = match recency(request.uri().path(), request.extensions().get().or(stranger.as_ref())) {
             // The call is refused at once, also if a leader appears before `admit`.
             Recency::Required if MemberGate::needs_leader(request.headers()) && is_leaderless() => {
-                request.extensions_mut().insert(CatchUpFailure(Arc::new(Error::OutcomeUnknown.into())));
+                request.extensions_mut().insert(CatchUpFailure(Arc::new(status::leaderless().into())));
                 return None;
             }
             Recency::Required => Some(request.extensions_mut().get_or_insert_default::<CatchUpFailure>().clone()),
@@ -102,8 +97,12 @@ impl MemberGate {
             // First, so that no other call finds the token before its user is here.
             let caught_up = member.keyspace.caught_up();
             if let Some(CatchUpFailure(failure)) = failure {
-                if let Err(error) = member.in_time(caught_up).await.and_then(|caught_up| caught_up) {
-                    failure.get_or_init(|| error);
+                let in_time = async {
+                    member.check_not_stalled()?;
+                    member.in_time(caught_up).await.flatten().map_err(|error| status::of(&error))
+                };
+                if let Err(refusal) = in_time.await {
+                    failure.get_or_init(|| refusal);
                     return;
                 }
             } else if timeout(patience, caught_up).await.is_err() {
@@ -122,7 +121,7 @@ impl Admission for MemberGate {
         match self.1.check_not_stalled() {
             Err(stalled) if needs_log(request.uri().path()) => {
                 let refusal = status::before_start(request, stalled);
-                request.extensions_mut().insert(TurnedAway(refusal));
+                request.extensions_mut().insert(CatchUpFailure(Arc::new(refusal.into())));
                 None
             }
             _ => self.refresh_rights(request),
@@ -130,16 +129,14 @@ impl Admission for MemberGate {
     }
 
     fn admit(&self, request: &mut Request<Body>) -> Result<(), Status> {
-        if let Some(TurnedAway(refusal)) = request.extensions_mut().remove() {
-            return Err(refusal);
+        if let Some(refusal) = request.extensions().get::<CatchUpFailure>().and_then(|failure| failure.0.get()) {
+            return Err(refusal.clone());
         }
 
         let is_of_no_use = || self.1.standing().leader.is_none() || self.1.stall().is_some();
         if MemberGate::needs_leader(request.headers()) && is_of_no_use() {
             return Err(status::leaderless());
         }
-        self.0.admit(request)?;
-        let failure = request.extensions().get::<CatchUpFailure>().and_then(|failure| failure.0.get());
-        failure.map_or(Ok(()), |error| Err(status::of(error)))
+        self.0.admit(request)
     }
 }

@@ -226,6 +226,22 @@ impl Membership {
         }
     }
 
+    /// Names the cause if a lone voter has no leader because it has added a second one.
+    pub(super) fn explain_missing_voter(&self) {
+        let table = self.view().table;
+        let others: Vec<_> = table.voters().filter(|id| *id != self.id()).collect();
+        if let [added] = others[..]
+            && table.edition > 0
+            && table.published(added).is_none()
+        {
+            error!(
+                member = self.peers.label(added),
+                "a second voter was added and has not joined yet, so there is no quorum; start it, or restart this \
+                 member once with --force-new-cluster, which removes it; next time, add it with --learner"
+            );
+        }
+    }
+
     /// Logs and counts the changes of leader and voters.
     pub(crate) async fn report(self: Arc<Self>) {
         let mut before = ClusterView::default();

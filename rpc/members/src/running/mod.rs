@@ -11,7 +11,6 @@ mod health;
 mod lease_checkpoints;
 mod leave;
 mod logins;
-mod lone_voter;
 pub(super) mod membership;
 pub(super) mod node;
 mod old_disk;

@@ -44,6 +44,8 @@ impl Membership {
         let listed: Vec<_> = settings.initial_cluster.iter().filter(|(name, _)| **name != settings.name).collect();
         loop {
             self.leaderless().await;
+            self.explain_missing_voter();
+
             let overruled = DirectoryNote(Entry::Overruled).read_ids(&self.dir).unwrap_or_default();
             let sights = join_all(listed.iter().map(|(_, urls)| self.sight_at(urls))).await;
             let says_removed = |sight: &&ClusterSight| {

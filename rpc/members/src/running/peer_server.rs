@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body;
+use cluster::guards::last_copy::TermEnds;
 use cluster::{ChangeRefusal, Departure, packet};
 use futures_util::{StreamExt, stream};
 use rpc_net::threads::on_own_thread;
@@ -200,7 +201,7 @@ impl Membership {
             PeerQuestion::Condition => Some(PeerAnswer::Condition(self.condition())),
             PeerQuestion::Erase => Some(PeerAnswer::Erased(self.erase().await)),
             PeerQuestion::Leave(id) => self.grant_leave(id).await.then_some(PeerAnswer::LeaveGranted),
-            PeerQuestion::Terms => Some(PeerAnswer::Terms(0, 0)),
+            PeerQuestion::Terms => Some(PeerAnswer::Terms(TermEnds::of(self.handle.store()))),
             PeerQuestion::Traffic => own_traffic(&self.server).await.map(PeerAnswer::Traffic),
             PeerQuestion::TrafficAndConflicts => own_traffic(&self.server).await.map(answer_with_conflicts),
             _ => None,

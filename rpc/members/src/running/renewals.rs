@@ -19,18 +19,16 @@ impl Membership {
         }
     }
 
-    /// Resolves after an election timeout or later, once a call to the disk is that old and another member serves. A
-    /// stall comes too late for a lease of 5 s: a member whose vote waits for the disk cannot follow a new leader.
+    /// Resolves once a call to the disk has run for an election timeout while a quorum is ahead. A stall comes too late
+    /// for a lease of 5 s: a member whose vote waits for the disk cannot follow a new leader.
     pub(super) async fn disk_delays_renewal(&self) -> Status {
-        let election = self.peers.settings.election;
-        sleep(election).await;
         loop {
-            if let Some(wait) = self.keyspace.oldest_disk_wait().filter(|wait| wait.age >= election)
-                && self.with_health_table(|table| table.does_another_serve())
+            sleep(2 * self.peers.settings.heartbeat).await;
+            if let Some(wait) = self.keyspace.oldest_disk_wait().filter(|wait| wait.age >= self.peers.settings.election)
+                && self.with_health_table(|table| table.applied_by_others() > Some(table.own.applied))
             {
                 return status::stalled(&wait);
             }
-            sleep(self.peers.settings.heartbeat).await;
         }
     }
 

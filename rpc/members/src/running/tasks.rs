@@ -22,7 +22,6 @@ pub(crate) fn start(member: &Arc<Membership>, fs: &Arc<dyn FileSystem>, sockets:
     tasks.spawn(own().follow_health_rules());
     tasks.spawn(own().await_callers());
     tasks.spawn(own().ask_listed_members());
-    tasks.spawn(own().explain_unstarted_voter());
     tasks.spawn(own().compare_states());
     tasks.spawn(own().share_used_tokens());
     tasks.spawn(own().claim_vote());

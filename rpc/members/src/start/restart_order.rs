@@ -121,13 +121,4 @@ mod tests {
         assert_eq!(pauses(Defect::Behind), [0, 1, 2, 30, 30]);
         assert_eq!(pauses(Defect::Unusable), [0, 1, 2, 32, 300]);
     }
-
-    #[test]
-    fn an_order_survives_the_environment() {
-        let heard_urls = vec!["http://a:1".to_owned(), "http://b:2".to_owned()];
-        let order = RestartOrder { restarts: 3, heard_urls, ..RestartOrder::new(Defect::Unusable, "two\nlines") };
-        let read: RestartOrder = serde_json::from_str(&order.text()).expect("an order");
-
-        assert_eq!(format!("{read:?}"), format!("{order:?}"));
-    }
 }

@@ -141,9 +141,10 @@ impl Maintenance<'_> {
     }
 
     fn next(&self, head: &Published, let_go: bool, ended: &dyn Fn() -> bool) -> Option<Next> {
+        let may_fit = !self.stuck || head.has_unmeasured_space();
         let next = match &head.sources.frozen {
             _ if ended() || self.shared.failure().is_some() => return Some(Next::End),
-            Some(part) if !self.stuck && !self.rewrite.comes_first() => Some(Next::Flush(part.clone())),
+            Some(part) if may_fit && !self.rewrite.comes_first() => Some(Next::Flush(part.clone())),
             _ if self.rewrite.comes_first() => Some(Next::Rewrite),
             _ if !self.shared.scrubs.is_empty() => return Some(Next::Scrub),
             _ if head.retention.policy_waits() && !head.disk.out_of_room => Some(Next::Floor),

@@ -18,8 +18,12 @@ impl Published {
     /// True if a put that is refused for lack of space is to wait instead.
     pub(super) fn has_space_offer(&self) -> bool {
         let disk = &self.disk;
-        let holds = disk.offer.is_open || disk.measurements_done < disk.offer.measurement;
-        holds && (disk.out_of_room || disk.limit().by_volume)
+        (disk.offer.is_open || self.has_unmeasured_space()) && (disk.out_of_room || disk.limit().by_volume)
+    }
+
+    /// True from a withdrawal until the next measurement. A flush that has lacked space is tried again first.
+    pub(crate) fn has_unmeasured_space(&self) -> bool {
+        self.disk.measurements_done < self.disk.offer.measurement
     }
 }
 
@@ -36,7 +40,8 @@ pub(crate) fn offer_space(shared: &Shared, is_open: bool) -> bool {
         return false;
     }
 
-    let is_measured = disk.measurements_done >= disk.offer.measurement;
     let wanted = disk.parked_bytes.max(1);
-    is_measured && head.has_space_offer() && matches!(head.admit_unaided(wanted, 0), Admission::Full(_))
+    !head.has_unmeasured_space()
+        && head.has_space_offer()
+        && matches!(head.admit_unaided(wanted, 0), Admission::Full(_))
 }

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use cluster::guards::defect::Defect;
-use cluster::guards::last_copy::SnapshotReceiver;
+use cluster::guards::last_copy::{SnapshotReceiver, TermEnds};
 use cluster::{LogPoint, MemberTable};
 use rpc_wire::notice::AFTER_DAMAGE;
 use storage::Error;
@@ -134,7 +134,15 @@ impl Bootstrap<'_> {
             return Ok(Err(lack.into()));
         }
 
-        let silence_max = dial::silence_max(self.settings);
+        let patience = dial::silence_max(self.settings);
+        let (terms, silence_max) = match self.inquiry().ask(source, &PeerQuestion::Terms, patience)? {
+            Ok(PeerReply { first: PeerAnswer::Terms(terms), .. }) => (terms, patience),
+            // An earlier release knows neither the question nor signs of life.
+            Err(DialError::UnknownProtocol) => (TermEnds::default(), FETCH_PATIENCE),
+            Ok(other) => return Ok(Err(other.complaint())),
+            Err(why) => return Ok(Err(why)),
+        };
+
         let offer = self.inquiry().ask(source, &PeerQuestion::State, silence_max)?.and_then(|mut reply| {
             reply.rest.silence_max = Some(silence_max);
             if matches!(reply.first, PeerAnswer::Listening) {
@@ -150,7 +158,7 @@ impl Bootstrap<'_> {
 
         let OpenRecords { directory, store, own, .. } = &*self.records;
         let receiver = SnapshotReceiver { id: own.from, directory, store, fs: &RealFs, dir: self.dir };
-        if !receiver.accepts(&point)? {
+        if !receiver.accepts(&point, &terms)? {
             return Ok(Err(DialError::Other("it has no newer state".to_owned())));
         }
 

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use cluster::guards::defect::Defect;
 use futures_util::future::join_all;
 use rpc_wire::notice::AFTER_DAMAGE;
-use storage::data_dir::{Contents, DirState, Entry, remains_of_store};
+use storage::data_dir::{Contents, DirState, Entry, StartBan, remains_of_store};
 use storage::{Error, MemberDirectory, MemberId};
 use tokio::runtime::Handle;
 use tokio::time::sleep;
@@ -39,6 +39,11 @@ pub(crate) fn replace(opening: &Opening, settings: &MemberSettings, state: &DirS
 
     let lock = environment.fs.lock_unsigned(&Entry::Lock.path(dir), "a replacement by process");
     let _lock = lock.map_err(|error| Error::io(format!("lock {}", dir.display()), &error))?;
+
+    // The note keeps the files from expiring. A full volume may have refused it before the restart.
+    if order.reason.starts_with(StartBan::DIVERGED) && !state.has_lost_log {
+        StartBan::impose(environment.fs.as_ref(), dir, &order.reason)?;
+    }
 
     let pause = order.pause(settings.election);
     warn!(?pause, "the data directory cannot go on, and the cluster is asked to replace it: {}", order.reason);

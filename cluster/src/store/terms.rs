@@ -1,0 +1,54 @@
+//! Where each term ended, in the log and in the part that this process has trimmed.
+//!
+//! A term has one leader. So another member's list shows if a quorum has gone on without an entry that is committed here.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use super::RaftStore;
+use crate::records::LogPoint;
+
+/// The newest terms that are remembered.
+const TERMS_MAX: usize = 1024;
+
+/// The newest terms of one history, without a gap.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TermEnds {
+    /// By term, the last index that is known to be committed.
+    ends: BTreeMap<u64, u64>,
+    /// Only 0.4.0 fills and reads this part of the packet.
+    first_frames: BTreeMap<u64, [u8; 16]>,
+}
+
+impl TermEnds {
+    /// The terms of a log up to its commit.
+    pub fn of(store: &RaftStore) -> TermEnds {
+        let log = store.index();
+        let mut ends = log.trimmed_terms.clone();
+
+        let mut last = log.hard.commit;
+        while let Some(slot) = log.slot(last) {
+            ends.learn(slot.term, last);
+            last = log.point.index + log.slots.partition_point(|earlier| earlier.term < slot.term) as u64;
+            assert!(last < slot.index, "terms never fall along a log");
+        }
+        ends
+    }
+
+    pub(super) fn learn(&mut self, term: u64, index: u64) {
+        self.ends.insert(term, index);
+        if self.ends.len() > TERMS_MAX {
+            self.ends.pop_first();
+        }
+    }
+
+    /// True if this history has reached a later term at `point`, without the entry `own`. False if that is too old to tell.
+    pub(crate) fn outdo(&self, point: &LogPoint, own: &LogPoint) -> bool {
+        let Some((_, later_end)) = self.ends.range(own.term + 1..).next() else {
+            return point.term > own.term && point.index <= own.index;
+        };
+        let earlier = self.ends.range(..=own.term).next_back();
+        *later_end <= own.index || earlier.is_some_and(|(term, end)| *term < own.term || *end < own.index)
+    }
+}
