@@ -19,6 +19,7 @@ async fn founded_with(data: PathBuf, arguments: &[&str]) -> Fleet {
     let first = fleet.servers.remove(0).on(data);
     fleet.servers.insert(0, first);
     fleet.start_founders().await;
+    fleet.put(0, "a", "1").await;
     fleet.await_voters(&[0, 1, 2]).await;
     fleet
 }
@@ -34,20 +35,20 @@ async fn a_follower_with_a_hung_disk_renews_leases_until_it_turns_its_clients_aw
     let (mut renewals, mut answers) = client.lease_keep_alive(lease).await.unwrap();
 
     let frozen = FrozenVolume::freeze(&path);
-    let revision = fleet.client(1).await.put("a", "1", None).await.unwrap().header().unwrap().revision();
+    let revision = fleet.client(1).await.put("b", "1", None).await.unwrap().header().unwrap().revision();
     renewals.keep_alive().await.unwrap();
     let answer = answers.message().await.unwrap().unwrap();
     assert_eq!((answer.ttl(), answer.header().unwrap().revision()), (600, revision));
 
     check_refusal(answers.message().await, "does not keep up");
     check_refusal(client.put("refused", "", None).await, "does not keep up");
-    check_refusal(client.get("a", None).await, "does not keep up");
+    check_refusal(client.get("b", None).await, "does not keep up");
     let of_go_client = refusal_of_go_client(&fleet.servers[0], "etcdserverpb.KV/Put").await;
     assert_eq!(of_go_client, "there is no connection available");
-    assert_eq!(client.get("a", Some(GetOptions::new().with_serializable())).await.unwrap().count(), 0);
+    assert_eq!(client.get("b", Some(GetOptions::new().with_serializable())).await.unwrap().count(), 0);
 
     drop(frozen);
-    assert_eq!(fleet.get(0, "a").await.as_deref(), Some("1"));
+    assert_eq!(fleet.get(0, "b").await.as_deref(), Some("1"));
     assert_eq!(fleet.get(0, "refused").await, None);
 }
 
@@ -62,7 +63,7 @@ async fn a_leader_with_a_hung_disk_hands_over_and_ends_a_renewal_before_it_stall
     let (mut renewals, mut answers) = client.lease_keep_alive(lease).await.unwrap();
 
     let _frozen = FrozenVolume::freeze(&path);
-    fleet.put(1, "a", "1").await;
+    fleet.put(1, "b", "1").await;
     renewals.keep_alive().await.unwrap();
     check_refusal(answers.message().await, "has not finished");
 
