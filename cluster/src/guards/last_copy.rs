@@ -1,4 +1,7 @@
-//! A snapshot replaces a member's database file, unless the sender's terms show that it lacks committed entries.
+//! A snapshot replaces a member's files. If it lacks their writes, they are copied to `diverged/` first.
+//!
+//! A later term at an earlier position proves that the member's log is wrong. The sender's list of terms shows more
+//! cases, but that of 0.5.0 may have gaps, so it costs no member its vote.
 
 use std::path::Path;
 
@@ -37,7 +40,8 @@ impl SnapshotReceiver<'_> {
         }
 
         let flushed = directory.flushed()?;
-        if terms.outdo(point, &store.last_committed(flushed.unwrap_or_default())) {
+        let committed = store.last_committed(flushed.unwrap_or_default());
+        if point.term > committed.term && point.index <= committed.index {
             let departure = Departure::diverged(&format!("the snapshot at position {} has another log", point.index));
             StartBan::impose(fs, dir, &departure.to_string())?;
             return Err(departure);
@@ -46,9 +50,9 @@ impl SnapshotReceiver<'_> {
             return Ok(false);
         }
 
-        // The stored commit may lag behind the missing file. An outvoted member has made its copy before.
-        let last = store.last_committed(Position(u64::MAX));
-        if flushed.is_none() && !store.awaits_state() && terms.outdo(point, &last) {
+        // The stored commit may lag behind a missing file. An outvoted member has made its copy before.
+        let last = store.last_committed(flushed.unwrap_or(Position(u64::MAX)));
+        if !store.awaits_state() && terms.exclude(&last) {
             error!("the snapshot lacks writes of this member, so its files are copied to diverged/, which needs space");
             keep_files(fs, dir, &format!("term-{}-entry-{}", last.term, last.index))?;
         }

@@ -135,6 +135,9 @@ impl LogIndex {
                 if !keeps_rest {
                     self.forget_from(0);
                     self.hard.commit = 0;
+                }
+                // A start reads old points whose entries were in files that are gone.
+                if self.slots.front().map_or(point.index, |first| first.index - 1) != self.point.index || !keeps_rest {
                     self.trimmed_terms = TermEnds::default();
                 }
                 for slot in self.slots.drain(..self.slots.partition_point(|slot| slot.index <= point.index)) {

@@ -43,11 +43,9 @@ impl TermEnds {
         }
     }
 
-    /// True if this history has reached a later term at `point`, without the entry `own`. False if that is too old to tell.
-    pub(crate) fn outdo(&self, point: &LogPoint, own: &LogPoint) -> bool {
-        let Some((_, later_end)) = self.ends.range(own.term + 1..).next() else {
-            return point.term > own.term && point.index <= own.index;
-        };
+    /// True if this history has gone on without the entry `own`. False also if that is older than the list.
+    pub(crate) fn exclude(&self, own: &LogPoint) -> bool {
+        let Some((_, later_end)) = self.ends.range(own.term + 1..).next() else { return false };
         let earlier = self.ends.range(..=own.term).next_back();
         *later_end <= own.index || earlier.is_some_and(|(term, end)| *term < own.term || *end < own.index)
     }

@@ -76,7 +76,7 @@ fn a_forced_cluster_keeps_entries_that_were_not_known_to_be_committed() {
 }
 
 #[test]
-fn the_terms_have_fixed_bytes_and_outdo_only_what_they_can_tell() {
+fn the_terms_have_fixed_bytes_and_exclude_only_what_they_can_tell() {
     let (_disk, store) = new_store();
     store.found(Position(6), table()).unwrap();
     let entries = [(7, 2), (8, 2), (9, 4), (10, 5)].map(|(index, term)| LogEntry { term, ..entry(index) });
@@ -84,8 +84,9 @@ fn the_terms_have_fixed_bytes_and_outdo_only_what_they_can_tell() {
     let terms = store::TermEnds::of(&store);
     assert_eq!(packet(&terms)[8..], [3, 1, 6, 2, 8, 4, 9, 0]);
 
-    let at = |(term, index)| LogPoint { term, index, table: table() };
-    let outdone =
-        [(0, 3), (2, 8), (4, 11), (6, 9), (2, 9), (3, 8), (4, 12)].map(|own| terms.outdo(&at((5, 12)), &at(own)));
-    assert_eq!(outdone, [false, false, false, false, true, true, true]);
+    let exclude = |(term, index)| terms.exclude(&LogPoint { term, index, table: table() });
+    assert_eq!(
+        [(0, 3), (2, 8), (4, 11), (6, 9), (2, 9), (3, 8)].map(exclude),
+        [false, false, false, false, true, true]
+    );
 }

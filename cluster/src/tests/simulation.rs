@@ -87,7 +87,7 @@ impl SimCluster<'_> {
         let sender = &self.members[&sender];
         let Some(point) = sender.node.raw.store().point_at(Position(sender.applied)) else { return false };
         let own = store.last_committed(flushed.unwrap_or_default());
-        assert!(!TermEnds::of(sender.node.raw.store()).outdo(&point, &own), "a false contradiction");
+        assert!(!TermEnds::of(sender.node.raw.store()).exclude(&own), "a false contradiction");
         if !store.gains_from(&point, flushed) || !point.table.members.contains_key(&id) {
             return false;
         }
