@@ -50,9 +50,9 @@ impl SnapshotReceiver<'_> {
             return Ok(false);
         }
 
-        // The stored commit may lag behind a missing file. An outvoted member has made its copy before.
+        // The stored commit may lag behind a missing file.
         let last = store.last_committed(flushed.unwrap_or(Position(u64::MAX)));
-        if !store.awaits_state() && terms.exclude(&last) {
+        if terms.exclude(&last) {
             error!("the snapshot lacks writes of this member, so its files are copied to diverged/, which needs space");
             keep_files(fs, dir, &format!("term-{}-entry-{}", last.term, last.index))?;
         }

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use raft::prelude::Message;
 use storage::MemberId;
 
-use super::{RaftNode, notes};
+use super::{RaftNode, TICKS_PER_HEARTBEAT, notes};
 
 /// The election timeouts that a hold lasts after another member named it, or after the fetcher was last heard.
 const NAMED_ELECTIONS: usize = 3;
@@ -31,8 +31,6 @@ pub(super) struct LogHolds {
     by_fetcher: BTreeMap<MemberId, LogHold>,
     /// Counts the ticks with a leader, so that no hold runs out during an election.
     now: usize,
-    /// A message has room for one hold, so they take turns.
-    turn: usize,
 }
 
 #[derive(Default)]
@@ -61,15 +59,13 @@ impl LogHolds {
     }
 
     /// Names one hold in a heartbeat or its answer. A follower names only its own, or they would never run out.
-    pub(super) fn name_one(&self, message: &mut Message, leads: bool) {
+    /// A message has room for one hold, so they take turns by heartbeat.
+    pub(super) fn name_one(&self, message: &mut Message, leads: bool, ticks: usize) {
+        let turn = ticks / TICKS_PER_HEARTBEAT as usize;
         let named = || self.by_fetcher.iter().filter(|(_, hold)| leads || hold.is_own(self.now));
-        if let Some((id, hold)) = self.turn.checked_rem(named().count()).and_then(|nth| named().nth(nth)) {
+        if let Some((id, hold)) = turn.checked_rem(named().count()).and_then(|nth| named().nth(nth)) {
             notes::set_hold(message, *id, hold.index);
         }
-    }
-
-    pub(super) fn next_turn(&mut self) {
-        self.turn += 1;
     }
 
     fn raise(&mut self, id: MemberId, index: u64) -> &mut LogHold {

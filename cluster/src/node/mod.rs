@@ -258,7 +258,6 @@ impl RaftNode {
         if self.ticks.is_multiple_of(TICKS_PER_HEARTBEAT as usize) {
             self.reads.ask_again();
             self.asked_for_arrival.clear();
-            self.holds.next_turn();
             self.call_the_roll();
         }
         self.count_pre_votes();
@@ -344,9 +343,9 @@ impl RaftNode {
             MessageType::MsgHeartbeat => {
                 notes::set_sent_at(message, self.ticks as u64);
                 notes::set_committed_term(message, self.raw.raft.raft_log.term(message.commit).unwrap_or(0));
-                self.holds.name_one(message, self.leads());
+                self.holds.name_one(message, self.leads(), self.ticks);
             }
-            MessageType::MsgHeartbeatResponse => self.holds.name_one(message, false),
+            MessageType::MsgHeartbeatResponse => self.holds.name_one(message, false, self.ticks),
             MessageType::MsgRequestPreVoteResponse => {
                 notes::set_has_just_had_leader(message, self.has_just_had_leader())
             }
@@ -515,16 +514,13 @@ impl RaftNode {
     /// Answers the members that raft is to probe again: a message was dropped, or the member has to fetch the state.
     fn send(&self, mut messages: Vec<Message>, around: &mut impl Surroundings) -> Vec<u64> {
         let mut unreached = Vec::new();
-        if self.is_disk_stalled() {
-            return unreached;
-        }
-
         messages.iter_mut().for_each(|message| self.add_notes(message));
         while let Some(to) = messages.first().map(|message| message.to) {
             let has_notice =
                 messages.iter().any(|message| (message.to, message.msg_type) == (to, MessageType::MsgSnapshot));
             let together = messages.extract_if(.., |message| message.to == to).filter_map(PeerMessage::from_raft);
-            if !around.send(MemberId(to), together.collect()) || has_notice {
+            let together = together.collect();
+            if self.is_stalled_follower() || !around.send(MemberId(to), together) || has_notice {
                 unreached.push(to);
             }
         }

@@ -11,7 +11,7 @@ use storage::Error;
 
 use super::{RaftNode, Surroundings};
 
-/// A member sends nothing while a write has run for so many election timeouts. Others then treat it as down.
+/// A follower sends nothing while a write has run for so many election timeouts. The leader then treats it as down.
 const STALL_ELECTIONS: usize = 5;
 
 /// What waits for the disk.
@@ -53,8 +53,9 @@ impl RaftNode {
         self.unsynced.readies.insert(self.store.last_queued(), ready);
     }
 
-    pub(super) fn is_disk_stalled(&self) -> bool {
-        self.ticks - self.unsynced.ordered_at > STALL_ELECTIONS * self.settings.election_ticks && self.store.has_order()
+    pub(super) fn is_stalled_follower(&self) -> bool {
+        let is_old = self.ticks - self.unsynced.ordered_at > STALL_ELECTIONS * self.settings.election_ticks;
+        is_old && !self.leads() && self.store.has_order()
     }
 
     /// Keeps the writer busy, and tells raft and the leader what is synced by now.
